@@ -81,7 +81,7 @@ func (t *qualityTrial) labelledRows(ctx context.Context, limit int) (arrow.Recor
 			p.Release()
 		}
 	}()
-	err := t.table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
+	err := t.table.Set().Scan(ctx, func(rec arrow.RecordBatch) error {
 		var keep []int
 		for i, y := range tableload.Numbers(&t.label, rec) {
 			if !math.IsNaN(y) && len(keep) < limit {

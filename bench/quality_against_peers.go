@@ -404,7 +404,7 @@ func predictThenAppend(ctx context.Context, cfg *QualityConfig, job []byte, tabl
 	res, err := demo.Run(ctx, demo.Config{DataDir: dir, Rate: cfg.Rate, Logger: slog.New(slog.DiscardHandler), Stream: &demo.Stream{
 		Schema: table.Schema(), Job: doc, Rows: int(table.Rows()),
 		Each: func(n int, f func(arrow.RecordBatch) error) error {
-			return table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
+			return table.Set().Scan(ctx, func(rec arrow.RecordBatch) error {
 				for at := int64(0); at < rec.NumRows(); at += int64(n) {
 					part := rec.NewSlice(at, min(at+int64(n), rec.NumRows()))
 					err := f(part)

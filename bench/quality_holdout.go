@@ -78,7 +78,7 @@ func holdoutLoss(ctx context.Context, cfg *QualityConfig, s dataset, table *tabl
 // countLabelledRows counts the rows that have a label among the first n.
 func countLabelledRows(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec, n int64) (int, error) {
 	row, have := int64(0), 0
-	err := table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
+	err := table.Set().Scan(ctx, func(rec arrow.RecordBatch) error {
 		for _, y := range tableload.Numbers(label, rec) {
 			if row < n && y == y {
 				have++
@@ -102,7 +102,7 @@ func writeFirstRows(ctx context.Context, name string, table *tableload.Table, n 
 		return err
 	}
 	left := n
-	err = table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
+	err = table.Set().Scan(ctx, func(rec arrow.RecordBatch) error {
 		part := rec.NewSlice(0, min(rec.NumRows(), left))
 		defer part.Release()
 		left -= part.NumRows()

@@ -135,7 +135,7 @@ func (s *versionLossEvaluator) meanLoss(ctx context.Context, table *tableload.Ta
 	if s.windows != nil {
 		s.pages = s.windows.Pages()
 	}
-	err := table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
+	err := table.Set().Scan(ctx, func(rec arrow.RecordBatch) error {
 		if s.windows != nil {
 			if bad := s.windows.Check(rec); len(bad) > 0 {
 				return fmt.Errorf("row %d: %s", s.row+int64(bad[0].Row), bad[0].Reason)

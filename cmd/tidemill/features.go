@@ -32,7 +32,8 @@ merges its partitions, and otherwise by partition and offset. It covers the whol
 stream.from. Rows without a time are skipped and counted.
 
 Without TOPIC or FILE, the job's own topic is read. A name with a file extension (.csv, .parquet) is
-taken as a file.
+taken as a file, as is a quoted pattern, or a folder with a slash. A file that is not in time order is
+sorted if the job may have windows.
 
 The extension of --output selects Parquet, Arrow or CSV. If the input already has a column with the
 name of a count, sum or mean, that column is kept. An expression replaces an input column of the

@@ -15,7 +15,6 @@ func newLearnCommand(a *app) *cobra.Command {
 	var (
 		l      learn.Options
 		format string
-		schema string
 	)
 	cmd := &cobra.Command{
 		Use:   "learn FILE… {--label COLUMN | --anomalies}",
@@ -32,8 +31,8 @@ serves until Ctrl-C and keeps its data.
 A table that is sorted by its label, or by a column that predicts the label, is first sorted by time
 or shuffled. Running the command again on the same table trains nothing twice. If the table has
 grown, only the new rows are trained. A table with different rows creates new versions of the model.
-Another --label, --task, --ignore, --delay, --zone or --fill-zeros starts a new job. Ctrl-C stops
-training; the same command continues.
+Another --label, --task, --ignore, --delay, --time, --zone or --fill-zeros starts a new job. Ctrl-C
+stops training; the same command continues.
 
 The model is trained to answer rows that come long after the table, without any further labels
 (--delay forever). If it will keep learning from labels that arrive after a known time, give that time.
@@ -61,18 +60,10 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
 			if err := l.Job.Check(); err != nil {
 				return err
 			}
-			if given, err = input.ExpandPaths(given); err != nil {
-				return err
-			}
-			if err := input.Check(given); err != nil {
+			if given, err = input.FindTables(given...); err != nil {
 				return err
 			}
 			l.Table.Files, l.Table.Read.Format = given, file.Format(format)
-			if schema != "" {
-				if l.Table.Read.Columns, err = input.ReadSchema(schema); err != nil {
-					return err
-				}
-			}
 			l.Console, l.Examples, l.NewParquet = a.console(), !a.json, parquet.NewWriter
 			l.Node.LogFormat = "text"
 			a.applyNodeOptionDefaults(cmd, &l.Node)
@@ -85,18 +76,17 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
 	addTargetNodeFlags(cmd, &l.Target)
 	addStreamFlags(cmd, &l.Target, &l.StreamURL)
 	addJoinFlag(cmd, &l.Join, joinHelp)
+	fl.StringVar(&l.Job.Time, "time", "", "column with the time of the events (time.column), which orders the rows (default: inferred)")
 	fl.BoolVar(&l.Exit, "exit", false, "exit after training instead of continuing to serve")
 	fl.StringVar(&l.Output, "output", "", "with --anomalies: write the rows with their scores to this table: .csv, .parquet or .arrow")
 	_ = cmd.MarkFlagFilename("output", "csv", "parquet", "arrow")
 	fl.BoolVar(&l.NoJobFile, "no-job-file", false, "do not write a job file")
 	fl.Uint64Var(&l.Table.Seed, "seed", 1, "seed for shuffling a sorted table")
 	fl.StringVar(&format, "format", "", formatHelp)
-	fl.StringVar(&schema, "schema", "", "file of column types, one NAME: TYPE per line")
 	addTextLayoutFlags(cmd, &l.Table.Read)
-	fl.BoolVar(&l.Table.Read.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
 	fl.StringVar(&l.Node.LogLevel, "log-level", "error", "log level of the node that this command starts: debug, info, warn or error")
 	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(start.LogLevels, cobra.ShellCompDirectiveNoFileComp))
-	setFlagHelpGroup(cmd, inputGroup, "format", "schema", "fill-short")
+	setFlagHelpGroup(cmd, inputGroup, "format")
 	setFlagHelpGroup(cmd, serverGroup, "log-level")
 	return cmd
 }

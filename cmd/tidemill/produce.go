@@ -24,11 +24,11 @@ const formatHelp = "one of " + file.FormatNames + " (default: by the file's name
 
 func newProduceCommand(a *app) *cobra.Command {
 	var (
-		o              ingest.Options
-		cfg            = &o.Config
-		kafka          kafkaFlags
-		schema, format string
-		check          bool
+		o      ingest.Options
+		cfg    = &o.Config
+		kafka  kafkaFlags
+		format string
+		check  bool
 	)
 	cmd := &cobra.Command{
 		Use:   "produce TOPIC FILE…",
@@ -74,11 +74,6 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 			cfg.Read.Format = file.Format(format)
 
 			if check {
-				if schema != "" {
-					if cfg.Read.Columns, err = input.ReadSchema(schema); err != nil {
-						return err
-					}
-				}
 				return a.previewFileParsing(cmd.Context(), given, cfg.Read)
 			}
 			cfg.Topic = given[0]
@@ -89,11 +84,6 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 				cfg.Stdin = a.in
 			} else if cfg.Files, err = input.ExpandPaths(given[1:]); err != nil {
 				return err
-			}
-			if schema != "" {
-				if cfg.Read.Columns, err = input.ReadSchema(schema); err != nil {
-					return err
-				}
 			}
 			o.Target.StreamWait = connect.DialTimeout
 			if cmd.Flags().Changed("timeout") {
@@ -118,10 +108,8 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	fl.IntVar(&cfg.Partitions, "partitions", 0, "partitions if the topic has to be created (default 1; tidemill topic adds partitions to an existing one)")
 	fl.StringVar(&cfg.KeyColumn, "key", "", "column to partition by (default: round robin)")
 	fl.Float64Var(&cfg.Rate, "rate", 0, "rows per second (default: as fast as the stream takes them)")
-	fl.StringVar(&schema, "schema", "", "file of column types, one NAME: TYPE per line")
 	fl.StringVar(&format, "format", "", formatHelp)
 	addTextLayoutFlags(cmd, &cfg.Read)
-	fl.BoolVar(&cfg.Read.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
 	fl.StringVar(&cfg.ID, "id", "", "identity of the input, used to resume and to skip duplicates (default: a hash of the content)")
 	fl.StringVar(&o.DeadLetter, "dead-letter", "", "append malformed rows to this file as JSON lines, and continue")
 	fl.DurationVar(&cfg.Timeout, "timeout", time.Minute, "how long to wait for an unresponsive stream; 0 waits forever")
@@ -130,7 +118,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	fl.IntVar(&cfg.BatchRows, "batch", 0, "maximum rows per append (default 4096)")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(strings.Split(file.FormatNames, ", "), cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("key", cobra.NoFileCompletions)
-	setFlagHelpGroup(cmd, inputGroup, "format", "schema", "fill-short")
+	setFlagHelpGroup(cmd, inputGroup, "format")
 	setFlagHelpGroup(cmd, serverGroup, "server")
 	setFlagHelpGroup(cmd, kafkaGroup, "kafka-replicas")
 	return cmd

@@ -13,8 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
-	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
-	"github.com/tidemill/tidemill/internal/stream/source/file/workbook"
 )
 
 // serveStartupInfo is the output that `tidemill serve` prints once it listens.
@@ -28,6 +26,7 @@ type serveStartupInfo struct {
 func newServeCommand(a *app) *cobra.Command {
 	f := start.Options{Node: node.Config{Gossip: "-", Stream: "-"}}
 	var join []string
+	var read file.Options
 	cmd := &cobra.Command{
 		Use:   "serve FILE",
 		Short: "Serve an exported model, without a cluster",
@@ -46,12 +45,13 @@ the files in --join, which are read once, or else from the requests.`,
 			if err != nil {
 				return err
 			}
-			files, err := joinfiles.Parse(join, &file.Options{Parquet: parquet.Open, Workbook: workbook.CSV})
+			files, err := joinfiles.Parse(join, &read)
 			if err != nil {
 				return err
 			}
 			defer files.Close()
 			return node.ServeExportedModel(cmd.Context(), cfg, given[0], files.ForExport, func(v tidemill.Version, at node.Info) error {
+				a.console().NoteAll(files.Notes)
 				return a.printResult(serveStartupInfo{v.Model, v.Number, at.GRPC, at.HTTP}, func(w io.Writer) {
 					fmt.Fprintf(w, "version %d of model %s serves: HTTP %s, gRPC %s\n", v.Number, v.Model, cmp.Or(at.HTTP, "off"), cmp.Or(at.GRPC, "off"))
 				})
@@ -59,6 +59,7 @@ the files in --join, which are read once, or else from the requests.`,
 		},
 	}
 	addJoinFlag(cmd, &join, joinTopicHelp)
+	addNotationFlags(cmd, &read)
 	addServingFlags(cmd, &f)
 	addTLSFlags(cmd, &f.Node.Security)
 	return cmd

@@ -6,23 +6,39 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
 	"github.com/tidemill/tidemill/internal/stream/source/file/workbook"
 )
 
-// addTextLayoutFlags adds the flags that override the detected layout of text files.
+// addTextLayoutFlags adds the flags that override the detected layout of text files. It sets cmd.PreRunE, which reads --schema.
 func addTextLayoutFlags(cmd *cobra.Command, o *file.Options) {
+	addNotationFlags(cmd, o)
 	fl := cmd.Flags()
-	o.Workbook, o.Parquet = workbook.CSV, parquet.Open
 	fl.StringVar(&o.Sheet, "sheet", "", "sheet of an Excel workbook (default the first one with a table)")
 	fl.BoolVar(&o.NoHeader, "no-header", false, "the first line of csv and tsv is data; columns are named c0, c1, …")
+	schema := fl.String("schema", "", "file of column types, one NAME: TYPE per line")
+	setFlagHelpGroup(cmd, inputGroup, "sheet", "no-header", "schema")
+	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
+		if *schema != "" {
+			o.Columns, err = input.ReadSchema(*schema)
+		}
+		return err
+	}
+}
+
+// addNotationFlags adds the layout flags that also apply to the files in --join.
+func addNotationFlags(cmd *cobra.Command, o *file.Options) {
+	fl := cmd.Flags()
+	o.Workbook, o.Parquet = workbook.CSV, parquet.Open
 	fl.BoolVar(&o.Header, "header", false, "always treat the first line of csv and tsv as the header")
 	fl.StringSliceVar(&o.Missing, "missing", nil, "words in csv and tsv that mean a missing value in any column, such as NA,?")
 	fl.StringVar(&o.Encoding, "encoding", "", "encoding of a text file, such as iso-8859-2 or shift_jis (default: detected)")
 	fl.Var(decimalSeparatorFlag{&o.Decimal}, "decimal", "decimal mark of csv and tsv, point or comma (default: detected per column)")
 	fl.Var(dateOrderFlag{&o.Dates}, "dates", "order of dates such as 01/02/2024: dmy (1 February) or mdy (default: detected per column)")
-	setFlagHelpGroup(cmd, inputGroup, "sheet", "no-header", "header", "missing", "encoding", "decimal", "dates")
+	fl.BoolVar(&o.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
+	setFlagHelpGroup(cmd, inputGroup, "fill-short", "header", "missing", "encoding", "decimal", "dates")
 	_ = cmd.RegisterFlagCompletionFunc("decimal", cobra.FixedCompletions([]string{"point", "comma"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("dates", cobra.FixedCompletions([]string{string(file.DayFirst), string(file.MonthFirst)}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("encoding", cobra.NoFileCompletions)

@@ -15,6 +15,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/tableload"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
@@ -43,7 +44,7 @@ func open(t *testing.T, label string, files ...string) *tableload.Table {
 func ints(t *testing.T, table *tableload.Table, column string) []int64 {
 	t.Helper()
 	var out []int64
-	err := table.Each(t.Context(), 0, nil, func(rec arrow.RecordBatch) error {
+	err := table.Set().Scan(t.Context(), func(rec arrow.RecordBatch) error {
 		out = append(out, rec.Column(rec.Schema().FieldIndices(column)[0]).(*array.Int64).Int64Values()...)
 		return nil
 	})
@@ -189,8 +190,8 @@ func TestOrder(t *testing.T) {
 				label = "income"
 			}
 			table := open(t, label, write(t, "t.csv", text))
-			if table.Shuffled != tt.shuffled || table.Order.Time != tt.sorted {
-				t.Errorf("shuffled %v, %+v", table.Shuffled, table.Order)
+			if table.Shuffled != tt.shuffled || table.SortedBy != tt.sorted {
+				t.Errorf("shuffled %v, %+v", table.Shuffled, table.Notes)
 			}
 			if got := ints(t, table, "income"); len(got) != len(all) {
 				t.Errorf("%d rows of %d", len(got), len(all))
@@ -213,7 +214,7 @@ func TestSortingKeepsCorrectionsLast(t *testing.T) {
 		for n := range 120 { // the months come twice
 			text += fmt.Sprintf("%s,%d,%d\n", time.Date(2020, time.Month(1+n%60), 1, 0, 0, 0, 0, time.UTC).Format(layout), n, n*37%101)
 		}
-		table, err := tableload.Open(t.Context(), tableload.Config{Files: []string{write(t, "t.csv", text)}, Label: "sold", InTime: true, Delay: 28 * 24 * time.Hour})
+		table, err := tableload.Open(t.Context(), tableload.Config{Files: []string{write(t, "t.csv", text)}, Job: &tidemill.Spec{Label: tidemill.LabelSpec{Column: "sold", Delay: tidemill.Delay{Time: 28 * 24 * time.Hour}}}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -18,7 +19,7 @@ import (
 
 // Replay predicts rows that are consecutive events. Unlike Predict, it computes the windowed aggregates that the rows
 // lack, each from the rows before it. The windows start empty in each call: begin one window before the first row of
-// interest.
+// interest. Rows that are not in time order are replayed by time, and the results keep the order of the arguments.
 //
 // A model with anomalies, of edition 5 or later, counts each row before it scores the next, and so finds bursts. Rows that begin with
 // the job's first rows get the job's scores.
@@ -38,7 +39,7 @@ func (m *Model) replayThroughWindows(ctx context.Context, rows []Row, quantiles 
 			return nil, err
 		}
 		defer batch.Release()
-		return m.replayCounts(batch)
+		return m.replayCounts(ctx, batch)
 	}
 	if err := m.addReplayedWindows(ctx, columns, len(rows)); err != nil {
 		return nil, err
@@ -56,7 +57,7 @@ func (m *Model) addReplayedWindows(ctx context.Context, columns map[string][]any
 		return err
 	}
 	defer batch.Release()
-	table := evaluator.Table{Name: "the input", Schema: batch.Schema(), Scan: func(_ context.Context, f evaluator.RowVisitor) error { return f(batch) }}
+	table := rowset.OfBatch("the input", batch)
 	r := evaluator.Replay{Spec: m.spec, Schema: m.schema}
 	return r.ReplayAllTableRows(ctx, table, func(with arrow.RecordBatch) error {
 		for c, f := range with.Schema().Fields() {
@@ -70,8 +71,17 @@ func (m *Model) addReplayedWindows(ctx context.Context, columns map[string][]any
 }
 
 // replayCounts implements Replay for a model with incidents.
-func (m *Model) replayCounts(batch arrow.RecordBatch) (out [][]float64, err error) {
-	scores, err := scan.NewReplay(m.counts).Add(batch)
+func (m *Model) replayCounts(ctx context.Context, batch arrow.RecordBatch) (out [][]float64, err error) {
+	table := rowset.OfBatch("the input", batch)
+	order, _, err := table.TimeOrder(ctx, m.spec)
+	if err != nil {
+		return nil, err
+	}
+	var scores []scan.Score
+	err = rowset.ComputeInOrder(ctx, table, order, scan.NewReplay(m.counts).Add, func(_ arrow.RecordBatch, all []scan.Score) error {
+		scores = all
+		return nil
+	})
 	if err != nil {
 		return nil, err
 	}

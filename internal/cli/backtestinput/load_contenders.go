@@ -48,7 +48,7 @@ func (in *resolver) contender(ctx context.Context, name string) (*backtest.Conte
 		}
 		err = modelkind.CheckReadableModel(data)
 		if err == nil {
-			if err := in.noteJoinsOfExport(ctx, data); err != nil {
+			if err := in.rememberExport(ctx, data); err != nil {
 				return nil, fmt.Errorf("%s: %w", name, err)
 			}
 			o := in.Import
@@ -76,8 +76,8 @@ func (in *resolver) contender(ctx context.Context, name string) (*backtest.Conte
 	return c, attachGraphAndModelFiles(c, text, name)
 }
 
-// noteJoinsOfExport sets in.joinedExport if data is an exported model with joins.
-func (in *resolver) noteJoinsOfExport(ctx context.Context, data []byte) error {
+// rememberExport sets in.exportedJob if data is an exported model, and in.joinedExport if that has joins.
+func (in *resolver) rememberExport(ctx context.Context, data []byte) error {
 	if modelkind.Of(data) != modelkind.Exported {
 		return nil
 	}
@@ -86,6 +86,7 @@ func (in *resolver) noteJoinsOfExport(ctx context.Context, data []byte) error {
 		return err
 	}
 	defer f.Close()
+	in.exportedJob = &f.Spec
 	if len(f.Spec.Stream.Lookups) > 0 {
 		in.joinedExport = f
 	}

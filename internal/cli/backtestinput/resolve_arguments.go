@@ -6,17 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/joinfiles"
+	"github.com/tidemill/tidemill/internal/cli/tableload"
 	"github.com/tidemill/tidemill/internal/compute/foreign"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/rowset"
@@ -63,6 +63,7 @@ type resolver struct {
 	stream       source.Stream
 	closers      []func()
 	joinedExport *exported.File // a contender whose joins apply unless a statement has its own; may be nil
+	exportedJob  *tidemill.Spec // the job of a contender that is an exported model; may be nil
 }
 
 func (in *resolver) close() {
@@ -115,31 +116,33 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 	case joined == nil && in.Labels != "":
 		return tidemill.Invalid("--labels is for a statement with a label join, and no JOB is one", "leave it out")
 	case first != nil && first.Stream.Kafka != nil && (rows == "" || rows == first.Stream.Topic && !input.IsFileArgument(rows)):
-		cfg.Rows, err = in.kafkaTopicSource(ctx, first.SpecBeforeDefaults())
+		cfg.Rows, cfg.Appended, err = in.kafkaTopicSource(ctx, first.SpecBeforeDefaults())
 	case rows == "":
-		cfg.Rows, err = in.streamTopicSource(ctx, first.Stream)
+		cfg.Rows, cfg.Appended, err = in.streamTopicSource(ctx, first.Stream)
+	case input.IsFileArgument(rows):
+		err = in.readEvents(ctx, rows, first, cfg)
 	default:
-		cfg.Rows, err = in.fileOrTopicRowSource(ctx, rows, file.Format(in.Format))
+		cfg.Rows, cfg.Appended, err = in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: rows})
 	}
 	switch {
 	case err != nil || joined == nil:
 	case in.Labels != "":
-		cfg.Labels, err = in.fileOrTopicRowSource(ctx, in.Labels, "")
+		cfg.Labels, err = in.readLabels(ctx)
 	case joined.Join.Labels == joined.Join.Rows:
 		cfg.Labels = cfg.Rows
 	default:
-		if cfg.Labels, err = in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: joined.Join.Labels}); err != nil {
+		if cfg.Labels, _, err = in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: joined.Join.Labels}); err != nil {
 			err = fmt.Errorf("the labels of %s (--labels names a file with them): %w", joined.Name, err)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	return in.joinTables(cfg)
+	return in.joinTables(ctx, cfg)
 }
 
-// joinTables gives the rows the columns of the jobs' tables. These are read once the columns of the rows are known.
-func (in *resolver) joinTables(cfg *backtest.Config) error {
+// joinTables gives the rows the columns of the jobs' tables.
+func (in *resolver) joinTables(ctx context.Context, cfg *backtest.Config) error {
 	files, err := joinfiles.Parse(in.Join, &in.Read)
 	if err != nil {
 		return err
@@ -149,7 +152,6 @@ func (in *resolver) joinTables(cfg *backtest.Config) error {
 		statements []*sql.Rows
 		specs      []*tidemill.Spec
 		join       *joinfiles.Join
-		read       bool
 	)
 	for _, c := range cfg.Contenders {
 		if c.Pipe != nil {
@@ -160,23 +162,19 @@ func (in *resolver) joinTables(cfg *backtest.Config) error {
 			files.EventTime = cmp.Or(cfg.Time, files.EventTime, s.Time.Column)
 		}
 	}
-	cfg.Rows = cfg.Rows.Map(func(ctx context.Context, rows arrow.RecordBatch) (_ arrow.RecordBatch, err error) {
-		if !read {
-			read = true
-			if f := in.joinedExport; f != nil && len(statements) == 0 {
-				join, err = files.ForModel(ctx, &f.Spec, lookup.ValueColumns(f.Spec.Stream.Lookups), rows.Schema(), joinfiles.TypesIn(f.Schema))
-			} else {
-				join, err = files.ForJobs(ctx, statements, specs, rowset.OfBatch(cfg.Rows.Name, rows))
-			}
-			if err != nil {
-				return nil, err
-			}
-			for _, note := range files.Notes {
-				in.Console.Notef("%s", note)
-			}
-		}
-		return join.Apply(rows)
-	})
+	if f := in.joinedExport; f != nil && len(statements) == 0 {
+		join, err = files.ForModel(ctx, &f.Spec, lookup.ValueColumns(f.Spec.Stream.Lookups), cfg.Rows.Schema, joinfiles.TypesIn(f.Schema))
+	} else {
+		join, err = files.ForJobs(ctx, statements, specs, cfg.Rows)
+	}
+	if err == nil {
+		err = files.Check(ctx, join, cfg.Rows)
+	}
+	if err != nil {
+		return err
+	}
+	in.Console.NoteAll(files.Notes)
+	cfg.Rows = join.Rows(cfg.Rows)
 	return nil
 }
 
@@ -195,6 +193,9 @@ func (in *resolver) lastArgIsRowSource(ctx context.Context, name string) (bool, 
 		}
 		return sql.IsInsert(text), err // a pipe is named after the topic that it fills
 	}
+	if info, err := os.Stat(name); err == nil && info.IsDir() {
+		return true, nil
+	}
 	if _, unknown := file.FormatFromExtension(name); isJobFile(name) || unknown != nil && in.Format == "" && !file.IsLog(name) {
 		return false, nil
 	}
@@ -208,38 +209,71 @@ func (in *resolver) lastArgIsRowSource(ctx context.Context, name string) (bool, 
 	return err != nil, nil
 }
 
-// fileOrTopicRowSource returns the rows of a file, or of a topic of the cluster.
-func (in *resolver) fileOrTopicRowSource(ctx context.Context, name string, format file.Format) (*backtest.Source, error) {
-	if !input.IsFileArgument(name) {
-		return in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: name})
+// readEvents sets the rows of cfg to those of a file. first is the first job, or nil if all contenders are model files.
+func (in *resolver) readEvents(ctx context.Context, name string, first *backtest.Contender, cfg *backtest.Config) error {
+	files := tableload.Config{Files: []string{name}, Read: in.Read, Label: in.Import.Label, Job: in.exportedJob, Joined: len(in.Join) > 0}
+	files.Read.Format = file.Format(in.Format)
+	if first != nil {
+		files.Job = first.SpecBeforeDefaults()
 	}
-	opts := in.Read
-	opts.Format = format
-	return backtest.File(name, opts, func(warning string) { in.Console.Notef("%s: %s", name, warning) }), input.Check([]string{name})
+	table, err := in.readTable(ctx, files)
+	if err != nil {
+		return err
+	}
+	cfg.Rows = table.Set()
+	if job := table.JobWithTime(); cfg.Rows.HasTimeOf(job) {
+		cfg.InferredTime = job
+	}
+	return nil
+}
+
+// readLabels returns the rows of the file or topic in --labels.
+func (in *resolver) readLabels(ctx context.Context) (rowset.Set, error) {
+	if !input.IsFileArgument(in.Labels) {
+		labels, _, err := in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: in.Labels})
+		return labels, err
+	}
+	files := tableload.Config{Files: []string{in.Labels}, Read: in.Read, KeepOrder: true}
+	files.Read.Columns = nil // --schema describes the events
+	table, err := in.readTable(ctx, files)
+	if err != nil {
+		return rowset.Set{}, err
+	}
+	return table.Set(), nil
+}
+
+// readTable reads files, and prints the notes on them.
+func (in *resolver) readTable(ctx context.Context, files tableload.Config) (*tableload.Table, error) {
+	table, err := tableload.Read(ctx, files)
+	if err == nil {
+		in.closers = append(in.closers, table.Close)
+		in.Console.NoteAll(table.Notes)
+	}
+	return table, err
 }
 
 // kafkaTopicSource returns the rows of a job's topic in Kafka.
-func (in *resolver) kafkaTopicSource(ctx context.Context, job *tidemill.Spec) (*backtest.Source, error) {
+func (in *resolver) kafkaTopicSource(ctx context.Context, job *tidemill.Spec) (rowset.Set, backtest.AppendCounter, error) {
 	topic, disconnect, err := in.Target.OpenKafkaTopic(ctx, in.Console, job)
 	if err != nil {
-		return nil, err
+		return rowset.Set{}, nil, err
 	}
 	in.closers = append(in.closers, disconnect)
 	return backtest.TopicSource(ctx, topic)
 }
 
 // streamTopicSource returns the rows of a topic in the cluster's stream.
-func (in *resolver) streamTopicSource(ctx context.Context, s *tidemill.StreamSpec) (*backtest.Source, error) {
+func (in *resolver) streamTopicSource(ctx context.Context, s *tidemill.StreamSpec) (rowset.Set, backtest.AppendCounter, error) {
 	stream, err := in.openStream(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("read topic %s (to replay a file, name it as the last argument): %w", s.Topic, err)
+		return rowset.Set{}, nil, fmt.Errorf("read topic %s (to replay a file, name it as the last argument): %w", s.Topic, err)
 	}
 	topic, err := stream.Open(ctx, s.Topic)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		return nil, &tidemill.InputError{What: err.Error(), Remedy: "name a file or a topic with labelled rows"}
+		return rowset.Set{}, nil, &tidemill.InputError{What: err.Error(), Remedy: "name a file or a topic with labelled rows"}
 	}
 	if err != nil {
-		return nil, err
+		return rowset.Set{}, nil, err
 	}
 	in.closers = append(in.closers, func() { _ = topic.Close() })
 	return backtest.TopicSource(ctx, topic)

@@ -17,6 +17,13 @@ type Console struct {
 	Width int
 }
 
+// NoteAll passes each of the notes to c.Note.
+func (c Console) NoteAll(notes []string) {
+	for _, note := range notes {
+		c.Notef("%s", note)
+	}
+}
+
 // Notef formats a message and passes it to c.Note.
 func (c Console) Notef(format string, args ...any) {
 	if c.Note != nil {

@@ -27,9 +27,9 @@ const sampleRows, sampleBytes = 200_000, 64 << 20
 
 // completeJob gives a job the columns and settings that a submit would infer from the rows. text is the job's YAML. It returns
 // notes for the user.
-func completeJob(ctx context.Context, doc *spec.Document, text []byte, l *partitionedRows) (notes []string, err error) {
+func completeJob(ctx context.Context, doc *spec.Document, text []byte, l *jobInput) (notes []string, err error) {
 	if !doc.Open() && !mayGetSeries(doc) {
-		return inferSettings(doc, l)
+		return inferSettings(ctx, doc, l)
 	}
 	job, err := submitOffline(ctx, doc, text, l)
 	switch {
@@ -51,7 +51,7 @@ func completeJob(ctx context.Context, doc *spec.Document, text []byte, l *partit
 	if job != nil && !doc.Open() {
 		doc.Change(func(s *tidemill.Spec) { s.Series.Anchor = job.Series.Anchor })
 	}
-	more, err := inferSettings(doc, l)
+	more, err := inferSettings(ctx, doc, l)
 	return append(notes, more...), err
 }
 
@@ -61,7 +61,7 @@ func mayGetSeries(doc *spec.Document) bool {
 }
 
 // submitOffline returns the spec that a submit would make of a job, if its topic held the rows.
-func submitOffline(ctx context.Context, doc *spec.Document, text []byte, l *partitionedRows) (*tidemill.Spec, error) {
+func submitOffline(ctx context.Context, doc *spec.Document, text []byte, l *jobInput) (*tidemill.Spec, error) {
 	store, err := snapshot.OpenBucket(ctx, "mem://")
 	if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func submitOffline(ctx context.Context, doc *spec.Document, text []byte, l *part
 		}
 	}
 	topic := l.topic
-	if topic == nil {
+	if topic == nil || l.join != nil {
 		stream := mem.New(mem.Config{})
 		defer stream.Close()
 		if topic, err = copyFirstRows(ctx, stream, l); err != nil {
@@ -93,13 +93,13 @@ func submitOffline(ctx context.Context, doc *spec.Document, text []byte, l *part
 }
 
 // copyFirstRows returns a new topic with the first rows of a file.
-func copyFirstRows(ctx context.Context, stream source.Stream, l *partitionedRows) (source.Topic, error) {
-	topic, err := stream.Create(ctx, "sample", 1, l.schema)
+func copyFirstRows(ctx context.Context, stream source.Stream, l *jobInput) (source.Topic, error) {
+	topic, err := stream.Create(ctx, "sample", 1, l.Schema)
 	if err != nil {
 		return nil, err
 	}
 	size := 0
-	readErr := l.first(sampleRows, func(batch arrow.RecordBatch) {
+	readErr := l.sampler(ctx, false)(sampleRows, func(batch arrow.RecordBatch) {
 		for _, part := range rows.Split(batch, rows.MaxAppend) {
 			if err == nil && size < sampleBytes {
 				size += rows.Size(part)
@@ -111,10 +111,10 @@ func copyFirstRows(ctx context.Context, stream source.Stream, l *partitionedRows
 }
 
 // inferSettings completes the settings that windowed aggregates depend on, as a submit does. It returns notes for the user.
-func inferSettings(doc *spec.Document, l *partitionedRows) (notes []string, err error) {
+func inferSettings(ctx context.Context, doc *spec.Document, l *jobInput) (notes []string, err error) {
 	overLabel := func(m tidemill.MemorySpec) bool { return windowed.DependsOnLabel(doc.Spec, &m) }
 	if autospec.NeedsLabelInference(doc) && slices.ContainsFunc(doc.Spec.Columns, overLabel) {
-		what, err := autospec.InferLabelType(doc, l.schema, l.sample)
+		what, err := autospec.InferLabelType(doc, l.Schema, l.sampler(ctx, true))
 		if err != nil {
 			return nil, err
 		}
@@ -124,7 +124,7 @@ func inferSettings(doc *spec.Document, l *partitionedRows) (notes []string, err 
 	}
 	if s := doc.Spec; edition.UpdatedRows.In(s.Rules) && !doc.Says("updates") && s.Remembers() && s.Time.Column != "" {
 		var note string
-		if s.Updates, note, err = updates.InferSettings(s, l.schema, l.first); note != "" {
+		if s.Updates, note, err = updates.InferSettings(s, l.Schema, l.sampler(ctx, false)); note != "" {
 			notes = append(notes, note)
 		}
 	}

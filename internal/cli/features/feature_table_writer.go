@@ -22,7 +22,6 @@ type tableWriter struct {
 	computed *expr.Columns
 	maker    *expr.Maker
 	table    file.Writer
-	log      *partitionedRows
 	maxPages int
 	now      time.Time
 	out      Result
@@ -31,8 +30,8 @@ type tableWriter struct {
 	future   string
 }
 
-// add writes a batch of partition p whose first row has the offset first.
-func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.RecordBatch) error {
+// add writes a batch of partition p that follows the given number of rows.
+func (t *tableWriter) add(p *partition, before int64, pages *windowed.Pages, rows arrow.RecordBatch) error {
 	excluded := t.plan.RowsFailingCondition(rows)
 	t.out.Excluded += int64(len(excluded))
 	rows = feature.DropRows(rows, excluded)
@@ -46,12 +45,12 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 		if ms > soon {
 			t.out.Future++
 			if t.future == "" {
-				t.future = t.log.place(p, first+rowIndexBeforeRemoval(excluded, i))
+				t.future = p.place(before, rowIndexBeforeRemoval(excluded, i))
 			}
 		}
 	}
-	if t.log.truncated[p] && earliest != feature.NoTime {
-		t.log.truncated[p] = false
+	if p.truncated && earliest != feature.NoTime {
+		p.truncated = false
 		whole := time.UnixMilli(earliest).Add(t.plan.Longest()).UTC()
 		if t.out.WholeFrom == nil || whole.After(*t.out.WholeFrom) {
 			t.out.WholeFrom = &whole
@@ -59,7 +58,7 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 	}
 	bad := t.plan.Check(rows)
 	if len(bad) > 0 && t.untimed == "" {
-		t.untimed = t.log.place(p, first+rowIndexBeforeRemoval(excluded, bad[0].Row))
+		t.untimed = p.place(before, rowIndexBeforeRemoval(excluded, bad[0].Row))
 	}
 	t.out.Untimed += int64(len(bad))
 	timed := feature.DropRows(rows, bad)

@@ -18,7 +18,6 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
@@ -104,9 +103,9 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 			o.Input = statement.Topic
 		}
 	}
-	var l *partitionedRows
-	if _, err := file.FormatFromExtension(o.Input); err == nil || o.Read.Format != "" || strings.ContainsAny(o.Input, `/\`) || file.IsLog(o.Input) {
-		l, err = openFileRows(ctx, o.Input, o.Output, doc.Spec, o.Read)
+	var l *jobInput
+	if _, err := file.FormatFromExtension(o.Input); err == nil || o.Read.Format != "" || strings.ContainsAny(o.Input, `/\*`) || file.IsLog(o.Input) {
+		l, err = openFileRows(ctx, &o, doc)
 		if err != nil {
 			return nil, err
 		}
@@ -114,54 +113,45 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	defer l.close()
-	events := rowset.Set{Name: l.name, Schema: l.schema, Scan: func(_ context.Context, f rowset.Visitor) (failed error) {
-		err := l.first(sampleRows, func(batch arrow.RecordBatch) {
-			if failed == nil {
-				failed = f(batch)
-			}
-		})
-		return errors.Join(failed, err)
-	}}
-	join, notes, err := readJoins(ctx, &o, statement, doc.Spec, events)
+	join, notes, err := readJoins(ctx, &o, statement, doc.Spec, l.Set)
 	if err != nil {
 		return nil, err
 	}
 	var joined []string
 	if join != nil {
-		joined = colname.ListFromSchema(join.Schema)[l.schema.NumFields():]
-		l.addJoin(join)
+		joined = colname.ListFromSchema(join.Schema)[l.Schema.NumFields():]
+		l.join, l.Set = join, join.Rows(l.Set)
 	}
 	inferred, err := completeJob(ctx, doc, data, l)
 	if err != nil {
 		return nil, err
 	}
-	l.orderFor(doc.Spec)
-	if err := l.addZeroRows(doc.Spec); err != nil {
+	if err := l.preparePartitions(doc.Spec); err != nil {
 		return nil, err
 	}
 	out, err := writeFeatureTable(ctx, &o, doc, l, to)
 	if err == nil {
-		out.Made, out.Notes = slices.Insert(out.Made, 0, joined...), slices.Concat(notes, inferred, out.Notes)
+		out.Made, out.Notes = slices.Insert(out.Made, 0, joined...), slices.Concat(l.notes, notes, inferred, out.Notes)
 	}
 	return out, err
 }
 
 // writeFeatureTable writes the rows of l to o.Output. An existing file is replaced only once the new table is complete.
-func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *partitionedRows, format file.Format) (_ *Result, err error) {
+func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *jobInput, format file.Format) (_ *Result, err error) {
 	output := o.Output
-	made, err := doc.Columns(l.schema)
+	made, err := doc.Columns(l.Schema)
 	if err != nil {
 		return nil, err
 	}
-	plan, err := windowed.Compile(doc.Spec, l.schema, doc.Place)
+	plan, err := windowed.Compile(doc.Spec, l.Schema, doc.Place)
 	if err != nil {
 		return nil, err
 	}
-	spread := plan.Spread(l.name)
-	spread.Grown = l.grown
-	if l.partitions > 1 { // sample every partition, to detect keys spread over partitions before reading the first one in full
+	spread := plan.Spread(l.Name)
+	spread.Grown = len(l.info.Former) > 0
+	if len(l.partitions) > 1 { // sample every partition, to detect keys spread over partitions before reading the first one in full
 		for p := range l.partitions {
-			if err := l.read(ctx, p, input.ChunkRows, func(_ int64, rows arrow.RecordBatch) error { return spread.See(p, rows) }); err != nil {
+			if err := l.partitions[p].Head(input.ChunkRows).Scan(ctx, func(rows arrow.RecordBatch) error { return spread.See(p, rows) }); err != nil {
 				return nil, err
 			}
 		}
@@ -182,20 +172,22 @@ func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *p
 	if err != nil {
 		return nil, err
 	}
-	t := tableWriter{plan: plan, computed: made, maker: made.NewMaker(), table: w, log: l, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
+	t := tableWriter{plan: plan, computed: made, maker: made.NewMaker(), table: w, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
 	t.out.Made = slices.DeleteFunc(t.out.Made, func(name string) bool { return name == feature.CopiesColumn })
 	bar := o.Console.NewBar()
 	defer bar.Done()
 	for p := range l.partitions {
 		pages := plan.Pages()
-		err := l.read(ctx, p, 1<<62, func(first int64, rows arrow.RecordBatch) error {
+		var read int64
+		err := l.partitions[p].Scan(ctx, func(rows arrow.RecordBatch) error {
 			bar.Show(-1, fmt.Sprintf("%s rows", display.Count(t.out.Rows)))
-			if l.partitions > 1 {
+			if len(l.partitions) > 1 {
 				if err := spread.See(p, rows); err != nil {
 					return err
 				}
 			}
-			return t.add(p, first, pages, rows)
+			read += rows.NumRows()
+			return t.add(&l.partitions[p], read-rows.NumRows(), pages, rows)
 		})
 		if err != nil {
 			return nil, err

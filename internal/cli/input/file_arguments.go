@@ -50,6 +50,27 @@ func ExpandPaths(given []string) ([]string, error) {
 	return all, nil
 }
 
+// FindTables returns the result of ExpandPaths, if it passes Check.
+func FindTables(given ...string) ([]string, error) {
+	files, err := ExpandPaths(given)
+	if err != nil {
+		return nil, err
+	}
+	return files, Check(files)
+}
+
+// CheckNotInput returns an error if the path in --output is one of the files that the arguments name.
+func CheckNotInput(output string, given ...string) error {
+	files, err := ExpandPaths(given)
+	out, missing := os.Stat(output)
+	for _, name := range files {
+		if in, err := os.Stat(name); missing == nil && err == nil && os.SameFile(in, out) {
+			return tidemill.Invalid("--output would replace the input %s", "name another file", name)
+		}
+	}
+	return err
+}
+
 // tableFilesIn returns the files below dir whose names imply a table format. It skips empty files, and names that begin with
 // ".", "_" or "~$".
 func tableFilesIn(dir string) (all []string, err error) {

@@ -21,6 +21,7 @@ type JobFromFlags struct {
 	Ignore []string
 	From   string // value of stream.from; empty for the default
 	Delay  LabelDelayFlag
+	Time   string // value of time.column
 	Zone   string // value of time.zone
 	// FillZeros stands for series.missing: zero.
 	FillZeros bool
@@ -62,6 +63,8 @@ func (j *JobFromFlags) Check() (err error) {
 	switch {
 	case j.FillZeros && j.Delay.Time <= 0:
 		return tidemill.Invalid("--fill-zeros describes the series of a forecast", "state how far ahead to forecast, such as --delay 7d")
+	case j.Time != "" && j.Time == j.Label:
+		return tidemill.Invalid("--time and --label both name column %q", "give --time the column with the time of the events", j.Time)
 	case j.Recommend != "":
 		return j.checkRecommend()
 	case j.NeedsLabel() && (len(j.By) > 0 || j.Alerts != ""):
@@ -110,7 +113,7 @@ func (j *JobFromFlags) YAML() []byte {
 func (j *JobFromFlags) Spec() *tidemill.Spec {
 	s := &tidemill.Spec{
 		Model: j.Model, Stream: tidemill.StreamSpec{Topic: j.Topic, From: j.From}, Ignore: j.Ignore,
-		Label: tidemill.LabelSpec{Column: j.Label, Type: j.Task, Delay: j.Delay.Delay}, Time: tidemill.TimeSpec{Zone: j.Zone},
+		Label: tidemill.LabelSpec{Column: j.Label, Type: j.Task, Delay: j.Delay.Delay}, Time: tidemill.TimeSpec{Column: j.Time, Zone: j.Zone},
 	}
 	if j.FillZeros {
 		s.Series.Missing = tidemill.MissingIsZero

@@ -50,18 +50,6 @@ func (j *Join) Apply(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	return joined, err
 }
 
-// Before returns a function that passes rows with the joined columns to f.
-func (j *Join) Before(f func(arrow.RecordBatch) error) func(arrow.RecordBatch) error {
-	return func(rows arrow.RecordBatch) error {
-		joined, err := j.Apply(rows)
-		if err != nil {
-			return err
-		}
-		defer joined.Release()
-		return f(joined)
-	}
-}
-
 // Survey returns a Survey of the joins.
 func (j *Join) Survey() *lookup.Survey { return lookup.NewSurvey(j.Lookups, j.Tables, j.events) }
 
@@ -217,10 +205,7 @@ func identifiesRows(ctx context.Context, f *File, columns []string) (bool, error
 	for _, field := range f.Table.Schema().Fields() {
 		def.Columns = append(def.Columns, field.Name)
 	}
-	t, err := lookup.NewTable(def, f.Table.Schema())
-	if err == nil {
-		err = f.Table.Each(ctx, 0, nil, func(rows arrow.RecordBatch) error { return t.Add(rows, lookup.Origin{}) })
-	}
+	t, err := f.buildTable(ctx, def)
 	return err == nil && t.Stats().Replaced == 0, err
 }
 

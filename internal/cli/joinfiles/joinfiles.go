@@ -25,6 +25,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/system/ram"
 )
 
 // A File is one value of --join.
@@ -49,21 +50,25 @@ type Files struct {
 	// Notes tell the user how files were read and joined.
 	Notes []string
 
-	formats file.Options // only the readers of Parquet files and workbooks
+	options file.Options
 }
 
 var clauses = regexp.MustCompile(`(?is)^(.*?)(?:\s+AS\s+("[^"]+"|\S+))?(?:\s+(ON[\s(].*|USING\s*\(.*))?$`)
 
-// Parse parses values of the form FILE [AS ALIAS] [ON CONDITION]. Of the options for the events' file, only the readers of further formats apply.
+// Parse parses values of the form FILE [AS ALIAS] [ON CONDITION]. Of the options for the events' file, those apply
+// that describe how values are written. FILE may be a folder or a pattern.
 func Parse(values []string, events *file.Options) (*Files, error) {
-	fs := &Files{formats: file.Options{Parquet: events.Parquet, Workbook: events.Workbook}}
+	fs := &Files{options: file.Options{
+		Parquet: events.Parquet, Workbook: events.Workbook, Header: events.Header, FillShort: events.FillShort,
+		Encoding: events.Encoding, Decimal: events.Decimal, Dates: events.Dates, Missing: events.Missing,
+	}}
 	for _, value := range values {
 		f := &File{Path: value}
 		if _, err := os.Stat(value); err != nil {
 			m := clauses.FindStringSubmatch(strings.TrimSpace(value))
 			f.Path, f.Alias, f.on = m[1], strings.Trim(m[2], `"`), m[3]
 		}
-		if err := input.Check([]string{f.Path}); err != nil {
+		if _, err := input.FindTables(f.Path); err != nil {
 			return nil, err
 		}
 		f.Topic = TopicName(f.Path)
@@ -78,8 +83,12 @@ func Parse(values []string, events *file.Options) (*Files, error) {
 	return fs, nil
 }
 
-// TopicName returns the name of the topic for a file: its base name without extensions.
+// TopicName returns the name of the topic for a file: its base name without extensions. A pattern such as prices/*.csv is named
+// after its folder.
 func TopicName(path string) string {
+	for strings.HasPrefix(filepath.Base(path), "*") {
+		path = filepath.Dir(path)
+	}
 	base := strings.TrimSuffix(filepath.Base(path), ".gz")
 	return jobfile.Name(strings.TrimSuffix(base, filepath.Ext(base)))
 }
@@ -98,14 +107,26 @@ func (fs *Files) read(ctx context.Context, f *File, types map[string]arrow.DataT
 	if f.Table != nil {
 		return nil
 	}
-	opts := fs.formats
+	opts := fs.options
 	opts.Types = types
-	if f.Table, err = tableload.Open(ctx, tableload.Config{Files: []string{f.Path}, Read: opts, KeepOrder: true}); err != nil {
+	f.Table, err = tableload.Open(ctx, tableload.Config{Files: []string{f.Path}, Read: opts, Joined: true, KeepOrder: true})
+	if in, ok := errors.AsType[*tidemill.InputError](err); ok && adviceForEvents.MatchString(in.Remedy) {
+		in.Remedy = "correct the file, or save it as .csv with a header or as .parquet; --header and --missing also apply to joined files"
+	}
+	if err != nil {
 		return err
 	}
-	fs.Notes = append(fs.Notes, f.Table.Warnings...)
+	for _, note := range f.Table.Notes {
+		if choice, _, ok := strings.Cut(note, "; --sheet"); ok {
+			note = choice + "; to join another sheet, save it as a file of its own"
+		}
+		fs.Notes = append(fs.Notes, note)
+	}
 	return nil
 }
+
+// adviceForEvents matches the advice of a file's reader that has no effect on a joined file.
+var adviceForEvents = regexp.MustCompile(`--no-header|--format|schema`)
 
 // fileFor returns the file that gives the table of a declared look-up, or nil.
 func (fs *Files) fileFor(l *tidemill.Lookup) *File {
@@ -171,9 +192,20 @@ func (fs *Files) load(ctx context.Context, l *tidemill.Lookup, f *File) (*lookup
 		defer follower.Stop()
 		return follower.Sync(ctx)
 	}
+	return f.buildTable(ctx, def)
+}
+
+// buildTable returns a table with the rows of a file that has been read. It fails with tables.ErrTooLarge before the memory is exhausted.
+func (f *File) buildTable(ctx context.Context, def lookup.Definition) (*lookup.Table, error) {
+	var limit tables.MemoryLimit
 	t, err := lookup.NewTable(def, f.Table.Schema())
 	if err == nil {
-		err = f.Table.Each(ctx, 0, nil, func(rows arrow.RecordBatch) error { return t.Add(rows, lookup.Origin{}) })
+		err = f.Table.Set().Scan(ctx, func(rows arrow.RecordBatch) error {
+			if err := t.Add(rows, lookup.Origin{}); err != nil {
+				return err
+			}
+			return limit.Check(f.Topic, t, ram.AvailableForHeap)
+		})
 	}
 	if in := (*tidemill.InputError)(nil); errors.As(err, &in) && in.Place.File == "" {
 		in.Place.File = f.Path

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// checkInputs rejects an unusable label or flag before anything is stored. It adds notes if the table had to be reordered.
+// checkInputs rejects an unusable label or flag before anything is stored. It leaves out the row numbers of a reordered table.
 func (l *learnRun) checkInputs() error {
 	t := l.table
 	if err := l.checkFlags(); err != nil {
@@ -22,30 +22,8 @@ func (l *learnRun) checkInputs() error {
 		}
 	}
 	l.task = cmp.Or(label.Type, tidemill.Binary)
-	if t.Order.By == "" {
-		return nil
-	}
-	order := fmt.Sprintf("the table was sorted by %q, unlike future rows", t.Order.By)
-	switch t.Order.By {
-	case t.Order.Time:
-		order = fmt.Sprintf("the table was sorted by %q, newest row first", t.Order.By)
-		if l.Table.InTime {
-			order = "the table was not in time order"
-		}
-	case l.Job.Label:
-		order = fmt.Sprintf("the table was grouped or sorted by the label %q, unlike future rows", t.Order.By)
-	}
-	switch {
-	case t.TooLarge:
-		l.notes = append(l.notes, order+"; it is too large to reorder here, so shuffle its lines or sort them by time for a better model")
-		return nil
-	case t.Shuffled:
-		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were shuffled with seed %d", order, l.Table.Seed))
-	default:
-		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were sorted by %q", order, t.Order.Time))
-	}
 	for _, c := range t.Counting {
-		if c != l.Job.Label && !slices.Contains(l.Job.By, c) && !slices.Contains(l.Job.Ignore, c) {
+		if c != l.Job.Label && c != l.Job.Time && !slices.Contains(l.Job.By, c) && !slices.Contains(l.Job.Ignore, c) {
 			l.Job.Ignore = append(l.Job.Ignore, c)
 			l.notes = append(l.notes, fmt.Sprintf("column %q only numbers the table's rows, so it is left out", c))
 		}

@@ -25,22 +25,10 @@ func (l *learnRun) readJoins(ctx context.Context) (err error) {
 	if l.join, err = l.files.Infer(ctx, l.table.Set(), l.Job.Zone); l.join == nil || err != nil {
 		return err
 	}
-	l.notes = append(l.notes, l.files.Notes...)
-	survey := l.join.Survey()
-	err = l.table.Each(ctx, 0, nil, func(rows arrow.RecordBatch) error {
-		survey.Add(rows)
-		return nil
-	})
-	if err != nil {
+	if err := l.files.Check(ctx, l.join, l.table.Set()); err != nil {
 		return err
 	}
-	for i, f := range l.files.All {
-		notes, err := survey.Findings(i)
-		if err != nil {
-			return fmt.Errorf("--join %s: %w", f.Path, err)
-		}
-		l.notes = append(l.notes, notes...)
-	}
+	l.notes = append(l.notes, l.files.Notes...)
 	for _, name := range lookup.KeyAndTimeColumns(l.join.Lookups) {
 		if !slices.Contains(l.Job.Ignore, name) && !slices.Contains(l.Job.By, name) {
 			l.Job.Ignore = append(l.Job.Ignore, name)

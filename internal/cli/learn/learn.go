@@ -17,7 +17,6 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/cli/tableload"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/text/numtext"
@@ -26,7 +25,7 @@ import (
 
 // Options describes a table to learn from, and the node to learn on.
 type Options struct {
-	// Table holds the files and the settings for reading them. Run sets its label and its task from Job.
+	// Table holds the files and the settings for reading them. Run sets its job from Job.
 	Table tableload.Config
 	// Job holds the label and the optional settings. Run chooses its topic, and its model name if that is empty.
 	Job jobfile.JobFromFlags
@@ -77,11 +76,14 @@ func Run(ctx context.Context, o Options, report func(*Result) error) error {
 	if o.Job.FillZeros {
 		o.Job.Task = cmp.Or(o.Job.Task, tidemill.Regression)
 	}
-	o.Table.Label, o.Table.Task = o.Job.Label, o.Job.Task
 	o.Table.Read.Names = slices.Concat([]string{o.Job.Label}, o.Job.Ignore, o.Job.By)
 	if !o.Job.NeedsLabel() {
 		o.Table.Read.Names, o.Job.Delay = o.Table.Read.Names[1:], jobfile.LabelDelayFlag{}
 	}
+	if o.Job.Time != "" {
+		o.Table.Read.Names = append(o.Table.Read.Names, o.Job.Time)
+	}
+	o.Table.Job, o.Table.Joined = o.Job.Spec(), len(o.Join) > 0
 	l := &learnRun{Options: o, report: report, watch: newStopwatch()}
 	if err := l.createScoreTable(); err != nil {
 		return err
@@ -96,17 +98,16 @@ func (l *learnRun) run(ctx context.Context) error {
 		return err
 	}
 	defer files.Close()
+	files.EventTime = l.Job.Time
 	b := l.Console.NewBar()
 	l.Table.Progress = func(n int64) { b.Show(-1, fmt.Sprintf("reading: %s rows", display.Count(n))) }
-	l.Table.InTime = l.Job.Delay.Time > 0 || !task.Label.In(l.Job.Spec())
-	l.Table.Delay = l.Job.Delay.Time
 	table, err := tableload.Open(ctx, l.Table)
 	b.Done()
 	if err != nil {
 		return err
 	}
 	defer table.Close()
-	l.table, l.files, l.notes = table, files, append(l.notes, table.Warnings...)
+	l.table, l.files, l.notes = table, files, append(l.notes, table.Notes...)
 	if err := l.readJoins(ctx); err != nil {
 		return err
 	}

@@ -139,6 +139,8 @@ func (l *learnRun) changedSetting(s *tidemill.Spec) string {
 	switch {
 	case s.Label.Delay != l.Job.Delay.Delay && (l.Job.Delay.Given || edition.LabelDelay.In(s.Rules)):
 		return "the label delay"
+	case l.Job.Time != "" && s.Time.Column != l.Job.Time && s.Time.Column != l.table.JobWithTime().Time.Column:
+		return "the time column"
 	case s.Time.Zone != l.Job.Zone:
 		return "the time zone"
 	case s.Series.Missing != l.Job.Spec().Series.Missing:

@@ -3,7 +3,6 @@ package learn
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -11,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
@@ -28,11 +28,8 @@ func (l *learnRun) createScoreTable() (err error) {
 	case !task.ValueCounts.In(l.Job.Spec()):
 		return tidemill.Invalid("--output needs --anomalies", "for the predictions of a label, run: tidemill predict MODEL --file FILE --output FILE")
 	}
-	out, missing := os.Stat(l.Output)
-	for _, name := range l.Table.Files {
-		if in, err := os.Stat(name); missing == nil && err == nil && os.SameFile(in, out) {
-			return tidemill.Invalid("--output would replace the input %s", "name another file", name)
-		}
+	if err := input.CheckNotInput(l.Output, l.Table.Files...); err != nil {
+		return err
 	}
 	l.output, err = input.CreateOutputTable(l.Output, l.NewParquet)
 	return err
@@ -74,34 +71,22 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 	all := new(scan.Summary)
 	scanner.Summary, scanner.OmitWhy = all, l.output == nil
 	places := l.table.Places()
-	var held []scan.Score // the scores of a reordered table, in the order of the files
-	if places != nil && l.output != nil {
-		held = make([]scan.Score, len(places))
-	}
 
 	bar := l.Console.NewBar()
 	defer bar.Done()
-	next := 0
-	err = l.table.Each(ctx, 0, nil, l.join.Before(func(rows arrow.RecordBatch) error {
-		bar.Show(float64(next)/float64(l.table.Rows()), "scoring the rows")
-		scores, err := scanner.Add(rows)
-		if held != nil {
-			for i, one := range scores {
-				held[places[next+i]] = one
-			}
-		}
-		next += len(scores)
-		if err != nil || held != nil || l.output == nil {
+	var scored int64
+	score := func(rows arrow.RecordBatch) ([]scan.Score, error) {
+		bar.Show(float64(scored)/float64(l.table.Rows()), "scoring the rows")
+		scored += rows.NumRows()
+		return scanner.Add(rows)
+	}
+	if l.output != nil {
+		err = rowset.ComputeInOrder(ctx, l.join.Rows(l.table.InFileOrder()), places, score, l.writeScoredRows)
+	} else {
+		err = l.join.Rows(l.table.Set()).Scan(ctx, func(rows arrow.RecordBatch) error {
+			_, err := score(rows)
 			return err
-		}
-		return l.writeScoredRows(rows, scores)
-	}))
-	if err == nil && held != nil {
-		err = l.table.ForEachInFileOrder(ctx, l.join.Before(func(rows arrow.RecordBatch) error {
-			scores := held[:rows.NumRows()]
-			held = held[len(scores):]
-			return l.writeScoredRows(rows, scores)
-		}))
+		})
 	}
 	if err := l.closeScoreTable(err); err != nil {
 		return err

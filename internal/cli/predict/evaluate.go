@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"os"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -51,8 +50,9 @@ func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evalu
 			return ans.Less(r.Spec.Label.Offset), ans.Named, q.explainUnreachable(ctx, err)
 		},
 	}
-	e.Join = func(t evaluator.Table) (evaluator.Table, error) {
-		return q.joinTable(ctx, &e.Replay, t, time.Time{}, e.By)
+	e.Join = func(t rowset.Set) (rowset.Set, error) {
+		j, err := q.readJoins(ctx, &e.Replay, t, true, e.By)
+		return j.Rows(t), err
 	}
 	if task.HasIncidents(r.Spec) {
 		if err := q.scoreForEvaluation(ctx, &e); err != nil {
@@ -62,10 +62,9 @@ func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evalu
 	if onTopic {
 		return e.EvaluateTopic(requests, o.Path)
 	}
-	t, done, err := openInputAsTable(o.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.KeepsStatePerKey(r.Spec))
+	t, err := q.readTable(ctx, q.replayOptions(ctx, &r))
 	if err != nil {
 		return nil, err
 	}
-	defer done()
 	return e.EvaluateTable(requests, t)
 }

@@ -2,6 +2,7 @@ package predict
 
 import (
 	"bytes"
+	"context"
 	"encoding/csv"
 	"encoding/json"
 	"io"
@@ -13,12 +14,14 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/cli/tableload"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
-// openInput opens the rows that the options name, and sets their format in q.opts.
+// openInput finds the rows that the options name, and sets their format in q.opts.
 func (q *modelSession) openInput() (err error) {
 	switch {
 	case len(q.Rows) > 0:
@@ -27,20 +30,66 @@ func (q *modelSession) openInput() (err error) {
 		q.opts.NoHeader, q.opts.Header = false, q.opts.Format == file.CSV
 		return err
 	case q.Path != "" && q.Path != "-":
-		if err := input.Check([]string{q.Path}); err != nil {
+		files, err := input.FindTables(q.Path)
+		if err != nil {
 			return err
 		}
-		f, err := os.Open(q.Path)
+		q.name = files[0]
+		if info, err := os.Stat(q.Path); err != nil || info.IsDir() || info.Mode().IsRegular() {
+			return nil
+		}
+		pipe, err := os.Open(q.Path)
 		if err != nil {
 			return input.WrapFileError(q.Path, err)
 		}
-		q.name, q.in, q.closers = q.Path, f, append(q.closers, func() { _ = f.Close() })
+		q.in, q.closers = pipe, append(q.closers, func() { _ = pipe.Close() })
 		return nil
 	case q.Format == "":
 		q.opts.Format = file.CSV
 	}
 	q.name, q.in = "standard input", q.Stdin
 	return nil
+}
+
+// readTable reads the whole input. The rows are valid until the session is closed.
+func (q *modelSession) readTable(ctx context.Context, opts file.Options) (rowset.Set, error) {
+	cfg := tableload.Config{Files: []string{q.Path}, Input: q.in, Read: opts, Joined: len(q.Join) > 0, KeepOrder: true}
+	if q.in != nil {
+		cfg.Files[0] = q.name
+	}
+	table, err := tableload.Read(ctx, cfg)
+	if err != nil {
+		return rowset.Set{}, err
+	}
+	q.closers = append(q.closers, table.Close)
+	q.Console.NoteAll(table.Notes)
+	return table.Set(), nil
+}
+
+// openRequests returns the input for a single scan. Unlike readTable, it passes on the rows of a pipe as they arrive.
+func (q *modelSession) openRequests(ctx context.Context) (rowset.Set, error) {
+	size := q.signature.RowsPerRequest()
+	if q.in == nil {
+		table, err := q.readTable(ctx, q.opts)
+		return table.InBatchesOf(int64(size)), err
+	}
+	rows, err := input.OpenRows(q.Console, q.name, q.in, q.opts)
+	if err != nil {
+		return rowset.Set{}, err
+	}
+	q.closers = append(q.closers, func() { _ = rows.Close() })
+	return rowset.Set{Name: q.name, Schema: rows.Schema(), Scan: func(ctx context.Context, f rowset.Visitor) error {
+		return input.ForEachRowChunk(ctx, rows, size, func(c file.Chunk) error { return f(c.Rows) })
+	}}, nil
+}
+
+// numberRows returns a visitor that passes each batch to send, with the index of its first row.
+func numberRows(send func(file.Chunk) error) rowset.Visitor {
+	var next int64
+	return func(rows arrow.RecordBatch) error {
+		next += rows.NumRows()
+		return send(file.Chunk{First: next - rows.NumRows(), Rows: rows})
+	}
 }
 
 // encodeRowFlagValues converts the values of --row to CSV, or to JSON lines if they are JSON objects.

@@ -32,8 +32,8 @@ type modelSession struct {
 	diagnose func(ctx context.Context) error
 	closers  []func()
 
-	name string // name of the input in messages
-	in   io.Reader
+	name string       // name of the input in messages
+	in   io.Reader    // nil if Path names regular files
 	opts file.Options // Options.Read, completed with the input's format and the types of the model's columns
 
 	// predicted receives each chunk of rows with its predictions. It is nil if the requests are for explanations.

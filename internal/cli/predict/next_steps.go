@@ -105,14 +105,13 @@ func (q *modelSession) readPlan(ctx context.Context) (*forecast.Plan, error) {
 	if err := q.refuseOmittedInputs(); err != nil {
 		return nil, err
 	}
-	table, err := input.OpenRows(q.Console, q.name, q.in, q.opts)
+	table, err := q.openRequests(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer table.Close()
 	var parts []arrow.RecordBatch
-	err = input.ForEachRowChunk(ctx, table, replayRows, func(c file.Chunk) error {
-		part, err := rows.Copy(c.Rows, nil)
+	err = table.Scan(ctx, func(batch arrow.RecordBatch) error {
+		part, err := rows.Copy(batch, nil)
 		parts = append(parts, part)
 		return err
 	})

@@ -16,7 +16,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/net/tensor"
@@ -227,22 +226,22 @@ func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns 
 	if q.Replay {
 		return q.replayInputThroughWindows(ctx, each)
 	}
-	rows, err := input.OpenRows(q.Console, q.name, q.in, q.opts)
+	rows, err := q.openRequests(ctx)
 	if err != nil {
 		return err
 	}
-	defer rows.Close()
-	q.noteIndependentRequests(rows.Schema())
-	join, err := q.joinOfRequests(ctx, rows.Schema())
-	if err != nil {
-		return err
+	q.noteIndependentRequests(rows.Schema)
+	if len(q.Join) > 0 {
+		_, r, disconnect, err := q.openReplay(ctx, false)
+		if err != nil {
+			return err
+		}
+		defer disconnect()
+		if rows, err = q.joinRequests(ctx, &r, rows); err != nil {
+			return err
+		}
 	}
-	return input.ForEachRowChunk(ctx, rows, q.signature.RowsPerRequest(), func(c file.Chunk) error {
-		return join.Before(func(joined arrow.RecordBatch) error {
-			c.Rows = joined
-			return each(c)
-		})(c.Rows)
-	})
+	return rows.Scan(ctx, numberRows(each))
 }
 
 // noteIndependentRequests prints a note on how the rows of a file are treated without --replay.

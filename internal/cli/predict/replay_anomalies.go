@@ -1,26 +1,21 @@
 package predict
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
-	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/model/exported"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
-	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
 )
 
@@ -83,28 +78,22 @@ func (q *modelSession) replayThroughScanner(ctx context.Context, v tidemill.Vers
 	if err != nil {
 		return err
 	}
-	t, done, err := openInputAsTable(q.Console, q.name, q.in, q.replayOptions(ctx, r), true)
+	t, err := q.readTable(ctx, q.replayOptions(ctx, r))
 	if err != nil {
 		return err
 	}
-	defer done()
-	if t, err = q.joinTable(ctx, r, t, time.Now()); err != nil {
+	if t, err = q.joinRequests(ctx, r, t); err != nil {
 		return err
 	}
-	var clock *feature.Clock
-	order := autospec.NewSortDetector("")
-	if at := r.Spec.Time.Column; at != "" {
-		if !feature.SchemaWithComputedColumns(r.Spec, t.Schema).HasField(at) {
-			return tidemill.Invalid("%s has no column %q, and a replay needs the time of each row", "add the column, or leave --replay out", q.name, at)
-		}
-		clock = feature.NewEventTimeReader(r.Spec, t.Schema)
-		err := t.Scan(ctx, func(batch arrow.RecordBatch) error {
-			order.Add(batch)
-			return nil
-		})
-		if err != nil {
-			return err
-		}
+	if at := r.Spec.Time.Column; at != "" && !t.HasTimeOf(r.Spec) {
+		return tidemill.Invalid("%s has no column %q, and a replay needs the time of each row", "add the column, or leave --replay out", q.name, at)
+	}
+	order, note, err := t.TimeOrder(ctx, r.Spec)
+	if err != nil {
+		return err
+	}
+	if note != "" {
+		q.Console.Notef("%s", note)
 	}
 	defer func() {
 		if caveat := replay.Caveat(); caveat != "" {
@@ -121,65 +110,7 @@ func (q *modelSession) replayThroughScanner(ctx context.Context, v tidemill.Vers
 		next += int64(len(scores))
 		return q.predicted(file.Chunk{First: next - batch.NumRows(), Rows: batch}, ans)
 	}
-	if order.DecideRowReorderByTime().Time == "" {
-		return t.Scan(ctx, func(batch arrow.RecordBatch) error {
-			scores, err := replay.Add(batch)
-			if err != nil {
-				return err
-			}
-			return emit(batch, scores)
-		})
-	}
-	q.Console.Notef("the rows of %s are not in time order, so they were scored after sorting them by time", q.name)
-	whole, err := readWholeTable(ctx, t)
-	if err != nil {
-		return err
-	}
-	defer whole.Release()
-	scores, err := scoreInTimeOrder(whole, clock, replay)
-	if err != nil {
-		return err
-	}
-	return emit(whole, scores)
-}
-
-// readWholeTable returns all rows of a table. The caller releases them.
-func readWholeTable(ctx context.Context, t evaluator.Table) (arrow.RecordBatch, error) {
-	var parts []arrow.RecordBatch
-	defer func() { rows.ReleaseAll(parts) }()
-	err := t.Scan(ctx, func(batch arrow.RecordBatch) error {
-		batch.Retain()
-		parts = append(parts, batch)
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	return rows.Concat(parts, nil)
-}
-
-// scoreInTimeOrder returns the score that each row gets if the rows come in time order.
-func scoreInTimeOrder(whole arrow.RecordBatch, clock *feature.Clock, replay *scan.Replay) ([]scan.Score, error) {
-	times := clock.Times(nil, whole)
-	places := make([]int, len(times))
-	for i := range places {
-		places[i] = i
-	}
-	slices.SortStableFunc(places, func(a, b int) int { return cmp.Compare(times[a], times[b]) })
-	sorted, err := rows.TakeByIndex(whole, places, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer sorted.Release()
-	inOrder, err := replay.Add(sorted)
-	if err != nil {
-		return nil, err
-	}
-	scores := make([]scan.Score, len(places))
-	for i, place := range places {
-		scores[place] = inOrder[i]
-	}
-	return scores, nil
+	return rowset.ComputeInOrder(ctx, t, order, replay.Add, emit)
 }
 
 // scoreForEvaluation makes an evaluation score its rows with a Replay.

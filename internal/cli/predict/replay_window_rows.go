@@ -4,18 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
-	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/windowed"
@@ -26,9 +21,6 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/judge"
 )
-
-// replayRows is the number of a file's rows that are read at a time.
-const replayRows = 4096
 
 // pinnedVersionAndSpec returns the record and the spec of the pinned version. If the baseline serves, it returns the
 // record and the spec of the newest version.
@@ -139,65 +131,6 @@ func (q *modelSession) replayOptions(ctx context.Context, r *evaluator.Replay) f
 	return opts
 }
 
-// openInputAsTable returns an input as a table, and the function that closes it. If the table will be read twice and the input is a pipe, it
-// is first copied to a temporary file.
-func openInputAsTable(con display.Console, name string, in io.Reader, opts file.Options, twice bool) (_ evaluator.Table, done func(), err error) {
-	var (
-		spool *os.File
-		rows  file.Rows
-	)
-	closeAll := func() {
-		if rows != nil {
-			_ = rows.Close()
-		}
-		if spool != nil {
-			_ = spool.Close()
-			_ = os.Remove(spool.Name())
-		}
-	}
-	defer func() {
-		if err != nil {
-			closeAll()
-		}
-	}()
-	var start int64
-	seeker, seeks := in.(io.Seeker)
-	if seeks {
-		start, err = seeker.Seek(0, io.SeekCurrent)
-		seeks = err == nil
-	}
-	if twice && !seeks {
-		if spool, err = os.CreateTemp("", "tidemill-rows-"); err == nil {
-			_, err = io.Copy(spool, in)
-		}
-		if err == nil {
-			start, err = spool.Seek(0, io.SeekStart)
-		}
-		if err != nil {
-			return evaluator.Table{}, nil, fmt.Errorf("copy %s to a temporary file: %w", name, err)
-		}
-		in, seeker = spool, spool
-	}
-	if rows, err = input.OpenRows(con, name, in, opts); err != nil {
-		return evaluator.Table{}, nil, err
-	}
-	scanned := false
-	return evaluator.Table{Name: name, Schema: rows.Schema(), Scan: func(ctx context.Context, f evaluator.RowVisitor) (err error) {
-		if scanned {
-			_ = rows.Close()
-			rows = nil
-			if _, err := seeker.Seek(start, io.SeekStart); err != nil {
-				return input.WrapFileError(name, err)
-			}
-			if rows, err = file.OpenRows(name, in, opts); err != nil {
-				return err
-			}
-		}
-		scanned = true
-		return input.ForEachRowChunk(ctx, rows, replayRows, func(c file.Chunk) error { return f(c.Rows) })
-	}}, closeAll, nil
-}
-
 // replayInputThroughWindows computes the windowed aggregates of each input row from the input itself, and calls send with each chunk
 // of rows and their aggregates.
 func (q *modelSession) replayInputThroughWindows(ctx context.Context, send func(file.Chunk) error) error {
@@ -217,21 +150,14 @@ func (q *modelSession) replayInputThroughWindows(ctx context.Context, send func(
 	default:
 		q.Console.Notef("each row is explained as a request to version %d; tidemill predict --replay gives the job's scores and reasons", v.Number)
 	}
-	t, done, err := openInputAsTable(q.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.KeepsStatePerKey(r.Spec))
+	t, err := q.readTable(ctx, q.replayOptions(ctx, &r))
 	if err != nil {
 		return err
 	}
-	defer done()
-	if t, err = q.joinTable(ctx, &r, t, time.Now()); err != nil {
+	if t, err = q.joinRequests(ctx, &r, t); err != nil {
 		return err
 	}
-	var next int64
-	err = r.ReplayAllTableRows(ctx, t, func(rows arrow.RecordBatch) error {
-		next += rows.NumRows()
-		return send(file.Chunk{First: next - rows.NumRows(), Rows: rows})
-	})
-	for _, note := range r.Notes {
-		q.Console.Notef("%s", note)
-	}
+	err = r.ReplayAllTableRows(ctx, t, numberRows(send))
+	q.Console.NoteAll(r.Notes)
 	return err
 }

@@ -49,7 +49,7 @@ func (t *Table) Compare(ctx context.Context, stream source.Stream, name string) 
 	}
 	defer r.Close()
 	fit := rows.NewSchemaConverter(info.Schema, nil)
-	err = t.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
+	err = t.Set().Scan(ctx, func(rec arrow.RecordBatch) error {
 		rec, err := fit.Fit(rec)
 		if err != nil {
 			return errDiffers
@@ -116,7 +116,7 @@ func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have
 			progress(p)
 		}
 	}}
-	if t.reordered == nil && !t.skipsLines { // append the files exactly as `tidemill produce` would, so that it later recognizes them
+	if t.places == nil && len(t.copies) == 0 && !t.skipsLines { // append the files exactly as `tidemill produce` would, so that it later recognizes them
 		cfg.Files, cfg.Read = t.cfg.Files, t.cfg.Read
 		cfg.Read.Types = map[string]arrow.DataType{}
 		for _, c := range t.schema.Fields() {
@@ -147,7 +147,7 @@ func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have
 func (t *Table) writeArrowStream(ctx context.Context, w io.Writer) error {
 	out := ipc.NewWriter(w, ipc.WithSchema(t.schema))
 	fit := rows.NewSchemaConverter(t.schema, nil)
-	err := t.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
+	err := t.Set().Scan(ctx, func(rec arrow.RecordBatch) error {
 		rec, err := fit.Fit(rec)
 		if err != nil {
 			return err

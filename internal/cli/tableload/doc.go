@@ -1,8 +1,9 @@
-// Package tableload reads files as one table and loads it into a topic, for `tidemill learn`.
+// Package tableload reads files as one table, for every command that trains on files, replays them or joins them. For
+// `tidemill learn` it also loads the table into a topic.
 //
-// Open scans all files once for their columns, row count and label values, so that errors are
-// reported before anything is stored. A table that is sorted by its label and has no time column is
-// shuffled with a seed; otherwise online training would see one class after the other.
+// Read scans all files once for their columns, row count and label values, so that errors are
+// reported before anything is stored. Open also shuffles a table that is sorted by its label and has no time
+// column; otherwise online training would see one class after the other.
 //
 // Invariant: a topic holds a table's rows in order, each once. Compare reports whether a topic
 // holds this table or a prefix of it, and Put appends the rest. So a table is never stored twice,

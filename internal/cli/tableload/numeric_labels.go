@@ -26,7 +26,7 @@ func Numbers(label *tidemill.LabelSpec, rec arrow.RecordBatch) []float64 {
 // the share of each class.
 func (t *Table) BaselinePrediction(label *tidemill.LabelSpec) []float64 {
 	var labels []float64
-	_ = t.Each(context.Background(), 0, nil, func(rec arrow.RecordBatch) error {
+	_ = t.Set().Scan(context.Background(), func(rec arrow.RecordBatch) error {
 		labels = append(labels, Numbers(label, rec)...)
 		return nil
 	})
@@ -53,7 +53,7 @@ func (t *Table) WriteNumericLabelCSV(ctx context.Context, name string, label *ti
 		return err
 	}
 	line := make([]string, len(header))
-	err = t.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
+	err = t.Set().Scan(ctx, func(rec arrow.RecordBatch) error {
 		for i, y := range Numbers(label, rec) {
 			if y != y {
 				continue

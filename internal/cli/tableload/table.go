@@ -7,16 +7,14 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
@@ -29,51 +27,50 @@ const (
 	sampleRows = 1000
 	// inferRows is the number of rows from which column types are inferred.
 	inferRows = 100_000
-	// maxShuffled is the size in bytes of the largest table that is reordered, which requires all rows in memory.
-	maxShuffled = 2 << 30
 )
 
 // Config holds the settings for reading a table.
 type Config struct {
+	// Files names files, folders or patterns. If Input is set, it has one element, which names Input in messages.
 	Files []string
+	Input io.Reader
 	Read  file.Options
-	Label string // "" if the table has no label
-	Task  string // type of the label; "" infers it from the values
+	// Joined is true for each table of a join. They share one Read.Encoding, so it applies only where the encoding is in doubt.
+	Joined bool
+	// Job is the job that reads the rows, possibly without defaults. nil stands for a job that states only Label.
+	Job   *tidemill.Spec
+	Label string // "" means the label of Job, if there is one
 	Seed  uint64 // seed for shuffling the rows
-	// KeepOrder keeps the files' order even if it seems to reveal the label.
+	// KeepOrder keeps the files' order, and saves the work of detecting it.
 	KeepOrder bool
-	// InTime sorts rows that are not in time order, such as those of one series after another.
-	InTime bool
-	// Delay is the label delay in event time, or 0. With a delay, names of periods such as 2024-01 can stand for the time.
-	Delay time.Duration
 	// Progress, if set, is called with the number of rows read so far.
 	Progress func(rows int64)
 }
 
-// A Table describes the rows of one or more files, which Open has scanned.
+// A Table describes the rows of one or more files, which Read has scanned.
 type Table struct {
 	cfg       Config
 	schema    *arrow.Schema
 	rows      int64
 	labels    *autospec.Labels
 	sample    []arrow.RecordBatch
-	reordered arrow.RecordBatch // all rows in their new order; nil if the order is kept and the files are read again
-	places    []int             // for each reordered row, its index in the files
+	reordered rowset.Set // all rows in the order of places, unless that is nil
+	places    rowset.Order
 
 	order      *autospec.SortDetector
-	skipsLines bool // whether a log has lines that do not parse
-	byPeriod   bool // whether Order.Time holds names of periods
+	skipsLines bool                // whether a log has lines that do not parse
+	copies     map[string]*os.File // temporary copies of the inputs that can be read only once, by name
+	closers    []func()
 
-	// Order is the result of checking the files' row order. If that order should not be kept, the rows are sorted by
-	// their time column, or else shuffled, which sets Shuffled. TooLarge is set if the table is too large to reorder.
-	Order              autospec.RowReorderDecision
-	Shuffled, TooLarge bool
+	// SortedBy names the time column by which the rows were sorted, if they were. Shuffled is true if they were shuffled instead.
+	SortedBy string
+	Shuffled bool
 	// Counting lists the columns of a reordered table that increase with every row. They would reveal a row's original
 	// position.
 	Counting []string
-	// Warnings lists the ambiguous choices made while reading, each prefixed with its file's name. A warning that
-	// applies to several files is listed only for the first.
-	Warnings []string
+	// Notes lists the ambiguous choices made while reading, each prefixed with its file's name, and the changes of order. A choice
+	// that applies to several files is listed only for the first.
+	Notes []string
 }
 
 // Schema returns the union of the columns of all files. Every column is nullable.
@@ -98,79 +95,24 @@ func (t *Table) Check(label *tidemill.LabelSpec) error {
 
 // Close frees the table.
 func (t *Table) Close() {
-	t.release()
+	rows.ReleaseAll(t.sample)
 	t.cfg.Read.Spool.Close()
+	for _, f := range t.closers {
+		f()
+	}
+	t.sample, t.closers = nil, nil
 }
 
-// release frees the rows that the table holds in memory.
-func (t *Table) release() {
-	for _, r := range t.sample {
-		r.Release()
-	}
-	if t.reordered != nil {
-		t.reordered.Release()
-	}
-	t.sample, t.reordered = nil, nil
-}
-
-// Open reads all files once. Later passes read their parsed rows from a temporary file; see file.ParsedRowSpool.
-// The caller closes the table.
+// Open is like Read, for a table to train on. It requires rows and the label's column, and orders the rows unless cfg.KeepOrder is set.
 func Open(ctx context.Context, cfg Config) (*Table, error) {
-	t := &Table{cfg: cfg, labels: autospec.NewLabelCounts(cfg.Label), order: autospec.NewSortDetector(cfg.Label)}
-	t.cfg.Read.Spool = new(file.ParsedRowSpool)
-	if t.cfg.Read.InferRows == 0 {
-		t.cfg.Read.InferRows = inferRows
+	t, err := read(ctx, cfg, true)
+	if err != nil {
+		return nil, err
 	}
-	size := 0
-	take := func(schema *arrow.Schema, rec arrow.RecordBatch) error {
-		if cfg.Label != "" {
-			if !schema.HasField(cfg.Label) {
-				return t.unknownColumnError(schema, cfg.Label)
-			}
-			t.labels.Add(rec)
-		}
-		t.order.Add(rec)
-		if t.rows < sampleRows {
-			t.sample = append(t.sample, rec.NewSlice(0, min(rec.NumRows(), sampleRows-t.rows)))
-		}
-		t.rows += rec.NumRows()
-		size += rows.Size(rec)
-		if cfg.Progress != nil {
-			cfg.Progress(t.rows)
-		}
-		return nil
-	}
-	err := t.forEachBatch(ctx, nil, take)
-	// later rows need wider types, so read again from the beginning
-	for wider := (*needsFloatColumnsError)(nil); errors.As(err, &wider); err = t.forEachBatch(ctx, nil, take) {
-		t.release()
-		t.cfg.Read.Types = maps.Clone(t.cfg.Read.Types)
-		if t.cfg.Read.Types == nil {
-			t.cfg.Read.Types = map[string]arrow.DataType{}
-		}
-		maps.Copy(t.cfg.Read.Types, wider.types)
-		t.schema, t.rows, t.labels, t.order, size = nil, 0, autospec.NewLabelCounts(cfg.Label), autospec.NewSortDetector(cfg.Label), 0
-	}
-	if err == nil && t.rows == 0 {
+	if t.rows == 0 {
 		err = &tidemill.InputError{Place: tidemill.Place{File: cfg.Files[0]}, What: "there are no rows", Remedy: "give a file with a row for each example"}
-	}
-	if err == nil && !cfg.KeepOrder {
-		if cfg.Label != "" {
-			t.Order = t.order.DecideRowReorder(t.labels, t.labelType())
-		}
-		if cfg.InTime && t.Order.Time == "" {
-			t.Order = cmp.Or(t.order.DecideRowReorderByTime(), t.Order)
-		}
-		job := &tidemill.Spec{Label: tidemill.LabelSpec{Column: cfg.Label, Delay: tidemill.Delay{Time: cfg.Delay}}}
-		periods, named := autospec.FindPeriodColumn(job, t.schema, t.sample)
-		if named {
-			t.Order, t.byPeriod = t.order.DecideRowReorderByPeriod(periods.Name), true
-		}
-		if t.Order.By != "" {
-			if t.TooLarge = size > maxShuffled; !t.TooLarge {
-				err = t.sortOrShuffle(ctx)
-			}
-		}
+	} else if !cfg.KeepOrder {
+		err = t.orderForTraining(ctx)
 	}
 	if err != nil {
 		t.Close()
@@ -179,19 +121,77 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 	return t, nil
 }
 
+// Read reads all files once, and leaves their rows in place. Later passes read the parsed rows from a temporary file; see
+// file.ParsedRowSpool. The caller closes the table.
+func Read(ctx context.Context, cfg Config) (*Table, error) { return read(ctx, cfg, false) }
+
+func read(ctx context.Context, cfg Config, needsLabel bool) (_ *Table, err error) {
+	if cfg.Input == nil {
+		if cfg.Files, err = input.FindTables(cfg.Files...); err != nil {
+			return nil, err
+		}
+	}
+	cfg.Job = cmp.Or(cfg.Job, &tidemill.Spec{Label: tidemill.LabelSpec{Column: cfg.Label}})
+	cfg.Label = cmp.Or(cfg.Label, cfg.Job.Label.Column)
+	cfg.Read.Spool, cfg.Read.InferRows = new(file.ParsedRowSpool), cmp.Or(cfg.Read.InferRows, inferRows)
+	t := &Table{cfg: cfg, copies: map[string]*os.File{}}
+	if cfg.Joined {
+		t.cfg.Read.Encoding = ""
+	}
+	err = t.firstPass(ctx, needsLabel)
+	inDoubt := err != nil || slices.ContainsFunc(t.Notes, func(note string) bool { return strings.Contains(note, "--encoding") })
+	if inDoubt && t.cfg.Read.Encoding != cfg.Read.Encoding {
+		t.cfg = cfg
+		err = t.firstPass(ctx, needsLabel)
+	}
+	if err != nil {
+		t.Close()
+		return nil, err
+	}
+	return t, nil
+}
+
+// firstPass finds the table's columns, and counts its rows and labels. It starts again if later rows need wider types.
+func (t *Table) firstPass(ctx context.Context, needsLabel bool) error {
+	cfg := &t.cfg
+	rows.ReleaseAll(t.sample)
+	t.schema, t.rows, t.sample, t.Notes = nil, 0, nil, nil
+	t.labels, t.order = autospec.NewLabelCounts(cfg.Label), autospec.NewSortDetector(cfg.Label)
+	err := t.forEachBatch(ctx, func(rec arrow.RecordBatch) error {
+		if t.schema.HasField(cfg.Label) {
+			t.labels.Add(rec)
+		} else if needsLabel && cfg.Label != "" {
+			return t.CheckColumnExists(cfg.Label)
+		}
+		if !cfg.KeepOrder {
+			t.order.Add(rec)
+		}
+		if t.rows < sampleRows {
+			t.sample = append(t.sample, rec.NewSlice(0, min(rec.NumRows(), sampleRows-t.rows)))
+		}
+		t.rows += rec.NumRows()
+		if cfg.Progress != nil {
+			cfg.Progress(t.rows)
+		}
+		return nil
+	})
+	wider, ok := errors.AsType[*needsFloatColumnsError](err)
+	if !ok {
+		return err
+	}
+	types := map[string]arrow.DataType{}
+	maps.Copy(types, cfg.Read.Types)
+	maps.Copy(types, wider.types)
+	cfg.Read.Types = types
+	return t.firstPass(ctx, needsLabel)
+}
+
 // CheckColumnExists returns an error if name is not a column of the table.
 func (t *Table) CheckColumnExists(name string) error {
 	if t.schema.HasField(name) {
 		return nil
 	}
-	return t.unknownColumnError(t.schema, name)
-}
-
-func (t *Table) unknownColumnError(schema *arrow.Schema, name string) error {
-	var names []string
-	for _, f := range schema.Fields() {
-		names = append(names, f.Name)
-	}
+	names := colname.ListFromSchema(t.schema)
 	remedy := fmt.Sprintf("its columns are %s", formatNameList(names))
 	if near := tidemill.Nearest(name, names); near != "" {
 		remedy = fmt.Sprintf("did you mean %q?", near)
@@ -215,23 +215,22 @@ func formatNameList(names []string) string {
 	return out
 }
 
-// forEachBatch calls f with all rows of all files, in order. types overrides the types of the columns that it lists. t.schema
-// becomes the union of the schemas of the files read so far.
-func (t *Table) forEachBatch(ctx context.Context, types map[string]arrow.DataType, f func(schema *arrow.Schema, rec arrow.RecordBatch) error) error {
+// forEachBatch calls f with all rows of all files, in order. t.schema becomes the union of the schemas of the files read so far.
+func (t *Table) forEachBatch(ctx context.Context, f rowset.Visitor) error {
 	for _, name := range t.cfg.Files {
-		if err := t.readFile(ctx, name, types, f); err != nil {
+		if err := t.readFile(ctx, name, f); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (t *Table) readFile(ctx context.Context, name string, types map[string]arrow.DataType, f func(schema *arrow.Schema, rec arrow.RecordBatch) error) error {
-	in, err := os.Open(name)
+func (t *Table) readFile(ctx context.Context, name string, f rowset.Visitor) error {
+	in, done, err := t.openFile(name)
 	if err != nil {
-		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: err.Error(), Remedy: "check the name"}
+		return err
 	}
-	defer in.Close()
+	defer done()
 	opts := t.cfg.Read
 	opts.Types = map[string]arrow.DataType{}
 	if t.schema != nil {
@@ -239,9 +238,7 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 			opts.Types[c.Name] = c.Type
 		}
 	}
-	for _, more := range []map[string]arrow.DataType{types, t.cfg.Read.Types} {
-		maps.Copy(opts.Types, more)
-	}
+	maps.Copy(opts.Types, t.cfg.Read.Types)
 	opts.Widen = true
 	skipped := skippedLines{name: name, format: opts.Format}
 	opts.Bad = skipped.add
@@ -251,8 +248,8 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 	}
 	defer rs.Close()
 	for _, w := range file.DetectedLayoutOf(rs).Warnings {
-		if !slices.ContainsFunc(t.Warnings, func(earlier string) bool { return strings.HasSuffix(earlier, ": "+w) }) {
-			t.Warnings = append(t.Warnings, name+": "+w)
+		if !slices.ContainsFunc(t.Notes, func(earlier string) bool { return strings.HasSuffix(earlier, ": "+w) }) {
+			t.Notes = append(t.Notes, name+": "+w)
 		}
 	}
 	var fields []arrow.Field
@@ -277,8 +274,8 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 	for ctx.Err() == nil {
 		c, err := rs.Next(chunkRows)
 		if errors.Is(err, io.EOF) {
-			if w := skipped.warning(); w != "" && !slices.Contains(t.Warnings, w) {
-				t.Warnings, t.skipsLines = append(t.Warnings, w), true
+			if w := skipped.warning(); w != "" && !slices.Contains(t.Notes, w) {
+				t.Notes, t.skipsLines = append(t.Notes, w), true
 			}
 			return nil
 		}
@@ -294,7 +291,7 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		err = f(merged, rec)
+		err = f(rec)
 		rec.Release()
 		if err != nil {
 			return err
@@ -321,108 +318,28 @@ func checkNoColumnNeedsWidening(schema, rec *arrow.Schema) error {
 	return &needsFloatColumnsError{types}
 }
 
-// labelType returns the label's type, as configured or as inferred from its values.
-func (t *Table) labelType() string {
-	label := tidemill.LabelSpec{Column: t.cfg.Label, Type: t.cfg.Task}
-	// an error here is reported later by Table.Check
-	_, _, _ = autospec.InferTask(&label, t.schema.Field(t.schema.FieldIndices(t.cfg.Label)[0]), t.labels)
-	return label.Type
-}
-
-// sortOrShuffle loads all rows into memory, and sorts them by their time column or shuffles them with the seed.
-func (t *Table) sortOrShuffle(ctx context.Context) error {
-	t.Counting = autospec.RowNumberColumns(t.schema, t.sample)
-	var parts []arrow.RecordBatch
-	defer func() {
-		for _, p := range parts {
-			p.Release()
-		}
-	}()
-	fit := rows.NewSchemaConverter(t.schema, nil)
-	err := t.forEachBatch(ctx, nil, func(_ *arrow.Schema, rec arrow.RecordBatch) error {
-		rec, err := fit.Fit(rec)
-		if err == nil {
-			parts = append(parts, rec)
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	whole, err := rows.Concat(parts, nil)
-	if err != nil {
-		return err
-	}
-	defer whole.Release()
-	order := rand.New(rand.NewPCG(t.cfg.Seed, 0x7469_6465)).Perm(int(whole.NumRows()))
-	if at := t.schema.FieldIndices(t.Order.Time); len(at) > 0 {
-		// Rows with equal times stay shuffled, except in a job with a delay, where a later row may correct an earlier one, and in a
-		// job without a label, whose scores a replay of the files must give again.
-		if t.cfg.Delay > 0 && t.Order.By != t.cfg.Label || t.cfg.Label == "" {
-			slices.Sort(order)
-		}
-		t.sortByTime(order, whole.Column(at[0]))
-	}
-	t.places = order
-	t.reordered, err = rows.TakeByIndex(whole, order, nil)
-	t.Shuffled = err == nil && t.Order.Time == ""
-	return err
-}
-
-// sortByTime sorts row indexes by the values of the table's time column. Rows with equal times keep their order.
-func (t *Table) sortByTime(order []int, column arrow.Array) {
-	if t.byPeriod {
-		names := make([]string, column.Len())
-		for i := range names {
-			names[i] = column.ValueStr(i)
-		}
-		slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(names[a], names[b]) })
-		return
-	}
-	times := feature.ColumnToUnixMillis(nil, column)
-	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(times[a], times[b]) })
-}
-
-// Each calls f with the rows in order, starting at row index from. types overrides the types of the columns that it
-// lists. f must retain any record that it keeps.
-func (t *Table) Each(ctx context.Context, from int64, types map[string]arrow.DataType, f func(rec arrow.RecordBatch) error) error {
-	at := int64(0)
-	give := func(rec arrow.RecordBatch) error {
-		n := rec.NumRows()
-		skip := min(max(from-at, 0), n)
-		at += n
-		if skip == n {
-			return nil
-		}
-		part := rec.NewSlice(skip, n)
-		defer part.Release()
-		return f(part)
-	}
-	if t.reordered == nil {
-		return t.forEachBatch(ctx, types, func(_ *arrow.Schema, rec arrow.RecordBatch) error { return give(rec) })
-	}
-	for i := int64(0); i < t.reordered.NumRows() && ctx.Err() == nil; i += chunkRows {
-		part := t.reordered.NewSlice(i, min(i+chunkRows, t.reordered.NumRows()))
-		err := give(part)
-		part.Release()
-		if err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
-}
-
-// Set returns the rows in the order of Each.
+// Set returns the rows in their order.
 func (t *Table) Set() rowset.Set {
-	return rowset.Set{Name: t.cfg.Files[0], Schema: t.schema, Scan: func(ctx context.Context, f rowset.Visitor) error { return t.Each(ctx, 0, nil, f) }}
+	if t.places != nil {
+		return t.reordered
+	}
+	return t.InFileOrder()
 }
 
-// Places returns the index in the files of each row of Each. It is nil if the rows keep their order.
-func (t *Table) Places() []int { return t.places }
+// InFileOrder returns the rows in the order of the files. It leaves out rows that were appended after the first pass.
+func (t *Table) InFileOrder() rowset.Set {
+	return rowset.Set{Name: t.name(), Schema: t.schema, Scan: t.forEachBatch}.Head(t.rows)
+}
 
-// ForEachInFileOrder calls f with the rows in the order of the files.
-func (t *Table) ForEachInFileOrder(ctx context.Context, f func(rec arrow.RecordBatch) error) error {
-	return t.forEachBatch(ctx, nil, func(_ *arrow.Schema, rec arrow.RecordBatch) error { return f(rec) })
+// Places returns the index in the files of each row of Set. It is nil if the rows keep their order.
+func (t *Table) Places() rowset.Order { return t.places }
+
+// name returns the table's name in messages.
+func (t *Table) name() string {
+	if n := len(t.cfg.Files); n > 1 {
+		return fmt.Sprintf("the table of %d files", n)
+	}
+	return t.cfg.Files[0]
 }
 
 // SampleValuePerColumn returns an example value of each column, as text. It leaves out columns that have no value in the first rows.

@@ -14,7 +14,7 @@ func (t *Table) checkRelated(name string, own, earlier []string) error {
 	}
 	added := slices.DeleteFunc(slices.Clone(own), func(c string) bool { return slices.Contains(earlier, c) })
 	shared := len(own) - len(added)
-	neverTrained := t.cfg.Label != "" && !slices.Contains(own, t.cfg.Label)
+	neverTrained := slices.Contains(earlier, t.cfg.Label) && !slices.Contains(own, t.cfg.Label)
 	if len(added) == 0 || !neverTrained && 2*shared > min(len(own), len(earlier)) {
 		return nil
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -87,10 +86,10 @@ type Follower struct {
 type tableState struct {
 	table *lookup.Table
 	// The field adding is held while rows are added or dropped. Changes of position also need Follower.mu.
-	adding    sync.Mutex
-	position  lookup.Position
-	saved     int64 // position.Cut.Rows() of the table's last checkpoint
-	checkedAt int64 // size of the table at the last check of free memory
+	adding   sync.Mutex
+	position lookup.Position
+	saved    int64 // position.Cut.Rows() of the table's last checkpoint
+	memory   MemoryLimit
 	// undated has the partitions whose dropped rows are not in position.LostUntil yet. It is guarded by Follower.mu.
 	undated map[int]bool
 }
@@ -352,22 +351,7 @@ func (f *Follower) prune(ctx context.Context, s *tableState) error {
 
 // checkMemory returns ErrTooLarge if little memory is left. It does nothing until the table has grown by step since the last check.
 func (f *Follower) checkMemory(s *tableState, step int64) error {
-	stats := s.table.Stats()
-	if stats.Bytes < max(memoryStep, s.checkedAt+step) {
-		return nil
-	}
-	reserve := max(2*memoryStep, stats.Bytes/2) // the garbage collector needs room in proportion to the table
-	free, known := f.cfg.free()
-	if known && free < 2*reserve {
-		runtime.GC() // the figure is as old as the last collection
-		free, known = f.cfg.free()
-	}
-	if !known || free >= reserve {
-		s.checkedAt = stats.Bytes
-		return nil
-	}
-	return fmt.Errorf("table %s does not fit: %d rows of %d keys take %d MiB, further rows need %d MiB more, and %d MiB are free "+
-		"(give the process more memory, or copy fewer columns into the table): %w", f.cfg.Topic, stats.Rows, stats.Keys, stats.Bytes>>20, reserve>>20, free>>20, ErrTooLarge)
+	return s.memory.checkAfter(step, f.cfg.Topic, s.table, f.cfg.free)
 }
 
 // watch returns errReopen once the topic has new partitions or was replaced. Meanwhile it prunes the table.

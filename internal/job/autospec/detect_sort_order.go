@@ -360,20 +360,24 @@ func nameSuggestsNonEventTime(name string) bool {
 	})
 }
 
-// DecideRowReorderByTime decides how the added rows must be reordered for a job that needs them in time order, as one with a label delay
-// in event time does. It returns the zero RowReorderDecision if they are in that order, or have no time.
-func (o *SortDetector) DecideRowReorderByTime() RowReorderDecision {
+// LikelyTimeColumn returns the column that most likely holds the event time of the added rows, or "" if they have no time. It
+// prefers a column whose times rise.
+func (o *SortDetector) LikelyTimeColumn() string {
+	var rising *columnSortStats
 	name, _ := o.eventTimeColumn()
 	for _, m := range o.columns {
-		if m.name == o.label || !m.isTimeColumn() || NameSuggestsBirthDate(m.name) {
+		if m.name == o.label || !m.isTimeColumn() || NameSuggestsBirthDate(m.name) || m.falls+m.rises == 0 {
 			continue
 		}
-		if m.isMostlyAscending() {
-			return RowReorderDecision{}
+		if m.isMostlyAscending() && (rising == nil || m.behind < rising.behind) {
+			rising = m
 		}
 		if name == "" && !nameSuggestsNonEventTime(m.name) {
 			name = m.name
 		}
 	}
-	return RowReorderDecision{By: name, Time: name}
+	if rising != nil {
+		return rising.name
+	}
+	return name
 }

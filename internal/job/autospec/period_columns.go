@@ -82,11 +82,3 @@ func describePeriodColumn(s *tidemill.Spec, format *series.PeriodFormat) string 
 	example := format.Name(time.Date(2024, time.January, 1, 0, 0, 0, 0, time.UTC))
 	return fmt.Sprintf("periods such as %s: the model reads them as the time %s", example, s.Time.Column)
 }
-
-// DecideRowReorderByPeriod is like DecideRowReorderByTime, for a table whose times are the period names in the given column.
-func (o *SortDetector) DecideRowReorderByPeriod(column string) RowReorderDecision {
-	if o.sortStatsOfColumn(column).isMostlyAscending() {
-		return RowReorderDecision{}
-	}
-	return RowReorderDecision{By: column, Time: column}
-}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -13,6 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/rowset"
+	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/tasks/forecast"
 )
@@ -20,8 +23,12 @@ import (
 // Config holds the inputs and options of Run.
 type Config struct {
 	Contenders []*Contender // jobs and model files to compare; there is at least one, and all predict the same label
-	Rows       *Source
-	Labels     *Source // label topic; needed only if a contender has a label join
+	Rows       rowset.Set
+	Labels     rowset.Set // label topic; needed only if a contender has a label join
+	// Appended is set if Rows is a topic, whose partitions are always sorted by time.
+	Appended AppendCounter
+	// InferredTime, unless nil, defines the time column for the case that neither Time nor a job names one.
+	InferredTime *tidemill.Spec
 	// Time names the column with the event time. "" means the jobs' time column, or else a timestamp column whose values rise.
 	Time string
 	// From and Until bound the rows that are scored. By default the first tenth of the rows before Until is left out.
@@ -114,7 +121,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 func (r *backtestRun) close() {
 	for _, h := range []*pastRows{r.history, r.labels} {
 		if h != nil {
-			h.close()
+			h.Close()
 		}
 	}
 }
@@ -173,20 +180,33 @@ func (r *backtestRun) eventTimeSpec() (s tidemill.Spec) {
 		s.Time.Column = r.join.rowTime
 	}
 	s.Time.Column = cmp.Or(r.cfg.Time, s.Time.Column)
+	if inferred := r.cfg.InferredTime; inferred != nil && s.Time.Column == "" {
+		s.Time, s.Columns = inferred.Time, inferred.Columns
+	}
+	if slices.ContainsFunc(r.cfg.Contenders, func(c *Contender) bool { return c.draft != nil && zerofill.Wanted(c.draft) }) {
+		s.Series.Missing = tidemill.MissingIsZero
+	}
 	return s
 }
 
 // loadSortedRows loads the rows and sorts them by time. It does the same for the label topic of a join.
 func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	cfg := &r.cfg
-	needed := r.delay.Time > 0 || cfg.Period.Time > 0 || cfg.From.isTime() || cfg.Until.isTime()
+	use := timeOptional
+	if r.delay.Time > 0 || cfg.Period.Time > 0 || cfg.From.isTime() || cfg.Until.isTime() {
+		use = timeNeeded
+	}
 	progress := func(rows int64) { cfg.Progress(rows, 0) }
-	if r.history, err = readPastRows(ctx, cfg.Rows, r.eventTimeSpec(), needed, progress); err != nil {
+	if r.history, err = readPastRows(ctx, cfg.Rows, r.eventTimeSpec(), use, progress); err != nil {
+		return err
+	}
+	if err := r.keepLateRowsInPlace(ctx, progress); err != nil {
 		return err
 	}
 	h := r.history
-	switch r.schema = h.schema; {
-	case h.rows == 0:
+	h.appended = cfg.Appended
+	switch r.schema = h.Schema(); {
+	case h.Rows() == 0:
 		return tidemill.Invalid("%s has no rows", "name a file or topic with labelled rows", cfg.Rows.Name)
 	case h.timeColumn() == "" && r.delay.Time > 0:
 		return h.noTimeColumnError(fmt.Sprintf("labels arrive %s late", r.delay), "give --delay in rows, such as 50 rows")
@@ -199,10 +219,10 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	if r.join.warning != "" {
 		r.note("%s", r.join.warning)
 	}
-	if r.labels, err = readPastRows(ctx, cfg.Labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: r.join.time, Zone: h.clock.Time.Zone}}, true, progress); err != nil {
+	if r.labels, err = readPastRows(ctx, cfg.Labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: r.join.time, Zone: h.clock.Time.Zone}}, timeNeeded, progress); err != nil {
 		return err
 	}
-	if r.labels.rows == 0 {
+	if r.labels.Rows() == 0 {
 		return tidemill.Invalid("%s has no rows, so every label would be false", "name the labels in --labels", cfg.Labels.Name)
 	}
 	j, err := newJoiner(r.join, h, r.labels)
@@ -212,10 +232,31 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	return err
 }
 
+// keepLateRowsInPlace restores the order of a file that rowset.Lateness does not sort, and notes how a file is ordered. The rows of a
+// label join stay sorted, because it needs their own times.
+func (r *backtestRun) keepLateRowsInPlace(ctx context.Context, progress func(rows int64)) (err error) {
+	sorted, name := r.history, filepath.Base(r.cfg.Rows.Name)
+	if !sorted.moved || r.cfg.Appended != nil {
+		return nil
+	}
+	if r.join != nil {
+		r.note("the rows of %s were sorted by %q for the label join", name, sorted.timeColumn())
+		return nil
+	}
+	if note := sorted.lateness.Note(name); note != "" {
+		r.note("%s", note)
+	}
+	if !sorted.lateness.NeedsSort() {
+		sorted.Close()
+		r.history, err = readPastRows(ctx, r.cfg.Rows, sorted.clock, timeOfArrival, progress)
+	}
+	return err
+}
+
 // findScoredRange determines which rows are scored, and how many rows have a known label when scoring begins (the backlog).
 func (r *backtestRun) findScoredRange(ctx context.Context) (err error) {
 	h := r.history
-	r.until = h.rows
+	r.until = h.Rows()
 	if r.cfg.Until != (RowOrTimePosition{}) {
 		if r.until, err = h.countRowsBefore(ctx, r.cfg.Until); err != nil {
 			return err
@@ -239,11 +280,11 @@ func (r *backtestRun) findScoredRange(ctx context.Context) (err error) {
 	}
 	r.backlog = max(0, r.from-r.delay.Rows)
 	if r.delay.Time > 0 {
-		t, err := h.timeAtRank(r.from)
+		t, err := h.TimeAtRank(r.from)
 		if err != nil {
 			return err
 		}
-		r.backlog, err = h.countOlderThan(t - r.delay.Time.Milliseconds() + 1)
+		r.backlog, err = h.CountOlderThan(t - r.delay.Time.Milliseconds() + 1)
 		r.backlog = min(r.backlog, r.from)
 		return err
 	}
@@ -257,11 +298,11 @@ func (r *backtestRun) excludeRowsAwaitingLabels() error {
 	if r.join == nil {
 		return nil
 	}
-	lastRow, err := r.history.timeAtRank(r.history.rows - 1)
+	lastRow, err := r.history.TimeAtRank(r.history.Rows() - 1)
 	if err != nil {
 		return err
 	}
-	lastLabel, err := r.labels.timeAtRank(r.labels.rows - 1)
+	lastLabel, err := r.labels.TimeAtRank(r.labels.Rows() - 1)
 	if err != nil {
 		return err
 	}
@@ -269,7 +310,7 @@ func (r *backtestRun) excludeRowsAwaitingLabels() error {
 		return err
 	}
 	within := tidemill.Delay{Time: r.join.within}
-	settled, err := r.history.countOlderThan(max(lastRow, lastLabel) - within.Time.Milliseconds() + 1)
+	settled, err := r.history.CountOlderThan(max(lastRow, lastLabel) - within.Time.Milliseconds() + 1)
 	switch {
 	case err != nil || settled >= r.until:
 		return err
@@ -287,10 +328,10 @@ func (r *backtestRun) scanFirstRows(ctx context.Context, n int64, f func(arrow.R
 	if r.join != nil {
 		labels, err = newJoiner(r.join, r.history, r.labels)
 	}
-	for reader := r.history.reader(); n > 0 && err == nil; {
+	for reader := r.history.Reader(); n > 0 && err == nil; {
 		var rec arrow.RecordBatch
 		var times []int64
-		if rec, times, err = reader.next(); err == nil && labels != nil {
+		if rec, times, err = reader.Next(); err == nil && labels != nil {
 			rec, err = labels.join(rec, times)
 		}
 		if err == nil {
@@ -378,11 +419,11 @@ func (r *backtestRun) reportingPeriodLength() (tidemill.Delay, error) {
 	if h.timeColumn() == "" {
 		return tidemill.Delay{Rows: (n + 9) / 10}, nil
 	}
-	first, err := h.timeAtRank(r.from + n/100) // skip 1 % at each end, so that a few wrong times do not stretch the periods
+	first, err := h.TimeAtRank(r.from + n/100) // skip 1 % at each end, so that a few wrong times do not stretch the periods
 	if err != nil {
 		return p, err
 	}
-	last, err := h.timeAtRank(r.until - 1 - n/100)
+	last, err := h.TimeAtRank(r.until - 1 - n/100)
 	for _, p.Time = range periods {
 		if (last-first)/p.Time.Milliseconds() < defaultMaxPeriods-1 {
 			break

@@ -15,11 +15,12 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/tableload"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/produce"
-	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 )
 
@@ -76,7 +77,12 @@ func csvOf(t *testing.T, rows []event) string {
 	return writeFile(t, b.String())
 }
 
-func fileOf(name string) *Source { return File(name, file.Options{}, func(string) {}) }
+func fileOf(t *testing.T, name string) rowset.Set {
+	table, err := tableload.Read(t.Context(), tableload.Config{Files: []string{name}})
+	check(t, err)
+	t.Cleanup(table.Close)
+	return table.Set()
+}
 
 const (
 	head     = "model: m\nstream: {topic: t}\ntime: {column: ts}\n"
@@ -86,7 +92,7 @@ const (
 )
 
 // config returns the Config for a backtest of jobs that starts at position from. delay may be "".
-func config(t *testing.T, rows *Source, from, delay string, jobs ...string) (cfg Config) {
+func config(t *testing.T, rows rowset.Set, from, delay string, jobs ...string) (cfg Config) {
 	t.Helper()
 	var err error
 	cfg.Rows = rows
@@ -125,7 +131,7 @@ func TestLabelsCountOnceTheyArrive(t *testing.T) {
 	for _, delay := range testrun.SlowSize(t, []string{"201m"}, []string{"200 rows", "201m"}) {
 		var results []*Result
 		for _, rows := range [][]event{rows, changed} {
-			cfg := config(t, fileOf(csvOf(t, rows)), "1500 rows", delay, logistic, auto, held)
+			cfg := config(t, fileOf(t, csvOf(t, rows)), "1500 rows", delay, logistic, auto, held)
 			cfg.Period.Rows = 1
 			results = append(results, run(t, cfg))
 		}
@@ -149,7 +155,7 @@ func TestLabelsCountOnceTheyArrive(t *testing.T) {
 // A label delay exposes a model that is only good because it has seen the newest labels. If the job sets label.delay,
 // the gate detects this too.
 func TestDelayExposesALeak(t *testing.T) {
-	rows := fileOf(csvOf(t, bursts(6000)))
+	rows := fileOf(t, csvOf(t, bursts(6000)))
 	sgd := logistic + "optimizer: {sparse: {sgd: {lr: 2}}, dense: {sgd: {lr: 1}}}\ntrain: {batch: 1}\n"
 	at0 := run(t, config(t, rows, "30%", "0", sgd)).All
 	if c := at0.Contenders[0]; c.Loss > 0.8*at0.Constant || c.Differences[constantAt].Verdict() != "better" || at0.LastLabel > 0.4*at0.Constant {
@@ -171,7 +177,7 @@ func TestGateWithdrawsAndReturns(t *testing.T) {
 		rows[i].y = 1 - rows[i].y
 	}
 	job := logistic + "optimizer: {sparse: {sgd: {lr: 0.01}}, dense: {sgd: {lr: 0.05}}}\n"
-	r := run(t, config(t, fileOf(csvOf(t, rows)), "3000 rows", "", job, job+"gate: {mode: \"off\"}\n"))
+	r := run(t, config(t, fileOf(t, csvOf(t, rows)), "3000 rows", "", job, job+"gate: {mode: \"off\"}\n"))
 	gated, off, decisions := r.All.Contenders[0], r.All.Contenders[1], r.Replays[0].Takeovers
 	if gated.Loss >= gated.Ungated || off.Loss != off.Ungated || off.ConstantShare != 0 || math.Abs(off.Loss/gated.Ungated-1) > 0.01 {
 		t.Errorf("with the gate %+v, without %+v", gated, off)
@@ -186,7 +192,7 @@ func TestOrderAndPartitionsDoNotMatter(t *testing.T) {
 	rows := events(5000)
 	job := head + "label: {column: y}\nwhere: x > -1.5\ncolumns: [{name: n, count: \"*\", by: [card], within: 2h}]\nfeatures: [{column: x}, {column: n}]\narchitecture: {kind: auto}\n"
 	sorted := csvOf(t, rows)
-	want := run(t, config(t, fileOf(sorted), minute(2000), "3h", job))
+	want := run(t, config(t, fileOf(t, sorted), minute(2000), "3h", job))
 	if passed := int64(len(slices.DeleteFunc(slices.Clone(rows[2000:]), func(e event) bool { return e.x <= -1.5 }))); want.All.Rows != passed ||
 		want.Replays[0].Skipped[tidemill.Excluded] != 3000-passed || want.Backlog != 2000-179 {
 		t.Errorf("%d rows of %d after a backlog of %d, and %v skipped", want.All.Rows, passed, want.Backlog, want.Replays[0].Skipped)
@@ -198,14 +204,14 @@ func TestOrderAndPartitionsDoNotMatter(t *testing.T) {
 	check(t, err)
 	topic, err := stream.Open(t.Context(), "t")
 	check(t, err)
-	partitions, err := TopicSource(t.Context(), topic)
+	partitions, appended, err := TopicSource(t.Context(), topic)
 	check(t, err)
 	for at, want := range map[time.Duration]int{-time.Hour: 0, time.Hour: len(rows)} {
-		if n, err := partitions.appended(t.Context(), time.Now().Add(at)); err != nil || n != int64(want) {
+		if n, err := appended(t.Context(), time.Now().Add(at)); err != nil || n != int64(want) {
 			t.Errorf("%d rows were appended before %v from now, want %d: %v", n, at, want, err)
 		}
 	}
-	for name, source := range map[string]*Source{"shuffled": fileOf(csvOf(t, rows)), "16 partitions": partitions} {
+	for name, source := range map[string]rowset.Set{"shuffled": fileOf(t, csvOf(t, rows)), "16 partitions": partitions} {
 		if got := run(t, config(t, source, minute(2000), "3h", job)); !reflect.DeepEqual(got.Periods, want.Periods) {
 			t.Errorf("%s: %+v, want %+v", name, got.All, want.All)
 		}
@@ -227,9 +233,9 @@ func TestLabelJoin(t *testing.T) {
 	}
 	const statement = `CREATE MODEL m WITH (architecture.kind = 'auto') AS SELECT x, card,
 		EXISTS (SELECT 1 FROM l WHERE l.event = t.id AND l.kind = 'fraud' AND l.at BETWEEN t.ts AND t.ts + INTERVAL '2' HOUR) AS label FROM t`
-	source := fileOf(csvOf(t, rows))
+	source := fileOf(t, csvOf(t, rows))
 	cfg := config(t, source, "25%", "", statement)
-	cfg.Labels = fileOf(writeFile(t, labels))
+	cfg.Labels = fileOf(t, writeFile(t, labels))
 	got := run(t, cfg)
 	cfg = config(t, source, "25%", "", strings.Replace(auto, "{column: y}", "{column: y, delay: 2h}", 1))
 	cfg.Until, _ = ParseRowOrTimePosition("3880 rows") // labels may still arrive for the rows of the last two hours
@@ -255,7 +261,7 @@ func TestBaselinesOfNumbers(t *testing.T) {
 		constant, last, total = constant+e.x*fromMean*fromMean, last+e.x*fromLast*fromLast, total+e.x
 	}
 	job := head + "label: {column: y, type: regression}\nweight: x\nfeatures: [{column: card}]\narchitecture: {kind: linear, loss: huber}\n"
-	r := run(t, config(t, fileOf(csvOf(t, rows)), "300 rows", "5 rows", job))
+	r := run(t, config(t, fileOf(t, csvOf(t, rows)), "300 rows", "5 rows", job))
 	if r.Metric != SquaredError || math.Abs(r.All.Constant*total/constant-1) > 1e-6 || math.Abs(r.All.LastLabel*total/last-1) > 1e-6 {
 		t.Errorf("%s %v and %v, want %v and %v", r.Metric, r.All.Constant, r.All.LastLabel, constant/total, last/total)
 	}
@@ -270,7 +276,7 @@ func TestStepAdapts(t *testing.T) {
 		delay       string
 		least, most float64
 	}{"bursts": {bursts(6000), "0", 1, 1.5}, "late bursts": {bursts(6000), "10h", 1, 1.5}, "independent rows": {events(12_000), "0", 3, 512}} {
-		cfg := config(t, fileOf(csvOf(t, c.rows)), "2000 rows", c.delay, logistic)
+		cfg := config(t, fileOf(t, csvOf(t, c.rows)), "2000 rows", c.delay, logistic)
 		r := run(t, cfg)
 		cfg.Step = 1
 		exact := run(t, cfg).All.Contenders[0].Loss
@@ -302,7 +308,7 @@ func TestLiveStateEqualsItsVersion(t *testing.T) {
 			if name == "classes" {
 				of = classes
 			}
-			r := &backtestRun{cfg: config(t, fileOf(csvOf(t, of)), "1000 rows", "20 rows", job)}
+			r := &backtestRun{cfg: config(t, fileOf(t, csvOf(t, of)), "1000 rows", "20 rows", job)}
 			r.cfg.Progress = func(int64, int64) {}
 			defer r.close()
 			check(t, errors.Join(r.findLabelDelay(ctx), r.loadSortedRows(ctx), r.findScoredRange(ctx)))
@@ -338,7 +344,7 @@ func TestLiveStateEqualsItsVersion(t *testing.T) {
 func TestMemoryIsBounded(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it replays 150,000 rows")
 	job := head + "label: {column: y, delay: 1d}\ncolumns: [{name: n, count: \"*\", by: [card], within: 1h}]\nfeatures: [{column: x}, {column: n}]\narchitecture: {kind: logistic}\n"
-	cfg := config(t, fileOf(csvOf(t, bursts(150_000))), "5000 rows", "", job)
+	cfg := config(t, fileOf(t, csvOf(t, bursts(150_000))), "5000 rows", "", job)
 	cfg.Step = 64
 	var heaps []int64
 	cfg.Progress = func(done, all int64) {
@@ -357,8 +363,8 @@ func TestMemoryIsBounded(t *testing.T) {
 }
 
 func TestBadInput(t *testing.T) {
-	rows := fileOf(csvOf(t, events(600)))
-	undated := fileOf(writeFile(t, "x,y\n"+strings.Repeat("1,1\n2,0\n", 100)))
+	rows := fileOf(t, csvOf(t, events(600)))
+	undated := fileOf(t, writeFile(t, "x,y\n"+strings.Repeat("1,1\n2,0\n", 100)))
 	const plain = "model: m\nstream: {topic: t}\nlabel: {column: y}\n"
 	delayed := func(delay string) string {
 		return strings.Replace(logistic, "{column: y}", "{column: y, delay: "+delay+"}", 1)

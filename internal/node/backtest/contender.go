@@ -130,7 +130,7 @@ func (r *backtestRun) prepareContenders(ctx context.Context, store *blob.Bucket)
 	}
 	n := min(max(r.backlog, leastSample), mostSample)
 	entries, err := r.completeContenderSpecs(ctx, store, n)
-	if errors.Is(err, tidemill.ErrInvalid) && n < min(r.history.rows, mostSample) {
+	if errors.Is(err, tidemill.ErrInvalid) && n < min(r.history.Rows(), mostSample) {
 		return r.completeContenderSpecs(ctx, store, mostSample)
 	}
 	return entries, err

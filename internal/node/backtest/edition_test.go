@@ -16,7 +16,7 @@ func TestEditionsLearnTheSameBits(t *testing.T) {
 	rows := csvOf(t, events(600))
 	train := func(t *testing.T, job string) *snapshot.VersionFiles {
 		ctx := t.Context()
-		r := &backtestRun{cfg: config(t, fileOf(rows), "400 rows", "20 rows", job)}
+		r := &backtestRun{cfg: config(t, fileOf(t, rows), "400 rows", "20 rows", job)}
 		r.cfg.Progress = func(int64, int64) {}
 		defer r.close()
 		check(t, errors.Join(r.findLabelDelay(ctx), r.loadSortedRows(ctx), r.findScoredRange(ctx)))

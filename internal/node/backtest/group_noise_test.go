@@ -26,7 +26,7 @@ func TestIntervalsFollowGroups(t *testing.T) {
 			fmt.Fprintf(&b, "%s,g%d,%.3f,%.3f,%.2f\n", minute(i), group, x, z, 100+10*z+c.noise(group, x)*r.NormFloat64())
 		}
 		const job = head + "label: {column: y, type: regression}\nfeatures: [{column: kind}, {column: x}, {column: z}]\narchitecture: {kind: auto}\n"
-		all := run(t, config(t, fileOf(writeFile(t, b.String())), "3000 rows", "100 rows", job, job+"rules: 4\n")).All.Contenders
+		all := run(t, config(t, fileOf(t, writeFile(t, b.String())), "3000 rows", "100 rows", job, job+"rules: 4\n")).All.Contenders
 		now, was := all[0].Quantiles, all[1].Quantiles
 		if covered := now.Intervals[0].Coverage; now.Pinball > c.most*was.Pinball || covered < 0.75 || covered > 0.85 {
 			t.Errorf("%s: got %+v, and %+v in edition 4", name, now, was)

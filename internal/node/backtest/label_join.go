@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/job/sql"
 )
 
@@ -45,9 +46,9 @@ func labelJoinOf(rows *sql.Rows) (*Join, error) {
 
 // A joiner adds labels to rows that arrive in time order. It keeps the labels of one join interval in memory.
 type joiner struct {
-	reader      *sortedRunMerger // reads the label topic; nil after the last label
-	newest      int64            // the time of the last label that was read
-	key, rowKey int              // indexes of the key column in the labels and in the rows
+	reader      *rowset.SortedReader // reads the label topic; nil after the last label
+	newest      int64                // the time of the last label that was read
+	key, rowKey int                  // indexes of the key column in the labels and in the rows
 	labels      join.Set
 	query       *join.Query
 	schema      *arrow.Schema // the schema of the joined rows
@@ -56,11 +57,11 @@ type joiner struct {
 }
 
 func newJoiner(j *Join, events, labels *pastRows) (*joiner, error) {
-	key, err := findColumn(labels.schema, labels.source.Name, j.key)
+	key, err := findColumn(labels.Schema(), labels.source.Name, j.key)
 	if err != nil {
 		return nil, err
 	}
-	rowKey, err := findColumn(events.schema, events.source.Name, j.rowKey)
+	rowKey, err := findColumn(events.Schema(), events.source.Name, j.rowKey)
 	if err != nil {
 		return nil, err
 	}
@@ -70,14 +71,14 @@ func newJoiner(j *Join, events, labels *pastRows) (*joiner, error) {
 			key.Name, labels.source.Name, a, rowKey.Name, events.source.Name, b)
 	}
 	out := &joiner{
-		reader: labels.reader(), newest: math.MinInt64, labels: join.Set{Window: j.window, Function: j.query.Function}, query: &j.query,
-		key: labels.schema.FieldIndices(key.Name)[0], rowKey: events.schema.FieldIndices(rowKey.Name)[0],
+		reader: labels.Reader(), newest: math.MinInt64, labels: join.Set{Window: j.window, Function: j.query.Function}, query: &j.query,
+		key: labels.Schema().FieldIndices(key.Name)[0], rowKey: events.Schema().FieldIndices(rowKey.Name)[0],
 	}
-	if out.labeller, err = join.NewReader(&j.query, labels.schema); err != nil {
+	if out.labeller, err = join.NewReader(&j.query, labels.Schema()); err != nil {
 		return nil, err
 	}
 	var fields []arrow.Field
-	for i, f := range events.schema.Fields() {
+	for i, f := range events.Schema().Fields() {
 		if f.Name != j.column {
 			fields, out.kept = append(fields, f), append(out.kept, i)
 		}
@@ -106,7 +107,7 @@ func (j *joiner) join(rec arrow.RecordBatch, times []int64) (arrow.RecordBatch, 
 }
 
 func (j *joiner) readLabels() error {
-	rec, times, err := j.reader.next()
+	rec, times, err := j.reader.Next()
 	if errors.Is(err, io.EOF) {
 		j.reader = nil
 		return nil
@@ -139,15 +140,15 @@ const minMissedLabels = 12
 // noteLabelsEndEarly adds a note if the labels end so long before the rows that they seem to have been cut off. The
 // arguments are the times of the last row and the last label.
 func (r *backtestRun) noteLabelsEndEarly(lastRow, lastLabel int64) error {
-	covered, err := r.history.countOlderThan(lastLabel + 1)
+	covered, err := r.history.CountOlderThan(lastLabel + 1)
 	if err != nil {
 		return err
 	}
-	settled, err := r.history.countOlderThan(lastRow - r.join.within.Milliseconds() + 1)
+	settled, err := r.history.CountOlderThan(lastRow - r.join.within.Milliseconds() + 1)
 	if err != nil {
 		return err
 	}
-	if bare := min(settled, r.until) - covered; bare > 0 && float64(bare)*float64(r.labels.rows) >= minMissedLabels*float64(max(1, covered)) {
+	if bare := min(settled, r.until) - covered; bare > 0 && float64(bare)*float64(r.labels.Rows()) >= minMissedLabels*float64(max(1, covered)) {
 		r.note("the labels end early, at %s: the %d later rows count as having none. If their labels are only missing from %s, end the backtest with --until %s",
 			unixMilliToUTC(lastLabel).Format(time.RFC3339), bare, r.cfg.Labels.Name, unixMilliToUTC(lastLabel-r.join.within.Milliseconds()).Format(time.RFC3339))
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,26 +14,42 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
-// A pastRows is the rows of a Source in time order. The rank of a row is the number of rows before it. Without a time column the rows
+// chunkRows is the number of rows that are replayed at a time.
+const chunkRows = 2048
+
+// A timeUse is the way in which readPastRows treats the time column.
+type timeUse int
+
+const (
+	timeOptional  timeUse = iota // sort by the time, if a column is known to hold it
+	timeNeeded                   // also take a lone timestamp column for the time, whatever its order
+	timeOfArrival                // keep the order, and give each row the newest time so far
+)
+
+// A pastRows is the rows of a file or topic in time order. The rank of a row is the number of rows before it. Without a time column the rows
 // keep the order in which they were written, and a row's rank stands in for its time.
 type pastRows struct {
-	*externalSorter
-	source  *Source
-	clock   tidemill.Spec // partial spec: Time names the time column, and Columns holds its expression if a job computes it
-	undated int64         // number of rows without a readable time; each gets the time of the row written before it
+	*rowset.Sorter
+	source   rowset.Set
+	clock    tidemill.Spec // partial spec: Time names the time column, and Columns holds its expression if a job computes it
+	undated  int64         // number of rows without a readable time; each gets the time of the row written before it
+	lateness rowset.Lateness
+	moved    bool          // whether sorting has changed the order of the rows
+	appended AppendCounter // nil for a file
 }
 
 // readPastRows reads a source and sorts it by the time column that the argument clock names. If clock names none, it
-// uses a timestamp column whose values rise. If no such column exists and the argument needed is true, it uses the
-// source's only timestamp column, whatever its order.
-func readPastRows(ctx context.Context, src *Source, clock tidemill.Spec, needed bool, progress func(rows int64)) (_ *pastRows, err error) {
+// uses a timestamp column whose values rise.
+func readPastRows(ctx context.Context, src rowset.Set, clock tidemill.Spec, use timeUse, progress func(rows int64)) (_ *pastRows, err error) {
 	h := &pastRows{source: src, clock: clock}
-	if h.externalSorter, err = newExternalSorter(); err != nil {
+	h.lateness.Job = &h.clock
+	if h.Sorter, err = rowset.NewSorter(); err != nil {
 		return nil, err
 	}
 	var (
@@ -42,45 +57,40 @@ func readPastRows(ctx context.Context, src *Source, clock tidemill.Spec, needed 
 		times  []int64
 		last   = int64(feature.NoTime)
 	)
-	err = src.read(ctx, func(rec arrow.RecordBatch) (err error) {
-		if rec.NumRows() == 0 {
-			return nil
-		}
-		if h.schema == nil || !rows.Same(h.schema, rec.Schema()) {
-			if reader, err = h.eventTimeReader(rec, needed); err != nil {
+	err = src.InBatchesOf(chunkRows).Scan(ctx, func(rec arrow.RecordBatch) (err error) {
+		if h.Schema() == nil || !rows.Same(h.Schema(), rec.Schema()) {
+			if reader, err = h.eventTimeReader(rec, use == timeNeeded); err != nil {
 				return err
 			}
 		}
 		times = times[:0]
 		if reader == nil {
 			for i := range rec.NumRows() {
-				times = append(times, h.rows+i)
+				times = append(times, h.Rows()+i)
 			}
 		} else {
 			times = reader.Times(times, rec)
-			if last == feature.NoTime {
-				at := slices.IndexFunc(times, func(t int64) bool { return t != feature.NoTime })
-				if at < 0 {
-					return tidemill.Invalid("column %q of %s has no readable time in its first %d rows", "name the column with the event time in --time", h.timeColumn(), src.Name, rec.NumRows())
-				}
-				last = times[at]
+			h.lateness.Add(times)
+			h.undated += rowset.FillTimes(times, last)
+			if len(times) == 0 || times[0] == feature.NoTime {
+				return tidemill.Invalid("column %q of %s has no readable time in its first %d rows", "name the column with the event time in --time", h.timeColumn(), src.Name, rec.NumRows())
 			}
 		}
 		for i, t := range times {
-			if t == feature.NoTime {
-				times[i] = last
-				h.undated++
+			if use == timeOfArrival {
+				times[i] = max(t, last)
 			}
+			h.moved = h.moved || times[i] < last
 			last = times[i]
 		}
-		progress(h.rows)
-		return h.add(rec, times)
+		progress(h.Rows())
+		return h.Add(rec, times)
 	})
-	if err == nil && h.rows > 0 {
-		err = h.flush()
+	if err == nil && h.Rows() > 0 {
+		err = h.Flush()
 	}
 	if err != nil {
-		h.close()
+		h.Close()
 		return nil, err
 	}
 	return h, nil
@@ -96,7 +106,7 @@ func (h *pastRows) eventTimeReader(rec arrow.RecordBatch, needed bool) (*feature
 		return nil, fmt.Errorf("%s: %w", h.source.Name, err)
 	}
 	name := &h.clock.Time.Column
-	if *name == "" && h.schema == nil {
+	if *name == "" && h.Schema() == nil {
 		*name = guessTimeColumn(rec, needed)
 	}
 	if *name == "" {
@@ -180,20 +190,20 @@ func (p RowOrTimePosition) isTime() bool { return !p.time.IsZero() }
 func (h *pastRows) countRowsBefore(ctx context.Context, p RowOrTimePosition) (int64, error) {
 	switch {
 	case !p.isTime():
-		return min(h.rows, p.rows+int64(math.Round(p.share*float64(h.rows)))), nil
-	case h.timeColumn() == "" && h.source.appended != nil:
-		n, err := h.source.appended(ctx, p.time)
-		return min(n, h.rows), err
+		return min(h.Rows(), p.rows+int64(math.Round(p.share*float64(h.Rows())))), nil
+	case h.timeColumn() == "" && h.appended != nil:
+		n, err := h.appended(ctx, p.time)
+		return min(n, h.Rows()), err
 	case h.timeColumn() == "":
 		return 0, h.noTimeColumnError(p.text+" is a time", "give a count such as 5000 rows or a share such as 70%")
 	case p.zoned:
-		return h.countOlderThan(p.time.UnixMilli())
+		return h.CountOlderThan(p.time.UnixMilli())
 	}
 	clock, err := zone.New(h.clock.Time.Zone)
 	if err != nil {
 		return 0, err
 	}
-	return h.countOlderThan(clock.ToInstant(p.time.UnixMicro()) / 1000)
+	return h.CountOlderThan(clock.ToInstant(p.time.UnixMicro()) / 1000)
 }
 
 // noTimeColumnError returns the error for an option that needs event times when no time column is known.
@@ -203,9 +213,9 @@ func (h *pastRows) noTimeColumnError(what, otherwise string) error {
 
 // describe returns the extent of the history, for messages.
 func (h *pastRows) describe() string {
-	text := fmt.Sprintf("%s has %d rows", h.source.Name, h.rows)
-	first, errFirst := h.timeAtRank(0)
-	last, errLast := h.timeAtRank(h.rows - 1)
+	text := fmt.Sprintf("%s has %d rows", h.source.Name, h.Rows())
+	first, errFirst := h.TimeAtRank(0)
+	last, errLast := h.TimeAtRank(h.Rows() - 1)
 	if h.timeColumn() == "" || errFirst != nil || errLast != nil {
 		return text
 	}

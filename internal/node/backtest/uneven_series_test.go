@@ -41,7 +41,7 @@ func backtestSales(t *testing.T, first, next, days int, sold func(store, day int
 			}
 		}
 	}
-	return run(t, config(t, fileOf(writeFile(t, b.String())), begin.AddDate(0, 0, days*6/10).Format(time.DateOnly), "", salesJob))
+	return run(t, config(t, fileOf(t, writeFile(t, b.String())), begin.AddDate(0, 0, days*6/10).Format(time.DateOnly), "", salesJob))
 }
 
 // offAndCovered returns the mean over series of the absolute error as a share of the labels, and the share of the labels

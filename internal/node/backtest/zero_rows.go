@@ -2,9 +2,6 @@ package backtest
 
 import (
 	"context"
-	"time"
-
-	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
@@ -34,32 +31,18 @@ func (r *backtestRun) addZeroRows(ctx context.Context, entries []preparedContend
 		return false, tidemill.Invalid("%s has series.missing, which does not work with a label join", "backtest it on rows that have their labels", owner)
 	}
 	sparse := r.history
-	src := &Source{Name: sparse.source.Name, read: func(ctx context.Context, write func(arrow.RecordBatch) error) error {
-		f, err := zerofill.New(def, write)
-		if err != nil {
-			return err
-		}
-		defer f.Release()
-		now := time.Now().UnixMilli()
-		if err := r.scanFirstRows(ctx, sparse.rows, func(rec arrow.RecordBatch, _ []int64) error { return f.Add(rec, now) }); err != nil {
-			return err
-		}
-		if err := f.End(); err != nil {
-			return err
-		}
-		return f.CheckOrder(sparse.source.Name)
-	}}
+	src := sparse.Set(sparse.source.Name).WithZeroRows(def)
 	clock := sparse.clock
 	clock.Time, clock.Columns = def.Time, def.Columns
-	filled, err := readPastRows(ctx, src, clock, true, func(rows int64) { r.cfg.Progress(rows, 0) })
+	filled, err := readPastRows(ctx, src, clock, timeNeeded, func(rows int64) { r.cfg.Progress(rows, 0) })
 	if err != nil {
 		return false, err
 	}
 	r.history = filled
-	sparse.close()
-	if filled.rows == sparse.rows {
+	sparse.Close()
+	if filled.Rows() == sparse.Rows() {
 		return false, nil
 	}
-	r.note("%d rows of 0 were added, because %s has series.missing: zero; all predictors are trained and scored on them", filled.rows-sparse.rows, owner)
+	r.note("%d rows of 0 were added, because %s has series.missing: zero; all predictors are trained and scored on them", filled.Rows()-sparse.Rows(), owner)
 	return true, nil
 }

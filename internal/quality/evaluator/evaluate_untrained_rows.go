@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 )
 
@@ -26,5 +27,5 @@ func (e *Evaluator) EvaluateUnseenRows(ctx context.Context, l *OpenedTopic, limi
 		from, to = first, follow.MoveOffsetsBack(first, l.Info.Next, max(0, l.CountUnseenOffsets(&e.Version)-limit))
 	}
 	e.lenient = true
-	return e.evaluateReplay(ctx, func(f RowVisitor) error { return e.ReplayTopic(ctx, l, warmUpRows, from, to, f) })
+	return e.evaluateReplay(ctx, func(f rowset.Visitor) error { return e.ReplayTopic(ctx, l, warmUpRows, from, to, f) })
 }

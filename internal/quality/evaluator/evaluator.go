@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/model/progress"
@@ -126,7 +127,7 @@ type Evaluator struct {
 	// NewMeter is that of the job's task: tasks.Of(Spec).NewMeter.
 	NewMeter func(*Evaluator) (Meter, error)
 	// Join returns a table with the joined columns that the job reads. It may be nil.
-	Join func(Table) (Table, error)
+	Join func(rowset.Set) (rowset.Set, error)
 	// Inputs returns the columns that Predict reads from rows with the given schema.
 	Inputs func(*arrow.Schema) []string
 	// Format formats a value of the By column.
@@ -173,7 +174,7 @@ func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation
 		if !e.CountsRows {
 			e.AddNote("the rows that the version was trained on are scored without their own counts")
 		}
-		return e.evaluateReplay(ctx, func(f RowVisitor) error {
+		return e.evaluateReplay(ctx, func(f rowset.Visitor) error {
 			e.inLearnedRows = true
 			if err := e.ReplayTopic(ctx, l, 0, l.Info.First, from, f); err != nil || from.Rows() >= l.Info.Next.Rows() {
 				return err
@@ -191,31 +192,42 @@ func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation
 	case !e.All && from.Rows() >= l.Info.Next.Rows():
 		return nil, tidemill.Invalid("version %d of %s has learned all rows of topic %s", "wait for new ones, or include the learned rows with --all", e.Version.Number, e.Version.Model, name)
 	}
-	return e.evaluateReplay(ctx, func(f RowVisitor) error { return e.ReplayTopic(ctx, l, 0, from, l.Info.Next, f) })
+	return e.evaluateReplay(ctx, func(f rowset.Visitor) error { return e.ReplayTopic(ctx, l, 0, from, l.Info.Next, f) })
 }
 
 // EvaluateTable evaluates the version on the rows of a table.
-func (e *Evaluator) EvaluateTable(ctx context.Context, t Table) (_ *Evaluation, err error) {
+func (e *Evaluator) EvaluateTable(ctx context.Context, t rowset.Set) (_ *Evaluation, err error) {
 	if e.Join != nil {
 		if t, err = e.Join(t); err != nil {
 			return nil, err
 		}
+	}
+	if e.CountsRows {
+		order, err := e.timeOrder(ctx, t)
+		if err != nil {
+			return nil, err
+		}
+		var done func()
+		if t, done, err = t.Reorder(ctx, order); err != nil {
+			return nil, err
+		}
+		defer done()
 	}
 	e.resolveColumnNames(t.Schema)
 	if zerofill.Wanted(e.Spec) && e.Label != "" && e.Label != e.Spec.Label.Column {
 		return nil, tidemill.Invalid("the model has series.missing, and its rows of 0 have no value for column %q", "name the column "+e.Spec.Label.Column+", and leave --label out", e.Label)
 	}
 	if e.Label != "" && task.Label.In(e.Spec) { // the job's condition and windows may read the label
-		t = t.WithColumnAlias(e.Label, e.measuredLabel().Column)
+		t = withColumnAlias(t, e.Label, e.measuredLabel().Column)
 	}
 	if e.Spec.Time.Column != "" && e.Version.Watermark > 0 && !e.Constant && feature.SchemaWithComputedColumns(e.Spec, t.Schema).HasField(e.Spec.Time.Column) &&
 		!slices.ContainsFunc(timeColumns(e.Spec), func(name string) bool { return !t.Schema.HasField(name) }) {
 		e.clock = feature.NewEventTimeReader(e.Spec, t.Schema)
 	}
-	return e.evaluateReplay(ctx, func(f RowVisitor) error { return e.Rows(ctx, t, f) })
+	return e.evaluateReplay(ctx, func(f rowset.Visitor) error { return e.Rows(ctx, t, f) })
 }
 
-func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(RowVisitor) error) (_ *Evaluation, err error) {
+func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(rowset.Visitor) error) (_ *Evaluation, err error) {
 	if err := e.selectOutput(); err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
@@ -38,9 +39,6 @@ type SkipCounts struct {
 	Untimed  int64 `json:"untimed,omitempty"`  // number of rows without an event time, which windowed aggregates need
 	Repeated int64 `json:"repeated,omitempty"` // number of rows whose dedup id appeared in an earlier row
 }
-
-// A RowVisitor receives one or more rows, which it does not release.
-type RowVisitor func(arrow.RecordBatch) error
 
 func (r *Replay) AddNote(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(r.Notes, text) {
@@ -110,8 +108,8 @@ func (f excludedRowFinder) rowsToSkip(rows arrow.RecordBatch, counts *SkipCounts
 	return bad, nil
 }
 
-// wrapVisitor returns a RowVisitor that applies the filter f, and passes the remaining rows to next.
-func (f excludedRowFinder) wrapVisitor(counts *SkipCounts, next RowVisitor) RowVisitor {
+// wrapVisitor returns a rowset.Visitor that applies the filter f, and passes the remaining rows to next.
+func (f excludedRowFinder) wrapVisitor(counts *SkipCounts, next rowset.Visitor) rowset.Visitor {
 	return func(rows arrow.RecordBatch) error {
 		bad, err := f.rowsToSkip(rows, counts)
 		if err != nil {
@@ -121,9 +119,9 @@ func (f excludedRowFinder) wrapVisitor(counts *SkipCounts, next RowVisitor) RowV
 	}
 }
 
-// dropRowsTrainingSkips returns a RowVisitor that drops the rows which the job skips after its windows have read them, and passes the
+// dropRowsTrainingSkips returns a rowset.Visitor that drops the rows which the job skips after its windows have read them, and passes the
 // others to next. The rows must already have their windowed columns. plan is nil if the replay has computed none.
-func (r *Replay) dropRowsTrainingSkips(plan *windowed.Plan, next RowVisitor) RowVisitor {
+func (r *Replay) dropRowsTrainingSkips(plan *windowed.Plan, next rowset.Visitor) rowset.Visitor {
 	return func(rows arrow.RecordBatch) error {
 		skipped := feature.DuplicateRows(rows)
 		if plan != nil {
@@ -141,7 +139,7 @@ func (r *Replay) dropRowsTrainingSkips(plan *windowed.Plan, next RowVisitor) Row
 }
 
 // visitExceptBadRows removes the rows listed in bad, and calls f with the rest. It does not call f if no row is left.
-func visitExceptBadRows(rows arrow.RecordBatch, bad []feature.BadRow, f RowVisitor) error {
+func visitExceptBadRows(rows arrow.RecordBatch, bad []feature.BadRow, f rowset.Visitor) error {
 	if len(bad) == int(rows.NumRows()) {
 		return nil
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
@@ -87,9 +88,9 @@ func batchOf(all []payment) arrow.RecordBatch {
 }
 
 // tableOf returns a table of rows, without the named columns.
-func tableOf(all []payment, lacks ...string) Table {
+func tableOf(all []payment, lacks ...string) rowset.Set {
 	keep := func(name string) bool { return !slices.Contains(lacks, name) }
-	return Table{"rows.csv", selectColumns(batchOf(nil), keep).Schema(), func(_ context.Context, f RowVisitor) error {
+	return rowset.Set{Name: "rows.csv", Schema: selectColumns(batchOf(nil), keep).Schema(), Scan: func(_ context.Context, f rowset.Visitor) error {
 		for part := range slices.Chunk(all, 700) {
 			if err := f(selectColumns(batchOf(part), keep)); err != nil {
 				return err
@@ -207,7 +208,7 @@ func TestTableOutOfTimeOrder(t *testing.T) {
 	var got seen
 	must(t, r.Rows(t.Context(), tableOf(table), got.visit))
 	got.check(t, included(table), all)
-	if len(r.Notes) != 1 || !strings.Contains(r.Notes[0], "sorting") {
+	if len(r.Notes) != 1 || !strings.Contains(r.Notes[0], "were sorted") {
 		t.Errorf("notes %q", r.Notes)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 )
 
@@ -28,7 +29,7 @@ func (r *Replay) OpenTopic(ctx context.Context, name string) (*OpenedTopic, erro
 // ReplayTopic replays the rows of the job's own topic in the range of cuts [from, to), which must lie within l. Their windowed
 // aggregates start from a snapshot of the job. If no snapshot precedes that range, earlier rows fill the aggregates;
 // the argument warm limits their number unless it is 0.
-func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, from, to tidemill.Cut, f RowVisitor) error {
+func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, from, to tidemill.Cut, f rowset.Visitor) error {
 	plan, err := r.compileWindows(l.Info.Schema)
 	if err != nil {
 		return err
@@ -71,20 +72,20 @@ func (r *Replay) restoreWindowFollower(ctx context.Context, l *OpenedTopic, plan
 }
 
 // Table returns a topic other than the job's own as a table.
-func (r *Replay) Table(l *OpenedTopic) Table {
-	return Table{Name: "topic " + l.Info.Name, Schema: l.Info.Schema, Scan: func(ctx context.Context, f RowVisitor) error {
+func (r *Replay) Table(l *OpenedTopic) rowset.Set {
+	return rowset.Set{Name: "topic " + l.Info.Name, Schema: l.Info.Schema, Scan: func(ctx context.Context, f rowset.Visitor) error {
 		return r.scanBetweenCuts(ctx, l, l.Info.First, l.Info.Next, f)
 	}}
 }
 
 // scanBetweenCuts calls f with the rows between two cuts. For a job with windowed aggregates it merges the partitions by time,
 // because a request sees the rows of all partitions. For other jobs the order of rows does not affect any prediction.
-func (r *Replay) scanBetweenCuts(ctx context.Context, l *OpenedTopic, from, to tidemill.Cut, f RowVisitor) error {
+func (r *Replay) scanBetweenCuts(ctx context.Context, l *OpenedTopic, from, to tidemill.Cut, f rowset.Visitor) error {
 	return visitUpToCut(ctx, l.Cursor(from, windowed.KeepsStatePerKey(r.Spec)), to, f)
 }
 
 // visitUpToCut calls f with the rows that a cursor reads up to a cut.
-func visitUpToCut(ctx context.Context, c *follow.Cursor, to tidemill.Cut, f RowVisitor) error {
+func visitUpToCut(ctx context.Context, c *follow.Cursor, to tidemill.Cut, f rowset.Visitor) error {
 	for piece, err := range c.Read(ctx, to, batchRows) {
 		if err == nil && piece.Rows.NumRows() > 0 {
 			err = f(piece.Rows)

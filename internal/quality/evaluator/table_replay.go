@@ -14,22 +14,15 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// A Table is a source of rows other than the job's own topic, such as a file.
-type Table struct {
-	Name   string // name of the table in messages
-	Schema *arrow.Schema
-	// Scan calls f with all rows in order. It is called twice for a job with windows, and must give the same rows again.
-	Scan func(ctx context.Context, f RowVisitor) error
-}
-
-// WithColumnAlias returns t with a copy of column under a second name. It returns t unchanged if that name is taken or the column
+// withColumnAlias returns t with a copy of column under a second name. It returns t unchanged if that name is taken or the column
 // is missing.
-func (t Table) WithColumnAlias(column, name string) Table {
+func withColumnAlias(t rowset.Set, column, name string) rowset.Set {
 	at := t.Schema.FieldIndices(column)
 	if len(at) == 0 || t.Schema.HasField(name) {
 		return t
@@ -37,30 +30,26 @@ func (t Table) WithColumnAlias(column, name string) Table {
 	field := t.Schema.Field(at[0])
 	field.Name = name
 	schema := arrow.NewSchema(append(t.Schema.Fields(), field), nil)
-	return Table{t.Name, schema, func(ctx context.Context, f RowVisitor) error {
-		return t.Scan(ctx, func(batch arrow.RecordBatch) error {
-			out := array.NewRecordBatch(schema, append(slices.Clone(batch.Columns()), batch.Column(at[0])), batch.NumRows())
-			defer out.Release()
-			return f(out)
-		})
-	}}
+	return t.Map(schema, func(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
+		return array.NewRecordBatch(schema, append(slices.Clone(batch.Columns()), batch.Column(at[0])), batch.NumRows()), nil
+	})
 }
 
 // Rows replays the rows of a table that the job would train on. It adds the windowed aggregates that the table lacks,
 // computed over the topic's earlier rows and then over the table. If the table has no times, the rows are passed on
 // without aggregates, and a note is added.
-func (r *Replay) Rows(ctx context.Context, t Table, f RowVisitor) error {
+func (r *Replay) Rows(ctx context.Context, t rowset.Set, f rowset.Visitor) error {
 	return r.replayTable(ctx, t, false, f)
 }
 
 // ReplayAllTableRows replays every row of a table with its windowed aggregates, for predictions. Unlike Rows, it skips no row. A
 // row that the job would leave out gets the aggregates that a request would get at that point, and does not count in
 // the aggregates of other rows. A table without times is an error.
-func (r *Replay) ReplayAllTableRows(ctx context.Context, t Table, f RowVisitor) error {
+func (r *Replay) ReplayAllTableRows(ctx context.Context, t rowset.Set, f rowset.Visitor) error {
 	return r.replayTable(ctx, t, true, f)
 }
 
-func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f RowVisitor) error {
+func (r *Replay) replayTable(ctx context.Context, t rowset.Set, all bool, f rowset.Visitor) error {
 	plan, own, err := r.compileWindowsTableLacks(ctx, &t)
 	if own != nil {
 		defer own.Topic.Close()
@@ -72,6 +61,12 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f RowVisito
 	}
 	if plan == nil && all {
 		return t.Scan(ctx, f)
+	}
+	var order rowset.Order
+	if plan != nil {
+		if order, err = r.timeOrder(ctx, t); err != nil {
+			return err
+		}
 	}
 	filled := plan != nil && zerofill.Wanted(r.Spec) && t.Schema.HasField(r.Spec.Label.Column)
 	if filled {
@@ -115,11 +110,13 @@ func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f RowVisito
 	if err := t.Scan(ctx, func(batch arrow.RecordBatch) error { return w.collectEvents(batch, keep, &r.SkipCounts) }); err != nil {
 		return err
 	}
+	if len(order) > len(w.events) {
+		return t.ChangedError()
+	}
 	if filled {
 		w.sortByTime()
-	}
-	if w.sortIfShuffled(r.Spec.Time.MaxOutOfOrder.Milliseconds()) {
-		r.AddNote("the rows of %s are not in time order, so their windows were computed after sorting them by time", t.Name)
+	} else if order != nil {
+		w.reorder(order)
 	}
 	pages := plan.Pages()
 	if first := slices.IndexFunc(w.events, func(e tableRow) bool { return !e.skipped }); first >= 0 {
@@ -139,7 +136,7 @@ var errNoTimes = errors.New("windows need the time of each row")
 
 // compileWindowsTableLacks compiles the windows that a table lacks; the plan is nil if it lacks none. It also returns the job's topic,
 // if that can be read, and converts the table's times to those of the topic.
-func (r *Replay) compileWindowsTableLacks(ctx context.Context, t *Table) (plan *windowed.Plan, own *OpenedTopic, err error) {
+func (r *Replay) compileWindowsTableLacks(ctx context.Context, t *rowset.Set) (plan *windowed.Plan, own *OpenedTopic, err error) {
 	id := r.Spec.Dedup.Column
 	hasIDs := id != "" && t.Schema.HasField(id)
 	if id != "" && !hasIDs {
@@ -161,7 +158,7 @@ func (r *Replay) compileWindowsTableLacks(ctx context.Context, t *Table) (plan *
 	default:
 		r.AddNote("windows start empty at the first row of %s, because topic %s cannot be read: %v", t.Name, r.Spec.Stream.Topic, err)
 	}
-	*t = t.withTopicTimeFormat(r.Spec, schema)
+	*t = withTopicTimeFormat(*t, r.Spec, schema)
 	if own == nil {
 		schema = t.Schema
 	}
@@ -277,22 +274,21 @@ func selectColumns(batch arrow.RecordBatch, keep func(name string) bool) arrow.R
 	return array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, batch.NumRows())
 }
 
-// sortIfShuffled sorts the events by time if more than a tenth of them follow a row that is over slack milliseconds newer. A few late
-// rows are normal in a stream, and stay where they are.
-func (w *tableWindows) sortIfShuffled(slack int64) bool {
-	late, newest := 0, int64(feature.NoTime)
-	for _, e := range w.events {
-		if !e.skipped {
-			if newest = max(newest, e.time); e.time < newest-slack {
-				late++
-			}
-		}
+// timeOrder returns the order in which the job reads a table, and adds the note on it.
+func (r *Replay) timeOrder(ctx context.Context, t rowset.Set) (rowset.Order, error) {
+	order, note, err := t.TimeOrder(ctx, r.Spec)
+	if note != "" {
+		r.AddNote("%s", note)
 	}
-	if 10*late <= len(w.events) {
-		return false
+	return order, err
+}
+
+// reorder puts the events into the given order.
+func (w *tableWindows) reorder(order rowset.Order) {
+	inTable := slices.Clone(w.events)
+	for rank, row := range order {
+		w.events[rank] = inTable[row]
 	}
-	w.sortByTime()
-	return true
 }
 
 func (w *tableWindows) sortByTime() {
@@ -377,8 +373,8 @@ func (w *tableWindows) aggregatesForRequests(l *windowed.Looker, pages *windowed
 
 // visitRowsWithAggregates implements the second pass. It calls f with the table's rows, in their original order, together with their
 // aggregates.
-func (w *tableWindows) visitRowsWithAggregates(ctx context.Context, t Table, f RowVisitor) error {
-	changed := fmt.Errorf("%s changed while it was read: %w", t.Name, tidemill.ErrConflict)
+func (w *tableWindows) visitRowsWithAggregates(ctx context.Context, t rowset.Set, f rowset.Visitor) error {
+	changed := t.ChangedError()
 	places := w.places
 	err := t.Scan(ctx, func(batch arrow.RecordBatch) error {
 		n := int(batch.NumRows())

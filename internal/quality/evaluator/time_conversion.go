@@ -1,7 +1,6 @@
 package evaluator
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
@@ -11,26 +10,24 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // withTopicTimeFormat returns t with its times written as the job's topic writes them.
-func (t Table) withTopicTimeFormat(s *tidemill.Spec, topic *arrow.Schema) Table {
+func withTopicTimeFormat(t rowset.Set, s *tidemill.Spec, topic *arrow.Schema) rowset.Set {
 	times := NewTimeConverter(s, topic, t.Schema)
 	if times == nil {
 		return t
 	}
-	return Table{t.Name, times.convertedSchema(t.Schema), func(ctx context.Context, f RowVisitor) error {
-		return t.Scan(ctx, func(batch arrow.RecordBatch) error {
-			out, err := times.Convert(batch)
-			if err != nil {
-				return fmt.Errorf("%s: %w", t.Name, err)
-			}
-			defer out.Release()
-			return f(out)
-		})
-	}}
+	return t.Map(times.convertedSchema(t.Schema), func(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
+		out, err := times.Convert(batch)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", t.Name, err)
+		}
+		return out, nil
+	})
 }
 
 // TimeConverter converts the times in the rows of one schema to the way in which a job's topic holds them: as local times of

@@ -6,13 +6,14 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // appendZeroRows returns a table with the rows of t, followed by the rows of 0 that it lacks, and the number of the former.
 // own is the job's topic, or nil. The table is held in memory until the caller calls release, also after an error.
-func (r *Replay) appendZeroRows(ctx context.Context, t Table, own *OpenedTopic) (_ Table, given int64, release func(), err error) {
+func (r *Replay) appendZeroRows(ctx context.Context, t rowset.Set, own *OpenedTopic) (_ rowset.Set, given int64, release func(), err error) {
 	var batches []arrow.RecordBatch
 	release = func() { releaseBatches(batches) }
 	err = t.Scan(ctx, func(batch arrow.RecordBatch) error {
@@ -38,7 +39,7 @@ func (r *Replay) appendZeroRows(ctx context.Context, t Table, own *OpenedTopic) 
 	if added > 0 {
 		r.AddNote("%d rows of 0 were added for the steps in which a series of the model has no row in %s (series.missing)", added, t.Name)
 	}
-	t.Scan = func(_ context.Context, f RowVisitor) error {
+	t.Scan = func(_ context.Context, f rowset.Visitor) error {
 		for _, batch := range batches {
 			if err := f(batch); err != nil {
 				return err
@@ -49,8 +50,8 @@ func (r *Replay) appendZeroRows(ctx context.Context, t Table, own *OpenedTopic) 
 	return t, given, release, err
 }
 
-// visitFirstRows returns a RowVisitor that passes on batches until they have had n rows.
-func visitFirstRows(n int64, next RowVisitor) RowVisitor {
+// visitFirstRows returns a rowset.Visitor that passes on batches until they have had n rows.
+func visitFirstRows(n int64, next rowset.Visitor) rowset.Visitor {
 	return func(batch arrow.RecordBatch) error {
 		if n <= 0 {
 			return nil

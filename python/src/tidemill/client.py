@@ -486,6 +486,7 @@ class Client:
         fill_zeros: bool = False,
         recommend: str = "",
         join: Join = None,
+        time: str = "",
         timeout: float | None = None,
     ) -> Learned:
         """Trains a model that predicts the column `label` of a table, and serves it. The result holds the model's loss next
@@ -496,7 +497,8 @@ class Client:
         including CSV. Learning the same table again returns the same model at once. `model` is the model's name; reuse it to
         continue training on a table that has grown. `task` is binary, regression or multiclass, and is inferred from the
         label by default. `ignore` names columns to leave out, such as a column that is known only after the label. A table
-        that has no times and is sorted by its label is shuffled, using `seed`.
+        that has no times and is sorted by its label is shuffled, using `seed`. `time` names the column with the time of the
+        events, which orders the rows.
 
         `delay` is how late labels will arrive: a timedelta, or text such as "7d", "50 rows" or "0". The default, "forever",
         trains a model that answers without learning further labels. `zone` is the time zone of days, and of times without an
@@ -528,6 +530,7 @@ class Client:
             unlabelled=unlabelled,
             fill_zeros=fill_zeros,
             join=join,
+            time=time,
         )
 
     @limited

@@ -316,6 +316,7 @@ def learn(
     unlabelled: Sequence[str] = (),
     fill_zeros: bool = False,
     join: Join = None,
+    time: str = "",
 ) -> Learned:
     """Runs `tidemill learn` on a table or file, using the client's node. `unlabelled` is the result of `unlabelled_flags`."""
     if task not in TASKS:
@@ -324,6 +325,8 @@ def learn(
         ignore = [ignore]
     late = delay_text(delay)
     flags = ["--fill-zeros"] if fill_zeros else []
+    if time:
+        flags.append(f"--time={time}")
     tables = tables_of(join)
     start = functools.partial(run, delay=late, zone=zone, unlabelled=unlabelled, tables=tables)
     if isinstance(data, (str, Path)):

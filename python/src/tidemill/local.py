@@ -80,6 +80,7 @@ def learn(
     fill_zeros: bool = False,
     recommend: str = "",
     join: Join = None,
+    time: str = "",
     timeout: float | None = None,
 ) -> Learned:
     """Like `Client.learn`, on a node that starts and ends with this process. To keep the model, save or pickle it, or use a
@@ -100,6 +101,7 @@ def learn(
         fill_zeros=fill_zeros,
         recommend=recommend,
         join=join,
+        time=time,
     )
 
 

@@ -1,4 +1,4 @@
-package backtest
+package rowset
 
 import (
 	"cmp"
@@ -38,9 +38,9 @@ func TestSpoolSorts(t *testing.T) {
 		"shuffled":      func(int) int64 { return r.Int64N(500) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, err := newExternalSorter()
+			s, err := NewSorter()
 			check(t, err)
-			defer s.close()
+			defer s.Close()
 			s.limit = 64 << 10
 			var times []int64
 			var want []int
@@ -48,16 +48,16 @@ func TestSpoolSorts(t *testing.T) {
 				times, want = append(times, timeOf(i)), append(want, i)
 			}
 			for first := 0; first < rows; first += 800 {
-				check(t, s.add(numbered(first, first+800, first > rows/2), times[first:first+800]))
+				check(t, s.Add(numbered(first, first+800, first > rows/2), times[first:first+800]))
 			}
-			check(t, s.flush())
+			check(t, s.Flush())
 			if sorted := slices.IsSorted(times); sorted != (len(s.runs) == 1) {
 				t.Errorf("%d runs", len(s.runs))
 			}
 			slices.SortStableFunc(want, func(a, b int) int { return cmp.Compare(times[a], times[b]) })
 			var got []int
-			for reader := s.reader(); ; {
-				rec, at, err := reader.next()
+			for reader := s.Reader(); ; {
+				rec, at, err := reader.Next()
 				if errors.Is(err, io.EOF) {
 					break
 				}
@@ -74,14 +74,21 @@ func TestSpoolSorts(t *testing.T) {
 			}
 			slices.Sort(times)
 			for _, rank := range []int64{0, 1, 777, rows / 2, rows - 1} {
-				at, err := s.timeAtRank(rank)
+				at, err := s.TimeAtRank(rank)
 				check(t, err)
-				n, err := s.countOlderThan(at)
+				n, err := s.CountOlderThan(at)
 				check(t, err)
 				if older, _ := slices.BinarySearch(times, times[rank]); at != times[rank] || n != int64(older) {
 					t.Errorf("rank %d has time %d after %d older rows, want %d after %d", rank, at, n, times[rank], older)
 				}
 			}
 		})
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

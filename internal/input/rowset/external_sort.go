@@ -1,8 +1,9 @@
-package backtest
+package rowset
 
 import (
 	"cmp"
 	"container/heap"
+	"context"
 	"fmt"
 	"io"
 	"math"
@@ -15,16 +16,16 @@ import (
 )
 
 const (
-	// chunkRows is the number of rows that are read, and replayed, at a time.
-	chunkRows = 2048
+	// batchRows is the largest number of rows that are merged into one batch.
+	batchRows = 2048
 	// sortBytes limits the size of the rows that are sorted in memory. Sorted rows are written in pieces of sortedRows
 	// rows, because a reader keeps one piece of each run in memory.
 	sortBytes, sortedRows = 32 << 20, 512
 )
 
-// An externalSorter sorts rows by time in a temporary file: an external merge sort. Rows of equal time keep their order. Input that is sorted
-// already makes a single run. Call add for all rows, then flush, then any other method.
-type externalSorter struct {
+// A Sorter sorts rows by time in a temporary file: an external merge sort. Rows of equal time keep their order. Input that is sorted
+// already makes a single run. Call Add for all rows, then Flush, then any other method.
+type Sorter struct {
 	file   *os.File
 	size   int64
 	schema *arrow.Schema // schema of the newest rows, which have the widest types
@@ -51,36 +52,63 @@ type sortKey struct {
 	rows.RowRef
 }
 
-func newExternalSorter() (*externalSorter, error) {
-	f, err := os.CreateTemp("", "tidemill-backtest-")
+// NewSorter returns an empty Sorter, which the caller closes.
+func NewSorter() (*Sorter, error) {
+	f, err := os.CreateTemp("", "tidemill-sorted-")
 	if err != nil {
 		return nil, tempFileError(err)
 	}
-	// Remove the name now, so that a crash leaves no file behind. On systems that cannot remove an open file, close
+	// Remove the name now, so that a crash leaves no file behind. On systems that cannot remove an open file, Close
 	// does it.
 	_ = os.Remove(f.Name())
-	return &externalSorter{file: f, limit: sortBytes}, nil
+	return &Sorter{file: f, limit: sortBytes}, nil
 }
 
 func tempFileError(err error) error {
 	return fmt.Errorf("cannot use the temporary copy of the rows: %w (set TMPDIR to choose its directory)", err)
 }
 
-func (s *externalSorter) close() {
+// Rows returns the number of rows that were added.
+func (s *Sorter) Rows() int64 { return s.rows }
+
+// Schema returns the columns of the sorted rows, or nil if there are none.
+func (s *Sorter) Schema() *arrow.Schema { return s.schema }
+
+// Set returns the sorted rows under a name.
+func (s *Sorter) Set(name string) Set {
+	return Set{name, s.schema, func(ctx context.Context, f Visitor) error {
+		for reader := s.Reader(); ctx.Err() == nil; {
+			batch, _, err := reader.Next()
+			if err == io.EOF {
+				return nil
+			}
+			if err == nil {
+				err = f(batch)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return ctx.Err()
+	}}
+}
+
+// Close deletes the temporary file.
+func (s *Sorter) Close() {
 	s.release()
 	_ = s.file.Close()
 	_ = os.Remove(s.file.Name())
 }
 
-func (s *externalSorter) release() {
+func (s *Sorter) release() {
 	for _, rec := range s.unsorted {
 		rec.Release()
 	}
 	s.unsorted, s.keys, s.bytes = nil, nil, 0
 }
 
-// add appends at least one row, with the time of each. The caller keeps ownership of rec and times.
-func (s *externalSorter) add(rec arrow.RecordBatch, times []int64) error {
+// Add appends at least one row, with the time of each. The caller keeps ownership of rec and times.
+func (s *Sorter) Add(rec arrow.RecordBatch, times []int64) error {
 	if s.schema == nil || !rows.Same(s.schema, rec.Schema()) {
 		s.schema = rec.Schema()
 	}
@@ -95,11 +123,11 @@ func (s *externalSorter) add(rec arrow.RecordBatch, times []int64) error {
 	if s.unsorted, s.bytes = append(s.unsorted, rec), s.bytes+rows.Size(rec)+16*len(times); s.bytes < s.limit {
 		return nil
 	}
-	return s.flush()
+	return s.Flush()
 }
 
 // lastWrittenTime returns the time of the last row that was written.
-func (s *externalSorter) lastWrittenTime() int64 {
+func (s *Sorter) lastWrittenTime() int64 {
 	if len(s.runs) == 0 {
 		return math.MinInt64
 	}
@@ -107,8 +135,8 @@ func (s *externalSorter) lastWrittenTime() int64 {
 	return run[len(run)-1].last
 }
 
-// flush sorts and writes the rows that are in memory.
-func (s *externalSorter) flush() error {
+// Flush sorts and writes the rows that are in memory.
+func (s *Sorter) Flush() error {
 	defer s.release()
 	slices.SortFunc(s.keys, func(a, b sortKey) int {
 		return cmp.Or(cmp.Compare(a.time, b.time), cmp.Compare(a.Batch, b.Batch), cmp.Compare(a.Row, b.Row))
@@ -141,7 +169,7 @@ func (s *externalSorter) flush() error {
 }
 
 // write appends sorted rows to the last run, or begins a new run if they are older than its end.
-func (s *externalSorter) write(rec arrow.RecordBatch, times []int64) (err error) {
+func (s *Sorter) write(rec arrow.RecordBatch, times []int64) (err error) {
 	if s.buffer, err = rows.AppendIPCMessage(append(s.buffer[:0], arrow.Int64Traits.CastToBytes(times)...), rec, nil); err != nil {
 		return err
 	}
@@ -158,7 +186,7 @@ func (s *externalSorter) write(rec arrow.RecordBatch, times []int64) (err error)
 }
 
 // loadTimes reads the times of a piece. If columns is set, it also reads the piece's encoded columns.
-func (s *externalSorter) loadTimes(p *sortedRunFileSegment, columns bool) (times []int64, encoded []byte, err error) {
+func (s *Sorter) loadTimes(p *sortedRunFileSegment, columns bool) (times []int64, encoded []byte, err error) {
 	n := 8 * p.rows
 	if columns {
 		n = p.bytes
@@ -171,8 +199,8 @@ func (s *externalSorter) loadTimes(p *sortedRunFileSegment, columns bool) (times
 	return words[:p.rows], data[8*p.rows:], nil
 }
 
-// countOlderThan returns the number of rows that are older than t.
-func (s *externalSorter) countOlderThan(t int64) (n int64, err error) {
+// CountOlderThan returns the number of rows that are older than t.
+func (s *Sorter) CountOlderThan(t int64) (n int64, err error) {
 	for _, run := range s.runs {
 		for i := 0; i < len(run) && run[i].first < t; i++ {
 			older := run[i].rows
@@ -189,15 +217,15 @@ func (s *externalSorter) countOlderThan(t int64) (n int64, err error) {
 	return n, nil
 }
 
-// timeAtRank returns the time of the row that has rank rows before it in time order.
-func (s *externalSorter) timeAtRank(rank int64) (int64, error) {
+// TimeAtRank returns the time of the row that has rank rows before it in time order.
+func (s *Sorter) TimeAtRank(rank int64) (int64, error) {
 	low, high := int64(math.MaxInt64), int64(math.MinInt64)
 	for _, run := range s.runs {
 		low, high = min(low, run[0].first), max(high, run[len(run)-1].last)
 	}
 	for low < high {
 		mid := low + int64(uint64(high-low)/2)
-		n, err := s.countOlderThan(mid + 1)
+		n, err := s.CountOlderThan(mid + 1)
 		if err != nil {
 			return 0, err
 		}
@@ -210,9 +238,9 @@ func (s *externalSorter) timeAtRank(rank int64) (int64, error) {
 	return low, nil
 }
 
-// A sortedRunMerger merges the runs of a spool. It loads a run's first piece only when the merge reaches it.
-type sortedRunMerger struct {
-	s        *externalSorter
+// A SortedReader merges the runs of a Sorter. It loads a run's first piece only when the merge reaches it.
+type SortedReader struct {
+	s        *Sorter
 	cursors  sortedRunCursorHeap
 	fit      *rows.SchemaConverter
 	decoders map[*arrow.Schema]*rows.Decoder
@@ -250,17 +278,18 @@ func (h *sortedRunCursorHeap) Pop() any {
 	return c
 }
 
-func (s *externalSorter) reader() *sortedRunMerger {
-	r := &sortedRunMerger{s: s, fit: rows.NewSchemaConverter(s.schema, nil), decoders: map[*arrow.Schema]*rows.Decoder{}}
+// Reader returns a reader at the oldest row.
+func (s *Sorter) Reader() *SortedReader {
+	r := &SortedReader{s: s, fit: rows.NewSchemaConverter(s.schema, nil), decoders: map[*arrow.Schema]*rows.Decoder{}}
 	for i, run := range s.runs {
 		heap.Push(&r.cursors, &sortedRunCursor{run: i, pieces: run})
 	}
 	return r
 }
 
-// next returns the next rows in time order with their times, or io.EOF. The rows are garbage-collected and need no
+// Next returns the next rows in time order with their times, or io.EOF. The rows are garbage-collected and need no
 // Release.
-func (r *sortedRunMerger) next() (arrow.RecordBatch, []int64, error) {
+func (r *SortedReader) Next() (arrow.RecordBatch, []int64, error) {
 	var (
 		from  []arrow.RecordBatch
 		refs  []rows.RowRef
@@ -269,7 +298,7 @@ func (r *sortedRunMerger) next() (arrow.RecordBatch, []int64, error) {
 	for _, c := range r.cursors {
 		c.batch = 0
 	}
-	for len(r.cursors) > 0 && len(refs) < chunkRows {
+	for len(r.cursors) > 0 && len(refs) < batchRows {
 		c := r.cursors[0]
 		if c.rec == nil {
 			if err := r.load(c); err != nil {
@@ -296,7 +325,7 @@ func (r *sortedRunMerger) next() (arrow.RecordBatch, []int64, error) {
 }
 
 // advance moves the cursor at the top of the heap forward by n rows within its piece.
-func (r *sortedRunMerger) advance(c *sortedRunCursor, n int) {
+func (r *SortedReader) advance(c *sortedRunCursor, n int) {
 	if c.row += n; c.row == len(c.times) {
 		*c = (sortedRunCursor{run: c.run, pieces: c.pieces[1:]})
 		if len(c.pieces) == 0 {
@@ -309,7 +338,7 @@ func (r *sortedRunMerger) advance(c *sortedRunCursor, n int) {
 	}
 }
 
-func (r *sortedRunMerger) load(c *sortedRunCursor) error {
+func (r *SortedReader) load(c *sortedRunCursor) error {
 	p := &c.pieces[0]
 	times, encoded, err := r.s.loadTimes(p, true)
 	if err != nil {

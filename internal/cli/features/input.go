@@ -1,0 +1,212 @@
+package features
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/cli/joinfiles"
+	"github.com/tidemill/tidemill/internal/cli/tableload"
+	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/rowset"
+	"github.com/tidemill/tidemill/internal/input/updates"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/input/zerofill"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/stream/order"
+	"github.com/tidemill/tidemill/internal/stream/source"
+)
+
+// jobInput is the file or the topic whose rows are written.
+type jobInput struct {
+	// Set holds all rows, one partition after another.
+	rowset.Set
+	partitions []partition
+	topic      source.Topic    // nil for a file
+	info       source.Info     // describes topic
+	join       *joinfiles.Join // nil if the job joins no table
+	notes      []string
+	close      func()
+}
+
+// A partition holds rows that share their windows.
+type partition struct {
+	rowset.Set
+	truncated bool // whether the oldest rows were deleted
+	// place describes for messages the position of a row in the current batch of a scan, which follows the given number of rows.
+	place func(before, row int64) string
+}
+
+// openFileRows reads o.Input as one partition, in the order in which a job reads it.
+func openFileRows(ctx context.Context, o *Options, doc *spec.Document) (*jobInput, error) {
+	if err := input.CheckNotInput(o.Output, o.Input); err != nil {
+		return nil, err
+	}
+	s := doc.Spec
+	orderMatters := doc.Open() || mayGetSeries(doc) || zerofill.Wanted(s) || (windowed.KeepsStatePerKey(s) && s.Time.Column != "")
+	cfg := tableload.Config{Files: []string{o.Input}, Read: o.Read, Job: s, Joined: len(o.Join) > 0, KeepOrder: !orderMatters}
+	cfg.Read.Names = jobfile.Columns(s)
+	table, err := tableload.Read(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if orderMatters {
+		if err := table.SortByTime(ctx); err != nil {
+			table.Close()
+			return nil, err
+		}
+	}
+	all := partition{Set: table.Set(), place: func(before, row int64) string {
+		at := int(before + row)
+		if places := table.Places(); places != nil {
+			at = places[at]
+		}
+		return fmt.Sprintf("row %d", at+1)
+	}}
+	return &jobInput{Set: all.Set, partitions: []partition{all}, notes: table.Notes, close: table.Close}, nil
+}
+
+// openTopicRows opens the rows that a topic holds now. An empty name means the job's own topic, which may be in Kafka.
+func openTopicRows(ctx context.Context, con display.Console, p *connect.Target, url, name string, doc *spec.Document) (*jobInput, error) {
+	var (
+		t          source.Topic
+		disconnect func()
+		err        error
+	)
+	if name = cmp.Or(name, doc.Spec.Stream.Topic); doc.Spec.Stream.Kafka != nil && name == doc.Spec.Stream.Topic {
+		t, disconnect, err = p.OpenKafkaTopic(ctx, con, doc.Spec)
+	} else {
+		var stream source.Stream
+		if stream, disconnect, err = p.OpenStream(ctx, url); err == nil {
+			if t, err = stream.Open(ctx, name); err != nil {
+				disconnect()
+			}
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	info, err := t.Info(ctx)
+	if err != nil {
+		t.Close()
+		disconnect()
+		return nil, err
+	}
+	if disorder, err := merged.TimeDisorderNote(ctx, doc.Spec, t, info); err == nil && disorder != "" { // reading the rows reports an error
+		con.Notef("%s", disorder)
+	}
+	l := &jobInput{topic: t, info: info, close: func() { t.Close(); disconnect() }}
+	l.Set = rowset.Set{Name: name, Schema: info.Schema, Scan: func(ctx context.Context, f rowset.Visitor) (err error) {
+		for p := 0; p < info.Partitions && err == nil; p++ {
+			err = l.topicPartition(p).Scan(ctx, f)
+		}
+		return err
+	}}
+	for p := range info.Partitions {
+		l.partitions = append(l.partitions, l.topicPartition(p))
+	}
+	return l, nil
+}
+
+func describeOffset(p int, offset int64) string {
+	return fmt.Sprintf("offset %d of partition %d", offset, p)
+}
+
+// topicPartition returns partition p of the topic.
+func (l *jobInput) topicPartition(p int) partition {
+	var current tidemill.Batch
+	scan := func(ctx context.Context, f rowset.Visitor) error {
+		for b, err := range source.Scan(ctx, l.topic, p, tidemill.Range{First: l.info.First[p], Next: l.info.Next[p]}, input.ChunkRows) {
+			if err == nil && b.Rows.NumRows() > 0 {
+				current = b
+				err = f(b.Rows)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	place := func(_, row int64) string { return describeOffset(p, current.Offset(int(row))) }
+	return partition{rowset.Set{Name: l.Name, Schema: l.info.Schema, Scan: scan}, l.info.First[p] > 0, place}
+}
+
+// mergedPartitions returns all rows of the topic, in the order in which a job reads them.
+func (l *jobInput) mergedPartitions(s tidemill.Spec) partition {
+	var (
+		current tidemill.Batch
+		span    order.Span
+	)
+	scan := func(ctx context.Context, f rowset.Visitor) (err error) {
+		if s.Train.OrderBy, err = merged.Column(ctx, &s, l.topic, l.info); err != nil {
+			return err
+		}
+		return merged.Scan(ctx, l.topic, l.info, &s, l.info.First, l.info.Next, func(b tidemill.Batch, of order.Span) (bool, error) {
+			defer b.Rows.Release()
+			current, span = b, of
+			return true, f(b.Rows)
+		})
+	}
+	place := func(_, row int64) string {
+		for p, offset := range span.Locate([]int64{current.Offset(int(row))}) {
+			return describeOffset(p, offset)
+		}
+		return ""
+	}
+	return partition{rowset.Set{Name: l.Name, Schema: l.info.Schema, Scan: scan}, l.info.First.Rows() > 0, place}
+}
+
+// preparePartitions merges the partitions if a complete job does, and gives them the joined columns and the rows of 0.
+func (l *jobInput) preparePartitions(s *tidemill.Spec) error {
+	if len(l.partitions) > 1 && windowed.KeepsStatePerKey(s) && merged.UsesTimeOrder(s) {
+		l.partitions = []partition{l.mergedPartitions(*s)}
+	}
+	for p := range l.partitions {
+		l.partitions[p].Set = l.join.Rows(l.partitions[p].Set)
+	}
+	if !zerofill.Wanted(s) {
+		return nil
+	}
+	if len(l.partitions) > 1 {
+		return tidemill.Invalid("series.missing needs the partitions of topic %s in one order", "leave out train.order", l.Name)
+	}
+	all := &l.partitions[0]
+	all.Set = all.WithZeroRows(zerofill.DefinitionOf(s))
+	all.place = func(before, row int64) string { return fmt.Sprintf("row %d, counting the rows of 0", before+row+1) }
+	return nil
+}
+
+// sampler returns a function that samples the joined rows. It takes the first rows of a file. Of a topic it takes rows from several
+// places if spread is true, and otherwise the first ones.
+func (l *jobInput) sampler(ctx context.Context, spread bool) updates.SampleFunc {
+	return func(most int64, give func(arrow.RecordBatch)) error {
+		if l.topic == nil {
+			return l.Head(most).Scan(ctx, func(rows arrow.RecordBatch) error {
+				give(rows)
+				return nil
+			})
+		}
+		var readErr, joinErr error
+		join := func(rows arrow.RecordBatch) {
+			joined, err := l.join.Apply(rows)
+			if err == nil {
+				give(joined)
+				joined.Release()
+			}
+			joinErr = cmp.Or(joinErr, err)
+		}
+		if spread {
+			readErr = source.SampleRows(ctx, l.topic, l.info, most, func(_ int, rows arrow.RecordBatch) { join(rows) })
+		} else {
+			readErr = updates.TopicSampler(ctx, l.topic, l.info)(most, join)
+		}
+		return cmp.Or(readErr, joinErr)
+	}
+}

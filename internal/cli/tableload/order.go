@@ -1,0 +1,130 @@
+package tableload
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
+	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/rules/task"
+)
+
+// JobWithTime returns a copy of the table's job, whose time column is the one that orders the rows. If the job names none, it is
+// inferred where the task needs a time, or the files' order is unfit for training. Otherwise it stays empty.
+func (t *Table) JobWithTime() *tidemill.Spec {
+	job := *t.cfg.Job
+	job.Rules = cmp.Or(job.Rules, tidemill.RulesNow)
+	if periods, ok := autospec.FindPeriodColumn(&job, t.schema, t.sample); ok {
+		periods.SetAsTime(&job)
+	}
+	job.Time.Column = cmp.Or(job.Time.Column, t.unfitOrder().Time)
+	if job.Label.Delay.Time > 0 || !task.Label.In(&job) {
+		job.Time.Column = cmp.Or(job.Time.Column, t.order.LikelyTimeColumn())
+	}
+	return &job
+}
+
+// unfitOrder reports whether the files' order reveals the label, or has the newest row first.
+func (t *Table) unfitOrder() autospec.RowReorderDecision {
+	label := tidemill.LabelSpec{Column: t.cfg.Label, Type: t.cfg.Job.Label.Type}
+	fields, ok := t.schema.FieldsByName(label.Column)
+	if !ok {
+		return autospec.RowReorderDecision{}
+	}
+	_, _, _ = autospec.InferTask(&label, fields[0], t.labels) // Check reports the error
+	return t.order.DecideRowReorder(t.labels, label.Type)
+}
+
+// SortByTime puts the rows into the order in which the table's job reads them; see rowset.Lateness.
+func (t *Table) SortByTime(ctx context.Context) error {
+	job := t.JobWithTime()
+	if job.Time.Column == "" {
+		return t.noteUnorderedTimes(ctx, job)
+	}
+	order, note, err := t.InFileOrder().TimeOrder(ctx, job)
+	if err != nil {
+		return err
+	}
+	if order != nil {
+		t.SortedBy = job.Time.Column
+	}
+	return t.reorder(ctx, order, note)
+}
+
+// noteUnorderedTimes adds a note if a job without a time column would get sorted rows by naming one.
+func (t *Table) noteUnorderedTimes(ctx context.Context, job *tidemill.Spec) error {
+	job.Time.Column = t.order.LikelyTimeColumn()
+	late, err := t.InFileOrder().Lateness(ctx, job)
+	if late.NeedsSort() {
+		t.Notes = append(t.Notes, fmt.Sprintf("the rows keep the order of %s, which is not that of %q; to sort them, name the time of the events in learn --time or time.column",
+			t.name(), job.Time.Column))
+	}
+	return err
+}
+
+// orderForTraining is like SortByTime. If the files' order reveals the label, it also shuffles the rows that no time orders.
+func (t *Table) orderForTraining(ctx context.Context) (err error) {
+	job, unfit := t.JobWithTime(), t.unfitOrder()
+	stated := t.cfg.Job.Time.Column != ""
+	if stated {
+		if err := t.checkTimeColumn(job); err != nil {
+			return err
+		}
+	}
+	// A stated time alone decides, and with a delay a later row may correct an earlier one of the same time. Even so, blocks of one
+	// label must not remain.
+	keepsTies := (stated || job.Label.Delay.Time > 0) && job.Time.Column != "" && unfit.By != t.cfg.Label
+	if keepsTies || unfit.By == "" || unfit.By == unfit.Time {
+		return t.SortByTime(ctx)
+	}
+
+	order := rand.New(rand.NewPCG(t.cfg.Seed, 0x7469_6465)).Perm(int(t.rows))
+	if order, err = t.InFileOrder().SortByTime(ctx, job, order); err != nil {
+		return err
+	}
+	t.SortedBy, t.Shuffled = job.Time.Column, job.Time.Column == ""
+	was, now := "sorted by", fmt.Sprintf("sorted by %q", t.SortedBy)
+	if unfit.By == t.cfg.Label {
+		was = "grouped or sorted by the label"
+	}
+	if t.Shuffled {
+		now = fmt.Sprintf("shuffled with seed %d", t.cfg.Seed)
+	}
+	return t.reorder(ctx, order, fmt.Sprintf("the table was %s %q, unlike future rows: its rows were %s", was, unfit.By, now))
+}
+
+// checkTimeColumn returns an error unless the first rows have a time in a job's time column.
+func (t *Table) checkTimeColumn(job *tidemill.Spec) error {
+	name := t.cfg.Job.Time.Column
+	if err := t.CheckColumnExists(name); err != nil {
+		return err
+	}
+	clock := feature.NewEventTimeReader(job, t.schema)
+	for _, batch := range t.sample {
+		if slices.ContainsFunc(clock.Times(nil, batch), func(ms int64) bool { return ms != feature.NoTime }) {
+			return nil
+		}
+	}
+	return tidemill.Invalid("column %q of %s has no readable time in its first %d rows", "name a column of dates, timestamps or Unix times in --time", name, t.name(), min(t.rows, sampleRows))
+}
+
+// reorder gives the rows an order, and adds a note unless that is empty.
+func (t *Table) reorder(ctx context.Context, order rowset.Order, note string) error {
+	if note != "" {
+		t.Notes = append(t.Notes, note)
+	}
+	if order == nil {
+		return nil
+	}
+	reordered, done, err := t.InFileOrder().Reorder(ctx, order)
+	if err == nil {
+		t.reordered, t.places, t.closers = reordered, order, append(t.closers, done)
+		t.Counting = autospec.RowNumberColumns(t.schema, t.sample)
+	}
+	return err
+}

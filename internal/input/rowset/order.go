@@ -1,0 +1,150 @@
+package rowset
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
+)
+
+// An Order lists the indexes of all rows of a Set, in the order in which they are to be read. A nil Order keeps the rows in place.
+type Order []int
+
+// TimeOrder returns the order in which a job reads the rows, as Lateness decides, and a note for the user or "". Rows without
+// the job's time column stay in place.
+func (s Set) TimeOrder(ctx context.Context, job *tidemill.Spec) (order Order, note string, err error) {
+	late, err := s.Lateness(ctx, job)
+	if err == nil && late.NeedsSort() {
+		order, err = s.SortByTime(ctx, job, nil)
+	}
+	return order, late.Note(s.Name), err
+}
+
+// Lateness counts the late rows.
+func (s Set) Lateness(ctx context.Context, job *tidemill.Spec) (*Lateness, error) {
+	late := &Lateness{Job: job}
+	return late, s.scanTimes(ctx, job, late.Add)
+}
+
+// SortByTime sorts order by a job's event time, and returns it. Rows of equal time keep their order. A row without a time
+// gets that of the row before it in s, or else the first time.
+func (s Set) SortByTime(ctx context.Context, job *tidemill.Spec, order Order) (Order, error) {
+	var times []int64
+	if err := s.scanTimes(ctx, job, func(next []int64) { times = append(times, next...) }); err != nil || times == nil {
+		return order, err
+	}
+	FillTimes(times, feature.NoTime)
+	for i := len(order); i < len(times); i++ {
+		order = append(order, i)
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(times[a], times[b]) })
+	return order, nil
+}
+
+// FillTimes replaces each feature.NoTime with the time before it, and returns their number. last is the time before times[0]; if
+// that is NoTime, the first known time stands in for it.
+func FillTimes(times []int64, last int64) (filled int64) {
+	for i := 0; i < len(times) && last == feature.NoTime; i++ {
+		last = times[i]
+	}
+	for i, t := range times {
+		if t == feature.NoTime {
+			times[i] = last
+			filled++
+		}
+		last = times[i]
+	}
+	return filled
+}
+
+// HasTimeOf reports whether a job has a time column, which the rows hold or can compute.
+func (s Set) HasTimeOf(job *tidemill.Spec) bool {
+	return job.Time.Column != "" && feature.SchemaWithComputedColumns(job, s.Schema).HasField(job.Time.Column)
+}
+
+// scanTimes calls f with the event times of each batch, unless the rows lack the job's time column.
+func (s Set) scanTimes(ctx context.Context, job *tidemill.Spec, f func([]int64)) error {
+	if !s.HasTimeOf(job) {
+		return nil
+	}
+	clock := feature.NewEventTimeReader(job, s.Schema)
+	var times []int64
+	return s.Scan(ctx, func(batch arrow.RecordBatch) error {
+		times = clock.Times(times, batch)
+		f(times)
+		return nil
+	})
+}
+
+// Reorder returns the rows in the given order. Unless it fails, the caller calls done to delete their temporary file.
+func (s Set) Reorder(ctx context.Context, order Order) (_ Set, done func(), err error) {
+	if order == nil {
+		return s, func() {}, nil
+	}
+	ranks := make([]int64, len(order))
+	for rank, row := range order {
+		ranks[row] = int64(rank)
+	}
+	sorter, err := NewSorter()
+	if err != nil {
+		return s, nil, err
+	}
+	err = s.InBatchesOf(batchRows).Scan(ctx, func(batch arrow.RecordBatch) error {
+		first, next := sorter.Rows(), sorter.Rows()+batch.NumRows()
+		if next > int64(len(ranks)) {
+			return s.ChangedError()
+		}
+		return sorter.Add(batch, ranks[first:next])
+	})
+	if err == nil {
+		err = sorter.Flush()
+	}
+	if err != nil {
+		sorter.Close()
+		return s, nil, err
+	}
+	return sorter.Set(s.Name), sorter.Close, nil
+}
+
+// ChangedError returns the error for a scan that gives other rows than an earlier one.
+func (s Set) ChangedError() error {
+	return fmt.Errorf("%s changed while it was read: %w", s.Name, tidemill.ErrConflict)
+}
+
+// ComputeInOrder passes the rows to compute in the given order, which returns one result for each row. It passes the rows and
+// their results to emit in the order of s.
+func ComputeInOrder[T any](ctx context.Context, s Set, order Order, compute func(arrow.RecordBatch) ([]T, error), emit func(arrow.RecordBatch, []T) error) error {
+	ordered, done, err := s.Reorder(ctx, order)
+	if err != nil {
+		return err
+	}
+	defer done()
+	held, next := make([]T, len(order)), 0
+	err = ordered.Scan(ctx, func(batch arrow.RecordBatch) error {
+		results, err := compute(batch)
+		if err != nil {
+			return err
+		}
+		if order == nil {
+			return emit(batch, results)
+		}
+		for _, result := range results {
+			held[order[next]] = result
+			next++
+		}
+		return nil
+	})
+	if err != nil || order == nil {
+		return err
+	}
+	return s.Scan(ctx, func(batch arrow.RecordBatch) error {
+		results := held[:batch.NumRows()]
+		held = held[len(results):]
+		return emit(batch, results)
+	})
+}

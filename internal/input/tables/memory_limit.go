@@ -1,0 +1,39 @@
+package tables
+
+import (
+	"fmt"
+	"runtime"
+
+	"github.com/tidemill/tidemill/internal/input/lookup"
+)
+
+// A MemoryLimit stops one growing table before it exhausts the memory of the process. The zero value is ready to use.
+type MemoryLimit struct {
+	checkedAt int64 // size of the table at the last check of free memory
+}
+
+// Check returns ErrTooLarge if little memory is left. It is cheap enough to follow each batch. available is
+// ram.AvailableForHeap, except in tests.
+func (m *MemoryLimit) Check(name string, t *lookup.Table, available func() (bytes int64, known bool)) error {
+	return m.checkAfter(memoryStep, name, t, available)
+}
+
+// checkAfter is like Check, and does nothing until the table has grown by step since the last check.
+func (m *MemoryLimit) checkAfter(step int64, name string, t *lookup.Table, available func() (bytes int64, known bool)) error {
+	stats := t.Stats()
+	if stats.Bytes < max(memoryStep, m.checkedAt+step) {
+		return nil
+	}
+	reserve := max(2*memoryStep, stats.Bytes/2) // the garbage collector needs room in proportion to the table
+	free, known := available()
+	if known && free < 2*reserve {
+		runtime.GC() // the figure is as old as the last collection
+		free, known = available()
+	}
+	if !known || free >= reserve {
+		m.checkedAt = stats.Bytes
+		return nil
+	}
+	return fmt.Errorf("table %s does not fit: %d rows of %d keys take %d MiB, further rows need %d MiB more, and %d MiB are free "+
+		"(give the process more memory, or copy fewer columns into the table): %w", name, stats.Rows, stats.Keys, stats.Bytes>>20, reserve>>20, free>>20, ErrTooLarge)
+}
