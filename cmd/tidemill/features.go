@@ -27,13 +27,13 @@ expressions such as ln(1 + amount), and windowed counts, sums and means per key.
 where condition excludes are left out.
 
 Values are point-in-time correct: each row's aggregates cover the row itself and the rows that the
-job reads before it. The output is in the order of event time if the job has windows and
+job reads before it. A topic's output is in the order of event time if the job has windows and
 merges its partitions, and otherwise by partition and offset. It covers the whole topic, regardless of
 stream.from. Rows without a time are skipped and counted.
 
 Without TOPIC or FILE, the job's own topic is read. A name with a file extension (.csv, .parquet) is
-taken as a file, as is a quoted pattern, or a folder with a slash. A file that is not in time order is
-sorted if the job may have windows.
+taken as a file, as is a quoted pattern, or a folder with a slash. The windows of a file that is not
+in time order are computed by time. The table keeps the file's order, unless it gets rows of 0.
 
 The extension of --output selects Parquet, Arrow or CSV. If the input already has a column with the
 name of a count, sum or mean, that column is kept. An expression replaces an input column of the

@@ -34,6 +34,7 @@ func allEntrances() []entrance {
 		{"backtest of a job", []string{"backtest"}, checkJobBacktest},
 		{"backtest of an export", []string{"backtest"}, checkExportBacktest},
 		{"predict", []string{"predict"}, checkPredict},
+		{"awkward files", []string{"features", "evaluate", "backtest", "predict"}, checkAwkwardFiles},
 		{"predict --next", []string{"predict"}, checkPredictNext},
 		{"omitted inputs", []string{"predict"}, checkOmittedInputs},
 		{"page of series", nil, checkPageOfSeries},

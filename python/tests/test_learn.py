@@ -142,6 +142,14 @@ def test_the_label_delay(client: tidemill.Client) -> None:
         client.learn(frame, label="tall", delay="soon")
 
 
+def test_the_time_column_orders_the_rows(client: tidemill.Client) -> None:
+    frame = flowers(300, seed=9)
+    frame["ts"] = pd.date_range("2026-01-01", periods=len(frame), freq="h")
+    frame = frame.sample(frac=1, random_state=1).reset_index(drop=True)
+    assert any("--time" in note for note in client.learn(frame, label="tall").notes)
+    assert any('were sorted by "ts"' in note for note in client.learn(frame, label="tall", time="ts").notes)
+
+
 def test_missing_steps_are_zero(client: tidemill.Client) -> None:
     days = pd.date_range("2024-01-01", periods=121)
     frame = pd.DataFrame([{"day": d, "item": item, "sold": 1 + i % 3} for i, d in enumerate(days[::4]) for item in "abc"])

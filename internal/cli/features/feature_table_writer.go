@@ -1,6 +1,7 @@
 package features
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
@@ -22,6 +24,8 @@ type tableWriter struct {
 	computed *expr.Columns
 	maker    *expr.Maker
 	table    file.Writer
+	// held collects the rows of a sorted file, to restore the file's order. It is nil for other inputs.
+	held     *rowset.Sorter
 	maxPages int
 	now      time.Time
 	out      Result
@@ -32,6 +36,7 @@ type tableWriter struct {
 
 // add writes a batch of partition p that follows the given number of rows.
 func (t *tableWriter) add(p *partition, before int64, pages *windowed.Pages, rows arrow.RecordBatch) error {
+	given := rows.NumRows()
 	excluded := t.plan.RowsFailingCondition(rows)
 	t.out.Excluded += int64(len(excluded))
 	rows = feature.DropRows(rows, excluded)
@@ -100,7 +105,35 @@ func (t *tableWriter) add(p *partition, before int64, pages *windowed.Pages, row
 	out := feature.DropDuplicateRows(joined)
 	defer out.Release()
 	t.out.Rows += out.NumRows()
-	return t.table.Write(out)
+	if t.held == nil || out.NumRows() == 0 {
+		return t.table.Write(out)
+	}
+	return t.held.Add(out, remainingRows(p.order[before:before+given], excluded, bad, skipped))
+}
+
+// remainingRows returns the elements of order that remain after each of the removals in turn.
+func remainingRows(order rowset.Order, removals ...[]feature.BadRow) (kept []int64) {
+	for _, row := range order {
+		kept = append(kept, int64(row))
+	}
+	for _, removed := range removals {
+		for _, r := range removed {
+			kept[r.Row] = -1
+		}
+		kept = slices.DeleteFunc(kept, func(row int64) bool { return row < 0 })
+	}
+	return kept
+}
+
+// flush writes the rows that are held.
+func (t *tableWriter) flush(ctx context.Context) error {
+	if t.held == nil || t.held.Rows() == 0 {
+		return nil
+	}
+	if err := t.held.Flush(); err != nil {
+		return err
+	}
+	return t.held.Set(t.out.Output).Scan(ctx, t.table.Write)
 }
 
 // rowIndexBeforeRemoval converts an index among the remaining rows to an index in the original batch. without lists the removed

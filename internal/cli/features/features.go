@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
@@ -174,6 +175,12 @@ func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *j
 	}
 	t := tableWriter{plan: plan, computed: made, maker: made.NewMaker(), table: w, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
 	t.out.Made = slices.DeleteFunc(t.out.Made, func(name string) bool { return name == feature.CopiesColumn })
+	if l.partitions[0].order != nil {
+		if t.held, err = rowset.NewSorter(); err != nil {
+			return nil, err
+		}
+		defer t.held.Close()
+	}
 	bar := o.Console.NewBar()
 	defer bar.Done()
 	for p := range l.partitions {
@@ -195,7 +202,7 @@ func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *j
 		t.out.Forgotten, t.out.Late, t.out.Beyond = t.out.Forgotten+pages.Forgotten, t.out.Late+pages.Late, t.out.Beyond+pages.Beyond
 		t.out.Long += pages.Long
 	}
-	if err := errors.Join(w.Close(), b.Flush(), f.Close()); err != nil {
+	if err := errors.Join(t.flush(ctx), w.Close(), b.Flush(), f.Close()); err != nil {
 		return nil, err
 	}
 	if err := os.Rename(part, output); err != nil {

@@ -39,7 +39,8 @@ type jobInput struct {
 // A partition holds rows that share their windows.
 type partition struct {
 	rowset.Set
-	truncated bool // whether the oldest rows were deleted
+	truncated bool         // whether the oldest rows were deleted
+	order     rowset.Order // the index in the file of each row; nil if the rows are written as they are read
 	// place describes for messages the position of a row in the current batch of a scan, which follows the given number of rows.
 	place func(before, row int64) string
 }
@@ -63,7 +64,7 @@ func openFileRows(ctx context.Context, o *Options, doc *spec.Document) (*jobInpu
 			return nil, err
 		}
 	}
-	all := partition{Set: table.Set(), place: func(before, row int64) string {
+	all := partition{Set: table.Set(), order: table.Places(), place: func(before, row int64) string {
 		at := int(before + row)
 		if places := table.Places(); places != nil {
 			at = places[at]
@@ -135,7 +136,7 @@ func (l *jobInput) topicPartition(p int) partition {
 		return nil
 	}
 	place := func(_, row int64) string { return describeOffset(p, current.Offset(int(row))) }
-	return partition{rowset.Set{Name: l.Name, Schema: l.info.Schema, Scan: scan}, l.info.First[p] > 0, place}
+	return partition{Set: rowset.Set{Name: l.Name, Schema: l.info.Schema, Scan: scan}, truncated: l.info.First[p] > 0, place: place}
 }
 
 // mergedPartitions returns all rows of the topic, in the order in which a job reads them.
@@ -160,7 +161,7 @@ func (l *jobInput) mergedPartitions(s tidemill.Spec) partition {
 		}
 		return ""
 	}
-	return partition{rowset.Set{Name: l.Name, Schema: l.info.Schema, Scan: scan}, l.info.First.Rows() > 0, place}
+	return partition{Set: rowset.Set{Name: l.Name, Schema: l.info.Schema, Scan: scan}, truncated: l.info.First.Rows() > 0, place: place}
 }
 
 // preparePartitions merges the partitions if a complete job does, and gives them the joined columns and the rows of 0.
@@ -178,7 +179,7 @@ func (l *jobInput) preparePartitions(s *tidemill.Spec) error {
 		return tidemill.Invalid("series.missing needs the partitions of topic %s in one order", "leave out train.order", l.Name)
 	}
 	all := &l.partitions[0]
-	all.Set = all.WithZeroRows(zerofill.DefinitionOf(s))
+	all.Set, all.order = all.WithZeroRows(zerofill.DefinitionOf(s)), nil
 	all.place = func(before, row int64) string { return fmt.Sprintf("row %d, counting the rows of 0", before+row+1) }
 	return nil
 }

@@ -390,8 +390,9 @@ class Client:
     def features(self, job: Spec | os.PathLike[str], data: Any, *, join: Join = None, timeout: float | None = None) -> pa.Table:
         """Returns the rows with the job's computed columns added. Each row's windowed aggregates are as of its arrival.
 
-        `job` is a spec as for `submit`. `data` is a table of rows in order, the path of a file, or the name of a topic. A
-        topic's rows are returned partition by partition. `join` is as for `evaluate`.
+        `job` is a spec as for `submit`. `data` is a table, the path of a file, or the name of a topic. A table that is not in
+        time order is replayed by time, and returned in its own order. A topic's rows are returned partition by partition.
+        `join` is as for `evaluate`.
         """
         spec, file, _ = read_spec(job)
         return remembered(self, document(spec, file), data, join=join)
