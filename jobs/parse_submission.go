@@ -97,6 +97,7 @@ func (svc *Service) Spec(ctx context.Context, job string) (string, error) {
 	if a.Spec.Stream, err = svc.streamBeforeZeroRows(ctx, &a.Spec); err != nil {
 		return "", err
 	}
+	a.Spec.Joins = joinsKey(&a.Spec)
 	text, err := svc.specYAML(ctx, &a.Spec)
 	return string(text), err
 }

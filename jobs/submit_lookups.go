@@ -35,8 +35,8 @@ func (j *pendingJob) traceLookups(ctx context.Context) error {
 		}
 		lookups, j.sentColumns = route.FindLookups(&s.Stream, j.info.Schema, pipes)
 	}
-	if len(lookups) == 0 {
-		return nil
+	if err := j.checkStatedJoins(lookups); err != nil || len(lookups) == 0 {
+		return err
 	}
 	if !edition.TableJoins.In(j.effectiveEdition()) {
 		j.addUserNote(fmt.Sprintf("with rules: %d replicas look nothing up, so requests must send the joined columns", j.effectiveEdition()))
@@ -45,13 +45,53 @@ func (j *pendingJob) traceLookups(ctx context.Context) error {
 	named := used.Columns(s)
 	j.doc.Change(func(s *tidemill.Spec) {
 		s.Stream.Lookups = lookups
-		for _, name := range lookup.KeyAndTimeColumns(lookups) {
+		for _, name := range lookup.NonFeatureColumns(lookups) {
 			if len(s.Features) == 0 && !slices.Contains(named, name) && !slices.Contains(s.Ignore, name) {
 				s.Ignore = append(s.Ignore, name)
 			}
 		}
 	})
 	return nil
+}
+
+// checkStatedJoins refuses a job file whose key joins differs from the look-ups of its topic. The job's record does not keep the key.
+func (j *pendingJob) checkStatedJoins(lookups []tidemill.Lookup) error {
+	s := j.doc.Spec
+	stated, err := sql.ParseJoins(s.Joins, s.Time.Zone)
+	if in, ok := errors.AsType[*tidemill.InputError](err); ok {
+		in.Place = j.doc.Place("joins")
+	}
+	if err != nil || s.Joins == "" {
+		return err
+	}
+	j.doc.Change(func(s *tidemill.Spec) { s.Joins = "" })
+	if j.offline || strings.EqualFold(sql.FormatJoins("", stated), sql.FormatJoins("", lookups)) {
+		return nil
+	}
+	return &tidemill.InputError{
+		Place:  j.doc.Place("joins"),
+		What:   fmt.Sprintf("the rows of topic %s were not joined by this query", s.Stream.Topic),
+		Remedy: "submit the query as a pipe, with INSERT INTO TOPIC before it, and read that topic; or remove the key joins",
+	}
+}
+
+// joinsKey returns the value of the key joins for a job's file. It is "" if pipes have renamed a joined column, which the key cannot say.
+func joinsKey(s *tidemill.Spec) string {
+	if len(s.Stream.Lookups) == 0 || !edition.TableKinds.In(s.Rules) {
+		return ""
+	}
+	for _, l := range s.Stream.Lookups {
+		isRenamed := func(c tidemill.LookupColumn) bool { return c.Name != strings.TrimSuffix(l.Name+"."+c.Column, ".") }
+		if slices.ContainsFunc(l.Columns, isRenamed) {
+			return ""
+		}
+	}
+	events, _, _ := strings.Cut(s.Stream.Topic, sql.LabelJoinName(""))
+	query := sql.FormatJoins(events, s.Stream.Lookups)
+	if _, err := sql.ParseJoins(query, ""); err != nil { // the model is named like a table, or two pipes use one alias
+		return ""
+	}
+	return query
 }
 
 // noteColumnsNotLookedUp lists the job's inputs that depend on a join, and that replicas cannot look up.

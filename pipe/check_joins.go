@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -14,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/route"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/used"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
@@ -91,7 +91,7 @@ func (s *submission) addLookupsOfModels(schema *arrow.Schema, schemaOf func(stri
 		needed, _ := lookup.Needed(m.Stream.Lookups, lacking)
 		for _, l := range m.Stream.Lookups {
 			same := func(o tidemill.Lookup) bool { return o.Name == l.Name }
-			if !slices.ContainsFunc(needed, same) || slices.ContainsFunc(r.Lookups, func(o tidemill.Lookup) bool { return reflect.DeepEqual(o, l) }) {
+			if !slices.ContainsFunc(needed, same) || slices.ContainsFunc(r.Lookups, func(o tidemill.Lookup) bool { return lookup.Same(o, l) }) {
 				continue
 			}
 			if slices.ContainsFunc(r.Lookups, same) {
@@ -165,6 +165,7 @@ func (s *submission) surveyJoins(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	marked := slices.Clone(s.rec.Reads.Lookups) // the readers of the tables share the record's list
 	for i := range s.stmt.Joins {
 		notes, err := survey.Findings(i)
 		if in := (*tidemill.InputError)(nil); errors.As(err, &in) && s.rec.Reads.End != nil && !s.continues {
@@ -174,8 +175,12 @@ func (s *submission) surveyJoins(ctx context.Context) error {
 		} else if err != nil {
 			return err
 		}
-		s.notes = append(s.notes, notes...)
+		s.notes = append(s.notes, slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(s.notes, note) })...)
+		if edition.TableKinds.In(s.rec.Reads.Rules) {
+			lookup.MarkHindsight(&marked[i], loaded[i].HindsightColumns())
+		}
 	}
+	s.rec.Reads.Lookups = marked
 	return nil
 }
 
@@ -183,7 +188,7 @@ func (s *submission) surveyJoins(ctx context.Context) error {
 func (s *submission) keepKnownRows(was *Record) {
 	if s.joined != nil {
 		s.rec.Joined = nil
-		if reflect.DeepEqual(was.Reads.Lookups, s.rec.Reads.Lookups) {
+		if slices.EqualFunc(was.Reads.Lookups, s.rec.Reads.Lookups, lookup.Same) {
 			s.rec.Joined = was.Joined
 		}
 	}

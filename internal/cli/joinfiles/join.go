@@ -25,6 +25,8 @@ type Join struct {
 	Schema *arrow.Schema
 	// Now is the time of rows without one. If it is zero, such rows match no row with a time.
 	Now time.Time
+	// Useless lists the columns of the tables that did not lower the loss in the trials of Files.Infer.
+	Useless []string
 
 	events *arrow.Schema
 	joiner *lookup.Joiner
@@ -54,7 +56,7 @@ func (j *Join) Apply(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 func (j *Join) Survey() *lookup.Survey { return lookup.NewSurvey(j.Lookups, j.Tables, j.events) }
 
 // ForJobs returns the Join for events that jobs are to read. statements holds the pipes of the jobs that are statements with joins. If
-// there are none, each file becomes a join; see Infer. The result is nil if there is nothing to join.
+// no statement or job file declares its joins, each file becomes a join; see Infer. The result is nil if there is nothing to join.
 func (fs *Files) ForJobs(ctx context.Context, statements []*sql.Rows, jobs []*tidemill.Spec, events rowset.Set) (*Join, error) {
 	var declared []tidemill.Lookup
 	for _, s := range statements {
@@ -62,37 +64,85 @@ func (fs *Files) ForJobs(ctx context.Context, statements []*sql.Rows, jobs []*ti
 		if err != nil {
 			return nil, err
 		}
-		if len(fs.All) == 0 && slices.ContainsFunc(events.Schema.Fields(), func(f arrow.Field) bool { return pipe.IsJoinedColumn(f.Name) }) {
-			return nil, nil // the rows were joined already
-		}
 		for i := range pipe.Joins {
 			declared = append(declared, pipe.Joins[i].Lookup)
 		}
 	}
+	ofStatements := len(declared)
+	for _, s := range jobs {
+		lookups, err := sql.ParseJoins(s.Joins, s.Time.Zone)
+		if err != nil {
+			return nil, err
+		}
+		declared = append(declared, lookups...)
+	}
 	if len(declared) == 0 {
 		return fs.inferForJobs(ctx, jobs, events)
 	}
+	isJoined := func(f arrow.Field) bool {
+		return slices.ContainsFunc(declared, func(l tidemill.Lookup) bool { return lookup.MayGive(&l, f.Name) })
+	}
+	if len(fs.All) == 0 && slices.ContainsFunc(events.Schema.Fields(), isJoined) {
+		return nil, nil // the rows were joined already
+	}
 
-	j := &Join{Schema: events.Schema, events: events.Schema}
+	j, err := fs.resolveDeclared(ctx, statements, declared, declared[ofStatements:], events.Schema)
+	if err != nil {
+		if unused := fs.checkAllUsed(declared); unused != nil && !slices.ContainsFunc(fs.All, func(f *File) bool { return f.on != "" }) {
+			return nil, unused // a misnamed file explains why a table is missing
+		}
+		return nil, err
+	}
+	if err := fs.checkAllUsed(j.Lookups); err != nil || ofStatements > 0 {
+		return j, err
+	}
+	return j.withoutKeysAndTimes(jobs)
+}
+
+// Declared returns the Join of look-ups that have no columns yet. Each must have a file, and each file a look-up.
+func (fs *Files) Declared(ctx context.Context, lookups []tidemill.Lookup, events *arrow.Schema) (*Join, error) {
+	if err := fs.checkAllUsed(lookups); err != nil {
+		return nil, err
+	}
+	return fs.resolveDeclared(ctx, nil, lookups, lookups, events)
+}
+
+// resolveDeclared returns the Join of statements and of further look-ups. all holds the look-ups of both.
+func (fs *Files) resolveDeclared(ctx context.Context, statements []*sql.Rows, all, further []tidemill.Lookup, events *arrow.Schema) (*Join, error) {
+	j := &Join{Schema: events, events: events}
 	for _, s := range statements {
-		lookups, _, err := s.ResolveJoins(events.Schema, func(topic string) (*arrow.Schema, error) { return fs.schemaOf(ctx, declared, topic) })
+		lookups, _, err := s.ResolveJoins(events, func(topic string) (*arrow.Schema, error) { return fs.schemaOf(ctx, all, topic) })
 		for i := 0; i < len(lookups) && err == nil; i++ {
 			err = fs.addOnce(ctx, j, lookups[i])
 		}
 		if err != nil {
-			if unused := fs.checkAllUsed(declared); unused != nil && !slices.ContainsFunc(fs.All, func(f *File) bool { return f.on != "" }) {
-				return nil, unused // a misnamed file explains why a table is missing
-			}
 			return nil, err
 		}
 	}
-	return j, fs.checkAllUsed(j.Lookups)
+	for _, l := range further {
+		table, err := fs.schemaOf(ctx, all, l.Topic)
+		if err != nil {
+			return nil, err
+		}
+		added := j.Schema.Fields()[events.NumFields():]
+		added = slices.DeleteFunc(added, func(f arrow.Field) bool { return lookup.MayGive(&l, f.Name) }) // another job may have the same join
+		if l, err = lookup.Resolve(l, arrow.NewSchema(append(events.Fields(), added...), nil), table); err != nil {
+			return nil, fmt.Errorf("the key joins of the job: %w", err)
+		}
+		if err := fs.addOnce(ctx, j, l); err != nil {
+			return nil, err
+		}
+	}
+	for i, t := range j.Tables {
+		lookup.MarkHindsight(&j.Lookups[i], t.HindsightColumns())
+	}
+	return j, nil
 }
 
 // schemaOf returns the columns of a declared table.
 func (fs *Files) schemaOf(ctx context.Context, declared []tidemill.Lookup, topic string) (*arrow.Schema, error) {
 	at := slices.IndexFunc(declared, func(l tidemill.Lookup) bool { return l.Topic == topic })
-	if f := fs.fileFor(&declared[at]); f != nil {
+	if f := fs.FileFor(&declared[at]); f != nil {
 		if err := fs.read(ctx, f, nil); err != nil {
 			return nil, err
 		}
@@ -112,9 +162,9 @@ func (fs *Files) addOnce(ctx context.Context, j *Join, l tidemill.Lookup) error 
 		if reflect.DeepEqual(j.Lookups[at], l) {
 			return nil
 		}
-		return tidemill.Invalid("the statements give the name %s to different joins", "rename it in one of them", l.Name)
+		return tidemill.Invalid("the jobs give the name %s to different joins", "rename it in one of them", l.Name)
 	}
-	f := fs.fileFor(&l)
+	f := fs.FileFor(&l)
 	if f != nil {
 		if err := fs.read(ctx, f, nil); err != nil {
 			return err
@@ -127,86 +177,24 @@ func (fs *Files) addOnce(ctx context.Context, j *Join, l tidemill.Lookup) error 
 	return j.add(l, t)
 }
 
-// inferForJobs is like Infer, and omits the keys and times of the tables unless a job names them, as a submit does.
-func (fs *Files) inferForJobs(ctx context.Context, jobs []*tidemill.Spec, events rowset.Set) (*Join, error) {
-	zone, named := "", []string(nil)
+// withoutKeysAndTimes omits the keys and times of the tables unless a job names them, as a submit does.
+func (j *Join) withoutKeysAndTimes(jobs []*tidemill.Spec) (*Join, error) {
+	var named []string
 	for _, s := range jobs {
-		zone, named = s.Time.Zone, slices.Concat(named, used.Columns(s), s.Ignore)
+		named = slices.Concat(named, used.Columns(s), s.Ignore)
 	}
-	all, err := fs.Infer(ctx, events, zone)
-	if all == nil || err != nil {
-		return nil, err
-	}
-	for _, l := range all.Lookups {
+	for _, l := range j.Lookups {
 		named = append(named, l.By...)
 	}
-	omitted := slices.DeleteFunc(lookup.KeyAndTimeColumns(all.Lookups), func(name string) bool { return slices.Contains(named, name) })
-	j := &Join{Schema: events.Schema, events: events.Schema}
-	for i, l := range all.Lookups {
+	omitted := slices.DeleteFunc(lookup.NonFeatureColumns(j.Lookups), func(name string) bool { return slices.Contains(named, name) })
+	out := &Join{Schema: j.events, events: j.events}
+	for i, l := range j.Lookups {
 		l.Columns = slices.DeleteFunc(slices.Clone(l.Columns), func(c tidemill.LookupColumn) bool { return slices.Contains(omitted, c.Name) })
-		if err := j.add(l, all.Tables[i]); err != nil {
+		if err := out.add(l, j.Tables[i]); err != nil {
 			return nil, err
 		}
 	}
-	return j, nil
-}
-
-// Infer makes each file a join of events, by its ON clause or by the names of its columns. The look-ups have the order of the files. zone
-// is the zone of local times. The result is nil if there are no files.
-func (fs *Files) Infer(ctx context.Context, events rowset.Set, zone string) (*Join, error) {
-	if len(fs.All) == 0 {
-		return nil, nil
-	}
-	j := &Join{Schema: events.Schema, events: events.Schema}
-	for _, f := range fs.All {
-		if err := fs.read(ctx, f, nil); err != nil {
-			return nil, err
-		}
-		if err := fs.addFile(ctx, j, f, zone); err != nil {
-			return nil, fmt.Errorf("--join %s: %w", f.Path, err)
-		}
-	}
-	return j, nil
-}
-
-func (fs *Files) addFile(ctx context.Context, j *Join, f *File, zone string) (err error) {
-	l := tidemill.Lookup{Name: f.Alias, Topic: f.Topic, Zone: zone}
-	if f.on != "" {
-		err = sql.ParseJoinCondition(&l, f.on)
-	} else {
-		l, err = lookup.Infer(l, j.events, j.Schema, f.Table.Schema(), func(columns []string) (bool, error) { return identifiesRows(ctx, f, columns) })
-	}
-	if err == nil {
-		l, err = lookup.Resolve(l, j.Schema, f.Table.Schema())
-	}
-	if err != nil {
-		return err
-	}
-	if lookup.Giving(j.Lookups, l.At) != nil {
-		return tidemill.Invalid("column %q is not a time of the events themselves", "join each table as of the event's time", l.At)
-	}
-	t, err := fs.load(ctx, &l, f)
-	if err != nil {
-		return err
-	}
-	if stats := t.Stats(); l.Time == "" && stats.Replaced > 0 {
-		return tidemill.Invalid("table %s has several rows for the key %q, and no time to choose by", "keep one row for each key, add a further key to ON, or compare the times there",
-			l.Topic, stats.ReplacedKey)
-	}
-	if f.on == "" {
-		fs.Notes = append(fs.Notes, fmt.Sprintf("%s is joined %s", f.Path, sql.FormatJoinCondition(&l, "")))
-	}
-	return j.add(l, t)
-}
-
-// identifiesRows reports whether no two rows of a file agree in the given columns and differ in another.
-func identifiesRows(ctx context.Context, f *File, columns []string) (bool, error) {
-	def := lookup.Definition{Topic: f.Topic, Keys: columns}
-	for _, field := range f.Table.Schema().Fields() {
-		def.Columns = append(def.Columns, field.Name)
-	}
-	t, err := f.buildTable(ctx, def)
-	return err == nil && t.Stats().Replaced == 0, err
+	return out, nil
 }
 
 // ForModel returns the Join that gives events the joined columns that a trained model reads and they lack, and those among the further
@@ -224,7 +212,7 @@ func (fs *Files) ForModel(ctx context.Context, s *tidemill.Spec, further []strin
 	}
 	j := &Join{Schema: events, events: events}
 	for _, l := range needed {
-		f := fs.fileFor(&l)
+		f := fs.FileFor(&l)
 		if f != nil {
 			types := map[string]arrow.DataType{}
 			for _, c := range l.Columns {

@@ -1,7 +1,7 @@
 // Package joinfiles reads the tables that the flag --join names, and joins rows with them.
 //
 // A file stands for the topic of its base name. If the job or the model declares its joins, the files only supply their tables. Otherwise
-// each file becomes a join, by its ON clause or by the names of its columns.
+// each file becomes a join, by its ON clause or by its rows; see package autojoin.
 package joinfiles
 
 import (
@@ -128,10 +128,13 @@ func (fs *Files) read(ctx context.Context, f *File, types map[string]arrow.DataT
 // adviceForEvents matches the advice of a file's reader that has no effect on a joined file.
 var adviceForEvents = regexp.MustCompile(`--no-header|--format|schema`)
 
-// fileFor returns the file that gives the table of a declared look-up, or nil.
-func (fs *Files) fileFor(l *tidemill.Lookup) *File {
+// FileFor returns the file that gives the table of a declared look-up, or nil.
+func (fs *Files) FileFor(l *tidemill.Lookup) *File {
 	for _, matches := range []func(*File) bool{
 		func(f *File) bool { return l.Aggregate == nil && strings.EqualFold(f.Alias, l.Name) },
+		func(f *File) bool {
+			return l.Aggregate != nil && strings.HasPrefix(strings.ToLower(l.Name), strings.ToLower(f.Alias)+".")
+		},
 		func(f *File) bool { return strings.EqualFold(f.Alias, l.Topic) },
 		func(f *File) bool { return strings.EqualFold(f.Topic, l.Topic) },
 	} {
@@ -145,7 +148,7 @@ func (fs *Files) fileFor(l *tidemill.Lookup) *File {
 // checkAllUsed refuses a file that is none of the declared tables, or whose ON clause differs from the declared one.
 func (fs *Files) checkAllUsed(declared []tidemill.Lookup) error {
 	for _, f := range fs.All {
-		at := slices.IndexFunc(declared, func(l tidemill.Lookup) bool { return fs.fileFor(&l) == f })
+		at := slices.IndexFunc(declared, func(l tidemill.Lookup) bool { return fs.FileFor(&l) == f })
 		switch {
 		case len(declared) == 0:
 			return tidemill.Invalid("--join %s: the model joins no table", "leave --join out", f.Path)
@@ -159,7 +162,10 @@ func (fs *Files) checkAllUsed(declared []tidemill.Lookup) error {
 		if err := sql.ParseJoinCondition(&given, f.on); err != nil {
 			return fmt.Errorf("--join %s: %w", f.Path, err)
 		}
-		given.Name = l.Name
+		given.Name, given.Aggregate = l.Name, l.Aggregate
+		if given.Time == "" { // the times are inferred for a clause with only keys
+			given.Time, given.At, given.Back, given.End = l.Time, l.At, l.Back, l.End
+		}
 		if want := sql.FormatJoinCondition(l, ""); !strings.EqualFold(want, sql.FormatJoinCondition(&given, "")) {
 			return tidemill.Invalid("--join %s: the model joins that table %s", "leave the condition out", f.Path, want)
 		}

@@ -36,7 +36,7 @@ func (fs *Files) Check(ctx context.Context, j *Join, events rowset.Set) error {
 	}
 	for i := range j.Lookups {
 		notes, err := survey.Findings(i)
-		if f := fs.fileFor(&j.Lookups[i]); err != nil && f != nil {
+		if f := fs.FileFor(&j.Lookups[i]); err != nil && f != nil {
 			err = fmt.Errorf("--join %s: %w", f.Path, err)
 		}
 		if err != nil {

@@ -11,8 +11,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/joinfiles"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/jobs"
@@ -22,19 +24,110 @@ import (
 
 // readJoins reads the joined files, and refuses a join that finds nothing.
 func (l *learnRun) readJoins(ctx context.Context) (err error) {
-	if l.join, err = l.files.Infer(ctx, l.table.Set(), l.Job.Zone); l.join == nil || err != nil {
+	if l.join, err = l.files.Infer(ctx, l.table.Set(), l.Job.Spec()); l.join == nil || err != nil {
 		return err
 	}
-	if err := l.files.Check(ctx, l.join, l.table.Set()); err != nil {
-		return err
+	given := len(l.Job.Ignore)
+	l.Job.Ignore = slices.DeleteFunc(slices.Clone(l.Job.Ignore), func(name string) bool { // an ignored column of details is not joined at all
+		return !l.join.Schema.HasField(name) && slices.ContainsFunc(l.files.All, func(f *joinfiles.File) bool {
+			column, ok := strings.CutPrefix(name, f.Alias+".")
+			return ok && f.Table.Schema().HasField(column)
+		})
+	})
+	l.ignoresDetails = len(l.Job.Ignore) < given
+	return l.files.Check(ctx, l.join, l.table.Set())
+}
+
+// lookupsOf returns the look-ups that read a file.
+func (l *learnRun) lookupsOf(f *joinfiles.File) (all []*tidemill.Lookup) {
+	for i := range l.join.Lookups {
+		if j := &l.join.Lookups[i]; l.files.FileFor(j) == f {
+			all = append(all, j)
+		}
+	}
+	return all
+}
+
+// settleJoins decides between the inferred joins and those of an earlier run, and makes the job ignore the joined columns that are no
+// features. have is the number of events that earlier runs have stored.
+func (l *learnRun) settleJoins(ctx context.Context, c *connect.Cluster, have int64) error {
+	if l.join == nil {
+		return nil
+	}
+	omitted := lookup.NonFeatureColumns(l.join.Lookups)
+	if have > 0 {
+		err := l.keepEarlierJoins(ctx, c)
+		if err != nil && !errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrInvalid) { // these mean another job or other tables
+			return err
+		}
 	}
 	l.notes = append(l.notes, l.files.Notes...)
-	for _, name := range lookup.KeyAndTimeColumns(l.join.Lookups) {
-		if !slices.Contains(l.Job.Ignore, name) && !slices.Contains(l.Job.By, name) {
+	for _, name := range slices.Concat(omitted, lookup.NonFeatureColumns(l.join.Lookups), l.join.Useless) {
+		if l.join.Schema.HasField(name) && !slices.Contains(l.Job.Ignore, name) && !slices.Contains(l.Job.By, name) {
 			l.Job.Ignore = append(l.Job.Ignore, name)
 		}
 	}
 	return nil
+}
+
+// keepEarlierJoins gives the run the joins of the job that it would continue, if that job reads the same tables. Further rows could
+// otherwise change the inferred joins, and training would start again.
+func (l *learnRun) keepEarlierJoins(ctx context.Context, c *connect.Cluster) error {
+	was, err := connect.CallJobService(ctx, c, l.Job.Model, c.Jobs.Get)
+	if err != nil {
+		return err
+	}
+	if predicts, err := l.jobHasRequestedLabelOrKey(ctx, c, was); !predicts {
+		return err
+	}
+	job, err := submittedSpec(ctx, c, was.Job)
+	if err != nil || l.changedSetting(job) != "" {
+		return err
+	}
+	statement, err := connect.CallJobService(ctx, c, job.Stream.Topic, c.Jobs.Spec)
+	if err != nil {
+		return err
+	}
+	_, query, _ := strings.Cut(strings.TrimSpace(statement), "\n")
+	lookups, err := sql.ParseJoins(query, l.Job.Zone)
+	if err != nil || query != sql.FormatJoins(l.Job.Topic, lookups) || !slices.Equal(lookup.Topics(lookups), lookup.Topics(l.join.Lookups)) {
+		return err
+	}
+	inferred := l.join
+	differs := query != sql.FormatJoins(l.Job.Topic, inferred.Lookups)
+	if differs && l.ignoresDetails { // the earlier aggregates may read the ignored column
+		return nil
+	}
+	if differs {
+		earlier, err := l.files.Declared(ctx, lookups, l.table.Schema())
+		if err != nil {
+			return err
+		}
+		l.join = earlier
+	}
+	useless := l.columnsOfIgnoredTables(was.Choice)
+	if differs || !slices.Equal(useless, inferred.Useless) {
+		l.files.Notes = []string{fmt.Sprintf("model %s keeps its joins, which tidemill job %s --yaml shows; to have them chosen again, give another name with --model", l.Job.Model, job.Stream.Topic)}
+	}
+	l.join.Useless = useless
+	return nil
+}
+
+// columnsOfIgnoredTables returns the columns of the tables of which a job ignores all columns.
+func (l *learnRun) columnsOfIgnoredTables(choice *tidemill.Choice) (all []string) {
+	for _, f := range l.files.All {
+		var names []string
+		for _, j := range l.lookupsOf(f) {
+			names = append(names, lookup.ValueColumns([]tidemill.Lookup{*j})...)
+		}
+		isUsed := func(u tidemill.ColumnUse) bool {
+			return slices.Contains(names, u.Name) && !autospec.IsExplicitlyIgnored(u)
+		}
+		if !slices.ContainsFunc(choice.Columns, isUsed) {
+			all = append(all, names...)
+		}
+	}
+	return all
 }
 
 // schema returns the columns of the rows that the job trains on.
@@ -48,7 +141,7 @@ func (l *learnRun) schema() *arrow.Schema {
 // storeJoinedTables stores each joined file in a topic that is new or holds a prefix of it. Tables are stored before the events, which
 // would not see rows that arrive later.
 func (l *learnRun) storeJoinedTables(ctx context.Context, stream source.Stream) error {
-	for i, f := range l.files.All {
+	for _, f := range l.files.All {
 		for n := 1; ; n++ {
 			name := numbered(f.Topic, n)
 			have, same, err := f.Table.Compare(ctx, stream, name)
@@ -61,7 +154,10 @@ func (l *learnRun) storeJoinedTables(ctx context.Context, stream source.Stream) 
 			if n > 1 {
 				l.notes = append(l.notes, fmt.Sprintf("topic %s holds other rows, so %s is stored in %s", f.Topic, f.Path, name))
 			}
-			l.join.Lookups[i].Topic, l.stored = name, append(l.stored, name)
+			l.stored = append(l.stored, name)
+			for _, j := range l.lookupsOf(f) {
+				j.Topic = name
+			}
 			if err := f.Table.Put(ctx, stream, name, have, nil); err != nil {
 				return err
 			}
@@ -81,24 +177,11 @@ func numbered(name string, n int) string {
 
 // joinStatement returns the statement of the pipe that fills a topic with the joined events.
 func (l *learnRun) joinStatement(into string) string {
-	own := "p"
-	for slices.ContainsFunc(l.join.Lookups, func(j tidemill.Lookup) bool { return strings.EqualFold(j.Name, own) }) {
-		own += "_"
-	}
-	var b strings.Builder
-	b.WriteString("INSERT INTO " + expr.QuoteIdentifier(into))
+	statement := "INSERT INTO " + expr.QuoteIdentifier(into)
 	if l.Job.Zone != "" {
-		b.WriteString(" WITH (time.zone = " + expr.QuoteText(l.Job.Zone) + ")")
+		statement += " WITH (time.zone = " + expr.QuoteText(l.Job.Zone) + ")"
 	}
-	fmt.Fprintf(&b, "\nSELECT * FROM %s AS %s", expr.QuoteIdentifier(l.Job.Topic), own)
-	for i := range l.join.Lookups {
-		j, kind := &l.join.Lookups[i], "LEFT JOIN"
-		if j.Time != "" {
-			kind = "ASOF " + kind
-		}
-		fmt.Fprintf(&b, "\n%s %s AS %s %s", kind, expr.QuoteIdentifier(j.Topic), expr.QuoteIdentifier(j.Name), sql.FormatJoinCondition(j, own+"."))
-	}
-	return b.String()
+	return statement + "\n" + sql.FormatJoins(l.Job.Topic, l.join.Lookups)
 }
 
 // runJoinPipe joins the stored events, and makes the pipe's topic that of the job. have is the number of events that were stored before

@@ -62,10 +62,11 @@ type learnRun struct {
 	watch  *stopwatch
 	output *input.OutputTable // nil without Options.Output, and once the table is closed
 
-	embedded    bool  // whether the node runs in this process
-	submitted   bool  // whether this call started the job, rather than finding it running
-	named       bool  // whether the user chose the model's name
-	earlierRows int64 // number of rows from other tables that the model was trained on in earlier runs
+	embedded       bool  // whether the node runs in this process
+	submitted      bool  // whether this call started the job, rather than finding it running
+	ignoresDetails bool  // whether --ignore names a column of a table that is aggregated
+	named          bool  // whether the user chose the model's name
+	earlierRows    int64 // number of rows from other tables that the model was trained on in earlier runs
 	// earlierCounts is the version that a job without a label continues from, with other rows; nil for other jobs.
 	earlierCounts *predict.Model
 }
@@ -147,6 +148,9 @@ func (l *learnRun) loadAndTrain(ctx context.Context) error {
 		return err
 	}
 	if err := l.storeJoinedTables(ctx, stream); err != nil {
+		return err
+	}
+	if err := l.settleJoins(ctx, c, have); err != nil {
 		return err
 	}
 	b := l.Console.NewBar()

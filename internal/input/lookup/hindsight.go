@@ -2,12 +2,14 @@ package lookup
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
@@ -105,6 +107,22 @@ func (t *Table) HindsightColumns() (names []string) {
 		}
 	}
 	return names
+}
+
+// MarkHindsight sets Hindsight in those columns of a look-up that come from the given columns of its table, and clears it in the others.
+// It does not change copies of l.
+func MarkHindsight(l *tidemill.Lookup, columns []string) {
+	l.Columns = slices.Clone(l.Columns)
+	for i := range l.Columns {
+		l.Columns[i].Hindsight = slices.Contains(columns, l.Columns[i].Column)
+	}
+}
+
+// Same reports whether two look-ups give the same values.
+func Same(a, b tidemill.Lookup) bool {
+	MarkHindsight(&a, nil)
+	MarkHindsight(&b, nil)
+	return reflect.DeepEqual(a, b)
 }
 
 // keyTexts returns the values of a column as texts, with "" for a missing one.

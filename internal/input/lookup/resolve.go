@@ -185,6 +185,11 @@ func Giving(lookups []tidemill.Lookup, name string) *tidemill.Lookup {
 	return nil
 }
 
+// MayGive reports whether a look-up that has no columns yet may give a column of this name.
+func MayGive(l *tidemill.Lookup, name string) bool {
+	return (l.Aggregate != nil && strings.EqualFold(name, l.Name)) || strings.HasPrefix(strings.ToLower(name), strings.ToLower(l.Name)+".")
+}
+
 // Topics returns the topics that look-ups read, sorted.
 func Topics(lookups []tidemill.Lookup) (names []string) {
 	for i := range lookups {
@@ -194,9 +199,9 @@ func Topics(lookups []tidemill.Lookup) (names []string) {
 	return slices.Compact(names)
 }
 
-// KeyAndTimeColumns returns the joined columns that are not inferred as features: a table's own key and times, and the values that its
+// NonFeatureColumns returns the joined columns that are not inferred as features: a table's own key and times, and the values that its
 // rows get in hindsight.
-func KeyAndTimeColumns(lookups []tidemill.Lookup) (names []string) {
+func NonFeatureColumns(lookups []tidemill.Lookup) (names []string) {
 	for i := range lookups {
 		l := &lookups[i]
 		for _, c := range l.Columns {
@@ -208,9 +213,9 @@ func KeyAndTimeColumns(lookups []tidemill.Lookup) (names []string) {
 	return names
 }
 
-// ValueColumns returns the other joined columns than those of KeyAndTimeColumns.
+// ValueColumns returns the other joined columns than those of NonFeatureColumns.
 func ValueColumns(lookups []tidemill.Lookup) (names []string) {
-	keys := KeyAndTimeColumns(lookups)
+	keys := NonFeatureColumns(lookups)
 	for i := range lookups {
 		for _, c := range lookups[i].Columns {
 			if !slices.Contains(keys, c.Name) {

@@ -56,17 +56,6 @@ const notableShare = 0.05
 // EarliestUnixTime is the start of 1980, in milliseconds. Smaller numbers are more likely dates such as 20240131, or no times at all.
 const EarliestUnixTime = 315_532_800_000
 
-// Hindsight returns the joined columns of look-up i that the table fills in when a row is replaced.
-func (s *Survey) Hindsight(i int) (names []string) {
-	columns := s.tables[i].HindsightColumns()
-	for _, c := range s.joiner.lookups[i].Columns {
-		if slices.Contains(columns, c.Column) {
-			names = append(names, c.Name)
-		}
-	}
-	return names
-}
-
 // Findings returns notes on look-up i. The error is a *tidemill.InputError if no event has found a row.
 func (s *Survey) Findings(i int) (notes []string, err error) {
 	l, c, stats := &s.joiner.lookups[i], &s.counts[i], s.tables[i].Stats()
@@ -88,8 +77,8 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 		note("a subquery without a time also reads the rows of topic %s that are later than the event; unless they exist at its time, compare %s with that time",
 			l.Topic, strings.Join(times, " or "))
 	}
-	if names := s.Hindsight(i); len(names) > 0 {
-		note("table %s fills in %s when a row is replaced, which a request cannot know; inferred features omit that, and listed features should too", l.Topic, strings.Join(names, ", "))
+	if names := s.tables[i].HindsightColumns(); len(names) > 0 {
+		note("table %s fills in %s when a row is replaced, which a request cannot know; inferred features leave that out, and a list of features should too", l.Topic, strings.Join(names, ", "))
 	}
 	if stats.Unusable > 0 && l.Aggregate == nil {
 		note("%d rows of table %s lack a key or a time, and match no event", stats.Unusable, l.Topic)

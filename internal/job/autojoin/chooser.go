@@ -204,10 +204,7 @@ func (c *Chooser) apply(ctx context.Context, t *tableSample, r reading, choice *
 		return tidemill.Invalid("table %s has several rows for the key %q, but one row for most keys",
 			"keep one row for each key, add a further key to ON, or compare the times there; to have the rows aggregated, add a column that numbers each key's rows from 1", l.Topic, stats.ReplacedKey)
 	}
-	hindsight := append(choice.Tables[0].HindsightColumns(), r.laterTimes...)
-	for i := range l.Columns {
-		l.Columns[i].Hindsight = slices.Contains(hindsight, l.Columns[i].Column)
-	}
+	lookup.MarkHindsight(&choice.Lookups[0], append(choice.Tables[0].HindsightColumns(), r.laterTimes...))
 	for _, name := range r.laterTimes {
 		choice.Notes = append(choice.Notes, fmt.Sprintf("column %s.%s is often later than the event, so a request could not know it; it is left out", l.Name, name))
 	}
@@ -266,7 +263,7 @@ func (c *Chooser) include(choice *Choice) error {
 		out, _, err := joiner.Join(choice.Tables, lookup.Events{Rows: batch})
 		return out, err
 	})
-	c.ignored = append(c.ignored, lookup.KeyAndTimeColumns(choice.Lookups)...)
+	c.ignored = append(c.ignored, lookup.NonFeatureColumns(choice.Lookups)...)
 	if choice.Useless {
 		c.ignored = append(c.ignored, lookup.ValueColumns(choice.Lookups)...)
 	} else {
@@ -287,7 +284,7 @@ func describe(t *tableSample, choice *Choice) (notes []string) {
 		notes = append(notes, fmt.Sprintf("%s is joined %s, as %s", file, sql.FormatJoinCondition(first, ""), choice.Kind))
 	}
 	if choice.Useless {
-		return append(notes, file+" does not lower the loss on a sample of the events, so its columns are left out")
+		return append(notes, file+" does not lower the loss on a sample of the events, so learn leaves its columns out")
 	}
 	if lookup.IsCalendar(first) && t.Link.Time == "" {
 		previous := *first

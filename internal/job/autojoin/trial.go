@@ -1,6 +1,7 @@
 package autojoin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 const (
@@ -29,7 +31,7 @@ func (c *Chooser) joinedSample(lookups []tidemill.Lookup, tables []*lookup.Table
 
 // score trains on the sample with the columns of a choice. It returns nil if the job cannot have trials.
 func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, error) {
-	if !c.own.HasField(c.job.Label.Column) {
+	if !c.own.HasField(c.job.Label.Column) || !edition.TableKinds.In(cmp.Or(c.job.Rules, tidemill.RulesNow)) {
 		return nil, nil
 	}
 	joined, err := c.joinedSample(choice.Lookups, choice.Tables)
@@ -46,7 +48,7 @@ func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, 
 
 	s := &tidemill.Spec{Model: "trial", Label: c.job.Label, Time: tidemill.TimeSpec{Zone: c.job.Time.Zone}, Rules: tidemill.RulesNow}
 	s.Architecture.Kind, s.Label.Delay = tidemill.Auto, tidemill.Delay{Forever: true}
-	s.Ignore = slices.Concat(c.ignored, lookup.KeyAndTimeColumns(choice.Lookups))
+	s.Ignore = slices.Concat(c.ignored, lookup.NonFeatureColumns(choice.Lookups))
 	s.Ignore = slices.DeleteFunc(s.Ignore, func(name string) bool { return !schema.HasField(name) })
 	if autospec.InferSettings(s, schema, autospec.TopicRowSample{log}, nil) != nil {
 		return nil, nil // the job's own submit reports an unusable label

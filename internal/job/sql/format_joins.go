@@ -40,8 +40,12 @@ func FormatJoins(topic string, lookups []tidemill.Lookup) string {
 	return "SELECT *" + items.String() + separator + "FROM " + expr.QuoteIdentifier(topic) + " AS " + own + tables.String()
 }
 
-// ParseJoins returns the look-ups of a query that FormatJoins has written, without their columns. Errors are *tidemill.InputError.
-func ParseJoins(query string) (lookups []tidemill.Lookup, err error) {
+// ParseJoins returns the look-ups of a query that FormatJoins has written, without their columns. It returns none for "".
+// zone is the zone of local times. Errors are *tidemill.InputError.
+func ParseJoins(query, zone string) (lookups []tidemill.Lookup, err error) {
+	if query == "" {
+		return nil, nil
+	}
 	defer func() {
 		if e := (*expr.Error)(nil); errors.As(err, &e) {
 			err = &tidemill.InputError{What: "in the key joins, " + e.What, Remedy: e.Remedy}
@@ -56,6 +60,7 @@ func ParseJoins(query string) (lookups []tidemill.Lookup, err error) {
 		r.Fail(0, "write other columns under the key columns, and conditions under the key where", "the query can have only *, subqueries and joins")
 	}
 	for _, j := range s.lookups() {
+		j.Zone = zone
 		lookups = append(lookups, j.Lookup)
 	}
 	return lookups, nil

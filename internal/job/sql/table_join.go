@@ -219,9 +219,7 @@ func (s *statement) eventTimeOfJoins() identifier {
 
 // IsJoinedColumn reports whether the pipe's joins may give a column of this name.
 func (p *Pipe) IsJoinedColumn(name string) bool {
-	return slices.ContainsFunc(p.Joins, func(j Join) bool {
-		return strings.EqualFold(name, j.Name) && j.Aggregate != nil || strings.HasPrefix(strings.ToLower(name), strings.ToLower(j.Name)+".")
-	})
+	return slices.ContainsFunc(p.Joins, func(j Join) bool { return lookup.MayGive(&j.Lookup, name) })
 }
 
 // JoinInputs returns the columns of the input topic that the joins compare.
