@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/deadletter"
+	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/judge/gate"
 )
@@ -238,6 +239,7 @@ func (l *problemList) addMissingRowProblems() {
 	}
 	for i := range l.pipes {
 		p := &l.pipes[i]
+		l.addMissedDeleteProblems(p)
 		if p.Name != l.st.Job && p.Into != l.st.Topic {
 			continue
 		}
@@ -246,6 +248,36 @@ func (l *problemList) addMissingRowProblems() {
 			l.add(wire.SeverityNotice, wire.ProblemBadRows, "Bad rows", fmt.Sprintf("pipe %s could not read %d records of topic %s", p.Name, n, p.Topic),
 				"For the reasons: tidemill topic "+deadletter.TopicName(p.Name)+" --tail 10")
 		}
+	}
+}
+
+// addMissedDeleteProblems adds the reasons why the table that p copies may hold deleted rows, if the job is that pipe or joins its table.
+func (l *problemList) addMissedDeleteProblems(p *wire.PipeStatus) {
+	if k := p.Step.Kafka; k == nil || !k.Tombstones {
+		return
+	}
+	concerned, unusable := p.Name == l.st.Job, int64(0)
+	for i := range l.pipes {
+		o := &l.pipes[i]
+		for _, j := range o.Joins {
+			if j.Topic == p.Into && (o.Name == l.st.Job || o.Into == l.st.Topic) {
+				concerned, unusable = true, max(unusable, j.Unusable)
+			}
+		}
+	}
+	if !concerned {
+		return
+	}
+	if unusable > 0 {
+		l.add(wire.SeverityNotice, wire.ProblemMissingRows, "Changes not applied", fmt.Sprintf("the join ignores %d of the rows and deletes of table %s, which lack its key or time", unusable, p.Into),
+			"A delete may hold only the record's key. Join by that key, or run ALTER TABLE … REPLICA IDENTITY FULL.")
+	}
+	what := fmt.Sprintf("pipe %s may have left deleted rows in table %s: ", p.Name, p.Into)
+	const remedy = "Copy the table into a new topic, and join that one."
+	l.add(wire.SeverityWarning, wire.ProblemMissingRows, "Deletes missed", prefixIfNotEmpty(what, p.MissedTombstones), remedy)
+	if n := p.LeftOut[source.UnappliedDelete]; n > 0 {
+		l.add(wire.SeverityWarning, wire.ProblemMissingRows, "Deletes not applied", fmt.Sprintf("%sit could not apply %d of the deletes, which name no selected key or truncate the table", what, n),
+			remedy+" Select the records' key, such as _key AS id; after a truncation, start with stream.from.")
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -34,6 +35,7 @@ type compiledQuery struct {
 	input    *arrow.Schema  // schema of the source topic at submit
 	schema   *arrow.Schema  // schema of the output rows
 	models   []string       // distinct names of the models that score rows
+	table    *tableCopy     // nil unless the pipe copies a table from Kafka
 	dealer   *produce.Partitioner
 }
 
@@ -44,7 +46,7 @@ func compileQuery(rec *Record) (*compiledQuery, error) {
 	if err != nil {
 		return nil, err
 	}
-	q.input = topic
+	q.input, q.table = topic, newTableCopy(rec, topic)
 	if q.schema, err = rows.DecodeSchema(rec.Fills.Schema); err != nil {
 		return nil, err
 	}
@@ -90,6 +92,7 @@ type transformer struct {
 	models         map[string]*partitionModelState // state of each scoring model, by name
 	counted        map[string]countedScores        // set by the lane for the next batch, by model
 	arrivals       []int64                         // set by the lane if the pipe reads tombstones: the timestamps of the next records
+	copied         *copiedKeys                     // may be nil
 }
 
 // partitionModelState is the state of one scoring model for one source partition.
@@ -179,9 +182,11 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	if err != nil {
 		return transformedBatch{}, err
 	}
-	tombstones := h.q.tombstonesOf(b.Rows)
-	if tombstones != nil { // a tombstone has no values to which WHERE could apply
-		out = slices.DeleteFunc(slices.Clone(out), tombstones.Value)
+	var changes []change
+	deletes := func(row int) bool { return changes != nil && changes[row].deletes }
+	if h.q.table != nil {
+		changes = h.q.table.readChanges(b.Rows, h.arrivals, out, h.copied)
+		out = slices.DeleteFunc(slices.Clone(out), deletes)
 	}
 	kept := make([]int, 0, int(b.Rows.NumRows())-len(out))
 	m.leftOut = countOmittedRecords(b.Bad)
@@ -192,7 +197,11 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 			m.leftOut[tidemill.Excluded]++
 			continue
 		}
-		if _, is := slices.BinarySearch(repeats, i); is {
+		if deletes(i) && changes[i].empty {
+			m.leftOut[source.UnappliedDelete]++
+			continue
+		}
+		if _, is := slices.BinarySearch(repeats, i); is && !deletes(i) {
 			m.leftOut[repeatReason]++
 			continue
 		}
@@ -210,11 +219,11 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 		return transformedBatch{leftOut: m.leftOut}, nil
 	}
 	m.rows, m.notNumbers, err = h.project(ctx, b.Rows, own, kept, m.offsets, results)
-	if err == nil {
-		m.rows, err = completeTombstones(m.rows, tombstones, kept, h.arrivals)
+	if err == nil && changes != nil {
+		m.rows, err = h.q.table.complete(m.rows, changes, kept)
 	}
 	if err == nil && h.q.rec.Qualify != "" {
-		err = h.applyQualify(&m, b.Rows, kept)
+		err = h.applyQualify(&m, b.Rows, kept, deletes)
 	}
 	return m, err
 }
@@ -379,6 +388,9 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 			query := h.q.rec.Reads.labelJoinQuery()
 			a = query.Column(labels)
 			held = append(held, a)
+		case it.Change: // tableCopy.complete sets the values
+			a = array.MakeArrayOfNull(memory.DefaultAllocator, t, len(kept))
+			held = append(held, a)
 		case it.Version:
 			a = constantInt64Array(h.models[it.Model].number, len(kept))
 			held = append(held, a)
@@ -531,6 +543,9 @@ func (h *transformer) predict(ctx context.Context, model string, few arrow.Recor
 		if input, err = h.champions.addModelTopicWindows(ctx, x.v, input); err != nil {
 			return nil, err
 		}
+		defer input.Release()
+	} else if x.windows == nil { // a row without a time has no place in the windows over the pipe's input
+		input = fillEventTimes(m, input, time.Now())
 		defer input.Release()
 	}
 

@@ -25,7 +25,10 @@
 //	check_joins.go          checks the joins with tables at submit
 //	joined_tables.go        the source with the columns of its tables
 //	waiting_events.go       how much history the tables must keep
-//	tombstones.go           copies a table from Kafka with its deletes
+//	tombstones.go           prepares the copy of a table in Kafka
+//	table_changes.go        the deletes of such a copy
+//	copied_keys.go          the keys that its WHERE has let through
+//	missed_tombstones.go    notices tombstones that may have expired unread
 //
 // A pipe for series.missing has no statement and no lanes: see submit_zero_rows.go and zero_rows.go.
 package pipe

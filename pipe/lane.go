@@ -71,6 +71,9 @@ func (l *lane) findResumeOffset(ctx context.Context, first, noted, end int64) (g
 			}
 		}
 	}
+	if err := l.transformer.copied.catchUp(ctx, l.into); err != nil {
+		return 0, err
+	}
 	l.core = core.New(cfg)
 	if gone = first - l.core.Position(); gone > 0 {
 		cfg.Begin = first
@@ -159,7 +162,7 @@ func (l *lane) readAndTransform(ctx context.Context) (core.Event, error) {
 			l.closeReader()
 			return core.Event{}, err
 		}
-		if l.q.tombstonesOf(b.Rows) != nil {
+		if l.q.table != nil {
 			l.transformer.arrivals = source.Arrivals(l.reader, b)
 		}
 		if end := l.todo.From + l.todo.Most; l.todo.Most > 0 && b.Range.Next > end { // the reader can overshoot where offsets have gaps

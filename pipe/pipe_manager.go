@@ -325,6 +325,7 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	}
 	st.Step, st.Unknown = rec.describeComputedColumns()
 	st.Qualifies, st.Joins = rec.Qualify != "", rec.joinStatus()
+	st.MissedTombstones = rec.MissedTombstones
 	if z := rec.Zeros; z != nil {
 		st.Zeros = &wire.ZeroRowsStatus{Ready: z.Ready, Disorder: z.Round.Progress.CheckOrder("topic " + st.Topic)}
 	}

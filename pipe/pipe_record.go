@@ -16,7 +16,10 @@ import (
 )
 
 // Format is the newest format of records; see docs/format/pipe.md.
-const Format = 5
+const Format = 6
+
+// tableJoinsFormat is the format of a pipe that needs edition.TableJoins.
+const tableJoinsFormat = 5
 
 // zeroRowsFormat is the format of a pipe for series.missing.
 const zeroRowsFormat = 4
@@ -24,8 +27,11 @@ const zeroRowsFormat = 4
 // recordFormatVersion returns the oldest format that can hold a new record for a statement, so that earlier programs can run the pipe if
 // they know its edition.
 func recordFormatVersion(r *Reads) int {
-	if r.needsTableJoins() {
+	if r.datesDeletes() {
 		return Format
+	}
+	if r.needsTableJoins() {
+		return tableJoinsFormat
 	}
 	if edition.EmptyIsNull.In(r.Rules) {
 		return 3
@@ -90,6 +96,10 @@ type Record struct {
 	FirstTime *int64 `json:"first_time,omitempty"`
 	// Joined holds the status of each look-up in Reads.Lookups at Cut.
 	Joined []wire.JoinStatus `json:"joined,omitempty"`
+	// ReadThrough is the time up to which the copy of a table has read its source; zero if unknown. MissedTombstones says why it may
+	// have missed tombstones, or is empty.
+	ReadThrough      time.Time `json:"read_through,omitzero"`
+	MissedTombstones string    `json:"missed_tombstones,omitempty"`
 
 	// Zeros is set if the pipe adds the rows of 0 for series.missing. SQL then holds only a comment.
 	Zeros *zeroRows `json:"zeros,omitempty"`
@@ -198,7 +208,7 @@ func (r *Record) describeComputedColumns() (step tidemill.PipeStep, unknown []st
 	}
 	for _, it := range r.Select {
 		switch {
-		case it.Label || it.Model != "":
+		case it.Label || it.Change || it.Model != "":
 			unknown = append(unknown, it.Name)
 		case it.Column != "":
 			step.Copies[it.Name] = it.Column
@@ -220,6 +230,8 @@ type Item struct {
 	Output string `json:"output,omitempty"`
 	// Label is set if the column holds the result of the label join in Reads.Labels.
 	Label bool `json:"label,omitempty"`
+	// Change is set for the columns __deleted_at and __key_hash, which the copy of a table adds.
+	Change bool `json:"change,omitempty"`
 }
 
 // Fills describes a pipe's target topic.

@@ -190,7 +190,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 		err := r.writeZeroRows(ctx, noted.Zeros, from, into)
 		return stateAfterError(err), err
 	}
-	counted := from
+	counted, unjoined := from, from
 	var joined *tables.JoinedTopic
 	if len(r.rec.Reads.Lookups) > 0 {
 		if joined, counted, err = r.openJoinedSource(ctx, q, noted, from); err != nil {
@@ -243,9 +243,11 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 			}
 		})
 	}
+	copied := newCopiedKeys(&r.rec.Reads)
 	begin := func(p int) {
 		running++
 		l := &lane{q: q, p: p, from: counted, into: into, stream: r.t.cfg.Source, transformer: newTransformer(q, p, info.Partitions, from, r.t.champions, snapshots), joiner: later, scorers: scorers, moved: r.recordProgress}
+		l.transformer.copied = copied
 		at, end := int64(0), int64(-1)
 		if p < len(noted.Cut) {
 			at = noted.Cut[p]
@@ -269,6 +271,10 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	r.notNumbers, r.leftOut, r.remainder, r.ids = mergeCountsByMax(r.notNumbers, noted.NotNumbers), mergeCountsByMax(r.leftOut, noted.LeftOut), map[string]int64{}, q.ids
 	copy(r.cut, noted.Cut)
 	r.mu.Unlock()
+	var tombstones tombstoneWatch
+	if err := r.checkTombstones(ctx, &tombstones, unjoined, info.Next); err != nil {
+		return "", err
+	}
 	for p := range parts {
 		begin(p)
 	}
@@ -303,6 +309,9 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 			if err != nil {
 				r.log.Debug("cannot read the topic's partitions", "err", err)
 				continue
+			}
+			if err := r.checkTombstones(ctx, &tombstones, unjoined, now.Next); err != nil {
+				r.log.Warn("cannot check whether tombstones have expired", "err", err)
 			}
 			r.mu.Lock()
 			r.ends = now.Next.Clone()

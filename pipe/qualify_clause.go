@@ -59,8 +59,9 @@ func (s *submission) checkQualify(selected *arrow.Schema) error {
 	return nil
 }
 
-// applyQualify removes from m the rows for which QUALIFY is not true. They were computed from the rows kept of source.
-func (h *transformer) applyQualify(m *transformedBatch, source arrow.RecordBatch, kept []int) error {
+// applyQualify removes from m the rows for which QUALIFY is not true. They were computed from the rows kept of source. The
+// deletes of a copied table stay.
+func (h *transformer) applyQualify(m *transformedBatch, source arrow.RecordBatch, kept []int, deletes func(row int) bool) error {
 	selected := m.rows
 	defer selected.Release()
 	m.rows = nil
@@ -85,6 +86,7 @@ func (h *transformer) applyQualify(m *transformedBatch, source arrow.RecordBatch
 	if err != nil {
 		return err
 	}
+	out = slices.DeleteFunc(slices.Clone(out), func(i int) bool { return deletes(kept[i]) })
 
 	var passed []int
 	var offsets []int64

@@ -75,6 +75,13 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 			return nil, err
 		}
 	}
+	if s.rec.Reads.datesDeletes() {
+		for _, name := range []string{lookup.DeletedAtColumn, lookup.KeyHashColumn} {
+			if err := add(0, Item{Name: name, Change: true}, arrow.PrimitiveTypes.Int64); err != nil {
+				return nil, err
+			}
+		}
+	}
 	schema := arrow.NewSchema(fields, nil)
 	if _, err := rows.Check(schema); err != nil {
 		return nil, s.stmt.ErrorAtSelectItem(0, err.Error(), "")

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -200,6 +201,9 @@ func (s *submission) completeKafkaSpec(ctx context.Context, selected []string, a
 	if err != nil {
 		return err
 	}
+	if copiesTable { // the statement has not asked for this setting, and tombstones delete without it
+		notes = slices.DeleteFunc(notes, func(note string) bool { return strings.HasPrefix(note, "stream.kafka.deletes:") })
+	}
 	s.spec.Stream.Kafka, s.rec.Reads.Stream.Kafka, s.notes = kafka, kafka, append(s.notes, notes...)
 	if copiesTable {
 		return s.readTombstones(ctx, kafka)
@@ -287,6 +291,10 @@ func (s *submission) startAfterPreviousPipe(was *Record) error {
 	}
 	s.continues = true
 	s.keepKnownRows(was)
+	s.rec.ReadThrough, s.rec.MissedTombstones = was.ReadThrough, was.MissedTombstones
+	if was.State == tidemill.JobFinished && !was.ReadThrough.IsZero() {
+		s.rec.ReadThrough = was.Submitted
+	}
 	s.rec.Written, s.rec.NotNumbers = was.Written, was.NotNumbers
 	s.rec.LeftOut, s.rec.Reads.Rules = was.LeftOut, was.Reads.Rules // all windows in one topic use the same edition of the rules
 	if begin := s.rec.Cut; !slices.Equal(begin, begin.Max(was.Cut)) {

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -89,11 +90,23 @@ func (s *submission) prepareTarget(ctx context.Context, schema *arrow.Schema) er
 	if err != nil {
 		return err
 	}
-	if diff := describeSchemaDiff(info.Schema, schema); diff != "" {
+	fields := info.Schema.Fields()
+	for i, it := range s.rec.Select {
+		if it.Change && !info.Schema.HasField(it.Name) {
+			fields = append(fields, schema.Field(i))
+		}
+	}
+	extended := arrow.NewSchema(fields, nil)
+	if diff := describeSchemaDiff(extended, schema); diff != "" {
 		return s.stmt.ErrorAt(sql.AtInto, fmt.Sprintf("topic %s has other columns: %s", f.Topic, diff), "fill another topic, or select what this one has")
 	}
 	if n := s.stmt.Partitions; n != 0 && n != info.Partitions {
 		return s.stmt.ErrorAt(sql.AtPartitions, fmt.Sprintf("topic %s has %d partitions, not %d", f.Topic, info.Partitions, n), "leave it out, or fill another topic")
+	}
+	if len(fields) > info.Schema.NumFields() {
+		if err := there.Evolve(ctx, extended); err != nil {
+			return err
+		}
 	}
 	f.Identity, f.Partitions = info.Identity, info.Partitions
 	f.Schema, err = model.EncodeSchema(schema)
@@ -117,7 +130,7 @@ func describeSchemaDiff(topic, schema *arrow.Schema) string {
 		}
 	}
 	for _, f := range topic.Fields() {
-		if !schema.HasField(f.Name) {
+		if !schema.HasField(f.Name) && f.Name != lookup.DeletedAtColumn && f.Name != lookup.KeyHashColumn {
 			all = append(all, fmt.Sprintf("it has %s (%s), which is not selected", f.Name, rows.TypeName(f.Type)))
 		}
 	}

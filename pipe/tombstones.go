@@ -5,21 +5,17 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
-	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// A pipe that reads Kafka and writes a column __deleted copies a table. It keeps updates and deletes, and writes a row for each tombstone.
+// A pipe that reads Kafka and writes a column __deleted copies a table. This file prepares its source at submit.
 
 // keySampleRows is the number of records in which the columns that repeat the record's key are found.
 const keySampleRows = 1000
@@ -51,9 +47,30 @@ func (s *submission) readTombstones(ctx context.Context, k *tidemill.KafkaSpec) 
 			k.KeyColumns = append(k.KeyColumns, c.Name)
 		}
 	}
-	k.Tombstones, k.Schema = true, append(k.Schema, tidemill.ColumnSpec{Name: tidemill.TombstoneColumn, Type: "bool", Metadata: true})
-	s.hidden = append(s.hidden, tidemill.TombstoneColumn)
+	addHidden := func(c tidemill.ColumnSpec) {
+		if !slices.ContainsFunc(k.Schema, func(o tidemill.ColumnSpec) bool { return o.Name == c.Name }) {
+			k.Schema, s.hidden = append(k.Schema, c), append(s.hidden, c.Name)
+		}
+	}
+	k.Tombstones, s.rec.ReadThrough = true, s.rec.Submitted
+	addHidden(tidemill.ColumnSpec{Name: tidemill.TombstoneColumn, Type: "bool", Metadata: true})
+	if !edition.DatedDeletes.In(s.rec.Reads.Rules) {
+		return err
+	}
+	addHidden(tidemill.ColumnSpec{Name: source.OperationColumn, Type: "text", Metadata: true})
+	if k.Format != tidemill.KafkaCSV {
+		for _, name := range changeTimeColumns {
+			addHidden(tidemill.ColumnSpec{Name: name, Type: "int64", Unused: true})
+		}
+	}
 	return err
+}
+
+// datesDeletes reports whether the pipe copies a table with edition.DatedDeletes. A pipe that continues an older one does, although it
+// keeps that pipe's edition.
+func (r *Reads) datesDeletes() bool {
+	k := r.Stream.Kafka
+	return k != nil && slices.ContainsFunc(k.Schema, func(c tidemill.ColumnSpec) bool { return c.Metadata && c.Name == source.OperationColumn })
 }
 
 // countKeyCopies counts, for each column, the rows in which it equals the record's key. It returns the number of rows with a key.
@@ -72,68 +89,4 @@ func countKeyCopies(batch arrow.RecordBatch, equal map[string]int) (keyed int) {
 		}
 	}
 	return keyed
-}
-
-// tombstonesOf returns the column that marks the tombstones of a batch, or nil if the pipe reads none.
-func (q *compiledQuery) tombstonesOf(batch arrow.RecordBatch) *array.Boolean {
-	if k := q.rec.Reads.Stream.Kafka; k == nil || !k.Tombstones {
-		return nil
-	}
-	marks, _ := batch.Column(batch.Schema().FieldIndices(tidemill.TombstoneColumn)[0]).(*array.Boolean)
-	return marks
-}
-
-// completeTombstones returns the output rows, in which those of tombstones are deleted, and have the record's timestamp for each missing
-// time. kept holds the index of each output row in marks and arrivals. It releases out.
-func completeTombstones(out arrow.RecordBatch, marks *array.Boolean, kept []int, arrivals []int64) (arrow.RecordBatch, error) {
-	if marks == nil || !slices.ContainsFunc(kept, marks.Value) {
-		return out, nil
-	}
-	defer out.Release()
-	columns := slices.Clone(out.Columns())
-	for c, column := range columns {
-		isMark := out.ColumnName(c) == lookup.DeletedColumn
-		if id := column.DataType().ID(); !isMark && id != arrow.TIMESTAMP && id != arrow.DATE32 {
-			continue
-		}
-		b := array.NewBuilder(memory.DefaultAllocator, column.DataType())
-		defer b.Release()
-		order := make([]int, len(kept))
-		for i, row := range kept {
-			order[i] = i
-			if !marks.Value(row) || !isMark && column.IsValid(i) {
-				continue
-			}
-			order[i] = len(kept) + b.Len()
-			if err := appendTombstoneValue(b, time.UnixMilli(arrivals[row])); err != nil {
-				return nil, err
-			}
-		}
-		added := b.NewArray()
-		both, err := array.Concatenate([]arrow.Array{column, added}, memory.DefaultAllocator)
-		if err == nil {
-			columns[c], err = valuesAtIndices(both, order)
-		}
-		rows.ReleaseAll([]arrow.Array{added, both})
-		if err != nil {
-			return nil, err
-		}
-		defer columns[c].Release()
-	}
-	return array.NewRecordBatch(out.Schema(), columns, out.NumRows()), nil
-}
-
-// appendTombstoneValue appends the given time to a column of times, and true to any other.
-func appendTombstoneValue(b array.Builder, at time.Time) error {
-	switch b := b.(type) {
-	case *array.TimestampBuilder:
-		b.AppendTime(at)
-	case *array.Date32Builder:
-		b.Append(arrow.Date32FromTime(at))
-	case *array.StringBuilder:
-		b.Append("true")
-	default:
-		return b.AppendValueFromString("1")
-	}
-	return nil
 }

@@ -11,9 +11,11 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -86,6 +88,8 @@ func (c *championCache) addModelTopicWindows(ctx context.Context, v *loadedModel
 	now := f.defaultEventTime(v.model)
 	rows = withDefaultEventTime(v.model.Spec(), rows, now)
 	defer rows.Release()
+	rows = fillEventTimes(v.model, rows, now)
+	defer rows.Release()
 	with, err := f.plan.Look(&f.looker, slices.Clone(f.follower.Pages), rows, now.UnixMilli())
 	if err != nil || !task.Catalogue.In(v.model.Spec()) {
 		return with, err
@@ -94,26 +98,13 @@ func (c *championCache) addModelTopicWindows(ctx context.Context, v *loadedModel
 	return withHistoriesBeforeOwnEvents(with, v.model.Spec().Recommend.Column, f.plan.Times(nil, rows))
 }
 
-// defaultEventTime returns the time of a row that has none. With task.Catalogue that is the time of the topic's newest event, so
-// that the users of an old log keep their histories. Otherwise it is the present.
+// defaultEventTime returns the time of a row that has none.
 func (f *modelTopicWindows) defaultEventTime(m *predict.Model) time.Time {
-	const clockSkew = time.Hour
-	now, newest := time.Now(), int64(0)
-	if !task.Catalogue.In(m.Spec()) {
-		return now
+	now, appended := time.Now(), f.follower.Appended
+	if !edition.PipeTimes.In(m.Spec().Rules) { // no time passes after the newest event
+		appended = now
 	}
-	if watermark := m.Version().Watermark; watermark != 0 { // pages from a snapshot do not know their newest event
-		newest = watermark + m.Spec().Time.MaxOutOfOrder.Milliseconds()
-	}
-	for _, pages := range f.follower.Pages {
-		if ms, ok := pages.NewestTime(now.Add(clockSkew).UnixMilli()); ok {
-			newest = max(newest, ms)
-		}
-	}
-	if newest == 0 {
-		return now
-	}
-	return time.UnixMilli(newest + 1)
+	return follow.DefaultTime(m.Spec(), now, func() follow.Event { return follow.NewestEvent(m.Spec(), m.Version(), f.follower.Pages, appended, now) })
 }
 
 // withDefaultEventTime adds the job's time column to rows that lack it, unless the job computes it. The caller releases the result.
@@ -128,6 +119,21 @@ func withDefaultEventTime(s *tidemill.Spec, rows arrow.RecordBatch, at time.Time
 	times := b.NewArray()
 	defer times.Release()
 	return withColumn(rows, s.Time.Column, times)
+}
+
+// fillEventTimes replaces the nulls in the column of a model's event time, as a replica does. The caller releases the result.
+func fillEventTimes(m *predict.Model, rows arrow.RecordBatch, at time.Time) arrow.RecordBatch {
+	columns := slices.Clone(rows.Columns())
+	if c := m.RequestTimeColumn(); c != nil && edition.PipeTimes.In(m.Spec().Rules) {
+		for _, i := range rows.Schema().FieldIndices(c.Name) {
+			if f := rows.Schema().Field(i); follow.CanFillTimes(f.Type) {
+				columns[i].Retain()
+				columns[i] = follow.FillTimes(columns[i], feature.TimeConversionForColumn(m.Spec(), f), at)
+				defer columns[i].Release()
+			}
+		}
+	}
+	return array.NewRecordBatch(rows.Schema(), columns, rows.NumRows())
 }
 
 // computesColumn reports whether a job defines the named column.
@@ -148,6 +154,9 @@ func (f *modelTopicWindows) catchUp(ctx context.Context, l *follow.JobTopic, m *
 		f.key, f.looker = key, windowed.Looker{Request: true}
 		if f.plan, _, err = splitWindows(m); err == nil {
 			f.follower, err = l.RestoreFollower(ctx, f.plan, start)
+		}
+		if err == nil {
+			f.follower.Appended, err = l.NewestAppendTime(ctx, f.follower.Next)
 		}
 	}
 	if err != nil {

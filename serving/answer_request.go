@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
@@ -57,7 +58,7 @@ func (v *version) answerRequest(ctx context.Context, model string, client any, c
 			return nil, err
 		}
 	}
-	a.Made = c.made
+	a.Made, a.BeyondData = c.made, c.beyondData
 	if v.windows != nil {
 		a.MemoryThrough = v.windows.newestAppendTime()
 	}
@@ -74,8 +75,11 @@ func (v *version) answerRequest(ctx context.Context, model string, client any, c
 // decodeAndPredict decodes the inputs and predicts, which is the expensive part of a request. It always removes the request's
 // entry t from the queue.
 func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, rows int, t *queuedRequest) (values []float32, err error) {
-	whole, now := false, v.defaultEventTime(time.Now())
+	whole, now := false, follow.DefaultTime(v.model.Spec(), time.Now(), v.newestEvent)
 	defer func() { t.leave(whole) }()
+	if v.omitsEventTime(place) {
+		c.beyondData = v.beyondData(c, place, now)
+	}
 	c.Inputs = v.addEventTime(c.Inputs, place, rows, now)
 	h := v.workspaces.Get().(*requestBuffers)
 	defer v.workspaces.Put(h)
@@ -98,6 +102,9 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 		defer batch.Release()
 	}
 	if c.tally.model != nil {
+		if c.beyondData > 0 {
+			c.tally.model.requests.AddRequestBeyondData()
+		}
 		h.values = c.tally.addToCounters(v, c, batch, place, h.values)
 	}
 	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.WindowPlan().HasForecasts()) && !v.suppliesAllAggregates(given) {
@@ -295,7 +302,7 @@ func (v *version) decodeInputs(inputs []Input, place []int, rows int64, now time
 			return nil, fmt.Errorf("input %s: %w", Quote(inputs[p-1].Name), err)
 		}
 		if v.columns[c].role == roleNow {
-			arr = v.columns[c].fillEventTimes(arr, now)
+			arr = follow.FillTimes(arr, v.columns[c].times, now)
 		}
 		columns = append(columns, arr)
 	}

@@ -36,6 +36,7 @@ type Call struct {
 	made       []Made
 	tally      requestColumnPresence // its field model is nil if the request is not counted
 	stale      int                   // number of rows beyond the label delay, if the replica has computed their aggregates
+	beyondData time.Duration         // see Answer.BeyondData
 	// skippedLookups marks the version's look-ups that the request does not need.
 	skippedLookups []bool
 	keepsNulls     bool // the result of the function keepsNulls
@@ -72,6 +73,9 @@ type Answer struct {
 	// Config.MaxStaleness, or if its windowed aggregates or tables are no longer being updated, or if a row is beyond a forecast's horizon.
 	Created, Watermark time.Time
 	Stale              bool
+	// BeyondData is set if the request has no event time, and the present lies so long after the newest event that the aggregates are
+	// empty or mislead. It is the time since that event.
+	BeyondData time.Duration
 
 	queued, computed time.Duration
 }

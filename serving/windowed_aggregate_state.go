@@ -328,18 +328,9 @@ func (f *windowState) findNewestAppendTime(ctx context.Context, l *follow.JobTop
 	if f.through.Load() > 0 {
 		return nil
 	}
-	for p, next := range f.follower.Next {
-		if p >= l.Info.Partitions || next <= l.Info.First[p] || next > l.Info.Next[p] {
-			continue
-		}
-		for b, err := range source.Scan(ctx, l.Topic, p, tidemill.Range{First: next - 1, Next: next}, 1) {
-			if err != nil {
-				return err
-			}
-			f.recordAppendTime(b.Appended)
-		}
-	}
-	return nil
+	appended, err := l.NewestAppendTime(ctx, f.follower.Next)
+	f.recordAppendTime(appended)
+	return err
 }
 
 // recordAppendTime records that the state includes a row with the given append time.

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/backupctl"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/store/backup"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
 func newBackupsCommand(a *app) *cobra.Command {
@@ -49,7 +49,7 @@ With --prune, delete the old backups and the files that only they use. A backup 
 			}
 			keep := backup.Keep{Last: last}
 			if byAge {
-				d, err := parse.Duration(age)
+				d, err := timetext.ParseDuration(age)
 				if err != nil || d <= 0 {
 					return tidemill.Invalid("--keep-for %q is not a duration", "write it as 36h, 7d or 4w", age)
 				}

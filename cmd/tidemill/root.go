@@ -72,6 +72,7 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
 	root.AddCommand(newSQLHelpTopic())
 	root.AddCommand(newTestRunGraphCommand(a))
 	root.AddCommand(newScorerCommand())
+	acceptDaysAndWeeks(root)
 	return root
 }
 

@@ -34,7 +34,7 @@ func (n *Node) withCORS(h http.Handler) http.Handler {
 	}
 	return cors.New(cors.Options{
 		AllowedOrigins: n.cfg.Origins, AllowedMethods: []string{http.MethodGet, http.MethodHead, http.MethodPost}, AllowedHeaders: []string{"*"},
-		ExposedHeaders: []string{"Inference-Header-Content-Length", "Retry-After", "Retry-After-Ms", "Tidemill-Stale"}, MaxAge: 600,
+		ExposedHeaders: []string{"Inference-Header-Content-Length", "Retry-After", "Retry-After-Ms", "Tidemill-Stale", "Tidemill-Beyond-Data-Ms"}, MaxAge: 600,
 	}).Handler(h)
 }
 

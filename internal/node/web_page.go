@@ -22,6 +22,7 @@ func (n *Node) newWebPage() *page.Page {
 		Judging: func(ctx context.Context, model string) (*wire.JudgeStatus, error) {
 			return jobrecord.ReadJudgeLeaseState(ctx, n.sessions, model)
 		},
+		Pipes:     n.listPipes,
 		Incidents: n.incidentsOfJob,
 		Topics: func(ctx context.Context) ([]diskspace.TopicUsage, error) {
 			parts, err := n.topics.Use(ctx, 0)

@@ -71,6 +71,8 @@ const (
 	paramUnit = "unit"
 	// paramMemory is set on the responses of a model with windowed aggregates; see serving.Answer.MemoryThrough.
 	paramMemory = "memory_through_ms"
+	// paramBeyondData is serving.Answer.BeyondData, if that is set.
+	paramBeyondData = "beyond_data_ms"
 	// paramCut is set on responses that include live updates; see serving.Answer.Cut.
 	paramCut = "cut"
 	// paramColumns is a parameter of the output contributions. It is a JSON array of the contributing columns' names.
@@ -97,6 +99,9 @@ func (r *inferResult) parameters() map[string]int64 {
 	}
 	if r.Stale {
 		set(paramStale, 1)
+	}
+	if r.BeyondData > 0 {
+		set(paramBeyondData, r.BeyondData.Milliseconds())
 	}
 	if !r.MemoryThrough.IsZero() {
 		set(paramMemory, r.MemoryThrough.UnixMilli())

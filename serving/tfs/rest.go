@@ -70,6 +70,9 @@ type restModelVersion struct {
 // staleHeader marks a stale answer, over HTTP and gRPC. The protocol's responses have no place for parameters.
 const staleHeader = "Tidemill-Stale"
 
+// beyondDataHeader holds serving.Answer.BeyondData, if that is set.
+const beyondDataHeader = "Tidemill-Beyond-Data-Ms"
+
 // handleInference predicts, classifies or regresses.
 func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Request, verb string) (answer any, err error) {
 	made, start := false, time.Now() // the flag is set once Server.Call runs; from then on, Server.Call counts the request in the metrics
@@ -127,6 +130,9 @@ func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Reques
 	a, err := c.s.Call(r.Context(), &serving.Call{Protocol: protocolREST, Model: c.model, Version: c.version, Client: r.RemoteAddr, Inputs: inputs, Made: outputs, AllOutputs: verb == "predict" && !plain})
 	if err != nil {
 		return nil, err
+	}
+	if a.BeyondData > 0 {
+		w.Header().Set(beyondDataHeader, strconv.FormatInt(a.BeyondData.Milliseconds(), 10))
 	}
 	if a.Stale {
 		w.Header().Set(staleHeader, "true")

@@ -7,12 +7,12 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
 // Model parses MODEL or MODEL@V. version is "" for the champion.
@@ -58,16 +58,6 @@ func Bytes(s string) (int64, error) {
 	return n * scale, nil
 }
 
-// Duration parses a duration, and also accepts whole days (7d) and weeks (4w).
-func Duration(s string) (time.Duration, error) {
-	for unit, hours := range map[string]int{"d": 24, "w": 7 * 24} {
-		if n, err := strconv.Atoi(strings.TrimSuffix(s, unit)); err == nil && strings.HasSuffix(s, unit) && n > 0 && n < 1e5 {
-			return time.Duration(n*hours) * time.Hour, nil
-		}
-	}
-	return time.ParseDuration(s)
-}
-
 // Keep parses a retention setting. It is "all", or a comma-separated list of up to three items: a maximum age, a
 // maximum size, and the word "room", which allows deletion when other topics need space.
 func Keep(s string) (source.Keep, error) {
@@ -77,7 +67,7 @@ func Keep(s string) (source.Keep, error) {
 	}
 	for part := range strings.SplitSeq(s, ",") {
 		part = strings.TrimSpace(part)
-		age, ageErr := Duration(part)
+		age, ageErr := timetext.ParseDuration(part)
 		bytes, sizeErr := Bytes(part)
 		switch {
 		case part == "room" && !k.Room:

@@ -173,10 +173,15 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 // forEachPredictedChunk reads the input, and calls each with each chunk of rows and its predictions.
 func (q *modelSession) forEachPredictedChunk(ctx context.Context, each func(file.Chunk, oipclient.PredictionResponse) error) error {
 	q.predicted = each
+	noted := false
 	return q.forEachInputChunk(ctx, func(columns []string, c file.Chunk) error {
 		ans, err := q.predictChunk(ctx, columns, c)
 		if err != nil {
 			return err
+		}
+		if ans.BeyondData > 0 && !noted {
+			noted = true
+			q.Console.Notef("rows without a time get the current time, %.0f days after the newest event, so their aggregates count few rows or none; give them a time", ans.BeyondData.Hours()/24)
 		}
 		return each(c, ans)
 	})

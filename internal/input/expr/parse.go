@@ -386,6 +386,9 @@ func (p *Parser) parseNumberLiteral(t Token) *Node {
 	return p.newNode(OpNumber, t.At, text)
 }
 
+// ColumnName parses the name of a column, and returns it without a qualifier from Tables.
+func (p *Parser) ColumnName() string { return p.parseColumnName(p.Next()).Name }
+
 // parseColumnName parses the rest of a column's name. A member of a JSON object is a column named like a.b.
 func (p *Parser) parseColumnName(t Token) *Node {
 	name := []string{t.Text}

@@ -42,6 +42,8 @@ type WindowFollower struct {
 	Incomplete bool
 	// Gaps has, by partition, the offset that follows the last such rows. See JobTopic.WindowsReachGap.
 	Gaps map[int]int64
+	// Appended is the append time of the newest row that Add has added, or zero.
+	Appended time.Time
 
 	plan *windowed.Plan
 }
@@ -129,6 +131,9 @@ func (f *WindowFollower) Resume(ctx context.Context, l *JobTopic, start Start) e
 
 // Add adds a piece that Read has returned to the windows.
 func (f *WindowFollower) Add(p TopicBatch) error {
+	if p.Appended.After(f.Appended) {
+		f.Appended = p.Appended
+	}
 	switch {
 	case f.merged:
 		return f.plan.Note(f.Pages[0], p.Rows)

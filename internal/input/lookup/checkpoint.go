@@ -16,6 +16,7 @@ import (
 // A checkpoint is a sequence of frames, each with a length and a checksum; docs/format/table.md has the layout.
 const (
 	checkpointFormat = 1
+	barrierFormat    = 2 // the format of a table whose rows may have flagBarrier
 	frameBytes       = 256 << 10
 	maxFrameBytes    = 64 << 20
 )
@@ -61,6 +62,9 @@ func (t *Table) Snapshot(at Position) *Snapshot {
 		Format: checkpointFormat, Position: at, Columns: t.def.Columns, Rows: t.stats.Rows, Horizon: t.horizon,
 		Oldest: t.stats.Oldest, Newest: t.stats.Newest, Unusable: t.stats.Unusable,
 	}}
+	if t.hasBarriers {
+		s.header.Format = barrierFormat
+	}
 	for _, f := range t.fields {
 		s.header.Types = append(s.header.Types, f.Type.String())
 	}
@@ -122,7 +126,7 @@ func ReadCheckpoint(in io.Reader) (*CheckpointReader, error) {
 		return nil, err
 	}
 	err := json.Unmarshal(r.frame, &r.CheckpointHeader)
-	if err != nil || r.Format != checkpointFormat || len(r.Types) != len(r.Columns) || len(r.Appended) != len(r.Cut) {
+	if err != nil || r.Format < checkpointFormat || r.Format > barrierFormat || len(r.Types) != len(r.Columns) || len(r.Appended) != len(r.Cut) {
 		return nil, errDamaged
 	}
 	return r, nil
@@ -163,6 +167,7 @@ func (r *CheckpointReader) Fill(t *Table, grown func() error) error {
 		keep[at], last = true, at
 	}
 	t.horizon, t.stats.Oldest, t.stats.Newest, t.stats.Unusable = r.Horizon, r.Oldest, r.Newest, r.Unusable
+	t.hasBarriers = r.Format == barrierFormat
 	for left := r.Rows; left > 0; {
 		if err := r.next(); err != nil {
 			return err
@@ -192,7 +197,7 @@ func (t *Table) restoreFrame(frame string, keep []bool) (n int64, err error) {
 		key := uint64(row(frame).int64At(0))
 		value, rest, _ := cutValue(frame[8:])
 		r := row(value)
-		if key == noKey || len(r) < headerSize || r[flagsAt] >= 2*flagPlace || len(r) < r.valuesAt() || t.def.Query != nil && len(r.values()) != 8 {
+		if key == noKey || len(r) < headerSize || r[flagsAt] >= 2*flagBarrier || len(r) < r.valuesAt() || t.def.Query != nil && len(r.values()) != 8 {
 			return 0, errDamaged
 		}
 		b, frame = append(b[:0], r[:r.valuesAt()]...), rest

@@ -41,7 +41,7 @@ func Resolve(l tidemill.Lookup, events, table *arrow.Schema) (_ tidemill.Lookup,
 		l.Columns = []tidemill.LookupColumn{{Name: l.Name}}
 	}
 	for _, f := range table.Fields() {
-		if l.Aggregate == nil && f.Name != DeletedColumn {
+		if l.Aggregate == nil && !IsChangeColumn(f.Name) {
 			l.Columns = append(l.Columns, tidemill.LookupColumn{Name: l.Name + "." + f.Name, Column: f.Name})
 		}
 	}

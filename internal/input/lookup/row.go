@@ -16,6 +16,7 @@ const (
 	flagTruncated             // earlier rows of the key were dropped
 	flagArrival               // the row has the time at which it was appended
 	flagPlace                 // the row has its partition and its write stamp
+	flagBarrier               // later rows of the log replace this row, even if their time is earlier
 )
 
 const (

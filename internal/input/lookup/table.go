@@ -76,6 +76,8 @@ type Table struct {
 	horizon int64
 	pruneAt int64 // value of stats.HistoryBytes from which Prune has work
 	floor   Floor // the floor of the last Prune that found too much history, less the definition's reach; at first noFloor
+
+	hasBarriers bool // whether a row may have flagBarrier
 }
 
 // history holds the rows of a key.
@@ -165,9 +167,13 @@ func (t *Table) Add(batch arrow.RecordBatch, o Origin) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.stats.Unusable += unusable
+	deleteTimes := t.deleteTimes(batch)
 	for i, r := range encoded {
 		if r == "" {
 			continue
+		}
+		if deleteTimes != nil {
+			r = t.orderAroundDeletes(keys[i], r, deleteTimes, i)
 		}
 		if t.stats.SomeKey == "" {
 			t.stats.SomeKey = keyText(parts, i)
@@ -235,12 +241,16 @@ func (t *Table) encode(batch arrow.RecordBatch, keys []uint64, o *Origin) (encod
 	}
 
 	deleted := column(batch, DeletedColumn)
+	deleteTimes := t.deleteTimes(batch)
 	encoded = make([]row, len(keys))
 	var b []byte
 	for i, key := range keys {
 		at := int64(timeless)
 		if times != nil {
 			at = times[i]
+		}
+		if at == feature.NoTime && deleteTimes != nil && deleteTimes.IsValid(i) {
+			at = deleteTimes.Value(i)
 		}
 		switch {
 		case key == noKey || times != nil && at == feature.NoTime:

@@ -95,7 +95,7 @@ func (c *checker) checkDedupSettings() {
 	}
 	if d.Within <= 0 {
 		c.addProblem("dedup.within", "write a duration such as 1h", "the window must be longer than 0, not %v", d.Within)
-	} else if tile, near := DefaultTileLength(d.Within); tile == 0 {
+	} else if tile, near := DefaultTileInEdition(d.Within, c.s.Rules); tile == 0 {
 		c.addProblem("dedup.within", "write "+Span(near), "a window of %s cannot be divided into tiles", Span(d.Within))
 	}
 }

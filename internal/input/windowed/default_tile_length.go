@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 const day = 24 * time.Hour
@@ -18,10 +21,23 @@ const (
 	maxTiles = 100
 )
 
-// DefaultTileLength returns the default tile of a window: the largest entry of defaultTiles that divides the window and is at most a
-// twelfth of it. tile is 0 if there is none, or if the window would have more than 100 tiles. near is then the nearest
-// window length that has a default tile.
+// DefaultTileLength returns the default tile of a window: its listedTile, or else its evenTile. If it has neither, tile is 0, and near is
+// a similar window length that has one.
 func DefaultTileLength(within time.Duration) (tile, near time.Duration) {
+	return DefaultTileInEdition(within, tidemill.RulesNow)
+}
+
+// DefaultTileInEdition is like DefaultTileLength, but finds only the tiles that the programs of an edition know.
+func DefaultTileInEdition(within time.Duration, rules int) (tile, near time.Duration) {
+	if tile, near = listedTile(within); tile == 0 && edition.EvenTiles.In(rules) {
+		tile = evenTile(within)
+	}
+	return tile, near
+}
+
+// listedTile returns the largest entry of defaultTiles that divides a window and is at most a twelfth of it. tile is 0 if there is none,
+// or if the window would have more than 100 tiles. near is then the nearest window length that has such a tile.
+func listedTile(within time.Duration) (tile, near time.Duration) {
 	coarse := defaultTiles[0]
 	for _, t := range defaultTiles {
 		if minTiles*t > within {
@@ -36,6 +52,25 @@ func DefaultTileLength(within time.Duration) (tile, near time.Duration) {
 		return tile, within
 	}
 	return 0, min(max(within.Round(coarse), minTiles*coarse), maxTiles*defaultTiles[len(defaultTiles)-1])
+}
+
+// longestEvenWindow is the longest window for which evenTile finds a tile.
+const longestEvenWindow = 50 * 366 * day
+
+// evenTile returns the longest tile that divides a window into minTiles to maxTiles parts, or 0. It prefers whole days, then whole hours,
+// and so on. Every whole number of seconds has such a tile.
+func evenTile(within time.Duration) time.Duration {
+	if within <= 0 || within > longestEvenWindow {
+		return 0
+	}
+	for _, unit := range []time.Duration{day, time.Hour, time.Minute, time.Second, time.Millisecond} {
+		for n := int64(minTiles); n <= maxTiles; n++ {
+			if within%(time.Duration(n)*unit) == 0 {
+				return within / time.Duration(n)
+			}
+		}
+	}
+	return 0
 }
 
 // Span formats a duration in short form, such as 1h or 7d.

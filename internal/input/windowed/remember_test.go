@@ -318,7 +318,8 @@ func TestUnits(t *testing.T) {
 func TestTile(t *testing.T) {
 	for within, want := range map[string]string{
 		"1m": "5s", "1h": "5m", "24h": "1h", "168h": "12h", "720h": "1d", "90s": "5s", "12s": "1s",
-		"5s": "12s", "3601s": "1h", "61m": "1m", "2400000h": "700d",
+		"8760h": "5d", "4320h": "15d", "2424h": "202h", "17520h": "10d", "1009ms": "12s",
+		"5s": "250ms", "3601s": "4m37s", "61m": "1m", "2400000h": "700d",
 	} {
 		d, err := time.ParseDuration(within)
 		if err != nil {

@@ -252,7 +252,7 @@ func (c *checker) checkWindowLength(path string, m *tidemill.MemorySpec) {
 		c.addProblem(path+".within", "write whole milliseconds", "a window of %v is invalid", m.Within)
 	case m.Recent != "":
 	case m.Tile == 0:
-		if tile, near := DefaultTileLength(m.Within); tile == 0 {
+		if tile, near := DefaultTileInEdition(m.Within, c.s.Rules); tile == 0 {
 			c.addProblem(path+".within", fmt.Sprintf("write %s, or give a tile: that divides it", Span(near)), "a window of %s has no default tile", Span(m.Within))
 		}
 	case m.Tile < time.Millisecond || m.Tile%time.Millisecond != 0 || m.Within%m.Tile != 0:

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -450,28 +451,12 @@ func (d *decoder) duration(path string, n ast.Node, v reflect.Value) {
 		d.failWrongType(path, n, want, remedy)
 		return
 	}
-	t, err := Duration(s.text)
+	t, err := timetext.ParseDuration(s.text)
 	if err != nil {
 		d.failWrongType(path, n, want, remedy)
 		return
 	}
 	v.SetInt(int64(t))
-}
-
-var daysPattern = regexp.MustCompile(`^([0-9]{1,5})d(.*)$`)
-
-// Duration is like time.ParseDuration, but also accepts leading days, as in 7d or 1d12h.
-func Duration(text string) (time.Duration, error) {
-	m := daysPattern.FindStringSubmatch(text)
-	if m == nil {
-		return time.ParseDuration(text)
-	}
-	days, err := strconv.Atoi(m[1])
-	if err != nil || m[2] == "" {
-		return time.Duration(days) * 24 * time.Hour, err
-	}
-	rest, err := time.ParseDuration(m[2])
-	return time.Duration(days)*24*time.Hour + rest, err
 }
 
 var rowsPattern = regexp.MustCompile(`^([0-9][0-9_]*)\s*rows?$`)
@@ -506,7 +491,7 @@ func (d *decoder) decodeInterval(path string, n ast.Node, v *tidemill.Interval) 
 				v.Rows = rows
 				return
 			}
-		} else if t, err := Duration(s.text); err == nil && t > 0 {
+		} else if t, err := timetext.ParseDuration(s.text); err == nil && t > 0 {
 			v.Time = t
 			return
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
 const delayForms = "write 0, a duration such as 7d or 3 months, a number of rows such as 50 rows, or forever"
@@ -25,7 +26,7 @@ func ParseLabelDelay(text string) (tidemill.Delay, error) {
 		if rows, ok := parseInteger(m[1]); ok {
 			return tidemill.Delay{Rows: rows}, nil
 		}
-	} else if t, err := Duration(text); err == nil && t >= 0 {
+	} else if t, err := timetext.ParseDuration(text); err == nil && t >= 0 {
 		return tidemill.Delay{Time: t}, nil
 	}
 	return tidemill.Delay{}, &tidemill.InputError{What: fmt.Sprintf("%q is not a label delay", text), Remedy: delayForms}

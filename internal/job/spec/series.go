@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
 var (
@@ -37,7 +38,7 @@ func parseTimeSpan(text string) (tidemill.Span, bool) {
 		}
 		return tidemill.Span{Months: months}, err == nil && months < 1000
 	}
-	t, err := Duration(text)
+	t, err := timetext.ParseDuration(text)
 	return tidemill.Span{Time: t}, err == nil && t > 0
 }
 

@@ -38,7 +38,7 @@ func (r *parser) parseSelectItem(s *statement) {
 	case r.atSubquery():
 		r.parseSubqueryItem(&it)
 		it.to = r.Peek().At
-	case r.Is("EXTRACT", "(", "EPOCH", "FROM") && strings.EqualFold(r.PeekAt(6).Text, "LAG") && r.PeekAt(5).Text == "-":
+	case r.atTimeSincePreviousRow():
 		it = r.parseTimeSincePreviousRow(s)
 	case t.Kind == expr.Word && over && r.PeekAt(1).Text == "(" && remedy != "":
 		r.Fail(t.At, remedy, "there is no %s", strings.ToUpper(t.Text))
@@ -206,18 +206,41 @@ func (r *parser) historyArguments(it *selectItem) {
 // OVER h).
 const since = "SINCE"
 
+// atTimeSincePreviousRow reports whether EXTRACT(EPOCH FROM, a column, a minus sign and LAG come next. The difference may be in brackets.
+func (r *parser) atTimeSincePreviousRow() bool {
+	i := 4
+	for isKeywordOrSymbol(r.PeekAt(i), "(") {
+		i++
+	}
+	for isKeywordOrSymbol(r.PeekAt(i+1), ".") {
+		i += 2
+	}
+	return r.Is("EXTRACT", "(", "EPOCH", "FROM") && isKeywordOrSymbol(r.PeekAt(i+1), "-") && isKeywordOrSymbol(r.PeekAt(i+2), "LAG")
+}
+
 func (r *parser) parseTimeSincePreviousRow(s *statement) selectItem {
 	const form = "write EXTRACT(EPOCH FROM ts - LAG(ts) OVER h) for the seconds since the row before"
 	fn := r.Peek()
 	r.Accept("EXTRACT", "(", "EPOCH", "FROM")
-	clock := r.Next()
+	open := 1
+	for r.Accept("(") {
+		open++
+	}
+	clock := r.ColumnName()
 	r.Accept("-", "LAG", "(")
-	if before := r.Next(); !strings.EqualFold(before.Text, clock.Text) {
-		r.Fail(before.At, form, "%s is subtracted from %s", before, clock)
+	at := r.Peek().At
+	if before := r.ColumnName(); !strings.EqualFold(before, clock) {
+		r.Fail(at, form, "%s is subtracted from %s", expr.QuoteIdentifier(before), expr.QuoteIdentifier(clock))
+	}
+	if r.Is(",") && r.PeekAt(1).Text == "1" {
+		r.Next()
+		r.Next()
 	}
 	r.Expect(")", form)
 	it := selectItem{fn: since, of: identifier{"*", fn.At}}
 	r.parseOverClause(s, fn, &it)
-	r.Expect(")", form)
+	for range open {
+		r.Expect(")", form)
+	}
 	return it
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
 // parseOverClause parses the OVER clause of an aggregate in the SELECT list.
@@ -135,13 +136,16 @@ const seasonalFrame = "RANGE BETWEEN INTERVAL '7' DAY PRECEDING AND INTERVAL '7'
 // units maps the units of an interval to their durations.
 var units = map[string]time.Duration{"SECOND": time.Second, "MINUTE": time.Minute, "HOUR": time.Hour, "DAY": 24 * time.Hour, "WEEK": 7 * 24 * time.Hour}
 
-// interval reads INTERVAL '1' HOUR, also as INTERVAL 1 HOUR and INTERVAL '1 hour'.
+// interval reads INTERVAL '1' HOUR, also as INTERVAL 1 HOUR, INTERVAL '1 hour' and INTERVAL '1h'.
 func (r *parser) interval() time.Duration {
 	const form = "write INTERVAL '1' HOUR"
 	r.Next()
 	t := r.Next()
 	if t.Kind != expr.Text && t.Kind != expr.Number {
 		r.Fail(t.At, form, "an interval is a number and its unit, not %s", t)
+	}
+	if d, err := timetext.ParseDuration(t.Text); err == nil && d > 0 && d%time.Second == 0 {
+		return d
 	}
 	words := strings.Fields(t.Text)
 	at := t.At
@@ -158,7 +162,9 @@ func (r *parser) interval() time.Duration {
 	unit := strings.TrimSuffix(strings.ToUpper(words[1]), "S")
 	by, known := units[unit]
 	switch {
-	case unit == "MONTH" || unit == "YEAR" || unit == "QUARTER":
+	case unit == "YEAR":
+		r.Fail(at, "write INTERVAL '365' DAY", "a year has no fixed length")
+	case unit == "MONTH" || unit == "QUARTER":
 		r.Fail(at, "write INTERVAL '30' DAY", "a %s has no fixed length", strings.ToLower(unit))
 	case !known:
 		r.Fail(at, "use SECOND, MINUTE, HOUR, DAY or WEEK", "unknown unit %s", words[1])

@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
 // Pipe is a statement that fills a topic with rows from another topic, such as INSERT INTO large SELECT * FROM payments
@@ -231,7 +232,7 @@ func (r *parser) storePipeOptions(s *statement, p *Pipe) (reads []parsedWithOpti
 func (r *parser) optionDuration(o *parsedWithOption, remedy string) time.Duration {
 	text := ""
 	_ = json.Unmarshal([]byte(o.value), &text)
-	d, err := spec.Duration(text)
+	d, err := timetext.ParseDuration(text)
 	if err != nil || d <= 0 {
 		r.Fail(o.from, remedy, "%s is not a positive duration", strings.Trim(o.value, `"`))
 	}

@@ -142,6 +142,8 @@ type PredictionResponse struct {
 	Wide []float64
 	// Named holds the named outputs that were requested, in their order. They need not be released.
 	Named []arrow.Array
+	// BeyondData is the time since the newest event, if the rows have no time and the present lies far beyond the data. Otherwise it is 0.
+	BeyondData time.Duration
 }
 
 // Predict requests predictions for rows, sending only the given columns. Version "" means the champion. named lists
@@ -352,6 +354,7 @@ func decodePredictionResponse(resp *servingpb.ModelInferResponse) (PredictionRes
 		return PredictionResponse{}, fmt.Errorf("the answer names version %q: %w", resp.ModelVersion, tidemill.ErrCorrupt)
 	}
 	a := PredictionResponse{Version: v, Cut: resp.Parameters["cut"].GetStringParam(), Outputs: 1}
+	a.BeyondData = time.Duration(resp.Parameters["beyond_data_ms"].GetInt64Param()) * time.Millisecond
 	if s := resp.Outputs[0].Shape; len(s) == 2 {
 		a.Outputs = int(s[1])
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/tasks"
 	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -42,7 +43,7 @@ func (p *Page) serveQualityCharts(w http.ResponseWriter, r *http.Request) {
 	var since time.Time
 	timeRange := r.FormValue("range")
 	if timeRange != "" && timeRange != "all" {
-		d, err := time.ParseDuration(timeRange)
+		d, err := timetext.ParseDuration(timeRange)
 		if err != nil || d <= 0 {
 			writeError(w, http.StatusBadRequest, `range must be "all" or a positive duration, such as 6h`)
 			return

@@ -40,6 +40,8 @@ type Config struct {
 	Incidents func(ctx context.Context, job string) ([]incident.Incident, error)
 	// Topics returns the topics of the stream. It may be nil.
 	Topics func(ctx context.Context) ([]diskspace.TopicUsage, error)
+	// Pipes returns the status of all pipes. It may be nil.
+	Pipes func(ctx context.Context) ([]wire.PipeStatus, error)
 	// Sees returns the parts of /page/state that the sender of a request may see.
 	Sees func(*http.Request) ViewerRights
 }
@@ -70,6 +72,7 @@ type Page struct {
 	sessions    cache[[]wire.Session]
 	contenders  cache[[]wire.Contender]
 	topics      cache[[]diskspace.TopicUsage]
+	pipes       cache[[]wire.PipeStatus]
 	versions    modelCaches[[]judge.VersionStatus]
 	histories   modelCaches[*history.Model]
 	evaluations modelCaches[*history.Evaluation]

@@ -75,6 +75,8 @@ type Model struct {
 	// Contenders lists the alternatives to the champion: rival jobs, imported versions and labelled versions. It
 	// includes the model's own job for comparison.
 	Contenders []wire.Contender `json:"contenders,omitempty"`
+	// Joins lists the joined tables and aggregates. Like Try, it is left out of the overview.
+	Joins []Join `json:"joins,omitempty"`
 }
 
 // PipeOutput describes the output of a pipe.
@@ -167,6 +169,7 @@ func (p *Page) buildState(ctx context.Context, rights ViewerRights, wantsForm fu
 	if rights.Jobs {
 		p.addContenders(ctx, st, rights)
 		p.addTopics(ctx, st, rights)
+		p.addJoins(ctx, st, rights, wantsForm)
 	}
 	s := p.cfg.Serving
 	if s == nil || !rights.Predictions {

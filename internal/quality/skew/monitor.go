@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -102,8 +101,12 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	s := &a.Spec
 	requests := m.Reports.MergedReport(ctx, s.Model)
 	incomplete := requests != nil && !requests.Complete(requests.Reads)
+	var out Result
+	if requests != nil && requests.BeyondData {
+		out.Notices = append(out.Notices, wire.Notice{Kind: wire.NoticeRequests, Column: s.Time.Column, What: beyondDataNotice})
+	}
 	if !incomplete && !MayHaveOldEditionNotices(s) && !shouldCompareWindows(a, requests != nil) {
-		return Result{}
+		return out
 	}
 	w := m.jobState(a)
 	if !listed {
@@ -116,7 +119,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	out := Result{Windows: w.windows, Notices: slices.Clone(w.faults)}
+	out.Windows, out.Notices = w.windows, append(out.Notices, w.faults...)
 	if c := w.windows; c != nil && c.Share >= MaxDiffering {
 		out.Notices = append(out.Notices, windowMismatchNotice(s, c, w.leftOut))
 	}
@@ -137,6 +140,9 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	}
 	return out
 }
+
+const beyondDataNotice = "requests without a time got the current time, which lies long after the newest event, so their aggregates count few rows or none. " +
+	"Send the time, or append the newer events"
 
 // maxStale is the share of the recent requests that may lie beyond the label delay without a notice.
 const maxStale = 0.01

@@ -27,6 +27,8 @@ type RequestColumnStats struct {
 	Stale     float64 `json:"stale,omitempty"`
 	// Quantiles is true if a recent request asked for quantiles.
 	Quantiles bool `json:"quantiles,omitempty"`
+	// BeyondData is true if a recent request had no time, and the present lay far beyond the newest event.
+	BeyondData bool `json:"beyond_data,omitempty"`
 }
 
 // Counts holds the weights of the requests that had one column.
@@ -54,7 +56,8 @@ type RequestColumnCounter struct {
 	staleRows int64
 	stale     float64
 
-	quantilesUntil float64 // value of the field total at which the last request for quantiles stops being recent
+	quantilesUntil  float64 // value of the field total at which the last request for quantiles stops being recent
+	beyondDataUntil float64 // likewise, for BeyondData
 }
 
 type columnPresenceCounter struct {
@@ -125,6 +128,13 @@ func (c *RequestColumnCounter) AddQuantileRequest() {
 	c.quantilesUntil = c.total + horizon
 }
 
+// AddRequestBeyondData records a request for RequestColumnStats.BeyondData.
+func (c *RequestColumnCounter) AddRequestBeyondData() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.beyondDataUntil = c.total + horizon
+}
+
 // Rows returns the number of rows counted.
 func (c *RequestColumnCounter) Rows() int64 {
 	c.mu.Lock()
@@ -138,6 +148,7 @@ func (c *RequestColumnCounter) Stats() *RequestColumnStats {
 	defer c.mu.Unlock()
 	r := &RequestColumnStats{Rows: c.rows, Weight: c.weight, Total: c.total, StaleRows: c.staleRows, Stale: c.stale, Columns: map[string]Counts{}}
 	r.Squares = c.squares
+	r.BeyondData = c.total < c.beyondDataUntil
 	r.Quantiles = c.total < c.quantilesUntil
 	for name, at := range c.slots {
 		if s := c.counts[at]; s.lastSeen > 0 {
@@ -173,6 +184,7 @@ func mergeRequestStats(reports []*RequestColumnStats) *RequestColumnStats {
 		sum.Total += r.Total
 		sum.StaleRows += r.StaleRows
 		sum.Stale += r.Stale
+		sum.BeyondData = sum.BeyondData || r.BeyondData
 		sum.Quantiles = sum.Quantiles || r.Quantiles
 		for name := range r.Columns {
 			sum.Columns[name] = Counts{}

@@ -103,6 +103,10 @@ const (
 
 	BatchSums  Capability = 6 // workers also sum the metrics of regressions and of weighted rows, which changes their rounding
 	WideRounds Capability = 6 // rounds use all lanes before their batches exceed 512 rows, and many lanes have a larger default batch
+
+	DatedDeletes Capability = 6 // the copy of a table in Kafka gives each delete its key and its own time, and WHERE deletes the rows that leave it
+	EvenTiles    Capability = 6 // a window of any whole number of seconds has a default tile
+	PipeTimes    Capability = 6 // a pipe gives a row without a time the same time as a replica does
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

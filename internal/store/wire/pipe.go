@@ -99,6 +99,7 @@ var leftOutReasons = map[string]string{
 	"untimed": "without a time",
 	"repeat":  "with a duplicate id",
 
+	"unapplied":          "with a delete that names no selected key",
 	HistoryDropped:       "that arrived after the joined tables had dropped the history for their time (to keep more, raise time.max_out_of_order)",
 	SourceDropped:        "that the topic had dropped before they were read",
 	tidemill.OtherType:   "of another type than stream.kafka.message",
@@ -174,6 +175,8 @@ type PipeStatus struct {
 	Unknown []string
 	// Qualifies is true if the pipe filters its rows by QUALIFY, which Step does not describe.
 	Qualifies bool
+	// MissedTombstones says why the copy of a table may have missed tombstones, or is empty.
+	MissedTombstones string
 	// Zeros is set if the pipe adds the rows of 0 for series.missing.
 	Zeros *ZeroRowsStatus
 }

@@ -31,3 +31,16 @@ func TestPrintedTimesAreParsed(t *testing.T) {
 		}
 	}
 }
+
+func TestParseDuration(t *testing.T) {
+	for text, hours := range map[string]time.Duration{"0": 0, "0d": 0, "-2h": -2, "8w": 1344, "1.5d": 36, "1w2d12h": 228, "99999d": 2399976} {
+		if got, err := ParseDuration(text); err != nil || got != hours*time.Hour {
+			t.Errorf("%s: %v, %v", text, got, err)
+		}
+	}
+	for _, text := range []string{"", "8", "w", "1d2", "1y", "99999w"} {
+		if got, err := ParseDuration(text); !errors.Is(err, tidemill.ErrInvalid) {
+			t.Errorf("%q: %v, %v", text, got, err)
+		}
+	}
+}

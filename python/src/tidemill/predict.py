@@ -8,6 +8,7 @@ import json
 import math
 import time
 import unicodedata
+import warnings
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
@@ -251,6 +252,13 @@ class Question:
         answers: Sequence[inference_pb2.ModelInferResponse],
         version: int,
     ) -> Predictions:
+        if any("beyond_data_ms" in a.parameters for a in answers):
+            warnings.warn(
+                "rows without a time get the current time, which lies long after the newest event, "
+                "so their aggregates count few rows or none; give them a time",
+                RuntimeWarning,
+                stacklevel=2,
+            )
         parts = [decode(a) for a in answers]
         if not parts:
             shape = list(meta.outputs[0].shape) if meta.outputs else [-1]

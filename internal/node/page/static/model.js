@@ -54,6 +54,7 @@ function showModelPage(page, m, state) {
   showTaskMetrics(part(".task-metrics"), metrics);
   syncChildren(part(".waits"), m.waits ?? [], (s, i) => i, () => element("li"), (li, s) => setText(li, `Gate: ${s}`));
   showWorstSeries(part(".worst-series"), m.served?.series?.worst ?? []);
+  showJoins(part(".joins"), m.joins ?? []);
   showContenders(part(".contenders"), m.contenders ?? []);
   part(".try").hidden = !m.try;
   if (m.try) showForm(part(".try"), m);
@@ -158,6 +159,17 @@ function showWorstSeries(section, worst) {
   section.hidden = worst.length === 0;
   syncRows(section.querySelector("table"), worst, (s, i) => i, (cells, s) => {
     [s.key, whole(s.rows), formatScaledError(s.scaled_error), formatScaledError(s.baseline_scaled_error)].forEach((text, i) => setText(cells[i], text));
+  });
+}
+
+// showJoins fills the table of a model's joined tables and aggregates.
+function showJoins(section, joins) {
+  section.hidden = joins.length === 0;
+  syncRows(section.querySelector("table"), joins, (j, i) => i, ([name, topic, clause, found], j) => {
+    setText(name, j.name);
+    setText(topic, j.topic);
+    setText(child(clause, "code"), [j.aggregate, j.clause].filter(Boolean).join(" "));
+    setText(found, j.events ? `${((100 * j.found) / j.events).toFixed(1)} % of ${whole(j.events)}` : "–");
   });
 }
 

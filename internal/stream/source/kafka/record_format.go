@@ -122,7 +122,7 @@ func (f *recordFormat) setColumns(columns []tidemill.ColumnSpec) (err error) {
 	}
 	s := f.ownType.describe()
 	l := f.metadataOrValueSubset(false).newFieldSlotLayout(s, nil)
-	if len(l.missing) > 0 {
+	if len(l.missing) > 0 && !f.tombstones { // the copy of a table adds optional columns after its own were checked
 		return tidemill.Invalid("the records' schema has no field %q", s.missingColumnAdvice(l.missing[0]), l.missing[0])
 	}
 	return l.err

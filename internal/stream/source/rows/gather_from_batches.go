@@ -303,3 +303,20 @@ func gatherNestedValues(from []arrow.Array, refs []RowRef) (arrow.Array, error) 
 	}
 	return array.Concatenate(parts, memory.DefaultAllocator)
 }
+
+// GatherFromArrays is like GatherFromBatches, for columns of one type.
+func GatherFromArrays(from []arrow.Array, refs []RowRef) (arrow.Array, error) {
+	schema := arrow.NewSchema([]arrow.Field{{Name: "a", Type: from[0].DataType(), Nullable: true}}, nil)
+	batches := make([]arrow.RecordBatch, len(from))
+	for i, a := range from {
+		batches[i] = array.NewRecordBatch(schema, []arrow.Array{a}, int64(a.Len()))
+	}
+	defer ReleaseAll(batches)
+	all, err := GatherFromBatches(batches, refs, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer all.Release()
+	all.Column(0).Retain()
+	return all.Column(0), nil
+}

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/tidemill/tidemill/internal/text/timetext"
+)
+
+// durationValue is the value of a duration flag that also accepts days and weeks.
+type durationValue struct{ pflag.Value }
+
+// Set implements pflag.Value.
+func (v durationValue) Set(text string) error {
+	d, err := timetext.ParseDuration(text)
+	if err != nil {
+		return err
+	}
+	return v.Value.Set(d.String())
+}
+
+// acceptDaysAndWeeks makes the duration flags of a command and of its subcommands read durations as job files do.
+func acceptDaysAndWeeks(cmd *cobra.Command) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Value.Type() != "duration" {
+			return
+		}
+		f.Value = durationValue{f.Value}
+		if f.DefValue == "0s" { // the help omits only this spelling of a zero default
+			f.DefValue = "0"
+		}
+	})
+	for _, sub := range cmd.Commands() {
+		acceptDaysAndWeeks(sub)
+	}
+}

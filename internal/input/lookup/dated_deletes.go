@@ -1,0 +1,80 @@
+package lookup
+
+import (
+	"encoding/binary"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+)
+
+// A delete in a change stream repeats the time of the row that it deletes, or has none. The pipe that copies the stream cannot know which
+// column a join takes for the time, so it writes the delete's own time into a column of its own. That time comes from another clock than
+// the rows' times, so the order of the log decides where the two disagree.
+
+// Columns that the copy of a table in Kafka adds to the selected ones.
+const (
+	DeletedAtColumn = "__deleted_at" // time of a delete, in Unix milliseconds; null in other rows
+	KeyHashColumn   = "__key_hash"   // hash of the record's key
+)
+
+// IsChangeColumn reports whether a column describes the change of a row, and is none of the table's values.
+func IsChangeColumn(name string) bool {
+	return name == DeletedColumn || name == DeletedAtColumn || name == KeyHashColumn
+}
+
+// deleteTimes returns the DeletedAtColumn of a batch, or nil if the table does not use one.
+func (t *Table) deleteTimes(batch arrow.RecordBatch) *array.Int64 {
+	if t.def.Time == "" || t.def.Query != nil {
+		return nil
+	}
+	times, _ := column(batch, DeletedAtColumn).(*array.Int64)
+	return times
+}
+
+// orderAroundDeletes returns the row to insert for r, which is row i of a batch with the given deleteTimes. A delete comes after the
+// earlier rows of its key. A row that follows a delete in the log also holds after it. The caller holds mu.
+func (t *Table) orderAroundDeletes(key uint64, r row, deleteTimes *array.Int64, i int) row {
+	newest := t.newestRow(key)
+	follows := newest != "" && r.samePartition(newest)
+	switch {
+	case deleteTimes.IsValid(i):
+		t.hasBarriers = true
+		switch {
+		case !follows:
+			return r.asBarrier(max(deleteTimes.Value(i), r.time()))
+		case r.time() <= newest.time():
+			return r.asBarrier(max(deleteTimes.Value(i), newest.time()))
+		}
+		return r.asBarrier(r.time()) // the row has a time of its own
+	case follows && newest.has(flagBarrier) && r.time() <= newest.time():
+		t.insert(key, r)
+		return r.asBarrier(newest.time())
+	}
+	return r
+}
+
+// newestRow returns the row of a key with the latest time, or "". The caller holds mu.
+func (t *Table) newestRow(key uint64) row {
+	newest, known := t.single.get(key)
+	if !known || newest != "" {
+		return newest
+	}
+	h := t.several[key]
+	newest = h.rows[max(0, h.ordered-1)]
+	for _, r := range h.rows[h.ordered:] {
+		if compareRows(r, newest) >= 0 {
+			newest = r
+		}
+	}
+	return newest
+}
+
+func (r row) samePartition(o row) bool {
+	return !r.has(flagPlace) || !o.has(flagPlace) || r[r.placeAt():][:2] == o[o.placeAt():][:2]
+}
+
+// asBarrier returns the row with flagBarrier and the given time.
+func (r row) asBarrier(time int64) row {
+	header := binary.LittleEndian.AppendUint64(nil, uint64(time))
+	return row(append(header, r[flagsAt]|flagBarrier)) + r[headerSize:]
+}

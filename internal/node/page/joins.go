@@ -1,0 +1,86 @@
+package page
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/store/wire"
+)
+
+// Join describes a table that a model joins, or an aggregate over another topic.
+type Join struct {
+	Name      string `json:"name"`
+	Topic     string `json:"topic"`
+	Aggregate string `json:"aggregate,omitempty"` // such as "SUM(amount) over 30d"; empty for a table
+	Clause    string `json:"clause"`
+	Events    int64  `json:"events"` // number of events that were joined
+	Found     int64  `json:"found"`  // number of those that found a row
+}
+
+// addJoins adds the joins of the models that wanted selects. It adds none if the pipes cannot be read.
+func (p *Page) addJoins(ctx context.Context, st *State, rights ViewerRights, wanted func(model string) bool) {
+	for i := range st.Models {
+		m := &st.Models[i]
+		if p.cfg.Pipes == nil || m.Pipe != nil || !wanted(m.Name) {
+			continue
+		}
+		pipes, _ := p.pipes.get("", stateTTL, func() ([]wire.PipeStatus, error) {
+			ctx, cancel := detachContext(ctx, time.Second)
+			defer cancel()
+			return p.cfg.Pipes(ctx)
+		})
+		m.Joins = joinsBefore(m.Topic, slices.DeleteFunc(slices.Clone(pipes), func(s wire.PipeStatus) bool { return rights.isOutOfScope(s.Name) }))
+	}
+}
+
+// joinsBefore returns the joins of the chain of pipes that fills a topic. Of several pipes into one topic, the newest counts. It
+// modifies pipes.
+func joinsBefore(topic string, pipes []wire.PipeStatus) (joins []Join) {
+	slices.SortFunc(pipes, func(a, b wire.PipeStatus) int { return b.Submitted.Compare(a.Submitted) })
+	at := slices.IndexFunc(pipes, func(s wire.PipeStatus) bool { return s.Into == topic })
+	if at < 0 {
+		return nil
+	}
+	pipe := pipes[at]
+	if pipe.Step.Kafka == nil {
+		joins = joinsBefore(pipe.Topic, slices.Delete(pipes, at, at+1))
+	}
+	for i, l := range pipe.Step.Lookups {
+		j := Join{Name: l.Name, Topic: l.Topic}
+		if i < len(pipe.Joins) {
+			j.Events, j.Found = pipe.Joins[i].Events(), pipe.Joins[i].Found
+		}
+		if l.Aggregate != nil {
+			j.Aggregate = describeAggregate(&l)
+			l.Name = l.Topic // an aggregate's name is that of its result
+		}
+		j.Clause = sql.FormatJoinCondition(&l, "")
+		joins = append(joins, j)
+	}
+	return joins
+}
+
+// describeAggregate returns Join.Aggregate.
+func describeAggregate(l *tidemill.Lookup) string {
+	a := l.Aggregate
+	text := strings.ToUpper(strings.Replace(a.Function, "mean", "avg", 1)) + "(" + cmp.Or(a.Value, "*") + ")"
+	switch {
+	case a.Negate:
+		text = "NOT EXISTS"
+	case a.Function == "":
+		text = "EXISTS"
+	}
+	if l.Time != "" && a.Within > 0 {
+		text += " over " + windowed.Span(a.Within.Round(time.Second)) // a strict comparison takes a millisecond off
+	}
+	if a.Where != "" {
+		text += " WHERE " + a.Where
+	}
+	return text
+}

@@ -1,0 +1,77 @@
+package pipe
+
+import (
+	"context"
+	"sync"
+
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/stream/source"
+)
+
+// copiedKeys holds the hashes of the record keys that have ever passed the WHERE of a table's copy. Only such a key can leave the copy.
+// A delete for any other could remove a row that shares the selected part of its key. The lanes of a pipe share one copiedKeys, and
+// restore it from the target. It is nil for other pipes.
+type copiedKeys struct {
+	mu      sync.Mutex
+	hashes  map[int64]struct{}
+	read    map[int]int64 // offset up to which each partition of the target was read
+	unknown bool          // whether the target has, or had, rows whose keys are not known
+}
+
+func newCopiedKeys(r *Reads) *copiedKeys {
+	if r.Where == "" || !r.datesDeletes() {
+		return nil
+	}
+	return &copiedKeys{hashes: map[int64]struct{}{}, read: map[int]int64{}}
+}
+
+func (k *copiedKeys) add(key int64) {
+	if k == nil {
+		return
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.hashes[key] = struct{}{}
+}
+
+// mayHold reports whether the target may have a row that the change replaces.
+func (k *copiedKeys) mayHold(ch *change) bool {
+	if ch.key == 0 {
+		return ch.operation == "u" || ch.operation == "d"
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	_, copied := k.hashes[ch.key]
+	return copied || (k.unknown && ch.operation != "c")
+}
+
+// catchUp adds the keys that other processes have written to the target.
+func (k *copiedKeys) catchUp(ctx context.Context, target source.Topic) error {
+	if k == nil {
+		return nil
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	info, err := target.Info(ctx)
+	if err != nil {
+		return err
+	}
+	for p, first := range info.First {
+		k.unknown = k.unknown || first > k.read[p]
+		for b, err := range source.Scan(ctx, target, p, tidemill.Range{First: max(first, k.read[p]), Next: info.Next[p]}, chunkRows) {
+			if err != nil {
+				return err
+			}
+			hashes, ok := columnByName(b.Rows, lookup.KeyHashColumn).(*array.Int64)
+			k.unknown = k.unknown || !ok || hashes.NullN() > 0 || len(b.Bad) > 0
+			for i := 0; ok && i < hashes.Len(); i++ {
+				k.hashes[hashes.Value(i)] = struct{}{}
+			}
+			k.read[p] = b.Range.Next
+		}
+	}
+	return nil
+}

@@ -1,0 +1,196 @@
+package pipe
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/zeebo/xxh3"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/colname"
+	"github.com/tidemill/tidemill/internal/text/zone"
+)
+
+// This file decides which records the copy of a table writes as deletes, and completes their rows.
+
+// changeTimeColumns hold the time of a change in the database: in Debezium's envelope, and in a flattened record.
+var changeTimeColumns = []string{"source.ts_ms", "__source_ts_ms"}
+
+// isRowColumn reports whether a column of the source is part of the table's row or of its key, and does not describe the change.
+func isRowColumn(name string) bool {
+	head, _, _ := strings.Cut(strings.TrimPrefix(name, "payload."), ".")
+	return !strings.HasPrefix(head, "__") && !strings.HasPrefix(name, "source.") && !slices.Contains([]string{"op", "ts_ms", "_timestamp", "_headers"}, head)
+}
+
+// tableCopy is the compiled part of a statement that copies a table.
+type tableCopy struct {
+	dated    bool     // the result of Reads.datesDeletes
+	zoned    bool     // whether the pipe has a time.zone
+	selected []string // the columns of the table's row that the SELECT list reads
+	// filtersRows is true if WHERE is a condition on the table's rows. A condition on the row before an update, or only on the
+	// operation, selects changes instead, and deletes nothing.
+	filtersRows bool
+}
+
+// newTableCopy returns nil if the pipe copies no table. input is the schema of its source.
+func newTableCopy(rec *Record, input *arrow.Schema) *tableCopy {
+	if k := rec.Reads.Stream.Kafka; k == nil || !k.Tombstones {
+		return nil
+	}
+	rowColumns := func(text string) (names []string) {
+		if n, err := expr.Parse(text, rec.Reads.Stream.Topic); err == nil {
+			for _, name := range n.Columns() {
+				if f, ok := colname.Field(input, name); ok && isRowColumn(f.Name) {
+					names = append(names, f.Name)
+				}
+			}
+		}
+		return names
+	}
+	c := &tableCopy{dated: rec.Reads.datesDeletes(), zoned: rec.Reads.Time.Zone != ""}
+	for _, it := range rec.Select {
+		if it.Column != "" && isRowColumn(it.Column) {
+			c.selected = append(c.selected, it.Column)
+		}
+	}
+	for _, m := range rec.Reads.Columns {
+		c.selected = append(c.selected, rowColumns(m.Expr)...)
+	}
+	where := rowColumns(rec.Reads.Where)
+	c.filtersRows = len(where) > 0 && !slices.ContainsFunc(where, func(name string) bool { return strings.Contains(name, "before.") })
+	return c
+}
+
+// A change describes one record of a copied table.
+type change struct {
+	operation string // as in source.OperationColumn
+	key       int64  // hash of the record's key; 0 if it has none
+	time      int64  // time of the change, or else of the record, in Unix milliseconds
+	deletes   bool   // whether the record is written as a delete, whatever the statement filters
+	empty     bool   // whether no selected column of the row has a value, so that a delete would have no key
+}
+
+// readChanges describes the records of a batch. arrivals holds their timestamps, and excluded the rows that WHERE excludes. It adds the
+// keys of the other rows to copied, which is nil for a statement without WHERE.
+func (c *tableCopy) readChanges(batch arrow.RecordBatch, arrivals []int64, excluded []int, copied *copiedKeys) []change {
+	changes := make([]change, batch.NumRows())
+	tombstones, _ := columnByName(batch, tidemill.TombstoneColumn).(*array.Boolean)
+	operations, _ := columnByName(batch, source.OperationColumn).(*array.String)
+	keys := columnByName(batch, tidemill.KeyColumn)
+	var text []byte
+	for i, at := range changeTimes(batch, arrivals) {
+		ch := &changes[i]
+		ch.time, ch.deletes = at, tombstones.Value(i)
+		if !c.dated {
+			continue
+		}
+		if text = lookup.AppendKeyText(text[:0], keys, i); len(text) > 0 {
+			ch.key = int64(xxh3.Hash(text) | 1)
+		}
+		ch.operation = operations.Value(i)
+		ch.deletes = ch.operation == "d"
+		if _, out := slices.BinarySearch(excluded, i); out {
+			ch.deletes = (ch.deletes || c.filtersRows) && copied.mayHold(ch)
+		} else if !ch.deletes {
+			copied.add(ch.key)
+		}
+		ch.empty = ch.deletes && !slices.ContainsFunc(c.selected, func(name string) bool { return columnByName(batch, name).IsValid(i) })
+	}
+	return changes
+}
+
+// changeTimes returns change.time for each row of a batch.
+func changeTimes(batch arrow.RecordBatch, arrivals []int64) []int64 {
+	times := slices.Clone(arrivals[:batch.NumRows()])
+	for _, name := range changeTimeColumns {
+		if !batch.Schema().HasField(name) {
+			continue
+		}
+		for i, at := range feature.NamedColumnToUnixMillis(batch, name, nil) {
+			if at > 0 {
+				times[i] = at
+			}
+		}
+	}
+	return times
+}
+
+// columnByName returns a column of a batch, or nil.
+func columnByName(batch arrow.RecordBatch, name string) arrow.Array {
+	if at := batch.Schema().FieldIndices(name); len(at) > 0 {
+		return batch.Column(at[0])
+	}
+	return nil
+}
+
+// complete returns the output rows with the columns that describe their changes. A delete also gets its time in place of a missing
+// timestamp. kept holds the index of each output row in changes. It releases out.
+func (c *tableCopy) complete(out arrow.RecordBatch, changes []change, kept []int) (arrow.RecordBatch, error) {
+	defer out.Release()
+	columns := slices.Clone(out.Columns())
+	for k, f := range out.Schema().Fields() {
+		// A date or a local time would misstate the time in DeletedAtColumn.
+		isTime := f.Type.ID() == arrow.TIMESTAMP || f.Type.ID() == arrow.DATE32
+		isExact := f.Type.ID() == arrow.TIMESTAMP && !(c.zoned && zone.IsLocalTimeColumn(f))
+		if fills := isExact || (isTime && !c.dated); !fills && !lookup.IsChangeColumn(f.Name) {
+			continue
+		}
+		var err error
+		if columns[k], err = completeColumn(f.Name, columns[k], changes, kept); err != nil {
+			return nil, err
+		}
+		defer columns[k].Release()
+	}
+	return array.NewRecordBatch(out.Schema(), columns, out.NumRows()), nil
+}
+
+// completeColumn implements tableCopy.complete for one column. The caller releases the result.
+func completeColumn(name string, column arrow.Array, changes []change, kept []int) (_ arrow.Array, err error) {
+	b := array.NewBuilder(memory.DefaultAllocator, column.DataType())
+	defer b.Release()
+	order := make([]rows.RowRef, len(kept))
+	for i, row := range kept {
+		order[i] = rows.RowRef{Batch: 1, Row: int32(b.Len())}
+		switch ch := &changes[row]; {
+		case name == lookup.KeyHashColumn:
+			err = b.AppendValueFromString(strconv.FormatInt(ch.key, 10))
+		case ch.deletes && name == lookup.DeletedAtColumn:
+			err = b.AppendValueFromString(strconv.FormatInt(ch.time, 10))
+		case ch.deletes && (name == lookup.DeletedColumn || column.IsNull(i)):
+			err = appendTimeOrTrue(b, time.UnixMilli(ch.time))
+		default:
+			order[i] = rows.RowRef{Row: int32(i)}
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	added := b.NewArray()
+	defer added.Release()
+	return rows.GatherFromArrays([]arrow.Array{column, added}, order)
+}
+
+// appendTimeOrTrue appends the given time to a column of times, and true to any other.
+func appendTimeOrTrue(b array.Builder, at time.Time) error {
+	switch b := b.(type) {
+	case *array.TimestampBuilder:
+		b.AppendTime(at)
+	case *array.Date32Builder:
+		b.Append(arrow.Date32FromTime(at))
+	case *array.StringBuilder:
+		b.Append("true")
+	default:
+		return b.AppendValueFromString("1")
+	}
+	return nil
+}
