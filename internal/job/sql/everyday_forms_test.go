@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"strings"
 	"testing"
 )
 
@@ -19,6 +20,17 @@ func TestSpellingsOfTimeSincePreviousRow(t *testing.T) {
 	} {
 		if got := translate(difference, interval); got != want {
 			t.Errorf("%s, %s: got %s, want %s", difference, interval, got, want)
+		}
+	}
+}
+
+func TestAdviceOnTimeSincePreviousRow(t *testing.T) {
+	for column, want := range map[string]string{
+		"o.ts - LAG(o.ts) OVER w": "write EXTRACT(EPOCH", "EXTRACT(EPOCH FROM o.ts - LAG(o.ts) OVER w) / 60": "keep it in seconds",
+	} {
+		_, err := TranslatePipe([]byte("INSERT INTO gaps SELECT "+column+" AS gap FROM orders o WINDOW w AS (ORDER BY ts)"), "p.sql")
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", column, err)
 		}
 	}
 }

@@ -38,7 +38,9 @@ func (r *parser) parseSelectItem(s *statement) {
 	case r.atSubquery():
 		r.parseSubqueryItem(&it)
 		it.to = r.Peek().At
-	case r.atTimeSincePreviousRow():
+	case r.subtractsLag(0):
+		r.Fail(t.At, sinceForm+", or give LAG a column of its own", "LAG cannot be part of an expression")
+	case r.Is("EXTRACT", "(", "EPOCH", "FROM") && r.subtractsLag(4):
 		it = r.parseTimeSincePreviousRow(s)
 	case t.Kind == expr.Word && over && r.PeekAt(1).Text == "(" && remedy != "":
 		r.Fail(t.At, remedy, "there is no %s", strings.ToUpper(t.Text))
@@ -206,20 +208,21 @@ func (r *parser) historyArguments(it *selectItem) {
 // OVER h).
 const since = "SINCE"
 
-// atTimeSincePreviousRow reports whether EXTRACT(EPOCH FROM, a column, a minus sign and LAG come next. The difference may be in brackets.
-func (r *parser) atTimeSincePreviousRow() bool {
-	i := 4
+// sinceForm is the advice in the errors about the time since the previous row.
+const sinceForm = "write EXTRACT(EPOCH FROM ts - LAG(ts) OVER h) for the seconds since the row before"
+
+// subtractsLag reports whether a column, a minus sign and a call of LAG come i tokens ahead. The difference may be in brackets.
+func (r *parser) subtractsLag(i int) bool {
 	for isKeywordOrSymbol(r.PeekAt(i), "(") {
 		i++
 	}
 	for isKeywordOrSymbol(r.PeekAt(i+1), ".") {
 		i += 2
 	}
-	return r.Is("EXTRACT", "(", "EPOCH", "FROM") && isKeywordOrSymbol(r.PeekAt(i+1), "-") && isKeywordOrSymbol(r.PeekAt(i+2), "LAG")
+	return isKeywordOrSymbol(r.PeekAt(i+1), "-") && isKeywordOrSymbol(r.PeekAt(i+2), "LAG") && isKeywordOrSymbol(r.PeekAt(i+3), "(")
 }
 
 func (r *parser) parseTimeSincePreviousRow(s *statement) selectItem {
-	const form = "write EXTRACT(EPOCH FROM ts - LAG(ts) OVER h) for the seconds since the row before"
 	fn := r.Peek()
 	r.Accept("EXTRACT", "(", "EPOCH", "FROM")
 	open := 1
@@ -230,17 +233,20 @@ func (r *parser) parseTimeSincePreviousRow(s *statement) selectItem {
 	r.Accept("-", "LAG", "(")
 	at := r.Peek().At
 	if before := r.ColumnName(); !strings.EqualFold(before, clock) {
-		r.Fail(at, form, "%s is subtracted from %s", expr.QuoteIdentifier(before), expr.QuoteIdentifier(clock))
+		r.Fail(at, sinceForm, "%s is subtracted from %s", expr.QuoteIdentifier(before), expr.QuoteIdentifier(clock))
 	}
 	if r.Is(",") && r.PeekAt(1).Text == "1" {
 		r.Next()
 		r.Next()
 	}
-	r.Expect(")", form)
+	r.Expect(")", sinceForm)
 	it := selectItem{fn: since, of: identifier{"*", fn.At}}
 	r.parseOverClause(s, fn, &it)
 	for range open {
-		r.Expect(")", form)
+		r.Expect(")", sinceForm)
+	}
+	if r.Is("/") || r.Is("*") {
+		r.Fail(r.Peek().At, "keep it in seconds", "the time since the row before cannot be part of an expression")
 	}
 	return it
 }
