@@ -5,7 +5,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -306,15 +305,6 @@ func (c *inputColumn) elementType() arrow.DataType {
 		return c.stream.(arrow.ListLikeType).Elem()
 	}
 	return c.stream
-}
-
-// toColumnLocalTime converts t to the local time that the column would store, labelled as UTC. It returns t unchanged if the
-// column holds absolute times.
-func (c *inputColumn) toColumnLocalTime(t time.Time) time.Time {
-	if !c.times.Local || c.times.Clock == nil {
-		return t
-	}
-	return time.UnixMicro(c.times.Clock.Again().ToWallClock(t.UnixMicro())).UTC()
 }
 
 // markNaNMissing marks NaN values as missing, following the convention of pandas.
