@@ -134,7 +134,7 @@ func (c *Chooser) Join(ctx context.Context, table Table) (_ *Choice, err error) 
 	if err != nil {
 		return nil, err
 	}
-	t.timeColumns = timeColumnsOf(t.Rows.Schema, t.sample)
+	t.timeColumns = slices.DeleteFunc(timeColumnsOf(t.Rows.Schema, t.sample), lookup.IsChangeColumn)
 	read := used.Columns(c.job)
 	for _, f := range t.Rows.Schema.Fields() {
 		name := t.Link.Name + "." + f.Name
