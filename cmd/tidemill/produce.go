@@ -37,7 +37,7 @@ func newProduceCommand(a *app) *cobra.Command {
 schema.
 
 The formats are csv, tsv, jsonl (or a JSON array of objects), libsvm, vw, Arrow and Parquet,
-selected by the file name or --format. Logs (syslog, access, logfmt, zeek) are recognized by their
+selected by the file name or --format. Logs whose lines have a time are recognized by their
 content. Files may be compressed with gzip, zstd or zip. A folder stands for the tables in it. The
 file name - means standard input. It requires --id, and --format unless it is a log or JSON lines.
 
@@ -52,7 +52,7 @@ identity. An interrupted run continues where it stopped.
 
 Files are validated before the first row is appended. A malformed row is reported with its position,
 and nothing is appended; with --dead-letter such rows are written to a file instead. On standard
-input, the rows before a malformed row are appended.
+input, the rows before a malformed row are appended. A log's malformed line is skipped with a note.
 
 With --kafka the rows go to a Kafka topic in Tidemill's message format, also exactly once. A job
 reads that topic with stream: {topic: TOPIC, kafka: {brokers: [HOST:PORT]}}.

@@ -19,7 +19,7 @@ import (
 )
 
 // checkFiles parses all files of cfg as produce will, so that a malformed row is reported before the first row is appended.
-// With a dead-letter file, malformed rows are not errors.
+// With a dead-letter file, malformed rows are not errors. Nor are the malformed lines of a log that also has valid ones.
 func checkFiles(ctx context.Context, con display.Console, stream source.Stream, cfg produce.Config) error {
 	var base *arrow.Schema
 	t, err := stream.Open(ctx, cfg.Topic)
@@ -62,9 +62,18 @@ func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name
 	if base != nil {
 		opts.AddTopicTypes(base)
 	}
-	if cfg.DeadLetter != nil {
-		opts.Bad = func(file.BadRow) error { return nil }
+	var firstSkipped error
+	opts.Bad = func(b file.BadRow) error {
+		switch {
+		case cfg.DeadLetter != nil:
+		case !b.InLog:
+			return b.Err
+		case firstSkipped == nil:
+			firstSkipped = b.Err
+		}
+		return nil
 	}
+	opts.AddColumns = true
 	opts.Empty, opts.Widen, opts.Key = true, len(cfg.Read.Types) == 0, cfg.KeyColumn
 	rs, err := file.OpenRows(name, f, opts)
 	if err != nil {
@@ -91,18 +100,16 @@ func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name
 	for n := int64(0); ; {
 		c, err := rs.Next(input.ChunkRows)
 		if errors.Is(err, io.EOF) {
+			if n == 0 && firstSkipped != nil {
+				return nil, firstSkipped
+			}
 			return mergeSchemas(base, rs.Schema())
 		}
 		if err != nil {
 			return nil, err
 		}
 		n += c.Rows.NumRows()
-		err = file.SplitAroundOversizedRows(name, c, rows.MaxAppend, func(file.Chunk) error { return nil }, func(b file.BadRow) error {
-			if cfg.DeadLetter != nil {
-				return nil
-			}
-			return b.Err
-		})
+		err = file.SplitAroundOversizedRows(name, c, rows.MaxAppend, func(file.Chunk) error { return nil }, opts.Bad)
 		c.Rows.Release()
 		if err != nil {
 			return nil, err

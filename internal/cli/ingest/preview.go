@@ -48,7 +48,7 @@ func Preview(ctx context.Context, con display.Console, name string, opts file.Op
 		}
 		return nil
 	}
-	opts.Widen = len(opts.Types) == 0
+	opts.Widen, opts.AddColumns = len(opts.Types) == 0, true
 	rs, err := file.OpenRows(name, f, opts)
 	if err != nil {
 		return nil, err

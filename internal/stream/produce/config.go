@@ -50,14 +50,14 @@ type Config struct {
 	// BatchBytes limits the estimated size of one append; 0 means 512 KiB, which every stream driver accepts.
 	BatchBytes int
 	// DeadLetter receives malformed rows as JSON lines, and reading continues. After a crash a few may be written
-	// twice, but none is lost. If it is nil, a malformed row ends the run.
+	// twice, but none is lost. If it is nil, a malformed row ends the run, except that a line of a log is skipped.
 	DeadLetter io.Writer
 	// Timeout is how long an append may wait for a stream that does not answer, before the run ends with
 	// tidemill.ErrUnavailable; 0 means as long as the context lasts.
 	Timeout time.Duration
 	// Waiting, if set, is called in a separate goroutine when an append has waited for three seconds.
 	Waiting func()
-	// Warn, if set, is called for each setting of a file whose detection was ambiguous.
+	// Warn, if set, is called for each setting of a file whose detection was ambiguous, and for skipped lines.
 	Warn func(file, what string)
 	// Progress, when given, is called after each append and at the end, from Run's goroutine.
 	Progress func(Progress)
@@ -78,7 +78,7 @@ type Result struct {
 	Topic   string       `json:"topic"`
 	Rows    int64        `json:"rows"`    // number of rows appended by this run
 	Skipped int64        `json:"skipped"` // number of rows skipped because the topic already had them
-	Bad     int64        `json:"bad"`     // number of malformed rows, which were passed to DeadLetter
+	Bad     int64        `json:"bad"`     // number of malformed rows, which were skipped or passed to DeadLetter
 	Appends int64        `json:"appends"`
 	Next    tidemill.Cut `json:"next,omitempty"` // offset after this run's last row in each partition; 0 if it appended none there
 }

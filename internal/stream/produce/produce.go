@@ -77,10 +77,8 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 	if r.topic != nil && opts.Schema == nil {
 		opts.AddTopicTypes(r.info.Schema)
 	}
-	if r.cfg.DeadLetter != nil {
-		opts.Bad = r.writeDeadLetter
-	}
-	opts.Sums, opts.Empty = true, true
+	opts.Bad = r.handleBadRow
+	opts.Sums, opts.Empty, opts.AddColumns = true, true, true
 	opts.Widen, opts.Key = opts.Schema == nil && len(r.cfg.Read.Types) == 0, r.cfg.KeyColumn
 	rs, err := file.OpenRows(r.in.name, r.in.r, opts)
 	if err != nil {
@@ -146,7 +144,7 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 			prepared, err = true, r.ensureTopic(ctx, schema)
 		}
 		if err == nil {
-			err = file.SplitAroundOversizedRows(r.in.name, c, rows.MaxAppend, func(c file.Chunk) error { return r.appendMissingRows(ctx, deal, c) }, r.handleOversizedRow)
+			err = file.SplitAroundOversizedRows(r.in.name, c, rows.MaxAppend, func(c file.Chunk) error { return r.appendMissingRows(ctx, deal, c) }, r.handleBadRow)
 		}
 		c.Rows.Release()
 		if err != nil {
@@ -344,13 +342,20 @@ func (r *runner) waitForRateLimit(ctx context.Context, n int64) error {
 	}
 }
 
-// handleOversizedRow handles a row that is too large for any append. It writes the row to Config.DeadLetter if that is set, and
-// otherwise returns the error.
-func (r *runner) handleOversizedRow(b file.BadRow) error {
-	if r.cfg.DeadLetter == nil {
+// handleBadRow writes a malformed or oversized row to Config.DeadLetter if that is set. Otherwise it skips a line of a log,
+// and returns the error of any other row. It warns of the first skipped lines, and then whenever their number has doubled.
+func (r *runner) handleBadRow(b file.BadRow) error {
+	if r.cfg.DeadLetter != nil {
+		return r.writeDeadLetter(b)
+	}
+	if !b.InLog {
 		return b.Err
 	}
-	return r.writeDeadLetter(b)
+	r.res.Bad++
+	if n := r.res.Bad; r.cfg.Warn != nil && (n < 4 || n&(n-1) == 0) {
+		r.cfg.Warn(r.in.name, fmt.Sprintf("line %d is a bad row and was skipped (%d so far; --dead-letter keeps them): %s", b.Err.Place.Line, n, b.Err.What))
+	}
+	return nil
 }
 
 // writeDeadLetter writes a malformed row to Config.DeadLetter. It skips a row that an earlier run has passed, because that run has

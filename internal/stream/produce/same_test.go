@@ -162,3 +162,23 @@ func TestSameLog(t *testing.T) {
 		}
 	}
 }
+
+// A log may gain keys and have bad lines, and its last message may grow between two runs.
+func TestLogThatChanges(t *testing.T) {
+	s := mem.New(mem.Config{})
+	const head = "2024-05-01 10:00:00 ERROR failed\n"
+	late := strings.Repeat("level=info took=5ms\n", 1500) + "panic: no pairs\nlevel=error took=2s err=refused\n"
+	for i, c := range []struct {
+		cfg       Config
+		rows, bad int64
+	}{
+		{Config{Topic: "keys", Stdin: strings.NewReader(late), ID: "first"}, 1501, 1},
+		{Config{Topic: "keys", Stdin: strings.NewReader(late), ID: "second"}, 1501, 1},
+		{Config{Topic: "lines", Files: []string{write(t, "app.log", head)}}, 1, 0},
+		{Config{Topic: "lines", Files: []string{write(t, "app.log.1", head+"\tat Main\n"+head)}}, 1, 0},
+	} {
+		if res, err := Run(t.Context(), s, c.cfg); err != nil || res.Rows != c.rows || res.Bad != c.bad {
+			t.Errorf("run %d: %+v, %v; want %d rows and %d bad ones", i, res, err, c.rows, c.bad)
+		}
+	}
+}

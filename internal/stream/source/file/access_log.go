@@ -3,7 +3,8 @@ package file
 import (
 	"bytes"
 	"fmt"
-	"net/netip"
+	"regexp"
+	"slices"
 	"time"
 )
 
@@ -87,6 +88,9 @@ func (p *accessParser) parse(line []byte) (logRecord, *recordError) {
 		return expected("the number of bytes", rest)
 	}
 	p.set(accessStatus, status)
+	if string(size) == "-" { // Apache's notation for an empty body
+		size = []byte("0")
+	}
 	p.set(accessBytes, size)
 	rest = after
 	for _, field := range []int{accessReferrer, accessAgent} {
@@ -111,22 +115,49 @@ func (p *accessParser) set(field int, text []byte) {
 	}
 }
 
+// enclosedForwardedFor matches up to two words, which are the host and the peer, and then X-Forwarded-For in brackets or quotes.
+var enclosedForwardedFor = regexp.MustCompile(`^(?:([^-\s"(]\S*) )??(?:([^-\s"(]\S*) )?(?:\(([^)]*)\)|"((?:[^"\\]|\\.)*)"|\[([^\]]*)\]) (\S+ .*)$`)
+
 // parseClient parses "[HOST] ADDRESS IDENT USER", and reports whether all parts are there. The user name may contain
-// spaces. Behind proxies, ADDRESS may be a list with commas, whose first item is the client.
+// spaces. Behind proxies, ADDRESS may be a list of forwarded addresses, whose first IP address is the client.
 func (p *accessParser) parseClient(b []byte) bool {
+	if bytes.ContainsAny(b, `("[`) {
+		if m := enclosedForwardedFor.FindSubmatch(b); m != nil {
+			host, address, forwarded, rest := m[1], m[2], slices.Concat(m[3], m[4], m[5]), m[6]
+			if host == nil && firstAddress(address) == nil {
+				host, address = address, nil
+			}
+			if client := firstAddress(forwarded); client != nil {
+				address = client
+			}
+			p.set(accessHost, host)
+			p.set(accessAddress, address)
+			return p.parseUser(rest)
+		}
+	}
 	address, rest := cutWord(b)
 	if second, after := cutWord(rest); string(second) != "-" && !bytes.HasSuffix(address, []byte(",")) {
-		_, err := netip.ParseAddr(unsafeString(bytes.TrimSuffix(second, []byte(","))))
-		if err == nil || bytes.HasPrefix(after, []byte("- ")) {
+		if firstAddress(second) != nil || bytes.HasPrefix(after, []byte("- ")) {
 			p.set(accessHost, address)
 			address, rest = second, after
 		}
 	}
-	for item := address; bytes.HasSuffix(item, []byte(",")); {
+	for bytes.HasSuffix(address, []byte(",")) && len(rest) > 0 {
+		var item []byte
 		item, rest = cutWord(rest)
+		address = slices.Concat(firstAddress(address), []byte(","), item)
 	}
-	p.set(accessAddress, bytes.TrimSuffix(address, []byte(",")))
-	_, user, found := bytes.Cut(rest, []byte{' '})
+	if bytes.Contains(address, []byte(",")) {
+		address = firstAddress(address)
+	}
+	p.set(accessAddress, address)
+	return !bytes.ContainsAny(address, `"()`) && p.parseUser(rest)
+}
+
+// parseUser parses "IDENT USER", and reports whether both are there.
+func (p *accessParser) parseUser(b []byte) bool {
+	_, user, found := bytes.Cut(b, []byte{' '})
+	user = bytes.TrimPrefix(user, []byte("- ")) // a dash in place of the forwarded addresses moves both by one word
 	if string(user) != `""` {
 		p.set(accessUser, user)
 	}

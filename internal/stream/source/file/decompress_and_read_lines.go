@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"time"
 
 	"github.com/tidemill/tidemill"
 )
@@ -121,6 +122,24 @@ type lineReader struct {
 	long []byte // buffer for a line that is longer than r's buffer
 	line int    // number of the last line read, from 1
 	max  int
+
+	pipe *pipeReader   // the source of r, if isIdle is to detect its pauses
+	wait time.Duration // length of such a pause
+}
+
+// isIdle waits for more text, and reports whether the input has paused instead.
+func (l *lineReader) isIdle() bool {
+	if l.pipe == nil || l.r.Buffered() > 0 {
+		return false
+	}
+	_, _, late := l.pipe.readWithTimeout(nil, time.After(l.wait))
+	return late
+}
+
+func (l *lineReader) close() {
+	if l.pipe != nil {
+		l.pipe.Close()
+	}
 }
 
 var errTooLong = errors.New("line too long")

@@ -41,7 +41,11 @@ type DetectedLayout struct {
 	list      bool   // whether the JSON objects are in a list or span lines, instead of one per line
 	part      bool   // whether the sample is only a part of the file
 	beginning uint64 // hash of the text up to and including its first row
-	year      int    // year of the first line of a syslog
+	year      int    // year of the first line of a log
+
+	general  generalLayout
+	log      bool // whether the file is a log, which may also be in JSON
+	zeekJSON bool
 }
 
 // LeftOut returns the names of the JSON members that cannot be columns.
@@ -63,7 +67,7 @@ type ColumnType struct {
 }
 
 // DetectFormat detects the encoding, dialect and columns of a text file from a sample of its beginning. whole is true if the
-// sample is the entire file. The result depends only on the arguments, except for the year of a syslog (see assumeYear).
+// sample is the entire file. The result depends only on the arguments, except for the year or day of a log (see assumeYear).
 func DetectFormat(name string, sample []byte, whole bool, opts Options) (*DetectedLayout, error) {
 	if err := opts.validate(name); err != nil {
 		return nil, err
@@ -77,7 +81,7 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 	if opts.Format, err = formatFromContent(name, text, whole, &opts); err != nil {
 		return nil, err
 	}
-	d := &DetectedLayout{Format: opts.Format, Encoding: cs.name, charset: cs, list: list, part: !whole}
+	d := &DetectedLayout{Format: opts.Format, Encoding: cs.name, charset: cs, list: list, part: !whole, log: opts.Format.IsLog()}
 	if !whole && !d.list {
 		text = text[:bytes.LastIndexByte(text, '\n')+1]
 	}
@@ -87,15 +91,19 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 	if len(bytes.TrimSpace(text)) == 0 && whole {
 		return nil, emptyFileError(name)
 	}
-	if opts.Format == CSV || opts.Format == TSV {
-		if err := d.detectDialectAndHeader(name, text, whole, &opts); err != nil {
-			return nil, err
+	switch opts.Format {
+	case CSV, TSV:
+		err = d.detectDialectAndHeader(name, text, whole, &opts)
+	case Syslog:
+		if isJournalAsSyslog(text, &opts) {
+			d.Warnings = append(d.Warnings, "the journal's entries are read as syslog; --format jsonl reads all their fields")
 		}
+		err = d.assumeYear(name, text, &opts, syslogStampOf)
+	case GeneralLog:
+		err = d.detectGeneralLayout(name, text, &opts)
 	}
-	if opts.Format == Syslog {
-		if err := d.assumeYear(name, text, &opts); err != nil {
-			return nil, err
-		}
+	if err != nil {
+		return nil, err
 	}
 	d.beginning = d.begin(text)
 	if err := d.inferColumnTypes(name, text, &opts); err != nil {
@@ -121,7 +129,7 @@ func (d *DetectedLayout) begin(text []byte) uint64 {
 		return max(xxh3.Hash(s.raw), 1)
 	}
 	if d.Format == Zeek { // all logs of Zeek have the same first line
-		s := &logScanner{l: lineReaderForText(text, len(text)), parser: newZeekParser()}
+		s := &logScanner{logLines: logLines{l: lineReaderForText(text, len(text))}, parser: newZeekParser()}
 		_ = s.scan() // a malformed row is reported later, when the rows are read
 		return max(xxh3.Hash(s.raw), 1)
 	}
@@ -375,11 +383,14 @@ func (d *DetectedLayout) newRecordScanner(name string, l *lineReader, opts *Opti
 	case VW:
 		return &vwScanner{name: name, l: l}
 	case Syslog:
-		return &logScanner{l: l, opts: opts, parser: &syslogParser{years: yearTracker{year: d.year}}}
+		return &logScanner{logLines: logLines{l: l, continues: isIndented}, opts: opts, parser: &syslogParser{years: yearTracker{year: d.year}}}
+	case GeneralLog:
+		p := &generalParser{layout: d.general, years: yearTracker{year: d.year}}
+		return &logScanner{logLines: logLines{l: l, continues: p.continues}, opts: opts, parser: p}
 	case AccessLog:
-		return &logScanner{l: l, opts: opts, parser: &accessParser{}}
+		return &logScanner{logLines: logLines{l: l}, opts: opts, parser: &accessParser{}}
 	case Zeek:
-		return &logScanner{l: l, opts: opts, parser: newZeekParser()}
+		return &logScanner{logLines: logLines{l: l}, opts: opts, parser: newZeekParser()}
 	}
 	return d.newCSVScanner(name, l, opts)
 }
@@ -429,6 +440,9 @@ func (d *DetectedLayout) inferColumnTypes(name string, text []byte, opts *Option
 		}
 		in.dropNullObjectColumns(d.part || in.rows >= opts.InferRows)
 		d.dropUnsupportedJSONMembers(in, opts)
+		if !opts.Plain { // the body of a request has too few rows to decide on the types of a log
+			d.detectJSONLog(name, in.names)
+		}
 	}
 	if d.Format == JSONL || d.Format.IsLog() {
 		d.renameMembersToKnownColumns(in.names, opts)
@@ -486,6 +500,9 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 	for i, n := range names {
 		e := &in.cols[i]
 		t, why := e.chooseType()
+		if special := d.logColumnType(n, e, opts); special != nil {
+			t, why = special, ""
+		}
 		_, isDescribed := described[n]
 		switch given := opts.specifiedColumnType(n); {
 		case n == "" || isDescribed && described[n].Type == nil:
@@ -503,11 +520,15 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q: %s", n, ambiguity.what), Remedy: ambiguity.remedy}
 		}
 		r.lossless = !opts.hasUserDeclaredType(n)
+		r.convertTo = d.baseUnitOf(n, t, e, opts)
+		if d.log && t.ID() == arrow.TIMESTAMP && e.zoned > 0 && e.zoned < e.times && !opts.MixedTimesAsText {
+			d.Warnings = append(d.Warnings, fmt.Sprintf("only some times in column %q have an offset from UTC; the others are read as UTC", n))
+		}
 		if opts.specifiedColumnType(n) == nil {
 			if t.ID() == arrow.STRING && e.base64.LooksLikeEncodedDecimals() {
 				d.Warnings = append(d.Warnings, numtext.Base64Notice(n))
 			}
-			if e.numbers > 0 && e.typ == nil && (t.ID() == arrow.INT64 || t.ID() == arrow.FLOAT64) {
+			if e.numbers > 0 && e.typ == nil && r.convertTo == "" && (t.ID() == arrow.INT64 || t.ID() == arrow.FLOAT64) {
 				t = e.numberType(r.mark)
 			}
 			if opts.MixedTimesAsText && t.ID() == arrow.TIMESTAMP && e.zoned > 0 && e.zoned < e.times {
@@ -521,7 +542,7 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 	}
 	var err error
 	if d.schema = opts.Schema; d.schema == nil {
-		d.schema, err = in.schema(types, local)
+		d.schema, err = in.schema(types, local, d.readings)
 	}
 	return err
 }
@@ -530,6 +551,9 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 func (e *columnTypeEvidence) interpretationNote(t arrow.DataType, r parseSettings, why string) string {
 	if why != "" {
 		return "text, since " + why
+	}
+	if r.convertTo != "" {
+		return "in " + string(r.convertTo)
 	}
 	var remarks []string
 	if r.unit != "" {

@@ -10,8 +10,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// detectionLines is the number of lines from which the format of a log is detected.
+const detectionLines = 1000
+
 // IsLog reports whether f is a format of logs.
-func (f Format) IsLog() bool { return f == Syslog || f == AccessLog || f == Logfmt || f == Zeek }
+func (f Format) IsLog() bool {
+	return f == Syslog || f == AccessLog || f == Logfmt || f == Zeek || f == GeneralLog
+}
 
 // IsLog reports whether name is a regular file that OpenRows reads as a log without being given a format.
 func IsLog(name string) bool {
@@ -23,7 +28,7 @@ func IsLog(name string) bool {
 		return false
 	}
 	defer f.Close()
-	rs, err := OpenRows(name, f, Options{Bad: func(BadRow) error { return nil }})
+	rs, err := OpenRows(name, f, Options{InferRows: detectionLines, Dates: DayFirst, Bad: func(BadRow) error { return nil }})
 	if err != nil {
 		return false
 	}
@@ -33,8 +38,11 @@ func IsLog(name string) bool {
 
 // formatFromContent returns the format of a text file, given its first lines. A format that the user or the extension
 // names is kept, so a table whose cells hold log lines stays a table. The exception is a Zeek log named .tsv, unless a
-// topic or job knows its columns as c0, c1, …, as they are named without the header.
+// topic or job knows its columns as c0, c1, …, as they are named without the header. The journal's JSON is another.
 func formatFromContent(name string, text []byte, whole bool, opts *Options) (Format, error) {
+	if opts.byName && (opts.Format == "" || opts.Format == JSONL) && isJournalAsSyslog(text, opts) {
+		return Syslog, nil
+	}
 	if opts.Format != "" {
 		numbered := opts.NoHeader || slices.Contains(opts.Names, "c0") || opts.specifiedColumnType("c0") != nil
 		if opts.byName && opts.Format == TSV && !numbered && bytes.HasPrefix(text, []byte(`#separator \x`)) {
@@ -48,20 +56,24 @@ func formatFromContent(name string, text []byte, whole bool, opts *Options) (For
 	if !whole {
 		text = text[:bytes.LastIndexByte(text, '\n')+1]
 	}
-	const enough, most = 10, 1000 // numbers of lines
+	const enough = 10 // number of lines
 	lines, fitting := 0, map[Format]int{}
 	for line := range bytes.Lines(text) {
-		if line = bytes.TrimSpace(line); len(line) == 0 {
+		continuesSyslog := fitting[Syslog] > 0 && isIndented(line)
+		if line = bytes.TrimSpace(trimDamage(line)); len(line) == 0 || continuesSyslog {
 			continue
 		}
 		fitting[formatOfLine(line)]++
-		if lines++; lines == most {
+		if lines++; lines == detectionLines {
 			break
 		}
 	}
 	best := slices.MaxFunc([]Format{Syslog, AccessLog, Logfmt, JSONL}, func(a, b Format) int { return fitting[a] - fitting[b] })
 	if fitting[best] > 0 && 4*fitting[best] >= lines { // the other lines may be stack traces or damaged
 		return best, nil
+	}
+	if isGeneralLog(text) {
+		return GeneralLog, nil
 	}
 	if lines == 0 && whole {
 		return "", emptyFileError(name)

@@ -1,5 +1,5 @@
 // Package file reads rows from files: CSV, TSV, JSON, libsvm, Vowpal Wabbit's text format, Arrow IPC, and logs (syslog,
-// web servers, logfmt and Zeek). It also reads Parquet files and Excel workbooks if the program supplies those readers.
+// web servers, logfmt, Zeek and any other with times). It also reads Parquet files and Excel workbooks if the program supplies those readers.
 // Files may be compressed with gzip, zstd or zip.
 //
 // OpenRows streams one file as record batches. It parses a regular text file on all cores (parallel_parse.go). With a Spool,

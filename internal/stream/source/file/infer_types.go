@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
@@ -39,6 +40,8 @@ type parseSettings struct {
 	widened  bool   // the column has held only whole numbers, which may be codes
 	unit     string // unit that follows the numbers, such as kg; "" if there is none
 	exact    bool   // accept only unambiguous machine formats; see OpenWithKnownSchema
+
+	convertTo baseUnit // unit to which durations or sizes are converted; "" for none
 }
 
 // columnTypeEvidence counts how many of a column's values fit each candidate type.
@@ -79,7 +82,8 @@ type columnTypeEvidence struct {
 	first bool           // whether a string value came before any typed value
 	other bool           // whether a value was seen that no column can hold
 
-	base64 numtext.Base64Detector
+	base64   numtext.Base64Detector
+	quantity quantityEvidence
 }
 
 // newTypeInference returns an inference with one column for each of names, in order. Several names may be "", for fields
@@ -331,6 +335,7 @@ func (in *typeInference) addString(i int, b []byte) {
 	e.first = e.first || e.typ == nil
 	e.words++
 	e.base64.Add(b)
+	e.quantity.add(b)
 	e.addText(b)
 }
 
@@ -523,13 +528,16 @@ func (e *columnTypeEvidence) numberType(mark byte) arrow.DataType {
 
 // schema returns the schema of the columns with the given types. local[i] is true if the times in column i have no time
 // zone.
-func (in *typeInference) schema(types []arrow.DataType, local []bool) (*arrow.Schema, error) {
+func (in *typeInference) schema(types []arrow.DataType, local []bool, readings []parseSettings) (*arrow.Schema, error) {
 	if len(in.names) == 0 {
 		return nil, tidemill.Invalid("the rows have no columns", "a column holds numbers, texts, times, or lists of numbers or texts")
 	}
 	fields := make([]arrow.Field, len(in.names))
 	for i, n := range in.names {
 		fields[i] = (arrow.Field{Name: n, Type: types[i], Nullable: true})
+		if unit := readings[i].convertTo; unit != "" {
+			fields[i].Metadata = arrow.NewMetadata([]string{rows.UnitKey}, []string{string(unit)})
+		}
 		if local[i] {
 			fields[i] = zone.MarkColumnAsLocalTime(fields[i])
 		}

@@ -207,11 +207,14 @@ func (s *jsonScanner) parseIntoUnsetCells(cells []cell) *recordError {
 			for k, c := range s.cols {
 				names[k] = c.name
 			}
-			remedy := "add it to the schema, or infer the schema from more rows"
+			remedy := "the first rows lack it; declare its type with --schema"
 			if near := tidemill.Nearest(string(name), names); near != "" {
 				remedy = fmt.Sprintf("did you mean %q?", near)
 			}
-			return &recordError{at: at, what: fmt.Sprintf("unknown field %s", quoteTruncated(name)), remedy: remedy}
+			return &recordError{at: at, what: fmt.Sprintf("unknown field %s", quoteTruncated(name)), remedy: remedy, unknownField: true}
+		}
+		if s.set[i] && s.logfmt {
+			return nil // loggers repeat keys, and the first value counts
 		}
 		if s.set[i] {
 			return &recordError{at: at, what: fmt.Sprintf("field %s appears twice", quoteTruncated(name))}

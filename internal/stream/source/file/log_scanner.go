@@ -34,7 +34,7 @@ type logRecord struct {
 	rows   int        // number of rows that the line stands for; 0 for a header or a comment
 }
 
-// logParser parses the lines of one log in order.
+// logParser parses the records of one log in order.
 type logParser interface {
 	parse(line []byte) (logRecord, *recordError)
 }
@@ -49,11 +49,9 @@ var (
 
 // logScanner reads a log whose format defines its fields. It skips blank lines.
 type logScanner struct {
-	l      *lineReader
+	logLines
 	parser logParser
 	opts   *Options
-	raw    []byte
-	line   int
 	rec    logRecord // the current record; rows counts down as the rows are read
 
 	cols    []columnWithParser
@@ -78,7 +76,7 @@ func (s *logScanner) record() ([]byte, int) { return s.raw, s.line }
 
 func (s *logScanner) scan() error {
 	for s.rec.rows--; s.rec.rows <= 0; {
-		if err := scanNonCommentLine(s.l, &s.raw, &s.line, 0); err != nil {
+		if err := s.next(); err != nil {
 			return err
 		}
 		rec, bad := s.parser.parse(s.raw)

@@ -19,7 +19,7 @@ func forEachLogfmtPair(line []byte, f func(key []byte, at int, v jsonValue) *rec
 		}
 		return i
 	}
-	first := skip(0, " \t", true)
+	first := skip(0, " \t\x00", true)
 	for at := first; at < len(line); {
 		end := skip(at, " \t=\"", false)
 		key, v := line[at:end], jsonValue{kind: jsonString, at: min(end+1, len(line))}
@@ -40,6 +40,9 @@ func forEachLogfmtPair(line []byte, f func(key []byte, at int, v jsonValue) *rec
 			}
 			end++
 			v.text = unquoteLogfmt(line[v.at:end])
+		case singleQuotedLength(line[v.at:]) > 0:
+			end = v.at + singleQuotedLength(line[v.at:])
+			v.text = line[v.at+1 : end-1]
 		default:
 			end = skip(v.at, " \t", false)
 			v.text = line[v.at:end]
@@ -50,6 +53,18 @@ func forEachLogfmtPair(line []byte, f func(key []byte, at int, v jsonValue) *rec
 		at = skip(end, " \t", true)
 	}
 	return nil
+}
+
+// singleQuotedLength returns the length of the value in single quotes with which b begins, or 0.
+func singleQuotedLength(b []byte) int {
+	if len(b) == 0 || b[0] != '\'' {
+		return 0
+	}
+	n := bytes.IndexByte(b[1:], '\'') + 2
+	if n < 2 || (n < len(b) && b[n] != ' ' && b[n] != '\t') {
+		return 0
+	}
+	return n
 }
 
 // unquoteLogfmt removes the quotes around a value, and decodes Go's escapes. A value with other escapes, or with escaped

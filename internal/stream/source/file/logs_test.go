@@ -75,6 +75,8 @@ func gzipped(text string) string {
 
 const zeekHeader = "#separator \\x09\n#set_separator\t,\n#empty_field\t(empty)\n#unset_field\t-\n#path\tconn\n"
 
+const journalEntry = `{"__REALTIME_TIMESTAMP":"1714557600250000","_HOSTNAME":"a","_COMM":"sshd","_PID":"7","PRIORITY":"6","MESSAGE":"Invalid user x from 192.0.2.1"}` + "\n"
+
 var logCases = []struct {
 	name    string
 	format  Format
@@ -150,10 +152,10 @@ h.example - - [10/Oct/2024:13:55:40 +0000] "GET /a" b.html" 404 -
 		columns: "address user ts method path query protocol status bytes referrer agent host extra",
 		rows: []string{
 			"192.0.2.1|ann|2024-10-10T20:55:36Z|GET|/a|b=1|HTTP/1.0|200|23||||",
-			`::1||2024-10-10T13:55:37Z|POST|/"x"||HTTP/2.0|304||http://r/|M "q" "\||`,
+			`::1||2024-10-10T13:55:37Z|POST|/"x"||HTTP/2.0|304|0|http://r/|M "q" "\||`,
 			`192.0.2.2|a [b] c|2024-10-10T13:55:38Z||\x16\x03\x01\xfc|||400|0|||example.org:443|"10.0.0.1" 0.5`,
 			"192.0.2.3||2024-10-10T13:55:39Z|||||408|0||||",
-			`h.example||2024-10-10T13:55:40Z|GET|/a" b.html|||404|||||`,
+			`h.example||2024-10-10T13:55:40Z|GET|/a" b.html|||404|0||||`,
 		},
 		bad: []int{6, 7},
 	},
@@ -166,8 +168,8 @@ ts=2024-05-01T10:00:02Z msg="open
 ts=2024-05-01T10:00:03Z n=1 n=2
 `,
 		columns: "ts msg n zip url cached",
-		rows:    []string{`2024-05-01T10:00:00Z|a "b" c=d|1|007|/a?b=c|`, `2024-05-01T10:00:01Z|C:\dir|2.5|||true`},
-		bad:     []int{1, 4, 5},
+		rows:    []string{`2024-05-01T10:00:00Z|a "b" c=d|1|007|/a?b=c|`, `2024-05-01T10:00:01Z|C:\dir|2.5|||true`, "2024-05-01T10:00:03Z||1|||"},
+		bad:     []int{1, 4},
 	},
 	{
 		name: "Zeek", format: Zeek,
@@ -185,6 +187,63 @@ ts=2024-05-01T10:00:03Z n=1 n=2
 			"2023-11-14T22:13:23.5Z|||||||-",
 		},
 		bad: []int{10, 11},
+	},
+	{
+		name: "wrapped count", format: Zeek, text: "#fields\tts\tn\n#types\ttime\tcount\n1700000000.0\t18446744073709551615\n",
+		columns: "ts n", rows: []string{"2023-11-14T22:13:20Z|"},
+	},
+	{
+		name: "journal as JSON", format: Syslog,
+		text:    journalEntry + `{"__REALTIME_TIMESTAMP":"1714557601000000","MESSAGE":[104,105]}` + "\n{}\n",
+		columns: "ts host program pid message address user severity",
+		rows:    []string{"2024-05-01T10:00:00.25Z|a|sshd|7|Invalid user x from 192.0.2.1|192.0.2.1|x|info", "2024-05-01T10:00:01Z||||hi|||"},
+		bad:     []int{3},
+	},
+	{
+		name: "variants of syslog", format: Syslog,
+		text: `2024-05-01T10:00:00Z a b: Traceback
+                            File x
+                          ValueError
+Wed 2024-05-01 12:00:01 CEST a b[1]: full
+1714557602.500000 a b: unix
+Mai  1 10:00:03 a auth.warn b: größer
+<14>1 2024-05-01T10:00:04.123456789Z a b - - - nanoseconds
+50 <14>1 2024-05-01T10:00:05Z a b web.1 - no data
+` + "\x00\x00May  1 10:00:06 a b: cut \xe2\n",
+		columns: "ts host program pid message address user severity facility",
+		rows: []string{
+			"2024-05-01T10:00:00Z|a|b||Traceback\n  File x\nValueError||||",
+			"2024-05-01T10:00:01Z|a|b|1|full||||",
+			"2024-05-01T10:00:02.5Z|a|b||unix||||",
+			"2024-05-01T10:00:03Z|a|b||größer|||warn|auth",
+			"2024-05-01T10:00:04.123456Z|a|b||nanoseconds|||info|user",
+			"2024-05-01T10:00:05Z|a|b|web.1|no data|||info|user",
+			"2024-05-01T10:00:06Z|a|b||cut||||",
+		},
+	},
+	{
+		name: "units and single quotes", format: Logfmt,
+		text:    "took=250µs size=2KiB cpu=500m request='GET /m'\ntook=1m2.5s size=\"1.5 MB\" cpu=20m request='a\ntook=0 size=-\n",
+		columns: "took size cpu request",
+		rows:    []string{"0.25|2048|500m|GET /m", "62500|1.5e+06|20m|'a", "0|||"},
+	},
+	{
+		name: "general", format: GeneralLog,
+		text: `a banner
+2024-05-01 10:00:00,250 ERROR failed
+Traceback (most recent call last):
+  2024-05-01 09:00:00 is indented
+
+ValueError: at 2024-05-01 09:00:00
+2024-05-41 10:00:01,000 INFO no such day
+01-May-2024 10:00:02 another program
+`,
+		columns: "ts level message",
+		rows: []string{
+			"2024-05-01T10:00:00.25Z|ERROR|failed\nTraceback (most recent call last):\n  2024-05-01 09:00:00 is indented\nValueError: at 2024-05-01 09:00:00",
+			"2024-05-01T10:00:02Z||another program",
+		},
+		bad: []int{1, 7},
 	},
 }
 
@@ -219,6 +278,8 @@ func TestLogs(t *testing.T) {
 
 func TestLogTypes(t *testing.T) {
 	const ts = "ts:timestamp[us, tz=UTC]"
+	const zeekJSON = `{"ts":1700000000.5,"id.resp_p":22,"n":1}`
+	existing := Options{Existing: map[string]arrow.Field{"s": {Type: logText}, "id.resp_p": {Type: logInteger}}}
 	for _, c := range []struct {
 		text, want string
 		local      bool
@@ -229,8 +290,13 @@ func TestLogTypes(t *testing.T) {
 			text: "2024-05-01T10:00:00Z a b[1]: c\n", want: ts + " program:utf8 pid:int64 message:utf8 address:utf8 user:utf8 severity:utf8",
 			opts: Options{Columns: []ColumnType{{Name: "host"}, {Name: "pid", Type: logInteger}, {Name: "severity", Type: logText}}},
 		},
-		{text: "ts=2024-05-01T10:00:00Z n=1 x=0.5 ok=true s=5ms\n", want: ts + " n:int64 x:float64 ok:bool s:utf8"},
+		{text: "ts=2024-05-01T10:00:00Z n=1 x=0.5 ok=true s=5ms\n", want: ts + " n:int64 x:float64 ok:bool s:float64"},
 		{text: "ts=2024-05-01T10:00:00Z n=1\n", want: ts, opts: Options{Columns: []ColumnType{{Name: "n"}}}},
+		{text: zeekJSON, want: ts + " id.resp_p:utf8 n:int64"},
+		{text: `{"ts":"2024-05-01T10:00:00Z","msg":"a","s":"5ms"}`, want: ts + " msg:utf8 s:float64"},
+		{text: `{"ts":"2024-05-01T10:00:00Z","s":"5ms"}`, want: ts + " s:utf8"},
+		{text: "ts=2024-05-01T10:00:00Z s=5ms\n", want: ts + " s:utf8", opts: existing},
+		{text: zeekJSON, want: ts + " id.resp_p:int64 n:int64", opts: existing},
 		{text: "#fields\tts\tp\tn\n#types\ttime\tport\tcount\n1700000000.0\t22\t-\n", want: ts + " p:utf8 n:int64"},
 		{text: "#fields\tts\tn\n1700000000.0\t5\n", want: ts + " n:int64"},
 	} {
@@ -339,7 +405,17 @@ func TestLogDetectionLeavesOtherFiles(t *testing.T) {
 		{name: "x.txt", text: "id,tags\n1,a=1 b=2\n2,a=2 b=3\n"},
 		{name: "x.txt", text: "tree\nversion=v3\nnum_class=1\nfeature_names=a b c\n"},
 		{name: "x.txt", text: "1 3:0.5 7:1\n"},
-		{name: "x.log", text: "2024-05-01T10:00:00Z INFO main: started\n"},
+		{name: "x.log", text: "2024-05-01T10:00:00Z INFO main: started\n", want: GeneralLog},
+		{name: "x.csv", text: "ts,text\n2024-05-01 10:00:00, INFO started\n", want: CSV},
+		{name: "x.txt", text: "2024-05-01 10:00:00,5,ann\n2024-05-01 10:00:01,6,bob\n"},
+		{name: "x.txt", text: "ts, user\n2024-05-01 10:00:00, ann\n"},
+		{name: "x.txt", text: "ts|user\n2024-05-01 10:00:00|ann\n"},
+		{name: "x.txt", text: "ts,text\n2024-05-01 10:00:00,5 apples\n2024-05-01 10:00:00,\"a, b\"\n2024-05-01 10:00:00,c\n2024-05-01 10:00:00,d\n"},
+		{name: "x.txt", text: "2024-05-01 10:00:00\tann\t5\n2024-05-01 10:00:01\tbob\t6\n"},
+		{name: "x.txt", text: "2024-05-01 10:00:00 0.5 7\n"},
+		{name: "x.json", text: journalEntry, want: Syslog},
+		{name: "x.log", text: journalEntry, opts: Options{Format: JSONL}, want: JSONL},
+		{name: "x.log", text: journalEntry, opts: Options{Names: []string{"MESSAGE"}}, want: JSONL},
 	} {
 		got, err := readLog(t, c.name, c.text, c.opts)
 		if got.layout.Format != c.want || c.want == "" && !strings.Contains(fmt.Sprint(err), "--format") {

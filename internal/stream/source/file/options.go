@@ -29,14 +29,15 @@ const (
 	Arrow   Format = "arrow"   // Arrow IPC, file or stream
 	Parquet Format = "parquet" // Apache Parquet; readable only if Options.Parquet is set
 
-	Syslog    Format = "syslog" // RFC 3164 or RFC 5424, with or without the priority
-	AccessLog Format = "access" // the common or combined format of web servers
-	Logfmt    Format = "logfmt" // key=value pairs, one row per line
-	Zeek      Format = "zeek"   // Zeek's tab-separated logs
+	Syslog     Format = "syslog" // RFC 3164 or RFC 5424, with or without the priority
+	AccessLog  Format = "access" // the common or combined format of web servers
+	Logfmt     Format = "logfmt" // key=value pairs, one row per line
+	Zeek       Format = "zeek"   // Zeek's tab-separated logs
+	GeneralLog Format = "log"    // any other lines with a time
 )
 
 // FormatNames lists the formats for help texts and messages.
-const FormatNames = "csv, tsv, jsonl, libsvm, vw, arrow, parquet, syslog, access, logfmt, zeek"
+const FormatNames = "csv, tsv, jsonl, libsvm, vw, arrow, parquet, syslog, access, logfmt, zeek, log"
 
 var extensions = map[string]Format{
 	".csv": CSV, ".tsv": TSV, ".tab": TSV, ".jsonl": JSONL, ".ndjson": JSONL, ".json": JSONL,
@@ -97,6 +98,9 @@ type Options struct {
 	Schema *arrow.Schema
 	// Types overrides the inferred types of columns, by name. Columns that the file lacks are ignored.
 	Types map[string]arrow.DataType
+	// Existing holds the columns of the topics or models that the rows are for. A column of a log gets a type or a unit
+	// that is special to logs only if it has none other here. See AddExisting.
+	Existing map[string]arrow.Field
 	// Names lists known column names, in addition to those in Types and Schema. A column that the file spells
 	// differently, such as Amount for amount, is renamed (see package colname).
 	Names []string
@@ -114,10 +118,12 @@ type Options struct {
 	Widen      bool
 	Key        string
 	NeverWiden []string
+	// AddColumns adds a column when a later line of a log has a new key. The schema then changes between two chunks.
+	AddColumns bool
 	// RejectAmbiguous accepts a file in which the notation of a column's dates or numbers is ambiguous. Rows that have
 	// anything but ISO dates and plain numbers in that column are then malformed.
 	RejectAmbiguous bool
-	// InferRows is the number of rows used to infer the schema; 0 means 1000.
+	// InferRows is the number of rows used to infer the schema; 0 means 1000, or 100,000 for a log in a regular file.
 	InferRows int
 	// Wait limits how long inference waits for more rows from a pipe after the first row has arrived. With 0, it waits
 	// for InferRows rows or the end of the input.
@@ -155,6 +161,8 @@ type BadRow struct {
 	Index int64 // index of the row among all rows of the file, good and bad, from 0
 	Err   *tidemill.InputError
 	Raw   []byte // the row's bytes without the line ending; valid only during the callback
+	// InLog is set for a line of a log. Programs write malformed lines into real logs, and users cannot correct them.
+	InLog bool
 }
 
 // Chunk holds consecutive rows of a file.
@@ -168,7 +176,7 @@ type Chunk struct {
 
 // Rows streams the rows of one file in order. It is not safe for concurrent use.
 type Rows interface {
-	// Schema returns the schema of the next chunk. It changes only if Options.Widen is set.
+	// Schema returns the schema of the next chunk. It changes only if Options.Widen or AddColumns is set.
 	Schema() *arrow.Schema
 	// Next returns at most max rows and at least one, or io.EOF after the last. A chunk ends
 	// before a bad row, so that its rows are numbered without gaps. The caller releases it.
@@ -187,6 +195,7 @@ func (o *Options) AddTopicTypes(topic *arrow.Schema) {
 	}
 	maps.Copy(types, o.Types)
 	o.Types = types
+	o.AddExisting(topic)
 }
 
 // hasUserDeclaredType reports whether the user has chosen the type of a column.
@@ -247,11 +256,15 @@ func (o *Options) validate(name string) error {
 // OpenRows starts reading the file called name from r. If opts has no schema, one is inferred from the first rows. An
 // empty file or an invalid header is a *tidemill.InputError. OpenRows does not close r.
 func OpenRows(name string, r io.Reader, opts Options) (Rows, error) {
+	inferRows := opts.InferRows
 	if err := opts.validate(name); err != nil {
 		return nil, err
 	}
+	if mayBeLog := opts.Format == "" || opts.Format.IsLog(); mayBeLog && statIfRegularFile(r) != nil {
+		opts.InferRows = cmp.Or(inferRows, 100_000) // the rare lines of a log have keys and values of their own
+	}
 	switch opts.Format {
-	case "", CSV, TSV, JSONL, LibSVM, VW, Syslog, AccessLog, Logfmt, Zeek:
+	case "", CSV, TSV, JSONL, LibSVM, VW, Syslog, AccessLog, Logfmt, Zeek, GeneralLog:
 		return openText(name, r, opts)
 	case Arrow:
 		return openArrow(name, r, opts)

@@ -44,6 +44,24 @@ func SplitAroundOversizedRows(name string, c Chunk, limit int, fits func(Chunk) 
 	return nil
 }
 
+// checkLogRowSize refuses a line of a log whose row may be too large to append, so that it is skipped like other bad lines.
+func checkLogRowSize(cells []cell) *recordError {
+	const columnOverhead = 200 // upper bound of the bytes that a column adds to a message
+	size := columnOverhead
+	for i := range cells {
+		if c := &cells[i]; !c.null {
+			size += columnOverhead + len(c.s) + 8*(len(c.ints)+len(c.floats)+len(c.texts))
+			for _, text := range c.texts {
+				size += len(text)
+			}
+		}
+	}
+	if size > rows.MaxAppend {
+		return &recordError{what: fmt.Sprintf("the line's values take more than %d bytes", rows.MaxAppend), remedy: "shorten or remove the line"}
+	}
+	return nil
+}
+
 // nextOversizedRow returns the first row in [lo, hi) that takes more than limit bytes, and its size. It returns hi if there is
 // none.
 func nextOversizedRow(c Chunk, lo, hi int64, limit int) (row int64, size int, err error) {

@@ -277,6 +277,10 @@ func parserForType(t arrow.DataType, r parseSettings) parseFunc {
 	if r.exact {
 		return strictParserForType(t, r)
 	}
+	if unit := r.convertTo; unit != "" {
+		r.convertTo, r.unit = "", ""
+		return quantityParser(unit, parserForType(t, r))
+	}
 	if unit := r.unit; unit != "" {
 		r.unit = ""
 		return numberWithUnitParser(unit, parserForType(t, r))

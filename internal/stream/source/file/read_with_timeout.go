@@ -44,6 +44,8 @@ func (f *pipeReader) readWithTimeout(p []byte, fires <-chan time.Time) (n int, e
 	if len(f.rest.b) == 0 && f.rest.err == nil {
 		select {
 		case f.rest = <-f.parts:
+		case <-f.closed:
+			return 0, io.ErrClosedPipe, false
 		case <-fires:
 			return 0, nil, true
 		}

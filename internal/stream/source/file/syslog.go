@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/leodido/go-syslog/v4"
@@ -57,6 +59,9 @@ const maxRepeats = 10_000
 
 var repeatedMessage = regexp.MustCompile(`^message repeated (\d+) times: \[ ?(.*?) ?\]$`)
 
+// busyBoxPriority matches the word that BusyBox writes after the host, such as auth.info.
+var busyBoxPriority = regexp.MustCompile(fmt.Sprintf(`^(%s)\.(warn|%s)$`, bytes.Join(facilityNames, []byte("|")), bytes.Join(severityNames, []byte("|"))))
+
 // syslogParser parses the lines of RFC 5424, and the lines of RFC 3164 as daemons and journalctl write them to files.
 type syslogParser struct {
 	years   yearTracker
@@ -65,7 +70,8 @@ type syslogParser struct {
 	time    []byte // buffer for the text of the time
 }
 
-func (p *syslogParser) parse(line []byte) (logRecord, *recordError) {
+func (p *syslogParser) parse(record []byte) (logRecord, *recordError) {
+	line, _, _ := bytes.Cut(record, []byte("\n"))
 	if bytes.HasPrefix(line, []byte("-- ")) && bytes.HasSuffix(line, []byte(" --")) {
 		return logRecord{}, nil // a remark by journalctl, such as "-- Reboot --"
 	}
@@ -76,9 +82,14 @@ func (p *syslogParser) parse(line []byte) (logRecord, *recordError) {
 		v[syslogSeverity].text, v[syslogFacility].text = severityNames[priority%8], facilityNames[priority/8]
 	}
 	var bad *recordError
-	if bytes.HasPrefix(rest, []byte(rfc5424Version)) {
-		bad = p.parseRFC5424(rest)
-	} else {
+	switch {
+	case bytes.HasPrefix(rest, []byte(rfc5424Version)):
+		if bad = p.parseRFC5424(rest); bad != nil && p.parseRFC5424(repairRFC5424(rest)) == nil {
+			bad = nil
+		}
+	case bytes.HasPrefix(rest, []byte("{")):
+		bad = p.parseJournalJSON(rest)
+	default:
 		bad = p.parseRFC3164(rest)
 	}
 	if bad != nil {
@@ -93,6 +104,10 @@ func (p *syslogParser) parse(line []byte) (logRecord, *recordError) {
 			rows, message = n, inner
 		}
 	}
+	if further := record[len(line):]; len(further) > 0 { // journalctl indents them as far as the message
+		indent := "\n" + strings.Repeat(" ", max(0, len(line)-len(message)))
+		message = slices.Concat(message, bytes.ReplaceAll(further, []byte(indent), []byte("\n")))
+	}
 	v[syslogMessage].text = message
 	v[syslogAddress].text, v[syslogUser].text = addressAndUser(v[syslogProgram].text, inner)
 	return logRecord{fields: syslogFields[:], values: v[:], rows: rows}, nil
@@ -100,6 +115,9 @@ func (p *syslogParser) parse(line []byte) (logRecord, *recordError) {
 
 // cutPriority removes a priority such as <34> from the beginning of a line. It returns -1 if there is none.
 func cutPriority(line []byte) (priority int, rest []byte) {
+	if after := bytes.TrimLeft(line, "0123456789"); len(after) < len(line) && bytes.HasPrefix(after, []byte(" <")) {
+		line = after[1:] // the digits are the line's length, as in RFC 6587
+	}
 	end := bytes.IndexByte(line[:min(len(line), len("<191>"))], '>')
 	if end < 0 || line[0] != '<' {
 		return -1, line
@@ -121,19 +139,19 @@ func (p *syslogParser) parseRFC3164(line []byte) *recordError {
 		}
 	}
 	v := &p.values
-	v[syslogTime].text = stamp.text
-	year := p.years.advance(stamp)
-	if stamp.text == nil {
-		t := stamp.inYear(year)
-		if t.Day() != stamp.Day() {
-			return &recordError{what: fmt.Sprintf("the date has no year, and the assumed year %d has no 29 February", year), remedy: "give the log as a file of its own, so that a leap year is assumed"}
-		}
-		p.time = t.AppendFormat(p.time[:0], "2006-01-02 15:04:05.999999")
-		v[syslogTime].text = p.time
+	ts, bad := p.years.textWithYear(stamp)
+	if bad != nil {
+		return bad
 	}
+	v[syslogTime].text = ts
 	word, after := cutWord(rest)
 	if !bytes.HasSuffix(word, []byte(":")) || bytes.HasSuffix(word, []byte("::")) {
 		v[syslogHost].text, rest = word, after
+	}
+	word, after = cutWord(rest)
+	if facility, severity, ok := bytes.Cut(word, []byte(".")); ok && busyBoxPriority.Match(word) {
+		v[syslogFacility].text, v[syslogSeverity].text = facility, severity
+		rest = after
 	}
 	v[syslogProgram].text, v[syslogPID].text, v[syslogMessage].text = cutTag(rest)
 	return nil
@@ -155,6 +173,27 @@ func cutTag(b []byte) (program, pid, message []byte) {
 		return name, nil, rest
 	}
 	return nil, nil, b
+}
+
+// rfc5424HeaderWords is the number of words from the version up to the structured data.
+const rfc5424HeaderWords = 6
+
+var (
+	beyondMicroseconds  = regexp.MustCompile(`(\.\d{6})\d+`)
+	structuredDataStart = regexp.MustCompile(`^(- |-$|\[[^ \]]+ [^ =]+=")`)
+)
+
+// repairRFC5424 corrects two common deviations: nanoseconds, and Heroku's omission of the structured data.
+func repairRFC5424(line []byte) []byte {
+	words := bytes.SplitN(line, []byte(" "), rfc5424HeaderWords+1)
+	if len(words) <= rfc5424HeaderWords {
+		return line
+	}
+	words[1] = beyondMicroseconds.ReplaceAll(words[1], []byte("$1"))
+	if !structuredDataStart.Match(words[rfc5424HeaderWords]) {
+		words = slices.Insert(words, rfc5424HeaderWords, []byte("-"))
+	}
+	return bytes.Join(words, []byte(" "))
 }
 
 // parseRFC5424 parses a line from its version on.
@@ -184,8 +223,7 @@ func (p *syslogParser) parseRFC5424(line []byte) *recordError {
 	message := text(m.Message)
 	v[syslogMessage].text = bytes.TrimPrefix(message, []byte("\xEF\xBB\xBF"))
 	if m.StructuredData != nil {
-		const headerWords = 6
-		words := bytes.SplitN(bytes.TrimSuffix(line, message), []byte{' '}, headerWords+1)
+		words := bytes.SplitN(bytes.TrimSuffix(line, message), []byte{' '}, rfc5424HeaderWords+1)
 		v[syslogData].text = bytes.TrimSpace(words[len(words)-1])
 	}
 	return nil

@@ -47,6 +47,9 @@ type recordError struct {
 	remedy string
 	column int  // number of the column with the invalid value, from 1; 0 if no column is at fault
 	fatal  bool // no later row can be read either
+
+	unknownField bool // the record has a field that is not a column
+	uncounted    bool // the record does not count as a row; see logLines
 }
 
 func (f *recordError) Error() string { return f.what }
@@ -139,12 +142,22 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 	if sheet != nil {
 		d.Sheet, d.Warnings = sheet.Name(), slices.Concat(sheet.Notices(), d.Warnings)
 	}
-	t := &textFileRows{name: name, opts: opts, decision: d, live: live, sheet: sheet, lines: newLineReader(d.charset.reader(in), opts.MaxLine), mayWait: info == nil}
+	t := &textFileRows{name: name, opts: opts, decision: d, live: live, sheet: sheet, mayWait: info == nil}
+	in = d.charset.reader(in)
+	joinsLines := d.Format == Syslog || d.Format == GeneralLog
+	if joinsLines && live != nil { // a row waits for its further lines, but not for the next row
+		decoded := newPipeReader(in)
+		t.lines = newLineReader(decoded, opts.MaxLine)
+		t.lines.pipe, t.lines.wait = decoded, opts.Wait
+	} else {
+		t.lines = newLineReader(in, opts.MaxLine)
+	}
 	if err := t.begin(); err != nil {
+		t.lines.close()
 		return nil, err
 	}
 	t.spooling = opts.Spool.newReaderState(name, info, t.spoolCacheKey(), opts.Mem)
-	needsEarlierLines := d.list || d.Format == Syslog || d.Format == Zeek
+	needsEarlierLines := d.list || joinsLines || d.Format == Zeek
 	if info != nil && sheet == nil && !needsEarlierLines {
 		t.ahead.from = newParallelParser(t)
 	}
@@ -216,6 +229,41 @@ func (t *textFileRows) widenColumnType(f *recordError) bool {
 	t.schema = arrow.NewSchema(fields, nil)
 	t.build.release()
 	t.resetBuilders()
+	return true
+}
+
+// addColumns is called for a record that failed to parse (f). If it is a line of a log with new keys, it adds their columns
+// and parses the record again. It reports whether it has added any. The builders must be empty.
+func (t *textFileRows) addColumns(f *recordError) bool {
+	if !f.unknownField || !t.opts.AddColumns || !t.decision.log {
+		return false
+	}
+	raw, _ := t.sc.record()
+	d := DetectedLayout{Format: t.decision.Format, list: t.decision.list, log: true, zeekJSON: t.decision.zeekJSON, leftOut: slices.Clone(t.decision.leftOut)}
+	if d.inferColumnTypes(t.name, raw, &t.opts) != nil {
+		return false
+	}
+	fields, cols := t.schema.Fields(), slices.Clone(t.cols)
+	for i, field := range d.schema.Fields() {
+		if t.schema.HasField(field.Name) {
+			continue
+		}
+		parse := parserForType(field.Type, d.readings[i])
+		if parse == nil {
+			return false
+		}
+		t.how[field.Name] = d.readings[i]
+		fields = append(fields, field)
+		cols = append(cols, columnWithParser{name: cmp.Or(d.members[field.Name], field.Name), typ: field.Type, parse: parse})
+	}
+	schema, err := rows.Check(arrow.NewSchema(fields, nil))
+	if err != nil || len(cols) == len(t.cols) || t.sc.bind(cols) != nil {
+		return false
+	}
+	t.schema, t.cols, t.cells = schema, cols, make([]cell, len(cols))
+	t.build.release()
+	t.resetBuilders()
+	t.held = t.parseCells()
 	return true
 }
 
@@ -320,11 +368,11 @@ func (t *textFileRows) parseNextRows(limit int) (Chunk, error) {
 			t.ready = false
 			raw, _ := t.sc.record()
 			size += len(raw)
-			t.hashRecord(raw)
+			t.hashRecord(t.hashedText())
 			t.build.append(t.cells)
 		case n > 0:
 			return Chunk{First: first, Rows: t.build.takeBatch(), Sums: sums}, nil // first return the rows before the bad record
-		case t.widenColumnType(t.held):
+		case t.widenColumnType(t.held), t.addColumns(t.held):
 			continue
 		default:
 			t.ready = false
@@ -344,6 +392,15 @@ func (t *textFileRows) parseNextRows(limit int) (Chunk, error) {
 		}
 	}
 	return Chunk{First: first, Rows: t.build.takeBatch(), Sums: sums}, nil
+}
+
+// hashedText returns the part of the last record that its hash covers.
+func (t *textFileRows) hashedText() []byte {
+	if log, ok := t.sc.(*logScanner); ok {
+		return log.first
+	}
+	raw, _ := t.sc.record()
+	return raw
 }
 
 // hashRecord adds a record to the running hash, if Options.Sums is set.
@@ -380,7 +437,10 @@ func (t *textFileRows) parseCells() *recordError {
 		}
 		return &recordError{at: at, what: "not UTF-8", remedy: "convert the file, or name its encoding with --encoding" + t.decision.charset.like}
 	}
-	return t.sc.fill(t.cells)
+	if bad := t.sc.fill(t.cells); bad != nil || !t.decision.Format.IsLog() {
+		return bad
+	}
+	return checkLogRowSize(t.cells)
 }
 
 // reportBadRow counts a bad row and passes it to Options.Bad. If Options.Bad is nil, it returns the row's error.
@@ -390,12 +450,15 @@ func (t *textFileRows) reportBadRow(f *recordError) error {
 	if t.sheet != nil {
 		errorWithSheetAndCell(err, t.sheet, f, raw, line)
 	}
-	t.hashRecord(raw)
-	t.index++
+	index := t.index
+	if !f.uncounted {
+		t.hashRecord(t.hashedText())
+		t.index++
+	}
 	if t.opts.Bad == nil {
 		return err
 	}
-	return t.opts.Bad(BadRow{Index: t.index - 1, Err: err, Raw: raw})
+	return t.opts.Bad(BadRow{Index: index, Err: err, Raw: raw, InLog: t.decision.Format.IsLog()})
 }
 
 // discardBufferedRows drops the n rows that are in the builder.
@@ -410,6 +473,7 @@ func (t *textFileRows) Close() error {
 	t.spooling.queue.close()
 	t.ahead.close()
 	t.build.release()
+	t.lines.close()
 	if t.live != nil {
 		return t.live.Close()
 	}

@@ -126,6 +126,8 @@ func (p *zeekParser) value(text []byte, t arrow.DataType) logValue {
 			}
 		}
 		return logValue{text: text, items: items}
+	case t == logInteger && isWrappedCount(text):
+		return logValue{}
 	case t == logTime && isPlainNumber(text):
 		var c cell
 		if parseUnixTime(text, time.Second, arrow.Microsecond, &c) == "" {
@@ -135,4 +137,10 @@ func (p *zeekParser) value(text []byte, t arrow.DataType) logValue {
 		return logValue{text: strconv.AppendBool(nil, text[0] == 'T')}
 	}
 	return logValue{text: unescapeLogText(text)}
+}
+
+// isWrappedCount reports whether a count is 2⁶³ or more, which results from a negative difference.
+func isWrappedCount(text []byte) bool {
+	n, err := strconv.ParseUint(unsafeString(text), 10, 64)
+	return err == nil && n >= 1<<63
 }

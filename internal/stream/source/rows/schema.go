@@ -13,8 +13,8 @@ import (
 // MaxColumns is the maximum number of columns in a topic.
 const MaxColumns = 4096
 
-// Check validates the schema of a topic and returns it without metadata, except for the marker of whether times have a
-// zone. It returns tidemill.ErrInvalid, naming the column, if a name is empty or repeated or a type is unsupported. The
+// Check validates the schema of a topic and returns it without metadata, except for the part that
+// keptMetadata returns. It returns tidemill.ErrInvalid, naming the column, if a name is empty or repeated or a type is unsupported. The
 // unsupported types include dictionary, union, extension, view, run-end encoded and null.
 func Check(schema *arrow.Schema) (*arrow.Schema, error) {
 	if schema == nil || schema.NumFields() == 0 {
@@ -36,9 +36,20 @@ func Check(schema *arrow.Schema) (*arrow.Schema, error) {
 		if t := firstUnsupportedType(f.Type, 0); t != nil {
 			return nil, tidemill.Invalid("column %q has type %s, which topics do not support", "cast it to a plain type, such as utf8", f.Name, t)
 		}
-		fields[i] = arrow.Field{Name: f.Name, Type: f.Type, Nullable: f.Nullable, Metadata: zone.Keep(f)}
+		fields[i] = arrow.Field{Name: f.Name, Type: f.Type, Nullable: f.Nullable, Metadata: keptMetadata(f)}
 	}
 	return arrow.NewSchema(fields, nil), nil
+}
+
+// UnitKey is the key in a column's metadata for the unit to which the durations or sizes of a log were converted.
+const UnitKey = "tidemill.unit"
+
+// keptMetadata returns the part of a column's metadata that a topic stores: the unit of a number, or the zone marker.
+func keptMetadata(f arrow.Field) arrow.Metadata {
+	if unit, ok := f.Metadata.GetValue(UnitKey); ok && arrow.IsFloating(f.Type.ID()) {
+		return arrow.NewMetadata([]string{UnitKey}, []string{unit})
+	}
+	return zone.Keep(f)
 }
 
 // maxDepth is the maximum nesting depth of lists and structs.

@@ -1,0 +1,138 @@
+package file
+
+import (
+	"bytes"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// generalFields lists the columns of a log of no known format.
+var generalFields = [...]logField{{name: "ts", typ: logTime}, {name: "level", typ: logText}, {name: "message", typ: logText}}
+
+// A generalLayout describes the times of a log of no known format.
+type generalLayout struct {
+	form        *timeForm // the form of most lines
+	afterPrefix bool      // whether words come before the time
+	order       Order
+	firstDay    time.Time // the assumed date of the first line, if form is clockOnlyForm
+}
+
+// find returns the time of a line. Several programs may write to one log, so a line may also begin with an unambiguous
+// date of another form.
+func (g *generalLayout) find(line []byte) (timeMatch, bool) {
+	if m, ok := findTime(line, []*timeForm{g.form}, g.afterPrefix); ok {
+		return m, true
+	}
+	m, ok := findTime(line, timeForms, false)
+	return m, ok && m.form.orders == nil && m.group("day") != nil
+}
+
+// stampOf returns the time of a line, if it has a valid one.
+func (g *generalLayout) stampOf(line []byte) (logStamp, bool) {
+	m, ok := g.find(line)
+	if !ok {
+		return logStamp{}, false
+	}
+	return m.stamp(g.order)
+}
+
+// generalParser splits the lines of any log into a time, a level and a message. The message is all other text of the line.
+type generalParser struct {
+	layout generalLayout
+	years  yearTracker
+	days   dayCounter
+	values [len(generalFields)]logValue
+}
+
+func (p *generalParser) continues(line []byte) bool {
+	_, hasTime := p.layout.find(line)
+	return !hasTime
+}
+
+func (p *generalParser) parse(record []byte) (logRecord, *recordError) {
+	line, _, _ := bytes.Cut(record, []byte("\n"))
+	m, ok := p.layout.find(line)
+	if !ok {
+		return logRecord{}, &recordError{what: fmt.Sprintf("a line with a time expected, found %s", quoteTruncated(line)), remedy: "remove the line, or name another format with --format"}
+	}
+	stamp, ok := m.stamp(p.layout.order)
+	if !ok {
+		return logRecord{}, &recordError{at: m.from, what: fmt.Sprintf("%q is not a valid time", line[m.from:m.to]), remedy: "correct the line, or give the order of day and month with --dates"}
+	}
+	if m.form == clockOnlyForm {
+		year, month, day := p.layout.firstDay.Date()
+		stamp.Time = stamp.AddDate(year, int(month)-1, day-1+p.days.advance(stamp))
+		stamp.text = formatLogTime(stamp.Time)
+	}
+	ts, bad := p.years.textWithYear(stamp)
+	if bad != nil {
+		return logRecord{}, bad
+	}
+	level, message := m.group("level"), withoutField(record, m.from, m.to)
+	if level == nil {
+		level, message = cutLevel(message)
+	}
+	p.values = [...]logValue{{text: ts}, {text: level}, {text: message}}
+	return logRecord{fields: generalFields[:], values: p.values[:], rows: 1}, nil
+}
+
+// withoutField returns a text without text[from:to], the brackets around that field, and the separator after it.
+func withoutField(text []byte, from, to int) []byte {
+	before, after := bytes.TrimRight(text[:from], " \t"), bytes.TrimLeft(text[to:], " \t")
+	if len(before) > 0 && len(after) > 0 {
+		switch string([]byte{before[len(before)-1], after[0]}) {
+		case "[]", "()", "<>":
+			before, after = bytes.TrimRight(before[:len(before)-1], " \t"), after[1:]
+		case ":]": // Apache's [module:level]
+			return slices.Concat(before[:len(before)-1], after)
+		}
+	}
+	after = bytes.TrimPrefix(bytes.TrimLeft(after, " \t,;:|"), []byte("- "))
+	if len(before) > 0 && !bytes.ContainsAny(before[len(before)-1:], "[\n") {
+		before = slices.Concat(before, []byte(" "))
+	}
+	return bytes.TrimSpace(slices.Concat(before, after))
+}
+
+var (
+	// levelNames lists the levels that count in any case, and capitalLevelNames those that are other words in lower case.
+	levelNames        = strings.Fields("trace debug info information note notice warn warning err error severe crit critical alert emerg fatal panic")
+	capitalLevelNames = strings.Fields("LOG DETAIL HINT STATEMENT CONTEXT FINE FINER FINEST CONFIG VERBOSE TRC DBG INF WRN FTL")
+	// androidLevel matches the letter in "PID TID D Tag" and in "D/Tag(PID)".
+	androidLevel = regexp.MustCompile(`^(?:\d+ +\d+ [VDIWEF] |[VDIWEF]/\w\w)`)
+)
+
+// cutLevel returns the level among the first words of a text, or nil, and the remaining message. A level is in capitals, in
+// brackets, or the first word. The search ends where a sentence begins.
+func cutLevel(text []byte) (level, message []byte) {
+	const maxHeaderBytes, separators = 160, " \t\n[]()<>|:;,"
+	if head := androidLevel.Find(text[:min(len(text), maxHeaderBytes)]); head != nil {
+		at := bytes.IndexAny(head, "VDIWEF")
+		return text[at : at+1], withoutField(text, at, at+2)
+	}
+	plainWords := 0 // number of consecutive words in lower case
+	for from, to := 0, 0; from < min(len(text), maxHeaderBytes) && plainWords < 2; from = to + 1 {
+		to = len(text)
+		if n := bytes.IndexAny(text[from:], separators); n >= 0 {
+			to = from + n
+		}
+		word, rest := unsafeString(text[from:to]), unsafeString(text[to:])
+		isLevel := slices.Contains(levelNames, strings.ToLower(word)) || slices.Contains(capitalLevelNames, word)
+		inSentence := len(rest) > 1 && rest[0] == ' ' && strings.IndexByte(separators+"-", rest[1]) < 0
+		endsField := strings.IndexAny(strings.TrimLeft(rest, " "), "]>|\t") == 0
+		switch {
+		case isLevel && (word == strings.ToUpper(word) || endsField), isLevel && from == 0 && !inSentence:
+			return text[from:to], withoutField(text, from, to)
+		case isLevel && from == 0: // as in "error opening the file"
+			return text[from:to], text
+		case inSentence && word != "" && strings.Trim(word, "abcdefghijklmnopqrstuvwxyz") == "":
+			plainWords++
+		default:
+			plainWords = 0
+		}
+	}
+	return nil, text
+}

@@ -1,0 +1,215 @@
+package file
+
+import (
+	"bytes"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+)
+
+// A timeForm is a notation of times in logs. The groups of its pattern are named after the parts of a time. The groups
+// first, second and third are numbers of a date whose meaning depends on an Order.
+type timeForm struct {
+	pattern *regexp.Regexp
+	orders  []Order // the possible orders, the most common one first; nil if the form has only one
+}
+
+// yearFirst is the order of a date such as 24/01/31.
+const yearFirst Order = "ymd"
+
+func newTimeForm(pattern string, orders ...Order) *timeForm {
+	const fraction = `(?:[.,](?P<fraction>\d{1,9})|:(?P<millis>\d{1,3}))?`
+	pattern = strings.NewReplacer(
+		"WEEKDAY", `(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? )?`,
+		"YEAR", `(?P<year>(?:19|20)\d\d)`,
+		"MONTH", `(?P<name>\pL{3,9})\.?`,
+		"DAY", `(?P<day>\d\d?)`,
+		"CLOCK", `(?P<hour>\d\d?)[:.](?P<minute>\d\d?)(?:[:.](?P<seconds>\d\d?)`+fraction+`)?(?:[ \x{202f}]?(?P<half>[AP]M|[ap]m)\b)?`,
+		"HH:MM:SS", `(?P<hour>\d\d):(?P<minute>\d\d):(?P<seconds>\d\d)`+fraction,
+		"HHMMSS", `(?P<hour>\d\d):?(?P<minute>\d\d):?(?P<seconds>\d\d)`+fraction,
+	).Replace(pattern)
+	return &timeForm{regexp.MustCompile("^" + pattern), orders}
+}
+
+var (
+	unixTimeForm  = newTimeForm(`(?P<unix>1\d{9}(?:\.\d{1,9}|\d{3})?)`)
+	clockOnlyForm = newTimeForm(`HH:MM:SS`)
+	yearLastForm  = newTimeForm(`(?P<first>\d\d?)[-/](?P<second>\d\d?)[-/]YEAR(?:,? +|[-:])CLOCK`, DayFirst, MonthFirst)
+
+	// timeForms lists all forms. The first match counts.
+	timeForms = []*timeForm{
+		newTimeForm(`WEEKDAYYEAR[-/.](?P<month>\d\d?)[-/.]DAY(?:[-T_:\t]|,? +| - )CLOCK`),
+		newTimeForm(`YEAR[- ]MONTH[- ]DAY CLOCK`),
+		newTimeForm(`WEEKDAYDAY[-/ ]MONTH[-/ ]YEAR,?[ :]CLOCK`),                    // Tomcat, Redis, PHP
+		newTimeForm(`WEEKDAYMONTH +DAY,? YEAR,? CLOCK`),                            // java.util.logging
+		newTimeForm(`WEEKDAYMONTH +DAY HH:MM:SS(?: (?P<zone>[A-Z]{3,4}))? YEAR\b`), // Apache, date
+		newTimeForm(`WEEKDAYMONTH +DAY HH:MM:SS`),
+		newTimeForm(`(?P<level>[IWEF])(?:YEAR)?(?P<month>\d\d)(?P<day>\d\d) CLOCK`), // glog, Kubernetes
+		newTimeForm(`YEAR(?P<month>\d\d)(?P<day>\d\d)[-T_ ]CLOCK`),
+		newTimeForm(`(?P<year>(?:20)?\d\d)(?P<month>\d\d)(?P<day>\d\d)[-T_ ]HHMMSS`), // HDFS
+		newTimeForm(`DAY\.(?P<month>\d\d?)\.(?P<year>(?:20)?\d\d),? CLOCK`),
+		yearLastForm,
+		newTimeForm(`(?P<first>\d\d?)[-/](?P<second>\d\d?)[-/](?P<third>\d\d),? CLOCK`, yearFirst, DayFirst, MonthFirst), // Spark
+		newTimeForm(`(?P<first>\d\d)[-/.](?P<second>\d\d) HH:MM:SS`, MonthFirst, DayFirst),                               // Android
+		unixTimeForm,
+		clockOnlyForm,
+	}
+
+	// zoneAfterTime matches what may be a zone. After a space, an offset of two digits could be a number of the message,
+	// so it counts only before a bracket, as PostgreSQL writes it.
+	zoneAfterTime = regexp.MustCompile(`^(?: ?(Z|[A-Z]{3,4}|[+-][01]\d:?[034][05])\b|([+-]\d\d)\b| ([+-]\d\d) \[)`)
+)
+
+// A timeMatch is a text that has the form of a time. Its numbers may be out of range.
+type timeMatch struct {
+	form     *timeForm
+	line     []byte
+	from, to int    // position in line, including the zone
+	groups   []int  // positions of the pattern's groups, counted from the offset from
+	zone     []byte // empty unless the time has a known zone or an offset
+}
+
+// matchAt matches the form at an offset of a line.
+func (f *timeForm) matchAt(line []byte, from int) (timeMatch, bool) {
+	const maxTimeBytes = 64
+	line = line[:min(len(line), from+maxTimeBytes)]
+	groups := f.pattern.FindSubmatchIndex(line[from:])
+	if groups == nil {
+		return timeMatch{}, false
+	}
+	m := timeMatch{form: f, line: line, from: from, to: from + groups[1], groups: groups}
+	if name := m.group("name"); name != nil && monthOfName(name) == 0 {
+		return timeMatch{}, false
+	}
+	written := bytes.TrimSuffix(zoneAfterTime.Find(line[m.to:]), []byte(" ["))
+	if zone := bytes.TrimSpace(written); isKnownZone(zone) && f != unixTimeForm {
+		m.zone = zone
+		m.to += len(written)
+	} else if isKnownZone(m.group("zone")) {
+		m.zone = m.group("zone")
+	}
+	// A comma without a space follows the times of a table.
+	rest := line[m.to:]
+	return m, len(rest) == 0 || strings.IndexByte(" \t[])|:;>-", rest[0]) >= 0 || bytes.HasPrefix(rest, []byte(", "))
+}
+
+func isKnownZone(b []byte) bool {
+	_, ok := parseUTCOffset(b)
+	return ok && len(b) > 0
+}
+
+// monthOfName returns the number of a month, or 0.
+func monthOfName(name []byte) (month int) {
+	parseMonthName(strings.ToLower(string(name)), &month)
+	return month
+}
+
+// group returns the text of a group, or nil if the time has no such part.
+func (m *timeMatch) group(name string) []byte {
+	i := m.form.pattern.SubexpIndex(name)
+	if i < 0 || m.groups[2*i] < 0 {
+		return nil
+	}
+	return m.line[m.from:][m.groups[2*i]:m.groups[2*i+1]]
+}
+
+// number returns the value of a group of digits, or 0 if the time has no such part.
+func (m *timeMatch) number(name string) (n int) {
+	for _, digit := range m.group(name) {
+		n = 10*n + int(digit-'0')
+	}
+	return n
+}
+
+// date returns the numbers of the date. The year is 0 if the date has none.
+func (m *timeMatch) date(order Order) (year, month, day int) {
+	y, mo, d := "year", "month", "day" // names of groups
+	if m.group("third") != nil {
+		y = "third"
+	}
+	switch {
+	case m.form == clockOnlyForm:
+		return 0, 1, 1
+	case m.form.orders == nil:
+	case order == yearFirst:
+		y, mo, d = "first", "second", "third"
+	case order == MonthFirst:
+		mo, d = "first", "second"
+	default:
+		d, mo = "first", "second"
+	}
+	year, month, day = m.number(y), m.number(mo), m.number(d)
+	if name := m.group("name"); name != nil {
+		month = monthOfName(name)
+	}
+	if len(m.group(y)) == 2 {
+		year = 1969 + (year+31)%100 // 1969 to 2068, as in tables
+	}
+	return year, month, day
+}
+
+// stamp returns the time, and reports whether it exists.
+func (m *timeMatch) stamp(order Order) (logStamp, bool) {
+	if m.form == unixTimeForm {
+		return unixLogStamp(m.group("unix"))
+	}
+	year, month, day := m.date(order)
+	hour, minute, seconds := m.number("hour"), m.number("minute"), m.number("seconds")
+	if month < 1 || month > 12 || day < 1 || day > daysInMonth(year, month) || hour > 23 || minute > 59 || seconds > 60 {
+		return logStamp{}, false
+	}
+	switch lowercaseShortWord(m.group("half")) {
+	case "am":
+		hour %= 12
+	case "pm":
+		hour = hour%12 + 12
+	}
+	nanos, _ := strconv.Atoi((string(m.group("fraction")) + "000000000")[:9])
+	nanos += m.number("millis") * int(time.Millisecond)
+	location := time.UTC
+	if offset, _ := parseUTCOffset(m.zone); len(m.zone) > 0 {
+		location = time.FixedZone("", int(offset.Seconds()))
+	}
+	s := logStamp{Time: time.Date(year, time.Month(month), day, hour, minute, seconds, nanos, location)}
+	if year > 0 {
+		s.text = formatLogTime(s.Time)
+	}
+	return s, true
+}
+
+// unixLogStamp parses a Unix time, whose magnitude gives its unit.
+func unixLogStamp(b []byte) (logStamp, bool) {
+	var c cell
+	if !isPlainNumber(b) || parseUnixTime(b, 0, arrow.Microsecond, &c) != "" {
+		return logStamp{}, false
+	}
+	t := time.UnixMicro(c.i).UTC()
+	return logStamp{t, t.AppendFormat(nil, time.RFC3339Nano)}, true
+}
+
+// findTime returns the first time of one of the forms that begins a line, perhaps within a bracket. If afterPrefix is set,
+// some words may come before it.
+func findTime(line []byte, forms []*timeForm, afterPrefix bool) (timeMatch, bool) {
+	const maxPrefixBytes = 120
+	if len(line) == 0 || line[0] == '\t' || bytes.HasPrefix(line, []byte("  ")) { // one space may pad a level
+		return timeMatch{}, false
+	}
+	last := boolToInt(line[0] == '[')
+	if afterPrefix {
+		last = maxPrefixBytes
+	}
+	for at := range min(last+1, len(line)) {
+		if at > 0 && strings.IndexByte(" \t[(<|:", line[at-1]) < 0 {
+			continue
+		}
+		for _, f := range forms {
+			if m, ok := f.matchAt(line, at); ok {
+				return m, true
+			}
+		}
+	}
+	return timeMatch{}, false
+}

@@ -1,0 +1,60 @@
+package file
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+	"strconv"
+)
+
+// journalTime is the member that every entry of `journalctl -o json` has.
+const journalTime = "__REALTIME_TIMESTAMP"
+
+// isJournalAsSyslog reports whether JSON lines are entries of the journal that are read as syslog. They stay JSON if the
+// options name one of their members, as an existing topic or model does.
+func isJournalAsSyslog(text []byte, opts *Options) bool {
+	line, _, _ := bytes.Cut(text, []byte("\n"))
+	isJournal, isNamed := false, false
+	ForEachJSONMember(line, func(member, _ []byte) {
+		name := string(member)
+		isJournal = isJournal || name == journalTime
+		isDeclared := slices.ContainsFunc(opts.Columns, func(c ColumnType) bool { return c.Name == name })
+		_, exists := opts.Existing[name]
+		isNamed = isNamed || exists || isDeclared || opts.specifiedColumnType(name) != nil || opts.Key == name || slices.Contains(opts.Names, name)
+	})
+	return isJournal && !isNamed
+}
+
+// parseJournalJSON parses an entry of `journalctl -o json`.
+func (p *syslogParser) parseJournalJSON(line []byte) *recordError {
+	members := map[string][]byte{}
+	isObject := ForEachJSONMember(line, func(name, value []byte) { members[string(name)] = value })
+	// text returns the first of the members that has a value. A text with control characters is written as a list of bytes.
+	text := func(names ...string) []byte {
+		for _, name := range names {
+			var s string
+			if json.Unmarshal(members[name], &s) == nil {
+				return []byte(s)
+			}
+			var b []byte
+			if json.Unmarshal(members[name], &b) == nil {
+				return bytes.ToValidUTF8(b, []byte("\uFFFD"))
+			}
+		}
+		return nil
+	}
+	stamp, ok := unixLogStamp(text(journalTime))
+	if !isObject || !ok {
+		return &recordError{what: "the line is not a JSON object with a valid " + journalTime, remedy: "remove the line, or name another format with --format"}
+	}
+	v := &p.values
+	v[syslogTime].text = stamp.text
+	v[syslogHost].text = text("_HOSTNAME")
+	v[syslogProgram].text = text("SYSLOG_IDENTIFIER", "_COMM")
+	v[syslogPID].text = text("_PID", "SYSLOG_PID")
+	v[syslogMessage].text = text("MESSAGE")
+	if n, err := strconv.Atoi(string(text("PRIORITY"))); err == nil && n >= 0 && n < len(severityNames) {
+		v[syslogSeverity].text = severityNames[n]
+	}
+	return nil
+}

@@ -1,0 +1,71 @@
+package file
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+// This file chooses the types that columns have only in logs: durations, sizes, and the times and ports of Zeek's JSON.
+
+// detectJSONLog records whether JSON objects with the given members are the lines of a log, and of one of Zeek's.
+func (d *DetectedLayout) detectJSONLog(name string, members []string) {
+	has := func(names ...string) bool {
+		return slices.ContainsFunc(names, func(n string) bool { return slices.Contains(members, n) })
+	}
+	hasMessage := has("msg", "message") && has("level", "severity", "time", "ts", "timestamp", "@timestamp")
+	d.zeekJSON = d.zeekJSON || (has("ts") && has("id.orig_h", "id.resp_p", "fuid", "_path"))
+	d.log = d.log || d.zeekJSON || hasMessage || strings.Contains(filepath.Base(name)+".", ".log.")
+}
+
+// logColumnType returns the type that a column has because the file is a log, or nil. It is also nil if an existing topic
+// or model has the column with another type.
+func (d *DetectedLayout) logColumnType(name string, e *columnTypeEvidence, opts *Options) (t arrow.DataType) {
+	isNumber := e.typ != nil && (e.typ.ID() == arrow.INT64 || e.typ.ID() == arrow.FLOAT64)
+	switch {
+	case d.zeekJSON && isNumber && name == "ts":
+		t = logTime
+	case d.zeekJSON && isNumber && (name == "p" || strings.HasSuffix(name, "_p")):
+		t = logText
+	case d.log && e.typ == nil && e.quantity.sure && !e.quantity.other:
+		t = arrow.PrimitiveTypes.Float64
+	default:
+		return nil
+	}
+	if f, exists := opts.Existing[name]; exists && f.Type.ID() != t.ID() {
+		return nil
+	}
+	return t
+}
+
+// baseUnitOf returns the unit to which the values of a column of type t are converted, or "". An existing column keeps its
+// unit. A column that the user declares as a number keeps the unit that all its values have, as it does in a table.
+func (d *DetectedLayout) baseUnitOf(name string, t arrow.DataType, e *columnTypeEvidence, opts *Options) baseUnit {
+	if !arrow.IsFloating(t.ID()) {
+		return ""
+	}
+	if f, exists := opts.Existing[name]; exists {
+		unit, _ := f.Metadata.GetValue(rows.UnitKey)
+		return baseUnit(unit)
+	}
+	isDeclared := slices.ContainsFunc(opts.Columns, func(c ColumnType) bool { return c.Name == name })
+	if !d.log || (isDeclared && e.withUnit == e.values-e.missing) {
+		return ""
+	}
+	return e.quantity.unit
+}
+
+// AddExisting adds the columns of a topic or a model to Existing.
+func (o *Options) AddExisting(schema *arrow.Schema) {
+	existing := make(map[string]arrow.Field, schema.NumFields())
+	for _, f := range schema.Fields() {
+		existing[f.Name] = f
+	}
+	maps.Copy(existing, o.Existing)
+	o.Existing = existing
+}

@@ -1,0 +1,241 @@
+package file
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"time"
+)
+
+// A logStamp is the time of a line of a log.
+type logStamp struct {
+	time.Time
+	text []byte // the text of the time, if it has a year; nil otherwise
+}
+
+// formatLogTime returns the text of a time. The location time.UTC stands for a time without a zone.
+func formatLogTime(t time.Time) []byte {
+	if t.Location() == time.UTC {
+		return t.AppendFormat(nil, "2006-01-02 15:04:05.999999")
+	}
+	return t.AppendFormat(nil, time.RFC3339Nano)
+}
+
+// cutSyslogTime splits a line after its time, which is "Jan 2 15:04:05", in ISO 8601, or as in journalctl's short-unix or
+// short-full. Seconds may have a fraction.
+func cutSyslogTime(line []byte) (stamp logStamp, rest []byte, ok bool) {
+	word, rest := cutWord(line)
+	if len(word) >= len("2006-01-02T15:04:05") && word[10] == 'T' {
+		t, ok := parseDateTime(word, "")
+		return logStamp{t, word}, rest, ok
+	}
+	if len(word) == len("1136214245.000000") && word[10] == '.' {
+		stamp, ok = unixLogStamp(word)
+		return stamp, rest, ok
+	}
+	date, rest := cutWord(rest)
+	clock, rest := cutWord(rest)
+	if len(date) == len(time.DateOnly) && isWeekdayName(lowercaseShortWord(word)) {
+		zone, rest := cutWord(rest)
+		text := fmt.Appendf(nil, "%s %s", date, clock)
+		if isKnownZone(zone) {
+			text = fmt.Appendf(text, " %s", zone)
+		}
+		t, ok := parseDateTime(text, "")
+		return logStamp{t, text}, rest, ok && !logLevel.Match(zone)
+	}
+	t, err := time.Parse(time.Stamp, unsafeString(bytes.TrimRight(line[:len(line)-len(rest)], " ")))
+	if err != nil { // the month may be in another language
+		t, err = time.Parse("1 2 15:04:05", fmt.Sprintf("%d %s %s", monthOfName(word), date, clock))
+	}
+	return logStamp{Time: t}, rest, err == nil
+}
+
+// syslogStampOf returns the time of a line for firstYear. A line of RFC 5424 or of JSON has a year, and is not parsed.
+func syslogStampOf(line []byte) (logStamp, bool) {
+	_, line = cutPriority(line)
+	if bytes.HasPrefix(line, []byte(rfc5424Version)) || bytes.Contains(line, []byte(`"`+journalTime+`"`)) {
+		return logStamp{text: line}, true
+	}
+	s, _, ok := cutSyslogTime(line)
+	return s, ok
+}
+
+// inYear returns the time in the given year. 29 February becomes 1 March if the year is not a leap year.
+func (s logStamp) inYear(year int) time.Time { return s.AddDate(year-s.Year(), 0, 0) }
+
+// yearTracker follows the year through the lines of a log.
+type yearTracker struct {
+	year  int
+	month time.Month // month of the previous line; 0 before the first line
+}
+
+// advance returns the year of the next line. A step back by more than six months begins a new year. A step from January
+// to December is a late line of the old year.
+func (y *yearTracker) advance(s logStamp) int {
+	switch {
+	case s.text != nil:
+		y.year = s.Year()
+	case y.month-s.Month() > 6:
+		y.year++
+	case y.month == time.January && s.Month() == time.December:
+		y.year--
+	}
+	y.month = s.Month()
+	return y.year
+}
+
+// textWithYear returns the text of the next line's time.
+func (y *yearTracker) textWithYear(s logStamp) ([]byte, *recordError) {
+	year := y.advance(s)
+	if s.text != nil {
+		return s.text, nil
+	}
+	t := s.inYear(year)
+	if t.Day() != s.Day() {
+		return nil, &recordError{what: fmt.Sprintf("the date has no year, and the assumed year %d has no 29 February", year), remedy: "give the log as a file of its own, so that a leap year is assumed"}
+	}
+	return formatLogTime(t), nil
+}
+
+// dayCounter counts the days of a log whose times have no date.
+type dayCounter struct {
+	days int
+	hour int // hour of the previous line
+}
+
+// advance returns the number of days between the first line and the next. A step back by several hours begins a new day.
+func (c *dayCounter) advance(s logStamp) int {
+	if c.hour-s.Hour() > 1 {
+		c.days++
+	}
+	c.hour = s.Hour()
+	return c.days
+}
+
+// A stampFunc returns the time of a line, if it has one.
+type stampFunc func(line []byte) (logStamp, bool)
+
+// logStamps returns the times of all lines that have one.
+func logStamps(l *lineReader, stampOf stampFunc) iter.Seq[logStamp] {
+	return func(yield func(logStamp) bool) {
+		for {
+			line, err := l.next()
+			if err != nil && !errors.Is(err, errTooLong) {
+				return // a read error is reported when the rows are read
+			}
+			if s, ok := stampOf(trimDamage(trimLineEnding(line))); ok && !yield(s) {
+				return
+			}
+		}
+	}
+}
+
+// firstYear returns the year of a log's first line, or 0 if that line states its year. It is the latest year that puts
+// no line after the time when the log was written, and puts 29 February into a leap year. A line that states its year
+// ends the search; its time replaces written, unless it is zero.
+func firstYear(stamps iter.Seq[logStamp], written time.Time) int {
+	const base = 2000 // the year that the first line has during the search
+	var (
+		years    = yearTracker{year: base}
+		latest   time.Time
+		leapYear int // year of the first 29 February, or 0
+	)
+	for s := range stamps {
+		if s.text != nil {
+			if !s.IsZero() {
+				written = s.Time
+			}
+			break
+		}
+		year := years.advance(s)
+		if t := s.inYear(year); t.After(latest) {
+			latest = t
+		}
+		if s.Month() == time.February && s.Day() == 29 && leapYear == 0 {
+			leapYear = year
+		}
+	}
+	if latest.IsZero() {
+		return 0
+	}
+	written = written.UTC().Add(24 * time.Hour) // the log's local time may be ahead of UTC
+	for shift := written.Year() - latest.Year(); ; shift-- {
+		leap := time.Date(leapYear+shift, time.February, 29, 0, 0, 0, 0, time.UTC).Day() == 29
+		if !latest.AddDate(shift, 0, 0).After(written) && (leapYear == 0 || leap) {
+			return base + shift
+		}
+	}
+}
+
+// A regularFile gives access to the whole of a file while its rows are being read.
+type regularFile struct {
+	content  *io.SectionReader
+	modified time.Time
+}
+
+// newRegularFile returns the rest of the file that r reads, or nil if r does not read a regular file.
+func newRegularFile(r io.Reader, info fs.FileInfo) *regularFile {
+	f, ok := r.(interface {
+		io.ReaderAt
+		io.Seeker
+	})
+	if !ok || info == nil {
+		return nil
+	}
+	at, err := f.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return nil
+	}
+	return &regularFile{io.NewSectionReader(f, at, info.Size()-at), info.ModTime()}
+}
+
+// rereadLog returns the lines of a log, the time when it was written, and the source of that time. For a regular file these
+// are all lines and the modification time. For a pipe there are only the sample and the clock.
+func (d *DetectedLayout) rereadLog(name string, sample []byte, opts *Options) (lines *lineReader, written time.Time, source string, err error) {
+	lines, written, source = lineReaderForText(sample, opts.MaxLine), time.Now(), "today's date"
+	if f := opts.file; f != nil {
+		all, err := decompress(name, io.NewSectionReader(f.content, 0, f.content.Size()), opts)
+		if err != nil {
+			return nil, time.Time{}, "", err
+		}
+		lines = newLineReader(d.charset.reader(all), opts.MaxLine)
+		if f.modified.Year() > 1980 { // archives and images often reset the time to 1970 or 1980
+			written, source = f.modified, "the file's modification time"
+		}
+	}
+	return lines, written, source, nil
+}
+
+// assumeDay chooses the first day of a log whose times have no date, and adds a warning.
+func (d *DetectedLayout) assumeDay(name string, sample []byte, opts *Options) error {
+	lines, written, source, err := d.rereadLog(name, sample, opts)
+	if err != nil {
+		return err
+	}
+	var counter dayCounter
+	for s := range logStamps(lines, d.general.stampOf) {
+		counter.advance(s)
+	}
+	first := written.AddDate(0, 0, -counter.days)
+	d.general.firstDay, d.year = first, first.Year()
+	d.Warnings = append(d.Warnings, fmt.Sprintf("the times have no date; the log is assumed to begin on %s, so that its last day fits %s", first.Format(time.DateOnly), source))
+	return nil
+}
+
+// assumeYear chooses the year of a log's first line, and adds a warning if the line has none.
+func (d *DetectedLayout) assumeYear(name string, sample []byte, opts *Options, stampOf stampFunc) error {
+	lines, written, source, err := d.rereadLog(name, sample, opts)
+	if err != nil {
+		return err
+	}
+	if d.year = firstYear(logStamps(lines, stampOf), written); d.year == 0 {
+		d.year = written.UTC().Year()
+		return nil
+	}
+	d.Warnings = append(d.Warnings, fmt.Sprintf("the dates have no year; the log is assumed to begin in %d, the latest year that fits its dates and %s", d.year, source))
+	return nil
+}
