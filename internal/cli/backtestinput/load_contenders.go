@@ -87,6 +87,7 @@ func (in *resolver) rememberExport(ctx context.Context, data []byte) error {
 	}
 	defer f.Close()
 	in.exportedJob = &f.Spec
+	in.Read.AddExisting(f.Schema)
 	if len(f.Spec.Stream.Lookups) > 0 {
 		in.joinedExport = f
 	}
@@ -126,6 +127,11 @@ func (in *resolver) contenderFromClusterJob(ctx context.Context, name string) (*
 	c, err := backtest.ContenderFromJob(name, "job "+name, text)
 	if err != nil {
 		return nil, err
+	}
+	if c.Stream.Kafka == nil {
+		if topic, _, err := in.streamTopicSource(ctx, c.Stream); err == nil { // without the topic, a file's types are inferred
+			in.Read.AddExisting(topic.Schema)
+		}
 	}
 	doc, err := spec.Parse(text, "job "+name)
 	if err != nil || doc.Spec.Architecture.Kind != tidemill.Graph && len(expr.ReferencedModelFiles(doc.Spec)) == 0 {

@@ -205,6 +205,14 @@ func (l *learnRun) chooseTopic(ctx context.Context, stream source.Stream) (have 
 	} else {
 		name = jobfile.Name(l.Job.Model)
 	}
+	changed, err := l.table.KeepTypesOfTopic(ctx, stream, name)
+	if changed && err == nil {
+		l.notes = append(l.notes, fmt.Sprintf("the log's columns keep the types that they have in topic %s; to infer them again, give a new name with --model", name))
+		l.join, err = l.files.Infer(ctx, l.table.Set(), l.Job.Zone)
+	}
+	if err != nil {
+		return 0, err
+	}
 	for i := 1; ; i++ {
 		l.Job.Topic = numbered(name, i)
 		have, same, err := l.table.Compare(ctx, stream, l.Job.Topic)

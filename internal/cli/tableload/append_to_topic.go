@@ -116,7 +116,7 @@ func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have
 			progress(p)
 		}
 	}}
-	if t.places == nil && len(t.copies) == 0 && !t.skipsLines { // append the files exactly as `tidemill produce` would, so that it later recognizes them
+	if t.places == nil && len(t.copies) == 0 && (have == 0 || !t.skipsLines) { // append the files exactly as `tidemill produce` would, so that it later recognizes them
 		cfg.Files, cfg.Read = t.cfg.Files, t.cfg.Read
 		cfg.Read.Types = map[string]arrow.DataType{}
 		for _, c := range t.schema.Fields() {

@@ -13,18 +13,17 @@ const namedLines = 5
 
 // skippedLines counts the lines of a log that do not parse. Programs write such lines into real logs, and users cannot correct them.
 type skippedLines struct {
-	name   string
-	format file.Format // empty unless the user named it
-	count  int64
-	lines  []string
-	first  string // the problem of the first line
+	name  string
+	count int64
+	lines []string
+	first string // the problem of the first line
 }
 
 func (s *skippedLines) add(bad file.BadRow) error {
+	if !bad.InLog { // a bad row of a table is an error
+		return bad.Err
+	}
 	if s.count == 0 {
-		if !s.format.IsLog() && (s.format != "" || !file.IsLog(s.name)) { // a bad row of a table is an error
-			return bad.Err
-		}
 		s.first = bad.Err.What
 	}
 	if s.count < namedLines {

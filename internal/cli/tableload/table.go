@@ -58,6 +58,7 @@ type Table struct {
 	places    rowset.Order
 
 	order      *autospec.SortDetector
+	isLog      bool                // whether a file is a log
 	skipsLines bool                // whether a log has lines that do not parse
 	copies     map[string]*os.File // temporary copies of the inputs that can be read only once, by name
 	closers    []func()
@@ -134,6 +135,9 @@ func read(ctx context.Context, cfg Config, needsLabel bool) (_ *Table, err error
 	cfg.Job = cmp.Or(cfg.Job, &tidemill.Spec{Label: tidemill.LabelSpec{Column: cfg.Label}})
 	cfg.Label = cmp.Or(cfg.Label, cfg.Job.Label.Column)
 	cfg.Read.Spool, cfg.Read.InferRows = new(file.ParsedRowSpool), cmp.Or(cfg.Read.InferRows, inferRows)
+	if cfg.Read.Existing == nil {
+		cfg.Read.AddExisting(categoryColumns(cfg.Job))
+	}
 	t := &Table{cfg: cfg, copies: map[string]*os.File{}}
 	if cfg.Joined {
 		t.cfg.Read.Encoding = ""
@@ -240,13 +244,14 @@ func (t *Table) readFile(ctx context.Context, name string, f rowset.Visitor) err
 	}
 	maps.Copy(opts.Types, t.cfg.Read.Types)
 	opts.Widen = true
-	skipped := skippedLines{name: name, format: opts.Format}
+	skipped := skippedLines{name: name}
 	opts.Bad = skipped.add
 	rs, err := file.OpenRows(name, in, opts)
 	if err != nil {
 		return err
 	}
 	defer rs.Close()
+	t.isLog = t.isLog || file.DetectedLayoutOf(rs).IsLog()
 	for _, w := range file.DetectedLayoutOf(rs).Warnings {
 		if !slices.ContainsFunc(t.Notes, func(earlier string) bool { return strings.HasSuffix(earlier, ": "+w) }) {
 			t.Notes = append(t.Notes, name+": "+w)

@@ -33,7 +33,7 @@ func IsLog(name string) bool {
 		return false
 	}
 	defer rs.Close()
-	return DetectedLayoutOf(rs).Format.IsLog()
+	return DetectedLayoutOf(rs).IsLog()
 }
 
 // formatFromContent returns the format of a text file, given its first lines. A format that the user or the extension

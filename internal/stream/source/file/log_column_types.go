@@ -13,6 +13,9 @@ import (
 
 // This file chooses the types that columns have only in logs: durations, sizes, and the times and ports of Zeek's JSON.
 
+// IsLog reports whether the file is a log, which may also be in JSON.
+func (d DetectedLayout) IsLog() bool { return d.log }
+
 // detectJSONLog records whether JSON objects with the given members are the lines of a log, and of one of Zeek's.
 func (d *DetectedLayout) detectJSONLog(name string, members []string) {
 	has := func(names ...string) bool {
@@ -60,12 +63,14 @@ func (d *DetectedLayout) baseUnitOf(name string, t arrow.DataType, e *columnType
 	return e.quantity.unit
 }
 
-// AddExisting adds the columns of a topic or a model to Existing.
+// AddExisting adds the columns of a topic or a model to Existing. Of two types for a column, text wins, and else the first.
 func (o *Options) AddExisting(schema *arrow.Schema) {
 	existing := make(map[string]arrow.Field, schema.NumFields())
-	for _, f := range schema.Fields() {
-		existing[f.Name] = f
-	}
 	maps.Copy(existing, o.Existing)
+	for _, f := range schema.Fields() {
+		if _, exists := existing[f.Name]; !exists || isStringType(f.Type) {
+			existing[f.Name] = f
+		}
+	}
 	o.Existing = existing
 }

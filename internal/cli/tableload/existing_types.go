@@ -1,0 +1,56 @@
+package tableload
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source"
+)
+
+// This file keeps the types that the columns of a log have in existing jobs and topics; see file.Options.Existing.
+
+// categoryColumns returns, as text, the columns that a job uses only as categories.
+func categoryColumns(job *tidemill.Spec) *arrow.Schema {
+	var fields []arrow.Field
+	for _, f := range job.Features {
+		isOtherUse := func(g tidemill.FeatureSpec) bool {
+			isCategory := (g.Hash != nil || g.Vocabulary != nil) && g.Part == "" && g.Bucketize == nil && g.Steps == nil
+			return g.Column == f.Column && !isCategory
+		}
+		if !slices.ContainsFunc(job.Features, isOtherUse) {
+			fields = append(fields, arrow.Field{Name: f.Column, Type: arrow.BinaryTypes.String})
+		}
+	}
+	return arrow.NewSchema(fields, nil)
+}
+
+// KeepTypesOfTopic reads a log again if an existing topic has other columns, and reports whether the table's columns have changed.
+// The table must come from Open.
+func (t *Table) KeepTypesOfTopic(ctx context.Context, stream source.Stream, name string) (changed bool, err error) {
+	if !t.isLog {
+		return false, nil
+	}
+	topic, err := stream.Open(ctx, name)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil || info.Schema.Equal(t.schema) {
+		return false, err
+	}
+	before := t.schema
+	t.cfg.Read.AddExisting(info.Schema)
+	t.cfg.Progress, t.places = nil, nil
+	if err = t.firstPass(ctx, true); err == nil && !t.cfg.KeepOrder {
+		err = t.orderForTraining(ctx)
+	}
+	return !before.Equal(t.schema), err
+}
