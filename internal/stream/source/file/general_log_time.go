@@ -170,7 +170,8 @@ func (m *timeMatch) stamp(order Order) (logStamp, bool) {
 	nanos, _ := strconv.Atoi((string(m.group("fraction")) + "000000000")[:9])
 	nanos += m.number("millis") * int(time.Millisecond)
 	location := time.UTC
-	if offset, _ := parseUTCOffset(m.zone); len(m.zone) > 0 {
+	if len(m.zone) > 0 {
+		offset, _ := parseUTCOffset(m.zone)
 		location = time.FixedZone("", int(offset.Seconds()))
 	}
 	s := logStamp{Time: time.Date(year, time.Month(month), day, hour, minute, seconds, nanos, location)}
