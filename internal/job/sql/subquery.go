@@ -285,10 +285,10 @@ func (q *subquery) aggregate(from, to time.Duration) *Join {
 	return &Join{tidemill.Lookup{Topic: q.topic.text, Keys: q.keys, By: q.by, Time: q.time, At: q.rowAt, Back: -to, Aggregate: a}, q.topic.at}
 }
 
-// sinceForm is an example of the time since another topic's last row, for error messages.
-const sinceForm = "EXTRACT(EPOCH FROM p.ts - (SELECT MAX(l.ts) FROM logins l WHERE l.card = p.card AND l.ts BETWEEN p.ts - INTERVAL '30' DAY AND p.ts))"
+// sinceRowForm is an example of the time since another topic's last row, for error messages.
+const sinceRowForm = "EXTRACT(EPOCH FROM p.ts - (SELECT MAX(l.ts) FROM logins l WHERE l.card = p.card AND l.ts BETWEEN p.ts - INTERVAL '30' DAY AND p.ts))"
 
-// atTimeSinceSubquery reports whether the next tokens begin like sinceForm.
+// atTimeSinceSubquery reports whether the next tokens begin like sinceRowForm.
 func (r *parser) atTimeSinceSubquery() bool {
 	minus := 5
 	if isKeywordOrSymbol(r.PeekAt(minus), ".") {
@@ -297,17 +297,17 @@ func (r *parser) atTimeSinceSubquery() bool {
 	return r.Is("EXTRACT", "(", "EPOCH", "FROM") && isKeywordOrSymbol(r.PeekAt(minus), "-") && isKeywordOrSymbol(r.PeekAt(minus+2), "SELECT")
 }
 
-// parseTimeSinceSubquery parses an item like sinceForm, and sets it.earlier.
+// parseTimeSinceSubquery parses an item like sinceRowForm, and sets it.earlier.
 func (r *parser) parseTimeSinceSubquery(it *selectItem) {
 	r.Accept("EXTRACT", "(", "EPOCH", "FROM")
-	clock := r.parseQualifiedColumn(&relation{form: sinceForm, bare: true})
+	clock := r.parseQualifiedColumn(&relation{form: sinceRowForm, bare: true})
 	r.Accept("-")
 	r.parseSubqueryItem(it)
-	r.Expect(")", "write "+sinceForm)
+	r.Expect(")", "write "+sinceRowForm)
 	l := it.earlier
 	isLastTime := l != nil && join.Function(l.Aggregate.Function) == join.Max && strings.EqualFold(l.Aggregate.Value, expr.QuoteIdentifier(l.Time))
 	if !isLastTime || !strings.EqualFold(clock.column, l.At) {
-		r.Fail(clock.at, "write "+sinceForm, "only the latest time of earlier rows can be subtracted from the row's time")
+		r.Fail(clock.at, "write "+sinceRowForm, "only the latest time of earlier rows can be subtracted from the row's time")
 		return
 	}
 	l.Aggregate.Function, l.Aggregate.Value = string(join.Since), ""
