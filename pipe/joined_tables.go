@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
@@ -78,6 +79,7 @@ func (r *pipeRunner) openJoinedSource(ctx context.Context, q *compiledQuery, not
 		return nil, nil, err
 	}
 	joined.OmitsGaps = true
+	joined.FillsTimes = len(q.models) > 0 && edition.PipeTimes.In(r.rec.Reads.Rules)
 	view := *joined
 	view.Counted = r.countLookups
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/joinfiles"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
@@ -25,7 +26,7 @@ func TestJoinedFileBeyondTheMemoryIsRefused(t *testing.T) {
 	defer files.Close()
 	events := open(t, "y", write(t, "orders.csv", "customer,y\n1,0\n2,1\n"))
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(40 << 20))
-	if _, err := files.Infer(t.Context(), events.Set(), ""); !errors.Is(err, tables.ErrTooLarge) {
+	if _, err := files.Infer(t.Context(), events.Set(), &tidemill.Spec{}); !errors.Is(err, tables.ErrTooLarge) {
 		t.Errorf("the error is %v", err)
 	}
 }

@@ -212,6 +212,7 @@ func (l *learnRun) chooseTopic(ctx context.Context, stream source.Stream) (have 
 	changed, err := l.table.KeepTypesOfTopic(ctx, stream, name)
 	if changed && err == nil {
 		l.notes = append(l.notes, fmt.Sprintf("the log's columns keep the types that they have in topic %s; to infer them again, give a new name with --model", name))
+		l.files.Notes = nil
 		l.join, err = l.files.Infer(ctx, l.table.Set(), l.Job.Spec())
 	}
 	if err != nil {

@@ -84,9 +84,12 @@ func (t *Table) HindsightColumns() (names []string) {
 		a := takeColumn(f.Type, encoded)
 		values := keyTexts(a)
 		mark, marks := s.markOfCurrentRows(values, isTime(f))
+		if open, ok := s.openEnd(f, a, values); ok {
+			mark, marks = open, true
+		}
 		switch {
 		case f.Name == t.def.Time || slices.Contains(t.def.Keys, f.Name):
-		case marks || (f.Name == t.def.End.Column && mark == ""):
+		case marks:
 			names = append(names, f.Name)
 			current = slices.DeleteFunc(current, func(i int) bool { return values[i] != mark })
 		case s.holdsTimeOfNextRow(f, a):
@@ -151,6 +154,27 @@ func (s *historySample) markOfCurrentRows(values []string, isTime bool) (mark st
 		}
 	}
 	return mark, isUsual && len(s.replaced) >= minEvidence && 50*marked <= len(s.replaced)
+}
+
+// openEnd reports whether a column has a later time than the row's own in some rows, and null or a distant date in the others, as a
+// date of cancellation has. It returns the value of the others.
+func (s *historySample) openEnd(f arrow.Field, a arrow.Array, values []string) (mark string, ok bool) {
+	if !isTime(f) && !isNumber(f) {
+		return "", false
+	}
+	const year = 365 * 24 * 3600 * 1000
+	var open []int
+	later := 0
+	for i, at := range feature.ColumnToUnixMillis(nil, a) {
+		switch own := s.rows[i].time(); {
+		case at == feature.NoTime || at > own+50*year:
+			open = append(open, i)
+		case at > own:
+			later++
+		}
+	}
+	mark, share := commonestValue(values, open)
+	return mark, share > 0.9 && later > 0 && 10*later >= 9*(len(values)-len(open))
 }
 
 // holdsTimeOfNextRow reports whether a column of nearly all replaced rows has the time of the next row, or the day before.

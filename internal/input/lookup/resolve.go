@@ -200,12 +200,19 @@ func Topics(lookups []tidemill.Lookup) (names []string) {
 }
 
 // NonFeatureColumns returns the joined columns that are not inferred as features: a table's own key and times, and the values that its
-// rows get in hindsight.
+// rows get in hindsight. A table that only lists periods keeps a key, which shows whether an event lies in one.
 func NonFeatureColumns(lookups []tidemill.Lookup) (names []string) {
 	for i := range lookups {
 		l := &lookups[i]
+		isValue := func(c tidemill.LookupColumn) bool {
+			return l.Aggregate != nil || !(c.Hindsight || c.Column == l.Time || c.Column == l.End.Column || slices.Contains(l.Keys, c.Column))
+		}
+		keptKey := ""
+		if l.End.Column != "" && len(l.Keys) > 0 && !slices.ContainsFunc(l.Columns, isValue) {
+			keptKey = l.Keys[len(l.Keys)-1]
+		}
 		for _, c := range l.Columns {
-			if l.Aggregate == nil && (c.Hindsight || c.Column == l.Time || c.Column == l.End.Column || slices.Contains(l.Keys, c.Column)) {
+			if !isValue(c) && c.Column != keptKey {
 				names = append(names, c.Name)
 			}
 		}

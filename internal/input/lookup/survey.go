@@ -78,7 +78,7 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 			l.Topic, strings.Join(times, " or "))
 	}
 	if names := s.tables[i].HindsightColumns(); len(names) > 0 {
-		note("table %s fills in %s when a row is replaced, which a request cannot know; inferred features leave that out, and a list of features should too", l.Topic, strings.Join(names, ", "))
+		note("table %s fills in %s when a row is replaced or ends, which a request cannot know; inferred features leave that out, and a list of features should too", l.Topic, strings.Join(names, ", "))
 	}
 	if stats.Unusable > 0 && l.Aggregate == nil {
 		note("%d rows of table %s lack a key or a time, and match no event", stats.Unusable, l.Topic)

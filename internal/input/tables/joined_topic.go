@@ -3,6 +3,7 @@ package tables
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -18,6 +19,8 @@ type JoinedTopic struct {
 	source.Topic
 	// OmitsGaps makes readers list an event as a bad record if its history was dropped. Otherwise it gets nulls.
 	OmitsGaps bool
+	// FillsTimes makes an event without a time join as of the present, as a request does. Otherwise it gets nulls.
+	FillsTimes bool
 	// Counted is called with the outcomes of each batch that is read. It may be nil.
 	Counted func([]lookup.Counts)
 
@@ -124,7 +127,11 @@ func (r *joinedReader) Next(ctx context.Context, most int) (tidemill.Batch, erro
 	if r.joiner == nil {
 		r.joiner = lookup.NewJoiner(r.t.lookups, b.Rows.Schema())
 	}
-	joined, gaps, err := r.joiner.Join(tables, lookup.Events{Rows: b.Rows, Arrivals: source.Arrivals(r.Reader, b)})
+	events := lookup.Events{Rows: b.Rows, Arrivals: source.Arrivals(r.Reader, b)}
+	if r.t.FillsTimes {
+		events.Now = time.Now()
+	}
+	joined, gaps, err := r.joiner.Join(tables, events)
 	if err != nil {
 		return tidemill.Batch{}, err
 	}

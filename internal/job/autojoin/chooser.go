@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -179,7 +178,6 @@ func (c *Chooser) choose(ctx context.Context, t *tableSample, readings []reading
 			return nil, err
 		}
 		gain, sure := gainOver(best.scores, other.scores)
-		fmt.Fprintln(os.Stderr, "DEBUG", r.kind, r.link.Keys, gain, sure)
 		if _, proof := gainOver(c.scores, other.scores); sure >= 1.5 && gain >= 0.005 && proof >= 2 {
 			best = other
 		}
@@ -208,7 +206,7 @@ func (c *Chooser) apply(ctx context.Context, t *tableSample, r reading, choice *
 	for _, name := range r.laterTimes {
 		choice.Notes = append(choice.Notes, fmt.Sprintf("column %s.%s is often later than the event, so a request could not know it; it is left out", l.Name, name))
 	}
-	if r.kind == Calendar && len(lookup.ValueColumns(choice.Lookups)) == 0 && l.End.Months == 0 { // the table only lists periods, such as holidays
+	if lookup.IsCalendar(&l) && len(lookup.ValueColumns(choice.Lookups)) == 0 && l.End.Months == 0 { // the table has only dates, such as holidays
 		length := r.link.End.Offset - r.link.Back
 		r.link.End = tidemill.LookupEnd{}
 		listed := aggregatesOf(r.link, value{functions: []join.Function{join.Count}}, []time.Duration{length.Round(time.Second)})[0]
@@ -288,7 +286,8 @@ func describe(t *tableSample, choice *Choice) (notes []string) {
 	}
 	if lookup.IsCalendar(first) && t.Link.Time == "" {
 		previous := *first
-		previous.Back, previous.End = period{first.End.Months, first.End.Offset}.longest(), tidemill.LookupEnd{}
+		previous.Back = period{first.End.Months, first.End.Offset}.longest()
+		previous.End.Offset += previous.Back
 		notes = append(notes, fmt.Sprintf("the rows of %s must be known in advance, as plans are; if they hold the results of their periods, write %s", file, sql.FormatJoinCondition(&previous, "")))
 	}
 	for i := range choice.Lookups {

@@ -40,8 +40,8 @@ const few, most = 0.05, 0.9
 
 // Words in the names of the two ends of a validity.
 const (
-	startWords = "from|start|starts|started|begin|begins|since|effective"
-	endWords   = "to|until|till|thru|through|end|ends|ended|expires|expiry|expired|expiration"
+	startWords = "from|start|starts|started|begin|begins|since|effective|first.day|first.date"
+	endWords   = "to|until|till|thru|through|end|ends|ended|expires|expiry|expired|expiration|last.day|last.date"
 )
 
 var startName, endName = namesWith(startWords), namesWith(endWords)
@@ -194,6 +194,7 @@ func (k *keyedRows) withBothEnds(times []string) []reading {
 			if chained || k.rowsOf.rowsPerKey() == 1 {
 				return k.unlessUpdatedAt(r)
 			}
+			r.kind = Calendar
 			return []reading{r, k.earlierRows(Details, end)}
 		}
 	}

@@ -3,8 +3,6 @@ package autojoin
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"os"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -20,7 +18,9 @@ import (
 
 const (
 	trialRows    = 20_000
-	minTrialRows = 400 // a trial on fewer events is inconclusive
+	minTrialRows = 200 // a trial on fewer events is inconclusive
+	// tolerableLoss is the share by which a table that may help elsewhere can raise the loss of a trial.
+	tolerableLoss = 0.005
 )
 
 // joinedSample returns the sample of the events with the columns of the tables so far, and of one more. The caller releases the rows.
@@ -76,12 +76,18 @@ func (c *Chooser) helps(choice *Choice) bool {
 	if choice.scores == c.scores {
 		return false
 	}
-	gain, sure := gainOver(c.scores, choice.scores)
-	// Attributes of a frequent key help only until the key itself has been learned, but they do so again for each new key.
-	_, sureFromStart := autospec.LossReductionFrom(0, c.scores.Losses, choice.scores.Losses)
+	gain, _ := gainOver(c.scores, choice.scores)
 	// A weak table may help a model that trains on many more rows than the sample has. Nor does the sample have the rows of 0.
-	isUndecided := (c.total > 2*trialRows && gain > -0.005) || c.job.Series.Missing != ""
-	return max(sure, sureFromStart) >= 1 || isUndecided
+	isUndecided := (c.total > 2*trialRows && gain > -tolerableLoss) || c.job.Series.Missing != ""
+	return c.lowersLoss(choice.scores) || isUndecided
+}
+
+// lowersLoss reports whether a trial is better than that with the earlier tables alone.
+func (c *Chooser) lowersLoss(with *autospec.Scores) bool {
+	gain, sure := gainOver(c.scores, with)
+	// The values of a frequent key help only until the key itself has been learned, but they do so again for each new key.
+	_, sureFromStart := autospec.LossReductionFrom(0, c.scores.Losses, with.Losses)
+	return sure >= 1 || (sureFromStart >= 1 && gain > -tolerableLoss)
 }
 
 // selectAggregates adds to a choice the aggregates that lower its loss.
@@ -115,8 +121,7 @@ func (c *Chooser) selectAggregates(ctx context.Context, t *tableSample, choice *
 			return err
 		}
 		gain, sure := gainOver(choice.scores, tried.scores)
-		fmt.Fprintln(os.Stderr, "DEBUG", i+1, all[at].Name, gain, sure)
-		if sure >= 1 && gain >= 0.001 {
+		if (sure >= 0.5 && gain >= 0.002) || (choice.scores == c.scores && c.lowersLoss(tried.scores)) {
 			*choice = tried
 		}
 	}

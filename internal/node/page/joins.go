@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -58,7 +59,7 @@ func joinsBefore(topic string, pipes []wire.PipeStatus) (joins []Join) {
 		}
 		if l.Aggregate != nil {
 			j.Aggregate = describeAggregate(&l)
-			l.Name = l.Topic // an aggregate's name is that of its result
+			l.Name, l.Aggregate = l.Topic, nil // an aggregate's name is that of its result
 		}
 		j.Clause = sql.FormatJoinCondition(&l, "")
 		joins = append(joins, j)
@@ -73,6 +74,8 @@ func describeAggregate(l *tidemill.Lookup) string {
 	switch {
 	case a.Negate:
 		text = "NOT EXISTS"
+	case a.Function == string(join.Since):
+		text = "seconds since the last row"
 	case a.Function == "":
 		text = "EXISTS"
 	}
