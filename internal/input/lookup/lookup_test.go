@@ -122,6 +122,7 @@ func byLoop(l *tidemill.Lookup, log []change, e change) string {
 	return fmt.Sprint(map[join.Function]float64{
 		join.Sum: float64(sum), join.Mean: float64(sum) / float64(len(matches)), join.Min: float64(slices.Min(matches)), join.Max: float64(slices.Max(matches)),
 		join.First: float64(matches[0]), join.Last: float64(matches[len(matches)-1]),
+		join.Since: float64(e.time-log[matches[len(matches)-1]].time) / 1000,
 	}[function])
 }
 
@@ -131,8 +132,12 @@ func randomLookup(r *rand.Rand) tidemill.Lookup {
 	case 0:
 		l.Time, l.At, l.Back = "", "", 0
 	case 1, 2:
-		functions := []join.Function{join.Exists, join.Count, join.Sum, join.Mean, join.Min, join.Max, join.First, join.Last}
-		l.Aggregate = &tidemill.LookupAggregate{Within: time.Duration(1+r.IntN(200)) * time.Millisecond, Function: string(functions[r.IntN(8)]), Negate: true, Value: "v", Where: "NOT __deleted"}
+		functions := []join.Function{join.Exists, join.Count, join.Sum, join.Mean, join.Min, join.Max, join.First, join.Last, join.Since}
+		l.Aggregate = &tidemill.LookupAggregate{Within: time.Duration(1+r.IntN(200)) * time.Millisecond, Function: string(functions[r.IntN(9)]), Negate: true, Value: "v", Where: "NOT __deleted"}
+		if r.IntN(4) == 0 {
+			l.Time, l.At, l.Back = "", "", 0
+			l.Aggregate.Within, l.Aggregate.Function = 0, string(functions[r.IntN(6)])
+		}
 	}
 	l = must(Resolve(l, eventSchema, tableSchema))
 	needed, _ := Needed([]tidemill.Lookup{l}, []string{"t", "t.v"})

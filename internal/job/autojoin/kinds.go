@@ -248,7 +248,7 @@ func (k *keyedRows) withTime(column string) []reading {
 	case periodic && eventsPerKey >= k.rowsOf.rowsPerKey() && changes && begins:
 		return []reading{history, calendar, details}
 	case periodic && eventsPerKey >= max(minEventsOfCalendar, k.rowsOf.rowsPerKey()):
-		calendar.uncertain = changes != begins
+		calendar.uncertain = changes
 		return []reading{calendar, history, details}
 	case tied.share() > 0.2:
 		return []reading{details}

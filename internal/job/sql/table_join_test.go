@@ -92,3 +92,45 @@ func TestTimeColumnMayBeRepeated(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestSpellingsOfAnEnd(t *testing.T) {
+	for want, spellings := range map[tidemill.LookupEnd][]string{
+		{Column: "b"}: {
+			"p.ts >= c.a AND p.ts < c.b", "c.b > ts AND c.a <= ts", "p.ts >= c.a AND (p.ts < c.b OR c.b IS NULL)",
+			"(c.b IS NULL OR ts < c.b) AND ts >= c.a", "ts >= c.a AND ts < COALESCE(c.b, TIMESTAMP '9999-12-31 00:00:00')",
+		},
+		{Column: "b", Offset: time.Millisecond}: {"ts BETWEEN c.a AND c.b", "ts BETWEEN c.a AND COALESCE(c.b, '2999-01-01')"},
+		{Column: "a", Offset: 24 * time.Hour}:   {"ts >= c.a AND ts < c.a + INTERVAL 1 DAY", "ts >= c.a AND c.a > ts - INTERVAL '24 hours'"},
+		{Column: "a", Months: 12}:               {"ts >= c.a AND ts < c.a + INTERVAL '1 year'"},
+	} {
+		for _, on := range spellings {
+			if l := joinsOf(t, "* FROM orders p LEFT JOIN c ON c.id = p.id AND "+on)[0]; l.End != want || l.Time != "a" || l.Back != 0 {
+				t.Errorf("%s gives %+v", on, l)
+			}
+		}
+	}
+	for _, on := range []string{
+		"ts >= c.a AND ts < c.b OR c.b IS NULL", "ts >= c.a AND (ts < c.b OR c.x IS NULL)", "(ts >= c.a OR c.a IS NULL)", "ts >= c.a AND ts < c.a",
+		"ts >= c.a AND ts + INTERVAL 1 DAY < c.b", "ts >= c.a AND ts < COALESCE(c.b, '2020-01-01')", "ts >= c.a + INTERVAL 1 MONTH",
+	} {
+		if ParseJoinCondition(&tidemill.Lookup{Name: "c"}, "ON c.id = id AND "+on) == nil {
+			t.Errorf("%s is accepted", on)
+		}
+	}
+}
+
+// The query in a job file gives the look-ups from which it was printed.
+func TestJoinsSurviveTheJobFile(t *testing.T) {
+	const rows = "FROM logins l WHERE l.who = o.who AND l.ts < o.ts AND l.ts > o.ts - INTERVAL 7 DAY"
+	want := joinsOf(t, `*, NOT EXISTS (SELECT 1 `+rows+` AND (l.a OR l.b)) AS a, (SELECT l.x `+rows+` ORDER BY l.ts DESC LIMIT 1) AS b,
+		EXTRACT(EPOCH FROM o.ts - (SELECT MAX(l.ts) `+rows+`)) AS "c d", COALESCE((SELECT AVG(i.x * 2) FROM items i WHERE i.id = p.id), -1.5) AS e
+		FROM orders o LEFT JOIN plans p ON p.who = o.who AND o.ts BETWEEN p.a AND p.b
+		LEFT JOIN months m ON o.ts - INTERVAL 31 DAY >= m.a AND o.ts - INTERVAL 31 DAY < m.a + INTERVAL 1 MONTH`)
+	query := FormatJoins("orders", want)
+	if got, err := ParseJoins(query, ""); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("%s gives %+v, %v", query, got, err)
+	}
+	if _, err := ParseJoins(query+" WHERE x > 1", ""); err == nil {
+		t.Error("a filter is accepted, and would be ignored")
+	}
+}
