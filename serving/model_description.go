@@ -78,6 +78,7 @@ type Field struct {
 	// optional inputs then keep sending it.
 	Listed bool
 	Unit   string // unit of a time sent as a number since the Unix epoch: s, ms, us, ns or days; empty for other fields
+	Joined bool   // whether the replica looks the field up in a table
 }
 
 // Describe describes one version of a model.
@@ -109,7 +110,7 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 	d.Likelihood = task.Likelihood.In(v.model.Spec())
 	d.Held = strings.HasPrefix(version, holdPrefix)
 	for _, c := range v.columns {
-		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow}
+		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow, Joined: c.joined}
 		if c.optional() {
 			// not listed as an input, because clients send every listed input and few clients have these columns
 			d.Optional = append(d.Optional, f)

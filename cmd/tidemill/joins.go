@@ -12,7 +12,7 @@ import (
 
 // Help texts of the flag --join.
 const (
-	joinHelp      = `table to look columns up in, as of each row's time: FILE, or "FILE AS t ON t.id = key AND ts >= t.changed" (repeatable)`
+	joinHelp      = `table to look columns up in or to aggregate, as of each row's time: FILE, or "FILE AS t ON t.id = key AND ts >= t.changed" (repeatable)`
 	joinTopicHelp = `file to read in place of the joined topic of its name, or "FILE AS TOPIC" (repeatable)`
 )
 

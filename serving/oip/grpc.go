@@ -122,9 +122,9 @@ func (g *grpcService) ServerMetadata(context.Context, *pb.ServerMetadataRequest)
 func encodeTensorMetadata(all []tensorMetadata) []*pb.ModelMetadataResponse_TensorMetadata {
 	out := make([]*pb.ModelMetadataResponse_TensorMetadata, len(all))
 	for i, t := range all {
-		out[i] = &pb.ModelMetadataResponse_TensorMetadata{Name: t.Name, Datatype: t.Datatype, Shape: t.Shape}
+		out[i] = &pb.ModelMetadataResponse_TensorMetadata{Name: t.Name, Datatype: t.Datatype, Shape: t.Shape, Parameters: map[string]*pb.InferParameter{}}
 		for name, v := range t.Parameters {
-			out[i].Parameters = map[string]*pb.InferParameter{name: {ParameterChoice: &pb.InferParameter_StringParam{StringParam: v}}}
+			out[i].Parameters[name] = &pb.InferParameter{ParameterChoice: &pb.InferParameter_StringParam{StringParam: v}}
 		}
 	}
 	return out

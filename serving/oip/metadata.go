@@ -30,7 +30,7 @@ type tensorMetadata struct {
 	Name     string  `json:"name"`
 	Datatype string  `json:"datatype"`
 	Shape    []int64 `json:"shape"`
-	// Parameters gives the unit of a time input, or the class names of a multiclass prediction.
+	// Parameters gives the unit of a time input, whether an input is joined, or the class names of a multiclass prediction.
 	Parameters map[string]string `json:"parameters,omitempty"`
 }
 
@@ -76,9 +76,12 @@ func (e *adapter) modelMetadata(ctx context.Context, name, version string) (*mod
 }
 
 func tensorMetadataOf(f serving.Field) tensorMetadata {
-	t := tensorMetadata{Name: f.Name, Datatype: f.Datatype, Shape: f.Shape}
+	t := tensorMetadata{Name: f.Name, Datatype: f.Datatype, Shape: f.Shape, Parameters: map[string]string{}}
 	if f.Unit != "" {
-		t.Parameters = map[string]string{paramUnit: f.Unit}
+		t.Parameters[paramUnit] = f.Unit
+	}
+	if f.Joined {
+		t.Parameters["joined"] = "true"
 	}
 	return t
 }

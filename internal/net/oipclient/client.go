@@ -53,6 +53,7 @@ func (c *Client) Columns(ctx context.Context, model string) ([]string, error) {
 type Input struct {
 	Name, Datatype string
 	List           bool // true if the column holds a list of values in each row
+	Joined         bool // true if the replica looks the column up in a table
 }
 
 // Inputs returns the required input columns of a model version. Version "" means the champion.
@@ -97,7 +98,7 @@ func (c *Client) Describe(ctx context.Context, model, version string) (ModelMeta
 	of := func(all []*servingpb.ModelMetadataResponse_TensorMetadata) []Input {
 		var in []Input
 		for _, t := range all {
-			in = append(in, Input{t.Name, t.Datatype, len(t.Shape) == 2})
+			in = append(in, Input{t.Name, t.Datatype, len(t.Shape) == 2, t.Parameters["joined"] != nil})
 		}
 		return in
 	}

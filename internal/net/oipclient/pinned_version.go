@@ -185,7 +185,7 @@ func (d *ModelMetadata) Columns(schema *arrow.Schema) []string {
 func (d *ModelMetadata) ServerComputedAggregates(schema *arrow.Schema) []string {
 	var names []string
 	for _, in := range d.Fills {
-		if !schema.HasField(in.Name) && slices.ContainsFunc(d.Makes, func(m Input) bool { return m.Name == in.Name }) {
+		if !in.Joined && !schema.HasField(in.Name) && slices.ContainsFunc(d.Makes, func(m Input) bool { return m.Name == in.Name }) {
 			names = append(names, in.Name)
 		}
 	}
