@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
@@ -78,6 +79,8 @@ type Field struct {
 	// optional inputs then keep sending it.
 	Listed bool
 	Unit   string // unit of a time sent as a number since the Unix epoch: s, ms, us, ns or days; empty for other fields
+	// LogUnit is the unit in which the column was read from a log: milliseconds, bytes or messages. It is empty for other fields.
+	LogUnit string
 }
 
 // Describe describes one version of a model.
@@ -110,6 +113,9 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 	d.Held = strings.HasPrefix(version, holdPrefix)
 	for _, c := range v.columns {
 		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow}
+		if stored, ok := v.model.Schema().FieldsByName(c.name); ok {
+			f.LogUnit = rows.LogUnit(stored[0])
+		}
 		if c.optional() {
 			// not listed as an input, because clients send every listed input and few clients have these columns
 			d.Optional = append(d.Optional, f)

@@ -30,7 +30,7 @@ type tensorMetadata struct {
 	Name     string  `json:"name"`
 	Datatype string  `json:"datatype"`
 	Shape    []int64 `json:"shape"`
-	// Parameters gives the unit of a time input, or the class names of a multiclass prediction.
+	// Parameters gives the unit of a time input or of a log's column, or the class names of a multiclass prediction.
 	Parameters map[string]string `json:"parameters,omitempty"`
 }
 
@@ -79,6 +79,8 @@ func tensorMetadataOf(f serving.Field) tensorMetadata {
 	t := tensorMetadata{Name: f.Name, Datatype: f.Datatype, Shape: f.Shape}
 	if f.Unit != "" {
 		t.Parameters = map[string]string{paramUnit: f.Unit}
+	} else if f.LogUnit != "" {
+		t.Parameters = map[string]string{paramLogUnit: f.LogUnit}
 	}
 	return t
 }

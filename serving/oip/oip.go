@@ -65,7 +65,9 @@ const (
 	paramFresh     = "freshness"
 	paramCreated   = "created_ms"
 	paramWatermark = "watermark_ms"
-	paramStale     = "stale"
+
+	paramLogUnit = "log_unit" // see serving.Field.LogUnit
+	paramStale   = "stale"
 	// paramUnit is a parameter of a time input in the metadata. It gives the unit since the Unix epoch: s, ms, us, ns
 	// or days.
 	paramUnit = "unit"

@@ -1,6 +1,7 @@
 package predict
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // modelSession is a connection to one model, together with the input whose rows are sent to it.
@@ -136,7 +138,7 @@ func (q *modelSession) loadColumnTypes(ctx context.Context) error {
 	}
 	q.signature, q.opts.Types, q.opts.Names = takes, map[string]arrow.DataType{}, nil
 	q.named = append(q.named, takes.Further...)
-	q.opts.MixedTimesAsText = true
+	q.opts.MixedTimesAsText, q.opts.Existing = true, map[string]arrow.Field{}
 	for k, i := range slices.Concat(takes.Wants, takes.Fills) {
 		q.opts.Names = append(q.opts.Names, i.Name)
 		t := arrowTypes[i.Datatype]
@@ -145,6 +147,9 @@ func (q *modelSession) loadColumnTypes(ctx context.Context) error {
 		}
 		if t != nil {
 			q.opts.Types[i.Name] = t
+		}
+		if i.TimeUnit == "" {
+			q.opts.Existing[i.Name] = arrow.Field{Name: i.Name, Type: cmp.Or(t, arrow.PrimitiveTypes.Int64), Metadata: rows.LogUnitMetadata(i.LogUnit)}
 		}
 	}
 	return nil

@@ -117,12 +117,13 @@ func (q *modelSession) replayOptions(ctx context.Context, r *evaluator.Replay) f
 	var fields []arrow.Field
 	if q.file != nil {
 		fields = q.file.Schema.Fields()
-	} else if r.Stream != nil && r.Spec.Where != "" {
+	} else if r.Stream != nil && (r.Spec.Where != "" || q.in != nil || file.IsLog(q.name)) {
 		if l, err := r.OpenTopic(ctx, r.Spec.Stream.Topic); err == nil { // if the topic cannot be opened, the types are inferred
 			defer l.Topic.Close()
 			fields = l.Info.Schema.Fields()
 		}
 	}
+	opts.AddExisting(arrow.NewSchema(fields, nil)) // the label is not among the model's inputs
 	for _, f := range fields {
 		if id := f.Type.ID(); (id == arrow.STRING || id == arrow.FLOAT64) && opts.Types[f.Name] == nil && slices.Contains(expr.ReferencedColumns(r.Spec.Where), f.Name) {
 			opts.Types[f.Name] = f.Type

@@ -5,27 +5,24 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/apache/arrow-go/v18/arrow"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // This file keeps the types that the columns of a log have in existing jobs and topics; see file.Options.Existing.
 
-// categoryColumns returns, as text, the columns that a job uses only as categories.
-func categoryColumns(job *tidemill.Spec) *arrow.Schema {
-	var fields []arrow.Field
+// categoryColumns returns the columns that a job uses only as categories.
+func categoryColumns(job *tidemill.Spec) (names []string) {
 	for _, f := range job.Features {
 		isOtherUse := func(g tidemill.FeatureSpec) bool {
 			isCategory := (g.Hash != nil || g.Vocabulary != nil) && g.Part == "" && g.Bucketize == nil && g.Steps == nil
 			return g.Column == f.Column && !isCategory
 		}
 		if !slices.ContainsFunc(job.Features, isOtherUse) {
-			fields = append(fields, arrow.Field{Name: f.Column, Type: arrow.BinaryTypes.String})
+			names = append(names, f.Column)
 		}
 	}
-	return arrow.NewSchema(fields, nil)
+	return names
 }
 
 // KeepTypesOfTopic reads a log again if an existing topic has other columns, and reports whether the table's columns have changed.

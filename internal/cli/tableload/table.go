@@ -136,7 +136,7 @@ func read(ctx context.Context, cfg Config, needsLabel bool) (_ *Table, err error
 	cfg.Label = cmp.Or(cfg.Label, cfg.Job.Label.Column)
 	cfg.Read.Spool, cfg.Read.InferRows = new(file.ParsedRowSpool), cmp.Or(cfg.Read.InferRows, inferRows)
 	if cfg.Read.Existing == nil {
-		cfg.Read.AddExisting(categoryColumns(cfg.Job))
+		cfg.Read.Categories = categoryColumns(cfg.Job)
 	}
 	t := &Table{cfg: cfg, copies: map[string]*os.File{}}
 	if cfg.Joined {
@@ -243,7 +243,7 @@ func (t *Table) readFile(ctx context.Context, name string, f rowset.Visitor) err
 		}
 	}
 	maps.Copy(opts.Types, t.cfg.Read.Types)
-	opts.Widen = true
+	opts.Widen, opts.AddColumns = true, true
 	skipped := skippedLines{name: name}
 	opts.Bad = skipped.add
 	rs, err := file.OpenRows(name, in, opts)
@@ -257,25 +257,16 @@ func (t *Table) readFile(ctx context.Context, name string, f rowset.Visitor) err
 			t.Notes = append(t.Notes, name+": "+w)
 		}
 	}
-	var fields []arrow.Field
 	if t.schema != nil {
 		if err := t.checkRelated(name, colname.ListFromSchema(rs.Schema()), colname.ListFromSchema(t.schema)); err != nil {
 			return err
 		}
-		fields = slices.Clone(t.schema.Fields())
 	}
-	for _, c := range rs.Schema().Fields() {
-		if t.schema == nil || !t.schema.HasField(c.Name) {
-			c.Nullable = true
-			fields = append(fields, c)
-		}
-	}
-	merged := arrow.NewSchema(fields, nil)
-	if err := rows.CheckSchemaFitsTopic(merged, rs.Schema()); err != nil {
+	t.addColumns(rs.Schema())
+	if err := rows.CheckSchemaFitsTopic(t.schema, rs.Schema()); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	t.schema = merged
-	fit := rows.NewSchemaConverter(merged, nil)
+	fit := rows.NewSchemaConverter(t.schema, nil)
 	for ctx.Err() == nil {
 		c, err := rs.Next(chunkRows)
 		if errors.Is(err, io.EOF) {
@@ -287,9 +278,12 @@ func (t *Table) readFile(ctx context.Context, name string, f rowset.Visitor) err
 		if err != nil {
 			return err
 		}
-		if wider := checkNoColumnNeedsWidening(merged, c.Rows.Schema()); wider != nil {
+		if wider := checkNoColumnNeedsWidening(t.schema, c.Rows.Schema()); wider != nil {
 			c.Rows.Release()
 			return wider
+		}
+		if t.addColumns(c.Rows.Schema()) {
+			fit = rows.NewSchemaConverter(t.schema, nil)
 		}
 		rec, err := fit.Fit(c.Rows)
 		c.Rows.Release()
@@ -303,6 +297,24 @@ func (t *Table) readFile(ctx context.Context, name string, f rowset.Visitor) err
 		}
 	}
 	return ctx.Err()
+}
+
+// addColumns adds the columns that the table lacks, and reports whether there were any.
+func (t *Table) addColumns(schema *arrow.Schema) bool {
+	if t.schema == nil {
+		t.schema = arrow.NewSchema(nil, nil)
+	}
+	var added []arrow.Field
+	for _, c := range schema.Fields() {
+		if !t.schema.HasField(c.Name) {
+			c.Nullable = true
+			added = append(added, c)
+		}
+	}
+	if added != nil {
+		t.schema = arrow.NewSchema(append(t.schema.Fields(), added...), nil)
+	}
+	return added != nil
 }
 
 // needsFloatColumnsError lists the integer columns that have decimals in later rows.

@@ -51,8 +51,9 @@ func (c *Client) Columns(ctx context.Context, model string) ([]string, error) {
 
 // An Input is a column of a model, with the datatype of its tensor.
 type Input struct {
-	Name, Datatype string
-	List           bool // true if the column holds a list of values in each row
+	Name, Datatype    string
+	List              bool   // true if the column holds a list of values in each row
+	TimeUnit, LogUnit string // see serving.Field
 }
 
 // Inputs returns the required input columns of a model version. Version "" means the champion.
@@ -97,7 +98,7 @@ func (c *Client) Describe(ctx context.Context, model, version string) (ModelMeta
 	of := func(all []*servingpb.ModelMetadataResponse_TensorMetadata) []Input {
 		var in []Input
 		for _, t := range all {
-			in = append(in, Input{t.Name, t.Datatype, len(t.Shape) == 2})
+			in = append(in, Input{t.Name, t.Datatype, len(t.Shape) == 2, t.Parameters["unit"].GetStringParam(), t.Parameters["log_unit"].GetStringParam()})
 		}
 		return in
 	}

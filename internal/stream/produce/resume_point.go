@@ -57,6 +57,9 @@ func (r *runner) findResumePoint(ctx context.Context, rs file.Rows, opts file.Op
 	for n := 0; ; n++ {
 		begun, err := r.findStoredProgress(ctx, fmt.Sprintf("%s:from=%016x:%d%s", r.in.format, file.HashThroughFirstRow(rs), n, r.in.settings))
 		if !begun || err != nil {
+			if err == nil && n > 0 && r.cfg.Warn != nil && file.DetectedLayoutOf(rs).IsLog() {
+				r.cfg.Warn(r.in.name, "the log begins like one in the topic and then differs, perhaps in a line that was half written; all its lines are appended")
+			}
 			return err
 		}
 		if there, err := r.continuesEarlierRun(opts); there || err != nil {

@@ -48,6 +48,8 @@ var accessFields = [...]logField{
 type accessParser struct {
 	values [len(accessFields)]logValue
 	time   []byte // buffer for the text of the time
+
+	dashIsMissing bool // whether a size of - is a missing value instead of 0
 }
 
 func (p *accessParser) parse(line []byte) (logRecord, *recordError) {
@@ -88,7 +90,7 @@ func (p *accessParser) parse(line []byte) (logRecord, *recordError) {
 		return expected("the number of bytes", rest)
 	}
 	p.set(accessStatus, status)
-	if string(size) == "-" { // Apache's notation for an empty body
+	if string(size) == "-" && !p.dashIsMissing { // Apache's notation for an empty body
 		size = []byte("0")
 	}
 	p.set(accessBytes, size)

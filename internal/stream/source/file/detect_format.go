@@ -383,12 +383,16 @@ func (d *DetectedLayout) newRecordScanner(name string, l *lineReader, opts *Opti
 	case VW:
 		return &vwScanner{name: name, l: l}
 	case Syslog:
-		return &logScanner{logLines: logLines{l: l, continues: isIndented}, opts: opts, parser: &syslogParser{years: yearTracker{year: d.year}}}
+		lines := logLines{l: l}
+		if !opts.existsUnconverted("message") { // joining would change the numbers of a topic's rows, and a model's answers
+			lines.continues = isIndented
+		}
+		return &logScanner{logLines: lines, opts: opts, parser: &syslogParser{years: yearTracker{year: d.year}}}
 	case GeneralLog:
 		p := &generalParser{layout: d.general, years: yearTracker{year: d.year}}
 		return &logScanner{logLines: logLines{l: l, continues: p.continues}, opts: opts, parser: p}
 	case AccessLog:
-		return &logScanner{logLines: logLines{l: l}, opts: opts, parser: &accessParser{}}
+		return &logScanner{logLines: logLines{l: l}, opts: opts, parser: &accessParser{dashIsMissing: opts.existsUnconverted("bytes")}}
 	case Zeek:
 		return &logScanner{logLines: logLines{l: l}, opts: opts, parser: newZeekParser()}
 	}
@@ -521,6 +525,9 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 		}
 		r.lossless = !opts.hasUserDeclaredType(n)
 		r.convertTo = d.baseUnitOf(n, t, e, opts)
+		if d.log && r.unit != "" && e.quantity.sure && arrow.IsFloating(t.ID()) && opts.existsUnconverted(n) {
+			d.Warnings = append(d.Warnings, fmt.Sprintf("column %q is read in %s, because the topic or model records no unit for it", n, r.unit))
+		}
 		if d.log && t.ID() == arrow.TIMESTAMP && e.zoned > 0 && e.zoned < e.times && !opts.MixedTimesAsText {
 			d.Warnings = append(d.Warnings, fmt.Sprintf("only some times in column %q have an offset from UTC; the others are read as UTC", n))
 		}
@@ -552,7 +559,7 @@ func (e *columnTypeEvidence) interpretationNote(t arrow.DataType, r parseSetting
 	if why != "" {
 		return "text, since " + why
 	}
-	if r.convertTo != "" {
+	if r.convertTo != "" && arrow.IsFloating(t.ID()) {
 		return "in " + string(r.convertTo)
 	}
 	var remarks []string

@@ -15,7 +15,7 @@ import (
 // unindentedLines returns the first lines of a text that are neither blank nor indented.
 func unindentedLines(text []byte) (lines [][]byte) {
 	for line := range bytes.Lines(text) {
-		if line = trimDamage(trimLineEnding(line)); len(line) > 0 && !isIndented(bytes.TrimPrefix(line, []byte(" "))) {
+		if line = withoutColours(trimDamage(trimLineEnding(line))); len(line) > 0 && !isIndented(bytes.TrimPrefix(line, []byte(" "))) {
 			lines = append(lines, line)
 		}
 		if len(lines) == detectionLines {
@@ -113,7 +113,7 @@ func (d *DetectedLayout) chooseDateOrder(name string, text []byte) error {
 	g := &d.general
 	readings := make([]reading, len(g.form.orders))
 	for line := range bytes.Lines(text) {
-		m, ok := findTime(trimLineEnding(line), []*timeForm{g.form}, g.afterPrefix)
+		m, ok := findTime(withoutColours(trimLineEnding(line)), []*timeForm{g.form}, g.afterPrefix)
 		if !ok {
 			continue
 		}

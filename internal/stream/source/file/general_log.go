@@ -32,7 +32,7 @@ func (g *generalLayout) find(line []byte) (timeMatch, bool) {
 
 // stampOf returns the time of a line, if it has a valid one.
 func (g *generalLayout) stampOf(line []byte) (logStamp, bool) {
-	m, ok := g.find(line)
+	m, ok := g.find(withoutColours(line))
 	if !ok {
 		return logStamp{}, false
 	}
@@ -48,11 +48,12 @@ type generalParser struct {
 }
 
 func (p *generalParser) continues(line []byte) bool {
-	_, hasTime := p.layout.find(line)
+	_, hasTime := p.layout.find(withoutColours(line))
 	return !hasTime
 }
 
 func (p *generalParser) parse(record []byte) (logRecord, *recordError) {
+	record = withoutColours(record)
 	line, _, _ := bytes.Cut(record, []byte("\n"))
 	m, ok := p.layout.find(line)
 	if !ok {
@@ -79,6 +80,16 @@ func (p *generalParser) parse(record []byte) (logRecord, *recordError) {
 	return logRecord{fields: generalFields[:], values: p.values[:], rows: 1}, nil
 }
 
+var colourCode = regexp.MustCompile(`\x1b\[[0-9;]*[mK]`)
+
+// withoutColours removes the escape sequences that colour a text on a terminal.
+func withoutColours(text []byte) []byte {
+	if bytes.IndexByte(text, '\x1b') < 0 {
+		return text
+	}
+	return colourCode.ReplaceAll(text, nil)
+}
+
 // withoutField returns a text without text[from:to], the brackets around that field, and the separator after it.
 func withoutField(text []byte, from, to int) []byte {
 	before, after := bytes.TrimRight(text[:from], " \t"), bytes.TrimLeft(text[to:], " \t")
@@ -101,17 +112,18 @@ var (
 	// levelNames lists the levels that count in any case, and capitalLevelNames those that are other words in lower case.
 	levelNames        = strings.Fields("trace debug info information note notice warn warning err error severe crit critical alert emerg fatal panic")
 	capitalLevelNames = strings.Fields("LOG DETAIL HINT STATEMENT CONTEXT FINE FINER FINEST CONFIG VERBOSE TRC DBG INF WRN FTL")
-	// androidLevel matches the letter in "PID TID D Tag" and in "D/Tag(PID)".
-	androidLevel = regexp.MustCompile(`^(?:\d+ +\d+ [VDIWEF] |[VDIWEF]/\w\w)`)
+	// levelByPosition has a group for the level in each of "PID TID D Tag" and "D/Tag" (Android), "app.ERROR:" (Monolog),
+	// "[INFO/Process]" (Celery) and "0 [System]" (MySQL).
+	levelByPosition = regexp.MustCompile(`^(?:\d+ +\d+ ([VDIWEF]) |([VDIWEF]/)\w\w|\w+(\.[A-Z]{4,9}): |\[([A-Z]{4,8}/)\w+(?:Process|Worker)|\d+ \[(System)\])`)
 )
 
 // cutLevel returns the level among the first words of a text, or nil, and the remaining message. A level is in capitals, in
 // brackets, or the first word. The search ends where a sentence begins.
 func cutLevel(text []byte) (level, message []byte) {
 	const maxHeaderBytes, separators = 160, " \t\n[]()<>|:;,"
-	if head := androidLevel.Find(text[:min(len(text), maxHeaderBytes)]); head != nil {
-		at := bytes.IndexAny(head, "VDIWEF")
-		return text[at : at+1], withoutField(text, at, at+2)
+	if at := levelByPosition.FindSubmatchIndex(text[:min(len(text), maxHeaderBytes)]); at != nil {
+		at = slices.DeleteFunc(at[2:], func(offset int) bool { return offset < 0 })
+		return bytes.Trim(text[at[0]:at[1]], "./"), withoutField(text, at[0], at[1])
 	}
 	plainWords := 0 // number of consecutive words in lower case
 	for from, to := 0, 0; from < min(len(text), maxHeaderBytes) && plainWords < 2; from = to + 1 {

@@ -42,6 +42,14 @@ var generalLines = map[string]string{
 	"1:M 14 May 2026 10:02:03.1 * Ready":                         "10:02:03.1Z||1:M * Ready",
 	"14.05.2026 10:02:03 ERR down":                               "10:02:03Z|ERR|down",
 	"5/14/2026 10:02:03 AM up":                                   "10:02:03Z||up",
+
+	"\x1b[2m2026-05-14T10:02:03Z\x1b[0m \x1b[32m INFO\x1b[0m up": "10:02:03Z|INFO|up",
+	"260514  9:02:03 [Note] up":                                  "09:02:03Z|Note|up",
+	"2026-05-14T10:02:03Z 0 [System] up":                         "10:02:03Z|System|0 up",
+	"2026-05-14 10:02:03,INFO,up":                                "10:02:03Z|INFO|up",
+	"[2026-05-14 10:02:03] shop.ERROR: down":                     "10:02:03Z|ERROR|shop down",
+	"[2026-05-14 10:02:03: INFO/MainProcess] up":                 "10:02:03Z|INFO|[MainProcess] up",
+	"WARN 2026-05-14 10:02:03 a\nKeyError: 2020-01-01 10:00":     "10:02:03Z|WARN|a\nKeyError: 2020-01-01 10:00",
 }
 
 func TestGeneralLines(t *testing.T) {
@@ -105,6 +113,30 @@ func TestTopicKeepsItsUnit(t *testing.T) {
 		second, err := readLog(t, "x", line, opts)
 		if got := append(first.rows, second.rows...); err != nil || !slices.Equal(got, []string{want, want}) {
 			t.Errorf("rows %q, %v; want %q", got, err, want)
+		}
+	}
+}
+
+func TestUnconvertedColumnsStay(t *testing.T) {
+	for _, c := range []struct{ text, converted string }{
+		{`192.0.2.1 - - [10/Oct/2024:13:55:36 +0000] "GET / HTTP/1.0" 304 -`, "|304|0|"},
+		{"2024-05-01T10:00:00Z a b: failed\n  at Main\n", "at Main"},
+	} {
+		first, err := readLog(t, "x", c.text, Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		bare := first.schema.Fields()
+		for i := range bare {
+			bare[i].Metadata = arrow.Metadata{}
+		}
+		for topic, want := range map[*arrow.Schema]bool{first.schema: true, arrow.NewSchema(bare, nil): false} {
+			var opts Options
+			opts.AddTopicTypes(topic)
+			got, err := readLog(t, "x", c.text, opts)
+			if err != nil || strings.Contains(got.rows[0], c.converted) != want {
+				t.Errorf("rows %q, %v; want conversion: %v", got.rows, err, want)
+			}
 		}
 	}
 }

@@ -49,7 +49,8 @@ var (
 		newTimeForm(`WEEKDAYMONTH +DAY HH:MM:SS`),
 		newTimeForm(`(?P<level>[IWEF])(?:YEAR)?(?P<month>\d\d)(?P<day>\d\d) CLOCK`), // glog, Kubernetes
 		newTimeForm(`YEAR(?P<month>\d\d)(?P<day>\d\d)[-T_ ]CLOCK`),
-		newTimeForm(`(?P<year>(?:20)?\d\d)(?P<month>\d\d)(?P<day>\d\d)[-T_ ]HHMMSS`), // HDFS
+		newTimeForm(`(?P<year>(?:20)?\d\d)(?P<month>\d\d)(?P<day>\d\d)[-T_ ]HHMMSS`),                               // HDFS
+		newTimeForm(`(?P<year>\d\d)(?P<month>\d\d)(?P<day>\d\d)  (?P<hour>\d):(?P<minute>\d\d):(?P<seconds>\d\d)`), // MySQL 5
 		newTimeForm(`DAY\.(?P<month>\d\d?)\.(?P<year>(?:20)?\d\d),? CLOCK`),
 		yearLastForm,
 		newTimeForm(`(?P<first>\d\d?)[-/](?P<second>\d\d?)[-/](?P<third>\d\d),? CLOCK`, yearFirst, DayFirst, MonthFirst), // Spark
@@ -57,6 +58,9 @@ var (
 		unixTimeForm,
 		clockOnlyForm,
 	}
+
+	// exceptionLine matches an unindented line of a traceback. A time in it is part of the exception's message.
+	exceptionLine = regexp.MustCompile(`^(?:Caused by|[\w.$]+(?:Exception|Error)): `)
 
 	// zoneAfterTime matches what may be a zone. After a space, an offset of two digits could be a number of the message,
 	// so it counts only before a bracket, as PostgreSQL writes it.
@@ -91,9 +95,12 @@ func (f *timeForm) matchAt(line []byte, from int) (timeMatch, bool) {
 	} else if isKnownZone(m.group("zone")) {
 		m.zone = m.group("zone")
 	}
-	// A comma without a space follows the times of a table.
 	rest := line[m.to:]
-	return m, len(rest) == 0 || strings.IndexByte(" \t[])|:;>-", rest[0]) >= 0 || bytes.HasPrefix(rest, []byte(", "))
+	if len(rest) > 1 && rest[0] == ',' && rest[1] != ' ' { // without a level, this is a row of a table
+		level, _ := cutLevel(rest[1:])
+		return m, level != nil
+	}
+	return m, len(rest) == 0 || strings.IndexByte(" \t[])|:;>-,", rest[0]) >= 0
 }
 
 func isKnownZone(b []byte) bool {
@@ -199,7 +206,7 @@ func findTime(line []byte, forms []*timeForm, afterPrefix bool) (timeMatch, bool
 		return timeMatch{}, false
 	}
 	last := boolToInt(line[0] == '[')
-	if afterPrefix {
+	if afterPrefix && !exceptionLine.Match(line) {
 		last = maxPrefixBytes
 	}
 	for at := range min(last+1, len(line)) {

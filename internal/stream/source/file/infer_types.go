@@ -41,7 +41,7 @@ type parseSettings struct {
 	unit     string // unit that follows the numbers, such as kg; "" if there is none
 	exact    bool   // accept only unambiguous machine formats; see OpenWithKnownSchema
 
-	convertTo baseUnit // unit to which durations or sizes are converted; "" for none
+	convertTo baseUnit // unit to which a log's values are converted; "" for none
 }
 
 // columnTypeEvidence counts how many of a column's values fit each candidate type.
@@ -536,7 +536,7 @@ func (in *typeInference) schema(types []arrow.DataType, local []bool, readings [
 	for i, n := range in.names {
 		fields[i] = (arrow.Field{Name: n, Type: types[i], Nullable: true})
 		if unit := readings[i].convertTo; unit != "" {
-			fields[i].Metadata = arrow.NewMetadata([]string{rows.UnitKey}, []string{string(unit)})
+			fields[i].Metadata = rows.LogUnitMetadata(string(unit))
 		}
 		if local[i] {
 			fields[i] = zone.MarkColumnAsLocalTime(fields[i])

@@ -20,7 +20,7 @@ func isJournalAsSyslog(text []byte, opts *Options) bool {
 		isJournal = isJournal || name == journalTime
 		isDeclared := slices.ContainsFunc(opts.Columns, func(c ColumnType) bool { return c.Name == name })
 		_, exists := opts.Existing[name]
-		isNamed = isNamed || exists || isDeclared || opts.specifiedColumnType(name) != nil || opts.Key == name || slices.Contains(opts.Names, name)
+		isNamed = isNamed || exists || isDeclared || opts.specifiedColumnType(name) != nil || opts.Key == name || slices.Contains(slices.Concat(opts.Names, opts.Categories), name)
 	})
 	return isJournal && !isNamed
 }

@@ -35,7 +35,7 @@ func (d *DetectedLayout) logColumnType(name string, e *columnTypeEvidence, opts 
 		t = logTime
 	case d.zeekJSON && isNumber && (name == "p" || strings.HasSuffix(name, "_p")):
 		t = logText
-	case d.log && e.typ == nil && e.quantity.sure && !e.quantity.other:
+	case d.log && e.typ == nil && e.quantity.sure && !e.quantity.other && !slices.Contains(opts.Categories, name):
 		t = arrow.PrimitiveTypes.Float64
 	default:
 		return nil
@@ -49,18 +49,25 @@ func (d *DetectedLayout) logColumnType(name string, e *columnTypeEvidence, opts 
 // baseUnitOf returns the unit to which the values of a column of type t are converted, or "". An existing column keeps its
 // unit. A column that the user declares as a number keeps the unit that all its values have, as it does in a table.
 func (d *DetectedLayout) baseUnitOf(name string, t arrow.DataType, e *columnTypeEvidence, opts *Options) baseUnit {
-	if !arrow.IsFloating(t.ID()) {
-		return ""
-	}
 	if f, exists := opts.Existing[name]; exists {
-		unit, _ := f.Metadata.GetValue(rows.UnitKey)
-		return baseUnit(unit)
+		return baseUnit(rows.LogUnit(f))
 	}
 	isDeclared := slices.ContainsFunc(opts.Columns, func(c ColumnType) bool { return c.Name == name })
-	if !d.log || (isDeclared && e.withUnit == e.values-e.missing) {
+	switch {
+	case d.Format == AccessLog && name == "bytes":
+		return inBytes
+	case (d.Format == Syslog || d.Format == GeneralLog) && name == "message":
+		return inMessages
+	case !d.log, !arrow.IsFloating(t.ID()), isDeclared && e.withUnit == e.values-e.missing:
 		return ""
 	}
 	return e.quantity.unit
+}
+
+// existsUnconverted reports whether a topic or a model has a column with the values as they are written in the log.
+func (o *Options) existsUnconverted(name string) bool {
+	f, exists := o.Existing[name]
+	return exists && rows.LogUnit(f) == ""
 }
 
 // AddExisting adds the columns of a topic or a model to Existing. Of two types for a column, text wins, and else the first.

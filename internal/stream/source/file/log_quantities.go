@@ -8,12 +8,13 @@ import (
 	"time"
 )
 
-// A baseUnit is the unit to which the durations or the sizes of a log are converted.
+// A baseUnit is the unit to which the values of a log's column are converted.
 type baseUnit string
 
 const (
 	inMilliseconds baseUnit = "milliseconds"
 	inBytes        baseUnit = "bytes"
+	inMessages     baseUnit = "messages" // a value includes the further lines of its message
 )
 
 var (

@@ -101,6 +101,8 @@ type Options struct {
 	// Existing holds the columns of the topics or models that the rows are for. A column of a log gets a type or a unit
 	// that is special to logs only if it has none other here. See AddExisting.
 	Existing map[string]arrow.Field
+	// Categories lists the columns that a job uses only as categories. Their durations and sizes stay text.
+	Categories []string
 	// Names lists known column names, in addition to those in Types and Schema. A column that the file spells
 	// differently, such as Amount for amount, is renamed (see package colname).
 	Names []string

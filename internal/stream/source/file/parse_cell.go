@@ -277,7 +277,7 @@ func parserForType(t arrow.DataType, r parseSettings) parseFunc {
 	if r.exact {
 		return strictParserForType(t, r)
 	}
-	if unit := r.convertTo; unit != "" {
+	if unit := r.convertTo; unit != "" && arrow.IsFloating(t.ID()) {
 		r.convertTo, r.unit = "", ""
 		return quantityParser(unit, parserForType(t, r))
 	}

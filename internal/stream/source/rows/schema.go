@@ -41,13 +41,23 @@ func Check(schema *arrow.Schema) (*arrow.Schema, error) {
 	return arrow.NewSchema(fields, nil), nil
 }
 
-// UnitKey is the key in a column's metadata for the unit to which the durations or sizes of a log were converted.
-const UnitKey = "tidemill.unit"
+const unitKey = "tidemill.unit"
 
-// keptMetadata returns the part of a column's metadata that a topic stores: the unit of a number, or the zone marker.
+// LogUnit returns the unit in which a column was read from a log, or "" if its values were not converted.
+func LogUnit(f arrow.Field) string {
+	unit, _ := f.Metadata.GetValue(unitKey)
+	return unit
+}
+
+// LogUnitMetadata returns the metadata of a column for which LogUnit returns unit.
+func LogUnitMetadata(unit string) arrow.Metadata {
+	return arrow.NewMetadata([]string{unitKey}, []string{unit})
+}
+
+// keptMetadata returns the part of a column's metadata that a topic stores: the unit, or the zone marker.
 func keptMetadata(f arrow.Field) arrow.Metadata {
-	if unit, ok := f.Metadata.GetValue(UnitKey); ok && arrow.IsFloating(f.Type.ID()) {
-		return arrow.NewMetadata([]string{UnitKey}, []string{unit})
+	if unit := LogUnit(f); unit != "" {
+		return LogUnitMetadata(unit)
 	}
 	return zone.Keep(f)
 }
