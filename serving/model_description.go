@@ -111,11 +111,12 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 	d.Forecast = task.Horizon.In(v.model.Spec())
 	d.Likelihood = task.Likelihood.In(v.model.Spec())
 	d.Held = strings.HasPrefix(version, holdPrefix)
+	logUnit := func(column string) string {
+		f, _ := colname.Field(v.model.Schema(), column)
+		return rows.LogUnit(f)
+	}
 	for _, c := range v.columns {
-		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow}
-		if stored, ok := v.model.Schema().FieldsByName(c.name); ok {
-			f.LogUnit = rows.LogUnit(stored[0])
-		}
+		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow, LogUnit: logUnit(c.name)}
 		if c.optional() {
 			// not listed as an input, because clients send every listed input and few clients have these columns
 			d.Optional = append(d.Optional, f)
@@ -124,6 +125,7 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 		d.Inputs = append(d.Inputs, f)
 	}
 	d.Output = Field{Name: OutputName, Datatype: outputDatatype(v.model.Spec().Label.Offset), Shape: []int64{-1}}
+	d.Output.LogUnit = logUnit(v.model.Spec().Label.Column)
 	if n := v.model.Outputs(); n > 1 {
 		d.Output.Shape = append(d.Output.Shape, int64(n))
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot/remoteblob"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/judge"
 )
 
@@ -114,16 +115,20 @@ func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url s
 func (q *modelSession) replayOptions(ctx context.Context, r *evaluator.Replay) file.Options {
 	opts := q.opts
 	opts.Names = append(slices.Clone(opts.Names), jobfile.Columns(r.Spec)...)
+	label := arrow.Field{Name: r.Spec.Label.Column, Type: arrow.BinaryTypes.String, Metadata: rows.LogUnitMetadata(q.signature.LabelUnit)}
+	if r.Spec.Label.Type == tidemill.Regression || q.signature.LabelUnit != "" {
+		label.Type = arrow.PrimitiveTypes.Float64
+	}
 	var fields []arrow.Field
 	if q.file != nil {
 		fields = q.file.Schema.Fields()
-	} else if r.Stream != nil && (r.Spec.Where != "" || q.in != nil || file.IsLog(q.name)) {
+	} else if r.Stream != nil && r.Spec.Where != "" {
 		if l, err := r.OpenTopic(ctx, r.Spec.Stream.Topic); err == nil { // if the topic cannot be opened, the types are inferred
 			defer l.Topic.Close()
 			fields = l.Info.Schema.Fields()
 		}
 	}
-	opts.AddExisting(arrow.NewSchema(fields, nil)) // the label is not among the model's inputs
+	opts.AddExisting(arrow.NewSchema(append(fields, label), nil))
 	for _, f := range fields {
 		if id := f.Type.ID(); (id == arrow.STRING || id == arrow.FLOAT64) && opts.Types[f.Name] == nil && slices.Contains(expr.ReferencedColumns(r.Spec.Where), f.Name) {
 			opts.Types[f.Name] = f.Type

@@ -77,6 +77,8 @@ type ModelMetadata struct {
 	Watermark int64
 	// Further names the outputs that the version gives besides its prediction, if a request names none.
 	Further []string
+	// LabelUnit is the unit in which the label was read from a log, or "".
+	LabelUnit string
 }
 
 // HasHorizon reports whether the version's task has task.Horizon.
@@ -102,7 +104,10 @@ func (c *Client) Describe(ctx context.Context, model, version string) (ModelMeta
 		}
 		return in
 	}
-	d := ModelMetadata{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param()), "", m.Parameters["watermark_ms"].GetInt64Param(), nil}
+	d := ModelMetadata{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param()), "", m.Parameters["watermark_ms"].GetInt64Param(), nil, ""}
+	if len(m.Outputs) > 0 {
+		d.LabelUnit = of(m.Outputs)[0].LogUnit
+	}
 	for _, out := range m.Outputs[min(1, len(m.Outputs)):] {
 		d.Further = append(d.Further, out.Name)
 	}
