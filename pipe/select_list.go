@@ -16,7 +16,6 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
-	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // resolveColumns resolves the SELECT list into the target's columns, and returns their schema.
@@ -34,7 +33,7 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 		s.rec.Select = append(s.rec.Select, it)
 		f := arrow.Field{Name: it.Name, Type: t, Nullable: true}
 		if from, _ := topic.FieldsByName(it.Column); len(from) > 0 && edition.LocalTimes.In(s.rec.Reads.Rules) {
-			f.Metadata = zone.Keep(from[0]) // local times stay local
+			f.Metadata = rows.KeptMetadata(from[0]) // local times stay local, and units are kept
 		}
 		fields = append(fields, f)
 		return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
@@ -79,6 +80,8 @@ type Field struct {
 	Listed bool
 	Unit   string // unit of a time sent as a number since the Unix epoch: s, ms, us, ns or days; empty for other fields
 	Joined bool   // whether the replica looks the field up in a table
+	// LogUnit is the unit in which the column was read from a log: milliseconds, bytes or messages. It is empty for other fields.
+	LogUnit string
 }
 
 // Describe describes one version of a model.
@@ -109,8 +112,12 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 	d.Forecast = task.Horizon.In(v.model.Spec())
 	d.Likelihood = task.Likelihood.In(v.model.Spec())
 	d.Held = strings.HasPrefix(version, holdPrefix)
+	logUnit := func(column string) string {
+		f, _ := colname.Field(v.model.Schema(), column)
+		return rows.LogUnit(f)
+	}
 	for _, c := range v.columns {
-		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow, Joined: c.joined}
+		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow, Joined: c.joined, LogUnit: logUnit(c.name)}
 		if c.optional() {
 			// not listed as an input, because clients send every listed input and few clients have these columns
 			d.Optional = append(d.Optional, f)
@@ -119,6 +126,7 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 		d.Inputs = append(d.Inputs, f)
 	}
 	d.Output = Field{Name: OutputName, Datatype: outputDatatype(v.model.Spec().Label.Offset), Shape: []int64{-1}}
+	d.Output.LogUnit = logUnit(v.model.Spec().Label.Column)
 	if n := v.model.Outputs(); n > 1 {
 		d.Output.Shape = append(d.Output.Shape, int64(n))
 	}

@@ -30,7 +30,7 @@ type tensorMetadata struct {
 	Name     string  `json:"name"`
 	Datatype string  `json:"datatype"`
 	Shape    []int64 `json:"shape"`
-	// Parameters gives the unit of a time input, whether an input is joined, or the class names of a multiclass prediction.
+	// Parameters gives the unit of a time input or of a log's column, whether an input is joined, or the class names of a multiclass prediction.
 	Parameters map[string]string `json:"parameters,omitempty"`
 }
 
@@ -79,6 +79,9 @@ func tensorMetadataOf(f serving.Field) tensorMetadata {
 	t := tensorMetadata{Name: f.Name, Datatype: f.Datatype, Shape: f.Shape, Parameters: map[string]string{}}
 	if f.Unit != "" {
 		t.Parameters[paramUnit] = f.Unit
+	}
+	if f.LogUnit != "" {
+		t.Parameters[paramLogUnit] = f.LogUnit
 	}
 	if f.Joined {
 		t.Parameters["joined"] = "true"

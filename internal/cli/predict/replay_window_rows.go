@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot/remoteblob"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/judge"
 )
 
@@ -114,6 +115,10 @@ func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url s
 func (q *modelSession) replayOptions(ctx context.Context, r *evaluator.Replay) file.Options {
 	opts := q.opts
 	opts.Names = append(slices.Clone(opts.Names), jobfile.Columns(r.Spec)...)
+	label := arrow.Field{Name: r.Spec.Label.Column, Type: arrow.BinaryTypes.String, Metadata: rows.LogUnitMetadata(q.signature.LabelUnit)}
+	if r.Spec.Label.Type == tidemill.Regression || q.signature.LabelUnit != "" {
+		label.Type = arrow.PrimitiveTypes.Float64
+	}
 	var fields []arrow.Field
 	if q.file != nil {
 		fields = q.file.Schema.Fields()
@@ -123,6 +128,7 @@ func (q *modelSession) replayOptions(ctx context.Context, r *evaluator.Replay) f
 			fields = l.Info.Schema.Fields()
 		}
 	}
+	opts.AddExisting(arrow.NewSchema(append(fields, label), nil))
 	for _, f := range fields {
 		if id := f.Type.ID(); (id == arrow.STRING || id == arrow.FLOAT64) && opts.Types[f.Name] == nil && slices.Contains(expr.ReferencedColumns(r.Spec.Where), f.Name) {
 			opts.Types[f.Name] = f.Type

@@ -297,5 +297,5 @@ func queryOf(a *tidemill.LookupAggregate) join.Query {
 
 // joinedField returns the field of a column that events get from column f of a table.
 func joinedField(name string, f arrow.Field) arrow.Field {
-	return arrow.Field{Name: name, Type: f.Type, Nullable: true, Metadata: zone.Keep(f)}
+	return arrow.Field{Name: name, Type: f.Type, Nullable: true, Metadata: rows.KeptMetadata(f)}
 }

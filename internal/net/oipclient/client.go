@@ -51,9 +51,10 @@ func (c *Client) Columns(ctx context.Context, model string) ([]string, error) {
 
 // An Input is a column of a model, with the datatype of its tensor.
 type Input struct {
-	Name, Datatype string
-	List           bool // true if the column holds a list of values in each row
-	Joined         bool // true if the replica looks the column up in a table
+	Name, Datatype    string
+	List              bool   // true if the column holds a list of values in each row
+	TimeUnit, LogUnit string // see serving.Field
+	Joined            bool   // true if the replica looks the column up in a table
 }
 
 // Inputs returns the required input columns of a model version. Version "" means the champion.
@@ -77,6 +78,8 @@ type ModelMetadata struct {
 	Watermark int64
 	// Further names the outputs that the version gives besides its prediction, if a request names none.
 	Further []string
+	// LabelUnit is the unit in which the label was read from a log, or "".
+	LabelUnit string
 }
 
 // HasHorizon reports whether the version's task has task.Horizon.
@@ -98,11 +101,17 @@ func (c *Client) Describe(ctx context.Context, model, version string) (ModelMeta
 	of := func(all []*servingpb.ModelMetadataResponse_TensorMetadata) []Input {
 		var in []Input
 		for _, t := range all {
-			in = append(in, Input{t.Name, t.Datatype, len(t.Shape) == 2, t.Parameters["joined"] != nil})
+			in = append(in, Input{
+				Name: t.Name, Datatype: t.Datatype, List: len(t.Shape) == 2, Joined: t.Parameters["joined"] != nil,
+				TimeUnit: t.Parameters["unit"].GetStringParam(), LogUnit: t.Parameters["log_unit"].GetStringParam(),
+			})
 		}
 		return in
 	}
-	d := ModelMetadata{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param()), "", m.Parameters["watermark_ms"].GetInt64Param(), nil}
+	d := ModelMetadata{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param()), "", m.Parameters["watermark_ms"].GetInt64Param(), nil, ""}
+	if len(m.Outputs) > 0 {
+		d.LabelUnit = of(m.Outputs)[0].LogUnit
+	}
 	for _, out := range m.Outputs[min(1, len(m.Outputs)):] {
 		d.Further = append(d.Further, out.Name)
 	}

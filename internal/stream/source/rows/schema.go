@@ -14,7 +14,7 @@ import (
 const MaxColumns = 4096
 
 // Check validates the schema of a topic and returns it without metadata, except for the part that
-// keptMetadata returns. It returns tidemill.ErrInvalid, naming the column, if a name is empty or repeated or a type is unsupported. The
+// KeptMetadata returns. It returns tidemill.ErrInvalid, naming the column, if a name is empty or repeated or a type is unsupported. The
 // unsupported types include dictionary, union, extension, view, run-end encoded and null.
 func Check(schema *arrow.Schema) (*arrow.Schema, error) {
 	if schema == nil || schema.NumFields() == 0 {
@@ -36,18 +36,28 @@ func Check(schema *arrow.Schema) (*arrow.Schema, error) {
 		if t := firstUnsupportedType(f.Type, 0); t != nil {
 			return nil, tidemill.Invalid("column %q has type %s, which topics do not support", "cast it to a plain type, such as utf8", f.Name, t)
 		}
-		fields[i] = arrow.Field{Name: f.Name, Type: f.Type, Nullable: f.Nullable, Metadata: keptMetadata(f)}
+		fields[i] = arrow.Field{Name: f.Name, Type: f.Type, Nullable: f.Nullable, Metadata: KeptMetadata(f)}
 	}
 	return arrow.NewSchema(fields, nil), nil
 }
 
-// UnitKey is the key in a column's metadata for the unit to which the durations or sizes of a log were converted.
-const UnitKey = "tidemill.unit"
+const unitKey = "tidemill.unit"
 
-// keptMetadata returns the part of a column's metadata that a topic stores: the unit of a number, or the zone marker.
-func keptMetadata(f arrow.Field) arrow.Metadata {
-	if unit, ok := f.Metadata.GetValue(UnitKey); ok && arrow.IsFloating(f.Type.ID()) {
-		return arrow.NewMetadata([]string{UnitKey}, []string{unit})
+// LogUnit returns the unit in which a column was read from a log, or "" if its values were not converted.
+func LogUnit(f arrow.Field) string {
+	unit, _ := f.Metadata.GetValue(unitKey)
+	return unit
+}
+
+// LogUnitMetadata returns the metadata of a column for which LogUnit returns unit.
+func LogUnitMetadata(unit string) arrow.Metadata {
+	return arrow.NewMetadata([]string{unitKey}, []string{unit})
+}
+
+// KeptMetadata returns the part of a column's metadata that a topic stores: the unit, or the zone marker.
+func KeptMetadata(f arrow.Field) arrow.Metadata {
+	if unit := LogUnit(f); unit != "" {
+		return LogUnitMetadata(unit)
 	}
 	return zone.Keep(f)
 }
