@@ -105,6 +105,12 @@ func TestKindsComeFromTheRows(t *testing.T) {
 			orders, "payments", csvOf("day,customer,x", 2000, func(i int) []any { return []any{dayText(i / 25), chance(-i, 100), i % 5} }), 0,
 			"p.ts - INTERVAL '1' DAY >= d.day",
 		},
+		"few payments": {
+			orders, "payments", csvOf("paid,customer,x", 400, func(i int) []any { return []any{hourText(3*i + 1), chance(-i, 100), i} }), 0, "holds details",
+		},
+		"many changes": {
+			orders, "tiers", csvOf("changed,customer,x", 900, func(i int) []any { return []any{dayText(i / 100 * (2 + i%7)), i % 100, chance(i, 3)} }), 0, "as a history",
+		},
 		"few orders with a second line": {
 			orders, "items", csvOf("order_id,line,x", 610, func(i int) []any { return []any{i % 600, 1 + i/600, i} }), 0,
 			"(SELECT COUNT(*) FROM items d WHERE d.order_id = p.id)",
@@ -116,6 +122,39 @@ func TestKindsComeFromTheRows(t *testing.T) {
 				t.Errorf("got %s\nwant %s", got, c.want)
 			}
 		})
+	}
+}
+
+func TestRowsThatRevealTheOutcome(t *testing.T) {
+	customer := func(order int) int { return chance(order, 50) }
+	orders := csvOf("id,ts,customer", 600, func(i int) []any { return []any{i, hourText(3 * i), customer(i)} })
+	totals := map[[2]int]int{}
+	for i := range 600 {
+		totals[[2]int{i / 8, customer(i)}]++
+	}
+	const earlierDays = "p.ts - INTERVAL '1' DAY >= d.day"
+	for _, c := range []struct{ file, table, want string }{
+		{"refunds", csvOf("day,customer", 100, func(i int) []any { return []any{dayText(6 * i / 8), customer(6 * i)} }), earlierDays},
+		{"totals", csvOf("day,customer,n", 3750, func(i int) []any { return []any{dayText(i / 50), i % 50, totals[[2]int{i / 50, i % 50}]} }), earlierDays},
+		{"plans", csvOf("day,customer,n", 3750, func(i int) []any { return []any{dayText(i / 50), i % 50, chance(-i, 7) / 6} }), "as a calendar"},
+		{"failures", csvOf("at,customer", 100, func(i int) []any { return []any{hourText(18 * i), customer(6 * i)} }), "coincide with the events"},
+		{"returns", csvOf("order_id,ordered,back", 100, func(i int) []any { return []any{6 * i, hourText(18 * i), hourText(18*i + 50)} }), "all events are earlier"},
+		{"customers", csvOf("id,last_login,x", 40, func(i int) []any { return []any{i, hourText(45 * i), i} }), "as attributes"},
+	} {
+		if got := inferJoin(t, orders, c.file, c.table, tidemill.Spec{}); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %s\nwant %s", c.file, got, c.want)
+		}
+	}
+}
+
+func TestSmallUncertainGainsAreLeftOut(t *testing.T) {
+	job := tidemill.Spec{Label: tidemill.LabelSpec{Column: "y"}}
+	orders := csvOf("order_id,x,y", 1500, func(i int) []any { return []any{i, chance(i, 100), chance(i, 100) + chance(-i, 50)} })
+	for seed := 1; seed <= 8; seed++ {
+		table := csvOf("order_id,a", 1500, func(i int) []any { return []any{i, chance(10000*seed+i, 6)} })
+		if got := inferJoin(t, orders, "noise", table, job); !strings.HasSuffix(got, "features []") {
+			t.Errorf("seed %d: %s", seed, got)
+		}
 	}
 }
 

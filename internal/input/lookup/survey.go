@@ -73,7 +73,8 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 	if l.Aggregate == nil && l.Time == "" && stats.Replaced > 0 {
 		note("table %s has several rows for the key %q, and every past event gets the last one; if the table has a time, join it ASOF", l.Topic, stats.ReplacedKey)
 	}
-	if times := s.tables[i].timeColumns; l.Aggregate != nil && l.Time == "" && len(times) > 0 {
+	isKey := func(column string) bool { return slices.Contains(l.Keys, column) }
+	if times := s.tables[i].timeColumns; l.Aggregate != nil && l.Time == "" && len(times) > 0 && !slices.ContainsFunc(times, isKey) {
 		note("a subquery without a time also reads the rows of topic %s that are later than the event; unless they exist at its time, compare %s with that time",
 			l.Topic, strings.Join(times, " or "))
 	}

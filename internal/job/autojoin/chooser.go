@@ -152,6 +152,10 @@ func (c *Chooser) Join(ctx context.Context, table Table) (_ *Choice, err error) 
 	}
 	best.Useless = c.scores != nil && !t.named && !c.helps(best)
 	best.Notes = append(describe(t, best), best.Notes...)
+	if l := readings[0].simultaneous; l != nil {
+		best.Notes = append(best.Notes, fmt.Sprintf("the rows of %s coincide with the events and may hold their results, so an event gets only earlier rows; if a request can know its own row, write %s",
+			t.Rows.Name, sql.FormatJoinCondition(l, "")))
+	}
 	return best, c.include(best)
 }
 

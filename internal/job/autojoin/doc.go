@@ -9,6 +9,7 @@
 //	keys.go        the columns by which a table can be joined
 //	readings.go    the readings of a table, by all its keys
 //	kinds.go       the readings that fit the rows of a key
+//	results.go     detects rows that the events have caused
 //	periods.go     times that are whole hours, days, weeks or months apart
 //	aggregates.go  the aggregates that are tried for details
 //	screen.go      ranks aggregates by the errors that they explain

@@ -33,6 +33,8 @@ type reading struct {
 	// laterTimes lists the columns of attributes whose times are often later than the events, such as a last login.
 	laterTimes []string
 	windows    []time.Duration // for details, the lengths that are tried
+	// simultaneous is the join with the row of the event's own time or period, if that row seems to be the event's result.
+	simultaneous *tidemill.Lookup
 }
 
 // Shares of rows, keys or events.
@@ -46,6 +48,11 @@ const (
 
 var startName, endName = namesWith(startWords), namesWith(endWords)
 
+var (
+	changeName      = namesWith("changed|change|updated|modified|effective|valid|since")
+	overwrittenName = namesWith("last|latest")
+)
+
 // keyedRows holds a table and the events, grouped by one key. Its methods are pure, except that they reorder the groups.
 type keyedRows struct {
 	table, events    *frame
@@ -53,6 +60,7 @@ type keyedRows struct {
 	// link has the table's names and the key. Its At is the events' time, or "" if that is not known.
 	link   tidemill.Lookup
 	stated bool // whether the user has written the key
+	sparse bool // whether the events lack the steps with a label of 0
 }
 
 // readings returns the readings that fit the rows, the likeliest first.
@@ -79,6 +87,7 @@ func (k *keyedRows) readings() ([]reading, error) {
 
 	// If each key has one time, that time matters only where the rows may be the outcome of the events, as returns or reviews are.
 	belongsToEvents := k.eventsOf.rowsPerKey() == 1 && k.eventsOf.shareIn(k.rowsOf) >= most
+	copiesEventTime := func(name string) bool { return k.shareInPeriods(name, period{length: day}) >= most }
 	switch {
 	case len(varying) > 0 && belongsToEvents && k.stated && k.shareBeforeFirstRow(k.latestOf(varying)) > most:
 		return k.withoutTime(later), nil
@@ -86,12 +95,15 @@ func (k *keyedRows) readings() ([]reading, error) {
 		return k.withTime(k.latestOf(varying)), nil
 	case len(times) > 0 && k.table.schema.HasField(lookup.DeletedColumn):
 		return k.withTime(k.latestOf(times)), nil
+	case len(later) > 0 && k.eventsOf.rowsPerKey() == 1 && !belongsToEvents && slices.ContainsFunc(times, copiesEventTime):
+		return k.withTime(k.latestOf(later)), nil
 	case len(times) == 0 || len(later) < len(times):
 		return k.withoutTime(later), nil
 	}
 	column := k.latestOf(times)
 	followsEachEvent := belongsToEvents && k.rowsOf.rowsPerKey() == 1 && !k.isNamedAfterKey() && k.shareBeforeFirstRow(column) > most
-	if followsEachEvent || k.eventsOf.shareIn(k.rowsOf) < most {
+	// As of a last login, an event would find a row only if the customer never came back.
+	if !overwrittenName(column) && (followsEachEvent || k.eventsOf.shareIn(k.rowsOf) < most) {
 		return k.withTime(column), nil
 	}
 	return k.withoutTime(later), nil
@@ -238,21 +250,35 @@ func (k *keyedRows) withTime(column string) []reading {
 	periodic := step != period{} && tied.share() < few && k.shareInPeriods(column, step) > 0
 	// A row of a history changes a value, and its first row precedes the key's events.
 	changes, begins := changed.share() > 1-few, k.shareBeforeFirstRow(column) < 0.01
+	recordsChanges := begins && changeName(column)
+	hasFewRows := k.rowsOf.rowsPerKey() <= 2 || (k.rowsOf.rowsPerKey() <= eventsPerKey && (begins || changeName(column)))
 	switch {
 	case periodic && len(k.link.Keys) == 0:
 		return []reading{calendar}
 	case len(k.link.Keys) == 0:
 		return nil
+	case tied.share() > 0.2:
+		return []reading{details}
+	case !k.sparse && k.resultsFromEvents(column, cmp.Or(step, instant), adjacent.share() >= most):
+		details.simultaneous = &history.link
+		if periodic && !recordsChanges {
+			details.simultaneous = &calendar.link
+			details.link.Back = step.longest()
+		}
+		lastRow := details
+		lastRow.kind = History
+		if recordsChanges {
+			return []reading{lastRow, details}
+		}
+		return []reading{details, lastRow}
 	case periodic && adjacent.share() >= most:
 		return []reading{calendar, history, details}
-	case periodic && eventsPerKey >= k.rowsOf.rowsPerKey() && changes && begins:
+	case periodic && eventsPerKey >= k.rowsOf.rowsPerKey() && (changes && begins || recordsChanges):
 		return []reading{history, calendar, details}
 	case periodic && eventsPerKey >= max(minEventsOfCalendar, k.rowsOf.rowsPerKey()):
 		calendar.uncertain = changes
 		return []reading{calendar, history, details}
-	case tied.share() > 0.2:
-		return []reading{details}
-	case k.rowsOf.rowsPerKey() <= max(2, eventsPerKey) && k.shareInPeriods(column, period{length: time.Millisecond}) < 0.25:
+	case (recordsChanges || hasFewRows) && k.shareInPeriods(column, instant) < 0.25:
 		return []reading{history, details}
 	}
 	return []reading{details, k.earlierRows(History, column)}

@@ -15,6 +15,9 @@ type period struct {
 	length time.Duration
 }
 
+// instant is the period of a row with an exact time.
+var instant = period{length: time.Millisecond}
+
 // periodOf returns the longest period of which all times are whole multiples apart.
 func periodOf(times []int64) period {
 	distinct := slices.Compact(slices.Sorted(slices.Values(times)))

@@ -46,6 +46,7 @@ func (c *Chooser) readingsOf(ctx context.Context, t *tableSample) (all []reading
 	for _, key := range keys {
 		k := &keyedRows{table: table, events: events, rowsOf: table.groupBy(key.theirs), eventsOf: events.groupBy(key.own), link: link, stated: stated}
 		k.link.Keys, k.link.By = key.theirs, key.own
+		k.sparse = c.job.Series.Missing != ""
 		readings, err := k.readings()
 		if err != nil && len(all) == 0 {
 			return nil, err

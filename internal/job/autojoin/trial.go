@@ -21,6 +21,8 @@ const (
 	minTrialRows = 200 // a trial on fewer events is inconclusive
 	// tolerableLoss is the share by which a table that may help elsewhere can raise the loss of a trial.
 	tolerableLoss = 0.005
+	// largeGain is the share of the loss for which a table is kept even if the gain is uncertain.
+	largeGain = 0.03
 )
 
 // joinedSample returns the sample of the events with the columns of the tables so far, and of one more. The caller releases the rows.
@@ -79,15 +81,20 @@ func (c *Chooser) helps(choice *Choice) bool {
 	gain, _ := gainOver(c.scores, choice.scores)
 	// A weak table may help a model that trains on many more rows than the sample has. Nor does the sample have the rows of 0.
 	isUndecided := (c.total > 2*trialRows && gain > -tolerableLoss) || c.job.Series.Missing != ""
-	return c.lowersLoss(choice.scores) || isUndecided
+	return c.lowersLoss(choice) || isUndecided
 }
 
-// lowersLoss reports whether a trial is better than that with the earlier tables alone.
-func (c *Chooser) lowersLoss(with *autospec.Scores) bool {
-	gain, sure := gainOver(c.scores, with)
+// lowersLoss reports whether the trial of a choice is better than that with the earlier tables alone.
+func (c *Chooser) lowersLoss(choice *Choice) bool {
+	gain, sure := gainOver(c.scores, choice.scores)
+	// One table of noise in six gains a standard error. Aggregates have already been compared with noise.
+	needed := 2.0
+	if choice.Kind == Details || gain >= largeGain {
+		needed = 1
+	}
 	// The values of a frequent key help only until the key itself has been learned, but they do so again for each new key.
-	_, sureFromStart := autospec.LossReductionFrom(0, c.scores.Losses, with.Losses)
-	return sure >= 1 || (sureFromStart >= 1 && gain > -tolerableLoss)
+	_, sureFromStart := autospec.LossReductionFrom(0, c.scores.Losses, choice.scores.Losses)
+	return sure >= needed || (sureFromStart >= needed && gain > -tolerableLoss)
 }
 
 // selectAggregates adds to a choice the aggregates that lower its loss.
@@ -121,7 +128,7 @@ func (c *Chooser) selectAggregates(ctx context.Context, t *tableSample, choice *
 			return err
 		}
 		gain, sure := gainOver(choice.scores, tried.scores)
-		if (sure >= 0.5 && gain >= 0.002) || (choice.scores == c.scores && c.lowersLoss(tried.scores)) {
+		if (sure >= 0.5 && gain >= 0.002) || (choice.scores == c.scores && c.lowersLoss(&tried)) {
 			*choice = tried
 		}
 	}
