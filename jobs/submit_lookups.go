@@ -42,6 +42,13 @@ func (j *pendingJob) traceLookups(ctx context.Context) error {
 		j.addUserNote(fmt.Sprintf("with rules: %d replicas look nothing up, so requests must send the joined columns", j.effectiveEdition()))
 		return nil
 	}
+	isLabel := func(c tidemill.LookupColumn) bool { return c.Name == s.Label.Column }
+	for _, l := range lookups {
+		if l.Aggregate != nil && l.Time == "" && slices.ContainsFunc(l.Columns, isLabel) {
+			j.addUserNote(fmt.Sprintf("label %s comes from a subquery without a time, so a new event does not wait for its rows in topic %s; "+
+				"if they arrive later, bound their time, as in c.ts BETWEEN p.ts AND p.ts + INTERVAL '7' DAY", s.Label.Column, l.Topic))
+		}
+	}
 	named := used.Columns(s)
 	j.doc.Change(func(s *tidemill.Spec) {
 		s.Stream.Lookups = lookups

@@ -105,6 +105,9 @@ func TestKindsComeFromTheRows(t *testing.T) {
 			orders, "payments", csvOf("day,customer,x", 2000, func(i int) []any { return []any{dayText(i / 25), chance(-i, 100), i % 5} }), 0,
 			"p.ts - INTERVAL '1' DAY >= d.day",
 		},
+		"a date among the keys": {
+			sales, "plan USING (product, day)", csvOf("day,product", 900, func(i int) []any { return []any{dayText(i / 6), i % 3} }), 0, "\"plan.count\"\nfeatures",
+		},
 		"few payments": {
 			orders, "payments", csvOf("paid,customer,x", 400, func(i int) []any { return []any{hourText(3*i + 1), chance(-i, 100), i} }), 0, "holds details",
 		},

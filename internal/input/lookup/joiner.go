@@ -81,7 +81,8 @@ type Gap struct {
 // Err returns the refusal of the event.
 func (g Gap) Err() error {
 	return tidemill.Invalid("row %d needs topic %s as of %s, and that part of its history is no longer in memory",
-		"give a later time, or give the joined columns", g.Row, g.Topic, time.UnixMilli(g.Time).UTC().Format(time.RFC3339))
+		"give a later time, or give the joined columns; predict --join FILE reads them from the table's file",
+		g.Row, g.Topic, time.UnixMilli(g.Time).UTC().Format(time.RFC3339))
 }
 
 // Join returns the events with the columns of the look-ups. tables holds the table of each. A column that the events have already keeps
