@@ -19,6 +19,7 @@ import (
 const (
 	trialRows    = 20_000
 	minTrialRows = 200 // a trial on fewer events is inconclusive
+	fewEvents    = 5000
 	// tolerableLoss is the share by which a table that may help elsewhere can raise the loss of a trial.
 	tolerableLoss = 0.005
 	// largeGain is the share of the loss for which a table is kept even if the gain is uncertain.
@@ -79,17 +80,17 @@ func (c *Chooser) helps(choice *Choice) bool {
 		return false
 	}
 	gain, _ := gainOver(c.scores, choice.scores)
-	// A weak table may help a model that trains on many more rows than the sample has. Nor does the sample have the rows of 0.
-	isUndecided := (c.total > 2*trialRows && gain > -tolerableLoss) || c.job.Series.Missing != ""
+	// A weak table may help a model that trains on more rows than the sample has. Nor does the sample have the rows of 0.
+	isUndecided := (c.total > trialRows && gain > -tolerableLoss) || c.job.Series.Missing != ""
 	return c.lowersLoss(choice) || isUndecided
 }
 
 // lowersLoss reports whether the trial of a choice is better than that with the earlier tables alone.
 func (c *Chooser) lowersLoss(choice *Choice) bool {
 	gain, sure := gainOver(c.scores, choice.scores)
-	// One table of noise in six gains a standard error. Aggregates have already been compared with noise.
+	// One table of noise in six gains a standard error, and harms a job with few events. Aggregates have already been compared with noise.
 	needed := 2.0
-	if choice.Kind == Details || gain >= largeGain {
+	if choice.Kind == Details || gain >= largeGain || c.total > fewEvents {
 		needed = 1
 	}
 	// The values of a frequent key help only until the key itself has been learned, but they do so again for each new key.
