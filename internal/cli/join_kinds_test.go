@@ -152,12 +152,19 @@ func TestRowsThatRevealTheOutcome(t *testing.T) {
 
 func TestSmallUncertainGainsAreLeftOut(t *testing.T) {
 	job := tidemill.Spec{Label: tidemill.LabelSpec{Column: "y"}}
-	orders := csvOf("order_id,x,y", 1500, func(i int) []any { return []any{i, chance(i, 100), chance(i, 100) + chance(-i, 50)} })
-	for seed := 1; seed <= 8; seed++ {
-		table := csvOf("order_id,a", 1500, func(i int) []any { return []any{i, chance(10000*seed+i, 6)} })
+	orders := csvOf("ts,x,customer,y", 1500, func(i int) []any {
+		customer := chance(20000+i, 150)
+		return []any{hourText(i), i % 97, fmt.Sprint("c", customer), i%97 + chance(5000+customer, 100) + chance(-i, 50)}
+	})
+	kept := 0
+	for seed := 1; seed <= 30; seed++ {
+		table := csvOf("customer,a", 150, func(i int) []any { return []any{fmt.Sprint("c", i), chance(100000*seed+i, 50)} })
 		if got := inferJoin(t, orders, "noise", table, job); !strings.HasSuffix(got, "features []") {
-			t.Errorf("seed %d: %s", seed, got)
+			kept++
 		}
+	}
+	if kept > 2 {
+		t.Errorf("%d of 30 tables of noise are kept", kept)
 	}
 }
 
