@@ -55,7 +55,7 @@ func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int,
 	if err == nil && task.Horizon.In(m) {
 		err = add(i, Item{Name: it.Name + "_stale", Model: it.Model, Output: predict.StaleOutput}, arrow.FixedWidthTypes.Boolean)
 	}
-	for _, f := range predict.UsualOutputs(m) {
+	for _, f := range slices.Concat(predict.UsualOutputs(m), task.IncidentOutputs(m)) {
 		if err == nil && it.Output == "" {
 			err = add(i, Item{Name: it.Name + "_" + f.Name, Model: it.Model, Output: f.Name}, f.Type)
 		}

@@ -56,7 +56,7 @@ func showNewestIncidents(w io.Writer, all []incident.Incident) {
 func showIncidents(w io.Writer, all []incident.Incident) {
 	var lines [][]string
 	for _, in := range all {
-		lines = append(lines, []string{in.Began(), in.Span(), display.Count(in.Rows), display.Count(in.Alerts), display.TruncateWithEllipsis(cmp.Or(in.Key, "-"), 50), in.Why})
+		lines = append(lines, []string{in.Began(), in.Span(), display.Count(in.Rows), display.Count(in.Alerts), display.TruncateWithEllipsis(cmp.Or(in.Key, "-"), 50), in.Describe()})
 	}
 	display.Table(w, "START SPAN ROWS ALERTS KEY WHY", lines)
 }

@@ -40,6 +40,8 @@ learners on the same rows. --protocols chooses among these comparisons.
            and six generated logs without their labels. On the logs, a count per key in ten minutes is
            a peer too. This comparison runs alone, and prints AUC / average precision. For each kind
            of attack it also prints the attacks that have an alert, and the alerts on ordinary rows.
+           With --data FOLDER it measures the labelled logs and metrics that FOLDER/sets.json lists
+           instead, by incidents, beside a count per key or a z-score. That needs no Python.
   recommend
            A job that recommends and eight peers predict the last 30 % of each log in --data FOLDER:
            MovieLens, and any csv file with the columns ts (Unix seconds), user and item. This

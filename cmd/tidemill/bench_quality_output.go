@@ -115,6 +115,12 @@ func printScaledErrors(w io.Writer, results []bench.ForecastResult) {
 
 // benchAnomalies runs and prints the comparison "anomalies".
 func (a *app) benchAnomalies(ctx context.Context, cfg bench.QualityConfig) error {
+	if bench.HasLabelledLogs(cfg.Data) {
+		return a.benchLabelledLogs(ctx, cfg)
+	}
+	if cfg.Data != "" {
+		a.notef("%s has no sets.json that lists labelled logs, so the built-in sets are measured", cfg.Data)
+	}
 	results, err := bench.Anomalies(ctx, cfg)
 	if err != nil {
 		return err
@@ -135,6 +141,31 @@ func (a *app) benchAnomalies(ctx context.Context, cfg bench.QualityConfig) error
 		}
 		display.Table(w, "SET ROWS TIDEMILL ISOLATION-FOREST RIVER COUNT-PER-KEY COUNTED-BY", rows)
 		printAttacks(w, results)
+	})
+}
+
+// benchLabelledLogs runs and prints the comparison "anomalies" on the logs of --data.
+func (a *app) benchLabelledLogs(ctx context.Context, cfg bench.QualityConfig) error {
+	results, err := bench.LabelledLogs(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	return a.printResult(results, func(w io.Writer) {
+		var rows [][]string
+		for _, r := range results {
+			row := []string{r.Set, display.Count(int64(r.Rows)), fmt.Sprint(r.Incidents)}
+			for _, name := range []string{bench.ByTail, bench.ByPrediction, bench.CountPerKey, bench.ZScore} {
+				cell := "–"
+				if precision, ok := r.AveragePrecision[name]; ok {
+					cell = fmt.Sprintf("%.2f", precision)
+				}
+				row = append(row, cell)
+			}
+			rows = append(rows, append(row, fmt.Sprint(r.Found), fmt.Sprint(r.FalseCases), fmt.Sprintf("%.1f", r.FalseAlertsPer1000)))
+		}
+		display.Table(w, "SET ROWS INCIDENTS BY-TAIL BY-PREDICTION COUNT-PER-KEY Z-SCORE FOUND FALSE PER-1000", rows)
+		fmt.Fprintln(w, "\nThe four rankings have their average precision over cases. FOUND counts the incidents with an alert,")
+		fmt.Fprintln(w, "FALSE the ordinary cases with one, and PER-1000 the alerts in 1,000 ordinary rows.")
 	})
 }
 

@@ -94,13 +94,13 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 		if err != nil || held != nil || l.output == nil {
 			return err
 		}
-		return l.writeScoredRows(rows, scores)
+		return l.writeScoredRows(s, rows, scores)
 	}))
 	if err == nil && held != nil {
 		err = l.table.ForEachInFileOrder(ctx, l.join.Before(func(rows arrow.RecordBatch) error {
 			scores := held[:rows.NumRows()]
 			held = held[len(scores):]
-			return l.writeScoredRows(rows, scores)
+			return l.writeScoredRows(s, rows, scores)
 		}))
 	}
 	if err := l.closeScoreTable(err); err != nil {
@@ -136,8 +136,8 @@ func (l *learnRun) addAlertCaveats(s *tidemill.Spec, r *Result) {
 }
 
 // writeScoredRows appends rows with their scores to the output.
-func (l *learnRun) writeScoredRows(batch arrow.RecordBatch, scores []scan.Score) error {
-	fields := append([]arrow.Field{{Name: "prediction", Type: arrow.PrimitiveTypes.Float32, Nullable: true}}, task.UsualOutputs(l.Job.Spec())...)
+func (l *learnRun) writeScoredRows(s *tidemill.Spec, batch arrow.RecordBatch, scores []scan.Score) error {
+	fields := append([]arrow.Field{{Name: "prediction", Type: arrow.PrimitiveTypes.Float32, Nullable: true}}, task.ScoredRowOutputs(s)...)
 	if l.output.Schema() == nil {
 		if err := l.output.Begin(batch.Schema(), fields); err != nil {
 			return err

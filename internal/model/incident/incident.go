@@ -1,5 +1,5 @@
-// Package incident groups the alerts of a job with anomalies into incidents. An incident is a run of alerts with one key or
-// one cause, together with the other rows of its burst.
+// Package incident lists the incidents of a job with anomalies. An incident is a burst or a run of unusual rows, of one key or
+// one value.
 //
 // The detector describes each such row as a [Row]. A [Log] takes the rows in the job's order. It does no I/O and reads no
 // clock, so a job and a scan of its rows get the same incidents.
@@ -17,18 +17,24 @@ import (
 // Kept is the number of the newest incidents that a Log holds.
 const Kept = 256
 
-const (
-	// An incident ends after quietTime without a row. Without event times, it ends after quietRows other rows.
-	quietTime = time.Hour
-	quietRows = 16
-	// A Row with Vague set joins a burst whose last row is at most vagueTime away.
-	vagueTime = time.Minute
-)
+// Status is the state of an incident after one of its rows. Its fields are described at [Incident].
+type Status struct {
+	ID        string    `json:"id"`
+	Start     time.Time `json:"start,omitzero"`
+	Rows      int64     `json:"rows"`
+	UsualRows int64     `json:"usual_rows,omitempty"`
+}
 
-// Row is an alert, or a row of a burst.
+// Row is a row of an incident. With edition.UsualPeaks the detector names its incident. Earlier editions set the fields from
+// KeyID to Vague instead, by which a Log groups the rows.
 type Row struct {
 	Number int64     `json:"number"` // the job's examples are numbered from 1
 	Time   time.Time `json:"time,omitzero"`
+
+	Incident Status `json:"incident,omitzero"`
+	Opens    bool   `json:"opens,omitempty"` // the row is its incident's first alert
+	Message  string `json:"message,omitempty"`
+	Line     string `json:"line,omitempty"` // empty unless the row is in the incident's sample of lines
 
 	// KeyID identifies the row's key, and is 0 if it has none. CauseID identifies the value that is in a burst, or else the
 	// row's largest reason.
@@ -42,7 +48,8 @@ type Row struct {
 	// Vague is true if the row is in a burst, but lacks the value that would name the burst best, such as the address.
 	Vague bool `json:"vague,omitempty"`
 
-	// The other fields are set only for an alert. Key and Cause describe KeyID and CauseID. Cause may be empty.
+	// The other fields are set only for an alert, and Tail also with Incident. Key and Cause describe KeyID and CauseID.
+	// Cause may be empty.
 	Alert bool    `json:"alert,omitempty"`
 	Tail  float64 `json:"tail,omitempty"`
 	Key   string  `json:"key,omitempty"`
@@ -50,8 +57,13 @@ type Row struct {
 	Why   string  `json:"why,omitempty"`
 }
 
-// Incident is a run of alerts. Its texts hold values of rows.
+// Incident is one event for an analyst to review: a burst, or a run of unusual rows. Its texts hold values of rows. It is a
+// comparable value of bounded size, and a copy shares nothing that changes.
+//
+// ID, UsualRows, Messages and Lines are zero before edition.UsualPeaks.
 type Incident struct {
+	// ID is also the output incident of its rows.
+	ID string `json:"id,omitempty"`
 	// Key names the key that all its rows have, such as: user "u3". If they have none in common, it names the value that is
 	// in a burst, or is empty.
 	Key string `json:"key,omitempty"`
@@ -61,15 +73,19 @@ type Incident struct {
 	// FirstAlert and LastRow are numbers of the job's examples, from 1.
 	FirstAlert int64 `json:"first_alert"`
 	LastRow    int64 `json:"last_row"`
-	// Rows counts its alerts, and the rows of its burst that were no alerts.
+	// Rows counts its unusual rows, and all rows of its burst.
 	Rows   int64 `json:"rows"`
 	Alerts int64 `json:"alerts"`
 	Burst  bool  `json:"burst,omitempty"`
-	// Tail and Why are the tail and the reasons of its most unusual row.
+	// Tail is the tail of its most unusual row, and Why has the reasons of its most unusual alert.
 	Tail float64 `json:"tail"`
 	Why  string  `json:"why"`
-	// Surprise is the sum of −ln(tail) over its alerts.
+	// Surprise is −ln(Tail). Before edition.UsualPeaks, it is the sum of −ln(tail) over its alerts.
 	Surprise float64 `json:"surprise"`
+	// UsualRows is the number of rows that the key usually has in its busiest ten minutes. It is 0 unless Burst is set.
+	UsualRows int64    `json:"usual_rows,omitempty"`
+	Messages  Messages `json:"messages,omitzero"`
+	Lines     Lines    `json:"lines,omitzero"`
 }
 
 // Began formats the start of an incident: its time, or the number of its first alert if it has no time.
@@ -88,6 +104,18 @@ func (in *Incident) Span() string {
 	return in.End.Sub(in.Start).Round(time.Second).String()
 }
 
+// Describe returns the reasons of an incident. For a burst it adds the usual count and the most frequent message.
+func (in *Incident) Describe() string {
+	if in.UsualRows == 0 {
+		return in.Why
+	}
+	text := in.Why + " (usual peak: " + numtext.Count(in.UsualRows) + " in 10m)"
+	if message := in.Messages[0].Text; message != "" {
+		text += ": " + message
+	}
+	return text
+}
+
 // Compare orders incidents by their Surprise, the most unusual first.
 func Compare(a, b Incident) int {
 	return cmp.Or(cmp.Compare(b.Surprise, a.Surprise), cmp.Compare(a.FirstAlert, b.FirstAlert))
@@ -96,9 +124,10 @@ func Compare(a, b Incident) int {
 // Entry is an Incident with the state by which later rows join it.
 type Entry struct {
 	Incident
-	KeyID   uint64 `json:"key_id,omitempty"` // 0 unless all rows have this key
-	CauseID uint64 `json:"cause_id"`
-	Cause   string `json:"cause,omitempty"`
+	KeyID   uint64  `json:"key_id,omitempty"` // 0 unless all rows have this key
+	CauseID uint64  `json:"cause_id"`
+	Cause   string  `json:"cause,omitempty"`
+	WhyTail float64 `json:"why_tail,omitempty"` // the tail of the alert that Why describes
 }
 
 // Log holds the newest incidents. Its JSON is stored in snapshots.
@@ -119,7 +148,9 @@ func (l *Log) Add(r *Row) (dropped *Incident) {
 		return nil
 	default:
 		e = Entry{Incident: Incident{Key: cmp.Or(r.Key, r.Cause), Start: r.Time, FirstAlert: r.Number, Tail: 1}, KeyID: r.KeyID, CauseID: r.CauseID, Cause: r.Cause}
-		l.Count++
+		if r.Incident.ID == "" || r.Opens || l.Count < Kept { // otherwise the Log has counted and dropped the incident before
+			l.Count++
+		}
 	}
 	e.add(r)
 	if len(l.Entries) >= Kept {
@@ -132,57 +163,40 @@ func (l *Log) Add(r *Row) (dropped *Incident) {
 
 // find returns the index of the incident that a row continues, or -1.
 func (l *Log) find(r *Row) int {
-	found := -1
-	for at := len(l.Entries) - 1; at >= 0; at-- {
-		e := &l.Entries[at]
-		sameKey, sameCause := r.KeyID != 0 && r.KeyID == e.KeyID, r.CauseID == e.CauseID
-		switch {
-		case (sameKey || sameCause) && e.isOpen(r, quietTime):
-			return at
-		case found < 0 && r.Vague && e.Burst && e.isOpen(r, vagueTime):
-			found = at
-		}
+	if r.Incident.ID == "" {
+		return l.findByCause(r)
 	}
-	return found
-}
-
-// isOpen reports whether a row is close enough to the incident's last row to continue it.
-func (e *Entry) isOpen(r *Row, within time.Duration) bool {
-	if r.Time.IsZero() || e.End.IsZero() {
-		return r.Number-e.LastRow <= quietRows
+	at := len(l.Entries) - 1
+	for at >= 0 && l.Entries[at].ID != r.Incident.ID {
+		at--
 	}
-	return r.Time.Sub(e.End).Abs() <= within
+	return at
 }
 
 func (e *Entry) add(r *Row) {
-	e.Rows++
 	e.LastRow = r.Number
 	if e.End.IsZero() || r.Time.After(e.End) {
 		e.End = r.Time
 	}
-	if r.BurstRows > 0 && !e.Burst { // the burst's first rows were not yet unusual
-		e.Burst, e.Rows = true, max(e.Rows, r.BurstRows)
-		if began := r.Time.Add(-r.BurstAge); began.Before(e.Start) {
-			e.Start = began
-		}
-	}
-	if r.BurstRows > 0 && r.Alert && !r.Vague {
-		e.CauseID, e.Cause = r.CauseID, r.Cause
-	}
-	if r.KeyID != e.KeyID && r.KeyID != 0 {
-		e.KeyID = 0
-	}
-	if e.KeyID == 0 {
-		e.Key = e.Cause
-	}
-	if !r.Alert {
+	now := &r.Incident
+	if now.ID == "" {
+		e.addByCause(r)
 		return
 	}
-	e.Alerts++
-	e.Surprise -= kernel.Log(max(r.Tail, 1e-300))
-	if r.Tail < e.Tail && (!r.Vague || e.Why == "") {
-		e.Tail, e.Why = r.Tail, r.Why
+	e.ID, e.Rows, e.UsualRows, e.Burst = now.ID, now.Rows, now.UsualRows, now.UsualRows > 0
+	if !now.Start.IsZero() {
+		e.Start = now.Start
 	}
+	if r.Alert {
+		e.Alerts++
+		if e.Why == "" || r.Tail < e.WhyTail {
+			e.Why, e.WhyTail = r.Why, r.Tail
+		}
+	}
+	e.Tail = min(e.Tail, r.Tail)
+	e.Surprise = -kernel.Log(max(e.Tail, 1e-300))
+	e.Messages.add(r.Message)
+	e.Lines.add(r.Line)
 }
 
 // Newest returns the incidents, the one with the newest row first. l may be nil.

@@ -101,6 +101,8 @@ const (
 	GraphOutputs   Capability = 6 // a graph may have several outputs and labels
 	TrainedGraphs  Capability = 6 // a job starts from a graph's trained embeddings, and a table may be frozen
 
+	UsualPeaks Capability = 6 // anomalies: one rule for bursts, a rule for metrics, and alerts only when an incident opens or doubles
+
 	BatchSums  Capability = 6 // workers also sum the metrics of regressions and of weighted rows, which changes their rounding
 	WideRounds Capability = 6 // rounds use all lanes before their batches exceed 512 rows, and many lanes have a larger default batch
 )

@@ -80,7 +80,7 @@ type Task struct {
 // Names of outputs.
 const (
 	TailOutput  = "tail"  // the share of recent rows that scored at least as high
-	AlertOutput = "alert" // whether the tail is within the job's budget of alerts
+	AlertOutput = "alert" // whether the tail is within the job's budget; but see HasIncidentIDs
 	WhyOutput   = "why"   // the largest contributions to the score, as a JSON list; with a Catalogue, a reason for each item
 
 	// CountedInput is an optional input with ValueCounts. It marks the rows that the model has learned already, which are then
@@ -116,6 +116,7 @@ var (
 			{Name: AlertOutput, Type: arrow.FixedWidthTypes.Boolean, Nullable: true},
 			{Name: WhyOutput, Type: arrow.BinaryTypes.String, Nullable: true},
 		},
+		furtherOutputs: incidentOutputs,
 		instead: map[Capability]string{
 			Label:     "measure it with tidemill evaluate MODEL ROWS --label COLUMN",
 			Backtests: "score its history with tidemill learn FILE --anomalies --output FILE",

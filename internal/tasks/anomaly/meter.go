@@ -26,6 +26,7 @@ type meter struct {
 	evaluator *evaluator.Evaluator
 	budgets   []evaluator.AlertsAtBudget
 	hits      []int64                       // number of alerts that are anomalies, for each budget
+	found     []int64                       // number of anomalies whose tail is within each budget
 	reasons   map[detector.AlertCause]int64 // of the alerts at the job's own budget
 }
 
@@ -50,6 +51,7 @@ func (Task) NewMeter(e *evaluator.Evaluator) (evaluator.Meter, error) {
 	for _, b := range slices.Compact(budgets) {
 		m.budgets, m.hits = append(m.budgets, evaluator.AlertsAtBudget{Budget: b}), append(m.hits, 0)
 	}
+	m.found = make([]int64, len(m.budgets))
 	return m, nil
 }
 
@@ -81,24 +83,33 @@ func (m *meter) Predict(ctx context.Context, batch arrow.RecordBatch, labels, _ 
 	e := m.evaluator
 	marked := predict.WithAlreadyLearnedColumn(batch, e.LearnedRows(batch))
 	defer marked.Release()
-	scores, named, err := e.Named(ctx, marked, []string{task.TailOutput, task.WhyOutput})
+	scores, named, err := e.Named(ctx, marked, []string{task.TailOutput, task.WhyOutput, task.AlertOutput})
 	if err != nil {
 		return nil, err
 	}
 	tails, hasTails := named[0].(*array.Float64)
 	whys, hasWhys := named[1].(*array.String)
+	alerts, hasAlerts := named[2].(*array.Boolean)
 	if !hasTails || !hasWhys {
 		return nil, tidemill.Invalid("model %s computes columns named tail or why, which hide its outputs", "give these columns other names", e.Version.Model)
 	}
 	for i, y := range labels {
+		unusual := detector.IsWithinBudget(e.Spec, tails.Value(i))
+		// Such a row continues an incident at the job's own budget. It is taken to do so at the other budgets too.
+		continues := unusual && task.HasIncidentIDs(e.Spec) && hasAlerts && !alerts.Value(i)
 		for k := range m.budgets {
-			if b := &m.budgets[k]; tails.Value(i) <= b.Budget.Share() {
+			b := &m.budgets[k]
+			if tails.Value(i) > b.Budget.Share() {
+				continue
+			}
+			m.found[k] += int64(y)
+			if !continues {
 				b.Alerts++
 				m.hits[k] += int64(y)
 			}
 		}
 		var reasons []detector.AlertReason
-		if detector.IsAlert(e.Spec, tails.Value(i)) && json.Unmarshal([]byte(whys.Value(i)), &reasons) == nil && len(reasons) > 0 {
+		if unusual && !continues && json.Unmarshal([]byte(whys.Value(i)), &reasons) == nil && len(reasons) > 0 {
 			m.reasons[reasons[0].AlertCause]++
 		}
 	}
@@ -122,7 +133,7 @@ func (m *meter) Finish(out *evaluator.Evaluation) {
 			b.Precision = new(float64(m.hits[k]) / float64(b.Alerts))
 		}
 		if *out.Positives > 0 {
-			b.Recall = new(float64(m.hits[k]) / float64(*out.Positives))
+			b.Recall = new(float64(m.found[k]) / float64(*out.Positives))
 		}
 	}
 }

@@ -42,7 +42,7 @@ from .recommended import Recommendations
 
 LOAD_TIMEOUT = 60.0  # seconds that serving may take to load the version
 TASKS = ("", "binary", "regression", "multiclass")
-SCORES = ["prediction", "tail", "alert", "why"]  # the last columns of the output of learn --anomalies
+SCORES = ["prediction", "tail", "alert", "why"]  # the columns that learn --anomalies adds, before the id of the incident
 
 
 class _Cluster(Node, Protocol):
@@ -146,7 +146,8 @@ class Learned:
     """For a model of anomalies: `prediction`, `tail`, `alert` and `why` of each of the table's rows, in its order. No row
     has its own count in its score, which it would have if it were passed to `predict`."""
     incidents: tuple[dict[str, Any], ...] = field(default=(), kw_only=True, repr=False)
-    """For a model of anomalies: the ten most unusual incidents, each with `key`, `start`, `end`, `rows`, `alerts` and `why`.
+    """For a model of anomalies: the ten most unusual incidents, each with `id`, `key`, `start`, `end`, `rows`, `alerts`, `why`,
+    `messages` and `lines`, and for a burst `usual_rows`.
     The first three are absent if the rows have no key in common, or no time."""
 
     @property
@@ -435,7 +436,9 @@ def run(
         o = follow([*command, "--output", path] if scored else command, progress)
         if scored:
             with pa.OSFile(path) as f:
-                scores = pa.table(pa.ipc.open_file(f).read_all().columns[-len(SCORES) :], names=SCORES)
+                written = pa.ipc.open_file(f).read_all()
+            end = written.num_columns - written.column_names[-1].startswith("incident")
+            scores = pa.table(written.columns[end - len(SCORES) : end], names=SCORES)
     classes = list(o.get("classes") or [])
     with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # if the cast fails, the classes stay text
         classes = pa.array(classes, pa.string()).cast(kind).to_pylist()

@@ -1,5 +1,5 @@
 "use strict";
-// The page of one model. Its name, the time range, the search for a series and the filter of incidents are in the URL.
+// The page of one model. Its name, the time range, the search for a series, the filter of incidents and the open incident are in the URL.
 
 // typingPause is the time, in milliseconds, from the last keystroke to the search for a series.
 const typingPause = 150;
@@ -29,7 +29,10 @@ function createModelPage(name, overviewURL, render) {
     }, typingPause);
   });
   const incidents = page.querySelector(".incidents");
-  incidents.querySelector("button").addEventListener("click", () => {
+  const dialog = incidents.querySelector("dialog");
+  dialog.querySelector(".close").addEventListener("click", () => dialog.close());
+  dialog.addEventListener("close", () => setQuery({ incident: "" }));
+  incidents.querySelector(".all").addEventListener("click", () => {
     incidents.showsAll = true;
     showIncidents(incidents);
   });

@@ -115,6 +115,7 @@ const maxReasons = 3
 // AlertExplainer gives the reasons for the batch that a Stepper has last scored.
 type AlertExplainer struct {
 	step    *Stepper
+	batch   arrow.RecordBatch
 	columns []arrow.Array // the values of each term, and then of each column of the key; nil for a cross
 	order   []int
 }
@@ -122,7 +123,7 @@ type AlertExplainer struct {
 // Explain returns the AlertExplainer of the last batch. rows are the rows of that batch, and plan is the job's plan. The caller
 // releases the result.
 func (s *Stepper) Explain(plan *feature.Plan, rows arrow.RecordBatch) (*AlertExplainer, error) {
-	e, computed := &AlertExplainer{step: s}, plan.Computed()
+	e, computed := &AlertExplainer{step: s, batch: rows}, plan.Computed()
 	for _, f := range slices.Concat(termFeatures(s.m.spec), feature.WithSeriesFeatures(s.m.spec)[len(s.m.inputs):]) {
 		var column arrow.Array
 		at := rows.Schema().FieldIndices(f.Column)

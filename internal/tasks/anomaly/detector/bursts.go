@@ -1,74 +1,45 @@
 package detector
 
 import (
-	"math"
 	"slices"
-	"time"
+
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file finds bursts. A source is in a burst if it has many more recent rows than its past and the pace of the other rows
-// explain. docs/design/anomalies.md has the measurements behind the constants.
+// This file applies the rule of activity.go to the sources of a row. In a job with a key, only the key can be in a burst. In
+// other jobs, each value of a category can, and so can the whole stream.
+
+// docs/design/anomalies.md has the measurements behind these constants.
+const (
+	// A burst's surprise rises by burstSlope for each unit of its level beyond the usual peak and ordinaryExcess.
+	burstSlope, ordinaryExcess = 10, 0.75
+	// Its term in the score is at first only a share of the surprise, so that a small burst does not outrank unusual values.
+	smallBurstWeight, smallBurstSurprise = 0.2, 5
+	// The constants of ownPeakTerm. It has half its weight after knownStretches.
+	ownPeakSlope, ownPeakExcess, knownStretches = 6, 0.4, 4
+)
 
 const (
-	// The excess that 1 in ordinaryRuns runs reach is ordinary, and so is leastBurst. spareRuns more may exceed it, so that
-	// the first attacks in a short log do not make attacks ordinary.
-	ordinaryRuns, spareRuns, leastBurst = 100, 3, math.Ln2
-	// The term rises by gentleSlope at first, and by steepSlope from about steepFrom beyond the ordinary excess.
-	gentleSlope, steepSlope, steepFrom = 2, 14, 0.7
-	// Other runs that came within nearExcess divide the term by up to 1 + commonDiscount. The effect is half as large with
-	// spareRuns of them, and one more for every commonRuns runs.
-	nearExcess, commonDiscount, commonRuns = 0.5, 1.5, 5000
-
-	// After loudRows rows, the term of a burst falls to quietTerm. The rows then belong to the incident, but few are alerts.
-	loudRows, quietTerm = 256, 2.5
-
-	// Every source may have typicalShare of the recent rows of a typical source of its kind.
-	typicalShare = 0.5
-	// Once other sources of its kind have had bursts, a new source may have up to newSourceRows more recent rows than one with
-	// a long past. Half of them remain after knownRows rows.
-	newSourceRows, knownRows = 2, 10
-	// Shares change with the time of day. On a job's first day a source may have youngFactor times its share, and all rows may
-	// be youngFactor times as many as on the busiest day so far for a week.
-	youngFactor = 4
+	// timeBits is the number of bits of a time in the second of its two values in a table row. maxRateTime bounds the times
+	// that they can hold.
+	timeBits    = 24
+	maxRateTime = 1 << (2*timeBits - 1)
 )
+
+// anyRow is the index of the source that all rows have. Unlike the total, it omits the rows of other sources' bursts.
+const anyRow = 0
+
+// keySource is the index of the key among the sources of a job that has one.
+const keySource = 1
 
 // burstState is what a job knows about bursts besides its table.
 type burstState struct {
-	times   [2]int64 // event times of the last two rows that had one
-	rows    float64  // number of rows with a time
+	times [2]int64 // event times of the last two rows that had one
+	rows  float64  // number of rows with a time
+	// Each kind of source, such as the values of one category, has an element in peers, or before edition.UsualPeaks in sources.
+	peers   []firstStretches
 	sources []sourceState
-}
-
-// sourceState describes one kind of source, such as the values of one category.
-type sourceState struct {
-	paces [len(paces)]paceState
-	// variety counts the rows whose source was new. A burst is named after the source with the greatest variety.
-	variety float64
-}
-
-// paceState describes one kind of source at one pace.
-type paceState struct {
-	runs  [excessBins]float64 // number of runs that have reached each bin of excess
-	level float64             // the ordinary excess
-	// rows counts the rows outside bursts, and periods sums the inverses of their sources' recent rows. The quotient is
-	// the count of recent rows that a source typically has.
-	rows, periods float64
-}
-
-// term returns the term of a run with the given excess.
-func (p *paceState) term(excess float64) float64 {
-	beyond := excess - max(p.level, leastBurst)
-	if beyond <= 0 {
-		return 0
-	}
-	others := max(p.runs[binOfExcess(excess-nearExcess)]-1, 0)
-	return max(gentleSlope*beyond, steepSlope*(beyond-steepFrom)) / (1 + commonDiscount*others/(others+spareRuns+p.runs[0]/commonRuns))
-}
-
-// allowedForNewSource returns the count of recent rows that a source may have because its past of so many rows says little.
-func (p *paceState) allowedForNewSource(earlier float64) float64 {
-	others := max(p.runs[binOfExcess(leastBurst+nearExcess)]-1, 0)
-	return 1 + newSourceRows*others/(others+1)/(1+earlier/knownRows)
 }
 
 // clock returns the median of t and the two times before it, which one wrong clock does not move.
@@ -79,148 +50,191 @@ func (b *burstState) clock(t int64) int64 {
 	return max(min(t, b.times[0]), min(max(t, b.times[0]), b.times[1]))
 }
 
-// namesBetter reports whether source c has a greater variety than source other.
-func (b *burstState) namesBetter(c, other int) bool {
-	return c != anyRow && (other == anyRow || b.sources[c].variety > b.sources[other].variety)
+func (b *burstState) addTime(t int64) {
+	b.times[0], b.times[1] = t, b.times[0]
+	b.rows++
 }
 
-// endBlock fades the counts of runs, and updates the levels.
-func (b *burstState) endBlock() {
-	const fade = 1 - 1.0/(1<<14) // the counts halve in about 700,000 rows
-	for c := range b.sources {
-		for k := range paces {
-			p := &b.sources[c].paces[k]
-			scaleCounts(p.runs[:], fade)
-			p.rows *= fade
-			p.periods *= fade
-			p.level = 0
-			for _, runs := range p.runs[1:] {
-				if runs > p.runs[0]/ordinaryRuns+spareRuns {
-					p.level += excessWidth
-				}
-			}
-		}
-	}
+// isFiner reports whether kind c has had more sources than the other kind. A burst is named after its finest source.
+func (b *burstState) isFiner(c, other int) bool {
+	return c != anyRow && (other == anyRow || b.peers[c].count > b.peers[other].count)
 }
 
 func (b *burstState) clone() burstState {
 	c := *b
-	c.sources = slices.Clone(b.sources)
+	c.peers, c.sources = slices.Clone(b.peers), slices.Clone(b.sources)
 	return c
 }
 
-// burst describes the burst that a row is in. It is zero for other rows.
-type burst struct {
-	term   float64
-	source int // index of the source after which the burst is named
-	rows   int64
-	age    time.Duration
-	vague  bool    // the row lacks a source with a greater variety
-	recent float64 // count of the source's recent rows
+// rowSource is one source of the current row, with that row counted. The table changes only in storeSources, so a request
+// leaves no trace.
+type rowSource struct {
+	activity
+	id        uint64
+	tableRow  []float32 // nil if the row has no such source, or the table has no space for it
+	level     float64
+	usualRows float64 // the count of recent rows at the usual peak
+	surprise  float64 // −ln of the tail of the source's burst; 0 outside a burst
 }
 
-// burstFinder finds the burst of one row at a time.
-type burstFinder struct {
-	time    int64 // event time of the current row
-	total   source
-	sources []source // anyRow, and then the key and the categories
+// rowSources holds the sources of the current row.
+type rowSources struct {
+	total  rowSource
+	byKind []rowSource // in the order of Model.sourceTerms
+	// bursting is the index of the finest source that is in a burst, or -1.
+	bursting int
+	time     int64 // the row's event time; if timed is false, a substitute by which incidents end
+	timed    bool
 }
 
-// anyRow is the index of the source that all rows have. Unlike the total, it omits the rows of other sources' bursts.
-const anyRow = 0
-
-// find compares the loaded sources with their expected counts. span is the event time that the job has seen.
-func (f *burstFinder) find(state *burstState, span int64) (b burst) {
-	days := float64(span) / dayMillis
-	for c := range f.sources {
-		s := &f.sources[c]
-		if s.row == nil {
-			continue
-		}
-		if s.newDay {
-			s.endDay(c == anyRow && days < 7)
-		}
-		for k := range paces {
-			kind := &state.sources[c].paces[k]
-			if c == anyRow {
-				s.compare(k, expectedOfAllRows(s.paces[k].usual, days), 0, kind)
-			} else {
-				s.compare(k, f.expected(s, k, kind, days), kind.allowedForNewSource(s.earlierRows(k)), kind)
-			}
-		}
-		if s.term > 0 && (b.term == 0 || state.namesBetter(c, b.source)) {
-			b.source = c
-		}
-		b.term = max(b.term, s.term)
+// currentBursts returns the state that goes with the rows of rates that the Stepper reads.
+func (s *Stepper) currentBursts() *burstState {
+	if s.followed != nil {
+		return &s.followed.state
 	}
-	if b.term == 0 {
-		return burst{}
-	}
-
-	named := &f.sources[b.source]
-	p := &named.paces[named.largest]
-	b.rows, b.age, b.recent = int64(p.runRows), time.Duration(math.Round(min(p.runSeconds, 1e9)*1000))*time.Millisecond, p.sustained
-	b.term = min(b.term, max(b.term*loudRows*loudRows/(p.runRows*p.runRows), quietTerm))
-	for c := range f.sources {
-		b.vague = b.vague || f.sources[c].row == nil && state.namesBetter(c, b.source)
-	}
-	return b
+	return &s.state.bursts
 }
 
-// expectedOfAllRows returns the count of recent rows that the source anyRow may have, after so many days.
-func expectedOfAllRows(usual, days float64) float64 {
+// loadSources reads the sources of example i, and finds its burst.
+func (s *Stepper) loadSources(i int, look []engine.Lookup) {
+	r, state := &s.sources, s.currentBursts()
+	r.bursting = -1
+	r.time, r.timed = s.eventTime(i)
 	switch {
-	case days < 1 || usual == 0:
-		return math.Inf(1)
-	case days < 7:
-		return youngFactor * usual
+	case r.timed:
+	case state.rows > 0:
+		r.time = state.times[0]
+	default:
+		const millisPerRow = quietMillis / maxQuietRows
+		r.time = s.state.seen % (maxRateTime / millisPerRow) * millisPerRow
 	}
-	return usual
+	rows, ids := s.pulledRowIndexes(i, s.m.rateTable, look), s.exampleIDs(i, s.m.rateTable)
+	s.loadSource(&r.total, ids[0], rows[0], state.clock(r.time))
+	for c := range r.byKind {
+		source, id := &r.byKind[c], ids[1+c]
+		holdsRowsWithoutKey := c == anyRow && s.m.hasKey()
+		if holdsRowsWithoutKey && s.hasKey(i) {
+			id = noSource
+		}
+		s.loadSource(source, id, rows[1+c], r.time)
+		if source.tableRow != nil && r.timed && !holdsRowsWithoutKey {
+			source.compareWithUsualPeak(&state.peers[c], &r.total.activity)
+		}
+		source.endQuietIncident(r.time, s.m.spec.Anomalies.Alerts)
+		if source.surprise > 0 && (r.bursting < 0 || state.isFiner(c, r.bursting)) {
+			r.bursting = c
+		}
+	}
 }
 
-// expected returns the count of recent rows that a source may have at one pace, after so many days. A count that the source's share
-// explains becomes its usual peak at once.
-func (f *burstFinder) expected(s *source, k int, kind *paceState, days float64) float64 {
-	p := &s.paces[k]
-	youth := min(max(3-days, 0)/2, 1) // falls from 1 to 0 on the second and third day
-	byShare := s.expectedByShare(k, &f.total) * (1 + float64((youngFactor-1)*youth))
-	if p.sustained <= byShare {
-		p.usual = max(p.usual, p.sustained)
+// loadSource reads one of the pulled rows of rates, and counts the current row at time t.
+func (s *Stepper) loadSource(into *rowSource, id uint64, at int32, t int64) {
+	*into = rowSource{id: id}
+	if id == noSource {
+		return
 	}
-	return max(p.usual, byShare, typicalShare*kind.rows/max(kind.periods, 1))
+	row := s.tableRow(s.m.rateTable, at)
+	count := s.countOfRow(row)
+	if count < 0 {
+		s.row.uncounted = true
+		return
+	}
+	into.tableRow = row
+	into.load(row, count, s.state.tick)
+	if s.sources.timed {
+		into.count(t)
+	} else {
+		into.rows++
+	}
 }
 
-// learn counts the row in its sources. A row of a burst is not counted in the sources with less variety than the burst's own,
-// so an attack from one address makes no burst of all failed logins.
-func (f *burstFinder) learn(state *burstState, b *burst, tick int64) {
-	if f.total.row != nil {
-		f.total.store(state.clock(f.time), tick)
+func (s *rowSource) compareWithUsualPeak(peers *firstStretches, all *activity) {
+	usual := s.usualLevel(peers, all)
+	s.level, s.usualRows = levelOfCount(s.recentRows), countOfLevel(usual)
+	s.surprise = float64(burstSlope * max(s.level-usual-ordinaryExcess, 0))
+	s.extendRun(s.usualRows)
+}
+
+// storeSources counts the current row in its sources. A row of a burst is not counted in coarser sources, so an attack from one
+// address makes no burst of all failed logins.
+func (s *Stepper) storeSources() {
+	r, state := &s.sources, s.currentBursts()
+	if r.total.tableRow != nil {
+		r.total.store(r.total.tableRow, s.state.tick)
 	}
-	for c := range f.sources {
-		s := &f.sources[c]
-		if s.row == nil || b.term > 0 && state.namesBetter(b.source, c) {
+	for c := range r.byKind {
+		source := &r.byKind[c]
+		if source.tableRow == nil || (r.bursting >= 0 && state.isFiner(r.bursting, c)) {
 			continue
 		}
-		s.store(f.time, tick)
-		for k, p := range s.paces {
-			kind := &state.sources[c].paces[k]
-			for bin := p.runBins; bin <= binOfExcess(p.excess); bin++ {
-				kind.runs[bin]++
-			}
-			if b.term == 0 {
-				kind.rows++
-				kind.periods += 1 / p.sustained
-			}
+		if source.level > 0 {
+			source.raisePeak(source.level, &state.peers[c])
 		}
+		source.store(source.tableRow, s.state.tick)
 	}
-	for c := range f.sources {
-		if f.sources[c].row != nil && f.sources[c].rows == 1 {
-			state.sources[c].variety++
+	if r.timed {
+		state.addTime(r.time)
+	}
+}
+
+// ownPeakTerm returns the term for a key that has more recent rows than its own past, even if they are too few for a burst.
+func (s *rowSource) ownPeakTerm() float64 {
+	known := s.stretches / (s.stretches + knownStretches)
+	return ownPeakSlope * known * (s.level - s.meanPeak - ownPeakExcess)
+}
+
+// addBurstTerm adds the term for recent rows to the score of example i. The tail becomes that of its burst, if that is smaller.
+func (s *Stepper) addBurstTerm(i int) {
+	c, term := s.sources.bursting, 0.0
+	if c >= 0 {
+		surprise := s.sources.byKind[c].surprise
+		s.tails[i] = min(s.tails[i], kernel.Exp(-surprise))
+		term = max(smallBurstWeight*surprise, surprise-smallBurstSurprise)
+	}
+	if s.m.hasKey() {
+		c, term = keySource, max(term, s.sources.byKind[keySource].ownPeakTerm())
+	}
+	s.addSourceTerm(i, c, term)
+}
+
+// addSourceTerm adds a term for source c to the score of example i.
+func (s *Stepper) addSourceTerm(i, c int, term float64) {
+	if term <= 0 {
+		return
+	}
+	terms := s.FeatureContributions(i)
+	score, _ := sumOfTerms(terms)
+	term += float64(min(term, 1) * max(-score, 0)) // the values of a burst soon look common, which must not hide it
+	t := &terms[s.m.sourceTerms[c]]
+	if term > t.Score {
+		t.Kind = Burst
+	}
+	t.Score += term
+}
+
+// assignIncident returns the part of example i in an incident. largest is the index of its largest term.
+func (s *Stepper) assignIncident(i, largest int) incidentMember {
+	r := &s.sources
+	c := r.bursting
+	unusual := IsWithinBudget(s.m.spec, s.tails[i])
+	if !unusual && (c < 0 || r.byKind[c].incident.id == 0) {
+		return incidentMember{}
+	}
+	if c < 0 {
+		if s.hasKey(i) {
+			largest = s.m.keyTerm()
 		}
+		c = slices.Index(s.m.sourceTerms, largest)
 	}
-	state.times[0], state.times[1] = f.time, state.times[0]
-	state.rows++
-	if int64(state.rows)%blockRows == 0 {
-		state.endBlock()
+	if c < 0 || r.byKind[c].id == noSource {
+		c = anyRow
 	}
+	member := r.byKind[c].joinIncident(r.time, unusual)
+	member.source = c
+	// A request cannot know whether the alerts of its incident were seen, and rows without a time may be unrelated.
+	isRequest := !s.changed && s.followed == nil
+	if isRequest || !r.timed {
+		member.alert = unusual
+	}
+	return member
 }

@@ -6,6 +6,9 @@
 // all rows (score.go). With edition.Incidents, a number is also compared with its key's range (ranges.go), and a row in a burst
 // gets a further term (bursts.go). A histogram of recent scores turns a score into its tail, the share of rows that score as high.
 //
+// With edition.UsualPeaks, one rule finds bursts (activity.go), metrics have a rule of their own (metrics.go), and a row is an alert
+// if it opens or doubles an incident (open_incident.go). The files edition5_*.go have the earlier rules.
+//
 // The counts of values are rows of tables with the rule engine.DecayingCountRule. All other state is one engine.Learned. With
 // edition.Incidents, each row is scored and then counted (sequence.go). Before, a whole batch is scored first (stepper.go).
 package detector

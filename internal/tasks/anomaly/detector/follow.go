@@ -12,6 +12,7 @@ const followedSources = 1 << 16
 // followedRates holds the rows of the table rates that differ from the version's, because they count the rows scored so far.
 type followedRates struct {
 	state        burstState
+	rowLen       int
 	newer, older map[uint64][]float32
 	rows         []float32 // the rates of the current batch
 }
@@ -22,19 +23,19 @@ func (s *Stepper) Follow(earlier engine.Stepper) {
 		return
 	}
 	e, _ := earlier.(*Stepper)
-	if e != nil && e.followed != nil && len(e.finder.sources) == len(s.finder.sources) {
+	if e != nil && e.followed != nil && e.m.usualPeaks == s.m.usualPeaks && len(e.m.sourceTerms) == len(s.m.sourceTerms) {
 		s.followed = e.followed
 		return
 	}
-	s.followed = &followedRates{state: s.state.bursts.clone(), newer: map[uint64][]float32{}}
+	s.followed = &followedRates{state: s.state.bursts.clone(), rowLen: s.m.tableRowLen(s.m.rateTable), newer: map[uint64][]float32{}}
 }
 
 // read returns a copy of the version's rows for the given ids, in which the followed rows replace theirs.
 func (f *followedRates) read(ids []uint64, version []float32) []float32 {
 	f.rows = append(f.rows[:0], version...)
 	for k, id := range ids {
-		copy(f.rows[k*rateRowLen:], f.older[id])
-		copy(f.rows[k*rateRowLen:], f.newer[id])
+		copy(f.rows[k*f.rowLen:], f.older[id])
+		copy(f.rows[k*f.rowLen:], f.newer[id])
 	}
 	return f.rows
 }
@@ -45,6 +46,6 @@ func (f *followedRates) write(ids []uint64) {
 		f.newer, f.older = map[uint64][]float32{}, f.newer
 	}
 	for k, id := range ids {
-		f.newer[id] = append(f.newer[id][:0], f.rows[k*rateRowLen:][:rateRowLen]...)
+		f.newer[id] = append(f.newer[id][:0], f.rows[k*f.rowLen:][:f.rowLen]...)
 	}
 }

@@ -2,14 +2,22 @@ package detector
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/model/incident"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
+
+// This file describes the rows of incidents for package incident.
+
+// linesPerAlert is the number of rows, from each alert on, that an incident gets as lines.
+const linesPerAlert = 4
 
 // IncidentRows implements progress.IncidentStepper.
 func (s *Stepper) IncidentRows(plan *feature.Plan, rows arrow.RecordBatch) ([]incident.Row, error) {
@@ -21,51 +29,128 @@ func (s *Stepper) IncidentRows(plan *feature.Plan, rows arrow.RecordBatch) ([]in
 	return e.IncidentRows(), nil
 }
 
-// IncidentRows describes the alerts of the batch, and its other rows that are in a burst. Their numbers count from the batch's
-// first row.
+// IncidentRows describes the rows of the batch that are in an incident. Their numbers count from the batch's first row.
 func (e *AlertExplainer) IncidentRows() (all []incident.Row) {
 	s := e.step
-	var why []byte
-	for i, found := range s.result.Findings {
-		if !found.InIncident {
+	if !s.m.usualPeaks {
+		return e.rowsToGroup()
+	}
+	for i := range s.members {
+		member := &s.members[i]
+		if member.id == 0 {
 			continue
 		}
-		b := &s.bursts[i]
-		r := incident.Row{Number: int64(i) + 1, KeyID: s.keyID(i), BurstRows: b.rows, BurstAge: b.age, Vague: b.vague, Alert: s.IsAlert(i)}
-		if t, timed := s.eventTime(i); timed && time.UnixMilli(t).UTC().Year() >= 0 {
-			r.Time = time.UnixMilli(t).UTC()
+		r := incident.Row{
+			Number: int64(i) + 1, Time: s.rowTime(i), Alert: member.alert, Tail: s.tails[i],
+			Incident: s.Incident(i), Opens: member.opens, Message: e.message(i),
 		}
-		var cause int
-		r.CauseID, cause = s.causeOfIncident(i)
-		if r.Alert {
-			why = e.AppendReasonsJSON(why[:0], i)
-			r.Tail, r.Cause = s.tails[i], e.describeValue(cause, i)
-			if r.KeyID != 0 {
-				r.Key = e.Key(i)
-			}
-			r.Why = DescribeReasons(why, r.Key)
+		if member.alert {
+			r.Key = e.describeValue(s.m.sourceTerms[member.source], i)
+			r.Why = DescribeReasons(e.AppendReasonsJSON(nil, i), r.Key)
+		}
+		if member.alert || member.rows-member.rowsAtAlert < linesPerAlert {
+			r.Line = e.line(i)
 		}
 		all = append(all, r)
 	}
 	return all
 }
 
-// causeOfIncident returns the id that groups example i with others, and the index of the term whose value names that group.
-// The index is -1 if no value does.
-func (s *Stepper) causeOfIncident(i int) (id uint64, term int) {
-	m := s.m
-	if b := &s.bursts[i]; b.term > 0 {
-		return s.exampleIDs(i, m.rateTable)[1+b.source], m.sourceTerms[b.source]
+// Incident returns the incident of example i of the last batch, as of that example. It is zero if there is none.
+func (s *Stepper) Incident(i int) incident.Status {
+	member := &s.members[i]
+	if member.id == 0 {
+		return incident.Status{}
 	}
-	if key := s.keyID(i); key != 0 {
-		return key, m.keyTerm()
+	status := incident.Status{ID: formatIncidentID(member.id), Rows: member.rows, UsualRows: int64(member.usualRows)}
+	if _, timed := s.eventTime(i); timed {
+		status.Start = timeOfMillis(member.start)
 	}
-	reason := s.result.Findings[i].Reason
-	term = reason / kindCount(m.spec)
-	if c := slices.Index(m.sourceTerms, term); c >= 0 && s.exampleIDs(i, m.rateTable)[1+c] != noSource {
-		return s.exampleIDs(i, m.rateTable)[1+c], term
+	return status
+}
+
+// rowTime returns the event time of example i, or the zero time.
+func (s *Stepper) rowTime(i int) time.Time {
+	if ms, timed := s.eventTime(i); timed {
+		return timeOfMillis(ms)
 	}
-	return tidemill.Mix(uint64(term) + 1), -1
+	return time.Time{}
+}
+
+// timeOfMillis converts Unix milliseconds. It returns the zero time for a year that JSON cannot hold.
+func timeOfMillis(ms int64) time.Time {
+	if t := time.UnixMilli(ms).UTC(); t.Year() >= 0 {
+		return t
+	}
+	return time.Time{}
+}
+
+// chooseIncidentColumns sets messageInputs and lineColumns. A line has only columns that the model reads, so an ignored column
+// is not stored.
+func (m *Model) chooseIncidentColumns() {
+	var templates []int
+	for j, in := range m.inputs {
+		if in.Column == "" || in.Column == m.spec.Time.Column {
+			continue
+		}
+		columns := []string{in.Column}
+		at := slices.IndexFunc(m.spec.Columns, func(c tidemill.MemorySpec) bool { return c.Name == in.Column && c.Expr != "" })
+		if at >= 0 {
+			columns = expr.ReferencedColumns(m.spec.Columns[at].Expr)
+		}
+		columns = slices.DeleteFunc(columns, func(name string) bool { return slices.Contains(m.lineColumns, name) })
+		if at >= 0 && strings.HasPrefix(strings.ToUpper(m.spec.Columns[at].Expr), "LOG_TEMPLATE(") {
+			templates = append(templates, j)
+			m.lineColumns = append(columns, m.lineColumns...) // the end of a long line is cut off
+			continue
+		}
+		m.lineColumns = append(m.lineColumns, columns...)
+		if in.isCategory() {
+			m.messageInputs = append(m.messageInputs, j)
+		}
+	}
+	if templates != nil {
+		m.messageInputs = templates
+	}
+}
+
+// message returns the template of the message of row i, or its categories if the job has no template.
+func (e *AlertExplainer) message(i int) string {
+	m := e.step.m
+	var text []byte
+	for _, j := range m.messageInputs {
+		column := e.columns[j]
+		if len(m.messageInputs) == 1 && column != nil && column.IsValid(i) {
+			return incident.CleanText(column.ValueStr(i))
+		}
+		text = appendPair(text, m.inputs[j].Column, column, i)
+	}
+	return incident.CleanText(string(text))
+}
+
+// line returns the time and the values of row i.
+func (e *AlertExplainer) line(i int) string {
+	var text []byte
+	if t := e.step.rowTime(i); !t.IsZero() {
+		text = t.AppendFormat(text, time.RFC3339Nano)
+	}
+	for _, name := range e.step.m.lineColumns {
+		for _, at := range e.batch.Schema().FieldIndices(name) {
+			text = appendPair(text, name, e.batch.Column(at), i)
+		}
+	}
+	return incident.CleanText(string(text))
+}
+
+// appendPair appends name=value for row i of a column, unless the column is nil or the value is missing.
+func appendPair(dst []byte, name string, column arrow.Array, i int) []byte {
+	if column == nil || column.IsNull(i) {
+		return dst
+	}
+	if len(dst) > 0 {
+		dst = append(dst, ' ')
+	}
+	return rows.AppendJSONValue(append(append(dst, name...), '='), column, i)
 }
 
 // describeValue describes the value of a term in row i, such as: address "192.0.2.7".

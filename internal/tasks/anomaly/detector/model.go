@@ -44,6 +44,8 @@ type featureInput struct {
 	null     uint64 // the id of a missing value of a field
 }
 
+func (in *featureInput) isCategory() bool { return in.field >= 0 && in.Part == "" }
+
 // featureGrid is a category, or a number on one grid.
 type featureGrid struct {
 	input        int
@@ -72,13 +74,19 @@ type Model struct {
 	// sequential is true with edition.Incidents. The other fields are set only then.
 	sequential            bool
 	rangeTable, rateTable int
-	// sourceTerms holds the term of each source of bursts. It is empty in a job without an event time.
+	// sourceTerms holds the term of each source of bursts. Before edition.UsualPeaks, it is empty without an event time.
 	sourceTerms []int
+
+	// usualPeaks is true with edition.UsualPeaks. The other fields are set only then.
+	usualPeaks    bool
+	hasMetrics    bool     // see metrics.go
+	messageInputs []int    // the features whose values are a row's message in an incident
+	lineColumns   []string // the columns of a row's line in an incident
 }
 
 // Compile lays out the counts of a job. Each of its numbers must have steps.
 func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, error) {
-	m := &Model{spec: s, profile: profile, numbers: shape.Width, sequential: edition.Incidents.In(s.Rules)}
+	m := &Model{spec: s, profile: profile, numbers: shape.Width, sequential: edition.Incidents.In(s.Rules), usualPeaks: edition.UsualPeaks.In(s.Rules)}
 	for _, f := range s.Features {
 		feature.SetDefaults(&f)
 		in := featureInput{FeatureSpec: f, number: slices.Index(shape.DenseNames, f.Name), field: slices.Index(shape.FieldNames, f.Name)}
@@ -104,6 +112,10 @@ func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, erro
 	if m.sequential {
 		m.addRangesAndRates()
 	}
+	if m.usualPeaks {
+		m.hasMetrics = s.Time.Column != "" && m.numbers > 0 && len(m.sourceTerms) == 1
+		m.chooseIncidentColumns()
+	}
 	return m, nil
 }
 
@@ -124,27 +136,31 @@ func (m *Model) addRangesAndRates() {
 	}
 	m.rangeTable = m.addTable("ranges", samples, m.numbers*sampleLen)
 
-	rates := 0
-	if m.spec.Time.Column != "" {
+	rates, rowLen := 0, rateRowLen
+	if m.usualPeaks {
+		rowLen = activityLen
+	}
+	if m.spec.Time.Column != "" || m.usualPeaks {
+		onlyKey := m.usualPeaks && m.hasKey()
 		m.sourceTerms = []int{m.rateTerm()}
 		if m.hasKey() {
 			m.sourceTerms = append(m.sourceTerms, m.keyTerm())
 		}
 		for j, in := range m.inputs {
-			if in.field >= 0 && in.Part == "" {
+			if in.isCategory() && !onlyKey {
 				m.sourceTerms = append(m.sourceTerms, j)
 			}
 		}
 		rates = 1 + len(m.sourceTerms)
 	}
-	m.rateTable = m.addTable("rates", rates, rateRowLen-engine.FadingHead-1)
+	m.rateTable = m.addTable("rates", rates, rowLen-engine.FadingHead-1)
 }
 
 // rateTerm and keyTerm return the indexes of the terms for a burst of all rows, and of a key. They follow the features' terms.
 func (m *Model) rateTerm() int { return len(m.inputs) }
 func (m *Model) keyTerm() int  { return len(m.inputs) + 1 }
 
-func (m *Model) findsBursts() bool { return len(m.sourceTerms) > 0 }
+func (m *Model) findsBursts() bool { return m.sequential && m.spec.Time.Column != "" }
 
 // addFeature appends a feature and its parts.
 func (m *Model) addFeature(in featureInput) {

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -38,8 +39,28 @@ func (s *Stepper) Output(name string, plan *feature.Plan, rows arrow.RecordBatch
 			text = e.AppendReasonsJSON(text[:0], i)
 			b.(*array.StringBuilder).BinaryBuilder.Append(text)
 		}
+	default:
+		for i := range scores {
+			AppendIncidentOutput(b, name, s.Incident(i))
+		}
 	}
 	return b.NewArray(), nil
+}
+
+// AppendIncidentOutput appends one of the outputs that describe a row's incident to a builder of that output's type.
+func AppendIncidentOutput(b array.Builder, name string, in incident.Status) {
+	switch {
+	case name == task.IncidentOutput && in.ID != "":
+		b.(*array.StringBuilder).Append(in.ID)
+	case name == task.IncidentStartOutput && !in.Start.IsZero():
+		b.(*array.TimestampBuilder).Append(arrow.Timestamp(in.Start.UnixMilli()))
+	case name == task.IncidentRowsOutput && in.Rows > 0:
+		b.(*array.Int64Builder).Append(in.Rows)
+	case name == task.IncidentUsualRowsOutput && in.UsualRows > 0:
+		b.(*array.Int64Builder).Append(in.UsualRows)
+	default:
+		b.AppendNull()
+	}
 }
 
 // Contributions implements predict.ContributionStepper.

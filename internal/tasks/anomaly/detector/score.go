@@ -120,6 +120,7 @@ type exampleScratch struct {
 	repeated       bool           // a number continues a run of values beyond its range
 	uncounted      bool
 	own            float64 // the example's own count in the tables
+	histogramScore float32 // the part of the score that the distribution of scores counts
 }
 
 func newExampleScratch(m *Model) exampleScratch {
@@ -158,50 +159,59 @@ func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 	key := s.lookupKeyCounts(i, look)
 	if m.sequential {
 		s.compareNumbers(i, look)
-		s.bursts[i] = s.findBurst(i, look)
 	}
-
-	terms, score := s.FeatureContributions(i), 0.0
+	terms := s.FeatureContributions(i)
 	clear(terms)
 	for j := range m.inputs {
 		terms[j] = s.featureContribution(i, j, &key)
-		score += terms[j].Score
 	}
-	if b := &s.bursts[i]; b.term > 0 {
-		t := &terms[m.sourceTerms[b.source]]
-		term := b.term + float64(min(b.term, 1)*max(-score, 0)) // the values of a burst soon look common, which must not hide it
-		if term > t.Score {
-			t.Kind = Burst
+
+	score, largest := sumOfTerms(terms)
+	inIncident := false
+	switch {
+	case m.usualPeaks:
+		r.histogramScore = float32(score)
+		s.tails[i] = s.state.cautiousTail(float32(score), false)
+		if m.hasMetrics {
+			s.addMetricTerm(i)
 		}
-		t.Score += term
+		s.loadSources(i, look)
+		s.addBurstTerm(i)
+		score, largest = sumOfTerms(terms)
+		s.members[i] = s.assignIncident(i, largest)
+		inIncident = s.members[i].id != 0
+	case m.sequential:
+		s.bursts[i] = s.findBurst(i, look)
+		s.addSourceTerm(i, s.bursts[i].source, s.bursts[i].term)
+		score, largest = sumOfTerms(terms)
+		r.histogramScore = float32(score)
+		s.tails[i] = s.state.cautiousTail(float32(score), terms[largest].Kind == Burst)
+		inIncident = s.IsAlert(i) || s.bursts[i].term > 0
+	default:
+		s.tails[i] = s.state.tailProbability(float32(score))
 	}
-	score = 0
-	largest := 0
+
+	out := &s.result
+	out.Predictions[i], out.Losses[i] = float32(score), 0
+	if s.IsAlert(i) {
+		out.Losses[i] = 1
+	}
+	out.Findings[i] = engine.AnomalyFinding{Reason: largest*kindCount(m.spec) + int(terms[largest].Kind), Uncounted: r.uncounted, InIncident: inIncident}
+}
+
+// sumOfTerms returns a score, and the index of its largest term.
+func sumOfTerms(terms []FeatureContribution) (score float64, largest int) {
 	for j, t := range terms {
 		score += t.Score
 		if t.Score > terms[largest].Score {
 			largest = j
 		}
 	}
-
-	out := &s.result
-	out.Predictions[i], out.Losses[i] = float32(score), 0
-	if m.sequential {
-		s.tails[i] = s.state.cautiousTail(float32(score), terms[largest].Kind == Burst)
-	} else {
-		s.tails[i] = s.state.tailProbability(float32(score))
-	}
-	if s.IsAlert(i) {
-		out.Losses[i] = 1
-	}
-	out.Findings[i] = engine.AnomalyFinding{
-		Reason: largest*kindCount(m.spec) + int(terms[largest].Kind), Uncounted: r.uncounted,
-		InIncident: m.sequential && (s.IsAlert(i) || s.bursts[i].term > 0),
-	}
+	return score, largest
 }
 
-// IsAlert reports whether a row with the given tail is within the job's budget of alerts.
-func IsAlert(s *tidemill.Spec, tail float64) bool { return tail <= s.Anomalies.Alerts.Share() }
+// IsWithinBudget reports whether a row with the given tail is within the job's budget of alerts.
+func IsWithinBudget(s *tidemill.Spec, tail float64) bool { return tail <= s.Anomalies.Alerts.Share() }
 
 // computeSubsetSurprise computes each feature's mean surprise in the views. joint holds the positions of the views' rows.
 func (s *Stepper) computeSubsetSurprise(joint []int32) {
@@ -277,6 +287,9 @@ func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureCon
 		}
 	}
 	r.shape[j] += reach
+	if s.m.usualPeaks && s.m.hasKey() { // otherwise the new hours of a young job would widen the moments
+		r.shape[j] = float64(r.shape[j] * s.calendarWeights[j])
+	}
 	if s.calendarWeights[j] == 0 {
 		return FeatureContribution{}
 	}
@@ -353,7 +366,10 @@ func (s *Stepper) unusualForKeyTerm(in *featureInput, key *pastCountsOfKey) floa
 		return 0
 	}
 	surprise := kernel.Log(odds) / float64(in.parts)
-	if s.m.sequential {
+	switch {
+	case s.m.usualPeaks:
+		return max(sequenceOwnWeight*(surprise-sequenceOwnAbove), surprise-ownAbove, 0)
+	case s.m.sequential:
 		return sequenceOwnWeight * max(surprise-sequenceOwnAbove, 0)
 	}
 	return max(surprise-ownAbove, 0)

@@ -31,12 +31,12 @@ func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *eng
 	s.changed = true
 	for i := range in.N {
 		s.scoreExample(i, look)
-		counted := s.bursts[i].rows <= countedBurstRows || s.bursts[i].term < quietTerm
+		counted := !s.isLateInBurst(i)
 		if counted {
 			s.countInTables(i, look)
 			s.learnNumbers(i, look)
 		}
-		s.learnBurst(i, &s.state.bursts)
+		s.learnBurst(i)
 		s.state.addToBlock(s, i, counted)
 		if s.state.seen%blockRows == 0 {
 			tick := s.state.tick
@@ -55,6 +55,15 @@ func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *eng
 	}
 	s.result.Delta, _ = s.state.AppendBinary(s.result.Delta[:0]) // it cannot fail
 	return &s.result
+}
+
+// isLateInBurst reports whether example i, which has just been scored, follows the countedBurstRows first rows of a clear burst.
+func (s *Stepper) isLateInBurst(i int) bool {
+	if !s.m.usualPeaks {
+		return s.bursts[i].rows > countedBurstRows && s.bursts[i].term >= quietTerm
+	}
+	c := s.sources.bursting
+	return c >= 0 && s.sources.byKind[c].runRows > countedBurstRows && s.sources.byKind[c].surprise >= smallBurstSurprise
 }
 
 // setCount sets the first count of a table row as of a tick, and returns the count as it will be read.
@@ -155,6 +164,9 @@ func (s *Stepper) learnNumbers(i int, look []engine.Lookup) {
 		if x == x {
 			s.state.numbers[k].learn(float64(x), s.row.ranges[k])
 		}
+		if x == x && m.hasMetrics {
+			s.state.metrics[k].learn(float64(x))
+		}
 	}
 }
 
@@ -167,41 +179,12 @@ func (s *Stepper) eventTime(i int) (int64, bool) {
 	return t, -maxRateTime < t && t < maxRateTime
 }
 
-// findBurst returns the burst that example i is in.
-func (s *Stepper) findBurst(i int, look []engine.Lookup) burst {
-	m, f := s.m, &s.finder
-	state := &s.state.bursts
-	if s.followed != nil {
-		state = &s.followed.state
-	}
-	var timed bool
-	f.time, timed = s.eventTime(i)
-	if !timed || !m.findsBursts() {
-		return burst{}
-	}
-	load := func(into *source, at int32, t int64) {
-		row := s.tableRow(m.rateTable, at)
-		count := s.countOfRow(row)
-		into.row, s.row.uncounted = nil, s.row.uncounted || count < 0
-		if count >= 0 {
-			into.load(row, count, engine.DecayFactor(s.state.tick-engine.DecayTickOf(row)), t)
-		}
-	}
-	rows, ids := s.pulledRowIndexes(i, m.rateTable, look), s.exampleIDs(i, m.rateTable)
-	load(&f.total, rows[0], state.clock(f.time))
-	for c := range f.sources {
-		f.sources[c].row = nil
-		if ids[1+c] != noSource && f.total.row != nil {
-			load(&f.sources[c], rows[1+c], f.time)
-		}
-	}
-	return f.find(state, s.state.span)
-}
-
 // learnBurst counts example i, which has just been scored, in the table of rates.
-func (s *Stepper) learnBurst(i int, state *burstState) {
-	if _, timed := s.eventTime(i); timed && s.m.findsBursts() {
-		s.finder.learn(state, &s.bursts[i], s.state.tick)
+func (s *Stepper) learnBurst(i int) {
+	if s.m.usualPeaks {
+		s.storeSources()
+	} else if _, timed := s.eventTime(i); timed && s.m.findsBursts() {
+		s.finder.learn(s.currentBursts(), &s.bursts[i], s.state.tick)
 	}
 }
 
@@ -246,7 +229,7 @@ func (s *state) addToBlock(step *Stepper, i int, counted bool) {
 		weight /= repeatedRows
 	}
 	if s.weight > 0 { // without the moments, the score lacked its shape terms
-		s.block[binOfScore(step.result.Predictions[i])] += weight
+		s.block[binOfScore(step.row.histogramScore)] += weight
 	}
 	total := 0.0
 	for j, shape := range step.row.shape {

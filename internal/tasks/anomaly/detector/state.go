@@ -77,6 +77,7 @@ type state struct {
 	open    openBlock
 	numbers []numberState
 	bursts  burstState
+	metrics []metricState // for each number, if the job has metrics
 }
 
 func newState(m *Model) *state {
@@ -85,7 +86,15 @@ func newState(m *Model) *state {
 		novel: make([]float64, len(m.parts)), byStep: make([]float64, m.numbers*feature.Steps), shapes: make([]float64, len(m.inputs)),
 	}
 	if m.sequential {
-		s.open.shapes, s.numbers, s.bursts.sources = make([]float64, len(m.inputs)), make([]numberState, m.numbers), make([]sourceState, len(m.sourceTerms))
+		s.open.shapes, s.numbers = make([]float64, len(m.inputs)), make([]numberState, m.numbers)
+	}
+	if m.usualPeaks {
+		s.bursts.peers = make([]firstStretches, len(m.sourceTerms))
+	} else {
+		s.bursts.sources = make([]sourceState, len(m.sourceTerms))
+	}
+	if m.hasMetrics {
+		s.metrics = make([]metricState, m.numbers)
 	}
 	return s
 }

@@ -17,6 +17,7 @@ import (
 const (
 	batchFormat    = 1
 	sequenceFormat = 2 // with edition.Incidents
+	peakFormat     = 3 // with edition.UsualPeaks
 )
 
 // missingStep stands for a missing number.
@@ -121,13 +122,16 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 }
 
 func (s *state) format() byte {
-	if s.m.sequential {
+	switch {
+	case s.m.usualPeaks:
+		return peakFormat
+	case s.m.sequential:
 		return sequenceFormat
 	}
 	return batchFormat
 }
 
-// eachSequenceValue calls f with the single values that only sequenceFormat has, in their order. signed is true if the value
+// eachSequenceValue calls f with the single values that batchFormat lacks, in their order. signed is true if the value
 // may be negative.
 func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
 	for _, x := range [...]*float64{&s.open.weight, &s.open.squares, &s.bursts.rows} {
@@ -141,6 +145,18 @@ func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
 		f(&n.logDeviation, true)
 		for i := range n.values {
 			f(&n.values[i], true)
+		}
+	}
+	for c := range s.bursts.peers {
+		f(&s.bursts.peers[c].count, false)
+		f(&s.bursts.peers[c].sumOfPeaks, false)
+	}
+	for k := range s.metrics {
+		m := &s.metrics[k]
+		f(&m.rows, false)
+		f(&m.variance, false)
+		for _, x := range [...]*float64{&m.mean, &m.highest, &m.lowest} {
+			f(x, true)
 		}
 	}
 	for c := range s.bursts.sources {
@@ -215,7 +231,7 @@ func (s *state) decode(data []byte) error {
 	return nil
 }
 
-// decodeSequenceValues reads the end of a state in sequenceFormat.
+// decodeSequenceValues reads the end of a state in sequenceFormat or peakFormat.
 func (s *state) decodeSequenceValues(data []byte) error {
 	valid := true
 	s.opening, data = order.Uint64(data), data[8:]

@@ -27,7 +27,10 @@ type Stepper struct {
 	terms  []FeatureContribution // the terms of each score, [rows × terms]
 	tails  []float64
 	bursts []burst
-	finder burstFinder
+	// members and sources are used with edition.UsualPeaks, and finder before.
+	members []incidentMember
+	sources rowSources
+	finder  burstFinder
 	// followed is set by Follow.
 	followed *followedRates
 	delta    stateUpdate
@@ -39,6 +42,7 @@ func newStepper(m *Model) *Stepper {
 	s := &Stepper{m: m, state: newState(m), row: newExampleScratch(m)}
 	s.delta.shapes, s.delta.novel = make([]float64, len(m.inputs)), make([]uint32, len(m.parts))
 	s.result.RowGrads, s.counts = make([][]float32, len(m.ends)), make([][]float64, len(m.ends))
+	s.sources.byKind = make([]rowSource, len(m.sourceTerms))
 	s.finder.sources = make([]source, len(m.sourceTerms))
 	if m.sequential {
 		s.used, _ = s.state.AppendBinary(nil) // it cannot fail
@@ -211,7 +215,7 @@ func (s *Stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 	s.beginBatch(in.N, rows)
 	for i := range in.N {
 		s.scoreExample(i, look)
-		s.learnBurst(i, &f.state)
+		s.learnBurst(i)
 	}
 	f.write(ids)
 	return &s.result
@@ -266,6 +270,7 @@ func (s *Stepper) beginBatch(n int, rows [][]float32) {
 	r := &s.result
 	r.Predictions, r.Losses, r.Findings = engine.Sized(r.Predictions, n), engine.Sized(r.Losses, n), engine.Sized(r.Findings, n)
 	s.terms, s.tails, s.bursts = engine.Sized(s.terms, n*len(s.m.openings)), engine.Sized(s.tails, n), engine.Sized(s.bursts, n)
+	s.members = engine.Sized(s.members, n)
 	clear(s.bursts)
 }
 
@@ -330,7 +335,12 @@ func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 func (s *Stepper) Tail(i int) float64 { return s.tails[i] }
 
 // IsAlert reports whether example i of the last batch is an alert.
-func (s *Stepper) IsAlert(i int) bool { return IsAlert(s.m.spec, s.tails[i]) }
+func (s *Stepper) IsAlert(i int) bool {
+	if s.m.usualPeaks {
+		return s.members[i].alert
+	}
+	return IsWithinBudget(s.m.spec, s.tails[i])
+}
 
 // Scores returns the scores of the last batch. They are valid until the next batch.
 func (s *Stepper) Scores() []float32 { return s.result.Predictions }

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
@@ -28,32 +29,31 @@ type Score struct {
 	Score        float32
 	Tail         float64
 	Why          string
+	Incident     incident.Status
 }
 
 // Column returns one of the task's outputs for some rows, or their scores if output is empty. The caller releases it.
 func Column(scores []Score, output string) arrow.Array {
 	var t arrow.DataType = arrow.PrimitiveTypes.Float32
-	for _, f := range task.UsualOutputs(&tidemill.Spec{Anomalies: &tidemill.AnomalySpec{}}) {
-		if f.Name == output {
-			t = f.Type
-		}
+	if f, err := task.Output(&tidemill.Spec{Anomalies: &tidemill.AnomalySpec{}}, output); err == nil {
+		t = f.Type
 	}
 	b := array.NewBuilder(memory.DefaultAllocator, t)
 	defer b.Release()
 	for _, s := range scores {
-		if !s.Valid {
+		switch {
+		case !s.Valid:
 			b.AppendNull()
-			continue
-		}
-		switch b := b.(type) {
-		case *array.Float32Builder:
-			b.Append(s.Score)
-		case *array.Float64Builder:
-			b.Append(s.Tail)
-		case *array.BooleanBuilder:
-			b.Append(s.Alert)
-		case *array.StringBuilder:
-			b.Append(s.Why)
+		case t.ID() == arrow.FLOAT32:
+			b.(*array.Float32Builder).Append(s.Score)
+		case output == task.TailOutput:
+			b.(*array.Float64Builder).Append(s.Tail)
+		case output == task.AlertOutput:
+			b.(*array.BooleanBuilder).Append(s.Alert)
+		case output == task.WhyOutput:
+			b.(*array.StringBuilder).Append(s.Why)
+		default:
+			detector.AppendIncidentOutput(b, output, s.Incident)
 		}
 	}
 	return b.NewArray()
@@ -317,7 +317,7 @@ func (c *Scanner) storeScores(scores []Score, rows arrow.RecordBatch, places []i
 	}
 	defer e.Release()
 	for i, place := range places {
-		scores[place] = Score{Valid: true, Score: c.step.Scores()[i], Tail: c.step.Tail(i), Alert: c.step.IsAlert(i)}
+		scores[place] = Score{Valid: true, Score: c.step.Scores()[i], Tail: c.step.Tail(i), Alert: c.step.IsAlert(i), Incident: c.step.Incident(i)}
 		if !c.OmitWhy {
 			c.why = e.AppendReasonsJSON(c.why[:0], i)
 			scores[place].Why = string(c.why)

@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file reads and writes the rows of the table rates. Each describes one source of rows: a value of a category, a key, or all
-// rows together.
+// This file reads and writes the rows of the table rates for edition5_bursts.go. Each describes one source of rows: a value of a
+// category, a key, or all rows together.
 
 // paces holds the times, in seconds, in which the count of recent rows falls by the factor e: one for bursts, and one for
 // slow attacks.
@@ -34,12 +34,6 @@ const (
 )
 
 const (
-	dayMillis = 24 * 60 * 60 * 1000
-
-	// timeBits is the number of bits of a time in the second of its two values. maxRateTime bounds the times that they can hold.
-	timeBits    = 24
-	maxRateTime = 1 << (2*timeBits - 1)
-
 	// A source's usual peak moves towards the peak of each day by these shares of their ratio's logarithm.
 	riseShare, fallShare = 1.0 / 3, 1.0 / 8
 	// A run of lastingSeconds is a change and no longer a burst.

@@ -1,0 +1,83 @@
+package incident
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// maxTextBytes is the length at which a message or a line is cut. Snapshots and responses hold the texts of Kept incidents.
+const maxTextBytes = 300
+
+// CleanText returns a copy of text that is one line of valid UTF-8 and of limited length.
+func CleanText(text string) string {
+	var clean strings.Builder
+	clean.Grow(min(len(text), maxTextBytes))
+	for _, r := range text {
+		if clean.Len() >= maxTextBytes {
+			return clean.String() + "…"
+		}
+		if unicode.IsControl(r) {
+			r = ' '
+		}
+		clean.WriteRune(r)
+	}
+	return clean.String()
+}
+
+// Message is the template of a log message, or else the values of a row's categories.
+type Message struct {
+	Text string `json:"text"`
+	Rows int64  `json:"rows"`
+}
+
+// Messages counts the messages of an incident from its first alert on, the most frequent first. Unused elements are zero. If all
+// are in use, a new message replaces the last one, so a count may be too low but never too high.
+type Messages [8]Message
+
+func (m *Messages) add(text string) {
+	if text == "" {
+		return
+	}
+	at := slices.IndexFunc(m[:], func(other Message) bool { return other.Text == text })
+	if at < 0 {
+		at = len(m) - 1
+		m[at] = Message{Text: text}
+	}
+	m[at].Rows++
+	for ; at > 0 && m[at].Rows >= m[at-1].Rows; at-- { // of equally frequent messages, the oldest is replaced first
+		m[at], m[at-1] = m[at-1], m[at]
+	}
+}
+
+// MarshalJSON writes the elements in use as a list.
+func (m Messages) MarshalJSON() ([]byte, error) { return json.Marshal(inUse(m[:])) }
+
+// Lines is a sample of an incident's rows as text, in their order. Unused elements are empty. If all are in use, the first half
+// stays and the second half has the newest lines.
+type Lines [16]string
+
+func (l *Lines) add(line string) {
+	if line == "" {
+		return
+	}
+	at := len(inUse(l[:]))
+	if at == len(l) {
+		copy(l[len(l)/2:], l[len(l)/2+1:])
+		at--
+	}
+	l[at] = line
+}
+
+// MarshalJSON writes the elements in use as a list.
+func (l Lines) MarshalJSON() ([]byte, error) { return json.Marshal(inUse(l[:])) }
+
+// inUse returns the elements before the first zero one.
+func inUse[T comparable](all []T) []T {
+	var zero T
+	if at := slices.Index(all, zero); at >= 0 {
+		return all[:at]
+	}
+	return all
+}
