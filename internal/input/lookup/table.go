@@ -33,7 +33,11 @@ type Definition struct {
 	Query *join.Query `json:"query,omitempty"`
 	// Reach is how long before an event's time its look-ups may read.
 	Reach time.Duration `json:"reach,omitempty"`
+	// End is the look-up's End less its Back, so that both ends of a row are compared with the same time.
+	End tidemill.LookupEnd `json:"end,omitzero"`
 }
+
+func (d *Definition) rowsEnd() bool { return d.End.Column != "" }
 
 // aggregateRules is the edition by which the expressions of aggregates are read. It is part of a Definition, whose hash names
 // checkpoints and holds on topics, so it must not follow the program's newest edition.
@@ -47,6 +51,10 @@ func DefinitionOf(l *tidemill.Lookup) Definition {
 		d.Reach += a.Within
 		return d
 	}
+	if l.End.Column != "" {
+		d.End = l.End
+		d.End.Offset -= l.Back
+	}
 	for _, c := range l.Columns {
 		d.Columns = append(d.Columns, c.Column)
 	}
@@ -57,8 +65,9 @@ func DefinitionOf(l *tidemill.Lookup) Definition {
 
 // A Table holds the rows of a topic by key. It is safe for concurrent use.
 type Table struct {
-	def    Definition
-	fields []arrow.Field // the kept columns
+	def         Definition
+	fields      []arrow.Field // the kept columns
+	timeColumns []string      // the topic's timestamps and dates
 
 	adding sync.Mutex // guards the next three fields
 	zone   *zone.Converter
@@ -72,7 +81,7 @@ type Table struct {
 	several map[uint64]*history
 	touched []*history // histories with rows that are not in order yet
 	stats   Stats
-	// horizon is the time before which the rows of an aggregate were dropped.
+	// horizon is the time before which the rows of an aggregate, or the rows that had ended, were dropped.
 	horizon int64
 	pruneAt int64 // value of stats.HistoryBytes from which Prune has work
 	floor   Floor // the floor of the last Prune that found too much history, less the definition's reach; at first noFloor
@@ -85,6 +94,7 @@ type history struct {
 	// arrivalsFall is true if some row arrived before the row that precedes it.
 	arrivalsFall bool
 	blocks       []summary // for an aggregate, one for each blockRows rows
+	latestEnds   []int64   // if the table's rows end, element i is the latest end among rows[:i+1]
 }
 
 // Stats describes a Table.
@@ -114,9 +124,9 @@ var ErrTypeChanged = errors.New("the type of a column has changed")
 
 // NewTable returns an empty table for a topic with the given columns.
 func NewTable(def Definition, schema *arrow.Schema) (*Table, error) {
-	t := &Table{def: def, several: map[uint64]*history{}, horizon: math.MinInt64, pruneAt: MaxHistoryBytes, floor: noFloor}
+	t := &Table{def: def, timeColumns: timeColumns(schema), several: map[uint64]*history{}, horizon: math.MinInt64, pruneAt: MaxHistoryBytes, floor: noFloor}
 	t.stats.Oldest, t.stats.Newest = math.MaxInt64, math.MinInt64
-	for _, name := range slices.Concat(def.Keys, def.Columns, []string{def.Time}) {
+	for _, name := range slices.Concat(def.Keys, def.Columns, []string{def.Time, def.End.Column}) {
 		if name != "" && !schema.HasField(name) {
 			return nil, tidemill.Invalid("table %s has no column %q", "give the table that the model was trained with", def.Topic, name)
 		}
@@ -156,7 +166,7 @@ func (t *Table) Add(batch arrow.RecordBatch, o Origin) error {
 	for _, name := range t.def.Keys {
 		parts = append(parts, column(batch, name))
 	}
-	keys := hashKeys(parts, n)
+	keys := HashKeys(parts, n)
 	encoded, unusable, err := t.encode(batch, keys, &o)
 	if err != nil {
 		return err
@@ -235,6 +245,7 @@ func (t *Table) encode(batch arrow.RecordBatch, keys []uint64, o *Origin) (encod
 	}
 
 	deleted := column(batch, DeletedColumn)
+	ends := t.endsOf(batch)
 	encoded = make([]row, len(keys))
 	var b []byte
 	for i, key := range keys {
@@ -243,7 +254,7 @@ func (t *Table) encode(batch arrow.RecordBatch, keys []uint64, o *Origin) (encod
 			at = times[i]
 		}
 		switch {
-		case key == noKey || times != nil && at == feature.NoTime:
+		case key == NoKey || times != nil && at == feature.NoTime:
 			unusable++
 			continue
 		case t.def.Query != nil && !accepted[i]:
@@ -254,6 +265,10 @@ func (t *Table) encode(batch arrow.RecordBatch, keys []uint64, o *Origin) (encod
 			b = o.appendHeader(b[:0], i, at, flagDeleted)
 		default:
 			b = o.appendHeader(b[:0], i, at, 0)
+			if ends != nil && ends[i] != endless {
+				b[flagsAt] |= flagEnd
+				b = binary.LittleEndian.AppendUint64(b, uint64(ends[i]))
+			}
 			for _, c := range columns {
 				b = appendValue(b, c, i)
 			}
@@ -373,6 +388,9 @@ func (t *Table) orderTouched() {
 		}
 		if t.def.Query != nil {
 			h.summarizeFrom(changed)
+		}
+		if t.def.rowsEnd() {
+			h.indexEndsFrom(changed)
 		}
 	}
 	clear(t.touched)

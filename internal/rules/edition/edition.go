@@ -103,6 +103,8 @@ const (
 
 	UsualPeaks Capability = 6 // anomalies: one rule for bursts, a rule for metrics, and alerts only when an incident opens or doubles
 
+	TableKinds Capability = 6 // joined rows that end, aggregates without a time or a key, the time since a row, and the key joins
+
 	BatchSums  Capability = 6 // workers also sum the metrics of regressions and of weighted rows, which changes their rounding
 	WideRounds Capability = 6 // rounds use all lanes before their batches exceed 512 rows, and many lanes have a larger default batch
 )

@@ -330,6 +330,7 @@ class JobSpec:
     """Predicts each user's next item, without a label: such as `{"column": "item", "by": ["user"]}`."""
     more_labels: Sequence[Mapping[str, Any]] | None = None
     """The labels of a Keras model's further outputs, such as `[{"name": "bought", "column": "amount", "at_least": 1}]`."""
+    joins: str | None = None
 
     def to_dict(self) -> dict[str, Any]:
         """Returns the spec as a dict with the keys of its YAML, omitting fields that are None."""

@@ -740,7 +740,7 @@ class IncidentList(_message.Message):
     def __init__(self, incidents: _Optional[_Iterable[_Union[Incident, _Mapping]]] = ...) -> None: ...
 
 class Incident(_message.Message):
-    __slots__ = ("key", "start", "end", "first_alert", "last_row", "rows", "alerts", "burst", "tail", "why", "surprise")
+    __slots__ = ("key", "start", "end", "first_alert", "last_row", "rows", "alerts", "burst", "tail", "why", "surprise", "id", "usual_rows", "messages", "lines")
     KEY_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
     END_FIELD_NUMBER: _ClassVar[int]
@@ -752,6 +752,10 @@ class Incident(_message.Message):
     TAIL_FIELD_NUMBER: _ClassVar[int]
     WHY_FIELD_NUMBER: _ClassVar[int]
     SURPRISE_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    USUAL_ROWS_FIELD_NUMBER: _ClassVar[int]
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    LINES_FIELD_NUMBER: _ClassVar[int]
     key: str
     start: str
     end: str
@@ -763,7 +767,19 @@ class Incident(_message.Message):
     tail: float
     why: str
     surprise: float
-    def __init__(self, key: _Optional[str] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., first_alert: _Optional[int] = ..., last_row: _Optional[int] = ..., rows: _Optional[int] = ..., alerts: _Optional[int] = ..., burst: bool = ..., tail: _Optional[float] = ..., why: _Optional[str] = ..., surprise: _Optional[float] = ...) -> None: ...
+    id: str
+    usual_rows: int
+    messages: _containers.RepeatedCompositeFieldContainer[IncidentMessage]
+    lines: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, key: _Optional[str] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., first_alert: _Optional[int] = ..., last_row: _Optional[int] = ..., rows: _Optional[int] = ..., alerts: _Optional[int] = ..., burst: bool = ..., tail: _Optional[float] = ..., why: _Optional[str] = ..., surprise: _Optional[float] = ..., id: _Optional[str] = ..., usual_rows: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[IncidentMessage, _Mapping]]] = ..., lines: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class IncidentMessage(_message.Message):
+    __slots__ = ("text", "rows")
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    text: str
+    rows: int
+    def __init__(self, text: _Optional[str] = ..., rows: _Optional[int] = ...) -> None: ...
 
 class AlertReason(_message.Message):
     __slots__ = ("column", "part", "reason", "alerts")
