@@ -81,7 +81,8 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 		return scanner.Add(rows)
 	}
 	if l.output != nil {
-		err = rowset.ComputeInOrder(ctx, l.join.Rows(l.table.InFileOrder()), places, score, l.writeScoredRows)
+		write := func(batch arrow.RecordBatch, scores []scan.Score) error { return l.writeScoredRows(s, batch, scores) }
+		err = rowset.ComputeInOrder(ctx, l.join.Rows(l.table.InFileOrder()), places, score, write)
 	} else {
 		err = l.join.Rows(l.table.Set()).Scan(ctx, func(rows arrow.RecordBatch) error {
 			_, err := score(rows)

@@ -33,10 +33,12 @@ func loginsWithBurst(from, to, burst int) []byte {
 
 // scoredRow is a row that a pipe has scored.
 type scoredRow struct {
-	id    int64
-	score float32
-	alert bool
-	why   string
+	id           int64
+	score        float32
+	alert        bool
+	why          string
+	incident     string
+	incidentRows int64
 }
 
 // submitPipe submits a pipe, and returns its notes.
@@ -58,7 +60,10 @@ func scoredRows(s *e2e.System, pipe string, n int64) (all []scoredRow, alerts in
 	s.Until("pipe "+pipe+" has read its rows", func() bool { return s.Status(pipe).Examples == n })
 	s.Read(pipe, func(rec arrow.RecordBatch) {
 		for i, id := range rec.Column(0).(*array.Int64).Int64Values() {
-			all = append(all, scoredRow{id, rec.Column(1).(*array.Float32).Value(i), rec.Column(4).(*array.Boolean).Value(i), strings.Clone(rec.Column(5).(*array.String).Value(i))})
+			all = append(all, scoredRow{
+				id, rec.Column(1).(*array.Float32).Value(i), rec.Column(4).(*array.Boolean).Value(i), strings.Clone(rec.Column(5).(*array.String).Value(i)),
+				strings.Clone(rec.Column(6).(*array.String).Value(i)), rec.Column(8).(*array.Int64).Value(i),
+			})
 			if all[len(all)-1].alert {
 				alerts++
 			}
@@ -73,7 +78,7 @@ func TestIncidentThroughEveryEntrance(t *testing.T) {
 	t.Parallel()
 	const n = 1500 + burstRows
 	s := e2e.Start(t, t.TempDir(), node.Config{HTTP: "127.0.0.1:0", Slots: 2})
-	for name, partitions := range map[string]int{"one": 1, "many": 5, "unrelated": 1} {
+	for name, partitions := range map[string]int{"one": 1, "many": 16, "unrelated": 1} {
 		s.Produce(name, partitions, loginsWithBurst(0, 1500, 200))
 	}
 	for _, name := range []string{"one", "many"} {
@@ -85,7 +90,8 @@ func TestIncidentThroughEveryEntrance(t *testing.T) {
 		t.Fatal(err)
 	}
 	burst := slices.MinFunc(listed, incident.Compare)
-	if burst.Key != `user "u3"` || burst.Rows != burstRows || burst.Alerts < burstRows/2 || one.Digest != many.Digest {
+	if burst.Key != `user "u3"` || burst.Rows != burstRows || burst.Alerts < 3 || burst.Alerts > 8 || burst.Lines[0] == "" ||
+		burst.Messages[0].Text != "far" || one.Digest != many.Digest {
 		t.Errorf("the incident is %+v, and the digests are %s and %s", burst, one.Digest, many.Digest)
 	}
 
@@ -102,8 +108,8 @@ func TestIncidentThroughEveryEntrance(t *testing.T) {
 		}
 	}
 	want, alerts := scoredRows(s, "direct", n)
-	if alerts != one.Alerts.AllAlerts || alerts < burstRows/2 {
-		t.Errorf("the pipe has %d alerts, and the job %d", alerts, one.Alerts.AllAlerts)
+	if alerts != one.Alerts.AllAlerts || want[0].incident != burst.ID || want[0].incidentRows != burstRows {
+		t.Errorf("the pipe has %d alerts, and the job %d; the last row of the burst is %+v", alerts, one.Alerts.AllAlerts, want[0])
 	}
 	for _, name := range []string{"behind", "merged"} {
 		if got, _ := scoredRows(s, name, n); !slices.Equal(got, want) {

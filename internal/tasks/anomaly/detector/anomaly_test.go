@@ -278,6 +278,8 @@ func FuzzState(f *testing.F) { fuzzState(f, newTrainer(f)) }
 
 func FuzzSequenceState(f *testing.F) { fuzzState(f, newTrainerOfEdition(f, edition.Incidents, 100)) }
 
+func FuzzPeakState(f *testing.F) { fuzzState(f, newTrainerOfEdition(f, edition.UsualPeaks, 100)) }
+
 func fuzzState(f *testing.F, r *trainer) {
 	f.Helper()
 	rows := usual(rand.New(rand.NewPCG(6, 1)), 0, time.Hour, 0, 1000)

@@ -13,6 +13,8 @@ const (
 	// An incident ends after quietMillis without a row, or after up to maxQuietRows ordinary rows of its source.
 	quietMillis  = 60 * 60 * 1000
 	maxQuietRows = 16
+	// It stays open while the source has risingFactor times its usual peak, so that the first row of a burst is no incident of its own.
+	risingFactor = 1.5
 )
 
 // openIncident is the current incident of one source, or zero if it has none. An incident opens with a row whose tail is within
@@ -49,9 +51,10 @@ func (s *rowSource) endQuietIncident(t int64, budget tidemill.AlertBudget) {
 		s.restartRun()
 	}
 	enough := min(1+int64(budget)/maxQuietRows, maxQuietRows)
-	burstMayFollow := s.runRows > in.quietRows
+	sharesRowsWithRun := s.runRows > in.quietRows
+	burstMayFollow := sharesRowsWithRun && s.recentRows > risingFactor*s.usualRows
 	if millisBetween(t, in.end) > quietMillis || (in.quietRows >= enough && !burstMayFollow) {
-		if burstMayFollow {
+		if sharesRowsWithRun {
 			s.restartRun()
 		}
 		*in = openIncident{}

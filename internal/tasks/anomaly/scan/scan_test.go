@@ -29,8 +29,9 @@ type event struct {
 }
 
 const (
-	byUser  = "by: [user]"
-	withAll = ""
+	byUser   = "by: [user]"
+	withAll  = ""
+	edition5 = "rules: 5"
 )
 
 // job returns a job for the tests' logs, with the given keys under anomalies and further lines.
@@ -155,7 +156,7 @@ func TestRowHasOneScore(t *testing.T) {
 	}
 }
 
-func TestBurstIsOneIncident(t *testing.T) {
+func TestBurstIsOneIncidentInEdition5(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		rows, at, n   int
@@ -174,7 +175,7 @@ func TestBurstIsOneIncident(t *testing.T) {
 			t.Run(name+" "+key, func(t *testing.T) {
 				t.Parallel()
 				log := withAttack(ordinary(rand.New(rand.NewPCG(2, 2)), c.rows, 20*time.Minute), c.at, c.n, c.gap, c.user, c.address)
-				scores, scanner := scanLog(t, job(key, ""), log, large)
+				scores, scanner := scanLog(t, job(key, edition5), log, large)
 				found, others := alerts(log, scores)
 				if len(found) == 0 || found[0] > 25 || len(found) > 1500 || others > 10 {
 					t.Fatalf("%d alerts in the burst, the first at %v, and %d others", len(found), found[:min(len(found), 1)], others)
@@ -192,13 +193,13 @@ func TestBurstIsOneIncident(t *testing.T) {
 	}
 }
 
-func TestBurstsDoNotHideEachOther(t *testing.T) {
+func TestBurstsDoNotHideEachOtherInEdition5(t *testing.T) {
 	t.Parallel()
 	log := ordinary(rand.New(rand.NewPCG(3, 3)), 900, 25*time.Minute)
 	for _, row := range []int{800, 500, 200} {
 		log = withAttack(log, row, 100, 3*time.Second, "u3", "outside")
 	}
-	_, c := scanLog(t, job(byUser, ""), log, large)
+	_, c := scanLog(t, job(byUser, edition5), log, large)
 	for _, in := range c.Summary.Incidents()[:3] {
 		if !in.Burst || in.Alerts < 30 {
 			t.Errorf("an incident is %+v", in)
