@@ -21,6 +21,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // addPredictColumns calls add with the columns of item i, a call of PREDICT. A prediction is followed by its version
@@ -51,16 +52,47 @@ func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int,
 	if own.Output != "" && (i != first || predicted) {
 		return nil
 	}
+	incidents, err := s.outputsThatTargetTakes(ctx, it.Name, task.IncidentOutputs(m))
+	if err != nil {
+		return err
+	}
 	err = add(i, Item{Name: it.Name + "_version", Model: it.Model, Version: true}, arrow.PrimitiveTypes.Int64)
 	if err == nil && task.Horizon.In(m) {
 		err = add(i, Item{Name: it.Name + "_stale", Model: it.Model, Output: predict.StaleOutput}, arrow.FixedWidthTypes.Boolean)
 	}
-	for _, f := range slices.Concat(predict.UsualOutputs(m), task.IncidentOutputs(m)) {
+	for _, f := range slices.Concat(predict.UsualOutputs(m), incidents) {
 		if err == nil && it.Output == "" {
 			err = add(i, Item{Name: it.Name + "_" + f.Name, Model: it.Model, Output: f.Name}, f.Type)
 		}
 	}
 	return err
+}
+
+// outputsThatTargetTakes returns the outputs of an item without those for which an existing target topic has no column. A
+// statement can thus go on filling a topic that it created with a model of an earlier edition.
+func (s *submission) outputsThatTargetTakes(ctx context.Context, item string, outputs []arrow.Field) ([]arrow.Field, error) {
+	name := s.rec.Fills.Topic
+	validName := source.CheckName("topic", name) == nil // prepareTarget reports an invalid one
+	if len(outputs) == 0 || !validName {
+		return outputs, nil
+	}
+	target, err := s.pipes.cfg.Source.Open(ctx, name)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return outputs, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer target.Close()
+	info, err := target.Info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	taken := slices.DeleteFunc(slices.Clone(outputs), func(f arrow.Field) bool { return !info.Schema.HasField(item + "_" + f.Name) })
+	if len(taken) < len(outputs) {
+		s.notes = append(s.notes, fmt.Sprintf("topic %s lacks columns for the incidents of %s, so they are left out; fill a new topic to get them", name, item))
+	}
+	return taken, nil
 }
 
 // outputOf returns the named output that a call of PREDICT asks for, or "" for the prediction.

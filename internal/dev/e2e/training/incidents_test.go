@@ -121,6 +121,9 @@ func TestIncidentThroughEveryEntrance(t *testing.T) {
 		if !slices.ContainsFunc(got[:burstRows], func(r scoredRow) bool { return r.alert }) {
 			t.Errorf("pipe %s has no alert in the burst", name)
 		}
+		if got[0].incidentRows > burstRows+1 {
+			t.Errorf("pipe %s counts %d rows in the burst", name, got[0].incidentRows)
+		}
 	}
 }
 
@@ -148,5 +151,22 @@ func TestPipeResumesWithTheScoresOfTheJob(t *testing.T) {
 	s.Until("all rows are trained", func() bool { return s.Status("odd").Progress.Examples == n })
 	if !slices.Equal(got, want) || alerts != s.Status("odd").Alerts.AllAlerts || alerts == 0 {
 		t.Errorf("the pipe has %d alerts, and the job %d; equal scores: %v", alerts, s.Status("odd").Alerts.AllAlerts, slices.Equal(got, want))
+	}
+}
+
+// A statement goes on filling the topic that it created with a model of edition 5, which has no columns for incidents.
+func TestPipeFillsTopicWithoutIncidentColumns(t *testing.T) {
+	t.Parallel()
+	s := e2e.Start(t, t.TempDir(), node.Config{Slots: 2})
+	s.Produce("logins", 1, logins(0, 500, ownCountry))
+	for name, rules := range map[string]int{"earlier": 5, "later": 6} {
+		s.Submit(e2e.Parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: logins}\nanomalies: {by: [user]}\nrules: %d\n", name, rules), nil))
+	}
+	submitPipe(t, s, scoringPipe("alerts", "earlier", "logins"))
+	if _, err := s.Jobs().Cancel(s.Ctx, "alerts", "test"); err != nil {
+		t.Fatal(err)
+	}
+	if notes := submitPipe(t, s, scoringPipe("alerts", "later", "logins")); !strings.Contains(notes, "lacks columns for the incidents") {
+		t.Errorf("the notes are %q", notes)
 	}
 }

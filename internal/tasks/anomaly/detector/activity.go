@@ -45,6 +45,9 @@ const activityLen = engine.FadingHead + 1 + activityFloats + 2*activityIntegers
 
 const activityFloats, activityIntegers = 5, 10
 
+// runPosition is the position of runStart in such a row. Zeros from there on mean no run and no incident.
+const runPosition = engine.FadingHead + 1 + activityFloats + 2*2
+
 // storedFields returns the fields that follow the count in a table row, in their order.
 func (a *activity) storedFields() ([activityFloats]*float64, [activityIntegers]*int64) {
 	in := &a.incident

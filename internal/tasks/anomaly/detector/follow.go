@@ -11,8 +11,10 @@ const followedSources = 1 << 16
 
 // followedRates holds the rows of the table rates that differ from the version's, because they count the rows scored so far.
 type followedRates struct {
-	state        burstState
-	rowLen       int
+	state  burstState
+	rowLen int
+	// inherited is the number of values of a row that come from the version. The sequence has runs and incidents of its own.
+	inherited    int
 	newer, older map[uint64][]float32
 	rows         []float32 // the rates of the current batch
 }
@@ -28,12 +30,17 @@ func (s *Stepper) Follow(earlier engine.Stepper) {
 		return
 	}
 	s.followed = &followedRates{state: s.state.bursts.clone(), rowLen: s.m.tableRowLen(s.m.rateTable), newer: map[uint64][]float32{}}
+	s.followed.inherited = rateRowLen
+	if s.m.usualPeaks {
+		s.followed.inherited = runPosition
+	}
 }
 
 // read returns a copy of the version's rows for the given ids, in which the followed rows replace theirs.
 func (f *followedRates) read(ids []uint64, version []float32) []float32 {
 	f.rows = append(f.rows[:0], version...)
 	for k, id := range ids {
+		clear(f.rows[k*f.rowLen:][f.inherited:f.rowLen])
 		copy(f.rows[k*f.rowLen:], f.older[id])
 		copy(f.rows[k*f.rowLen:], f.newer[id])
 	}

@@ -102,6 +102,9 @@ func TestBusyKeyIsInNoBurst(t *testing.T) {
 func TestIncidentsOfBusyKeysEnd(t *testing.T) {
 	t.Parallel()
 	log := ordinary(rand.New(rand.NewPCG(5, 5)), 20_000, 10*time.Millisecond)
+	for i := range log {
+		log[i].result = "accepted" // the rows of one rare value would rightly form an incident
+	}
 	for _, by := range []string{byUser + ",", withAll} {
 		scores, _ := scanLog(t, job(by+"alerts: 1 in 100", ""), log, large)
 		unusual := 0
