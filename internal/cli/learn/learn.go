@@ -62,10 +62,11 @@ type learnRun struct {
 	watch  *stopwatch
 	output *input.OutputTable // nil without Options.Output, and once the table is closed
 
-	embedded    bool  // whether the node runs in this process
-	submitted   bool  // whether this call started the job, rather than finding it running
-	named       bool  // whether the user chose the model's name
-	earlierRows int64 // number of rows from other tables that the model was trained on in earlier runs
+	embedded       bool  // whether the node runs in this process
+	submitted      bool  // whether this call started the job, rather than finding it running
+	ignoresDetails bool  // whether --ignore names a column of a table that is aggregated
+	named          bool  // whether the user chose the model's name
+	earlierRows    int64 // number of rows from other tables that the model was trained on in earlier runs
 	// earlierCounts is the version that a job without a label continues from, with other rows; nil for other jobs.
 	earlierCounts *predict.Model
 }
@@ -149,6 +150,9 @@ func (l *learnRun) loadAndTrain(ctx context.Context) error {
 	if err := l.storeJoinedTables(ctx, stream); err != nil {
 		return err
 	}
+	if err := l.settleJoins(ctx, c, have); err != nil {
+		return err
+	}
 	b := l.Console.NewBar()
 	l.stored = append(l.stored, l.Job.Topic)
 	err = l.table.Put(ctx, stream, l.Job.Topic, have, func(p produce.Progress) {
@@ -204,6 +208,14 @@ func (l *learnRun) chooseTopic(ctx context.Context, stream source.Stream) (have 
 		l.Job.Model = name
 	} else {
 		name = jobfile.Name(l.Job.Model)
+	}
+	changed, err := l.table.KeepTypesOfTopic(ctx, stream, name)
+	if changed && err == nil {
+		l.notes = append(l.notes, fmt.Sprintf("the log's columns keep the types that they have in topic %s; to infer them again, give a new name with --model", name))
+		l.join, err = l.files.Infer(ctx, l.table.Set(), l.Job.Zone)
+	}
+	if err != nil {
+		return 0, err
 	}
 	for i := 1; ; i++ {
 		l.Job.Topic = numbered(name, i)

@@ -16,7 +16,7 @@ import (
 // A checkpoint is a sequence of frames, each with a length and a checksum; docs/format/table.md has the layout.
 const (
 	checkpointFormat = 1
-	formatWithEnds   = 2 // the format of a table whose rows end
+	extendedFormat   = 2 // the format of a table whose rows may have flagBarrier or flagEnd
 	frameBytes       = 256 << 10
 	maxFrameBytes    = 64 << 20
 )
@@ -62,8 +62,8 @@ func (t *Table) Snapshot(at Position) *Snapshot {
 		Format: checkpointFormat, Position: at, Columns: t.def.Columns, Rows: t.stats.Rows, Horizon: t.horizon,
 		Oldest: t.stats.Oldest, Newest: t.stats.Newest, Unusable: t.stats.Unusable,
 	}}
-	if t.def.rowsEnd() {
-		s.header.Format = formatWithEnds
+	if t.hasBarriers || t.def.rowsEnd() {
+		s.header.Format = extendedFormat
 	}
 	for _, f := range t.fields {
 		s.header.Types = append(s.header.Types, f.Type.String())
@@ -126,7 +126,7 @@ func ReadCheckpoint(in io.Reader) (*CheckpointReader, error) {
 		return nil, err
 	}
 	err := json.Unmarshal(r.frame, &r.CheckpointHeader)
-	if err != nil || r.Format < checkpointFormat || r.Format > formatWithEnds || len(r.Types) != len(r.Columns) || len(r.Appended) != len(r.Cut) {
+	if err != nil || r.Format < checkpointFormat || r.Format > extendedFormat || len(r.Types) != len(r.Columns) || len(r.Appended) != len(r.Cut) {
 		return nil, errDamaged
 	}
 	return r, nil
@@ -167,6 +167,7 @@ func (r *CheckpointReader) Fill(t *Table, grown func() error) error {
 		keep[at], last = true, at
 	}
 	t.horizon, t.stats.Oldest, t.stats.Newest, t.stats.Unusable = r.Horizon, r.Oldest, r.Newest, r.Unusable
+	t.hasBarriers = r.Format == extendedFormat
 	for left := r.Rows; left > 0; {
 		if err := r.next(); err != nil {
 			return err
