@@ -15,7 +15,6 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
-	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
 )
@@ -103,9 +102,6 @@ func (q *modelSession) replayThroughScanner(ctx context.Context, v tidemill.Vers
 	}()
 
 	var next int64
-	if task.HasIncidentIDs(r.Spec) {
-		q.named = append(q.named, task.IncidentOutput)
-	}
 	emit := func(batch arrow.RecordBatch, scores []scan.Score) error {
 		ans, err := scoresAsResponse(scores, next, v.Number, q.named)
 		if err != nil {

@@ -30,15 +30,7 @@ func HasIncidentIDs(s *tidemill.Spec) bool {
 	return ValueCounts.In(s) && edition.UsualPeaks.In(s.Rules)
 }
 
-// ScoredRowOutputs returns the named outputs that follow the predictions in a table of scored rows.
-func ScoredRowOutputs(s *tidemill.Spec) []arrow.Field {
-	if !HasIncidentIDs(s) {
-		return UsualOutputs(s)
-	}
-	return append(UsualOutputs(s), incidentOutputs[0])
-}
-
-// IncidentOutputs returns the outputs that a pipe writes after the usual ones.
+// IncidentOutputs returns the outputs that a pipe writes after the usual ones. The id comes first.
 func IncidentOutputs(s *tidemill.Spec) []arrow.Field {
 	if !HasIncidentIDs(s) {
 		return nil

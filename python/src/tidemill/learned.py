@@ -42,7 +42,7 @@ from .recommended import Recommendations
 
 LOAD_TIMEOUT = 60.0  # seconds that serving may take to load the version
 TASKS = ("", "binary", "regression", "multiclass")
-SCORES = ["prediction", "tail", "alert", "why"]  # the columns that learn --anomalies adds, before the id of the incident
+SCORES = ["prediction", "tail", "alert", "why"]  # the last columns of the output of learn --anomalies
 
 
 class _Cluster(Node, Protocol):
@@ -439,9 +439,7 @@ def run(
         o = follow([*command, "--output", path] if scored else command, progress)
         if scored:
             with pa.OSFile(path) as f:
-                written = pa.ipc.open_file(f).read_all()
-            end = written.num_columns - written.column_names[-1].startswith("incident")
-            scores = pa.table(written.columns[end - len(SCORES) : end], names=SCORES)
+                scores = pa.table(pa.ipc.open_file(f).read_all().columns[-len(SCORES) :], names=SCORES)
     classes = list(o.get("classes") or [])
     with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # if the cast fails, the classes stay text
         classes = pa.array(classes, pa.string()).cast(kind).to_pylist()
