@@ -81,7 +81,8 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 		return scanner.Add(rows)
 	}
 	if l.output != nil {
-		err = rowset.ComputeInOrder(ctx, l.join.Rows(l.table.InFileOrder()), places, score, l.writeScoredRows)
+		write := func(batch arrow.RecordBatch, scores []scan.Score) error { return l.writeScoredRows(s, batch, scores) }
+		err = rowset.ComputeInOrder(ctx, l.join.Rows(l.table.InFileOrder()), places, score, write)
 	} else {
 		err = l.join.Rows(l.table.Set()).Scan(ctx, func(rows arrow.RecordBatch) error {
 			_, err := score(rows)
@@ -121,8 +122,11 @@ func (l *learnRun) addAlertCaveats(s *tidemill.Spec, r *Result) {
 }
 
 // writeScoredRows appends rows with their scores to the output.
-func (l *learnRun) writeScoredRows(batch arrow.RecordBatch, scores []scan.Score) error {
-	fields := append([]arrow.Field{{Name: "prediction", Type: arrow.PrimitiveTypes.Float32, Nullable: true}}, task.UsualOutputs(l.Job.Spec())...)
+func (l *learnRun) writeScoredRows(s *tidemill.Spec, batch arrow.RecordBatch, scores []scan.Score) error {
+	fields := append([]arrow.Field{{Name: "prediction", Type: arrow.PrimitiveTypes.Float32, Nullable: true}}, task.UsualOutputs(s)...)
+	if task.HasIncidentIDs(s) { // the Python package reads the other outputs from the end
+		fields = slices.Insert(fields, 0, task.IncidentOutputs(s)[0])
+	}
 	if l.output.Schema() == nil {
 		if err := l.output.Begin(batch.Schema(), fields); err != nil {
 			return err

@@ -146,7 +146,8 @@ class Learned:
     """For a model of anomalies: `prediction`, `tail`, `alert` and `why` of each of the table's rows, in its order. No row
     has its own count in its score, which it would have if it were passed to `predict`."""
     incidents: tuple[dict[str, Any], ...] = field(default=(), kw_only=True, repr=False)
-    """For a model of anomalies: the ten most unusual incidents, each with `key`, `start`, `end`, `rows`, `alerts` and `why`.
+    """For a model of anomalies: the ten most unusual incidents, each with `id`, `key`, `start`, `end`, `rows`, `alerts`, `why`,
+    `messages` and `lines`, and for a burst `usual_rows`.
     The first three are absent if the rows have no key in common, or no time."""
 
     @property
