@@ -39,7 +39,7 @@ The model is trained to answer rows that come long after the table, without any 
 
 With --anomalies the model needs no label. It learns what is usual, and the command prints the most
 unusual incidents and rows with their reasons. --output writes all rows, with the columns prediction (the score), tail
-(the share of rows that score as high), alert (the row opens or doubles an incident), why and incident (its id).
+(the share of rows that score as high), alert (the row opens or doubles an incident) and why.
 
 A job file is written next to the first input file. Edit it to change any inferred setting.
 
