@@ -124,9 +124,6 @@ func (l *learnRun) addAlertCaveats(s *tidemill.Spec, r *Result) {
 // writeScoredRows appends rows with their scores to the output.
 func (l *learnRun) writeScoredRows(s *tidemill.Spec, batch arrow.RecordBatch, scores []scan.Score) error {
 	fields := append([]arrow.Field{{Name: "prediction", Type: arrow.PrimitiveTypes.Float32, Nullable: true}}, task.UsualOutputs(s)...)
-	if task.HasIncidentIDs(s) { // the Python package reads the other outputs from the end
-		fields = slices.Insert(fields, 0, task.IncidentOutputs(s)[0])
-	}
 	if l.output.Schema() == nil {
 		if err := l.output.Begin(batch.Schema(), fields); err != nil {
 			return err
