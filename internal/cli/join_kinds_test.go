@@ -68,6 +68,7 @@ func TestKindsComeFromTheRows(t *testing.T) {
 		}
 		return []any{dayText(i / 3), i % 3, 20}
 	})
+	sameDay := csvOf("order_id,day,x", 75, func(i int) []any { return []any{8*i + 3, dayText(i), i} })
 	warehouse := csvOf("id,plan,a,b,current,state", 150, func(i int) []any {
 		switch {
 		case i < 50:
@@ -118,7 +119,9 @@ func TestKindsComeFromTheRows(t *testing.T) {
 			orders, "items", csvOf("order_id,line,x", 610, func(i int) []any { return []any{i % 600, 1 + i/600, i} }), 0,
 			"(SELECT COUNT(*) FROM items d WHERE d.order_id = p.id)",
 		},
-		"outcomes": {orders, "returns", csvOf("order_id,day", 100, func(i int) []any { return []any{6 * i, hourText(18*i + 50)} }), 0, "all events are earlier"},
+		"outcomes of the same day": {orders, "cancelled", sameDay, 0, "write ON cancelled.order_id = id after"},
+		"the advice for them":      {orders, "cancelled ON cancelled.order_id = id", sameDay, 0, "cancelled.x]"},
+		"outcomes":                 {orders, "returns", csvOf("order_id,day", 100, func(i int) []any { return []any{6 * i, hourText(18*i + 50)} }), 0, "all events are earlier"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := inferJoin(t, c.events, c.file, c.table, tidemill.Spec{Rules: c.rules}); !strings.Contains(got, c.want) {

@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/job/sql"
 )
 
 // A Kind says what the rows of a table stand for. Its value completes the sentence "The table holds …".
@@ -97,6 +98,9 @@ func (k *keyedRows) readings() ([]reading, error) {
 		return k.withTime(k.latestOf(times)), nil
 	case len(later) > 0 && k.eventsOf.rowsPerKey() == 1 && !belongsToEvents && slices.ContainsFunc(times, copiesEventTime):
 		return k.withTime(k.latestOf(later)), nil
+	case k.eventsOf.rowsPerKey() == 1 && k.eventsOf.shareIn(k.rowsOf) < 0.5 && slices.ContainsFunc(times, copiesEventTime):
+		return nil, tidemill.Invalid("some events have a row of their own day in table %s, which may hold their attributes or their results",
+			"leave out a table of results; if a request can know the row, write "+sql.FormatJoinCondition(&k.link, "")+" after the file's name", k.link.Topic)
 	case len(times) == 0 || len(later) < len(times):
 		return k.withoutTime(later), nil
 	}
@@ -273,7 +277,7 @@ func (k *keyedRows) withTime(column string) []reading {
 		return []reading{details, lastRow}
 	case periodic && adjacent.share() >= most:
 		return []reading{calendar, history, details}
-	case periodic && eventsPerKey >= k.rowsOf.rowsPerKey() && (changes && begins || recordsChanges):
+	case periodic && eventsPerKey >= k.rowsOf.rowsPerKey() && ((changes && begins) || recordsChanges):
 		return []reading{history, calendar, details}
 	case periodic && eventsPerKey >= max(minEventsOfCalendar, k.rowsOf.rowsPerKey()):
 		calendar.uncertain = changes
