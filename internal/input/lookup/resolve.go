@@ -220,7 +220,7 @@ func NonFeatureColumns(lookups []tidemill.Lookup) (names []string) {
 	return names
 }
 
-// ValueColumns returns the other joined columns than those of NonFeatureColumns.
+// ValueColumns returns the joined columns that NonFeatureColumns does not list.
 func ValueColumns(lookups []tidemill.Lookup) (names []string) {
 	keys := NonFeatureColumns(lookups)
 	for i := range lookups {

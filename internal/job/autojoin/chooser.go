@@ -22,7 +22,7 @@ import (
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
-// A Table is a table that is to be joined.
+// A Table holds the rows of one joined file, and the stated part of its clause.
 type Table struct {
 	// Link has the table's name, topic and zone, and the part of the clause that the user has written.
 	Link tidemill.Lookup
@@ -40,7 +40,7 @@ type tableSample struct {
 	named       bool     // whether the job reads a column of the table by name, and so needs one row of it
 }
 
-// A Choice says how a table is joined.
+// A Choice holds the kind and the look-ups that were chosen for one table.
 type Choice struct {
 	Kind    Kind
 	Lookups []tidemill.Lookup // the look-up of one row, or aggregates, or both; never empty

@@ -79,7 +79,7 @@ func (s *screen) ranking() (best []int) {
 		next, largest := -1, 0.0
 		for c, forms := range s.forms {
 			for _, v := range forms {
-				// Of nearly equal columns the earlier one wins, which is the plainer.
+				// Simpler aggregates come first, so a later column must be clearly better.
 				if gain, score := s.explainedBy(v); score >= needed && gain > 1.02*largest {
 					next, largest = c, gain
 				}
@@ -96,7 +96,7 @@ func (s *screen) ranking() (best []int) {
 	return best
 }
 
-// minLength is the squared length below which a vector, which began with length 1, only repeats those that were removed from it.
+// minLength is the squared length below which a unit vector counts as a combination of the removed vectors.
 const minLength = 1e-3
 
 // explainedBy returns by how much a vector lowers the squared residuals, and the largest squared z-score among the outputs. The
