@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/joinfiles"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
@@ -154,6 +155,7 @@ func TestRowsThatRevealTheOutcome(t *testing.T) {
 }
 
 func TestSmallUncertainGainsAreLeftOut(t *testing.T) {
+	testrun.SkipUnlessSlow(t, "it runs the trials of 30 tables")
 	job := tidemill.Spec{Label: tidemill.LabelSpec{Column: "y"}}
 	orders := csvOf("ts,x,customer,y", 1500, func(i int) []any {
 		customer := chance(20000+i, 150)

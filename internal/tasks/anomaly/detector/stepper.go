@@ -128,13 +128,16 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 
 	copy(ids[m.ends[m.rangeTable-1]:m.ends[m.rangeTable]], []uint64{allRows, key})
 	rates := ids[m.ends[m.rangeTable]:]
+	keyed := m.hasKey() && !slices.Equal(fields[m.keys[0]:], m.noKey)
 	for c, term := range m.sourceTerms {
 		rates[0], rates[1+c] = allRows, noSource
 		switch {
+		case term == m.rateTerm() && keyed && m.usualPeaks: // the source is not read, and an id of its own would add an empty row
+			rates[1+c] = allRows
 		case term == m.rateTerm():
 			rates[1+c] = otherRows
 		case term == m.keyTerm():
-			if !slices.Equal(fields[m.keys[0]:], m.noKey) {
+			if keyed {
 				rates[1+c] = key
 			}
 		case fields[m.inputs[term].field] != m.inputs[term].null:
