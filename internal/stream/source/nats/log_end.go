@@ -158,13 +158,14 @@ func (p *partition) storedLogEnd(ctx context.Context) (e logEndRecord, err error
 	return e, nil
 }
 
-// newestKnownLogEnd returns the newest known end of the log, from the cache or the bucket, whose sequence is not above the given
-// one. It waits briefly for the end at exactly that sequence, which its producer may be about to store.
+// newestKnownLogEnd returns the newest known end of the log, from the cache or the bucket, up to the given sequence.
+// It waits briefly for the end at exactly that sequence, which its producer may be about to store. If this process has appended a later
+// message meanwhile, it returns that end.
 func (p *partition) newestKnownLogEnd(ctx context.Context, last uint64) (logEndRecord, error) {
 	p.mu.Lock()
 	best := p.known
 	p.mu.Unlock()
-	for until := time.Now().Add(noteWait); best.Seq != last; {
+	for until := time.Now().Add(noteWait); best.Seq < last; {
 		e, err := p.storedLogEnd(ctx)
 		if err != nil {
 			return logEndRecord{}, err
@@ -182,18 +183,18 @@ func (p *partition) newestKnownLogEnd(ctx context.Context, last uint64) (logEndR
 	return best, nil
 }
 
-// nextOffsetOfEmptiedLog returns the next offset of a log whose messages were all deleted; last is the sequence of its final
+// endOfEmptiedLog returns the end of a log whose messages were all deleted; last is the sequence of its final
 // message. Offsets are never reused. If the row counts of the last messages were not recorded, it skips the largest
 // number of rows that they could have held.
-func (p *partition) nextOffsetOfEmptiedLog(ctx context.Context, last uint64) (int64, error) {
+func (p *partition) endOfEmptiedLog(ctx context.Context, last uint64) (logEndPosition, error) {
 	e, err := p.newestKnownLogEnd(ctx, last)
-	if err != nil || e.Seq == last {
-		return e.Next, err
+	if err != nil || e.Seq >= last {
+		return logEndPosition{seq: e.Seq, next: e.Next}, err
 	}
 	next := e.Next + int64(last-e.Seq)*maxMessageRows
 	p.t.s.cfg.Logger.Warn("a partition was emptied outside Tidemill, and its last offset is unknown; skipping ahead so that no offset is reused",
 		"partition", p.String(), "messages", last-e.Seq, "next", next)
-	return next, nil
+	return logEndPosition{seq: last, next: next}, nil
 }
 
 // trackBackgroundWriter registers a goroutine that Close waits for. It returns false if the stream is closed.

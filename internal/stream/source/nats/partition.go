@@ -329,11 +329,10 @@ func (p *partition) findLastValidTail(ctx context.Context) (logEndPosition, erro
 	if err != nil {
 		return logEndPosition{}, err
 	}
-	t := logEndPosition{seq: st.LastSeq}
 	if st.Msgs == 0 {
-		t.next, err = p.nextOffsetOfEmptiedLog(ctx, st.LastSeq)
-		return t, err
+		return p.endOfEmptiedLog(ctx, st.LastSeq)
 	}
+	t := logEndPosition{seq: st.LastSeq}
 	var torn [][2]int64 // offset ranges stated in corrupt messages, newest first
 	for seq := st.LastSeq; seq >= st.FirstSeq && seq > 0; seq-- {
 		if slices.Contains(st.Deleted, seq) {
@@ -362,7 +361,7 @@ func (p *partition) findLastValidTail(ctx context.Context) (logEndPosition, erro
 	}
 	if slices.Contains(st.Deleted, st.LastSeq) {
 		e, err := p.newestKnownLogEnd(ctx, st.LastSeq)
-		t.next = max(t.next, e.Next)
+		t.seq, t.next = max(t.seq, e.Seq), max(t.next, e.Next)
 		return t, err
 	}
 	return t, nil
