@@ -19,7 +19,8 @@ type SeriesErrors struct {
 	// ZeroSeries counts the series whose labels are all 0. They have no scaled error. ZeroRMSE is the RMSE on their rows.
 	ZeroSeries int64   `json:"zero_series,omitempty"`
 	ZeroRMSE   float64 `json:"zero_rmse,omitempty"`
-	// Worst lists the series with the largest scaled errors, the largest first. It is empty if the rows are one series.
+	// Worst lists the series with the largest scaled errors, the largest first. It leaves out small series whose labels
+	// are often 0, and is empty if the rows are one series.
 	Worst []SeriesError `json:"worst,omitempty"`
 }
 

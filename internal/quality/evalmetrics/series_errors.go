@@ -15,6 +15,9 @@ const (
 	maxScaledError = 2
 	// worstSeries is the length of the list of the worst series, and maxKeyBytes that of a key in it.
 	worstSeries, maxKeyBytes = 5, 200
+	// A series hardly sells if it is not among the largest that hold mainShare of the volume, and more than mostZeros of its labels are 0.
+	// Its scaled error is then mostly chance, and it is not listed.
+	mainShare, mostZeros = 0.8, 0.1
 )
 
 // A SeriesRow is a label and the errors of two forecasts of it.
@@ -25,7 +28,7 @@ type SeriesRow struct {
 	Error, BaselineError float64
 }
 
-// SeriesErrorSums computes a tidemill.SeriesErrors in one pass, from four sums for each series. The zero value is empty.
+// SeriesErrorSums computes a tidemill.SeriesErrors in one pass, from a few sums for each series. The zero value is empty.
 type SeriesErrorSums struct {
 	all   []seriesSums // in the order of their first rows
 	index map[uint64]int
@@ -39,6 +42,8 @@ type seriesSums struct {
 	rows                     int64
 	weight                   float64
 	labels, errors, baseline float64 // sums of squares
+	zeros                    float64 // weight of the labels of 0
+	volume                   float64 // sum of the absolute labels and errors
 }
 
 // Add adds a row of the series with the given key. name is called for a series' first row. A row without weight, or
@@ -47,6 +52,10 @@ func (s *SeriesErrorSums) Add(key uint64, name func() string, r SeriesRow) {
 	row := seriesSums{
 		key: key, rows: 1, weight: r.Weight,
 		labels: r.Weight * r.Label * r.Label, errors: r.Weight * r.Error, baseline: r.Weight * r.BaselineError,
+		volume: r.Weight * (math.Abs(r.Label) + math.Sqrt(r.Error)),
+	}
+	if math.Abs(r.Label) <= 1e-5*math.Sqrt(r.Error) { // subtracting the label's offset has rounded it
+		row.zeros = r.Weight
 	}
 	sum := row.labels + row.errors + row.baseline
 	if !(r.Weight > 0) || math.IsNaN(sum) || math.IsInf(sum, 0) {
@@ -71,6 +80,8 @@ func (s *SeriesErrorSums) add(more *seriesSums, name func() string) {
 	sums.labels += more.labels
 	sums.errors += more.errors
 	sums.baseline += more.baseline
+	sums.zeros += more.zeros
+	sums.volume += more.volume
 	s.rows += more.rows
 }
 
@@ -89,6 +100,7 @@ func (s *SeriesErrorSums) Result() *tidemill.SeriesErrors {
 	}
 	out := &tidemill.SeriesErrors{Rows: s.rows}
 	var zeroErrors, zeroWeight float64
+	mainVolume := s.leastMainVolume()
 	for i := range s.all {
 		sums := &s.all[i]
 		one := tidemill.SeriesError{Key: sums.name, Rows: sums.rows, ScaledError: math.Sqrt(sums.errors / sums.labels), Baseline: math.Sqrt(sums.baseline / sums.labels)}
@@ -101,7 +113,7 @@ func (s *SeriesErrorSums) Result() *tidemill.SeriesErrors {
 		out.Series++
 		out.ScaledError += min(one.ScaledError, maxScaledError)
 		out.Baseline += min(one.Baseline, maxScaledError)
-		if len(s.all) > 1 {
+		if len(s.all) > 1 && (sums.volume >= mainVolume || sums.zeros <= mostZeros*sums.weight) {
 			out.Worst = addIfAmongWorst(out.Worst, one)
 		}
 	}
@@ -113,6 +125,24 @@ func (s *SeriesErrorSums) Result() *tidemill.SeriesErrors {
 		out.ZeroRMSE = math.Sqrt(zeroErrors / zeroWeight)
 	}
 	return out
+}
+
+// leastMainVolume returns the volume of the smallest of the largest series that hold mainShare of the volume. They are at least worstSeries.
+func (s *SeriesErrorSums) leastMainVolume() float64 {
+	volumes, total := make([]float64, len(s.all)), 0.0
+	for i := range s.all {
+		volumes[i] = s.all[i].volume
+		total += volumes[i]
+	}
+	slices.Sort(volumes)
+	rest := total
+	for i, volume := range volumes {
+		rest -= volume
+		if rest < mainShare*total || len(volumes)-i <= worstSeries {
+			return volume
+		}
+	}
+	return 0
 }
 
 // addIfAmongWorst inserts a series into a sorted list, and keeps the first worstSeries of it.

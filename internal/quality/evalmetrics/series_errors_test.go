@@ -115,3 +115,29 @@ func TestBaselineRMSEOfGroups(t *testing.T) {
 	wantClose(t, "that of group a", *groups[0].BaselineRMSE, 1)
 	wantClose(t, "that of group b", *groups[1].BaselineRMSE, 5)
 }
+
+// Series that hardly sell have large scaled errors, and are not among the worst. A small series that sells each day can be.
+func TestWorstSeriesMatter(t *testing.T) {
+	var sums SeriesErrorSums
+	for day := range 20 {
+		for key := range uint64(40) {
+			row := missedBy(100, float64(key), 1)
+			switch {
+			case key == 10:
+				row = missedBy(2, 1, 1)
+			case key > 10 && day > 0:
+				row = missedBy(0, 1, 1)
+			case key > 10:
+				row = missedBy(1, 1, 1)
+			}
+			sums.Add(key, nameOf(key), row)
+		}
+	}
+	var names []string
+	for _, s := range sums.Result().Worst {
+		names = append(names, s.Key)
+	}
+	if got := fmt.Sprint(names); got != "[store 10 store 9 store 8 store 7 store 6]" {
+		t.Errorf("the worst series are %s", got)
+	}
+}
