@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 const (
@@ -66,6 +67,8 @@ type Table struct {
 	// SortedBy names the time column by which the rows were sorted, if they were. Shuffled is true if they were shuffled instead.
 	SortedBy string
 	Shuffled bool
+	// Zone is the time zone that Open has given the job, or "".
+	Zone string
 	// Counting lists the columns of a reordered table that increase with every row. They would reveal a row's original
 	// position.
 	Counting []string
@@ -135,6 +138,7 @@ func read(ctx context.Context, cfg Config, needsLabel bool) (_ *Table, err error
 	cfg.Job = cmp.Or(cfg.Job, &tidemill.Spec{Label: tidemill.LabelSpec{Column: cfg.Label}})
 	cfg.Label = cmp.Or(cfg.Label, cfg.Job.Label.Column)
 	cfg.Read.Spool, cfg.Read.InferRows = new(file.ParsedRowSpool), cmp.Or(cfg.Read.InferRows, inferRows)
+	cfg.Read.Offsets = new(zone.Offsets)
 	if cfg.Read.Existing == nil {
 		cfg.Read.Categories = categoryColumns(cfg.Job)
 	}
@@ -152,6 +156,7 @@ func read(ctx context.Context, cfg Config, needsLabel bool) (_ *Table, err error
 		t.Close()
 		return nil, err
 	}
+	t.findZone(needsLabel)
 	return t, nil
 }
 

@@ -41,7 +41,8 @@ type parseSettings struct {
 	unit     string // unit that follows the numbers, such as kg; "" if there is none
 	exact    bool   // accept only unambiguous machine formats; see OpenWithKnownSchema
 
-	convertTo baseUnit // unit to which a log's values are converted; "" for none
+	convertTo baseUnit      // unit to which a log's values are converted; "" for none
+	offsets   *zone.Offsets // Options.Offsets
 }
 
 // columnTypeEvidence counts how many of a column's values fit each candidate type.
@@ -452,11 +453,12 @@ type numberAndDateHints struct {
 	mark      byte // decimal mark; 0 if it is unknown
 	order     Order
 	separator byte
+	offsets   *zone.Offsets
 }
 
 // inferNotation derives the decimal mark and the date order from the unambiguous columns, for use in the ambiguous ones.
 func (in *typeInference) inferNotation(opts *Options, separator byte) numberAndDateHints {
-	h := numberAndDateHints{mark: opts.Decimal, order: opts.Dates, separator: separator}
+	h := numberAndDateHints{mark: opts.Decimal, order: opts.Dates, separator: separator, offsets: opts.Offsets}
 	var point, comma, day, month int
 	for i := range in.cols {
 		e := &in.cols[i]
@@ -486,7 +488,7 @@ func (in *typeInference) inferNotation(opts *Options, separator byte) numberAndD
 // parseSettingsFor returns the settings for parsing the column's text as type t. If the notation of numbers or dates cannot be
 // determined, the second result describes the ambiguity.
 func (e *columnTypeEvidence) parseSettingsFor(t arrow.DataType, h numberAndDateHints) (r parseSettings, ambiguity *recordError) {
-	r = parseSettings{mark: '.', order: h.order}
+	r = parseSettings{mark: '.', order: h.order, offsets: h.offsets}
 	isNumber := arrow.IsInteger(t.ID()) || arrow.IsFloating(t.ID())
 	if isNumber {
 		r.unit = e.unit

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // Format identifies a file format.
@@ -147,6 +148,8 @@ type Options struct {
 	Sheet    string
 	// Spool, if set, keeps the rows of a text or Parquet file, so that opening the file again does not parse it again.
 	Spool *ParsedRowSpool
+	// Offsets, if set, gets the times of a text file that are written with an offset such as +01:00.
+	Offsets *zone.Offsets
 	// Mem allocates the arrays that Arrow builds; nil means the Go heap.
 	Mem memory.Allocator
 

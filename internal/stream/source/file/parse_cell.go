@@ -235,16 +235,19 @@ func parseStringCell(b []byte, c *cell) string {
 	return ""
 }
 
-func parseTimestamp(unit arrow.TimeUnit, order Order) parseFunc {
+func parseTimestamp(unit arrow.TimeUnit, r parseSettings) parseFunc {
 	per := unitsPerSecond(unit)
 	return func(b []byte, c *cell) string {
 		if s, ok := parseTimestampFast(b); ok && per > 0 {
 			c.i = s * per
 			return ""
 		}
-		t, ok := parseDateTime(b, order)
+		t, ok := parseDateTime(b, r.order)
 		if !ok {
 			return fmt.Sprintf("time as in 2006-01-02T15:04:05Z expected, found %s", quoteTruncated(b))
+		}
+		if offset, ok := offsetAtEnd(b); ok && r.offsets != nil {
+			r.offsets.Add(t.Unix(), offset)
 		}
 		ts, err := arrow.TimestampFromTime(t, unit)
 		if err != nil {
@@ -253,6 +256,21 @@ func parseTimestamp(unit arrow.TimeUnit, order Order) parseFunc {
 		c.i = int64(ts)
 		return ""
 	}
+}
+
+// offsetAtEnd returns the offset in seconds with which the text of a time ends, as in 08:00+01:00, 08:00+0100 or 08:00+01.
+func offsetAtEnd(b []byte) (seconds int64, ok bool) {
+	sign := bytes.LastIndexAny(b, "+-")
+	if sign < 0 || len(b)-sign > len("+01:00") || bytes.IndexByte(b[:sign], ':') < 0 {
+		return 0, false
+	}
+	hours, minutes := b[sign+1:min(len(b), sign+3)], bytes.TrimPrefix(b[min(len(b), sign+3):], []byte{':'})
+	h, ok := parseIntFast(bytes.TrimPrefix(hours, []byte{'0'}))
+	m, _ := parseIntFast(minutes)
+	if b[sign] == '-' {
+		return -3600*h - 60*m, ok
+	}
+	return 3600*h + 60*m, ok
 }
 
 func parseDate(r parseSettings) parseFunc {
@@ -299,7 +317,7 @@ func parserForType(t arrow.DataType, r parseSettings) parseFunc {
 	case *arrow.StringType, *arrow.LargeStringType:
 		return parseStringCell
 	case *arrow.TimestampType:
-		return parseTimestamp(t.Unit, r.order)
+		return parseTimestamp(t.Unit, r)
 	case *arrow.Date32Type:
 		return parseDate(r)
 	case *arrow.ListType:
