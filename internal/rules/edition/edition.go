@@ -111,6 +111,10 @@ const (
 	DatedDeletes Capability = 6 // the copy of a table in Kafka gives each delete its key and its own time, and WHERE deletes the rows that leave it
 	EvenTiles    Capability = 6 // a window of any whole number of seconds has a default tile
 	PipeTimes    Capability = 6 // a pipe gives a row without a time the same time as a replica does
+
+	NearSteps   Capability = 6 // a forecast uses the newest labels of its series, and a quantile is 0 where 0 is that likely
+	SummedLines Capability = 6 // series.sum; tables are joined again after the rows of 0 have been added
+	NextVisits  Capability = 6 // a recommender scores an event without the other events of its time, and says if a history is cut
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

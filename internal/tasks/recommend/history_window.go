@@ -29,8 +29,8 @@ const (
 	windowSampleRows, minWindowSampleRows = 100_000, 1000
 )
 
-// chooseWindow returns the window of the history.
-func chooseWindow(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (time.Duration, error) {
+// chooseWindow returns the window of a history of n events. It notes if the sample's histories are cut.
+func chooseWindow(ctx context.Context, j *autospec.Job, s *tidemill.Spec, n int) (time.Duration, error) {
 	batches, err := j.FirstRows(ctx, s, windowSampleRows)
 	defer rows.ReleaseAll(batches)
 	if err != nil {
@@ -49,7 +49,23 @@ func chooseWindow(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (time.
 		j.Note(fmt.Sprintf("about %s new users arrive in %s, so histories reach back that far, to bound their memory; to change it, set within of the column %s",
 			numtext.Count(usersPerWindow), windowed.Span(window), task.HistoryColumn))
 	}
+	if cut := countCutHistories(times, users, n, window); cut > 0 {
+		s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("a history holds a user's last %d events within %s, which cuts it for %s of the users in the first %s rows. %s: false leaves out only the history; send older items in %s",
+			n, windowed.Span(window), numtext.Count(int64(cut)), numtext.Count(int64(len(users))), task.RepeatsInput, task.ExcludeInput))
+	}
 	return window, nil
+}
+
+// countCutHistories returns the number of users who have more than n events, or an event that is a window before the last row.
+func countCutHistories(times []int64, users []string, n int, window time.Duration) int {
+	events, cut := map[string]int{}, map[string]bool{}
+	for i, ms := range times {
+		events[users[i]]++
+		if events[users[i]] > n || (ms != feature.NoTime && ms+window.Milliseconds() < times[len(times)-1]) {
+			cut[users[i]] = true
+		}
+	}
+	return len(cut)
 }
 
 // appendUsers appends the key of each row. It omits a part that the job computes.

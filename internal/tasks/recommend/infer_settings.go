@@ -132,12 +132,8 @@ func chooseColumns(ctx context.Context, j *autospec.Job, s *tidemill.Spec) error
 }
 
 // addHistory adds the history to s. It has fewer items if their names are long.
-func addHistory(ctx context.Context, j *autospec.Job, s *tidemill.Spec, item arrow.Field) error {
-	window, err := chooseWindow(ctx, j, s)
-	if err != nil {
-		return err
-	}
-	h := tidemill.MemorySpec{Name: task.HistoryColumn, Recent: item.Name, By: s.Recommend.By, N: historyItems, Within: window}
+func addHistory(ctx context.Context, j *autospec.Job, s *tidemill.Spec, item arrow.Field) (err error) {
+	h := tidemill.MemorySpec{Name: task.HistoryColumn, Recent: item.Name, By: s.Recommend.By, N: historyItems}
 	if feature.IsText(item.Type) {
 		longest, err := longestItem(ctx, j, s)
 		if err != nil {
@@ -148,6 +144,9 @@ func addHistory(ctx context.Context, j *autospec.Job, s *tidemill.Spec, item arr
 		}
 		h.MaxBytes = min(max(minItemBytes, 2*longest), windowed.MaxBytes)
 		h.N = min(h.N, windowed.MaxHistoryBytes/h.MaxBytes)
+	}
+	if h.Within, err = chooseWindow(ctx, j, s, h.N); err != nil {
+		return err
 	}
 	s.Columns = append(slices.Clip(s.Columns), h)
 	return nil

@@ -10,8 +10,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/tasks/recommend/mixture"
 )
@@ -22,7 +24,7 @@ func (t Task) NewMeter(e *evaluator.Evaluator) (evaluator.Meter, error) {
 }
 
 // NewMeasure implements tasks.Measurer.
-func (Task) NewMeasure(s *tidemill.Spec) evalmetrics.TaskMeasure { return measure{s.Recommend.Column} }
+func (Task) NewMeasure(s *tidemill.Spec) evalmetrics.TaskMeasure { return measure{s} }
 
 // depth is the number of recommended items that are measured.
 const depth = 10
@@ -35,7 +37,7 @@ const (
 )
 
 // measure finds each row's item among the items that were recommended for the row.
-type measure struct{ itemColumn string }
+type measure struct{ spec *tidemill.Spec }
 
 // An observation describes the answers to one row.
 type observation struct {
@@ -57,7 +59,7 @@ func (m measure) Observe(rows arrow.RecordBatch, outputs []arrow.Array) ([]evalm
 		return nil, fmt.Errorf("the output %s has the type %s", task.CatalogueOutput, outputs[predictors].DataType())
 	}
 	var actual mixture.Items
-	if err := actual.Read(columnOf(rows, m.itemColumn)); err != nil {
+	if err := actual.Read(columnOf(rows, m.spec.Recommend.Column)); err != nil {
 		return nil, err
 	}
 	var answers [predictors]mixture.Items
@@ -66,11 +68,11 @@ func (m measure) Observe(rows arrow.RecordBatch, outputs []arrow.Array) ([]evalm
 			return nil, err
 		}
 	}
-	histories, _ := columnOf(rows, task.HistoryColumn).(array.ListLike)
+	noHistory := m.rowsWithoutHistory(rows)
 
 	all := make([]evalmetrics.Observation, rows.NumRows())
 	for i := range all {
-		o, item := &observation{catalogue: sizes.Value(i)}, actual.ID(i)
+		o, item := &observation{catalogue: sizes.Value(i), noHistory: noHistory[i]}, actual.ID(i)
 		for p := range answers {
 			from, to, _ := answers[p].Span(i)
 			for k := range min(to-from, depth) {
@@ -81,13 +83,30 @@ func (m measure) Observe(rows arrow.RecordBatch, outputs []arrow.Array) ([]evalm
 				}
 			}
 		}
-		if histories != nil {
-			from, to := histories.ValueOffsets(i)
-			o.noHistory = histories.IsNull(i) || from == to
-		}
 		all[i] = o
 	}
 	return all, nil
+}
+
+// rowsWithoutHistory reports for each row whether it is scored without earlier events.
+func (m measure) rowsWithoutHistory(rows arrow.RecordBatch) []bool {
+	without := make([]bool, rows.NumRows())
+	histories, _ := columnOf(rows, task.HistoryColumn).(array.ListLike)
+	for i := 0; histories != nil && i < len(without); i++ {
+		from, to := histories.ValueOffsets(i)
+		without[i] = histories.IsNull(i) || from == to
+	}
+	lists, _ := columnOf(rows, task.HistoryTimesColumn).(array.ListLike)
+	if lists == nil || !edition.NextVisits.In(m.spec.Rules) {
+		return without
+	}
+	times, _ := lists.ListValues().(*array.Int64)
+	for i, now := range feature.NewEventTimeReader(m.spec, rows.Schema()).Times(nil, rows) {
+		if from, to := lists.ValueOffsets(i); times != nil && from < to && now != feature.NoTime {
+			without[i] = times.Value(int(to-1)) >= now // the oldest event belongs to the row's own visit
+		}
+	}
+	return without
 }
 
 // columnOf returns the named column of rows, or nil.

@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
@@ -34,7 +35,7 @@ func TestMetricsOfFourAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer rows.Release()
-	m := measure{"item"}
+	m := measure{&tidemill.Spec{Recommend: &tidemill.RecommendSpec{Column: "item"}}}
 	observations, err := m.Observe(rows, rows.Columns()[2:])
 	if err != nil {
 		t.Fatal(err)

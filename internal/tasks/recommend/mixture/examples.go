@@ -8,11 +8,14 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// An example is one row of a batch.
+// An example is one row of a batch. With edition.NextVisits, a row that has an item is scored without the events of its own time, which
+// a request before its visit could not know. Training also learns from a second example with them, so that a request can complete a
+// basket.
 type example struct {
 	item   uint64 // 0 if the row has no item
 	seen   []seenItem
 	events int // length of the history
+	whole  int // index of the row's example with the whole history, which may be this one
 }
 
 // A seenItem is one of the distinct items of a history. They are in the order of their newest events, newest first.
@@ -29,16 +32,15 @@ const unknownAge = 60
 
 // batch holds the examples of a batch, and the columns that they come from.
 type batch struct {
-	examples       []example
+	examples       []example // one for each row, followed by the second examples
 	items, history Items
 	seen           []seenItem // the memory of all examples
 	distinct       idSet
 }
 
-// read replaces the batch. The examples have no histories unless withHistories is set.
-func (b *batch) read(m *Model, in *engine.Inputs, withHistories bool) error {
+// read replaces the batch. The examples have no histories unless withHistories is set, and no second examples unless trains is.
+func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) error {
 	b.examples, b.seen = engine.Sized(b.examples, in.N), b.seen[:0]
-	clear(b.examples)
 	if in.N == 0 {
 		return nil
 	}
@@ -46,7 +48,7 @@ func (b *batch) read(m *Model, in *engine.Inputs, withHistories bool) error {
 		return err
 	}
 	for i := range b.examples {
-		b.examples[i].item = b.items.ID(i)
+		b.examples[i] = example{item: b.items.ID(i), whole: i}
 	}
 	if !withHistories {
 		return nil
@@ -60,7 +62,7 @@ func (b *batch) read(m *Model, in *engine.Inputs, withHistories bool) error {
 		return err
 	}
 	times, _ := column(in.Rows, task.HistoryTimesColumn).(array.ListLike)
-	for i := range b.examples {
+	for i := range in.N {
 		from, to, _ := b.history.Span(i)
 		ms, err := historyTimes(times, i, to-from)
 		if err != nil {
@@ -70,9 +72,27 @@ func (b *batch) read(m *Model, in *engine.Inputs, withHistories bool) error {
 		if len(in.Times) > 0 {
 			now = in.Times[i]
 		}
-		b.readHistory(&b.examples[i], from, min(to, from+m.historyLen), ms, now)
+		to = min(to, from+m.historyLen)
+		ties := 0
+		if m.nextVisits && b.examples[i].item != 0 {
+			ties = min(to-from, countEventsOfVisit(ms, now))
+		}
+		if ties > 0 && trains {
+			b.examples[i].whole = len(b.examples)
+			b.examples = append(b.examples, b.examples[i])
+			b.readHistory(&b.examples[len(b.examples)-1], from, to, ms, now)
+		}
+		b.readHistory(&b.examples[i], from+ties, to, ms[ties:], now)
 	}
 	return nil
+}
+
+// countEventsOfVisit returns the number of the newest events of a history that are no earlier than now.
+func countEventsOfVisit(times []int64, now int64) (n int) {
+	for now != engine.NoTime && n < len(times) && times[n] >= now {
+		n++
+	}
+	return n
 }
 
 // historyTimes returns the times of a row's history of n items, or nil if it has none.

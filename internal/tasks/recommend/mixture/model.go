@@ -1,9 +1,12 @@
 package mixture
 
 import (
+	"time"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/ps/optim"
 )
@@ -20,15 +23,17 @@ const (
 type Model struct {
 	spec       *tidemill.Spec
 	profile    string
-	historyLen int // the items of a longer history are ignored
-	nameLen    int // length of a row of names
+	historyLen int           // the items of a longer history are ignored
+	nameLen    int           // length of a row of names
+	nextVisits bool          // whether the job has edition.NextVisits
+	window     time.Duration // how far a history reaches back; 0 if the job has none
 }
 
 // Compile lays out the tables of a job.
 func Compile(s *tidemill.Spec, profile string) *Model {
-	m := &Model{spec: s, profile: profile, historyLen: windowed.MaxRecent, nameLen: nameRowLen(task.MaxItemBytes(s))}
+	m := &Model{spec: s, profile: profile, historyLen: windowed.MaxRecent, nameLen: nameRowLen(task.MaxItemBytes(s)), nextVisits: edition.NextVisits.In(s.Rules)}
 	if h := task.History(s); h != nil && h.N > 0 {
-		m.historyLen = h.N
+		m.historyLen, m.window = h.N, h.Within
 	}
 	return m
 }

@@ -69,11 +69,15 @@ func (s *Stepper) appendValue(b array.Builder, output string, item *recommendati
 
 // describe returns an item's reason as text.
 func (s *Stepper) describe(item *recommendation) string {
+	why := "popular"
 	switch item.reason {
 	case seenBefore:
-		return "seen before"
+		why = "seen before"
 	case followsItem:
-		return "follows " + string(s.batch.history.name(int(item.follows)))
+		why = "follows " + string(s.batch.history.name(int(item.follows)))
 	}
-	return "popular"
+	if item.cutTo != "" {
+		why += "; may be a repeat, because the history was cut to " + item.cutTo
+	}
+	return why
 }

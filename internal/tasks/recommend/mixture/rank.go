@@ -3,8 +3,10 @@ package mixture
 import (
 	"cmp"
 	"slices"
+	"strconv"
 
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 )
 
 // This file finds the most probable items of an example.
@@ -19,7 +21,8 @@ type recommendation struct {
 	probability float64
 	name        []byte
 	reason      reason
-	follows     int32 // for followsItem, the index of that item among the values of the history's column
+	follows     int32  // for followsItem, the index of that item among the values of the history's column
+	cutTo       string // the limit that may have cut the history, if the request wants no repeats
 }
 
 // A reason names the part of a mixture that gives an item most of its probability.
@@ -72,15 +75,51 @@ func (s *Stepper) rank(i int) []recommendation {
 	if s.err = r.filters.read(s.source.Rows, i); s.err != nil {
 		return nil
 	}
+	cutTo := s.excludeWholeHistory(i)
 	s.buildMixture(i)
 	for {
 		r.distribute(s, &s.batch.examples[i])
 		r.search(s)
 		if r.readNames(s) {
+			for k := range r.best {
+				r.best[k].cutTo = cutTo
+			}
 			s.answers[i] = append([]recommendation{}, r.best...)
 			return s.answers[i]
 		}
 	}
+}
+
+// excludeWholeHistory implements task.RepeatsInput for the items of row i's history that its example lacks. It returns the limit
+// that may have cut the history, such as "256 events", or "".
+func (s *Stepper) excludeWholeHistory(i int) (cutTo string) {
+	filters := &s.ranker.filters
+	if !filters.noRepeats || !s.m.nextVisits {
+		return ""
+	}
+	from, to, _ := s.batch.history.Span(i)
+	for k := from; k < to; k++ {
+		filters.exclude.add(s.batch.history.ID(k))
+	}
+	switch {
+	case to-from == s.m.historyLen:
+		return strconv.Itoa(s.m.historyLen) + " events"
+	case s.isPastWindow(i):
+		return windowed.Span(s.m.window)
+	}
+	return ""
+}
+
+// isPastWindow reports whether row i names a user, and the model has counted events that are too old for the row's history.
+func (s *Stepper) isPastWindow(i int) bool {
+	isMissing := func(name string) bool {
+		values := column(s.source.Rows, name)
+		return values == nil || values.IsNull(i)
+	}
+	if s.m.window == 0 || s.state.oldestTime == engine.NoTime || len(s.source.Times) == 0 || slices.ContainsFunc(s.m.spec.Recommend.By, isMissing) {
+		return false
+	}
+	return s.source.Times[i] >= s.state.oldestTime+s.m.window.Milliseconds()
 }
 
 // distribute divides the mixture into its popularity and the personal parts of items.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
@@ -18,6 +19,16 @@ type state struct {
 	leaders          [halfLives]leaders
 	// leaving holds the number of known items by their lastTick, counted from the present tick.
 	leaving [longestStay]uint32
+	// oldestTime is the earliest event time that was counted, in Unix milliseconds. It is engine.NoTime without edition.NextVisits.
+	oldestTime int64
+}
+
+// earlier returns the earlier of two times, each of which may be engine.NoTime.
+func earlier(a, b int64) int64 {
+	if a == engine.NoTime || b == engine.NoTime {
+		return max(a, b)
+	}
+	return min(a, b)
 }
 
 // maxRows bounds the number of rows, so that a damaged one cannot overflow.
@@ -34,7 +45,7 @@ const (
 )
 
 func newState() *state {
-	s := new(state)
+	s := &state{oldestTime: engine.NoTime}
 	for i := range s.factors {
 		s.factors[i], s.squares[i] = 1, 1
 	}
@@ -54,6 +65,8 @@ type update struct {
 	rows     int64
 	gradient [parameters]float32 // of the sum of the log-probabilities
 	items    []countedItem
+	// oldestTime is the batch's earliest event time. It is left out of the encoding if it is engine.NoTime.
+	oldestTime int64
 }
 
 // countedItem describes an item after a batch that has counted it.
@@ -74,6 +87,9 @@ func (u *update) appendEncoded(dst []byte) []byte {
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(item.Was))
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(item.Is))
 	}
+	if u.oldestTime != engine.NoTime {
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(u.oldestTime))
+	}
 	return dst
 }
 
@@ -81,11 +97,15 @@ func (u *update) decode(data []byte) error {
 	d := decoder{data: data}
 	u.rows = d.number(1 << 32)
 	d.floats(u.gradient[:], -math.MaxUint32, math.MaxUint32)
-	for len(d.data) > 0 {
+	for len(d.data) > 8 {
 		item := countedItem{ID: d.word()}
 		d.floats(item.Counts[:], leastCount, math.MaxFloat32)
 		item.Was, item.Is = int64(d.word()), int64(d.word())
 		u.items = append(u.items, item)
+	}
+	u.oldestTime = engine.NoTime
+	if len(d.data) > 0 {
+		u.oldestTime = int64(d.word())
 	}
 	return d.finish("update")
 }
@@ -105,6 +125,7 @@ func (s *state) Merge(delta []byte) error {
 		s.squares[i], s.factors[i] = float32(min(squares, math.MaxFloat32)), float32(min(maxFactor, max(1/maxFactor, factor)))
 	}
 
+	s.oldestTime = earlier(s.oldestTime, u.oldestTime)
 	before := s.rows / rowsPerTick
 	s.rows = min(s.rows+u.rows, maxRows)
 	now := s.rows / rowsPerTick
@@ -129,6 +150,7 @@ func (s *state) Merge(delta []byte) error {
 const (
 	wholeFormat    = 1
 	trainingFormat = 2 // only the rows and the factors; it is never stored
+	datedFormat    = 3 // wholeFormat, followed by the oldest time
 )
 
 // forTraining is the fingerprint by which a Stepper asks for trainingFormat.
@@ -155,7 +177,11 @@ func (s *state) AppendPublic(dst []byte) ([]byte, error) { return s.AppendBinary
 
 // AppendBinary implements engine.Learned.
 func (s *state) AppendBinary(dst []byte) ([]byte, error) {
-	dst = appendFloats(s.appendHead(dst, wholeFormat), s.squares[:])
+	format := byte(wholeFormat)
+	if s.oldestTime != engine.NoTime {
+		format = datedFormat
+	}
+	dst = appendFloats(s.appendHead(dst, format), s.squares[:])
 	for _, n := range s.leaving {
 		dst = binary.LittleEndian.AppendUint32(dst, n)
 	}
@@ -166,6 +192,9 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 			dst = binary.LittleEndian.AppendUint64(dst, math.Float64bits(item.level))
 		}
 	}
+	if format == datedFormat {
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(s.oldestTime))
+	}
 	return dst, nil
 }
 
@@ -173,7 +202,7 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 func (s *state) decode(data []byte, whole bool) error {
 	d := decoder{data: data}
 	format := d.take(1)[0]
-	if format != wholeFormat && (whole || format != trainingFormat) {
+	if format != wholeFormat && format != datedFormat && (whole || format != trainingFormat) {
 		return fmt.Errorf("%w: the state of a recommender has the format %d", tidemill.ErrCorrupt, format)
 	}
 	s.rows = d.number(maxRows)
@@ -193,6 +222,11 @@ func (s *state) decode(data []byte, whole bool) error {
 			d.bad = d.bad || l[i].level-l[i].level != 0 || i > 0 && l[i].level > l[i-1].level
 		}
 		s.leaders[k] = l
+	}
+	s.oldestTime = engine.NoTime
+	if format == datedFormat {
+		s.oldestTime = int64(d.word())
+		d.bad = d.bad || s.oldestTime == engine.NoTime
 	}
 	return d.finish("state")
 }

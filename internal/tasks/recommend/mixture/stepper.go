@@ -17,6 +17,7 @@ type Stepper struct {
 	batch   batch
 	source  *engine.Inputs // the inputs of the batch
 	derived engine.Inputs
+	spans   [][tableCount][2]int // for each example and table, the range of its ids in derived
 	look    []engine.Lookup
 	params  *engine.Params
 	totals  counts
@@ -59,19 +60,18 @@ func (s *Stepper) NewBaseline() engine.Baseline {
 func (s *Stepper) AppendTypicalLosses(dst []float32) []float32 { return dst }
 
 // Derive implements engine.StatefulStepper. The fields of an example hold the ids of its seen items, followed by that of its own.
+// The ids of a second example follow in the same fields.
 func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
-	s.source, s.err = in, s.batch.read(s.m, in, true)
+	s.source, s.err = in, s.batch.read(s.m, in, true, s.tables == nil)
 	out := &s.derived
 	out.Reset(tableCount, 0)
 	out.N = in.N
-	for i := range s.batch.examples {
-		e := &s.batch.examples[i]
-		for table, seen := range [tableCount]int{len(e.seen), min(len(e.seen), listsRead), 0} {
-			for k := range seen {
-				out.IDs = append(out.IDs, e.seen[k].id)
-			}
-			if e.item != 0 && (table == itemTable || s.tables == nil) {
-				out.IDs = append(out.IDs, e.item)
+	s.spans = engine.Sized(s.spans, len(s.batch.examples))
+	for i := range in.N {
+		for table := range tableCount {
+			s.appendIDs(i, table)
+			if whole := s.batch.examples[i].whole; whole != i {
+				s.appendIDs(whole, table)
 			}
 			out.Offsets = append(out.Offsets, int32(len(out.IDs)))
 		}
@@ -79,9 +79,22 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	return out
 }
 
+// appendIDs appends the ids that example i reads in a table to the derived inputs.
+func (s *Stepper) appendIDs(i, table int) {
+	e, out := &s.batch.examples[i], &s.derived
+	first := len(out.IDs)
+	for k := range [tableCount]int{len(e.seen), min(len(e.seen), listsRead), 0}[table] {
+		out.IDs = append(out.IDs, e.seen[k].id)
+	}
+	if e.item != 0 && (table == itemTable || s.tables == nil) {
+		out.IDs = append(out.IDs, e.item)
+	}
+	s.spans[i][table] = [2]int{first, len(out.IDs)}
+}
+
 // rowIndexes returns the positions, among the pulled rows of a table, of the rows of example i.
 func (s *Stepper) rowIndexes(i, table int) []int32 {
-	at := s.derived.Offsets[i*tableCount+table:]
+	at := s.spans[i][table]
 	return s.look[table].Index[at[0]:at[1]]
 }
 
@@ -89,7 +102,7 @@ func (s *Stepper) rowIndexes(i, table int) []int32 {
 func (s *Stepper) beginBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	s.look, s.params, s.totals = look, p, totalsAfter(s.state.rows)
 	if s.isBaseline {
-		s.source, s.err = in, s.batch.read(s.m, in, in.Rows.Schema().HasField(task.RepeatsInput))
+		s.source, s.err = in, s.batch.read(s.m, in, in.Rows.Schema().HasField(task.RepeatsInput), false)
 		ids := make([]uint64, in.N)
 		for i := range ids {
 			ids[i] = s.batch.examples[i].item

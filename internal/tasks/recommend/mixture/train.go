@@ -30,13 +30,11 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	c := &s.counter
 	clear(c.gradient[:])
 	for i := range in.N {
-		probability := s.score(i)
-		for k := 0; probability > 0 && k < len(s.mixture.members); k++ {
-			member := &s.mixture.members[k]
-			for _, at := range member.factors {
-				c.gradient[at] += member.share()/probability - member.weight
-			}
-		}
+		s.addGradient(s.score(i))
+	}
+	for i := in.N; i < len(s.batch.examples); i++ {
+		s.buildMixture(i)
+		s.addGradient(s.mixture.probability())
 	}
 	for i, g := range c.gradient {
 		c.update.gradient[i] = float32(g)
@@ -49,10 +47,26 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	}
 	s.countItems()
 	for i := range in.N {
-		s.countPairs(i)
+		s.countPairs(s.batch.examples[i].whole)
+	}
+	c.update.oldestTime = engine.NoTime
+	if s.m.nextVisits {
+		for _, ms := range s.source.Times {
+			c.update.oldestTime = earlier(c.update.oldestTime, ms)
+		}
 	}
 	s.result.Delta = c.update.appendEncoded(s.result.Delta[:0])
 	return &s.result
+}
+
+// addGradient adds the gradient of the current mixture, which gives its item the given probability.
+func (s *Stepper) addGradient(probability float64) {
+	for k := 0; probability > 0 && k < len(s.mixture.members); k++ {
+		member := &s.mixture.members[k]
+		for _, at := range member.factors {
+			s.counter.gradient[at] += member.share()/probability - member.weight
+		}
+	}
 }
 
 // rowLen returns the length of a table's rows.
@@ -71,7 +85,7 @@ func (s *Stepper) newRow(i, table, k int) []float32 {
 
 // countItems adds the batch's events to the counts of their items, and writes the rows of new items.
 func (s *Stepper) countItems() {
-	c, examples := &s.counter, s.batch.examples
+	c, examples := &s.counter, s.batch.examples[:s.derived.N]
 	n := int64(len(examples))
 	c.update.rows, c.update.items = n, c.update.items[:0]
 	c.added = engine.Sized(c.added, len(s.counts))
