@@ -110,7 +110,7 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 	readable := s.readCheckFor(ctx, v)
 	d.Made, d.Further = readable.allowed(v.made), readable.allowed(v.defaultOutputs())
 	d.Forecast = task.Horizon.In(v.model.Spec())
-	d.Likelihood = task.Likelihood.In(v.model.Spec())
+	d.Likelihood = task.ObjectiveOf(v.model.Spec()).Loss == task.OutcomeLogLoss
 	d.Held = strings.HasPrefix(version, holdPrefix)
 	logUnit := func(column string) string {
 		f, _ := colname.Field(v.model.Schema(), column)

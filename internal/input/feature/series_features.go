@@ -9,8 +9,8 @@ import (
 )
 
 // WithSeriesFeatures returns the job's features, followed by those that its series imply: one number for each simple forecast, one
-// that the engine replaces with their blend, and the summary of the series. They are the last dense numbers. In a job without a label, the columns of
-// its key follow instead, as the last fields.
+// that the engine replaces with their blend, the summary of the series, and its near columns. They are the last dense numbers. In a job
+// without a label, the columns of its key follow instead, as the last fields.
 func WithSeriesFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
 	if task.ValueCounts.In(s) {
 		return append(slices.Clip(s.Features), keyFeatures(s)...)
@@ -24,9 +24,12 @@ func WithSeriesFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
 		all = append(all, tidemill.FeatureSpec{Name: name + " - base", Column: name, Subtract: s.Label.Offset})
 	}
 	all = append(all, tidemill.FeatureSpec{Name: s.Label.Column + ".base", Column: names[series.LongMean]})
-	for k, name := range names[layout.ForecastCount():] {
-		offsets := [series.SummaryLen]float64{series.Baseline: s.Label.Offset}
-		all = append(all, tidemill.FeatureSpec{Name: name, Column: name, Subtract: offsets[k]})
+	for k := layout.ForecastCount(); k < len(names); k++ {
+		var offset float64
+		if k%(layout.ForecastCount()+series.SummaryLen) <= layout.ForecastCount()+series.Baseline { // a forecast or a baseline
+			offset = s.Label.Offset
+		}
+		all = append(all, tidemill.FeatureSpec{Name: names[k], Column: names[k], Subtract: offset})
 	}
 	return all
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -93,7 +94,8 @@ func Definitions(s *tidemill.Spec, schema *arrow.Schema) ([]Definition, error) {
 		}
 	}
 	var out []Definition
-	for i, f := range WithSeriesFeatures(s) {
+	all := WithSeriesFeatures(s)
+	for i, f := range all[:len(all)-len(series.SimpleForecastsOf(s).NearColumnNames())] { // a state fits with and without the near columns
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)
 		SetDefaults(&f)
 		if f.Part != "" && f.Zone == "" {

@@ -74,12 +74,7 @@ func (l *SimpleForecasts) SummaryColumnName(index int) string {
 }
 
 // ForecastCount returns the number of simple forecasts, without the summary.
-func (l *SimpleForecasts) ForecastCount() int {
-	if l.HasSummary() {
-		return len(l.names) - SummaryLen
-	}
-	return len(l.names)
-}
+func (l *SimpleForecasts) ForecastCount() int { return l.forecasts }
 
 // historySteps returns the number of steps up to the origin that a summary reads. They hold the seasons of the baseline's period.
 func (l *SimpleForecasts) historySteps() int64 {

@@ -24,7 +24,7 @@ func summaryOf(label func(step int64) float64) (*SimpleForecasts, []float64) {
 	})
 	all := make([]float64, len(l.ColumnNames()))
 	l.Forecast(all, new(Scratch), at, listed)
-	return l, all[l.ForecastCount():]
+	return l, all[l.ForecastCount():][:SummaryLen]
 }
 
 // The baseline is the rule that suits the series, also after a pause.

@@ -33,6 +33,8 @@ const (
 	seasons = 4 // number of earlier seasons that a forecast averages
 	// MaxPeriods is the largest number of periods of a job.
 	MaxPeriods = 3
+	// MaxForecasts is the largest number of simple forecasts.
+	MaxForecasts = plainForecasts + MaxPeriods*perPeriod + 1
 	// The spans of very small steps are cut to these numbers of steps, which bounds the work per row.
 	mostShort, mostLong = 48, 336
 )
@@ -46,6 +48,8 @@ type SimpleForecasts struct {
 	delay       int64
 	zone        *zone.Converter
 	names       []string
+	forecasts   int   // number of simple forecasts
+	nearest     int64 // the largest distance of a row with near columns (near_steps.go); 0 if there are none
 
 	// The following fields are 0 unless rows get a summary of their series (series_summary.go).
 	history int64   // number of steps up to the origin that a summary reads
@@ -73,10 +77,15 @@ func SimpleForecastsOf(s *tidemill.Spec) *SimpleForecasts {
 		text := strings.ReplaceAll(period.String(), " ", "_")
 		names = append(names, text+"_mean", text+"_mean_moved", text+"_mean_lifted", text+"_moved")
 	}
+	l.forecasts = len(names)
 	if edition.SeriesScales.In(s.Rules) {
 		names = append(append(names, "history_mean"), summaryNames[:]...)
+		l.forecasts++
 		l.season, l.offset = l.SeasonalNaivePeriod(), s.Label.Offset
 		l.history = l.historySteps()
+	}
+	if edition.NearSteps.In(s.Rules) && l.delay > 0 {
+		names = l.addNearColumns(names)
 	}
 	for _, name := range names {
 		l.names = append(l.names, s.Label.Column+"."+name)
@@ -120,7 +129,8 @@ func shortAndLongWindowSteps(step tidemill.Span) (short, long int64) {
 	return 2, 8
 }
 
-// ColumnNames returns the names of the columns that hold the simple forecasts, and then the summary. It returns nil if l is nil.
+// ColumnNames returns the names of the columns that hold the simple forecasts, then the summary, and then the near columns. It returns
+// nil if l is nil.
 func (l *SimpleForecasts) ColumnNames() []string {
 	if l == nil {
 		return nil
@@ -163,7 +173,7 @@ func (l *SimpleForecasts) SeasonalNaivePeriod() int64 {
 	return 0
 }
 
-// ForEachInputStepRange calls f with each range of steps, from first to last, that Forecast reads for a row.
+// ForEachInputStepRange calls f with each range of steps, from first to last, that Forecast and ForecastNear read for a row.
 func (l *SimpleForecasts) ForEachInputStepRange(at StepAndOrigin, f func(first, last int64)) {
 	f(at.Origin-max(l.long, l.history)+1, at.Origin)
 	for _, period := range l.periods {
@@ -172,6 +182,9 @@ func (l *SimpleForecasts) ForEachInputStepRange(at StepAndOrigin, f func(first, 
 			f(at.Origin-back-l.short+1, at.Origin-back)
 			f(at.Step-back, at.Step-back)
 		}
+	}
+	if l.nearest > 0 {
+		l.forEachNearStepRange(at.Step, f)
 	}
 }
 
@@ -190,7 +203,7 @@ type Scratch struct {
 	history []float64
 }
 
-// Forecast writes the simple forecasts of a row to dst, in the order of ColumnNames. A forecast that lacks a label is NaN.
+// Forecast writes the simple forecasts and the summary of a row to dst, in the order of ColumnNames. A forecast that lacks a label is NaN.
 func (l *SimpleForecasts) Forecast(dst []float64, w *Scratch, at StepAndOrigin, labels Labels) {
 	long := w.recent[:l.long]
 	labels.Read(long, at.Origin-l.long+1)
@@ -214,7 +227,7 @@ func (l *SimpleForecasts) Forecast(dst []float64, w *Scratch, at StepAndOrigin, 
 		out[seasonMoved] = w.past[0][own] + short[origin] - w.past[0][origin]
 	}
 	if l.HasSummary() {
-		l.summarize(dst[l.ForecastCount()-1:len(l.names)], w, at, labels)
+		l.summarize(dst[l.forecasts-1:l.forecasts+SummaryLen], w, at, labels)
 	}
 }
 

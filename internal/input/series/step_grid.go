@@ -18,6 +18,9 @@ type Grid struct {
 // GridOf returns the grid of a job's series. It has no anchor if series.anchor is empty or invalid.
 func GridOf(s *tidemill.SeriesSpec) Grid {
 	anchor, ok := ParseAnchor(s.Anchor)
+	if !ok {
+		anchor = 0
+	}
 	return Grid{s.Step, anchor, ok && SpanMillis(s.Step) > 0}
 }
 
@@ -44,15 +47,26 @@ func (g Grid) Snap(local int64) int64 {
 	if !g.anchored || local > most || local < -most {
 		return local
 	}
-	n := StepNumberAt(g.step, local) - StepNumberAt(g.step, g.anchor)
-	if AddTimeSteps(g.step, g.anchor, n) > local {
-		n--
-	}
+	n := g.stepsAfterAnchor(local)
 	before, after := AddTimeSteps(g.step, g.anchor, n), AddTimeSteps(g.step, g.anchor, n+1)
 	if local-before <= after-local {
 		return before
 	}
 	return after
+}
+
+// stepsAfterAnchor returns the number of whole steps from the anchor to a local time.
+func (g Grid) stepsAfterAnchor(local int64) int64 {
+	n := StepNumberAt(g.step, local) - StepNumberAt(g.step, g.anchor)
+	if AddTimeSteps(g.step, g.anchor, n) > local {
+		n--
+	}
+	return n
+}
+
+// Start returns the beginning of the step that contains a local time. Steps begin at the anchor, or else in 1970.
+func (g Grid) Start(local int64) int64 {
+	return AddTimeSteps(g.step, g.anchor, g.stepsAfterAnchor(local))
 }
 
 // StepAt returns the number of the step to which a local time belongs.

@@ -50,6 +50,11 @@ type batchState struct {
 	// LabelledAreFresh keeps rows that have a label from counting as stale (stale_series_rows.go). Such rows are then history, and
 	// only the others are requests.
 	LabelledAreFresh bool
+	// Trains gives rows with a label the near columns from which a model learns (package series). Otherwise they have none, and are
+	// forecast as at the horizon.
+	Trains bool
+	// Distance, unless it is 0, gives all rows the near columns from the labels that are at least so many steps older.
+	Distance int64
 	// Stale counts the stale rows of the last batch.
 	Stale int
 	// readOnly is set if the rows are not added to any page, as for requests.

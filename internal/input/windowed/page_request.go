@@ -50,6 +50,7 @@ type Asked struct {
 // pages to update and the pages that are only read are each sorted by shard, which is the fastest order for a parameter
 // server.
 func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) error {
+	a.Trains = true
 	if err := p.extractInputs(&a.batchState, rows); err != nil {
 		return err
 	}

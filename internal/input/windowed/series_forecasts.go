@@ -100,7 +100,15 @@ func (p *Plan) seriesPageSpan(r *groupInput, ms int64) labelPageSpan {
 func (p *Plan) computeForecasts(m *batchState, k, i int, x labelPageSpan, pages [][]float32) {
 	f := m.groups[k].forecaster
 	f.pages = pages
-	p.series.Forecast(f.forecasts, &f.scratch, series.StepAndOrigin{Step: x.currentRowTile(), Origin: x.tile}, f)
+	at := series.StepAndOrigin{Step: x.currentRowTile(), Origin: x.tile}
+	p.series.Forecast(f.forecasts, &f.scratch, at, f)
+	if n := len(p.series.NearColumnNames()); n > 0 {
+		if near := f.forecasts[n : 2*n]; !p.computeNearColumns(near, m, &m.groups[k], i, at) {
+			for j := range near {
+				near[j] = math.NaN()
+			}
+		}
+	}
 	for _, c := range p.groups[k].columns {
 		value := f.forecasts[p.columns[c].forecast]
 		m.outputs[c].valid[i], m.outputs[c].real[i] = isNumber(value), 0
@@ -108,6 +116,23 @@ func (p *Plan) computeForecasts(m *batchState, k, i int, x labelPageSpan, pages 
 			m.outputs[c].real[i] = value
 		}
 	}
+}
+
+// computeNearColumns writes the near columns of row i to dst, and reports whether it has any. A row whose label is known is a past row.
+// It is forecast as at the horizon, so that all figures of a model describe the same distance.
+func (p *Plan) computeNearColumns(dst []float64, m *batchState, r *groupInput, i int, at series.StepAndOrigin) bool {
+	f, labelled := r.forecaster, !m.readOnly && isNumber(r.labels[i])
+	switch {
+	case m.Distance > 0:
+		return p.series.ForecastNear(dst, &f.scratch, at, f, m.Distance)
+	case labelled && m.Trains:
+		found := p.series.ForecastNear(dst, &f.scratch, at, f, p.series.TrainingDistance(r.keys[i], at.Step))
+		dst[p.series.ForecastCount()+series.Distance] *= -1
+		return found
+	case labelled || f.scratch.IsLabelled(f, at.Step):
+		return false
+	}
+	return p.series.ForecastNear(dst, &f.scratch, at, f, 1)
 }
 
 // Read implements series.Labels.

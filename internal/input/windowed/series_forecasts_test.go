@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
@@ -108,7 +110,7 @@ func TestSeriesColumns(t *testing.T) {
 		}
 		forecasts := make([]float64, len(layout.ColumnNames()))
 		layout.Forecast(forecasts, new(series.Scratch), layout.StepAndOriginAt(nil, row.ms), labelsOfCard{log, row.card})
-		for k, name := range layout.ColumnNames() {
+		for k, name := range layout.ColumnNames()[:len(forecasts)-len(layout.NearColumnNames())] {
 			want[name] = forecasts[k]
 		}
 
@@ -121,6 +123,45 @@ func TestSeriesColumns(t *testing.T) {
 				t.Fatalf("row %d, %s: %v, want %v", i, name, got, value)
 			}
 		}
+	}
+}
+
+// The near columns of a request come from the newest label of its series, and those of a training row from the label at the distance
+// that the row names. A past row has none.
+func TestNearColumnsOfRows(t *testing.T) {
+	r := rand.New(rand.NewPCG(5, 6))
+	log, s := dailySeries(r, 200, func(int) bool { return r.IntN(8) > 0 }), seriesJob(7*oneDay)
+	p, layout := compile(t, s), series.SimpleForecastsOf(s)
+	check := func(got arrow.RecordBatch, i int, row payment, known []payment, distance int64, sign float64) {
+		t.Helper()
+		want := slices.Repeat([]float64{math.NaN()}, len(layout.NearColumnNames()))
+		layout.ForecastNear(want, new(series.Scratch), layout.StepAndOriginAt(nil, row.ms), labelsOfCard{known, row.card}, distance)
+		want[layout.ForecastCount()+series.Distance] *= sign
+		for k, name := range layout.NearColumnNames() {
+			if !alike(valueAt(got, name, i), want[k]) {
+				t.Fatalf("row %d, %s: %v, want %v", i, name, valueAt(got, name, i), want[k])
+			}
+		}
+	}
+	known, asked, pages := log[:len(log)-15], log[len(log)-15:], p.Pages()
+	past, trained := remembered(t, p, pages, r, known), byLanes(t, p, r, known)
+	distances := map[int64]bool{}
+	for i, row := range known {
+		check(past, i, row, nil, 1, 1)
+		if distance := -valueAt(trained, layout.DistanceColumnName(), i); distance > 0 {
+			check(trained, i, row, known, int64(distance), -1)
+			distances[int64(distance)] = true
+		}
+	}
+	if len(distances) != 6 {
+		t.Errorf("rows are trained for the distances %v", distances)
+	}
+	request, err := p.Look(new(windowed.Looker), []*windowed.Pages{pages}, asRequest(asked), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, row := range asked {
+		check(request, i, row, known, 1, 1)
 	}
 }
 

@@ -151,9 +151,16 @@ func SeriesStates(s *tidemill.Spec, rows arrow.RecordBatch) *array.String {
 		return b.NewStringArray()
 	}
 	idle := rows.Column(rows.Schema().FieldIndices(layout.SummaryColumnName(series.IdleSteps))[0]).(*array.Float64)
+	var distance *array.Float64
+	for _, at := range rows.Schema().FieldIndices(layout.DistanceColumnName()) {
+		distance, _ = rows.Column(at).(*array.Float64)
+	}
 	for i, steps := range idle.Float64Values() {
 		if idle.IsNull(i) {
 			steps = math.NaN()
+		}
+		if distance != nil && distance.IsValid(i) && distance.Value(i) > 0 { // the series has a label after the origin
+			steps = 0
 		}
 		b.Append(layout.State(steps))
 	}

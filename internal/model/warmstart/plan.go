@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/rules/edition"
@@ -320,6 +321,8 @@ func (p *Plan) planEngineState() {
 	}
 	const what = "learned column state"
 	a, b := p.from.Plan.Shape(), p.to.Plan.Shape()
+	a.DenseNames = setDifference(a.DenseNames, series.SimpleForecastsOf(p.from.Spec).NearColumnNames())
+	b.DenseNames = setDifference(b.DenseNames, series.SimpleForecastsOf(p.to.Spec).NearColumnNames())
 	if !slices.Equal(a.DenseNames, b.DenseNames) || !slices.Equal(a.FieldNames, b.FieldNames) {
 		was, now := append(slices.Clone(a.DenseNames), a.FieldNames...), append(slices.Clone(b.DenseNames), b.FieldNames...)
 		var differ []string

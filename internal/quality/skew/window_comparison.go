@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/route"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -64,6 +65,9 @@ func CompareWindowedAggregates(ctx context.Context, stream source.Stream, cache 
 	// no label before their origin: training marks them, while a request is measured against the newest label.
 	if plan.HasForecasts() {
 		delete(c.differing, windowed.StaleStepsColumnName(s))
+	}
+	for _, name := range series.SimpleForecastsOf(s).NearColumnNames() { // only a request has them
+		delete(c.differing, name)
 	}
 	for _, name := range plan.Made() {
 		if share := float64(c.differing[name]) / float64(len(c.sample)); share > out.Share {

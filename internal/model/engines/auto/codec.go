@@ -54,6 +54,18 @@ func (c *codec) word(v *uint64) {
 	}
 }
 
+// beginsOptionalPart reads or writes the format number of a part that a state may lack, and reports whether the part follows. has says
+// whether a writer has the part.
+func (c *codec) beginsOptionalPart(format uint64, has bool) bool {
+	if !c.writing {
+		has = len(c.data) >= 8 && binary.LittleEndian.Uint64(c.data) == format
+	}
+	if has {
+		c.word(&format)
+	}
+	return has
+}
+
 // boundedCount reads or writes a count, which must lie between 0 and the given maximum.
 func (c *codec) boundedCount(n *int, most int) {
 	v := uint64(*n)

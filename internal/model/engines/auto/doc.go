@@ -32,7 +32,8 @@
 // difference from a blend of simple forecasts (forecast.go). From edition 5 on, quantiles follow the noise of groups
 // (group_noise.go), and each series has its own unit (series_scale.go, new_series.go) and baseline (series_baseline.go).
 // In a job of edition 5 without series, categories have a second label average (second_averages.go), and weeks and
-// months resemble their neighbours (nearby_weeks.go).
+// months resemble their neighbours (nearby_weeks.go). From edition 6 on, a forecast is corrected by the labels that are newer
+// than the horizon (near_steps.go), and its quantiles allow for labels of 0 (zero_shares.go).
 //
 // param_layout.go lays out a model. state_for_steppers.go defines the public part of the state, and learned_state.go the whole state. learner_inputs.go
 // builds x, stepper.go computes a batch, and state_update.go defines the update that a batch sends. numeric_kernels.go holds the

@@ -1,7 +1,6 @@
 package auto
 
 import (
-	"encoding/binary"
 	"math"
 	"slices"
 
@@ -43,6 +42,7 @@ type errorHistograms struct {
 	last           float64 // the previous error, in units
 	square, cross  float64 // means of an error's square, and of its product with the previous error
 	counts         [(len(sizeEdges) + 1) * errorBins]float32
+	zeros          zeroShares // stored with the nearSteps, and empty in a job without them
 
 	// stretch is the number of rows by which the half-life of a job with many series exceeds errorHalfLife. It is not stored.
 	stretch float64
@@ -192,6 +192,9 @@ func (l *learnedState) addToErrorHistograms(d *stateUpdate) {
 		l.errors.stretch = max(0, l.blend.errors.Rows()/8-errorHalfLife)
 		l.baselineErrors.stretch = l.errors.stretch
 	}
+	if l.near != nil {
+		l.near.errors.stretch = l.errors.stretch
+	}
 	for i := range d.rows {
 		mix := p.servedEnsembleInputs(d, update, i, h.off)
 		prediction := h.off + h.trusts[1].blendWithBaseline(p, update.prior, dot(l.classes[0].served.w, mix[:p.servedSize]))
@@ -211,27 +214,27 @@ func (l *learnedState) addToErrorHistograms(d *stateUpdate) {
 }
 
 // addErrorWithGroupNoise counts the error of row i of a batch in the histogram with the index size, relative to the noise of its
-// groups and of the further slots, and learns that noise.
-func (l *learnedState) addErrorWithGroupNoise(d *stateUpdate, i, size int, prediction, miss float64, further ...int) {
+// groups and of the further slots, and learns that noise. It returns the noise that the row had.
+func (l *learnedState) addErrorWithGroupNoise(d *stateUpdate, i, size int, prediction, miss float64, further ...int) (noise float64) {
 	l.counts = resizeSlice(l.counts, l.plan.numbers)
 	l.slots = l.noiseSlots(append(l.slots[:0], further...), d.numbers, d.codes, i, l.counts)
 	e, weight, logProduct := l.errors, d.weights[i], l.noise.logProduct(l.slots)
-	relative := miss / l.noise.ofRow(logProduct)
+	noise = l.noise.ofRow(logProduct)
+	relative := miss / noise
 	if e.rows >= leastErrors && e.unit > 0 && weight > 0 && isFinite(miss) {
 		l.noise.addToSlots(l.slots, math.Abs(miss), weight, weight*e.effectiveSampleSizeRatio(), e.halfLife())
 		l.noise.fitPower(logProduct, math.Abs(relative)/e.unit, weight, e.halfLife())
 	}
 	e.addMiss(size, prediction, relative, weight)
+	return noise
 }
 
 // encodeOrDecodeGroupNoise reads or writes the noise of groups and the state of scaled series, which precede the histograms if
 // the job has them. As with those, a state from another job may lack them, or have them in vain.
 func (v *stateForSteppers) encodeOrDecodeGroupNoise(c *codec) {
-	format := uint64(formatNoise)
-	if c.writing && v.noise == nil || !c.writing && (len(c.data) < 8 || binary.LittleEndian.Uint64(c.data) != format) {
+	if !c.beginsOptionalPart(formatNoise, v.noise != nil) {
 		return
 	}
-	c.word(&format)
 	noise, n, scaled := v.noise, v.plan.noiseSlotCount(), v.plan.scaled
 	c.boundedCount(&n, categorySlots+fewInputs*codes)
 	if noise == nil || n != v.plan.noiseSlotCount() {
@@ -251,12 +254,11 @@ func (v *stateForSteppers) encodeOrDecodeGroupNoise(c *codec) {
 // encodeOrDecodeErrorHistograms reads or writes the histograms and the blend, which precede the rest of a state if the job has them. A
 // state that a warm start has brought from another job may lack them, or have them in vain.
 func (v *stateForSteppers) encodeOrDecodeErrorHistograms(c *codec) {
+	v.encodeOrDecodeNearSteps(c)
 	v.encodeOrDecodeGroupNoise(c)
-	format := uint64(formatErrors)
-	if c.writing && v.errors == nil || !c.writing && (len(c.data) < 8 || binary.LittleEndian.Uint64(c.data) != format) {
+	if !c.beginsOptionalPart(formatErrors, v.errors != nil) {
 		return
 	}
-	c.word(&format)
 	errors, blend, n := v.errors, &v.blend, v.plan.forecasts
 	c.boundedCount(&n, mostInputs)
 	if errors == nil {

@@ -78,12 +78,13 @@ func (p *paramLayout) minPrediction(least float64) float64 {
 
 // simpleForecastsOfRow returns the simple forecasts among the dense numbers of row i.
 func (p *paramLayout) simpleForecastsOfRow(dense []float32, i int) []float32 {
-	width := p.numbers
-	if p.scaled {
-		width += series.SummaryLen
-	}
-	end := i*width + p.numbers - 1
+	end := i*(p.numbers+p.unseen) + p.numbers - 1
 	return dense[end-p.forecasts : end]
+}
+
+// nearColumnsOfRow returns the near columns among the dense numbers of row i.
+func (p *paramLayout) nearColumnsOfRow(dense []float32, i int) []float32 {
+	return dense[i*(p.numbers+p.unseen):][p.numbers+series.SummaryLen : p.numbers+p.unseen]
 }
 
 // forecastStepper is the stepper of a job with series. It passes the rows that are trained on to the embedded stepper.
@@ -93,6 +94,7 @@ type forecastStepper struct {
 	dense     []float32 // dense numbers of all rows, as they were given
 	blend     []float64 // weight of each forecast
 	trained   []int     // indexes of the rows that the embedded stepper gets
+	nearRow   []float32 // scratch buffer of nearForecast
 	inner     engine.Inputs
 	outer     engine.Inputs
 	result    engine.Result
@@ -171,7 +173,7 @@ func (f *forecastStepper) Step(in *engine.Inputs, look []engine.Lookup, params *
 	inner.Labels, inner.Weights, inner.Times, d.bases = inner.Labels[:0], inner.Weights[:0], inner.Times[:0], d.bases[:0]
 	d.blend = forecastBlendState{errors: resizeSlice(d.blend.errors, series.BlendErrorSumsLen(p.forecasts)), time: f.medianEventTime(in.Times)}
 	clear(d.blend.errors)
-	d.scaled.rows, d.scaled.newLabels = d.scaled.rows[:0], d.scaled.newLabels[:0]
+	d.scaled.reset()
 	weightOf := func(i int) float32 {
 		if len(in.Weights) == 0 {
 			return 1
@@ -200,7 +202,7 @@ func (f *forecastStepper) Step(in *engine.Inputs, look []engine.Lookup, params *
 	if p.scaled {
 		f.result.BaselineLosses = f.summaries.appendBaselineLosses(f.result.BaselineLosses[:0], in.Labels)
 	}
-	return f.addBaseForecasts(in.Labels[:in.N])
+	return f.addBaseForecasts(in.Labels[:in.N], false)
 }
 
 // addRowToUpdate adds row i, which is trained on, to the batch's delta. It returns the label that the learner gets.
@@ -217,25 +219,30 @@ func (f *forecastStepper) addRowToUpdate(i int, label, weight float64) float64 {
 // Predict implements engine.Stepper.
 func (f *forecastStepper) Predict(dst []float32, _ *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	f.predictServedEnsemble(&f.derived, look, params)
-	copy(dst, f.addBaseForecasts(nil).Predictions)
+	copy(dst, f.addBaseForecasts(nil, true).Predictions)
 }
 
 // Evaluate implements engine.Stepper.
 func (f *forecastStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, params *engine.Params) *engine.Result {
 	f.predictServedEnsemble(&f.derived, look, params)
-	return f.addBaseForecasts(in.Labels[:in.N])
+	return f.addBaseForecasts(in.Labels[:in.N], true)
 }
 
-// addBaseForecasts adds the embedded stepper's predictions to the bases. It computes the losses unless labels is nil.
-func (f *forecastStepper) addBaseForecasts(labels []float32) *engine.Result {
+// addBaseForecasts adds the embedded stepper's predictions to the bases, and applies the corrections for near steps if corrects is true.
+// It computes the losses unless labels is nil.
+func (f *forecastStepper) addBaseForecasts(labels []float32, corrects bool) *engine.Result {
 	res, floor := &f.result, f.plan.minPrediction(f.view.blend.labels.least)
 	res.Predictions, res.Losses = resizeSlice(res.Predictions, len(f.summaries.rows)), resizeSlice(res.Losses, len(labels))
 	next, share := 0, f.view.errors.learnerScoreShrinkage()
 	for i, row := range f.summaries.rows {
-		value := row.base
+		value, score := row.base, 0.0
 		if row.unit > 0 {
 			value += share * (row.unit * f.mixed[next])
+			score = share * f.mixed[next]
 			next++
+		}
+		if corrects && f.summaries.isNear(i) {
+			value = f.nearForecast(i, score)
 		}
 		value = max(value, floor)
 		res.Predictions[i] = float32(value)

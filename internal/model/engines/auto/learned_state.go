@@ -138,6 +138,9 @@ const (
 	formatScaledDelta = 15 // begins the part of a delta for scaled series
 
 	formatSecondAverages = 16 // precedes the format number of a state whose slow learner has second averages
+
+	formatNearSteps = 17 // begins the corrections for near steps and the shares of zeros, which format 14 follows
+	formatNearDelta = 18 // takes the place of format 15 in a job that has them
 )
 
 // formatNumberWithJobAge returns the variant of a format number that also stores the job's age (job_age_reset.go), or the same number if there is
@@ -262,6 +265,7 @@ func decodeLearnedState(p *paramLayout, data []byte) (*learnedState, error) {
 	}
 	l.errors, l.blend = first.errors, first.blend
 	l.noise, l.baselineErrors, l.newSeries = first.noise, first.baselineErrors, first.newSeries
+	l.near = first.near
 	return l, nil
 }
 
@@ -344,7 +348,11 @@ func (l *learnedState) Merge(data []byte) error {
 		return err
 	}
 	if l.plan.forecasts > 0 {
-		l.newSeries.stands *= l.blend.merge(&d.blend, l.plan.halfLife)
+		kept := l.blend.merge(&d.blend, l.plan.halfLife)
+		l.newSeries.stands *= kept
+		if l.near != nil {
+			l.near.fade(kept)
+		}
 		for _, label := range d.scaled.newLabels {
 			l.newSeries.add(label)
 		}

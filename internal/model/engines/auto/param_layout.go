@@ -72,6 +72,11 @@ type paramLayout struct {
 
 	scaled     bool // true if each series has its own scale (series_scale.go)
 	groupNoise bool // true if quantiles follow the noise of a row's groups (group_noise.go)
+	// nearSteps is true if the job counts labels of 0 (zero_shares.go), and corrects the forecasts of near steps (near_steps.go).
+	// distanceClasses is the number of its corrections, which is 0 if the horizon is one step.
+	nearSteps       bool
+	distanceClasses int
+	unseen          int // number of dense numbers after those that the learner sees: the summary of a series, and its near columns
 
 	calendars []engine.Calendar // fields whose values resemble their neighbours in the year (nearby_weeks.go)
 }
@@ -88,9 +93,10 @@ func (p *paramLayout) firstBucketingSampleSize() int64 {
 }
 
 func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) {
-	layout := series.SimpleForecastsOf(s)
-	if layout.HasSummary() { // the learner does not see the summary
-		shape.Width -= series.SummaryLen
+	layout, unseen := series.SimpleForecastsOf(s), 0
+	if layout.HasSummary() {
+		unseen = series.SummaryLen + len(layout.NearColumnNames())
+		shape.Width -= unseen
 		shape.DenseNames = shape.DenseNames[:shape.Width]
 	}
 	p := &paramLayout{numbers: shape.Width, groups: shape.Fields, columns: shape.Width + shape.Fields, per: 4, classes: 1, fold: pairIDs}
@@ -146,6 +152,7 @@ func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) 
 	}
 	if layout != nil {
 		p.forecasts, p.halfLife, p.scaled = layout.ForecastCount(), layout.BlendHalfLife(), layout.HasSummary()
+		p.unseen, p.nearSteps, p.distanceClasses = unseen, edition.NearSteps.In(s.Rules), layout.DistanceClasses()
 	}
 	if edition.SecondAverages.In(s.Rules) && layout == nil && p.hasRoomForSecondAverages() {
 		p = p.withSecondAverages(p.groups)

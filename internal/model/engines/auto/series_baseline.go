@@ -20,6 +20,9 @@ func (f *forecastStepper) NewBaseline() engine.Baseline {
 func (b *baselineStepper) Predict(dst []float32, in *engine.Inputs, _ []engine.Lookup, _ *engine.Params) {
 	b.readSummaries(in)
 	for i := range b.rows {
+		if b.isNear(i) {
+			b.rows[i] = b.near[i]
+		}
 		dst[i] = float32(b.rows[i].baseline)
 	}
 }
@@ -64,8 +67,9 @@ func (b *baselineStepper) AppendTypicalLosses(dst []float32) []float32 {
 
 // Quantiles implements engine.QuantileStepper.
 func (b *baselineStepper) Quantiles(dst []float64, predictions []float32, levels []float64) {
-	b.fillQuantiles(dst, predictions, levels, b.view.baselineErrors, func(i int) (unit, size float64) {
+	errors := errorQuantiles{histograms: b.view.baselineErrors, levels: levels}
+	for i, p := range predictions {
 		row := &b.rows[i]
-		return row.miss, (row.baseline + b.view.plan.offset) / row.miss
-	})
+		b.fillQuantiles(dst[i*len(levels):], row, p, &errors, row.miss, (row.baseline+b.view.plan.offset)/row.miss)
+	}
 }

@@ -24,6 +24,7 @@ type seriesRow struct {
 	unit     float64 // unit of the learner's score; 0 if the row is not trained on
 	baseline float64
 	miss     float64 // typical error of the baseline; NaN for a new series
+	distance float64 // series.Distance of a row's near columns; 0 if it has none
 }
 
 // isNew reports whether the row's series has no label.
@@ -42,48 +43,86 @@ type scaledUpdate struct {
 	// the row's unit.
 	rows      []float32
 	newLabels []float32 // labels of the rows whose series is new
+	// With paramLayout.nearSteps, zeros has 1 for each trained row whose label is 0, and otherwise 0. near has the values of
+	// appendNearRow for each trained row, if the job has corrections.
+	zeros []uint32
+	near  []float32
 }
 
-func (u *scaledUpdate) encodeOrDecode(c *codec, rows int) {
-	format := uint64(formatScaledDelta)
+func (u *scaledUpdate) reset() {
+	u.rows, u.newLabels, u.zeros, u.near = u.rows[:0], u.newLabels[:0], u.zeros[:0], u.near[:0]
+}
+
+func (u *scaledUpdate) encodeOrDecode(p *paramLayout, c *codec, rows int) {
+	want := uint64(formatScaledDelta)
+	if p.nearSteps {
+		want = formatNearDelta
+	}
+	format := want
 	c.word(&format)
-	if c.err == nil && format != formatScaledDelta {
+	if c.err == nil && format != want {
 		c.err = corruptError("the delta has an unexpected format")
 	}
 	c.resizedFloats32(&u.rows, 4*rows)
 	n := len(u.newLabels)
 	c.boundedCount(&n, mostRows)
 	c.resizedFloats32(&u.newLabels, n)
+	if p.nearSteps {
+		c.resizedUint32s(&u.zeros, rows)
+	}
+	if p.distanceClasses > 0 {
+		c.resizedFloats32(&u.near, rows*(nearForecasts+p.forecasts))
+	}
 }
 
 // seriesReader reads the summaries of a batch's rows. It is the common part of the steppers of the model and of the baseline.
 type seriesReader struct {
 	view   *stateForSteppers
 	rows   []seriesRow
-	sorted []float32 // the labels of new series in ascending order, once a row has needed them
+	near   []seriesRow // the same from each row's near columns; empty if the job has none
+	sorted []float32   // the labels of new series in ascending order, once a row has needed them
 }
 
-// readSummaries fills r.rows. Each row's base is its baseline.
+// readSummaries fills r.rows and r.near. Each row's base is its baseline.
 func (r *seriesReader) readSummaries(in *engine.Inputs) {
 	p := r.view.plan
-	floor := p.minPrediction(r.view.blend.labels.least)
-	r.rows, r.sorted = resizeSlice(r.rows, in.N), r.sorted[:0]
+	r.rows, r.near, r.sorted = resizeSlice(r.rows, in.N), r.near[:0], r.sorted[:0]
 	for i := range r.rows {
-		summary, row := in.Dense[i*in.Width+p.numbers:][:series.SummaryLen], &r.rows[i]
-		*row = seriesRow{baseline: float64(summary[series.Baseline]), miss: math.Abs(float64(summary[series.BaselineError]))}
-		spread := float64(summary[series.Spread])
-		switch {
-		case !isFinite(row.baseline + row.miss + spread):
-			row.baseline, row.miss = r.newSeriesMedian(), math.NaN()
-		case !series.IsRowTrainable(p.simpleForecastsOfRow(in.Dense, i)): // the level of a paused series may have moved
-			row.miss = max(row.miss, math.Sqrt2*spread)
-		case spread > 0 && row.miss > 0:
-			// The spread is steadier than the baseline's error, but says less about a series with a strong season or trend.
-			row.unit = max(spread*math.Sqrt(math.Sqrt(row.miss/spread)), leastUnit*math.Abs(row.baseline))
+		r.rows[i] = r.readSummary(p.simpleForecastsOfRow(in.Dense, i), in.Dense[i*in.Width+p.numbers:])
+		if p.distanceClasses == 0 {
+			continue
 		}
-		row.baseline = max(row.baseline, floor)
-		row.base = row.baseline
+		var near seriesRow
+		columns := p.nearColumnsOfRow(in.Dense, i)
+		if distance := float64(columns[p.forecasts+series.Distance]); isFinite(distance) {
+			near = r.readSummary(columns, columns[p.forecasts:])
+			near.distance = distance
+		}
+		r.near = append(r.near, near)
 	}
+}
+
+// readSummary returns the description of a row with the given simple forecasts and summary.
+func (r *seriesReader) readSummary(forecasts, summary []float32) seriesRow {
+	row := seriesRow{baseline: float64(summary[series.Baseline]), miss: math.Abs(float64(summary[series.BaselineError]))}
+	spread := float64(summary[series.Spread])
+	switch {
+	case !isFinite(row.baseline + row.miss + spread):
+		row.baseline, row.miss = r.newSeriesMedian(), math.NaN()
+	case !series.IsRowTrainable(forecasts): // the level of a paused series may have moved
+		row.miss = max(row.miss, math.Sqrt2*spread)
+	case spread > 0 && row.miss > 0:
+		// The spread is steadier than the baseline's error, but says less about a series with a strong season or trend.
+		row.unit = max(spread*math.Sqrt(math.Sqrt(row.miss/spread)), leastUnit*math.Abs(row.baseline))
+	}
+	row.baseline = max(row.baseline, r.view.plan.minPrediction(r.view.blend.labels.least))
+	row.base = row.baseline
+	return row
+}
+
+// isNear reports whether row i is to be forecast from its near columns.
+func (r *seriesReader) isNear(i int) bool {
+	return len(r.near) > 0 && r.near[i].distance > 0 && !r.near[i].isNew()
 }
 
 // leastUnit is the smallest unit, as a share of the baseline. Smaller differences are the rounding errors of a float32.
@@ -102,26 +141,25 @@ func (r *seriesReader) newSeriesMedian() float64 {
 	return quantileOfSorted(r.sorted, 0.5)
 }
 
-// fillQuantiles implements engine.QuantileStepper for the rows that were read last. scale returns the unit of the histograms
-// for a trained row, and the size that selects its histogram. It is called for those rows in order.
-func (r *seriesReader) fillQuantiles(dst []float64, predictions []float32, levels []float64, e *errorHistograms, scale func(i int) (unit, size float64)) {
+// fillQuantiles writes the quantiles around the prediction of a row to dst. unit is that of the histograms for the row, and size selects
+// its histogram. Both matter only if the row has a unit.
+func (r *seriesReader) fillQuantiles(dst []float64, row *seriesRow, prediction float32, errors *errorQuantiles, unit, size float64) {
 	floor := r.view.plan.minPrediction(r.view.blend.labels.least)
-	errors := errorQuantiles{histograms: e, levels: levels}
-	for i, p := range predictions {
-		row, out := &r.rows[i], dst[i*len(levels):][:len(levels)]
-		switch {
-		case row.isNew():
-			for k, level := range levels {
-				out[k] = quantileOfSorted(r.sorted, level)
-			}
-		case row.unit == 0 || e.rows < leastErrors: // assume a logistic distribution, whose tails are heavier than normal ones
-			for k, level := range levels {
-				out[k] = max(float64(p)+row.miss*logit(level)*math.Sqrt(3)/math.Pi, floor)
-			}
-		default:
-			unit, size := scale(i)
-			for k, miss := range errors.ofHistogram(levelIndex(size)) {
-				out[k] = max(float64(p)+unit*miss, floor)
+	switch {
+	case row.isNew():
+		for k, level := range errors.levels {
+			dst[k] = quantileOfSorted(r.sorted, level)
+		}
+	case row.unit == 0 || errors.histograms.rows < leastErrors: // assume a logistic distribution, whose tails are heavier than normal ones
+		for k, level := range errors.levels {
+			dst[k] = max(float64(prediction)+row.miss*logit(level)*math.Sqrt(3)/math.Pi, floor)
+		}
+	default:
+		zeros := errors.histograms.zeros.share(size)
+		for k, miss := range errors.ofHistogram(levelIndex(size)) {
+			dst[k] = max(float64(prediction)+unit*miss, floor)
+			if errors.levels[k] < zeros && isFinite(floor) {
+				dst[k] = floor
 			}
 		}
 	}
@@ -150,18 +188,40 @@ func (f *forecastStepper) addScaledRowToUpdate(i int, label, weight float64) flo
 	d.bases = append(d.bases, float32((row.base+p.offset)/row.unit))
 	missed := clipMagnitude((label-row.baseline)/row.miss, mostUnits)
 	d.scaled.rows = append(d.scaled.rows, float32(row.noise()), float32((row.baseline+p.offset)/row.miss), float32(missed), float32(row.unit))
+	if p.nearSteps {
+		d.scaled.zeros = append(d.scaled.zeros, 0)
+		if float32(label) == float32(-p.offset) {
+			d.scaled.zeros[len(d.scaled.zeros)-1] = 1
+		}
+	}
+	if p.distanceClasses > 0 {
+		d.scaled.near = f.summaries.appendNearRow(d.scaled.near, f.dense, i, label)
+	}
 	return clipMagnitude((label-row.base)/row.unit, mostUnits)
 }
 
-// addScaledErrors adds row i of a batch to the histograms of the model and of the baseline. score is the served ensemble's.
+// addScaledErrors adds row i of a batch to the histograms of the model and of the baseline, and trains its correction. score is the
+// served ensemble's.
 func (l *learnedState) addScaledErrors(d *stateUpdate, i int, score float64) {
 	level, own := float64(d.bases[i]), d.scaled.rows[4*i:]
 	score *= l.errors.learnerScoreShrinkage()
-	if !math.IsInf(l.plan.minPrediction(l.minLabelSeen()), 0) {
+	o := nearOutcome{score: score, weight: d.weights[i], hasFloor: isFinite(l.plan.minPrediction(l.minLabelSeen()))}
+	if o.hasFloor {
 		score = max(score, -level)
 	}
-	l.addErrorWithGroupNoise(d, i, levelIndex((level+score)/float64(own[0])), score, (float64(d.labels[i])-score)/float64(own[0]), sizeSlot(own[3]))
+	size := (level + score) / float64(own[0])
+	o.groupNoise = l.addErrorWithGroupNoise(d, i, levelIndex(size), score, (float64(d.labels[i])-score)/float64(own[0]), sizeSlot(own[3]))
 	l.baselineErrors.addMiss(levelIndex(float64(own[1])), 0, float64(own[2]), d.weights[i])
+	if !l.plan.nearSteps {
+		return
+	}
+	o.isZero = d.scaled.zeros[i] != 0
+	l.errors.zeros.add(size, o.isZero, o.weight)
+	l.baselineErrors.zeros.add(float64(own[1]), o.isZero, o.weight)
+	if l.plan.distanceClasses > 0 {
+		n := nearForecasts + l.plan.forecasts
+		l.near.learn(d.scaled.near[i*n:][:n], o)
+	}
 }
 
 // Quantiles implements engine.QuantileStepper.
@@ -170,10 +230,23 @@ func (f *forecastStepper) Quantiles(dst []float64, predictions []float32, levels
 		f.stepper.Quantiles(dst, predictions, levels)
 		return
 	}
+	far, near := errorQuantiles{histograms: f.view.errors, levels: levels}, errorQuantiles{levels: levels}
 	next := 0
-	f.summaries.fillQuantiles(dst, predictions, levels, f.view.errors, func(i int) (unit, size float64) {
-		row := &f.summaries.rows[i]
-		next++
-		return row.unit * row.noise() * f.noiseOfRow(next-1, sizeSlot(float32(row.unit))), (float64(predictions[i]) + f.plan.offset) / (row.unit * row.noise())
-	})
+	for i, p := range predictions {
+		row, errors, noise := f.summaries.rows[i], &far, 1.0
+		if row.unit > 0 {
+			noise = f.noiseOfRow(next, sizeSlot(float32(row.unit)))
+			next++
+		}
+		if f.summaries.isNear(i) {
+			corrected := row.unit > 0
+			row, errors, near.histograms = f.summaries.near[i], &near, &f.view.near.errors
+			noise *= f.view.near.scale(f.view.near.correctionAt(row.distance))
+			if !corrected {
+				row.unit = 0
+			}
+		}
+		unit := row.unit * row.noise()
+		f.summaries.fillQuantiles(dst[i*len(levels):], &row, p, errors, unit*noise, (float64(p)+f.plan.offset)/unit)
+	}
 }

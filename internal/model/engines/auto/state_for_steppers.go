@@ -34,6 +34,7 @@ type stateForSteppers struct {
 	noise          *groupNoise      // nil unless paramLayout.groupNoise is set
 	baselineErrors *errorHistograms // nil without scaled series
 	newSeries      newSeriesLabels  // used only with scaled series
+	near           *nearSteps       // nil unless paramLayout.nearSteps is set
 }
 
 // classFittedWeights holds the fitted weights and the label statistics of one class.
@@ -66,6 +67,9 @@ func newStateForSteppers(p *paramLayout) *stateForSteppers {
 	}
 	if p.scaled {
 		v.baselineErrors = new(errorHistograms)
+	}
+	if p.nearSteps {
+		v.near = newNearSteps(p.distanceClasses, p.forecasts)
 	}
 	v.blend.errors = make(series.BlendErrorSums, series.BlendErrorSumsLen(p.forecasts))
 	for k := range v.heads {

@@ -86,7 +86,7 @@ func (d *stateUpdate) encodeOrDecode(p *paramLayout, c *codec) {
 		c.resizedFloats32(&d.past, 2*d.rows)
 	}
 	if p.scaled {
-		d.scaled.encodeOrDecode(c, d.rows)
+		d.scaled.encodeOrDecode(p, c, d.rows)
 	}
 	if d.unset || d.rows == 0 || c.err != nil {
 		return

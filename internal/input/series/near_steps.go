@@ -1,0 +1,121 @@
+package series
+
+import (
+	"math"
+	"math/bits"
+
+	"github.com/tidemill/tidemill"
+)
+
+// From edition 6 on, a row that is nearer to its series' newest label than the horizon also gets near columns: the simple forecasts
+// and the summary once more, with that label as the origin. The distance is the number of steps from that label to the row.
+
+const (
+	// Distance is the index of the distance in the summary of the near columns. It is negative in a row for training, whose near
+	// columns are learned from, and do not change its forecast.
+	Distance = IdleSteps
+	// maxDistance limits the number of labels that a row reads. A row that is further away is forecast as at the horizon.
+	maxDistance = 511
+)
+
+// addNearColumns gives the layout its near columns, unless the horizon is one step. The other columns must have their names.
+func (l *SimpleForecasts) addNearColumns(names []string) []string {
+	l.nearest = min((l.delay-1)/l.StepMillis(), maxDistance)
+	if l.nearest == 0 {
+		return names
+	}
+	for _, name := range names {
+		names = append(names, "near."+name)
+	}
+	names[len(names)-SummaryLen+Distance] = "near.distance"
+	return names
+}
+
+// NearColumnNames returns the last of ColumnNames, which are the near columns. l may be nil.
+func (l *SimpleForecasts) NearColumnNames() []string {
+	if l == nil || l.nearest == 0 {
+		return nil
+	}
+	return l.names[len(l.names)/2:]
+}
+
+// DistanceColumnName returns the name of the column with the distance, or "" if there are no near columns.
+func (l *SimpleForecasts) DistanceColumnName() string {
+	if l.nearest == 0 {
+		return ""
+	}
+	return l.NearColumnNames()[l.forecasts+Distance]
+}
+
+// DistanceClass numbers the ranges of distances that are learned together: 1, 2, 3, 4 and 5, 6 and 7, 8 to 11, 12 to 15, and so on.
+func DistanceClass(distance int64) int {
+	if distance < 4 {
+		return int(distance) - 1
+	}
+	power := bits.Len64(uint64(distance)) - 1
+	return 2*power - 3 + int(distance>>(power-1))
+}
+
+// firstDistanceOfClass is the inverse of DistanceClass.
+func firstDistanceOfClass(class int) int64 {
+	if class == 0 {
+		return 1
+	}
+	return int64(3-class%2) << ((class - 1) / 2)
+}
+
+// DistanceClasses returns the number of classes that the job's distances have.
+func (l *SimpleForecasts) DistanceClasses() int { return DistanceClass(l.nearest) + 1 }
+
+// ReportedDistances returns the distances below the horizon that a backtest measures: all up to 7, and then the first of each class.
+// l may be nil.
+func (l *SimpleForecasts) ReportedDistances() (all []int64) {
+	for d := int64(1); l != nil && d <= l.nearest; d++ {
+		if d < 8 || d == firstDistanceOfClass(DistanceClass(d)) {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// HorizonSteps returns the usual number of steps from a row's origin to its own step.
+func (l *SimpleForecasts) HorizonSteps() int64 { return (l.delay-1)/l.StepMillis() + 1 }
+
+// TrainingDistance returns the distance for which a labelled row is trained. It depends only on the row's series and step, and all
+// classes are equally likely.
+func (l *SimpleForecasts) TrainingDistance(key uint64, step int64) int64 {
+	random := tidemill.Mix(key + tidemill.Mix(uint64(step))) //nolint:gosec // any bits will do
+	class := int(random>>33) % l.DistanceClasses()
+	first, end := firstDistanceOfClass(class), min(firstDistanceOfClass(class+1), l.nearest+1)
+	return first + int64(random&math.MaxInt32)%(end-first)
+}
+
+// forEachNearStepRange is the part of ForEachInputStepRange for ForecastNear.
+func (l *SimpleForecasts) forEachNearStepRange(step int64, f func(first, last int64)) {
+	oldest := step - l.nearest
+	f(oldest-max(l.long, l.history)+1, step)
+	for _, period := range l.periods {
+		for back := period; back < seasonalLag(period, l.nearest)+seasons*period; back += period {
+			f(oldest-back-l.short+1, step-back)
+		}
+	}
+}
+
+// ForecastNear writes the near columns of a row to dst, from the newest label that is at least the given distance before the row. It
+// reports false, and writes nothing, if that label is no newer than the row's origin.
+func (l *SimpleForecasts) ForecastNear(dst []float64, w *Scratch, at StepAndOrigin, labels Labels, distance int64) bool {
+	for ; distance <= l.nearest && at.Step-distance > at.Origin; distance++ {
+		if w.IsLabelled(labels, at.Step-distance) {
+			l.Forecast(dst, w, StepAndOrigin{Step: at.Step, Origin: at.Step - distance}, labels)
+			dst[l.forecasts+Distance] = float64(distance)
+			return true
+		}
+	}
+	return false
+}
+
+// IsLabelled reports whether a step has a label.
+func (w *Scratch) IsLabelled(labels Labels, step int64) bool {
+	labels.Read(w.recent[:1], step)
+	return !math.IsNaN(w.recent[0])
+}
