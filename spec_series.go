@@ -19,6 +19,9 @@ type SeriesSpec struct {
 	// Missing is MissingIsZero if a step without a row has the label 0, as in a table of sales. If it is empty, the label of
 	// such a step is unknown.
 	Missing string `json:"missing,omitempty" yaml:"missing"`
+	// Sum is true if the topic has any number of rows for a series and step, as a till writes them, and the label is their sum. It implies
+	// MissingIsZero. A row then belongs to the step that contains it, and Anchor is the beginning of a step.
+	Sum bool `json:"sum,omitempty" yaml:"sum"`
 	// Off is set by "series: off", which keeps submit from looking for series.
 	Off bool `json:"off,omitempty" yaml:"-"`
 }

@@ -4,12 +4,17 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
@@ -60,8 +65,26 @@ func (svc *Service) submitWithZeroRows(ctx context.Context, doc *spec.Document, 
 		return st, err
 	}
 	st.Notes = append(slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(st.Notes, note) }), st.Notes...)
-	st.Notes = append(st.Notes, fmt.Sprintf("pipe %s copies topic %s and adds the rows of 0. The model reads the copy; keep appending to %[2]s", pipe.Name, pipe.Topic))
+	st.Notes = append(st.Notes, svc.notesOnZeroRowsPipe(ctx, job, &pipe)...)
 	return st, nil
+}
+
+// notesOnZeroRowsPipe describes the pipe of a job that has started. If a finished pipe has joined the job's topic, it starts that again.
+func (svc *Service) notesOnZeroRowsPipe(ctx context.Context, job *tidemill.Spec, pipe *wire.PipeStatus) (notes []string) {
+	does := "copies"
+	if job.Series.Sum {
+		does = "sums"
+	}
+	note := fmt.Sprintf("pipe %s %s topic %s and adds the rows of 0. The model reads the pipe's topic", pipe.Name, does, pipe.Topic)
+	if joining := svc.keepPipeForWindows(ctx, job); joining != "" {
+		notes = []string{note, joining}
+	} else {
+		notes = []string{note + "; keep appending to " + pipe.Topic}
+	}
+	if pipe.Zeros.Incomplete {
+		notes = append(notes, zerofill.IncompleteNote)
+	}
+	return notes
 }
 
 // checkReadsWholeTopic refuses the settings of the stream that would mean something else in the pipe's topic.
@@ -78,7 +101,7 @@ func checkReadsWholeTopic(doc *spec.Document) error {
 func (svc *Service) findSparseSeries(ctx context.Context, doc *spec.Document) (_ *tidemill.Spec, notes []string, err error) {
 	j := &pendingJob{svc: svc, doc: doc, writtenLabel: doc.Spec.Label}
 	defer j.close()
-	err = runUntilFirstError(ctx, j.lowerEditionForCluster, j.inferKafkaColumns, j.openTopic, j.loadScoreModelFiles, j.chooseFeatures, j.checkEditionSupported, j.compileSpec)
+	err = runUntilFirstError(ctx, j.lowerEditionForCluster, j.inferKafkaColumns, j.openTopic, j.traceLookups, j.loadScoreModelFiles, j.chooseFeatures, j.checkEditionSupported, j.compileSpec)
 	return doc.Spec, j.out.Notes, err
 }
 
@@ -86,6 +109,7 @@ func (svc *Service) findSparseSeries(ctx context.Context, doc *spec.Document) (_
 func (svc *Service) waitForZeroRows(ctx context.Context, pipe *wire.PipeStatus) error {
 	return svc.waitUntil(ctx, func() (bool, error) {
 		now, err := svc.pipeStatus(ctx, pipe.Name)
+		pipe.Zeros.Incomplete = now.Zeros != nil && now.Zeros.Incomplete
 		switch {
 		case err != nil:
 			return false, err
@@ -143,16 +167,14 @@ func (j *pendingJob) checkZeroRows(ctx context.Context) error {
 			return j.doc.ErrorAt("series", err)
 		}
 	}
-	var repeated []string
-	for _, f := range s.Features {
-		if j.info.Schema.HasField(f.Column) && f.Column != s.Time.Column && !slices.Contains(s.Series.By, f.Column) && !slices.Contains(repeated, f.Column) {
-			repeated = append(repeated, f.Column)
-		}
-	}
+	repeated := repeatedColumns(s, j.info.Schema, j.offline)
 	if len(repeated) == 0 {
 		return nil
 	}
-	note := fmt.Sprintf("a row of 0 repeats %s from its series' last row. Leave out a column for which that is wrong, such as a weekday or a day's promotion", autospec.JoinWithAnd(repeated))
+	note := fmt.Sprintf("a row of 0 repeats %s from its series' last row. Leave out a column for which that is wrong, such as a weekday, or join it from a table", autospec.JoinWithAnd(repeated))
+	if s.Series.Sum {
+		note = fmt.Sprintf("rows that differ in %s are summed together, and each sum has the values of its last row. For separate sums, name such a column in series.by", autospec.JoinWithAnd(repeated))
+	}
 	switch {
 	case s.Choice == nil:
 		j.addUserNote(note)
@@ -160,4 +182,21 @@ func (j *pendingJob) checkZeroRows(ctx context.Context) error {
 		s.Choice.Notes = append(s.Choice.Notes, note)
 	}
 	return nil
+}
+
+// repeatedColumns returns the columns that a job's features depend on, and that a row of 0 takes from an earlier row. A job that is completed
+// offline has no look-ups, so its joined columns are recognized by the dot in their names.
+func repeatedColumns(s *tidemill.Spec, schema *arrow.Schema, offline bool) (repeated []string) {
+	var inputs []string
+	for _, f := range s.Features {
+		inputs = append(inputs, f.Column)
+	}
+	_, inputs = lookup.Needed(zerofill.DefinitionOf(s).Lookups, inputs)
+	for _, name := range inputs {
+		isJoined := offline && edition.SummedLines.In(s.Rules) && strings.Contains(name, ".")
+		if schema.HasField(name) && name != s.Time.Column && !slices.Contains(s.Series.By, name) && !slices.Contains(repeated, name) && !isJoined {
+			repeated = append(repeated, name)
+		}
+	}
+	return repeated
 }

@@ -327,7 +327,14 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	st.Qualifies, st.Joins = rec.Qualify != "", rec.joinStatus()
 	st.MissedTombstones = rec.MissedTombstones
 	if z := rec.Zeros; z != nil {
-		st.Zeros = &wire.ZeroRowsStatus{Ready: z.Ready, Disorder: z.Round.Progress.CheckOrder("topic " + st.Topic)}
+		p := &z.Round.Progress
+		st.Zeros = &wire.ZeroRowsStatus{Ready: z.Ready, Disorder: p.CheckOrder("topic " + st.Topic), Incomplete: p.Incomplete}
+		if z.Definition.Sum {
+			st.Zeros.LateLines = p.Late - p.TooLate
+		}
+		if p.TooLate > 0 {
+			st.LeftOut[wire.TooLateToSum] = p.TooLate
+		}
 	}
 	if l := rec.Reads.Labels; l != nil {
 		st.Labels, st.Within = l.Topic, l.Within

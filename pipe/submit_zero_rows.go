@@ -49,7 +49,7 @@ func (t *Pipes) submitZeroRows(ctx context.Context, o *wire.PipeOrder, free func
 				return wire.PipeStatus{}, err
 			}
 			return t.createZeroRows(ctx, name, o, from, &info)
-		case was != nil && was.Zeros != nil && was.Zeros.Definition.Equal(&def) && was.Reads.Identity == info.Identity && was.Fills.Identity == identity:
+		case was != nil && was.Zeros != nil && was.Zeros.Definition.Serves(&def) && was.Reads.Identity == info.Identity && was.Fills.Identity == identity:
 			return t.restartZeroRows(ctx, name, o.UntilEnd)
 		}
 	}
@@ -87,13 +87,24 @@ func (t *Pipes) createZeroRows(ctx context.Context, name string, o *wire.PipeOrd
 	if err != nil {
 		return wire.PipeStatus{}, err
 	}
+	def, format, rows := zerofill.DefinitionOf(job), zeroRowsFormat, "the rows"
+	if def.Sum || len(def.Lookups) > 0 {
+		format = Format
+	}
+	if def.Sum {
+		rows = "the sums of the rows"
+	}
+	filledSchema, err := model.EncodeSchema(def.Schema(info.Schema))
+	if err != nil {
+		return wire.PipeStatus{}, err
+	}
 	begin := info.First.Clone()
 	rec := &Record{
-		Format: zeroRowsFormat, Name: name, Lineage: rand.Text(), Submitted: time.Now().Round(0).UTC(), State: tidemill.JobRunning, Cut: begin,
-		SQL:   fmt.Sprintf("-- series.missing of job %s: the rows of topic %s, and a row of 0 for each step in which a series has none", job.Model, info.Name),
+		Format: format, Name: name, Lineage: rand.Text(), Submitted: time.Now().Round(0).UTC(), State: tidemill.JobRunning, Cut: begin,
+		SQL:   fmt.Sprintf("-- series.missing of job %s: %s of topic %s, and a row of 0 for each step in which a series has none", job.Model, rows, info.Name),
 		Reads: Reads{Stream: tidemill.StreamSpec{Topic: job.Stream.Topic, Kafka: job.Stream.Kafka, Offsets: begin}, Schema: schema, Identity: info.Identity, Rules: job.Rules},
-		Fills: Fills{Topic: name, Schema: schema, Partitions: 1},
-		Zeros: &zeroRows{Definition: zerofill.DefinitionOf(job), CloseAll: o.UntilEnd, Round: zeroRound{Held: begin, From: begin, To: begin, Progress: zerofill.Start()}},
+		Fills: Fills{Topic: name, Schema: filledSchema, Partitions: 1},
+		Zeros: &zeroRows{Definition: def, CloseAll: o.UntilEnd, Round: zeroRound{Held: begin, From: begin, To: begin, Progress: zerofill.Start()}},
 	}
 	for _, f := range info.Schema.Fields() {
 		rec.Select = append(rec.Select, Item{Name: f.Name, Column: f.Name})
@@ -101,7 +112,7 @@ func (t *Pipes) createZeroRows(ctx context.Context, name string, o *wire.PipeOrd
 	// ignore cancellation, so that it is certain what there is to undo
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), undoWithin)
 	defer stop()
-	into, err := t.cfg.Source.Create(ctx, name, 1, info.Schema)
+	into, err := t.cfg.Source.Create(ctx, name, 1, def.Schema(info.Schema))
 	if err != nil {
 		return wire.PipeStatus{}, err
 	}

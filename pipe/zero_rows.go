@@ -5,14 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -71,6 +75,8 @@ type zeroRunner struct {
 	appended   int64      // number of rows in the target
 	skip       int64      // number of the round's rows that an earlier owner has appended
 	marks      []heldMark // candidates for the next round's Held, oldest first
+	// oldestTime is the earliest event time for which the joined tables keep their rows, in Unix milliseconds.
+	oldestTime atomic.Int64
 }
 
 // heldMark says that the Filler holds no row before a cut once it has closed a step.
@@ -92,6 +98,7 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRows, from, i
 		return err
 	}
 	defer z.filler.Release()
+	defer z.followTables(ctx).Close()
 	if err := z.restore(ctx); err != nil {
 		return err
 	}
@@ -117,7 +124,8 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRows, from, i
 			return err
 		}
 		idle := slices.Equal(to, z.round.To)
-		if idle && (arrived || !z.filler.CanPause(time.Now().UnixMilli())) {
+		isRecorded := z.filler.Late == z.round.Progress.Late // the status shows the late rows of the record
+		if idle && (arrived || (isRecorded && !z.filler.CanPause(time.Now().UnixMilli()))) {
 			continue
 		}
 		if err := z.nextRound(ctx, zeroRound{To: to, Pause: idle}); err != nil {
@@ -125,6 +133,19 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRows, from, i
 		}
 	}
 	return ctx.Err()
+}
+
+// followTables starts to read the job's joined tables for the Filler. The caller closes the result.
+func (z *zeroRunner) followTables(ctx context.Context) *tables.Set {
+	z.oldestTime.Store(math.MinInt64)
+	floor := func(context.Context) (lookup.Floor, error) {
+		return lookup.Floor{Time: z.oldestTime.Load(), Arrival: math.MaxInt64}, nil
+	}
+	set := tables.NewSet(z.def.Lookups, func(d lookup.Definition) tables.Config {
+		return tables.Config{Definition: d, Stream: z.t.cfg.Source, Logger: z.log, Floor: floor}
+	})
+	z.filler.Tables = zerofill.Tables{Lookups: set.Lookups, Sync: func() ([]*lookup.Table, error) { return set.Sync(ctx) }}
+	return set
 }
 
 // restore gives the Filler the state that it had at the start of the recorded round.
@@ -271,13 +292,16 @@ func (z *zeroRunner) runRound(ctx context.Context) error {
 	case round.Restored:
 		err = z.filler.EndOverlap()
 	case round.CloseAll:
-		err = z.filler.CloseAll()
+		err = z.filler.CloseAll(round.Now)
 	case round.Pause:
 		err = z.filler.Pause(round.Now)
+	default:
+		err = z.filler.WriteLateLines()
 	}
 	if err != nil {
 		return err
 	}
+	z.oldestTime.Store(z.filler.OldestJoinedTime())
 	mark := heldMark{round.To, z.filler.LastHeldStep()}
 	if last := len(z.marks) - 1; last > 0 && z.marks[last].step == mark.step {
 		z.marks = z.marks[:last]

@@ -44,7 +44,12 @@ func (t lostAckTopic) Append(ctx context.Context, p int, rows arrow.RecordBatch,
 }
 
 // A pipe for series.missing writes each step of each series once, although it restarts within rounds and while it holds rows.
-func TestZeroRowsAcrossRestarts(t *testing.T) {
+func TestZeroRowsAcrossRestarts(t *testing.T) { testRestartsOfZeroRows(t, false) }
+
+// The same holds if each unit that is sold has a line of its own, in any partition.
+func TestSumsAcrossRestarts(t *testing.T) { testRestartsOfZeroRows(t, true) }
+
+func testRestartsOfZeroRows(t *testing.T, sum bool) {
 	t.Parallel()
 	const items, partitions = 300, 3
 	w := newWorld(t)
@@ -64,11 +69,15 @@ func TestZeroRowsAcrossRestarts(t *testing.T) {
 		for day := 19000 + from; day < 19000+to; day++ {
 			for item := range items {
 				sold := max(0, r.IntN(15)-11)
-				if sold > 0 {
+				perLine := sold
+				if sum {
+					perLine = 1
+				}
+				for left := sold; left > 0; left -= perLine {
 					b := parts[r.IntN(partitions)]
 					b.Field(0).(*array.Date32Builder).Append(arrow.Date32(day))
 					b.Field(1).(*array.Int64Builder).Append(int64(item))
-					b.Field(2).(*array.Int64Builder).Append(int64(sold))
+					b.Field(2).(*array.Int64Builder).Append(int64(perLine))
 					begun[item] = true
 				}
 				if begun[item] {
@@ -84,7 +93,7 @@ func TestZeroRowsAcrossRestarts(t *testing.T) {
 	}
 	job := &tidemill.Spec{
 		Model: "m", Stream: tidemill.StreamSpec{Topic: "sales"}, Label: tidemill.LabelSpec{Column: "sold"}, Time: tidemill.TimeSpec{Column: "day"}, Rules: tidemill.RulesNow,
-		Series: tidemill.SeriesSpec{By: []string{"item"}, Step: tidemill.Span{Time: 24 * time.Hour}, Missing: tidemill.MissingIsZero},
+		Series: tidemill.SeriesSpec{By: []string{"item"}, Step: tidemill.Span{Time: 24 * time.Hour}, Missing: tidemill.MissingIsZero, Sum: sum},
 	}
 	submit := func(untilEnd bool) wire.PipeStatus {
 		st, _, err := New(w.cfg).Submit(t.Context(), &wire.PipeOrder{ZerosOf: job, UntilEnd: untilEnd}, nameIsFree)

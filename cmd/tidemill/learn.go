@@ -31,7 +31,7 @@ serves until Ctrl-C and keeps its data.
 A table that is sorted by its label, or by a column that predicts the label, is first sorted by time
 or shuffled. Running the command again on the same table trains nothing twice. If the table has
 grown, only the new rows are trained. A table with different rows creates new versions of the model.
-Another --label, --task, --ignore, --delay, --time, --zone or --fill-zeros starts a new job. Ctrl-C
+Another --label, --task, --ignore, --delay, --time, --zone or kind of series starts a new job. Ctrl-C
 stops training; the same command continues.
 
 The model is trained to answer rows that come long after the table, without any further labels

@@ -159,3 +159,13 @@ def test_missing_steps_are_zero(client: tidemill.Client) -> None:
     assert model.rows == 4 * len(days)
     with pytest.raises(InvalidError, match="--delay 7d"):
         client.learn(frame, label="sold", fill_zeros=True)
+
+
+def test_lines_are_summed(client: tidemill.Client) -> None:
+    times = pd.date_range("2024-01-01", periods=24 * 7 * 30, freq="h")
+    frame = pd.DataFrame({"ts": times, "kind": ["a", "b"] * (len(times) // 2), "sold": 1})
+    model = client.learn(frame, label="sold", delay="14d", sum=True, by="kind", step="7d")
+    assert model.rows == 2 * 30
+    assert model.predict(next=1).to_pandas()["prediction"].tolist() == [84, 84]
+    with pytest.raises(InvalidError, match="step needs"):
+        client.learn(frame, label="sold", delay="14d", step="7d")

@@ -174,7 +174,7 @@ func (in *resolver) joinTables(ctx context.Context, cfg *backtest.Config) error 
 		return err
 	}
 	in.Console.NoteAll(files.Notes)
-	cfg.Rows = join.Rows(cfg.Rows)
+	cfg.Rows, cfg.Tables = join.Rows(cfg.Rows), join.ForZeroRows()
 	return nil
 }
 

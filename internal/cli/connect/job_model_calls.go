@@ -2,12 +2,15 @@ package connect
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
@@ -32,7 +35,7 @@ func (c *Cluster) Follow(ctx context.Context, job string, f func(jobs.Status) (e
 }
 
 // taskKeys lists the keys that take the place of the label. A trainer that does not know one would ask for a label.
-var taskKeys = map[string]edition.Capability{"anomalies": edition.Anomalies, "recommend": edition.Recommend}
+var taskKeys = map[string]edition.Capability{"anomalies": edition.Anomalies, "recommend": edition.Recommend, "series.sum": edition.SummedLines}
 
 // Submit starts a job. It has no time limit, for two reasons. A job that lists no features first runs trial trainings,
 // which take longer on a busy node. A bounded job with a label join starts only after all joined rows are written.
@@ -46,8 +49,27 @@ func (c *Cluster) Submit(ctx context.Context, job *jobs.Submission) (jobs.Submit
 	if err != nil {
 		err = c.AddHintIfUnreachable(ctx, err)
 	}
+	if err != nil && job.File == GeneratedJob {
+		if remote, ok := errors.AsType[*rpc.Error](err); ok { // a command prints its message alone
+			remote.Message = placeInGeneratedJob.ReplaceAllString(remote.Message, "")
+		}
+		err = generatedJobError{err}
+	}
 	return st, err
 }
+
+// GeneratedJob is the file name of a job that a command has written from its flags.
+const GeneratedJob = "the job"
+
+// generatedJobError omits the positions in such a file, which the user has never seen.
+type generatedJobError struct{ error }
+
+var placeInGeneratedJob = regexp.MustCompile(GeneratedJob + `(:[0-9]+)+: |(?m:^)` + GeneratedJob + `: `)
+
+func (e generatedJobError) Error() string {
+	return placeInGeneratedJob.ReplaceAllString(e.error.Error(), "")
+}
+func (e generatedJobError) Unwrap() error { return e.error }
 
 // Versions lists a model's versions.
 func (c *Cluster) Versions(ctx context.Context, model string, evidence bool) ([]judge.VersionStatus, error) {

@@ -179,7 +179,8 @@ func (l *jobInput) preparePartitions(s *tidemill.Spec) error {
 		return tidemill.Invalid("series.missing needs the partitions of topic %s in one order", "leave out train.order", l.Name)
 	}
 	all := &l.partitions[0]
-	all.Set, all.order = all.WithZeroRows(zerofill.DefinitionOf(s)), nil
+	all.Set, all.order = all.WithZeroRows(zerofill.DefinitionOf(s), l.join.ForZeroRows()), nil
+	l.Schema = all.Schema
 	all.place = func(before, row int64) string { return fmt.Sprintf("row %d, counting the rows of 0", before+row+1) }
 	return nil
 }

@@ -115,7 +115,7 @@ func readJob(o *SubmitOptions) ([]byte, string, error) {
 	if j.Model == "" {
 		j.Model = jobfile.Name(j.Topic)
 	}
-	return j.YAML(), "the job", nil
+	return j.YAML(), connect.GeneratedJob, nil
 }
 
 // UploadModels stores model files in the cluster, and returns their checksums by name.

@@ -23,8 +23,9 @@ type JobFromFlags struct {
 	Delay  LabelDelayFlag
 	Time   string // value of time.column
 	Zone   string // value of time.zone
-	// FillZeros stands for series.missing: zero.
-	FillZeros bool
+	// FillZeros stands for series.missing: zero, Sum for series.sum, and Step for series.step. With one of the first two, By is series.by.
+	FillZeros, Sum bool
+	Step           string
 
 	// Anomalies, or the item's column in Recommend, takes the place of Label. By and Alerts are the values of the keys below them.
 	Anomalies bool
@@ -51,8 +52,11 @@ func (*LabelDelayFlag) Type() string { return "delay" }
 
 // AnyFlagSet reports whether any field that has a flag is set.
 func (j *JobFromFlags) AnyFlagSet() bool {
-	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || j.Zone != "" || !j.NeedsLabel() || len(j.By) > 0 || j.Alerts != "" || j.FillZeros
+	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || j.Zone != "" || !j.NeedsLabel() || len(j.By) > 0 || j.Alerts != "" || j.FillsZeros() || j.Step != ""
 }
+
+// FillsZeros reports whether the job gets rows of 0.
+func (j *JobFromFlags) FillsZeros() bool { return j.FillZeros || j.Sum }
 
 // Check returns an error if the job has both a label and anomalies, or a setting that goes with the one that it lacks.
 // It also refuses an unknown zone.
@@ -60,15 +64,20 @@ func (j *JobFromFlags) Check() (err error) {
 	if _, err := zone.New(j.Zone); err != nil {
 		return err
 	}
+	_, isStep := spec.ParseTimeSpan(j.Step)
 	switch {
-	case j.FillZeros && j.Delay.Time <= 0:
-		return tidemill.Invalid("--fill-zeros describes the series of a forecast", "state how far ahead to forecast, such as --delay 7d")
+	case j.FillsZeros() && j.Delay.Time <= 0:
+		return tidemill.Invalid("--fill-zeros and --sum describe the series of a forecast", "state how far ahead to forecast, such as --delay 7d")
+	case j.Step != "" && !j.FillsZeros():
+		return tidemill.Invalid("--step needs --sum or --fill-zeros", "add one of them, or leave it out")
+	case j.Step != "" && !isStep:
+		return tidemill.Invalid("--step %q is not a length of time", "write a duration such as 1h or 7d, or months, such as '1 month'", j.Step)
 	case j.Time != "" && j.Time == j.Label:
 		return tidemill.Invalid("--time and --label both name column %q", "give --time the column with the time of the events", j.Time)
 	case j.Recommend != "":
 		return j.checkRecommend()
-	case j.NeedsLabel() && (len(j.By) > 0 || j.Alerts != ""):
-		return tidemill.Invalid("--by and --alerts need --anomalies", "leave them out, or write --anomalies in place of --label; --by also goes with --recommend")
+	case j.NeedsLabel() && ((len(j.By) > 0 && !j.FillsZeros()) || j.Alerts != ""):
+		return tidemill.Invalid("--by and --alerts need --anomalies", "leave them out, or write --anomalies in place of --label; --by also goes with --recommend, --sum and --fill-zeros")
 	case j.NeedsLabel():
 	case j.Label != "":
 		return tidemill.Invalid("--label and --anomalies exclude each other", "to keep a label out of the scores, write --ignore "+j.Label+"; tidemill evaluate --label measures with it")
@@ -115,8 +124,9 @@ func (j *JobFromFlags) Spec() *tidemill.Spec {
 		Model: j.Model, Stream: tidemill.StreamSpec{Topic: j.Topic, From: j.From}, Ignore: j.Ignore,
 		Label: tidemill.LabelSpec{Column: j.Label, Type: j.Task, Delay: j.Delay.Delay}, Time: tidemill.TimeSpec{Column: j.Time, Zone: j.Zone},
 	}
-	if j.FillZeros {
-		s.Series.Missing = tidemill.MissingIsZero
+	if j.FillsZeros() {
+		s.Series = tidemill.SeriesSpec{By: j.By, Missing: tidemill.MissingIsZero, Sum: j.Sum}
+		s.Series.Step, _ = spec.ParseTimeSpan(j.Step)
 	}
 	if j.Anomalies {
 		s.Anomalies = &tidemill.AnomalySpec{By: j.By, Alerts: j.AlertBudget()}

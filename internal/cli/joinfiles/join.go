@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/used"
+	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/job/sql"
 )
 
@@ -50,6 +51,14 @@ func (j *Join) Apply(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	}
 	joined, _, err := j.joiner.Join(j.Tables, lookup.Events{Rows: rows, Now: j.Now}) // the tables have their whole history
 	return joined, err
+}
+
+// ForZeroRows returns the tables for a job with series.missing.
+func (j *Join) ForZeroRows() zerofill.Tables {
+	if j == nil {
+		return zerofill.Tables{}
+	}
+	return zerofill.Tables{Lookups: j.Lookups, Sync: func() ([]*lookup.Table, error) { return j.Tables, nil }}
 }
 
 // Survey returns a Survey of the joins.

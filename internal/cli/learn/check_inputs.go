@@ -16,7 +16,7 @@ func (l *learnRun) checkInputs() error {
 		return err
 	}
 	label := tidemill.LabelSpec{Column: l.Job.Label, Type: l.Job.Task}
-	if l.Job.NeedsLabel() && !l.Job.FillZeros { // with its rows of 0, a table whose labels are all equal has two values
+	if l.Job.NeedsLabel() && !l.Job.FillsZeros() { // with its rows of 0, a table whose labels are all equal has two values
 		if err := t.Check(&label); err != nil {
 			return err
 		}

@@ -205,7 +205,7 @@ func (l *learnRun) runJoinPipe(ctx context.Context, c *connect.Cluster, have int
 			continue
 		}
 		if was.Job == "" || tidemill.JobOver(was.State) {
-			if _, err := c.Submit(ctx, &jobs.Submission{YAML: []byte(statement), File: "the join", UntilEnd: true}); err != nil {
+			if _, err := c.Submit(ctx, &jobs.Submission{YAML: []byte(statement), File: connect.GeneratedJob, UntilEnd: true}); err != nil {
 				return err
 			}
 		}

@@ -74,7 +74,7 @@ type learnRun struct {
 // Run trains a model on a table, and calls report once the gate has decided on the last version. If Run had to start a node, it then
 // keeps serving until ctx ends, unless o.Exit is set.
 func Run(ctx context.Context, o Options, report func(*Result) error) error {
-	if o.Job.FillZeros {
+	if o.Job.FillsZeros() {
 		o.Job.Task = cmp.Or(o.Job.Task, tidemill.Regression)
 	}
 	o.Table.Read.Names = slices.Concat([]string{o.Job.Label}, o.Job.Ignore, o.Job.By)
@@ -108,6 +108,7 @@ func (l *learnRun) run(ctx context.Context) error {
 		return err
 	}
 	defer table.Close()
+	l.Job.Zone = cmp.Or(l.Job.Zone, table.Zone)
 	l.table, l.files, l.notes = table, files, append(l.notes, table.Notes...)
 	if err := l.readJoins(ctx); err != nil {
 		return err

@@ -194,8 +194,35 @@ func (l *learnRun) leakWarning(c *tidemill.Choice) string {
 	if len(names) > 1 {
 		verb = "explain"
 	}
-	return fmt.Sprintf("Possible leak: %s alone %s up to %.0f %% of the label.\nIf that information is not available at prediction time, train without it:\n  tidemill learn %s --label %s --ignore %s\n",
-		strings.Join(names, ", "), verb, 100*most, l.quotedFileNames(), display.ShellQuoteIfNeeded(l.Job.Label), display.ShellQuoteIfNeeded(strings.TrimSuffix(ignore.String(), "\n")))
+	return fmt.Sprintf("Possible leak: %s alone %s up to %.0f %% of the label.\nIf that information is not available at prediction time, train without it:\n  tidemill learn %s --label %s --ignore %s%s\n",
+		strings.Join(names, ", "), verb, 100*most, l.quotedFileNames(), display.ShellQuoteIfNeeded(l.Job.Label), display.ShellQuoteIfNeeded(strings.TrimSuffix(ignore.String(), "\n")), l.flagsOfTheTask())
+}
+
+// flagsOfTheTask returns the flags of this run that decide which rows the job gets and how far ahead it predicts, each after a space.
+func (l *learnRun) flagsOfTheTask() string {
+	var b strings.Builder
+	add := func(flag string, values ...string) {
+		for _, value := range values {
+			if value != "" {
+				fmt.Fprintf(&b, " --%s %s", flag, display.ShellQuoteIfNeeded(value))
+			}
+		}
+	}
+	j := &l.Job
+	if j.Delay.Given {
+		add("delay", j.Delay.String())
+	}
+	if j.Sum {
+		b.WriteString(" --sum")
+	}
+	if j.FillZeros {
+		b.WriteString(" --fill-zeros")
+	}
+	add("by", j.By...)
+	add("step", j.Step)
+	add("zone", j.Zone)
+	add("join", l.Join...)
+	return b.String()
 }
 
 // quotedFileNames returns the names of the input files as shell words.

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/rules/edition"
@@ -23,7 +24,7 @@ import (
 // submitOrReuse starts a job, or returns an earlier job that was trained on the same rows. It also returns the number of
 // examples that were trained before this call.
 func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream source.Stream, have int64) (st jobs.Status, before int64, err error) {
-	job := &jobs.Submission{File: "the job", UntilEnd: true, FewVersions: true}
+	job := &jobs.Submission{File: connect.GeneratedJob, UntilEnd: true, FewVersions: true}
 	requested := l.Job.Model
 	for i := 0; ; i++ {
 		name := requested
@@ -79,7 +80,7 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 			break
 		}
 		learned, stored := was.Cut.Rows(), have
-		if l.Job.FillZeros { // the job's position counts the rows of 0 too
+		if l.Job.FillsZeros() { // the job's position counts the rows of 0 too
 			if stored, err = countRows(ctx, stream, was.Topic); err != nil {
 				return st, 0, err
 			}
@@ -95,7 +96,7 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 		case was.State == tidemill.JobFinished && have == l.table.Rows() && learned == stored:
 			l.notes = append(l.notes, "nothing is new: the model was already trained on these rows")
 			return was, was.Examples, nil
-		case was.State == tidemill.JobFinished && was.Snapshot > 0 && l.Job.FillZeros:
+		case was.State == tidemill.JobFinished && was.Snapshot > 0 && l.Job.FillsZeros():
 			job.From.Name, before = fmt.Sprintf("%s/%d", name, was.Snapshot), was.Examples
 			l.notes = append(l.notes, fmt.Sprintf("training continues after %s rows, which include the rows of 0", display.Count(learned)))
 		case was.State == tidemill.JobFinished && was.Snapshot > 0 && learned <= have:
@@ -122,6 +123,9 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 func (l *learnRun) submitJob(ctx context.Context, c *connect.Cluster, job *jobs.Submission) (jobs.Status, error) {
 	job.YAML = l.Job.YAML()
 	sub, err := c.Submit(ctx, job)
+	if slices.Contains(sub.Notes, zerofill.IncompleteNote) {
+		l.notes = append(l.notes, zerofill.IncompleteNote)
+	}
 	if l.Job.Delay.Given || !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "delay") {
 		return sub.Status, err
 	}
@@ -136,6 +140,7 @@ func (l *learnRun) submitJob(ctx context.Context, c *connect.Cluster, job *jobs.
 // changedSetting names the setting in which an earlier job differs from the requested one, or returns "". Without --delay, a job
 // whose training rules predate label delays has the requested delay.
 func (l *learnRun) changedSetting(s *tidemill.Spec) string {
+	series := l.Job.Spec().Series
 	switch {
 	case s.Label.Delay != l.Job.Delay.Delay && (l.Job.Delay.Given || edition.LabelDelay.In(s.Rules)):
 		return "the label delay"
@@ -143,8 +148,14 @@ func (l *learnRun) changedSetting(s *tidemill.Spec) string {
 		return "the time column"
 	case s.Time.Zone != l.Job.Zone:
 		return "the time zone"
-	case s.Series.Missing != l.Job.Spec().Series.Missing:
+	case s.Series.Sum != series.Sum:
+		return "--sum"
+	case s.Series.Missing != series.Missing:
 		return "--fill-zeros"
+	case len(series.By) > 0 && !slices.Equal(s.Series.By, series.By):
+		return "--by"
+	case l.Job.Step != "" && s.Series.Step != series.Step:
+		return "--step"
 	}
 	return ""
 }

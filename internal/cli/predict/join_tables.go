@@ -33,6 +33,7 @@ func (q *modelSession) readJoins(ctx context.Context, r *evaluator.Replay, rows 
 		r.AddNote("the replica looks up the joined columns, because the tables cannot be read here: %v", err)
 		return nil, nil
 	}
+	r.Tables = j.ForZeroRows()
 	return j, err
 }
 

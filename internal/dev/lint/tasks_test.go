@@ -6,6 +6,7 @@ import (
 	"go/parser"
 	"go/token"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -16,6 +17,9 @@ var taskHomes = []string{"internal/rules/task", "internal/tasks", "bench"}
 
 // maxTaskTests is the number of places elsewhere that may test for a particular task.
 const maxTaskTests = 15
+
+// maxSingleTaskTests is the number of places elsewhere that may ask for a capability or a loss that only one task has.
+const maxSingleTaskTests = 67
 
 // Shared code asks the table of tasks for a capability, or calls the task's code through an interface. A test for one task
 // would be wrong for the next task without a word. Comparisons of a label's type are the arithmetic of labels, and do not count.
@@ -34,6 +38,68 @@ func TestFewPlacesTestForATask(t *testing.T) {
 	if len(places) > maxTaskTests {
 		t.Errorf("the limit is %d: ask internal/rules/task for a capability, or move the code under internal/tasks", maxTaskTests)
 	}
+}
+
+// A capability that only one task has is that task under another name.
+func TestFewPlacesAskForTheCapabilityOfOneTask(t *testing.T) {
+	fset, all := sources(t)
+	names := namesOfSingleTasks(all)
+	if !slices.Contains(names, "task.Catalogue") || !slices.Contains(names, "task.OutcomeLogLoss") || slices.Contains(names, "task.Gate") {
+		t.Fatalf("the table of tasks was misread: only one task has %v", names)
+	}
+	var places []string
+	for _, s := range all {
+		if s.test || generated(s.file) || underAny(s.dir, taskHomes) {
+			continue
+		}
+		for n := range ast.Preorder(s.file) {
+			if e, ok := n.(*ast.SelectorExpr); ok && slices.Contains(names, spelling(e)) {
+				places = append(places, fmt.Sprintf("%s:%d: %s", s.name, fset.Position(e.Pos()).Line, spelling(e)))
+			}
+		}
+	}
+	t.Logf("%d places ask for what only one task has:\n%s", len(places), strings.Join(places, "\n"))
+	if len(places) > maxSingleTaskTests {
+		t.Errorf("the limit is %d: let the task supply a value, as task.Objective does, or move the code under internal/tasks", maxSingleTaskTests)
+	}
+}
+
+// namesOfSingleTasks returns the capabilities and the losses that the table of tasks gives to exactly one task.
+func namesOfSingleTasks(all []source) (names []string) {
+	tasks := map[string]int{}
+	for _, s := range all {
+		if s.dir != "internal/rules/task" {
+			continue
+		}
+		for n := range ast.Preorder(s.file) {
+			var value ast.Expr
+			weight := 1
+			switch n := n.(type) {
+			case *ast.KeyValueExpr:
+				if key := spelling(n.Key); key == "has" || key == "loss" {
+					value = n.Value
+				}
+			case *ast.ValueSpec:
+				if n.Names[0].Name == "supervised" { // several tasks have these
+					value, weight = n.Values[0], 2
+				}
+			}
+			if value == nil {
+				continue
+			}
+			for part := range ast.Preorder(value) {
+				if name, ok := part.(*ast.Ident); ok {
+					tasks["task."+name.Name] += weight
+				}
+			}
+		}
+	}
+	for name, n := range tasks {
+		if n == 1 {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 func TestTaskTestsAreFound(t *testing.T) {
@@ -63,7 +129,7 @@ var (
 	// taskQuestion matches the methods of a spec that tell its task.
 	taskQuestion = regexp.MustCompile(`\.(HasLabel|Series\.On)$`)
 	// taskMark matches the rows of the table, and the fields and constants that stand for one task.
-	taskMark = regexp.MustCompile(`(^|\.)Anomalies$|^task\.(Classify|Regress|Forecast)$`)
+	taskMark = regexp.MustCompile(`(^|\.)Anomalies$|^task\.(Classify|Regress|Forecast|Recommend)$`)
 )
 
 // taskTests returns the places that call a taskQuestion, or that have a taskMark or a task's name as a condition or an operand.

@@ -11,18 +11,19 @@ import (
 
 // WithZeroRows returns the rows together with their rows of 0, as the pipe of a job with series.missing writes them. A scan
 // fails unless s is in time order.
-func (s Set) WithZeroRows(def zerofill.Definition) Set {
+func (s Set) WithZeroRows(def zerofill.Definition, tables zerofill.Tables) Set {
 	now := time.Now().UnixMilli()
-	return Set{s.Name, s.Schema, func(ctx context.Context, visit Visitor) error {
+	return Set{s.Name, def.Schema(s.Schema), func(ctx context.Context, visit Visitor) error {
 		f, err := zerofill.New(def, visit)
 		if err != nil {
 			return err
 		}
 		defer f.Release()
+		f.Tables = tables
 		if err := s.Scan(ctx, func(batch arrow.RecordBatch) error { return f.Add(batch, now) }); err != nil {
 			return err
 		}
-		if err := f.End(); err != nil {
+		if err := f.End(now); err != nil {
 			return err
 		}
 		return f.CheckOrder(s.Name)

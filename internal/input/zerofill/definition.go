@@ -1,13 +1,19 @@
 package zerofill
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/input/used"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // Definition holds the settings of a job that determine its rows of 0.
@@ -21,10 +27,15 @@ type Definition struct {
 	// Columns holds the time column if the job computes it from names of periods, such as 2024-01.
 	Columns []tidemill.MemorySpec `json:"columns,omitempty"`
 	Rules   int                   `json:"rules"`
+	// Sum is series.sum. Kept then lists the columns that the job names. A sum has the values of its last line in them.
+	Sum  bool     `json:"sum,omitempty"`
+	Kept []string `json:"kept,omitempty"`
+	// Lookups lists the job's joins, which a pipe repeats for the rows that it writes.
+	Lookups []tidemill.Lookup `json:"lookups,omitempty"`
 }
 
 // Wanted reports whether a job reads a step without a row as 0.
-func Wanted(s *tidemill.Spec) bool { return s.Series.Missing == tidemill.MissingIsZero }
+func Wanted(s *tidemill.Spec) bool { return s.Series.Missing == tidemill.MissingIsZero || s.Series.Sum }
 
 // DefinitionOf returns the definition of a job whose series are known.
 func DefinitionOf(s *tidemill.Spec) Definition {
@@ -34,7 +45,31 @@ func DefinitionOf(s *tidemill.Spec) Definition {
 			d.Columns = []tidemill.MemorySpec{m}
 		}
 	}
+	if edition.SummedLines.In(s.Rules) {
+		d.Sum, d.Lookups = s.Series.Sum, s.Stream.Lookups
+	}
+	if d.Sum {
+		stated := *s
+		if s.Choice != nil { // the features were inferred, possibly from the lines
+			stated.Features = nil
+		}
+		d.Kept = slices.Compact(slices.Sorted(slices.Values(used.Columns(&stated))))
+	}
 	return d
+}
+
+// Keeps reports whether the output has values in a column. A condition may spell a name in another case.
+func (d *Definition) Keeps(column string) bool {
+	isColumn := func(name string) bool { return strings.EqualFold(name, column) }
+	return !d.Sum || slices.ContainsFunc(d.Kept, isColumn) || lookup.Giving(d.Lookups, column) != nil
+}
+
+// Serves reports whether the output for d is also that for o, apart from further columns.
+func (d *Definition) Serves(o *Definition) bool {
+	own, _ := json.Marshal(d.Lookups) // look-ups always marshal
+	other, _ := json.Marshal(o.Lookups)
+	sameJoins := len(d.Lookups)+len(o.Lookups) == 0 || bytes.Equal(own, other)
+	return d.Equal(o) && sameJoins && !slices.ContainsFunc(o.Kept, func(name string) bool { return !d.Keeps(name) })
 }
 
 // storedTime returns the column of the topic that holds the times, and their format if they are names of periods.
@@ -43,10 +78,10 @@ func (d *Definition) storedTime() (string, *series.PeriodFormat) {
 	return cmp.Or(column, d.Time.Column), format
 }
 
-// Equal reports whether two definitions are written alike, whatever their editions.
+// Equal reports whether two definitions give the same times, keys and labels, whatever their editions.
 func (d *Definition) Equal(o *Definition) bool {
 	sameKey := slices.Equal(slices.Sorted(slices.Values(d.By)), slices.Sorted(slices.Values(o.By)))
-	return sameKey && d.Step == o.Step && d.Anchor == o.Anchor && d.Label == o.Label && d.Time == o.Time && d.Where == o.Where
+	return sameKey && d.Step == o.Step && d.Anchor == o.Anchor && d.Label == o.Label && d.Time == o.Time && d.Where == o.Where && d.Sum == o.Sum
 }
 
 // spec returns a partial job that reads the same labels and times.

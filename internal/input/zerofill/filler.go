@@ -37,6 +37,11 @@ type Progress struct {
 	After  int64 `json:"after"`
 	// InPieces is true if the step before Paused got many rows after its pause.
 	InPieces bool `json:"in_pieces,omitempty"`
+	// The following fields are used only with series.sum. TooLate counts the late rows that were left out. Reach is the usual time from the
+	// start of a step to its last line, in milliseconds. Incomplete is true if the last CloseAll left the newest step open.
+	TooLate    int64 `json:"too_late,omitempty"`
+	Reach      int64 `json:"reach,omitempty"`
+	Incomplete bool  `json:"incomplete,omitempty"`
 }
 
 // Start returns the Progress before the first row.
@@ -63,6 +68,7 @@ type Filler struct {
 	Progress
 	// OnlyZeros leaves the input's rows out of the output.
 	OnlyZeros bool
+	Tables    Tables
 
 	def     Definition
 	zone    *zone.Converter
@@ -77,6 +83,10 @@ type Filler struct {
 	order  []*seriesState // all series; sorted by id unless added is true
 	added  bool
 
+	kept int64                        // number of closed steps whose sums are kept
+	sums map[int64]map[uint64]float64 // their sums other than 0, by step and series
+	late []row                        // the lines of closed steps that have not been added to those sums
+
 	overlap writtenRows // nil except between BeginOverlap and EndOverlap
 }
 
@@ -85,7 +95,8 @@ type row struct {
 	ref   rows.RowRef // position in rowWriter.batches
 	id    uint64      // hash of the key
 	step  int64       // noStep if the row belongs to no series
-	local int64       // local time
+	local int64       // local time; with series.sum, that of the step's start
+	since int64       // with series.sum, the milliseconds from there to the row
 	label float64     // NaN if it is missing
 }
 
@@ -109,6 +120,7 @@ func New(d Definition, write func(arrow.RecordBatch) error) (*Filler, error) {
 	f := &Filler{
 		Progress: Start(), def: d, zone: clock, held: map[int64][]row{}, series: map[uint64]*seriesState{},
 		silence: max(silentSteps, silentDays*series.DayMillis/step), slack: (d.Time.MaxOutOfOrder.Milliseconds() + step - 1) / step,
+		kept: max(keptSteps, keptDays*series.DayMillis/step), sums: map[int64]map[uint64]float64{},
 	}
 	f.grid = series.GridOf(&tidemill.SeriesSpec{Step: d.Step, Anchor: d.Anchor})
 	f.in.filler = f
@@ -131,11 +143,15 @@ func (f *Filler) Add(batch arrow.RecordBatch, now int64) error {
 		if r.step == f.Paused {
 			f.After++
 		}
-		if r.step <= f.Closed {
+		switch {
+		case r.step > f.Closed:
+			f.held[r.step] = append(f.held[r.step], r)
+		case f.def.Sum:
+			f.Late++
+			f.addLateLine(r)
+		default:
 			f.Late++
 			f.writeRow(r)
-		} else {
-			f.held[r.step] = append(f.held[r.step], r)
 		}
 		if !math.IsNaN(r.label) { // rows to forecast say nothing about the steps before them
 			f.Newest, f.Previous = max(f.Newest, min(r.step, f.Previous)), r.step
@@ -176,7 +192,11 @@ func (f *Filler) Pause(now int64) error {
 
 // lastFinishedStep returns the newest step with rows, but no step for which rows may still come at the time now.
 func (f *Filler) lastFinishedStep(now int64) int64 {
-	return min(f.lastStep(), f.stepAt(now-f.def.Time.MaxOutOfOrder.Milliseconds())-1)
+	last, over := f.lastStep(), f.stepAt(now-f.def.Time.MaxOutOfOrder.Milliseconds())-1
+	if f.def.Sum && last < over { // old lines can pause anywhere, so only a later line completes their step
+		return max(noStep, last-1-f.slack)
+	}
+	return min(last, over)
 }
 
 // lastStep returns the newest step with a label. It ignores a lone row whose time is far after those around it.
@@ -193,18 +213,24 @@ func (f *Filler) lastStep() int64 {
 
 func hasLabel(r row) bool { return !math.IsNaN(r.label) }
 
-// CloseAll closes the steps up to the newest label, whatever the time is. More rows may follow.
-func (f *Filler) CloseAll() error {
-	f.closeThrough(f.lastStep())
-	return f.flush()
+// CloseAll closes the steps up to the newest label, unless its lines are incomplete. More rows may follow.
+func (f *Filler) CloseAll(now int64) error {
+	f.closeThrough(f.lastStep() - 1)
+	f.closeThrough(f.lastCompleteStep(now))
+	f.Incomplete = f.Closed < f.lastStep()
+	return f.WriteLateLines()
 }
 
-// End closes the steps up to the newest label, and then writes all rows that are still held.
-func (f *Filler) End() error {
-	f.closeThrough(f.lastStep())
+// End is like CloseAll, and then writes the rows that are still held. Of lines, it writes only those without a label.
+func (f *Filler) End(now int64) error {
+	if err := f.CloseAll(now); err != nil {
+		return err
+	}
 	for _, step := range slices.Sorted(maps.Keys(f.held)) {
 		for _, r := range f.held[step] {
-			f.pass(r)
+			if !f.def.Sum || !hasLabel(r) {
+				f.pass(r)
+			}
 		}
 	}
 	clear(f.held)
@@ -223,6 +249,7 @@ func (f *Filler) LastHeldStep() int64 {
 // closeThrough closes all steps up to and including last.
 func (f *Filler) closeThrough(last int64) {
 	for f.Closed < last && f.out.err == nil {
+		f.correctSums()
 		next := f.Closed + 1
 		if len(f.order) == 0 { // skip the steps that have neither a series nor a row
 			next = last
@@ -237,6 +264,10 @@ func (f *Filler) closeThrough(last int64) {
 func (f *Filler) closeStep(step int64) {
 	held := f.held[step]
 	delete(f.held, step)
+	if f.def.Sum {
+		f.recordReach(held)
+		held = sumLines(held)
+	}
 	if len(held) > 0 {
 		f.Sample = held[0].local
 	}
@@ -262,6 +293,7 @@ func (f *Filler) closeStep(step int64) {
 		return ended
 	})
 	f.Closed = step
+	delete(f.sums, step-f.kept)
 }
 
 // writeRow writes a row, after any rows of 0 that its series lacks before it.
@@ -269,7 +301,11 @@ func (f *Filler) writeRow(r row) {
 	if s := f.series[r.id]; s != nil {
 		f.fill(s, r.step-1)
 	}
-	f.pass(r)
+	if f.def.Sum {
+		f.writeSum(r)
+	} else {
+		f.pass(r)
+	}
 	f.record(r)
 }
 
@@ -282,6 +318,9 @@ func (f *Filler) pass(r row) {
 
 // record updates the series of a row that has been written. A row without a label takes its step, whose label stays unknown.
 func (f *Filler) record(r row) {
+	if f.def.Sum {
+		f.recordSum(r)
+	}
 	s := f.series[r.id]
 	if s == nil && !hasLabel(r) {
 		return
@@ -308,14 +347,22 @@ func (f *Filler) fill(s *seriesState, through int64) {
 		}
 		local := f.grid.Snap(series.AddTimeSteps(f.def.Step, f.Sample, s.last-series.StepNumberAt(f.def.Step, f.Sample)))
 		if f.stepAt(f.instant(local)) == s.last { // otherwise the clocks have skipped the step
-			f.out.addZero(s.template, local)
+			f.out.addMade(s.template, local, 0)
 		}
 	}
 }
 
 // stepAt returns the step of a Unix time in milliseconds.
 func (f *Filler) stepAt(ms int64) int64 {
-	return series.StepNumberAt(f.def.Step, f.grid.NominalLocal(f.zone, ms))
+	return series.StepNumberAt(f.def.Step, f.localTime(ms))
+}
+
+// localTime returns the local time that the output has for a Unix time.
+func (f *Filler) localTime(ms int64) int64 {
+	if f.def.Sum {
+		return f.grid.Start(series.ToLocalMillis(f.zone, ms))
+	}
+	return f.grid.NominalLocal(f.zone, ms)
 }
 
 // instant converts a local time to Unix milliseconds.
@@ -328,10 +375,17 @@ func (f *Filler) each(batch arrow.RecordBatch, visit func(row)) error {
 	if batch.NumRows() == 0 {
 		return nil
 	}
-	all, err := f.in.read(batch, f.out.retain(batch))
+	all, err := f.in.read(batch, len(f.out.batches))
 	if err != nil {
 		return err
 	}
+	if f.def.Sum {
+		if batch, err = f.withColumnsOfSums(batch, all); err != nil {
+			return err
+		}
+		defer batch.Release()
+	}
+	f.out.retain(batch)
 	for _, r := range all {
 		visit(r)
 	}
@@ -341,7 +395,7 @@ func (f *Filler) each(batch arrow.RecordBatch, visit func(row)) error {
 // flush writes the buffered output, and frees the input rows that are no longer needed.
 func (f *Filler) flush() error {
 	f.out.flush()
-	needed := len(f.order)
+	needed := len(f.order) + len(f.late)
 	for _, held := range f.held {
 		needed += len(held)
 	}
@@ -361,6 +415,9 @@ func (f *Filler) compact() error {
 		for i := range held {
 			refs = append(refs, &held[i].ref)
 		}
+	}
+	for i := range f.late {
+		refs = append(refs, &f.late[i].ref)
 	}
 	return f.out.keepOnly(refs)
 }

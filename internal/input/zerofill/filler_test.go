@@ -129,7 +129,7 @@ func TestZeros(t *testing.T) {
 				for at := int64(0); at < in.NumRows(); at += size {
 					must(t, f.Add(in.NewSlice(at, min(at+size, in.NumRows())), today))
 				}
-				must(t, f.End())
+				must(t, f.End(today))
 				var want output
 				must(t, want.write(table(t, c.times, c.in+" "+c.zeros)))
 				out.expect(t, strings.Join(want, " "))
@@ -151,7 +151,7 @@ func TestSilenceAndOrder(t *testing.T) {
 		}
 		must(t, f.Add(table(t, text, lines.String()), today))
 	}
-	must(t, f.End())
+	must(t, f.End(today))
 	if len(*out) != 10*1200+10*(1+silentSteps) || len(f.series) != 10 || len(f.out.batches) > mostBatches {
 		t.Errorf("%d rows, %d series, %d batches", len(*out), len(f.series), len(f.out.batches))
 	}
@@ -189,7 +189,7 @@ func TestZerosOfTable(t *testing.T) {
 	history := func(visit func(arrow.RecordBatch) error) error {
 		return visit(table(t, arrow.FixedWidthTypes.Date32, "2024-01-01,a,1,5 2024-01-01,b,1,6 2024-01-02,a,0,5 2024-01-11,d,1,9"))
 	}
-	zeros, err := ZerosOfTable(daily, []arrow.RecordBatch{table(t, text, "2024-01-12,a,1,4"), table(t, text, "2024-01-10,c,1,7")}, history, today)
+	zeros, err := ZerosOfTable(daily, Tables{}, []arrow.RecordBatch{table(t, text, "2024-01-12,a,1,4"), table(t, text, "2024-01-10,c,1,7")}, history, today)
 	must(t, err)
 	var out output
 	for _, batch := range zeros {

@@ -9,8 +9,13 @@ import (
 // A Filler can also continue another one that has gone on after its Progress was recorded. It gets the further output through
 // BeginOverlap, and then the further input through Add. It writes only what the other one has not, wherever that one paused.
 
-// writtenRows counts the rows that an earlier Filler has written, by their series and step, and then by the bits of their label.
-type writtenRows map[seriesStep]map[uint64]int
+// writtenRows describes the rows that an earlier Filler has written, by their series and step.
+type writtenRows map[seriesStep]*writtenStep
+
+type writtenStep struct {
+	counts map[uint64]int // number of rows, by the bits of their label
+	last   row            // without its ref
+}
 
 type seriesStep struct {
 	id   uint64
@@ -22,11 +27,11 @@ func (w writtenRows) has(id uint64, step int64) bool { return w[seriesStep{id, s
 
 // take reports whether a row of the input was written. Each written row stands for only one row of the input.
 func (w writtenRows) take(r row) bool {
-	labels, label := w[seriesStep{r.id, r.step}], math.Float64bits(r.label)
-	if labels[label] == 0 {
+	written, label := w[seriesStep{r.id, r.step}], math.Float64bits(r.label)
+	if written == nil || written.counts[label] == 0 {
 		return false
 	}
-	labels[label]--
+	written.counts[label]--
 	return true
 }
 
@@ -38,9 +43,10 @@ func (f *Filler) BeginOverlap(written arrow.RecordBatch) error {
 	return f.each(written, func(r row) {
 		at := seriesStep{r.id, r.step}
 		if f.overlap[at] == nil {
-			f.overlap[at] = map[uint64]int{}
+			f.overlap[at] = &writtenStep{counts: map[uint64]int{}}
 		}
-		f.overlap[at][math.Float64bits(r.label)]++
+		f.overlap[at].counts[math.Float64bits(r.label)]++
+		f.overlap[at].last = r
 	})
 }
 
@@ -53,6 +59,10 @@ func (f *Filler) EndOverlap() error {
 		}
 	}
 	f.closeThrough(closed)
+	if f.def.Sum {
+		f.correctSums()
+		f.correctOverlap()
+	}
 	f.overlap = nil
 	return f.flush()
 }

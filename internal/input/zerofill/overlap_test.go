@@ -39,7 +39,7 @@ func TestOverlap(t *testing.T) {
 		must(t, later.Add(table(t, text, strings.Join(input[:read], " ")), today))
 		must(t, later.EndOverlap())
 		must(t, later.Add(table(t, text, strings.Join(input[read:], " ")), today))
-		must(t, later.End())
+		must(t, later.End(today))
 
 		var sales output
 		zeros, steps := map[string]int{}, map[string]bool{}

@@ -68,7 +68,8 @@ func (x *rowReader) read(batch arrow.RecordBatch, index int) ([]row, error) {
 	for i, ms := range times {
 		all[i] = row{ref: ref(index, i), step: noStep, label: labels[i]}
 		if ms != feature.NoTime && ms > -farMillis && ms < farMillis {
-			all[i].local = f.grid.NominalLocal(f.zone, ms)
+			all[i].local = f.localTime(ms)
+			all[i].since = series.ToLocalMillis(f.zone, ms) - all[i].local
 			all[i].step = series.StepNumberAt(f.def.Step, all[i].local)
 		}
 	}

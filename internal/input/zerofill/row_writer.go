@@ -1,7 +1,9 @@
 package zerofill
 
 import (
+	"math"
 	"slices"
+	"strconv"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -22,21 +24,22 @@ type rowWriter struct {
 	batches []arrow.RecordBatch
 	stored  int // number of rows in batches
 
-	refs  []rows.RowRef // the buffered output
-	zeros []zeroRow     // its rows of 0
+	refs []rows.RowRef // the buffered output
+	made []madeRow     // its rows of 0, and its sums
 }
 
-type zeroRow struct {
+// A madeRow is a copy of an input row with another time and label.
+type madeRow struct {
 	at    int   // index in rowWriter.refs
 	local int64 // local time
+	label float64
 }
 
-// retain keeps a batch, and returns its index.
-func (w *rowWriter) retain(batch arrow.RecordBatch) int {
+// retain appends a batch to w.batches.
+func (w *rowWriter) retain(batch arrow.RecordBatch) {
 	batch.Retain()
 	w.batches = append(w.batches, batch)
 	w.stored += int(batch.NumRows())
-	return len(w.batches) - 1
 }
 
 func (w *rowWriter) release() {
@@ -117,9 +120,9 @@ func (w *rowWriter) addRow(r rows.RowRef) {
 	}
 }
 
-// addZero adds a copy of a row with the label 0 and the given local time.
-func (w *rowWriter) addZero(template rows.RowRef, local int64) {
-	w.zeros = append(w.zeros, zeroRow{len(w.refs), local})
+// addMade adds a copy of a row with the given local time and label.
+func (w *rowWriter) addMade(template rows.RowRef, local int64, label float64) {
+	w.made = append(w.made, madeRow{len(w.refs), local, label})
 	w.addRow(template)
 }
 
@@ -128,57 +131,105 @@ func (w *rowWriter) flush() {
 	if len(w.refs) > 0 && w.err == nil {
 		w.err = w.writeBuffered()
 	}
-	w.refs, w.zeros = w.refs[:0], w.zeros[:0]
+	w.refs, w.made = w.refs[:0], w.made[:0]
 }
 
 func (w *rowWriter) writeBuffered() error {
-	batch, err := rows.GatherFromBatches(w.batches, w.refs, nil)
+	gathered, err := rows.GatherFromBatches(w.batches, w.refs, nil)
+	if err != nil {
+		return err
+	}
+	defer gathered.Release()
+	batch, err := w.withMadeValues(gathered)
 	if err != nil {
 		return err
 	}
 	defer batch.Release()
-	if len(w.zeros) == 0 {
-		return w.write(batch)
+	joined, err := w.filler.joinAgain(batch)
+	if err != nil {
+		return err
+	}
+	defer joined.Release()
+	return w.write(joined)
+}
+
+// withMadeValues returns the buffered output with the labels and the times of its made rows. The caller releases the result.
+func (w *rowWriter) withMadeValues(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
+	if len(w.made) == 0 {
+		batch.Retain()
+		return batch, nil
 	}
 	f, schema := w.filler, batch.Schema()
 	label, time := schema.FieldIndices(f.def.Label)[0], schema.FieldIndices(f.in.column)[0]
-	labels, err := w.replaceInZeroRows(batch, label, func(int64) (arrow.RecordBatch, error) { return parseValue(schema.Field(label), "0") })
+	labels, err := w.replaceLabels(batch, label)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer labels.Release()
-	times, err := w.replaceInZeroRows(batch, time, func(local int64) (arrow.RecordBatch, error) { return f.timeValue(schema.Field(time), local) })
+	times, err := w.replaceTimes(batch, time)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer times.Release()
 	columns := slices.Clone(batch.Columns())
 	columns[label], columns[time] = labels.Column(0), times.Column(0)
-	out := array.NewRecordBatch(schema, columns, batch.NumRows())
-	defer out.Release()
-	return w.write(out)
+	return array.NewRecordBatch(schema, columns, batch.NumRows()), nil
 }
 
-// replaceInZeroRows returns column c of the buffered output as a batch. Each row of 0 gets the value for its time.
-func (w *rowWriter) replaceInZeroRows(batch arrow.RecordBatch, c int, value func(local int64) (arrow.RecordBatch, error)) (arrow.RecordBatch, error) {
-	from := []arrow.RecordBatch{columnAsBatch(batch.Schema().Field(c), batch.Column(c))}
+// replaceLabels returns column c of the buffered output as a batch, with the labels of the made rows.
+func (w *rowWriter) replaceLabels(batch arrow.RecordBatch, c int) (arrow.RecordBatch, error) {
+	field, refs, labels := batch.Schema().Field(c), allRowsOf(batch), make([]float64, len(w.made))
+	for k, m := range w.made {
+		refs[m.at], labels[k] = ref(1, k), m.label
+	}
+	made, err := labelColumn(field, labels)
+	if err != nil {
+		return nil, err
+	}
+	defer made.Release()
+	from := []arrow.RecordBatch{columnAsBatch(field, batch.Column(c)), columnAsBatch(field, made)}
+	defer rows.ReleaseAll(from)
+	return rows.GatherFromBatches(from, refs, nil)
+}
+
+// replaceTimes is like replaceLabels, for the column of the times.
+func (w *rowWriter) replaceTimes(batch arrow.RecordBatch, c int) (arrow.RecordBatch, error) {
+	field, refs := batch.Schema().Field(c), allRowsOf(batch)
+	from := []arrow.RecordBatch{columnAsBatch(field, batch.Column(c))}
 	defer func() { rows.ReleaseAll(from) }()
+	index := map[int64]int{}
+	for _, m := range w.made {
+		if index[m.local] == 0 {
+			v, err := w.filler.timeValue(field, m.local)
+			if err != nil {
+				return nil, err
+			}
+			index[m.local], from = len(from), append(from, v)
+		}
+		refs[m.at] = ref(index[m.local], 0)
+	}
+	return rows.GatherFromBatches(from, refs, nil)
+}
+
+// allRowsOf returns references to the rows of a batch, as the first of several.
+func allRowsOf(batch arrow.RecordBatch) []rows.RowRef {
 	refs := make([]rows.RowRef, batch.NumRows())
 	for i := range refs {
 		refs[i] = ref(0, i)
 	}
-	index := map[int64]int{}
-	for _, z := range w.zeros {
-		if index[z.local] == 0 {
-			v, err := value(z.local)
-			if err != nil {
-				return nil, err
-			}
-			index[z.local], from = len(from), append(from, v)
+	return refs
+}
+
+// labelColumn returns labels as a column of the given field. NaN becomes null.
+func labelColumn(field arrow.Field, labels []float64) (arrow.Array, error) {
+	texts := make([]string, len(labels))
+	for i, label := range labels {
+		texts[i] = array.NullValueStr
+		if !math.IsNaN(label) {
+			texts[i] = strconv.FormatFloat(label, 'f', -1, 64)
 		}
-		refs[z.at] = ref(index[z.local], 0)
 	}
-	return rows.GatherFromBatches(from, refs, nil)
+	return parseColumn(field, texts...)
 }
 
 func columnAsBatch(field arrow.Field, column arrow.Array) arrow.RecordBatch {
@@ -187,12 +238,21 @@ func columnAsBatch(field arrow.Field, column arrow.Array) arrow.RecordBatch {
 
 // parseValue returns a batch with one column and one row, whose value is given as text.
 func parseValue(field arrow.Field, text string) (arrow.RecordBatch, error) {
-	b := array.NewBuilder(memory.DefaultAllocator, field.Type)
-	defer b.Release()
-	if b.AppendValueFromString(text) != nil {
-		return nil, tidemill.Invalid("series.missing cannot write %s to column %q, which is %s", "store the column with another type", text, field.Name, rows.TypeName(field.Type))
+	column, err := parseColumn(field, text)
+	if err != nil {
+		return nil, err
 	}
-	column := b.NewArray()
 	defer column.Release()
 	return columnAsBatch(field, column), nil
+}
+
+func parseColumn(field arrow.Field, texts ...string) (arrow.Array, error) {
+	b := array.NewBuilder(memory.DefaultAllocator, field.Type)
+	defer b.Release()
+	for _, text := range texts {
+		if b.AppendValueFromString(text) != nil {
+			return nil, tidemill.Invalid("series.missing cannot write %s to column %q, which is %s", "store the column with another type", text, field.Name, rows.TypeName(field.Type))
+		}
+	}
+	return b.NewArray(), nil
 }

@@ -10,11 +10,11 @@ import (
 )
 
 // ZerosOfTable returns the rows of 0 that a table lacks, in time order. The table's rows may have any order. The caller
-// releases the result, also after an error. now is as for Filler.Add.
+// releases the result, also after an error. now is as for Filler.Add. With series.sum, the result is the whole output.
 //
 // history, unless it is nil, passes on the rows of the job's topic. The series that it has before the table's first label get
 // rows of 0 from that step on.
-func ZerosOfTable(d Definition, table []arrow.RecordBatch, history func(visit func(arrow.RecordBatch) error) error, now int64) (zeros []arrow.RecordBatch, err error) {
+func ZerosOfTable(d Definition, tables Tables, table []arrow.RecordBatch, history func(visit func(arrow.RecordBatch) error) error, now int64) (zeros []arrow.RecordBatch, err error) {
 	f, err := New(d, func(batch arrow.RecordBatch) error {
 		batch.Retain()
 		zeros = append(zeros, batch)
@@ -24,7 +24,7 @@ func ZerosOfTable(d Definition, table []arrow.RecordBatch, history func(visit fu
 		return nil, err
 	}
 	defer f.Release()
-	f.OnlyZeros = true
+	f.OnlyZeros, f.Tables = !d.Sum, tables
 	var all []row
 	for k, batch := range table {
 		read, err := f.in.read(batch, k)
@@ -39,7 +39,7 @@ func ZerosOfTable(d Definition, table []arrow.RecordBatch, history func(visit fu
 		return nil, nil
 	}
 	if history != nil {
-		if err := f.continueHistory(history, all[first], table[0].Schema()); err != nil {
+		if err := f.continueHistory(history, all[first], d.Schema(table[0].Schema())); err != nil {
 			return nil, err
 		}
 	}
@@ -58,7 +58,7 @@ func ZerosOfTable(d Definition, table []arrow.RecordBatch, history func(visit fu
 			return zeros, err
 		}
 	}
-	err = f.End()
+	err = f.End(now)
 	return zeros, err
 }
 

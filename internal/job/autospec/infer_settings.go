@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -234,12 +235,21 @@ func (c *settingsChooser) useAsVector(name string, parts []arrow.RecordBatch) {
 	}
 }
 
+// isKeptBySums reports whether an empty column may have values later. In a job with series.sum, only joined columns may.
+func (c *settingsChooser) isKeptBySums(name string) bool {
+	return !c.s.Series.Sum || lookup.Giving(c.s.Stream.Lookups, name) != nil
+}
+
 // inferColumnUse infers how a column is used.
 func (c *settingsChooser) inferColumnUse(f arrow.Field, col *column) {
 	facts := col.summarize(c.ends)
 	empty := ""
 	if facts.n == 0 && col.len() > 0 {
 		empty = "; empty in all sampled rows"
+		if !c.isKeptBySums(f.Name) {
+			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, "it describes single rows, and their sums have no value")
+			return
+		}
 	}
 	switch col.kind {
 	case other:

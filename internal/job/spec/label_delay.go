@@ -19,7 +19,7 @@ func ParseLabelDelay(text string) (tidemill.Delay, error) {
 	if text == "forever" {
 		return tidemill.Delay{Forever: true}, nil
 	}
-	if span, ok := parseTimeSpan(text); ok && span.Months > 0 { // a label is that many months old, however short they are
+	if span, ok := ParseTimeSpan(text); ok && span.Months > 0 { // a label is that many months old, however short they are
 		return tidemill.Delay{Time: series.MinDurationOfMonths(span.Months)}, nil
 	}
 	if m := rowsPattern.FindStringSubmatch(text); m != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/timetext"
@@ -29,8 +30,8 @@ const seriesOff = "off"
 // longestSpan is the limit of a step, a period and the delay of a job with series. A row looks back several of them.
 const longestSpan = 3660 * 24 * time.Hour
 
-// parseTimeSpan reads a duration, or a number of months or years.
-func parseTimeSpan(text string) (tidemill.Span, bool) {
+// ParseTimeSpan reads a duration, or a number of months or years.
+func ParseTimeSpan(text string) (tidemill.Span, bool) {
 	if m := monthsPattern.FindStringSubmatch(text); m != nil {
 		months, err := strconv.Atoi(m[1])
 		if m[2] == "year" {
@@ -44,7 +45,7 @@ func parseTimeSpan(text string) (tidemill.Span, bool) {
 
 func (d *decoder) decodeTimeSpan(path string, n ast.Node, v reflect.Value) {
 	s, _ := scalarOf(n)
-	span, ok := parseTimeSpan(s.text)
+	span, ok := ParseTimeSpan(s.text)
 	if !ok {
 		d.failWrongType(path, n, "a length of time", "write a duration such as 1h or 7d, or months, such as 1 month")
 		return
@@ -67,7 +68,7 @@ func (d *decoder) series(path string, n ast.Node, v reflect.Value) {
 
 // statesSeries reports whether any key of the section series is set.
 func statesSeries(s *tidemill.SeriesSpec) bool {
-	return s.Step != tidemill.Span{} || s.By != nil || s.Periods != nil || s.Anchor != "" || s.Missing != ""
+	return s.Step != tidemill.Span{} || s.By != nil || s.Periods != nil || s.Anchor != "" || s.Missing != "" || s.Sum
 }
 
 // SeriesImplyRegression reports whether the label's type needs no inference, because s has series and names no classes.
@@ -121,7 +122,7 @@ func (c *checker) checkSeriesSection(withTopic bool) {
 	}
 }
 
-// checkMissingSteps checks the key series.missing.
+// checkMissingSteps checks the keys series.missing and series.sum.
 func (c *checker) checkMissingSteps() {
 	const path = "series.missing"
 	s := c.s
@@ -131,6 +132,10 @@ func (c *checker) checkMissingSteps() {
 	})
 	switch {
 	case s.Series.Missing == "":
+	case s.Series.Sum && !edition.SummedLines.In(s.Rules):
+		c.requireEdition("series.sum", edition.SummedLines)
+	case s.Series.Sum && (s.Weight != "" || slices.Contains(expr.ReferencedColumns(s.Where), s.Label.Column)):
+		c.addProblem("series.sum", "filter and weight the rows in a pipe before the job", "a weight, or a condition on the label, could mean a row or a sum")
 	case s.Series.Missing != tidemill.MissingIsZero:
 		c.addProblem(path, "write zero, or leave it out if the label of a step without a row is unknown", "unknown value %q", s.Series.Missing)
 	case !edition.ZeroSteps.In(s.Rules):
@@ -146,6 +151,9 @@ func (c *checker) checkMissingSteps() {
 
 // seriesDefaults fills in the defaults of the key series.
 func seriesDefaults(s *tidemill.Spec) {
+	if s.Series.Sum && s.Series.Missing == "" {
+		s.Series.Missing = tidemill.MissingIsZero
+	}
 	if s.Series.Periods == nil {
 		s.Series.Periods = series.DefaultPeriods(s.Series.Step)
 	}

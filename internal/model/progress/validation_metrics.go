@@ -60,15 +60,15 @@ func New(labelType string) *State {
 // outcomes is the baseline's loss.
 const ownBaseline = "regression with baseline"
 
-// likelihood is like ownBaseline, for a task with task.Likelihood. Its rows have no labels to be right or wrong about.
+// likelihood is like ownBaseline, for a task with task.OutcomeLogLoss. Its rows have no labels to be right or wrong about.
 const likelihood = "likelihood with baseline"
 
 // NewForJob returns an empty state for a job.
 func NewForJob(s *tidemill.Spec) *State {
-	if task.Likelihood.In(s) {
+	switch o := task.ObjectiveOf(s); {
+	case o.Loss == task.OutcomeLogLoss:
 		return New(likelihood)
-	}
-	if task.HasOwnBaseline(s) {
+	case o.OwnBaseline != "":
 		return New(ownBaseline)
 	}
 	state := New(Kind(s))

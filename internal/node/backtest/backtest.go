@@ -24,7 +24,8 @@ import (
 type Config struct {
 	Contenders []*Contender // jobs and model files to compare; there is at least one, and all predict the same label
 	Rows       rowset.Set
-	Labels     rowset.Set // label topic; needed only if a contender has a label join
+	Labels     rowset.Set      // label topic; needed only if a contender has a label join
+	Tables     zerofill.Tables // the tables that have given Rows some of its columns
 	// Appended is set if Rows is a topic, whose partitions are always sorted by time.
 	Appended AppendCounter
 	// InferredTime, unless nil, defines the time column for the case that neither Time nor a job names one.

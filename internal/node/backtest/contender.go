@@ -197,10 +197,9 @@ func (r *backtestRun) completeContenderSpecs(ctx context.Context, store *blob.Bu
 func checkLossesComparable(entries []preparedContender) error {
 	a := &entries[0]
 	for _, b := range entries {
-		likelihood := task.Likelihood.In(a.spec) || task.Likelihood.In(b.spec)
-		if likelihood && (task.Of(a.spec) != task.Of(b.spec) || task.PredictedColumn(a.spec) != task.PredictedColumn(b.spec)) {
+		if first, other := task.ObjectiveOf(a.spec), task.ObjectiveOf(b.spec); !first.IsComparable(other) {
 			return tidemill.Invalid("%s has the task %s for column %q, and %s has the task %s for column %q", "backtest them separately",
-				a.name, task.Of(a.spec).Name, task.PredictedColumn(a.spec), b.name, task.Of(b.spec).Name, task.PredictedColumn(b.spec))
+				a.name, task.Of(a.spec).Name, first.Outcome.Column, b.name, task.Of(b.spec).Name, other.Outcome.Column)
 		}
 	}
 	at := slices.IndexFunc(entries, func(b preparedContender) bool {

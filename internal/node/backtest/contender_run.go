@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/predict"
@@ -25,19 +26,21 @@ import (
 // queue does.
 type contenderRun struct {
 	*preparedContender
-	r       *backtestRun
-	plan    *feature.Plan
-	windows *windowed.Plan // plan of the job's windowed aggregates; nil if it has none
-	pages   *windowed.Pages
-	learner *learner       // trains the job; nil if the contender is a model file
-	fixed   *predict.Model // the model of a contender that is a model file
-	updates bool           // true if the job's replicas would get live updates
-	q       rowQueue
-	judge   judge
-	pace    labelBatchSizer
+	r         *backtestRun
+	objective task.Objective
+	plan      *feature.Plan
+	windows   *windowed.Plan // plan of the job's windowed aggregates; nil if it has none
+	pages     *windowed.Pages
+	learner   *learner       // trains the job; nil if the contender is a model file
+	fixed     *predict.Model // the model of a contender that is a model file
+	updates   bool           // true if the job's replicas would get live updates
+	q         rowQueue
+	judge     judge
+	pace      labelBatchSizer
 
 	measure evalmetrics.TaskMeasure // nil unless the job's task has metrics of its own
-	// fixedBaseline is the baseline of a model file with task.Likelihood, which has no constant to answer before its first version.
+	near    nearRows
+	// fixedBaseline is the baseline of a model file whose objective has no constant to answer before its first version.
 	fixedBaseline *predict.Scorer
 
 	caughtUp  bool  // true once the whole backlog is learned
@@ -76,8 +79,9 @@ type rowLosses struct {
 	forecast     float64
 	quantiles    []float64
 	baseline     float64                 // the prediction of the baseline that the job's task supplies, or NaN
-	baselineLoss float64                 // its loss; only with task.Likelihood
+	baselineLoss float64                 // its loss; used only if the objective has no constant
 	observation  evalmetrics.Observation // nil unless the row is in the sample for the task's metrics
+	near         []nearAnswer            // for each of nearRows.distances; nil unless the row is in that sample
 }
 
 // The predictors that can serve.
@@ -98,13 +102,14 @@ const (
 )
 
 func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, store *blob.Bucket) (_ *contenderRun, err error) {
-	p := &contenderRun{preparedContender: e, r: r, skipped: map[string]int64{}, pace: labelBatchSizer{step: max(1, r.cfg.Step), fixed: r.cfg.Step > 0}, predicted: math.MaxInt64}
+	p := &contenderRun{preparedContender: e, r: r, objective: task.ObjectiveOf(e.spec), skipped: map[string]int64{}, pace: labelBatchSizer{step: max(1, r.cfg.Step), fixed: r.cfg.Step > 0}, predicted: math.MaxInt64}
 	if p.plan, p.windows, err = model.CompileFeaturesAndWindows(e.spec, r.schema); err != nil {
 		return nil, err
 	}
 	schema := r.schema
 	if p.windows != nil {
 		schema, p.pages = p.windows.Schema(), p.windows.Pages()
+		p.pages.Trains, p.near.distances = true, series.SimpleForecastsOf(e.spec).ReportedDistances()
 	}
 	if e.file != nil {
 		p.fixed, err = predict.Load(e.file)
@@ -116,7 +121,7 @@ func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, 
 		return nil, err
 	}
 	p.measure = tasks.MeasureOf(e.spec)
-	if p.fixed != nil && task.Likelihood.In(e.spec) {
+	if p.fixed != nil && !p.objective.HasConstant() {
 		p.fixedBaseline = p.fixed.NewScorer().Baseline()
 	}
 	loss := engine.Loss(e.spec)
@@ -125,7 +130,7 @@ func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, 
 		p.judge.delay = e.spec.Label.Delay
 	}
 	if e.spec.Gate.Mode != tidemill.GateOff {
-		cfg := gate.Config{Model: e.spec.Model, Partitions: 1, Gate: e.spec.Gate, Delay: p.judge.delay, Regression: e.spec.Label.Type == tidemill.Regression, OwnBaseline: task.OwnBaselineName(e.spec)}
+		cfg := gate.Config{Model: e.spec.Model, Partitions: 1, Gate: e.spec.Gate, Delay: p.judge.delay, Regression: p.objective.Loss == task.SquaredError, OwnBaseline: p.objective.OwnBaseline}
 		p.judge.line, err = gate.NewLine(cfg, loss == engine.LossLogistic || loss == engine.LossSoftmax, nil)
 	}
 	return p, err
@@ -193,11 +198,14 @@ func (p *contenderRun) enqueueChunk(c *pastRowChunk) (err error) {
 		if rows, err = p.windows.Batch(p.pages, rows); err != nil {
 			return err
 		}
-		if p.spec.Time.Column == p.r.history.timeColumn() {
-			p.pages.Expire(c.times[len(c.times)-1])
-		}
 	}
 	drop(p.plan.Check(rows, true))
+	if err := p.prepareNearRows(rows, ranks); err != nil {
+		return err
+	}
+	if p.windows != nil && p.spec.Time.Column == p.r.history.timeColumn() {
+		p.pages.Expire(c.times[len(c.times)-1])
+	}
 	if err := p.plan.Labels(&p.in, rows); err != nil {
 		return err
 	}

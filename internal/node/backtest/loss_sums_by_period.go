@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
-	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -33,7 +32,9 @@ type scoreboard struct {
 	series []evalmetrics.SeriesErrorSums
 	// metrics holds the sums of each contender's task metrics, over all periods. An entry is nil if the task has none.
 	metrics []evalmetrics.TaskSums
-	// With task.Likelihood there are no labels to average or to repeat, and the baseline of one contender takes the place of both.
+	// distances holds each contender's sums for its near distances, followed by those for the horizon.
+	distances [][]distanceSums
+	// Without a constant (task.Objective) there are no labels to average or to repeat, and the baseline of one contender takes the place of both.
 	// baselineName is its name, or "" for other tasks. baselineOf is the first job, or else the first file.
 	baselineName string
 	baselineOf   int
@@ -57,15 +58,15 @@ func newScoreboard(r *backtestRun, players []*contenderRun, period tidemill.Dela
 	s := &scoreboard{
 		r: r, players: players, baselines: newBaselines(players[0].spec), period: period, all: newLossSums(n),
 		losses: make([]float64, contendersAt+n), answers: make([]rowLosses, n), series: make([]evalmetrics.SeriesErrorSums, n),
-		metrics: make([]evalmetrics.TaskSums, n),
+		metrics: make([]evalmetrics.TaskSums, n), distances: make([][]distanceSums, n),
 	}
 	for k, p := range players {
 		if p.measure != nil {
 			s.metrics[k] = p.measure.NewSums()
 		}
 	}
-	if spec := players[0].spec; task.Likelihood.In(spec) {
-		s.baselineName = task.BaselineName(spec)
+	if o := players[0].objective; !o.HasConstant() {
+		s.baselineName = o.Baseline()
 		s.baselineOf = max(0, slices.IndexFunc(players, func(p *contenderRun) bool { return p.learner != nil }))
 	}
 	return s
@@ -128,6 +129,7 @@ func (s *scoreboard) addChunk(c *pastRowChunk) error {
 			}
 		}
 		actual := s.players[0].spec.Label.Offset + float64(label)
+		s.addNearAnswers(actual, float64(weight))
 		if err := s.addRow(rank, c.times[row], actual, float64(weight)); err != nil {
 			return err
 		}

@@ -162,7 +162,7 @@ func (r *Result) Tables() []chart.Table {
 		}
 		periods.Rows = append(periods.Rows, row)
 	}
-	return slices.Concat([]chart.Table{losses}, r.taskMetricsTables(), []chart.Table{differences, periods}, r.seriesErrorsTables(), r.predictionIntervalTable())
+	return slices.Concat([]chart.Table{losses}, r.taskMetricsTables(), r.distanceTables(), []chart.Table{differences, periods}, r.seriesErrorsTables(), r.predictionIntervalTable())
 }
 
 // periodBaselineNames names the baselines that are shown for each period.

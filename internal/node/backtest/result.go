@@ -31,7 +31,7 @@ type Result struct {
 	Notes   []string              `json:"notes,omitempty"`
 	// BySeries is set if the last known label is that of the row's own series.
 	BySeries bool `json:"by_series,omitempty"`
-	// BaselineName is set for a task with task.Likelihood. Its baseline then takes the place of the constant and the last label.
+	// BaselineName is set if the jobs' objective has no constant. Its baseline then takes the place of the constant and the last label.
 	BaselineName string `json:"baseline_name,omitempty"`
 	// Tracks holds the newest forecasts of the first contender that has series, for Page.
 	Tracks []evalmetrics.SeriesForecasts `json:"-"`
@@ -99,6 +99,9 @@ type Loss struct {
 	Series *tidemill.SeriesErrors `json:"series,omitempty"`
 	// Metrics measures a sample of the same answers, if the task has metrics of its own. Only Result.All has it.
 	Metrics *tidemill.TaskMetrics `json:"metrics,omitempty"`
+	// Distances measures a sample of the rows as if they had been asked for later. Only Result.All has it, and only for a forecast
+	// that uses newer labels than those of its horizon.
+	Distances []DistanceLoss `json:"distances,omitempty"`
 }
 
 // A LossDifference is a contender's loss minus that of another predictor on the same rows. Below 0 the contender is better.
@@ -171,10 +174,10 @@ const firstTime, lastTime = -62135596799000, 253402300799000
 func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Result, error) {
 	board.closePeriod()
 	out := &Result{
-		Source: filepath.Base(r.cfg.Rows.Name), TimeColumn: r.history.timeColumn(), Label: task.PredictedColumn(players[0].spec), Metric: LogLoss,
+		Source: filepath.Base(r.cfg.Rows.Name), TimeColumn: r.history.timeColumn(), Label: players[0].objective.Outcome.Column, Metric: LogLoss,
 		Delay: formatDelay(r.delay), Period: formatDelay(board.period), Backlog: r.backlog, Periods: board.periods, BaselineName: board.baselineName,
 	}
-	if players[0].spec.Label.Type == tidemill.Regression {
+	if players[0].objective.Loss == task.SquaredError {
 		out.Metric = SquaredError
 	}
 	for _, p := range players {
@@ -205,6 +208,7 @@ func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Resul
 	out.All, out.Notes = board.meanLosses(board.all), r.notes
 	for k := range out.All.Contenders {
 		out.All.Contenders[k].Series = board.series[k].Result()
+		out.All.Contenders[k].Distances = distanceLosses(board.distances[k])
 		if sums := board.metrics[k]; sums != nil {
 			out.All.Contenders[k].Metrics = sums.Result()
 		}

@@ -64,12 +64,12 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 			return err
 		}
 	}
-	likelihood, own := task.Likelihood.In(p.spec), p.ownBaseline()
+	own := p.ownBaseline()
 	answering := own
 	if served != nil {
 		answering = p.championScorer()
 	}
-	if likelihood && served != nil && by == byNewest { // an older baseline would know fewer outcomes, and flatter the model
+	if !p.objective.HasConstant() && served != nil && by == byNewest { // an older baseline would know fewer outcomes, and flatter the model
 		own = answering.Baseline()
 	}
 	var baseline *modelOutputs
@@ -84,7 +84,7 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 	}
 	var constant []float32
 	loss := func(out *modelOutputs, i int, label float32) float64 {
-		if out != nil && likelihood { // the probability of a rare outcome can be far below leastProbability
+		if out != nil && p.objective.Loss == task.OutcomeLogLoss { // the probability of a rare outcome can be far below leastProbability
 			return float64(out.losses[i])
 		}
 		if out != nil {
@@ -116,12 +116,16 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 			a.baseline = p.spec.Label.Offset + float64(baseline.predictionsAt(i)[0])
 			a.baselineLoss = float64(baseline.losses[i])
 		}
-		if ungated != served && (ungated != nil || !likelihood) {
+		if ungated != served && (ungated != nil || p.objective.HasConstant()) {
 			a.ungated = loss(ungated, i, label)
 		}
 		p.out.scored = append(p.out.scored, a)
 	}
-	return p.observeAnswers(answering, first, p.out.scored[len(p.out.scored)-int(next-first):])
+	scored := p.out.scored[len(p.out.scored)-int(next-first):]
+	if err := p.answerNearRows(answering, own, first, scored); err != nil {
+		return err
+	}
+	return p.observeAnswers(answering, first, scored)
 }
 
 // championScorer returns the Scorer of the version that serves, with its live updates. Some version must serve.

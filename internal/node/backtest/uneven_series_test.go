@@ -61,6 +61,20 @@ func offAndCovered(tracks []evalmetrics.SeriesForecasts) (off, covered float64) 
 	return off, covered
 }
 
+// expectedCoverage returns the share of the labels that exact intervals would hold. No label lies below an interval that begins at 0.
+func expectedCoverage(tracks []evalmetrics.SeriesForecasts) float64 {
+	var all, fromZero float64
+	for _, track := range tracks {
+		for _, p := range track.Points {
+			all++
+			if p.Low == 0 {
+				fromZero++
+			}
+		}
+	}
+	return 0.8 + 0.1*fromZero/all
+}
+
 // Among series whose sizes span 1 to 100,000, each tenth is forecast about as well as by a job of its own.
 func TestEachTenthBySize(t *testing.T) {
 	const each, days = 4, 250
@@ -74,8 +88,8 @@ func TestEachTenthBySize(t *testing.T) {
 	for tenth := range 10 {
 		tracks := all.Tracks[tenth*each:][:each]
 		off, covered := offAndCovered(tracks)
-		if covered < 0.72 || covered > 0.88 {
-			t.Errorf("tenth %d: the 80 %% intervals hold %.2f", tenth, covered)
+		if want := expectedCoverage(tracks); math.Abs(covered-want) > 0.08 {
+			t.Errorf("tenth %d: the 80 %% intervals hold %.2f, want %.2f", tenth, covered, want)
 		}
 		if slices.ContainsFunc(tracks[0].Points, func(p evalmetrics.ForecastPoint) bool { return p.Forecast < 0 || p.Low < 0 }) {
 			t.Errorf("tenth %d has negative forecasts", tenth)

@@ -22,6 +22,8 @@ func (r *backtestRun) addZeroRows(ctx context.Context, entries []preparedContend
 			def, owner = own, e.name
 		case !def.Equal(&own):
 			return false, tidemill.Invalid("%s and %s have series.missing, and differ in their series, time or condition", "backtest them separately", owner, e.name)
+		default:
+			def.Kept = append(def.Kept, own.Kept...)
 		}
 	}
 	if owner == "" {
@@ -31,7 +33,7 @@ func (r *backtestRun) addZeroRows(ctx context.Context, entries []preparedContend
 		return false, tidemill.Invalid("%s has series.missing, which does not work with a label join", "backtest it on rows that have their labels", owner)
 	}
 	sparse := r.history
-	src := sparse.Set(sparse.source.Name).WithZeroRows(def)
+	src := sparse.Set(sparse.source.Name).WithZeroRows(def, r.cfg.Tables)
 	clock := sparse.clock
 	clock.Time, clock.Columns = def.Time, def.Columns
 	filled, err := readPastRows(ctx, src, clock, timeNeeded, func(rows int64) { r.cfg.Progress(rows, 0) })
@@ -40,6 +42,14 @@ func (r *backtestRun) addZeroRows(ctx context.Context, entries []preparedContend
 	}
 	r.history = filled
 	sparse.Close()
+	if def.Sum {
+		if filled.Rows() == 0 {
+			return false, tidemill.Invalid("%s has no complete step of %s", "use a longer history", src.Name, def.Step)
+		}
+		r.schema = filled.Schema()
+		r.note("%d rows were summed to %d, because %s has series.sum; all predictors are trained and scored on the sums", sparse.Rows(), filled.Rows(), owner)
+		return true, nil
+	}
 	if filled.Rows() == sparse.Rows() {
 		return false, nil
 	}

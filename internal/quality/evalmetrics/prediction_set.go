@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // A PredictionSet collects labels with their predictions. It keeps all rows, because rank-based metrics such as AUC need them.
@@ -26,15 +27,30 @@ func New(label tidemill.LabelSpec) *PredictionSet {
 	return &PredictionSet{label: label, outputs: max(1, len(label.Classes))}
 }
 
+// NewForObjective returns a PredictionSet for the predictions of a job. With task.OutcomeLogLoss, rows are added with the label 1, and the
+// Result has only the log loss.
+func NewForObjective(o task.Objective) *PredictionSet {
+	switch o.Loss {
+	case task.NoLoss:
+		return NewRankOnlyPredictionSet(o.Outcome)
+	case task.OutcomeLogLoss:
+		return &PredictionSet{label: o.Outcome, outputs: 1, likelihoods: true}
+	default:
+		return New(o.Outcome)
+	}
+}
+
+// Positive returns the class whose probability the predictions are, or "" unless the label is binary.
+func (s *PredictionSet) Positive() string {
+	if s.likelihoods {
+		return ""
+	}
+	return Positive(s.label)
+}
+
 // NewRankOnlyPredictionSet returns a PredictionSet for a binary label and scores that only rank the rows. Its Result has no loss and no calibration.
 func NewRankOnlyPredictionSet(label tidemill.LabelSpec) *PredictionSet {
 	return &PredictionSet{label: label, outputs: 1, scores: true}
-}
-
-// NewLikelihoodSet returns a PredictionSet for a task with task.Likelihood, whose rows are added with the label 1. Its Result has
-// only the log loss.
-func NewLikelihoodSet(label tidemill.LabelSpec) *PredictionSet {
-	return &PredictionSet{label: label, outputs: 1, likelihoods: true}
 }
 
 // Add adds a row's label, weight and prediction. The label is encoded as the model reads it: a class index, 0 or 1, or

@@ -134,6 +134,7 @@ type Evaluator struct {
 	Format func(column arrow.Array, row int) string
 
 	out                Evaluation
+	objective          task.Objective
 	lenient            bool // if set, rows that the model refuses are skipped, just as the job skips bad rows
 	labels             labelReader
 	predictions        *evalmetrics.PredictionSet
@@ -231,27 +232,18 @@ func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(rowset.Visit
 	if err := e.selectOutput(); err != nil {
 		return nil, err
 	}
-	label, newSet := e.measuredLabel(), evalmetrics.New
-	switch {
-	case task.Likelihood.In(e.Spec):
-		label, newSet = tidemill.LabelSpec{Column: task.PredictedColumn(e.Spec)}, evalmetrics.NewLikelihoodSet
-	case !task.Label.In(e.Spec): // a label of the caller's choice can still measure how the predictions rank the rows
-		label, newSet = tidemill.LabelSpec{Column: e.Label, Type: tidemill.Binary}, evalmetrics.NewRankOnlyPredictionSet
-	}
+	e.objective = e.measuredObjective()
+	e.predictions = evalmetrics.NewForObjective(e.objective)
 	if e.meter, err = e.NewMeter(e); err != nil {
 		return nil, err
 	}
-	if len(e.Goals) > 0 && evalmetrics.Positive(label) == "" {
+	if len(e.Goals) > 0 && e.predictions.Positive() == "" {
 		return nil, tidemill.Invalid("model %s has no threshold, because its label is not binary", "leave out --precision, --recall and --share", e.Version.Model)
 	}
 	if e.Importance && e.Constant {
 		return nil, tidemill.Invalid("model %s has no column importance, because the constant baseline answers in its place", "name a version, as in "+e.Version.Model+"@7, which `tidemill versions` lists", e.Version.Model)
 	}
-	e.predictions = newSet(label)
-	e.out = Evaluation{Model: e.Version.Model, Output: e.Output, Label: label.Column, Positive: evalmetrics.Positive(label), Where: e.Spec.Where, By: e.By}
-	if task.Likelihood.In(e.Spec) {
-		e.out.Positive = ""
-	}
+	e.out = Evaluation{Model: e.Version.Model, Output: e.Output, Label: e.objective.Outcome.Column, Positive: e.predictions.Positive(), Where: e.Spec.Where, By: e.By}
 	if !e.Constant {
 		e.out.Version = e.Version.Number
 	}
@@ -264,6 +256,17 @@ func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(rowset.Visit
 		return nil, err
 	}
 	return e.computeMetrics(ctx)
+}
+
+// measuredObjective returns the job's objective, with the label that the options select.
+func (e *Evaluator) measuredObjective() task.Objective {
+	s := *e.Spec
+	s.Label = e.measuredLabel()
+	o := task.ObjectiveOf(&s)
+	if o.Loss == task.NoLoss {
+		o.Outcome = tidemill.LabelSpec{Column: e.Label, Type: tidemill.Binary}
+	}
+	return o
 }
 
 // resolveColumnNames replaces Label and By with the exact names of the matching input columns or computed columns.
@@ -281,7 +284,7 @@ func (e *Evaluator) resolveColumnNames(schema *arrow.Schema) {
 }
 
 // prepareForSchema prepares the Evaluator for rows with the given schema.
-func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
+func (e *Evaluator) prepareForSchema(schema *arrow.Schema) error {
 	e.resolveColumnNames(schema)
 	e.out.By = e.By
 	s := *e.Spec
@@ -294,8 +297,7 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
 		s.Label.Column, e.out.Label = e.Label, e.Label
 		s.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Name == e.Label })
 	}
-	likelihood := task.Likelihood.In(&s)
-	if e.Label == "" && !task.Label.In(&s) && !likelihood {
+	if e.objective.Outcome.Column == "" {
 		return nil
 	}
 	if err := e.meter.Prepare(schema, &s.Label); err != nil {
@@ -303,11 +305,9 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
 	}
 	computed := expr.CompileSkippingInvalid(&s, schema)
 	all := computed.Schema(schema)
-	switch {
-	case likelihood && !schema.HasField(e.out.Label):
-		return tidemill.Invalid("the rows have no column %q, which the model predicts", "evaluate on rows that have it", e.out.Label)
-	case !likelihood && !all.HasField(s.Label.Column):
-		return tidemill.Invalid("the rows have no column %q, which the model predicts", "name the label's column with --label", s.Label.Column)
+	labels, err := newOutcomeReader(e.objective, &s, schema, all)
+	if err != nil {
+		return err
 	}
 	if e.By != "" && !schema.HasField(e.By) {
 		e.computed = computed.NewMaker()
@@ -330,12 +330,8 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) (err error) {
 			}
 		}
 	}
-	if likelihood {
-		e.labels = outcomeReader{e.out.Label}
-		return nil
-	}
-	e.labels, err = feature.NewLabelReader(&s, schema)
-	return err
+	e.labels = labels
+	return nil
 }
 
 // columnNameHint returns the hint for an error message about a column name that is not in schema.
@@ -498,7 +494,7 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 		return nil, tidemill.Invalid("the job's condition (%s) excludes all rows", "evaluate on rows for which it is true", e.Spec.Where)
 	case out.Unlabelled == 0 && e.Untimed > 0:
 		return nil, tidemill.Invalid("no row has a time in column %q", "the model's windows need one", e.Spec.Time.Column)
-	case task.Likelihood.In(e.Spec):
+	case e.objective.Loss == task.OutcomeLogLoss:
 		return nil, tidemill.Invalid("no row has a value in column %q, which %s predicts", "evaluate on rows that have one", out.Label, out.Model)
 	default:
 		return nil, tidemill.Invalid("no row has a label that %s knows", "evaluate on rows with known labels", out.Model)
@@ -523,7 +519,7 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 		if out.Slices, ungrouped = e.grouping.MetricsByGroup(e.predictions, e.Bins, e.formatBinEdge); ungrouped > 0 {
 			e.AddNote("column %q has more than %d values; the %d rows with later ones are in no group", e.By, evalmetrics.MaxGroups, ungrouped)
 		}
-		if out.Slices[0].From == nil && !task.Likelihood.In(e.Spec) {
+		if out.Slices[0].From == nil && e.objective.Loss != task.OutcomeLogLoss {
 			out.Ranking = e.measureRanking()
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// likelihoodMeter is the Meter of a task with task.Likelihood.
+// likelihoodMeter is the Meter of a task with task.OutcomeLogLoss.
 type likelihoodMeter struct {
 	evaluator *Evaluator
 	measure   evalmetrics.TaskMeasure
@@ -25,7 +25,7 @@ type likelihoodMeter struct {
 	observations []evalmetrics.Observation
 }
 
-// NewLikelihoodMeter returns the Meter of a task with task.Likelihood. It measures the baseline's loss and the task's own metrics,
+// NewLikelihoodMeter returns the Meter of a task with task.OutcomeLogLoss. It measures the baseline's loss and the task's own metrics,
 // and refuses the options that need a label.
 func NewLikelihoodMeter(e *Evaluator, measure evalmetrics.TaskMeasure) (Meter, error) {
 	subject := "model " + e.Version.Model
@@ -82,7 +82,22 @@ type labelReader interface {
 	Read(rows arrow.RecordBatch) (labels, weights []float64, err error)
 }
 
-// outcomeReader is the labelReader of a task with task.Likelihood. A row has the label 1 if it has a value in the column.
+// newOutcomeReader returns the labelReader of a job with an objective. computed is schema with the job's computed columns.
+func newOutcomeReader(o task.Objective, s *tidemill.Spec, schema, computed *arrow.Schema) (labelReader, error) {
+	const missing = "the rows have no column %q, which the model predicts"
+	if o.Loss == task.OutcomeLogLoss {
+		if !schema.HasField(o.Outcome.Column) {
+			return nil, tidemill.Invalid(missing, "evaluate on rows that have it", o.Outcome.Column)
+		}
+		return outcomeReader{o.Outcome.Column}, nil
+	}
+	if !computed.HasField(s.Label.Column) {
+		return nil, tidemill.Invalid(missing, "name the label's column with --label", s.Label.Column)
+	}
+	return feature.NewLabelReader(s, schema)
+}
+
+// outcomeReader is the labelReader of a task with task.OutcomeLogLoss. A row has the label 1 if it has a value in the column.
 type outcomeReader struct{ column string }
 
 func (r outcomeReader) Read(rows arrow.RecordBatch) (labels, weights []float64, err error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
@@ -27,6 +28,8 @@ type Replay struct {
 	NoStream error
 	// Schema is the schema that the job was trained on. It is needed only if the topic cannot be read, and may be nil.
 	Schema *arrow.Schema
+	// Tables holds the tables that have given a replayed table some of its columns.
+	Tables zerofill.Tables
 
 	SkipCounts
 	// Notes tell the user where the replay differs from production.

@@ -75,7 +75,7 @@ func (r *Replay) replayTable(ctx context.Context, t rowset.Set, all bool, f rows
 		if err != nil {
 			return err
 		}
-		t = complete
+		t, order = complete, nil
 		if all { // the rows of 0 count in the windows, and get no prediction
 			f = visitFirstRows(given, f)
 		}

@@ -11,7 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// appendZeroRows returns a table with the rows of t, followed by the rows of 0 that it lacks, and the number of the former.
+// appendZeroRows returns a table with the rows of t, followed by the rows of 0 that it lacks, and the number of the former. With
+// series.sum, the sums and their rows of 0 take the place of the rows of t.
 // own is the job's topic, or nil. The table is held in memory until the caller calls release, also after an error.
 func (r *Replay) appendZeroRows(ctx context.Context, t rowset.Set, own *OpenedTopic) (_ rowset.Set, given int64, release func(), err error) {
 	var batches []arrow.RecordBatch
@@ -30,12 +31,18 @@ func (r *Replay) appendZeroRows(ctx context.Context, t rowset.Set, own *OpenedTo
 	if own != nil {
 		history = func(visit func(arrow.RecordBatch) error) error { return r.Table(own).Scan(ctx, visit) }
 	}
-	zeros, err := zerofill.ZerosOfTable(zerofill.DefinitionOf(r.Spec), batches, history, time.Now().UnixMilli())
-	batches = append(batches, zeros...)
+	def := zerofill.DefinitionOf(r.Spec)
+	zeros, err := zerofill.ZerosOfTable(def, r.Tables, batches, history, time.Now().UnixMilli())
 	var added int64
 	for _, batch := range zeros {
 		added += batch.NumRows()
 	}
+	if def.Sum && added > 0 {
+		r.AddNote("the %d rows of %s were summed to %d, one for each series and complete step (series.sum)", given, t.Name, added)
+		releaseBatches(batches)
+		batches, given, added, t.Schema = nil, added, 0, zeros[0].Schema()
+	}
+	batches = append(batches, zeros...)
 	if added > 0 {
 		r.AddNote("%d rows of 0 were added for the steps in which a series of the model has no row in %s (series.missing)", added, t.Name)
 	}

@@ -9,7 +9,6 @@
 package task
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -44,9 +43,6 @@ const (
 	// Catalogue: the model predicts a user's next item from the history of that user, and returns the best items by name
 	// (catalogue.go). A request without a time follows the newest event, however old that is.
 	Catalogue
-	// Likelihood: a row holds an outcome in place of a label. The prediction is the probability of that outcome, and the loss
-	// is its negative logarithm. There are no classes, and so no accuracy and no thresholds.
-	Likelihood
 	// FadingRows: the model's tables have the rule engine.DecayingCountRule.
 	FadingRows
 )
@@ -68,12 +64,13 @@ type Task struct {
 	inputs func(*tidemill.Spec) []arrow.Field
 
 	has  Capability
+	loss Loss
 	does string // completes "model NAME …" in a refusal
 	// instead is the advice for a capability that the task lacks, if there is a better one than the default.
 	instead map[Capability]string
 	// key returns the columns by which the task groups the rows of a job. It is nil if the task has no key.
 	key func(*tidemill.Spec) []string
-	// outcome returns the column that holds a row's outcome. It is nil unless the task has Likelihood.
+	// outcome returns the column that holds a row's outcome. It is nil unless the task has OutcomeLogLoss.
 	outcome func(*tidemill.Spec) string
 }
 
@@ -98,10 +95,10 @@ const (
 
 // The table. Callers must not modify its rows.
 var (
-	Classify = &Task{Name: "classify", does: "predicts a class", has: supervised, Baseline: constantBaseline}
-	Regress  = &Task{Name: "regress", does: "predicts a number", has: supervised | Quantiles, Baseline: constantBaseline}
+	Classify = &Task{Name: "classify", does: "predicts a class", has: supervised, loss: LogLoss, Baseline: constantBaseline}
+	Regress  = &Task{Name: "regress", does: "predicts a number", has: supervised | Quantiles, loss: SquaredError, Baseline: constantBaseline}
 	Forecast = &Task{
-		Name: "forecast", does: "forecasts series", has: supervised | Quantiles | SimpleForecasts | Horizon,
+		Name: "forecast", does: "forecasts series", has: supervised | Quantiles | SimpleForecasts | Horizon, loss: SquaredError,
 		Baseline: "simple forecast of each series", ownBaseline: edition.SeriesScales,
 		key: func(s *tidemill.Spec) []string { return s.Series.By },
 	}
@@ -123,7 +120,7 @@ var (
 		},
 	}
 	Recommend = &Task{
-		Name: "recommend", does: "recommends items", has: Gate | Backtests | WarmStarts | Catalogue | Likelihood | FadingRows,
+		Name: "recommend", does: "recommends items", has: Gate | Backtests | WarmStarts | Catalogue | FadingRows, loss: OutcomeLogLoss,
 		Baseline: "recent popularity", ownBaseline: edition.Recommend,
 		key:    func(s *tidemill.Spec) []string { return s.Recommend.By },
 		inputs: catalogueInputs, outcome: func(s *tidemill.Spec) string { return s.Recommend.Column },
@@ -183,14 +180,6 @@ func Key(s *tidemill.Spec) []string {
 	return nil
 }
 
-// PredictedColumn returns the column of a job's label or outcome, or "" if it has neither.
-func PredictedColumn(s *tidemill.Spec) string {
-	if outcome := Of(s).outcome; outcome != nil {
-		return outcome(s)
-	}
-	return s.Label.Column
-}
-
 // HasOwnBaseline reports whether a job's model supplies its baseline.
 func HasOwnBaseline(s *tidemill.Spec) bool {
 	since := Of(s).ownBaseline
@@ -206,7 +195,7 @@ func OwnBaselineName(s *tidemill.Spec) string {
 }
 
 // BaselineName returns the name of a job's baseline, for messages.
-func BaselineName(s *tidemill.Spec) string { return cmp.Or(OwnBaselineName(s), constantBaseline) }
+func BaselineName(s *tidemill.Spec) string { return ObjectiveOf(s).Baseline() }
 
 // Has reports whether the task has the capability.
 func (t *Task) Has(c Capability) bool { return t.has&c == c }

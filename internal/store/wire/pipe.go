@@ -72,6 +72,9 @@ func (s *JoinStatus) Events() int64 { return s.Found + s.TooEarly + s.Unknown }
 // HistoryDropped is the reason why an event is left out if a joined table no longer has the rows for its time.
 const HistoryDropped = "history"
 
+// TooLateToSum is the reason why a line is left out if the pipe no longer has the sum of its step.
+const TooLateToSum = "unsummed"
+
 // SourceDropped is the reason for the rows that a pipe's source dropped before they were read.
 const SourceDropped = "dropped"
 
@@ -101,6 +104,7 @@ var leftOutReasons = map[string]string{
 
 	"unapplied":          "with a delete that names no selected key",
 	HistoryDropped:       "that arrived after the joined tables had dropped the history for their time (to keep more, raise time.max_out_of_order)",
+	TooLateToSum:         "that arrived too late to be added to the sum of their step",
 	SourceDropped:        "that the topic had dropped before they were read",
 	tidemill.OtherType:   "of another type than stream.kafka.message",
 	tidemill.Unavailable: "with Debezium's placeholder for an unchanged value (" + errtext.PlaceholderRemedy + ")",
@@ -139,6 +143,10 @@ type ZeroRowsStatus struct {
 	Created  bool  // whether the submit that returns this status has created the pipe and its topic
 	Ready    bool  // whether the pipe has read the rows that its source held at the last submit
 	Disorder error // set if too many rows were not in time order
+	// With series.sum, Incomplete is true if the last submit left the newest step open, because its lines ended early. LateLines counts
+	// the lines that have changed a sum after it was written.
+	Incomplete bool
+	LateLines  int64
 }
 
 // PipeStatus is the status of a pipe.

@@ -54,6 +54,7 @@ func forecastCounts(ctx context.Context, j *autospec.Job, s *tidemill.Spec) erro
 	counted.Label.Type, counted.Label.Classes, counted.Label.Positive, counted.Label.Negative = tidemill.Regression, nil, nil, nil
 	found, notes, err := searchSeries(ctx, j, &counted)
 	if err != nil || !found.On() {
+		s.Choice.Notes = append(s.Choice.Notes, slices.DeleteFunc(notes, func(note string) bool { return !strings.HasPrefix(note, linesOfSales) })...)
 		return err
 	}
 	wasClassifier := j.Former != nil && j.Former.Column == s.Label.Column && j.Former.Type != tidemill.Regression

@@ -1,6 +1,7 @@
 package forecast
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -26,7 +27,7 @@ func InferSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) error {
 		return nil
 	case mayBeCounts(j, s):
 		return forecastCounts(ctx, j, s)
-	case !shouldDetectSeries(s):
+	case !shouldDetectSeries(s) && (!mayBeLines(s) || s.Label.Type == tidemill.Regression):
 		return nil
 	case !isDelayedRegression(s):
 		return suggestForecast(ctx, j, s)
@@ -62,6 +63,9 @@ func whySeriesAreImpossible(j *autospec.Job, s *tidemill.Spec) string {
 
 // searchSeries returns the series of a regression with a delay, and notes for the user. The result is not On if there are none.
 func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found tidemill.SeriesSpec, notes []string, err error) {
+	if s.Series.Sum {
+		return searchSummedSeries(ctx, j, s)
+	}
 	sample, err := readSeriesSample(ctx, j, s, seriesRows)
 	if err == nil && sample.Short() {
 		sample, err = readSeriesSample(ctx, j, s, wideSeriesRows)
@@ -77,7 +81,7 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 	if err != nil {
 		return found, nil, j.Doc.ErrorAt("series", err)
 	}
-	advice := sample.suggestZeroRows(found)
+	advice := cmp.Or(sample.suggestSums(&found), sample.suggestZeroRows(found))
 	if note != "" && (advice == "" || found.On()) {
 		notes = append(notes, note)
 	}
@@ -85,6 +89,29 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 		notes = append(notes, advice)
 	}
 	return found, append(notes, sample.furtherNotes(&found)...), nil
+}
+
+// searchSummedSeries implements searchSeries for a job with series.sum. It also samples later rows, in which a second store may begin.
+func searchSummedSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found tidemill.SeriesSpec, notes []string, err error) {
+	first, err := j.FirstRows(ctx, s, seriesRows)
+	defer rows.ReleaseAll(first)
+	if err != nil {
+		return found, nil, err
+	}
+	later, err := j.SpreadRows(ctx, s)
+	defer rows.ReleaseAll(later)
+	if err != nil {
+		return found, nil, err
+	}
+	sample, err := newSeriesSample(s, j.Info.Schema, slices.Concat(first, later))
+	if err != nil {
+		return found, nil, err
+	}
+	found, note, err := sample.DetectSeries()
+	if note != "" {
+		notes = append(notes, note)
+	}
+	return found, notes, j.Doc.ErrorAt("series", err)
 }
 
 // setSeries records the result of searchSeries in a job whose features have been inferred.
@@ -133,9 +160,10 @@ func addMissedSeriesKeyColumns(ctx context.Context, j *autospec.Job, s *tidemill
 	return first.DetectSeries()
 }
 
-// suggestForecast adds a note if a job that states no label delay has regular series.
+// suggestForecast adds a note if a job that states no label delay has regular series, or lines of sales.
 func suggestForecast(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (err error) {
-	if j.DelayKnown || j.Doc.Says("series") || !autospec.HasTimeColumn(s) {
+	isByLearn := s.Label.Delay.Forever && mayBeLines(s) // that delay is the default of learn
+	if (j.DelayKnown && !isByLearn) || j.Doc.Says("series") || !autospec.HasTimeColumn(s) {
 		return nil
 	}
 	timed := *s
@@ -150,7 +178,10 @@ func suggestForecast(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (er
 		return err
 	}
 	found, _, err := sample.DetectSeries()
-	if found.On() {
+	switch advice := sample.suggestSums(&found); {
+	case advice != "":
+		s.Choice.Notes = append(s.Choice.Notes, advice)
+	case found.On() && shouldDetectSeries(s) && !j.DelayKnown:
 		s.Choice.Notes = append(s.Choice.Notes, "the rows are regular series. To forecast them, state how far ahead in label.delay, or with learn --delay")
 	}
 	return err

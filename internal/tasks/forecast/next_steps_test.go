@@ -306,7 +306,8 @@ func TestPlannedColumns(t *testing.T) {
 		plan + "7,2024-01-31,2\n":                        "rows 2 and 5 of plan.csv are both for store 2 at 2024-01-31",
 		plan + "7,,2\n":                                  "row 5 of plan.csv has no valid time",
 		"day,store\n2024-01-31,1\n":                      "plan.csv lacks planned columns that model sales reads: price (",
-		"day,price\n2024-01-31,1\n":                      `plan.csv has no column "store"`,
+		"day,price\n2024-01-31,1\n":                      "plan.csv has no row for store 1 at 2024-02-01",
+		"store,price\n1,1\n":                             `plan.csv has no column "day"`,
 	} {
 		_, err := next(text)
 		wantRefusal(t, err, refusal)

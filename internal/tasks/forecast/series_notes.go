@@ -56,8 +56,11 @@ func (x *seriesSample) furtherNotes(found *tidemill.SeriesSpec) (notes []string)
 		notes = append(notes, fmt.Sprintf("%s of %s rows repeat a step of their series. The later row corrects the earlier one; if they should add up, sum them first",
 			numtext.Count(int64(x.corrections)), numtext.Count(int64(len(x.table.Times)))))
 	}
-	if x.s.Time.Zone != "" || !x.instants || series.SpanMillis(found.Step) < series.DayMillis {
+	if x.s.Time.Zone != "" || !x.instants {
 		return notes
+	}
+	if series.SpanMillis(found.Step) < series.DayMillis {
+		return append(notes, "hours and days are those of UTC. If the series follow local clocks that change, name their zone with learn --zone or in time.zone")
 	}
 	usual, _ := series.ParseAnchor(usualTime(x.table.localTimes(), found.Step))
 	if usual%series.DayMillis != 0 {

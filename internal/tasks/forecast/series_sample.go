@@ -173,6 +173,9 @@ func (x *seriesSample) IsGroupedBySeries(step tidemill.Span) bool {
 // DetectSeries returns the series in the sample, completing the settings that the job states. The result is not On if there are
 // none. The note, which may be empty, is for the user.
 func (x *seriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, err error) {
+	if x.s.Series.Sum {
+		return x.detectSummedSeries()
+	}
 	if x.s.Series.Missing != "" {
 		return x.detectSparseSeries()
 	}

@@ -21,6 +21,8 @@ const (
 	// series.missing is suggested if the share of steps without a row lies between these bounds, and the series have
 	// adviceRows rows on average.
 	leastGaps, mostGaps, adviceRows = 0.1, 0.98, 4
+	// A table that looks like lines of sales is refused if its series would have more gaps than this share.
+	mostGapsOfLines = 0.9
 )
 
 // sparseKey describes a key under which a table has at most one row per series and step.
@@ -38,18 +40,23 @@ func (x *seriesSample) detectSparseSeries() (found tidemill.SeriesSpec, note str
 	}
 	x.inferSparseStep(&found)
 	if !found.On() {
-		return found, "", tidemill.Invalid("series.missing needs a step, and the times in column %q show none", "state it in series.step, such as 1d", x.s.Time.Column)
+		return found, "", tidemill.Invalid("series.missing needs a step, and the times in column %q show none", sumAdvice+"; or state the step with --step or in series.step, such as 1d", x.s.Time.Column)
 	}
 	if len(x.table.Columns) < len(found.By) { // the check of the spec names the unknown column
 		return found, "", nil
 	}
-	key := x.findSparseKey(x.stepsOfRows(&found), found.By != nil)
+	steps := x.stepsOfRows(&found)
+	key := x.findSparseKey(steps, found.By != nil)
 	if key == nil {
 		return found, "", tidemill.Invalid("series.missing needs one row per series and step of %s, and the topic has several",
-			"sum the rows of each series and step, or name all columns that identify a series in series.by", found.Step)
+			sumAdvice+"; or name all columns that identify a series with --by or in series.by", found.Step)
 	}
 	if found.By == nil {
 		found.By = key.by
+	}
+	if note := x.suggestSums(&found); note != "" && shareOfGaps(found.Step, steps, key.ids) > mostGapsOfLines {
+		return found, "", tidemill.Invalid("%s: as %s series%s, nearly all steps would be 0", sumAdvice+"; or state these series with --by and --step, or in the key series",
+			linesOfSales, seriesFrequencyName(found.Step), describeSeriesKey(found.By))
 	}
 	what := fmt.Sprintf("%s %s series", numtext.Count(int64(key.series)), seriesFrequencyName(found.Step))
 	if key.series == 1 {

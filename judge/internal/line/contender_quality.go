@@ -214,34 +214,30 @@ func finitePredictionsOrNil(r *rows.Reader, s *predict.Scorer, rec arrow.RecordB
 
 // evaluateContender evaluates a contender on the recent rows that it has predicted. It returns nil if there are none.
 func (p *Driver) evaluateContender(c contender) *wire.Quality {
-	label := p.rows.Spec.Label
-	label.Offset = 0 // the offset is already subtracted from the stored labels
-	sheet, outputs := evalmetrics.New(label), max(1, len(label.Classes))
-	likelihood, ownBaseline := task.Likelihood.In(&p.rows.Spec), 0.0
-	if likelihood {
-		sheet = evalmetrics.NewLikelihoodSet(label)
-	}
+	objective := task.ObjectiveOf(&p.rows.Spec)
+	objective.Outcome.Offset = 0 // the offset is already subtracted from the stored labels
+	sheet, outputs, ownBaseline := evalmetrics.NewForObjective(objective), max(1, len(objective.Outcome.Classes)), 0.0
 	for _, b := range p.recent.batches {
 		answers := b.answers[c]
 		for i := len(b.labels) - len(answers)/outputs; i < len(b.labels); i, answers = i+1, answers[outputs:] {
 			if sheet.Add(float64(b.labels[i]), b.rowWeight(i), answers[:outputs]) != nil {
 				return nil
 			}
-			if likelihood {
+			if !objective.HasConstant() {
 				ownBaseline += (float64(b.baseline[i]) - ownBaseline) / float64(sheet.Rows())
 			}
 		}
 	}
 	res := sheet.Result()
 	loss, baseline := res.LogLoss, res.ConstantLogLoss
-	if label.Type == tidemill.Regression {
+	if objective.Loss == task.SquaredError {
 		loss, baseline = res.RMSE, res.ConstantRMSE
 	}
-	if likelihood {
+	if !objective.HasConstant() {
 		baseline = &ownBaseline
 	}
 	if loss == nil || baseline == nil || math.IsNaN(*loss-*loss) { // JSON cannot hold NaN or Inf
 		return nil
 	}
-	return &wire.Quality{Rows: res.Rows, Loss: *loss, Baseline: *baseline, Accuracy: res.Accuracy, AUC: res.AUC, Likelihood: likelihood}
+	return &wire.Quality{Rows: res.Rows, Loss: *loss, Baseline: *baseline, Accuracy: res.Accuracy, AUC: res.AUC, Likelihood: objective.Loss == task.OutcomeLogLoss}
 }

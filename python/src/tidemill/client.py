@@ -48,7 +48,7 @@ from .evaluated import Evaluation, Importance, evaluate, importance
 from .exported import export
 from .imported import Imported, import_model
 from .job import Job, JobStatus
-from .learned import Learned, learn, unlabelled_flags
+from .learned import Learned, learn, series_flags, unlabelled_flags
 from .models import Champion, Contender, Explanation, Version
 from .plots import plot
 from .predict import Predictions, Predictor, Question, named_outputs, refuse_omitted_inputs
@@ -488,6 +488,8 @@ class Client:
         recommend: str = "",
         join: Join = None,
         time: str = "",
+        sum: bool = False,  # noqa: A002 (the name of the flag)
+        step: str | timedelta | None = None,
         timeout: float | None = None,
     ) -> Learned:
         """Trains a model that predicts the column `label` of a table, and serves it. The result holds the model's loss next
@@ -504,7 +506,8 @@ class Client:
         `delay` is how late labels will arrive: a timedelta, or text such as "7d", "50 rows" or "0". The default, "forever",
         trains a model that answers without learning further labels. `zone` is the time zone of days, and of times without an
         offset, such as "Europe/Berlin"; the default is UTC. `fill_zeros=True` says that a step without a row has the label 0,
-        as in a table of sales.
+        as in a table of sales. `sum=True` also sums the label for each series and step, as a till's lines need. With either,
+        `by` names the columns of a series, and `step` is the length of a step; both are inferred by default.
 
         `join` maps names to tables or files whose columns each row gets as of its time, such as `{"customers": frame}`. The
         key and the time are inferred; `(frame, "ON customers.id = buyer")` states them. Requests then need only the keys.
@@ -516,7 +519,8 @@ class Client:
         With `recommend`, the column of the items in a log of plays or purchases, the model predicts each user's next item.
         `by` names the columns of the user or session, and the table needs a column of times. See `Learned.recommend`.
         """
-        unlabelled = unlabelled_flags(label, anomalies, recommend, by, alerts)
+        series = series_flags(fill_zeros, sum, by, step)
+        unlabelled = unlabelled_flags(label, anomalies, recommend, () if fill_zeros or sum else by, alerts)
         return learn(
             self,
             data,
@@ -530,6 +534,7 @@ class Client:
             zone=zone,
             unlabelled=unlabelled,
             fill_zeros=fill_zeros,
+            series=series,
             join=join,
             time=time,
         )

@@ -302,6 +302,18 @@ class Learned:
         return out
 
 
+def series_flags(fill_zeros: bool, sums: bool, by: str | Sequence[str], step: str | timedelta | None) -> list[str]:
+    """Returns the flags of `tidemill learn` for the series of a forecast, apart from --fill-zeros."""
+    if not fill_zeros and not sums:
+        if step is not None:
+            raise InvalidError("step needs sum=True or fill_zeros=True (add one of them, or leave it out)")
+        return []
+    flags = ["--sum"] if sums else []
+    if step is not None:
+        flags.append(f"--step={delay_text(step)}")
+    return flags + [f"--by={listed(name)}" for name in ([by] if isinstance(by, str) else by)]
+
+
 def learn(
     client: _Cluster,
     data: Any,
@@ -316,6 +328,7 @@ def learn(
     zone: str = "",
     unlabelled: Sequence[str] = (),
     fill_zeros: bool = False,
+    series: Sequence[str] = (),
     join: Join = None,
     time: str = "",
 ) -> Learned:
@@ -325,7 +338,7 @@ def learn(
     if isinstance(ignore, str):
         ignore = [ignore]
     late = delay_text(delay)
-    flags = ["--fill-zeros"] if fill_zeros else []
+    flags = ["--fill-zeros", *series] if fill_zeros else list(series)
     if time:
         flags.append(f"--time={time}")
     tables = tables_of(join)

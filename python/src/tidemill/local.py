@@ -81,6 +81,8 @@ def learn(
     recommend: str = "",
     join: Join = None,
     time: str = "",
+    sum: bool = False,  # noqa: A002 (the name of the flag)
+    step: str | timedelta | None = None,
     timeout: float | None = None,
 ) -> Learned:
     """Like `Client.learn`, on a node that starts and ends with this process. To keep the model, save or pickle it, or use a
@@ -102,6 +104,8 @@ def learn(
         recommend=recommend,
         join=join,
         time=time,
+        sum=sum,
+        step=step,
     )
 
 

@@ -1,0 +1,127 @@
+package zerofill
+
+import (
+	"math"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+// This file decides what the output has in the columns other than the time, the key and the label.
+
+// Tables holds the tables that have given the input some of its columns. A Filler looks these columns up again for the rows that it
+// writes, so that each gets the values of its own step, as a request does. The zero value has no tables.
+type Tables struct {
+	Lookups []tidemill.Lookup
+	// Sync returns the table of each look-up.
+	Sync func() ([]*lookup.Table, error)
+}
+
+// joinAgain returns rows with new values in the columns of f.Tables. The caller releases the result, and still owns rows.
+func (f *Filler) joinAgain(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
+	if len(f.Tables.Lookups) == 0 || !edition.SummedLines.In(f.def.Rules) {
+		batch.Retain()
+		return batch, nil
+	}
+	tables, err := f.Tables.Sync()
+	if err != nil {
+		return nil, err
+	}
+	var (
+		fields  []arrow.Field
+		columns []arrow.Array
+	)
+	all := batch.Schema().Fields()
+	for i, field := range all {
+		if !f.isJoined(field.Name) {
+			fields, columns = append(fields, field), append(columns, batch.Column(i))
+		}
+	}
+	events := array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, batch.NumRows())
+	defer events.Release()
+	joined, _, err := lookup.NewJoiner(f.Tables.Lookups, events.Schema()).Join(tables, lookup.Events{Rows: events})
+	if err != nil {
+		return nil, err
+	}
+	defer joined.Release()
+	columns = columns[:0]
+	for i := range all {
+		columns = append(columns, joined.Column(joined.Schema().FieldIndices(all[i].Name)[0]))
+		all[i].Type = columns[i].DataType()
+	}
+	return array.NewRecordBatch(arrow.NewSchema(all, nil), columns, batch.NumRows()), nil
+}
+
+// isJoined reports whether f.Tables gives a column. The label, the time and the key count as the input's own.
+func (f *Filler) isJoined(name string) bool {
+	d := &f.def
+	return lookup.Giving(f.Tables.Lookups, name) != nil && name != d.Label && name != d.Time.Column && !slices.Contains(d.By, name)
+}
+
+// Schema returns the columns of the output for an input. A sum needs a label of 64 bits, and leaves some columns empty.
+func (d *Definition) Schema(input *arrow.Schema) *arrow.Schema {
+	if !d.Sum {
+		return input
+	}
+	fields := input.Fields()
+	for i := range fields {
+		field := &fields[i]
+		field.Nullable = true
+		switch id := field.Type.ID(); {
+		case field.Name != d.Label:
+		case arrow.IsInteger(id) || id == arrow.BOOL:
+			field.Type = arrow.PrimitiveTypes.Int64
+		case arrow.IsFloating(id):
+			field.Type = arrow.PrimitiveTypes.Float64
+		}
+	}
+	return arrow.NewSchema(fields, nil)
+}
+
+// withColumnsOfSums returns lines with the output's schema. Columns that a sum does not keep are null, because they describe single
+// lines. The caller releases the result.
+func (f *Filler) withColumnsOfSums(lines arrow.RecordBatch, read []row) (arrow.RecordBatch, error) {
+	schema := f.def.Schema(lines.Schema())
+	var columns []arrow.Array
+	defer func() { rows.ReleaseAll(columns) }()
+	for i, field := range schema.Fields() {
+		column := lines.Column(i)
+		switch {
+		case !arrow.TypeEqual(column.DataType(), field.Type):
+			labels := make([]float64, len(read))
+			for k := range read {
+				labels[k] = read[k].label
+			}
+			var err error
+			if column, err = labelColumn(field, labels); err != nil {
+				return nil, err
+			}
+		case f.def.Keeps(field.Name) || f.isJoined(field.Name):
+			column.Retain()
+		default:
+			column = array.MakeArrayOfNull(memory.DefaultAllocator, field.Type, column.Len())
+		}
+		columns = append(columns, column)
+	}
+	return array.NewRecordBatch(schema, columns, lines.NumRows()), nil
+}
+
+// OldestJoinedTime returns a Unix time in milliseconds before which f needs no row of its tables, unless a row comes very late.
+func (f *Filler) OldestJoinedTime() int64 {
+	if f.Closed <= noStep || f.Sample == 0 {
+		return math.MinInt64
+	}
+	oldest := f.Sample - (f.kept+1)*series.SpanMillis(f.def.Step) - series.DayMillis
+	for _, l := range f.Tables.Lookups {
+		oldest -= l.Back.Milliseconds()
+	}
+	return oldest
+}

@@ -1,0 +1,167 @@
+package forecast
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+)
+
+// This file finds the series of a table of lines, as a till writes them, for series.sum. Any column divides such lines into series,
+// so the key follows from the columns' names.
+
+// Words in the names of columns.
+var (
+	// goodsWords name what is sold, and where.
+	goodsWords = strings.Fields("store shop branch site outlet location warehouse region product item sku article part stock upc ean plu series")
+	// idWords may follow them.
+	idWords = strings.Fields("id code no nr nbr num number name key")
+	// saleWords name a single sale, or its buyer.
+	saleWords = strings.Fields("customer client user member household card receipt basket order invoice transaction ticket line cashier till payment")
+	// soldWords name a label that is summed.
+	soldWords = strings.Fields("sold sales quantity qty units pieces revenue turnover")
+)
+
+const (
+	// sumAdvice is the advice for a table with several rows per series and step.
+	sumAdvice = "to forecast the sums of its rows, use learn --sum, or series.sum: true"
+	// linesOfSales begins the note of suggestSums.
+	linesOfSales = "the rows look like lines of sales"
+	// leastRepeats is the share of the rows that must repeat a step of their series for series.sum to be suggested.
+	leastRepeats = 0.1
+	// monday is the default anchor of steps of whole weeks.
+	monday = "2024-01-01"
+)
+
+// detectSummedSeries implements DetectSeries for a job with series.sum.
+func (x *seriesSample) detectSummedSeries() (found tidemill.SeriesSpec, note string, err error) {
+	found = x.s.Series
+	if len(x.table.Times) == 0 {
+		return found, "", nil
+	}
+	x.inferStepOfSums(&found)
+	if found.By == nil {
+		key, err := x.keyOfLines()
+		if err != nil {
+			return found, "", err
+		}
+		found.By = columnNames(key)
+	}
+	return found, fmt.Sprintf("the rows are summed to %s series%s, and a step without a row is 0; learn --by and --step, or the key series, choose other sums. "+
+		"The model forecasts up to %s after the newest label", seriesFrequencyName(found.Step), describeSeriesKey(found.By), tidemill.Span{Time: x.s.Label.Delay.Time}), nil
+}
+
+// inferStepOfSums completes the step, the anchor and the periods of s. Lines are summed by day, unless their dates are further apart or
+// the horizon is shorter.
+func (x *seriesSample) inferStepOfSums(s *tidemill.SeriesSpec) {
+	ofTimes := x.sparseStep()
+	switch delay := x.s.Label.Delay.Time; {
+	case s.On():
+	case series.SpanMillis(ofTimes) > series.DayMillis:
+		s.Step = ofTimes
+	case delay > 0 && delay < oneDay:
+		s.Step = tidemill.Span{Time: time.Hour}
+	default:
+		s.Step = tidemill.Span{Time: oneDay}
+	}
+	switch {
+	case s.Anchor != "" || s.Step.Time <= oneDay:
+	case s.Step == ofTimes:
+		s.Anchor = series.FormatAnchor(series.FloorDiv(x.table.localTimes()[0], series.DayMillis) * series.DayMillis)
+	default:
+		s.Anchor = monday
+	}
+	if s.Periods == nil {
+		s.Periods = periodsOfDays(s.Step)
+	}
+}
+
+// keyOfLines returns the columns that name goods or places, or else the only column that could be a key. It leaves out a column that
+// follows from the others, such as a product's name.
+func (x *seriesSample) keyOfLines() (key []column, err error) {
+	var others []column
+	for _, c := range x.table.Columns {
+		words, n := wordsOf(c.Name), c.distinct()
+		switch {
+		case n == 1 || c.Fractions || hasWord(words, saleWords) || lookup.Giving(x.s.Stream.Lookups, c.Name) != nil:
+		case namesGoods(words):
+			key = append(key, c)
+		case c.rank(n) == identifier && 2*n <= len(c.Values):
+			others = append(others, c)
+		}
+	}
+	named := key != nil
+	if !named {
+		key = others
+	}
+	for k := len(key) - 1; k >= 0; k-- {
+		if rest := slices.Delete(slices.Clone(key), k, k+1); countDistinct(x.seriesIDs(rest)) == countDistinct(x.seriesIDs(key)) {
+			key = rest
+		}
+	}
+	if !named && len(key) > 1 {
+		names := columnNames(key)
+		return nil, tidemill.Invalid("the rows could be summed by any of %s", "name the columns of a series, as in learn --by "+names[0]+", or in series.by", autospec.JoinWithAnd(names))
+	}
+	return key, nil
+}
+
+// namesGoods reports whether the words of a name are like those of store, product_id or StockCode.
+func namesGoods(words []string) bool {
+	last := len(words) - 1
+	if last > 0 && slices.Contains(idWords, words[last]) {
+		return slices.Contains(goodsWords, words[last-1])
+	}
+	return last >= 0 && slices.Contains(goodsWords, words[last]) && !slices.Contains(measureWords, words[last])
+}
+
+// seriesIDs returns a hash of each row's values in the columns of a key.
+func (x *seriesSample) seriesIDs(key []column) []uint64 {
+	ids := make([]uint64, len(x.table.Times))
+	for _, c := range key {
+		for i := range ids {
+			ids[i] = tidemill.Mix(ids[i] ^ c.Values[i])
+		}
+	}
+	return ids
+}
+
+// mayBeLines reports whether a job's label has the name of a quantity, and the job says nothing of its series that rules out series.sum.
+func mayBeLines(s *tidemill.Spec) bool {
+	label, stated := wordsOf(s.Label.Column), &s.Series
+	isSold := hasWord(label, soldWords)
+	return edition.SummedLines.In(s.Rules) && isSold && !stated.On() && !stated.Off && !stated.Sum && stated.By == nil
+}
+
+// suggestSums returns a note if the table looks like lines of sales, and otherwise "". found is the result of DetectSeries.
+func (x *seriesSample) suggestSums(found *tidemill.SeriesSpec) string {
+	if !mayBeLines(x.s) || len(x.table.Times) == 0 {
+		return ""
+	}
+	isOfSales := slices.ContainsFunc(found.By, func(name string) bool { return hasWord(wordsOf(name), saleWords) })
+	if found.On() && x.corrections == 0 && !isOfSales && series.SpanMillis(found.Step) > time.Minute.Milliseconds() {
+		return ""
+	}
+	var sums tidemill.SeriesSpec
+	x.inferStepOfSums(&sums)
+	key, _ := x.keyOfLines()
+	cells, grid := x.seriesIDs(key), series.GridOf(&sums)
+	for i, ms := range x.table.Times {
+		cells[i] = tidemill.Mix(cells[i] ^ uint64(grid.Start(series.ToLocalMillis(x.table.Clock, ms)))) //nolint:gosec // any bits will do
+	}
+	if float64(countDistinct(cells)) > (1-leastRepeats)*float64(len(cells)) {
+		return ""
+	}
+	flags := "--sum"
+	if x.s.Label.Delay.Time <= 0 {
+		flags += " --delay 7d"
+	}
+	return fmt.Sprintf("%s. To forecast their %s sums%s, use learn %s, or series.sum: true",
+		linesOfSales, seriesFrequencyName(sums.Step), describeSeriesKey(columnNames(key)), flags)
+}
