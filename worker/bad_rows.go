@@ -58,7 +58,7 @@ func (b *batchProcessor) removeRows(rows []feature.BadRow) {
 		}
 	}
 	b.rowOf = keep
-	b.sparse = false
+	b.stage = rowsRead
 }
 
 // reportBadRows passes the number of skipped rows for each cause to Events.Bad.

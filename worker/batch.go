@@ -3,7 +3,6 @@ package worker
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -36,7 +35,7 @@ type batchProcessor struct {
 	spare          *preparedBatch // the previous batch, whose ids a push may still use
 	state          *feature.State
 	hasState       bool          // the learned state, such as feature statistics, has been pulled at least once
-	guessed        [][]uint64    // scratch buffers for pullAgainIfIDsChanged, indexed by table
+	guessedIDs     [][]uint64    // scratch buffers for pullAgainIfIDsChanged, indexed by table
 	slots          chan struct{} // semaphore of which the current batch holds a slot while it is computed
 	ws             *feature.Workspace
 	others         []*feature.Workspace // workspaces of the helper goroutines that compute numeric features
@@ -60,13 +59,11 @@ type batchProcessor struct {
 
 // preparedBatch holds the parts of a batch that can be computed before its parameters are pulled.
 type preparedBatch struct {
-	rng   tidemill.Range
-	from  *readAhead
-	parts []rowBlockSlice // the batch's rows, as ranges of blocks that were read ahead
-	// The field made is true if the batch's inputs were precomputed when its rows were read. Otherwise the
-	// inputs are computed from the rows: first the ids (in batchProcessor.computeAndRouteIDs), then the numbers and labels (in
-	// batchProcessor.computeGradient).
-	made bool
+	rng         tidemill.Range
+	from        *readAhead
+	parts       []rowBlockSlice // the batch's rows, as ranges of blocks that were read ahead
+	inputSource inputSource
+	stage       batchStage
 	// the batch's rows without the bad ones; with precomputed inputs, they are assembled only on demand or for windowed
 	// aggregates
 	rec       arrow.RecordBatch
@@ -80,8 +77,6 @@ type preparedBatch struct {
 	shared    engine.Inputs  // inputs that alias a block's buffers, except for keys and offsets
 	offsets   []int32        // buffer for shared.Offsets
 	lookups   []engine.Lookup
-	sparse    bool              // the batch's ids, their lookups and the lists of ids to pull have been computed
-	guess     bool              // the ids were computed from the learned state of an earlier round
 	requested []rowIDsForServer // ids to pull, indexed by parameter server
 	batchWindowPages
 }
@@ -160,153 +155,7 @@ func (p *preparedBatch) release() {
 		p.from.releaseBlock(p.parts[i].rowBlock)
 	}
 	clear(p.parts)
-	p.parts, p.made = p.parts[:0], false
-}
-
-// prepareInputsBeforePull reads the rows of a batch and computes the inputs that do not depend on the pull.
-func (b *batchProcessor) prepareInputsBeforePull(ctx context.Context, rng tidemill.Range) (err error) {
-	b.preparedBatch.release()
-	b.from = b.loop.reader.rows
-	if !b.from.isRangeBuffered(rng) {
-		b.loop.setActivity(awaitsRows)
-	}
-	if b.parts, err = b.from.next(ctx, b.parts, rng); err != nil {
-		return err
-	}
-	b.loop.setActivity(computes)
-	b.rng, b.bad, b.rowOf, b.sparse, b.guess, b.filled = rng, b.bad[:0], nil, false, false, false
-	b.arrived = b.parts[len(b.parts)-1].Appended
-	b.made = !slices.ContainsFunc(b.parts, func(p rowBlockSlice) bool { return p.plan != b.m.Plan })
-	if b.m.Memory != nil && (b.hot != nil || b.hasWarmUpRows()) {
-		// precomputed inputs are unusable if the state of the windowed aggregates must be pulled separately from the
-		// weights, or if some rows only update the aggregates
-		b.made = false
-	}
-	if b.made {
-		err = b.usePrecomputedInputs()
-	} else {
-		err = b.assembleUsableRows()
-	}
-	if err != nil {
-		return err
-	}
-	return b.buildParameterIDs(false)
-}
-
-// buildParameterIDs computes the ids of the parameter rows that the batch needs. batchProcessor.prepareInputsBeforePull calls it for every batch before
-// the pull, when it can do only the work that does not need the round's learned state. If ids are still missing or must
-// be recomputed after the pull, batchProcessor.computeGradient calls it again with the argument true.
-func (b *batchProcessor) buildParameterIDs(pulled bool) error {
-	if b.needsWindows() {
-		if !pulled {
-			if err := b.listNeededWindowPages(); err != nil || !b.canComputeIDsBeforePages() {
-				return err
-			}
-			if err := b.computeIDsOfUsableRows(); err != nil {
-				return err
-			}
-			b.addWindowPagesToPull()
-			return nil
-		}
-		if err := b.computeWindows(); err != nil {
-			return err
-		}
-	}
-	if !pulled && !b.idsNeedNoLearnedState() {
-		// The learned state seldom changes a batch's ids from one round to the next, so a guess usually saves a round
-		// trip.
-		if b.guess = b.loop.remote && b.hasState; !b.guess {
-			return nil
-		}
-	}
-	return b.computeAndRouteIDs()
-}
-
-// pullAgainIfIDsChanged recomputes the ids with the learned state of the batch's round, and pulls again if they differ from the
-// guessed ids.
-func (b *batchProcessor) pullAgainIfIDsChanged(ctx context.Context) error {
-	b.guessed = resizeSlice(b.guessed, len(b.lookups))
-	for t := range b.lookups {
-		b.guessed[t] = append(b.guessed[t][:0], b.lookups[t].Unique...)
-	}
-	if err := b.computeAndRouteIDs(); err != nil {
-		return err
-	}
-	if slices.EqualFunc(b.guessed, b.lookups, func(ids []uint64, l engine.Lookup) bool { return slices.Equal(ids, l.Unique) }) {
-		return nil
-	}
-	return b.pullMoreInSameRound(ctx)
-}
-
-// idsNeedNoLearnedState reports whether a batch's ids can be computed without the learned state of its round.
-func (b *batchProcessor) idsNeedNoLearnedState() bool {
-	return b.deriver == nil && (!b.m.Plan.Learns() || b.m.Plan.SparseFrozen(b.state))
-}
-
-// computeGradient computes the predictions, outcomes and gradient from the pulled parameters.
-func (b *batchProcessor) computeGradient(ctx context.Context) error {
-	if err := b.loadLearnedState(); err != nil {
-		return err
-	}
-	if b.guess {
-		if err := b.pullAgainIfIDsChanged(ctx); err != nil {
-			return err
-		}
-	}
-	known := b.sparse
-	if known && b.needsWindows() { // the state of the windowed aggregates was pulled together with the parameters
-		if err := b.computeWindows(); err != nil {
-			return err
-		}
-		known = b.sparse // the ids must be recomputed if duplicate rows were dropped
-	}
-	for {
-		if !known {
-			if err := b.buildParameterIDs(true); err != nil {
-				return err
-			}
-			if err := b.pullMoreInSameRound(ctx); err != nil {
-				return err
-			}
-			known = true
-		}
-		if err := b.arrangeParamsForEngine(); err != nil {
-			return err
-		}
-		if b.deriver == nil {
-			if err := b.fillNumbersAndLabels(); err != nil {
-				return err
-			}
-		}
-		b.m.Plan.Start(b.in, b.state)
-		b.fillExampleRandomSeeds()
-		if b.deriver != nil {
-			b.derived.Partition = max(0, b.loop.source)
-			b.deriver.Final(b.loop.rankOfOffset(b.rng.Next-1)+1 == b.loop.final)
-		}
-		b.result = b.step.Step(b.derived, b.lookups, &b.params)
-		if err := b.step.Err(); err != nil {
-			if b.fallBackToCPU(err) {
-				continue
-			}
-			return err
-		}
-		bad, err := b.findNonFiniteRows()
-		if err != nil {
-			return err
-		}
-		if len(bad) == 0 {
-			break
-		}
-		b.dropBadRows(bad)
-		known = false // the remaining rows need fewer parameters, so recompute the ids
-	}
-	if b.m.Spec.Train.Reduction == tidemill.ReduceSum {
-		engine.Scale(b.result, float32(b.in.N))
-	}
-	engine.ClipGradientNorm(b.result, b.m.Spec.Optimizer.ClipNorm)
-	b.splitGradient()
-	return b.buildPushTag()
+	p.parts, p.inputSource = p.parts[:0], fromRows
 }
 
 // fallBackToCPU switches to the CPU if err is a device failure and the job does not require identical bits. It reports

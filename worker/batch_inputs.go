@@ -66,7 +66,7 @@ func (b *batchProcessor) assembleUsableRows() (err error) {
 
 // detachFromBlocks detaches the batch from the precomputed inputs of its blocks and builds b.rec, so that rows can be removed.
 func (b *batchProcessor) detachFromBlocks() (err error) {
-	if !b.made {
+	if b.inputSource == fromRows {
 		return nil
 	}
 	if b.rec == nil { // if the rows are already assembled, keep them, because they contain the windowed aggregates
@@ -74,7 +74,7 @@ func (b *batchProcessor) detachFromBlocks() (err error) {
 			return err
 		}
 	}
-	b.made = false
+	b.inputSource = fromRows
 	if b.in == &b.shared {
 		b.own.Reset(b.shared.Fields, b.shared.Width)
 		b.parts[0].appendInputs(&b.own)
@@ -90,7 +90,7 @@ var scratches = sync.Pool{New: func() any { return new(engine.Scratch) }}
 
 // computeAndRouteIDs computes the ids of the inputs and distributes them among the parameter servers.
 func (b *batchProcessor) computeAndRouteIDs() error {
-	if !b.made {
+	if b.inputSource == fromRows {
 		if err := b.m.Plan.Sparse(b.ws, b.in, b.rec, b.state); err != nil {
 			return err
 		}
@@ -108,7 +108,7 @@ func (b *batchProcessor) computeAndRouteIDs() error {
 		scratch.SortByShard(&b.lookups[t], len(b.shards))
 	}
 	scratches.Put(scratch)
-	b.sparse = true
+	b.stage = idsComputed
 	for t := range b.lookups {
 		b.splitByServer(b.requested, t, b.lookups[t].Unique)
 	}
@@ -117,7 +117,7 @@ func (b *batchProcessor) computeAndRouteIDs() error {
 
 // fillNumbersAndLabels fills in the numeric inputs and the labels, unless they were precomputed.
 func (b *batchProcessor) fillNumbersAndLabels() error {
-	if b.made {
+	if b.inputSource == fromBlocks {
 		return b.standardizePrecomputedNumbers()
 	}
 	if err := b.m.Plan.Numeric(b.ws, b.in, b.rec, b.state); err != nil {
@@ -140,7 +140,7 @@ func (b *batchProcessor) standardizePrecomputedNumbers() error {
 
 // appendStateDelta appends the batch's contribution to the plan's learned state. It must follow fillNumbersAndLabels.
 func (b *batchProcessor) appendStateDelta(dst []byte) ([]byte, error) {
-	if b.made && b.early.standardizesLater() {
+	if b.inputSource == fromBlocks && b.early.standardizesLater() {
 		return b.m.Plan.AppendDeltaOfRaw(dst, b.ws, &b.raw, b.in)
 	}
 	return b.m.Plan.AppendDeltaOf(dst, b.ws, b.rec, b.in)

@@ -93,8 +93,8 @@ func (b *batchProcessor) combinerOf(i int) *laneCallCombiner {
 // buildPull fills in the batch's pull for server i.
 func (b *batchProcessor) buildPull(i int) *serverRequestsAndReply {
 	p := &b.peers[i]
-	p.pull = wire.PullRequest{Header: b.requestHeader(), IDs: b.requested[i].ids, Bare: !b.sparse}
-	if b.needsWindows() && !b.sparse {
+	p.pull = wire.PullRequest{Header: b.requestHeader(), IDs: b.requested[i].ids, Bare: b.stage == rowsRead}
+	if b.needsWindows() && b.stage == rowsRead {
 		p.pull = b.windowPageRequest(i)
 	}
 	p.pull.After, p.pull.Pages = b.cur.Range.First, len(b.pages)
@@ -285,7 +285,7 @@ func (b *batchProcessor) buildPushTag() error {
 		return err
 	}
 	b.tag.EventMax = 0
-	if b.made {
+	if b.inputSource == fromBlocks {
 		b.tag.EventMax = b.newest
 	} else if b.in.N > 0 {
 		b.times = clearFutureTimes(b.m.Plan.Times(b.times, b.rec), b.arrived)

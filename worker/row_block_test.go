@@ -129,7 +129,7 @@ architecture: {kind: logistic}
 			if err := b.beginBatch(t.Context(), core.Batch{Range: rng}); err != nil {
 				t.Fatal(err)
 			}
-			if len(bad) == 0 && partitions == 1 && !b.made {
+			if len(bad) == 0 && partitions == 1 && b.inputSource == fromRows {
 				t.Fatalf("%v: the inputs were not precomputed", rng)
 			}
 			if rapid.IntRange(0, 3).Draw(t, "separate") == 3 {
@@ -140,7 +140,7 @@ architecture: {kind: logistic}
 			if err := b.fillNumbersAndLabels(); err != nil {
 				t.Fatal(err)
 			}
-			if b.made && rapid.IntRange(0, 3).Draw(t, "separate later") == 3 { // as for a gradient that is not finite
+			if b.inputSource == fromBlocks && rapid.IntRange(0, 3).Draw(t, "separate later") == 3 { // as for a gradient that is not finite
 				if err := errors.Join(b.detachFromBlocks(), b.fillNumbersAndLabels()); err != nil {
 					t.Fatal(err)
 				}
@@ -152,7 +152,7 @@ architecture: {kind: logistic}
 			}
 			usable := feature.DropRows(part, checked)
 			checkInputsAndLearn(t, b, usable)
-			if _, newest, _ := m.Plan.EventTimes(part); b.made && b.newest != newest {
+			if _, newest, _ := m.Plan.EventTimes(part); b.inputSource == fromBlocks && b.newest != newest {
 				t.Fatalf("%v: newest event time %d, want %d", rng, b.newest, newest)
 			}
 			usable.Release()

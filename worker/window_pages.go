@@ -68,7 +68,7 @@ func (b *batchProcessor) listNeededWindowPages() (err error) {
 
 // canComputeIDsBeforePages reports whether the batch's ids can be computed before its pages are pulled.
 func (b *batchProcessor) canComputeIDsBeforePages() bool {
-	if b.made {
+	if b.inputSource == fromBlocks {
 		return b.deriver == nil
 	}
 	return b.early.plan != nil && b.hot == nil && b.idsNeedNoLearnedState() && !b.hasWarmUpRows()
@@ -77,7 +77,7 @@ func (b *batchProcessor) canComputeIDsBeforePages() bool {
 // computeIDsOfUsableRows computes the ids of the rows that pass the feature checks. The other rows stay in the batch until the
 // windowed aggregates have counted them.
 func (b *batchProcessor) computeIDsOfUsableRows() error {
-	if b.made {
+	if b.inputSource == fromBlocks {
 		return b.computeAndRouteIDs()
 	}
 	all := b.rec
@@ -152,8 +152,8 @@ func (b *batchProcessor) computeWindows() error {
 	for i := range b.preparedBatch.requested { // a repeated pull does not need the state of the windowed aggregates again
 		clear(b.preparedBatch.requested[i].ids[b.tables:])
 	}
-	identified := b.sparse
-	if b.made {
+	hadIDs := b.stage == idsComputed
+	if b.inputSource == fromBlocks {
 		if len(feature.DuplicateRows(b.rec)) == 0 {
 			return b.fillWindowedNumericInputs()
 		}
@@ -163,7 +163,10 @@ func (b *batchProcessor) computeWindows() error {
 	}
 	b.dropWarmUpRows()
 	b.dropBadRows(b.m.Plan.CheckAnyLabel(b.rec))
-	b.sparse = identified && b.in.N == int(b.rec.NumRows()) // the ids hold if only the expected rows were dropped
+	b.stage = rowsRead
+	if hadIDs && b.in.N == int(b.rec.NumRows()) { // the ids hold if only the expected rows were dropped
+		b.stage = idsComputed
+	}
 	return nil
 }
 

@@ -1,0 +1,197 @@
+package worker
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+)
+
+// This file has the order in which a batch is computed. prepareInputsBeforePull runs the steps before the round's pull:
+//
+//  1. Read the rows, and take their inputs from the blocks if those are usable.
+//  2. List the pages of the windowed aggregates that the rows need.
+//  3. Compute or guess the ids of the parameter rows, unless they depend on what the pull returns.
+//
+// The pull then brings the learned state, the pages, and the parameter rows of step 3. computeGradient runs the other steps:
+//
+//  4. Load the learned state.
+//  5. Compute the windowed aggregates.
+//  6. Compute the ids, unless step 3 has, and pull the parameter rows that are missing.
+//  7. Run the engine. If it finds bad rows, drop them and return to step 6.
+//  8. Build the pushes.
+
+// A batchStage says how far a batch has come with the ids of its parameter rows. Dropping rows returns a batch to rowsRead.
+type batchStage int
+
+const (
+	rowsRead    batchStage = iota // the batch has no ids for its present rows
+	idsGuessed                    // the ids come from the learned state of an earlier round
+	idsComputed                   // the ids are final, and have been divided among the parameter servers
+)
+
+// An inputSource says where the inputs of a batch come from.
+type inputSource int
+
+const (
+	fromRows   inputSource = iota // they are computed from the batch's rows: first the ids, then the numbers and labels
+	fromBlocks                    // they were precomputed when the blocks of rows were read ahead
+)
+
+// prepareInputsBeforePull reads the rows of a batch and computes the inputs that do not depend on the pull.
+func (b *batchProcessor) prepareInputsBeforePull(ctx context.Context, rng tidemill.Range) error {
+	if err := b.readRows(ctx, rng); err != nil {
+		return err
+	}
+	if b.needsWindows() {
+		if err := b.listNeededWindowPages(); err != nil {
+			return err
+		}
+	}
+	return b.computeIDsBeforePull()
+}
+
+// readRows makes a range of rows the batch's own.
+func (b *batchProcessor) readRows(ctx context.Context, rng tidemill.Range) (err error) {
+	b.preparedBatch.release()
+	b.from = b.loop.reader.rows
+	if !b.from.isRangeBuffered(rng) {
+		b.loop.setActivity(awaitsRows)
+	}
+	if b.parts, err = b.from.next(ctx, b.parts, rng); err != nil {
+		return err
+	}
+	b.loop.setActivity(computes)
+	b.rng, b.bad, b.rowOf = rng, b.bad[:0], nil
+	b.stage, b.filled = rowsRead, false
+	b.arrived = b.parts[len(b.parts)-1].Appended
+	if !b.canUsePrecomputedInputs() {
+		return b.assembleUsableRows()
+	}
+	b.inputSource = fromBlocks
+	return b.usePrecomputedInputs()
+}
+
+// canUsePrecomputedInputs reports whether all blocks of the batch have inputs that it can use. They are unusable if the pages of
+// the windowed aggregates must be pulled separately from the weights, or if some rows only update the aggregates.
+func (b *batchProcessor) canUsePrecomputedInputs() bool {
+	if b.m.Memory != nil && (b.hot != nil || b.hasWarmUpRows()) {
+		return false
+	}
+	return !slices.ContainsFunc(b.parts, func(p rowBlockSlice) bool { return p.plan != b.m.Plan })
+}
+
+// computeIDsBeforePull computes or guesses the batch's ids if it can, so that the round's first pull brings their rows.
+func (b *batchProcessor) computeIDsBeforePull() (err error) {
+	switch {
+	case b.needsWindows():
+		if !b.canComputeIDsBeforePages() {
+			return nil
+		}
+		err = b.computeIDsOfUsableRows()
+		b.addWindowPagesToPull()
+	case b.idsNeedNoLearnedState():
+		err = b.computeAndRouteIDs()
+	case b.loop.remote && b.hasState:
+		// The learned state seldom changes a batch's ids from one round to the next, so a guess usually saves a round trip.
+		err = b.computeAndRouteIDs()
+		b.stage = idsGuessed
+	}
+	return err
+}
+
+// idsNeedNoLearnedState reports whether a batch's ids can be computed without the learned state of its round.
+func (b *batchProcessor) idsNeedNoLearnedState() bool {
+	return b.deriver == nil && (!b.m.Plan.Learns() || b.m.Plan.SparseFrozen(b.state))
+}
+
+// computeGradient computes the predictions, outcomes and gradient from the reply to the round's pull.
+func (b *batchProcessor) computeGradient(ctx context.Context) error {
+	if err := b.loadLearnedState(); err != nil {
+		return err
+	}
+	if b.needsWindows() {
+		if err := b.computeWindows(); err != nil {
+			return err
+		}
+	}
+	for done := false; !done; {
+		err := b.pullMissingParameters(ctx)
+		if err == nil {
+			done, err = b.runEngine()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if b.m.Spec.Train.Reduction == tidemill.ReduceSum {
+		engine.Scale(b.result, float32(b.in.N))
+	}
+	engine.ClipGradientNorm(b.result, b.m.Spec.Optimizer.ClipNorm)
+	b.splitGradient()
+	return b.buildPushTag()
+}
+
+// pullMissingParameters brings the batch to the stage idsComputed, and pulls again unless the last pull had those ids.
+func (b *batchProcessor) pullMissingParameters(ctx context.Context) error {
+	switch b.stage {
+	case rowsRead:
+		if err := b.computeAndRouteIDs(); err != nil {
+			return err
+		}
+		return b.pullMoreInSameRound(ctx)
+	case idsGuessed:
+		return b.pullAgainIfIDsChanged(ctx)
+	case idsComputed:
+	}
+	return nil
+}
+
+// pullAgainIfIDsChanged recomputes the ids with the learned state of the batch's round, and pulls again if they differ from the
+// guessed ids.
+func (b *batchProcessor) pullAgainIfIDsChanged(ctx context.Context) error {
+	b.guessedIDs = resizeSlice(b.guessedIDs, len(b.lookups))
+	for t := range b.lookups {
+		b.guessedIDs[t] = append(b.guessedIDs[t][:0], b.lookups[t].Unique...)
+	}
+	if err := b.computeAndRouteIDs(); err != nil {
+		return err
+	}
+	if slices.EqualFunc(b.guessedIDs, b.lookups, func(ids []uint64, l engine.Lookup) bool { return slices.Equal(ids, l.Unique) }) {
+		return nil
+	}
+	return b.pullMoreInSameRound(ctx)
+}
+
+// runEngine computes the gradient from the pulled parameters. It reports false if the batch must be computed again, because rows
+// with values that are not finite have been dropped, or because the CPU has replaced a failed device.
+func (b *batchProcessor) runEngine() (done bool, err error) {
+	if err := b.arrangeParamsForEngine(); err != nil {
+		return false, err
+	}
+	if b.deriver == nil {
+		if err := b.fillNumbersAndLabels(); err != nil {
+			return false, err
+		}
+	}
+	b.m.Plan.Start(b.in, b.state)
+	b.fillExampleRandomSeeds()
+	if b.deriver != nil {
+		b.derived.Partition = max(0, b.loop.source)
+		b.deriver.Final(b.loop.rankOfOffset(b.rng.Next-1)+1 == b.loop.final)
+	}
+	b.result = b.step.Step(b.derived, b.lookups, &b.params)
+	if err := b.step.Err(); err != nil {
+		if b.fallBackToCPU(err) {
+			return false, nil
+		}
+		return false, err
+	}
+	bad, err := b.findNonFiniteRows()
+	if err != nil {
+		return false, err
+	}
+	b.dropBadRows(bad)
+	return len(bad) == 0, nil
+}
