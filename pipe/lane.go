@@ -133,7 +133,7 @@ func (l *lane) runNextEffect(ctx context.Context) (over bool, err error) {
 	return l.todo.Kind == core.End, nil
 }
 
-// tellScorers lets the countingScorers drop the scores of the rows that the lane has passed.
+// tellScorers lets each countingScorer drop the scores of the rows that the lane has passed.
 func (l *lane) tellScorers() {
 	for _, scorer := range l.scorers {
 		scorer.laneMoved(l.p, l.core.Position())

@@ -1,5 +1,5 @@
 // Package jobctl submits, controls and follows jobs for the commands submit, job and nodes.
 //
-// [Prepare] checks a job without a cluster, and [Submission.Send] starts it. [Wait] blocks until a [Condition] holds or can no longer
+// [PrepareSubmission] checks a job without a cluster, and [Submission.Send] starts it. [Wait] blocks until a [WaitCondition] holds or can no longer
 // hold. [Watch] reports every change until the job ends.
 package jobctl

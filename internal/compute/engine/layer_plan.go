@@ -22,7 +22,7 @@ const (
 // Plan describes the architecture of a spec: its parameters, their layout, and the parts of the model that use them.
 // All drivers use the same plan, so one driver can serve parameters that another trained.
 //
-// An example's scores z [Outputs] are the sum of a bias and of the parts that are not nil. Let xⱼ be the value of the
+// An example's scores z, one for each output, are the sum of a bias and of the parts that are not nil. Let xⱼ be the value of the
 // example's j-th id, r that id's row, and d the dense numbers:
 //
 //	Wide  z += Σⱼ xⱼ·r[:K]  +  Σ_w d[w]·dense[w,:]
@@ -100,8 +100,8 @@ type Deep struct {
 // Layer is one hidden layer.
 type Layer struct {
 	In, Out      int
-	Weight, Bias int // indexes of the weight tensor [In × Out] and the bias tensor [Out]
-	Gain, Shift  int // layer norm tensors [Out]; -1 without layer norm
+	Weight, Bias int // indexes of the weight tensor of In × Out values and the bias tensor of Out values
+	Gain, Shift  int // indexes of the layer norm tensors of Out values; -1 without layer norm
 }
 
 // NormEpsilon is added to the variance that layer norm divides by.
@@ -129,7 +129,7 @@ type CrossLayer struct {
 	Rank        int // rank of the factors; 0 for a full weight matrix
 	Weight      int // full weight tensor [In × In]; -1 for a low-rank layer
 	Left, Right int // factor tensors [In × Rank] and [Rank × In]; -1 for a full-rank layer
-	Bias        int // bias tensor [In]
+	Bias        int // index of the bias tensor of In values
 }
 
 // Keep reports whether dropout keeps a unit of a layer for the example with the given key. It is a pure function, so an

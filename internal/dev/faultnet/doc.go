@@ -1,5 +1,5 @@
 // Package faultnet injects network faults between processes on one machine. Each process listens on the inside address
-// of a [Port], other processes dial its outside address, and a [Network] forwards the traffic.
+// of a [ForwardedPort], other processes dial its outside address, and a [Network] forwards the traffic.
 //
 // [Network.Cut] holds back all traffic between two groups of hosts, like a broken cable: connections are neither closed
 // nor refused, and data in flight arrives after the cut ends. [Network.BlockOutgoing] and [Network.BlockIncoming] cut only one

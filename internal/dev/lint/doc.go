@@ -7,6 +7,7 @@
 //   - one way for tests and benchmarks to start a node (nodes_test.go)
 //   - the steps of .ci/run, and its runner (ci_test.go)
 //   - valid links and complete indexes (links_test.go)
+//   - names in brackets that resolve, in Go comments (doc_links_test.go)
 //   - banned words (words_test.go)
 //
 // Each rule is a table entry with its reason, and a violation prints both. The tests check the files that git tracks,

@@ -1,7 +1,7 @@
-// Package proctest runs programs as real processes in tests. A [Program] is built once for all tests of a package, and
+// Package proctest runs programs as real processes in tests. A [SharedBinary] is built once for all tests of a package, and
 // its [Binary] runs commands. Package launch starts nodes.
 //
-// A Network (internal/dev/faultnet) between the processes can be cut and healed.
+// A [FaultNetwork] between the processes can be cut and healed.
 //
 // Invariant: no process outlives its test, even if the test is aborted by its timeout. On Linux the kernel enforces
 // that.

@@ -2,10 +2,10 @@
 // warm starts and pipes all use it, so they give a row the same aggregates.
 //
 //	log, err := follow.Open(ctx, stream, spec)
-//	f, err := log.Restore(ctx, plan, follow.Start{Store: store, Job: job, At: cut})
+//	f, err := log.RestoreFollower(ctx, plan, follow.Start{Store: store, Job: job, At: cut})
 //	err = f.CatchUp(ctx, cut)              // f.Pages now holds the rows before cut
 //	for piece, err := range f.Read(ctx, end, 4096) { … }
 //
-// Restore starts from the job's newest snapshot at or before the cut. Without one it starts a window earlier, by the
+// [JobTopic.RestoreFollower] starts from the job's newest snapshot at or before the cut. Without one it starts a window earlier, by the
 // event times in the rows. [OpenEventTopic] opens the topic that replicas follow instead, and applies the job's pipes to it.
 package follow

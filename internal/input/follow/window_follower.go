@@ -32,7 +32,7 @@ type Start struct {
 // liveRows is the number of rows that a replica reads in a fraction of a second.
 const liveRows = 1 << 18
 
-// A WindowFollower is a Cursor with the state of a job's windows. Restore positions it; the rows that it then reads must be
+// A WindowFollower is a Cursor with the state of a job's windows. RestoreFollower positions it; the rows that it then reads must be
 // passed to Add, or to a method of the plan that adds them to Pages.
 type WindowFollower struct {
 	*Cursor
@@ -82,7 +82,7 @@ func (l *JobTopic) RestoreFollower(ctx context.Context, plan *windowed.Plan, sta
 }
 
 // Resume continues with a newly opened JobTopic of the same topic. It adds the partitions that f does not have yet, as
-// Restore would, and skips the rows that the topic has dropped.
+// RestoreFollower would, and skips the rows that the topic has dropped.
 func (f *WindowFollower) Resume(ctx context.Context, l *JobTopic, start Start) error {
 	f.log = l
 	at := l.Info.Next

@@ -1,8 +1,8 @@
 // Package route traces a job's rows back through the pipes that fill its topic.
 //
 // A row reaches the job's topic only after a label join has waited for its label, possibly for days. A request needs
-// the row in its windows at once. [Find] therefore lists the pipes from the first label join to the job's topic, and a
-// [Route] applies their conditions, expressions and dropped repeats to the join's input, without waiting for labels.
+// the row in its windows at once. [FindPipes] therefore lists the pipes from the first label join to the job's topic, and a
+// [CompiledPipeline] applies their conditions, expressions and dropped repeats to the join's input, without waiting for labels.
 //
 // Pipes before the first label join are not traced. They deliver their rows within a second, and their target may have
 // other producers.

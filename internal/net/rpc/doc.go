@@ -11,12 +11,12 @@
 // call, and [TransportSecurity.CheckPlaintextListen] refuses to listen beyond the machine without certificates or an explicit Insecure.
 //
 // A certificate lists its holder's roles as URIs in its subject alternative names: tidemill://role/<role>. [RolesFromTLSState]
-// reads them, [Policy] checks them, and a client can require a role of the server that it dials. [MakeCerts] creates
+// reads them, [RolePolicy] checks them, and a client can require a role of the server that it dials. [MakeCerts] creates
 // such certificates for a private cluster. [TransportSecurity.CheckOwnCert] reports at startup any problem for which peers would
 // later refuse a certificate.
 //
-// Large messages need not be copied: a [Lent] message is sent directly from its byte fields, and a [Held] message
-// refers to the receive buffer. On the wire both are ordinary messages (codec.go).
+// Large messages need not be copied: a [ZeroCopyOutgoingMessage] is sent directly from its byte fields, and a
+// [ZeroCopyIncomingMessage] refers to the receive buffer. On the wire both are ordinary messages (codec.go).
 //
 // Calls between the processes of a cluster carry the protocol versions that the caller supports (protocol_versions.go). A server
 // refuses callers with which it has no version in common.

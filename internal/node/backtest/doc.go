@@ -18,7 +18,8 @@
 //	learner.go              its worker and parameter server
 //	judge.go                its gate; version_schedule.go decides when it makes versions
 //	update_batch_size.go    how often its served model is updated
-//	loss_sums_by_period.go  sums the losses of all contenders; baseline.go and series_baselines.go add the baselines
+//	loss_sums_by_period.go  sums the losses of all contenders; baseline.go adds the baselines
+//	distances.go            measures a forecast at each distance from the newest label
 //	result.go               the result; render_result.go draws it
 //
 // Memory holds the models, their windows, and the rows of one delay. It does not grow with the length of the history.

@@ -2,10 +2,10 @@
 //
 // There are three checks:
 //
-//   - Replicas count the columns that requests have ([Counter]), and publish the counts ([Publish]). [RequestColumnStats.MissingColumns]
+//   - Replicas count the columns that requests have ([RequestColumnCounter]), and publish the counts ([PublishReplicaReport]). [RequestColumnStats.MissingColumns]
 //     compares them with the topic's newest rows ([MeasureColumnPresence]).
 //   - [CompareWindowedAggregates] computes the windowed aggregates of the newest rows twice, as training does and as a replica does.
-//   - [Faults] lists the differences that a job keeps because of its edition.
+//   - [OldEditionNotices] lists the differences that a job keeps because of its edition.
 //
 // A [Monitor] runs them for a job's status. The judge runs the first before it lets another model take over.
 // docs/design/skew.md has the reasons for the thresholds.

@@ -7,8 +7,8 @@
 //   - [Merge] decides the order from the rows' times and stamps.
 //   - [Picks] records the order, and a [Span] is a part of it that can be read without any other.
 //   - [Next] cuts the log into rounds, and each round into the batches of its lanes.
-//   - [Parts] maps a job's partitions to the parts of the training protocol.
+//   - [PartitionLaneMap] maps a job's partitions to the parts of the training protocol.
 //
-// The package does no I/O and reads no clock. Package source/merged connects it to a topic.
+// The package does no I/O and reads no clock. Package merged connects it to a topic.
 // docs/design/lanes.md has the reasons, and docs/format/snapshot.md the stored form.
 package order

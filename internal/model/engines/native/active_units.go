@@ -15,7 +15,7 @@ type activeLayerUnits struct {
 	units []int32        // indexes of the active units, in ascending order
 	of    kernel.Columns // the active units in the form that the kernels use to select matrix columns
 	acts  []float32      // outputs of the active units, [B × units]
-	sums  []float32      // each unit's sum of non-negative outputs over the block, [Out]; later reused as scratch
+	sums  []float32      // each unit's sum of non-negative outputs over the block; later reused as scratch
 }
 
 // selectActiveUnits selects the active units of layer output acts[l]: those whose sum over the n examples is not 0. It pads the

@@ -113,7 +113,7 @@ var (
 	levelNames        = strings.Fields("trace debug info information note notice warn warning err error severe crit critical alert emerg fatal panic")
 	capitalLevelNames = strings.Fields("LOG DETAIL HINT STATEMENT CONTEXT FINE FINER FINEST CONFIG VERBOSE TRC DBG INF WRN FTL")
 	// levelByPosition has a group for the level in each of "PID TID D Tag" and "D/Tag" (Android), "app.ERROR:" (Monolog),
-	// "[INFO/Process]" (Celery) and "0 [System]" (MySQL).
+	// "[INFO/Process]" (Celery) and "[System]" after a thread's number (MySQL).
 	levelByPosition = regexp.MustCompile(`^(?:\d+ +\d+ ([VDIWEF]) |([VDIWEF]/)\w\w|\w+(\.[A-Z]{4,9}): |\[([A-Z]{4,8}/)\w+(?:Process|Worker)|\d+ \[(System)\])`)
 )
 
