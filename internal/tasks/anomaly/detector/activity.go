@@ -5,7 +5,8 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file has the rule for bursts of edition.UsualPeaks, and the rows of the table rates that it needs.
+// This file decides whether a source is in a burst, in jobs with edition.UsualPeaks. It also encodes the state of a source as a
+// row of the table rates.
 
 const (
 	dayMillis = 24 * 60 * 60 * 1000
@@ -13,10 +14,11 @@ const (
 	recentMillis = 10 * 60 * 1000
 	// smoothingRows is added to counts of recent rows before they are compared, so that a few rows are no burst.
 	smoothingRows = 2
-	// A stretch lasts for stretchMillis from a row of the source.
-	stretchMillis = dayMillis / 2
-	// A usual peak is the mean over about maxStretches stretches of the source, and priorStretches first stretches of its peers.
-	maxStretches, priorStretches = 60, 2
+	// A source's peak is measured per half day (in the design, a stretch). A half day begins with a row of the source.
+	halfDayMillis = dayMillis / 2
+	// A source's usual peak is the mean peak of about its last maxHalfDays half days. The mean also includes priorHalfDays assumed
+	// half days, so that a new source has a usual peak too; see usualLevel.
+	maxHalfDays, priorHalfDays = 60, 2
 )
 
 // activity is the state of one source of rows: a key, a value of a category, or the whole stream. It is one row of the table
@@ -25,39 +27,44 @@ const (
 // A level is the logarithm of a count (levelOfCount). The usual peak is a mean of levels, so that an earlier attack moves it
 // little and does not hide the next one. An activity is read and written for each row, so its rounding does not depend on batches.
 type activity struct {
-	rows       float64 // all rows, which fade with the job's memory
-	recentRows float64
-	lastTime   int64 // event time of the newest row; all times are Unix milliseconds
+	decayedRowCount float64 // all rows of the source; the count decays with anomalies.memory
+	recentRowCount  float64 // the same rows, in a count that falls by the factor e in recentMillis
+	lastRowMillis   int64   // event time of the newest row; all times are Unix milliseconds
 
-	stretchStart int64
-	stretchPeak  float64 // the highest level of the current stretch
-	meanPeak     float64 // the mean peak of the ended stretches
-	stretches    float64 // number of the ended stretches, up to maxStretches
+	halfDayStartMillis  int64   // event time at which the current half day began
+	halfDayPeakLogCount float64 // the highest level in the current half day
+	meanPeakLogCount    float64 // the mean of the highest levels of the ended half days
+	endedHalfDays       float64 // number of the half days that have ended, up to maxHalfDays
 
-	// A run consists of the rows since the source's pace was last usual. It gives a burst its start.
-	runStart, runRows int64
+	// A busy run consists of the source's rows since it last paused or had a usual rate. If a burst follows, it is dated from
+	// the start of that run.
+	busyRunStartMillis, busyRunRowCount int64
 
 	incident openIncident
 }
 
-// activityLen is the length of a row of rates that holds an activity.
+// activityLen is the number of values in a row of the table rates that holds an activity.
 const activityLen = engine.FadingHead + 1 + activityFloats + 2*activityIntegers
 
 const activityFloats, activityIntegers = 5, 10
 
-// runPosition is the position of runStart in such a row. Zeros from there on mean no run and no incident.
+// runPosition is the index of busyRunStartMillis in a row of the table rates. If the values from there on are zero, the source
+// has no busy run and no incident.
 const runPosition = engine.FadingHead + 1 + activityFloats + 2*2
 
 // storedFields returns the fields that follow the count in a table row, in their order.
 func (a *activity) storedFields() ([activityFloats]*float64, [activityIntegers]*int64) {
 	in := &a.incident
-	return [...]*float64{&a.recentRows, &a.stretchPeak, &a.meanPeak, &a.stretches, &in.usualRows},
-		[...]*int64{&a.lastTime, &a.stretchStart, &a.runStart, &a.runRows, &in.id, &in.start, &in.end, &in.rows, &in.rowsAtAlert, &in.quietRows}
+	return [...]*float64{&a.recentRowCount, &a.halfDayPeakLogCount, &a.meanPeakLogCount, &a.endedHalfDays, &in.usualPeakRowCount},
+		[...]*int64{
+			&a.lastRowMillis, &a.halfDayStartMillis, &a.busyRunStartMillis, &a.busyRunRowCount, &in.id, &in.firstRowMillis,
+			&in.lastRowMillis, &in.rowCount, &in.rowCountAtLastAlert, &in.ordinaryRowsSinceLastRow,
+		}
 }
 
-// load reads a table row whose count is the given one at the given tick.
+// load decodes a row of the table rates. count is the row's count, decayed to the given tick.
 func (a *activity) load(row []float32, count float64, tick int64) {
-	*a = activity{rows: count}
+	*a = activity{decayedRowCount: count}
 	if count == 0 {
 		return
 	}
@@ -69,12 +76,12 @@ func (a *activity) load(row []float32, count float64, tick int64) {
 	for k, n := range integers {
 		*n = int64(values[activityFloats+2*k])<<timeBits + int64(values[activityFloats+2*k+1])
 	}
-	a.recentRows *= engine.DecayFactor(tick - engine.DecayTickOf(row)) // they are a part of rows
+	a.recentRowCount *= engine.DecayFactor(tick - engine.DecayTickOf(row)) // it decays along with decayedRowCount
 }
 
-// store writes a table row as of a tick.
+// store encodes the activity into a row of the table rates, and dates the row's counts at the given tick.
 func (a *activity) store(row []float32, tick int64) {
-	setCount(row, a.rows, tick)
+	setCount(row, a.decayedRowCount, tick)
 	floats, integers := a.storedFields()
 	values := row[engine.FadingHead+1:]
 	for k, x := range floats {
@@ -91,67 +98,69 @@ func countOfLevel(level float64) float64 { return smoothingRows * (kernel.Exp(le
 
 func millisBetween(a, b int64) int64 { return max(a-b, b-a) }
 
-// count adds a row at time t. A slightly late row counts as if it had the newest time. After any other step back, the time
-// continues from t, so that a wrong clock does not stop it.
+// count adds a row with event time t. A row that is up to recentMillis late counts as if it had the newest time. An even earlier
+// time becomes the source's newest time, so that one row from a clock far ahead does not make all further rows late.
 func (a *activity) count(t int64) {
 	switch {
-	case a.recentRows == 0:
-		a.stretchStart = t
-	case t < a.lastTime && a.lastTime-t <= recentMillis:
-		t = a.lastTime
-	case millisBetween(t, a.stretchStart) > stretchMillis:
-		a.stretches = min(a.stretches+1, maxStretches)
-		a.meanPeak += (a.stretchPeak - a.meanPeak) / a.stretches
-		a.stretchStart, a.stretchPeak = t, 0
+	case a.recentRowCount == 0:
+		a.halfDayStartMillis = t
+	case t < a.lastRowMillis && a.lastRowMillis-t <= recentMillis:
+		t = a.lastRowMillis
+	case millisBetween(t, a.halfDayStartMillis) > halfDayMillis:
+		a.endedHalfDays = min(a.endedHalfDays+1, maxHalfDays)
+		a.meanPeakLogCount += (a.halfDayPeakLogCount - a.meanPeakLogCount) / a.endedHalfDays
+		a.halfDayStartMillis, a.halfDayPeakLogCount = t, 0
 	}
-	fade := kernel.Exp(-min(float64(millisBetween(t, a.lastTime))/recentMillis, 100))
-	a.recentRows = 1 + float64(a.recentRows*fade)
-	a.lastTime = t
-	a.rows++
+	fade := kernel.Exp(-min(float64(millisBetween(t, a.lastRowMillis))/recentMillis, 100))
+	a.recentRowCount = 1 + float64(a.recentRowCount*fade)
+	a.lastRowMillis = t
+	a.decayedRowCount++
 }
 
-// firstStretches describes the first stretches of the sources of one kind. A new source is compared with their mean peak.
-type firstStretches struct {
-	count, sumOfPeaks float64
+// newSourcePeaks sums the peak levels that the sources of one kind reached in their first half day. A new source has no past
+// of its own, and is compared with the mean of these peaks.
+type newSourcePeaks struct {
+	sourceCount, sumOfPeaks float64
 }
 
 // usualLevel returns the level of the source's usual peak. all is the activity of all rows.
-func (a *activity) usualLevel(peers *firstStretches, all *activity) float64 {
+func (a *activity) usualLevel(peers *newSourcePeaks, all *activity) float64 {
 	// A source that is much busier than its peers from the start is compared with its own share of the earlier rows.
 	const tiny = 0.01
-	earlier := max(a.rows-a.recentRows, 0)
-	othersEarlier := max(all.rows-all.recentRows-earlier, 0)
-	othersRecent := max(all.recentRows-a.recentRows, 0)
+	earlier := max(a.decayedRowCount-a.recentRowCount, 0)
+	othersEarlier := max(all.decayedRowCount-all.recentRowCount-earlier, 0)
+	othersRecent := max(all.recentRowCount-a.recentRowCount, 0)
 	byShare := levelOfCount(earlier * othersRecent / (othersEarlier + tiny))
 
-	prior := max(peers.sumOfPeaks/max(peers.count, 1), byShare)
-	return (float64(a.stretches*a.meanPeak) + float64(priorStretches*prior)) / (a.stretches + priorStretches)
+	prior := max(peers.sumOfPeaks/max(peers.sourceCount, 1), byShare)
+	return (float64(a.endedHalfDays*a.meanPeakLogCount) + float64(priorHalfDays*prior)) / (a.endedHalfDays + priorHalfDays)
 }
 
-// raisePeak adds the level of the newest row to the peaks of the source and its peers.
-func (a *activity) raisePeak(level float64, peers *firstStretches) {
-	const fade = 1 - 1.0/4096 // the peers are about so many of the newest sources
-	rise := max(level-a.stretchPeak, 0)
-	if a.stretches == 0 {
-		if a.stretchPeak == 0 {
-			peers.count = float64(peers.count*fade) + 1
+// raisePeak raises the peak of the current half day to level, if that is higher. In the source's first half day, it also updates
+// peers, the peaks of new sources of its kind.
+func (a *activity) raisePeak(level float64, peers *newSourcePeaks) {
+	const fade = 1 - 1.0/4096 // peers then reflects about the 4,096 newest sources
+	rise := max(level-a.halfDayPeakLogCount, 0)
+	if a.endedHalfDays == 0 {
+		if a.halfDayPeakLogCount == 0 {
+			peers.sourceCount = float64(peers.sourceCount*fade) + 1
 			peers.sumOfPeaks = float64(peers.sumOfPeaks * fade)
 		}
 		peers.sumOfPeaks += rise
 	}
-	a.stretchPeak += rise
+	a.halfDayPeakLogCount += rise
 }
 
-// extendRun adds the newest row to the run. The run begins anew after a pause, or if its rows have come at less than twice the
-// pace of the usual peak.
+// extendRun adds the newest row to the busy run. A new run begins after a pause, or if the run's rows have come at less than twice
+// the rate of the usual peak. usualRows is the count of recent rows at that peak.
 func (a *activity) extendRun(usualRows float64) {
-	const alone = 1.5 // the count of recent rows is lower after a pause
-	needed := 2 * usualRows * float64(millisBetween(a.lastTime, a.runStart)) / recentMillis
-	if a.recentRows < alone || float64(a.runRows) < needed {
+	const alone = 1.5 // a count of recent rows below this means that the source has paused
+	needed := 2 * usualRows * float64(millisBetween(a.lastRowMillis, a.busyRunStartMillis)) / recentMillis
+	if a.recentRowCount < alone || float64(a.busyRunRowCount) < needed {
 		a.restartRun()
 		return
 	}
-	a.runRows++
+	a.busyRunRowCount++
 }
 
-func (a *activity) restartRun() { a.runStart, a.runRows = a.lastTime, 1 }
+func (a *activity) restartRun() { a.busyRunStartMillis, a.busyRunRowCount = a.lastRowMillis, 1 }

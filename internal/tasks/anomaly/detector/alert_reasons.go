@@ -31,7 +31,7 @@ const (
 
 var kindNames = [...]string{"rare combination", "high", "low", "new", "unusual for key", "burst"}
 
-// kindCount returns the number of kinds that a job has.
+// kindCount returns the number of values of Kind that a job uses. Jobs before edition.Incidents lack Burst.
 func kindCount(s *tidemill.Spec) int {
 	if edition.Incidents.In(s.Rules) {
 		return len(kindNames)
@@ -39,11 +39,11 @@ func kindCount(s *tidemill.Spec) int {
 	return int(Burst)
 }
 
-// ratePart is the part of the event time under which a burst of all rows appears.
+// ratePart is the value of AlertCause.Part for a burst of the whole stream. Such a burst is attributed to the column of the event time.
 const ratePart = "rate"
 
-// termFeatures returns a feature for each term of a job's score. The job's own features come first. A job that finds bursts
-// has one more for a burst of all rows, and one for a burst of its key, which is named after the key's first column.
+// termFeatures returns the feature to which each term of a job's score is attributed. The job's own features come first. A job that
+// finds bursts has one more for a burst of all rows, and one for a burst of its key, which is named after the key's first column.
 func termFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
 	all := slices.Clip(s.Features)
 	if edition.Incidents.In(s.Rules) && s.Time.Column != "" {
@@ -63,14 +63,14 @@ type FeatureContribution struct {
 	Kind  Kind
 }
 
-// AlertCause is a column with the kind of reason that it gives.
+// AlertCause names a column that raised a row's score, and the way in which its value is unusual.
 type AlertCause struct {
 	Column string `json:"column"`
 	Part   string `json:"part,omitempty"` // the part of a time, such as half_hour
 	Reason string `json:"reason"`
 }
 
-// DecodeAlertCause decodes engine.Finding.Reason. ok is false if the job has no such feature.
+// DecodeAlertCause decodes engine.AnomalyFinding.Reason. ok is false if the job has no such feature.
 func DecodeAlertCause(s *tidemill.Spec, reason int) (c AlertCause, ok bool) {
 	features, kinds := termFeatures(s), kindCount(s)
 	if reason < 0 || reason/kinds >= len(features) {
@@ -83,10 +83,10 @@ func alertCauseOfFeature(f *tidemill.FeatureSpec, k Kind) AlertCause {
 	return AlertCause{Column: ReasonColumn(f), Part: f.Part, Reason: k.String()}
 }
 
-// ReasonColumn returns the name under which a feature appears in reasons: that of its column, or its own for a cross.
+// ReasonColumn returns the name under which a feature appears in reasons: that of its column, or its own for a feature cross.
 func ReasonColumn(f *tidemill.FeatureSpec) string { return cmp.Or(f.Column, f.Name) }
 
-// displayName names the column, or its part of a time.
+// displayName returns the words for the cause in a sentence, such as "country" or "the hour of ts".
 func (c AlertCause) displayName() string {
 	switch c.Part {
 	case "":
@@ -102,29 +102,30 @@ func (c AlertCause) displayName() string {
 // String returns a phrase such as "country: unusual for key".
 func (c AlertCause) String() string { return c.displayName() + ": " + c.Reason }
 
-// AlertReason is one entry of the output why.
+// AlertReason is one entry of the output column "why": a cause, the row's value, and the amount that it adds to the score.
 type AlertReason struct {
 	AlertCause
 	Value        json.RawMessage `json:"value"`
 	Contribution float64         `json:"contribution"`
 }
 
-// maxReasons is the number of reasons that a row gets at most.
+// maxReasons is the largest number of reasons that are reported for one row.
 const maxReasons = 3
 
-// AlertExplainer gives the reasons for the batch that a Stepper has last scored.
+// AlertExplainer describes why the rows of a batch got their scores. It combines the terms that a Stepper has computed with
+// the input values behind them. It reads the Stepper's buffers, so it is valid only until that Stepper gets its next batch.
 type AlertExplainer struct {
-	step    *Stepper
-	batch   arrow.RecordBatch
-	columns []arrow.Array // the values of each term, and then of each column of the key; nil for a cross
-	order   []int
+	stepper             *Stepper
+	batch               arrow.RecordBatch
+	valueColumns        []arrow.Array // the input values behind each term of the score, and then the key's columns; nil for a feature cross
+	termsByContribution []int         // buffer for the result of topContributors
 }
 
 // Explain returns the AlertExplainer of the last batch. rows are the rows of that batch, and plan is the job's plan. The caller
 // releases the result.
 func (s *Stepper) Explain(plan *feature.Plan, rows arrow.RecordBatch) (*AlertExplainer, error) {
-	e, computed := &AlertExplainer{step: s, batch: rows}, plan.Computed()
-	for _, f := range slices.Concat(termFeatures(s.m.spec), feature.WithSeriesFeatures(s.m.spec)[len(s.m.inputs):]) {
+	e, computed := &AlertExplainer{stepper: s, batch: rows}, plan.Computed()
+	for _, f := range slices.Concat(termFeatures(s.model.spec), feature.WithSeriesFeatures(s.model.spec)[len(s.model.features):]) {
 		var column arrow.Array
 		at := rows.Schema().FieldIndices(f.Column)
 		switch {
@@ -138,40 +139,40 @@ func (s *Stepper) Explain(plan *feature.Plan, rows arrow.RecordBatch) (*AlertExp
 			column = rows.Column(at[0])
 			column.Retain()
 		}
-		e.columns = append(e.columns, column)
+		e.valueColumns = append(e.valueColumns, column)
 	}
 	return e, nil
 }
 
 // Release frees the AlertExplainer's columns.
 func (e *AlertExplainer) Release() {
-	for _, c := range e.columns {
+	for _, c := range e.valueColumns {
 		if c != nil {
 			c.Release()
 		}
 	}
 }
 
-// appendColumnJSON appends the JSON of one of e.columns in row i.
+// appendColumnJSON appends the JSON of row i of e.valueColumns[column].
 func (e *AlertExplainer) appendColumnJSON(dst []byte, column, i int) []byte {
-	if e.columns[column] == nil {
+	if e.valueColumns[column] == nil {
 		return append(dst, "null"...)
 	}
-	return rows.AppendJSONValue(dst, e.columns[column], i)
+	return rows.AppendJSONValue(dst, e.valueColumns[column], i)
 }
 
 // topContributors returns the features with the largest positive contributions to the score of row i, the largest first.
 func (e *AlertExplainer) topContributors(i int) []int {
 	const least = 0.0005 // smaller contributions would be written as 0
-	terms := e.step.FeatureContributions(i)
-	e.order = e.order[:0]
+	terms := e.stepper.FeatureContributions(i)
+	e.termsByContribution = e.termsByContribution[:0]
 	for j, t := range terms {
 		if t.Score >= least {
-			e.order = append(e.order, j)
+			e.termsByContribution = append(e.termsByContribution, j)
 		}
 	}
-	slices.SortStableFunc(e.order, func(a, b int) int { return cmp.Compare(terms[b].Score, terms[a].Score) })
-	return e.order[:min(len(e.order), maxReasons)]
+	slices.SortStableFunc(e.termsByContribution, func(a, b int) int { return cmp.Compare(terms[b].Score, terms[a].Score) })
+	return e.termsByContribution[:min(len(e.termsByContribution), maxReasons)]
 }
 
 // AppendReasonsJSON appends the reasons of row i as a JSON list. It is several times as fast as package json.
@@ -181,8 +182,8 @@ func (e *AlertExplainer) AppendReasonsJSON(dst []byte, i int) []byte {
 		if k > 0 {
 			dst = append(dst, ',')
 		}
-		term := e.step.FeatureContributions(i)[j]
-		dst = append(dst, e.step.m.openings[j]...)
+		term := e.stepper.FeatureContributions(i)[j]
+		dst = append(dst, e.stepper.model.reasonJSONPrefixes[j]...)
 		dst = append(e.appendColumnJSON(append(dst, `,"value":`...), j, i), `,"reason":"`...)
 		dst = append(append(dst, term.Kind.String()...), `","contribution":`...)
 		dst = append(strconv.AppendFloat(dst, math.Round(1000*term.Score)/1000, 'f', -1, 64), '}')
@@ -190,7 +191,7 @@ func (e *AlertExplainer) AppendReasonsJSON(dst []byte, i int) []byte {
 	return append(dst, ']')
 }
 
-// reasonJSONPrefix returns the beginning of a feature's entry in the output why: an open JSON object with its column and part.
+// reasonJSONPrefix returns the beginning of a feature's entry in the output "why": an open JSON object with its column and part.
 func reasonJSONPrefix(f *tidemill.FeatureSpec) []byte {
 	text, _ := json.Marshal(struct { // strings always marshal
 		Column string `json:"column"`
@@ -202,14 +203,14 @@ func reasonJSONPrefix(f *tidemill.FeatureSpec) []byte {
 // Key describes the key of row i, such as: user "u114". It is empty in a job without a key.
 func (e *AlertExplainer) Key(i int) string {
 	var key []string
-	for k, name := range e.step.m.spec.Anomalies.By {
-		key = append(key, name+" "+formatJSONValue(e.appendColumnJSON(nil, len(e.step.m.openings)+k, i)))
+	for k, name := range e.stepper.model.spec.Anomalies.By {
+		key = append(key, name+" "+formatJSONValue(e.appendColumnJSON(nil, len(e.stepper.model.reasonJSONPrefixes)+k, i)))
 	}
 	return strings.Join(key, " and ")
 }
 
-// DescribeReasons returns the main reasons in the output why as a sentence, such as: country "br" is unusual for user "u114". key
-// describes the row's key, or is empty.
+// DescribeReasons turns a value of the output column "why" into a sentence with its main reasons, such as: country "br" is unusual
+// for user "u114". key describes the row's key, or is empty.
 func DescribeReasons(why []byte, key string) string {
 	const minor = 0.25 // reasons below this share of the largest are left out
 	var reasons []AlertReason

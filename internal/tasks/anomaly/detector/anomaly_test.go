@@ -247,8 +247,8 @@ func TestClock(t *testing.T) {
 		"without a time":         {memory, 5000, engine.NoTime, 0.05},
 		"by rows":                {tidemill.HalfLife{Rows: 20_000}, 5000, 900 * day, 0.25},
 	} {
-		next, halvings := decayClock{event: 100 * day}.advance(c.memory, c.rows, c.event)
-		if math.Abs(halvings-c.want) > 1e-12 || math.Abs(float64(next.tick)+next.rest-c.want*engine.TicksPerHalving) > 1e-9 {
+		next, halvings := decayClock{latestEventMillis: 100 * day}.advance(c.memory, c.rows, c.event)
+		if math.Abs(halvings-c.want) > 1e-12 || math.Abs(float64(next.decayTick)+next.fractionOfTick-c.want*engine.TicksPerHalving) > 1e-9 {
 			t.Errorf("%s: %v halvings and %+v, want %v", name, halvings, next, c.want)
 		}
 	}

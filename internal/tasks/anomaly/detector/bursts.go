@@ -12,187 +12,195 @@ import (
 
 // docs/design/anomalies.md has the measurements behind these constants.
 const (
-	// A burst's surprise rises by burstSlope for each unit of its level beyond the usual peak and ordinaryExcess.
+	// The surprise of a burst is −ln of its tail probability. It rises by burstSlope for each unit by which the source's level
+	// exceeds the sum of its usual peak and ordinaryExcess.
 	burstSlope, ordinaryExcess = 10, 0.75
-	// Its term in the score is at first only a share of the surprise, so that a small burst does not outrank unusual values.
+	// A burst adds the larger of smallBurstWeight × surprise and surprise − smallBurstSurprise to the score, so that a small burst
+	// does not outrank unusual values.
 	smallBurstWeight, smallBurstSurprise = 0.2, 5
-	// The constants of ownPeakTerm. It has half its weight after knownStretches.
-	ownPeakSlope, ownPeakExcess, knownStretches = 6, 0.4, 4
+	// These constants shape ownPeakTerm. That term has half its full weight once the key has knownHalfDays ended half days.
+	ownPeakSlope, ownPeakExcess, knownHalfDays = 6, 0.4, 4
 )
 
 const (
-	// timeBits is the number of bits of a time in the second of its two values in a table row. maxRateTime bounds the times
-	// that they can hold.
+	// A table row holds a time as two float32 values, of which the second has the lowest timeBits bits. The magnitude of such a
+	// time must be below maxRateTime.
 	timeBits    = 24
 	maxRateTime = 1 << (2*timeBits - 1)
 )
 
-// anyRow is the index of the source that all rows have. Unlike the total, it omits the rows of other sources' bursts.
+// anyRow is the index of the source that stands for the whole stream. Unlike the count in the field wholeStream, it omits the rows
+// of other sources' bursts.
 const anyRow = 0
 
 // keySource is the index of the key among the sources of a job that has one.
 const keySource = 1
 
-// burstState is what a job knows about bursts besides its table.
+// burstState is the part of the learned state that the detection of bursts needs besides the table rates. The table describes
+// single sources, and burstState describes the stream's clock and each kind of source.
 type burstState struct {
-	times [2]int64 // event times of the last two rows that had one
-	rows  float64  // number of rows with a time
-	// Each kind of source, such as the values of one category, has an element in peers, or before edition.UsualPeaks in sources.
-	peers   []firstStretches
-	sources []sourceState
+	lastTwoEventMillis [2]int64 // event times of the last two rows that had one, the newest first
+	rowsWithEventTime  float64  // number of the rows so far that had an event time
+	// Each kind of source, such as the values of one category, has an element in one of these lists. Jobs with
+	// edition.UsualPeaks use the first, and older jobs the second.
+	newSourcePeaksByKind []newSourcePeaks
+	statsBySourceKind    []sourceKindStats
 }
 
-// clock returns the median of t and the two times before it, which one wrong clock does not move.
+// clock returns the median of t and the last two event times. A single row with a wrong time therefore does not move it.
 func (b *burstState) clock(t int64) int64 {
-	if b.rows < 2 {
+	if b.rowsWithEventTime < 2 {
 		return t
 	}
-	return max(min(t, b.times[0]), min(max(t, b.times[0]), b.times[1]))
+	return max(min(t, b.lastTwoEventMillis[0]), min(max(t, b.lastTwoEventMillis[0]), b.lastTwoEventMillis[1]))
 }
 
 func (b *burstState) addTime(t int64) {
-	b.times[0], b.times[1] = t, b.times[0]
-	b.rows++
+	b.lastTwoEventMillis[0], b.lastTwoEventMillis[1] = t, b.lastTwoEventMillis[0]
+	b.rowsWithEventTime++
 }
 
-// isFiner reports whether kind c has had more sources than the other kind. A burst is named after its finest source.
+// isFiner reports whether kind c is more specific than the other kind, which means that it has had more distinct sources. A burst
+// is attributed to its most specific source, such as an address rather than a status code.
 func (b *burstState) isFiner(c, other int) bool {
-	return c != anyRow && (other == anyRow || b.peers[c].count > b.peers[other].count)
+	return c != anyRow && (other == anyRow || b.newSourcePeaksByKind[c].sourceCount > b.newSourcePeaksByKind[other].sourceCount)
 }
 
 func (b *burstState) clone() burstState {
 	c := *b
-	c.peers, c.sources = slices.Clone(b.peers), slices.Clone(b.sources)
+	c.newSourcePeaksByKind, c.statsBySourceKind = slices.Clone(b.newSourcePeaksByKind), slices.Clone(b.statsBySourceKind)
 	return c
 }
 
-// rowSource is one source of the current row, with that row counted. The table changes only in storeSources, so a request
-// leaves no trace.
+// rowSource is a working copy of the activity of one source of the current row, with that row counted. Only storeSources writes
+// it back to the table, so a row that is only scored changes nothing.
 type rowSource struct {
 	activity
-	id        uint64
-	tableRow  []float32 // nil if the row has no such source, or the table has no space for it
-	level     float64
-	usualRows float64 // the count of recent rows at the usual peak
-	surprise  float64 // −ln of the tail of the source's burst; 0 outside a burst
+	tableRowID        uint64
+	tableRow          []float32 // the source's row of the table rates; nil if the current row has no such source, or the table is full
+	logRecentRowCount float64   // levelOfCount of recentRowCount; 0 unless compareWithUsualPeak was called
+	usualPeakRowCount float64   // the count of recent rows that the source usually reaches at its peak
+	burstSurprise     float64   // −ln of the tail probability of the source's burst; 0 outside a burst
 }
 
 // rowSources holds the sources of the current row.
 type rowSources struct {
-	total  rowSource
-	byKind []rowSource // in the order of Model.sourceTerms
-	// bursting is the index of the finest source that is in a burst, or -1.
-	bursting int
-	time     int64 // the row's event time; if timed is false, a substitute by which incidents end
-	timed    bool
+	wholeStream rowSource
+	byKind      []rowSource // one source of each kind, in the order of Model.termIndexBySourceKind
+	// burstingSourceIndex is the index in byKind of the most specific source that is in a burst, or -1 if none is.
+	burstingSourceIndex int
+	eventMillis         int64 // the row's event time; for a row without one, a substitute that lets incidents time out
+	hasEventTime        bool
 }
 
-// currentBursts returns the state that goes with the rows of rates that the Stepper reads.
+// currentBursts returns the burstState to use for the current row: the overlay's after Follow, and otherwise the learned one.
 func (s *Stepper) currentBursts() *burstState {
-	if s.followed != nil {
-		return &s.followed.state
+	if s.ratesOverlay != nil {
+		return &s.ratesOverlay.burstState
 	}
 	return &s.state.bursts
 }
 
-// loadSources reads the sources of example i, and finds its burst.
+// loadSources reads the sources of example i into s.currentSources, and determines which of them is in a burst.
 func (s *Stepper) loadSources(i int, look []engine.Lookup) {
-	r, state := &s.sources, s.currentBursts()
-	r.bursting = -1
-	r.time, r.timed = s.eventTime(i)
+	r, state := &s.currentSources, s.currentBursts()
+	r.burstingSourceIndex = -1
+	r.eventMillis, r.hasEventTime = s.eventTime(i)
 	switch {
-	case r.timed:
-	case state.rows > 0:
-		r.time = state.times[0]
+	case r.hasEventTime:
+	case state.rowsWithEventTime > 0:
+		r.eventMillis = state.lastTwoEventMillis[0]
 	default:
 		const millisPerRow = quietMillis / maxQuietRows
-		r.time = s.state.seen % (maxRateTime / millisPerRow) * millisPerRow
+		r.eventMillis = s.state.rowsSeen % (maxRateTime / millisPerRow) * millisPerRow
 	}
-	rows, ids := s.pulledRowIndexes(i, s.m.rateTable, look), s.exampleIDs(i, s.m.rateTable)
-	s.loadSource(&r.total, ids[0], rows[0], state.clock(r.time))
+	rows, ids := s.pulledRowIndexes(i, s.model.rateTableIndex, look), s.exampleIDs(i, s.model.rateTableIndex)
+	s.loadSource(&r.wholeStream, ids[0], rows[0], state.clock(r.eventMillis))
 	for c := range r.byKind {
 		source, id := &r.byKind[c], ids[1+c]
-		holdsRowsWithoutKey := c == anyRow && s.m.hasKey()
+		holdsRowsWithoutKey := c == anyRow && s.model.hasKey()
 		if holdsRowsWithoutKey && s.hasKey(i) {
 			id = noSource
 		}
-		s.loadSource(source, id, rows[1+c], r.time)
-		if source.tableRow != nil && r.timed && !holdsRowsWithoutKey {
-			source.compareWithUsualPeak(&state.peers[c], &r.total.activity)
+		s.loadSource(source, id, rows[1+c], r.eventMillis)
+		if source.tableRow != nil && r.hasEventTime && !holdsRowsWithoutKey {
+			source.compareWithUsualPeak(&state.newSourcePeaksByKind[c], &r.wholeStream.activity)
 		}
-		source.endQuietIncident(r.time, s.m.spec.Anomalies.Alerts)
-		if source.surprise > 0 && (r.bursting < 0 || state.isFiner(c, r.bursting)) {
-			r.bursting = c
+		source.endQuietIncident(r.eventMillis, s.model.spec.Anomalies.Alerts)
+		if source.burstSurprise > 0 && (r.burstingSourceIndex < 0 || state.isFiner(c, r.burstingSourceIndex)) {
+			r.burstingSourceIndex = c
 		}
 	}
 }
 
-// loadSource reads one of the pulled rows of rates, and counts the current row at time t.
+// loadSource decodes the pulled row of the table rates at index at, and counts the current row in the copy, at time t.
 func (s *Stepper) loadSource(into *rowSource, id uint64, at int32, t int64) {
-	*into = rowSource{id: id}
+	*into = rowSource{tableRowID: id}
 	if id == noSource {
 		return
 	}
-	row := s.tableRow(s.m.rateTable, at)
+	row := s.tableRow(s.model.rateTableIndex, at)
 	count := s.countOfRow(row)
 	if count < 0 {
-		s.row.uncounted = true
+		s.currentExample.hitFullTable = true
 		return
 	}
 	into.tableRow = row
-	into.load(row, count, s.state.tick)
-	if s.sources.timed {
+	into.load(row, count, s.state.decayTick)
+	if s.currentSources.hasEventTime {
 		into.count(t)
 	} else {
-		into.rows++
+		into.decayedRowCount++
 	}
 }
 
-func (s *rowSource) compareWithUsualPeak(peers *firstStretches, all *activity) {
+func (s *rowSource) compareWithUsualPeak(peers *newSourcePeaks, all *activity) {
 	usual := s.usualLevel(peers, all)
-	s.level, s.usualRows = levelOfCount(s.recentRows), countOfLevel(usual)
-	s.surprise = float64(burstSlope * max(s.level-usual-ordinaryExcess, 0))
-	s.extendRun(s.usualRows)
+	s.logRecentRowCount, s.usualPeakRowCount = levelOfCount(s.recentRowCount), countOfLevel(usual)
+	s.burstSurprise = float64(burstSlope * max(s.logRecentRowCount-usual-ordinaryExcess, 0))
+	s.extendRun(s.usualPeakRowCount)
 }
 
-// storeSources counts the current row in its sources. A row of a burst is not counted in coarser sources, so an attack from one
-// address makes no burst of all failed logins.
+// storeSources writes the sources of the current row back to the table. A row of a burst is not counted in less specific sources,
+// so an attack from one address does not also appear as a burst of all failed logins.
 func (s *Stepper) storeSources() {
-	r, state := &s.sources, s.currentBursts()
-	if r.total.tableRow != nil {
-		r.total.store(r.total.tableRow, s.state.tick)
+	r, state := &s.currentSources, s.currentBursts()
+	if r.wholeStream.tableRow != nil {
+		r.wholeStream.store(r.wholeStream.tableRow, s.state.decayTick)
 	}
 	for c := range r.byKind {
 		source := &r.byKind[c]
-		if source.tableRow == nil || (r.bursting >= 0 && state.isFiner(r.bursting, c)) {
+		if source.tableRow == nil || (r.burstingSourceIndex >= 0 && state.isFiner(r.burstingSourceIndex, c)) {
 			continue
 		}
-		if source.level > 0 {
-			source.raisePeak(source.level, &state.peers[c])
+		if source.logRecentRowCount > 0 {
+			source.raisePeak(source.logRecentRowCount, &state.newSourcePeaksByKind[c])
 		}
-		source.store(source.tableRow, s.state.tick)
+		source.store(source.tableRow, s.state.decayTick)
 	}
-	if r.timed {
-		state.addTime(r.time)
+	if r.hasEventTime {
+		state.addTime(r.eventMillis)
 	}
 }
 
-// ownPeakTerm returns the term for a key that has more recent rows than its own past, even if they are too few for a burst.
+// ownPeakTerm returns the score term for a key that has more recent rows than at its mean peak, even if they are too few for a
+// burst. The result may be negative.
 func (s *rowSource) ownPeakTerm() float64 {
-	known := s.stretches / (s.stretches + knownStretches)
-	return ownPeakSlope * known * (s.level - s.meanPeak - ownPeakExcess)
+	known := s.endedHalfDays / (s.endedHalfDays + knownHalfDays)
+	return ownPeakSlope * known * (s.logRecentRowCount - s.meanPeakLogCount - ownPeakExcess)
 }
 
-// addBurstTerm adds the term for recent rows to the score of example i. The tail becomes that of its burst, if that is smaller.
+// addBurstTerm raises the score of example i if one of its sources has unusually many recent rows. In a burst, it also lowers
+// the example's tail probability to that of the burst.
 func (s *Stepper) addBurstTerm(i int) {
-	c, term := s.sources.bursting, 0.0
+	c, term := s.currentSources.burstingSourceIndex, 0.0
 	if c >= 0 {
-		surprise := s.sources.byKind[c].surprise
-		s.tails[i] = min(s.tails[i], kernel.Exp(-surprise))
+		surprise := s.currentSources.byKind[c].burstSurprise
+		s.tailProbabilities[i] = min(s.tailProbabilities[i], kernel.Exp(-surprise))
 		term = max(smallBurstWeight*surprise, surprise-smallBurstSurprise)
 	}
-	if s.m.hasKey() {
-		c, term = keySource, max(term, s.sources.byKind[keySource].ownPeakTerm())
+	if s.model.hasKey() {
+		c, term = keySource, max(term, s.currentSources.byKind[keySource].ownPeakTerm())
 	}
 	s.addSourceTerm(i, c, term)
 }
@@ -204,37 +212,39 @@ func (s *Stepper) addSourceTerm(i, c int, term float64) {
 	}
 	terms := s.FeatureContributions(i)
 	score, _ := sumOfTerms(terms)
-	term += float64(min(term, 1) * max(-score, 0)) // the values of a burst soon look common, which must not hide it
-	t := &terms[s.m.sourceTerms[c]]
+	term += float64(min(term, 1) * max(-score, 0)) // cancel a negative score, because a burst makes its own values look common
+	t := &terms[s.model.termIndexBySourceKind[c]]
 	if term > t.Score {
 		t.Kind = Burst
 	}
 	t.Score += term
 }
 
-// assignIncident returns the part of example i in an incident. largest is the index of its largest term.
+// assignIncident adds example i to an incident of one of its sources, if the example is unusual or continues a burst that has an
+// incident. Otherwise it returns zero. largest is the index of the example's largest score term.
 func (s *Stepper) assignIncident(i, largest int) incidentMember {
-	r := &s.sources
-	c := r.bursting
-	unusual := IsWithinBudget(s.m.spec, s.tails[i])
+	r := &s.currentSources
+	c := r.burstingSourceIndex
+	unusual := IsWithinBudget(s.model.spec, s.tailProbabilities[i])
 	if !unusual && (c < 0 || r.byKind[c].incident.id == 0) {
 		return incidentMember{}
 	}
 	if c < 0 {
 		if s.hasKey(i) {
-			largest = s.m.keyTerm()
+			largest = s.model.keyTerm()
 		}
-		c = slices.Index(s.m.sourceTerms, largest)
+		c = slices.Index(s.model.termIndexBySourceKind, largest)
 	}
-	if c < 0 || r.byKind[c].id == noSource {
+	if c < 0 || r.byKind[c].tableRowID == noSource {
 		c = anyRow
 	}
-	member := r.byKind[c].joinIncident(r.time, unusual)
-	member.source = c
-	// A request cannot know whether the alerts of its incident were seen, and rows without a time may be unrelated.
-	isRequest := !s.changed && s.followed == nil
-	if isRequest || !r.timed {
-		member.alert = unusual
+	member := r.byKind[c].joinIncident(r.eventMillis, unusual)
+	member.sourceIndex = c
+	// Every unusual row is an alert in two cases. The client of a prediction request may not have seen the incident's earlier
+	// alerts, and rows without an event time may be unrelated.
+	isRequest := !s.stateChanged && s.ratesOverlay == nil
+	if isRequest || !r.hasEventTime {
+		member.isAlert = unusual
 	}
 	return member
 }

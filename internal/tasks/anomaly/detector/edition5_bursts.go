@@ -8,81 +8,83 @@ import (
 )
 
 // This file finds bursts in jobs that have edition.Incidents but not edition.UsualPeaks. A source is in a burst if it has many more
-// recent rows than its past and the pace of the other rows explain.
+// recent rows than are expected from its own past and from the current rate of the other rows.
 
 const (
-	// The excess that 1 in ordinaryRuns runs reach is ordinary, and so is leastBurst. spareRuns more may exceed it, so that
-	// the first attacks in a short log do not make attacks ordinary.
+	// An excess is ordinary if it is below leastBurst, or if more than 1 in ordinaryRuns busy runs, plus spareRuns, have reached it.
+	// spareRuns keeps the first attacks in a short log from making attacks ordinary.
 	ordinaryRuns, spareRuns, leastBurst = 100, 3, math.Ln2
-	// The term rises by gentleSlope at first, and by steepSlope from about steepFrom beyond the ordinary excess.
+	// A burst's score term rises with the slope gentleSlope beyond the ordinary excess, and with steepSlope from about steepFrom beyond it.
 	gentleSlope, steepSlope, steepFrom = 2, 14, 0.7
-	// Other runs that came within nearExcess divide the term by up to 1 + commonDiscount. The effect is half as large with
-	// spareRuns of them, and one more for every commonRuns runs.
+	// The score term is divided by up to 1 + commonDiscount if other busy runs have come within nearExcess of the same excess. Half
+	// of that discount applies when their number is spareRuns plus 1 in commonRuns of all runs.
 	nearExcess, commonDiscount, commonRuns = 0.5, 1.5, 5000
 
-	// After loudRows rows, the term of a burst falls to quietTerm. The rows then belong to the incident, but few are alerts.
+	// Once a burst has more than loudRows rows, its score term falls towards quietTerm. Further rows still belong to the incident,
+	// but few of them are alerts.
 	loudRows, quietTerm = 256, 2.5
 
-	// Every source may have typicalShare of the recent rows of a typical source of its kind.
+	// The expected count of a source's recent rows is at least typicalShare times the count of a typical source of its kind.
 	typicalShare = 0.5
-	// Once other sources of its kind have had bursts, a new source may have up to newSourceRows more recent rows than one with
-	// a long past. Half of them remain after knownRows rows.
+	// Once other sources of its kind have had bursts, a new source may have up to newSourceRows further recent rows without being
+	// in a burst. This allowance has halved when the source has had knownRows rows.
 	newSourceRows, knownRows = 2, 10
-	// Shares change with the time of day. On a job's first day a source may have youngFactor times its share, and all rows may
-	// be youngFactor times as many as on the busiest day so far for a week.
+	// A young job has not yet seen how rates vary over the day and the week. On its first day, a source's expected count is therefore
+	// multiplied by youngFactor. The same holds for the expected count of the whole stream during the first week.
 	youngFactor = 4
 )
 
-// sourceState describes one kind of source, such as the values of one category.
-type sourceState struct {
-	paces [len(paces)]paceState
-	// variety counts the rows whose source was new. A burst is named after the source with the greatest variety.
-	variety float64
+// sourceKindStats holds the statistics that all sources of one kind share, such as all values of one category.
+type sourceKindStats struct {
+	byTimeScale [len(paces)]excessStats
+	// distinctSourceCount counts the rows whose source was new. A burst is named after the kind of source with the highest count.
+	distinctSourceCount float64
 }
 
-// paceState describes one kind of source at one pace.
-type paceState struct {
-	runs  [excessBins]float64 // number of runs that have reached each bin of excess
-	level float64             // the ordinary excess
-	// rows counts the rows outside bursts, and periods sums the inverses of their sources' recent rows. The quotient is
-	// the count of recent rows that a source typically has.
-	rows, periods float64
+// excessStats records which rates are ordinary for one kind of source, at one time scale.
+type excessStats struct {
+	runCountByExcessBin [excessBins]float64 // number of busy runs that have reached each bin of excess
+	ordinaryExcess      float64             // the excess that 1 in ordinaryRuns busy runs reach
+	// rowsOutsideBursts counts the rows outside bursts. For each of them, sumOfInverseRecentCounts adds 1 divided by its
+	// source's count of recent rows. The quotient of the two is the count of recent rows that a source typically has.
+	rowsOutsideBursts, sumOfInverseRecentCounts float64
 }
 
-// term returns the term of a run with the given excess.
-func (p *paceState) term(excess float64) float64 {
-	beyond := excess - max(p.level, leastBurst)
+// term returns the score term of a busy run with the given excess. It is 0 if that excess is ordinary.
+func (p *excessStats) term(excess float64) float64 {
+	beyond := excess - max(p.ordinaryExcess, leastBurst)
 	if beyond <= 0 {
 		return 0
 	}
-	others := max(p.runs[binOfExcess(excess-nearExcess)]-1, 0)
-	return max(gentleSlope*beyond, steepSlope*(beyond-steepFrom)) / (1 + commonDiscount*others/(others+spareRuns+p.runs[0]/commonRuns))
+	others := max(p.runCountByExcessBin[binOfExcess(excess-nearExcess)]-1, 0)
+	return max(gentleSlope*beyond, steepSlope*(beyond-steepFrom)) / (1 + commonDiscount*others/(others+spareRuns+p.runCountByExcessBin[0]/commonRuns))
 }
 
-// allowedForNewSource returns the count of recent rows that a source may have because its past of so many rows says little.
-func (p *paceState) allowedForNewSource(earlier float64) float64 {
-	others := max(p.runs[binOfExcess(leastBurst+nearExcess)]-1, 0)
+// allowedForNewSource returns a count of recent rows that is never a burst. It is higher for a source with few earlier rows,
+// whose usual rate is not yet known.
+func (p *excessStats) allowedForNewSource(earlier float64) float64 {
+	others := max(p.runCountByExcessBin[binOfExcess(leastBurst+nearExcess)]-1, 0)
 	return 1 + newSourceRows*others/(others+1)/(1+earlier/knownRows)
 }
 
-// namesBetter reports whether source c has a greater variety than source other.
+// namesBetter reports whether kind c is more specific than the other kind, which means that it has had more distinct sources.
 func (b *burstState) namesBetter(c, other int) bool {
-	return c != anyRow && (other == anyRow || b.sources[c].variety > b.sources[other].variety)
+	return c != anyRow && (other == anyRow || b.statsBySourceKind[c].distinctSourceCount > b.statsBySourceKind[other].distinctSourceCount)
 }
 
-// endBlock fades the counts of runs, and updates the levels.
+// endBlock decays the statistics of each kind of source, and recomputes its ordinary excess.
 func (b *burstState) endBlock() {
 	const fade = 1 - 1.0/(1<<14) // the counts halve in about 700,000 rows
-	for c := range b.sources {
+	for c := range b.statsBySourceKind {
 		for k := range paces {
-			p := &b.sources[c].paces[k]
-			scaleCounts(p.runs[:], fade)
-			p.rows *= fade
-			p.periods *= fade
-			p.level = 0
-			for _, runs := range p.runs[1:] {
-				if runs > p.runs[0]/ordinaryRuns+spareRuns {
-					p.level += excessWidth
+			p := &b.statsBySourceKind[c].byTimeScale[k]
+			scaleCounts(p.runCountByExcessBin[:], fade)
+			p.rowsOutsideBursts *= fade
+			p.sumOfInverseRecentCounts *= fade
+			p.ordinaryExcess = 0
+			for _, runs := range p.runCountByExcessBin[1:] {
+				if runs > p.runCountByExcessBin[0]/ordinaryRuns+spareRuns {
+					p.ordinaryExcess += excessWidth
 				}
 			}
 		}
@@ -91,60 +93,65 @@ func (b *burstState) endBlock() {
 
 // burst describes the burst that a row is in. It is zero for other rows.
 type burst struct {
-	term   float64
-	source int // index of the source after which the burst is named
-	rows   int64
-	age    time.Duration
-	vague  bool    // the row lacks a source with a greater variety
-	recent float64 // count of the source's recent rows
+	scoreTerm               float64 // the amount that the burst adds to the row's score
+	sourceIndex             int     // index of the source after which the burst is named
+	rowCount                int64
+	timeSinceStart          time.Duration
+	lacksMostSpecificSource bool    // the row has no value for a more specific kind of source, such as the address
+	recentRowCount          float64 // count of the source's recent rows
 }
 
-// burstFinder finds the burst of one row at a time.
+// burstFinder finds the burst of one row at a time, in jobs before edition.UsualPeaks. It holds working copies of the row's
+// sources. Only learn writes them back to the table, so a row that is only scored changes nothing.
 type burstFinder struct {
-	time    int64 // event time of the current row
-	total   source
-	sources []source // anyRow, and then the key and the categories
+	eventMillis   int64 // event time of the current row
+	wholeStream   ratedSource
+	sourcesByKind []ratedSource // the row's source of each kind: first anyRow, and then the key and the categories
 }
 
-// find compares the loaded sources with their expected counts. span is the event time that the job has seen.
+// find returns the burst that the current row is in, or zero. It compares the recent rows of each loaded source with their expected
+// count. span is the event time that has passed since the job's first row, in milliseconds.
 func (f *burstFinder) find(state *burstState, span int64) (b burst) {
 	days := float64(span) / dayMillis
-	for c := range f.sources {
-		s := &f.sources[c]
-		if s.row == nil {
+	for c := range f.sourcesByKind {
+		s := &f.sourcesByKind[c]
+		if s.tableRow == nil {
 			continue
 		}
-		if s.newDay {
+		if s.isFirstRowOfDay {
 			s.endDay(c == anyRow && days < 7)
 		}
 		for k := range paces {
-			kind := &state.sources[c].paces[k]
+			kind := &state.statsBySourceKind[c].byTimeScale[k]
 			if c == anyRow {
-				s.compare(k, expectedOfAllRows(s.paces[k].usual, days), 0, kind)
+				s.compare(k, expectedOfAllRows(s.byTimeScale[k].usualPeakRowCount, days), 0, kind)
 			} else {
 				s.compare(k, f.expected(s, k, kind, days), kind.allowedForNewSource(s.earlierRows(k)), kind)
 			}
 		}
-		if s.term > 0 && (b.term == 0 || state.namesBetter(c, b.source)) {
-			b.source = c
+		if s.largestScoreTerm > 0 && (b.scoreTerm == 0 || state.namesBetter(c, b.sourceIndex)) {
+			b.sourceIndex = c
 		}
-		b.term = max(b.term, s.term)
+		b.scoreTerm = max(b.scoreTerm, s.largestScoreTerm)
 	}
-	if b.term == 0 {
+	if b.scoreTerm == 0 {
 		return burst{}
 	}
 
-	named := &f.sources[b.source]
-	p := &named.paces[named.largest]
-	b.rows, b.age, b.recent = int64(p.runRows), time.Duration(math.Round(min(p.runSeconds, 1e9)*1000))*time.Millisecond, p.sustained
-	b.term = min(b.term, max(b.term*loudRows*loudRows/(p.runRows*p.runRows), quietTerm))
-	for c := range f.sources {
-		b.vague = b.vague || f.sources[c].row == nil && state.namesBetter(c, b.source)
+	named := &f.sourcesByKind[b.sourceIndex]
+	p := &named.byTimeScale[named.timeScaleOfLargestTerm]
+	b.rowCount = int64(p.busyRunRowCount)
+	b.timeSinceStart = time.Duration(math.Round(min(p.busyRunSeconds, 1e9)*1000)) * time.Millisecond
+	b.recentRowCount = p.sustainedRowCount
+	b.scoreTerm = min(b.scoreTerm, max(b.scoreTerm*loudRows*loudRows/(p.busyRunRowCount*p.busyRunRowCount), quietTerm))
+	for c := range f.sourcesByKind {
+		b.lacksMostSpecificSource = b.lacksMostSpecificSource || f.sourcesByKind[c].tableRow == nil && state.namesBetter(c, b.sourceIndex)
 	}
 	return b
 }
 
-// expectedOfAllRows returns the count of recent rows that the source anyRow may have, after so many days.
+// expectedOfAllRows returns the expected count of recent rows of the whole stream, given its usual peak and the job's age in days.
+// It is infinite while the usual peak is unknown.
 func expectedOfAllRows(usual, days float64) float64 {
 	switch {
 	case days < 1 || usual == 0:
@@ -155,76 +162,76 @@ func expectedOfAllRows(usual, days float64) float64 {
 	return usual
 }
 
-// expected returns the count of recent rows that a source may have at one pace, after so many days. A count that the source's share
-// explains becomes its usual peak at once.
-func (f *burstFinder) expected(s *source, k int, kind *paceState, days float64) float64 {
-	p := &s.paces[k]
+// expected returns the expected count of a source's recent rows at time scale k, in a job of the given age in days. If the source
+// has only kept its share of a busier stream, its usual peak is raised to its current count.
+func (f *burstFinder) expected(s *ratedSource, k int, kind *excessStats, days float64) float64 {
+	p := &s.byTimeScale[k]
 	youth := min(max(3-days, 0)/2, 1) // falls from 1 to 0 on the second and third day
-	byShare := s.expectedByShare(k, &f.total) * (1 + float64((youngFactor-1)*youth))
-	if p.sustained <= byShare {
-		p.usual = max(p.usual, p.sustained)
+	byShare := s.expectedByShare(k, &f.wholeStream) * (1 + float64((youngFactor-1)*youth))
+	if p.sustainedRowCount <= byShare {
+		p.usualPeakRowCount = max(p.usualPeakRowCount, p.sustainedRowCount)
 	}
-	return max(p.usual, byShare, typicalShare*kind.rows/max(kind.periods, 1))
+	return max(p.usualPeakRowCount, byShare, typicalShare*kind.rowsOutsideBursts/max(kind.sumOfInverseRecentCounts, 1))
 }
 
-// learn counts the row in its sources. A row of a burst is not counted in the sources with less variety than the burst's own,
-// so an attack from one address makes no burst of all failed logins.
+// learn writes the sources of the current row back to the table, and updates the statistics of their kinds. A row of a burst is not
+// counted in less specific sources, so an attack from one address does not also appear as a burst of all failed logins.
 func (f *burstFinder) learn(state *burstState, b *burst, tick int64) {
-	if f.total.row != nil {
-		f.total.store(state.clock(f.time), tick)
+	if f.wholeStream.tableRow != nil {
+		f.wholeStream.store(state.clock(f.eventMillis), tick)
 	}
-	for c := range f.sources {
-		s := &f.sources[c]
-		if s.row == nil || b.term > 0 && state.namesBetter(b.source, c) {
+	for c := range f.sourcesByKind {
+		s := &f.sourcesByKind[c]
+		if s.tableRow == nil || b.scoreTerm > 0 && state.namesBetter(b.sourceIndex, c) {
 			continue
 		}
-		s.store(f.time, tick)
-		for k, p := range s.paces {
-			kind := &state.sources[c].paces[k]
-			for bin := p.runBins; bin <= binOfExcess(p.excess); bin++ {
-				kind.runs[bin]++
+		s.store(f.eventMillis, tick)
+		for k, p := range s.byTimeScale {
+			kind := &state.statsBySourceKind[c].byTimeScale[k]
+			for bin := p.excessBinsReachedByRun; bin <= binOfExcess(p.logRatioToExpected); bin++ {
+				kind.runCountByExcessBin[bin]++
 			}
-			if b.term == 0 {
-				kind.rows++
-				kind.periods += 1 / p.sustained
+			if b.scoreTerm == 0 {
+				kind.rowsOutsideBursts++
+				kind.sumOfInverseRecentCounts += 1 / p.sustainedRowCount
 			}
 		}
 	}
-	for c := range f.sources {
-		if f.sources[c].row != nil && f.sources[c].rows == 1 {
-			state.sources[c].variety++
+	for c := range f.sourcesByKind {
+		if f.sourcesByKind[c].tableRow != nil && f.sourcesByKind[c].decayedRowCount == 1 {
+			state.statsBySourceKind[c].distinctSourceCount++
 		}
 	}
-	state.addTime(f.time)
-	if int64(state.rows)%blockRows == 0 {
+	state.addTime(f.eventMillis)
+	if int64(state.rowsWithEventTime)%blockRows == 0 {
 		state.endBlock()
 	}
 }
 
 // findBurst returns the burst that example i is in.
 func (s *Stepper) findBurst(i int, look []engine.Lookup) burst {
-	m, f := s.m, &s.finder
+	m, f := s.model, &s.burstFinder
 	state := s.currentBursts()
 	var timed bool
-	f.time, timed = s.eventTime(i)
+	f.eventMillis, timed = s.eventTime(i)
 	if !timed || !m.findsBursts() {
 		return burst{}
 	}
-	load := func(into *source, at int32, t int64) {
-		row := s.tableRow(m.rateTable, at)
+	load := func(into *ratedSource, at int32, t int64) {
+		row := s.tableRow(m.rateTableIndex, at)
 		count := s.countOfRow(row)
-		into.row, s.row.uncounted = nil, s.row.uncounted || count < 0
+		into.tableRow, s.currentExample.hitFullTable = nil, s.currentExample.hitFullTable || count < 0
 		if count >= 0 {
-			into.load(row, count, engine.DecayFactor(s.state.tick-engine.DecayTickOf(row)), t)
+			into.load(row, count, engine.DecayFactor(s.state.decayTick-engine.DecayTickOf(row)), t)
 		}
 	}
-	rows, ids := s.pulledRowIndexes(i, m.rateTable, look), s.exampleIDs(i, m.rateTable)
-	load(&f.total, rows[0], state.clock(f.time))
-	for c := range f.sources {
-		f.sources[c].row = nil
-		if ids[1+c] != noSource && f.total.row != nil {
-			load(&f.sources[c], rows[1+c], f.time)
+	rows, ids := s.pulledRowIndexes(i, m.rateTableIndex, look), s.exampleIDs(i, m.rateTableIndex)
+	load(&f.wholeStream, rows[0], state.clock(f.eventMillis))
+	for c := range f.sourcesByKind {
+		f.sourcesByKind[c].tableRow = nil
+		if ids[1+c] != noSource && f.wholeStream.tableRow != nil {
+			load(&f.sourcesByKind[c], rows[1+c], f.eventMillis)
 		}
 	}
-	return f.find(state, s.state.span)
+	return f.find(state, s.state.elapsedEventMillis)
 }

@@ -10,20 +10,23 @@ import (
 // rowsToGroup implements IncidentRows before edition.UsualPeaks. It returns the alerts and the other rows of bursts, which an
 // incident.Log groups by their keys and causes.
 func (e *AlertExplainer) rowsToGroup() (all []incident.Row) {
-	s := e.step
+	s := e.stepper
 	var why []byte
 	for i, found := range s.result.Findings {
 		if !found.InIncident {
 			continue
 		}
-		b := &s.bursts[i]
-		r := incident.Row{Number: int64(i) + 1, KeyID: s.keyID(i), BurstRows: b.rows, BurstAge: b.age, Vague: b.vague, Alert: s.IsAlert(i)}
+		b := &s.burstByExample[i]
+		r := incident.Row{
+			Number: int64(i) + 1, KeyID: s.keyID(i), BurstRows: b.rowCount, BurstAge: b.timeSinceStart, Vague: b.lacksMostSpecificSource,
+			Alert: s.IsAlert(i),
+		}
 		r.Time = s.rowTime(i)
 		var cause int
 		r.CauseID, cause = s.causeOfIncident(i)
 		if r.Alert {
 			why = e.AppendReasonsJSON(why[:0], i)
-			r.Tail, r.Cause = s.tails[i], e.describeValue(cause, i)
+			r.Tail, r.Cause = s.tailProbabilities[i], e.describeValue(cause, i)
 			if r.KeyID != 0 {
 				r.Key = e.Key(i)
 			}
@@ -34,20 +37,20 @@ func (e *AlertExplainer) rowsToGroup() (all []incident.Row) {
 	return all
 }
 
-// causeOfIncident returns the id that groups example i with others, and the index of the term whose value names that group.
-// The index is -1 if no value does.
+// causeOfIncident returns an id of the reason why example i is unusual. Rows with the same id are grouped into one incident. term is
+// the index of the score term whose value names that incident, or -1 if there is none.
 func (s *Stepper) causeOfIncident(i int) (id uint64, term int) {
-	m := s.m
-	if b := &s.bursts[i]; b.term > 0 {
-		return s.exampleIDs(i, m.rateTable)[1+b.source], m.sourceTerms[b.source]
+	m := s.model
+	if b := &s.burstByExample[i]; b.scoreTerm > 0 {
+		return s.exampleIDs(i, m.rateTableIndex)[1+b.sourceIndex], m.termIndexBySourceKind[b.sourceIndex]
 	}
 	if key := s.keyID(i); key != 0 {
 		return key, m.keyTerm()
 	}
 	reason := s.result.Findings[i].Reason
 	term = reason / kindCount(m.spec)
-	if c := slices.Index(m.sourceTerms, term); c >= 0 && s.exampleIDs(i, m.rateTable)[1+c] != noSource {
-		return s.exampleIDs(i, m.rateTable)[1+c], term
+	if c := slices.Index(m.termIndexBySourceKind, term); c >= 0 && s.exampleIDs(i, m.rateTableIndex)[1+c] != noSource {
+		return s.exampleIDs(i, m.rateTableIndex)[1+c], term
 	}
 	return tidemill.Mix(uint64(term) + 1), -1
 }

@@ -10,23 +10,24 @@ import (
 // This file reads and writes the rows of the table rates for edition5_bursts.go. Each describes one source of rows: a value of a
 // category, a key, or all rows together.
 
-// paces holds the times, in seconds, in which the count of recent rows falls by the factor e: one for bursts, and one for
-// slow attacks.
+// paces holds the two time scales at which rates are measured: a short one for bursts, and a long one for slow attacks. Each is
+// the number of seconds in which the count of recent rows falls by the factor e.
 var paces = [...]float64{5 * 60, 3 * 60 * 60}
 
-// The positions in a row of rates, after the count of the source's rows.
+// These are the indexes of the values in a row of the table rates. They follow the count of the source's rows.
 const (
 	newestTime = engine.FadingHead + 1 // two values: the time of the source's last row
 	firstPace  = newestTime + 2
 	rateRowLen = firstPace + len(paces)*paceLen
 )
 
-// The values of each pace. A run consists of the source's rows since its pace was last ordinary.
+// A row of the table rates has these values for each time scale. A busy run consists of the source's rows since its rate was
+// last ordinary.
 const (
 	recentRows = iota
-	recentGap  // seconds between the last rows; it rises at once and falls slowly
+	recentGap  // seconds between recent rows; a longer gap replaces it, and shorter gaps lower it slowly
 	dayPeak    // the highest count of recent rows on the day of the last row
-	usualPeak  // the count of recent rows that earlier days have made usual
+	usualPeak  // a moving average of the peaks of earlier days
 	runRows
 	runSeconds
 	runBins // number of the bins of excess that the run has reached
@@ -34,122 +35,131 @@ const (
 )
 
 const (
-	// A source's usual peak moves towards the peak of each day by these shares of their ratio's logarithm.
+	// At the end of a day, the logarithm of a source's usual peak moves towards that of the day's peak. It covers riseShare of the
+	// distance upwards, or fallShare downwards.
 	riseShare, fallShare = 1.0 / 3, 1.0 / 8
-	// A run of lastingSeconds is a change and no longer a burst.
+	// A busy run that lasts for lastingSeconds is a lasting change of the rate. The day's peak then becomes the usual peak.
 	lastingSeconds = 12 * 60 * 60
 )
 
-// pace is the state of a source at one pace, with the current row counted.
-type pace struct {
-	recent, gap float64
-	// sustained is recent, or less if the last gaps are too long for so many rows. It drops as soon as a burst has ended.
-	sustained float64
-	usual     float64
-	excess    float64
+// sourceRate describes the rate of a source's rows at one time scale, including the current row.
+type sourceRate struct {
+	recentRowCount, recentSecondsBetweenRows float64
+	// sustainedRowCount is recentRowCount, or less if the last rows came too far apart for such a count. It drops as soon as a
+	// burst has ended.
+	sustainedRowCount  float64
+	usualPeakRowCount  float64
+	logRatioToExpected float64 // the excess: ln of the ratio of sustainedRowCount to the expected count, or 0 if that is negative
 
-	runRows, runSeconds float64
-	runBins             int
+	busyRunRowCount, busyRunSeconds float64
+	excessBinsReachedByRun          int
 }
 
-// source is the state of one source of the current row.
-type source struct {
-	row     []float32 // nil if the row has no such source
-	rows    float64   // with the current row
-	newDay  bool
-	paces   [len(paces)]pace
-	largest int // the pace with the largest term
-	term    float64
+// ratedSource is a working copy of one source of the current row, with that row counted. load decodes it from the table rates,
+// and the table does not change until store is called.
+type ratedSource struct {
+	tableRow               []float32 // the source's row of the table rates; nil if the current row has no such source, or the table is full
+	decayedRowCount        float64   // all rows of the source, including the current one
+	isFirstRowOfDay        bool
+	byTimeScale            [len(paces)]sourceRate
+	timeScaleOfLargestTerm int // index in byTimeScale
+	largestScoreTerm       float64
 }
 
 // load reads the source's row of rates, and counts a row at time t. count is the number of its earlier rows, and fade the factor
 // by which that count has faded since the row was written.
-func (s *source) load(row []float32, count, fade float64, t int64) {
+func (s *ratedSource) load(row []float32, count, fade float64, t int64) {
 	const (
 		gapFactor, gapsPerPace = 0.85, 3
-		alone                  = 1.5 // a row with a lower count of recent rows begins a run
+		alone                  = 1.5 // a count of recent rows below this means a pause, and a new busy run begins
 	)
-	*s = source{row: row, rows: count + 1}
+	*s = ratedSource{tableRow: row, decayedRowCount: count + 1}
 	var seconds float64
-	if count > 0 { // a row out of time order counts as if it were as much later, so a wrong clock leaves no trace
+	if count > 0 { // the gap to the last row is an absolute value, so that a wrong clock has no lasting effect
 		newest := int64(row[newestTime])<<timeBits + int64(row[newestTime+1])
-		seconds, s.newDay = math.Abs(float64(t-newest))/1000, t/dayMillis > newest/dayMillis
+		seconds, s.isFirstRowOfDay = math.Abs(float64(t-newest))/1000, t/dayMillis > newest/dayMillis
 	}
 	for k, tau := range paces {
-		p, v := &s.paces[k], row[firstPace+k*paceLen:]
-		p.recent, p.gap = 1, tau
+		p, v := &s.byTimeScale[k], row[firstPace+k*paceLen:]
+		p.recentRowCount, p.recentSecondsBetweenRows = 1, tau
 		if count > 0 {
-			p.recent += float64(float64(v[recentRows]) * fade * kernel.Exp(-min(seconds/tau, 100)))
-			p.gap = max(min(seconds, tau), float64(gapFactor*float64(v[recentGap])), 1e-9)
-			p.usual = float64(v[usualPeak])
+			p.recentRowCount += float64(float64(v[recentRows]) * fade * kernel.Exp(-min(seconds/tau, 100)))
+			p.recentSecondsBetweenRows = max(min(seconds, tau), float64(gapFactor*float64(v[recentGap])), 1e-9)
+			p.usualPeakRowCount = float64(v[usualPeak])
 		}
-		if p.recent >= alone {
-			p.runRows, p.runSeconds, p.runBins = float64(v[runRows]), float64(v[runSeconds])+seconds, int(min(max(v[runBins], 0), excessBins))
+		if p.recentRowCount >= alone {
+			p.busyRunRowCount = float64(v[runRows])
+			p.busyRunSeconds = float64(v[runSeconds]) + seconds
+			p.excessBinsReachedByRun = int(min(max(v[runBins], 0), excessBins))
 		}
-		p.sustained = min(p.recent, gapsPerPace*tau/p.gap)
+		p.sustainedRowCount = min(p.recentRowCount, gapsPerPace*tau/p.recentSecondsBetweenRows)
 	}
 }
 
 // endDay moves the usual peak towards the peak of the day that has ended. If atOnce is set, a higher peak replaces it.
-func (s *source) endDay(atOnce bool) {
-	for k := range s.paces {
-		p, v := &s.paces[k], s.row[firstPace+k*paceLen:]
-		usual, peak := max(p.usual, 1), max(float64(v[dayPeak]), 1)
+func (s *ratedSource) endDay(atOnce bool) {
+	for k := range s.byTimeScale {
+		p, v := &s.byTimeScale[k], s.tableRow[firstPace+k*paceLen:]
+		usual, peak := max(p.usualPeakRowCount, 1), max(float64(v[dayPeak]), 1)
 		share := fallShare
 		switch {
-		case peak > usual && (atOnce || p.runSeconds >= lastingSeconds):
+		case peak > usual && (atOnce || p.busyRunSeconds >= lastingSeconds):
 			share = 1
 		case peak > usual:
 			share = riseShare
 		}
-		p.usual = usual * kernel.Exp(share*kernel.Log(peak/usual))
+		p.usualPeakRowCount = usual * kernel.Exp(share*kernel.Log(peak/usual))
 	}
 }
 
-// earlierRows returns the number of the source's rows before its recent rows and its run. A lasting burst would otherwise explain itself.
-func (s *source) earlierRows(k int) float64 {
-	return max(s.rows-max(s.paces[k].recent, s.paces[k].runRows), 0)
+// earlierRows returns the number of the source's rows without its recent rows and its busy run. If these were included, a long
+// burst would raise its own expected count.
+func (s *ratedSource) earlierRows(k int) float64 {
+	return max(s.decayedRowCount-max(s.byTimeScale[k].recentRowCount, s.byTimeScale[k].busyRunRowCount), 0)
 }
 
-// expectedByShare returns the count of recent rows that the source would have if it kept its share of all rows. The pace of the
-// other rows shows how busy the time is. If there are hardly any, the source's own pace shows it.
-func (s *source) expectedByShare(k int, all *source) float64 {
+// expectedByShare returns the count of recent rows that the source would have if it kept its earlier share of all rows. The rate of the
+// other rows shows how busy the stream is now. If there are hardly any other rows, the source's own rate is used.
+func (s *ratedSource) expectedByShare(k int, all *ratedSource) float64 {
 	const tiny = 1e-9
-	recent, earlier := s.paces[k].recent, s.earlierRows(k)
-	allRecent := max(all.paces[k].recent, recent)
-	allEarlier := max(all.rows-allRecent-max(s.paces[k].runRows-recent, 0), tiny)
+	recent, earlier := s.byTimeScale[k].recentRowCount, s.earlierRows(k)
+	allRecent := max(all.byTimeScale[k].recentRowCount, recent)
+	allEarlier := max(all.decayedRowCount-allRecent-max(s.byTimeScale[k].busyRunRowCount-recent, 0), tiny)
 	growth := (allRecent - recent + allRecent/allEarlier) / (max(allEarlier-earlier, 0) + 1)
 	return (earlier + 1) * growth
 }
 
-// compare sets the excess of one pace over the expected count, or over the allowed count if that is higher. It extends or ends the run.
-func (s *source) compare(k int, expected, allowed float64, kind *paceState) {
+// compare computes the excess of the recent rows at time scale k over the larger of the counts expected and allowed. It then extends
+// or restarts the busy run, and updates the largest score term.
+func (s *ratedSource) compare(k int, expected, allowed float64, kind *excessStats) {
 	const ordinary, smoothing = 1.25, 2
-	p := &s.paces[k]
-	if ratio := (p.sustained + smoothing) / (max(expected, allowed, 1) + smoothing); ratio > 1 {
-		p.excess = kernel.Log(ratio)
+	p := &s.byTimeScale[k]
+	if ratio := (p.sustainedRowCount + smoothing) / (max(expected, allowed, 1) + smoothing); ratio > 1 {
+		p.logRatioToExpected = kernel.Log(ratio)
 	}
-	p.runRows++
-	if p.sustained+smoothing <= ordinary*(max(expected, 1)+smoothing) {
-		p.runRows, p.runSeconds, p.runBins = 1, 0, 0
+	p.busyRunRowCount++
+	if p.sustainedRowCount+smoothing <= ordinary*(max(expected, 1)+smoothing) {
+		p.busyRunRowCount, p.busyRunSeconds, p.excessBinsReachedByRun = 1, 0, 0
 	}
-	if term := kind.term(p.excess); term > s.term {
-		s.largest, s.term = k, term
+	if term := kind.term(p.logRatioToExpected); term > s.largestScoreTerm {
+		s.timeScaleOfLargestTerm, s.largestScoreTerm = k, term
 	}
 }
 
 // store writes the source's row, with the current row counted.
-func (s *source) store(t, tick int64) {
+func (s *ratedSource) store(t, tick int64) {
 	const longest = 1e9
-	setCount(s.row, s.rows, tick)
-	s.row[newestTime], s.row[newestTime+1] = float32(t>>timeBits), float32(t&(1<<timeBits-1))
-	for k, p := range s.paces {
-		v := s.row[firstPace+k*paceLen:]
-		if s.newDay || s.rows == 1 {
+	setCount(s.tableRow, s.decayedRowCount, tick)
+	s.tableRow[newestTime], s.tableRow[newestTime+1] = float32(t>>timeBits), float32(t&(1<<timeBits-1))
+	for k, p := range s.byTimeScale {
+		v := s.tableRow[firstPace+k*paceLen:]
+		if s.isFirstRowOfDay || s.decayedRowCount == 1 {
 			v[dayPeak] = 0
 		}
-		v[recentRows], v[recentGap], v[usualPeak] = float32(p.recent), float32(p.gap), float32(p.usual)
-		v[dayPeak] = max(v[dayPeak], float32(p.sustained))
-		v[runRows], v[runSeconds], v[runBins] = float32(p.runRows), float32(min(p.runSeconds, longest)), float32(max(p.runBins, binOfExcess(p.excess)+1))
+		v[recentRows], v[recentGap], v[usualPeak] = float32(p.recentRowCount), float32(p.recentSecondsBetweenRows), float32(p.usualPeakRowCount)
+		v[dayPeak] = max(v[dayPeak], float32(p.sustainedRowCount))
+		v[runRows] = float32(p.busyRunRowCount)
+		v[runSeconds] = float32(min(p.busyRunSeconds, longest))
+		v[runBins] = float32(max(p.excessBinsReachedByRun, binOfExcess(p.logRatioToExpected)+1))
 	}
 }

@@ -8,7 +8,7 @@ const (
 	excessWidth = 1.0 / 8 // width of a histogram bin
 )
 
-// excessHistogram holds the recent rows in each bin of an excess. It shows which excess is ordinary for a column.
+// excessHistogram counts the recent rows by their excess, in bins of width excessWidth. It shows which excess is ordinary for a column.
 type excessHistogram [excessBins]float64
 
 func (h *excessHistogram) add(excess, weight float64) {
@@ -24,12 +24,12 @@ func sum(counts []float64) (all float64) {
 	return all
 }
 
-// surprise returns the logarithm of the number of rows for each one that reached an excess.
+// surprise returns −ln of the share of rows that reached the given excess.
 func (h *excessHistogram) surprise(excess float64) float64 {
 	return kernel.Log((sum(h[:]) + 1) / (sum(h[binOfExcess(excess):]) + 1))
 }
 
-// level returns the excess that only a share of the rows, and spare rows more, lie beyond.
+// level returns an upper quantile: the excess that is exceeded by the given share of all rows, plus spare further rows.
 func (h *excessHistogram) level(share, spare float64) float64 {
 	left := float64(share*sum(h[:])) + spare
 	for bin := excessBins - 1; bin >= 0; bin-- {

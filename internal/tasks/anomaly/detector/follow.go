@@ -4,55 +4,64 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// This file lets a version find bursts among rows that it does not learn.
+// This file lets a published version of a model find bursts among the rows that it scores, although it does not learn them.
 
-// followedSources is the number of the newest sources that a Stepper follows, at least. It keeps up to twice as many.
+// followedSources is the number of sources at which a generation of a ratesOverlay is full. The overlay has two generations.
 const followedSources = 1 << 16
 
-// followedRates holds the rows of the table rates that differ from the version's, because they count the rows scored so far.
-type followedRates struct {
-	state  burstState
-	rowLen int
-	// inherited is the number of values of a row that come from the version. The sequence has runs and incidents of its own.
-	inherited    int
-	newer, older map[uint64][]float32
-	rows         []float32 // the rates of the current batch
+// ratesOverlay holds updated copies of rows of the table rates. A published version is read-only, but a burst shows only if
+// the scored rows are counted, so they are counted here. A copy hides the version's row with the same id. Memory is bounded: a
+// source that has not occurred for two generations is forgotten, and is read from the version again.
+type ratesOverlay struct {
+	burstState  burstState // the version's state, updated with the rows scored so far
+	tableRowLen int
+	// inheritedValueCount is the number of leading values of a table row that are taken from the version. The others start at 0,
+	// so that the scored rows do not continue the version's busy runs and incidents.
+	inheritedValueCount int
+	// The updated table rows are kept in two generations. When the newer one is full, it replaces the older one.
+	newerRowsByID, olderRowsByID map[uint64][]float32
+	batchTableRows               []float32 // the table rows of the current batch, one after another
 }
 
 // Follow implements predict.SequenceStepper.
 func (s *Stepper) Follow(earlier engine.Stepper) {
-	if !s.m.findsBursts() {
+	if !s.model.findsBursts() {
 		return
 	}
 	e, _ := earlier.(*Stepper)
-	if e != nil && e.followed != nil && e.m.usualPeaks == s.m.usualPeaks && len(e.m.sourceTerms) == len(s.m.sourceTerms) {
-		s.followed = e.followed
+	if e != nil && e.ratesOverlay != nil &&
+		e.model.hasUsualPeaksEdition == s.model.hasUsualPeaksEdition && len(e.model.termIndexBySourceKind) == len(s.model.termIndexBySourceKind) {
+		s.ratesOverlay = e.ratesOverlay
 		return
 	}
-	s.followed = &followedRates{state: s.state.bursts.clone(), rowLen: s.m.tableRowLen(s.m.rateTable), newer: map[uint64][]float32{}}
-	s.followed.inherited = rateRowLen
-	if s.m.usualPeaks {
-		s.followed.inherited = runPosition
+	s.ratesOverlay = &ratesOverlay{
+		burstState: s.state.bursts.clone(), tableRowLen: s.model.tableRowLen(s.model.rateTableIndex),
+		newerRowsByID: map[uint64][]float32{},
+	}
+	s.ratesOverlay.inheritedValueCount = rateRowLen
+	if s.model.hasUsualPeaksEdition {
+		s.ratesOverlay.inheritedValueCount = runPosition
 	}
 }
 
-// read returns a copy of the version's rows for the given ids, in which the followed rows replace theirs.
-func (f *followedRates) read(ids []uint64, version []float32) []float32 {
-	f.rows = append(f.rows[:0], version...)
+// read returns the table rows for the given ids: the overlay's copy if it has one, and otherwise a copy of the row in version.
+// The caller updates them in place, and then calls write.
+func (f *ratesOverlay) read(ids []uint64, version []float32) []float32 {
+	f.batchTableRows = append(f.batchTableRows[:0], version...)
 	for k, id := range ids {
-		clear(f.rows[k*f.rowLen:][f.inherited:f.rowLen])
-		copy(f.rows[k*f.rowLen:], f.older[id])
-		copy(f.rows[k*f.rowLen:], f.newer[id])
+		clear(f.batchTableRows[k*f.tableRowLen:][f.inheritedValueCount:f.tableRowLen])
+		copy(f.batchTableRows[k*f.tableRowLen:], f.olderRowsByID[id])
+		copy(f.batchTableRows[k*f.tableRowLen:], f.newerRowsByID[id])
 	}
-	return f.rows
+	return f.batchTableRows
 }
 
-// write keeps the rows that read has returned.
-func (f *followedRates) write(ids []uint64) {
-	if len(f.newer) >= followedSources {
-		f.newer, f.older = map[uint64][]float32{}, f.newer
+// write saves the table rows that the last read returned, with the caller's updates, for later batches. ids must be the same as for read.
+func (f *ratesOverlay) write(ids []uint64) {
+	if len(f.newerRowsByID) >= followedSources {
+		f.newerRowsByID, f.olderRowsByID = map[uint64][]float32{}, f.newerRowsByID
 	}
 	for k, id := range ids {
-		f.newer[id] = append(f.newer[id][:0], f.rows[k*f.rowLen:][:f.rowLen]...)
+		f.newerRowsByID[id] = append(f.newerRowsByID[id][:0], f.batchTableRows[k*f.tableRowLen:][:f.tableRowLen]...)
 	}
 }

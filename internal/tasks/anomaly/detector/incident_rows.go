@@ -16,7 +16,7 @@ import (
 
 // This file describes the rows of incidents for package incident.
 
-// linesPerAlert is the number of rows, from each alert on, that an incident gets as lines.
+// linesPerAlert is the number of rows that an incident keeps as text for each alert: the alert and the rows that follow it.
 const linesPerAlert = 4
 
 // IncidentRows implements progress.IncidentStepper.
@@ -31,24 +31,24 @@ func (s *Stepper) IncidentRows(plan *feature.Plan, rows arrow.RecordBatch) ([]in
 
 // IncidentRows describes the rows of the batch that are in an incident. Their numbers count from the batch's first row.
 func (e *AlertExplainer) IncidentRows() (all []incident.Row) {
-	s := e.step
-	if !s.m.usualPeaks {
+	s := e.stepper
+	if !s.model.hasUsualPeaksEdition {
 		return e.rowsToGroup()
 	}
-	for i := range s.members {
-		member := &s.members[i]
+	for i := range s.incidentMembers {
+		member := &s.incidentMembers[i]
 		if member.id == 0 {
 			continue
 		}
 		r := incident.Row{
-			Number: int64(i) + 1, Time: s.rowTime(i), Alert: member.alert, Tail: s.tails[i],
-			Incident: s.Incident(i), Opens: member.opens, Message: e.message(i),
+			Number: int64(i) + 1, Time: s.rowTime(i), Alert: member.isAlert, Tail: s.tailProbabilities[i],
+			Incident: s.Incident(i), Opens: member.opensIncident, Message: e.message(i),
 		}
-		if member.alert {
-			r.Key = e.describeValue(s.m.sourceTerms[member.source], i)
+		if member.isAlert {
+			r.Key = e.describeValue(s.model.termIndexBySourceKind[member.sourceIndex], i)
 			r.Why = DescribeReasons(e.AppendReasonsJSON(nil, i), r.Key)
 		}
-		if member.alert || member.rows-member.rowsAtAlert < linesPerAlert {
+		if member.isAlert || member.rowCount-member.rowCountAtLastAlert < linesPerAlert {
 			r.Line = e.line(i)
 		}
 		all = append(all, r)
@@ -58,13 +58,13 @@ func (e *AlertExplainer) IncidentRows() (all []incident.Row) {
 
 // Incident returns the incident of example i of the last batch, as of that example. It is zero if there is none.
 func (s *Stepper) Incident(i int) incident.Status {
-	member := &s.members[i]
+	member := &s.incidentMembers[i]
 	if member.id == 0 {
 		return incident.Status{}
 	}
-	status := incident.Status{ID: formatIncidentID(member.id), Rows: member.rows, UsualRows: int64(member.usualRows)}
+	status := incident.Status{ID: formatIncidentID(member.id), Rows: member.rowCount, UsualRows: int64(member.usualPeakRowCount)}
 	if _, timed := s.eventTime(i); timed {
-		status.Start = timeOfMillis(member.start)
+		status.Start = timeOfMillis(member.firstRowMillis)
 	}
 	return status
 }
@@ -85,11 +85,11 @@ func timeOfMillis(ms int64) time.Time {
 	return time.Time{}
 }
 
-// chooseIncidentColumns sets messageInputs and lineColumns. A line has only columns that the model reads, so an ignored column
-// is not stored.
+// chooseIncidentColumns sets messageFeatureIndexes and incidentLineColumns. An incident shows only columns that the model reads,
+// so the values of an ignored column are never stored.
 func (m *Model) chooseIncidentColumns() {
 	var templates []int
-	for j, in := range m.inputs {
+	for j, in := range m.features {
 		if in.Column == "" || in.Column == m.spec.Time.Column {
 			continue
 		}
@@ -98,43 +98,43 @@ func (m *Model) chooseIncidentColumns() {
 		if at >= 0 {
 			columns = expr.ReferencedColumns(m.spec.Columns[at].Expr)
 		}
-		columns = slices.DeleteFunc(columns, func(name string) bool { return slices.Contains(m.lineColumns, name) })
+		columns = slices.DeleteFunc(columns, func(name string) bool { return slices.Contains(m.incidentLineColumns, name) })
 		if at >= 0 && strings.HasPrefix(strings.ToUpper(m.spec.Columns[at].Expr), "LOG_TEMPLATE(") {
 			templates = append(templates, j)
-			m.lineColumns = append(columns, m.lineColumns...) // the end of a long line is cut off
+			m.incidentLineColumns = append(columns, m.incidentLineColumns...) // the message comes first, because long lines are truncated
 			continue
 		}
-		m.lineColumns = append(m.lineColumns, columns...)
+		m.incidentLineColumns = append(m.incidentLineColumns, columns...)
 		if in.isCategory() {
-			m.messageInputs = append(m.messageInputs, j)
+			m.messageFeatureIndexes = append(m.messageFeatureIndexes, j)
 		}
 	}
 	if templates != nil {
-		m.messageInputs = templates
+		m.messageFeatureIndexes = templates
 	}
 }
 
 // message returns the template of the message of row i, or its categories if the job has no template.
 func (e *AlertExplainer) message(i int) string {
-	m := e.step.m
+	m := e.stepper.model
 	var text []byte
-	for _, j := range m.messageInputs {
-		column := e.columns[j]
-		if len(m.messageInputs) == 1 && column != nil && column.IsValid(i) {
+	for _, j := range m.messageFeatureIndexes {
+		column := e.valueColumns[j]
+		if len(m.messageFeatureIndexes) == 1 && column != nil && column.IsValid(i) {
 			return incident.CleanText(column.ValueStr(i))
 		}
-		text = appendPair(text, m.inputs[j].Column, column, i)
+		text = appendPair(text, m.features[j].Column, column, i)
 	}
 	return incident.CleanText(string(text))
 }
 
-// line returns the time and the values of row i.
+// line formats row i for an incident's sample of rows: its event time, and then name=value for each column.
 func (e *AlertExplainer) line(i int) string {
 	var text []byte
-	if t := e.step.rowTime(i); !t.IsZero() {
+	if t := e.stepper.rowTime(i); !t.IsZero() {
 		text = t.AppendFormat(text, time.RFC3339Nano)
 	}
-	for _, name := range e.step.m.lineColumns {
+	for _, name := range e.stepper.model.incidentLineColumns {
 		for _, at := range e.batch.Schema().FieldIndices(name) {
 			text = appendPair(text, name, e.batch.Column(at), i)
 		}
@@ -153,14 +153,15 @@ func appendPair(dst []byte, name string, column arrow.Array, i int) []byte {
 	return rows.AppendJSONValue(append(append(dst, name...), '='), column, i)
 }
 
-// describeValue describes the value of a term in row i, such as: address "192.0.2.7".
+// describeValue returns the column and the value behind a score term of row i, such as: address "192.0.2.7". It returns "" for
+// the term -1, and for a burst of the whole stream.
 func (e *AlertExplainer) describeValue(term, i int) string {
-	m := e.step.m
+	m := e.stepper.model
 	switch term {
 	case -1, m.rateTerm():
 		return ""
 	case m.keyTerm():
 		return e.Key(i)
 	}
-	return ReasonColumn(&m.inputs[term].FeatureSpec) + " " + formatJSONValue(e.appendColumnJSON(nil, term, i))
+	return ReasonColumn(&m.features[term].FeatureSpec) + " " + formatJSONValue(e.appendColumnJSON(nil, term, i))
 }

@@ -10,64 +10,67 @@ import (
 
 const (
 	minMetricRows = 32
-	// The mean and the variance follow about momentRows values. Records approach the mean in about recordRows values.
+	// The mean and the variance reflect about the last momentRows values. The record high and the record low decay towards the mean
+	// over about recordRows values.
 	momentRows, recordRows      = 500, 10_000
 	maxZScore, maxLearnedZScore = 30, 1000
-	// A record counts up to maxRecord times the distance of the last one from the mean.
+	// A new record adds to a value's deviation. Its margin over the old record is measured relative to that record's distance from the
+	// mean, limited to maxRecord, and multiplied by recordWeight.
 	recordWeight, maxRecord = 3, 0.3
 	// Each unit of a deviation beyond ordinaryDeviation adds deviationWeight to the score, and deviationSlope to −ln(tail).
 	ordinaryDeviation, deviationWeight, deviationSlope = 1.5, 20, 3
-	// Beyond trustedSurprise, the other terms raise −ln(tail) only logarithmically.
+	// If the other score terms give a −ln(tail) above trustedSurprise, the part above it is reduced to its logarithm.
 	trustedSurprise = 4
 )
 
-// metricState holds the recent moments and the records of one number. Consecutive values of a metric resemble each other, so a
-// slow drift makes many rows rare. The distance from the recent mean tells such rows from a spike or a jump, and the records tell
-// a spike that recurs from a new one.
+// metricState holds the recent mean and variance of one number, and its record high and low. Consecutive values of a metric resemble
+// each other, so a slow drift makes many rows look rare. The distance from the recent mean distinguishes a spike or a jump from such a
+// drift, and the records distinguish a new spike from one that recurs.
 type metricState struct {
-	rows            float64 // up to momentRows
-	mean, variance  float64
-	highest, lowest float64
+	valueCount            float64 // number of the values learned, up to momentRows
+	mean, variance        float64
+	recordHigh, recordLow float64
 }
 
-// deviation returns ln(1 + the z-score of x), and more if x is a record.
+// deviation returns ln(1 + the z-score of x), plus a bonus if x is a new record high or low.
 func (m *metricState) deviation(x float64) float64 {
-	if m.rows < minMetricRows || x != x {
+	if m.valueCount < minMetricRows || x != x {
 		return 0
 	}
 	width := math.Sqrt(m.variance) + float64(1e-3*math.Abs(m.mean)) + 1e-12
-	above := (x - m.highest) / (max(m.highest-m.mean, 0) + width)
-	below := (m.lowest - x) / (max(m.mean-m.lowest, 0) + width)
+	above := (x - m.recordHigh) / (max(m.recordHigh-m.mean, 0) + width)
+	below := (m.recordLow - x) / (max(m.mean-m.recordLow, 0) + width)
 	record := min(max(above, below, 0), maxRecord)
 	return kernel.Log(1+min(math.Abs(x-m.mean)/width, maxZScore)) + float64(recordWeight*record)
 }
 
 // learn adds a value, which must not be NaN.
 func (m *metricState) learn(x float64) {
-	if m.rows == 0 {
-		m.highest, m.lowest = x, x
+	if m.valueCount == 0 {
+		m.recordHigh, m.recordLow = x, x
 	}
-	if limit := float64(maxLearnedZScore * math.Sqrt(m.variance)); m.rows >= minMetricRows && limit > 0 { // one absurd value must not hide all later ones
-		x = min(max(x, m.lowest-limit), m.highest+limit)
+	if limit := float64(maxLearnedZScore * math.Sqrt(m.variance)); m.valueCount >= minMetricRows && limit > 0 { // one absurd value must not hide all later ones
+		x = min(max(x, m.recordLow-limit), m.recordHigh+limit)
 	}
-	m.rows = min(m.rows+1, momentRows)
+	m.valueCount = min(m.valueCount+1, momentRows)
 	difference := x - m.mean
-	m.mean += difference / m.rows
-	m.variance = (1 - 1/m.rows) * (m.variance + difference*difference/m.rows)
-	m.highest = max(x, m.highest+(m.mean-m.highest)/recordRows)
-	m.lowest = min(x, m.lowest+(m.mean-m.lowest)/recordRows)
+	m.mean += difference / m.valueCount
+	m.variance = (1 - 1/m.valueCount) * (m.variance + difference*difference/m.valueCount)
+	m.recordHigh = max(x, m.recordHigh+(m.mean-m.recordHigh)/recordRows)
+	m.recordLow = min(x, m.recordLow+(m.mean-m.recordLow)/recordRows)
 }
 
-// addMetricTerm adds the largest deviation of the numbers of example i to its score and its tail.
+// addMetricTerm finds the number of example i that deviates most from its recent values. If that deviation is not ordinary, it raises
+// the example's score and lowers its tail probability. It also applies the limit trustedSurprise.
 func (s *Stepper) addMetricTerm(i int) {
 	var largest FeatureContribution
 	term := 0
-	for j := range s.m.inputs {
-		k := s.m.inputs[j].number
+	for j := range s.model.features {
+		k := s.model.features[j].numberIndex
 		if k < 0 {
 			continue
 		}
-		metric, x := &s.state.metrics[k], float64(s.source.Dense[i*s.m.numbers+k])
+		metric, x := &s.state.metrics[k], float64(s.batchInputs.Dense[i*s.model.numericFeatureCount+k])
 		if beyond := metric.deviation(x) - ordinaryDeviation; beyond > largest.Score {
 			term, largest = j, FeatureContribution{Score: beyond, Kind: High}
 			if x < metric.mean {
@@ -76,11 +79,11 @@ func (s *Stepper) addMetricTerm(i int) {
 		}
 	}
 
-	surprise := -kernel.Log(max(s.tails[i], 1e-300))
+	surprise := -kernel.Log(max(s.tailProbabilities[i], 1e-300))
 	if surprise > trustedSurprise {
 		surprise = trustedSurprise + kernel.Log(1+surprise-trustedSurprise)
 	}
-	s.tails[i] = kernel.Exp(-surprise - float64(deviationSlope*largest.Score))
+	s.tailProbabilities[i] = kernel.Exp(-surprise - float64(deviationSlope*largest.Score))
 	t, added := &s.FeatureContributions(i)[term], float64(deviationWeight*largest.Score)
 	if added > max(t.Score, 0) {
 		t.Kind = largest.Kind

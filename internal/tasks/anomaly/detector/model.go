@@ -14,198 +14,208 @@ import (
 // The tables of counts, in their order. A job without a key has the first two. With edition.Incidents, the tables ranges and
 // rates follow.
 const (
-	cellTable    = iota // rows in each cell of a part
-	viewTable           // rows in the first two, three and four cells of a view together
-	keyTable            // rows of a key, and for each part those whose cell was new for the key
-	keyCellTable        // rows of a key in each cell
+	cellTable    = iota // counts the rows in each cell of each grid
+	viewTable           // counts the rows that share the cells of the first two, three and four grids of a feature subset
+	keyTable            // counts the rows of each key, and for each grid those whose cell was new for the key
+	keyCellTable        // counts the rows of each key in each cell
 )
 
 const (
 	halfHours = 48
-	// categoryPrior is the probability that a new value of a category is a certain one.
+	// categoryPrior is the probability assumed for any one value of a category, given that a row has a new value.
 	categoryPrior = 1.0 / 32
 	minViews      = 32
-	maxDepth      = 4  // number of features in a view
-	viewBits      = 22 // the cells of views share 2^viewBits ids
+	maxDepth      = 4  // largest number of features in a feature subset
+	viewBits      = 22 // the combinations of cells are hashed to 2^viewBits ids
 )
 
-// grids holds the width and the shift, in steps, of the four ways in which a number is divided into cells.
+// grids lists the four ways in which the steps of a number are grouped into cells. Each has a cell width and an offset, in steps.
 var grids = [...]struct{ width, shift int }{{3, 0}, {4, 2}, {6, 1}, {8, 4}}
 
-// featureInput is one feature of the job.
+// featureInput is one feature of the job, with the position of its value in an example and of its grids in the Model.
 type featureInput struct {
 	tidemill.FeatureSpec
-	number   int            // index among the dense numbers; -1 for a field
-	field    int            // index among the fields; -1 for a number
-	halfHour map[uint64]int // the half hour of each id; nil for other features
-	cycle    int64          // for a part of the event time, the milliseconds after which it repeats; otherwise 0
-	first    int            // index of its first part
-	parts    int
-	null     uint64 // the id of a missing value of a field
+	numberIndex         int            // index among the dense numbers of an example; -1 for a categorical feature
+	fieldIndex          int            // index among the categorical fields of an example; -1 for a number
+	halfHourByID        map[uint64]int // for a feature that is the half hour of a time, the half hour of the day that each id stands for; otherwise nil
+	calendarCycleMillis int64          // for a part of the event time, the milliseconds after which it repeats; otherwise 0
+	firstGridIndex      int            // index of the feature's first grid in Model.grids
+	gridCount           int
+	missingValueID      uint64 // the id that a categorical feature has if its value is missing
 }
 
-func (in *featureInput) isCategory() bool { return in.field >= 0 && in.Part == "" }
+func (in *featureInput) isCategory() bool { return in.fieldIndex >= 0 && in.Part == "" }
 
-// featureGrid is a category, or a number on one grid.
+// featureGrid is one way to divide the values of a feature into cells, in which rows are counted. A number or a half hour has
+// several grids. Any other feature has one, with a cell for each value, and with a width and an offset of 0.
 type featureGrid struct {
-	input        int
-	width, shift int
-	prior        float64 // probability that a new value falls into a certain cell
-	salt         uint64
+	featureIndex                        int
+	cellWidthInSteps, cellOffsetInSteps int
+	cellPriorProbability                float64 // probability that a new value falls into a certain cell
+	cellHashSalt                        uint64
 }
 
-// Model is a compiled job without a label. It implements engine.StatefulModel.
+// Model is the compiled form of a job that finds anomalies. It determines the tables of counts, and the ids under which an example
+// is counted in each. It holds no learned values and does not change after Compile, so Steppers can share it. Its layout depends only
+// on the job and the shape of its inputs, so stored counts stay valid when the job is compiled again. It implements engine.StatefulModel.
 type Model struct {
-	spec    *tidemill.Spec
-	profile string
-	inputs  []featureInput
-	parts   []featureGrid
-	numbers int
-	keys    []int // fields of the key
-	noKey   []uint64
-	depth   int
-	views   []int // the parts of all views, [views × depth]
-	// ends holds the end of each table's ids among the ids of a row.
-	ends   []int
-	tables []tidemill.TableSpec
-	// openings holds the result of reasonJSONPrefix for each term of the score.
-	openings [][]byte
+	spec                *tidemill.Spec
+	numericProfile      string
+	features            []featureInput
+	grids               []featureGrid // the grids of all features, in the order of the features
+	numericFeatureCount int
+	keyFieldIndexes     []int    // the categorical fields that hold the columns of anomalies.by
+	missingKeyIDs       []uint64 // the id that each of these fields has if its value is missing
+	featuresPerSubset   int
+	subsetGridIndexes   []int // the grids that each feature subset combines, [subsets × featuresPerSubset]
+	// An example has one list of ids for all tables. idEndOffsetByTable holds the offset at which each table's ids end in it.
+	idEndOffsetByTable []int
+	tables             []tidemill.TableSpec
+	// reasonJSONPrefixes holds the result of reasonJSONPrefix for each term of the score.
+	reasonJSONPrefixes [][]byte
 
-	// sequential is true with edition.Incidents. The other fields are set only then.
-	sequential            bool
-	rangeTable, rateTable int
-	// sourceTerms holds the term of each source of bursts. Before edition.UsualPeaks, it is empty without an event time.
-	sourceTerms []int
+	// learnsRowByRow is true with edition.Incidents. The other fields of this group are set only then.
+	learnsRowByRow                  bool
+	rangeTableIndex, rateTableIndex int
+	// termIndexBySourceKind holds, for each kind of source, the index of the score's term to which its bursts are added. Before
+	// edition.UsualPeaks, it is empty in a job without an event time.
+	termIndexBySourceKind []int
 
-	// usualPeaks is true with edition.UsualPeaks. The other fields are set only then.
-	usualPeaks    bool
-	hasMetrics    bool     // see metrics.go
-	messageInputs []int    // the features whose values are a row's message in an incident
-	lineColumns   []string // the columns of a row's line in an incident
+	// hasUsualPeaksEdition is true with edition.UsualPeaks. The other fields of this group are set only then.
+	hasUsualPeaksEdition   bool
+	scoresNumbersAsMetrics bool     // the job has an event time and numbers, but no key and no category; see metrics.go
+	messageFeatureIndexes  []int    // the features whose values form the message that an incident shows for a row
+	incidentLineColumns    []string // the columns that an incident shows in its sample of rows
 }
 
-// Compile lays out the counts of a job. Each of its numbers must have steps.
+// Compile returns the Model of a job. Each numeric feature must have Steps, the constants that quantize it.
 func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, error) {
-	m := &Model{spec: s, profile: profile, numbers: shape.Width, sequential: edition.Incidents.In(s.Rules), usualPeaks: edition.UsualPeaks.In(s.Rules)}
+	m := &Model{
+		spec: s, numericProfile: profile, numericFeatureCount: shape.Width, learnsRowByRow: edition.Incidents.In(s.Rules),
+		hasUsualPeaksEdition: edition.UsualPeaks.In(s.Rules),
+	}
 	for _, f := range s.Features {
 		feature.SetDefaults(&f)
-		in := featureInput{FeatureSpec: f, number: slices.Index(shape.DenseNames, f.Name), field: slices.Index(shape.FieldNames, f.Name)}
-		if in.number >= 0 && f.Steps == nil {
+		in := featureInput{FeatureSpec: f, numberIndex: slices.Index(shape.DenseNames, f.Name), fieldIndex: slices.Index(shape.FieldNames, f.Name)}
+		if in.numberIndex >= 0 && f.Steps == nil {
 			return nil, tidemill.Invalid("the number %q has no steps", "submit the job, which chooses them from the topic's rows", f.Name)
 		}
 		m.addFeature(in)
 	}
 	for f := shape.Fields - len(s.Anomalies.By); f < shape.Fields; f++ {
-		m.keys = append(m.keys, f)
-		m.noKey = append(m.noKey, feature.NullID(shape.FieldNames[f]))
+		m.keyFieldIndexes = append(m.keyFieldIndexes, f)
+		m.missingKeyIDs = append(m.missingKeyIDs, feature.NullID(shape.FieldNames[f]))
 	}
 	m.chooseFeatureSubsets(s.Seed)
 	for _, f := range termFeatures(s) {
-		m.openings = append(m.openings, reasonJSONPrefix(&f))
+		m.reasonJSONPrefixes = append(m.reasonJSONPrefixes, reasonJSONPrefix(&f))
 	}
-	m.addTable("cells", len(m.parts), 0)
-	m.addTable("views", len(m.views)/m.depth*(m.depth-1), 0)
+	m.addTable("cells", len(m.grids), 0)
+	m.addTable("views", len(m.subsetGridIndexes)/m.featuresPerSubset*(m.featuresPerSubset-1), 0)
 	if m.hasKey() {
-		m.addTable("keys", 1, len(m.parts))
-		m.addTable("key_cells", len(m.parts), 0)
+		m.addTable("keys", 1, len(m.grids))
+		m.addTable("key_cells", len(m.grids), 0)
 	}
-	if m.sequential {
+	if m.learnsRowByRow {
 		m.addRangesAndRates()
 	}
-	if m.usualPeaks {
-		m.hasMetrics = s.Time.Column != "" && m.numbers > 0 && len(m.sourceTerms) == 1
+	if m.hasUsualPeaksEdition {
+		m.scoresNumbersAsMetrics = s.Time.Column != "" && m.numericFeatureCount > 0 && len(m.termIndexBySourceKind) == 1
 		m.chooseIncidentColumns()
 	}
 	return m, nil
 }
 
-// addTable appends a table in which an example has so many ids, and whose rows have so many values after their count.
+// addTable appends a table and returns its index. ids is the number of ids that an example has in it, and values the number of
+// values that follow the count in each row.
 func (m *Model) addTable(name string, ids, values int) (table int) {
-	if len(m.ends) > 0 {
+	if len(m.idEndOffsetByTable) > 0 {
 		ids += m.idsPerExample()
 	}
-	m.ends, m.tables = append(m.ends, ids), append(m.tables, tidemill.TableSpec{Name: name, Dim: engine.FadingHead + 1 + values})
+	m.idEndOffsetByTable, m.tables = append(m.idEndOffsetByTable, ids), append(m.tables, tidemill.TableSpec{Name: name, Dim: engine.FadingHead + 1 + values})
 	return len(m.tables) - 1
 }
 
 // addRangesAndRates appends the tables of edition.Incidents.
 func (m *Model) addRangesAndRates() {
 	samples := 0
-	if m.numbers > 0 {
-		samples = 1 + min(len(m.keys), 1)
+	if m.numericFeatureCount > 0 {
+		samples = 1 + min(len(m.keyFieldIndexes), 1)
 	}
-	m.rangeTable = m.addTable("ranges", samples, m.numbers*sampleLen)
+	m.rangeTableIndex = m.addTable("ranges", samples, m.numericFeatureCount*sampleLen)
 
 	rates, rowLen := 0, rateRowLen
-	if m.usualPeaks {
+	if m.hasUsualPeaksEdition {
 		rowLen = activityLen
 	}
-	if m.spec.Time.Column != "" || m.usualPeaks {
-		onlyKey := m.usualPeaks && m.hasKey()
-		m.sourceTerms = []int{m.rateTerm()}
+	if m.spec.Time.Column != "" || m.hasUsualPeaksEdition {
+		onlyKey := m.hasUsualPeaksEdition && m.hasKey()
+		m.termIndexBySourceKind = []int{m.rateTerm()}
 		if m.hasKey() {
-			m.sourceTerms = append(m.sourceTerms, m.keyTerm())
+			m.termIndexBySourceKind = append(m.termIndexBySourceKind, m.keyTerm())
 		}
-		for j, in := range m.inputs {
+		for j, in := range m.features {
 			if in.isCategory() && !onlyKey {
-				m.sourceTerms = append(m.sourceTerms, j)
+				m.termIndexBySourceKind = append(m.termIndexBySourceKind, j)
 			}
 		}
-		rates = 1 + len(m.sourceTerms)
+		rates = 1 + len(m.termIndexBySourceKind)
 	}
-	m.rateTable = m.addTable("rates", rates, rowLen-engine.FadingHead-1)
+	m.rateTableIndex = m.addTable("rates", rates, rowLen-engine.FadingHead-1)
 }
 
-// rateTerm and keyTerm return the indexes of the terms for a burst of all rows, and of a key. They follow the features' terms.
-func (m *Model) rateTerm() int { return len(m.inputs) }
-func (m *Model) keyTerm() int  { return len(m.inputs) + 1 }
+// rateTerm and keyTerm return the indexes of the score terms for a burst of all rows, and for a burst of a key. These two follow
+// the terms of the features.
+func (m *Model) rateTerm() int { return len(m.features) }
+func (m *Model) keyTerm() int  { return len(m.features) + 1 }
 
-func (m *Model) findsBursts() bool { return m.sequential && m.spec.Time.Column != "" }
+func (m *Model) findsBursts() bool { return m.learnsRowByRow && m.spec.Time.Column != "" }
 
-// addFeature appends a feature and its parts.
+// addFeature appends a feature and its grids.
 func (m *Model) addFeature(in featureInput) {
 	const day = 24 * time.Hour
 	cycles := map[string]time.Duration{tidemill.PartHalfHour: day, tidemill.PartHour: day, tidemill.PartWeekday: 7 * day}
-	if m.sequential {
+	if m.learnsRowByRow {
 		cycles[tidemill.PartWeek], cycles[tidemill.PartMonth] = 365*day, 365*day
 	}
-	if in.Column == m.spec.Time.Column || m.sequential && m.spec.Time.Column != "" {
-		in.cycle = cycles[in.Part].Milliseconds()
+	if in.Column == m.spec.Time.Column || m.learnsRowByRow && m.spec.Time.Column != "" {
+		in.calendarCycleMillis = cycles[in.Part].Milliseconds()
 	}
 	if in.Part == tidemill.PartHalfHour {
-		in.halfHour = map[uint64]int{}
+		in.halfHourByID = map[uint64]int{}
 		for n := range halfHours {
-			in.halfHour[feature.TimePartID(in.Name, n)] = n
+			in.halfHourByID[feature.TimePartID(in.Name, n)] = n
 		}
 	}
-	in.first, in.null = len(m.parts), feature.NullID(in.Name)
-	if in.number >= 0 || in.halfHour != nil {
+	in.firstGridIndex, in.missingValueID = len(m.grids), feature.NullID(in.Name)
+	if in.numberIndex >= 0 || in.halfHourByID != nil {
 		for _, g := range grids {
-			m.parts = append(m.parts, featureGrid{width: g.width, shift: g.shift, prior: float64(g.width) / feature.Steps})
+			m.grids = append(m.grids, featureGrid{cellWidthInSteps: g.width, cellOffsetInSteps: g.shift, cellPriorProbability: float64(g.width) / feature.Steps})
 		}
 	} else {
-		m.parts = append(m.parts, featureGrid{prior: categoryPrior})
+		m.grids = append(m.grids, featureGrid{cellPriorProbability: categoryPrior})
 	}
-	in.parts = len(m.parts) - in.first
-	for p := in.first; p < len(m.parts); p++ {
-		m.parts[p].input, m.parts[p].salt = len(m.inputs), tidemill.Mix(uint64(p+1))
+	in.gridCount = len(m.grids) - in.firstGridIndex
+	for p := in.firstGridIndex; p < len(m.grids); p++ {
+		m.grids[p].featureIndex, m.grids[p].cellHashSalt = len(m.features), tidemill.Mix(uint64(p+1))
 	}
-	m.inputs = append(m.inputs, in)
+	m.features = append(m.features, in)
 }
 
-// chooseFeatureSubsets chooses the views. Features are dealt from a shuffled deck, so that all are used equally often.
+// chooseFeatureSubsets draws the random subsets of features whose values are counted together, and one grid for each member.
+// Features are drawn from successive random permutations, so that all are used about equally often.
 func (m *Model) chooseFeatureSubsets(seed uint64) {
 	draws := tidemill.Mix(seed)
 	draw := func(n int) int {
 		draws++
 		return int(tidemill.Mix(draws) % uint64(n))
 	}
-	d := len(m.inputs)
-	m.depth = min(maxDepth, d)
+	d := len(m.features)
+	m.featuresPerSubset = min(maxDepth, d)
 	var deck []int
 	for range max(minViews, (d+1)/2) {
 		var view []int
-		for len(view) < m.depth {
+		for len(view) < m.featuresPerSubset {
 			at := slices.IndexFunc(deck, func(j int) bool { return !slices.Contains(view, j) })
 			if at >= 0 {
 				view = append(view, deck[at])
@@ -220,15 +230,15 @@ func (m *Model) chooseFeatureSubsets(seed uint64) {
 			}
 		}
 		for _, j := range view {
-			m.views = append(m.views, m.inputs[j].first+draw(m.inputs[j].parts))
+			m.subsetGridIndexes = append(m.subsetGridIndexes, m.features[j].firstGridIndex+draw(m.features[j].gridCount))
 		}
 	}
 }
 
-func (m *Model) hasKey() bool { return len(m.keys) > 0 }
+func (m *Model) hasKey() bool { return len(m.keyFieldIndexes) > 0 }
 
 // idsPerExample returns the number of ids of one example.
-func (m *Model) idsPerExample() int { return m.ends[len(m.ends)-1] }
+func (m *Model) idsPerExample() int { return m.idEndOffsetByTable[len(m.idEndOffsetByTable)-1] }
 
 // tableRowLen returns the length of a table's rows.
 func (m *Model) tableRowLen(table int) int { return m.tables[table].Dim }
@@ -246,7 +256,7 @@ func (m *Model) UsesField(table, field int) bool { return table == field }
 func (m *Model) Outputs() int { return 1 }
 
 // Profile implements engine.Model.
-func (m *Model) Profile() string { return m.profile }
+func (m *Model) Profile() string { return m.numericProfile }
 
 // NewStepper implements engine.Model.
 func (m *Model) NewStepper() engine.Stepper { return newStepper(m) }
@@ -261,7 +271,9 @@ func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
 }
 
 // TableRule implements engine.StatefulModel.
-func (m *Model) TableRule(int) optim.Rule { return engine.DecayingCountRule{Replaces: m.sequential} }
+func (m *Model) TableRule(int) optim.Rule {
+	return engine.DecayingCountRule{Replaces: m.learnsRowByRow}
+}
 
 // TensorRule implements engine.StatefulModel. The model has no tensors.
 func (m *Model) TensorRule(int) optim.Rule { return engine.DecayingCountRule{} }

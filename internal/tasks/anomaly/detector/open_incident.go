@@ -13,24 +13,26 @@ const (
 	// An incident ends after quietMillis without a row, or after up to maxQuietRows ordinary rows of its source.
 	quietMillis  = 60 * 60 * 1000
 	maxQuietRows = 16
-	// It stays open while the source has risingFactor times its usual peak, so that the first row of a burst is no incident of its own.
+	// Ordinary rows do not end an incident while the source has more than risingFactor times its usual peak of recent rows. Otherwise
+	// the first row of a burst could become a separate incident.
 	risingFactor = 1.5
 )
 
-// openIncident is the current incident of one source, or zero if it has none. An incident opens with a row whose tail is within
-// the budget. It takes in the source's further such rows, and all rows of its burst. No row is in two incidents.
+// openIncident is the current incident of one source, or zero if it has none. An incident opens with an unusual row, which is a row
+// whose tail probability is within the job's budget of alerts. The source's further unusual rows join it, and so do all rows of
+// its burst. No row is in two incidents.
 //
-// It is stored in the table rates, so a scan that continues from a version gives the job's ids and alerts.
+// It is stored in the table rates, so a scan that continues from a published version gives the same ids and alerts as the job.
 type openIncident struct {
-	id          int64
-	start, end  int64 // times of the first and the last row
-	rows        int64
-	rowsAtAlert int64   // the value of rows at the last alert
-	quietRows   int64   // ordinary rows of the source since the last row
-	usualRows   float64 // the source's usual peak when the incident became a burst; 0 if it is none
+	id                            int64
+	firstRowMillis, lastRowMillis int64 // event times of the incident's first and last row
+	rowCount                      int64
+	rowCountAtLastAlert           int64
+	ordinaryRowsSinceLastRow      int64   // number of the source's rows since the last one that joined the incident
+	usualPeakRowCount             float64 // the source's usual peak when the incident became a burst; 0 if it is no burst
 }
 
-func (in *openIncident) isBurst() bool { return in.usualRows > 0 }
+func (in *openIncident) isBurst() bool { return in.usualPeakRowCount > 0 }
 
 // newIncidentID turns a hash into an id. In base 36 it has nine digits and begins with a letter, so no reader takes it for a number.
 func newIncidentID(hash uint64) int64 {
@@ -40,27 +42,27 @@ func newIncidentID(hash uint64) int64 {
 
 func formatIncidentID(id int64) string { return strconv.FormatInt(id, 36) }
 
-// endQuietIncident ends the source's incident if it has been quiet up to time t. A generous budget has unusual rows close together
-// by chance, so fewer ordinary rows separate its incidents.
+// endQuietIncident ends the source's incident if no row has joined it for too long before time t, or for too many rows. With a
+// large budget of alerts, unusual rows often lie close together by chance, so fewer ordinary rows suffice to end an incident.
 func (s *rowSource) endQuietIncident(t int64, budget tidemill.AlertBudget) {
 	in := &s.incident
 	if in.id == 0 {
 		return
 	}
-	if in.isBurst() && s.surprise == 0 {
+	if in.isBurst() && s.burstSurprise == 0 {
 		s.restartRun()
 	}
 	enough := min(1+int64(budget)/maxQuietRows, maxQuietRows)
-	sharesRowsWithRun := s.runRows > in.quietRows
-	burstMayFollow := sharesRowsWithRun && s.recentRows > risingFactor*s.usualRows
-	if millisBetween(t, in.end) > quietMillis || (in.quietRows >= enough && !burstMayFollow) {
+	sharesRowsWithRun := s.busyRunRowCount > in.ordinaryRowsSinceLastRow
+	burstMayFollow := sharesRowsWithRun && s.recentRowCount > risingFactor*s.usualPeakRowCount
+	if millisBetween(t, in.lastRowMillis) > quietMillis || (in.ordinaryRowsSinceLastRow >= enough && !burstMayFollow) {
 		if sharesRowsWithRun {
 			s.restartRun()
 		}
 		*in = openIncident{}
 		return
 	}
-	in.quietRows++ // joinIncident resets it
+	in.ordinaryRowsSinceLastRow++ // joinIncident resets the count if the current row joins the incident
 }
 
 // joinIncident adds the current row, at time t, to the source's incident. unusual is true if the row's tail is within the budget.
@@ -68,25 +70,25 @@ func (s *rowSource) endQuietIncident(t int64, budget tidemill.AlertBudget) {
 func (s *rowSource) joinIncident(t int64, unusual bool) (member incidentMember) {
 	in := &s.incident
 	if in.id == 0 {
-		*in = openIncident{id: newIncidentID(tidemill.Mix(s.id+uint64(t)) + math.Float64bits(s.rows)), start: t}
-		member.opens = true
+		*in = openIncident{id: newIncidentID(tidemill.Mix(s.tableRowID+uint64(t)) + math.Float64bits(s.decayedRowCount)), firstRowMillis: t}
+		member.opensIncident = true
 	}
-	in.rows++
-	in.start, in.end, in.quietRows = min(in.start, t), t, 0
-	if s.surprise > 0 && !in.isBurst() { // the first rows of the burst were not yet unusual
-		in.start, in.rows = min(in.start, s.runStart), max(in.rows, s.runRows)
-		in.usualRows = max(math.Round(s.usualRows), 1)
+	in.rowCount++
+	in.firstRowMillis, in.lastRowMillis, in.ordinaryRowsSinceLastRow = min(in.firstRowMillis, t), t, 0
+	if s.burstSurprise > 0 && !in.isBurst() { // include the burst's first rows, which came before it was detected
+		in.firstRowMillis, in.rowCount = min(in.firstRowMillis, s.busyRunStartMillis), max(in.rowCount, s.busyRunRowCount)
+		in.usualPeakRowCount = max(math.Round(s.usualPeakRowCount), 1)
 	}
-	if unusual && in.rows >= 2*in.rowsAtAlert {
-		in.rowsAtAlert, member.alert = in.rows, true
+	if unusual && in.rowCount >= 2*in.rowCountAtLastAlert {
+		in.rowCountAtLastAlert, member.isAlert = in.rowCount, true
 	}
 	member.openIncident = *in
 	return member
 }
 
-// incidentMember describes a row's part in an incident. It is zero for a row outside incidents.
+// incidentMember describes the incident that a row belongs to, and the row's role in it. It is zero for a row outside incidents.
 type incidentMember struct {
-	openIncident     // with the row added
-	source       int // index of the incident's source
-	opens, alert bool
+	openIncident               // the incident just after the row has joined it
+	sourceIndex            int // index of the incident's source in rowSources.byKind
+	opensIncident, isAlert bool
 }

@@ -14,7 +14,7 @@ import (
 
 // Output implements predict.OutputStepper.
 func (s *Stepper) Output(name string, plan *feature.Plan, rows arrow.RecordBatch) (arrow.Array, error) {
-	field, err := task.Output(s.m.spec, name)
+	field, err := task.Output(s.model.spec, name)
 	if err != nil {
 		return nil, err
 	}
@@ -23,7 +23,7 @@ func (s *Stepper) Output(name string, plan *feature.Plan, rows arrow.RecordBatch
 	scores := s.Scores()[:rows.NumRows()]
 	switch name {
 	case task.TailOutput:
-		b.(*array.Float64Builder).AppendValues(s.tails[:len(scores)], nil)
+		b.(*array.Float64Builder).AppendValues(s.tailProbabilities[:len(scores)], nil)
 	case task.AlertOutput:
 		for i := range scores {
 			b.(*array.BooleanBuilder).Append(s.IsAlert(i))
@@ -65,7 +65,7 @@ func AppendIncidentOutput(b array.Builder, name string, in incident.Status) {
 
 // Contributions implements predict.ContributionStepper.
 func (s *Stepper) Contributions(rows int) (columns []string, values []float64) {
-	features := termFeatures(s.m.spec)
+	features := termFeatures(s.model.spec)
 	columnOf := make([]int, len(features))
 	for j := range features {
 		name := ReasonColumn(&features[j])

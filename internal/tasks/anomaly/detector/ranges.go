@@ -9,66 +9,71 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file compares a number with the recent values of its key. A row of the table ranges holds a sample for each number:
-// the count of its values, up to sampleSize of them in ascending order, and the signed excess of the last one.
+// This file compares a number with the recent values of its key. For each number, a row of the table ranges holds the count of its
+// values, a sample of up to sampleSize of them in ascending order, and the excess of the last value, which is negative below the range.
 
 const (
 	sampleSize = 32
 	lastExcess = 1 + sampleSize
 	sampleLen  = 2 + sampleSize
-	minSample  = 8   // a smaller sample gives no range
-	sampleSpan = 256 // a sample represents about so many of the newest values
+	minSample  = 8   // values are not compared with a smaller sample
+	sampleSpan = 256 // a sample is drawn from about this number of the newest values
 
-	// A sample without a width gets flatWidth times the column's mean deviation from such samples.
+	// If the range of a sample is a single value, its width is taken to be flatWidth times the column's mean deviation from such
+	// samples, but at most the size of a typical deviation.
 	flatWidth = 50
 
-	// The excess that 1 in ordinaryRows rows reach is ordinary, and so is an excess of leastLevel.
+	// An excess is ordinary if 1 in ordinaryRows rows reach it, or if it is at most leastLevel.
 	ordinaryRows, leastLevel = 50, 0.4
 	minUnit, maxUnit         = 0.2, 1
 	rangeWeight, rangeAbove  = 1.5, 5.25
 
-	// A value gains the share carried of the previous value's excess on the same side, so a changed level stands out more
-	// than one spike. The rows of such a run count as repeatedWeight rows in the histogram of excesses.
+	// If the previous value lay beyond the same side of the range, carried times its excess is added, so that a lasting shift scores
+	// higher than one spike. Each such repeated outlier has the weight repeatedWeight in the histogram of excesses.
 	carried, repeatedWeight = 0.6, 0.1
 
-	// listedValues is the number of distinct values that a column which hardly varies has at most.
+	// listedValues is the number of distinct values that are remembered for each number, in order to notice a new value in a column
+	// that hardly varies.
 	listedValues              = 16
 	unseenWeight, unseenAbove = 2, 3.5
 )
 
-// numberState is what a job knows about one number besides its samples.
+// numberState holds the statistics of one numeric feature over all keys. The samples in the table ranges show how far a value lies
+// outside its key's range, and numberState shows how unusual such a distance is for the column. Its ordinaryExcess and
+// excessTailScale change only in endBlock.
 type numberState struct {
-	excesses excessHistogram
-	// level is the ordinary excess. Beyond it, the share of rows falls by the factor e in each unit.
-	level, unit float64
+	excessHistogram excessHistogram
+	// ordinaryExcess is the excess that 1 in ordinaryRows rows reach. Beyond it, the share of rows falls by the factor e each time
+	// that the excess grows by excessTailScale.
+	ordinaryExcess, excessTailScale float64
 
-	// flat counts the rows whose sample had no width, and deviating counts the rows among them with another value. logDeviation is
-	// the running mean of the logarithms of their differences.
-	flat, deviating, logDeviation float64
+	// rowsWithConstantSample counts the rows that were compared with a sample whose range is a single value. rowsDifferingFromConstant
+	// counts those of them that had another value, and meanLogDeviation is the running mean of the logarithms of their differences.
+	rowsWithConstantSample, rowsDifferingFromConstant, meanLogDeviation float64
 
-	values [listedValues]float64 // the newest distinct values, the newest first
-	listed float64               // number of values in use
-	unseen float64               // rows whose value was not listed
+	recentDistinctValues [listedValues]float64 // the newest distinct values, the newest first
+	distinctValueCount   float64               // number of the elements of recentDistinctValues that are in use
+	rowsWithNewValue     float64               // decayed count of the rows whose value was not in recentDistinctValues
 }
 
-// rangeFinding is the comparison of one number with a sample.
-type rangeFinding struct {
-	known     bool    // false without a value or a sample
-	flat      bool    // the sample has no width
-	deviation float64 // distance from the sample's range; negative below it
-	excess    float64
-	repeated  bool // the previous value was also well beyond this side of the range
+// rangeComparison is the result of comparing a number with the range of a sample of earlier values.
+type rangeComparison struct {
+	wasCompared              bool    // false if the number is missing or the sample is too small
+	sampleIsConstant         bool    // the sample's range is a single value
+	distanceFromRange        float64 // negative for a value below the sample's range, and 0 within it
+	logDistanceInRangeWidths float64 // the excess: about ln(1 + distance / width of the sample), plus a part of the previous value's excess
+	previousWasOutlierToo    bool    // the previous value was also well beyond this side of the range
 }
 
 // compare compares x with a sample. The sample's lowest and highest values do not count, so one outlier changes nothing.
-func (n *numberState) compare(x float64, sample []float32) (f rangeFinding) {
+func (n *numberState) compare(x float64, sample []float32) (f rangeComparison) {
 	size := sampleCount(sample)
 	if size < minSample {
 		return f
 	}
 	values := sample[1 : 1+size]
 	low, high := float64(values[1]), float64(values[size-2])
-	f.known, f.flat = true, low == high
+	f.wasCompared, f.sampleIsConstant = true, low == high
 	if low <= x && x <= high {
 		return f
 	}
@@ -76,15 +81,15 @@ func (n *numberState) compare(x float64, sample []float32) (f rangeFinding) {
 	if x < low {
 		edge, far = low, high
 	}
-	f.deviation = x - edge
+	f.distanceFromRange = x - edge
 
 	var ratio float64
-	if f.flat {
-		typical := math.Abs(f.deviation)
-		if n.deviating > 0 {
-			typical = kernel.Exp(n.logDeviation)
+	if f.sampleIsConstant {
+		typical := math.Abs(f.distanceFromRange)
+		if n.rowsDifferingFromConstant > 0 {
+			typical = kernel.Exp(n.meanLogDeviation)
 		}
-		ratio = math.Abs(f.deviation) / typical / min(1, flatWidth*(n.deviating+1)/(n.flat+1))
+		ratio = math.Abs(f.distanceFromRange) / typical / min(1, flatWidth*(n.rowsDifferingFromConstant+1)/(n.rowsWithConstantSample+1))
 	} else {
 		distance := func(a, b float64) float64 { return math.Abs(a - b) }
 		if x > high && low > 0 { // positive numbers, such as sizes and times, tend to vary by factors
@@ -93,79 +98,84 @@ func (n *numberState) compare(x float64, sample []float32) (f rangeFinding) {
 		width := max(distance(edge, float64(values[size/2])), distance(float64(values[size/4]), float64(values[size-1-size/4])))
 		ratio = distance(x, edge) / cmp.Or(width, distance(edge, far)/2)
 	}
-	f.excess = kernel.Log(1 + ratio*float64(size)/sampleSize)
-	if before := float64(sample[lastExcess]) * math.Copysign(1, f.deviation); before > 0 {
-		f.excess += float64(carried * min(before, 3*f.excess))
-		f.repeated = before > leastLevel
+	f.logDistanceInRangeWidths = kernel.Log(1 + ratio*float64(size)/sampleSize)
+	if before := float64(sample[lastExcess]) * math.Copysign(1, f.distanceFromRange); before > 0 {
+		f.logDistanceInRangeWidths += float64(carried * min(before, 3*f.logDistanceInRangeWidths))
+		f.previousWasOutlierToo = before > leastLevel
 	}
 	return f
 }
 
-// rangeTerm returns the term of an excess, in a job with so many numbers.
+// rangeTerm returns the score term for a value that lies outside its range by the given excess. numbers is the job's count of numeric
+// features; the more there are, the likelier it is that one lies outside by chance.
 func (n *numberState) rangeTerm(excess float64, numbers int) float64 {
-	level := max(n.level, leastLevel)
+	level := max(n.ordinaryExcess, leastLevel)
 	if excess <= level {
 		return 0
 	}
-	surprise := kernel.Log(ordinaryRows) + (excess-level)/max(n.unit, minUnit)
-	if measured := n.excesses.surprise(excess); surprise > measured { // the rows so far cannot confirm so much
+	surprise := kernel.Log(ordinaryRows) + (excess-level)/max(n.excessTailScale, minUnit)
+	if measured := n.excessHistogram.surprise(excess); surprise > measured { // damp the part that is extrapolated beyond the histogram
 		surprise = measured + float64((1+1/float64(numbers))*kernel.Log(1+surprise-measured))
 	}
 	return rangeWeight * max(surprise-kernel.Log(float64(numbers))-rangeAbove, 0)
 }
 
 // isListed reports whether x is one of the column's newest distinct values.
-func (n *numberState) isListed(x float64) bool { return slices.Contains(n.values[:int(n.listed)], x) }
+func (n *numberState) isListed(x float64) bool {
+	return slices.Contains(n.recentDistinctValues[:int(n.distinctValueCount)], x)
+}
 
-// unseenTerm returns the term of a value that no earlier row had, given the numbers of all rows, of such rows and of the job's features.
+// unseenTerm returns the score term for a value that no earlier row had. rows is the count of all rows, unseen the count of those
+// that had a new value, and features the job's number of features.
 func unseenTerm(rows, unseen float64, features int) float64 {
 	return unseenWeight * max(kernel.Log((1+rows/(unseen+1))/math.Sqrt(float64(features)))-unseenAbove, 0)
 }
 
-// learn adds a value and its comparison.
-func (n *numberState) learn(x float64, f rangeFinding) {
-	const memory = 16 // logDeviation follows so many deviations
-	if f.known {
+// learn updates the statistics with the value x. f is the result of compare for that value.
+func (n *numberState) learn(x float64, f rangeComparison) {
+	const memory = 16 // meanLogDeviation averages about this number of the newest deviations
+	if f.wasCompared {
 		weight := 1.0
-		if f.repeated {
+		if f.previousWasOutlierToo {
 			weight = repeatedWeight
 		}
-		n.excesses.add(f.excess, weight)
+		n.excessHistogram.add(f.logDistanceInRangeWidths, weight)
 	}
-	if f.flat {
-		n.flat++
+	if f.sampleIsConstant {
+		n.rowsWithConstantSample++
 	}
-	if f.flat && f.deviation != 0 {
-		n.deviating++
-		n.logDeviation += (kernel.Log(math.Abs(f.deviation)) - n.logDeviation) / min(n.deviating, memory)
+	if f.sampleIsConstant && f.distanceFromRange != 0 {
+		n.rowsDifferingFromConstant++
+		n.meanLogDeviation += (kernel.Log(math.Abs(f.distanceFromRange)) - n.meanLogDeviation) / min(n.rowsDifferingFromConstant, memory)
 	}
 
-	at := slices.Index(n.values[:int(n.listed)], x)
+	at := slices.Index(n.recentDistinctValues[:int(n.distinctValueCount)], x)
 	if at < 0 {
-		n.unseen++
-		n.listed = min(n.listed+1, listedValues)
-		at = int(n.listed) - 1
+		n.rowsWithNewValue++
+		n.distinctValueCount = min(n.distinctValueCount+1, listedValues)
+		at = int(n.distinctValueCount) - 1
 	}
-	copy(n.values[1:at+1], n.values[:at])
-	n.values[0] = x
+	copy(n.recentDistinctValues[1:at+1], n.recentDistinctValues[:at])
+	n.recentDistinctValues[0] = x
 }
 
-// endBlock fades the counts by one factor and the histogram by another, and updates the level.
+// endBlock multiplies the counts of rows by the decay factor counts, and the histogram by the factor histogram. It then recomputes
+// ordinaryExcess and excessTailScale.
 func (n *numberState) endBlock(counts, histogram float64) {
 	const spare, nearer = 2, 5
-	n.flat *= counts
-	n.deviating *= counts
-	n.unseen *= counts
-	scaleCounts(n.excesses[:], histogram)
-	n.level = n.excesses.level(1.0/ordinaryRows, spare)
-	n.unit = min((n.level-n.excesses.level(float64(nearer)/ordinaryRows, spare))/kernel.Log(nearer), maxUnit)
+	n.rowsWithConstantSample *= counts
+	n.rowsDifferingFromConstant *= counts
+	n.rowsWithNewValue *= counts
+	scaleCounts(n.excessHistogram[:], histogram)
+	n.ordinaryExcess = n.excessHistogram.level(1.0/ordinaryRows, spare)
+	n.excessTailScale = min((n.ordinaryExcess-n.excessHistogram.level(float64(nearer)/ordinaryRows, spare))/kernel.Log(nearer), maxUnit)
 }
 
 // sampleCount returns the number of values in a sample.
 func sampleCount(sample []float32) int { return int(min(max(sample[0], 0), sampleSize)) }
 
-// addToSample offers x to a sample. Once the sample is full, x replaces a random value with a probability that never falls
-// below sampleSize / sampleSpan. An outlier always has that lowest probability.
+// addToSample adds x to a sample by reservoir sampling. Once the sample is full, x replaces a random value with a probability that
+// never falls below sampleSize / sampleSpan. An outlier is always added with that lowest probability.
 func addToSample(sample []float32, x float32, outlier bool, seed uint64) {
 	size := sampleCount(sample)
 	if outlier && size < sampleSize && tidemill.Mix(seed)%sampleSpan >= sampleSize {

@@ -13,78 +13,83 @@ import (
 // The constants of the score; see docs/design/anomalies.md.
 const (
 	unseen       = 0.05      // a cell with a lower count is new
-	viewTrust    = 1.0 / 256 // a view trusts a cell once it holds this share of the rows
+	viewTrust    = 1.0 / 256 // a cell with this share of all rows weighs as much as the assumption of independent features
 	reachWeight  = 1.0 / 8
-	reachFloor   = 1.0 / 256 // share of the rows that is assumed on either side of every step
+	reachFloor   = 1.0 / 256 // smoothing: this share of the rows is added below and above each step
 	minDeviation = 0.05
-	keyedShape   = 0.25 // weight of the shape terms in a job with a key
+	keyedShape   = 0.25 // weight of the combination terms in a job with a key
 
 	seenWeight, newAbove = 8, 5
 	farWeight, farSteps  = 0.5, 16 // a new number gains farWeight for each step beyond farSteps from the centre
 	ownAbove             = 1
-	// With edition.Incidents, the term for a key competes with the term for bursts.
+	// With edition.Incidents, these are the weight and the threshold of the term for a value that is unusual for its key.
 	sequenceOwnWeight, sequenceOwnAbove = 1.5, 1.3
-	// A new number is called high or low from this many steps from the centre on.
+	// The reason for a new number is High or Low, instead of New, if it lies at least outlyingSteps steps from the centre.
 	outlyingSteps = 8
 	// Every hour is new on a job's first day, and every weekday in its first week. They add nothing for quietCycles days or
 	// weeks, and reach their full weight after risingCycles more.
 	quietCycles, risingCycles = 2, 4
-	// Before edition.Incidents, they add nothing in the first day or week, but only once the job has busyRows rows.
+	// Before edition.Incidents, the hour adds nothing on the first day, and the weekday nothing in the first week. This applies
+	// only once the job has busyRows rows.
 	busyRows = 4096
 )
 
-// scoreNormalizers holds what the scores of all rows derive from the state.
+// scoreNormalizers caches the values that are derived from the learned state and are the same for all rows. computeFromState
+// refreshes them when a state is loaded, and after each block of rows.
 type scoreNormalizers struct {
-	means []float64 // mean shape term of each feature
-	// shapeWeight is the factor of a shape term's difference from its mean; 0 while the moments are unknown.
-	shapeWeight float64
-	reach       []float64 // the reach term of each step, [numbers × feature.Steps]
-	medians     []int     // the step of each number's median
+	meanCombinationTerms []float64 // mean combination term of each feature
+	// combinationTermWeight multiplies the difference of a combination term from its mean. It is 0 until their variance is known.
+	combinationTermWeight float64
+	medianDistanceTerms   []float64 // the term for each step's distance from the median, [numbers × feature.Steps]
+	medianStepByNumber    []int     // the step of each number's median
 	// calendarWeights holds the factor of each feature's term. It is below 1 for a part of a time that has not recurred often enough.
 	calendarWeights []float64
 }
 
 func (n *scoreNormalizers) computeFromState(s *state) {
-	n.means, n.shapeWeight = engine.Sized(n.means, len(s.shapes)), 0
+	n.meanCombinationTerms, n.combinationTermWeight = engine.Sized(n.meanCombinationTerms, len(s.combinationTermSums)), 0
 	mean := 0.0
-	for j, sum := range s.shapes {
-		n.means[j] = sum / max(s.weight, 1)
-		mean += n.means[j]
+	for j, sum := range s.combinationTermSums {
+		n.meanCombinationTerms[j] = sum / max(s.rowWeightSum, 1)
+		mean += n.meanCombinationTerms[j]
 	}
-	if s.weight > 1 {
-		n.shapeWeight = 1 / math.Sqrt(max(s.squares/s.weight-mean*mean, minDeviation*minDeviation))
+	if s.rowWeightSum > 1 {
+		n.combinationTermWeight = 1 / math.Sqrt(max(s.combinationSquareSum/s.rowWeightSum-mean*mean, minDeviation*minDeviation))
 	}
-	if s.m.hasKey() {
-		n.shapeWeight *= keyedShape
-	}
-
-	n.calendarWeights = engine.Sized(n.calendarWeights, len(s.m.inputs))
-	for j := range s.m.inputs {
-		n.calendarWeights[j] = s.calendarWeight(s.m.inputs[j].cycle)
+	if s.model.hasKey() {
+		n.combinationTermWeight *= keyedShape
 	}
 
-	n.reach, n.medians = engine.Sized(n.reach, len(s.byStep)), engine.Sized(n.medians, s.m.numbers)
-	for k := range n.medians {
+	n.calendarWeights = engine.Sized(n.calendarWeights, len(s.model.features))
+	for j := range s.model.features {
+		n.calendarWeights[j] = s.calendarWeight(s.model.features[j].calendarCycleMillis)
+	}
+
+	n.medianDistanceTerms = engine.Sized(n.medianDistanceTerms, len(s.rowsByNumberAndStep))
+	n.medianStepByNumber = engine.Sized(n.medianStepByNumber, s.model.numericFeatureCount)
+	for k := range n.medianStepByNumber {
 		at := k * feature.Steps
-		n.medians[k] = fillDistanceFromMedian(n.reach[at:at+feature.Steps], s.byStep[at:at+feature.Steps], reachWeight/float64(len(s.m.inputs)))
+		n.medianStepByNumber[k] = fillDistanceFromMedian(n.medianDistanceTerms[at:at+feature.Steps], s.rowsByNumberAndStep[at:at+feature.Steps],
+			reachWeight/float64(len(s.model.features)))
 	}
 }
 
-// calendarWeight returns the weight of a feature that repeats after so many milliseconds, or never if cycle is 0.
+// calendarWeight returns the weight, from 0 to 1, of a feature such as the weekday, whose values recur every cycle milliseconds. The
+// weight is low until the job has seen enough cycles. cycle is 0 for other features, whose weight is 1.
 func (s *state) calendarWeight(cycle int64) float64 {
 	switch {
 	case cycle == 0:
 		return 1
-	case s.m.sequential:
-		return min(max(float64(s.span)/float64(cycle)-quietCycles, 0)/risingCycles, 1)
-	case s.span < cycle && s.seen >= busyRows:
+	case s.model.learnsRowByRow:
+		return min(max(float64(s.elapsedEventMillis)/float64(cycle)-quietCycles, 0)/risingCycles, 1)
+	case s.elapsedEventMillis < cycle && s.rowsSeen >= busyRows:
 		return 0
 	}
 	return 1
 }
 
-// fillDistanceFromMedian writes the reach of each step, given the rows at each step, and returns the median's step. The reach is 0 at
-// the median, and rises with each step outwards, the more so the fewer rows lie beyond.
+// fillDistanceFromMedian writes to reach the score term for each step of a number, and returns the step of the median. rows holds the
+// count of rows at each step. The term is 0 at the median, and rises with each step outwards, the more so the fewer rows lie beyond.
 func fillDistanceFromMedian(reach, rows []float64, weight float64) (median int) {
 	all := 0.0
 	for _, n := range rows {
@@ -112,22 +117,28 @@ func fillDistanceFromMedian(reach, rows []float64, weight float64) (median int) 
 
 // exampleScratch holds the intermediate results for one example.
 type exampleScratch struct {
-	cells  []float64 // count of each part's cell; negative if the table had no room
-	shares []float64 // probability of each part's cell
-	// A feature's probabilities in all views are multiplied in product, which saves logarithms. shape receives its term.
-	product, shape []float64
-	ranges         []rangeFinding // comparison of each number with its sample
-	repeated       bool           // a number continues a run of values beyond its range
-	uncounted      bool
-	own            float64 // the example's own count in the tables
-	histogramScore float32 // the part of the score that the distribution of scores counts
+	cellCountByGrid       []float64 // number of earlier rows in the example's cell of each grid; negative if the table is full
+	cellProbabilityByGrid []float64 // probability of the example's cell of each grid
+	// A feature's probabilities in all feature subsets are multiplied first, so that few logarithms are needed. The feature's
+	// combination term is computed from that product.
+	probabilityProductByFeature []float64
+	combinationTermByFeature    []float64
+
+	rangeComparisons    []rangeComparison // comparison of each number with its sample
+	continuesOutlierRun bool              // a number is beyond its range, and its previous value was too
+	hitFullTable        bool              // a table had no space for one of the example's ids
+	selfCountInTables   float64           // 1 if the tables have already counted this example, and otherwise 0
+	scoreForHistogram   float32           // the part of the score that the distribution of scores counts
 }
 
 func newExampleScratch(m *Model) exampleScratch {
-	parts, inputs := len(m.parts), len(m.inputs)
+	parts, inputs := len(m.grids), len(m.features)
 	return exampleScratch{
-		cells: make([]float64, parts), shares: make([]float64, parts), product: make([]float64, inputs), shape: make([]float64, inputs),
-		ranges: make([]rangeFinding, m.numbers),
+		cellCountByGrid:             make([]float64, parts),
+		cellProbabilityByGrid:       make([]float64, parts),
+		probabilityProductByFeature: make([]float64, inputs),
+		combinationTermByFeature:    make([]float64, inputs),
+		rangeComparisons:            make([]rangeComparison, m.numericFeatureCount),
 	}
 }
 
@@ -135,60 +146,60 @@ func newExampleScratch(m *Model) exampleScratch {
 func (r *exampleScratch) countWithoutSelf(count float64) float64 {
 	switch {
 	case count < 0:
-		r.uncounted = true
+		r.hitFullTable = true
 		return count
-	case count < r.own:
+	case count < r.selfCountInTables:
 		return 0
 	}
-	return count - r.own
+	return count - r.selfCountInTables
 }
 
 // scoreExample computes the terms, the score and the finding of example i.
 func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
-	m, r := s.m, &s.row
-	r.uncounted, r.own = false, 0
-	if i < len(s.source.Counted) && s.source.Counted[i] {
-		r.own = 1
+	m, r := s.model, &s.currentExample
+	r.hitFullTable, r.selfCountInTables = false, 0
+	if i < len(s.batchInputs.Counted) && s.batchInputs.Counted[i] {
+		r.selfCountInTables = 1
 	}
 	for k, at := range s.pulledRowIndexes(i, cellTable, look) {
-		novel := s.state.novel[k] + 1
-		r.cells[k] = r.countWithoutSelf(s.counts[cellTable][at])
-		r.shares[k] = (max(r.cells[k], 0) + novel*m.parts[k].prior) / (s.state.total + novel)
+		novel := s.state.newCellRowsByGrid[k] + 1
+		r.cellCountByGrid[k] = r.countWithoutSelf(s.pulledCountsByTable[cellTable][at])
+		r.cellProbabilityByGrid[k] = (max(r.cellCountByGrid[k], 0) + novel*m.grids[k].cellPriorProbability) / (s.state.decayedRowCount + novel)
 	}
 	s.computeSubsetSurprise(s.pulledRowIndexes(i, viewTable, look))
 	key := s.lookupKeyCounts(i, look)
-	if m.sequential {
+	if m.learnsRowByRow {
 		s.compareNumbers(i, look)
 	}
 	terms := s.FeatureContributions(i)
 	clear(terms)
-	for j := range m.inputs {
+	for j := range m.features {
 		terms[j] = s.featureContribution(i, j, &key)
 	}
 
 	score, largest := sumOfTerms(terms)
 	inIncident := false
 	switch {
-	case m.usualPeaks:
-		r.histogramScore = float32(score)
-		s.tails[i] = s.state.cautiousTail(float32(score), false)
-		if m.hasMetrics {
+	case m.hasUsualPeaksEdition:
+		r.scoreForHistogram = float32(score)
+		s.tailProbabilities[i] = s.state.cautiousTail(float32(score), false)
+		if m.scoresNumbersAsMetrics {
 			s.addMetricTerm(i)
 		}
 		s.loadSources(i, look)
 		s.addBurstTerm(i)
 		score, largest = sumOfTerms(terms)
-		s.members[i] = s.assignIncident(i, largest)
-		inIncident = s.members[i].id != 0
-	case m.sequential:
-		s.bursts[i] = s.findBurst(i, look)
-		s.addSourceTerm(i, s.bursts[i].source, s.bursts[i].term)
+		s.incidentMembers[i] = s.assignIncident(i, largest)
+		inIncident = s.incidentMembers[i].id != 0
+	case m.learnsRowByRow:
+		s.burstByExample[i] = s.findBurst(i, look)
+		s.addSourceTerm(i, s.burstByExample[i].sourceIndex, s.burstByExample[i].scoreTerm)
 		score, largest = sumOfTerms(terms)
-		r.histogramScore = float32(score)
-		s.tails[i] = s.state.cautiousTail(float32(score), terms[largest].Kind == Burst)
-		inIncident = s.IsAlert(i) || s.bursts[i].term > 0
+		r.scoreForHistogram = float32(score)
+		s.tailProbabilities[i] = s.state.cautiousTail(float32(score), terms[largest].Kind == Burst)
+		inIncident = s.IsAlert(i) || s.burstByExample[i].scoreTerm > 0
 	default:
-		s.tails[i] = s.state.tailProbability(float32(score))
+		s.tailProbabilities[i] = s.state.tailProbability(float32(score))
 	}
 
 	out := &s.result
@@ -196,7 +207,7 @@ func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 	if s.IsAlert(i) {
 		out.Losses[i] = 1
 	}
-	out.Findings[i] = engine.AnomalyFinding{Reason: largest*kindCount(m.spec) + int(terms[largest].Kind), Uncounted: r.uncounted, InIncident: inIncident}
+	out.Findings[i] = engine.AnomalyFinding{Reason: largest*kindCount(m.spec) + int(terms[largest].Kind), Uncounted: r.hitFullTable, InIncident: inIncident}
 }
 
 // sumOfTerms returns a score, and the index of its largest term.
@@ -213,21 +224,22 @@ func sumOfTerms(terms []FeatureContribution) (score float64, largest int) {
 // IsWithinBudget reports whether a row with the given tail is within the job's budget of alerts.
 func IsWithinBudget(s *tidemill.Spec, tail float64) bool { return tail <= s.Anomalies.Alerts.Share() }
 
-// computeSubsetSurprise computes each feature's mean surprise in the views. joint holds the positions of the views' rows.
+// computeSubsetSurprise computes each feature's mean surprise over the feature subsets. A surprise is −ln of the probability of the
+// feature's cell, given the cells before it in the subset. joint holds the example's positions among the pulled rows of viewTable.
 func (s *Stepper) computeSubsetSurprise(joint []int32) {
 	const smallest = 1e-200 // further factors cannot make a product underflow from here
-	m, r := s.m, &s.row
-	for j := range r.product {
-		r.product[j], r.shape[j] = 1, 0
+	m, r := s.model, &s.currentExample
+	for j := range r.probabilityProductByFeature {
+		r.probabilityProductByFeature[j], r.combinationTermByFeature[j] = 1, 0
 	}
-	trust := 1 + viewTrust*s.state.total
-	for view := range slices.Chunk(m.views, m.depth) {
-		before := r.cells[view[0]]
+	trust := 1 + viewTrust*s.state.decayedRowCount
+	for view := range slices.Chunk(m.subsetGridIndexes, m.featuresPerSubset) {
+		before := r.cellCountByGrid[view[0]]
 		for k, part := range view {
-			p := r.shares[part]
+			p := r.cellProbabilityByGrid[part]
 			if k > 0 {
-				n := r.countWithoutSelf(s.counts[viewTable][joint[k-1]])
-				if n > before { // cells of views may share an id
+				n := r.countWithoutSelf(s.pulledCountsByTable[viewTable][joint[k-1]])
+				if n > before { // different combinations of cells may share an id
 					n = before
 				}
 				if n >= 0 {
@@ -235,26 +247,26 @@ func (s *Stepper) computeSubsetSurprise(joint []int32) {
 				}
 				before = n
 			}
-			j := m.parts[part].input
-			r.product[j] *= p
-			if r.product[j] < smallest {
-				r.shape[j] -= kernel.Log(r.product[j])
-				r.product[j] = 1
+			j := m.grids[part].featureIndex
+			r.probabilityProductByFeature[j] *= p
+			if r.probabilityProductByFeature[j] < smallest {
+				r.combinationTermByFeature[j] -= kernel.Log(r.probabilityProductByFeature[j])
+				r.probabilityProductByFeature[j] = 1
 			}
 		}
-		joint = joint[m.depth-1:]
+		joint = joint[m.featuresPerSubset-1:]
 	}
-	for j, product := range r.product {
-		r.shape[j] = max(r.shape[j]-kernel.Log(product), 0) / float64(len(m.views))
+	for j, product := range r.probabilityProductByFeature {
+		r.combinationTermByFeature[j] = max(r.combinationTermByFeature[j]-kernel.Log(product), 0) / float64(len(m.subsetGridIndexes))
 	}
 }
 
-// pastCountsOfKey holds the past of an example's key.
+// pastCountsOfKey holds the counts of the earlier rows that had the same key as an example.
 type pastCountsOfKey struct {
-	rows  float64   // not above 0 if the key has no past
-	novel []float32 // for each part, the rows whose cell was new for the key, before fading
-	fade  float64
-	cells []int32 // positions of the key's cells among the pulled rows
+	earlierRowCount   float64   // decayed count of the key's earlier rows; 0 or negative if none are known
+	newCellRowsByGrid []float32 // for each grid, the key's rows whose cell was new for the key, as stored in the table
+	decayFactor       float64   // the factor by which newCellRowsByGrid has decayed since it was stored
+	cellRowIndexes    []int32   // positions of the example's rows of the table key_cells among the pulled rows
 }
 
 func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup) pastCountsOfKey {
@@ -264,47 +276,50 @@ func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup) pastCountsOfKey {
 	at := s.pulledRowIndexes(i, keyTable, look)[0]
 	row := s.tableRow(keyTable, at)
 	return pastCountsOfKey{
-		rows: s.row.countWithoutSelf(s.counts[keyTable][at]), novel: row[engine.FadingHead+1:],
-		fade: engine.DecayFactor(s.state.tick - engine.DecayTickOf(row)), cells: s.pulledRowIndexes(i, keyCellTable, look),
+		earlierRowCount: s.currentExample.countWithoutSelf(s.pulledCountsByTable[keyTable][at]), newCellRowsByGrid: row[engine.FadingHead+1:],
+		decayFactor: engine.DecayFactor(s.state.decayTick - engine.DecayTickOf(row)), cellRowIndexes: s.pulledRowIndexes(i, keyCellTable, look),
 	}
 }
 
-// featureContribution returns the contribution of feature j to the score of example i. It completes the feature's shape term.
+// featureContribution returns the contribution of feature j to the score of example i. It also adds a number's distance
+// from the median to the feature's combination term.
 func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureContribution {
-	in, r, steps := &s.m.inputs[j], &s.row, s.steps[i*s.m.numbers:]
-	if slices.Min(r.cells[in.first:in.first+in.parts]) < 0 { // nothing is known about a value that could not be counted
-		r.shape[j] = s.means[j]
+	in, r, steps := &s.model.features[j], &s.currentExample, s.quantizedNumbers[i*s.model.numericFeatureCount:]
+	if slices.Min(r.cellCountByGrid[in.firstGridIndex:in.firstGridIndex+in.gridCount]) < 0 { // nothing is known about a value that could not be counted
+		r.combinationTermByFeature[j] = s.meanCombinationTerms[j]
 		return FeatureContribution{}
 	}
 	var reach float64
 	distance, side := 0, New
-	if in.number >= 0 && steps[in.number] != missingStep {
-		step := int(steps[in.number])
-		reach = s.reach[in.number*feature.Steps+step]
+	if in.numberIndex >= 0 && steps[in.numberIndex] != missingStep {
+		step := int(steps[in.numberIndex])
+		reach = s.medianDistanceTerms[in.numberIndex*feature.Steps+step]
 		distance, side = max(step-feature.MiddleStep, feature.MiddleStep-step), High
-		if step < s.medians[in.number] {
+		if step < s.medianStepByNumber[in.numberIndex] {
 			side = Low
 		}
 	}
-	r.shape[j] += reach
-	if s.m.usualPeaks && s.m.hasKey() { // otherwise the new hours of a young job would widen the moments
-		r.shape[j] = float64(r.shape[j] * s.calendarWeights[j])
+	r.combinationTermByFeature[j] += reach
+	if s.model.hasUsualPeaksEdition && s.model.hasKey() { // otherwise the unseen hours of a young job would inflate the variance
+		r.combinationTermByFeature[j] = float64(r.combinationTermByFeature[j] * s.calendarWeights[j])
 	}
 	if s.calendarWeights[j] == 0 {
 		return FeatureContribution{}
 	}
 
-	shape, fresh, own := s.shapeWeight*(r.shape[j]-s.means[j]), s.rareValueScoreTerm(in, distance), s.unusualForKeyTerm(in, key)
+	shape := s.combinationTermWeight * (r.combinationTermByFeature[j] - s.meanCombinationTerms[j])
+	fresh := s.rareValueScoreTerm(in, distance)
+	own := s.unusualForKeyTerm(in, key)
 	t := FeatureContribution{Score: shape + fresh + own, Kind: RareCombination}
 	switch {
 	case own > max(shape, fresh, 0):
 		t.Kind = UnusualForKey
 	case fresh > max(shape, 0) && distance < outlyingSteps:
 		t.Kind = New
-	case fresh > max(shape, 0), reach > 0 && 2*s.shapeWeight*reach > shape:
+	case fresh > max(shape, 0), reach > 0 && 2*s.combinationTermWeight*reach > shape:
 		t.Kind = side
 	}
-	if s.m.sequential {
+	if s.model.learnsRowByRow {
 		if far := s.outlierTerm(i, in); far.Score > 0 && far.Score+min(shape, 0) > t.Score {
 			t = FeatureContribution{Score: far.Score + min(shape, 0), Kind: far.Kind}
 		}
@@ -313,23 +328,25 @@ func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureCon
 	return t
 }
 
-// outlierTerm returns the term for a number beyond its key's range, or for a value that a column which hardly varies never had.
+// outlierTerm returns the score term for a number outside its key's range, or for a new value in a column that rarely has new values.
 func (s *Stepper) outlierTerm(i int, in *featureInput) FeatureContribution {
 	t := FeatureContribution{Kind: New}
-	if in.number < 0 {
-		if in.Part == "" && s.row.cells[in.first] == 0 {
-			t.Score = unseenTerm(s.state.total, s.state.novel[in.first], len(s.m.inputs))
+	if in.numberIndex < 0 {
+		if in.Part == "" && s.currentExample.cellCountByGrid[in.firstGridIndex] == 0 {
+			t.Score = unseenTerm(s.state.decayedRowCount, s.state.newCellRowsByGrid[in.firstGridIndex], len(s.model.features))
 		}
 		return t
 	}
-	n, found, x := &s.state.numbers[in.number], s.row.ranges[in.number], s.source.Dense[i*s.m.numbers+in.number]
-	if s.state.total > 64*n.unseen && x == x && !n.isListed(float64(x)) {
-		t.Score = unseenTerm(s.state.total, n.unseen, len(s.m.inputs))
+	n := &s.state.numbers[in.numberIndex]
+	found := s.currentExample.rangeComparisons[in.numberIndex]
+	x := s.batchInputs.Dense[i*s.model.numericFeatureCount+in.numberIndex]
+	if s.state.decayedRowCount > 64*n.rowsWithNewValue && x == x && !n.isListed(float64(x)) {
+		t.Score = unseenTerm(s.state.decayedRowCount, n.rowsWithNewValue, len(s.model.features))
 	}
-	if term := n.rangeTerm(found.excess, s.m.numbers); term > t.Score {
+	if term := n.rangeTerm(found.logDistanceInRangeWidths, s.model.numericFeatureCount); term > t.Score {
 		t = FeatureContribution{Score: term, Kind: High}
-		s.row.repeated = s.row.repeated || found.repeated
-		if found.deviation < 0 {
+		s.currentExample.continuesOutlierRun = s.currentExample.continuesOutlierRun || found.previousWasOutlierToo
+		if found.distanceFromRange < 0 {
 			t.Kind = Low
 		}
 	}
@@ -339,37 +356,37 @@ func (s *Stepper) outlierTerm(i int, in *featureInput) FeatureContribution {
 // rareValueScoreTerm returns the term for a value that was hardly ever seen. distance is a number's distance from its centre, in steps.
 func (s *Stepper) rareValueScoreTerm(in *featureInput, distance int) float64 {
 	odds, rarity := 1.0, 0.0
-	for p := in.first; p < in.first+in.parts; p++ {
-		novel, count := s.state.novel[p]+1, s.row.cells[p]
-		odds *= (s.state.total + novel) / (seenWeight*count + novel)
+	for p := in.firstGridIndex; p < in.firstGridIndex+in.gridCount; p++ {
+		novel, count := s.state.newCellRowsByGrid[p]+1, s.currentExample.cellCountByGrid[p]
+		odds *= (s.state.decayedRowCount + novel) / (seenWeight*count + novel)
 		rarity += 1 / (1 + count)
 	}
 	far := farWeight * float64(max(distance-farSteps, 0)) * rarity
-	return max((kernel.Log(odds)+far)/float64(in.parts)-newAbove, 0)
+	return max((kernel.Log(odds)+far)/float64(in.gridCount)-newAbove, 0)
 }
 
 // unusualForKeyTerm returns the term for a value that is less likely for the example's key than for all rows.
 func (s *Stepper) unusualForKeyTerm(in *featureInput, key *pastCountsOfKey) float64 {
-	if key.rows <= 0 {
+	if key.earlierRowCount <= 0 {
 		return 0
 	}
 	odds := 1.0
-	for p := in.first; p < in.first+in.parts; p++ {
-		count := s.row.countWithoutSelf(s.counts[keyCellTable][key.cells[p]])
+	for p := in.firstGridIndex; p < in.firstGridIndex+in.gridCount; p++ {
+		count := s.currentExample.countWithoutSelf(s.pulledCountsByTable[keyCellTable][key.cellRowIndexes[p]])
 		if count < 0 {
 			return 0
 		}
-		novel := max(float64(key.novel[p])*key.fade, 1)
-		odds *= (key.rows + novel) / (count/s.row.shares[p] + novel)
+		novel := max(float64(key.newCellRowsByGrid[p])*key.decayFactor, 1)
+		odds *= (key.earlierRowCount + novel) / (count/s.currentExample.cellProbabilityByGrid[p] + novel)
 	}
 	if odds <= math.E {
 		return 0
 	}
-	surprise := kernel.Log(odds) / float64(in.parts)
+	surprise := kernel.Log(odds) / float64(in.gridCount)
 	switch {
-	case s.m.usualPeaks:
+	case s.model.hasUsualPeaksEdition:
 		return max(sequenceOwnWeight*(surprise-sequenceOwnAbove), surprise-ownAbove, 0)
-	case s.m.sequential:
+	case s.model.learnsRowByRow:
 		return sequenceOwnWeight * max(surprise-sequenceOwnAbove, 0)
 	}
 	return max(surprise-ownAbove, 0)

@@ -10,13 +10,14 @@ const (
 )
 
 const (
-	// A block of scores ends after an eighth of the rows so far, within these limits.
+	// New scores are collected in a block, which is merged into the distribution once it has an eighth of the job's rows so far. That
+	// size is kept between minBlock and maxBlock.
 	minBlock, maxBlock = 128, 1024
 	// floodLimit is the largest multiple of the expected number of high scores that one block may add. Otherwise a flood
 	// of alerts would hide the anomalies that follow it.
 	floodLimit = 6
-	// The tail is read from the histogram as far as it has measuredRows rows. Beyond, it falls exponentially, at the pace
-	// of the highest slopeRows rows.
+	// The tail probability is read from the histogram up to the score that measuredRows rows have reached. Beyond it, the probability
+	// falls exponentially, at a rate estimated from the highest slopeRows scores.
 	measuredRows, slopeRows = 8, 32
 	minSlope                = 0.25
 )
@@ -28,16 +29,21 @@ const YoungRows = 320
 const (
 	// Before the first block has ended, the tail falls by the factor e in each unit of the score above youngScore.
 	youngScore = 2
-	// keyedSlope is the least slope in a job with a key. Most of its scores are near 0, and say little about the rare high ones.
+	// keyedSlope is the smallest exponentialTailScale in a job with a key. Most scores of such a job are near 0, and say little about
+	// the rare high ones.
 	keyedSlope = 1
 )
 
-// scoreDistribution is the distribution of recent scores.
+// scoreDistribution is a histogram of recent scores. It turns a score into its tail probability, which decides whether the row is an
+// alert. New scores affect the result only once their block is merged. rowsAtOrAboveBin is cumulative, so it never rises from one
+// bin to the next, and its first element is the count of all merged rows.
 type scoreDistribution struct {
-	block [bins]float64 // rows in each bin since the last block ended
-	above [bins]float64 // rows of the ended blocks in each bin or a higher one
-	last  int           // the highest bin up to which the tail is measured
-	slope float64       // rise of the score in which the tail falls by the factor e beyond last; 0 before the first block ends
+	pendingRowsByBin [bins]float64 // rows in each bin that mergeBlock has not yet added to rowsAtOrAboveBin
+	rowsAtOrAboveBin [bins]float64 // decayed count of the merged rows in each bin or a higher one
+	lastMeasuredBin  int           // the highest bin with measuredRows rows at or above it; beyond it, the tail is extrapolated
+	// exponentialTailScale is the rise of the score over which the extrapolated tail falls by the factor e. It is 0 until the
+	// first block has been merged.
+	exponentialTailScale float64
 }
 
 // binOfScore returns the bin of a score.
@@ -45,14 +51,15 @@ func binOfScore(score float32) uint16 {
 	return uint16(min(max((score-lowestScore)*binsPerUnit, 0), bins-1))
 }
 
-// decayAndAddScores fades the distribution and adds the scores of a batch. seen is the number of the job's rows.
+// decayAndAddScores multiplies the counts by a decay factor, and adds the bins of the scores of a batch to the pending block. It
+// merges that block if it is full. seen is the number of rows that the job has seen.
 func (t *scoreDistribution) decayAndAddScores(scores []uint16, factor float64, seen int64) {
-	scaleCounts(t.above[:], factor)
+	scaleCounts(t.rowsAtOrAboveBin[:], factor)
 	for _, bin := range scores {
-		t.block[bin]++
+		t.pendingRowsByBin[bin]++
 	}
 	rows := 0.0
-	for _, n := range t.block {
+	for _, n := range t.pendingRowsByBin {
 		rows += n
 	}
 	if rows >= float64(min(max(seen/8, minBlock), maxBlock)) {
@@ -60,29 +67,29 @@ func (t *scoreDistribution) decayAndAddScores(scores []uint16, factor float64, s
 	}
 }
 
-// mergeBlock moves the block, which has so many rows, into the distribution.
+// mergeBlock moves the pending scores into the distribution, and estimates its tail again. rows is the number of these scores.
 func (t *scoreDistribution) mergeBlock(rows float64) {
 	higher := 0.0
 	for bin := bins - 1; bin >= 0; bin-- {
-		higher += t.block[bin]
-		t.block[bin] = higher
-		if higher > floodLimit && t.slope > 0 {
-			t.block[bin] = min(higher, floodLimit*(1+float64(rows*t.tailProbabilityAtBin(float64(bin)))))
+		higher += t.pendingRowsByBin[bin]
+		t.pendingRowsByBin[bin] = higher
+		if higher > floodLimit && t.exponentialTailScale > 0 {
+			t.pendingRowsByBin[bin] = min(higher, floodLimit*(1+float64(rows*t.tailProbabilityAtBin(float64(bin)))))
 		}
 	}
 	top, beyond := 0, 0.0
-	for bin, n := range t.block {
-		t.above[bin] += n
-		if t.above[bin] >= measuredRows {
-			t.last = bin
+	for bin, n := range t.pendingRowsByBin {
+		t.rowsAtOrAboveBin[bin] += n
+		if t.rowsAtOrAboveBin[bin] >= measuredRows {
+			t.lastMeasuredBin = bin
 		}
-		if t.above[bin] >= slopeRows {
+		if t.rowsAtOrAboveBin[bin] >= slopeRows {
 			top, beyond = bin, 0
 		}
-		beyond += t.above[bin]
+		beyond += t.rowsAtOrAboveBin[bin]
 	}
-	clear(t.block[:])
-	t.slope = max(beyond/t.above[top]/binsPerUnit, minSlope)
+	clear(t.pendingRowsByBin[:])
+	t.exponentialTailScale = max(beyond/t.rowsAtOrAboveBin[top]/binsPerUnit, minSlope)
 }
 
 // tailProbability returns the share of recent rows that scored at least as high. It is 1 before the first block has ended.
@@ -90,19 +97,19 @@ func (t *scoreDistribution) tailProbability(score float32) float64 {
 	return t.tailProbabilityAtBin((float64(score) - lowestScore) * binsPerUnit)
 }
 
-// cautiousTail returns the tail of a score in a job with edition.Incidents. A young job's scores still spread as it learns, so its
-// tails are doubled at first, and half as large again after cautiousRows rows. An extrapolated tail is at least the share of
-// the rows that did score as high, apart from spareRows. The tail of a row in a burst has another floor, because the histogram
-// has few such rows.
+// cautiousTail returns the tail probability of a score in a job with edition.Incidents, raised in three ways to avoid false alerts.
+// The scores of a young job still spread as it learns, so small tails are multiplied by 2 at first, and by 1.5 after cautiousRows
+// rows. An extrapolated tail is at least the share of the rows that did score as high, not counting spareRows of them. For a row in
+// a burst, an exponential bound replaces that share, because the histogram has few such rows.
 func (s *state) cautiousTail(score float32, inBurst bool) float64 {
 	const cautiousRows, spareRows, burstSlope = 4000, 2, 0.7
 	var tail float64
 	switch {
-	case s.slope > 0:
-		more := cautiousRows / (float64(s.seen) + cautiousRows)
+	case s.exponentialTailScale > 0:
+		more := cautiousRows / (float64(s.rowsSeen) + cautiousRows)
 		tail = s.tailProbability(score)
-		if !inBurst && s.above[0] > 0 {
-			tail = max(tail, (s.above[binOfScore(score)]-spareRows)/s.above[0])
+		if !inBurst && s.rowsAtOrAboveBin[0] > 0 {
+			tail = max(tail, (s.rowsAtOrAboveBin[binOfScore(score)]-spareRows)/s.rowsAtOrAboveBin[0])
 		}
 		tail *= (1 + more) / (1 + float64(tail*more))
 	case !inBurst:
@@ -114,18 +121,18 @@ func (s *state) cautiousTail(score float32, inBurst bool) float64 {
 	return tail
 }
 
-// tailProbabilityAtBin returns the tail at a position that is given in bins.
+// tailProbabilityAtBin returns the tail probability at a position in the histogram. The position is a bin's index, and may have a fraction.
 func (t *scoreDistribution) tailProbabilityAtBin(at float64) float64 {
 	switch {
-	case t.slope == 0 || !(at > 0) || t.above[t.last] == 0:
+	case t.exponentialTailScale == 0 || !(at > 0) || t.rowsAtOrAboveBin[t.lastMeasuredBin] == 0:
 		return 1
-	case at >= float64(t.last):
-		return t.above[t.last] / t.above[0] * kernel.Exp((float64(t.last)-at)/binsPerUnit/t.slope)
+	case at >= float64(t.lastMeasuredBin):
+		return t.rowsAtOrAboveBin[t.lastMeasuredBin] / t.rowsAtOrAboveBin[0] * kernel.Exp((float64(t.lastMeasuredBin)-at)/binsPerUnit/t.exponentialTailScale)
 	}
 	bin := int(at)
-	low, high := t.above[bin], t.above[bin+1]
+	low, high := t.rowsAtOrAboveBin[bin], t.rowsAtOrAboveBin[bin+1]
 	if low == high {
-		return low / t.above[0]
+		return low / t.rowsAtOrAboveBin[0]
 	}
-	return low / t.above[0] * kernel.Exp((at-float64(bin))*kernel.Log(high/low))
+	return low / t.rowsAtOrAboveBin[0] * kernel.Exp((at-float64(bin))*kernel.Log(high/low))
 }

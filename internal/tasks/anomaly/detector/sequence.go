@@ -14,21 +14,22 @@ import (
 // therefore depend on the order of the rows, but not on the batches.
 
 const (
-	// blockRows is the number of rows after which the clock and the normalizers of the score change.
+	// blockRows is the number of rows in a block. The decay clock and the scoreNormalizers are updated only at the end of a block.
 	blockRows = 64
-	// openingRows is the number of first rows by which a replay recognizes the start of a job.
+	// openingRows is the number of a job's first rows that are hashed, so that a replay can check that it starts where the job did.
 	openingRows = 16
-	// The values of only so many rows of a clear burst are counted. More would make ordinary rows look unusual afterwards.
+	// Only the first countedBurstRows rows of a strong burst have their values counted. More would make ordinary rows look unusual afterwards.
 	countedBurstRows = 32
 )
 
-// stepInSequence implements Step. The gradients are the new table rows, and the delta is the new state.
+// stepInSequence implements Step with edition.Incidents. The result has the updated table rows in place of gradients, and the whole
+// new state as its Delta.
 func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	for t := range s.m.ends {
+	for t := range s.model.idEndOffsetByTable {
 		s.result.RowGrads[t] = append(s.result.RowGrads[t][:0], p.Rows[t]...)
 	}
 	s.beginBatch(in.N, s.result.RowGrads)
-	s.changed = true
+	s.stateChanged = true
 	for i := range in.N {
 		s.scoreExample(i, look)
 		counted := !s.isLateInBurst(i)
@@ -38,35 +39,35 @@ func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *eng
 		}
 		s.learnBurst(i)
 		s.state.addToBlock(s, i, counted)
-		if s.state.seen%blockRows == 0 {
-			tick := s.state.tick
+		if s.state.rowsSeen%blockRows == 0 {
+			tick := s.state.decayTick
 			s.state.endBlock()
 			s.scoreNormalizers.computeFromState(s.state)
-			if s.state.tick != tick {
+			if s.state.decayTick != tick {
 				s.readCounts()
 			}
 		}
 	}
 	for t, rows := range s.result.RowGrads {
-		engine.SetTickOfUnadmittedRows(rows, s.m.tableRowLen(t), s.state.tick)
-		for row := range slices.Chunk(rows, s.m.tableRowLen(t)) {
-			row[engine.FadingHead] = max(row[engine.FadingHead], 0) // the table may have space by now
+		engine.SetTickOfUnadmittedRows(rows, s.model.tableRowLen(t), s.state.decayTick)
+		for row := range slices.Chunk(rows, s.model.tableRowLen(t)) {
+			row[engine.FadingHead] = max(row[engine.FadingHead], 0) // clear the mark of a full table, which may have space by now
 		}
 	}
 	s.result.Delta, _ = s.state.AppendBinary(s.result.Delta[:0]) // it cannot fail
 	return &s.result
 }
 
-// isLateInBurst reports whether example i, which has just been scored, follows the countedBurstRows first rows of a clear burst.
+// isLateInBurst reports whether example i, which has just been scored, is in a strong burst that has more than countedBurstRows rows.
 func (s *Stepper) isLateInBurst(i int) bool {
-	if !s.m.usualPeaks {
-		return s.bursts[i].rows > countedBurstRows && s.bursts[i].term >= quietTerm
+	if !s.model.hasUsualPeaksEdition {
+		return s.burstByExample[i].rowCount > countedBurstRows && s.burstByExample[i].scoreTerm >= quietTerm
 	}
-	c := s.sources.bursting
-	return c >= 0 && s.sources.byKind[c].runRows > countedBurstRows && s.sources.byKind[c].surprise >= smallBurstSurprise
+	c := s.currentSources.burstingSourceIndex
+	return c >= 0 && s.currentSources.byKind[c].busyRunRowCount > countedBurstRows && s.currentSources.byKind[c].burstSurprise >= smallBurstSurprise
 }
 
-// setCount sets the first count of a table row as of a tick, and returns the count as it will be read.
+// setCount stores a count and its tick in a table row. It returns the count as rounded by the row's two float32 values.
 func setCount(row []float32, count float64, tick int64) float64 {
 	engine.SetDecayTick(row, tick)
 	row[engine.FadingHead] = float32(count)
@@ -76,44 +77,44 @@ func setCount(row []float32, count float64, tick int64) float64 {
 
 // tableRow returns one of the pulled rows of a table.
 func (s *Stepper) tableRow(table int, at int32) []float32 {
-	n := s.m.tableRowLen(table)
-	return s.rows[table][int(at)*n:][:n]
+	n := s.model.tableRowLen(table)
+	return s.pulledRowsByTable[table][int(at)*n:][:n]
 }
 
 // countRow adds 1 to a pulled row, and returns the values after its count. It returns nil if the table has no space for the row.
 func (s *Stepper) countRow(table int, at int32) []float32 {
-	row, count := s.tableRow(table, at), s.counts[table][at]
+	row, count := s.tableRow(table, at), s.pulledCountsByTable[table][at]
 	switch {
 	case count < 0:
 		return nil
 	case count == 0:
 		clear(row)
 	}
-	s.counts[table][at] = setCount(row, count+1, s.state.tick)
+	s.pulledCountsByTable[table][at] = setCount(row, count+1, s.state.decayTick)
 	return row[engine.FadingHead+1:]
 }
 
-// countInTables counts example i in the tables of cells, views and keys.
+// countInTables counts example i in the tables of cells, of feature subsets and of keys.
 func (s *Stepper) countInTables(i int, look []engine.Lookup) {
 	for p, at := range s.pulledRowIndexes(i, cellTable, look) {
-		if s.counts[cellTable][at] < unseen {
-			s.state.novel[p]++
+		if s.pulledCountsByTable[cellTable][at] < unseen {
+			s.state.newCellRowsByGrid[p]++
 		}
 		s.countRow(cellTable, at)
 	}
 	for _, at := range s.pulledRowIndexes(i, viewTable, look) {
 		s.countRow(viewTable, at)
 	}
-	if !s.m.hasKey() {
+	if !s.model.hasKey() {
 		return
 	}
 	at := s.pulledRowIndexes(i, keyTable, look)[0]
-	fade := float32(engine.DecayFactor(s.state.tick - engine.DecayTickOf(s.tableRow(keyTable, at))))
+	fade := float32(engine.DecayFactor(s.state.decayTick - engine.DecayTickOf(s.tableRow(keyTable, at))))
 	novel := s.countRow(keyTable, at)
 	for p, at := range s.pulledRowIndexes(i, keyCellTable, look) {
 		if novel != nil {
 			novel[p] *= fade
-			if s.counts[keyCellTable][at] < unseen {
+			if s.pulledCountsByTable[keyCellTable][at] < unseen {
 				novel[p]++
 			}
 		}
@@ -124,23 +125,24 @@ func (s *Stepper) countInTables(i int, look []engine.Lookup) {
 // compareNumbers compares the numbers of example i with the sample of its key, or with the sample of all rows while the key's is
 // too small.
 func (s *Stepper) compareNumbers(i int, look []engine.Lookup) {
-	m, r := s.m, &s.row
+	m, r := s.model, &s.currentExample
 	rows := s.sampleRowIndexes(i, look)
-	r.repeated = false
-	for k, x := range s.source.Dense[i*m.numbers:][:m.numbers] {
-		r.ranges[k] = rangeFinding{}
+	r.continuesOutlierRun = false
+	for k, x := range s.batchInputs.Dense[i*m.numericFeatureCount:][:m.numericFeatureCount] {
+		r.rangeComparisons[k] = rangeComparison{}
 		for _, at := range slices.Backward(rows) {
-			r.uncounted = r.uncounted || s.counts[m.rangeTable][at] < 0
-			if x == x && !r.ranges[k].known && s.counts[m.rangeTable][at] > 0 {
-				r.ranges[k] = s.state.numbers[k].compare(float64(x), s.tableRow(m.rangeTable, at)[engine.FadingHead+1+k*sampleLen:])
+			r.hitFullTable = r.hitFullTable || s.pulledCountsByTable[m.rangeTableIndex][at] < 0
+			if x == x && !r.rangeComparisons[k].wasCompared && s.pulledCountsByTable[m.rangeTableIndex][at] > 0 {
+				r.rangeComparisons[k] = s.state.numbers[k].compare(float64(x), s.tableRow(m.rangeTableIndex, at)[engine.FadingHead+1+k*sampleLen:])
 			}
 		}
 	}
 }
 
-// sampleRowIndexes returns the positions of the samples of all rows, and of the key of example i if it has one.
+// sampleRowIndexes returns positions among the pulled rows of the table ranges: that of the samples of the whole stream, and then
+// that of the samples of example i's key, if it has a key.
 func (s *Stepper) sampleRowIndexes(i int, look []engine.Lookup) []int32 {
-	rows := s.pulledRowIndexes(i, s.m.rangeTable, look)
+	rows := s.pulledRowIndexes(i, s.model.rangeTableIndex, look)
 	if s.keyID(i) == 0 {
 		return rows[:min(len(rows), 1)]
 	}
@@ -149,46 +151,47 @@ func (s *Stepper) sampleRowIndexes(i int, look []engine.Lookup) []int32 {
 
 // learnNumbers adds the numbers of example i to their samples.
 func (s *Stepper) learnNumbers(i int, look []engine.Lookup) {
-	m := s.m
-	numbers := s.source.Dense[i*m.numbers:][:m.numbers]
+	m := s.model
+	numbers := s.batchInputs.Dense[i*m.numericFeatureCount:][:m.numericFeatureCount]
 	for _, at := range s.sampleRowIndexes(i, look) {
-		samples := s.countRow(m.rangeTable, at)
+		samples := s.countRow(m.rangeTableIndex, at)
 		for k, x := range numbers {
 			if x == x && samples != nil {
-				addToSample(samples[k*sampleLen:][:sampleLen:sampleLen], x, s.row.ranges[k].repeated, uint64(s.state.seen)*uint64(m.numbers)+uint64(k))
-				samples[k*sampleLen+lastExcess] = float32(math.Copysign(s.row.ranges[k].excess, s.row.ranges[k].deviation))
+				found := &s.currentExample.rangeComparisons[k]
+				addToSample(samples[k*sampleLen:][:sampleLen:sampleLen], x, found.previousWasOutlierToo, uint64(s.state.rowsSeen)*uint64(m.numericFeatureCount)+uint64(k))
+				samples[k*sampleLen+lastExcess] = float32(math.Copysign(found.logDistanceInRangeWidths, found.distanceFromRange))
 			}
 		}
 	}
 	for k, x := range numbers {
 		if x == x {
-			s.state.numbers[k].learn(float64(x), s.row.ranges[k])
+			s.state.numbers[k].learn(float64(x), s.currentExample.rangeComparisons[k])
 		}
-		if x == x && m.hasMetrics {
+		if x == x && m.scoresNumbersAsMetrics {
 			s.state.metrics[k].learn(float64(x))
 		}
 	}
 }
 
-// eventTime returns the time of example i, and whether it has one that bursts can use.
+// eventTime returns the time of example i, and whether it has one that fits into the table rates.
 func (s *Stepper) eventTime(i int) (int64, bool) {
-	if i >= len(s.source.Times) {
+	if i >= len(s.batchInputs.Times) {
 		return engine.NoTime, false
 	}
-	t := s.source.Times[i]
+	t := s.batchInputs.Times[i]
 	return t, -maxRateTime < t && t < maxRateTime
 }
 
 // learnBurst counts example i, which has just been scored, in the table of rates.
 func (s *Stepper) learnBurst(i int) {
-	if s.m.usualPeaks {
+	if s.model.hasUsualPeaksEdition {
 		s.storeSources()
-	} else if _, timed := s.eventTime(i); timed && s.m.findsBursts() {
-		s.finder.learn(s.currentBursts(), &s.bursts[i], s.state.tick)
+	} else if _, timed := s.eventTime(i); timed && s.model.findsBursts() {
+		s.burstFinder.learn(s.currentBursts(), &s.burstByExample[i], s.state.decayTick)
 	}
 }
 
-// hashOfExample continues a hash with the cells and the time of example i.
+// hashOfExample mixes the cells and the event time of example i into hash, and returns the result.
 func (s *Stepper) hashOfExample(i int, hash uint64) uint64 {
 	for _, id := range s.exampleIDs(i, cellTable) {
 		hash = tidemill.Mix(hash + id)
@@ -198,71 +201,75 @@ func (s *Stepper) hashOfExample(i int, hash uint64) uint64 {
 }
 
 // BeganLike reports whether the states of two Steppers began with the same rows.
-func (s *Stepper) BeganLike(other *Stepper) bool { return s.state.opening == other.state.opening }
-
-// openBlock holds the sums of the rows since the last block ended.
-type openBlock struct {
-	weight, squares float64
-	shapes          []float64
-	steps           []byte // [rows × numbers]
+func (s *Stepper) BeganLike(other *Stepper) bool {
+	return s.state.firstRowsHash == other.state.firstRowsHash
 }
 
-// addToBlock adds example i, which step has just scored. counted is true if its values were counted in the tables.
+// openBlock accumulates the rows since the last block ended. endBlock adds its sums to the fields of state with the same names.
+type openBlock struct {
+	rowWeightSum, combinationSquareSum float64
+	combinationTermSums                []float64
+	quantizedNumbers                   []byte // the step of each number of each row, [rows × numbers]
+}
+
+// addToBlock adds example i, which the Stepper has just scored, to the open block. counted is true if the example's values were
+// counted in the tables.
 func (s *state) addToBlock(step *Stepper, i int, counted bool) {
-	s.seen++
-	if s.seen <= openingRows {
-		s.opening = step.hashOfExample(i, s.opening)
+	s.rowsSeen++
+	if s.rowsSeen <= openingRows {
+		s.firstRowsHash = step.hashOfExample(i, s.firstRowsHash)
 	}
 	if !counted {
-		s.open.steps = append(s.open.steps, bytes.Repeat([]byte{missingStep}, s.m.numbers)...)
+		s.openBlock.quantizedNumbers = append(s.openBlock.quantizedNumbers, bytes.Repeat([]byte{missingStep}, s.model.numericFeatureCount)...)
 		return
 	}
-	s.total++
-	s.open.steps = append(s.open.steps, step.steps[i*s.m.numbers:][:s.m.numbers]...)
-	if s.seen <= firstRows {
+	s.decayedRowCount++
+	s.openBlock.quantizedNumbers = append(s.openBlock.quantizedNumbers, step.quantizedNumbers[i*s.model.numericFeatureCount:][:s.model.numericFeatureCount]...)
+	if s.rowsSeen <= firstRows {
 		return
 	}
-	// A burst or a changed level is one event however many rows it has, or it would hide the next one.
+	// The rows of a burst or of a run of outliers get a low weight. Otherwise one such event would make high scores ordinary, and
+	// hide the next event.
 	const repeatedRows = 20
-	weight := 1 / max(step.bursts[i].recent, 1)
-	if step.row.repeated {
+	weight := 1 / max(step.burstByExample[i].recentRowCount, 1)
+	if step.currentExample.continuesOutlierRun {
 		weight /= repeatedRows
 	}
-	if s.weight > 0 { // without the moments, the score lacked its shape terms
-		s.block[binOfScore(step.row.histogramScore)] += weight
+	if s.rowWeightSum > 0 { // earlier scores lack the combination terms, whose variance was unknown
+		s.pendingRowsByBin[binOfScore(step.currentExample.scoreForHistogram)] += weight
 	}
 	total := 0.0
-	for j, shape := range step.row.shape {
-		s.open.shapes[j] += float64(weight * shape)
+	for j, shape := range step.currentExample.combinationTermByFeature {
+		s.openBlock.combinationTermSums[j] += float64(weight * shape)
 		total += shape
 	}
-	s.open.weight += weight
-	s.open.squares += float64(weight * total * total)
+	s.openBlock.rowWeightSum += weight
+	s.openBlock.combinationSquareSum += float64(weight * total * total)
 }
 
 // endBlock advances the clock, and moves the sums of the open block into the state.
 func (s *state) endBlock() {
-	const longestPause = 2 * dayMillis // a longer pause shows the job no further days
+	const longestPause = 2 * dayMillis // a longer pause counts as this long, because the job learns nothing during it
 	event := int64(engine.NoTime)
-	if b := &s.bursts; b.rows > 0 {
-		event = min(b.times[0], b.times[min(int(b.rows), 2)-1]) // one time far ahead does not move the clock
+	if b := &s.bursts; b.rowsWithEventTime > 0 {
+		event = min(b.lastTwoEventMillis[0], b.lastTwoEventMillis[min(int(b.rowsWithEventTime), 2)-1]) // one time far ahead does not move the clock
 	}
-	next, halvings := s.advance(s.m.spec.Anomalies.Memory, blockRows, event)
-	next.span = min(next.span, s.span+longestPause)
+	next, halvings := s.advance(s.model.spec.Anomalies.Memory, blockRows, event)
+	next.elapsedEventMillis = min(next.elapsedEventMillis, s.elapsedEventMillis+longestPause)
 	counts := s.setClock(next)
-	s.countSteps(s.open.steps)
+	s.countSteps(s.openBlock.quantizedNumbers)
 
-	factor := kernel.Exp(-math.Ln2 * max(halvings, 2*blockRows/float64(s.seen)))
+	factor := kernel.Exp(-math.Ln2 * max(halvings, 2*blockRows/float64(s.rowsSeen)))
 	for k := range s.numbers {
 		s.numbers[k].endBlock(counts, factor)
 	}
-	if s.seen > firstRows {
-		s.decayAndAddScores(nil, factor, s.seen)
-		if s.slope > 0 && s.m.hasKey() {
-			s.slope = max(s.slope, keyedSlope)
+	if s.rowsSeen > firstRows {
+		s.decayAndAddScores(nil, factor, s.rowsSeen)
+		if s.exponentialTailScale > 0 && s.model.hasKey() {
+			s.exponentialTailScale = max(s.exponentialTailScale, keyedSlope)
 		}
-		s.addMoments(factor, s.open.weight, s.open.squares, s.open.shapes)
+		s.addMoments(factor, s.openBlock.rowWeightSum, s.openBlock.combinationSquareSum, s.openBlock.combinationTermSums)
 	}
-	clear(s.open.shapes)
-	s.open.weight, s.open.squares, s.open.steps = 0, 0, s.open.steps[:0]
+	clear(s.openBlock.combinationTermSums)
+	s.openBlock.rowWeightSum, s.openBlock.combinationSquareSum, s.openBlock.quantizedNumbers = 0, 0, s.openBlock.quantizedNumbers[:0]
 }

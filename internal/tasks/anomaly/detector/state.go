@@ -14,29 +14,30 @@ import (
 // firstRows is the number of a job's first rows whose scores mean nothing, and are left out of all statistics.
 const firstRows = 128
 
-// decayClock is the time by which counts fade.
+// decayClock measures the time by which counts decay. It advances with the event time or with the number of rows, depending on
+// anomalies.memory. Its tick never goes back, even if the event time does.
 type decayClock struct {
-	tick int64
-	rest float64 // ticks that have passed beyond tick; below 1
-	// event is the event time that the rows have reached, in Unix milliseconds; engine.NoTime before the first.
-	event int64
-	// span is the event time that has passed since the first row, in milliseconds.
-	span int64
+	decayTick      int64   // the time in ticks; counts halve in engine.TicksPerHalving ticks
+	fractionOfTick float64 // the part of a tick that has passed since decayTick; below 1
+	// latestEventMillis is the event time that the rows have reached, in Unix milliseconds; engine.NoTime before the first.
+	latestEventMillis int64
+	// elapsedEventMillis is the event time that has passed since the first row.
+	elapsedEventMillis int64
 }
 
-// advance returns the clock after a batch whose middle event time is event, and the number of halvings that the batch takes.
+// advance returns the clock after a batch of rows whose median event time is event, and the number of half-lives that have passed.
 func (c decayClock) advance(memory tidemill.HalfLife, rows int, event int64) (next decayClock, halvings float64) {
 	var passed int64
 	switch {
 	case event == engine.NoTime:
-	case c.event == engine.NoTime:
-		c.event = event
-	case event > c.event:
-		passed, c.event = event-c.event, event
-	case c.event-event > max(memory.Time, 24*time.Hour).Milliseconds(): // the clock was wrong, or old events are being replayed
-		c.event = event
+	case c.latestEventMillis == engine.NoTime:
+		c.latestEventMillis = event
+	case event > c.latestEventMillis:
+		passed, c.latestEventMillis = event-c.latestEventMillis, event
+	case c.latestEventMillis-event > max(memory.Time, 24*time.Hour).Milliseconds(): // the clock was wrong, or old events are being replayed
+		c.latestEventMillis = event
 	}
-	c.span = min(c.span+passed, maxTime)
+	c.elapsedEventMillis = min(c.elapsedEventMillis+passed, maxTime)
 
 	switch n := float64(rows); {
 	case memory.Rows > 0:
@@ -46,122 +47,126 @@ func (c decayClock) advance(memory tidemill.HalfLife, rows int, event int64) (ne
 	default:
 		halvings = min(float64(passed)/float64(memory.Time.Milliseconds()), n/task.MinHalfLife)
 	}
-	whole, rest := math.Modf(c.rest + float64(halvings*engine.TicksPerHalving))
-	c.tick, c.rest = c.tick+int64(whole), rest
+	whole, rest := math.Modf(c.fractionOfTick + float64(halvings*engine.TicksPerHalving))
+	c.decayTick, c.fractionOfTick = c.decayTick+int64(whole), rest
 	return c, halvings
 }
 
 // maxTime bounds event times, so that their differences cannot overflow.
 const maxTime = 1 << 60
 
-// state is what a job has learned besides its tables. It implements engine.Learned.
+// state is everything that a job has learned besides its tables: the clock, the totals that turn the tables' counts into
+// probabilities, and the distribution of scores. The sizes of its lists follow from the Model, so an encoded state can be decoded only
+// with a Model of the same layout. It implements engine.Learned.
 type state struct {
-	m *Model
+	model *Model
 	decayClock
-	seen int64 // number of rows, which does not fade
+	rowsSeen int64 // number of all rows so far; this count does not decay
 
-	// These counts are faded to the clock's tick.
-	total  float64
-	novel  []float64 // for each part, the rows whose cell was new
-	byStep []float64 // for each number, the rows at each step; [numbers × feature.Steps]
+	// These counts of rows are decayed to the clock's current tick.
+	decayedRowCount     float64
+	newCellRowsByGrid   []float64 // for each grid, the rows that fell into a new cell
+	rowsByNumberAndStep []float64 // for each number, the rows at each step; [numbers × feature.Steps]
 
-	// The moments of the shape terms: the weight of their rows, the sum of each feature's term, and the sum of the
-	// squares of the rows' totals.
-	weight, squares float64
-	shapes          []float64
+	// These sums give the mean and the variance of the combination terms. They are the total weight of the rows, the sum of the
+	// squares of each row's total term, and the sum of each feature's term.
+	rowWeightSum, combinationSquareSum float64
+	combinationTermSums                []float64
 
 	scoreDistribution
 
 	// These fields are used only with edition.Incidents.
-	opening uint64 // hash of the first openingRows rows
-	open    openBlock
-	numbers []numberState
-	bursts  burstState
-	metrics []metricState // for each number, if the job has metrics
+	firstRowsHash uint64 // hash of the first openingRows rows
+	openBlock     openBlock
+	numbers       []numberState
+	bursts        burstState
+	metrics       []metricState // one element for each number, if the job scores its numbers as metrics
 }
 
 func newState(m *Model) *state {
 	s := &state{
-		m: m, decayClock: decayClock{event: engine.NoTime},
-		novel: make([]float64, len(m.parts)), byStep: make([]float64, m.numbers*feature.Steps), shapes: make([]float64, len(m.inputs)),
+		model: m, decayClock: decayClock{latestEventMillis: engine.NoTime},
+		newCellRowsByGrid:   make([]float64, len(m.grids)),
+		rowsByNumberAndStep: make([]float64, m.numericFeatureCount*feature.Steps),
+		combinationTermSums: make([]float64, len(m.features)),
 	}
-	if m.sequential {
-		s.open.shapes, s.numbers = make([]float64, len(m.inputs)), make([]numberState, m.numbers)
+	if m.learnsRowByRow {
+		s.openBlock.combinationTermSums, s.numbers = make([]float64, len(m.features)), make([]numberState, m.numericFeatureCount)
 	}
-	if m.usualPeaks {
-		s.bursts.peers = make([]firstStretches, len(m.sourceTerms))
+	if m.hasUsualPeaksEdition {
+		s.bursts.newSourcePeaksByKind = make([]newSourcePeaks, len(m.termIndexBySourceKind))
 	} else {
-		s.bursts.sources = make([]sourceState, len(m.sourceTerms))
+		s.bursts.statsBySourceKind = make([]sourceKindStats, len(m.termIndexBySourceKind))
 	}
-	if m.hasMetrics {
-		s.metrics = make([]metricState, m.numbers)
+	if m.scoresNumbersAsMetrics {
+		s.metrics = make([]metricState, m.numericFeatureCount)
 	}
 	return s
 }
 
 // Merge implements engine.Learned.
 func (s *state) Merge(data []byte) error {
-	if s.m.sequential { // the update is the new state
-		next := newState(s.m)
+	if s.model.learnsRowByRow { // the update is the new state
+		next := newState(s.model)
 		err := next.decode(data)
 		if err == nil {
 			*s = *next
 		}
 		return err
 	}
-	d, err := decodeStateUpdate(s.m, data)
-	if err != nil || len(d.bins) == 0 {
+	d, err := decodeStateUpdate(s.model, data)
+	if err != nil || len(d.scoreBinByRow) == 0 {
 		return err
 	}
-	rows := len(d.bins)
-	next, halvings := s.advance(s.m.spec.Anomalies.Memory, rows, d.event)
+	rows := len(d.scoreBinByRow)
+	next, halvings := s.advance(s.model.spec.Anomalies.Memory, rows, d.medianEventMillis)
 	s.setClock(next)
-	s.seen += int64(rows)
-	s.total += float64(rows)
-	for p, n := range d.novel {
-		s.novel[p] += float64(n)
+	s.rowsSeen += int64(rows)
+	s.decayedRowCount += float64(rows)
+	for p, n := range d.newCellRowsByGrid {
+		s.newCellRowsByGrid[p] += float64(n)
 	}
-	s.countSteps(d.steps)
-	if s.seen <= firstRows {
+	s.countSteps(d.quantizedNumbers)
+	if s.rowsSeen <= firstRows {
 		return nil
 	}
 
-	// A young job soon forgets its first scores.
-	factor := kernel.Exp(-math.Ln2 * max(halvings, 2*float64(rows)/float64(s.seen)))
-	if s.weight > 0 { // without the moments, the scores lacked their shape terms
-		s.decayAndAddScores(d.bins, factor, s.seen)
+	// The scores of a young job decay faster than anomalies.memory says, because its first scores were based on few rows.
+	factor := kernel.Exp(-math.Ln2 * max(halvings, 2*float64(rows)/float64(s.rowsSeen)))
+	if s.rowWeightSum > 0 { // earlier scores lack the combination terms, whose variance was unknown
+		s.decayAndAddScores(d.scoreBinByRow, factor, s.rowsSeen)
 	}
-	s.addMoments(factor, float64(rows), d.squares, d.shapes)
+	s.addMoments(factor, float64(rows), d.combinationSquareSum, d.combinationTermSums)
 	return nil
 }
 
-// setClock fades the counts to a later clock, and returns the factor.
+// setClock advances the clock to next, and decays the counts accordingly. It returns the factor by which they were multiplied.
 func (s *state) setClock(next decayClock) (factor float64) {
-	factor = engine.DecayFactor(next.tick - s.tick)
+	factor = engine.DecayFactor(next.decayTick - s.decayTick)
 	if factor < 1 {
-		s.total *= factor
-		scaleCounts(s.novel, factor)
-		scaleCounts(s.byStep, factor)
+		s.decayedRowCount *= factor
+		scaleCounts(s.newCellRowsByGrid, factor)
+		scaleCounts(s.rowsByNumberAndStep, factor)
 	}
 	s.decayClock = next
 	return factor
 }
 
-// countSteps adds the steps of some rows, [rows × numbers].
+// countSteps counts the quantized numbers of some rows in rowsByNumberAndStep. steps has the layout [rows × numbers].
 func (s *state) countSteps(steps []byte) {
 	for i, step := range steps {
 		if step != missingStep {
-			s.byStep[i%s.m.numbers*feature.Steps+int(step)]++
+			s.rowsByNumberAndStep[i%s.model.numericFeatureCount*feature.Steps+int(step)]++
 		}
 	}
 }
 
-// addMoments fades the moments of the shape terms, and adds the sums of some rows.
+// addMoments multiplies the sums of the combination terms by a decay factor, and then adds the sums of some new rows.
 func (s *state) addMoments(factor, weight, squares float64, shapes []float64) {
-	s.weight = float64(s.weight*factor) + weight
-	s.squares = float64(s.squares*factor) + squares
+	s.rowWeightSum = float64(s.rowWeightSum*factor) + weight
+	s.combinationSquareSum = float64(s.combinationSquareSum*factor) + squares
 	for j, sum := range shapes {
-		s.shapes[j] = float64(s.shapes[j]*factor) + sum
+		s.combinationTermSums[j] = float64(s.combinationTermSums[j]*factor) + sum
 	}
 }
 

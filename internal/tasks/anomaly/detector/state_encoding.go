@@ -20,17 +20,17 @@ const (
 	peakFormat     = 3 // with edition.UsualPeaks
 )
 
-// missingStep stands for a missing number.
+// missingStep is the quantized value of a missing number.
 const missingStep = 255
 
-// stateUpdate is the update of the state by one batch.
+// stateUpdate holds the sums that one batch adds to the state. Only jobs before edition.Incidents use it; later jobs send the whole new state.
 type stateUpdate struct {
-	event   int64     // the middle event time of the rows, or engine.NoTime
-	squares float64   // sum of the squares of the rows' total shape terms
-	shapes  []float64 // sum of each feature's shape terms
-	novel   []uint32  // for each part, the rows whose cell was new
-	bins    []uint16  // the bin of each row's score
-	steps   []byte    // the step of each number, [rows × numbers]
+	medianEventMillis    int64     // the median event time of the rows, or engine.NoTime
+	combinationSquareSum float64   // sum of the squares of each row's total combination term
+	combinationTermSums  []float64 // sum of each feature's combination terms
+	newCellRowsByGrid    []uint32  // for each grid, the rows that fell into a new cell
+	scoreBinByRow        []uint16  // the histogram bin of each row's score
+	quantizedNumbers     []byte    // the step of each number of each row, [rows × numbers]
 }
 
 var order = binary.LittleEndian
@@ -65,38 +65,41 @@ func corruptError(what string) error {
 }
 
 func (d *stateUpdate) appendEncoded(dst []byte) []byte {
-	dst = order.AppendUint64(dst, uint64(d.event))
-	dst = appendFloats(appendFloats(dst, d.squares), d.shapes...)
-	for _, n := range d.novel {
+	dst = order.AppendUint64(dst, uint64(d.medianEventMillis))
+	dst = appendFloats(appendFloats(dst, d.combinationSquareSum), d.combinationTermSums...)
+	for _, n := range d.newCellRowsByGrid {
 		dst = order.AppendUint32(dst, n)
 	}
-	for _, bin := range d.bins {
+	for _, bin := range d.scoreBinByRow {
 		dst = order.AppendUint16(dst, bin)
 	}
-	return append(dst, d.steps...)
+	return append(dst, d.quantizedNumbers...)
 }
 
 // decodeStateUpdate reads the output of stateUpdate.appendEncoded. The result refers to data.
 func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
-	head, perRow := 16+8*len(m.inputs)+4*len(m.parts), 2+m.numbers
+	head, perRow := 16+8*len(m.features)+4*len(m.grids), 2+m.numericFeatureCount
 	if len(data) < head || (len(data)-head)%perRow != 0 {
 		return nil, corruptError(fmt.Sprintf("an update has %d bytes", len(data)))
 	}
-	d := &stateUpdate{event: int64(order.Uint64(data)), novel: make([]uint32, len(m.parts)), bins: make([]uint16, (len(data)-head)/perRow)}
-	sums := make([]float64, 1+len(m.inputs))
+	d := &stateUpdate{
+		medianEventMillis: int64(order.Uint64(data)), newCellRowsByGrid: make([]uint32, len(m.grids)),
+		scoreBinByRow: make([]uint16, (len(data)-head)/perRow),
+	}
+	sums := make([]float64, 1+len(m.features))
 	data = readFloats(sums, data[8:])
-	if data == nil || !isValidTime(d.event) {
+	if data == nil || !isValidTime(d.medianEventMillis) {
 		return nil, corruptError("an update has an invalid sum or time")
 	}
-	d.squares, d.shapes = sums[0], sums[1:]
-	for p := range d.novel {
-		d.novel[p], data = order.Uint32(data), data[4:]
+	d.combinationSquareSum, d.combinationTermSums = sums[0], sums[1:]
+	for p := range d.newCellRowsByGrid {
+		d.newCellRowsByGrid[p], data = order.Uint32(data), data[4:]
 	}
-	for i := range d.bins {
-		d.bins[i], data = order.Uint16(data), data[2:]
+	for i := range d.scoreBinByRow {
+		d.scoreBinByRow[i], data = order.Uint16(data), data[2:]
 	}
-	d.steps = data
-	if slices.ContainsFunc(d.bins, func(bin uint16) bool { return bin >= bins }) || slices.ContainsFunc(d.steps, isInvalidStep) {
+	d.quantizedNumbers = data
+	if slices.ContainsFunc(d.scoreBinByRow, func(bin uint16) bool { return bin >= bins }) || slices.ContainsFunc(d.quantizedNumbers, isInvalidStep) {
 		return nil, corruptError("an update has an invalid score or step")
 	}
 	return d, nil
@@ -105,67 +108,70 @@ func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 // AppendBinary implements engine.Learned.
 func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	dst = append(slices.Grow(dst, s.encodedSize()), s.format())
-	for _, n := range []int64{s.tick, s.event, s.span, s.seen, int64(s.last)} {
+	for _, n := range []int64{s.decayTick, s.latestEventMillis, s.elapsedEventMillis, s.rowsSeen, int64(s.lastMeasuredBin)} {
 		dst = order.AppendUint64(dst, uint64(n))
 	}
-	dst = appendFloats(dst, s.rest, s.total, s.weight, s.squares, s.slope)
+	dst = appendFloats(dst, s.fractionOfTick, s.decayedRowCount, s.rowWeightSum, s.combinationSquareSum, s.exponentialTailScale)
 	for _, list := range s.floatSlices() {
 		dst = appendFloats(dst, list...)
 	}
-	if !s.m.sequential {
+	if !s.model.learnsRowByRow {
 		return dst, nil
 	}
-	dst = order.AppendUint64(dst, s.opening)
-	dst = order.AppendUint64(order.AppendUint64(dst, uint64(s.bursts.times[0])), uint64(s.bursts.times[1]))
+	dst = order.AppendUint64(dst, s.firstRowsHash)
+	dst = order.AppendUint64(order.AppendUint64(dst, uint64(s.bursts.lastTwoEventMillis[0])), uint64(s.bursts.lastTwoEventMillis[1]))
 	s.eachSequenceValue(func(x *float64, _ bool) { dst = order.AppendUint64(dst, math.Float64bits(*x)) })
-	return append(dst, s.open.steps...), nil
+	return append(dst, s.openBlock.quantizedNumbers...), nil
 }
 
 func (s *state) format() byte {
 	switch {
-	case s.m.usualPeaks:
+	case s.model.hasUsualPeaksEdition:
 		return peakFormat
-	case s.m.sequential:
+	case s.model.learnsRowByRow:
 		return sequenceFormat
 	}
 	return batchFormat
 }
 
-// eachSequenceValue calls f with the single values that batchFormat lacks, in their order. signed is true if the value
-// may be negative.
+// eachSequenceValue calls f with each scalar that is stored in sequenceFormat or peakFormat but not in batchFormat, in the order of
+// the encoding. signed is true if the value may be negative.
 func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
-	for _, x := range [...]*float64{&s.open.weight, &s.open.squares, &s.bursts.rows} {
+	for _, x := range [...]*float64{&s.openBlock.rowWeightSum, &s.openBlock.combinationSquareSum, &s.bursts.rowsWithEventTime} {
 		f(x, false)
 	}
 	for k := range s.numbers {
 		n := &s.numbers[k]
-		for _, x := range [...]*float64{&n.level, &n.unit, &n.flat, &n.deviating, &n.listed, &n.unseen} {
+		for _, x := range [...]*float64{
+			&n.ordinaryExcess, &n.excessTailScale, &n.rowsWithConstantSample, &n.rowsDifferingFromConstant, &n.distinctValueCount,
+			&n.rowsWithNewValue,
+		} {
 			f(x, false)
 		}
-		f(&n.logDeviation, true)
-		for i := range n.values {
-			f(&n.values[i], true)
+		f(&n.meanLogDeviation, true)
+		for i := range n.recentDistinctValues {
+			f(&n.recentDistinctValues[i], true)
 		}
 	}
-	for c := range s.bursts.peers {
-		f(&s.bursts.peers[c].count, false)
-		f(&s.bursts.peers[c].sumOfPeaks, false)
+	for c := range s.bursts.newSourcePeaksByKind {
+		f(&s.bursts.newSourcePeaksByKind[c].sourceCount, false)
+		f(&s.bursts.newSourcePeaksByKind[c].sumOfPeaks, false)
 	}
 	for k := range s.metrics {
 		m := &s.metrics[k]
-		f(&m.rows, false)
+		f(&m.valueCount, false)
 		f(&m.variance, false)
-		for _, x := range [...]*float64{&m.mean, &m.highest, &m.lowest} {
+		for _, x := range [...]*float64{&m.mean, &m.recordHigh, &m.recordLow} {
 			f(x, true)
 		}
 	}
-	for c := range s.bursts.sources {
-		source := &s.bursts.sources[c]
-		f(&source.variety, false)
+	for c := range s.bursts.statsBySourceKind {
+		source := &s.bursts.statsBySourceKind[c]
+		f(&source.distinctSourceCount, false)
 		for k := range paces {
-			f(&source.paces[k].level, false)
-			f(&source.paces[k].rows, false)
-			f(&source.paces[k].periods, false)
+			f(&source.byTimeScale[k].ordinaryExcess, false)
+			f(&source.byTimeScale[k].rowsOutsideBursts, false)
+			f(&source.byTimeScale[k].sumOfInverseRecentCounts, false)
 		}
 	}
 }
@@ -174,14 +180,17 @@ func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
 func (s *state) AppendPublic(dst []byte) ([]byte, error) { return s.AppendBinary(dst) }
 
 func (s *state) floatSlices() [][]float64 {
-	all := [][]float64{s.novel, s.byStep, s.shapes, s.block[:], s.above[:], s.open.shapes}
-	for k := range s.numbers {
-		all = append(all, s.numbers[k].excesses[:])
+	all := [][]float64{
+		s.newCellRowsByGrid, s.rowsByNumberAndStep, s.combinationTermSums, s.pendingRowsByBin[:], s.rowsAtOrAboveBin[:],
+		s.openBlock.combinationTermSums,
 	}
-	for c := range s.bursts.sources {
-		source := &s.bursts.sources[c]
+	for k := range s.numbers {
+		all = append(all, s.numbers[k].excessHistogram[:])
+	}
+	for c := range s.bursts.statsBySourceKind {
+		source := &s.bursts.statsBySourceKind[c]
 		for k := range paces {
-			all = append(all, source.paces[k].runs[:])
+			all = append(all, source.byTimeScale[k].runCountByExcessBin[:])
 		}
 	}
 	return all
@@ -193,7 +202,7 @@ func (s *state) encodedSize() int {
 	for _, list := range s.floatSlices() {
 		n += 8 * len(list)
 	}
-	if s.m.sequential {
+	if s.model.learnsRowByRow {
 		n += 3 * 8
 		s.eachSequenceValue(func(*float64, bool) { n += 8 })
 	}
@@ -203,29 +212,30 @@ func (s *state) encodedSize() int {
 // decode reads the output of AppendBinary.
 func (s *state) decode(data []byte) error {
 	size := s.encodedSize()
-	if len(data) < size || len(data) > size && !s.m.sequential || data[0] != s.format() {
+	if len(data) < size || len(data) > size && !s.model.learnsRowByRow || data[0] != s.format() {
 		return corruptError(fmt.Sprintf("the state has %d bytes instead of %d, or an unknown format", len(data), size))
 	}
 	var whole [5]int64
 	for i := range whole {
 		whole[i] = int64(order.Uint64(data[1+8*i:]))
 	}
-	s.tick, s.event, s.span, s.seen, s.last = whole[0], whole[1], whole[2], whole[3], int(whole[4])
+	s.decayTick, s.latestEventMillis, s.elapsedEventMillis, s.rowsSeen, s.lastMeasuredBin = whole[0], whole[1], whole[2], whole[3], int(whole[4])
 	var sums [5]float64
 	data = readFloats(sums[:], data[1+8*len(whole):])
-	s.rest, s.total, s.weight, s.squares, s.slope = sums[0], sums[1], sums[2], sums[3], sums[4]
+	s.fractionOfTick, s.decayedRowCount, s.rowWeightSum, s.combinationSquareSum, s.exponentialTailScale = sums[0], sums[1], sums[2], sums[3], sums[4]
 	for _, list := range s.floatSlices() {
 		data = readFloats(list, data)
 	}
-	if data == nil || !isValidTime(s.event) || min(s.tick, s.span, s.seen, whole[4]) < 0 || max(s.tick, s.span, s.seen) > maxTime || whole[4] >= bins || s.rest >= 1 {
+	if data == nil || !isValidTime(s.latestEventMillis) || min(s.decayTick, s.elapsedEventMillis, s.rowsSeen, whole[4]) < 0 ||
+		max(s.decayTick, s.elapsedEventMillis, s.rowsSeen) > maxTime || whole[4] >= bins || s.fractionOfTick >= 1 {
 		return corruptError("the state has an invalid count or time")
 	}
 	for bin := 1; bin < bins; bin++ {
-		if s.above[bin] > s.above[bin-1] {
+		if s.rowsAtOrAboveBin[bin] > s.rowsAtOrAboveBin[bin-1] {
 			return corruptError("the state has an invalid histogram")
 		}
 	}
-	if s.m.sequential {
+	if s.model.learnsRowByRow {
 		return s.decodeSequenceValues(data)
 	}
 	return nil
@@ -234,18 +244,18 @@ func (s *state) decode(data []byte) error {
 // decodeSequenceValues reads the end of a state in sequenceFormat or peakFormat.
 func (s *state) decodeSequenceValues(data []byte) error {
 	valid := true
-	s.opening, data = order.Uint64(data), data[8:]
-	for i := range s.bursts.times {
-		s.bursts.times[i], data = int64(order.Uint64(data)), data[8:]
-		valid = valid && -maxRateTime < s.bursts.times[i] && s.bursts.times[i] < maxRateTime
+	s.firstRowsHash, data = order.Uint64(data), data[8:]
+	for i := range s.bursts.lastTwoEventMillis {
+		s.bursts.lastTwoEventMillis[i], data = int64(order.Uint64(data)), data[8:]
+		valid = valid && -maxRateTime < s.bursts.lastTwoEventMillis[i] && s.bursts.lastTwoEventMillis[i] < maxRateTime
 	}
 	s.eachSequenceValue(func(x *float64, signed bool) {
 		*x, data = math.Float64frombits(order.Uint64(data)), data[8:]
 		valid = valid && math.Abs(*x) < 1e100 && (signed || *x >= 0)
 	})
-	s.open.steps = append(s.open.steps[:0], data...)
-	if !valid || int64(len(data)) != s.seen%blockRows*int64(s.m.numbers) || slices.ContainsFunc(data, isInvalidStep) ||
-		slices.ContainsFunc(s.numbers, func(n numberState) bool { return n.listed > listedValues }) {
+	s.openBlock.quantizedNumbers = append(s.openBlock.quantizedNumbers[:0], data...)
+	if !valid || int64(len(data)) != s.rowsSeen%blockRows*int64(s.model.numericFeatureCount) || slices.ContainsFunc(data, isInvalidStep) ||
+		slices.ContainsFunc(s.numbers, func(n numberState) bool { return n.distinctValueCount > listedValues }) {
 		return corruptError("the state has an invalid value or step")
 	}
 	return nil

@@ -8,44 +8,49 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
-// Stepper scores and counts batches. It implements engine.StatefulStepper.
+// Stepper scores batches of examples, and in Step also computes their updates of the counts. Each batch is first passed to Derive,
+// which computes the ids of the table rows to pull. Scoring always starts from the state that Use last loaded, and never writes
+// to the pulled rows that the caller passes. The results are buffers that the next batch overwrites, so a Stepper is not safe for
+// concurrent use. It implements engine.StatefulStepper.
 type Stepper struct {
-	m     *Model
+	model *Model
 	state *state
-	// With edition.Incidents, Step changes the state. used then restores it for the next batch, unless Use is called.
-	used    []byte
-	changed bool
+	// With edition.Incidents, Step changes the state and sets stateChanged. The next batch then starts again from savedStateBytes,
+	// the argument of the last Use.
+	savedStateBytes []byte
+	stateChanged    bool
 	scoreNormalizers
 
-	source  *engine.Inputs // the argument of the last Derive
-	derived engine.Inputs
-	steps   []byte // the step of each number, [rows × numbers]
+	batchInputs      *engine.Inputs // the argument of the last Derive
+	derivedInputs    engine.Inputs  // the result of the last Derive: each example's ids in each table
+	quantizedNumbers []byte         // the step of each number of each row, [rows × numbers]
 
-	rows   [][]float32 // the pulled rows of each table
-	counts [][]float64 // the first count of each pulled row, as of now; negative if its table had no room
-	row    exampleScratch
-	terms  []FeatureContribution // the terms of each score, [rows × terms]
-	tails  []float64
-	bursts []burst
-	// members and sources are used with edition.UsualPeaks, and finder before.
-	members []incidentMember
-	sources rowSources
-	finder  burstFinder
-	// followed is set by Follow.
-	followed *followedRates
-	delta    stateUpdate
-	times    []int64
-	result   engine.Result
+	pulledRowsByTable   [][]float32 // the table rows that were pulled from the parameter servers for this batch
+	pulledCountsByTable [][]float64 // the count of each pulled row, decayed to the present; negative if its table is full
+	currentExample      exampleScratch
+	scoreTerms          []FeatureContribution // the terms of each score, [rows × terms]
+	tailProbabilities   []float64
+	burstByExample      []burst // the burst that each example is in; zero with edition.UsualPeaks
+	// Jobs with edition.UsualPeaks use incidentMembers, which has an element for each example, and currentSources. Older jobs
+	// use burstFinder.
+	incidentMembers []incidentMember
+	currentSources  rowSources
+	burstFinder     burstFinder
+	// ratesOverlay counts the rows that Evaluate has scored, so that it finds bursts among them. It is nil until Follow is called.
+	ratesOverlay      *ratesOverlay
+	batchUpdate       stateUpdate
+	eventMillisBuffer []int64 // used by medianEventTime
+	result            engine.Result
 }
 
 func newStepper(m *Model) *Stepper {
-	s := &Stepper{m: m, state: newState(m), row: newExampleScratch(m)}
-	s.delta.shapes, s.delta.novel = make([]float64, len(m.inputs)), make([]uint32, len(m.parts))
-	s.result.RowGrads, s.counts = make([][]float32, len(m.ends)), make([][]float64, len(m.ends))
-	s.sources.byKind = make([]rowSource, len(m.sourceTerms))
-	s.finder.sources = make([]source, len(m.sourceTerms))
-	if m.sequential {
-		s.used, _ = s.state.AppendBinary(nil) // it cannot fail
+	s := &Stepper{model: m, state: newState(m), currentExample: newExampleScratch(m)}
+	s.batchUpdate.combinationTermSums, s.batchUpdate.newCellRowsByGrid = make([]float64, len(m.features)), make([]uint32, len(m.grids))
+	s.result.RowGrads, s.pulledCountsByTable = make([][]float32, len(m.idEndOffsetByTable)), make([][]float64, len(m.idEndOffsetByTable))
+	s.currentSources.byKind = make([]rowSource, len(m.termIndexBySourceKind))
+	s.burstFinder.sourcesByKind = make([]ratedSource, len(m.termIndexBySourceKind))
+	if m.learnsRowByRow {
+		s.savedStateBytes, _ = s.state.AppendBinary(nil) // it cannot fail
 	}
 	s.scoreNormalizers.computeFromState(s.state)
 	return s
@@ -56,8 +61,8 @@ func (s *Stepper) Use(data []byte) error {
 	if err := s.state.decode(data); err != nil {
 		return err
 	}
-	if s.m.sequential {
-		s.used, s.changed = append(s.used[:0], data...), false
+	if s.model.learnsRowByRow {
+		s.savedStateBytes, s.stateChanged = append(s.savedStateBytes[:0], data...), false
 	}
 	s.scoreNormalizers.computeFromState(s.state)
 	return nil
@@ -74,21 +79,21 @@ func (s *Stepper) Err() error { return nil }
 
 // Derive implements engine.StatefulStepper. The result has one field for each table.
 func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
-	m, out := s.m, &s.derived
-	s.source = in
-	out.Reset(len(m.ends), 0)
+	m, out := s.model, &s.derivedInputs
+	s.batchInputs = in
+	out.Reset(len(m.idEndOffsetByTable), 0)
 	out.N, out.IDs = in.N, engine.Sized(out.IDs, in.N*m.idsPerExample())
-	s.steps = engine.Sized(s.steps, in.N*m.numbers)
-	for j := range m.inputs {
-		number := &m.inputs[j]
-		for i := number.number; i >= 0 && i < len(s.steps); i += m.numbers {
-			s.steps[i] = m.stepOfNumber(number, in.Dense[i])
+	s.quantizedNumbers = engine.Sized(s.quantizedNumbers, in.N*m.numericFeatureCount)
+	for j := range m.features {
+		number := &m.features[j]
+		for i := number.numberIndex; i >= 0 && i < len(s.quantizedNumbers); i += m.numericFeatureCount {
+			s.quantizedNumbers[i] = m.stepOfNumber(number, in.Dense[i])
 		}
 	}
 	for i := range in.N {
 		from, to := in.Span(i)
-		m.writeExampleIDs(out.IDs[i*m.idsPerExample():][:m.idsPerExample()], in.IDs[from:to], s.steps[i*m.numbers:])
-		for _, end := range m.ends {
+		m.writeExampleIDs(out.IDs[i*m.idsPerExample():][:m.idsPerExample()], in.IDs[from:to], s.quantizedNumbers[i*m.numericFeatureCount:])
+		for _, end := range m.idEndOffsetByTable {
 			out.Offsets = append(out.Offsets, int32(i*m.idsPerExample()+end))
 		}
 	}
@@ -97,14 +102,14 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 
 // writeExampleIDs writes the ids of one example, given the ids of its fields and the steps of its numbers.
 func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
-	for j := range m.inputs {
-		in := &m.inputs[j]
-		for p := in.first; p < in.first+in.parts; p++ {
-			ids[p] = tidemill.Mix(in.gridCellOfExample(&m.parts[p], fields, steps) + m.parts[p].salt)
+	for j := range m.features {
+		in := &m.features[j]
+		for p := in.firstGridIndex; p < in.firstGridIndex+in.gridCount; p++ {
+			ids[p] = tidemill.Mix(in.gridCellOfExample(&m.grids[p], fields, steps) + m.grids[p].cellHashSalt)
 		}
 	}
-	at := m.ends[cellTable]
-	for view := range slices.Chunk(m.views, m.depth) {
+	at := m.idEndOffsetByTable[cellTable]
+	for view := range slices.Chunk(m.subsetGridIndexes, m.featuresPerSubset) {
 		id := ids[view[0]]
 		for _, p := range view[1:] {
 			id = tidemill.Mix(id*31 + ids[p])
@@ -114,25 +119,25 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 	}
 	var key uint64
 	if m.hasKey() {
-		for _, f := range m.keys {
+		for _, f := range m.keyFieldIndexes {
 			key = tidemill.Mix(key*31 + fields[f])
 		}
 		ids[at] = key
-		for p := range m.parts {
+		for p := range m.grids {
 			ids[at+1+p] = tidemill.Mix(key + ids[p])
 		}
 	}
-	if !m.sequential {
+	if !m.learnsRowByRow {
 		return
 	}
 
-	copy(ids[m.ends[m.rangeTable-1]:m.ends[m.rangeTable]], []uint64{allRows, key})
-	rates := ids[m.ends[m.rangeTable]:]
-	keyed := m.hasKey() && !slices.Equal(fields[m.keys[0]:], m.noKey)
-	for c, term := range m.sourceTerms {
+	copy(ids[m.idEndOffsetByTable[m.rangeTableIndex-1]:m.idEndOffsetByTable[m.rangeTableIndex]], []uint64{allRows, key})
+	rates := ids[m.idEndOffsetByTable[m.rangeTableIndex]:]
+	keyed := m.hasKey() && !slices.Equal(fields[m.keyFieldIndexes[0]:], m.missingKeyIDs)
+	for c, term := range m.termIndexBySourceKind {
 		rates[0], rates[1+c] = allRows, noSource
 		switch {
-		case term == m.rateTerm() && keyed && m.usualPeaks: // the source is not read, and an id of its own would add an empty row
+		case term == m.rateTerm() && keyed && m.hasUsualPeaksEdition: // anyRow is unused for a row with a key, and its id would add an empty table row
 			rates[1+c] = allRows
 		case term == m.rateTerm():
 			rates[1+c] = otherRows
@@ -140,8 +145,8 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 			if keyed {
 				rates[1+c] = key
 			}
-		case fields[m.inputs[term].field] != m.inputs[term].null:
-			rates[1+c] = ids[m.inputs[term].first]
+		case fields[m.features[term].fieldIndex] != m.features[term].missingValueID:
+			rates[1+c] = ids[m.features[term].firstGridIndex]
 		}
 	}
 }
@@ -149,14 +154,14 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 // Fixed ids in the tables ranges and rates.
 const (
 	allRows   = 1
-	otherRows = 2 // the source anyRow
-	noSource  = 3 // stands for a missing value
+	otherRows = 2 // the id of the source anyRow
+	noSource  = 3 // the id for a row that has no source of some kind, because its value is missing
 )
 
-// stepOfNumber returns the step of a dense number. Before edition.Incidents, the number is its step.
+// stepOfNumber quantizes a number to its step. Before edition.Incidents, the input is already quantized.
 func (m *Model) stepOfNumber(in *featureInput, x float32) byte {
 	switch {
-	case m.sequential && x == x:
+	case m.learnsRowByRow && x == x:
 		return feature.StepOfScaled(in.Steps, float64(x))
 	case x >= 0 && x < feature.Steps:
 		return byte(x)
@@ -166,14 +171,14 @@ func (m *Model) stepOfNumber(in *featureInput, x float32) byte {
 
 // exampleIDs returns the ids of example i in a table.
 func (s *Stepper) exampleIDs(i, table int) []uint64 {
-	at := s.derived.Offsets[i*len(s.m.ends)+table:]
-	return s.derived.IDs[at[0]:at[1]]
+	at := s.derivedInputs.Offsets[i*len(s.model.idEndOffsetByTable)+table:]
+	return s.derivedInputs.IDs[at[0]:at[1]]
 }
 
 // hasKey reports whether example i has a value in a column of the job's key.
 func (s *Stepper) hasKey(i int) bool {
-	from, to := s.source.Span(i)
-	return s.m.hasKey() && !slices.Equal(s.source.IDs[from:to][s.m.keys[0]:], s.m.noKey)
+	from, to := s.batchInputs.Span(i)
+	return s.model.hasKey() && !slices.Equal(s.batchInputs.IDs[from:to][s.model.keyFieldIndexes[0]:], s.model.missingKeyIDs)
 }
 
 // keyID returns the id of the key of example i, or 0 if it has none.
@@ -184,17 +189,17 @@ func (s *Stepper) keyID(i int) uint64 {
 	return s.exampleIDs(i, keyTable)[0]
 }
 
-// gridCellOfExample returns the cell of an example in one part of a feature.
+// gridCellOfExample returns the cell of an example in one grid of a feature.
 func (in *featureInput) gridCellOfExample(p *featureGrid, fields []uint64, steps []byte) uint64 {
-	if in.number >= 0 {
-		return uint64((uint32(steps[in.number]) + uint32(p.shift)) / uint32(p.width))
+	if in.numberIndex >= 0 {
+		return uint64((uint32(steps[in.numberIndex]) + uint32(p.cellOffsetInSteps)) / uint32(p.cellWidthInSteps))
 	}
-	if in.halfHour != nil {
-		if n, known := in.halfHour[fields[in.field]]; known {
-			return uint64((n + p.shift) % halfHours / p.width)
+	if in.halfHourByID != nil {
+		if n, known := in.halfHourByID[fields[in.fieldIndex]]; known {
+			return uint64((n + p.cellOffsetInSteps) % halfHours / p.cellWidthInSteps)
 		}
 	}
-	return fields[in.field]
+	return fields[in.fieldIndex]
 }
 
 // Predict implements engine.Stepper.
@@ -204,7 +209,7 @@ func (s *Stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup
 
 // Evaluate implements engine.Stepper.
 func (s *Stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	f := s.followed
+	f := s.ratesOverlay
 	if f == nil {
 		s.beginBatch(in.N, p.Rows)
 		for i := range in.N {
@@ -213,8 +218,8 @@ func (s *Stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 		return &s.result
 	}
 
-	rows, ids := slices.Clone(p.Rows), look[s.m.rateTable].Unique
-	rows[s.m.rateTable] = f.read(ids, rows[s.m.rateTable])
+	rows, ids := slices.Clone(p.Rows), look[s.model.rateTableIndex].Unique
+	rows[s.model.rateTableIndex] = f.read(ids, rows[s.model.rateTableIndex])
 	s.beginBatch(in.N, rows)
 	for i := range in.N {
 		s.scoreExample(i, look)
@@ -226,19 +231,19 @@ func (s *Stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 
 // Step implements engine.Stepper. The gradients are the batch's counts.
 func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	m, d := s.m, &s.delta
-	if m.sequential {
+	m, d := s.model, &s.batchUpdate
+	if m.learnsRowByRow {
 		return s.stepInSequence(in, look, p)
 	}
-	d.event, d.squares, d.bins, d.steps = s.medianEventTime(), 0, d.bins[:0], s.steps
-	clear(d.shapes)
-	clear(d.novel)
-	next, _ := s.state.advance(m.spec.Anomalies.Memory, in.N, d.event)
-	for t := range m.ends {
+	d.medianEventMillis, d.combinationSquareSum, d.scoreBinByRow, d.quantizedNumbers = s.medianEventTime(), 0, d.scoreBinByRow[:0], s.quantizedNumbers
+	clear(d.combinationTermSums)
+	clear(d.newCellRowsByGrid)
+	next, _ := s.state.advance(m.spec.Anomalies.Memory, in.N, d.medianEventMillis)
+	for t := range m.idEndOffsetByTable {
 		grads := engine.Sized(s.result.RowGrads[t], len(p.Rows[t]))
 		clear(grads)
 		for row := range slices.Chunk(grads, m.tableRowLen(t)) {
-			engine.SetDecayTick(row, next.tick)
+			engine.SetDecayTick(row, next.decayTick)
 		}
 		s.result.RowGrads[t] = grads
 	}
@@ -254,44 +259,46 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 
 // medianEventTime returns the median event time of the batch, which a few wrong clocks do not move, or engine.NoTime.
 func (s *Stepper) medianEventTime() int64 {
-	s.times = append(s.times[:0], s.source.Times...)
-	s.times = slices.DeleteFunc(s.times, func(ms int64) bool { return ms == engine.NoTime || !isValidTime(ms) })
-	if len(s.times) == 0 {
+	s.eventMillisBuffer = append(s.eventMillisBuffer[:0], s.batchInputs.Times...)
+	s.eventMillisBuffer = slices.DeleteFunc(s.eventMillisBuffer, func(ms int64) bool { return ms == engine.NoTime || !isValidTime(ms) })
+	if len(s.eventMillisBuffer) == 0 {
 		return engine.NoTime
 	}
-	slices.Sort(s.times)
-	return s.times[len(s.times)/2]
+	slices.Sort(s.eventMillisBuffer)
+	return s.eventMillisBuffer[len(s.eventMillisBuffer)/2]
 }
 
-// beginBatch fades the pulled rows to the present, and sizes the results for n examples.
+// beginBatch restores the state if Step has changed it, reads the counts of the pulled rows, and sizes the results for n examples.
 func (s *Stepper) beginBatch(n int, rows [][]float32) {
-	if s.changed {
-		_ = s.Use(s.used) // it has accepted these bytes before
+	if s.stateChanged {
+		_ = s.Use(s.savedStateBytes) // it has accepted these bytes before
 	}
-	s.rows = rows
+	s.pulledRowsByTable = rows
 	s.readCounts()
 	r := &s.result
 	r.Predictions, r.Losses, r.Findings = engine.Sized(r.Predictions, n), engine.Sized(r.Losses, n), engine.Sized(r.Findings, n)
-	s.terms, s.tails, s.bursts = engine.Sized(s.terms, n*len(s.m.openings)), engine.Sized(s.tails, n), engine.Sized(s.bursts, n)
-	s.members = engine.Sized(s.members, n)
-	clear(s.bursts)
+	s.scoreTerms = engine.Sized(s.scoreTerms, n*len(s.model.reasonJSONPrefixes))
+	s.tailProbabilities = engine.Sized(s.tailProbabilities, n)
+	s.burstByExample = engine.Sized(s.burstByExample, n)
+	s.incidentMembers = engine.Sized(s.incidentMembers, n)
+	clear(s.burstByExample)
 }
 
-// readCounts fades the counts of the pulled rows to the present.
+// readCounts fills pulledCountsByTable with the count of each pulled row, decayed to the current tick.
 func (s *Stepper) readCounts() {
-	for t := range s.m.ends {
-		s.counts[t] = s.counts[t][:0]
-		for row := range slices.Chunk(s.rows[t], s.m.tableRowLen(t)) {
-			s.counts[t] = append(s.counts[t], s.countOfRow(row))
+	for t := range s.model.idEndOffsetByTable {
+		s.pulledCountsByTable[t] = s.pulledCountsByTable[t][:0]
+		for row := range slices.Chunk(s.pulledRowsByTable[t], s.model.tableRowLen(t)) {
+			s.pulledCountsByTable[t] = append(s.pulledCountsByTable[t], s.countOfRow(row))
 		}
 	}
 }
 
-// countOfRow returns the first count of a table row as of now. With edition.Incidents, a row that has faded away reads as empty,
-// so that it does not matter when a server removes it.
+// countOfRow returns the count of a table row, decayed to the current tick. With edition.Incidents, a count below engine.Forgotten
+// reads as 0, so that scores do not depend on when a server removes such a row.
 func (s *Stepper) countOfRow(row []float32) float64 {
-	count := engine.DecayedCountAt(row, s.state.tick)
-	if s.m.sequential && count > 0 && count < engine.Forgotten {
+	count := engine.DecayedCountAt(row, s.state.decayTick)
+	if s.model.learnsRowByRow && count > 0 && count < engine.Forgotten {
 		return 0
 	}
 	return count
@@ -299,50 +306,50 @@ func (s *Stepper) countOfRow(row []float32) float64 {
 
 // pulledRowIndexes returns the positions, among the pulled rows of a table, of the rows of example i.
 func (s *Stepper) pulledRowIndexes(i, table int, look []engine.Lookup) []int32 {
-	at := s.derived.Offsets[i*len(s.m.ends)+table:]
+	at := s.derivedInputs.Offsets[i*len(s.model.idEndOffsetByTable)+table:]
 	return look[table].Index[at[0]:at[1]]
 }
 
 // learnExample adds example i, which has just been scored, to the gradients and the delta.
 func (s *Stepper) learnExample(i int, look []engine.Lookup) {
-	m, d := s.m, &s.delta
-	for t := range m.ends {
+	m, d := s.model, &s.batchUpdate
+	for t := range m.idEndOffsetByTable {
 		grads, dim := s.result.RowGrads[t], m.tableRowLen(t)
 		for _, at := range s.pulledRowIndexes(i, t, look) {
 			grads[int(at)*dim+engine.FadingHead]++
 		}
 	}
 	for p, at := range s.pulledRowIndexes(i, cellTable, look) {
-		if s.counts[cellTable][at] < unseen {
-			d.novel[p]++
+		if s.pulledCountsByTable[cellTable][at] < unseen {
+			d.newCellRowsByGrid[p]++
 		}
 	}
 	if m.hasKey() {
 		novel := s.result.RowGrads[keyTable][int(s.pulledRowIndexes(i, keyTable, look)[0])*m.tableRowLen(keyTable)+engine.FadingHead+1:]
 		for p, at := range s.pulledRowIndexes(i, keyCellTable, look) {
-			if s.counts[keyCellTable][at] < unseen {
+			if s.pulledCountsByTable[keyCellTable][at] < unseen {
 				novel[p]++
 			}
 		}
 	}
 	total := 0.0
-	for j, shape := range s.row.shape {
-		d.shapes[j] += shape
+	for j, shape := range s.currentExample.combinationTermByFeature {
+		d.combinationTermSums[j] += shape
 		total += shape
 	}
-	d.squares += total * total
-	d.bins = append(d.bins, binOfScore(s.result.Predictions[i]))
+	d.combinationSquareSum += total * total
+	d.scoreBinByRow = append(d.scoreBinByRow, binOfScore(s.result.Predictions[i]))
 }
 
 // Tail returns the share of recent rows that scored at least as high as example i of the last batch.
-func (s *Stepper) Tail(i int) float64 { return s.tails[i] }
+func (s *Stepper) Tail(i int) float64 { return s.tailProbabilities[i] }
 
 // IsAlert reports whether example i of the last batch is an alert.
 func (s *Stepper) IsAlert(i int) bool {
-	if s.m.usualPeaks {
-		return s.members[i].alert
+	if s.model.hasUsualPeaksEdition {
+		return s.incidentMembers[i].isAlert
 	}
-	return IsWithinBudget(s.m.spec, s.tails[i])
+	return IsWithinBudget(s.model.spec, s.tailProbabilities[i])
 }
 
 // Scores returns the scores of the last batch. They are valid until the next batch.
@@ -350,11 +357,11 @@ func (s *Stepper) Scores() []float32 { return s.result.Predictions }
 
 // FeatureContributions returns the terms of example i of the last batch, in the order of termFeatures. They add up to its score.
 func (s *Stepper) FeatureContributions(i int) []FeatureContribution {
-	return s.terms[i*len(s.m.openings):][:len(s.m.openings)]
+	return s.scoreTerms[i*len(s.model.reasonJSONPrefixes):][:len(s.model.reasonJSONPrefixes)]
 }
 
-// LargestCause returns the largest reason of example i of the last batch.
+// LargestCause returns the cause of the largest score term of example i of the last batch.
 func (s *Stepper) LargestCause(i int) AlertCause {
-	cause, _ := DecodeAlertCause(s.m.spec, s.result.Findings[i].Reason)
+	cause, _ := DecodeAlertCause(s.model.spec, s.result.Findings[i].Reason)
 	return cause
 }
