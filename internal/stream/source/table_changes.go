@@ -9,7 +9,7 @@ import (
 // and "" for a plain record. If the topic has this column, a delete also gets the columns that a tombstone of its key would have.
 const OperationColumn = "_operation"
 
-// UnappliedDelete is the cause for a delete that names no key, such as the truncation of a table.
+// UnappliedDelete is the cause under which a delete is counted as left out because it names no key. The truncation of a table is an example.
 const UnappliedDelete = "unapplied"
 
 // A CompactedTopic is a Topic that may remove tombstones from the middle of its log.

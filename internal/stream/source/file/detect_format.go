@@ -129,9 +129,9 @@ func (d *DetectedLayout) begin(text []byte) uint64 {
 		return max(xxh3.Hash(s.raw), 1)
 	}
 	if d.Format == Zeek { // all logs of Zeek have the same first line
-		s := &logScanner{logLines: logLines{l: lineReaderForText(text, len(text))}, parser: newZeekParser()}
+		s := &logScanner{logLines: logLines{reader: lineReaderForText(text, len(text))}, parser: newZeekParser()}
 		_ = s.scan() // a malformed row is reported later, when the rows are read
-		return max(xxh3.Hash(s.raw), 1)
+		return max(xxh3.Hash(s.recordText), 1)
 	}
 	for rest := text; lines > 0 && len(rest) > 0; {
 		var line []byte
@@ -383,18 +383,18 @@ func (d *DetectedLayout) newRecordScanner(name string, l *lineReader, opts *Opti
 	case VW:
 		return &vwScanner{name: name, l: l}
 	case Syslog:
-		lines := logLines{l: l}
+		lines := logLines{reader: l}
 		if !opts.existsUnconverted("message") { // joining would change the numbers of a topic's rows, and a model's answers
-			lines.continues = isIndented
+			lines.isContinuation = isIndented
 		}
 		return &logScanner{logLines: lines, opts: opts, parser: &syslogParser{years: yearTracker{year: d.year}}}
 	case GeneralLog:
 		p := &generalParser{layout: d.general, years: yearTracker{year: d.year}}
-		return &logScanner{logLines: logLines{l: l, continues: p.continues}, opts: opts, parser: p}
+		return &logScanner{logLines: logLines{reader: l, isContinuation: p.continues}, opts: opts, parser: p}
 	case AccessLog:
-		return &logScanner{logLines: logLines{l: l}, opts: opts, parser: &accessParser{dashIsMissing: opts.existsUnconverted("bytes")}}
+		return &logScanner{logLines: logLines{reader: l}, opts: opts, parser: &accessParser{dashIsMissing: opts.existsUnconverted("bytes")}}
 	case Zeek:
-		return &logScanner{logLines: logLines{l: l}, opts: opts, parser: newZeekParser()}
+		return &logScanner{logLines: logLines{reader: l}, opts: opts, parser: newZeekParser()}
 	}
 	return d.newCSVScanner(name, l, opts)
 }
@@ -525,7 +525,7 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 		}
 		r.lossless = !opts.hasUserDeclaredType(n)
 		r.convertTo = d.baseUnitOf(n, t, e, opts)
-		if d.log && r.unit != "" && e.quantity.sure && arrow.IsFloating(t.ID()) && opts.existsUnconverted(n) {
+		if d.log && r.unit != "" && e.quantity.hasUnambiguousUnit && arrow.IsFloating(t.ID()) && opts.existsUnconverted(n) {
 			d.Warnings = append(d.Warnings, fmt.Sprintf("column %q is read in %s, because the topic or model records no unit for it", n, r.unit))
 		}
 		if d.log && t.ID() == arrow.TIMESTAMP && e.zoned > 0 && e.zoned < e.times && !opts.MixedTimesAsText {

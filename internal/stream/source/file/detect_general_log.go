@@ -25,15 +25,15 @@ func unindentedLines(text []byte) (lines [][]byte) {
 	return lines
 }
 
-// chooseGeneralLayout returns the form and the place of the time that most lines have. The form is nil if no line has a time.
+// chooseGeneralLayout returns the notation and the position of the time that most lines have. Its timeForm is nil if no line has a time.
 func chooseGeneralLayout(lines [][]byte) (best generalLayout) {
 	votes := map[generalLayout]int{}
 	for _, line := range lines {
 		m, ok := findTime(line, timeForms, true)
-		if !ok || (m.form == clockOnlyForm && hasDigit(line[:m.from])) { // the digits may be a date of an unknown form
+		if !ok || (m.form == clockOnlyForm && hasDigit(line[:m.startOffset])) { // the digits may be a date of an unknown form
 			continue
 		}
-		g := generalLayout{form: m.form, afterPrefix: m.from > boolToInt(line[0] == '[')}
+		g := generalLayout{timeForm: m.form, timeFollowsPrefix: m.startOffset > boolToInt(line[0] == '[')}
 		votes[g]++
 		if votes[g] > votes[best] {
 			best = g
@@ -42,17 +42,18 @@ func chooseGeneralLayout(lines [][]byte) (best generalLayout) {
 	return best
 }
 
-// isGeneralLog reports whether a tenth of the lines have a time and words, and the lines are not those of a table.
+// isGeneralLog reports whether a text looks like a log: at least a tenth of its lines have a time and words, and the lines are
+// not the rows of a delimited table.
 func isGeneralLog(text []byte) bool {
 	lines := unindentedLines(text)
 	g := chooseGeneralLayout(lines)
-	if g.form == nil {
+	if g.timeForm == nil {
 		return false
 	}
 	messages, levels := 0, 0
 	for _, line := range lines {
 		if m, ok := g.find(line); ok {
-			rest := withoutField(line, m.from, m.to)
+			rest := withoutField(line, m.startOffset, m.endOffset)
 			level, _ := cutLevel(rest)
 			messages += boolToInt(bytes.ContainsFunc(rest, unicode.IsLetter))
 			levels += boolToInt(level != nil)
@@ -83,17 +84,17 @@ func isGeneralLog(text []byte) bool {
 func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Options) error {
 	g := &d.general
 	*g = chooseGeneralLayout(unindentedLines(text))
-	g.order = opts.Dates
+	g.dateOrder = opts.Dates
 	switch {
-	case g.form == nil:
+	case g.timeForm == nil:
 		return &sampleTooShortError{&tidemill.InputError{
 			Place: tidemill.Place{File: name}, What: "none of the first lines has a time", Remedy: "begin each line with a time such as 2006-01-02 15:04:05",
 		}}
-	case g.form == clockOnlyForm:
+	case g.timeForm == clockOnlyForm:
 		return d.assumeDay(name, text, opts)
-	case g.form == unixTimeForm && g.afterPrefix:
+	case g.timeForm == unixTimeForm && g.timeFollowsPrefix:
 		d.Warnings = append(d.Warnings, "the first number of 10 or 13 digits in each line is read as its Unix time")
-	case g.form.orders != nil && g.order == "":
+	case g.timeForm.possibleDateOrders != nil && g.dateOrder == "":
 		if err := d.chooseDateOrder(name, text); err != nil {
 			return err
 		}
@@ -101,42 +102,47 @@ func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Opt
 	return d.assumeYear(name, text, opts, g.stampOf)
 }
 
-// chooseDateOrder chooses the order under which most dates exist, and among those the one with the smallest steps between
-// lines. If that leaves a choice, a form without a customary order is refused.
+// chooseDateOrder decides whether dates have the day, the month or the year first. It chooses the order in which most dates are valid,
+// and among those the one with the least time between consecutive lines. For a date such as 01/02/2024, a remaining tie is an error
+// if the choice could matter.
 func (d *DetectedLayout) chooseDateOrder(name string, text []byte) error {
-	type reading struct {
-		order       Order
-		valid       int     // number of dates that exist
-		hours       float64 // sum of the steps between lines
-		first, last time.Time
+	type dateOrderTrial struct {
+		order                  Order
+		validDateCount         int // number of lines whose date exists in this order
+		totalHoursBetweenLines float64
+		firstTime, lastTime    time.Time
 	}
 	g := &d.general
-	readings := make([]reading, len(g.form.orders))
+	readings := make([]dateOrderTrial, len(g.timeForm.possibleDateOrders))
 	for line := range bytes.Lines(text) {
-		m, ok := findTime(withoutColours(trimLineEnding(line)), []*timeForm{g.form}, g.afterPrefix)
+		m, ok := findTime(withoutColours(trimLineEnding(line)), []*timeForm{g.timeForm}, g.timeFollowsPrefix)
 		if !ok {
 			continue
 		}
-		for i, order := range g.form.orders {
+		for i, order := range g.timeForm.possibleDateOrders {
 			r := &readings[i]
 			if s, ok := m.stamp(order); ok {
-				if r.valid == 0 {
-					*r = reading{order: order, first: s.Time, last: s.Time}
+				if r.validDateCount == 0 {
+					*r = dateOrderTrial{order: order, firstTime: s.Time, lastTime: s.Time}
 				}
-				r.valid++
-				r.hours += s.Sub(r.last).Abs().Hours()
-				r.last = s.Time
+				r.validDateCount++
+				r.totalHoursBetweenLines += s.Sub(r.lastTime).Abs().Hours()
+				r.lastTime = s.Time
 			}
 		}
 	}
-	slices.SortStableFunc(readings, func(a, b reading) int { return cmp.Or(b.valid-a.valid, cmp.Compare(a.hours, b.hours)) })
+	slices.SortStableFunc(readings, func(a, b dateOrderTrial) int {
+		return cmp.Or(b.validDateCount-a.validDateCount, cmp.Compare(a.totalHoursBetweenLines, b.totalHoursBetweenLines))
+	})
 	best, next := readings[0], readings[1]
-	g.order = best.order
+	g.dateOrder = best.order
 	const remedy = "choose with --dates dmy or --dates mdy"
-	date := func(r reading) string { return strings.TrimSuffix(r.first.Format("2 January 2006"), " 0000") }
+	date := func(r dateOrderTrial) string {
+		return strings.TrimSuffix(r.firstTime.Format("2 January 2006"), " 0000")
+	}
 	switch {
-	case best.valid > next.valid, best.valid == 0:
-	case g.form == yearLastForm && best.hours == next.hours && (d.part || !best.first.Equal(next.first)):
+	case best.validDateCount > next.validDateCount, best.validDateCount == 0:
+	case g.timeForm == yearLastForm && best.totalHoursBetweenLines == next.totalHoursBetweenLines && (d.part || !best.firstTime.Equal(next.firstTime)):
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the dates may have the day or the month first", Remedy: remedy}
 	default:
 		d.Warnings = append(d.Warnings, fmt.Sprintf("the dates are read in the order %s, so the first is %s; if that is wrong, %s", best.order, date(best), remedy))

@@ -14,20 +14,20 @@ var generalFields = [...]logField{{name: "ts", typ: logTime}, {name: "level", ty
 
 // A generalLayout describes the times of a log of no known format.
 type generalLayout struct {
-	form        *timeForm // the form of most lines
-	afterPrefix bool      // whether words come before the time
-	order       Order
-	firstDay    time.Time // the assumed date of the first line, if form is clockOnlyForm
+	timeForm          *timeForm // the notation of the time in most lines
+	timeFollowsPrefix bool      // whether words come before the time
+	dateOrder         Order     // the order of day, month and year, if the notation allows several
+	assumedFirstDay   time.Time // the date assumed for the first line, if the times have no date
 }
 
 // find returns the time of a line. Several programs may write to one log, so a line may also begin with an unambiguous
 // date of another form.
 func (g *generalLayout) find(line []byte) (timeMatch, bool) {
-	if m, ok := findTime(line, []*timeForm{g.form}, g.afterPrefix); ok {
+	if m, ok := findTime(line, []*timeForm{g.timeForm}, g.timeFollowsPrefix); ok {
 		return m, true
 	}
 	m, ok := findTime(line, timeForms, false)
-	return m, ok && m.form.orders == nil && m.group("day") != nil
+	return m, ok && m.form.possibleDateOrders == nil && m.group("day") != nil
 }
 
 // stampOf returns the time of a line, if it has a valid one.
@@ -36,15 +36,16 @@ func (g *generalLayout) stampOf(line []byte) (logStamp, bool) {
 	if !ok {
 		return logStamp{}, false
 	}
-	return m.stamp(g.order)
+	return m.stamp(g.dateOrder)
 }
 
-// generalParser splits the lines of any log into a time, a level and a message. The message is all other text of the line.
+// generalParser splits the records of a log of no known format into a time, a level and a message. The message is all other text
+// of the record. Records must be parsed in order, because a missing year or date is inferred from the lines before.
 type generalParser struct {
-	layout generalLayout
-	years  yearTracker
-	days   dayCounter
-	values [len(generalFields)]logValue
+	layout    generalLayout
+	years     yearTracker
+	days      dayCounter
+	rowValues [len(generalFields)]logValue
 }
 
 func (p *generalParser) continues(line []byte) bool {
@@ -59,25 +60,25 @@ func (p *generalParser) parse(record []byte) (logRecord, *recordError) {
 	if !ok {
 		return logRecord{}, &recordError{what: fmt.Sprintf("a line with a time expected, found %s", quoteTruncated(line)), remedy: "remove the line, or name another format with --format"}
 	}
-	stamp, ok := m.stamp(p.layout.order)
+	stamp, ok := m.stamp(p.layout.dateOrder)
 	if !ok {
-		return logRecord{}, &recordError{at: m.from, what: fmt.Sprintf("%q is not a valid time", line[m.from:m.to]), remedy: "correct the line, or give the order of day and month with --dates"}
+		return logRecord{}, &recordError{at: m.startOffset, what: fmt.Sprintf("%q is not a valid time", line[m.startOffset:m.endOffset]), remedy: "correct the line, or give the order of day and month with --dates"}
 	}
 	if m.form == clockOnlyForm {
-		year, month, day := p.layout.firstDay.Date()
+		year, month, day := p.layout.assumedFirstDay.Date()
 		stamp.Time = stamp.AddDate(year, int(month)-1, day-1+p.days.advance(stamp))
-		stamp.text = formatLogTime(stamp.Time)
+		stamp.textWithYear = formatLogTime(stamp.Time)
 	}
 	ts, bad := p.years.textWithYear(stamp)
 	if bad != nil {
 		return logRecord{}, bad
 	}
-	level, message := m.group("level"), withoutField(record, m.from, m.to)
+	level, message := m.group("level"), withoutField(record, m.startOffset, m.endOffset)
 	if level == nil {
 		level, message = cutLevel(message)
 	}
-	p.values = [...]logValue{{text: ts}, {text: level}, {text: message}}
-	return logRecord{fields: generalFields[:], values: p.values[:], rows: 1}, nil
+	p.rowValues = [...]logValue{{text: ts}, {text: level}, {text: message}}
+	return logRecord{fields: generalFields[:], values: p.rowValues[:], rows: 1}, nil
 }
 
 var colourCode = regexp.MustCompile(`\x1b\[[0-9;]*[mK]`)
@@ -109,7 +110,8 @@ func withoutField(text []byte, from, to int) []byte {
 }
 
 var (
-	// levelNames lists the levels that count in any case, and capitalLevelNames those that are other words in lower case.
+	// levelNames lists the log levels that are recognized in upper and lower case. Those in capitalLevelNames are recognized
+	// only in capitals, because most of them are ordinary words otherwise.
 	levelNames        = strings.Fields("trace debug info information note notice warn warning err error severe crit critical alert emerg fatal panic")
 	capitalLevelNames = strings.Fields("LOG DETAIL HINT STATEMENT CONTEXT FINE FINER FINEST CONFIG VERBOSE TRC DBG INF WRN FTL")
 	// levelByPosition has a group for the level in each of "PID TID D Tag" and "D/Tag" (Android), "app.ERROR:" (Monolog),

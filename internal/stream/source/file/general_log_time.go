@@ -13,8 +13,8 @@ import (
 // A timeForm is a notation of times in logs. The groups of its pattern are named after the parts of a time. The groups
 // first, second and third are numbers of a date whose meaning depends on an Order.
 type timeForm struct {
-	pattern *regexp.Regexp
-	orders  []Order // the possible orders, the most common one first; nil if the form has only one
+	pattern            *regexp.Regexp
+	possibleDateOrders []Order // the orders of day, month and year that fit the form, the most common first; nil if it is unambiguous
 }
 
 // yearFirst is the order of a date such as 24/01/31.
@@ -39,7 +39,7 @@ var (
 	clockOnlyForm = newTimeForm(`HH:MM:SS`)
 	yearLastForm  = newTimeForm(`(?P<first>\d\d?)[-/](?P<second>\d\d?)[-/]YEAR(?:,? +|[-:])CLOCK`, DayFirst, MonthFirst)
 
-	// timeForms lists all forms. The first match counts.
+	// timeForms lists all recognized notations of times. They are tried in this order, and the first that matches is used.
 	timeForms = []*timeForm{
 		newTimeForm(`WEEKDAYYEAR[-/.](?P<month>\d\d?)[-/.]DAY(?:[-T_:\t]|,? +| - )CLOCK`),
 		newTimeForm(`YEAR[- ]MONTH[- ]DAY CLOCK`),
@@ -69,11 +69,11 @@ var (
 
 // A timeMatch is a text that has the form of a time. Its numbers may be out of range.
 type timeMatch struct {
-	form     *timeForm
-	line     []byte
-	from, to int    // position in line, including the zone
-	groups   []int  // positions of the pattern's groups, counted from the offset from
-	zone     []byte // empty unless the time has a known zone or an offset
+	form                   *timeForm
+	line                   []byte
+	startOffset, endOffset int    // position of the time in line, including its zone
+	submatchOffsets        []int  // start and end of each group of the pattern, counted from startOffset
+	zoneText               []byte // the time's zone name or UTC offset; empty if it has none, or an unknown one
 }
 
 // matchAt matches the form at an offset of a line.
@@ -84,19 +84,19 @@ func (f *timeForm) matchAt(line []byte, from int) (timeMatch, bool) {
 	if groups == nil {
 		return timeMatch{}, false
 	}
-	m := timeMatch{form: f, line: line, from: from, to: from + groups[1], groups: groups}
+	m := timeMatch{form: f, line: line, startOffset: from, endOffset: from + groups[1], submatchOffsets: groups}
 	if name := m.group("name"); name != nil && monthOfName(name) == 0 {
 		return timeMatch{}, false
 	}
-	written := bytes.TrimSuffix(zoneAfterTime.Find(line[m.to:]), []byte(" ["))
+	written := bytes.TrimSuffix(zoneAfterTime.Find(line[m.endOffset:]), []byte(" ["))
 	if zone := bytes.TrimSpace(written); isKnownZone(zone) && f != unixTimeForm {
-		m.zone = zone
-		m.to += len(written)
+		m.zoneText = zone
+		m.endOffset += len(written)
 	} else if isKnownZone(m.group("zone")) {
-		m.zone = m.group("zone")
+		m.zoneText = m.group("zone")
 	}
-	rest := line[m.to:]
-	if len(rest) > 1 && rest[0] == ',' && rest[1] != ' ' { // without a level, this is a row of a table
+	rest := line[m.endOffset:]
+	if len(rest) > 1 && rest[0] == ',' && rest[1] != ' ' { // a comma follows the time, so the line is CSV unless a log level comes next
 		level, _ := cutLevel(rest[1:])
 		return m, level != nil
 	}
@@ -117,10 +117,10 @@ func monthOfName(name []byte) (month int) {
 // group returns the text of a group, or nil if the time has no such part.
 func (m *timeMatch) group(name string) []byte {
 	i := m.form.pattern.SubexpIndex(name)
-	if i < 0 || m.groups[2*i] < 0 {
+	if i < 0 || m.submatchOffsets[2*i] < 0 {
 		return nil
 	}
-	return m.line[m.from:][m.groups[2*i]:m.groups[2*i+1]]
+	return m.line[m.startOffset:][m.submatchOffsets[2*i]:m.submatchOffsets[2*i+1]]
 }
 
 // number returns the value of a group of digits, or 0 if the time has no such part.
@@ -140,7 +140,7 @@ func (m *timeMatch) date(order Order) (year, month, day int) {
 	switch {
 	case m.form == clockOnlyForm:
 		return 0, 1, 1
-	case m.form.orders == nil:
+	case m.form.possibleDateOrders == nil:
 	case order == yearFirst:
 		y, mo, d = "first", "second", "third"
 	case order == MonthFirst:
@@ -153,12 +153,12 @@ func (m *timeMatch) date(order Order) (year, month, day int) {
 		month = monthOfName(name)
 	}
 	if len(m.group(y)) == 2 {
-		year = 1969 + (year+31)%100 // 1969 to 2068, as in tables
+		year = 1969 + (year+31)%100 // a year of two digits lies between 1969 and 2068, as in CSV files
 	}
 	return year, month, day
 }
 
-// stamp returns the time, and reports whether it exists.
+// stamp converts the match to a time. It reports false if a number is out of range, as in 30 February.
 func (m *timeMatch) stamp(order Order) (logStamp, bool) {
 	if m.form == unixTimeForm {
 		return unixLogStamp(m.group("unix"))
@@ -177,13 +177,13 @@ func (m *timeMatch) stamp(order Order) (logStamp, bool) {
 	nanos, _ := strconv.Atoi((string(m.group("fraction")) + "000000000")[:9])
 	nanos += m.number("millis") * int(time.Millisecond)
 	location := time.UTC
-	if len(m.zone) > 0 {
-		offset, _ := parseUTCOffset(m.zone)
+	if len(m.zoneText) > 0 {
+		offset, _ := parseUTCOffset(m.zoneText)
 		location = time.FixedZone("", int(offset.Seconds()))
 	}
 	s := logStamp{Time: time.Date(year, time.Month(month), day, hour, minute, seconds, nanos, location)}
 	if year > 0 {
-		s.text = formatLogTime(s.Time)
+		s.textWithYear = formatLogTime(s.Time)
 	}
 	return s, true
 }
@@ -202,7 +202,7 @@ func unixLogStamp(b []byte) (logStamp, bool) {
 // some words may come before it.
 func findTime(line []byte, forms []*timeForm, afterPrefix bool) (timeMatch, bool) {
 	const maxPrefixBytes = 120
-	if len(line) == 0 || line[0] == '\t' || bytes.HasPrefix(line, []byte("  ")) { // one space may pad a level
+	if len(line) == 0 || line[0] == '\t' || bytes.HasPrefix(line, []byte("  ")) { // the line is indented; a single space may be the padding of a log level
 		return timeMatch{}, false
 	}
 	last := boolToInt(line[0] == '[')

@@ -7,11 +7,11 @@ import (
 	"strconv"
 )
 
-// journalTime is the member that every entry of `journalctl -o json` has.
+// journalTime is the name of the JSON member that holds the time in every entry of `journalctl -o json`.
 const journalTime = "__REALTIME_TIMESTAMP"
 
-// isJournalAsSyslog reports whether JSON lines are entries of the journal that are read as syslog. They stay JSON if the
-// options name one of their members, as an existing topic or model does.
+// isJournalAsSyslog reports whether a text of JSON lines comes from systemd's journal and is to be read with the columns of syslog.
+// It is read as plain JSON if the options, or an existing topic or model, name one of its members as a column.
 func isJournalAsSyslog(text []byte, opts *Options) bool {
 	line, _, _ := bytes.Cut(text, []byte("\n"))
 	isJournal, isNamed := false, false
@@ -48,7 +48,7 @@ func (p *syslogParser) parseJournalJSON(line []byte) *recordError {
 		return &recordError{what: "the line is not a JSON object with a valid " + journalTime, remedy: "remove the line, or name another format with --format"}
 	}
 	v := &p.values
-	v[syslogTime].text = stamp.text
+	v[syslogTime].text = stamp.textWithYear
 	v[syslogHost].text = text("_HOSTNAME")
 	v[syslogProgram].text = text("SYSLOG_IDENTIFIER", "_COMM")
 	v[syslogPID].text = text("_PID", "SYSLOG_PID")

@@ -16,7 +16,8 @@ import (
 // IsLog reports whether the file is a log, which may also be in JSON.
 func (d DetectedLayout) IsLog() bool { return d.log }
 
-// detectJSONLog records whether JSON objects with the given members are the lines of a log, and of one of Zeek's.
+// detectJSONLog records in d whether JSON objects with the given members are the lines of a log, and whether Zeek wrote that log.
+// name is the file's name.
 func (d *DetectedLayout) detectJSONLog(name string, members []string) {
 	has := func(names ...string) bool {
 		return slices.ContainsFunc(names, func(n string) bool { return slices.Contains(members, n) })
@@ -35,7 +36,7 @@ func (d *DetectedLayout) logColumnType(name string, e *columnTypeEvidence, opts 
 		t = logTime
 	case d.zeekJSON && isNumber && (name == "p" || strings.HasSuffix(name, "_p")):
 		t = logText
-	case d.log && e.typ == nil && e.quantity.sure && !e.quantity.other && !slices.Contains(opts.Categories, name):
+	case d.log && e.typ == nil && e.quantity.hasUnambiguousUnit && !e.quantity.hasOtherValues && !slices.Contains(opts.Categories, name):
 		t = arrow.PrimitiveTypes.Float64
 	default:
 		return nil
@@ -64,13 +65,15 @@ func (d *DetectedLayout) baseUnitOf(name string, t arrow.DataType, e *columnType
 	return e.quantity.unit
 }
 
-// existsUnconverted reports whether a topic or a model has a column with the values as they are written in the log.
+// existsUnconverted reports whether an existing topic or model has the named column without a base unit. The log's values must
+// then be read as they are written.
 func (o *Options) existsUnconverted(name string) bool {
 	f, exists := o.Existing[name]
 	return exists && rows.LogUnit(f) == ""
 }
 
-// AddExisting adds the columns of a topic or a model to Existing. Of two types for a column, text wins, and else the first.
+// AddExisting adds the columns of a topic or a model to Existing. A column that is already there keeps its type, unless
+// the new type is text.
 func (o *Options) AddExisting(schema *arrow.Schema) {
 	existing := make(map[string]arrow.Field, schema.NumFields())
 	maps.Copy(existing, o.Existing)

@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// maxJoinedBytes is the size up to which a record takes further lines. It is well below the limit of a row.
+// maxJoinedBytes is the size up to which continuation lines are joined to a record. It is well below the size limit of a row.
 const maxJoinedBytes = 512 << 10
 
 // logLines reads the records of a log. A record is a line and the further lines that belong to it, such as a traceback.
@@ -15,62 +15,62 @@ const maxJoinedBytes = 512 << 10
 // Only a record's first line counts for the numbers and hashes of rows. These are therefore the same whether or not the
 // further lines had been written when the log was read, so a later run can resume it.
 type logLines struct {
-	l         *lineReader
-	continues func(line []byte) bool // reports whether a line belongs to the one before; nil if none does
+	reader         *lineReader
+	isContinuation func(line []byte) bool // reports whether a line belongs to the one before; nil if each line is a record
 
-	raw   []byte // the current record
-	first []byte // its first line, as it is in the file
-	line  int    // number of that line
+	recordText      []byte // the lines of the current record, joined by newlines
+	firstLine       []byte // the record's first line, as it is in the file
+	firstLineNumber int
 
-	ahead    []byte // the line that was read last; valid until l is read again
-	aheadErr error
-	hasAhead bool // whether ahead is not yet part of a record
-	paused   bool // whether the last record was ended by a pause of the pipe
+	lookaheadLine     []byte // the line that was read last; valid until reader is read again
+	lookaheadErr      error
+	hasLookahead      bool // whether lookaheadLine or lookaheadErr still waits to be consumed
+	endedByInputPause bool // whether the last record ended because the input, such as a pipe, had no more text for a while
 }
 
-// readAhead reads a line into ahead, and reports whether it is more than a blank line.
+// readAhead reads the next line into lookaheadLine. It reports false if that line is blank and there was no error.
 func (s *logLines) readAhead() bool {
-	s.ahead, s.aheadErr = s.l.next()
-	s.ahead = trimLineEnding(s.ahead)
-	s.hasAhead = s.aheadErr != nil || len(bytes.TrimLeft(s.ahead, " \t")) > 0
-	return s.hasAhead
+	s.lookaheadLine, s.lookaheadErr = s.reader.next()
+	s.lookaheadLine = trimLineEnding(s.lookaheadLine)
+	s.hasLookahead = s.lookaheadErr != nil || len(bytes.TrimLeft(s.lookaheadLine, " \t")) > 0
+	return s.hasLookahead
 }
 
 // next reads the next record. Its errors are those of recordScanner.scan.
 func (s *logLines) next() error {
-	for !s.hasAhead {
+	for !s.hasLookahead {
 		s.readAhead()
 	}
-	s.hasAhead = false
-	s.line = s.l.line
-	s.first = append(s.first[:0], s.ahead...)
-	s.raw = append(s.raw[:0], trimDamage(s.ahead)...)
+	s.hasLookahead = false
+	s.firstLineNumber = s.reader.line
+	s.firstLine = append(s.firstLine[:0], s.lookaheadLine...)
+	s.recordText = append(s.recordText[:0], trimDamage(s.lookaheadLine)...)
 	switch {
-	case errors.Is(s.aheadErr, errTooLong):
-		return &recordError{what: fmt.Sprintf("the line is longer than %d bytes", s.l.max)}
-	case s.aheadErr != nil, s.continues == nil:
-		return s.aheadErr
-	case s.paused && s.continues(s.raw):
+	case errors.Is(s.lookaheadErr, errTooLong):
+		return &recordError{what: fmt.Sprintf("the line is longer than %d bytes", s.reader.max)}
+	case s.lookaheadErr != nil, s.isContinuation == nil:
+		return s.lookaheadErr
+	case s.endedByInputPause && s.isContinuation(s.recordText):
 		return &recordError{what: "the line continues a row that has already been read", remedy: "write all lines of a message at once", uncounted: true}
 	}
 	for {
-		if s.paused = s.l.isIdle(); s.paused {
+		if s.endedByInputPause = s.reader.isIdle(); s.endedByInputPause {
 			return nil
 		}
 		if !s.readAhead() {
 			continue
 		}
-		line := trimDamage(s.ahead)
-		if s.aheadErr != nil || len(s.raw)+len(line) > maxJoinedBytes || !s.continues(line) {
+		line := trimDamage(s.lookaheadLine)
+		if s.lookaheadErr != nil || len(s.recordText)+len(line) > maxJoinedBytes || !s.isContinuation(line) {
 			return nil
 		}
-		s.raw = append(append(s.raw, '\n'), line...)
-		s.hasAhead = false
+		s.recordText = append(append(s.recordText, '\n'), line...)
+		s.hasLookahead = false
 	}
 }
 
-// trimDamage removes the NUL bytes that a crash or a rotation leaves before a line, and a last character that a limit on
-// the line's length has cut.
+// trimDamage removes the NUL bytes that a crash or a log rotation leaves before a line. It also removes an incomplete UTF-8
+// character at the end, which remains when the writer truncates a long line.
 func trimDamage(line []byte) []byte {
 	if rest := bytes.TrimLeft(line, "\x00"); len(rest) > 0 {
 		line = rest

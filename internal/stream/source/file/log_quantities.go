@@ -14,7 +14,7 @@ type baseUnit string
 const (
 	inMilliseconds baseUnit = "milliseconds"
 	inBytes        baseUnit = "bytes"
-	inMessages     baseUnit = "messages" // a value includes the further lines of its message
+	inMessages     baseUnit = "messages" // marks a text column whose values include continuation lines
 )
 
 var (
@@ -58,9 +58,9 @@ func quantityParser(want baseUnit, number parseFunc) parseFunc {
 
 // quantityEvidence records whether the values of a column are durations or sizes.
 type quantityEvidence struct {
-	unit  baseUnit // unit of the first duration or size
-	other bool     // whether a value does not have that unit, and is neither 0 nor missing
-	sure  bool     // whether a value has no other reading; 500m may be metres or thousandths, and 12b an id
+	unit               baseUnit // unit of the first duration or size
+	hasOtherValues     bool     // whether some value lacks that unit, and is neither 0 nor missing
+	hasUnambiguousUnit bool     // whether some value can only be a duration or a size; 500m may be metres, and 12b an id
 }
 
 func (q *quantityEvidence) add(b []byte) {
@@ -72,9 +72,9 @@ func (q *quantityEvidence) add(b []byte) {
 		q.unit = unit
 	}
 	if unit == "" || unit != q.unit {
-		q.other = true
+		q.hasOtherValues = true
 		return
 	}
 	suffix := string(bytes.TrimLeft(b, "0123456789. -"))
-	q.sure = q.sure || (suffix != "m" && suffix != "b")
+	q.hasUnambiguousUnit = q.hasUnambiguousUnit || (suffix != "m" && suffix != "b")
 }

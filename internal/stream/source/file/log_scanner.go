@@ -60,26 +60,26 @@ type logScanner struct {
 }
 
 func (s *logScanner) begin() error {
-	if b, err := s.l.r.Peek(1); len(b) == 0 {
+	if b, err := s.reader.r.Peek(1); len(b) == 0 {
 		return err
 	}
 	return nil
 }
 
-func (s *logScanner) drained() bool { return s.rec.rows <= 1 && s.l.r.Buffered() == 0 }
+func (s *logScanner) drained() bool { return s.rec.rows <= 1 && s.reader.r.Buffered() == 0 }
 
 func (s *logScanner) allFieldsEmpty() bool { return false }
 
 func (s *logScanner) columns() []string { return nil }
 
-func (s *logScanner) record() ([]byte, int) { return s.raw, s.line }
+func (s *logScanner) record() ([]byte, int) { return s.recordText, s.firstLineNumber }
 
 func (s *logScanner) scan() error {
 	for s.rec.rows--; s.rec.rows <= 0; {
 		if err := s.next(); err != nil {
 			return err
 		}
-		rec, bad := s.parser.parse(s.raw)
+		rec, bad := s.parser.parse(s.recordText)
 		if bad != nil {
 			return bad
 		}

@@ -13,7 +13,7 @@ import (
 // A logStamp is the time of a line of a log.
 type logStamp struct {
 	time.Time
-	text []byte // the text of the time, if it has a year; nil otherwise
+	textWithYear []byte // the time as the text of a column's value; nil if the line states no year
 }
 
 // formatLogTime returns the text of a time. The location time.UTC stands for a time without a zone.
@@ -54,11 +54,12 @@ func cutSyslogTime(line []byte) (stamp logStamp, rest []byte, ok bool) {
 	return logStamp{Time: t}, rest, err == nil
 }
 
-// syslogStampOf returns the time of a line for firstYear. A line of RFC 5424 or of JSON has a year, and is not parsed.
+// syslogStampOf is the stampFunc of syslog. A line of RFC 5424 or of JSON always has a year, which is all that firstYear needs
+// to know, so its time is not parsed and is left zero.
 func syslogStampOf(line []byte) (logStamp, bool) {
 	_, line = cutPriority(line)
 	if bytes.HasPrefix(line, []byte(rfc5424Version)) || bytes.Contains(line, []byte(`"`+journalTime+`"`)) {
-		return logStamp{text: line}, true
+		return logStamp{textWithYear: line}, true
 	}
 	s, _, ok := cutSyslogTime(line)
 	return s, ok
@@ -67,32 +68,32 @@ func syslogStampOf(line []byte) (logStamp, bool) {
 // inYear returns the time in the given year. 29 February becomes 1 March if the year is not a leap year.
 func (s logStamp) inYear(year int) time.Time { return s.AddDate(year-s.Year(), 0, 0) }
 
-// yearTracker follows the year through the lines of a log.
+// yearTracker infers the year of each line of a log whose dates have none. It must be given the lines in order.
 type yearTracker struct {
-	year  int
-	month time.Month // month of the previous line; 0 before the first line
+	year          int
+	previousMonth time.Month // month of the previous line; 0 before the first line
 }
 
 // advance returns the year of the next line. A step back by more than six months begins a new year. A step from January
 // to December is a late line of the old year.
 func (y *yearTracker) advance(s logStamp) int {
 	switch {
-	case s.text != nil:
+	case s.textWithYear != nil:
 		y.year = s.Year()
-	case y.month-s.Month() > 6:
+	case y.previousMonth-s.Month() > 6:
 		y.year++
-	case y.month == time.January && s.Month() == time.December:
+	case y.previousMonth == time.January && s.Month() == time.December:
 		y.year--
 	}
-	y.month = s.Month()
+	y.previousMonth = s.Month()
 	return y.year
 }
 
 // textWithYear returns the text of the next line's time.
 func (y *yearTracker) textWithYear(s logStamp) ([]byte, *recordError) {
 	year := y.advance(s)
-	if s.text != nil {
-		return s.text, nil
+	if s.textWithYear != nil {
+		return s.textWithYear, nil
 	}
 	t := s.inYear(year)
 	if t.Day() != s.Day() {
@@ -103,17 +104,18 @@ func (y *yearTracker) textWithYear(s logStamp) ([]byte, *recordError) {
 
 // dayCounter counts the days of a log whose times have no date.
 type dayCounter struct {
-	days int
-	hour int // hour of the previous line
+	daysSinceFirstLine int
+	previousHour       int // hour of the previous line
 }
 
-// advance returns the number of days between the first line and the next. A step back by several hours begins a new day.
+// advance takes the time of the next line, and returns the number of days since the first line. If the hour falls by more than 1,
+// a new day has begun.
 func (c *dayCounter) advance(s logStamp) int {
-	if c.hour-s.Hour() > 1 {
-		c.days++
+	if c.previousHour-s.Hour() > 1 {
+		c.daysSinceFirstLine++
 	}
-	c.hour = s.Hour()
-	return c.days
+	c.previousHour = s.Hour()
+	return c.daysSinceFirstLine
 }
 
 // A stampFunc returns the time of a line, if it has one.
@@ -145,7 +147,7 @@ func firstYear(stamps iter.Seq[logStamp], written time.Time) int {
 		leapYear int // year of the first 29 February, or 0
 	)
 	for s := range stamps {
-		if s.text != nil {
+		if s.textWithYear != nil {
 			if !s.IsZero() {
 				written = s.Time
 			}
@@ -220,8 +222,8 @@ func (d *DetectedLayout) assumeDay(name string, sample []byte, opts *Options) er
 	for s := range logStamps(lines, d.general.stampOf) {
 		counter.advance(s)
 	}
-	first := written.AddDate(0, 0, -counter.days)
-	d.general.firstDay, d.year = first, first.Year()
+	first := written.AddDate(0, 0, -counter.daysSinceFirstLine)
+	d.general.assumedFirstDay, d.year = first, first.Year()
 	d.Warnings = append(d.Warnings, fmt.Sprintf("the times have no date; the log is assumed to begin on %s, so that its last day fits %s", first.Format(time.DateOnly), source))
 	return nil
 }

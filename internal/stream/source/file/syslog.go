@@ -208,7 +208,7 @@ func (p *syslogParser) parseRFC5424(line []byte) *recordError {
 	}
 	v := &p.values
 	if m.Timestamp != nil {
-		p.years.year, p.years.month = m.Timestamp.Year(), m.Timestamp.Month()
+		p.years.year, p.years.previousMonth = m.Timestamp.Year(), m.Timestamp.Month()
 		p.time = m.Timestamp.AppendFormat(p.time[:0], time.RFC3339Nano)
 		v[syslogTime].text = p.time
 	}

@@ -397,7 +397,7 @@ func (t *textFileRows) parseNextRows(limit int) (Chunk, error) {
 // hashedText returns the part of the last record that its hash covers.
 func (t *textFileRows) hashedText() []byte {
 	if log, ok := t.sc.(*logScanner); ok {
-		return log.first
+		return log.firstLine
 	}
 	raw, _ := t.sc.record()
 	return raw

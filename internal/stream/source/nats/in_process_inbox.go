@@ -27,34 +27,35 @@ const connectCommand = `CONNECT {"name":"tidemill readers","verbose":false,"prot
 
 // inProcessDialer opens inboxes on a server in this process. It is safe for concurrent use.
 type inProcessDialer struct {
-	server  nats.InProcessConnProvider
-	timeout time.Duration // time limit for one write
+	server       nats.InProcessConnProvider
+	writeTimeout time.Duration
 
-	mu   sync.Mutex     // also guards the inboxes of each connection
+	mu   sync.Mutex     // guards conn, and inboxesBySubject of each connection
 	conn *inProcessConn // the newest connection; nil before the first
 }
 
-// inProcessConn is a connection that stays open while it has inboxes. If it fails, all of them end.
+// inProcessConn is a connection to the NATS server in this process, which the readers' inboxes share. It stays open while it has
+// inboxes. If it fails, all of them end, and the next inbox opens a new connection.
 type inProcessConn struct {
-	dialer  *inProcessDialer
-	pipe    net.Conn
-	writing sync.Mutex                 // held during a write, so that each has its own deadline
-	inboxes map[string]*inProcessInbox // keyed by subject; empty once the connection is closed
+	dialer           *inProcessDialer
+	pipe             net.Conn
+	writeMu          sync.Mutex                 // held during a write, so that each has its own deadline
+	inboxesBySubject map[string]*inProcessInbox // the open inboxes; empty once the connection is closed
 }
 
 // inProcessInbox is an inbox on an inProcessConn.
 type inProcessInbox struct {
-	conn    *inProcessConn
-	subject string       // also the subscription's id
-	reuses  *atomic.Bool // whether payloads are allocated from rows.Reused
-	replies chan *delivery
-	ended   chan struct{}
+	conn          *inProcessConn
+	subject       string       // the subject on which replies arrive; it also serves as the subscription's id
+	reusesBuffers *atomic.Bool // whether payloads are allocated from rows.Reused
+	replies       chan *delivery
+	ended         chan struct{} // closed when the inbox is closed or its connection fails
 }
 
 // openInbox subscribes to a new inbox, and connects first if no other inbox is open.
 func (d *inProcessDialer) openInbox(reuses *atomic.Bool) (inbox, error) {
 	// A request has at most pullBatch messages, and the rest of the queue is for status messages.
-	in := &inProcessInbox{subject: nats.NewInbox(), reuses: reuses, replies: make(chan *delivery, pullBatch+64), ended: make(chan struct{})}
+	in := &inProcessInbox{subject: nats.NewInbox(), reusesBuffers: reuses, replies: make(chan *delivery, pullBatch+64), ended: make(chan struct{})}
 	if err := d.register(in); err != nil {
 		return nil, err
 	}
@@ -68,27 +69,27 @@ func (d *inProcessDialer) openInbox(reuses *atomic.Bool) (inbox, error) {
 func (d *inProcessDialer) register(in *inProcessInbox) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.conn == nil || len(d.conn.inboxes) == 0 {
+	if d.conn == nil || len(d.conn.inboxesBySubject) == 0 {
 		pipe, err := d.server.InProcessConn()
 		if err != nil {
 			return fmt.Errorf("%w: %w", nats.ErrNoServers, err)
 		}
-		d.conn = &inProcessConn{dialer: d, pipe: pipe, inboxes: map[string]*inProcessInbox{}}
+		d.conn = &inProcessConn{dialer: d, pipe: pipe, inboxesBySubject: map[string]*inProcessInbox{}}
 		go d.conn.run()
 		if err := d.conn.send(connectCommand); err != nil {
 			return err
 		}
 	}
 	in.conn = d.conn
-	d.conn.inboxes[in.subject] = in
+	d.conn.inboxesBySubject[in.subject] = in
 	return nil
 }
 
 // send writes a command. A failed write closes the connection, because the server may have received a part of it.
 func (c *inProcessConn) send(format string, args ...any) error {
-	c.writing.Lock()
-	defer c.writing.Unlock()
-	err := c.pipe.SetWriteDeadline(time.Now().Add(c.dialer.timeout))
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
+	err := c.pipe.SetWriteDeadline(time.Now().Add(c.dialer.writeTimeout))
 	if err == nil {
 		_, err = fmt.Fprintf(c.pipe, format, args...)
 	}
@@ -107,10 +108,10 @@ func (c *inProcessConn) run() {
 	c.pipe.Close()
 	c.dialer.mu.Lock()
 	defer c.dialer.mu.Unlock()
-	for _, in := range c.inboxes {
+	for _, in := range c.inboxesBySubject {
 		close(in.ended)
 	}
-	clear(c.inboxes)
+	clear(c.inboxesBySubject)
 }
 
 // receive handles one operation of the server. It ignores INFO, and also -ERR: after a fatal error the server closes the
@@ -137,8 +138,8 @@ func (c *inProcessConn) receive(r *bufio.Reader) error {
 
 // messageLine holds the arguments of the line that precedes a message.
 type messageLine struct {
-	subscription, reply     string
-	headerBytes, totalBytes int
+	subscriptionID, replySubject string
+	headerBytes, totalBytes      int
 }
 
 // parseMessageLine parses the arguments SUBJECT SUBSCRIPTION [REPLY] [HEADER_BYTES] TOTAL_BYTES.
@@ -159,21 +160,21 @@ func parseMessageLine(args []string, hasHeaders bool) (h messageLine, err error)
 	if h.headerBytes < 0 || h.headerBytes > h.totalBytes {
 		return h, errors.New("a message is shorter than its headers")
 	}
-	h.subscription = args[1]
+	h.subscriptionID = args[1]
 	if names == 3 {
-		h.reply = args[2]
+		h.replySubject = args[2]
 	}
 	return h, nil
 }
 
-// boundSubscription is the Sub of each message, because nats.Msg.Metadata refuses a message that has none.
+// boundSubscription is a placeholder for the field Sub of each message, because nats.Msg.Metadata fails if that field is nil.
 var boundSubscription = new(nats.Subscription)
 
 // receiveMessage reads a message's headers and payload, and queues it in its inbox.
 func (c *inProcessConn) receiveMessage(r *bufio.Reader, h messageLine) error {
 	const lineEnd = len("\r\n")
 	c.dialer.mu.Lock()
-	in := c.inboxes[h.subscription]
+	in := c.inboxesBySubject[h.subscriptionID]
 	c.dialer.mu.Unlock()
 	if in == nil {
 		_, err := r.Discard(h.totalBytes + lineEnd)
@@ -188,7 +189,7 @@ func (c *inProcessConn) receiveMessage(r *bufio.Reader, h messageLine) error {
 	if _, err := r.Discard(lineEnd); err != nil {
 		return err
 	}
-	m := &nats.Msg{Reply: h.reply, Data: payload.Bytes(), Sub: boundSubscription}
+	m := &nats.Msg{Reply: h.replySubject, Data: payload.Bytes(), Sub: boundSubscription}
 	if len(headers) > 0 {
 		m.Header, _ = nats.DecodeHeadersMsg(headers) // the client library also delivers a message with malformed headers
 	}
@@ -202,7 +203,7 @@ func (c *inProcessConn) receiveMessage(r *bufio.Reader, h messageLine) error {
 
 // allocate returns the buffer for a payload.
 func (in *inProcessInbox) allocate(size int) *memory.Buffer {
-	if size > 0 && in.reuses.Load() {
+	if size > 0 && in.reusesBuffers.Load() {
 		return memory.NewBufferWithAllocator(rows.Reused.Allocate(size), rows.Reused)
 	}
 	return memory.NewBufferBytes(make([]byte, size))
@@ -226,9 +227,9 @@ func (in *inProcessInbox) next(timeout time.Duration) (delivery, error) {
 func (in *inProcessInbox) close() {
 	c := in.conn
 	c.dialer.mu.Lock()
-	_, open := c.inboxes[in.subject]
-	delete(c.inboxes, in.subject)
-	last := len(c.inboxes) == 0
+	_, open := c.inboxesBySubject[in.subject]
+	delete(c.inboxesBySubject, in.subject)
+	last := len(c.inboxesBySubject) == 0
 	c.dialer.mu.Unlock()
 	if !open {
 		return

@@ -28,7 +28,7 @@ func scriptedInbox(t *testing.T) (in inbox, send func(string), written chan stri
 			written <- lines.Text()
 		}
 	}()
-	in, err := (&inProcessDialer{server: pipeServer{client}, timeout: time.Minute}).openInbox(new(atomic.Bool))
+	in, err := (&inProcessDialer{server: pipeServer{client}, writeTimeout: time.Minute}).openInbox(new(atomic.Bool))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestMalformedMessageEndsTheInbox(t *testing.T) {
 
 func TestWriteToAHungServerTimesOut(t *testing.T) {
 	client, _ := net.Pipe()
-	_, err := (&inProcessDialer{server: pipeServer{client}, timeout: time.Millisecond}).openInbox(new(atomic.Bool))
+	_, err := (&inProcessDialer{server: pipeServer{client}, writeTimeout: time.Millisecond}).openInbox(new(atomic.Bool))
 	if !isTransient(err) {
 		t.Errorf("got %v, want a transient error", err)
 	}

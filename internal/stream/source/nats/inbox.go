@@ -19,7 +19,7 @@ type inbox interface {
 // A delivery is a message that an inbox has received.
 type delivery struct {
 	*nats.Msg
-	payload *memory.Buffer // counts the references to Data
+	payload *memory.Buffer // the reference-counted buffer that holds Msg.Data
 }
 
 // openInbox subscribes to a new inbox.
@@ -34,16 +34,16 @@ func (r *reader) openInbox() (inbox, error) {
 
 // clientInbox is an inbox on a connection of the client library.
 type clientInbox struct {
-	nc  *nats.Conn
-	sub *nats.Subscription
+	conn         *nats.Conn
+	subscription *nats.Subscription
 }
 
 func (c clientInbox) request(subject string, data []byte) error {
-	return c.nc.PublishRequest(subject, c.sub.Subject, data)
+	return c.conn.PublishRequest(subject, c.subscription.Subject, data)
 }
 
 func (c clientInbox) next(timeout time.Duration) (delivery, error) {
-	m, err := c.sub.NextMsg(timeout)
+	m, err := c.subscription.NextMsg(timeout)
 	if err != nil {
 		return delivery{}, err
 	}
@@ -51,5 +51,5 @@ func (c clientInbox) next(timeout time.Duration) (delivery, error) {
 }
 
 func (c clientInbox) close() {
-	c.sub.Unsubscribe() //nolint:errcheck // the call fails only if the subscription has already ended
+	c.subscription.Unsubscribe() //nolint:errcheck // the call fails only if the subscription has already ended
 }

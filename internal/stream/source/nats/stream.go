@@ -62,7 +62,7 @@ func New(nc *nats.Conn, cfg Config) (*Stream, error) {
 	}
 	s := &Stream{cfg: cfg, nc: nc, js: js, closing: make(chan struct{}), loads: make(logReadSemaphore, maxLoads), topics: make(map[string]*topic)}
 	if server := nc.Opts.InProcessServer; server != nil {
-		s.inProcess = &inProcessDialer{server: server, timeout: cfg.AttemptTimeout}
+		s.inProcess = &inProcessDialer{server: server, writeTimeout: cfg.AttemptTimeout}
 	}
 	return s, nil
 }

@@ -2,5 +2,5 @@
 
 package rows
 
-// poisonFreed is set only in builds with the race detector.
+// poisonFreed is false without the race detector, so Reused does not overwrite freed buffers.
 const poisonFreed = false
