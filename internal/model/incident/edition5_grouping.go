@@ -6,7 +6,8 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file groups the rows of jobs before edition.UsualPeaks, which name no incident, by their keys and causes.
+// This file groups rows into incidents by their keys and causes. Only jobs before edition.UsualPeaks need it, because later jobs
+// assign each row to its incident themselves.
 
 const (
 	// An incident ends after quietTime without a row. Without event times, it ends after quietRows other rows.
@@ -42,7 +43,7 @@ func (e *Entry) isOpen(r *Row, within time.Duration) bool {
 
 func (e *Entry) addByCause(r *Row) {
 	e.Rows++
-	if r.BurstRows > 0 && !e.Burst { // the burst's first rows were not yet unusual
+	if r.BurstRows > 0 && !e.Burst { // include the burst's first rows, which came before it was detected
 		e.Burst, e.Rows = true, max(e.Rows, r.BurstRows)
 		if began := r.Time.Add(-r.BurstAge); began.Before(e.Start) {
 			e.Start = began

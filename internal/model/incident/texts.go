@@ -7,7 +7,8 @@ import (
 	"unicode"
 )
 
-// maxTextBytes is the length at which a message or a line is cut. Snapshots and responses hold the texts of Kept incidents.
+// maxTextBytes is the length at which a message or a line is truncated. It limits the size of snapshots and responses, which hold
+// the texts of many incidents.
 const maxTextBytes = 300
 
 // CleanText returns a copy of text that is one line of valid UTF-8 and of limited length.
@@ -26,7 +27,8 @@ func CleanText(text string) string {
 	return clean.String()
 }
 
-// Message is the template of a log message, or else the values of a row's categories.
+// Message counts the rows of an incident that have the same text. The text is the template of a log message, or the values of the
+// row's categories if the job has no template.
 type Message struct {
 	Text string `json:"text"`
 	Rows int64  `json:"rows"`
