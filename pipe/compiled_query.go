@@ -183,7 +183,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 		return transformedBatch{}, err
 	}
 	var changes []change
-	deletes := func(row int) bool { return changes != nil && changes[row].deletes }
+	deletes := func(row int) bool { return changes != nil && changes[row].isWrittenAsDelete }
 	if h.q.table != nil {
 		changes = h.q.table.readChanges(b.Rows, h.arrivals, out, h.copied)
 		out = slices.DeleteFunc(slices.Clone(out), deletes)
@@ -197,7 +197,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 			m.leftOut[tidemill.Excluded]++
 			continue
 		}
-		if deletes(i) && changes[i].empty {
+		if deletes(i) && changes[i].isDeleteWithoutValues {
 			m.leftOut[source.UnappliedDelete]++
 			continue
 		}

@@ -11,21 +11,22 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// copiedKeys holds the hashes of the record keys that have ever passed the WHERE of a table's copy. Only such a key can leave the copy.
-// A delete for any other could remove a row that shares the selected part of its key. The lanes of a pipe share one copiedKeys, and
-// restore it from the target. It is nil for other pipes.
+// copiedKeys is the set of record keys whose rows have ever matched the WHERE clause of a pipe that copies a table. The pipe writes
+// a delete only for such a key, because a delete for any other could remove a different row that has the same values in the selected
+// key columns. The set holds hashes, and never shrinks. The lanes of a pipe share one copiedKeys, and restore it from the target.
+// It is nil for a pipe without WHERE, or without edition.DatedDeletes.
 type copiedKeys struct {
-	mu      sync.Mutex
-	hashes  map[int64]struct{}
-	read    map[int]int64 // offset up to which each partition of the target was read
-	unknown bool          // whether the target has, or had, rows whose keys are not known
+	mu                       sync.Mutex
+	hashes                   map[int64]struct{}
+	scannedOffsetByPartition map[int]int64 // offset up to which catchUp has read each partition of the target
+	targetHasUnknownKeys     bool          // whether the target has, or had, rows whose keys are not known
 }
 
 func newCopiedKeys(r *Reads) *copiedKeys {
 	if r.Where == "" || !r.datesDeletes() {
 		return nil
 	}
-	return &copiedKeys{hashes: map[int64]struct{}{}, read: map[int]int64{}}
+	return &copiedKeys{hashes: map[int64]struct{}{}, scannedOffsetByPartition: map[int]int64{}}
 }
 
 func (k *copiedKeys) add(key int64) {
@@ -39,13 +40,13 @@ func (k *copiedKeys) add(key int64) {
 
 // mayHold reports whether the target may have a row that the change replaces.
 func (k *copiedKeys) mayHold(ch *change) bool {
-	if ch.key == 0 {
+	if ch.keyHash == 0 {
 		return ch.operation == "u" || ch.operation == "d"
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	_, copied := k.hashes[ch.key]
-	return copied || (k.unknown && ch.operation != "c")
+	_, copied := k.hashes[ch.keyHash]
+	return copied || (k.targetHasUnknownKeys && ch.operation != "c")
 }
 
 // catchUp adds the keys that other processes have written to the target.
@@ -60,17 +61,17 @@ func (k *copiedKeys) catchUp(ctx context.Context, target source.Topic) error {
 		return err
 	}
 	for p, first := range info.First {
-		k.unknown = k.unknown || first > k.read[p]
-		for b, err := range source.Scan(ctx, target, p, tidemill.Range{First: max(first, k.read[p]), Next: info.Next[p]}, chunkRows) {
+		k.targetHasUnknownKeys = k.targetHasUnknownKeys || first > k.scannedOffsetByPartition[p]
+		for b, err := range source.Scan(ctx, target, p, tidemill.Range{First: max(first, k.scannedOffsetByPartition[p]), Next: info.Next[p]}, chunkRows) {
 			if err != nil {
 				return err
 			}
 			hashes, ok := columnByName(b.Rows, lookup.KeyHashColumn).(*array.Int64)
-			k.unknown = k.unknown || !ok || hashes.NullN() > 0 || len(b.Bad) > 0
+			k.targetHasUnknownKeys = k.targetHasUnknownKeys || !ok || hashes.NullN() > 0 || len(b.Bad) > 0
 			for i := 0; ok && i < hashes.Len(); i++ {
 				k.hashes[hashes.Value(i)] = struct{}{}
 			}
-			k.read[p] = b.Range.Next
+			k.scannedOffsetByPartition[p] = b.Range.Next
 		}
 	}
 	return nil

@@ -14,11 +14,11 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// maxLetterBytes is the length to which a record is cut in its dead letter, so that the letter fits into an append.
+// maxLetterBytes is the length to which a record is truncated in its dead letter, so that the dead letter fits into one append.
 const maxLetterBytes = appendBytes / 2
 
 // writeDeadLetters appends the unreadable records among bad, which are from partition p of the source, to the pipe's dead-letter
-// topic. The pipe calls it before it moves past them. A record that has its letter already gets no second one.
+// topic. The pipe calls it before it moves past them. A record never gets a second dead letter.
 func writeDeadLetters(ctx context.Context, stream source.Stream, rec *Record, p int, bad []tidemill.BadRecord) error {
 	unreadable := slices.DeleteFunc(slices.Clone(bad), func(r tidemill.BadRecord) bool { return r.Cause != "" })
 	if len(unreadable) == 0 {
@@ -28,7 +28,7 @@ func writeDeadLetters(ctx context.Context, stream source.Stream, rec *Record, p 
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, tidemill.ErrConflict), errors.Is(err, tidemill.ErrExists): // another process was first
+	case errors.Is(err, tidemill.ErrConflict), errors.Is(err, tidemill.ErrExists): // another process has appended dead letters in the meantime
 		err = fmt.Errorf("%v: %w", err, tidemill.ErrUnavailable)
 	}
 	return fmt.Errorf("write bad rows to topic %s: %w", deadletter.TopicName(rec.Name), err)
@@ -40,7 +40,7 @@ func appendLetters(ctx context.Context, stream source.Stream, rec *Record, p int
 		return err
 	}
 	defer w.Close()
-	var next int64 // the offset after the last record that has a letter
+	var next int64 // the offset after the last record that has a dead letter
 	key, err := w.LastKey(ctx, rec.appendKeyPrefix(p))
 	if err == nil && key != "" {
 		_, next, err = source.SplitAppendKey(key)

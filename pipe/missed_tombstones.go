@@ -11,10 +11,12 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// tombstoneWatch notices that the copy of a compacted topic has left records unread for longer than the topic keeps tombstones.
+// tombstoneWatch detects that a pipe which copies a compacted topic has left records unread for longer than the topic keeps
+// tombstones. The copy may then keep rows that were deleted. It remembers an earlier end of the topic: once the pipe has reached
+// that end, it has read everything written up to observedAt.
 type tombstoneWatch struct {
-	ends tidemill.Cut // the topic's end at the time at; nil before the first check
-	at   time.Time
+	topicEndOffsets tidemill.Cut // the topic's end at the time observedAt; nil before the first check
+	observedAt      time.Time
 }
 
 // step returns the new Record.ReadThrough, and whether tombstones may have expired. through is its present value, cut the pipe's
@@ -22,21 +24,21 @@ type tombstoneWatch struct {
 func (w *tombstoneWatch) step(now, through time.Time, cut, ends tidemill.Cut, retention time.Duration) (_ time.Time, missed bool) {
 	reached := func(c tidemill.Cut) bool { return cut.Max(c).Rows() == cut.Rows() }
 	unread, changed := now.Sub(through), !reached(ends)
-	if w.ends != nil {
-		unread -= 3 * growEvery                          // through is up to two checks behind a pipe that keeps up
-		changed = changed || !slices.Equal(ends, w.ends) // the pipe may just have caught up after an outage
+	if w.topicEndOffsets != nil {
+		unread -= 3 * growEvery                                     // even if the pipe keeps up, through lags by up to two checks
+		changed = changed || !slices.Equal(ends, w.topicEndOffsets) // the pipe may just have caught up after an outage
 	}
 	missed = changed && !through.IsZero() && unread > retention
 	switch {
 	case reached(ends):
 		through = now
-	case w.ends == nil:
-	case reached(w.ends):
-		through = w.at
+	case w.topicEndOffsets == nil:
+	case reached(w.topicEndOffsets):
+		through = w.observedAt
 	default:
 		return through, missed
 	}
-	w.ends, w.at = ends, now
+	w.topicEndOffsets, w.observedAt = ends, now
 	return through, missed
 }
 

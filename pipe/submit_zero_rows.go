@@ -73,7 +73,7 @@ func (t *Pipes) topicIdentity(ctx context.Context, name string) (string, error) 
 func (t *Pipes) restartZeroRows(ctx context.Context, name string, untilEnd bool) (st wire.PipeStatus, err error) {
 	err = t.updateRecord(ctx, name, func(rec *Record) error {
 		rec.Lineage, rec.State, rec.Reason = rand.Text(), tidemill.JobRunning, ""
-		rec.Zeros.Ready, rec.Zeros.CloseAll = false, untilEnd
+		rec.Zeros.CaughtUp, rec.Zeros.CloseStepsOnCatchUp = false, untilEnd
 		st = statusOf(rec, nil)
 		return nil
 	})
@@ -104,7 +104,10 @@ func (t *Pipes) createZeroRows(ctx context.Context, name string, o *wire.PipeOrd
 		SQL:   fmt.Sprintf("-- series.missing of job %s: %s of topic %s, and a row of 0 for each step in which a series has none", job.Model, rows, info.Name),
 		Reads: Reads{Stream: tidemill.StreamSpec{Topic: job.Stream.Topic, Kafka: job.Stream.Kafka, Offsets: begin}, Schema: schema, Identity: info.Identity, Rules: job.Rules},
 		Fills: Fills{Topic: name, Schema: filledSchema, Partitions: 1},
-		Zeros: &zeroRows{Definition: def, CloseAll: o.UntilEnd, Round: zeroRound{Held: begin, From: begin, To: begin, Progress: zerofill.Start()}},
+		Zeros: &zeroRowsRecord{
+			Definition: def, CloseStepsOnCatchUp: o.UntilEnd,
+			LatestRound: zeroRound{HeldRowsStart: begin, ReadStart: begin, ReadEnd: begin, FillerProgress: zerofill.Start()},
+		},
 	}
 	for _, f := range info.Schema.Fields() {
 		rec.Select = append(rec.Select, Item{Name: f.Name, Column: f.Name})

@@ -21,9 +21,11 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
-// This file decides which records the copy of a table writes as deletes, and completes their rows.
+// This file serves pipes that copy a table from a Kafka topic of its changes. It decides which records are written as deletes, and
+// fills in the columns that describe each change.
 
-// changeTimeColumns hold the time of a change in the database: in Debezium's envelope, and in a flattened record.
+// changeTimeColumns lists the columns that may hold the time of a change in the database: the one in Debezium's envelope, and the
+// one in a flattened record.
 var changeTimeColumns = []string{"source.ts_ms", "__source_ts_ms"}
 
 // isRowColumn reports whether a column of the source is part of the table's row or of its key, and does not describe the change.
@@ -32,17 +34,18 @@ func isRowColumn(name string) bool {
 	return !strings.HasPrefix(head, "__") && !strings.HasPrefix(name, "source.") && !slices.Contains([]string{"op", "ts_ms", "_timestamp", "_headers"}, head)
 }
 
-// tableCopy is the compiled part of a statement that copies a table.
+// tableCopy holds the properties of a statement that decide how it copies the changes of a table. It is derived from the pipe's
+// Record and the source's schema, and does not change afterwards.
 type tableCopy struct {
-	dated    bool     // the result of Reads.datesDeletes
-	zoned    bool     // whether the pipe has a time.zone
-	selected []string // the columns of the table's row that the SELECT list reads
-	// filtersRows is true if WHERE is a condition on the table's rows. A condition on the row before an update, or only on the
-	// operation, selects changes instead, and deletes nothing.
-	filtersRows bool
+	deletesHaveTimes   bool     // the pipe has edition.DatedDeletes; see Reads.datesDeletes
+	hasTimeZone        bool     // whether the pipe has a time.zone
+	selectedRowColumns []string // the columns of the table's row that the SELECT list reads
+	// whereFiltersTableRows is true if WHERE is a condition on the table's rows, so that a row which stops matching is deleted from
+	// the copy. A condition on the row before an update, or only on the operation, selects changes instead, and deletes nothing.
+	whereFiltersTableRows bool
 }
 
-// newTableCopy returns nil if the pipe copies no table. input is the schema of its source.
+// newTableCopy returns the tableCopy of a pipe, or nil if the pipe does not read Kafka's tombstones. input is the schema of its source.
 func newTableCopy(rec *Record, input *arrow.Schema) *tableCopy {
 	if k := rec.Reads.Stream.Kafka; k == nil || !k.Tombstones {
 		return nil
@@ -57,27 +60,27 @@ func newTableCopy(rec *Record, input *arrow.Schema) *tableCopy {
 		}
 		return names
 	}
-	c := &tableCopy{dated: rec.Reads.datesDeletes(), zoned: rec.Reads.Time.Zone != ""}
+	c := &tableCopy{deletesHaveTimes: rec.Reads.datesDeletes(), hasTimeZone: rec.Reads.Time.Zone != ""}
 	for _, it := range rec.Select {
 		if it.Column != "" && isRowColumn(it.Column) {
-			c.selected = append(c.selected, it.Column)
+			c.selectedRowColumns = append(c.selectedRowColumns, it.Column)
 		}
 	}
 	for _, m := range rec.Reads.Columns {
-		c.selected = append(c.selected, rowColumns(m.Expr)...)
+		c.selectedRowColumns = append(c.selectedRowColumns, rowColumns(m.Expr)...)
 	}
 	where := rowColumns(rec.Reads.Where)
-	c.filtersRows = len(where) > 0 && !slices.ContainsFunc(where, func(name string) bool { return strings.Contains(name, "before.") })
+	c.whereFiltersTableRows = len(where) > 0 && !slices.ContainsFunc(where, func(name string) bool { return strings.Contains(name, "before.") })
 	return c
 }
 
-// A change describes one record of a copied table.
+// A change describes one record of a topic that holds the inserts, updates and deletes of a table.
 type change struct {
-	operation string // as in source.OperationColumn
-	key       int64  // hash of the record's key; 0 if it has none
-	time      int64  // time of the change, or else of the record, in Unix milliseconds
-	deletes   bool   // whether the record is written as a delete, whatever the statement filters
-	empty     bool   // whether no selected column of the row has a value, so that a delete would have no key
+	operation             string // Debezium's operation, such as "c", "u" or "d"; see source.OperationColumn
+	keyHash               int64  // hash of the record's key; 0 if it has none
+	unixMillis            int64  // time of the change in the database if the record states it, and otherwise the record's timestamp
+	isWrittenAsDelete     bool   // the record is written as a delete, even if WHERE excludes it
+	isDeleteWithoutValues bool   // the record is a delete in which all selected columns are null, so it names no row
 }
 
 // readChanges describes the records of a batch. arrivals holds their timestamps, and excluded the rows that WHERE excludes. It adds the
@@ -90,26 +93,27 @@ func (c *tableCopy) readChanges(batch arrow.RecordBatch, arrivals []int64, exclu
 	var text []byte
 	for i, at := range changeTimes(batch, arrivals) {
 		ch := &changes[i]
-		ch.time, ch.deletes = at, tombstones.Value(i)
-		if !c.dated {
+		ch.unixMillis, ch.isWrittenAsDelete = at, tombstones.Value(i)
+		if !c.deletesHaveTimes {
 			continue
 		}
 		if text = lookup.AppendKeyText(text[:0], keys, i); len(text) > 0 {
-			ch.key = int64(xxh3.Hash(text) | 1)
+			ch.keyHash = int64(xxh3.Hash(text) | 1)
 		}
 		ch.operation = operations.Value(i)
-		ch.deletes = ch.operation == "d"
+		ch.isWrittenAsDelete = ch.operation == "d"
 		if _, out := slices.BinarySearch(excluded, i); out {
-			ch.deletes = (ch.deletes || c.filtersRows) && copied.mayHold(ch)
-		} else if !ch.deletes {
-			copied.add(ch.key)
+			ch.isWrittenAsDelete = (ch.isWrittenAsDelete || c.whereFiltersTableRows) && copied.mayHold(ch)
+		} else if !ch.isWrittenAsDelete {
+			copied.add(ch.keyHash)
 		}
-		ch.empty = ch.deletes && !slices.ContainsFunc(c.selected, func(name string) bool { return columnByName(batch, name).IsValid(i) })
+		ch.isDeleteWithoutValues = ch.isWrittenAsDelete &&
+			!slices.ContainsFunc(c.selectedRowColumns, func(name string) bool { return columnByName(batch, name).IsValid(i) })
 	}
 	return changes
 }
 
-// changeTimes returns change.time for each row of a batch.
+// changeTimes returns change.unixMillis for each row of a batch.
 func changeTimes(batch arrow.RecordBatch, arrivals []int64) []int64 {
 	times := slices.Clone(arrivals[:batch.NumRows()])
 	for _, name := range changeTimeColumns {
@@ -139,10 +143,10 @@ func (c *tableCopy) complete(out arrow.RecordBatch, changes []change, kept []int
 	defer out.Release()
 	columns := slices.Clone(out.Columns())
 	for k, f := range out.Schema().Fields() {
-		// A date or a local time would misstate the time in DeletedAtColumn.
+		// With DeletedAtColumn, only exact timestamps are filled in. A date or a local time would disagree with that column.
 		isTime := f.Type.ID() == arrow.TIMESTAMP || f.Type.ID() == arrow.DATE32
-		isExact := f.Type.ID() == arrow.TIMESTAMP && !(c.zoned && zone.IsLocalTimeColumn(f))
-		if fills := isExact || (isTime && !c.dated); !fills && !lookup.IsChangeColumn(f.Name) {
+		isExact := f.Type.ID() == arrow.TIMESTAMP && !(c.hasTimeZone && zone.IsLocalTimeColumn(f))
+		if fills := isExact || (isTime && !c.deletesHaveTimes); !fills && !lookup.IsChangeColumn(f.Name) {
 			continue
 		}
 		var err error
@@ -163,11 +167,11 @@ func completeColumn(name string, column arrow.Array, changes []change, kept []in
 		order[i] = rows.RowRef{Batch: 1, Row: int32(b.Len())}
 		switch ch := &changes[row]; {
 		case name == lookup.KeyHashColumn:
-			err = b.AppendValueFromString(strconv.FormatInt(ch.key, 10))
-		case ch.deletes && name == lookup.DeletedAtColumn:
-			err = b.AppendValueFromString(strconv.FormatInt(ch.time, 10))
-		case ch.deletes && (name == lookup.DeletedColumn || column.IsNull(i)):
-			err = appendTimeOrTrue(b, time.UnixMilli(ch.time))
+			err = b.AppendValueFromString(strconv.FormatInt(ch.keyHash, 10))
+		case ch.isWrittenAsDelete && name == lookup.DeletedAtColumn:
+			err = b.AppendValueFromString(strconv.FormatInt(ch.unixMillis, 10))
+		case ch.isWrittenAsDelete && (name == lookup.DeletedColumn || column.IsNull(i)):
+			err = appendTimeOrTrue(b, time.UnixMilli(ch.unixMillis))
 		default:
 			order[i] = rows.RowRef{Row: int32(i)}
 		}

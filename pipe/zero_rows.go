@@ -24,72 +24,80 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
-// A pipe for series.missing has no lanes, because a step ends in all partitions at once. It works in rounds. Each round is
-// written to the record before it is run, and its output depends only on that record and on the two topics. A new owner
-// therefore runs the last round again, and skips the rows that the target already has.
+// A pipe for series.missing copies a topic, and adds a row with the label 0 for each time step in which a series has no row. It
+// reads all partitions together, because a time step ends in all of them at once. It works in rounds. Each round is saved in the
+// pipe's Record before it is run, and its output depends only on that Record and on the two topics. A process that takes over the
+// pipe therefore runs the last round again, and skips the rows that the target already has.
 //
-// A backup copies the record before the topics, so a restored target can be many rounds ahead. Those rounds cannot be repeated,
-// because their pauses are unknown. One round then replaces them, which recognizes the written rows by their contents.
+// A backup copies the Record before the topics, so a restored target can be many rounds ahead of it. Those rounds cannot be repeated,
+// because it is unknown where the source paused. One round then replaces them, which recognizes the written rows by their contents.
 
 const (
 	// quietTime is how long the source must get no rows before the Filler is told of a pause.
 	quietTime = 2 * time.Second
-	// settleTime is the wait between the arrival of rows and their round, so that one write reaches all partitions.
+	// settleTime is the delay between the arrival of rows and their round. It lets a write to several partitions reach all of them.
 	settleTime = 200 * time.Millisecond
 )
 
-// zeroRows is the part of a Record that describes a pipe for series.missing.
-type zeroRows struct {
+// zeroRowsRecord is the part of a Record that describes a pipe for series.missing. Together with the source and the target, it is all
+// that a process needs to take over the pipe. LatestRound may not have finished, but all earlier rounds have.
+type zeroRowsRecord struct {
 	Definition zerofill.Definition `json:"definition"`
-	// Ready is false from a submit until the pipe has read the source to its end. CloseAll makes it close the last step then.
-	Ready    bool      `json:"ready,omitempty"`
-	CloseAll bool      `json:"close_all,omitempty"`
-	Round    zeroRound `json:"round"`
+	// CaughtUp is false from a submit until the pipe has read the source to its end. If CloseStepsOnCatchUp is set, the pipe then
+	// also closes the newest time steps, without waiting for later rows.
+	CaughtUp            bool      `json:"ready,omitempty"`
+	CloseStepsOnCatchUp bool      `json:"close_all,omitempty"`
+	LatestRound         zeroRound `json:"round"`
 }
 
-// zeroRound describes a round, and the state at its start.
+// zeroRound describes one round of a pipe for series.missing: the range of the source to read, and the state at its start. It is
+// saved before the round runs, and includes the wall clock, so a repetition of the round produces the same rows.
 type zeroRound struct {
 	Number int64 `json:"number"`
-	// The round reads the source from From to To. The rows that the Filler holds at its start lie between Held and From.
-	Held     tidemill.Cut      `json:"held"`
-	From     tidemill.Cut      `json:"from"`
-	To       tidemill.Cut      `json:"to"`
-	Written  int64             `json:"written"` // number of rows that earlier rounds have written
-	Offset   int64             `json:"offset"`  // the target's offset after them
-	Progress zerofill.Progress `json:"progress"`
-	Now      int64             `json:"now"`                 // Unix milliseconds
-	Pause    bool              `json:"pause,omitempty"`     // whether the round ends with Filler.Pause
-	CloseAll bool              `json:"close_all,omitempty"` // whether it ends with Filler.CloseAll
-	Restored bool              `json:"restored,omitempty"`  // whether it replaces rounds that a backup has not recorded
+	// The round reads the source from ReadStart to ReadEnd. The rows that the Filler has read but not yet written at the start of
+	// the round lie between HeldRowsStart and ReadStart.
+	HeldRowsStart      tidemill.Cut      `json:"held"`
+	ReadStart          tidemill.Cut      `json:"from"`
+	ReadEnd            tidemill.Cut      `json:"to"`
+	RowsWrittenBefore  int64             `json:"written"` // number of rows that earlier rounds have written
+	TargetStartOffset  int64             `json:"offset"`  // the target's offset after the rows of earlier rounds
+	FillerProgress     zerofill.Progress `json:"progress"`
+	StartUnixMillis    int64             `json:"now"`                 // the wall clock when the round was recorded; a repeated round uses the same time
+	EndsWithPause      bool              `json:"pause,omitempty"`     // the source was idle, so the round ends with Filler.Pause
+	ClosesAllSteps     bool              `json:"close_all,omitempty"` // the round ends with Filler.CloseAll
+	ReplacesLostRounds bool              `json:"restored,omitempty"`  // the round replaces those that are missing from a record restored from a backup
 }
 
-// zeroRunner runs the rounds of a pipe.
+// zeroRunner runs the rounds of a pipe for series.missing in the process that owns the pipe. It passes the source's rows to a
+// zerofill.Filler, and appends the Filler's output to the target. Each output row is appended once: a round is saved before it runs,
+// and the key of each append counts the rows before it, so a repeated round knows how many rows to skip.
 type zeroRunner struct {
 	*pipeRunner
-	from, into source.Topic
-	schema     *arrow.Schema // the target's
-	def        *zerofill.Definition
-	filler     *zerofill.Filler
-	round      zeroRound
-	isNewRound bool       // false while the round of an earlier owner is repeated
-	appended   int64      // number of rows in the target
-	skip       int64      // number of the round's rows that an earlier owner has appended
-	marks      []heldMark // candidates for the next round's Held, oldest first
-	// oldestTime is the earliest event time for which the joined tables keep their rows, in Unix milliseconds.
-	oldestTime atomic.Int64
+	sourceTopic, targetTopic source.Topic
+	targetSchema             *arrow.Schema
+	definition               *zerofill.Definition
+	filler                   *zerofill.Filler
+	currentRound             zeroRound
+	isNewRound               bool            // false while the runner repeats a round that an earlier owner of the pipe recorded
+	rowsInTarget             int64           // number of rows that the pipe has appended to the target
+	rowsToSkip               int64           // number of the round's next output rows that an earlier owner has already appended
+	heldRowsBounds           []heldRowsBound // candidates for the next round's HeldRowsStart, oldest first
+	// oldestJoinMillisNeeded is the earliest event time for which the joined tables keep their rows, in Unix milliseconds.
+	oldestJoinMillisNeeded atomic.Int64
 }
 
-// heldMark says that the Filler holds no row before a cut once it has closed a step.
-type heldMark struct {
-	cut  tidemill.Cut
-	step int64
+// heldRowsBound tells from where the source must be read again after a restart. Once the Filler has closed lastHeldTimeStep, it has
+// written all rows before sourceOffsets, and no longer needs them.
+type heldRowsBound struct {
+	sourceOffsets    tidemill.Cut
+	lastHeldTimeStep int64
 }
 
 // writeZeroRows runs a pipe for series.missing until ctx ends or an error occurs. noted is the pipe's current record.
-func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRows, from, into source.Topic) (err error) {
-	z := &zeroRunner{pipeRunner: r, from: from, into: into, def: &noted.Definition, round: noted.Round}
-	if z.round.Restored { // the target may again be ahead of the round, if it comes from another backup
-		if z.round, err = z.recordRestoredRound(ctx); err != nil {
+func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRowsRecord, from, into source.Topic) (err error) {
+	z := &zeroRunner{pipeRunner: r, sourceTopic: from, targetTopic: into, definition: &noted.Definition, currentRound: noted.LatestRound}
+	if z.currentRound.ReplacesLostRounds { // the target may again be ahead of the round, if it comes from another backup
+		if z.currentRound, err = z.recordRestoredRound(ctx); err != nil {
 			return err
 		}
 	}
@@ -105,12 +113,12 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRows, from, i
 	if err := z.runRound(ctx); err != nil {
 		return err
 	}
-	if z.skip > 0 {
-		noted.Round.Restored = true
+	if z.rowsToSkip > 0 {
+		noted.LatestRound.ReplacesLostRounds = true
 		return r.writeZeroRows(ctx, noted, from, into)
 	}
-	if !noted.Ready {
-		if err := z.catchUp(ctx, noted.CloseAll); err != nil {
+	if !noted.CaughtUp {
+		if err := z.catchUp(ctx, noted.CloseStepsOnCatchUp); err != nil {
 			return err
 		}
 	}
@@ -123,12 +131,12 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRows, from, i
 		if err != nil {
 			return err
 		}
-		idle := slices.Equal(to, z.round.To)
-		isRecorded := z.filler.Late == z.round.Progress.Late // the status shows the late rows of the record
+		idle := slices.Equal(to, z.currentRound.ReadEnd)
+		isRecorded := z.filler.Late == z.currentRound.FillerProgress.Late // the status takes its count of late rows from the Record, so a change needs a round
 		if idle && (arrived || (isRecorded && !z.filler.CanPause(time.Now().UnixMilli()))) {
 			continue
 		}
-		if err := z.nextRound(ctx, zeroRound{To: to, Pause: idle}); err != nil {
+		if err := z.nextRound(ctx, zeroRound{ReadEnd: to, EndsWithPause: idle}); err != nil {
 			return err
 		}
 	}
@@ -137,50 +145,51 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRows, from, i
 
 // followTables starts to read the job's joined tables for the Filler. The caller closes the result.
 func (z *zeroRunner) followTables(ctx context.Context) *tables.Set {
-	z.oldestTime.Store(math.MinInt64)
+	z.oldestJoinMillisNeeded.Store(math.MinInt64)
 	floor := func(context.Context) (lookup.Floor, error) {
-		return lookup.Floor{Time: z.oldestTime.Load(), Arrival: math.MaxInt64}, nil
+		return lookup.Floor{Time: z.oldestJoinMillisNeeded.Load(), Arrival: math.MaxInt64}, nil
 	}
-	set := tables.NewSet(z.def.Lookups, func(d lookup.Definition) tables.Config {
-		return tables.Config{Definition: d, Stream: z.t.cfg.Source, Logger: z.log, Floor: floor}
+	set := tables.NewSet(z.definition.Lookups, func(d lookup.Definition) tables.Config {
+		return tables.Config{Definition: d, Stream: z.t.cfg.Source, Logger: z.log, OldestEventToServe: floor}
 	})
 	z.filler.Tables = zerofill.Tables{Lookups: set.Lookups, Sync: func() ([]*lookup.Table, error) { return set.Sync(ctx) }}
 	return set
 }
 
-// restore gives the Filler the state that it had at the start of the recorded round.
+// restore rebuilds the state that the Filler had at the start of the recorded round, from the target and the source. It also
+// determines how many of the round's rows the target already has.
 func (z *zeroRunner) restore(ctx context.Context) error {
-	key, err := z.into.LastKey(ctx, 0, z.rec.appendKeyPrefix(0))
+	key, err := z.targetTopic.LastKey(ctx, 0, z.rec.appendKeyPrefix(0))
 	if err == nil && key != "" {
-		_, z.appended, err = source.SplitAppendKey(key)
+		_, z.rowsInTarget, err = source.SplitAppendKey(key)
 	}
 	if err != nil {
 		return err
 	}
-	filled, err := z.into.Info(ctx)
+	filled, err := z.targetTopic.Info(ctx)
 	if err != nil {
 		return err
 	}
-	if filled.Next[0] < z.round.Offset {
+	if filled.Next[0] < z.currentRound.TargetStartOffset {
 		return tidemill.Invalid("topic %s has lost rows that the pipe wrote", "delete the pipe and that topic, and submit the job again", filled.Name)
 	}
-	z.schema, z.skip, z.filler.Progress = filled.Schema, max(0, z.appended-z.round.Written), z.round.Progress
-	if err := z.scanTarget(ctx, filled.First[0], z.round.Offset, z.filler.RestoreSeries); err != nil {
+	z.targetSchema, z.rowsToSkip, z.filler.Progress = filled.Schema, max(0, z.rowsInTarget-z.currentRound.RowsWrittenBefore), z.currentRound.FillerProgress
+	if err := z.scanTarget(ctx, filled.First[0], z.currentRound.TargetStartOffset, z.filler.RestoreSeries); err != nil {
 		return err
 	}
-	if z.round.Restored {
-		z.skip = 0
-		if err := z.scanTarget(ctx, max(filled.First[0], z.round.Offset), filled.Next[0], z.filler.BeginOverlap); err != nil {
+	if z.currentRound.ReplacesLostRounds {
+		z.rowsToSkip = 0
+		if err := z.scanTarget(ctx, max(filled.First[0], z.currentRound.TargetStartOffset), filled.Next[0], z.filler.BeginOverlap); err != nil {
 			return err
 		}
 	}
-	z.marks = []heldMark{{cut: z.round.Held}}
-	return z.scanSource(ctx, z.round.Held, z.round.From, z.filler.RestoreHeld)
+	z.heldRowsBounds = []heldRowsBound{{sourceOffsets: z.currentRound.HeldRowsStart}}
+	return z.scanSource(ctx, z.currentRound.HeldRowsStart, z.currentRound.ReadStart, z.filler.RestoreHeld)
 }
 
 // scanTarget passes the target's rows between two offsets to visit.
 func (z *zeroRunner) scanTarget(ctx context.Context, first, next int64, visit func(arrow.RecordBatch) error) error {
-	for b, err := range source.Scan(ctx, z.into, 0, tidemill.Range{First: first, Next: next}, chunkRows) {
+	for b, err := range source.Scan(ctx, z.targetTopic, 0, tidemill.Range{First: first, Next: next}, chunkRows) {
 		if err == nil {
 			err = visit(b.Rows)
 		}
@@ -191,40 +200,41 @@ func (z *zeroRunner) scanTarget(ctx context.Context, first, next int64, visit fu
 	return nil
 }
 
-// recordRestoredRound replaces the recorded round with one that has the same start, and reads the source to its end.
+// recordRestoredRound saves and returns a round that replaces the recorded one. It has the same start, and extends to the current
+// end of the source.
 func (z *zeroRunner) recordRestoredRound(ctx context.Context) (round zeroRound, err error) {
-	round = z.round
+	round = z.currentRound
 	round.Number++
-	round.Now = time.Now().UnixMilli()
-	round.Restored, round.Pause, round.CloseAll = true, false, false
-	if round.To, err = z.sourceEnd(ctx); err != nil {
+	round.StartUnixMillis = time.Now().UnixMilli()
+	round.ReplacesLostRounds, round.EndsWithPause, round.ClosesAllSteps = true, false, false
+	if round.ReadEnd, err = z.sourceEnd(ctx); err != nil {
 		return round, err
 	}
-	return round, z.save(ctx, func(rec *Record) { rec.Zeros.Round = round })
+	return round, z.save(ctx, func(rec *Record) { rec.Zeros.LatestRound = round })
 }
 
-// catchUp reads the source to its end, and then tells the submit that waits for it.
+// catchUp processes the source up to its current end. It then sets CaughtUp in the Record, for which a submit may be waiting.
 func (z *zeroRunner) catchUp(ctx context.Context, closeAll bool) error {
 	to, err := z.sourceEnd(ctx)
 	if err != nil {
 		return err
 	}
-	if err := z.nextRound(ctx, zeroRound{To: to, CloseAll: closeAll}); err != nil {
+	if err := z.nextRound(ctx, zeroRound{ReadEnd: to, ClosesAllSteps: closeAll}); err != nil {
 		return err
 	}
-	if err := z.nextRound(ctx, zeroRound{To: to}); err != nil { // an empty round records the result
+	if err := z.nextRound(ctx, zeroRound{ReadEnd: to}); err != nil { // saving an empty round saves the progress of the round before
 		return err
 	}
-	return z.save(ctx, func(rec *Record) { rec.Zeros.Ready = true })
+	return z.save(ctx, func(rec *Record) { rec.Zeros.CaughtUp = true })
 }
 
 // sourceEnd returns the current end of the source.
 func (z *zeroRunner) sourceEnd(ctx context.Context) (tidemill.Cut, error) {
-	info, err := z.from.Info(ctx)
+	info, err := z.sourceTopic.Info(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return info.Next.Max(z.round.To), checkTopicIdentity(&info, z.rec.Reads.Identity)
+	return info.Next.Max(z.currentRound.ReadEnd), checkTopicIdentity(&info, z.rec.Reads.Identity)
 }
 
 // awaitRows waits up to quietTime for new rows in the source, and reports whether there are any.
@@ -232,10 +242,10 @@ func (z *zeroRunner) awaitRows(ctx context.Context) bool {
 	ctx, stop := context.WithTimeout(ctx, quietTime)
 	defer stop()
 	var readers sync.WaitGroup
-	for p, next := range z.round.To {
+	for p, next := range z.currentRound.ReadEnd {
 		readers.Go(func() {
-			for _, err := range source.Scan(ctx, z.from, p, tidemill.Range{First: next, Next: next + 1}, 1) {
-				if err == nil { // sourceEnd reports an error that lasts
+			for _, err := range source.Scan(ctx, z.sourceTopic, p, tidemill.Range{First: next, Next: next + 1}, 1) {
+				if err == nil { // errors are ignored here, because sourceEnd reports a persistent one
 					stop()
 				}
 			}
@@ -246,27 +256,32 @@ func (z *zeroRunner) awaitRows(ctx context.Context) bool {
 	return errors.Is(ctx.Err(), context.Canceled)
 }
 
-// nextRound completes the description of a round, records it and runs it.
+// nextRound fills in the starting state of the round next, saves that round in the Record, and runs it.
 func (z *zeroRunner) nextRound(ctx context.Context, next zeroRound) error {
-	filled, err := z.into.Info(ctx)
+	filled, err := z.targetTopic.Info(ctx)
 	if err != nil {
 		return err
 	}
-	next.Number, next.Held, next.From = z.round.Number+1, z.marks[0].cut, z.round.To
-	next.Written, next.Offset, next.Progress, next.Now = z.appended, filled.Next[0], z.filler.Progress, time.Now().UnixMilli()
-	if err := z.save(ctx, func(rec *Record) { rec.Zeros.Round, rec.Cut, rec.Written = next, next.From, next.Written }); err != nil {
+	next.Number, next.HeldRowsStart, next.ReadStart = z.currentRound.Number+1, z.heldRowsBounds[0].sourceOffsets, z.currentRound.ReadEnd
+	next.RowsWrittenBefore = z.rowsInTarget
+	next.TargetStartOffset = filled.Next[0]
+	next.FillerProgress = z.filler.Progress
+	next.StartUnixMillis = time.Now().UnixMilli()
+	if err := z.save(ctx, func(rec *Record) {
+		rec.Zeros.LatestRound, rec.Cut, rec.Written = next, next.ReadStart, next.RowsWrittenBefore
+	}); err != nil {
 		return err
 	}
-	if !slices.Equal(next.Held, z.round.Held) {
-		if err := z.from.Retain(ctx, z.rec.Name, next.Held); err != nil {
+	if !slices.Equal(next.HeldRowsStart, z.currentRound.HeldRowsStart) {
+		if err := z.sourceTopic.Retain(ctx, z.rec.Name, next.HeldRowsStart); err != nil {
 			z.log.Warn("could not update the rows that the stream retains for the pipe", "err", err)
 		}
 	}
-	z.round, z.isNewRound = next, true
+	z.currentRound, z.isNewRound = next, true
 	return z.runRound(ctx)
 }
 
-// save changes the record, unless another process has begun a later round.
+// save applies change to the pipe's Record. It fails if the pipe was stopped or replaced, or if another process has begun a later round.
 func (z *zeroRunner) save(ctx context.Context, change func(*Record)) error {
 	z.mu.Lock()
 	leftOut := maps.Clone(z.leftOut)
@@ -275,7 +290,7 @@ func (z *zeroRunner) save(ctx context.Context, change func(*Record)) error {
 		switch {
 		case rec.Lineage != z.rec.Lineage || rec.State != tidemill.JobRunning:
 			return errGone
-		case rec.Zeros.Round.Number != z.round.Number:
+		case rec.Zeros.LatestRound.Number != z.currentRound.Number:
 			return fmt.Errorf("another process runs the pipe too: %w", tidemill.ErrUnavailable)
 		}
 		change(rec)
@@ -285,66 +300,68 @@ func (z *zeroRunner) save(ctx context.Context, change func(*Record)) error {
 }
 
 func (z *zeroRunner) runRound(ctx context.Context) error {
-	round, before := &z.round, z.appended
-	err := z.scanSource(ctx, round.From, round.To, z.filler.Add)
+	round, before := &z.currentRound, z.rowsInTarget
+	err := z.scanSource(ctx, round.ReadStart, round.ReadEnd, z.filler.Add)
 	switch {
 	case err != nil:
-	case round.Restored:
+	case round.ReplacesLostRounds:
 		err = z.filler.EndOverlap()
-	case round.CloseAll:
-		err = z.filler.CloseAll(round.Now)
-	case round.Pause:
-		err = z.filler.Pause(round.Now)
+	case round.ClosesAllSteps:
+		err = z.filler.CloseAll(round.StartUnixMillis)
+	case round.EndsWithPause:
+		err = z.filler.Pause(round.StartUnixMillis)
 	default:
 		err = z.filler.WriteLateLines()
 	}
 	if err != nil {
 		return err
 	}
-	z.oldestTime.Store(z.filler.OldestJoinedTime())
-	mark := heldMark{round.To, z.filler.LastHeldStep()}
-	if last := len(z.marks) - 1; last > 0 && z.marks[last].step == mark.step {
-		z.marks = z.marks[:last]
+	z.oldestJoinMillisNeeded.Store(z.filler.OldestJoinedTime())
+	mark := heldRowsBound{round.ReadEnd, z.filler.LastHeldStep()}
+	if last := len(z.heldRowsBounds) - 1; last > 0 && z.heldRowsBounds[last].lastHeldTimeStep == mark.lastHeldTimeStep {
+		z.heldRowsBounds = z.heldRowsBounds[:last]
 	}
-	z.marks = append(z.marks, mark)
-	for len(z.marks) > 1 && z.marks[1].step <= z.filler.Closed {
-		z.marks = z.marks[1:]
+	z.heldRowsBounds = append(z.heldRowsBounds, mark)
+	for len(z.heldRowsBounds) > 1 && z.heldRowsBounds[1].lastHeldTimeStep <= z.filler.Closed {
+		z.heldRowsBounds = z.heldRowsBounds[1:]
 	}
 
 	z.mu.Lock()
-	z.cut, z.ends, z.written, z.trouble = round.To.Clone(), round.To.Clone(), z.appended, nil
+	z.cut, z.ends, z.written, z.trouble = round.ReadEnd.Clone(), round.ReadEnd.Clone(), z.rowsInTarget, nil
 	z.mu.Unlock()
 	z.publishStatus()
 	if f := z.t.cfg.Events.Moved; f != nil {
-		f(z.rec.Name, round.To.Rows()-round.From.Rows(), z.appended-before)
+		f(z.rec.Name, round.ReadEnd.Rows()-round.ReadStart.Rows(), z.rowsInTarget-before)
 	}
 	return nil
 }
 
-// scanSource passes the source's rows between two cuts to visit, in time order and with the round's time.
+// scanSource passes the source's rows between two cuts to visit, in the order of their event times. The second argument of visit
+// is the wall clock of the current round.
 func (z *zeroRunner) scanSource(ctx context.Context, from, to tidemill.Cut, visit func(arrow.RecordBatch, int64) error) error {
 	if from.Rows() >= to.Rows() {
 		return nil
 	}
-	info, err := z.from.Info(ctx)
+	info, err := z.sourceTopic.Info(ctx)
 	if err != nil {
 		return err
 	}
 	from = from.Max(info.First[:min(len(to), len(info.First))]) // the source may have dropped rows while the pipe was cancelled
 	to = to.Max(from)
 	s := z.rec.Reads.equivalentJobSpec()
-	s.Time, s.Columns = z.def.Time, z.def.Columns
+	s.Time, s.Columns = z.definition.Time, z.definition.Columns
 	s.Stream.Offsets, s.Train.Backlog, s.Train.OrderBy = from, to, s.Time.Column
-	return merged.Scan(ctx, z.from, info, s, from, to, func(b tidemill.Batch, span order.Span) (bool, error) {
+	return merged.Scan(ctx, z.sourceTopic, info, s, from, to, func(b tidemill.Batch, span order.Span) (bool, error) {
 		defer b.Rows.Release()
 		if err := z.accountForBadRecords(ctx, b.Bad, span); err != nil {
 			return false, err
 		}
-		return true, visit(b.Rows, z.round.Now)
+		return true, visit(b.Rows, z.currentRound.StartUnixMillis)
 	})
 }
 
-// accountForBadRecords counts the records of the merged log that are no rows, and writes their dead letters.
+// accountForBadRecords counts the source's records that were left out, and writes dead letters for the unreadable ones. The offsets
+// in bad are positions in the merged order of all partitions, which span converts back. A repeated round does not count them again.
 func (z *zeroRunner) accountForBadRecords(ctx context.Context, bad []tidemill.BadRecord, span order.Span) error {
 	if z.isNewRound {
 		z.mu.Lock()
@@ -370,33 +387,34 @@ func (z *zeroRunner) accountForBadRecords(ctx context.Context, bad []tidemill.Ba
 	return nil
 }
 
-// append appends rows to the target. Each key holds the number of rows before and after the append.
+// append appends the Filler's output to the target, except for rows that an earlier owner has appended. The idempotency key of each
+// append holds the number of the pipe's rows before and after it.
 func (z *zeroRunner) append(ctx context.Context, batch arrow.RecordBatch) error {
-	skipped := min(z.skip, batch.NumRows())
-	z.skip -= skipped
+	skipped := min(z.rowsToSkip, batch.NumRows())
+	z.rowsToSkip -= skipped
 	if skipped == batch.NumRows() {
 		return nil
 	}
-	if rows.CheckSchemaFitsTopic(z.schema, batch.Schema()) != nil { // the source has new or wider columns
-		if err := z.into.Evolve(ctx, batch.Schema()); err != nil {
+	if rows.CheckSchemaFitsTopic(z.targetSchema, batch.Schema()) != nil { // the source has new or wider columns
+		if err := z.targetTopic.Evolve(ctx, batch.Schema()); err != nil {
 			return err
 		}
-		z.schema = batch.Schema()
+		z.targetSchema = batch.Schema()
 	}
 	rest := batch.NewSlice(skipped, batch.NumRows())
 	defer rest.Release()
 	parts := rows.Split(rest, appendBytes)
 	defer rows.ReleaseAll(parts)
 	for _, part := range parts {
-		key := source.Key{Prefix: z.rec.appendKeyPrefix(0), After: z.appended, Number: z.appended + part.NumRows()}
-		_, err := z.into.Append(ctx, 0, part, key.String())
+		key := source.Key{Prefix: z.rec.appendKeyPrefix(0), After: z.rowsInTarget, Number: z.rowsInTarget + part.NumRows()}
+		_, err := z.targetTopic.Append(ctx, 0, part, key.String())
 		if errors.Is(err, tidemill.ErrConflict) || errors.Is(err, tidemill.ErrExists) {
 			return fmt.Errorf("another process runs the pipe too: %v: %w", err, tidemill.ErrUnavailable)
 		}
 		if err != nil {
 			return err
 		}
-		z.appended = key.Number
+		z.rowsInTarget = key.Number
 	}
 	return nil
 }
