@@ -19,30 +19,30 @@ func column(rows arrow.RecordBatch, name string) arrow.Array {
 	return nil
 }
 
-// Items reads a column of items, or of lists of items. An item is identified by its text, and a number by its decimal digits.
-// The zero value is ready for Read.
+// Items reads an Arrow column of items, or of lists of items. An item is identified by its text, and a number by its decimal digits,
+// so 7 and "7" are the same item. The zero value is ready for Read.
 type Items struct {
-	lists  array.ListLike // nil unless the column holds lists
-	values arrow.Array    // the items; nil if there is no column
-	plain  *array.String  // values, if they have this type
-	texts  [][]byte       // the values of any other type of text
-	null   []bool
-	digits []byte
+	listColumn   array.ListLike // the column, if it holds lists; otherwise nil
+	itemValues   arrow.Array    // the column's items, with those of all lists in one array; nil if there is no column
+	stringValues *array.String  // itemValues, if that is a plain string array; otherwise nil
+	itemTexts    [][]byte       // the text of each item, if the column has another type of text
+	textIsNull   []bool         // whether each element of itemTexts is null
+	digitBuffer  []byte         // the text of the number that was formatted last
 }
 
 // Read makes r read a column, which may be nil. The column must outlive its use.
 func (r *Items) Read(col arrow.Array) error {
-	r.values, r.texts = col, r.texts[:0]
-	if r.lists, _ = col.(array.ListLike); r.lists != nil {
-		r.values = r.lists.ListValues()
+	r.itemValues, r.itemTexts = col, r.itemTexts[:0]
+	if r.listColumn, _ = col.(array.ListLike); r.listColumn != nil {
+		r.itemValues = r.listColumn.ListValues()
 	}
-	if r.plain, _ = r.values.(*array.String); r.plain != nil || col == nil {
+	if r.stringValues, _ = r.itemValues.(*array.String); r.stringValues != nil || col == nil {
 		return nil
 	}
-	t := r.values.DataType()
+	t := r.itemValues.DataType()
 	if feature.IsText(t) {
-		r.texts, r.null = engine.Sized(r.texts, r.values.Len()), engine.Sized(r.null, r.values.Len())
-		return feature.ReadTexts(r.texts, r.null, r.values)
+		r.itemTexts, r.textIsNull = engine.Sized(r.itemTexts, r.itemValues.Len()), engine.Sized(r.textIsNull, r.itemValues.Len())
+		return feature.ReadTexts(r.itemTexts, r.textIsNull, r.itemValues)
 	}
 	if !arrow.IsInteger(t.ID()) && !arrow.IsFloating(t.ID()) && t.ID() != arrow.NULL {
 		return tidemill.Invalid("items cannot have the type %s", "send text or integers", t)
@@ -50,35 +50,35 @@ func (r *Items) Read(col arrow.Array) error {
 	return nil
 }
 
-// Span returns the range of the values of a row, and whether the row has a list.
+// Span returns the range of indexes that a row's list has among the column's values. ok is false if the row has no list.
 func (r *Items) Span(row int) (from, to int, ok bool) {
-	if r.lists == nil || r.lists.IsNull(row) {
+	if r.listColumn == nil || r.listColumn.IsNull(row) {
 		return 0, 0, false
 	}
-	first, end := r.lists.ValueOffsets(row)
+	first, end := r.listColumn.ValueOffsets(row)
 	return int(first), int(end), true
 }
 
 // name returns the text of the k-th value, which is empty for a null. It is valid until the next call.
 func (r *Items) name(k int) []byte {
 	switch {
-	case r.values == nil || r.values.IsNull(k):
+	case r.itemValues == nil || r.itemValues.IsNull(k):
 		return nil
-	case r.plain != nil:
-		offsets := r.plain.ValueOffsets()
-		return r.plain.ValueBytes()[offsets[k]-offsets[0] : offsets[k+1]-offsets[0]]
-	case len(r.texts) > 0:
-		return r.texts[k]
+	case r.stringValues != nil:
+		offsets := r.stringValues.ValueOffsets()
+		return r.stringValues.ValueBytes()[offsets[k]-offsets[0] : offsets[k+1]-offsets[0]]
+	case len(r.itemTexts) > 0:
+		return r.itemTexts[k]
 	}
-	switch values := r.values.(type) {
+	switch values := r.itemValues.(type) {
 	case *array.Int64:
-		r.digits = strconv.AppendInt(r.digits[:0], values.Value(k), 10)
+		r.digitBuffer = strconv.AppendInt(r.digitBuffer[:0], values.Value(k), 10)
 	case *array.Float64: // a column of integers may have widened
-		r.digits = strconv.AppendFloat(r.digits[:0], values.Value(k), 'f', -1, 64)
+		r.digitBuffer = strconv.AppendFloat(r.digitBuffer[:0], values.Value(k), 'f', -1, 64)
 	default:
-		r.digits = append(r.digits[:0], values.ValueStr(k)...)
+		r.digitBuffer = append(r.digitBuffer[:0], values.ValueStr(k)...)
 	}
-	return r.digits
+	return r.digitBuffer
 }
 
 // ID returns the id of the k-th value, or 0 if it is null or empty.

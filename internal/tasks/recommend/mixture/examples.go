@@ -8,47 +8,52 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// An example is one row of a batch. With edition.NextVisits, a row that has an item is scored without the events of its own time, which
-// a request before its visit could not know. Training also learns from a second example with them, so that a request can complete a
-// basket.
+// An example is one row of a batch: a user's history, and the item that came next.
+//
+// With edition.NextVisits, a row that has an item is scored without the history's events of the same time, such as the rest of its
+// basket, because a request before that visit could not know them. Training also learns from a second example that includes those
+// events, so that a request can complete a basket.
 type example struct {
-	item   uint64 // 0 if the row has no item
-	seen   []seenItem
-	events int // length of the history
-	whole  int // index of the row's example with the whole history, which may be this one
+	targetItemID uint64     // the item that came next; 0 if the row has no item
+	seenItems    []seenItem // the distinct items of the history, newest first
+	historyLen   int        // number of events in the history
+	// fullHistoryExampleIndex is the index in batch.examples of the row's second example, or of this one if the row has no second.
+	fullHistoryExampleIndex int
 }
 
-// A seenItem is one of the distinct items of a history. They are in the order of their newest events, newest first.
+// A seenItem is one of the distinct items in a user's history.
 type seenItem struct {
-	id     uint64
-	age    int64 // seconds since its newest event
-	place  int32 // position of that event in the history
-	events int32
-	value  int32 // index of that event among the values of the history's column
+	id                   uint64
+	ageSeconds           int64 // time since the item's newest event
+	positionInHistory    int32 // position of the item's newest event; 0 is the newest of the history
+	eventCount           int32 // number of the item's events in the history
+	indexInHistoryColumn int32 // index of the item's newest event among the values of the history's column
 }
 
 // unknownAge is the age, in seconds, of the items of a history without times.
 const unknownAge = 60
 
-// batch holds the examples of a batch, and the columns that they come from.
+// A batch holds the examples that were read from a batch of rows, and the columns that they come from. Example i belongs to row i.
+// The next call of read reuses the memory of all examples.
 type batch struct {
-	examples       []example // one for each row, followed by the second examples
-	items, history Items
-	seen           []seenItem // the memory of all examples
-	distinct       idSet
+	examples                  []example // one for each row, followed by the second examples that training adds (see example)
+	itemColumn, historyColumn Items
+	seenItemBuffer            []seenItem // backing array of the seenItems of all examples
+	distinctHistoryIDs        idSet      // the items of the history that is being read
 }
 
-// read replaces the batch. The examples have no histories unless withHistories is set, and no second examples unless trains is.
+// read replaces the examples by those of the rows in in. It reads their histories only if withHistories is set. If trains is set too,
+// it adds a second example for each row whose history has events of the row's own time.
 func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) error {
-	b.examples, b.seen = engine.Sized(b.examples, in.N), b.seen[:0]
+	b.examples, b.seenItemBuffer = engine.Sized(b.examples, in.N), b.seenItemBuffer[:0]
 	if in.N == 0 {
 		return nil
 	}
-	if err := b.items.Read(column(in.Rows, m.spec.Recommend.Column)); err != nil {
+	if err := b.itemColumn.Read(column(in.Rows, m.spec.Recommend.Column)); err != nil {
 		return err
 	}
 	for i := range b.examples {
-		b.examples[i] = example{item: b.items.ID(i), whole: i}
+		b.examples[i] = example{targetItemID: b.itemColumn.ID(i), fullHistoryExampleIndex: i}
 	}
 	if !withHistories {
 		return nil
@@ -58,12 +63,12 @@ func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) er
 	if history == nil {
 		return tidemill.Invalid("column %q is missing", "send every column that the model needs", task.HistoryColumn)
 	}
-	if err := b.history.Read(history); err != nil {
+	if err := b.historyColumn.Read(history); err != nil {
 		return err
 	}
 	times, _ := column(in.Rows, task.HistoryTimesColumn).(array.ListLike)
 	for i := range in.N {
-		from, to, _ := b.history.Span(i)
+		from, to, _ := b.historyColumn.Span(i)
 		ms, err := historyTimes(times, i, to-from)
 		if err != nil {
 			return err
@@ -72,13 +77,13 @@ func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) er
 		if len(in.Times) > 0 {
 			now = in.Times[i]
 		}
-		to = min(to, from+m.historyLen)
+		to = min(to, from+m.maxHistoryLen)
 		ties := 0
-		if m.nextVisits && b.examples[i].item != 0 {
+		if m.hasNextVisitsEdition && b.examples[i].targetItemID != 0 {
 			ties = min(to-from, countEventsOfVisit(ms, now))
 		}
 		if ties > 0 && trains {
-			b.examples[i].whole = len(b.examples)
+			b.examples[i].fullHistoryExampleIndex = len(b.examples)
 			b.examples = append(b.examples, b.examples[i])
 			b.readHistory(&b.examples[len(b.examples)-1], from, to, ms, now)
 		}
@@ -112,28 +117,29 @@ func historyTimes(lists array.ListLike, row, n int) ([]int64, error) {
 	return values.Int64Values()[from:to], nil
 }
 
-// readHistory gives an example the history in a range of values. times may be nil, and now may be engine.NoTime.
+// readHistory sets an example's history to the values [from, to) of the history's column. times holds the times of these events, and
+// may be nil. now is the example's time, and may be engine.NoTime.
 func (b *batch) readHistory(e *example, from, to int, times []int64, now int64) {
 	if now == engine.NoTime && times != nil {
 		now = times[0] + 1000*unknownAge
 	}
-	first := len(b.seen)
-	b.distinct.reset(to - from)
+	first := len(b.seenItemBuffer)
+	b.distinctHistoryIDs.reset(to - from)
 	for k := from; k < to; k++ {
-		id := b.history.ID(k)
+		id := b.historyColumn.ID(k)
 		if id == 0 {
 			continue
 		}
-		number, added := b.distinct.add(id)
+		number, added := b.distinctHistoryIDs.add(id)
 		if added {
 			age := int64(unknownAge)
 			if times != nil {
 				age = (now - times[k-from]) / 1000
 			}
-			b.seen = append(b.seen, seenItem{id: id, age: age, place: int32(e.events), value: int32(k)})
+			b.seenItemBuffer = append(b.seenItemBuffer, seenItem{id: id, ageSeconds: age, positionInHistory: int32(e.historyLen), indexInHistoryColumn: int32(k)})
 		}
-		b.seen[first+number].events++
-		e.events++
+		b.seenItemBuffer[first+number].eventCount++
+		e.historyLen++
 	}
-	e.seen = b.seen[first:]
+	e.seenItems = b.seenItemBuffer[first:]
 }

@@ -4,30 +4,32 @@ import (
 	"math/bits"
 )
 
-// The kinds of members. Popularity has one kind for each half-life.
+// The kinds of members, which are the distributions that a mixture adds up. Popularity has one kind for each half-life.
 const (
-	repeatKind     = iota // one item of the history
-	listUnseenKind        // the squared counts in an item's list, over the items that are not in the history
-	listSeenKind          // the same, over those that are
-	uniformKind           // anyItem for every item, known or not
-	popularKind           // the counts of a half-life, over the items that are not in the history
+	repeatKind     = iota // gives all its probability to one item of the history
+	listUnseenKind        // proportional to the squared counts in a neighbour list, over the items that are not in the history
+	listSeenKind          // like listUnseenKind, but over the items that are in the history
+	uniformKind           // gives the probability anyItem to every item, known or not
+	popularKind           // proportional to the popularity counts of one half-life, over the items that are not in the history
 	kinds          = popularKind + halfLives
 )
 
 const (
+	// anyItem is the probability that the uniform distribution gives to each item.
 	anyItem = 1.0 / (1 << 24)
-	// listsRead is the number of the newest distinct items of a history whose lists are members.
+	// listsRead is the number of a history's newest distinct items whose neighbour lists are used.
 	listsRead = 16
 )
 
-// A member's weight is proportional to the product of five factors of its kind: a bias, and one for each of four buckets. These
-// are the offsets of the factors.
+// A member's weight is proportional to the product of five learned factors: a bias, and one factor for each of four bucketed properties.
+// Each kind of member has parametersPerKind factors, of which the first is the bias. These constants are the offsets at which the
+// factors of each property begin.
 const (
-	placeFactors      = 1                 // by the place of the member's item in the history
-	ageFactors        = placeFactors + 11 // by the age of that item, or else of the newest event
-	lengthFactors     = ageFactors + 14   // by the history's length and its share of repeats
-	sizeFactors       = lengthFactors + 11*repeatShares
-	parametersPerKind = sizeFactors + sizeBuckets // by the item's events in the history, or by the mass of its list
+	placeFactors      = 1                               // indexed by the position of the member's item in the history
+	ageFactors        = placeFactors + 11               // indexed by the age of the member's item; for a member without an item, of the newest event
+	lengthFactors     = ageFactors + 14                 // indexed by the history's length and its share of repeated items
+	sizeFactors       = lengthFactors + 11*repeatShares // indexed by the number of the item's events, or by the total count of its list
+	parametersPerKind = sizeFactors + sizeBuckets
 	parameters        = kinds * parametersPerKind
 
 	repeatShares = 9
@@ -37,7 +39,8 @@ const (
 
 func log2(n int64) int { return bits.Len64(uint64(max(0, n))) }
 
-// placeBucket returns 0, 1, 2, 3, and then one bucket for each power of two.
+// placeBucket returns the bucket of a position in a history. Positions 0 to 3 have a bucket each, and later ones share a bucket for each
+// power of two.
 func placeBucket(place int32) int {
 	if place < 4 {
 		return int(place)
@@ -45,10 +48,10 @@ func placeBucket(place int32) int {
 	return log2(int64(place)) + 1
 }
 
-// ageBucket returns one bucket for each power of four seconds.
+// ageBucket returns the bucket of an age. There is one bucket for each power of four seconds.
 func ageBucket(seconds int64) int { return min(noHistoryAge-1, (log2(seconds)+1)/2) }
 
-// lengthBucket combines the length of a history with its share of repeats.
+// lengthBucket returns the bucket for a history's number of events and the share of them that repeat an item.
 func lengthBucket(events, distinct int) int {
 	share := 0
 	switch {
@@ -60,117 +63,123 @@ func lengthBucket(events, distinct int) int {
 	return log2(int64(events))*repeatShares + share
 }
 
-// A member is one distribution of an example's mixture.
+// A member is one of the distributions over items that a mixture adds up. It gives an item the probability count / totalCount, where
+// the meaning of the count depends on the member's kind.
 type member struct {
-	kind    int
-	seen    int     // for a repeat or a list, the index of its item in example.seen
-	weight  float64 // the weights of all members add up to 1
-	mass    float64 // the sum by which its counts are divided
-	own     float64 // its count of the example's item
-	factors [5]int16
+	kind int
+	// seenItemIndex is the index in example.seenItems of the item that the member repeats, or whose neighbour list it uses. The
+	// popular and uniform kinds do not use it.
+	seenItemIndex       int
+	weight              float64  // the weights of all members add up to 1
+	totalCount          float64  // sum of the counts of all items that the member covers
+	targetItemCount     float64  // count of the example's target item
+	weightFactorIndexes [5]int16 // indexes in state.weightFactors of the factors of weight
 }
 
 // share returns what the member adds to the probability of the example's item.
-func (c *member) share() float64 { return c.weight * min(1, c.own/c.mass) }
+func (c *member) share() float64 { return c.weight * min(1, c.targetItemCount/c.totalCount) }
 
-// A mixture holds the members of one example.
+// A mixture is the predicted distribution of the next item for one example, as a weighted sum of simpler distributions. After build,
+// the weights of its members add up to 1. One value is reused for all examples.
 type mixture struct {
-	members []member
-	seen    idSet  // numbered as in example.seen
-	lists   []list // of the first listsRead items of example.seen
+	members        []member
+	seenItemIDs    idSet           // the items of the history, numbered as in example.seenItems
+	neighbourLists []neighbourList // the lists of the first listsRead items of example.seenItems
 }
 
-// exampleRows holds the rows of the tables that an example reads.
+// exampleRows locates the table rows that one example needs among those that were read for its batch.
 type exampleRows struct {
-	counts []counts // of each distinct item of the batch
-	items  []int32  // index in counts of each seen item, and then of the example's item if it has one
-	lists  []float32
-	listAt []int32 // index among the rows in lists of the first listsRead seen items
+	batchItemCounts []popularityCounts // the counts of each distinct item of the batch
+	// itemCountIndexes holds the index in batchItemCounts of each item of the history, and then that of the target item, if any.
+	itemCountIndexes        []int32
+	neighbourListRows       []float32 // the batch's rows from the table of lists, one after another
+	neighbourListRowIndexes []int32   // the row in neighbourListRows of each of the history's first listsRead items
 }
 
-// markSeen starts the mixture of an example.
+// markSeen empties the mixture, and records the items of an example's history.
 func (x *mixture) markSeen(e *example) {
-	x.members, x.lists = x.members[:0], x.lists[:0]
-	x.seen.reset(len(e.seen))
-	for i := range e.seen {
-		x.seen.add(e.seen[i].id)
+	x.members, x.neighbourLists = x.members[:0], x.neighbourLists[:0]
+	x.seenItemIDs.reset(len(e.seenItems))
+	for i := range e.seenItems {
+		x.seenItemIDs.add(e.seenItems[i].id)
 	}
 }
 
 // build computes the members of an example.
-func (x *mixture) build(s *state, totals *counts, e *example, rows *exampleRows) {
+func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *exampleRows) {
 	x.markSeen(e)
-	length, gap, sum := lengthBucket(e.events, len(e.seen)), noHistoryAge, 0.0
-	if len(e.seen) > 0 {
-		gap = ageBucket(e.seen[0].age)
+	length, gap, sum := lengthBucket(e.historyLen, len(e.seenItems)), noHistoryAge, 0.0
+	if len(e.seenItems) > 0 {
+		gap = ageBucket(e.seenItems[0].ageSeconds)
 	}
 	add := func(c member, place, age, size int) {
 		for k, offset := range [...]int{0, placeFactors + place, ageFactors + age, lengthFactors + length, sizeFactors + min(size, sizeBuckets-1)} {
-			c.factors[k] = int16(c.kind*parametersPerKind + offset)
-			c.weight *= float64(s.factors[c.factors[k]])
+			c.weightFactorIndexes[k] = int16(c.kind*parametersPerKind + offset)
+			c.weight *= float64(s.weightFactors[c.weightFactorIndexes[k]])
 		}
 		sum += c.weight
 		x.members = append(x.members, c)
 	}
 
 	unseen := *totals
-	for d := range e.seen {
-		item := &e.seen[d]
-		repeat := member{kind: repeatKind, seen: d, weight: float64(item.events), mass: 1}
-		if item.id == e.item {
-			repeat.own = 1
+	for d := range e.seenItems {
+		item := &e.seenItems[d]
+		repeat := member{kind: repeatKind, seenItemIndex: d, weight: float64(item.eventCount), totalCount: 1}
+		if item.id == e.targetItemID {
+			repeat.targetItemCount = 1
 		}
-		age := ageBucket(item.age)
-		add(repeat, placeBucket(item.place), age, placeBucket(item.events-1))
-		for k, count := range &rows.counts[rows.items[d]] {
+		age := ageBucket(item.ageSeconds)
+		add(repeat, placeBucket(item.positionInHistory), age, placeBucket(item.eventCount-1))
+		for k, count := range &rows.batchItemCounts[rows.itemCountIndexes[d]] {
 			unseen[k] -= count
 		}
 		if d >= listsRead {
 			continue
 		}
-		l := listOf(rows.lists[int(rows.listAt[d])*listRowLen:], s.rows)
-		x.lists = append(x.lists, l)
-		for _, c := range x.listMembers(l, d, e.item) {
-			if c.mass > 0 {
-				add(c, placeBucket(int32(d)), age, log2(int64(2*c.mass)))
+		l := listOf(rows.neighbourListRows[int(rows.neighbourListRowIndexes[d])*listRowLen:], s.trainedRows)
+		x.neighbourLists = append(x.neighbourLists, l)
+		for _, c := range x.listMembers(l, d, e.targetItemID) {
+			if c.totalCount > 0 {
+				add(c, placeBucket(int32(d)), age, log2(int64(2*c.totalCount)))
 			}
 		}
 	}
 
-	var own counts
-	if e.item != 0 && x.seen.find(e.item) < 0 {
-		own = rows.counts[rows.items[len(e.seen)]]
+	var own popularityCounts
+	if e.targetItemID != 0 && x.seenItemIDs.find(e.targetItemID) < 0 {
+		own = rows.batchItemCounts[rows.itemCountIndexes[len(e.seenItems)]]
 	}
 	for k, mass := range unseen {
-		if mass > 1e-4*totals[k] { // a smaller rest may be a rounding error
-			add(member{kind: popularKind + k, weight: 1, mass: mass, own: own[k]}, 0, gap, 0)
+		if mass > 1e-4*totals[k] { // a smaller remainder of the subtraction may be a rounding error
+			add(member{kind: popularKind + k, weight: 1, totalCount: mass, targetItemCount: own[k]}, 0, gap, 0)
 		}
 	}
-	add(member{kind: uniformKind, weight: 1, mass: 1, own: anyItem}, 0, gap, 0)
+	add(member{kind: uniformKind, weight: 1, totalCount: 1, targetItemCount: anyItem}, 0, gap, 0)
 	for i := range x.members {
 		x.members[i].weight /= sum
 	}
 }
 
-// listMembers returns the two members for the list of the d-th seen item, without their factors.
-func (x *mixture) listMembers(l list, d int, item uint64) [2]member {
-	both := [2]member{{kind: listUnseenKind, seen: d, weight: 1}, {kind: listSeenKind, seen: d, weight: 1}}
+// listMembers returns the two members for the neighbour list of the history's d-th item. The first covers the items that are not in the
+// history, and the second those that are. The caller applies their weight factors.
+func (x *mixture) listMembers(l neighbourList, d int, item uint64) [2]member {
+	both := [2]member{{kind: listUnseenKind, seenItemIndex: d, weight: 1}, {kind: listSeenKind, seenItemIndex: d, weight: 1}}
 	for k := 0; ; k++ {
 		id, count := l.entry(k)
 		if id == 0 {
 			return both
 		}
 		c := &both[x.listKind(id)-listUnseenKind]
-		c.mass += count * count
+		c.totalCount += count * count
 		if id == item {
-			c.own = count * count
+			c.targetItemCount = count * count
 		}
 	}
 }
 
-// listKind returns the kind of the list members that cover an item.
+// listKind returns listSeenKind if an item is in the history, and otherwise listUnseenKind.
 func (x *mixture) listKind(id uint64) int {
-	if x.seen.find(id) >= 0 {
+	if x.seenItemIDs.find(id) >= 0 {
 		return listSeenKind
 	}
 	return listUnseenKind
@@ -184,30 +193,32 @@ func (x *mixture) probability() (p float64) {
 	return p
 }
 
-// The baseline is recent popularity with fixed weights, over all items.
-var baselineWeights = counts{0.05, 0.15, 0.3, 0.25, 0.25}
+// baselineWeights holds the fixed weight of each half-life in the baseline, which predicts items by their popularity alone.
+var baselineWeights = popularityCounts{0.05, 0.15, 0.3, 0.25, 0.25}
 
+// baselineUniform is the weight of the uniform distribution in the baseline.
 const baselineUniform = 0.02
 
-// popularity is the part of a mixture that follows from an item's counts.
+// A popularity holds the coefficients of a linear function, which maps an item's popularity counts to the probability that the popular
+// and uniform members give it.
 type popularity struct {
-	perCount counts
-	floor    float64
+	probabilityPerCount popularityCounts // for each half-life, the probability that a count of 1 adds
+	uniformProbability  float64          // the probability that every item gets
 }
 
-func baselinePopularity(totals *counts) popularity {
-	p := popularity{floor: baselineUniform * anyItem}
+func baselinePopularity(totals *popularityCounts) popularity {
+	p := popularity{uniformProbability: baselineUniform * anyItem}
 	for k, total := range totals {
-		p.perCount[k] = (1 - baselineUniform) * baselineWeights[k] / max(1, total)
+		p.probabilityPerCount[k] = (1 - baselineUniform) * baselineWeights[k] / max(1, total)
 	}
 	return p
 }
 
 // of returns the probability of an item with the given counts.
-func (p *popularity) of(c *counts) float64 {
-	sum := p.floor
+func (p *popularity) of(c *popularityCounts) float64 {
+	sum := p.uniformProbability
 	for k, count := range c {
-		sum += p.perCount[k] * count
+		sum += p.probabilityPerCount[k] * count
 	}
 	return sum
 }

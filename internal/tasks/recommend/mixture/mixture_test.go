@@ -48,7 +48,7 @@ func TestTopItemsEqualThoseOfAScan(t *testing.T) {
 			if k%5 == 1 {
 				q.among = append(slices.Clone(known[r.IntN(100):][:50]), "unknown", known[120], known[120])
 			}
-			for _, leader := range x.state.leaders[halfLives-1][:[]int{0, 5, leadersLen}[k%3]] {
+			for _, leader := range x.state.mostPopularItems[halfLives-1][:[]int{0, 5, leadersLen}[k%3]] {
 				q.exclude = append(q.exclude, string(appendName(nil, x.tables[nameTable][leader.id])))
 			}
 			checkAnswer(t, x, s, q, known)
@@ -151,7 +151,7 @@ func TestItemsFade(t *testing.T) {
 		return 1, "hit"
 	})
 	pass := func(halfLives float64) {
-		x.must(x.state.Merge((&update{rows: int64(halfLives * (1 << longestBits))}).appendEncoded(nil)))
+		x.must(x.state.Merge((&update{rowCount: int64(halfLives * (1 << longestBits))}).appendEncoded(nil)))
 	}
 	check := func(want ...string) {
 		t.Helper()
@@ -168,7 +168,7 @@ func TestItemsFade(t *testing.T) {
 	check("hit")
 	x.train(1, func() (int, string) { return 2, name(1) })
 	check("hit", name(1))
-	if id, _ := listOf(x.tables[listTable][idOf([]byte(name(1)))], x.state.rows).entry(0); id != 0 {
+	if id, _ := listOf(x.tables[listTable][idOf([]byte(name(1)))], x.state.trainedRows).entry(0); id != 0 {
 		t.Error("an item that has faded keeps its list")
 	}
 	pass(10)
@@ -179,7 +179,7 @@ func TestItemsFade(t *testing.T) {
 func TestUnadmittedItemHasThePresentTick(t *testing.T) {
 	const halfLives = 10
 	x := newTrainer(t)
-	x.must(x.state.Merge((&update{rows: halfLives << longestBits}).appendEncoded(nil)))
+	x.must(x.state.Merge((&update{rowCount: halfLives << longestBits}).appendEncoded(nil)))
 	id := idOf([]byte("new"))
 	for k, table := range x.model.Tables() {
 		x.tables[k][id] = make([]float32, table.Dim)
@@ -188,7 +188,7 @@ func TestUnadmittedItemHasThePresentTick(t *testing.T) {
 	x.train(1, func() (int, string) { return 0, "new" })
 	for k, table := range x.model.Tables() {
 		row := x.tables[k][id]
-		if tick := engine.DecayTickOf(row); tick != halfLives*engine.TicksPerHalving || isPresent(row, x.state.rows) {
+		if tick := engine.DecayTickOf(row); tick != halfLives*engine.TicksPerHalving || isPresent(row, x.state.trainedRows) {
 			t.Errorf("table %s has tick %d and count %v", table.Name, tick, row[engine.FadingHead])
 		}
 	}
@@ -201,7 +201,7 @@ func TestListAgainstItsDefinition(t *testing.T) {
 		count float32
 	}
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
-	l, want := make(list, listLen*entryLen), []entry(nil)
+	l, want := make(neighbourList, listLen*entryLen), []entry(nil)
 	for range 5000 {
 		added := entry{idOf([]byte(name(int(200 * r.Float64() * r.Float64())))), 0.07 + r.Float32()}
 		l.add(added.id, added.count)

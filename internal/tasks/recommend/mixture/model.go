@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// The tables, in their order. The derived inputs have one field for each.
+// The indexes of the model's tables. Stepper.Derive makes one sparse field for each table, with the same index.
 const (
 	itemTable = iota
 	listTable
@@ -19,28 +19,32 @@ const (
 	tableCount
 )
 
-// Model is a compiled job that recommends. It implements engine.StatefulModel.
+// Model is a compiled job that recommends. It holds the settings that follow from the job's spec, and does not change after Compile.
+// The learned values are in the tables and in the state. It implements engine.StatefulModel.
 type Model struct {
-	spec       *tidemill.Spec
-	profile    string
-	historyLen int           // the items of a longer history are ignored
-	nameLen    int           // length of a row of names
-	nextVisits bool          // whether the job has edition.NextVisits
-	window     time.Duration // how far a history reaches back; 0 if the job has none
+	spec                 *tidemill.Spec
+	numericProfile       string
+	maxHistoryLen        int           // number of a history's newest events that are used
+	nameRowLen           int           // number of values in a row of the table of names
+	hasNextVisitsEdition bool          // whether the job has edition.NextVisits
+	historyWindow        time.Duration // how far a history reaches back; 0 if the job sets no limit
 }
 
 // Compile lays out the tables of a job.
 func Compile(s *tidemill.Spec, profile string) *Model {
-	m := &Model{spec: s, profile: profile, historyLen: windowed.MaxRecent, nameLen: nameRowLen(task.MaxItemBytes(s)), nextVisits: edition.NextVisits.In(s.Rules)}
+	m := &Model{
+		spec: s, numericProfile: profile, maxHistoryLen: windowed.MaxRecent,
+		nameRowLen: nameRowLen(task.MaxItemBytes(s)), hasNextVisitsEdition: edition.NextVisits.In(s.Rules),
+	}
 	if h := task.History(s); h != nil && h.N > 0 {
-		m.historyLen, m.window = h.N, h.Within
+		m.maxHistoryLen, m.historyWindow = h.N, h.Within
 	}
 	return m
 }
 
 // Tables implements engine.Model.
 func (m *Model) Tables() []tidemill.TableSpec {
-	return []tidemill.TableSpec{{Name: "items", Dim: itemRowLen}, {Name: "lists", Dim: listRowLen}, {Name: "names", Dim: m.nameLen}}
+	return []tidemill.TableSpec{{Name: "items", Dim: itemRowLen}, {Name: "lists", Dim: listRowLen}, {Name: "names", Dim: m.nameRowLen}}
 }
 
 // Tensors implements engine.Model.
@@ -53,10 +57,10 @@ func (m *Model) UsesField(table, field int) bool { return table == field }
 func (m *Model) Outputs() int { return 1 }
 
 // Profile implements engine.Model.
-func (m *Model) Profile() string { return m.profile }
+func (m *Model) Profile() string { return m.numericProfile }
 
 // NewStepper implements engine.Model.
-func (m *Model) NewStepper() engine.Stepper { return &Stepper{m: m, state: newState()} }
+func (m *Model) NewStepper() engine.Stepper { return &Stepper{model: m, state: newState()} }
 
 // NewLearned implements engine.StatefulModel.
 func (m *Model) NewLearned() engine.Learned { return newState() }

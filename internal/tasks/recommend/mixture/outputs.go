@@ -14,7 +14,7 @@ import (
 
 // Output implements predict.OutputStepper.
 func (s *Stepper) Output(name string, _ *feature.Plan, rows arrow.RecordBatch) (arrow.Array, error) {
-	field, err := task.Output(s.m.spec, name)
+	field, err := task.Output(s.model.spec, name)
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func (s *Stepper) Output(name string, _ *feature.Plan, rows arrow.RecordBatch) (
 	from := s
 	if name == task.BaselineItemsOutput && !s.isBaseline && n > 0 {
 		from = s.NewBaseline().(*Stepper)
-		from.beginBatch(s.source, nil, nil)
+		from.beginBatch(s.batchInputs, nil, nil)
 	}
 	for i := range n {
 		lists.Append(true)
@@ -49,7 +49,7 @@ func (s *Stepper) Output(name string, _ *feature.Plan, rows arrow.RecordBatch) (
 	return b.NewArray(), nil
 }
 
-// appendValue appends an item's element of an output.
+// appendValue appends a recommended item's probability, reason or name to b, whichever the named output lists.
 func (s *Stepper) appendValue(b array.Builder, output string, item *recommendation) error {
 	switch output {
 	case task.ProbabilitiesOutput:
@@ -61,23 +61,23 @@ func (s *Stepper) appendValue(b array.Builder, output string, item *recommendati
 			texts.BinaryBuilder.Append(item.name)
 		} else if b.AppendValueFromString(string(item.name)) != nil {
 			return tidemill.Invalid("model %s returns integers, and has learned the item %s", "submit its job again, since the type of the column has changed",
-				s.m.spec.Model, strconv.Quote(string(item.name)))
+				s.model.spec.Model, strconv.Quote(string(item.name)))
 		}
 	}
 	return nil
 }
 
-// describe returns an item's reason as text.
+// describe returns the text that tells a user why an item is recommended.
 func (s *Stepper) describe(item *recommendation) string {
 	why := "popular"
 	switch item.reason {
 	case seenBefore:
 		why = "seen before"
 	case followsItem:
-		why = "follows " + string(s.batch.history.name(int(item.follows)))
+		why = "follows " + string(s.batch.historyColumn.name(int(item.followedItemIndex)))
 	}
-	if item.cutTo != "" {
-		why += "; may be a repeat, because the history was cut to " + item.cutTo
+	if item.historyLimitText != "" {
+		why += "; may be a repeat, because the history was cut to " + item.historyLimitText
 	}
 	return why
 }

@@ -7,23 +7,24 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// An item's popularity is the number of its events, each faded by the rows that have followed it. It is counted with several
-// half-lives, each eight times the one before.
+// An item's popularity is a count of its events that decays exponentially with the number of rows trained since each event. It is
+// kept for several half-lives, each eight times the one before.
 const (
 	halfLives    = 5
 	shortestBits = 8 // the shortest half-life has 2^shortestBits rows
 	longestBits  = shortestBits + 3*(halfLives-1)
 )
 
-// counts holds a number for each half-life.
-type counts [halfLives]float64
+// popularityCounts holds a decayed count of events for each half-life, the shortest first.
+type popularityCounts [halfLives]float64
 
 // halfLifeBits returns the binary logarithm of half-life k.
 func halfLifeBits(k int) int { return shortestBits + 3*k }
 
 const fractionBits = longestBits / 2
 
-// coarseFades and fineFades hold the factors for the upper and the lower bits of a fraction of a half-life.
+// coarseFades and fineFades are look-up tables for the decay over a fraction of a half-life. The upper bits of the fraction index the
+// first, the lower bits index the second, and the decay is the product of both entries.
 var coarseFades, fineFades = func() (coarse, fine [1 << fractionBits]float64) {
 	for i := range coarse {
 		coarse[i] = kernel.Exp(-math.Ln2 * float64(i) / (1 << fractionBits))
@@ -34,7 +35,7 @@ var coarseFades, fineFades = func() (coarse, fine [1 << fractionBits]float64) {
 
 // fade returns the factor by which a count of half-life k fades in a number of rows.
 func fade(k int, rows int64) float64 {
-	const gone = 100 // halvings; a float32 still holds the result as a normal number
+	const gone = 100 // number of halvings from which the factor is 0; any larger factor is a normal float32
 	bits := halfLifeBits(k)
 	halvings := max(0, rows) >> bits
 	if halvings >= gone {
@@ -45,23 +46,24 @@ func fade(k int, rows int64) float64 {
 }
 
 // totalsAfter returns the sum of all items' counts after a number of rows.
-func totalsAfter(rows int64) (totals counts) {
+func totalsAfter(rows int64) (totals popularityCounts) {
 	for k := range totals {
 		totals[k] = (1 - fade(k, rows)) / (1 - fade(k, 1))
 	}
 	return totals
 }
 
-// leadersLen is the number of items in a leaders list.
+// leadersLen is the largest number of items in a list of the most popular items.
 const leadersLen = 1024
 
 // leaders lists the most popular items of one half-life, in descending order. Fading does not change that order, so an item
 // moves only when it is counted.
 type leaders []leader
 
+// A leader is one of the most popular items of a half-life.
 type leader struct {
-	id    uint64
-	level float64 // see levelOf
+	id                 uint64
+	undecayedLog2Count float64 // the item's popularity, on a scale that decay does not change; see levelOf
 }
 
 // levelOf returns the binary logarithm of a count of half-life k, plus the number of half-lives in the rows so far. It stays the
@@ -70,14 +72,14 @@ func levelOf(k int, count float64, rows int64) float64 {
 	return kernel.Log(count)/math.Ln2 + math.Ldexp(float64(rows), -halfLifeBits(k))
 }
 
-// countAt is the inverse of levelOf.
+// countAt returns the item's count of half-life k after a number of rows. It is the inverse of levelOf.
 func (l leader) countAt(k int, rows int64) float64 {
-	return kernel.Exp(max(-700, math.Ln2*(l.level-math.Ldexp(float64(rows), -halfLifeBits(k)))))
+	return kernel.Exp(max(-700, math.Ln2*(l.undecayedLog2Count-math.Ldexp(float64(rows), -halfLifeBits(k)))))
 }
 
-// raise returns the list after an item has been counted.
+// raise moves or inserts an item whose count has grown to its place in the list, and returns the list. A full list drops its last item.
 func (l leaders) raise(item leader) leaders {
-	if len(l) == leadersLen && item.level <= l[leadersLen-1].level {
+	if len(l) == leadersLen && item.undecayedLog2Count <= l[leadersLen-1].undecayedLog2Count {
 		return l
 	}
 	was := 0
@@ -90,10 +92,10 @@ func (l leaders) raise(item leader) leaders {
 	case len(l):
 		l = append(l, item)
 	default:
-		item.level = max(item.level, l[was].level) // a rounding error must not lower it
+		item.undecayedLog2Count = max(item.undecayedLog2Count, l[was].undecayedLog2Count) // a rounding error must not lower it
 	}
-	at, _ := slices.BinarySearchFunc(l[:was], item.level, func(other leader, level float64) int {
-		if other.level >= level {
+	at, _ := slices.BinarySearchFunc(l[:was], item.undecayedLog2Count, func(other leader, level float64) int {
+		if other.undecayedLog2Count >= level {
 			return -1
 		}
 		return 1

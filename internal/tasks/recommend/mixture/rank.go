@@ -11,18 +11,23 @@ import (
 
 // This file finds the most probable items of an example.
 //
-// The items of the history and of its lists are scored first. Every other item has only its popularity. The leaders of each
-// half-life are then scored to a growing depth, until the counts at that depth show that no other item can be among the best. If the
-// leaders do not suffice, as when filters remove them, all items are scanned. The result is that of a scan in every case.
+// The items of the history and of their neighbour lists are scored first. The probability of any other item depends only on its
+// popularity. The lists of the most popular items are then scored to a growing depth, until the counts at that depth show that no other
+// item can be among the best. If these lists do not suffice, as when filters remove their items, all items are scanned. In every case
+// the result equals that of a full scan.
 
-// A recommendation is one item of an answer.
+// A recommendation is one item in the answer to a request.
 type recommendation struct {
 	id          uint64
 	probability float64
 	name        []byte
 	reason      reason
-	follows     int32  // for followsItem, the index of that item among the values of the history's column
-	cutTo       string // the limit that may have cut the history, if the request wants no repeats
+	// followedItemIndex is set if the reason is followsItem. It identifies the item of the history whose neighbour list adds most to
+	// the probability, by its index among the values of the history's column.
+	followedItemIndex int32
+	// historyLimitText names the limit that may have cut the history short, such as "256 events". It is set only if the request
+	// excludes seen items, because the recommended item may then have been seen after all.
+	historyLimitText string
 }
 
 // A reason names the part of a mixture that gives an item most of its probability.
@@ -34,45 +39,47 @@ const (
 	followsItem
 )
 
-// personal holds the parts of an item's probability that come from the history.
-type personal struct {
-	repeat, lists float64
-	bestList      float64 // the largest part of lists
-	follows       int32   // as in recommendation
+// personalScore holds the parts of an item's probability that come from the user's history.
+type personalScore struct {
+	// The item gets repeatProbability because it is in the history, and neighbourProbability from the lists of the history's items.
+	repeatProbability, neighbourProbability float64
+	largestListProbability                  float64 // the largest part of neighbourProbability that comes from one list
+	followedItemIndex                       int32   // the item that has that list, as an index among the values of the history's column
 }
 
-// ranker holds the buffers of one ranking.
+// A ranker finds the most probable items for one example at a time, and reuses its buffers for the next. The first
+// len(personalScores) items of candidateIDs are those to which the history adds probability.
 type ranker struct {
-	filters    filters
-	popularity popularity
-	listed     idSet      // the items with a personal part, followed by the leaders that have been scored
-	personal   []personal // numbered as in listed
-	best       []recommendation
-	least      float64 // the lowest probability in best, once that was full
-	rows       []float32
-	counts     []counts
+	filters           filters
+	popularity        popularity
+	candidateIDs      idSet            // the items with a personal score, followed by the popular items that have been scored
+	personalScores    []personalScore  // numbered as in candidateIDs
+	bestItems         []recommendation // the best items so far; trim sorts them and drops the surplus
+	cutoffProbability float64          // an item with a lower probability cannot enter the answer; 0 until enough items have been found
+	tableRowBuffer    []float32
+	candidateCounts   []popularityCounts // the counts of the items that are being scored
 }
 
 // rowsPerRead is the number of rows that are read from a table at a time.
 const rowsPerRead = 1024
 
 // readCounts appends the counts of items to dst.
-func (r *ranker) readCounts(s *Stepper, dst []counts, ids []uint64) []counts {
-	r.rows = engine.Sized(r.rows, len(ids)*itemRowLen)
-	s.tables.ReadRows(itemTable, r.rows, ids)
-	for row := range slices.Chunk(r.rows, itemRowLen) {
-		dst = append(dst, readCounts(row, s.state.rows))
+func (r *ranker) readCounts(s *Stepper, dst []popularityCounts, ids []uint64) []popularityCounts {
+	r.tableRowBuffer = engine.Sized(r.tableRowBuffer, len(ids)*itemRowLen)
+	s.tables.ReadRows(itemTable, r.tableRowBuffer, ids)
+	for row := range slices.Chunk(r.tableRowBuffer, itemRowLen) {
+		dst = append(dst, readCounts(row, s.state.trainedRows))
 	}
 	return dst
 }
 
-// rank returns the answer to example i, or sets s.err.
+// rank returns the items to recommend for example i, the most probable first. If the row's filters are invalid, it sets s.err.
 func (s *Stepper) rank(i int) []recommendation {
 	r := &s.ranker
-	if s.answers[i] != nil || s.err != nil {
-		return s.answers[i]
+	if s.recommendationsByRow[i] != nil || s.err != nil {
+		return s.recommendationsByRow[i]
 	}
-	if s.err = r.filters.read(s.source.Rows, i); s.err != nil {
+	if s.err = r.filters.read(s.batchInputs.Rows, i); s.err != nil {
 		return nil
 	}
 	cutTo := s.excludeWholeHistory(i)
@@ -81,31 +88,31 @@ func (s *Stepper) rank(i int) []recommendation {
 		r.distribute(s, &s.batch.examples[i])
 		r.search(s)
 		if r.readNames(s) {
-			for k := range r.best {
-				r.best[k].cutTo = cutTo
+			for k := range r.bestItems {
+				r.bestItems[k].historyLimitText = cutTo
 			}
-			s.answers[i] = append([]recommendation{}, r.best...)
-			return s.answers[i]
+			s.recommendationsByRow[i] = append([]recommendation{}, r.bestItems...)
+			return s.recommendationsByRow[i]
 		}
 	}
 }
 
-// excludeWholeHistory implements task.RepeatsInput for the items of row i's history that its example lacks. It returns the limit
-// that may have cut the history, such as "256 events", or "".
+// excludeWholeHistory excludes all items of row i's history if the row asks for no repeats, including those that its example leaves out.
+// It returns the limit that may have cut the history short, such as "256 events", or "".
 func (s *Stepper) excludeWholeHistory(i int) (cutTo string) {
 	filters := &s.ranker.filters
-	if !filters.noRepeats || !s.m.nextVisits {
+	if !filters.excludesSeenItems || !s.model.hasNextVisitsEdition {
 		return ""
 	}
-	from, to, _ := s.batch.history.Span(i)
+	from, to, _ := s.batch.historyColumn.Span(i)
 	for k := from; k < to; k++ {
-		filters.exclude.add(s.batch.history.ID(k))
+		filters.excludedIDs.add(s.batch.historyColumn.ID(k))
 	}
 	switch {
-	case to-from == s.m.historyLen:
-		return strconv.Itoa(s.m.historyLen) + " events"
+	case to-from == s.model.maxHistoryLen:
+		return strconv.Itoa(s.model.maxHistoryLen) + " events"
 	case s.isPastWindow(i):
-		return windowed.Span(s.m.window)
+		return windowed.Span(s.model.historyWindow)
 	}
 	return ""
 }
@@ -113,77 +120,79 @@ func (s *Stepper) excludeWholeHistory(i int) (cutTo string) {
 // isPastWindow reports whether row i names a user, and the model has counted events that are too old for the row's history.
 func (s *Stepper) isPastWindow(i int) bool {
 	isMissing := func(name string) bool {
-		values := column(s.source.Rows, name)
+		values := column(s.batchInputs.Rows, name)
 		return values == nil || values.IsNull(i)
 	}
-	if s.m.window == 0 || s.state.oldestTime == engine.NoTime || len(s.source.Times) == 0 || slices.ContainsFunc(s.m.spec.Recommend.By, isMissing) {
+	if s.model.historyWindow == 0 || s.state.oldestEventMillis == engine.NoTime || len(s.batchInputs.Times) == 0 ||
+		slices.ContainsFunc(s.model.spec.Recommend.By, isMissing) {
 		return false
 	}
-	return s.source.Times[i] >= s.state.oldestTime+s.m.window.Milliseconds()
+	return s.batchInputs.Times[i] >= s.state.oldestEventMillis+s.model.historyWindow.Milliseconds()
 }
 
-// distribute divides the mixture into its popularity and the personal parts of items.
+// distribute converts the members of the mixture into r.popularity, which applies to all items, and r.personalScores, which holds the
+// probability that the history adds to single items.
 func (r *ranker) distribute(s *Stepper, e *example) {
 	x := &s.mixture
-	r.listed.reset(len(e.seen) + len(x.lists)*listLen)
-	r.personal, r.popularity = r.personal[:0], popularity{}
+	r.candidateIDs.reset(len(e.seenItems) + len(x.neighbourLists)*listLen)
+	r.personalScores, r.popularity = r.personalScores[:0], popularity{}
 	if s.isBaseline {
-		r.popularity = baselinePopularity(&s.totals)
+		r.popularity = baselinePopularity(&s.catalogueTotals)
 	}
-	partsOf := func(id uint64) *personal {
-		number, added := r.listed.add(id)
+	partsOf := func(id uint64) *personalScore {
+		number, added := r.candidateIDs.add(id)
 		if added {
-			r.personal = append(r.personal, personal{})
+			r.personalScores = append(r.personalScores, personalScore{})
 		}
-		return &r.personal[number]
+		return &r.personalScores[number]
 	}
 	for _, c := range x.members {
 		switch c.kind {
 		case repeatKind:
-			partsOf(e.seen[c.seen].id).repeat = c.weight
+			partsOf(e.seenItems[c.seenItemIndex].id).repeatProbability = c.weight
 		case uniformKind:
-			r.popularity.floor = c.weight * anyItem
+			r.popularity.uniformProbability = c.weight * anyItem
 		case listUnseenKind, listSeenKind:
 			for k := range listLen {
-				id, count := x.lists[c.seen].entry(k)
+				id, count := x.neighbourLists[c.seenItemIndex].entry(k)
 				if id == 0 || x.listKind(id) != c.kind {
 					continue
 				}
-				p, share := partsOf(id), c.weight*count*count/c.mass
-				p.lists += share
-				if share > p.bestList {
-					p.bestList, p.follows = share, e.seen[c.seen].value
+				p, share := partsOf(id), c.weight*count*count/c.totalCount
+				p.neighbourProbability += share
+				if share > p.largestListProbability {
+					p.largestListProbability, p.followedItemIndex = share, e.seenItems[c.seenItemIndex].indexInHistoryColumn
 				}
 			}
 		default:
-			r.popularity.perCount[c.kind-popularKind] = c.weight / c.mass
+			r.popularity.probabilityPerCount[c.kind-popularKind] = c.weight / c.totalCount
 		}
 	}
 }
 
-// search fills r.best.
+// search fills r.bestItems with the most probable items that the filters allow.
 func (r *ranker) search(s *Stepper) {
-	r.best, r.least = r.best[:0], 0
+	r.bestItems, r.cutoffProbability = r.bestItems[:0], 0
 	defer r.trim()
-	if r.filters.restricted {
-		r.consider(s, r.filters.among.ids)
+	if r.filters.hasAllowList {
+		r.consider(s, r.filters.allowedIDs.ids)
 		return
 	}
 	scored := 0
 	for from, depth := 0, 16; from < leadersLen; from, depth = depth, 4*depth {
-		var bound counts // no item beyond this depth has larger counts
-		for k, l := range s.state.leaders {
+		var bound popularityCounts // no item beyond this depth has larger counts
+		for k, l := range s.state.mostPopularItems {
 			for _, item := range l[min(from, len(l)):min(depth, len(l))] {
-				r.listed.add(item.id)
+				r.candidateIDs.add(item.id)
 			}
 			if depth <= len(l) {
-				bound[k] = 1.0001 * l[depth-1].countAt(k, s.state.rows)
+				bound[k] = 1.0001 * l[depth-1].countAt(k, s.state.trainedRows)
 			}
 		}
-		r.consider(s, r.listed.ids[scored:])
-		scored = len(r.listed.ids)
+		r.consider(s, r.candidateIDs.ids[scored:])
+		scored = len(r.candidateIDs.ids)
 		r.trim()
-		if depth > len(s.state.leaders[0]) || r.least > r.popularity.of(&bound) {
+		if depth > len(s.state.mostPopularItems[0]) || r.cutoffProbability > r.popularity.of(&bound) {
 			return
 		}
 	}
@@ -192,74 +201,74 @@ func (r *ranker) search(s *Stepper) {
 	}
 }
 
-// consider scores items, and adds those that the filters allow to r.best.
+// consider scores items, and adds those that the filters allow to r.bestItems.
 func (r *ranker) consider(s *Stepper, all []uint64) {
 	for ids := range slices.Chunk(all, rowsPerRead) {
-		r.counts = r.readCounts(s, r.counts[:0], ids)
+		r.candidateCounts = r.readCounts(s, r.candidateCounts[:0], ids)
 		for k, id := range ids {
-			seen := s.mixture.seen.find(id) >= 0
-			if r.counts[k][halfLives-1] == 0 || seen && r.filters.noRepeats {
+			seen := s.mixture.seenItemIDs.find(id) >= 0
+			if r.candidateCounts[k][halfLives-1] == 0 || seen && r.filters.excludesSeenItems {
 				continue
 			}
-			item := recommendation{id: id, probability: r.popularity.floor}
+			item := recommendation{id: id, probability: r.popularity.uniformProbability}
 			if !seen || s.isBaseline {
-				item.probability = r.popularity.of(&r.counts[k])
+				item.probability = r.popularity.of(&r.candidateCounts[k])
 			}
-			if at := r.listed.find(id); at >= 0 && at < len(r.personal) {
-				item.addPersonal(&r.personal[at])
+			if at := r.candidateIDs.find(id); at >= 0 && at < len(r.personalScores) {
+				item.addPersonal(&r.personalScores[at])
 			}
-			if item.probability >= r.least && r.filters.exclude.find(id) < 0 {
-				r.best = append(r.best, item)
+			if item.probability >= r.cutoffProbability && r.filters.excludedIDs.find(id) < 0 {
+				r.bestItems = append(r.bestItems, item)
 			}
-			if len(r.best) >= 2*r.filters.top+32 {
+			if len(r.bestItems) >= 2*r.filters.maxItems+32 {
 				r.trim()
 			}
 		}
 	}
 }
 
-// addPersonal adds to an item that has only its popularity so far, and chooses its reason.
-func (item *recommendation) addPersonal(p *personal) {
-	switch largest := max(item.probability, p.repeat, p.lists); largest {
-	case p.repeat:
+// addPersonal adds a personal score to an item whose probability so far comes from popularity. The largest part becomes the item's reason.
+func (item *recommendation) addPersonal(p *personalScore) {
+	switch largest := max(item.probability, p.repeatProbability, p.neighbourProbability); largest {
+	case p.repeatProbability:
 		item.reason = seenBefore
-	case p.lists:
-		item.reason, item.follows = followsItem, p.follows
+	case p.neighbourProbability:
+		item.reason, item.followedItemIndex = followsItem, p.followedItemIndex
 	}
-	item.probability += p.repeat + p.lists
+	item.probability += p.repeatProbability + p.neighbourProbability
 }
 
-// trim sorts r.best, and keeps as many items as the answer has.
+// trim sorts r.bestItems, removes duplicates, and keeps at most as many items as the request asks for.
 func (r *ranker) trim() {
-	slices.SortFunc(r.best, func(a, b recommendation) int {
+	slices.SortFunc(r.bestItems, func(a, b recommendation) int {
 		return cmp.Or(cmp.Compare(b.probability, a.probability), cmp.Compare(a.id, b.id))
 	})
-	r.best = slices.CompactFunc(r.best, func(a, b recommendation) bool { return a.id == b.id })
-	if top := r.filters.top; len(r.best) >= top {
-		r.best, r.least = r.best[:top], r.best[top-1].probability
+	r.bestItems = slices.CompactFunc(r.bestItems, func(a, b recommendation) bool { return a.id == b.id })
+	if top := r.filters.maxItems; len(r.bestItems) >= top {
+		r.bestItems, r.cutoffProbability = r.bestItems[:top], r.bestItems[top-1].probability
 	}
 }
 
 // readNames gives the best items their names, and reports whether all have one. It excludes those that have none, which happens
 // if the table of names has reached train.max_rows.
 func (r *ranker) readNames(s *Stepper) bool {
-	ids := make([]uint64, len(r.best))
+	ids := make([]uint64, len(r.bestItems))
 	for k := range ids {
-		ids[k] = r.best[k].id
+		ids[k] = r.bestItems[k].id
 	}
-	r.rows = engine.Sized(r.rows, len(ids)*s.m.nameLen)
-	s.tables.ReadRows(nameTable, r.rows, ids)
+	r.tableRowBuffer = engine.Sized(r.tableRowBuffer, len(ids)*s.model.nameRowLen)
+	s.tables.ReadRows(nameTable, r.tableRowBuffer, ids)
 	complete, text := true, []byte(nil)
 	for k, id := range ids {
-		row := r.rows[k*s.m.nameLen:][:s.m.nameLen]
-		if !isPresent(row, s.state.rows) {
-			r.filters.exclude.add(id)
+		row := r.tableRowBuffer[k*s.model.nameRowLen:][:s.model.nameRowLen]
+		if !isPresent(row, s.state.trainedRows) {
+			r.filters.excludedIDs.add(id)
 			complete = false
 			continue
 		}
 		first := len(text)
 		text = appendName(text, row)
-		r.best[k].name = text[first:]
+		r.bestItems[k].name = text[first:]
 	}
 	return complete
 }

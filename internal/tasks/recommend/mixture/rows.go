@@ -9,12 +9,13 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// The rows of all tables begin as engine.DecayingCountRule requires. Their first count is the item's presence, which is the same
-// in all three, so that they are removed together. The rest is:
+// The rows of all tables begin as engine.DecayingCountRule requires, with a time in ticks of rowsPerTick rows, and a first count. That
+// count, called the item's presence, decides when a row is removed. It is the same in all three tables, so that an item's rows are
+// removed together. The rest of a row is:
 //
-//	items  the rows between the row's tick and the item's last batch | the count of each half-life as of that batch
-//	lists  entries of an id in two words and a count, the most recently counted first; the id 0 ends a short list
-//	names  the length in bytes | three bytes in each word
+//	items  the number of trained rows from the tick to the end of the item's last batch | the count of each half-life at that point
+//	lists  entries of three values (two for an id, one for its count), the most recently counted first; the id 0 ends a short list
+//	names  the length in bytes | the name, with three bytes in each value
 const (
 	headLen    = engine.FadingHead + 1
 	itemRowLen = headLen + 1 + halfLives
@@ -25,9 +26,10 @@ const (
 	wordBits = 24 // a float32 holds every whole number of so many bits
 	wordMask = 1<<wordBits - 1
 
-	// rowsPerTick makes a presence halve with the longest half-life.
+	// rowsPerTick is the number of trained rows in one tick of the tables' clock. With it, table rows decay with the longest half-life.
 	rowsPerTick = 1 << longestBits / engine.TicksPerHalving
-	// presencePerEvent lets an item with one event stay for two of the longest half-lives.
+	// presencePerEvent is the amount that one event adds to the count which keeps an item in the tables. An item with a single event is
+	// removed after two of the longest half-lives.
 	presencePerEvent = 4 * engine.Forgotten
 )
 
@@ -42,7 +44,7 @@ func isPresent(row []float32, rows int64) bool {
 	return engine.DecayedCountAt(row, rows/rowsPerTick) >= engine.Forgotten
 }
 
-// lastTick returns the last tick at which a row is present, or -1 if it has never been written.
+// lastTick returns the last tick of the tables' clock before a row's item is forgotten, or -1 if the row has never been written.
 func lastTick(row []float32) int64 {
 	presence := float64(row[engine.FadingHead])
 	if presence < engine.Forgotten {
@@ -51,8 +53,8 @@ func lastTick(row []float32) int64 {
 	return engine.DecayTickOf(row) + int64(engine.TicksPerHalving*kernel.Log(presence/engine.Forgotten)/math.Ln2)
 }
 
-// readCounts returns the counts in a row of items after a number of rows. They are 0 for an unknown item.
-func readCounts(row []float32, rows int64) (c counts) {
+// readCounts returns the counts in a row of the table of items, decayed to the given number of trained rows. They are 0 for an unknown item.
+func readCounts(row []float32, rows int64) (c popularityCounts) {
 	if !isPresent(row, rows) {
 		return c
 	}
@@ -63,8 +65,8 @@ func readCounts(row []float32, rows int64) (c counts) {
 	return c
 }
 
-// writeCounts fills a row of items with the counts after a number of rows.
-func writeCounts(row []float32, c *counts, rows int64) {
+// writeCounts stores counts in a row of the table of items. rows is the number of trained rows at which the counts hold.
+func writeCounts(row []float32, c *popularityCounts, rows int64) {
 	engine.SetDecayTick(row, rows/rowsPerTick)
 	row[engine.FadingHead] = float32(c[halfLives-1] * presencePerEvent)
 	row[headLen] = float32(rows % rowsPerTick)
@@ -76,19 +78,20 @@ func writeCounts(row []float32, c *counts, rows int64) {
 // leastCount keeps counts above 0, and away from subnormal numbers, which are slow.
 const leastCount = 1e-12
 
-// list is the part of a row of lists after its head.
-type list []float32
+// A neighbourList counts the items that occur near one item in users' histories. It has at most listLen entries, the most recently
+// counted first. It points into a row of the table of lists, so add changes that row.
+type neighbourList []float32
 
 // listOf returns the list in a row, which is empty for an unknown item.
-func listOf(row []float32, rows int64) list {
+func listOf(row []float32, rows int64) neighbourList {
 	if !isPresent(row, rows) {
 		return nil
 	}
 	return row[headLen:listRowLen]
 }
 
-// entry returns the k-th entry. Its id is 0 after the last.
-func (l list) entry(k int) (id uint64, count float64) {
+// entry returns the item and the count of the k-th entry. The id is 0 if the list has no such entry.
+func (l neighbourList) entry(k int) (id uint64, count float64) {
 	if k*entryLen >= len(l) {
 		return 0, 0
 	}
@@ -99,12 +102,13 @@ func (l list) entry(k int) (id uint64, count float64) {
 const (
 	// protectedEntries is the number of the most recently counted entries that are not evicted, so that a new one has time to grow.
 	protectedEntries = 8
-	// listMemory is the sum of counts by which a list fades to 1/e.
+	// listMemory sets how fast a neighbour list forgets: its counts shrink to 1/e while new counts of this sum are added.
 	listMemory = 2000
 )
 
-// add counts an item, and fades the list. A new item replaces the smallest entry that is not protected.
-func (l list) add(id uint64, count float32) {
+// add adds count to an item's entry, moves it to the front, and decays all counts. In a full list, a new item replaces the smallest
+// entry after the first protectedEntries.
+func (l neighbourList) add(id uint64, count float32) {
 	high, low := float32(id>>wordBits), float32(id&wordMask)
 	factor, at := 1-count/listMemory, -1
 	for i := 0; i < len(l) && at < 0; i += entryLen {
@@ -130,7 +134,7 @@ func (l list) add(id uint64, count float32) {
 	}
 }
 
-// writeName fills the part of a row of names after its head. The name must fit.
+// writeName stores an item's name in a row of the table of names. The name must fit.
 func writeName(row []float32, name []byte) {
 	words := row[headLen:]
 	clear(words)
@@ -140,7 +144,7 @@ func writeName(row []float32, name []byte) {
 	}
 }
 
-// appendName appends the name in a row of names.
+// appendName appends to dst the name that is stored in a row of the table of names.
 func appendName(dst []byte, row []float32) []byte {
 	words := row[headLen+1:]
 	for k := range min(int(row[headLen]), 3*len(words)) {

@@ -11,16 +11,19 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// state is the learned state besides the tables. It implements engine.PartlyFrozenState.
+// state holds the learned values that are not in the tables: the parameters of the mixture's weights, and summaries of the catalogue.
+// Training changes it only through Merge, once for each batch. Its number of trained rows is the clock by which all counts decay.
+// It implements engine.PartlyFrozenState.
 type state struct {
-	rows int64 // number of rows counted
-	// factors holds the exponential of each parameter of the members' weights, and squares its Adagrad sum.
-	factors, squares [parameters]float32
-	leaders          [halfLives]leaders
-	// leaving holds the number of known items by their lastTick, counted from the present tick.
-	leaving [longestStay]uint32
-	// oldestTime is the earliest event time that was counted, in Unix milliseconds. It is engine.NoTime without edition.NextVisits.
-	oldestTime int64
+	trainedRows int64
+	// weightFactors holds the exponential of each parameter of the members' weights. squaredGradientSums holds Adagrad's decayed sum of
+	// the squared gradients of each parameter.
+	weightFactors, squaredGradientSums [parameters]float32
+	mostPopularItems                   [halfLives]leaders
+	// itemCountByExpiryTick[i] is the number of known items that are forgotten after i more ticks, unless they occur again.
+	itemCountByExpiryTick [longestStay]uint32
+	// oldestEventMillis is the earliest event time that was counted, in Unix milliseconds. It is engine.NoTime without edition.NextVisits.
+	oldestEventMillis int64
 }
 
 // earlier returns the earlier of two times, each of which may be engine.NoTime.
@@ -45,67 +48,68 @@ const (
 )
 
 func newState() *state {
-	s := &state{oldestTime: engine.NoTime}
-	for i := range s.factors {
-		s.factors[i], s.squares[i] = 1, 1
+	s := &state{oldestEventMillis: engine.NoTime}
+	for i := range s.weightFactors {
+		s.weightFactors[i], s.squaredGradientSums[i] = 1, 1
 	}
 	return s
 }
 
 // catalogueSize returns the number of known items.
 func (s *state) catalogueSize() (n int64) {
-	for _, items := range s.leaving {
+	for _, items := range s.itemCountByExpiryTick {
 		n += int64(items)
 	}
 	return n
 }
 
-// update is what a batch adds to the state.
+// An update holds the changes that one batch makes to the state. Stepper.Step encodes it, and state.Merge applies it.
 type update struct {
-	rows     int64
-	gradient [parameters]float32 // of the sum of the log-probabilities
-	items    []countedItem
-	// oldestTime is the batch's earliest event time. It is left out of the encoding if it is engine.NoTime.
-	oldestTime int64
+	rowCount     int64
+	gradient     [parameters]float32 // gradient of the batch's log-likelihood with respect to the parameters of the weights
+	countedItems []countedItem
+	// oldestEventMillis is the batch's earliest event time. It is left out of the encoding if it is engine.NoTime.
+	oldestEventMillis int64
 }
 
 // countedItem describes an item after a batch that has counted it.
 type countedItem struct {
-	ID     uint64
-	Counts [halfLives]float32
-	// Was and Is are the item's lastTick before and after the batch. Was is -1 for an item that was unknown.
-	Was, Is int64
+	ID              uint64
+	CountByHalfLife [halfLives]float32
+	// OldExpiryTick and NewExpiryTick are the results of lastTick for the item before and after the batch. OldExpiryTick is -1 for an
+	// item that was unknown.
+	OldExpiryTick, NewExpiryTick int64
 }
 
 func (u *update) appendEncoded(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(u.rows))
+	dst = binary.LittleEndian.AppendUint64(dst, uint64(u.rowCount))
 	dst = appendFloats(dst, u.gradient[:])
-	for i := range u.items {
-		item := &u.items[i]
+	for i := range u.countedItems {
+		item := &u.countedItems[i]
 		dst = binary.LittleEndian.AppendUint64(dst, item.ID)
-		dst = appendFloats(dst, item.Counts[:])
-		dst = binary.LittleEndian.AppendUint64(dst, uint64(item.Was))
-		dst = binary.LittleEndian.AppendUint64(dst, uint64(item.Is))
+		dst = appendFloats(dst, item.CountByHalfLife[:])
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(item.OldExpiryTick))
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(item.NewExpiryTick))
 	}
-	if u.oldestTime != engine.NoTime {
-		dst = binary.LittleEndian.AppendUint64(dst, uint64(u.oldestTime))
+	if u.oldestEventMillis != engine.NoTime {
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(u.oldestEventMillis))
 	}
 	return dst
 }
 
 func (u *update) decode(data []byte) error {
-	d := decoder{data: data}
-	u.rows = d.number(1 << 32)
+	d := decoder{unread: data}
+	u.rowCount = d.number(1 << 32)
 	d.floats(u.gradient[:], -math.MaxUint32, math.MaxUint32)
-	for len(d.data) > 8 {
+	for len(d.unread) > 8 {
 		item := countedItem{ID: d.word()}
-		d.floats(item.Counts[:], leastCount, math.MaxFloat32)
-		item.Was, item.Is = int64(d.word()), int64(d.word())
-		u.items = append(u.items, item)
+		d.floats(item.CountByHalfLife[:], leastCount, math.MaxFloat32)
+		item.OldExpiryTick, item.NewExpiryTick = int64(d.word()), int64(d.word())
+		u.countedItems = append(u.countedItems, item)
 	}
-	u.oldestTime = engine.NoTime
-	if len(d.data) > 0 {
-		u.oldestTime = int64(d.word())
+	u.oldestEventMillis = engine.NoTime
+	if len(d.unread) > 0 {
+		u.oldestEventMillis = int64(d.word())
 	}
 	return d.finish("update")
 }
@@ -120,27 +124,27 @@ func (s *state) Merge(delta []byte) error {
 		if g == 0 {
 			continue
 		}
-		squares := float64(squareDecay*float64(s.squares[i])) + float64(float64(g)*float64(g)) // the conversions prevent a fused multiply-add
-		factor := float64(s.factors[i]) * kernel.Exp(learningRate*float64(g)/math.Sqrt(squares+1e-6))
-		s.squares[i], s.factors[i] = float32(min(squares, math.MaxFloat32)), float32(min(maxFactor, max(1/maxFactor, factor)))
+		squares := float64(squareDecay*float64(s.squaredGradientSums[i])) + float64(float64(g)*float64(g)) // the conversions prevent a fused multiply-add
+		factor := float64(s.weightFactors[i]) * kernel.Exp(learningRate*float64(g)/math.Sqrt(squares+1e-6))
+		s.squaredGradientSums[i], s.weightFactors[i] = float32(min(squares, math.MaxFloat32)), float32(min(maxFactor, max(1/maxFactor, factor)))
 	}
 
-	s.oldestTime = earlier(s.oldestTime, u.oldestTime)
-	before := s.rows / rowsPerTick
-	s.rows = min(s.rows+u.rows, maxRows)
-	now := s.rows / rowsPerTick
+	s.oldestEventMillis = earlier(s.oldestEventMillis, u.oldestEventMillis)
+	before := s.trainedRows / rowsPerTick
+	s.trainedRows = min(s.trainedRows+u.rowCount, maxRows)
+	now := s.trainedRows / rowsPerTick
 	if passed := min(now-before, longestStay); passed > 0 {
-		clear(s.leaving[copy(s.leaving[:], s.leaving[passed:]):])
+		clear(s.itemCountByExpiryTick[copy(s.itemCountByExpiryTick[:], s.itemCountByExpiryTick[passed:]):])
 	}
-	for _, item := range u.items {
-		if at := item.Was - now; at >= 0 && at < longestStay && s.leaving[at] > 0 {
-			s.leaving[at]--
+	for _, item := range u.countedItems {
+		if at := item.OldExpiryTick - now; at >= 0 && at < longestStay && s.itemCountByExpiryTick[at] > 0 {
+			s.itemCountByExpiryTick[at]--
 		}
-		if at := item.Is - now; at >= 0 && at < longestStay {
-			s.leaving[at]++
+		if at := item.NewExpiryTick - now; at >= 0 && at < longestStay {
+			s.itemCountByExpiryTick[at]++
 		}
-		for k, count := range item.Counts {
-			s.leaders[k] = s.leaders[k].raise(leader{item.ID, levelOf(k, float64(count), s.rows)})
+		for k, count := range item.CountByHalfLife {
+			s.mostPopularItems[k] = s.mostPopularItems[k].raise(leader{item.ID, levelOf(k, float64(count), s.trainedRows)})
 		}
 	}
 	return nil
@@ -149,14 +153,15 @@ func (s *state) Merge(delta []byte) error {
 // The first byte of an encoded state. docs/format/recommend-state.md has the layout.
 const (
 	wholeFormat    = 1
-	trainingFormat = 2 // only the rows and the factors; it is never stored
-	datedFormat    = 3 // wholeFormat, followed by the oldest time
+	trainingFormat = 2 // only the number of trained rows and the weight factors; it is never stored
+	datedFormat    = 3 // like wholeFormat, followed by the oldest event time
 )
 
-// forTraining is the fingerprint by which a Stepper asks for trainingFormat.
+// forTraining is the value that Stepper.Frozen returns during training. AppendPublicSince answers it with the short trainingFormat.
 const forTraining = 1
 
-// Frozen implements engine.PartlyFrozenState. No part is frozen, but a Stepper that trains reads only a few of them.
+// Frozen implements engine.PartlyFrozenState. No part of the state is frozen. The interface is used only to send a training Stepper
+// the few fields that it reads.
 func (s *state) Frozen() uint64 { return forTraining }
 
 // AppendPublicSince implements engine.PartlyFrozenState.
@@ -168,8 +173,8 @@ func (s *state) AppendPublicSince(dst []byte, known uint64) ([]byte, error) {
 }
 
 func (s *state) appendHead(dst []byte, format byte) []byte {
-	dst = binary.LittleEndian.AppendUint64(append(dst, format), uint64(s.rows))
-	return appendFloats(dst, s.factors[:])
+	dst = binary.LittleEndian.AppendUint64(append(dst, format), uint64(s.trainedRows))
+	return appendFloats(dst, s.weightFactors[:])
 }
 
 // AppendPublic implements engine.Learned.
@@ -178,55 +183,55 @@ func (s *state) AppendPublic(dst []byte) ([]byte, error) { return s.AppendBinary
 // AppendBinary implements engine.Learned.
 func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	format := byte(wholeFormat)
-	if s.oldestTime != engine.NoTime {
+	if s.oldestEventMillis != engine.NoTime {
 		format = datedFormat
 	}
-	dst = appendFloats(s.appendHead(dst, format), s.squares[:])
-	for _, n := range s.leaving {
+	dst = appendFloats(s.appendHead(dst, format), s.squaredGradientSums[:])
+	for _, n := range s.itemCountByExpiryTick {
 		dst = binary.LittleEndian.AppendUint32(dst, n)
 	}
-	for _, l := range s.leaders {
+	for _, l := range s.mostPopularItems {
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(len(l)))
 		for _, item := range l {
 			dst = binary.LittleEndian.AppendUint64(dst, item.id)
-			dst = binary.LittleEndian.AppendUint64(dst, math.Float64bits(item.level))
+			dst = binary.LittleEndian.AppendUint64(dst, math.Float64bits(item.undecayedLog2Count))
 		}
 	}
 	if format == datedFormat {
-		dst = binary.LittleEndian.AppendUint64(dst, uint64(s.oldestTime))
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(s.oldestEventMillis))
 	}
 	return dst, nil
 }
 
 // decode replaces the state. It accepts trainingFormat unless whole is set.
 func (s *state) decode(data []byte, whole bool) error {
-	d := decoder{data: data}
+	d := decoder{unread: data}
 	format := d.take(1)[0]
 	if format != wholeFormat && format != datedFormat && (whole || format != trainingFormat) {
 		return fmt.Errorf("%w: the state of a recommender has the format %d", tidemill.ErrCorrupt, format)
 	}
-	s.rows = d.number(maxRows)
-	d.floats(s.factors[:], 1/maxFactor, maxFactor)
+	s.trainedRows = d.number(maxRows)
+	d.floats(s.weightFactors[:], 1/maxFactor, maxFactor)
 	if format == trainingFormat {
 		return d.finish("state")
 	}
-	d.floats(s.squares[:], 0, math.MaxFloat32)
-	for i := range s.leaving {
-		s.leaving[i] = binary.LittleEndian.Uint32(d.take(4))
+	d.floats(s.squaredGradientSums[:], 0, math.MaxFloat32)
+	for i := range s.itemCountByExpiryTick {
+		s.itemCountByExpiryTick[i] = binary.LittleEndian.Uint32(d.take(4))
 	}
-	for k := range s.leaders {
+	for k := range s.mostPopularItems {
 		n := int(d.number(leadersLen))
-		l := slices.Grow(s.leaders[k][:0], n)
+		l := slices.Grow(s.mostPopularItems[k][:0], n)
 		for i := range n {
 			l = append(l, leader{d.word(), math.Float64frombits(d.word())})
-			d.bad = d.bad || l[i].level-l[i].level != 0 || i > 0 && l[i].level > l[i-1].level
+			d.isMalformed = d.isMalformed || l[i].undecayedLog2Count-l[i].undecayedLog2Count != 0 || i > 0 && l[i].undecayedLog2Count > l[i-1].undecayedLog2Count
 		}
-		s.leaders[k] = l
+		s.mostPopularItems[k] = l
 	}
-	s.oldestTime = engine.NoTime
+	s.oldestEventMillis = engine.NoTime
 	if format == datedFormat {
-		s.oldestTime = int64(d.word())
-		d.bad = d.bad || s.oldestTime == engine.NoTime
+		s.oldestEventMillis = int64(d.word())
+		d.isMalformed = d.isMalformed || s.oldestEventMillis == engine.NoTime
 	}
 	return d.finish("state")
 }
@@ -238,18 +243,18 @@ func appendFloats(dst []byte, values []float32) []byte {
 	return dst
 }
 
-// decoder reads little-endian values. After an error it returns zeros.
+// decoder reads little-endian values. Past the end of its input it returns zeros. The method finish reports any error.
 type decoder struct {
-	data []byte
-	bad  bool
+	unread      []byte
+	isMalformed bool
 }
 
 func (d *decoder) take(n int) (taken []byte) {
-	if len(d.data) < n {
-		d.data, d.bad = nil, true
+	if len(d.unread) < n {
+		d.unread, d.isMalformed = nil, true
 		return make([]byte, n)
 	}
-	taken, d.data = d.data[:n], d.data[n:]
+	taken, d.unread = d.unread[:n], d.unread[n:]
 	return taken
 }
 
@@ -258,7 +263,7 @@ func (d *decoder) word() uint64 { return binary.LittleEndian.Uint64(d.take(8)) }
 func (d *decoder) number(most uint64) int64 {
 	n := d.word()
 	if n > most {
-		d.bad = true
+		d.isMalformed = true
 		return 0
 	}
 	return int64(n)
@@ -269,12 +274,12 @@ func (d *decoder) floats(dst []float32, least, most float32) {
 	data := d.take(4 * len(dst))
 	for i := range dst {
 		dst[i] = math.Float32frombits(binary.LittleEndian.Uint32(data[4*i:]))
-		d.bad = d.bad || !(dst[i] >= least && dst[i] <= most)
+		d.isMalformed = d.isMalformed || !(dst[i] >= least && dst[i] <= most)
 	}
 }
 
 func (d *decoder) finish(what string) error {
-	if d.bad || len(d.data) > 0 {
+	if d.isMalformed || len(d.unread) > 0 {
 		return fmt.Errorf("%w: the %s of a recommender is malformed", tidemill.ErrCorrupt, what)
 	}
 	return nil

@@ -6,29 +6,32 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// Stepper scores, ranks and counts batches. It implements engine.StatefulStepper, engine.SearchStepper and
-// engine.BaselineStepper, and as the baseline engine.Baseline.
+// A Stepper runs the model on batches of rows: it computes their losses, finds the items to recommend, and in training counts their
+// events. It holds one batch at a time, so it is not safe for concurrent use, and the next batch overwrites its results. Derive must
+// see a batch first, to name the table rows that the batch needs. Only the baseline, which reads the tables itself, does without it.
+//
+// It implements engine.StatefulStepper, engine.SearchStepper and engine.BaselineStepper, and as the baseline engine.Baseline.
 type Stepper struct {
-	m          *Model
+	model      *Model
 	state      *state
-	tables     engine.TableReader // nil in training
-	isBaseline bool
+	tables     engine.TableReader // reads any row of the model's tables; nil in training
+	isBaseline bool               // whether items are predicted by their popularity alone
 
-	batch   batch
-	source  *engine.Inputs // the inputs of the batch
-	derived engine.Inputs
-	spans   [][tableCount][2]int // for each example and table, the range of its ids in derived
-	look    []engine.Lookup
-	params  *engine.Params
-	totals  counts
-	counts  []counts // of each row of items in params
-	mixture mixture
-	result  engine.Result
-	err     error
+	batch             batch
+	batchInputs       *engine.Inputs       // the batch as the caller passed it
+	derivedInputs     engine.Inputs        // the result of Derive: the ids of the table rows that the batch needs
+	idRangesByExample [][tableCount][2]int // for each example and table, the range of its ids in derivedInputs
+	tableLookups      []engine.Lookup      // for each table, the positions in params of the rows of those ids
+	params            *engine.Params
+	catalogueTotals   popularityCounts   // the sum of the counts of all items
+	batchItemCounts   []popularityCounts // the counts of each distinct item of the batch; in the baseline, of each row's item
+	mixture           mixture
+	result            engine.Result
+	err               error
 
-	counter counter
-	ranker  ranker
-	answers [][]recommendation // of each example; nil until it has been ranked
+	trainingBuffers      trainingBuffers
+	ranker               ranker
+	recommendationsByRow [][]recommendation // the results of rank; nil for a row that has not been ranked
 }
 
 // Use implements engine.StatefulStepper.
@@ -53,24 +56,24 @@ func (s *Stepper) UseTables(tables engine.TableReader) { s.tables = tables }
 
 // NewBaseline implements engine.BaselineStepper.
 func (s *Stepper) NewBaseline() engine.Baseline {
-	return &Stepper{m: s.m, state: s.state, tables: s.tables, isBaseline: true}
+	return &Stepper{model: s.model, state: s.state, tables: s.tables, isBaseline: true}
 }
 
 // AppendTypicalLosses implements engine.Baseline. All rows count equally.
 func (s *Stepper) AppendTypicalLosses(dst []float32) []float32 { return dst }
 
-// Derive implements engine.StatefulStepper. The fields of an example hold the ids of its seen items, followed by that of its own.
-// The ids of a second example follow in the same fields.
+// Derive implements engine.StatefulStepper. It gives each row one field for each table, with the ids that the row needs from that table:
+// items of its history, and then its target item. If the row has a second example, its ids follow in the same fields.
 func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
-	s.source, s.err = in, s.batch.read(s.m, in, true, s.tables == nil)
-	out := &s.derived
+	s.batchInputs, s.err = in, s.batch.read(s.model, in, true, s.tables == nil)
+	out := &s.derivedInputs
 	out.Reset(tableCount, 0)
 	out.N = in.N
-	s.spans = engine.Sized(s.spans, len(s.batch.examples))
+	s.idRangesByExample = engine.Sized(s.idRangesByExample, len(s.batch.examples))
 	for i := range in.N {
 		for table := range tableCount {
 			s.appendIDs(i, table)
-			if whole := s.batch.examples[i].whole; whole != i {
+			if whole := s.batch.examples[i].fullHistoryExampleIndex; whole != i {
 				s.appendIDs(whole, table)
 			}
 			out.Offsets = append(out.Offsets, int32(len(out.IDs)))
@@ -81,43 +84,43 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 
 // appendIDs appends the ids that example i reads in a table to the derived inputs.
 func (s *Stepper) appendIDs(i, table int) {
-	e, out := &s.batch.examples[i], &s.derived
+	e, out := &s.batch.examples[i], &s.derivedInputs
 	first := len(out.IDs)
-	for k := range [tableCount]int{len(e.seen), min(len(e.seen), listsRead), 0}[table] {
-		out.IDs = append(out.IDs, e.seen[k].id)
+	for k := range [tableCount]int{len(e.seenItems), min(len(e.seenItems), listsRead), 0}[table] {
+		out.IDs = append(out.IDs, e.seenItems[k].id)
 	}
-	if e.item != 0 && (table == itemTable || s.tables == nil) {
-		out.IDs = append(out.IDs, e.item)
+	if e.targetItemID != 0 && (table == itemTable || s.tables == nil) {
+		out.IDs = append(out.IDs, e.targetItemID)
 	}
-	s.spans[i][table] = [2]int{first, len(out.IDs)}
+	s.idRangesByExample[i][table] = [2]int{first, len(out.IDs)}
 }
 
-// rowIndexes returns the positions, among the pulled rows of a table, of the rows of example i.
+// rowIndexes returns the positions of example i's rows among the rows of a table in s.params.
 func (s *Stepper) rowIndexes(i, table int) []int32 {
-	at := s.spans[i][table]
-	return s.look[table].Index[at[0]:at[1]]
+	at := s.idRangesByExample[i][table]
+	return s.tableLookups[table].Index[at[0]:at[1]]
 }
 
 // beginBatch reads the counts of the batch's items, and sizes the results.
 func (s *Stepper) beginBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
-	s.look, s.params, s.totals = look, p, totalsAfter(s.state.rows)
+	s.tableLookups, s.params, s.catalogueTotals = look, p, totalsAfter(s.state.trainedRows)
 	if s.isBaseline {
-		s.source, s.err = in, s.batch.read(s.m, in, in.Rows.Schema().HasField(task.RepeatsInput), false)
+		s.batchInputs, s.err = in, s.batch.read(s.model, in, in.Rows.Schema().HasField(task.RepeatsInput), false)
 		ids := make([]uint64, in.N)
 		for i := range ids {
-			ids[i] = s.batch.examples[i].item
+			ids[i] = s.batch.examples[i].targetItemID
 		}
-		s.counts = s.ranker.readCounts(s, s.counts[:0], ids)
+		s.batchItemCounts = s.ranker.readCounts(s, s.batchItemCounts[:0], ids)
 	} else {
-		s.counts = engine.Sized(s.counts, len(look[itemTable].Unique))
-		for k := range s.counts {
-			s.counts[k] = readCounts(p.Rows[itemTable][k*itemRowLen:], s.state.rows)
+		s.batchItemCounts = engine.Sized(s.batchItemCounts, len(look[itemTable].Unique))
+		for k := range s.batchItemCounts {
+			s.batchItemCounts[k] = readCounts(p.Rows[itemTable][k*itemRowLen:], s.state.trainedRows)
 		}
 	}
 	r := &s.result
 	r.Predictions, r.Losses, r.BaselineLosses = engine.Sized(r.Predictions, in.N), engine.Sized(r.Losses, in.N), engine.Sized(r.BaselineLosses, in.N)
-	s.answers = engine.Sized(s.answers, in.N)
-	clear(s.answers)
+	s.recommendationsByRow = engine.Sized(s.recommendationsByRow, in.N)
+	clear(s.recommendationsByRow)
 }
 
 // buildMixture computes the members of example i. The baseline has none.
@@ -126,27 +129,27 @@ func (s *Stepper) buildMixture(i int) {
 		s.mixture.markSeen(&s.batch.examples[i])
 		return
 	}
-	rows := exampleRows{s.counts, s.rowIndexes(i, itemTable), s.params.Rows[listTable], s.rowIndexes(i, listTable)}
-	s.mixture.build(s.state, &s.totals, &s.batch.examples[i], &rows)
+	rows := exampleRows{s.batchItemCounts, s.rowIndexes(i, itemTable), s.params.Rows[listTable], s.rowIndexes(i, listTable)}
+	s.mixture.build(s.state, &s.catalogueTotals, &s.batch.examples[i], &rows)
 }
 
-// score fills in the results of example i, and returns the probability of its item. An example without an item gets the
-// probability of its best one.
+// score stores the prediction and the losses of example i in s.result, and returns the probability of its target item. An example
+// without a target gets the probability of the best item to recommend.
 func (s *Stepper) score(i int) (p float64) {
-	e, baseline := &s.batch.examples[i], baselinePopularity(&s.totals)
-	popular := baseline.floor
+	e, baseline := &s.batch.examples[i], baselinePopularity(&s.catalogueTotals)
+	popular := baseline.uniformProbability
 	switch {
-	case e.item == 0 && s.tables == nil: // a job does not train on such a row
-	case e.item == 0:
+	case e.targetItemID == 0 && s.tables == nil: // a job does not train on such a row
+	case e.targetItemID == 0:
 		if best := s.rank(i); len(best) > 0 {
 			p = best[0].probability
 		}
 	case s.isBaseline:
-		popular = baseline.of(&s.counts[i])
+		popular = baseline.of(&s.batchItemCounts[i])
 		p = popular
 	default:
 		s.buildMixture(i)
-		popular = baseline.of(&s.counts[s.rowIndexes(i, itemTable)[len(e.seen)]])
+		popular = baseline.of(&s.batchItemCounts[s.rowIndexes(i, itemTable)[len(e.seenItems)]])
 		p = s.mixture.probability()
 	}
 	s.result.Predictions[i] = float32(p)

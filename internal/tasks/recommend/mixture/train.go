@@ -6,28 +6,28 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// An event is paired with the newest pairedItems other distinct items of its history. A pair counts less if it is over
-// nearSeconds apart.
+// An event's item becomes a neighbour of the newest pairedItems other distinct items of its history. The count of a pair is multiplied
+// by farWeight if its events are more than nearSeconds apart.
 const (
 	pairedItems = 8
 	nearSeconds = 3600
 	farWeight   = 0.2
 )
 
-// counter holds the buffers of Step.
-type counter struct {
-	gradient [parameters]float64
-	update   update
-	added    []counts // what the batch adds to each pulled row of items, as of its end
+// trainingBuffers holds the sums that Step collects over one batch, and reuses for the next.
+type trainingBuffers struct {
+	gradient        [parameters]float64
+	stateUpdate     update
+	addedItemCounts []popularityCounts // the counts that the batch adds to each of its distinct items, decayed to the batch's end
 }
 
-// Step implements engine.Stepper. It scores all examples, and then counts them.
+// Step implements engine.Stepper. It scores all examples first, and then adds their events to the counts and the neighbour lists.
 func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	s.beginBatch(in, look, p)
 	if s.err != nil {
 		return &s.result
 	}
-	c := &s.counter
+	c := &s.trainingBuffers
 	clear(c.gradient[:])
 	for i := range in.N {
 		s.addGradient(s.score(i))
@@ -37,44 +37,45 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 		s.addGradient(s.mixture.probability())
 	}
 	for i, g := range c.gradient {
-		c.update.gradient[i] = float32(g)
+		c.stateUpdate.gradient[i] = float32(g)
 	}
 
 	s.result.RowGrads = engine.Sized(s.result.RowGrads, tableCount)
 	for t := range s.result.RowGrads {
 		s.result.RowGrads[t] = append(s.result.RowGrads[t][:0], p.Rows[t]...)
-		engine.SetTickOfUnadmittedRows(s.result.RowGrads[t], s.rowLen(t), s.state.rows/rowsPerTick)
+		engine.SetTickOfUnadmittedRows(s.result.RowGrads[t], s.rowLen(t), s.state.trainedRows/rowsPerTick)
 	}
 	s.countItems()
 	for i := range in.N {
-		s.countPairs(s.batch.examples[i].whole)
+		s.countPairs(s.batch.examples[i].fullHistoryExampleIndex)
 	}
-	c.update.oldestTime = engine.NoTime
-	if s.m.nextVisits {
-		for _, ms := range s.source.Times {
-			c.update.oldestTime = earlier(c.update.oldestTime, ms)
+	c.stateUpdate.oldestEventMillis = engine.NoTime
+	if s.model.hasNextVisitsEdition {
+		for _, ms := range s.batchInputs.Times {
+			c.stateUpdate.oldestEventMillis = earlier(c.stateUpdate.oldestEventMillis, ms)
 		}
 	}
-	s.result.Delta = c.update.appendEncoded(s.result.Delta[:0])
+	s.result.Delta = c.stateUpdate.appendEncoded(s.result.Delta[:0])
 	return &s.result
 }
 
-// addGradient adds the gradient of the current mixture, which gives its item the given probability.
+// addGradient adds the gradient of the current example's log-probability. probability is that of its target item under s.mixture.
 func (s *Stepper) addGradient(probability float64) {
 	for k := 0; probability > 0 && k < len(s.mixture.members); k++ {
 		member := &s.mixture.members[k]
-		for _, at := range member.factors {
-			s.counter.gradient[at] += member.share()/probability - member.weight
+		for _, at := range member.weightFactorIndexes {
+			s.trainingBuffers.gradient[at] += member.share()/probability - member.weight
 		}
 	}
 }
 
 // rowLen returns the length of a table's rows.
 func (s *Stepper) rowLen(table int) int {
-	return [tableCount]int{itemRowLen, listRowLen, s.m.nameLen}[table]
+	return [tableCount]int{itemRowLen, listRowLen, s.model.nameRowLen}[table]
 }
 
-// newRow returns the new value of the k-th row that example i has in a table. -1 is the row of its own item.
+// newRow returns the buffer for the new value of a table row: that of the k-th item in example i's history, or of its target item if
+// k is -1.
 func (s *Stepper) newRow(i, table, k int) []float32 {
 	indexes, dim := s.rowIndexes(i, table), s.rowLen(table)
 	if k < 0 {
@@ -85,42 +86,42 @@ func (s *Stepper) newRow(i, table, k int) []float32 {
 
 // countItems adds the batch's events to the counts of their items, and writes the rows of new items.
 func (s *Stepper) countItems() {
-	c, examples := &s.counter, s.batch.examples[:s.derived.N]
+	c, examples := &s.trainingBuffers, s.batch.examples[:s.derivedInputs.N]
 	n := int64(len(examples))
-	c.update.rows, c.update.items = n, c.update.items[:0]
-	c.added = engine.Sized(c.added, len(s.counts))
-	clear(c.added)
+	c.stateUpdate.rowCount, c.stateUpdate.countedItems = n, c.stateUpdate.countedItems[:0]
+	c.addedItemCounts = engine.Sized(c.addedItemCounts, len(s.batchItemCounts))
+	clear(c.addedItemCounts)
 	for i := range examples {
-		for k := 0; examples[i].item != 0 && k < halfLives; k++ {
-			c.added[s.rowIndexes(i, itemTable)[len(examples[i].seen)]][k] += fade(k, n-1-int64(i))
+		for k := 0; examples[i].targetItemID != 0 && k < halfLives; k++ {
+			c.addedItemCounts[s.rowIndexes(i, itemTable)[len(examples[i].seenItems)]][k] += fade(k, n-1-int64(i))
 		}
 	}
 
 	for i := range examples {
 		e := &examples[i]
-		if e.item == 0 {
+		if e.targetItemID == 0 {
 			continue
 		}
-		at := s.rowIndexes(i, itemTable)[len(e.seen)]
-		row, sum := s.newRow(i, itemTable, -1), c.added[at]
-		if sum == (counts{}) || row[engine.FadingHead] < 0 { // the item has been written, or its table is full
+		at := s.rowIndexes(i, itemTable)[len(e.seenItems)]
+		row, sum := s.newRow(i, itemTable, -1), c.addedItemCounts[at]
+		if sum == (popularityCounts{}) || row[engine.FadingHead] < 0 { // an earlier example has written the item's rows, or its table is full
 			continue
 		}
-		c.added[at] = counts{}
-		counted := countedItem{ID: e.item, Was: -1}
-		if isPresent(row, s.state.rows) {
-			counted.Was = lastTick(row)
+		c.addedItemCounts[at] = popularityCounts{}
+		counted := countedItem{ID: e.targetItemID, OldExpiryTick: -1}
+		if isPresent(row, s.state.trainedRows) {
+			counted.OldExpiryTick = lastTick(row)
 		}
 		for k := range sum {
-			sum[k] += s.counts[at][k] * fade(k, n)
+			sum[k] += s.batchItemCounts[at][k] * fade(k, n)
 		}
-		writeCounts(row, &sum, s.state.rows+n)
-		counted.Is = lastTick(row)
-		copy(counted.Counts[:], row[headLen+1:])
-		c.update.items = append(c.update.items, counted)
+		writeCounts(row, &sum, s.state.trainedRows+n)
+		counted.NewExpiryTick = lastTick(row)
+		copy(counted.CountByHalfLife[:], row[headLen+1:])
+		c.stateUpdate.countedItems = append(c.stateUpdate.countedItems, counted)
 
 		list, name := s.newRow(i, listTable, -1), s.newRow(i, nameTable, -1)
-		if !isPresent(list, s.state.rows) {
+		if !isPresent(list, s.state.trainedRows) {
 			clear(list)
 		}
 		writeName(name, s.itemName(i))
@@ -129,28 +130,29 @@ func (s *Stepper) countItems() {
 	}
 }
 
-// itemName returns the name of the item of example i. Only a number in a column that has widened can be too long, and is cut.
+// itemName returns the name of example i's target item, cut to the size of a table row. Only a number can be too long, if its column
+// has changed to a wider type.
 func (s *Stepper) itemName(i int) []byte {
-	name := s.batch.items.name(i)
-	return name[:min(len(name), 3*(s.m.nameLen-headLen-1))]
+	name := s.batch.itemColumn.name(i)
+	return name[:min(len(name), 3*(s.model.nameRowLen-headLen-1))]
 }
 
-// countPairs adds the item of example i to the lists of its history's newest items, and those to its own list.
+// countPairs adds example i's target item to the neighbour lists of its history's newest items, and adds those items to the target's list.
 func (s *Stepper) countPairs(i int) {
 	e, pairs := &s.batch.examples[i], 0
-	for d := 0; e.item != 0 && d < len(e.seen) && pairs < pairedItems; d++ {
-		other := &e.seen[d]
-		if other.id == e.item {
+	for d := 0; e.targetItemID != 0 && d < len(e.seenItems) && pairs < pairedItems; d++ {
+		other := &e.seenItems[d]
+		if other.id == e.targetItemID {
 			continue
 		}
 		pairs++
 		count := 1 / math.Sqrt(float64(pairs))
-		if other.age > nearSeconds {
+		if other.ageSeconds > nearSeconds {
 			count *= farWeight
 		}
-		own, its := listOf(s.newRow(i, listTable, -1), s.state.rows), listOf(s.newRow(i, listTable, d), s.state.rows)
+		own, its := listOf(s.newRow(i, listTable, -1), s.state.trainedRows), listOf(s.newRow(i, listTable, d), s.state.trainedRows)
 		if own != nil && its != nil {
-			its.add(e.item, float32(count))
+			its.add(e.targetItemID, float32(count))
 			own.add(other.id, float32(count))
 		}
 	}

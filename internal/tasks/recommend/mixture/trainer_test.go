@@ -122,7 +122,7 @@ func (x *trainer) event(user int, item string) request {
 // train trains on n events in batches, and returns the mean losses of the model and of the baseline on the later half.
 func (x *trainer) train(n int, next func() (user int, item string)) (loss, baseline float64) {
 	for done := 0; done < n; {
-		rows := make([]request, min(n-done, 64, 1+int(x.state.rows)/32))
+		rows := make([]request, min(n-done, 64, 1+int(x.state.trainedRows)/32))
 		for i := range rows {
 			rows[i] = x.event(next())
 		}
@@ -176,7 +176,7 @@ func (x *trainer) predict(s *Stepper, rows ...request) []float32 {
 // output returns a list output of the first row that s has just predicted, as texts.
 func (x *trainer) output(s *Stepper, name string) (values []string) {
 	x.Helper()
-	col, err := s.Output(name, nil, s.source.Rows)
+	col, err := s.Output(name, nil, s.batchInputs.Rows)
 	x.must(err)
 	from, to := col.(*array.List).ValueOffsets(0)
 	for k := from; k < to; k++ {
@@ -188,7 +188,7 @@ func (x *trainer) output(s *Stepper, name string) (values []string) {
 // knownItems returns the names of the items that have not faded.
 func (x *trainer) knownItems() (names []string) {
 	for _, row := range x.tables[nameTable] {
-		if isPresent(row, x.state.rows) {
+		if isPresent(row, x.state.trainedRows) {
 			names = append(names, string(appendName(nil, row)))
 		}
 	}

@@ -43,7 +43,7 @@ func TestLinesOfOneVisit(t *testing.T) {
 // Without repeats, an answer has no item of a long history, and says so if the history may have been cut.
 func TestRepeatsOfLongHistories(t *testing.T) {
 	x := trainOnBaskets(t)
-	x.model.historyLen = 20
+	x.model.maxHistoryLen = 20
 	s := x.server(false)
 	for _, events := range []int{19, 20, 100} {
 		q := request{ms: x.now, top: 120, noRepeats: true}
@@ -61,7 +61,7 @@ func TestRepeatsOfLongHistories(t *testing.T) {
 // Once the model's events span more than the window, any history may lack some of them.
 func TestRepeatsBeyondTheWindow(t *testing.T) {
 	x := trainOnBaskets(t)
-	x.model.window = 48 * time.Hour
+	x.model.historyWindow = 48 * time.Hour
 	s := x.server(false)
 	for age, want := range map[time.Duration]bool{47 * time.Hour: false, 49 * time.Hour: true} {
 		x.predict(s, request{ms: age.Milliseconds(), noRepeats: true})
