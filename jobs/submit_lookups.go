@@ -113,7 +113,7 @@ func (j *pendingJob) noteColumnsNotLookedUp(context.Context) error {
 
 // keeper returns the record of the tables that models read.
 func (svc *Service) keeper() *tables.Keeper {
-	return &tables.Keeper{Records: svc.cfg.Records, Stream: svc.cfg.Source, Store: svc.cfg.Bucket, Logger: svc.log}
+	return &tables.Keeper{Records: svc.cfg.Records, Stream: svc.cfg.Source, CheckpointStore: svc.cfg.Bucket, Logger: svc.log}
 }
 
 // holdTables holds the tables that replicas read for a spec, until the model is deleted.

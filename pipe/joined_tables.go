@@ -22,8 +22,8 @@ func (t *Pipes) joinSource(ctx context.Context, rec *Record, from source.Topic, 
 		return tables.NewSet(rec.Reads.Lookups, func(d lookup.Definition) tables.Config {
 			table := rec.Reads.Tables[d.Topic]
 			return tables.Config{
-				Definition: d, Stream: t.cfg.Source, Logger: t.log.With("pipe", rec.Name), Store: t.cfg.Bucket, Owner: rec.checkpointOwner(),
-				Identity: table.Identity, Known: table.Known, Floor: events.floor,
+				Definition: d, Stream: t.cfg.Source, Logger: t.log.With("pipe", rec.Name), CheckpointStore: t.cfg.Bucket, CheckpointOwner: rec.checkpointOwner(),
+				RequiredTopicIdentity: table.Identity, AlwaysVisibleBefore: table.Known, OldestEventToServe: events.floor,
 			}
 		})
 	})
@@ -78,10 +78,10 @@ func (r *pipeRunner) openJoinedSource(ctx context.Context, q *compiledQuery, not
 	if err != nil {
 		return nil, nil, err
 	}
-	joined.OmitsGaps = true
-	joined.FillsTimes = len(q.models) > 0 && edition.PipeTimes.In(r.rec.Reads.Rules)
+	joined.OmitsEventsWithDroppedHistory = true
+	joined.FillsMissingTimes = len(q.models) > 0 && edition.PipeTimes.In(r.rec.Reads.Rules)
 	view := *joined
-	view.Counted = r.countLookups
+	view.ReportLookupCounts = r.countLookups
 
 	set := joined.Tables()
 	r.mu.Lock()

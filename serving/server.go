@@ -176,7 +176,7 @@ func New(cfg Config) (*Server, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	if cfg.Lookups == nil && cfg.Source != nil {
-		cfg.Lookups = &tables.Cache{Stream: cfg.Source, Store: cfg.Store, Logger: cfg.Logger}
+		cfg.Lookups = &tables.Cache{Stream: cfg.Source, CheckpointStore: cfg.Store, Logger: cfg.Logger}
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now

@@ -15,7 +15,7 @@ const tableLinger = 30 * time.Second
 
 // tableKeeper returns the record of the tables that models read.
 func (n *Node) tableKeeper() *tables.Keeper {
-	return &tables.Keeper{Records: n.records, Stream: n.source, Store: n.bucket, Logger: n.log}
+	return &tables.Keeper{Records: n.records, Stream: n.source, CheckpointStore: n.bucket, Logger: n.log}
 }
 
 // mayReadTopic checks whether the sender of a prediction request may see the values of a topic. A certificate allows that if its holder

@@ -200,7 +200,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 		return err
 	}
 	n.log = slog.New(throttleLog(n.cfg.Logger.Handler())).With("node", n.cfg.ID)
-	down.add(mapped.Use(mapped.Config{Dir: n.cfg.DataDir, Spare: n.spareDiskBytes, Logger: n.log}))
+	down.add(mapped.Use(mapped.Config{Dir: n.cfg.DataDir, SpareDiskBytes: n.spareDiskBytes, Logger: n.log}))
 
 	rpcLis, err := rpc.Listen(n.cfg.addressOrDefault(n.cfg.RPC, DefaultRPC), n.cfg.RPC == "")
 	if err != nil {
@@ -332,7 +332,7 @@ func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) err
 		return err
 	}
 	down.add(func() { n.bucket.Close() })
-	n.lookups = &tables.Cache{Stream: n.source, Store: n.bucket, Logger: n.log, Linger: tableLinger}
+	n.lookups = &tables.Cache{Stream: n.source, CheckpointStore: n.bucket, Logger: n.log, IdleTimeout: tableLinger}
 	down.add(n.lookups.Close)
 	own, err := readClusterIdentity(n.cfg.DataDir)
 	if err != nil {

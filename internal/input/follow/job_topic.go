@@ -82,7 +82,7 @@ func (l *JobTopic) joinTables(ctx context.Context, stream source.Stream, cache *
 		return nil
 	}
 	if cache == nil {
-		cache = &tables.Cache{Stream: stream, KeepAll: true}
+		cache = &tables.Cache{Stream: stream, KeepsAllHistory: true}
 	}
 	joined, err := tables.Join(ctx, stream, l.Topic, lookups, func() *tables.Set { return cache.Open(lookups) })
 	if err != nil {

@@ -12,86 +12,89 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// A Cache shares the tables that answer requests within a process. It is safe for concurrent use.
+// A Cache lets the users of a table within one process share one copy of it. Look-ups with the same definition get the same Follower,
+// which runs while any open Set uses it, and for IdleTimeout after that. A Cache is safe for concurrent use.
 type Cache struct {
-	Stream source.Stream
-	Store  *blob.Bucket // holds the checkpoints; may be nil
-	Logger *slog.Logger // may be nil
-	// KeepAll makes the tables keep their whole history.
-	KeepAll bool
-	// Linger is how long a table is still read after its last user. If it is not 0, the owner must call Close.
-	Linger time.Duration
+	Stream          source.Stream
+	CheckpointStore *blob.Bucket // if it is nil, tables are read from the start of their topics
+	Logger          *slog.Logger // receives warnings about tables that cannot be read; may be nil
+	// KeepsAllHistory makes the tables keep all rows. Otherwise they may drop rows that requests for the present do not need.
+	KeepsAllHistory bool
+	// IdleTimeout is how long a table is still read after its last user has closed it. If it is not 0, the owner must call Close.
+	IdleTimeout time.Duration
 
-	mu      sync.Mutex
-	entries map[string]*cacheEntry
-	fixed   map[string]*Follower // by the name of their look-up; nil unless the Cache was made by Fixed
+	mu                  sync.Mutex
+	entriesByDefinition map[string]*cacheEntry
+	// fixedTablesByLookupName holds the tables that were passed to Fixed, in followers that read no topic. It is nil in any other Cache.
+	fixedTablesByLookupName map[string]*Follower
 }
 
 // Fixed returns a Cache that reads no topic, and has the given table for each look-up.
 func Fixed(lookups []tidemill.Lookup, tables []*lookup.Table) *Cache {
-	c := &Cache{fixed: map[string]*Follower{}}
+	c := &Cache{fixedTablesByLookupName: map[string]*Follower{}}
 	for i, t := range tables {
-		c.fixed[lookups[i].Name] = new(Follower)
-		c.fixed[lookups[i].Name].ready.Store(t)
+		c.fixedTablesByLookupName[lookups[i].Name] = new(Follower)
+		c.fixedTablesByLookupName[lookups[i].Name].currentTable.Store(t)
 	}
 	return c
 }
 
+// A cacheEntry is a shared table with its reference count.
 type cacheEntry struct {
-	follower *Follower
-	users    int
-	expiry   *time.Timer
+	follower  *Follower
+	userCount int         // number of look-ups in open Sets that use the table
+	idleTimer *time.Timer // removes the entry once it has been unused for Cache.IdleTimeout
 }
 
 // Open returns the tables of look-ups, and starts to read those that are new. The caller must close the Set.
 func (c *Cache) Open(lookups []tidemill.Lookup) *Set {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.entries == nil {
-		c.entries = map[string]*cacheEntry{}
+	if c.entriesByDefinition == nil {
+		c.entriesByDefinition = map[string]*cacheEntry{}
 	}
 	s := &Set{Lookups: lookups}
 	for i := range lookups {
-		if c.fixed != nil {
-			s.Followers = append(s.Followers, c.fixed[lookups[i].Name])
+		if c.fixedTablesByLookupName != nil {
+			s.Followers = append(s.Followers, c.fixedTablesByLookupName[lookups[i].Name])
 			continue
 		}
-		cfg := Config{Definition: lookup.DefinitionOf(&lookups[i]), Stream: c.Stream, Store: c.Store, Logger: c.Logger}
-		if !c.KeepAll {
-			cfg.Floor = FloorOfRequests
+		cfg := Config{Definition: lookup.DefinitionOf(&lookups[i]), Stream: c.Stream, CheckpointStore: c.CheckpointStore, Logger: c.Logger}
+		if !c.KeepsAllHistory {
+			cfg.OldestEventToServe = FloorOfRequests
 		}
 		key := definitionKey(cfg.Definition)
-		e := c.entries[key]
+		e := c.entriesByDefinition[key]
 		if e == nil {
 			e = &cacheEntry{follower: Follow(cfg)}
-			c.entries[key] = e
+			c.entriesByDefinition[key] = e
 		}
-		if e.expiry != nil {
-			e.expiry.Stop()
+		if e.idleTimer != nil {
+			e.idleTimer.Stop()
 		}
-		e.users++
-		s.Followers, s.release = append(s.Followers, e.follower), append(s.release, func() { c.release(key, e) })
+		e.userCount++
+		s.Followers, s.releaseFuncs = append(s.Followers, e.follower), append(s.releaseFuncs, func() { c.release(key, e) })
 	}
 	return s
 }
 
 func (c *Cache) release(key string, e *cacheEntry) {
 	c.mu.Lock()
-	e.users--
-	if e.users == 0 && c.Linger > 0 && c.entries[key] == e {
-		e.expiry = time.AfterFunc(c.Linger, func() { c.removeIfUnused(key, e) })
+	e.userCount--
+	if e.userCount == 0 && c.IdleTimeout > 0 && c.entriesByDefinition[key] == e {
+		e.idleTimer = time.AfterFunc(c.IdleTimeout, func() { c.removeIfUnused(key, e) })
 	}
 	c.mu.Unlock()
-	if c.Linger == 0 {
+	if c.IdleTimeout == 0 {
 		c.removeIfUnused(key, e)
 	}
 }
 
 func (c *Cache) removeIfUnused(key string, e *cacheEntry) {
 	c.mu.Lock()
-	unused := e.users == 0 && c.entries[key] == e
+	unused := e.userCount == 0 && c.entriesByDefinition[key] == e
 	if unused {
-		delete(c.entries, key)
+		delete(c.entriesByDefinition, key)
 	}
 	c.mu.Unlock()
 	if unused {
@@ -102,11 +105,11 @@ func (c *Cache) removeIfUnused(key string, e *cacheEntry) {
 // Close stops reading all tables.
 func (c *Cache) Close() {
 	c.mu.Lock()
-	all := c.entries
-	c.entries = nil
+	all := c.entriesByDefinition
+	c.entriesByDefinition = nil
 	for _, e := range all {
-		if e.expiry != nil {
-			e.expiry.Stop()
+		if e.idleTimer != nil {
+			e.idleTimer.Stop()
 		}
 	}
 	c.mu.Unlock()

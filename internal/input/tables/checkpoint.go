@@ -14,13 +14,14 @@ import (
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
-// minRowsBetweenCheckpoints is the number of rows that are read in a fraction of a second.
+// minRowsBetweenCheckpoints is the number of new rows below which no checkpoint is written. So few are read in a fraction of a second.
 const minRowsBetweenCheckpoints = 200_000
 
-// isCheckpointDue reports whether the rows after a checkpoint take longer to read than a new checkpoint of the given rows would.
+// isCheckpointDue reports whether a new checkpoint would shorten the loading of a table. since is the number of rows that the topic has
+// gained since the last checkpoint, and rows is the size of the table.
 func isCheckpointDue(since, rows int64) bool { return since > max(minRowsBetweenCheckpoints, rows) }
 
-// definitionID identifies the tables that differ at most in their columns.
+// definitionID returns the id of a table's definition. Definitions that differ only in their columns have the same id.
 func definitionID(d lookup.Definition) string {
 	d.Columns = nil
 	text, _ := json.Marshal(d) // a Definition always marshals
@@ -31,7 +32,8 @@ func checkpointName(owner string, d lookup.Definition) string {
 	return snapshot.TableCheckpointPrefix(owner) + definitionID(d)
 }
 
-// holdsPosition reports whether a topic has the rows that were read up to a position.
+// holdsPosition reports whether reading can continue at a position: the topic must be the same one, and must reach that far. The last row
+// read from each partition must also have the recorded append time, unless the topic has dropped it.
 func holdsPosition(ctx context.Context, topic source.Topic, info *source.Info, at *lookup.Position) (bool, error) {
 	if at.Identity != info.Identity || len(at.Cut) > info.Partitions || !covers(info.Next, at.Cut) {
 		return false, nil
@@ -53,8 +55,8 @@ var errOtherRows = errors.New("the topic has other rows than the checkpoint")
 
 // openCheckpoint calls use with the reader of a checkpoint that matches the topic.
 func openCheckpoint(ctx context.Context, cfg *Config, topic source.Topic, info *source.Info, use func(*lookup.CheckpointReader) error) (err error) {
-	name := checkpointName(cfg.Owner, cfg.Definition)
-	in, err := download.Open(ctx, cfg.Store, name)
+	name := checkpointName(cfg.CheckpointOwner, cfg.Definition)
+	in, err := download.Open(ctx, cfg.CheckpointStore, name)
 	if err != nil {
 		return snapshot.WrapStoreError("read", name, err)
 	}
@@ -86,7 +88,7 @@ func (f *Follower) loadCheckpoint(ctx context.Context, topic source.Topic, info 
 	}
 	s := &tableState{table: t}
 	err = openCheckpoint(ctx, &f.cfg, topic, info, func(r *lookup.CheckpointReader) error {
-		s.position, s.saved = r.Position, r.Cut.Rows()
+		s.readPosition, s.rowsReadAtCheckpoint = r.Position, r.Cut.Rows()
 		return r.Fill(t, func() error { return f.checkMemory(s, memoryStep) })
 	})
 	if err != nil {
@@ -107,30 +109,30 @@ func (f *Follower) SaveIfDue(ctx context.Context) (tidemill.Cut, error) {
 
 func (f *Follower) save(ctx context.Context, due func(since, rows int64) bool) (*lookup.CheckpointHeader, error) {
 	f.mu.Lock()
-	s := f.state
+	s := f.tableBeingRead
 	f.mu.Unlock()
-	if s == nil || s.table != f.ready.Load() {
+	if s == nil || s.table != f.currentTable.Load() {
 		return nil, nil
 	}
-	s.adding.Lock()
+	s.tableWriteMu.Lock()
 	f.mu.Lock()
-	at := s.position
+	at := s.readPosition
 	at.Cut, at.Appended = at.Cut.Clone(), slices.Clone(at.Appended)
 	f.mu.Unlock()
 	rows := s.table.Stats().Rows
 	var contents *lookup.Snapshot
-	if due(at.Cut.Rows()-s.saved, rows) {
+	if due(at.Cut.Rows()-s.rowsReadAtCheckpoint, rows) {
 		contents = s.table.Snapshot(at)
 	}
-	s.adding.Unlock()
+	s.tableWriteMu.Unlock()
 	if contents == nil {
 		return nil, nil
 	}
 
-	name := checkpointName(f.cfg.Owner, f.cfg.Definition)
+	name := checkpointName(f.cfg.CheckpointOwner, f.cfg.Definition)
 	writing, abort := context.WithCancel(ctx)
 	defer abort()
-	w, err := f.cfg.Store.NewWriter(writing, name, nil)
+	w, err := f.cfg.CheckpointStore.NewWriter(writing, name, nil)
 	if err != nil {
 		return nil, snapshot.WrapStoreError("write", name, err)
 	}
@@ -140,13 +142,13 @@ func (f *Follower) save(ctx context.Context, due func(since, rows int64) bool) (
 	if err = errors.Join(err, w.Close()); err != nil {
 		return nil, snapshot.WrapStoreError("write", name, err)
 	}
-	s.adding.Lock()
-	defer s.adding.Unlock()
-	s.saved = at.Cut.Rows()
+	s.tableWriteMu.Lock()
+	defer s.tableWriteMu.Unlock()
+	s.rowsReadAtCheckpoint = at.Cut.Rows()
 	return &lookup.CheckpointHeader{Position: at, Rows: rows}, nil
 }
 
-// holderName returns the name under which a pipe or a model holds the rows of a table.
+// holderName returns the name under which a pipe or a model asks a table's topic to retain rows.
 func holderName(user string, d lookup.Definition) string {
 	id := definitionID(d)
 	if most := source.MaxNameLength - len(diskspace.TableHolderMark) - 2*len(id); len(user) > most {
@@ -173,7 +175,7 @@ func Hold(ctx context.Context, stream source.Stream, user string, d lookup.Defin
 	return topic.Retain(ctx, holderName(user, d), info.First.Max(saved))
 }
 
-// Release undoes Hold.
+// Release lets the stream drop the rows that Hold has kept for a pipe or a model.
 func Release(ctx context.Context, stream source.Stream, user string, d lookup.Definition) error {
 	topic, err := stream.Open(ctx, d.Topic)
 	if errors.Is(err, tidemill.ErrNotFound) {

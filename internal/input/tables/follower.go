@@ -21,26 +21,29 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
-// Config describes a table and how it is read.
+// Config tells a Follower which table to build, where to read it from, and which of its rows to keep.
 type Config struct {
 	lookup.Definition
 	Stream source.Stream
-	Logger *slog.Logger // may be nil
+	Logger *slog.Logger // receives warnings if the table cannot be read; may be nil
 
-	// Store holds the checkpoint from which reading starts, and may be nil. Owner is "" for the checkpoint that replicas share.
-	Store *blob.Bucket
-	Owner string
-	// Identity is the identity that the topic must have. If it is "", a new topic of that name replaces the table.
-	Identity string
-	// Known is the end of the rows that every event may see. Later rows keep their arrival times. If it is nil, no row does.
-	Known tidemill.Cut
-	// Floor returns the earliest event that the table must serve. If it is nil, the table keeps all rows.
-	Floor func(context.Context) (lookup.Floor, error)
+	// CheckpointStore holds the checkpoint from which reading starts. If it is nil, the topic is read from its start.
+	CheckpointStore *blob.Bucket
+	// CheckpointOwner names the owner of a private checkpoint. It is "" for the checkpoint that serving replicas share.
+	CheckpointOwner string
+	// RequiredTopicIdentity makes reading fail if the topic was deleted and created again. If it is "", the new topic replaces the table.
+	RequiredTopicIdentity string
+	// AlwaysVisibleBefore is the position in the topic before which rows are visible to every event. Later rows keep their arrival times,
+	// which hide them from events that arrived earlier. If it is nil, all rows are visible to every event.
+	AlwaysVisibleBefore tidemill.Cut
+	// OldestEventToServe returns the earliest time and arrival of the events that are still to be joined. The table may drop rows that
+	// only earlier events need. If the function is nil, the table keeps all rows.
+	OldestEventToServe func(context.Context) (lookup.Floor, error)
 
-	free func() (bytes int64, known bool) // nil means ram.AvailableForHeap
+	availableMemory func() (bytes int64, known bool) // reports the free memory; nil means ram.AvailableForHeap
 }
 
-// FloorOfRequests is the Config.Floor of a table that answers requests for the present.
+// FloorOfRequests is the Config.OldestEventToServe of a table that answers requests for the present.
 func FloorOfRequests(context.Context) (lookup.Floor, error) {
 	return lookup.Floor{Time: time.Now().UnixMilli(), Arrival: math.MaxInt64}, nil
 }
@@ -50,7 +53,7 @@ const (
 	recheckEvery = 5 * time.Second // interval between checks for new partitions
 	pruneEvery   = time.Minute     // interval between attempts to drop history from a table that does not grow
 	retryAfter   = time.Second
-	// retryWhenFull is longer, because each attempt fills the memory again.
+	// retryWhenFull is the wait after a table did not fit into memory. It is long, because each attempt fills the memory again.
 	retryWhenFull = 30 * time.Second
 	// Free memory is checked each time that a table has grown by memoryStep. At least twice as much must remain.
 	memoryStep = 16 << 20
@@ -61,37 +64,41 @@ var ErrTooLarge = errors.New("out of memory")
 
 var errReopen = errors.New("the topic has changed")
 
-// A Follower reads a topic into a table in the background. It is safe for concurrent use.
+// A Follower reads a topic into a table in the background, and tries again after errors. Callers get a table only once it has reached
+// the end of its topic, so they never see one that is partly loaded. If the table must be built anew, as when the topic was replaced,
+// Current returns the old one until the new one has caught up. A Follower is safe for concurrent use.
 type Follower struct {
-	cfg  Config
-	stop context.CancelFunc
-	done chan struct{}
-	kick chan struct{} // asks for a check of the topic's partitions
+	cfg             Config
+	stop            context.CancelFunc
+	done            chan struct{}
+	recheckRequests chan struct{} // asks for an immediate check whether the topic was replaced or has new partitions
 
-	// ready is the newest table that has reached the end of its topic. behind is true while that table is not being updated.
-	ready  atomic.Pointer[lookup.Table]
-	behind atomic.Bool
-	loss   atomic.Pointer[rowLoss] // the rows that this table has never got; nil if there are none
-	// end is the sum of the topic's end offsets at the last check.
-	end atomic.Int64
+	// currentTable is the newest table that has reached the end of its topic. isStale is true while that table is not being updated.
+	currentTable atomic.Pointer[lookup.Table]
+	isStale      atomic.Bool
+	lostRows     atomic.Pointer[rowLoss] // the rows of the topic that currentTable could not read; nil if there are none
+	// endOffsetSum is the sum of the end offsets of the topic's partitions at the last check.
+	endOffsetSum atomic.Int64
 
-	mu      sync.Mutex
-	state   *tableState  // nil until the topic has been opened
-	topic   source.Topic // nil while the topic is not being read
-	err     error        // reason why the topic is not being read; nil during the first attempt
-	changed chan struct{}
+	mu             sync.Mutex    // guards the fields below
+	tableBeingRead *tableState   // the table that receives new rows; nil until the topic has been opened, and after it was discarded
+	openTopic      source.Topic  // the topic that is being read; nil between attempts
+	readErr        error         // reason why the topic is not being read; nil while it is, and during the first attempt
+	stateChanged   chan struct{} // closed and replaced at each change, to wake the calls of Sync
 }
 
-// tableState is a table with its position in the topic.
+// tableState is a table with the position up to which its topic has been read. The two agree whenever tableWriteMu is free, so a
+// checkpoint that is taken under that lock is consistent.
 type tableState struct {
 	table *lookup.Table
-	// The field adding is held while rows are added or dropped. Changes of position also need Follower.mu.
-	adding   sync.Mutex
-	position lookup.Position
-	saved    int64 // position.Cut.Rows() of the table's last checkpoint
-	memory   MemoryLimit
-	// undated has the partitions whose dropped rows are not in position.LostUntil yet. It is guarded by Follower.mu.
-	undated map[int]bool
+	// tableWriteMu is held while rows are added or dropped. Changes of readPosition also need Follower.mu.
+	tableWriteMu         sync.Mutex
+	readPosition         lookup.Position
+	rowsReadAtCheckpoint int64 // readPosition.Cut.Rows() when the table's last checkpoint was taken
+	memoryLimit          MemoryLimit
+	// partitionsWithUndatedLoss holds the partitions that dropped rows before they were read, and have given no row with a time since.
+	// That time will be the estimate for the lost rows in readPosition.LostUntil. The map is guarded by Follower.mu.
+	partitionsWithUndatedLoss map[int]bool
 }
 
 // Follow starts to read a table. The caller must call Stop.
@@ -99,11 +106,11 @@ func Follow(cfg Config) *Follower {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if cfg.free == nil {
-		cfg.free = ram.AvailableForHeap
+	if cfg.availableMemory == nil {
+		cfg.availableMemory = ram.AvailableForHeap
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	f := &Follower{cfg: cfg, stop: stop, done: make(chan struct{}), kick: make(chan struct{}, 1), changed: make(chan struct{})}
+	f := &Follower{cfg: cfg, stop: stop, done: make(chan struct{}), recheckRequests: make(chan struct{}, 1), stateChanged: make(chan struct{})}
 	go f.run(ctx)
 	return f
 }
@@ -115,15 +122,17 @@ func (f *Follower) Stop() {
 }
 
 // Current returns the table, or nil if it has never reached the end of its topic. behind is true if it is not being updated.
-func (f *Follower) Current() (t *lookup.Table, behind bool) { return f.ready.Load(), f.behind.Load() }
+func (f *Follower) Current() (t *lookup.Table, behind bool) {
+	return f.currentTable.Load(), f.isStale.Load()
+}
 
 // update changes the follower's state, and wakes the calls of Sync.
 func (f *Follower) update(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change()
-	close(f.changed)
-	f.changed = make(chan struct{})
+	close(f.stateChanged)
+	f.stateChanged = make(chan struct{})
 }
 
 // Sync waits until the table has the rows that its topic has now, and returns it. It fails if the topic cannot be read at present.
@@ -131,9 +140,9 @@ func (f *Follower) Sync(ctx context.Context) (*lookup.Table, error) {
 	var want *source.Info
 	for {
 		f.mu.Lock()
-		s, topic, err, changed := f.state, f.topic, f.err, f.changed
-		reached := want != nil && s != nil && s.table == f.ready.Load() && covers(s.position.Cut, want.Next)
-		replaced := want != nil && s != nil && s.position.Identity != want.Identity
+		s, topic, err, changed := f.tableBeingRead, f.openTopic, f.readErr, f.stateChanged
+		reached := want != nil && s != nil && s.table == f.currentTable.Load() && covers(s.readPosition.Cut, want.Next)
+		replaced := want != nil && s != nil && s.readPosition.Identity != want.Identity
 		f.mu.Unlock()
 		switch {
 		case err != nil:
@@ -150,7 +159,7 @@ func (f *Follower) Sync(ctx context.Context) (*lookup.Table, error) {
 				continue
 			}
 			select {
-			case f.kick <- struct{}{}:
+			case f.recheckRequests <- struct{}{}:
 			default:
 			}
 		}
@@ -164,11 +173,11 @@ func (f *Follower) Sync(ctx context.Context) (*lookup.Table, error) {
 
 func covers(have, want tidemill.Cut) bool { return have.Max(want).Rows() == have.Rows() }
 
-// needsReopen reports whether the topic is no longer the one that s is read from.
+// needsReopen reports whether the topic was replaced, or has gained partitions, since reading into s began.
 func (f *Follower) needsReopen(s *tableState, info *source.Info) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return info.Identity != s.position.Identity || info.Partitions > len(s.position.Cut)
+	return info.Identity != s.readPosition.Identity || info.Partitions > len(s.readPosition.Cut)
 }
 
 func (f *Follower) run(ctx context.Context) {
@@ -176,21 +185,21 @@ func (f *Follower) run(ctx context.Context) {
 	for {
 		err := f.read(ctx)
 		if errors.Is(err, lookup.ErrTypeChanged) {
-			f.update(func() { f.state = nil })
+			f.update(func() { f.tableBeingRead = nil })
 		}
 		if ctx.Err() == nil && (errors.Is(err, errReopen) || errors.Is(err, lookup.ErrTypeChanged)) {
 			continue
 		}
 		wait, first := retryAfter, false
-		f.behind.Store(true)
+		f.isStale.Store(true)
 		f.update(func() {
-			first, f.err = f.err == nil, fmt.Errorf("read topic %s: %w", f.cfg.Topic, err)
+			first, f.readErr = f.readErr == nil, fmt.Errorf("read topic %s: %w", f.cfg.Topic, err)
 			if !errors.Is(err, ErrTooLarge) {
 				return
 			}
-			wait, f.err = retryWhenFull, err
-			if f.state != nil && f.state.table != f.ready.Load() {
-				f.state = nil // frees the incomplete table
+			wait, f.readErr = retryWhenFull, err
+			if f.tableBeingRead != nil && f.tableBeingRead.table != f.currentTable.Load() {
+				f.tableBeingRead = nil // frees the incomplete table
 			}
 		})
 		if first && ctx.Err() == nil {
@@ -213,22 +222,22 @@ func (f *Follower) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if f.cfg.Identity != "" && info.Identity != f.cfg.Identity {
+	if f.cfg.RequiredTopicIdentity != "" && info.Identity != f.cfg.RequiredTopicIdentity {
 		return tidemill.Invalid("it was deleted and made again", "submit the pipe again")
 	}
 	s, err := f.stateFor(ctx, topic, &info)
 	if err != nil {
 		return err
 	}
-	from := s.position.Cut.Max(info.First)
-	f.end.Store(info.Next.Rows())
+	from := s.readPosition.Cut.Max(info.First)
+	f.endOffsetSum.Store(info.Next.Rows())
 	f.update(func() {
 		s.skipDroppedRows(&info)
-		s.position.Appended = append(s.position.Appended, make([]int64, len(from)-len(s.position.Appended))...)
-		f.state, f.topic, f.err = s, topic, nil
+		s.readPosition.Appended = append(s.readPosition.Appended, make([]int64, len(from)-len(s.readPosition.Appended))...)
+		f.tableBeingRead, f.openTopic, f.readErr = s, topic, nil
 		f.publishIfComplete(s, &info)
 	})
-	defer f.update(func() { f.topic = nil })
+	defer f.update(func() { f.openTopic = nil })
 
 	g, ctx := errgroup.WithContext(ctx)
 	for p, offset := range from {
@@ -241,17 +250,17 @@ func (f *Follower) read(ctx context.Context) error {
 // stateFor returns the table that has been read so far if it belongs to the topic. Otherwise it returns the checkpoint's, or an empty one.
 func (f *Follower) stateFor(ctx context.Context, topic source.Topic, info *source.Info) (*tableState, error) {
 	f.mu.Lock()
-	s := f.state
+	s := f.tableBeingRead
 	f.mu.Unlock()
 	if s != nil {
-		if ok, err := holdsPosition(ctx, topic, info, &s.position); ok || err != nil {
+		if ok, err := holdsPosition(ctx, topic, info, &s.readPosition); ok || err != nil {
 			if err == nil {
 				err = f.checkMemory(s, 0)
 			}
 			return s, err
 		}
 	}
-	if f.cfg.Store != nil {
+	if f.cfg.CheckpointStore != nil {
 		s, err := f.loadCheckpoint(ctx, topic, info)
 		if s != nil || errors.Is(err, ErrTooLarge) || ctx.Err() != nil {
 			return s, errors.Join(err, ctx.Err())
@@ -264,19 +273,19 @@ func (f *Follower) stateFor(ctx context.Context, topic source.Topic, info *sourc
 		}
 	}
 	t, err := lookup.NewTable(f.cfg.Definition, info.Schema)
-	return &tableState{table: t, position: lookup.Position{Identity: info.Identity}}, err
+	return &tableState{table: t, readPosition: lookup.Position{Identity: info.Identity}}, err
 }
 
 // publishIfComplete makes a table the current one once it has the rows in info. The caller holds mu.
 func (f *Follower) publishIfComplete(s *tableState, info *source.Info) {
-	if covers(s.position.Cut, info.Next) {
+	if covers(s.readPosition.Cut, info.Next) {
 		var loss *rowLoss
-		if s.position.Lost > 0 {
-			loss = &rowLoss{rows: s.position.Lost, until: s.position.LostUntil}
+		if s.readPosition.Lost > 0 {
+			loss = &rowLoss{rowCount: s.readPosition.Lost, latestTimeMillis: s.readPosition.LostUntil}
 		}
-		f.loss.Store(loss)
-		f.ready.Store(s.table)
-		f.behind.Store(false)
+		f.lostRows.Store(loss)
+		f.currentTable.Store(s.table)
+		f.isStale.Store(false)
 	}
 }
 
@@ -299,7 +308,7 @@ func (f *Follower) readPartition(ctx context.Context, s *tableState, topic sourc
 	}
 }
 
-// originOf returns the origin of the batch that r has returned last.
+// originOf returns the partition, write order and arrival times of the rows in b, which must be the batch that r has returned last.
 func (f *Follower) originOf(r source.Reader, b tidemill.Batch, partitions int) lookup.Origin {
 	o := lookup.Origin{Partition: b.Partition}
 	if stamper, ok := r.(source.WriteStampReader); ok && partitions > 1 {
@@ -307,9 +316,9 @@ func (f *Follower) originOf(r source.Reader, b tidemill.Batch, partitions int) l
 			o.Stamps = append(o.Stamps, stamp.Time+int64(stamp.Index))
 		}
 	}
-	if f.cfg.Known != nil {
+	if f.cfg.AlwaysVisibleBefore != nil {
 		o.Arrivals = source.Arrivals(r, b)
-		for i := 0; i < len(o.Arrivals) && f.cfg.Known.Covers(b.Partition, b.Offset(i)); i++ {
+		for i := 0; i < len(o.Arrivals) && f.cfg.AlwaysVisibleBefore.Covers(b.Partition, b.Offset(i)); i++ {
 			o.Arrivals[i] = math.MinInt64
 		}
 	}
@@ -318,14 +327,14 @@ func (f *Follower) originOf(r source.Reader, b tidemill.Batch, partitions int) l
 
 // add adds a batch to the table.
 func (f *Follower) add(ctx context.Context, s *tableState, b tidemill.Batch, o lookup.Origin, info *source.Info) error {
-	s.adding.Lock()
-	defer s.adding.Unlock()
-	o.Following = f.end.Load() - s.position.Cut.Rows() - b.Rows.NumRows()
+	s.tableWriteMu.Lock()
+	defer s.tableWriteMu.Unlock()
+	o.Following = f.endOffsetSum.Load() - s.readPosition.Cut.Rows() - b.Rows.NumRows()
 	if err := s.table.Add(b.Rows, o); err != nil {
 		return err
 	}
 	f.update(func() {
-		s.position.Cut[b.Partition], s.position.Appended[b.Partition] = b.Range.Next, b.Appended.UnixNano()
+		s.readPosition.Cut[b.Partition], s.readPosition.Appended[b.Partition] = b.Range.Next, b.Appended.UnixNano()
 		s.noteLostRows(b)
 		f.publishIfComplete(s, info)
 	})
@@ -337,12 +346,12 @@ func (f *Follower) add(ctx context.Context, s *tableState, b tidemill.Batch, o l
 	return f.checkMemory(s, memoryStep)
 }
 
-// prune drops the history that no event needs. The caller holds s.adding.
+// prune drops the history that no event needs. The caller holds s.tableWriteMu.
 func (f *Follower) prune(ctx context.Context, s *tableState) error {
-	if f.cfg.Floor == nil || s.table.Stats().HistoryBytes <= lookup.MaxHistoryBytes {
+	if f.cfg.OldestEventToServe == nil || s.table.Stats().HistoryBytes <= lookup.MaxHistoryBytes {
 		return nil
 	}
-	floor, err := f.cfg.Floor(ctx)
+	floor, err := f.cfg.OldestEventToServe(ctx)
 	if err == nil {
 		s.table.Prune(floor)
 	}
@@ -351,7 +360,7 @@ func (f *Follower) prune(ctx context.Context, s *tableState) error {
 
 // checkMemory returns ErrTooLarge if little memory is left. It does nothing until the table has grown by step since the last check.
 func (f *Follower) checkMemory(s *tableState, step int64) error {
-	return s.memory.checkAfter(step, f.cfg.Topic, s.table, f.cfg.free)
+	return s.memoryLimit.checkAfter(step, f.cfg.Topic, s.table, f.cfg.availableMemory)
 }
 
 // watch returns errReopen once the topic has new partitions or was replaced. Meanwhile it prunes the table.
@@ -364,15 +373,15 @@ func (f *Follower) watch(ctx context.Context, s *tableState, topic source.Topic)
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-prune.C:
-			s.adding.Lock()
+			s.tableWriteMu.Lock()
 			err := f.prune(ctx, s)
-			s.adding.Unlock()
+			s.tableWriteMu.Unlock()
 			if err != nil {
 				return err
 			}
 			continue
 		case <-recheck.C:
-		case <-f.kick:
+		case <-f.recheckRequests:
 		}
 		now, err := topic.Info(ctx)
 		if err != nil {
@@ -381,6 +390,6 @@ func (f *Follower) watch(ctx context.Context, s *tableState, topic source.Topic)
 		if f.needsReopen(s, &now) {
 			return errReopen
 		}
-		f.end.Store(now.Next.Rows())
+		f.endOffsetSum.Store(now.Next.Rows())
 	}
 }

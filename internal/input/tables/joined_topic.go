@@ -14,20 +14,22 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// A JoinedTopic is a topic of events whose rows also have the columns of look-ups. It is for reading only.
+// A JoinedTopic is a read-only view of a topic of events, whose rows also have the columns of look-ups. Its readers bring the tables up
+// to date after they have read a batch of events, so the batch is joined with every table row that arrived before it.
 type JoinedTopic struct {
 	source.Topic
-	// OmitsGaps makes readers list an event as a bad record if its history was dropped. Otherwise it gets nulls.
-	OmitsGaps bool
-	// FillsTimes makes an event without a time join as of the present, as a request does. Otherwise it gets nulls.
-	FillsTimes bool
-	// Counted is called with the outcomes of each batch that is read. It may be nil.
-	Counted func([]lookup.Counts)
+	// OmitsEventsWithDroppedHistory makes readers list an event as a bad record if it needs rows that a table has dropped from memory.
+	// Otherwise the event gets nulls.
+	OmitsEventsWithDroppedHistory bool
+	// FillsMissingTimes makes an event without a time join as of the present, as a request does. Otherwise it gets nulls.
+	FillsMissingTimes bool
+	// ReportLookupCounts is called after each batch, with the outcomes of each look-up. It may be nil.
+	ReportLookupCounts func([]lookup.Counts)
 
-	lookups []tidemill.Lookup
-	schemas []*arrow.Schema // schema of each look-up's topic
-	tables  func() *Set
-	close   func()
+	lookups        []tidemill.Lookup
+	tableSchemas   []*arrow.Schema // schema of each look-up's topic
+	openTablesOnce func() *Set     // returns the tables, and opens them at the first call
+	closeTables    func()
 }
 
 // Join returns events with the columns of look-ups in the topics of stream. It calls open when the first row is read. Closing the result
@@ -39,17 +41,17 @@ func Join(ctx context.Context, stream source.Stream, events source.Topic, lookup
 		if err != nil {
 			return nil, err
 		}
-		t.schemas = append(t.schemas, info.Schema)
+		t.tableSchemas = append(t.tableSchemas, info.Schema)
 	}
 	var (
 		once sync.Once
 		set  *Set
 	)
-	t.tables = func() *Set {
+	t.openTablesOnce = func() *Set {
 		once.Do(func() { set = open() })
 		return set
 	}
-	t.close = func() {
+	t.closeTables = func() {
 		once.Do(func() {})
 		set.Close()
 	}
@@ -67,11 +69,11 @@ func Describe(ctx context.Context, stream source.Stream, name string) (source.In
 }
 
 // Tables returns the tables, and starts to read them if no row has been read yet.
-func (t *JoinedTopic) Tables() *Set { return t.tables() }
+func (t *JoinedTopic) Tables() *Set { return t.openTablesOnce() }
 
 // Close implements source.Topic.
 func (t *JoinedTopic) Close() error {
-	t.close()
+	t.closeTables()
 	return t.Topic.Close()
 }
 
@@ -87,7 +89,7 @@ func (t *JoinedTopic) Info(ctx context.Context) (source.Info, error) {
 // Schema returns the columns that events of a schema have after the look-ups.
 func (t *JoinedTopic) Schema(events *arrow.Schema) (_ *arrow.Schema, err error) {
 	for i := 0; i < len(t.lookups) && err == nil; i++ {
-		events, err = lookup.Extend(events, &t.lookups[i], t.schemas[i])
+		events, err = lookup.Extend(events, &t.lookups[i], t.tableSchemas[i])
 	}
 	return events, err
 }
@@ -98,73 +100,74 @@ func (t *JoinedTopic) Reader(ctx context.Context, partition int, offset int64) (
 	if err != nil {
 		return nil, err
 	}
-	return &joinedReader{Reader: r, t: t}, nil
+	return &joinedReader{Reader: r, topic: t}, nil
 }
 
-// joinedReader reads a partition of a JoinedTopic.
+// joinedReader reads a partition of a JoinedTopic. If a join fails, the reader keeps the batch for the next call, so no event is skipped.
 type joinedReader struct {
 	source.Reader
-	t      *JoinedTopic
-	joiner *lookup.Joiner
-	held   *tidemill.Batch // a batch that was read while a table could not be
-	gaps   []lookup.Gap    // the rows that the last batch omits
+	topic         *JoinedTopic
+	joiner        *lookup.Joiner
+	unjoinedBatch *tidemill.Batch // the events that have been read, but not yet joined and returned; nil if there are none
+	omittedEvents []lookup.Gap    // the events that were left out of the last batch, because a table had dropped the rows that they need
 }
 
-// Next implements source.Reader. The tables are read to their ends after the events, so they have every row that arrived before these.
+// Next implements source.Reader. It reads the events first, and then the tables to their ends. The tables thus have every row that
+// arrived before the events.
 func (r *joinedReader) Next(ctx context.Context, most int) (tidemill.Batch, error) {
-	if r.held == nil {
+	if r.unjoinedBatch == nil {
 		b, err := r.Reader.Next(ctx, most)
 		if err != nil {
 			return b, err
 		}
-		r.held = &b
+		r.unjoinedBatch = &b
 	}
-	b := *r.held
-	tables, err := r.t.tables().Sync(ctx)
+	b := *r.unjoinedBatch
+	tables, err := r.topic.openTablesOnce().Sync(ctx)
 	if err != nil {
 		return tidemill.Batch{}, err
 	}
 	if r.joiner == nil {
-		r.joiner = lookup.NewJoiner(r.t.lookups, b.Rows.Schema())
+		r.joiner = lookup.NewJoiner(r.topic.lookups, b.Rows.Schema())
 	}
 	events := lookup.Events{Rows: b.Rows, Arrivals: source.Arrivals(r.Reader, b)}
-	if r.t.FillsTimes {
+	if r.topic.FillsMissingTimes {
 		events.Now = time.Now()
 	}
 	joined, gaps, err := r.joiner.Join(tables, events)
 	if err != nil {
 		return tidemill.Batch{}, err
 	}
-	b.Rows, r.gaps = joined, nil
-	if r.t.OmitsGaps && len(gaps) > 0 {
+	b.Rows, r.omittedEvents = joined, nil
+	if r.topic.OmitsEventsWithDroppedHistory && len(gaps) > 0 {
 		defer joined.Release()
-		r.gaps = gaps
+		r.omittedEvents = gaps
 		if b, err = r.omitGaps(b); err != nil {
 			return tidemill.Batch{}, err
 		}
 	}
-	r.held.Rows.Release()
-	r.held = nil
-	if r.t.Counted != nil {
-		r.t.Counted(r.joiner.Counts)
+	r.unjoinedBatch.Rows.Release()
+	r.unjoinedBatch = nil
+	if r.topic.ReportLookupCounts != nil {
+		r.topic.ReportLookupCounts(r.joiner.Counts)
 	}
 	return b, nil
 }
 
-// omitGaps returns a copy of a batch in which the rows in r.gaps are bad records.
+// omitGaps returns a copy of a batch in which the rows in r.omittedEvents are bad records.
 func (r *joinedReader) omitGaps(b tidemill.Batch) (out tidemill.Batch, err error) {
 	kept := make([]int, b.Rows.NumRows())
 	for i := range kept {
 		kept[i] = i
 	}
-	kept = withoutGaps(kept, 0, r.gaps)
+	kept = withoutGaps(kept, 0, r.omittedEvents)
 	out = b
 	out.Offsets, out.Bad = make([]int64, len(kept)), nil
 	for k, i := range kept {
 		out.Offsets[k] = b.Offset(i)
 	}
 	bad := b.Bad
-	for _, g := range r.gaps {
+	for _, g := range r.omittedEvents {
 		for ; len(bad) > 0 && bad[0].Offset < b.Offset(g.Row); bad = bad[1:] {
 			out.Bad = append(out.Bad, bad[0])
 		}
@@ -190,8 +193,8 @@ func withoutGaps[T any](values []T, first int, gaps []lookup.Gap) []T {
 
 // Position implements source.Reader.
 func (r *joinedReader) Position() int64 {
-	if r.held != nil {
-		return r.held.Range.First
+	if r.unjoinedBatch != nil {
+		return r.unjoinedBatch.Range.First
 	}
 	return r.Reader.Position()
 }
@@ -199,7 +202,7 @@ func (r *joinedReader) Position() int64 {
 // AppendStamps implements source.WriteStampReader.
 func (r *joinedReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	if stamper, ok := r.Reader.(source.WriteStampReader); ok {
-		return withoutGaps(stamper.AppendStamps(dst), len(dst), r.gaps)
+		return withoutGaps(stamper.AppendStamps(dst), len(dst), r.omittedEvents)
 	}
 	return dst
 }
@@ -207,16 +210,16 @@ func (r *joinedReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp
 // AppendArrivals implements source.ArrivalReader.
 func (r *joinedReader) AppendArrivals(dst []int64) []int64 {
 	if timer, ok := r.Reader.(source.ArrivalReader); ok {
-		return withoutGaps(timer.AppendArrivals(dst), len(dst), r.gaps)
+		return withoutGaps(timer.AppendArrivals(dst), len(dst), r.omittedEvents)
 	}
 	return dst
 }
 
 // Close implements source.Reader.
 func (r *joinedReader) Close() error {
-	if r.held != nil {
-		r.held.Rows.Release()
-		r.held = nil
+	if r.unjoinedBatch != nil {
+		r.unjoinedBatch.Rows.Release()
+		r.unjoinedBatch = nil
 	}
 	return r.Reader.Close()
 }

@@ -21,12 +21,14 @@ import (
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
-// A Keeper records which models read which tables, holds their topics, and writes the checkpoints from which replicas start.
+// A Keeper makes sure that a serving replica can always load the tables that its models join. It records which models read which
+// tables, stops their topics from dropping rows that are still needed, and writes the checkpoints from which replicas start. The topic
+// of an aggregate is allowed to drop rows only after a checkpoint holds them.
 type Keeper struct {
-	Records lease.Store
-	Stream  source.Stream
-	Store   *blob.Bucket
-	Logger  *slog.Logger
+	Records         lease.Store // holds the list of tables of each model
+	Stream          source.Stream
+	CheckpointStore *blob.Bucket
+	Logger          *slog.Logger
 }
 
 // Register records that versions of a model read the tables of look-ups, until Unregister is called. Calls must not be concurrent.
@@ -85,16 +87,16 @@ func (k *Keeper) tablesOf(ctx context.Context, model string) (all []lookup.Defin
 	return all, e.Revision, err
 }
 
-// use is a table with the models that read it.
-type use struct {
+// A usedTable is a table with the models that read it.
+type usedTable struct {
 	lookup.Definition
-	models []string
+	modelNames []string
 }
 
 // uses returns the tables of all models, by their definitionID.
-func (k *Keeper) uses(ctx context.Context) (map[string]use, error) {
+func (k *Keeper) uses(ctx context.Context) (map[string]usedTable, error) {
 	entries, err := k.Records.List(ctx, wire.TablesPrefix)
-	out := map[string]use{}
+	out := map[string]usedTable{}
 	for _, e := range entries {
 		var all []lookup.Definition
 		if err := json.Unmarshal(e.Value, &all); err != nil {
@@ -102,7 +104,7 @@ func (k *Keeper) uses(ctx context.Context) (map[string]use, error) {
 		}
 		for _, d := range all {
 			id := definitionID(d)
-			out[id] = use{d, append(out[id].models, strings.TrimPrefix(e.Key, wire.TablesPrefix))}
+			out[id] = usedTable{d, append(out[id].modelNames, strings.TrimPrefix(e.Key, wire.TablesPrefix))}
 		}
 	}
 	return out, err
@@ -113,7 +115,7 @@ func (k *Keeper) CheckUnused(ctx context.Context, topic string) error {
 	all, err := k.uses(ctx)
 	for _, u := range all {
 		if u.Topic == topic {
-			return fmt.Errorf("model %[1]s looks columns up in topic %[2]s; delete the model first (tidemill delete model %[1]s): %[3]w", u.models[0], topic, tidemill.ErrConflict)
+			return fmt.Errorf("model %[1]s looks columns up in topic %[2]s; delete the model first (tidemill delete model %[1]s): %[3]w", u.modelNames[0], topic, tidemill.ErrConflict)
 		}
 	}
 	return err
@@ -163,8 +165,8 @@ func (k *Keeper) Run(ctx context.Context, leads func() bool) error {
 }
 
 // deleteUnused deletes the checkpoints of tables other than the given ones.
-func (k *Keeper) deleteUnused(ctx context.Context, used map[string]use, saved map[string]*lookup.CheckpointHeader) error {
-	return deleteCheckpoints(ctx, k.Store, "", func(id string) bool {
+func (k *Keeper) deleteUnused(ctx context.Context, used map[string]usedTable, saved map[string]*lookup.CheckpointHeader) error {
+	return deleteCheckpoints(ctx, k.CheckpointStore, "", func(id string) bool {
 		_, keep := used[id]
 		if !keep {
 			delete(saved, id)
@@ -193,7 +195,7 @@ func deleteCheckpoints(ctx context.Context, store *blob.Bucket, owner string, ke
 }
 
 // renew writes a new checkpoint of a table if one is due, and returns the header of the newest. last is the result of the previous call.
-func (k *Keeper) renew(ctx context.Context, u use, last *lookup.CheckpointHeader) (*lookup.CheckpointHeader, error) {
+func (k *Keeper) renew(ctx context.Context, u usedTable, last *lookup.CheckpointHeader) (*lookup.CheckpointHeader, error) {
 	topic, err := k.Stream.Open(ctx, u.Topic)
 	if err != nil {
 		return last, err
@@ -203,7 +205,7 @@ func (k *Keeper) renew(ctx context.Context, u use, last *lookup.CheckpointHeader
 	if err != nil {
 		return last, err
 	}
-	cfg := Config{Definition: u.Definition, Stream: k.Stream, Store: k.Store, Floor: FloorOfRequests}
+	cfg := Config{Definition: u.Definition, Stream: k.Stream, CheckpointStore: k.CheckpointStore, OldestEventToServe: FloorOfRequests}
 	if last == nil || last.Identity != info.Identity {
 		last = &lookup.CheckpointHeader{Position: lookup.Position{Identity: info.Identity, Cut: info.First}}
 		err := openCheckpoint(ctx, &cfg, topic, &info, func(r *lookup.CheckpointReader) error {
@@ -232,7 +234,7 @@ func (k *Keeper) renew(ctx context.Context, u use, last *lookup.CheckpointHeader
 	if now == nil {
 		return last, err
 	}
-	for _, model := range u.models {
+	for _, model := range u.modelNames {
 		if _, revision, _ := k.tablesOf(ctx, model); revision != 0 && cfg.Query != nil { // the model may have been deleted meanwhile
 			err = errors.Join(err, Hold(ctx, k.Stream, model, u.Definition, now.Cut))
 		}

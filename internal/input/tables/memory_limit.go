@@ -9,7 +9,7 @@ import (
 
 // A MemoryLimit stops one growing table before it exhausts the memory of the process. The zero value is ready to use.
 type MemoryLimit struct {
-	checkedAt int64 // size of the table at the last check of free memory
+	tableBytesAtLastCheck int64 // size of the table when free memory was last found to suffice
 }
 
 // Check returns ErrTooLarge if little memory is left. It is cheap enough to follow each batch. available is
@@ -21,17 +21,17 @@ func (m *MemoryLimit) Check(name string, t *lookup.Table, available func() (byte
 // checkAfter is like Check, and does nothing until the table has grown by step since the last check.
 func (m *MemoryLimit) checkAfter(step int64, name string, t *lookup.Table, available func() (bytes int64, known bool)) error {
 	stats := t.Stats()
-	if stats.Bytes < max(memoryStep, m.checkedAt+step) {
+	if stats.Bytes < max(memoryStep, m.tableBytesAtLastCheck+step) {
 		return nil
 	}
-	reserve := max(2*memoryStep, stats.Bytes/2) // the garbage collector needs room in proportion to the table
+	reserve := max(2*memoryStep, stats.Bytes/2) // the garbage collector needs free memory in proportion to the table
 	free, known := available()
 	if known && free < 2*reserve {
-		runtime.GC() // the figure is as old as the last collection
+		runtime.GC() // the estimate of free memory dates from the last garbage collection
 		free, known = available()
 	}
 	if !known || free >= reserve {
-		m.checkedAt = stats.Bytes
+		m.tableBytesAtLastCheck = stats.Bytes
 		return nil
 	}
 	return fmt.Errorf("table %s does not fit: %d rows of %d keys take %d MiB, further rows need %d MiB more, and %d MiB are free "+

@@ -36,7 +36,7 @@ func TestLostRows(t *testing.T) {
 		stream, topic := newTable(t)
 		store := memblob.OpenBucket(nil)
 		check := func(when string, s source.Stream, owner string, wantLoss bool) {
-			f := Follow(Config{Definition: d, Stream: s, Store: store, Owner: owner})
+			f := Follow(Config{Definition: d, Stream: s, CheckpointStore: store, CheckpointOwner: owner})
 			defer f.Stop()
 			must(f.Sync(t.Context()))
 			if err := f.Lost(); (err != nil) != wantLoss {

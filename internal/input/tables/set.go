@@ -8,11 +8,12 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 )
 
-// A Set holds the tables of a list of look-ups. It is safe for concurrent use.
+// A Set holds the tables of a list of look-ups, and keeps them up to date until it is closed. Followers[i] reads the table of
+// Lookups[i]. A Set is safe for concurrent use.
 type Set struct {
-	Lookups   []tidemill.Lookup
-	Followers []*Follower // the follower of each look-up; some may be the same
-	release   []func()
+	Lookups      []tidemill.Lookup
+	Followers    []*Follower // the follower of each look-up; look-ups with the same definition share one
+	releaseFuncs []func()    // called by Close, to stop the followers or to return them to their Cache
 }
 
 // NewSet starts to read the tables of look-ups. configure returns the settings for a table. The caller must close the Set.
@@ -24,7 +25,7 @@ func NewSet(lookups []tidemill.Lookup, configure func(lookup.Definition) Config)
 		key := definitionKey(d)
 		if started[key] == nil {
 			started[key] = Follow(configure(d))
-			s.release = append(s.release, started[key].Stop)
+			s.releaseFuncs = append(s.releaseFuncs, started[key].Stop)
 		}
 		s.Followers = append(s.Followers, started[key])
 	}
@@ -41,7 +42,7 @@ func (s *Set) Close() {
 	if s == nil {
 		return
 	}
-	for _, release := range s.release {
+	for _, release := range s.releaseFuncs {
 		release()
 	}
 }

@@ -142,7 +142,7 @@ func TestStartFollowsTheKeys(t *testing.T) {
 	const rows, keys = 700_000, 1000
 	stream, topic := newTable(t)
 	store := memblob.OpenBucket(nil)
-	k := &Keeper{Records: must(lease.NewMem(lease.Options{})), Stream: stream, Store: store, Logger: slog.New(slog.DiscardHandler)}
+	k := &Keeper{Records: must(lease.NewMem(lease.Options{})), Stream: stream, CheckpointStore: store, Logger: slog.New(slog.DiscardHandler)}
 	if err := k.Register(t.Context(), "m", []tidemill.Lookup{asOf}); err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +160,7 @@ func TestStartFollowsTheKeys(t *testing.T) {
 	start := func(stream *countingStream, last, most int64) {
 		t.Helper()
 		stream.rows.Store(0)
-		f := follow(t, Config{Stream: stream, Store: store, Floor: FloorOfRequests})
+		f := follow(t, Config{Stream: stream, CheckpointStore: store, OldestEventToServe: FloorOfRequests})
 		wantValue(t, f, last, keys, fmt.Sprint(last))
 		wantValue(t, f, last-100_000, keys, fmt.Sprint(last-100_000))
 		wantValue(t, f, 7, keys, "dropped")
@@ -190,7 +190,7 @@ func TestStartFollowsTheKeys(t *testing.T) {
 func TestTableBeyondMemoryIsRefused(t *testing.T) {
 	stream, topic := newTable(t)
 	var free atomic.Int64
-	cfg := Config{Stream: stream, free: func() (int64, bool) { return free.Load(), true }}
+	cfg := Config{Stream: stream, availableMemory: func() (int64, bool) { return free.Load(), true }}
 	appendRows(t, topic, 0, 0, 10, math.MaxInt64)
 	serving := follow(t, cfg)
 	wantValue(t, serving, 3, math.MaxInt64, "3")
@@ -227,11 +227,11 @@ func TestJoinedTopic(t *testing.T) {
 	lookups := []tidemill.Lookup{asOf}
 	joined := must(Join(t.Context(), stream, events, lookups, func() *Set {
 		return NewSet(lookups, func(d lookup.Definition) Config {
-			return Config{Definition: d, Stream: stream, Known: tidemill.Cut{rows}, Floor: func(context.Context) (lookup.Floor, error) { return lookup.Floor{Time: rows}, nil }}
+			return Config{Definition: d, Stream: stream, AlwaysVisibleBefore: tidemill.Cut{rows}, OldestEventToServe: func(context.Context) (lookup.Floor, error) { return lookup.Floor{Time: rows}, nil }}
 		})
 	}))
 	defer joined.Close()
-	joined.OmitsGaps = true
+	joined.OmitsEventsWithDroppedHistory = true
 	r := must(joined.Reader(t.Context(), 0, 0))
 	defer r.Close()
 	b := must(r.Next(t.Context(), 10))
@@ -247,7 +247,7 @@ func TestUnreadableCheckpointOfAggregate(t *testing.T) {
 	appendRows(t, topic, 0, 0, 10, 10)
 	store, faults := storetest.WithFaults(t, memblob.OpenBucket(nil))
 	d := lookup.Definition{Topic: "table", Keys: []string{"id"}, Time: "at", Reach: time.Hour, Query: &join.Query{Rules: tidemill.RulesNow, Function: "count"}}
-	cfg := Config{Definition: d, Stream: stream, Store: store, Logger: slog.New(slog.DiscardHandler)}
+	cfg := Config{Definition: d, Stream: stream, CheckpointStore: store, Logger: slog.New(slog.DiscardHandler)}
 	first := Follow(cfg)
 	defer first.Stop()
 	must(first.Sync(t.Context()))
