@@ -120,7 +120,7 @@ func TestSampleIsBounded(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 1))
 	s := newSample(schema, 1000)
 	s.add(batchOf(draw(50_000, func() row { return row{r.Int64(), 0, 0} })), func(int) bool { return true })
-	if n := len(s.rows); n > 1000 || n < 400 {
+	if n := len(s.rowsByHash); n > 1000 || n < 400 {
 		t.Errorf("the sample holds %d rows", n)
 	}
 }

@@ -9,108 +9,109 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// A sample counts how often distinct rows occur. It selects rows by their hash, so it holds all copies of a row or none.
-// Whenever it is full, it drops half of the hashes.
+// A sample counts how often distinct rows occur, in bounded memory. It selects rows by their hash, so it counts all copies of a row or
+// none. Whenever it is full, it halves the share of the hashes that it selects, and drops the other rows.
 type sample struct {
-	schema   *arrow.Schema
-	capacity int                     // maximum number of distinct rows
-	rows     map[uint64]*distinctRow // by the row's hash, which is the sum of its cells' hashes
-	mask     uint64                  // a row is selected if these bits of its hash are 0
-	read     int                     // number of rows that were added, selected or not
-	previous uint64                  // hash of the last of them
+	schema          *arrow.Schema
+	maxDistinctRows int
+	rowsByHash      map[uint64]*distinctRow // the selected rows; a row's hash is the sum of its cells' hashes
+	samplingMask    uint64                  // a row is selected if these bits of its hash are 0
+	rowsRead        int                     // number of rows that were added, selected or not
+	previousRowHash uint64                  // hash of the row that was added last
 
-	unused []*distinctRow // entries that are free for new rows
-	reader feature.Reader
-	cells  []uint64 // hashes of the cells of one batch, column by column
+	freeEntries     []*distinctRow // allocated entries that new rows can use
+	columnReader    feature.Reader
+	batchCellHashes []uint64 // hashes of the cells of one batch, column by column
 }
 
-// distinctRow describes the occurrences of one row.
+// distinctRow describes the occurrences of one row. All occurrences after the first are called copies.
 type distinctRow struct {
-	cells   []uint64 // hash of each cell
-	count   int
-	trained int    // number of copies that the job trains on
-	after   uint64 // hash of the row before the first occurrence
-	inOrder bool   // a copy follows the same row as the first occurrence
+	cellHashes       []uint64
+	occurrences      int
+	trainedCopies    int    // number of copies that the job trains on
+	precedingRowHash uint64 // hash of the row before the first occurrence
+	// hasCopyInSameOrder is true if a copy follows the same row as the first occurrence does, as when a run of rows is sent again.
+	hasCopyInSameOrder bool
 }
 
 func newSample(schema *arrow.Schema, capacity int) *sample {
-	return &sample{schema: schema, capacity: capacity, rows: map[uint64]*distinctRow{}}
+	return &sample{schema: schema, maxDistinctRows: capacity, rowsByHash: map[uint64]*distinctRow{}}
 }
 
 // rate returns the share of the distinct rows that are selected.
-func (s *sample) rate() float64 { return 1 / float64(s.mask+1) }
+func (s *sample) rate() float64 { return 1 / float64(s.samplingMask+1) }
 
-// add adds a batch, which may have more columns than the schema, at its end. trains reports whether the job trains on a row.
+// add adds the rows of a batch. Columns after those of the schema are ignored. trains reports whether the job trains on a row.
 func (s *sample) add(rec arrow.RecordBatch, trains func(row int) bool) {
 	n := int(rec.NumRows())
 	for i, h := range s.hashRows(rec) {
-		previous := s.previous
-		s.previous = h
-		if h&s.mask != 0 {
+		previous := s.previousRowHash
+		s.previousRowHash = h
+		if h&s.samplingMask != 0 {
 			continue
 		}
-		if r := s.rows[h]; r != nil {
-			r.count++
-			r.inOrder = r.inOrder || r.after == previous
+		if r := s.rowsByHash[h]; r != nil {
+			r.occurrences++
+			r.hasCopyInSameOrder = r.hasCopyInSameOrder || r.precedingRowHash == previous
 			if trains(i) {
-				r.trained++
+				r.trainedCopies++
 			}
 			continue
 		}
 		r := s.takeUnusedRow()
-		*r = distinctRow{cells: r.cells, count: 1, after: previous}
-		for k := range r.cells {
-			r.cells[k] = s.cells[k*n+i]
+		*r = distinctRow{cellHashes: r.cellHashes, occurrences: 1, precedingRowHash: previous}
+		for k := range r.cellHashes {
+			r.cellHashes[k] = s.batchCellHashes[k*n+i]
 		}
-		s.rows[h] = r
-		if len(s.rows) > s.capacity {
+		s.rowsByHash[h] = r
+		if len(s.rowsByHash) > s.maxDistinctRows {
 			s.dropHalf()
 		}
 	}
-	s.read += n
+	s.rowsRead += n
 }
 
-// takeUnusedRow returns an entry that is not in s.rows. Entries are allocated in blocks.
+// takeUnusedRow returns an entry that is not in s.rowsByHash. Entries are allocated in blocks.
 func (s *sample) takeUnusedRow() *distinctRow {
 	const block = 256
-	if len(s.unused) == 0 {
+	if len(s.freeEntries) == 0 {
 		columns := s.schema.NumFields()
 		entries, cells := make([]distinctRow, block), make([]uint64, block*columns)
 		for i := range entries {
-			entries[i].cells = cells[i*columns:][:columns]
-			s.unused = append(s.unused, &entries[i])
+			entries[i].cellHashes = cells[i*columns:][:columns]
+			s.freeEntries = append(s.freeEntries, &entries[i])
 		}
 	}
-	last := len(s.unused) - 1
-	r := s.unused[last]
-	s.unused = s.unused[:last]
+	last := len(s.freeEntries) - 1
+	r := s.freeEntries[last]
+	s.freeEntries = s.freeEntries[:last]
 	return r
 }
 
 // dropHalf halves the share of the hashes that are selected.
 func (s *sample) dropHalf() {
-	s.mask = s.mask<<1 | 1
-	for h, r := range s.rows {
-		if h&s.mask != 0 {
-			delete(s.rows, h)
-			s.unused = append(s.unused, r)
+	s.samplingMask = s.samplingMask<<1 | 1
+	for h, r := range s.rowsByHash {
+		if h&s.samplingMask != 0 {
+			delete(s.rowsByHash, h)
+			s.freeEntries = append(s.freeEntries, r)
 		}
 	}
 }
 
-// hashRows returns the hash of each row of a batch, and stores the hash of each cell in s.cells.
+// hashRows returns the hash of each row of a batch, and stores the hash of each cell in s.batchCellHashes.
 func (s *sample) hashRows(rec arrow.RecordBatch) []uint64 {
 	n, columns := int(rec.NumRows()), s.schema.NumFields()
-	if len(s.cells) < n*columns {
-		s.cells = make([]uint64, n*columns)
+	if len(s.batchCellHashes) < n*columns {
+		s.batchCellHashes = make([]uint64, n*columns)
 	}
 	sums := make([]uint64, n)
 	var text []byte
 	for k := range columns {
-		seed, hashes := tidemill.Mix(uint64(k)+1), s.cells[k*n:][:n]
+		seed, hashes := tidemill.Mix(uint64(k)+1), s.batchCellHashes[k*n:][:n]
 		if k >= int(rec.NumCols()) {
 			clear(hashes)
-		} else if col := rec.Column(k); !feature.Keyed(col.DataType()) || s.reader.Keys(hashes, seed, col) != nil {
+		} else if col := rec.Column(k); !feature.Keyed(col.DataType()) || s.columnReader.Keys(hashes, seed, col) != nil {
 			for i := range hashes {
 				text = rows.AppendJSONValue(text[:0], col, i)
 				hashes[i] = xxh3.HashSeed(text, seed)

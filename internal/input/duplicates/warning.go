@@ -9,70 +9,71 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
-// This file tells copies from rows that are equal by chance.
+// This file distinguishes rows that were appended more than once from rows that are equal by chance.
 
 const (
 	leastCopies = 20  // minimum number of copies in the sample for a warning
 	copiesShare = 100 // a warning also needs at least one copy per this many rows
-	mostPasses  = 64  // largest number of occurrences that can show a repeated history
+	mostPasses  = 64  // largest number of times that the same data can be detected to have been appended
 )
 
-// tally summarizes a sample.
+// A tally holds the statistics of a sample that decide whether to warn about duplicate rows.
 type tally struct {
-	rows    int                 // number of rows, including copies
-	trained int                 // number of copies that the job trains on
-	inOrder int                 // number of distinct rows with a copy that follows the same row as its original
-	byCount [mostPasses + 2]int // byCount[k] is the number of distinct rows that occur k times
-	values  []int               // number of distinct values in each column
+	rowCount               int                 // number of rows, including copies
+	trainedCopies          int                 // number of copies that the job trains on
+	rowsCopiedInSameOrder  int                 // number of distinct rows with a copy that follows the same row as its original
+	rowsByOccurrences      [mostPasses + 2]int // element k is the number of distinct rows that occur k times
+	distinctValuesByColumn []int
 }
 
 func (s *sample) count() *tally {
 	t := &tally{}
-	for _, r := range s.rows {
-		t.rows += r.count
-		t.trained += r.trained
-		if r.inOrder {
-			t.inOrder++
+	for _, r := range s.rowsByHash {
+		t.rowCount += r.occurrences
+		t.trainedCopies += r.trainedCopies
+		if r.hasCopyInSameOrder {
+			t.rowsCopiedInSameOrder++
 		}
-		if r.count < len(t.byCount) {
-			t.byCount[r.count]++
+		if r.occurrences < len(t.rowsByOccurrences) {
+			t.rowsByOccurrences[r.occurrences]++
 		}
 	}
 	return t
 }
 
-// countValues fills in t.values.
+// countValues counts the distinct values of each column, and stores the numbers in t.
 func (s *sample) countValues(t *tally) {
-	values := make(map[uint64]bool, len(s.rows))
+	values := make(map[uint64]bool, len(s.rowsByHash))
 	for k := range s.schema.NumFields() {
 		clear(values)
-		for _, r := range s.rows {
-			values[r.cells[k]] = true
+		for _, r := range s.rowsByHash {
+			values[r.cellHashes[k]] = true
 		}
-		t.values = append(t.values, len(values))
+		t.distinctValuesByColumn = append(t.distinctValuesByColumn, len(values))
 	}
 }
 
-// warning returns the result of Check. share is the share of the topic's rows that were added. Both rows of a pair must be among
-// them, so the share of copies appears that much smaller.
+// warning returns the warning about duplicate rows, or "". share is the share of the topic's rows that were added to the sample. A copy is
+// found only if its original was added too, so the share of copies appears smaller by that factor.
 func (s *sample) warning(share float64) string {
-	t, distinct := s.count(), len(s.rows)
-	copies, least := t.rows-distinct, max(leastCopies, int(share*float64(t.rows))/copiesShare)
-	if t.trained < least {
+	t, distinct := s.count(), len(s.rowsByHash)
+	copies, least := t.rowCount-distinct, max(leastCopies, int(share*float64(t.rowCount))/copiesShare)
+	if t.trainedCopies < least {
 		return ""
 	}
 	s.countValues(t)
 	id := s.likelyIDColumn(t)
-	mostlyDistinct := 4*distinct >= t.rows
-	resent := mostlyDistinct && (id != "" || 3*t.inOrder >= copies)
-	// Rows that come in groups, such as the flights of one day, also make small peaks. A history explains most of the copies,
-	// but the fewer rows are read, the flatter its peak is.
+	mostlyDistinct := 4*distinct >= t.rowCount
+	resent := mostlyDistinct && (id != "" || 3*t.rowsCopiedInSameOrder >= copies)
+	// Rows that come in groups, such as the flights of one day, also cause small peaks in the numbers of occurrences. Data that was
+	// appended again must therefore explain a good part of the copies. The required part shrinks with the share of the rows that were
+	// read, because the peak then becomes flatter.
 	if !resent && t.copiesBeyondChance(distinct) < max(least, int(share*share*float64(copies))/3) {
 		return ""
 	}
 	count := numtext.Count(int64(copies))
-	if s.mask != 0 {
-		count = "about " + numtext.Count(int64(float64(copies)/float64(t.rows)*float64(s.read)))
+	if s.samplingMask != 0 {
+		count = "about " + numtext.Count(int64(float64(copies)/float64(t.rowCount)*float64(s.rowsRead)))
 	}
 	remedy := "Append each row once, to a new topic"
 	if id != "" {
@@ -80,15 +81,15 @@ func (s *sample) warning(share float64) string {
 	}
 	return fmt.Sprintf("rows are repeated: %s of %s checked rows are exact duplicates of another row. The model has learned such rows before it is "+
 		"tested on them, so they are not unseen, and its losses are too low. %s. To measure the true loss, run tidemill evaluate on other rows",
-		count, numtext.Count(int64(s.read)), remedy)
+		count, numtext.Count(int64(s.rowsRead)), remedy)
 }
 
-// copiesBeyondChance returns the number of copies that belong to a history which was appended several times, in any order.
+// copiesBeyondChance estimates the number of copies that arose because the same data was appended several times, in any order.
 func (t *tally) copiesBeyondChance(distinct int) (copies int) {
-	// A grid or a cycle of a few values also repeats its rows equally often. It holds most combinations of these values, and
-	// has no rows that were equal before they were repeated.
+	// Data that enumerates the combinations of a few values also repeats each row equally often. It differs from data that was
+	// appended k times in two ways: it holds most of the possible combinations, and it has no second peak at 2k occurrences.
 	combinations := 1.0
-	for _, n := range t.values {
+	for _, n := range t.distinctValuesByColumn {
 		combinations *= float64(n)
 	}
 	for k := 2; k <= mostPasses; k++ {
@@ -106,30 +107,30 @@ func (t *tally) copiesBeyondChance(distinct int) (copies int) {
 // makes a peak at k, which breaks that bound. Each n is moved by three standard errors in favour of chance.
 func (t *tally) excessRows(k int) int {
 	atMost := func(n int) float64 { return float64(n) + 3*math.Sqrt(float64(n)) + 5 }
-	atLeast := float64(t.byCount[k]) - 3*math.Sqrt(float64(t.byCount[k]))
-	bound := math.Sqrt(float64(k+1) / float64(k) * atMost(t.byCount[k-1]) * atMost(t.byCount[k+1]))
+	atLeast := float64(t.rowsByOccurrences[k]) - 3*math.Sqrt(float64(t.rowsByOccurrences[k]))
+	bound := math.Sqrt(float64(k+1) / float64(k) * atMost(t.rowsByOccurrences[k-1]) * atMost(t.rowsByOccurrences[k+1]))
 	return int(max(0, atLeast-bound))
 }
 
 // likelyIDColumn returns a column whose values repeat almost only in copies, or "". It prefers texts and integers to times and measurements.
 func (s *sample) likelyIDColumn(t *tally) (name string) {
-	for k, values := range t.values {
+	for k, values := range t.distinctValuesByColumn {
 		// Two different rows with the same value are both selected less often than two copies, by the factor s.rate.
-		shared := float64(len(s.rows) - values)
-		if s.mask != 0 {
+		shared := float64(len(s.rowsByHash) - values)
+		if s.samplingMask != 0 {
 			shared = (shared + 3) / s.rate()
 		}
-		if 20*shared > float64(t.rows-len(s.rows)) {
+		if 20*shared > float64(t.rowCount-len(s.rowsByHash)) {
 			continue
 		}
 		// Skip this column if the other columns are mostly constant. Rows that share a value in it are then equal by
 		// chance.
 		others, commonest := map[uint64]int{}, 0
-		for h, r := range s.rows {
-			others[h-r.cells[k]] += r.count
-			commonest = max(commonest, others[h-r.cells[k]])
+		for h, r := range s.rowsByHash {
+			others[h-r.cellHashes[k]] += r.occurrences
+			commonest = max(commonest, others[h-r.cellHashes[k]])
 		}
-		if 4*commonest > 3*t.rows {
+		if 4*commonest > 3*t.rowCount {
 			continue
 		}
 		f := s.schema.Field(k)

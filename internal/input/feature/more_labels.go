@@ -11,9 +11,9 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-// This file handles the labels of a graph's further outputs (tidemill.Spec.MoreLabels).
+// This file handles the additional labels of a model with several outputs (tidemill.Spec.MoreLabels).
 
-// compileMoreLabels adds an encoder for each further label.
+// compileMoreLabels adds an encoder for each label in Spec.MoreLabels.
 func (p *Plan) compileMoreLabels(s *tidemill.Spec, schema *arrow.Schema) {
 	for i := range s.MoreLabels {
 		label := s.MoreLabels[i].Label()
@@ -50,8 +50,8 @@ func (p *Plan) MoreLabels(dst []float32, rows arrow.RecordBatch) ([]float32, err
 	return dst, nil
 }
 
-// readMoreLabel returns further label k of each row, and its column. If the rows lack the column, it is nil and all labels are
-// NaN. The labels belong to w.
+// readMoreLabel returns each row's value of the k-th label in Spec.MoreLabels, and the label's column. If the rows lack the column, it is
+// nil and all values are NaN. The values are stored in a buffer of w.
 func (p *Plan) readMoreLabel(w *Workspace, rows arrow.RecordBatch, k int) ([]float32, arrow.Array, error) {
 	l := &p.more[k]
 	labels, column := grow(&w.labels, int(rows.NumRows())), &p.columns[l.col]
@@ -68,8 +68,8 @@ func (p *Plan) readMoreLabel(w *Workspace, rows arrow.RecordBatch, k int) ([]flo
 	return labels, rows.Column(at), nil
 }
 
-// checkMoreLabels appends the rows with an unusable further label to bad. It also reports for each row whether it has a
-// further label. That result is nil if the job has none.
+// checkMoreLabels appends to bad the rows in which a label of Spec.MoreLabels is unusable. It also reports for each row whether any of
+// these labels has a usable value. That result is nil if the job has no such labels.
 func (p *Plan) checkMoreLabels(bad []BadRow, w *Workspace, rows arrow.RecordBatch) ([]BadRow, []bool) {
 	if len(p.more) == 0 {
 		return bad, nil
@@ -93,7 +93,7 @@ func (p *Plan) checkMoreLabels(bad []BadRow, w *Workspace, rows arrow.RecordBatc
 	return bad, labelled
 }
 
-// checkMoreLabels validates the key more_labels.
+// checkMoreLabels validates the list more_labels of a job file.
 func (c *specChecker) checkMoreLabels() {
 	switch {
 	case len(c.s.MoreLabels) == 0:
@@ -113,7 +113,7 @@ func (c *specChecker) checkMoreLabels() {
 			c.addProblem(path, "add name: with the name of the model's output", "the label has no name")
 		case slices.Contains(names, l.Name):
 			c.addProblem(path+".name", "keep one of them", "output %q has two labels", l.Name)
-		case l.Type != "": // otherwise submit has yet to read the type from the graph
+		case l.Type != "": // a label without a type is not checked yet: submit reads its type from the graph
 			c.checkLabel(path, new(l.Label()))
 		}
 		names = append(names, l.Name)

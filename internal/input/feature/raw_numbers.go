@@ -8,28 +8,30 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// Only the last step of a standardized number needs the learned state of a round. This file lets a worker compute the earlier
-// steps for a block of rows. A batch then needs no Arrow arrays of its own, and its moments need no second pass over the rows.
+// Of the steps that compute a standardized feature, only the last needs the learned mean and variance. This file lets a worker
+// compute the earlier steps for a whole block of rows at once. A batch then needs no Arrow arrays of its own, and its mean and
+// variance need no second pass over the rows.
 
-// RawNumbers holds the standardized numbers of some rows as they are before standardization. The zero value has no rows.
+// RawNumbers holds, for some rows, the values of a plan's standardized features after every step except the standardization itself.
+// They do not depend on the learned state, so they can be computed ahead of training. The zero value has no rows.
 type RawNumbers struct {
-	n       int         // number of rows
-	columns []rawColumn // indexed by numberTransform.moments
+	rowCount int
+	columns  []rawColumn // one for each standardized feature, indexed by numberTransform.moments
 }
 
-// rawColumn holds the values of one number before standardization. It omits the nulls for which no value is imputed.
+// rawColumn holds the values of one numeric feature before standardization. It omits the nulls for which no value is imputed.
 type rawColumn struct {
-	values []float64
-	rows   []int32 // row of each value, in ascending order
+	values     []float64
+	rowIndexes []int32 // row of each value, in ascending order
 }
 
-// load sets c to the values of number d in rows, which must be a result of computeAndLocateColumns.
+// load sets c to the values of the numeric feature d in rows, which must be a result of computeAndLocateColumns.
 func (c *rawColumn) load(w *Workspace, rows arrow.RecordBatch, d *numberTransform) error {
 	arr, err := w.columnArray(rows, d.col)
 	if err != nil {
 		return err
 	}
-	values, at := grow(&c.values, arr.Len()), grow(&c.rows, arr.Len())
+	values, at := grow(&c.values, arr.Len()), grow(&c.rowIndexes, arr.Len())
 	if err := d.loadAndTransform(values, w, arr); err != nil {
 		return columnError(w.plan.columns[d.col].Name, err)
 	}
@@ -44,7 +46,7 @@ func (c *rawColumn) load(w *Workspace, rows arrow.RecordBatch, d *numberTransfor
 		values[n], at[n] = v, int32(i)
 		n += validityBit(bitmap, uint(off+i))
 	}
-	c.values, c.rows = values[:n], at[:n]
+	c.values, c.rowIndexes = values[:n], at[:n]
 	return nil
 }
 
@@ -53,10 +55,10 @@ func validityBit(bitmap []byte, i uint) int { return int(bitmap[i/8]>>(i%8)) & 1
 
 // Reset removes all rows from r, and keeps its buffers.
 func (r *RawNumbers) Reset() {
-	r.n = 0
+	r.rowCount = 0
 	for k := range r.columns {
 		c := &r.columns[k]
-		c.values, c.rows = c.values[:0], c.rows[:0]
+		c.values, c.rowIndexes = c.values[:0], c.rowIndexes[:0]
 	}
 }
 
@@ -64,17 +66,17 @@ func (r *RawNumbers) Reset() {
 func (r *RawNumbers) Append(src *RawNumbers, lo, hi int) {
 	for k := range grow(&r.columns, len(src.columns)) {
 		to, from := &r.columns[k], &src.columns[k]
-		first, _ := slices.BinarySearch(from.rows, int32(lo))
-		end, _ := slices.BinarySearch(from.rows, int32(hi))
-		start, shift := len(to.rows), int32(r.n-lo)
+		first, _ := slices.BinarySearch(from.rowIndexes, int32(lo))
+		end, _ := slices.BinarySearch(from.rowIndexes, int32(hi))
+		start, shift := len(to.rowIndexes), int32(r.rowCount-lo)
 		to.values = append(to.values, from.values[first:end]...)
-		to.rows = append(to.rows, from.rows[first:end]...)
-		added := to.rows[start:]
+		to.rowIndexes = append(to.rowIndexes, from.rowIndexes[first:end]...)
+		added := to.rowIndexes[start:]
 		for i := range added {
 			added[i] += shift
 		}
 	}
-	r.n += hi - lo
+	r.rowCount += hi - lo
 }
 
 // OnlyStandardizes reports whether the plan's transforms learn the moments of dense numbers and nothing else.
@@ -89,7 +91,7 @@ func (p *Plan) NumericBeforeStandardizing(w *Workspace, in *engine.Inputs, raw *
 	}
 	in.N, in.Width = int(rows.NumRows()), len(p.dense)
 	clear(grow(&in.Dense, in.N*in.Width))
-	raw.n = in.N
+	raw.rowCount = in.N
 	grow(&raw.columns, len(p.standardized))
 	for j := range p.dense {
 		if d := &p.dense[j]; d.moments >= 0 {
@@ -116,7 +118,7 @@ func (p *Plan) Standardize(w *Workspace, in *engine.Inputs, raw *RawNumbers, st 
 			continue
 		}
 		c, scaler := &raw.columns[k], st.scaler(k)
-		dense, width, rows := in.Dense, in.Width, c.rows[:len(c.values)]
+		dense, width, rows := in.Dense, in.Width, c.rowIndexes[:len(c.values)]
 		for i, v := range c.values {
 			dense[int(rows[i])*width+j] = toFiniteFloat32(scaler.standardize(v))
 		}

@@ -11,11 +11,12 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// An Event is the newest event of a topic. The zero value means that none is known.
-type Event struct{ Time, Appended time.Time }
+// An Event holds the times of the newest event of a topic: when it happened, and when it was appended. The zero value means that no
+// event is known.
+type Event struct{ Time, AppendTime time.Time }
 
-// NewestEvent returns the newest event that a version or the pages of its windows have seen. It ignores a few times that lie in the
-// future. appended is the append time of the last row in the pages, or zero.
+// NewestEvent returns the newest event that a model version has trained on, or that its windowed aggregates hold in pages. Times in the
+// pages that lie over an hour in the future are ignored. appended is the append time of the last row in the pages, or zero.
 func NewestEvent(s *tidemill.Spec, v tidemill.Version, pages []*windowed.Pages, appended, now time.Time) Event {
 	const clockSkew = time.Hour
 	var newest int64
@@ -30,11 +31,11 @@ func NewestEvent(s *tidemill.Spec, v tidemill.Version, pages []*windowed.Pages, 
 	if newest == 0 {
 		return Event{}
 	}
-	return Event{Time: time.UnixMilli(newest), Appended: cmp.Or(appended, v.Created)}
+	return Event{Time: time.UnixMilli(newest), AppendTime: cmp.Or(appended, v.Created)}
 }
 
-// DefaultTime returns the event time of a request, or of a pipe's row, that has none. That is the present. With task.Catalogue, the
-// present is counted from the arrival of the newest event, so that the users of an old log keep their histories.
+// DefaultTime returns the event time for a request, or for a pipe's row, that has none. It is usually now. For a model that recommends,
+// it is the time of the newest event plus the time since that event was appended, so that the users of an old log keep their histories.
 func DefaultTime(s *tidemill.Spec, now time.Time, newest func() Event) time.Time {
 	if !task.Catalogue.In(s) {
 		return now
@@ -43,11 +44,12 @@ func DefaultTime(s *tidemill.Spec, now time.Time, newest func() Event) time.Time
 	if e.Time.IsZero() {
 		return now
 	}
-	return e.Time.Add(max(time.Millisecond, now.Sub(e.Appended)))
+	return e.Time.Add(max(time.Millisecond, now.Sub(e.AppendTime)))
 }
 
-// BeyondData returns how long after the newest row a default time lies, if that is so long that aggregates over the given window mislead.
-// Otherwise it returns 0. A pause of up to a day is taken for a quiet topic, and one of over 30 days never is.
+// BeyondData returns the time from the newest row to at, if that gap is so long that aggregates over the given window would mislead.
+// Otherwise it returns 0. The gap is too long if it exceeds the label's delay plus the window, where the window counts as at least
+// 1 day and at most 30 days.
 func BeyondData(s *tidemill.Spec, at, newest time.Time, window time.Duration) time.Duration {
 	const day = 24 * time.Hour
 	if gap := at.Sub(newest); !newest.IsZero() && gap > s.Label.Delay.Time+min(max(window, day), 30*day) {

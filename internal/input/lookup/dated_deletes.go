@@ -7,17 +7,17 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 )
 
-// A delete in a change stream repeats the time of the row that it deletes, or has none. The pipe that copies the stream cannot know which
-// column a join takes for the time, so it writes the delete's own time into a column of its own. That time comes from another clock than
-// the rows' times, so the order of the log decides where the two disagree.
+// A delete in a change stream repeats the time of the row that it deletes, or has no time. The pipe that copies the stream does not know
+// which column a join uses as the time, so it writes the time of the delete into a separate column. That time and the rows' times come
+// from different clocks. Where they contradict the order of the records in the log, the log's order wins.
 
-// Columns that the copy of a table in Kafka adds to the selected ones.
+// Columns that a pipe adds to the selected ones when it copies a table from Kafka.
 const (
 	DeletedAtColumn = "__deleted_at" // time of a delete, in Unix milliseconds; null in other rows
 	KeyHashColumn   = "__key_hash"   // hash of the record's key
 )
 
-// IsChangeColumn reports whether a column describes the change of a row, and is none of the table's values.
+// IsChangeColumn reports whether a column holds metadata of a change record, such as the mark of a delete, and not a value of the table.
 func IsChangeColumn(name string) bool {
 	return name == DeletedColumn || name == DeletedAtColumn || name == KeyHashColumn
 }
@@ -31,8 +31,9 @@ func (t *Table) deleteTimes(batch arrow.RecordBatch) *array.Int64 {
 	return times
 }
 
-// orderAroundDeletes returns the row to insert for r, which is row i of a batch with the given deleteTimes. A delete comes after the
-// earlier rows of its key. A row that follows a delete in the log also holds after it. The caller holds mu.
+// orderAroundDeletes returns the row to insert for r, which is row i of a batch with the given deleteTimes. It adjusts the row's time
+// so that a delete sorts after the earlier rows of its key, and a row that follows a delete in the log sorts after that delete. In the
+// second case it also inserts r with its original time. The caller holds mu.
 func (t *Table) orderAroundDeletes(key uint64, r row, deleteTimes *array.Int64, i int) row {
 	newest := t.newestRow(key)
 	follows := newest != "" && r.samePartition(newest)
@@ -45,7 +46,7 @@ func (t *Table) orderAroundDeletes(key uint64, r row, deleteTimes *array.Int64, 
 		case r.time() <= newest.time():
 			return r.asBarrier(max(deleteTimes.Value(i), newest.time()))
 		}
-		return r.asBarrier(r.time()) // the row has a time of its own
+		return r.asBarrier(r.time()) // the delete's time column is newer than the key's rows, so it is not a repeated time
 	case follows && newest.has(flagBarrier) && r.time() <= newest.time():
 		t.insert(key, r)
 		return r.asBarrier(newest.time())

@@ -13,22 +13,24 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
-// A warehouse updates a row of a history when it replaces it: it sets valid_to, clears is_current, or notes a reason. A past event
-// would read these values, and a request never does. This file finds such columns.
+// A table that records history often updates a row when a newer one replaces it: it sets valid_to, clears is_current, or notes a
+// reason. A past event would be joined with these later values, which a live request never sees. This file finds such columns.
 
 const (
-	// A sample has the first rows and the last row of its keys.
+	// A historySample has about sampledKeys keys at most. Of each it takes the first sampledRowsPerKey rows and the newest row.
 	sampledKeys, sampledRowsPerKey = 4096, 16
-	// minEvidence is the number of rows from which a pattern is not taken for chance.
+	// minEvidence is the smallest number of rows in which a pattern must occur to count as more than chance.
 	minEvidence = 10
 )
 
-// historySample holds rows of a table.
+// A historySample holds the rows of some keys of a table, divided into those that a later row has replaced and those that are the
+// newest of their key. Comparing the two groups shows which columns change when a row is replaced.
 type historySample struct {
 	rows []row
-	// The next three fields hold positions in rows. only has the keys with one row, and last has each key's newest row.
-	replaced, last, only []int
-	replacedAt           []int64 // the time of the row that follows each row in replaced
+	// These fields hold indexes in rows: of the rows that were replaced, of each key's newest row, and of the rows that are the only
+	// one of their key. The third list is a subset of the second.
+	replacedRowIndexes, newestRowIndexes, singleRowKeyIndexes []int
+	replacementTimes                                          []int64 // for each element of replacedRowIndexes, the time of the key's next row
 }
 
 // sampleHistories returns rows of the keys with the smallest hashes. The caller holds mu.
@@ -37,11 +39,11 @@ func (t *Table) sampleHistories() *historySample {
 	limit := ^uint64(0) / uint64(1+t.single.keys/sampledKeys)
 	for key, r := range t.single.all() {
 		if key <= limit && !r.has(flagDeleted|flagTruncated) {
-			s.only = append(s.only, len(s.rows))
+			s.singleRowKeyIndexes = append(s.singleRowKeyIndexes, len(s.rows))
 			s.rows = append(s.rows, r)
 		}
 	}
-	s.last = slices.Clone(s.only)
+	s.newestRowIndexes = slices.Clone(s.singleRowKeyIndexes)
 	for key, h := range t.several {
 		if key > limit {
 			continue
@@ -51,10 +53,10 @@ func (t *Table) sampleHistories() *historySample {
 			case r.has(flagDeleted):
 				continue
 			case i == len(h.rows)-1:
-				s.last = append(s.last, len(s.rows))
+				s.newestRowIndexes = append(s.newestRowIndexes, len(s.rows))
 			case i < sampledRowsPerKey && h.rows[i+1].time() > r.time():
-				s.replaced = append(s.replaced, len(s.rows))
-				s.replacedAt = append(s.replacedAt, h.rows[i+1].time())
+				s.replacedRowIndexes = append(s.replacedRowIndexes, len(s.rows))
+				s.replacementTimes = append(s.replacementTimes, h.rows[i+1].time())
 			default:
 				continue
 			}
@@ -64,7 +66,7 @@ func (t *Table) sampleHistories() *historySample {
 	return s
 }
 
-// HindsightColumns returns the kept columns that the table fills in when a row is replaced or ends.
+// HindsightColumns returns the names of the table's columns whose values are written only when a row is replaced or ends.
 func (t *Table) HindsightColumns() (names []string) {
 	if t.def.Query != nil || t.def.Time == "" || t.def.End.Column == t.def.Time {
 		return nil
@@ -79,7 +81,7 @@ func (t *Table) HindsightColumns() (names []string) {
 
 	// First find the columns that show whether a row is current. They tell which of the newest rows have not ended.
 	others := map[string][]string{}
-	current := slices.Clone(s.last)
+	current := slices.Clone(s.newestRowIndexes)
 	for _, f := range t.fields {
 		a := takeColumn(f.Type, encoded)
 		values := keyTexts(a)
@@ -100,7 +102,7 @@ func (t *Table) HindsightColumns() (names []string) {
 		a.Release()
 	}
 
-	// Then find the columns that have one value in all current rows, and others too often for chance.
+	// Then find the columns that have the same value in all current rows, but differ in too many other rows for that to be chance.
 	isUpdated := len(names) > 0
 	for _, name := range slices.Sorted(maps.Keys(others)) {
 		value, share := commonestValue(others[name], current)
@@ -137,27 +139,28 @@ func keyTexts(a arrow.Array) []string {
 	return texts
 }
 
-// markOfCurrentRows returns the usual value of the rows that have not been replaced. ok is true if that is null, a time or a flag, and
-// replaced rows do not have it. A final state such as "closed" does not count, because keys with one row lack it.
+// markOfCurrentRows returns a column's most common value among the rows that have not been replaced. ok is true if that value marks a row
+// as current: it is null, a time or a flag, and hardly any replaced row has it. A final state such as "closed" is no such mark, because
+// keys with one row lack it.
 func (s *historySample) markOfCurrentRows(values []string, isTime bool) (mark string, ok bool) {
-	unreplaced := s.only
+	unreplaced := s.singleRowKeyIndexes
 	if len(unreplaced) < minEvidence {
-		unreplaced = s.last
+		unreplaced = s.newestRowIndexes
 	}
 	mark, share := commonestValue(values, unreplaced)
 	isFlag := slices.Contains([]string{"", "true", "false", "t", "f", "1", "0", "y", "n", "yes", "no"}, strings.ToLower(mark))
 	isUsual := (isFlag && share >= 0.5) || (isTime && share*float64(len(unreplaced)) >= minEvidence && share >= 0.1)
 	marked := 0
-	for _, i := range s.replaced {
+	for _, i := range s.replacedRowIndexes {
 		if values[i] == mark {
 			marked++
 		}
 	}
-	return mark, isUsual && len(s.replaced) >= minEvidence && 50*marked <= len(s.replaced)
+	return mark, isUsual && len(s.replacedRowIndexes) >= minEvidence && 50*marked <= len(s.replacedRowIndexes)
 }
 
-// openEnd reports whether a column has a later time than the row's own in some rows, and null or a distant date in the others, as a
-// date of cancellation has. It returns the value of the others.
+// openEnd reports whether a column looks like the end of a row's validity, such as a date of cancellation. Such a column holds a time
+// after the row's own in the rows that have ended, and null or a distant date in the others. mark is the value of those others.
 func (s *historySample) openEnd(f arrow.Field, a arrow.Array, values []string) (mark string, ok bool) {
 	if !isTime(f) && !isNumber(f) {
 		return "", false
@@ -183,16 +186,16 @@ func (s *historySample) holdsTimeOfNextRow(f arrow.Field, a arrow.Array) bool {
 		return false
 	}
 	times, matches := feature.ColumnToUnixMillis(nil, a), 0
-	for k, i := range s.replaced {
+	for k, i := range s.replacedRowIndexes {
 		if times[i] <= s.rows[i].time() {
 			continue
 		}
-		distance := max(s.replacedAt[k]-times[i], times[i]-s.replacedAt[k])
+		distance := max(s.replacementTimes[k]-times[i], times[i]-s.replacementTimes[k])
 		if distance <= 24*time.Hour.Milliseconds() && distance <= times[i]-s.rows[i].time() {
 			matches++
 		}
 	}
-	return matches > 0 && 10*matches >= 9*len(s.replaced)
+	return matches > 0 && 10*matches >= 9*len(s.replacedRowIndexes)
 }
 
 // commonestValue returns the most frequent of the values at the given positions, and its share.

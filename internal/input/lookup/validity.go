@@ -9,10 +9,10 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
-// This file has the rules for a table whose rows end, such as a calendar or a history with valid_from and valid_to. The rows of a key
-// may overlap, so an event can get an earlier row than the newest one that has begun.
+// This file handles tables whose rows are valid only until an end time, such as a calendar or a history with valid_from and valid_to.
+// The periods of a key's rows may overlap. If the newest row that has begun has also ended, an event may thus get an earlier row.
 
-// endsOf returns the end of each row of a batch, or nil if the table's rows have none. The caller holds t.adding.
+// endsOf returns the time at which each row of a batch stops being valid, or nil if the table has no end times. The caller holds t.adding.
 func (t *Table) endsOf(batch arrow.RecordBatch) []int64 {
 	if !t.def.rowsEnd() {
 		return nil
@@ -38,7 +38,7 @@ func (t *Table) endsOf(batch arrow.RecordBatch) []int64 {
 	return ends
 }
 
-// indexEndsFrom renews latestEnds from position i on.
+// indexEndsFrom recomputes h.latestEnds, the running maximum of the rows' end times, from index i on.
 func (h *history) indexEndsFrom(i int) {
 	h.latestEnds = h.latestEnds[:min(i, len(h.latestEnds))]
 	for k := len(h.latestEnds); k < len(h.rows); k++ {
@@ -78,7 +78,8 @@ func (t *Table) findValid(h *history, at, arrival int64) (_, missed row, _ outco
 	return "", missed, expired
 }
 
-// dropEndedRows drops the rows that have ended at the floor, with the rows that they have replaced. Each key keeps its newest row.
+// dropEndedRows drops the rows whose validity has ended by f.Time, with the rows of the same time that they have replaced. Each key
+// keeps its newest row.
 func (t *Table) dropEndedRows(f Floor) {
 	for _, h := range t.several {
 		var kept []row

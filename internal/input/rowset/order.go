@@ -25,7 +25,7 @@ func (s Set) TimeOrder(ctx context.Context, job *tidemill.Spec) (order Order, no
 	return order, late.Note(s.Name), err
 }
 
-// Lateness counts the late rows.
+// Lateness scans the rows, and counts those that are out of order by the job's event time.
 func (s Set) Lateness(ctx context.Context, job *tidemill.Spec) (*Lateness, error) {
 	late := &Lateness{Job: job}
 	return late, s.scanTimes(ctx, job, late.Add)
@@ -116,8 +116,8 @@ func (s Set) ChangedError() error {
 	return fmt.Errorf("%s changed while it was read: %w", s.Name, tidemill.ErrConflict)
 }
 
-// ComputeInOrder passes the rows to compute in the given order, which returns one result for each row. It passes the rows and
-// their results to emit in the order of s.
+// ComputeInOrder calls compute with the rows in the given order; compute returns one result for each row. It then calls emit with the
+// rows and their results in the original order of s.
 func ComputeInOrder[T any](ctx context.Context, s Set, order Order, compute func(arrow.RecordBatch) ([]T, error), emit func(arrow.RecordBatch, []T) error) error {
 	ordered, done, err := s.Reorder(ctx, order)
 	if err != nil {

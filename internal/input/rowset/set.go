@@ -10,7 +10,8 @@ import (
 // A Visitor receives a batch of rows. It must retain the batch to keep it after the call.
 type Visitor = func(arrow.RecordBatch) error
 
-// A Set is a fixed sequence of rows.
+// A Set is a fixed sequence of rows that can be scanned any number of times, such as the rows of a file. It need not hold them in memory.
+// Methods that derive a Set leave the original unchanged.
 type Set struct {
 	Name   string // name of the file or topic in messages
 	Schema *arrow.Schema
@@ -24,7 +25,8 @@ func OfBatch(name string, batch arrow.RecordBatch) Set {
 	return Set{name, batch.Schema(), func(_ context.Context, f Visitor) error { return f(batch) }}
 }
 
-// Map returns the rows that change makes of each batch. They have the given schema, and are released after each visit.
+// Map returns a Set whose batches are the results of calling change on those of s. They must have the given schema. The Set releases
+// each of them after its visit.
 func (s Set) Map(schema *arrow.Schema, change func(arrow.RecordBatch) (arrow.RecordBatch, error)) Set {
 	return Set{s.Name, schema, func(ctx context.Context, f Visitor) error {
 		return s.Scan(ctx, func(batch arrow.RecordBatch) error {

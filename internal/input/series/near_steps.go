@@ -7,18 +7,21 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// From edition 6 on, a row that is nearer to its series' newest label than the horizon also gets near columns: the simple forecasts
-// and the summary once more, with that label as the origin. The distance is the number of steps from that label to the row.
+// A forecast is normally computed from labels that are a whole horizon old. From edition 6 on, a row that lies less than a horizon after
+// its series' newest label also gets "near columns": a second set of the simple forecasts and the summary, computed from the labels up
+// to that newest one. The row's distance is the number of steps from that label to the row.
 
 const (
-	// Distance is the index of the distance in the summary of the near columns. It is negative in a row for training, whose near
-	// columns are learned from, and do not change its forecast.
+	// Distance is the index of the distance in the summary of the near columns. In a training row the distance is negated. The model
+	// then learns from the row's near columns, but does not use them for the row's own forecast.
 	Distance = IdleSteps
-	// maxDistance limits the number of labels that a row reads. A row that is further away is forecast as at the horizon.
+	// maxDistance is the largest distance, in steps, at which a row gets near columns. It limits the number of labels that a row reads.
+	// A row that is further from its series' newest label is forecast as if it were a whole horizon away.
 	maxDistance = 511
 )
 
-// addNearColumns gives the layout its near columns, unless the horizon is one step. The other columns must have their names.
+// addNearColumns appends the names of the near columns to names, which must list all other columns, and sets l.nearest. It adds none
+// if the horizon is one step.
 func (l *SimpleForecasts) addNearColumns(names []string) []string {
 	l.nearest = min((l.delay-1)/l.StepMillis(), maxDistance)
 	if l.nearest == 0 {
@@ -31,7 +34,7 @@ func (l *SimpleForecasts) addNearColumns(names []string) []string {
 	return names
 }
 
-// NearColumnNames returns the last of ColumnNames, which are the near columns. l may be nil.
+// NearColumnNames returns the names of the near columns, which are the second half of ColumnNames, or nil if there are none. l may be nil.
 func (l *SimpleForecasts) NearColumnNames() []string {
 	if l == nil || l.nearest == 0 {
 		return nil
@@ -56,7 +59,7 @@ func DistanceClass(distance int64) int {
 	return 2*power - 3 + int(distance>>(power-1))
 }
 
-// firstDistanceOfClass is the inverse of DistanceClass.
+// firstDistanceOfClass returns the smallest distance for which DistanceClass returns class.
 func firstDistanceOfClass(class int) int64 {
 	if class == 0 {
 		return 1
@@ -78,7 +81,7 @@ func (l *SimpleForecasts) ReportedDistances() (all []int64) {
 	return all
 }
 
-// HorizonSteps returns the usual number of steps from a row's origin to its own step.
+// HorizonSteps returns the horizon in steps: the usual distance from the newest label that a forecast may use to the forecast row.
 func (l *SimpleForecasts) HorizonSteps() int64 { return (l.delay-1)/l.StepMillis() + 1 }
 
 // TrainingDistance returns the distance for which a labelled row is trained. It depends only on the row's series and step, and all
@@ -90,7 +93,7 @@ func (l *SimpleForecasts) TrainingDistance(key uint64, step int64) int64 {
 	return first + int64(random&math.MaxInt32)%(end-first)
 }
 
-// forEachNearStepRange is the part of ForEachInputStepRange for ForecastNear.
+// forEachNearStepRange calls f with each range of steps whose labels ForecastNear may read for a row at the given step.
 func (l *SimpleForecasts) forEachNearStepRange(step int64, f func(first, last int64)) {
 	oldest := step - l.nearest
 	f(oldest-max(l.long, l.history)+1, step)

@@ -21,11 +21,11 @@ import (
 // writes, so that each gets the values of its own step, as a request does. The zero value has no tables.
 type Tables struct {
 	Lookups []tidemill.Lookup
-	// Sync returns the table of each look-up.
+	// Sync brings the table of each look-up up to date, and returns them.
 	Sync func() ([]*lookup.Table, error)
 }
 
-// joinAgain returns rows with new values in the columns of f.Tables. The caller releases the result, and still owns rows.
+// joinAgain returns a batch's rows with the columns of f.Tables looked up anew. The caller releases the result, and still owns batch.
 func (f *Filler) joinAgain(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if len(f.Tables.Lookups) == 0 || !edition.SummedLines.In(f.def.Rules) {
 		batch.Retain()
@@ -60,13 +60,14 @@ func (f *Filler) joinAgain(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
 	return array.NewRecordBatch(arrow.NewSchema(all, nil), columns, batch.NumRows()), nil
 }
 
-// isJoined reports whether f.Tables gives a column. The label, the time and the key count as the input's own.
+// isJoined reports whether a column is looked up in f.Tables. It is false for the label, the time and the key of the series.
 func (f *Filler) isJoined(name string) bool {
 	d := &f.def
 	return lookup.Giving(f.Tables.Lookups, name) != nil && name != d.Label && name != d.Time.Column && !slices.Contains(d.By, name)
 }
 
-// Schema returns the columns of the output for an input. A sum needs a label of 64 bits, and leaves some columns empty.
+// Schema returns the schema of the output for that of an input. With series.sum, the label is widened to 64 bits to hold sums, and all
+// columns are nullable, because a summed row has no value in some of them.
 func (d *Definition) Schema(input *arrow.Schema) *arrow.Schema {
 	if !d.Sum {
 		return input
@@ -86,8 +87,8 @@ func (d *Definition) Schema(input *arrow.Schema) *arrow.Schema {
 	return arrow.NewSchema(fields, nil)
 }
 
-// withColumnsOfSums returns lines with the output's schema. Columns that a sum does not keep are null, because they describe single
-// lines. The caller releases the result.
+// withColumnsOfSums converts input rows to the schema of the summed output. Columns that describe a single input row, and that a sum
+// therefore does not keep, become null. The caller releases the result.
 func (f *Filler) withColumnsOfSums(lines arrow.RecordBatch, read []row) (arrow.RecordBatch, error) {
 	schema := f.def.Schema(lines.Schema())
 	var columns []arrow.Array

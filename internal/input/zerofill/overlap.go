@@ -6,36 +6,39 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// A Filler can also continue another one that has gone on after its Progress was recorded. It gets the further output through
-// BeginOverlap, and then the further input through Add. It writes only what the other one has not, wherever that one paused.
+// A Filler can resume from the Progress of an earlier Filler that wrote more rows after that Progress was recorded. The caller passes
+// those rows to BeginOverlap, and then passes the input since that Progress to Add again. The new Filler writes only the rows that the
+// earlier one has not written, no matter where that one paused.
 
 // writtenRows describes the rows that an earlier Filler has written, by their series and step.
 type writtenRows map[seriesStep]*writtenStep
 
+// writtenStep describes the rows that an earlier Filler has written for one step of one series.
 type writtenStep struct {
-	counts map[uint64]int // number of rows, by the bits of their label
-	last   row            // without its ref
+	rowCountByLabelBits map[uint64]int // the key is math.Float64bits of the label
+	lastRow             row            // the row that was written last; its ref is not valid
 }
 
+// A seriesStep identifies one time step of one series.
 type seriesStep struct {
-	id   uint64
-	step int64
+	seriesID uint64
+	step     int64
 }
 
 // has reports whether any row was written for a step of a series.
 func (w writtenRows) has(id uint64, step int64) bool { return w[seriesStep{id, step}] != nil }
 
-// take reports whether a row of the input was written. Each written row stands for only one row of the input.
+// take reports whether the earlier Filler has written an input row. If so it uses that written row up, so that it matches only once.
 func (w writtenRows) take(r row) bool {
 	written, label := w[seriesStep{r.id, r.step}], math.Float64bits(r.label)
-	if written == nil || written.counts[label] == 0 {
+	if written == nil || written.rowCountByLabelBits[label] == 0 {
 		return false
 	}
-	written.counts[label]--
+	written.rowCountByLabelBits[label]--
 	return true
 }
 
-// BeginOverlap takes rows that must not be written again. It may be called several times.
+// BeginOverlap records rows that an earlier Filler has written, so that f does not write them again. It may be called several times.
 func (f *Filler) BeginOverlap(written arrow.RecordBatch) error {
 	if f.overlap == nil {
 		f.overlap = writtenRows{}
@@ -43,10 +46,10 @@ func (f *Filler) BeginOverlap(written arrow.RecordBatch) error {
 	return f.each(written, func(r row) {
 		at := seriesStep{r.id, r.step}
 		if f.overlap[at] == nil {
-			f.overlap[at] = &writtenStep{counts: map[uint64]int{}}
+			f.overlap[at] = &writtenStep{rowCountByLabelBits: map[uint64]int{}}
 		}
-		f.overlap[at].counts[math.Float64bits(r.label)]++
-		f.overlap[at].last = r
+		f.overlap[at].rowCountByLabelBits[math.Float64bits(r.label)]++
+		f.overlap[at].lastRow = r
 	})
 }
 

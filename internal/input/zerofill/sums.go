@@ -7,15 +7,17 @@ import (
 	"slices"
 )
 
-// With series.sum, the input has lines, any number for a series and step. A Filler writes one row with their sum. A line that comes after
-// its step was closed gives another row with the new sum, which corrects the first.
+// With series.sum, the input may have any number of rows for a series and step, such as the lines of receipts. This file calls them
+// lines. A Filler writes one row with the sum of their labels. A line that arrives after its step was closed causes another row with the
+// new sum, which corrects the first.
 
 const (
-	// The sums of closed steps are kept for keptSteps steps and for keptDays days. An older line is left out.
+	// The sums of closed steps are kept for keptSteps steps or for keptDays days, whichever is longer, so that late lines can correct
+	// them. A line of an older step is left out.
 	keptSteps, keptDays = 128, 28
-	// The last step of a table is incomplete if its lines end before this share of the time that they usually span.
+	// The newest step of the input is incomplete if its lines cover less than this share of the time that a step's lines usually cover.
 	completeShare = 0.8
-	// reachMemory is the number of steps that determine that usual time.
+	// reachMemory is the number of steps in the moving average of the time from the start of a step to its last line.
 	reachMemory = 8
 )
 
@@ -68,7 +70,7 @@ func (f *Filler) correctSums() {
 	f.late = f.late[:0]
 }
 
-// recordSum keeps the sum of a row that has been written.
+// recordSum remembers the sum in a row that has been written, so that late lines can be added to it.
 func (f *Filler) recordSum(r row) {
 	switch {
 	case !hasLabel(r) || !f.keepsSumsOf(r.step):
@@ -88,12 +90,15 @@ func (f *Filler) writeSum(r row) {
 	}
 }
 
-// correctOverlap writes the sums that differ from the last ones that an earlier Filler has written. That one may have lacked some lines.
+// correctOverlap writes again each sum that differs from the last one that an earlier Filler wrote for its series and step. The earlier
+// Filler may not have read all lines.
 func (f *Filler) correctOverlap() {
-	order := func(a, b seriesStep) int { return cmp.Or(cmp.Compare(a.step, b.step), cmp.Compare(a.id, b.id)) }
+	order := func(a, b seriesStep) int {
+		return cmp.Or(cmp.Compare(a.step, b.step), cmp.Compare(a.seriesID, b.seriesID))
+	}
 	for _, at := range slices.SortedFunc(maps.Keys(f.overlap), order) {
-		s, written := f.series[at.id], f.overlap[at].last
-		sum, hasLines := f.sums[at.step][at.id]
+		s, written := f.series[at.seriesID], f.overlap[at].lastRow
+		sum, hasLines := f.sums[at.step][at.seriesID]
 		isRight := sum == written.label || (!hasLines && !hasLabel(written))
 		if s != nil && at.step <= f.Closed && f.keepsSumsOf(at.step) && !isRight {
 			f.out.addMade(s.template, written.local, sum)
@@ -111,7 +116,7 @@ func reachOf(lines []row) (reach int64) {
 	return reach
 }
 
-// recordReach updates the usual reach with the lines of a step that is being closed.
+// recordReach updates f.Reach, the moving average of the time from the start of a step to its last line, with a step that is being closed.
 func (f *Filler) recordReach(lines []row) {
 	switch reach := reachOf(lines); {
 	case len(lines) == 0:
@@ -122,8 +127,8 @@ func (f *Filler) recordReach(lines []row) {
 	}
 }
 
-// lastCompleteStep returns the last step that the end of a table closes. A table of lines may end in the middle of its newest step, whose
-// sums would look like a sudden drop.
+// lastCompleteStep returns the last step that can be closed at the end of the input. Input that is summed may end in the middle of its
+// newest step. That step stays open, because its sums would look like a sudden drop.
 func (f *Filler) lastCompleteStep(now int64) int64 {
 	last := f.lastStep()
 	if !f.def.Sum || last <= f.Closed {
