@@ -109,7 +109,7 @@ func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, 
 	schema := r.schema
 	if p.windows != nil {
 		schema, p.pages = p.windows.Schema(), p.windows.Pages()
-		p.pages.Trains, p.near.distances = true, series.SimpleForecastsOf(e.spec).ReportedDistances()
+		p.pages.Trains, p.near.distancesInSteps = true, series.SimpleForecastsOf(e.spec).ReportedDistances()
 	}
 	if e.file != nil {
 		p.fixed, err = predict.Load(e.file)

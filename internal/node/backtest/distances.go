@@ -16,40 +16,43 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
-// This file measures a forecast at each distance from its series' newest label. A sample of the scored rows is asked for again, with
-// the labels of each distance. The model that answers is the one that served at the horizon.
+// This file measures how a forecast's quality depends on its distance: the number of steps from the series' newest label to the row. A
+// sample of the scored rows is forecast again for each distance, with the labels that would be known then. All these forecasts come
+// from the model that forecast the row at the full horizon.
 
-// A DistanceLoss holds the quality of a contender's forecasts at one distance.
+// A DistanceLoss holds the quality of the forecasts that one model of a backtest makes a given number of steps ahead.
 type DistanceLoss struct {
-	Steps     int64                        `json:"steps"` // number of steps from the newest label that a forecast may use to its row
-	Rows      int64                        `json:"rows"`
-	Loss      float64                      `json:"loss"`
-	Baseline  float64                      `json:"baseline"` // the loss of the baseline at that distance
-	Quantiles *evalmetrics.QuantileMetrics `json:"quantiles,omitempty"`
+	StepsAhead   int64                        `json:"steps"` // number of steps from the newest label that a forecast may use to its row
+	RowCount     int64                        `json:"rows"`
+	Loss         float64                      `json:"loss"`     // mean squared error
+	BaselineLoss float64                      `json:"baseline"` // mean squared error of the baseline on the same rows
+	Quantiles    *evalmetrics.QuantileMetrics `json:"quantiles,omitempty"`
 }
 
-// nearRows holds the sampled rows of the current chunk that have not been answered yet.
+// nearRows holds the sampled rows of the current chunk that have yet to be forecast at distances below the horizon. Each batch has the
+// same rows, in the order of queueRowNumbers.
 type nearRows struct {
-	distances []int64             // nil if the contender has no near columns
-	numbers   []int64             // the number of each row in the queue
-	batches   []arrow.RecordBatch // the rows, with the near columns of each distance
-	looker    windowed.Looker
+	distancesInSteps  []int64             // the distances to measure; nil if the model does not forecast below its horizon
+	queueRowNumbers   []int64             // the number of each row in the contender's queue, in ascending order
+	batchesByDistance []arrow.RecordBatch // the rows, with the inputs that a request would have at each distance
+	windowLooker      windowed.Looker     // computes those inputs from the windowed aggregates
 }
 
-// A nearAnswer is the answer to a row at one distance.
+// A nearAnswer holds the forecasts for one row at one distance from its series' newest label.
 type nearAnswer struct {
-	forecast, baseline float64
-	quantiles          []float64
+	forecast, baselineForecast float64
+	quantiles                  []float64
 }
 
-// prepareNearRows samples the usable rows of a chunk, which the pages include and the queue does not.
+// prepareNearRows samples the usable rows of a chunk, and computes their inputs for each distance. The rows must have been added to
+// p.pages, and not yet to the queue.
 func (p *contenderRun) prepareNearRows(usable arrow.RecordBatch, ranks []int64) error {
 	n := &p.near
-	n.numbers, n.batches = nil, nil
+	n.queueRowNumbers, n.batchesByDistance = nil, nil
 	var chosen []int
 	for i, rank := range ranks {
-		if n.distances != nil && rank >= p.r.from && p.r.isMeasured(rank) {
-			chosen, n.numbers = append(chosen, i), append(n.numbers, p.q.end+int64(i))
+		if n.distancesInSteps != nil && rank >= p.r.from && p.r.isMeasured(rank) {
+			chosen, n.queueRowNumbers = append(chosen, i), append(n.queueRowNumbers, p.q.end+int64(i))
 		}
 	}
 	if chosen == nil {
@@ -70,12 +73,12 @@ func (p *contenderRun) prepareNearRows(usable arrow.RecordBatch, ranks []int64) 
 		}
 	}
 	requests := array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, sample.NumRows())
-	for _, n.looker.Distance = range n.distances {
-		batch, err := p.windows.Look(&n.looker, []*windowed.Pages{p.pages}, requests, 0)
+	for _, n.windowLooker.Distance = range n.distancesInSteps {
+		batch, err := p.windows.Look(&n.windowLooker, []*windowed.Pages{p.pages}, requests, 0)
 		if err != nil {
 			return err
 		}
-		n.batches = append(n.batches, batch)
+		n.batchesByDistance = append(n.batchesByDistance, batch)
 	}
 	return nil
 }
@@ -83,13 +86,13 @@ func (p *contenderRun) prepareNearRows(usable arrow.RecordBatch, ranks []int64) 
 // answerNearRows records the answers of a model and its baseline to the sampled rows. scored holds the losses of the rows from first on.
 func (p *contenderRun) answerNearRows(model, baseline *predict.Scorer, first int64, scored []rowLosses) error {
 	n, levels := &p.near, evalmetrics.DefaultQuantileLevels()
-	count, _ := slices.BinarySearch(n.numbers, first+int64(len(scored)))
+	count, _ := slices.BinarySearch(n.queueRowNumbers, first+int64(len(scored)))
 	if count == 0 {
 		return nil
 	}
-	for k, batch := range n.batches {
+	for k, batch := range n.batchesByDistance {
 		due := batch.NewSlice(0, int64(count))
-		n.batches[k] = batch.NewSlice(int64(count), batch.NumRows())
+		n.batchesByDistance[k] = batch.NewSlice(int64(count), batch.NumRows())
 		simple, _, err := baseline.Evaluate(due)
 		if err != nil {
 			return err
@@ -100,20 +103,20 @@ func (p *contenderRun) answerNearRows(model, baseline *predict.Scorer, first int
 			return err
 		}
 		quantiles := model.Quantiles(forecasts, levels)
-		for i, number := range n.numbers[:count] {
+		for i, number := range n.queueRowNumbers[:count] {
 			a := nearAnswer{p.spec.Label.Offset + float64(forecasts[i]), p.spec.Label.Offset + float64(simple[i]), quantiles[i*len(levels):][:len(levels)]}
 			scored[number-first].near = append(scored[number-first].near, a)
 		}
 	}
-	n.numbers = n.numbers[count:]
+	n.queueRowNumbers = n.queueRowNumbers[count:]
 	return nil
 }
 
-// distanceSums holds the weighted sums of one distance.
+// distanceSums accumulates the errors of the forecasts that are made a given number of steps ahead.
 type distanceSums struct {
-	steps, rows            int64
-	weight, loss, baseline float64
-	quantiles              *evalmetrics.QuantileAccumulator
+	stepsAhead, rowCount                                int64
+	weightSum, squaredErrorSum, baselineSquaredErrorSum float64
+	quantileMetrics                                     *evalmetrics.QuantileAccumulator
 }
 
 // addNearAnswers adds the answers in s.answers to the sums of their distances.
@@ -124,26 +127,29 @@ func (s *scoreboard) addNearAnswers(label, weight float64) {
 		}
 		if s.distances[k] == nil {
 			p := s.players[k]
-			for _, steps := range append(slices.Clip(p.near.distances), series.SimpleForecastsOf(p.spec).HorizonSteps()) {
-				s.distances[k] = append(s.distances[k], distanceSums{steps: steps, quantiles: evalmetrics.NewQuantileAccumulator(evalmetrics.DefaultQuantileLevels())})
+			for _, steps := range append(slices.Clip(p.near.distancesInSteps), series.SimpleForecastsOf(p.spec).HorizonSteps()) {
+				s.distances[k] = append(s.distances[k], distanceSums{stepsAhead: steps, quantileMetrics: evalmetrics.NewQuantileAccumulator(evalmetrics.DefaultQuantileLevels())})
 			}
 		}
 		for i, a := range append(row.near, nearAnswer{row.forecast, row.baseline, row.quantiles}) {
 			sums := &s.distances[k][i]
-			sums.rows++
-			sums.weight += weight
-			sums.loss += weight * (a.forecast - label) * (a.forecast - label)
-			sums.baseline += weight * (a.baseline - label) * (a.baseline - label)
-			sums.quantiles.Add(label, weight, a.quantiles)
+			sums.rowCount++
+			sums.weightSum += weight
+			sums.squaredErrorSum += weight * (a.forecast - label) * (a.forecast - label)
+			sums.baselineSquaredErrorSum += weight * (a.baselineForecast - label) * (a.baselineForecast - label)
+			sums.quantileMetrics.Add(label, weight, a.quantiles)
 		}
 	}
 }
 
-// distanceLosses returns the means of the sums.
+// distanceLosses returns the mean losses of each distance that has rows.
 func distanceLosses(all []distanceSums) (losses []DistanceLoss) {
 	for _, s := range all {
-		if s.weight > 0 {
-			losses = append(losses, DistanceLoss{Steps: s.steps, Rows: s.rows, Loss: s.loss / s.weight, Baseline: s.baseline / s.weight, Quantiles: s.quantiles.Result()})
+		if s.weightSum > 0 {
+			losses = append(losses, DistanceLoss{
+				StepsAhead: s.stepsAhead, RowCount: s.rowCount, Quantiles: s.quantileMetrics.Result(),
+				Loss: s.squaredErrorSum / s.weightSum, BaselineLoss: s.baselineSquaredErrorSum / s.weightSum,
+			})
 		}
 	}
 	return losses
@@ -156,7 +162,7 @@ func (r *Result) distanceTables() (tables []chart.Table) {
 			continue
 		}
 		t := chart.Table{
-			Title: fmt.Sprintf("RMSE by the distance from the newest label, on %s rows", numtext.Count(c.Distances[0].Rows)),
+			Title: fmt.Sprintf("RMSE by the distance from the newest label, on %s rows", numtext.Count(c.Distances[0].RowCount)),
 			Head:  []string{"steps ahead", c.Name, baselineName, "80 % interval held"},
 		}
 		for _, d := range c.Distances {
@@ -164,7 +170,7 @@ func (r *Result) distanceTables() (tables []chart.Table) {
 			if d.Quantiles != nil {
 				held = fmt.Sprintf("%.1f %%", 100*d.Quantiles.Intervals[0].Coverage)
 			}
-			t.Rows = append(t.Rows, []string{numtext.Count(d.Steps), numtext.Short(r.lossInDisplayUnit(d.Loss)), numtext.Short(r.lossInDisplayUnit(d.Baseline)), held})
+			t.Rows = append(t.Rows, []string{numtext.Count(d.StepsAhead), numtext.Short(r.lossInDisplayUnit(d.Loss)), numtext.Short(r.lossInDisplayUnit(d.BaselineLoss)), held})
 		}
 		tables = append(tables, t)
 	}

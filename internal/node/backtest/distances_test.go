@@ -27,9 +27,9 @@ func TestDistances(t *testing.T) {
 		t.Fatalf("the losses are %v and %v, with the distances %+v and %+v", now.Loss, earlier.Loss, now.Distances, earlier.Distances)
 	}
 	for _, d := range now.Distances {
-		least, held := 100*float64(d.Steps), d.Quantiles.Intervals[0].Coverage
+		least, held := 100*float64(d.StepsAhead), d.Quantiles.Intervals[0].Coverage
 		if d.Loss < 0.85*least || d.Loss > 1.3*least || held < 0.72 || held > 0.88 {
-			t.Errorf("%d steps ahead, the loss is %.0f where %.0f is possible, and the interval holds %.2f", d.Steps, d.Loss, least, held)
+			t.Errorf("%d steps ahead, the loss is %.0f where %.0f is possible, and the interval holds %.2f", d.StepsAhead, d.Loss, least, held)
 		}
 	}
 }

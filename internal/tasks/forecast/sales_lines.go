@@ -13,14 +13,14 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-// This file finds the series of a table of lines, as a till writes them, for series.sum. Any column divides such lines into series,
-// so the key follows from the columns' names.
+// This file infers the series for a job with series.sum, whose rows are single sales such as the lines of receipts. Grouping such rows
+// by any column gives valid series, so the data cannot show which key is meant. The key is chosen by the columns' names.
 
-// Words in the names of columns.
+// Words by which the role of a column is recognized in its name.
 var (
 	// goodsWords name what is sold, and where.
 	goodsWords = strings.Fields("store shop branch site outlet location warehouse region product item sku article part stock upc ean plu series")
-	// idWords may follow them.
+	// idWords may follow one of goodsWords in the name of a key column, as in product_id.
 	idWords = strings.Fields("id code no nr nbr num number name key")
 	// saleWords name a single sale, or its buyer.
 	saleWords = strings.Fields("customer client user member household card receipt basket order invoice transaction ticket line cashier till payment")
@@ -31,11 +31,11 @@ var (
 const (
 	// sumAdvice is the advice for a table with several rows per series and step.
 	sumAdvice = "to forecast the sums of its rows, use learn --sum, or series.sum: true"
-	// linesOfSales begins the note of suggestSums.
+	// linesOfSales is the start of the message that suggests series.sum to the user.
 	linesOfSales = "the rows look like lines of sales"
-	// leastRepeats is the share of the rows that must repeat a step of their series for series.sum to be suggested.
+	// leastRepeats is the share of the rows that must have the same series and step as an earlier row for series.sum to be suggested.
 	leastRepeats = 0.1
-	// monday is the default anchor of steps of whole weeks.
+	// monday is the date from which summed steps of more than a day are counted by default, so that weeks begin on Mondays.
 	monday = "2024-01-01"
 )
 
@@ -57,8 +57,8 @@ func (x *seriesSample) detectSummedSeries() (found tidemill.SeriesSpec, note str
 		"The model forecasts up to %s after the newest label", seriesFrequencyName(found.Step), describeSeriesKey(found.By), tidemill.Span{Time: x.s.Label.Delay.Time}), nil
 }
 
-// inferStepOfSums completes the step, the anchor and the periods of s. Lines are summed by day, unless their dates are further apart or
-// the horizon is shorter.
+// inferStepOfSums fills in the step, the anchor and the periods of s where they are not set. Rows are summed by day. If their dates are
+// further apart, that spacing is the step. Otherwise a horizon of less than a day gives a step of one hour.
 func (x *seriesSample) inferStepOfSums(s *tidemill.SeriesSpec) {
 	ofTimes := x.sparseStep()
 	switch delay := x.s.Label.Delay.Time; {
@@ -132,7 +132,8 @@ func (x *seriesSample) seriesIDs(key []column) []uint64 {
 	return ids
 }
 
-// mayBeLines reports whether a job's label has the name of a quantity, and the job says nothing of its series that rules out series.sum.
+// mayBeLines reports whether series.sum might suit a job: its label is named like a quantity sold, and the job has no settings for
+// its series yet.
 func mayBeLines(s *tidemill.Spec) bool {
 	label, stated := wordsOf(s.Label.Column), &s.Series
 	isSold := hasWord(label, soldWords)

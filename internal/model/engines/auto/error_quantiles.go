@@ -193,7 +193,7 @@ func (l *learnedState) addToErrorHistograms(d *stateUpdate) {
 		l.baselineErrors.stretch = l.errors.stretch
 	}
 	if l.near != nil {
-		l.near.errors.stretch = l.errors.stretch
+		l.near.forecastErrors.stretch = l.errors.stretch
 	}
 	for i := range d.rows {
 		mix := p.servedEnsembleInputs(d, update, i, h.off)

@@ -205,19 +205,19 @@ func (f *forecastStepper) addScaledRowToUpdate(i int, label, weight float64) flo
 func (l *learnedState) addScaledErrors(d *stateUpdate, i int, score float64) {
 	level, own := float64(d.bases[i]), d.scaled.rows[4*i:]
 	score *= l.errors.learnerScoreShrinkage()
-	o := nearOutcome{score: score, weight: d.weights[i], hasFloor: isFinite(l.plan.minPrediction(l.minLabelSeen()))}
-	if o.hasFloor {
+	o := nearOutcome{scoreBeforeLearning: score, rowWeight: d.weights[i], forecastsAreNonNegative: isFinite(l.plan.minPrediction(l.minLabelSeen()))}
+	if o.forecastsAreNonNegative {
 		score = max(score, -level)
 	}
 	size := (level + score) / float64(own[0])
-	o.groupNoise = l.addErrorWithGroupNoise(d, i, levelIndex(size), score, (float64(d.labels[i])-score)/float64(own[0]), sizeSlot(own[3]))
+	o.groupNoiseFactor = l.addErrorWithGroupNoise(d, i, levelIndex(size), score, (float64(d.labels[i])-score)/float64(own[0]), sizeSlot(own[3]))
 	l.baselineErrors.addMiss(levelIndex(float64(own[1])), 0, float64(own[2]), d.weights[i])
 	if !l.plan.nearSteps {
 		return
 	}
-	o.isZero = d.scaled.zeros[i] != 0
-	l.errors.zeros.add(size, o.isZero, o.weight)
-	l.baselineErrors.zeros.add(float64(own[1]), o.isZero, o.weight)
+	o.labelIsZero = d.scaled.zeros[i] != 0
+	l.errors.zeros.add(size, o.labelIsZero, o.rowWeight)
+	l.baselineErrors.zeros.add(float64(own[1]), o.labelIsZero, o.rowWeight)
 	if l.plan.distanceClasses > 0 {
 		n := nearForecasts + l.plan.forecasts
 		l.near.learn(d.scaled.near[i*n:][:n], o)
@@ -240,7 +240,7 @@ func (f *forecastStepper) Quantiles(dst []float64, predictions []float32, levels
 		}
 		if f.summaries.isNear(i) {
 			corrected := row.unit > 0
-			row, errors, near.histograms = f.summaries.near[i], &near, &f.view.near.errors
+			row, errors, near.histograms = f.summaries.near[i], &near, &f.view.near.forecastErrors
 			noise *= f.view.near.scale(f.view.near.correctionAt(row.distance))
 			if !corrected {
 				row.unit = 0

@@ -2,22 +2,22 @@ package auto
 
 import "math"
 
-// The errors of small counts are spread over a range, but their labels of 0 are one value. Histograms of errors therefore put low
-// quantiles a little above 0. From edition 6 on, a job with series also counts how often the label was 0.
+// In a series of small counts many labels are exactly 0. A histogram of errors spreads them over a range, and so puts low quantiles a
+// little above 0. From edition 6 on, a job with series therefore also counts how often the label was 0.
 
 const (
-	// zeroBins is the number of sizes of a prediction: four for each power of two, from smallestSize on.
+	// zeroBins is the number of bins into which predictions are divided by their size: four for each power of two, from smallestSize on.
 	zeroBins     = 40
 	smallestSize = 1.0 / 32
-	zeroMemory   = 1000 // largest weight of a bin
-	zeroPrior    = 5    // weight of the labels other than 0 with which a bin begins
+	zeroMemory   = 1000 // limit on the total weight of a bin's rows; beyond it, older rows decay
+	zeroPrior    = 5    // weight of the imaginary rows with a label other than 0 that each bin has as its prior
 )
 
-// zeroShares has two values for each size of a prediction, in its row's unit: the weight of the recent rows, and of those whose
-// label was 0.
+// zeroShares estimates the probability that a label is 0 from the size of its prediction, measured in the row's unit. Each bin of sizes
+// has two values: the total weight of its recent rows, and the weight of those whose label was 0.
 type zeroShares [2 * zeroBins]float32
 
-// bin returns the two values for a size.
+// bin returns the bin for a prediction of the given size: the weight of all its rows, and of those with the label 0.
 func (z *zeroShares) bin(size float64) []float32 {
 	const twoBitsOfFraction = 21
 	at := 0
@@ -27,7 +27,7 @@ func (z *zeroShares) bin(size float64) []float32 {
 	return z[2*min(at, zeroBins-1):][:2]
 }
 
-// add counts a row.
+// add counts a row whose prediction had the given size. isZero tells whether its label was 0.
 func (z *zeroShares) add(size float64, isZero bool, weight float64) {
 	bin := z.bin(size)
 	kept := min(1, zeroMemory/(float64(bin[0])+weight))
@@ -38,7 +38,7 @@ func (z *zeroShares) add(size float64, isZero bool, weight float64) {
 	bin[0], bin[1] = float32(kept*(float64(bin[0])+weight)), float32(kept*zeros)
 }
 
-// share returns the probability that the label is 0.
+// share returns the probability that the label is 0 for a prediction of the given size.
 func (z *zeroShares) share(size float64) float64 {
 	bin := z.bin(size)
 	return float64(bin[1]) / (float64(bin[0]) + zeroPrior)
