@@ -13,7 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-// Infer makes each file a join of a job's events, by its ON clause or by its rows. The result is nil if there are no files.
+// Infer joins each file to the events of a job. It uses the file's ON clause if there is one, and otherwise infers the
+// clause from the rows. The result is nil if there are no files.
 func (fs *Files) Infer(ctx context.Context, events rowset.Set, job *tidemill.Spec) (*Join, error) {
 	if len(fs.All) == 0 {
 		return nil, nil
@@ -38,16 +39,16 @@ func (fs *Files) Infer(ctx context.Context, events rowset.Set, job *tidemill.Spe
 
 func (fs *Files) addFile(ctx context.Context, j *Join, chooser *autojoin.Chooser, f *File, job *tidemill.Spec) (err error) {
 	t := autojoin.Table{
-		Link: tidemill.Lookup{Name: f.Alias, Topic: f.Topic, Zone: job.Time.Zone}, Rows: f.Table.Set(),
-		Load: func(ctx context.Context, l *tidemill.Lookup) (*lookup.Table, error) { return fs.load(ctx, l, f) },
+		StatedJoin: tidemill.Lookup{Name: f.Alias, Topic: f.Topic, Zone: job.Time.Zone}, Rows: f.Table.Set(),
+		LoadForLookup: func(ctx context.Context, l *tidemill.Lookup) (*lookup.Table, error) { return fs.load(ctx, l, f) },
 	}
 	t.Rows.Name = f.Path
 	switch {
 	case f.on != "":
-		err = sql.ParseJoinCondition(&t.Link, f.on)
+		err = sql.ParseJoinCondition(&t.StatedJoin, f.on)
 	case edition.IsSpecified(job.Rules) && !edition.TableKinds.In(job.Rules):
-		t.Link, err = lookup.Infer(t.Link, j.events, j.Schema, t.Rows.Schema, func(columns []string) (bool, error) { return identifiesRows(ctx, f, columns) })
-		fs.Notes = append(fs.Notes, fmt.Sprintf("%s is joined %s", f.Path, sql.FormatJoinCondition(&t.Link, "")))
+		t.StatedJoin, err = lookup.Infer(t.StatedJoin, j.events, j.Schema, t.Rows.Schema, func(columns []string) (bool, error) { return identifiesRows(ctx, f, columns) })
+		fs.Notes = append(fs.Notes, fmt.Sprintf("%s is joined %s", f.Path, sql.FormatJoinCondition(&t.StatedJoin, "")))
 	}
 	if err != nil {
 		return err
@@ -56,12 +57,12 @@ func (fs *Files) addFile(ctx context.Context, j *Join, chooser *autojoin.Chooser
 	if err != nil {
 		return err
 	}
-	fs.Notes = append(fs.Notes, choice.Notes...)
-	if choice.Useless {
+	fs.Notes = append(fs.Notes, choice.UserNotes...)
+	if choice.FailsToLowerLoss {
 		j.Useless = append(j.Useless, lookup.ValueColumns(choice.Lookups)...)
 	}
 	for i := 0; i < len(choice.Lookups) && err == nil; i++ {
-		err = j.add(choice.Lookups[i], choice.Tables[i])
+		err = j.add(choice.Lookups[i], choice.LookupTables[i])
 	}
 	return err
 }

@@ -20,8 +20,8 @@ func (j *Join) Rows(events rowset.Set) rowset.Set {
 	return events.Map(j.Schema, j.Apply)
 }
 
-// Check surveys the join of past events, and adds the findings to fs.Notes. It refuses a table in which no event finds a row.
-// j may be nil.
+// Check joins past events with the tables, and adds notes on the result to fs.Notes. It returns an error for a table in
+// which no event finds a row. If j is nil, it does nothing.
 func (fs *Files) Check(ctx context.Context, j *Join, events rowset.Set) error {
 	if j == nil {
 		return nil
@@ -51,13 +51,13 @@ func (fs *Files) Check(ctx context.Context, j *Join, events rowset.Set) error {
 	return nil
 }
 
-// Requests is like Rows, for rows whose keys may be new. At the end of the first scan, it calls notef for each table in which
-// some rows have found nothing.
+// Requests is like Rows, for rows to predict, whose keys may be missing from the tables. After a scan, it calls notef once
+// for each table in which some rows found no match.
 func (j *Join) Requests(requests rowset.Set, notef func(format string, args ...any)) rowset.Set {
 	if j == nil {
 		return requests
 	}
-	noted := map[string]bool{} // by topic
+	noted := map[string]bool{} // the topics for which notef has been called
 	return rowset.Set{Name: requests.Name, Schema: j.Schema, Scan: func(ctx context.Context, f rowset.Visitor) error {
 		counts := make([]lookup.Counts, len(j.Lookups))
 		err := j.Rows(requests).Scan(ctx, func(joined arrow.RecordBatch) error {
@@ -68,7 +68,7 @@ func (j *Join) Requests(requests rowset.Set, notef func(format string, args ...a
 		})
 		for i, c := range counts {
 			l := &j.Lookups[i]
-			usual := c.Found == c.Events() || (l.Aggregate != nil && c.Found > 0) // many keys have no rows to aggregate
+			usual := c.Found == c.Events() || (l.Aggregate != nil && c.Found > 0) // it is normal for some keys to have no rows to aggregate
 			if err == nil && !usual && !noted[l.Topic] {
 				noted[l.Topic] = true
 				notef("%d of %d rows find no row in table %s by %s, and are predicted without it", c.Events()-c.Found, c.Events(), l.Topic, strings.Join(l.By, ", "))

@@ -21,36 +21,38 @@ import (
 
 // Limits on the aggregates that are tried for one table.
 const (
-	maxValues         = 32
-	maxCategoryValues = 8 // values of one column that are counted separately
-	maxFactors        = 4 // in a table with more numbers, no products of two are tried
+	maxValues         = 32 // expressions that are aggregated
+	maxCategoryValues = 8  // values of one column that are counted separately
+	maxFactors        = 4  // products of two columns are tried only in tables with at most this many numeric columns
 )
 
-// A value is an expression over a row of details, with the functions that are tried on it.
-type value struct {
-	name, expr string
-	functions  []join.Function
+// An aggregateInput is a SQL expression over one row of a joined table, with the aggregate functions to try on it.
+type aggregateInput struct {
+	name      string // the part of the aggregates' column names that stands for the expression
+	sqlExpr   string // empty for functions that need no argument, such as COUNT(*)
+	functions []join.Function
 }
 
-// valuesOf returns the values of a table of details, the plainest first. The first stands for the rows themselves.
-func valuesOf(t *tableSample, link *tidemill.Lookup) []value {
+// valuesOf returns the expressions to aggregate for a table of kind Details, the simplest first. The first has no SQL text.
+// It gives the number of rows, and the time since the last row.
+func valuesOf(t *tableSample, link *tidemill.Lookup) []aggregateInput {
 	ofNumbers := []join.Function{join.Mean, join.Sum, join.Max, join.Min, join.Last}
-	values := []value{{functions: []join.Function{join.Count, join.Since}}}
+	values := []aggregateInput{{functions: []join.Function{join.Count, join.Since}}}
 	var whole, fractional []string
-	var categories []value
+	var categories []aggregateInput
 	for c, f := range t.Rows.Schema.Fields() {
 		column, kind := expr.QuoteIdentifier(f.Name), typeOf(f)
 		switch {
-		case slices.Contains(link.Keys, f.Name) || f.Name == link.Time || slices.Contains(t.ignored, f.Name):
+		case slices.Contains(link.Keys, f.Name) || f.Name == link.Time || slices.Contains(t.ignoredColumns, f.Name):
 		case slices.Contains(t.timeColumns, f.Name):
 			if end, _ := colname.Field(t.Rows.Schema, link.Time); link.Time != "" && kind == expr.Timestamp && typeOf(end) == expr.Timestamp {
 				elapsed := fmt.Sprintf("GREATEST(EXTRACT(EPOCH FROM %s) - EXTRACT(EPOCH FROM %s), 0)", expr.QuoteIdentifier(link.Time), column)
-				values = append(values, value{"seconds_after_" + f.Name, elapsed, ofNumbers})
+				values = append(values, aggregateInput{"seconds_after_" + f.Name, elapsed, ofNumbers})
 			}
 		case kind == expr.Boolean:
 			values = append(values, indicator(f.Name, column))
 		case kind == expr.VarChar || (kind == expr.BigInt && autospec.NameSuggestsID(f.Name)):
-			for _, text := range frequentValues(t.sample, c) {
+			for _, text := range frequentValues(t.sampledRows, c) {
 				literal := text
 				if kind == expr.VarChar {
 					literal = expr.QuoteText(text)
@@ -58,26 +60,26 @@ func valuesOf(t *tableSample, link *tidemill.Lookup) []value {
 				categories = append(categories, indicator(f.Name+"_"+text, column+" = "+literal))
 			}
 		case kind == expr.BigInt:
-			values = append(values, value{f.Name, column, ofNumbers})
+			values = append(values, aggregateInput{f.Name, column, ofNumbers})
 			whole = append(whole, f.Name)
 		case kind == expr.Double:
-			values = append(values, value{f.Name, column, ofNumbers})
+			values = append(values, aggregateInput{f.Name, column, ofNumbers})
 			fractional = append(fractional, f.Name)
 		}
 	}
 	if link.Time == "" && len(whole)+len(fractional) <= maxFactors { // an order's total is a sum of quantity times price
 		for _, a := range whole {
 			for _, b := range fractional {
-				values = append(values, value{a + "_times_" + b, expr.QuoteIdentifier(a) + " * " + expr.QuoteIdentifier(b), []join.Function{join.Sum}})
+				values = append(values, aggregateInput{a + "_times_" + b, expr.QuoteIdentifier(a) + " * " + expr.QuoteIdentifier(b), []join.Function{join.Sum}})
 			}
 		}
 	}
 	return append(values, categories...)
 }
 
-// indicator returns the value that is 1 in the rows which meet a condition, and 0 in the others.
-func indicator(name, condition string) value {
-	return value{name, "CASE WHEN " + condition + " THEN 1 ELSE 0 END", []join.Function{join.Mean, join.Sum, join.Last}}
+// indicator returns an expression that is 1 in the rows that meet a condition, and 0 in the others.
+func indicator(name, condition string) aggregateInput {
+	return aggregateInput{name, "CASE WHEN " + condition + " THEN 1 ELSE 0 END", []join.Function{join.Mean, join.Sum, join.Last}}
 }
 
 // frequentValues returns the short values that column c has in at least 1 % of the rows, but not in all, the most frequent first.
@@ -97,7 +99,8 @@ func frequentValues(sample []arrow.RecordBatch, c int) []string {
 	return texts[:min(len(texts), maxCategoryValues)]
 }
 
-// windows returns the lengths over which earlier rows are aggregated, the longest first. Each holds clearly more rows than the next.
+// windows returns the lengths of the time windows to aggregate over, the longest first. Each window covers over 10 % more
+// rows than the next shorter one. For a join without a time, the only length is 0.
 func (k *keyedRows) windows(link *tidemill.Lookup) []time.Duration {
 	if link.Time == "" {
 		return []time.Duration{0}
@@ -125,8 +128,9 @@ func (k *keyedRows) windows(link *tidemill.Lookup) []time.Duration {
 	return windows
 }
 
-// aggregatesOf returns the look-ups of one value. They can all read the table of the first.
-func aggregatesOf(link tidemill.Lookup, v value, windows []time.Duration) (all []tidemill.Lookup) {
+// aggregatesOf returns a look-up for each function of v and each window. They all aggregate the same expression, so they can
+// share the lookup.Table of the first.
+func aggregatesOf(link tidemill.Lookup, v aggregateInput, windows []time.Duration) (all []tidemill.Lookup) {
 	for i, window := range windows {
 		for _, f := range v.functions {
 			ofLastRow := f == join.Last || f == join.Since
@@ -134,7 +138,7 @@ func aggregatesOf(link tidemill.Lookup, v value, windows []time.Duration) (all [
 				continue
 			}
 			l := link
-			l.Aggregate = &tidemill.LookupAggregate{Function: string(f), Value: v.expr}
+			l.Aggregate = &tidemill.LookupAggregate{Function: string(f), Value: v.sqlExpr}
 			if f == join.Sum {
 				l.Aggregate.Default = new(0.0)
 			}
@@ -150,9 +154,9 @@ func aggregatesOf(link tidemill.Lookup, v value, windows []time.Duration) (all [
 	return all
 }
 
-// usualAggregates returns the aggregates of a job without trials: the count, the time since the last row, and the means and sums of
-// the first values, over the longest window.
-func usualAggregates(link tidemill.Lookup, values []value, windows []time.Duration) (all []tidemill.Lookup) {
+// usualAggregates returns the default aggregates, for a job on which no trial can be run. They are the row count, the time
+// since the last row, and the means and sums of up to three expressions, all over the longest window.
+func usualAggregates(link tidemill.Lookup, values []aggregateInput, windows []time.Duration) (all []tidemill.Lookup) {
 	for _, v := range values[:min(len(values), 4)] {
 		v.functions = v.functions[:min(len(v.functions), 2)]
 		all = append(all, aggregatesOf(link, v, windows[:1])...)

@@ -22,34 +22,35 @@ import (
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
-// A Table holds the rows of one joined file, and the stated part of its clause.
+// A Table is a file that is to be joined to the events, with whatever the user has stated about the join.
 type Table struct {
-	// Link has the table's name, topic and zone, and the part of the clause that the user has written.
-	Link tidemill.Lookup
-	Rows rowset.Set
-	// Load returns the rows as a look-up reads them.
-	Load func(context.Context, *tidemill.Lookup) (*lookup.Table, error)
+	// StatedJoin holds the table's name, topic and time zone, and the part of the ON clause that the user has written.
+	StatedJoin tidemill.Lookup
+	Rows       rowset.Set
+	// LoadForLookup builds the lookup.Table that the given look-up needs from the rows.
+	LoadForLookup func(context.Context, *tidemill.Lookup) (*lookup.Table, error)
 }
 
-// tableSample is a Table with some of its rows.
+// tableSample is a Table with a random sample of its rows, and with facts about its columns.
 type tableSample struct {
 	Table
-	sample      []arrow.RecordBatch
-	timeColumns []string
-	ignored     []string // the table's columns that the job ignores
-	named       bool     // whether the job reads a column of the table by name, and so needs one row of it
+	sampledRows    []arrow.RecordBatch
+	timeColumns    []string
+	ignoredColumns []string // the table's columns that the job ignores
+	// jobReadsColumnByName is true if the job refers to a column of the table. The join must then give one row, not aggregates.
+	jobReadsColumnByName bool
 }
 
-// A Choice holds the kind and the look-ups that were chosen for one table.
+// A Choice says how one table is joined to the events. Lookups and LookupTables always have the same length.
 type Choice struct {
-	Kind    Kind
-	Lookups []tidemill.Lookup // the look-up of one row, or aggregates, or both; never empty
-	Tables  []*lookup.Table   // the table of each look-up
-	// Useless is true if the look-ups do not lower the loss, so that the job should ignore their columns.
-	Useless bool
-	Notes   []string
+	TableKind    Kind
+	Lookups      []tidemill.Lookup // a look-up of one row, or aggregates, or both; never empty
+	LookupTables []*lookup.Table   // the table that each look-up reads
+	// FailsToLowerLoss is true if a trial found no gain from the look-ups. The job should then ignore their columns.
+	FailsToLowerLoss bool
+	UserNotes        []string // messages that explain the choice to the user
 
-	scores *autospec.Scores // the trial with the look-ups; nil if there are no trials
+	trialScores *autospec.Scores // the result of training with these look-ups; nil if no trial can be run
 }
 
 // add adds a look-up to the choice, without changing copies of it.
@@ -57,37 +58,44 @@ func (c *Choice) add(ctx context.Context, t *tableSample, l tidemill.Lookup) err
 	if slices.ContainsFunc(c.Lookups, func(o tidemill.Lookup) bool { return strings.EqualFold(o.Name, l.Name) }) {
 		return nil
 	}
-	table, err := t.Load(ctx, &l)
+	table, err := t.LoadForLookup(ctx, &l)
 	c.Lookups = append(slices.Clip(c.Lookups), l)
-	c.Tables = append(slices.Clip(c.Tables), table)
+	c.LookupTables = append(slices.Clip(c.LookupTables), table)
 	return err
 }
 
-// A Chooser joins tables to the events of one job, one after another. Each table is judged together with the earlier ones. The caller
-// closes it.
+// A Chooser decides how tables are joined to the events of one job. It handles one table at a time, and compares possible
+// joins by trials: it trains a model on a sample of the events, and measures the loss.
+//
+// The events and their sample always include the columns of the tables joined so far. A later table can therefore use those
+// columns as keys, and is judged by what it adds to them. The caller must call Close.
 type Chooser struct {
-	job       *tidemill.Spec
-	own       *arrow.Schema // the columns of the events before any join
-	at        string        // the events' time column; "" if it is not known
-	times     []string      // all time columns of the events
-	labelType string        // the label's type as the job states it, or as a trial has inferred it
-	total     int           // the number of events
-	ignored   []string      // the columns that trials leave out
+	job                 *tidemill.Spec
+	unjoinedEventSchema *arrow.Schema // the columns of the events before any join
+	eventTimeColumn     string        // the column with the time of an event; "" if it is not known
+	timeColumns         []string      // all columns of the events that hold times
+	labelType           string        // the label's type as the job states it, or as a trial has inferred it
+	eventCount          int           // the number of all events, not only of those in the sample
+	ignoredColumns      []string      // the columns that trials do not use as features
 
-	// The next fields include the tables that have been joined so far.
-	events rowset.Set
-	sample arrow.RecordBatch
-	scores *autospec.Scores // the trial on the sample; nil if there are no trials
+	// The following fields include the tables that have been joined so far.
+	joinedEvents rowset.Set
+	eventSample  arrow.RecordBatch
+	trialScores  *autospec.Scores // the result of training on eventSample; nil if no trial can be run
 }
 
-// NewChooser returns a Chooser for the events of a job. events.Name is the name of their topic. at names their time, and may be "".
+// NewChooser returns a Chooser for the events of a job. events.Name is the name of their topic. at is the name of their time
+// column, or "" to have it inferred.
 func NewChooser(ctx context.Context, events rowset.Set, job *tidemill.Spec, at string) (*Chooser, error) {
 	parts, total, err := sampleOf(ctx, events, trialRows)
 	defer rows.ReleaseAll(parts)
 	if err != nil {
 		return nil, err
 	}
-	c := &Chooser{job: job, labelType: job.Label.Type, own: events.Schema, events: events, total: total, ignored: slices.Clone(job.Ignore), times: timeColumnsOf(events.Schema, parts)}
+	c := &Chooser{
+		job: job, labelType: job.Label.Type, unjoinedEventSchema: events.Schema, joinedEvents: events, eventCount: total,
+		ignoredColumns: slices.Clone(job.Ignore), timeColumns: timeColumnsOf(events.Schema, parts),
+	}
 	var all []rows.RowRef
 	for k, part := range parts {
 		for i := range part.NumRows() {
@@ -97,17 +105,17 @@ func NewChooser(ctx context.Context, events rowset.Set, job *tidemill.Spec, at s
 	if len(all) == 0 {
 		return nil, tidemill.Invalid("there are no events from which a join could be inferred", "give a file with rows")
 	}
-	if c.sample, err = rows.GatherFromBatches(parts, all, nil); err != nil {
+	if c.eventSample, err = rows.GatherFromBatches(parts, all, nil); err != nil {
 		return nil, err
 	}
-	if f, ok := colname.Field(c.own, at); ok {
-		c.at = f.Name
-	} else if len(c.times) == 1 {
-		c.at = c.times[0]
-	} else if sorted := slices.DeleteFunc(slices.Clone(c.times), c.isUnsorted); len(sorted) == 1 {
-		c.at = sorted[0]
+	if f, ok := colname.Field(c.unjoinedEventSchema, at); ok {
+		c.eventTimeColumn = f.Name
+	} else if len(c.timeColumns) == 1 {
+		c.eventTimeColumn = c.timeColumns[0]
+	} else if sorted := slices.DeleteFunc(slices.Clone(c.timeColumns), c.isUnsorted); len(sorted) == 1 {
+		c.eventTimeColumn = sorted[0]
 	}
-	if c.scores, err = c.score(ctx, &Choice{}); err != nil {
+	if c.trialScores, err = c.score(ctx, &Choice{}); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -115,12 +123,12 @@ func NewChooser(ctx context.Context, events rowset.Set, job *tidemill.Spec, at s
 }
 
 func (c *Chooser) isUnsorted(column string) bool {
-	times := feature.NamedColumnToUnixMillis(c.sample, column, nil)
+	times := feature.NamedColumnToUnixMillis(c.eventSample, column, nil)
 	return !slices.IsSorted(times) || times[0] == times[len(times)-1]
 }
 
 // Close frees the sample.
-func (c *Chooser) Close() { c.sample.Release() }
+func (c *Chooser) Close() { c.eventSample.Release() }
 
 // writeClause is the advice for a join that cannot be inferred.
 const writeClause = `write the condition after the file's name, as in "FILE AS t ON t.id = customer AND ts >= t.changed"`
@@ -128,51 +136,52 @@ const writeClause = `write the condition after the file's name, as in "FILE AS t
 // Join chooses how a table is joined, and adds its columns to the events.
 func (c *Chooser) Join(ctx context.Context, table Table) (_ *Choice, err error) {
 	t := &tableSample{Table: table}
-	t.sample, _, err = sampleOf(ctx, t.Rows, trialRows)
-	defer rows.ReleaseAll(t.sample)
+	t.sampledRows, _, err = sampleOf(ctx, t.Rows, trialRows)
+	defer rows.ReleaseAll(t.sampledRows)
 	if err != nil {
 		return nil, err
 	}
-	t.timeColumns = slices.DeleteFunc(timeColumnsOf(t.Rows.Schema, t.sample), lookup.IsChangeColumn)
+	t.timeColumns = slices.DeleteFunc(timeColumnsOf(t.Rows.Schema, t.sampledRows), lookup.IsChangeColumn)
 	read := used.Columns(c.job)
 	for _, f := range t.Rows.Schema.Fields() {
-		name := t.Link.Name + "." + f.Name
-		t.named = t.named || slices.Contains(read, name)
+		name := t.StatedJoin.Name + "." + f.Name
+		t.jobReadsColumnByName = t.jobReadsColumnByName || slices.Contains(read, name)
 		if slices.Contains(c.job.Ignore, name) {
-			t.ignored = append(t.ignored, f.Name)
+			t.ignoredColumns = append(t.ignoredColumns, f.Name)
 		}
 	}
-	readings, err := c.readingsOf(ctx, t)
+	candidates, err := c.candidatesOf(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	best, err := c.choose(ctx, t, readings)
+	best, err := c.choose(ctx, t, candidates)
 	if err != nil {
 		return nil, err
 	}
-	best.Useless = c.scores != nil && !t.named && !c.helps(best)
-	best.Notes = append(describe(t, best), best.Notes...)
-	if l := readings[0].simultaneous; l != nil {
-		best.Notes = append(best.Notes, fmt.Sprintf("the rows of %s coincide with the events and may hold their results, so an event gets only earlier rows; if a request can know its own row, write %s",
+	best.FailsToLowerLoss = c.trialScores != nil && !t.jobReadsColumnByName && !c.helps(best)
+	best.UserNotes = append(describe(t, best), best.UserNotes...)
+	if l := candidates[0].samePeriodJoin; l != nil {
+		best.UserNotes = append(best.UserNotes, fmt.Sprintf("the rows of %s coincide with the events and may hold their results, so an event gets only earlier rows; if a request can know its own row, write %s",
 			t.Rows.Name, sql.FormatJoinCondition(l, "")))
 	}
 	return best, c.include(best)
 }
 
-// choose returns the choice for the first reading, unless a trial shows that another is clearly better.
-func (c *Chooser) choose(ctx context.Context, t *tableSample, readings []reading) (*Choice, error) {
-	if first := readings[0]; c.scores == nil && first.uncertain {
-		second := readings[1]
+// choose returns the choice that uses the first candidate, unless a trial shows that another candidate has a clearly lower
+// loss.
+func (c *Chooser) choose(ctx context.Context, t *tableSample, candidates []candidateJoin) (*Choice, error) {
+	if first := candidates[0]; c.trialScores == nil && first.tiesWithNextCandidate {
+		second := candidates[1]
 		return nil, tidemill.Invalid("table %s may hold %s or %s", fmt.Sprintf("after the file's name, write %s for the first, or %s for the second",
-			sql.FormatJoinCondition(&first.link, ""), sql.FormatJoinCondition(&second.link, "")), t.Link.Topic, first.kind, second.kind)
+			sql.FormatJoinCondition(&first.clause, ""), sql.FormatJoinCondition(&second.clause, "")), t.StatedJoin.Topic, first.tableKind, second.tableKind)
 	}
-	best := &Choice{scores: c.scores}
-	if err := c.apply(ctx, t, readings[0], best); err != nil || c.scores == nil {
+	best := &Choice{trialScores: c.trialScores}
+	if err := c.apply(ctx, t, candidates[0], best); err != nil || c.trialScores == nil {
 		return best, err
 	}
-	for _, r := range readings[1:] {
-		other := &Choice{scores: c.scores}
-		if t.Link.Time != "" { // aggregates only add to the row that a clause selects
+	for _, r := range candidates[1:] {
+		other := &Choice{trialScores: c.trialScores}
+		if t.StatedJoin.Time != "" { // keep the row that the user's clause selects, and try aggregates in addition
 			*other = *best
 		}
 		err := c.apply(ctx, t, r, other)
@@ -181,68 +190,68 @@ func (c *Chooser) choose(ctx context.Context, t *tableSample, readings []reading
 		} else if err != nil {
 			return nil, err
 		}
-		gain, sure := gainOver(best.scores, other.scores)
-		if _, proof := gainOver(c.scores, other.scores); sure >= 1.5 && gain >= 0.005 && proof >= 2 {
+		gain, sure := gainOver(best.trialScores, other.trialScores)
+		if _, proof := gainOver(c.trialScores, other.trialScores); sure >= 1.5 && gain >= 0.005 && proof >= 2 {
 			best = other
 		}
 	}
 	return best, nil
 }
 
-// apply adds the look-ups of a reading to a choice, and scores it.
-func (c *Chooser) apply(ctx context.Context, t *tableSample, r reading, choice *Choice) (err error) {
-	choice.Kind = r.kind
-	if r.kind == Details {
+// apply adds the look-ups of a candidate join to a choice. If trials can be run, it also measures the loss with them.
+func (c *Chooser) apply(ctx context.Context, t *tableSample, r candidateJoin, choice *Choice) (err error) {
+	choice.TableKind = r.tableKind
+	if r.tableKind == Details {
 		return c.addAggregates(ctx, t, r, choice)
 	}
-	l, err := lookup.Resolve(r.link, c.events.Schema, t.Rows.Schema)
+	l, err := lookup.Resolve(r.clause, c.joinedEvents.Schema, t.Rows.Schema)
 	if err == nil {
 		err = choice.add(ctx, t, l)
 	}
 	if err != nil {
 		return err
 	}
-	if stats := choice.Tables[0].Stats(); l.Time == "" && stats.Replaced > 0 {
+	if stats := choice.LookupTables[0].Stats(); l.Time == "" && stats.Replaced > 0 {
 		return tidemill.Invalid("table %s has several rows for the key %q, but one row for most keys",
 			"keep one row for each key, add a further key to ON, or compare the times there; to have the rows aggregated, add a column that numbers each key's rows from 1", l.Topic, stats.ReplacedKey)
 	}
-	lookup.MarkHindsight(&choice.Lookups[0], append(choice.Tables[0].HindsightColumns(), r.laterTimes...))
-	for _, name := range r.laterTimes {
-		choice.Notes = append(choice.Notes, fmt.Sprintf("column %s.%s is often later than the event, so a request could not know it; it is left out", l.Name, name))
+	lookup.MarkHindsight(&choice.Lookups[0], append(choice.LookupTables[0].HindsightColumns(), r.futureTimeColumns...))
+	for _, name := range r.futureTimeColumns {
+		choice.UserNotes = append(choice.UserNotes, fmt.Sprintf("column %s.%s is often later than the event, so a request could not know it; it is left out", l.Name, name))
 	}
 	if lookup.IsCalendar(&l) && len(lookup.ValueColumns(choice.Lookups)) == 0 && l.End.Months == 0 { // the table has only dates, such as holidays
-		length := r.link.End.Offset - r.link.Back
-		r.link.End = tidemill.LookupEnd{}
-		listed := aggregatesOf(r.link, value{functions: []join.Function{join.Count}}, []time.Duration{length.Round(time.Second)})[0]
+		length := r.clause.End.Offset - r.clause.Back
+		r.clause.End = tidemill.LookupEnd{}
+		listed := aggregatesOf(r.clause, aggregateInput{functions: []join.Function{join.Count}}, []time.Duration{length.Round(time.Second)})[0]
 		listed.Aggregate.Within = length - time.Millisecond
 		if err := choice.add(ctx, t, listed); err != nil {
 			return err
 		}
 	}
-	if c.scores != nil {
-		choice.scores, err = c.score(ctx, choice)
+	if c.trialScores != nil {
+		choice.trialScores, err = c.score(ctx, choice)
 	}
 	return err
 }
 
-// addAggregates implements apply for details.
-func (c *Chooser) addAggregates(ctx context.Context, t *tableSample, r reading, choice *Choice) error {
-	values := valuesOf(t, &r.link)
-	usual := usualAggregates(r.link, values, r.windows)
-	if c.scores != nil {
+// addAggregates implements apply for a table of kind Details.
+func (c *Chooser) addAggregates(ctx context.Context, t *tableSample, r candidateJoin, choice *Choice) error {
+	values := valuesOf(t, &r.clause)
+	usual := usualAggregates(r.clause, values, r.aggregateWindows)
+	if c.trialScores != nil {
 		if len(values) > maxValues {
-			choice.Notes = append(choice.Notes, fmt.Sprintf("table %s has too many columns and categories to try, so those from %s on are not aggregated; to try them, ignore others, as in --ignore %s.COLUMN",
-				t.Link.Topic, values[maxValues].name, t.Link.Name))
+			choice.UserNotes = append(choice.UserNotes, fmt.Sprintf("table %s has too many columns and categories to try, so those from %s on are not aggregated; to try them, ignore others, as in --ignore %s.COLUMN",
+				t.StatedJoin.Topic, values[maxValues].name, t.StatedJoin.Name))
 			values = values[:maxValues]
 		}
 		var candidates [][]tidemill.Lookup
 		for _, v := range values {
-			candidates = append(candidates, aggregatesOf(r.link, v, r.windows))
+			candidates = append(candidates, aggregatesOf(r.clause, v, r.aggregateWindows))
 		}
 		if err := c.selectAggregates(ctx, t, choice, candidates); err != nil || len(choice.Lookups) > 0 {
 			return err
 		}
-		usual = usual[:1] // with a count, the job still knows the table, and other commands accept its file
+		usual = usual[:1] // keep the row count, so that the job still names the table and other commands accept its file
 	}
 	for _, l := range usual {
 		if err := choice.add(ctx, t, l); err != nil {
@@ -254,22 +263,22 @@ func (c *Chooser) addAggregates(ctx context.Context, t *tableSample, r reading, 
 
 // include adds the columns of a choice to the events.
 func (c *Chooser) include(choice *Choice) error {
-	joined, err := c.joinedSample(choice.Lookups, choice.Tables)
+	joined, err := c.joinedSample(choice.Lookups, choice.LookupTables)
 	if err != nil {
 		return err
 	}
-	c.sample.Release()
-	c.sample = joined
-	joiner := lookup.NewJoiner(choice.Lookups, c.own)
-	c.events = c.events.Map(joined.Schema(), func(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
-		out, _, err := joiner.Join(choice.Tables, lookup.Events{Rows: batch})
+	c.eventSample.Release()
+	c.eventSample = joined
+	joiner := lookup.NewJoiner(choice.Lookups, c.unjoinedEventSchema)
+	c.joinedEvents = c.joinedEvents.Map(joined.Schema(), func(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
+		out, _, err := joiner.Join(choice.LookupTables, lookup.Events{Rows: batch})
 		return out, err
 	})
-	c.ignored = append(c.ignored, lookup.NonFeatureColumns(choice.Lookups)...)
-	if choice.Useless {
-		c.ignored = append(c.ignored, lookup.ValueColumns(choice.Lookups)...)
+	c.ignoredColumns = append(c.ignoredColumns, lookup.NonFeatureColumns(choice.Lookups)...)
+	if choice.FailsToLowerLoss {
+		c.ignoredColumns = append(c.ignoredColumns, lookup.ValueColumns(choice.Lookups)...)
 	} else {
-		c.scores = choice.scores
+		c.trialScores = choice.trialScores
 	}
 	return nil
 }
@@ -282,13 +291,13 @@ func describe(t *tableSample, choice *Choice) (notes []string) {
 		notes = append(notes, file+" holds details: all rows of an event's key are aggregated, so they must exist at the event's time")
 	case first.Aggregate != nil:
 		notes = append(notes, file+" holds details: the earlier rows of an event's key are aggregated")
-	case len(t.Link.Keys) < len(first.Keys) || t.Link.Time != first.Time:
-		notes = append(notes, fmt.Sprintf("%s is joined %s, as %s", file, sql.FormatJoinCondition(first, ""), choice.Kind))
+	case len(t.StatedJoin.Keys) < len(first.Keys) || t.StatedJoin.Time != first.Time:
+		notes = append(notes, fmt.Sprintf("%s is joined %s, as %s", file, sql.FormatJoinCondition(first, ""), choice.TableKind))
 	}
-	if choice.Useless {
+	if choice.FailsToLowerLoss {
 		return append(notes, file+" does not lower the loss on a sample of the events, so learn leaves its columns out")
 	}
-	if lookup.IsCalendar(first) && t.Link.Time == "" {
+	if lookup.IsCalendar(first) && t.StatedJoin.Time == "" {
 		previous := *first
 		previous.Back = period{first.End.Months, first.End.Offset}.longest()
 		previous.End.Offset += previous.Back

@@ -19,23 +19,26 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
-// maxFrameRows is the number of a table's first rows from which its kind is inferred.
+// maxFrameRows is the largest number of rows from which a table's kind is inferred. Later rows are not read.
 const maxFrameRows = 2_000_000
 
-// A frame holds the possible keys and the times of a table or of the events. Each slice has one element for each row.
+// A frame is a compact copy of a table or of the events, from which keys and kinds are inferred. It holds hashes in place of
+// the values, except for times. Every slice other than timeColumns has one element for each row, in the order of the rows.
 type frame struct {
-	schema      *arrow.Schema
-	timeColumns []string
-	hashes      map[string][]uint64 // by column; lookup.NoKey stands for a missing value
-	times       map[string][]int64  // by column, in milliseconds on the wall clock; feature.NoTime stands for a missing value
-	contents    []uint64            // a hash of all columns other than times
-	// ones has bit c set if column c, of the first 64, holds the integer 1. zeros is the same for 0.
-	ones, zeros []uint64
+	schema            *arrow.Schema
+	timeColumns       []string
+	keyHashesByColumn map[string][]uint64 // hashes of the possible key columns; lookup.NoKey stands for a missing value
+	millisByColumn    map[string][]int64  // the time columns, in milliseconds of local time; feature.NoTime stands for a missing value
+	rowHashes         []uint64            // a hash of all columns of a row other than its times
+	// oneValuedColumnBits has bit c set if column c of the row holds the integer 1. zeroValuedColumnBits is the same for 0. Both
+	// cover only the first 64 columns.
+	oneValuedColumnBits, zeroValuedColumnBits []uint64
 }
 
-// readFrame reads the named columns of rows. Times with a zone are converted to the wall clock of clock.
+// readFrame builds a frame from the first rows of set, with the given key and time columns. clock converts timestamps that
+// have a zone to local time.
 func readFrame(ctx context.Context, set rowset.Set, keys, times []string, clock *zone.Converter) (*frame, error) {
-	f := &frame{schema: set.Schema, timeColumns: times, hashes: map[string][]uint64{}, times: map[string][]int64{}}
+	f := &frame{schema: set.Schema, timeColumns: times, keyHashesByColumn: map[string][]uint64{}, millisByColumn: map[string][]int64{}}
 	return f, set.Head(maxFrameRows).Scan(ctx, func(batch arrow.RecordBatch) error {
 		n := int(batch.NumRows())
 		contents, ones, zeros := make([]uint64, n), make([]uint64, n), make([]uint64, n)
@@ -43,10 +46,10 @@ func readFrame(ctx context.Context, set rowset.Set, keys, times []string, clock 
 			column := batch.Column(c)
 			hashes := lookup.HashKeys([]arrow.Array{column}, n)
 			if slices.Contains(keys, field.Name) {
-				f.hashes[field.Name] = append(f.hashes[field.Name], hashes...)
+				f.keyHashesByColumn[field.Name] = append(f.keyHashesByColumn[field.Name], hashes...)
 			}
 			if slices.Contains(times, field.Name) {
-				f.times[field.Name] = append(f.times[field.Name], wallTimes(field, column, clock)...)
+				f.millisByColumn[field.Name] = append(f.millisByColumn[field.Name], wallTimes(field, column, clock)...)
 				continue
 			}
 			for i, h := range hashes {
@@ -64,9 +67,9 @@ func readFrame(ctx context.Context, set rowset.Set, keys, times []string, clock 
 				}
 			}
 		}
-		f.contents = append(f.contents, contents...)
-		f.ones = append(f.ones, ones...)
-		f.zeros = append(f.zeros, zeros...)
+		f.rowHashes = append(f.rowHashes, contents...)
+		f.oneValuedColumnBits = append(f.oneValuedColumnBits, ones...)
+		f.zeroValuedColumnBits = append(f.zeroValuedColumnBits, zeros...)
 		return nil
 	})
 }
@@ -99,16 +102,16 @@ func typeOf(f arrow.Field) expr.Type {
 	return t
 }
 
-// groups holds the numbers of the rows of each key.
-type groups map[uint64][]int32
+// rowIndexesByKey maps the hash of a key to the indexes of its rows in a frame.
+type rowIndexesByKey map[uint64][]int32
 
 // groupBy groups the rows that have a value in all the given columns.
-func (f *frame) groupBy(columns []string) groups {
-	out := groups{}
-	for i := range f.contents {
+func (f *frame) groupBy(columns []string) rowIndexesByKey {
+	out := rowIndexesByKey{}
+	for i := range f.rowHashes {
 		key, complete := uint64(0), true
 		for _, name := range columns {
-			h := f.hashes[name][i]
+			h := f.keyHashesByColumn[name][i]
 			key = combine(key, h)
 			complete = complete && h != lookup.NoKey
 		}
@@ -119,8 +122,8 @@ func (f *frame) groupBy(columns []string) groups {
 	return out
 }
 
-// rowsPerKey returns the mean size of the groups.
-func (g groups) rowsPerKey() float64 {
+// rowsPerKey returns the mean number of rows that a key has.
+func (g rowIndexesByKey) rowsPerKey() float64 {
 	n := 0
 	for _, members := range g {
 		n += len(members)
@@ -129,34 +132,35 @@ func (g groups) rowsPerKey() float64 {
 }
 
 // shareIn returns the share of the rows whose key is also in other.
-func (g groups) shareIn(other groups) float64 {
-	var found tally
+func (g rowIndexesByKey) shareIn(other rowIndexesByKey) float64 {
+	var found conditionTally
 	for key, members := range g {
-		found.all += len(members)
+		found.totalCount += len(members)
 		if other[key] != nil {
-			found.yes += len(members)
+			found.trueCount += len(members)
 		}
 	}
 	return found.share()
 }
 
-// A tally counts how often a condition holds.
-type tally struct{ yes, all int }
+// A conditionTally counts how often a condition holds.
+type conditionTally struct{ trueCount, totalCount int }
 
-func (t *tally) add(holds bool) {
-	t.all++
+func (t *conditionTally) add(holds bool) {
+	t.totalCount++
 	if holds {
-		t.yes++
+		t.trueCount++
 	}
 }
 
 // share returns the share of the cases in which the condition held, or 0 if there were none.
-func (t tally) share() float64 { return float64(t.yes) / float64(max(1, t.all)) }
+func (t conditionTally) share() float64 { return float64(t.trueCount) / float64(max(1, t.totalCount)) }
 
 // maxSampleBytes limits the size of a sample.
 const maxSampleBytes = 32 << 20
 
-// sampleOf returns about n rows from all parts of a set, in their order, and the number of rows in the set. The caller releases them.
+// sampleOf returns a random sample of about n rows of set, in their original order, and the number of rows in set. The
+// caller releases the sample.
 func sampleOf(ctx context.Context, set rowset.Set, n int) (sample []arrow.RecordBatch, total int, err error) {
 	size := 0
 	err = set.Scan(ctx, func(batch arrow.RecordBatch) error {
@@ -206,7 +210,7 @@ var timeName = namesWith("ts|at|time|timestamp|date|day|changed|created|updated|
 // holdsUnixTimes reports whether column c is named like a time and has only times since 1980. Unlike the times of events, those of a
 // table may be few and unsorted.
 func holdsUnixTimes(sample []arrow.RecordBatch, c int) bool {
-	var recent tally
+	var recent conditionTally
 	for _, batch := range sample {
 		for _, t := range feature.ColumnToUnixMillis(nil, batch.Column(c)) {
 			if t != feature.NoTime {
@@ -219,7 +223,8 @@ func holdsUnixTimes(sample []arrow.RecordBatch, c int) bool {
 
 var wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
 
-// namesWith returns a test for the names that contain one of some words, which are separated by |.
+// namesWith returns a function that reports whether a column name contains one of the words, and is not the name of an id.
+// The words are separated by |.
 func namesWith(words string) func(name string) bool {
 	pattern := regexp.MustCompile(`(?i)(^|[^a-z])(` + words + `)($|[^a-z])`)
 	return func(name string) bool {

@@ -13,19 +13,19 @@ import (
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
-// A keySet lists columns of a table, and the columns of the events that they must equal.
-type keySet struct{ theirs, own []string }
+// A joinKey lists the columns of a table, and the columns of the events that they must equal, in the same order.
+type joinKey struct{ tableColumns, eventColumns []string }
 
-func (k keySet) with(other keySet) keySet {
-	return keySet{slices.Concat(k.theirs, other.theirs), slices.Concat(k.own, other.own)}
+func (k joinKey) with(other joinKey) joinKey {
+	return joinKey{slices.Concat(k.tableColumns, other.tableColumns), slices.Concat(k.eventColumns, other.eventColumns)}
 }
 
-// namedKeys returns the single columns that can be keys by their names. own has the events' columns, and joined also those of earlier
-// joins. excluded lists columns of the table that are no keys.
-func namedKeys(table rowset.Set, topic, events string, own, joined *arrow.Schema, excluded []string) (keys []keySet) {
+// namedKeys returns the one-column join keys that the column names suggest. own is the schema of the events, and joined also
+// has the columns of earlier joins. excluded lists the table's columns that cannot be keys.
+func namedKeys(table rowset.Set, topic, events string, own, joined *arrow.Schema, excluded []string) (keys []joinKey) {
 	add := func(theirs, name string) {
 		for _, column := range lookup.ColumnsNamed(name, own, joined) {
-			keys = append(keys, keySet{[]string{theirs}, []string{column}})
+			keys = append(keys, joinKey{[]string{theirs}, []string{column}})
 		}
 	}
 	if id, ok := colname.Field(table.Schema, "id"); ok {
@@ -57,63 +57,64 @@ func refersTo(column, table string) bool {
 // maxSingleKeys is the number of single columns that are tried as the key of one table.
 const maxSingleKeys = 3
 
-// possibleKeys returns the keys by which the events may be joined, the likeliest first. named holds single columns.
-func possibleKeys(named []keySet, table, events *frame) []keySet {
+// possibleKeys returns the keys by which the events may be joined, the likeliest first. It selects and combines the
+// one-column keys in named, by their values.
+func possibleKeys(named []joinKey, table, events *frame) []joinKey {
 	if len(named) == 1 {
 		return named
 	}
 	distinct := map[string]int{}
-	var matching, unique []keySet
+	var matching, unique []joinKey
 	for _, k := range named {
-		rows := table.groupBy(k.theirs)
-		if events.groupBy(k.own).shareIn(rows) == 0 {
+		rows := table.groupBy(k.tableColumns)
+		if events.groupBy(k.eventColumns).shareIn(rows) == 0 {
 			continue
 		}
-		distinct[k.theirs[0]] = len(rows)
+		distinct[k.tableColumns[0]] = len(rows)
 		matching = append(matching, k)
 		if rows.rowsPerKey() == 1 {
 			unique = append(unique, k)
 		}
 	}
 	switch {
-	case len(matching) == 0: // the survey of the join shows how the values differ
+	case len(matching) == 0: // a later check of the join tells the user why no values match
 		return named[:1]
 	case len(unique) > 0:
 		return unique
 	}
-	slices.SortStableFunc(matching, func(a, b keySet) int { return distinct[b.theirs[0]] - distinct[a.theirs[0]] })
+	slices.SortStableFunc(matching, func(a, b joinKey) int { return distinct[b.tableColumns[0]] - distinct[a.tableColumns[0]] })
 
-	// A further column belongs to the key if it tells rows apart, as a store does for a product.
-	all, keys := matching[0], distinct[matching[0].theirs[0]]
-	singles := []keySet{all}
+	// Add a column to the key if that gives over 10 % more distinct keys, as when a store is added to a product.
+	all, keys := matching[0], distinct[matching[0].tableColumns[0]]
+	singles := []joinKey{all}
 	for _, k := range matching[1:] {
-		n := len(table.groupBy(all.with(k).theirs))
+		n := len(table.groupBy(all.with(k).tableColumns))
 		splits := 10*n > 11*keys
 		if splits {
 			all, keys = all.with(k), n
 		}
-		if len(singles) < maxSingleKeys && distinct[k.theirs[0]] >= autospec.MinKeyValues {
+		if len(singles) < maxSingleKeys && distinct[k.tableColumns[0]] >= autospec.MinKeyValues {
 			singles = append(singles, k)
 		}
 	}
-	if len(all.theirs) == 1 {
+	if len(all.tableColumns) == 1 {
 		return singles
 	}
-	if table.groupBy(all.theirs).rowsPerKey() == 1 && len(table.timeColumns) == 0 && events.groupBy(singles[0].own).rowsPerKey() > 1 {
-		return []keySet{all}
+	if table.groupBy(all.tableColumns).rowsPerKey() == 1 && len(table.timeColumns) == 0 && events.groupBy(singles[0].eventColumns).rowsPerKey() > 1 {
+		return []joinKey{all}
 	}
-	return append([]keySet{all}, singles...)
+	return append([]joinKey{all}, singles...)
 }
 
-// repeatsTimes reports whether the given columns and the times often fail to identify a row.
+// repeatsTimes reports whether more than a few rows equal an earlier row in the given columns and in all time columns.
 func (f *frame) repeatsTimes(columns []string) bool {
-	var repeated tally
+	var repeated conditionTally
 	for _, members := range f.groupBy(columns) {
 		seen := map[uint64]bool{}
 		for _, i := range members {
 			var times uint64
 			for _, name := range f.timeColumns {
-				times = combine(times, uint64(f.times[name][i]))
+				times = combine(times, uint64(f.millisByColumn[name][i]))
 			}
 			repeated.add(seen[times])
 			seen[times] = true

@@ -16,32 +16,34 @@ import (
 // A Kind says what the rows of a table stand for. Its value completes the sentence "The table holds …".
 type Kind string
 
-// The kinds.
+// The kinds of table.
 const (
 	Attributes Kind = "attributes"           // one row for each key
 	History    Kind = "a history of changes" // a row is valid until its end, or until the key's next row
 	Calendar   Kind = "a calendar"           // a row is valid for one period
-	Details    Kind = "details"              // the rows of a key are aggregated
+	Details    Kind = "details"              // many rows for each key, such as an order's items, which are aggregated
 )
 
-// A reading is one way to join a table.
-type reading struct {
-	kind Kind
-	// link has the keys and times. It has no columns, and for details no aggregate yet.
-	link tidemill.Lookup
-	// uncertain is true if the rows fit the next reading just as well.
-	uncertain bool
-	// laterTimes lists the columns of attributes whose times are often later than the events, such as a last login.
-	laterTimes []string
-	windows    []time.Duration // for details, the lengths that are tried
-	// simultaneous is the join with the row of the event's own time or period, if that row seems to be the event's result.
-	simultaneous *tidemill.Lookup
+// A candidateJoin is one possible way to join a table to the events.
+type candidateJoin struct {
+	tableKind Kind
+	// clause holds the key and time columns of the join. Its output columns and its aggregate are not set yet.
+	clause tidemill.Lookup
+	// tiesWithNextCandidate is true if the table's rows fit the next candidate in the list just as well.
+	tiesWithNextCandidate bool
+	// futureTimeColumns lists the table's time columns that are often later than the event, such as a last login. It is set only
+	// for joins without a time.
+	futureTimeColumns []string
+	aggregateWindows  []time.Duration // the window lengths to try for a table of kind Details
+	// samePeriodJoin is set if the row with the event's own time or period seems to be a result of the event. It is the join that
+	// would select that row, and is only shown to the user.
+	samePeriodJoin *tidemill.Lookup
 }
 
-// Shares of rows, keys or events.
+// few and most are the thresholds below which a share counts as small, and from which it counts as nearly all.
 const few, most = 0.05, 0.9
 
-// Words in the names of the two ends of a validity.
+// Words that occur in the names of the columns with the start and the end of a row's period of validity.
 const (
 	startWords = "from|start|starts|started|begin|begins|since|effective|first.day|first.date"
 	endWords   = "to|until|till|thru|through|end|ends|ended|expires|expiry|expired|expiration|last.day|last.date"
@@ -54,109 +56,116 @@ var (
 	overwrittenName = namesWith("last|latest")
 )
 
-// keyedRows holds a table and the events, grouped by one key. Its methods are pure, except that they reorder the groups.
+// keyedRows holds the rows of a table and the events, both grouped by one possible join key. Its methods infer the candidate
+// joins for that key. They change nothing but the order of the row indexes within a group.
 type keyedRows struct {
-	table, events    *frame
-	rowsOf, eventsOf groups
-	// link has the table's names and the key. Its At is the events' time, or "" if that is not known.
-	link   tidemill.Lookup
-	stated bool // whether the user has written the key
-	sparse bool // whether the events lack the steps with a label of 0
+	table, events               *frame
+	tableRowsByKey, eventsByKey rowIndexesByKey
+	// clause holds the table's name and topic, and the key. Its field At is the events' time column, or "" if that is not known.
+	clause               tidemill.Lookup
+	userStatedKey        bool // whether the user has written the ON clause
+	eventsOmitZeroLabels bool // whether the events lack the time steps whose label is 0 (series.missing)
 }
 
-// readings returns the readings that fit the rows, the likeliest first.
-func (k *keyedRows) readings() ([]reading, error) {
-	if k.link.Time != "" {
+// candidates returns the candidates that fit the rows, the likeliest first.
+func (k *keyedRows) candidates() ([]candidateJoin, error) {
+	if k.clause.Time != "" {
 		return k.withStatedTime(), nil
 	}
-	times := slices.DeleteFunc(slices.Clone(k.table.timeColumns), func(name string) bool { return slices.Contains(k.link.Keys, name) })
+	times := slices.DeleteFunc(slices.Clone(k.table.timeColumns), func(name string) bool { return slices.Contains(k.clause.Keys, name) })
 	varying := slices.DeleteFunc(slices.Clone(times), func(name string) bool { return !k.variesWithinKeys(name) })
-	if k.link.At == "" {
-		if len(varying) > 0 && !k.stated {
+	if k.clause.At == "" {
+		if len(varying) > 0 && !k.userStatedKey {
 			return nil, tidemill.Invalid("table %s has the time column %s, and the events have no single time to compare it with",
-				"name the events' time with learn --time or the job's time.column, or "+writeClause, k.link.Topic, varying[0])
+				"name the events' time with learn --time or the job's time.column, or "+writeClause, k.clause.Topic, varying[0])
 		}
 		return k.withoutTime(nil), nil
 	}
 	later := slices.DeleteFunc(slices.Clone(times), func(name string) bool { return k.shareBeforeFirstRow(name) <= few })
-	if k.stated && len(varying) == 0 {
+	if k.userStatedKey && len(varying) == 0 {
 		return k.withoutTime(later), nil
 	}
 	if ranges := k.withBothEnds(times); ranges != nil {
 		return ranges, nil
 	}
 
-	// If each key has one time, that time matters only where the rows may be the outcome of the events, as returns or reviews are.
-	belongsToEvents := k.eventsOf.rowsPerKey() == 1 && k.eventsOf.shareIn(k.rowsOf) >= most
-	copiesEventTime := func(name string) bool { return k.shareInPeriods(name, period{length: day}) >= most }
+	// If all rows of a key have the same time, the join compares that time only if the rows may be outcomes of the events,
+	// such as returns or reviews.
+	belongsToEvents := k.eventsByKey.rowsPerKey() == 1 && k.eventsByKey.shareIn(k.tableRowsByKey) >= most
+	copiesEventTime := func(name string) bool { return k.shareInPeriods(name, period{fixedDuration: day}) >= most }
 	switch {
-	case len(varying) > 0 && belongsToEvents && k.stated && k.shareBeforeFirstRow(k.latestOf(varying)) > most:
+	case len(varying) > 0 && belongsToEvents && k.userStatedKey && k.shareBeforeFirstRow(k.latestOf(varying)) > most:
 		return k.withoutTime(later), nil
 	case len(varying) > 0:
 		return k.withTime(k.latestOf(varying)), nil
 	case len(times) > 0 && k.table.schema.HasField(lookup.DeletedColumn):
 		return k.withTime(k.latestOf(times)), nil
-	case len(later) > 0 && k.eventsOf.rowsPerKey() == 1 && !belongsToEvents && slices.ContainsFunc(times, copiesEventTime):
+	case len(later) > 0 && k.eventsByKey.rowsPerKey() == 1 && !belongsToEvents && slices.ContainsFunc(times, copiesEventTime):
 		return k.withTime(k.latestOf(later)), nil
-	case k.eventsOf.rowsPerKey() == 1 && k.eventsOf.shareIn(k.rowsOf) < 0.5 && slices.ContainsFunc(times, copiesEventTime):
+	case k.eventsByKey.rowsPerKey() == 1 && k.eventsByKey.shareIn(k.tableRowsByKey) < 0.5 && slices.ContainsFunc(times, copiesEventTime):
 		return nil, tidemill.Invalid("some events have a row of their own day in table %s, which may hold their attributes or their results",
-			"leave out a table of results; if a request can know the row, write "+sql.FormatJoinCondition(&k.link, "")+" after the file's name", k.link.Topic)
+			"leave out a table of results; if a request can know the row, write "+sql.FormatJoinCondition(&k.clause, "")+" after the file's name", k.clause.Topic)
 	case len(times) == 0 || len(later) < len(times):
 		return k.withoutTime(later), nil
 	}
 	column := k.latestOf(times)
-	followsEachEvent := belongsToEvents && k.rowsOf.rowsPerKey() == 1 && !k.isNamedAfterKey() && k.shareBeforeFirstRow(column) > most
-	// As of a last login, an event would find a row only if the customer never came back.
-	if !overwrittenName(column) && (followsEachEvent || k.eventsOf.shareIn(k.rowsOf) < most) {
+	followsEachEvent := belongsToEvents && k.tableRowsByKey.rowsPerKey() == 1 && !k.isNamedAfterKey() && k.shareBeforeFirstRow(column) > most
+	// Never join as of a column that is overwritten, such as a last login. An event would find a row only if the customer
+	// never came back, which leaks the future.
+	if !overwrittenName(column) && (followsEachEvent || k.eventsByKey.shareIn(k.tableRowsByKey) < most) {
 		return k.withTime(column), nil
 	}
 	return k.withoutTime(later), nil
 }
 
-// withStatedTime returns the reading of a complete clause. If the rows look like details, their aggregates are tried too.
-func (k *keyedRows) withStatedTime() []reading {
-	stated := reading{kind: History, link: k.link}
-	if lookup.IsCalendar(&k.link) {
-		stated.kind = Calendar
+// withStatedTime returns the candidates for a clause in which the user has compared the times. The first is that clause. If
+// the table seems to be of kind Details, a second one aggregates its rows.
+func (k *keyedRows) withStatedTime() []candidateJoin {
+	stated := candidateJoin{tableKind: History, clause: k.clause}
+	if lookup.IsCalendar(&k.clause) {
+		stated.tableKind = Calendar
 	}
-	if k.link.End.Column != "" || k.withTime(k.link.Time)[0].kind != Details {
-		return []reading{stated}
+	if k.clause.End.Column != "" || k.withTime(k.clause.Time)[0].tableKind != Details {
+		return []candidateJoin{stated}
 	}
-	return []reading{stated, {kind: Details, link: k.link}}
+	return []candidateJoin{stated, {tableKind: Details, clause: k.clause}}
 }
 
 // isNamedAfterKey reports whether the table describes the things that its key names, as customers does with customer_id.
 func (k *keyedRows) isNamedAfterKey() bool {
-	return len(k.link.Keys) == 1 && (strings.EqualFold(k.link.Keys[0], "id") || refersTo(k.link.Keys[0], k.link.Topic))
+	return len(k.clause.Keys) == 1 && (strings.EqualFold(k.clause.Keys[0], "id") || refersTo(k.clause.Keys[0], k.clause.Topic))
 }
 
-// withoutTime returns the reading of a table whose rows are not told apart by a time.
-func (k *keyedRows) withoutTime(laterTimes []string) []reading {
-	r := reading{kind: Attributes, link: k.link, laterTimes: laterTimes}
-	r.link.At = ""
-	var repeated, conflicting tally
-	for _, members := range k.rowsOf {
+// withoutTime returns the only candidate for a join that compares no times. Its kind is Attributes, or Details if keys have
+// several rows.
+func (k *keyedRows) withoutTime(laterTimes []string) []candidateJoin {
+	r := candidateJoin{tableKind: Attributes, clause: k.clause, futureTimeColumns: laterTimes}
+	r.clause.At = ""
+	var repeated, conflicting conditionTally
+	for _, members := range k.tableRowsByKey {
 		repeated.add(len(members) > 1)
-		conflicting.add(slices.ContainsFunc(members, func(i int32) bool { return k.table.contents[i] != k.table.contents[members[0]] }))
+		conflicting.add(slices.ContainsFunc(members, func(i int32) bool { return k.table.rowHashes[i] != k.table.rowHashes[members[0]] }))
 	}
-	// Loading attributes refuses their duplicates.
+	// If only a small share of the keys is repeated, the kind stays Attributes, and Chooser.apply reports the duplicates as
+	// an error.
 	limit := few
-	if k.isNamedAfterKey() || k.eventsOf.rowsPerKey() > 1 {
+	if k.isNamedAfterKey() || k.eventsByKey.rowsPerKey() > 1 {
 		limit = 0.25
 	}
-	onlyCopies := conflicting.yes == 0 && k.table.schema.NumFields() > len(k.link.Keys)
-	if repeated.yes > 0 && !onlyCopies && (repeated.share() >= limit || k.hasLineNumbers()) {
-		r.kind = Details
+	onlyCopies := conflicting.trueCount == 0 && k.table.schema.NumFields() > len(k.clause.Keys)
+	if repeated.trueCount > 0 && !onlyCopies && (repeated.share() >= limit || k.hasLineNumbers()) {
+		r.tableKind = Details
 	}
-	return []reading{r}
+	return []candidateJoin{r}
 }
 
-// hasLineNumbers reports whether a column numbers the rows of the events, so that nearly every key has exactly one row with the first number.
+// hasLineNumbers reports whether a column numbers the rows within each key, as the line numbers of an order do. In such a
+// column, nearly every key has exactly one row with the first number, 0 or 1.
 func (k *keyedRows) hasLineNumbers() bool {
-	for _, marks := range [][]uint64{k.table.ones, k.table.zeros} {
+	for _, marks := range [][]uint64{k.table.oneValuedColumnBits, k.table.zeroValuedColumnBits} {
 		for c := range min(64, k.table.schema.NumFields()) {
-			var single, several tally
-			for _, members := range k.rowsOf {
+			var single, several conditionTally
+			for _, members := range k.tableRowsByKey {
 				firsts := uint64(0)
 				for _, i := range members {
 					firsts += marks[i] >> c & 1
@@ -175,20 +184,21 @@ func (k *keyedRows) hasLineNumbers() bool {
 	return false
 }
 
-// withBothEnds returns the readings of a table in which two of the given times are a row's start and end, or nil.
-func (k *keyedRows) withBothEnds(times []string) []reading {
+// withBothEnds looks among the given time columns for the start and the end of a row's validity, and returns the candidates
+// that use them. It returns nil if there is no such pair.
+func (k *keyedRows) withBothEnds(times []string) []candidateJoin {
 	for _, start := range times {
-		from := k.table.times[start]
+		from := k.table.millisByColumn[start]
 		for _, end := range times {
-			to := k.table.times[end]
-			var ordered, touches, endsDayBefore tally
+			to := k.table.millisByColumn[end]
+			var ordered, touches, endsDayBefore conditionTally
 			for i := range from {
 				ordered.add(from[i] != feature.NoTime && (to[i] == feature.NoTime || from[i] <= to[i]))
 			}
 			if start == end || ordered.share() < 1-few {
 				continue
 			}
-			var strict tally
+			var strict conditionTally
 			for a, b := range k.consecutive(start) {
 				touches.add(to[a] == from[b])
 				endsDayBefore.add(to[a] > from[a] && to[a] < from[b] && slices.Contains([]int64{1, 1000, day.Milliseconds()}, from[b]-to[a]))
@@ -198,115 +208,117 @@ func (k *keyedRows) withBothEnds(times []string) []reading {
 			if !chained && !(startName(start) && endName(end)) {
 				continue
 			}
-			r := reading{kind: History, link: k.link}
-			r.link.Time, r.link.End.Column = start, end
+			r := candidateJoin{tableKind: History, clause: k.clause}
+			r.clause.Time, r.clause.End.Column = start, end
 			switch {
-			case touches.share() > few && touches.yes > 2*endsDayBefore.yes:
-			case areDates(to): // the last day belongs to the row
-				r.link.End.Offset = day
+			case touches.share() > few && touches.trueCount > 2*endsDayBefore.trueCount:
+			case areDates(to): // the row is still valid on its end date
+				r.clause.End.Offset = day
 			case chained:
-				r.link.End.Offset = time.Second
+				r.clause.End.Offset = time.Second
 			}
-			if chained || k.rowsOf.rowsPerKey() == 1 {
+			if chained || k.tableRowsByKey.rowsPerKey() == 1 {
 				return k.unlessUpdatedAt(r)
 			}
-			r.kind = Calendar
-			return []reading{r, k.earlierRows(Details, end)}
+			r.tableKind = Calendar
+			return []candidateJoin{r, k.earlierRows(Details, end)}
 		}
 	}
 	return nil
 }
 
-// unlessUpdatedAt returns a reading with both ends. If the newest rows end when they begin, the end is the time of a row's last update,
-// and the result has none.
-func (k *keyedRows) unlessUpdatedAt(r reading) []reading {
-	var empty tally
-	for _, members := range k.rowsOf {
+// unlessUpdatedAt returns r as the only candidate. It removes the end column from r if that seems to hold the time of the
+// last update. The sign of this is that the newest rows of most keys have equal start and end times.
+func (k *keyedRows) unlessUpdatedAt(r candidateJoin) []candidateJoin {
+	var empty conditionTally
+	for _, members := range k.tableRowsByKey {
 		last := members[len(members)-1]
-		empty.add(k.table.times[r.link.Time][last] == k.table.times[r.link.End.Column][last])
+		empty.add(k.table.millisByColumn[r.clause.Time][last] == k.table.millisByColumn[r.clause.End.Column][last])
 	}
-	if empty.share() > 0.5 && !endName(r.link.End.Column) {
-		r.link.End = tidemill.LookupEnd{}
+	if empty.share() > 0.5 && !endName(r.clause.End.Column) {
+		r.clause.End = tidemill.LookupEnd{}
 	}
-	return []reading{r}
+	return []candidateJoin{r}
 }
 
-// withTime returns the readings of a table whose rows have the time in the given column.
-func (k *keyedRows) withTime(column string) []reading {
-	history := reading{kind: History, link: k.link}
-	history.link.Time = column
+// withTime returns the candidates of a table whose rows have the time in the given column.
+func (k *keyedRows) withTime(column string) []candidateJoin {
+	history := candidateJoin{tableKind: History, clause: k.clause}
+	history.clause.Time = column
 	if k.table.schema.HasField(lookup.DeletedColumn) || k.isNamedAfterKey() {
-		return []reading{history}
+		return []candidateJoin{history}
 	}
-	times := k.table.times[column]
+	times := k.table.millisByColumn[column]
 	step := periodOf(times)
-	calendar := reading{kind: Calendar, link: history.link}
-	calendar.link.End = tidemill.LookupEnd{Column: column, Months: step.months, Offset: step.length}
+	calendar := candidateJoin{tableKind: Calendar, clause: history.clause}
+	calendar.clause.End = tidemill.LookupEnd{Column: column, Months: step.months, Offset: step.fixedDuration}
 	details := k.earlierRows(Details, column)
 
-	var tied, adjacent, changed tally
+	var tied, adjacent, changed conditionTally
 	for a, b := range k.consecutive(column) {
 		tied.add(times[a] == times[b])
 		adjacent.add(times[b] == step.after(times[a]))
-		changed.add(k.table.contents[a] != k.table.contents[b])
+		changed.add(k.table.rowHashes[a] != k.table.rowHashes[b])
 	}
-	eventsPerKey := k.eventsOf.rowsPerKey()
+	eventsPerKey := k.eventsByKey.rowsPerKey()
 	periodic := step != period{} && tied.share() < few && k.shareInPeriods(column, step) > 0
-	// A row of a history changes a value, and its first row precedes the key's events.
+	// In a history of changes, each row differs from the previous one, and a key's first row precedes its events.
 	changes, begins := changed.share() > 1-few, k.shareBeforeFirstRow(column) < 0.01
 	recordsChanges := begins && changeName(column)
-	hasFewRows := k.rowsOf.rowsPerKey() <= 2 || (k.rowsOf.rowsPerKey() <= eventsPerKey && (begins || changeName(column)))
+	hasFewRows := k.tableRowsByKey.rowsPerKey() <= 2 || (k.tableRowsByKey.rowsPerKey() <= eventsPerKey && (begins || changeName(column)))
 	switch {
-	case periodic && len(k.link.Keys) == 0:
-		return []reading{calendar}
-	case len(k.link.Keys) == 0:
+	case periodic && len(k.clause.Keys) == 0:
+		return []candidateJoin{calendar}
+	case len(k.clause.Keys) == 0:
 		return nil
 	case tied.share() > 0.2:
-		return []reading{details}
-	case !k.sparse && k.resultsFromEvents(column, cmp.Or(step, instant), adjacent.share() >= most):
-		details.simultaneous = &history.link
+		return []candidateJoin{details}
+	case !k.eventsOmitZeroLabels && k.resultsFromEvents(column, cmp.Or(step, instant), adjacent.share() >= most):
+		details.samePeriodJoin = &history.clause
 		if periodic && !recordsChanges {
-			details.simultaneous = &calendar.link
-			details.link.Back = step.longest()
+			details.samePeriodJoin = &calendar.clause
+			details.clause.Back = step.longest()
 		}
 		lastRow := details
-		lastRow.kind = History
+		lastRow.tableKind = History
 		if recordsChanges {
-			return []reading{lastRow, details}
+			return []candidateJoin{lastRow, details}
 		}
-		return []reading{details, lastRow}
+		return []candidateJoin{details, lastRow}
 	case periodic && adjacent.share() >= most:
-		return []reading{calendar, history, details}
-	case periodic && eventsPerKey >= k.rowsOf.rowsPerKey() && ((changes && begins) || recordsChanges):
-		return []reading{history, calendar, details}
-	case periodic && eventsPerKey >= max(minEventsOfCalendar, k.rowsOf.rowsPerKey()):
-		calendar.uncertain = changes
-		return []reading{calendar, history, details}
+		return []candidateJoin{calendar, history, details}
+	case periodic && eventsPerKey >= k.tableRowsByKey.rowsPerKey() && ((changes && begins) || recordsChanges):
+		return []candidateJoin{history, calendar, details}
+	case periodic && eventsPerKey >= max(minEventsOfCalendar, k.tableRowsByKey.rowsPerKey()):
+		calendar.tiesWithNextCandidate = changes
+		return []candidateJoin{calendar, history, details}
 	case (recordsChanges || hasFewRows) && k.shareInPeriods(column, instant) < 0.25:
-		return []reading{history, details}
+		return []candidateJoin{history, details}
 	}
-	return []reading{details, k.earlierRows(History, column)}
+	return []candidateJoin{details, k.earlierRows(History, column)}
 }
 
-// minEventsOfCalendar is the number of events for each key from which a table with few dates may be a calendar. Keys with fewer events
-// are more likely customers, whose rows of the same day may be caused by the event.
+// minEventsOfCalendar is the number of events per key that is needed to treat a table with gaps between its periods as a
+// calendar. Keys with fewer events are more likely customers, and a customer's row of the same day may be a result of the
+// event.
 const minEventsOfCalendar = 10
 
-// earlierRows returns a reading of the rows that certainly precede an event.
-func (k *keyedRows) earlierRows(kind Kind, column string) reading {
-	r := reading{kind: kind, link: k.link}
-	r.link.Time, r.link.Back = column, time.Millisecond
-	if areDates(k.table.times[column]) && !areDates(k.events.times[k.link.At]) {
-		r.link.Back = day
+// earlierRows returns a candidate that uses only rows whose time in column is strictly before the event. If column holds
+// dates and the events have times of day, it also excludes the event's own day.
+func (k *keyedRows) earlierRows(kind Kind, column string) candidateJoin {
+	r := candidateJoin{tableKind: kind, clause: k.clause}
+	r.clause.Time, r.clause.Back = column, time.Millisecond
+	if areDates(k.table.millisByColumn[column]) && !areDates(k.events.millisByColumn[k.clause.At]) {
+		r.clause.Back = day
 	}
 	return r
 }
 
 // consecutive yields each row that has a time in the given column, with the next row of its key.
 func (k *keyedRows) consecutive(column string) iter.Seq2[int32, int32] {
-	times := k.table.times[column]
+	times := k.table.millisByColumn[column]
 	return func(yield func(a, b int32) bool) {
-		for _, members := range k.rowsOf {
+		for _, members := range k.tableRowsByKey {
 			slices.SortFunc(members, func(a, b int32) int { return cmp.Or(cmp.Compare(times[a], times[b]), cmp.Compare(a, b)) })
 			for i, b := range members[1:] {
 				if times[members[i]] != feature.NoTime && !yield(members[i], b) {
@@ -317,11 +329,12 @@ func (k *keyedRows) consecutive(column string) iter.Seq2[int32, int32] {
 	}
 }
 
-// variesWithinKeys reports whether a time tells the rows of a key apart.
+// variesWithinKeys reports whether the rows of a key differ in a time column, for more than a few of the keys that have
+// several rows.
 func (k *keyedRows) variesWithinKeys(column string) bool {
-	times := k.table.times[column]
-	var varies tally
-	for _, members := range k.rowsOf {
+	times := k.table.millisByColumn[column]
+	var varies conditionTally
+	for _, members := range k.tableRowsByKey {
 		if len(members) > 1 {
 			varies.add(slices.ContainsFunc(members, func(i int32) bool { return times[i] != times[members[0]] }))
 		}
@@ -332,19 +345,19 @@ func (k *keyedRows) variesWithinKeys(column string) bool {
 // latestOf returns the column that most often has a row's latest time, because all of the row's values are known by then.
 func (k *keyedRows) latestOf(columns []string) string {
 	wins := map[string]int{}
-	for i := 0; i < len(k.table.contents) && len(columns) > 1; i++ {
-		wins[slices.MaxFunc(columns, func(a, b string) int { return cmp.Compare(k.table.times[a][i], k.table.times[b][i]) })]++
+	for i := 0; i < len(k.table.rowHashes) && len(columns) > 1; i++ {
+		wins[slices.MaxFunc(columns, func(a, b string) int { return cmp.Compare(k.table.millisByColumn[a][i], k.table.millisByColumn[b][i]) })]++
 	}
 	return slices.MaxFunc(columns, func(a, b string) int { return wins[a] - wins[b] })
 }
 
 // eachEvent calls f with the time of each event whose key has rows with a time in the given column, and with these times in order.
 func (k *keyedRows) eachEvent(column string, f func(at int64, rowTimes []int64)) {
-	rowTimes, eventTimes := k.table.times[column], k.events.times[k.link.At]
+	rowTimes, eventTimes := k.table.millisByColumn[column], k.events.millisByColumn[k.clause.At]
 	var times []int64
-	for key, events := range k.eventsOf {
+	for key, events := range k.eventsByKey {
 		times = times[:0]
-		for _, i := range k.rowsOf[key] {
+		for _, i := range k.tableRowsByKey[key] {
 			if rowTimes[i] != feature.NoTime {
 				times = append(times, rowTimes[i])
 			}
@@ -358,16 +371,18 @@ func (k *keyedRows) eachEvent(column string, f func(at int64, rowTimes []int64))
 	}
 }
 
-// shareBeforeFirstRow returns the share of the events with rows that are earlier than all of them.
+// shareBeforeFirstRow returns the share of events that are earlier than all table rows of their key. Events whose key has no
+// rows do not count.
 func (k *keyedRows) shareBeforeFirstRow(column string) float64 {
-	var early tally
+	var early conditionTally
 	k.eachEvent(column, func(at int64, times []int64) { early.add(at < times[0]) })
 	return early.share()
 }
 
-// shareInPeriods returns the share of the events with rows that lie in the period of one of them.
+// shareInPeriods returns the share of events that fall within the period p after a table row of their key. Events whose key
+// has no rows do not count.
 func (k *keyedRows) shareInPeriods(column string, p period) float64 {
-	var inside tally
+	var inside conditionTally
 	k.eachEvent(column, func(at int64, times []int64) {
 		begun, _ := slices.BinarySearch(times, at+1)
 		inside.add(begun > 0 && at < p.after(times[begun-1]))

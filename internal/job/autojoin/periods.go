@@ -9,16 +9,18 @@ import (
 
 const day = 24 * time.Hour
 
-// A period is the length of a calendar's rows. One of its fields is set; both are zero for irregular times.
+// A period is the time for which each row of a calendar is valid, either in months or as a fixed duration. At most one field
+// is set. The zero value means that the times are irregular.
 type period struct {
-	months int
-	length time.Duration
+	months        int
+	fixedDuration time.Duration
 }
 
 // instant is the period of a row with an exact time.
-var instant = period{length: time.Millisecond}
+var instant = period{fixedDuration: time.Millisecond}
 
-// periodOf returns the longest period of which all times are whole multiples apart.
+// periodOf returns the longest period that divides all differences between the times. It returns the zero period unless that
+// is a whole number of months, or a multiple of five minutes.
 func periodOf(times []int64) period {
 	distinct := slices.Compact(slices.Sorted(slices.Values(times)))
 	distinct = slices.DeleteFunc(distinct, func(t int64) bool { return t == feature.NoTime })
@@ -38,7 +40,7 @@ func periodOf(times []int64) period {
 	case monthly:
 		return period{months: int(months)}
 	case length%(5*time.Minute) == 0:
-		return period{length: length}
+		return period{fixedDuration: length}
 	}
 	return period{}
 }
@@ -52,11 +54,11 @@ func gcd(a, b int64) int64 {
 
 // after returns the end of the period that begins at t.
 func (p period) after(t int64) int64 {
-	return time.UnixMilli(t).UTC().AddDate(0, p.months, 0).Add(p.length).UnixMilli()
+	return time.UnixMilli(t).UTC().AddDate(0, p.months, 0).Add(p.fixedDuration).UnixMilli()
 }
 
-// longest returns the most time that the period can take.
-func (p period) longest() time.Duration { return time.Duration(p.months)*31*day + p.length }
+// longest returns an upper bound on the duration of the period. A month counts as 31 days.
+func (p period) longest() time.Duration { return time.Duration(p.months)*31*day + p.fixedDuration }
 
 // areDates reports whether all times are midnights.
 func areDates(times []int64) bool {

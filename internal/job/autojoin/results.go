@@ -2,14 +2,17 @@ package autojoin
 
 import "slices"
 
-// minResults is the number of rows from which a coincidence with the events is no chance.
+// minResults is the number of table rows that must coincide with events before the events count as their cause.
 const minResults = 20
 
-// resultsFromEvents reports whether the events seem to cause the rows, as orders cause payments and daily totals. Such a row has an
-// event of its key in its period far more often than it would have at the table's next time. dense says that nearly all periods have a
-// row. A key's usual row, such as a total of 0, then counts as none.
+// resultsFromEvents reports whether the events seem to cause the table's rows, as orders cause payments and daily totals. It
+// counts the rows whose key has an event in the row's own period. It compares this with the count for the following period,
+// which shows how many would coincide by chance.
+//
+// dense means that nearly all periods have a row. Rows with a key's most common contents, such as a total of 0, are then not
+// counted.
 func (k *keyedRows) resultsFromEvents(column string, p period, dense bool) bool {
-	rowTimes, eventTimes := k.table.times[column], k.events.times[k.link.At]
+	rowTimes, eventTimes := k.table.millisByColumn[column], k.events.millisByColumn[k.clause.At]
 	hasEvent := func(sorted []int64, start int64) bool {
 		i, _ := slices.BinarySearch(sorted, start)
 		return i < len(sorted) && sorted[i] < p.after(start)
@@ -18,26 +21,27 @@ func (k *keyedRows) resultsFromEvents(column string, p period, dense bool) bool 
 	starts := slices.Compact(slices.Sorted(slices.Values(rowTimes)))
 	starts = slices.DeleteFunc(starts, func(t int64) bool { return !hasEvent(all, t) })
 
-	var own, next tally
-	for key, events := range k.eventsOf {
+	var own, next conditionTally
+	for key, events := range k.eventsByKey {
 		times := make([]int64, len(events))
 		for n, i := range events {
 			times[n] = eventTimes[i]
 		}
 		slices.Sort(times)
 		copies := map[uint64]int{}
-		for _, i := range k.rowsOf[key] {
-			copies[k.table.contents[i]]++
+		for _, i := range k.tableRowsByKey[key] {
+			copies[k.table.rowHashes[i]]++
 		}
-		for _, i := range k.rowsOf[key] {
-			isUsual := dense && 2*copies[k.table.contents[i]] > len(k.rowsOf[key])
+		for _, i := range k.tableRowsByKey[key] {
+			isUsual := dense && 2*copies[k.table.rowHashes[i]] > len(k.tableRowsByKey[key])
 			if n, found := slices.BinarySearch(starts, rowTimes[i]); found && !isUsual {
 				own.add(hasEvent(times, starts[n]))
 				next.add(hasEvent(times, starts[(n+1)%len(starts)]))
 			}
 		}
 	}
-	// A promotion attracts events too, so a small excess is no evidence.
+	// A large excess is required, because rows that are known in advance, such as promotions, also coincide with more
+	// events.
 	always := own.share() > 1-few && next.share() < 0.8
-	return own.yes >= minResults && (always || own.yes > 3*next.yes)
+	return own.trueCount >= minResults && (always || own.trueCount > 3*next.trueCount)
 }

@@ -8,28 +8,33 @@ import (
 	"github.com/tidemill/tidemill/internal/job/autospec"
 )
 
-// A trial for each of several hundred aggregates would take minutes. A forward stepwise regression ranks them in a second, and trials
-// then decide how many of the best are kept.
+// Training a model for each of several hundred aggregates would take minutes. This file ranks them in a second by forward
+// stepwise regression. Training on a sample then decides how many of the best are kept.
 
 const (
-	maxAggregates = 16 // for each table
-	// minScore is the square of the z-score that a further aggregate needs.
+	maxAggregates = 16 // the largest number of aggregates that are selected for one table
+	// minScore is the squared z-score that each aggregate after the first needs to be selected.
 	minScore = 4
 )
 
-// A screen ranks columns by the part of the label that they explain beyond a model's predictions. All its vectors have an element for each
-// scored row, and are orthogonal to the predictions and to the columns that have been selected.
-type screen struct {
-	scores    *autospec.Scores
-	residuals [][]float32   // for each output, the part of its target that is not explained yet
-	forms     [][][]float32 // for each column, its ranks, their distances from the middle, and its values
+// A stepwiseRanker ranks columns by how much of a model's remaining error they explain, using forward stepwise regression.
+// Call add for each column, and then ranking once.
+//
+// Each vector has one element for each row that the model has scored. During ranking, all vectors are kept orthogonal to the
+// model's predictions and to the columns selected so far.
+type stepwiseRanker struct {
+	trialScores       *autospec.Scores // the model's targets, predictions and losses
+	residualsByOutput [][]float32      // for each output of the model, the part of its target that is not explained yet
+	// regressorsByColumn holds three vectors for each column: its centred ranks, their squares, and its values with outliers
+	// clipped. The entry is nil if the column has no finite value, or has been selected.
+	regressorsByColumn [][][]float32
 }
 
 // add adds a column, which has NaN for null.
-func (s *screen) add(column []float64) {
+func (s *stepwiseRanker) add(column []float64) {
 	var values []float64
 	for i, v := range column {
-		if !math.IsNaN(s.scores.Losses[i]) {
+		if !math.IsNaN(s.trialScores.Losses[i]) {
 			values = append(values, v)
 		}
 	}
@@ -37,7 +42,7 @@ func (s *screen) add(column []float64) {
 	slices.Sort(sorted)
 	n := len(sorted)
 	if n == 0 {
-		s.forms = append(s.forms, nil)
+		s.regressorsByColumn = append(s.regressorsByColumn, nil)
 		return
 	}
 	low, median, high := sorted[n/500], sorted[n/2], sorted[n-1-n/500]
@@ -52,21 +57,21 @@ func (s *screen) add(column []float64) {
 		distances[i] = ranks[i] * ranks[i]
 		clipped[i] = float32(min(max(v, low), high) - median)
 	}
-	s.forms = append(s.forms, [][]float32{normalized(ranks), normalized(distances), normalized(clipped)})
+	s.regressorsByColumn = append(s.regressorsByColumn, [][]float32{normalized(ranks), normalized(distances), normalized(clipped)})
 }
 
-// ranking returns the numbers of the best columns, in order. It is empty unless the first explains more than the best of as many
-// columns of noise would.
-func (s *screen) ranking() (best []int) {
-	for _, target := range s.scores.Targets {
-		s.residuals = append(s.residuals, slices.Clone(target))
+// ranking returns the indexes of the most useful columns, the best first. The result is empty if even the best column
+// explains no more than could be expected by chance among so many columns.
+func (s *stepwiseRanker) ranking() (best []int) {
+	for _, target := range s.trialScores.Targets {
+		s.residualsByOutput = append(s.residualsByOutput, slices.Clone(target))
 	}
-	n := len(s.residuals[0])
+	n := len(s.residualsByOutput[0])
 	known := [][]float32{slices.Repeat([]float32{1}, n), make([]float32, n)}
-	for i := range n { // a count that only grows with the time must not explain a trend
+	for i := range n { // remove the linear trend, or any count that grows over time would seem to explain it
 		known[1][i] = float32(i)
 	}
-	for _, predictions := range s.scores.Predictions {
+	for _, predictions := range s.trialScores.Predictions {
 		known = append(known, slices.Clone(predictions))
 	}
 	for _, v := range known {
@@ -74,10 +79,10 @@ func (s *screen) ranking() (best []int) {
 	}
 	s.remove(known)
 
-	needed := 2*math.Log(float64(len(s.forms)*len(s.residuals))) + 2*minScore
+	needed := 2*math.Log(float64(len(s.regressorsByColumn)*len(s.residualsByOutput))) + 2*minScore
 	for len(best) < maxAggregates {
 		next, largest := -1, 0.0
-		for c, forms := range s.forms {
+		for c, forms := range s.regressorsByColumn {
 			for _, v := range forms {
 				// Simpler aggregates come first, so a later column must be clearly better.
 				if gain, score := s.explainedBy(v); score >= needed && gain > 1.02*largest {
@@ -89,8 +94,8 @@ func (s *screen) ranking() (best []int) {
 			break
 		}
 		best, needed = append(best, next), minScore
-		forms := s.forms[next]
-		s.forms[next] = nil
+		forms := s.regressorsByColumn[next]
+		s.regressorsByColumn[next] = nil
 		s.remove(forms)
 	}
 	return best
@@ -101,12 +106,12 @@ const minLength = 1e-3
 
 // explainedBy returns by how much a vector lowers the squared residuals, and the largest squared z-score among the outputs. The
 // z-score allows for errors of unequal size.
-func (s *screen) explainedBy(v []float32) (gain, score float64) {
+func (s *stepwiseRanker) explainedBy(v []float32) (gain, score float64) {
 	length := dot(v, v)
 	if length < minLength {
 		return 0, 0
 	}
-	for _, residual := range s.residuals {
+	for _, residual := range s.residualsByOutput {
 		var sum, squares float64
 		for i, x := range v {
 			product := float64(x) * float64(residual[i])
@@ -121,14 +126,14 @@ func (s *screen) explainedBy(v []float32) (gain, score float64) {
 	return gain, score
 }
 
-// remove makes the screen's vectors orthogonal to the given ones.
-func (s *screen) remove(vectors [][]float32) {
+// remove subtracts from the residuals and the regressors their projections onto the given vectors.
+func (s *stepwiseRanker) remove(vectors [][]float32) {
 	for k, v := range vectors {
 		length := dot(v, v)
 		if length < minLength {
 			continue
 		}
-		for _, other := range slices.Concat(vectors[k+1:], s.residuals, slices.Concat(s.forms...)) {
+		for _, other := range slices.Concat(vectors[k+1:], s.residualsByOutput, slices.Concat(s.regressorsByColumn...)) {
 			part := float32(dot(v, other) / length)
 			for i, x := range v {
 				other[i] -= part * x

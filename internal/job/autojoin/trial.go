@@ -17,32 +17,35 @@ import (
 )
 
 const (
-	trialRows    = 20_000
-	minTrialRows = 200 // a trial on fewer events is inconclusive
-	fewEvents    = 5000
-	// tolerableLoss is the share by which a table that may help elsewhere can raise the loss of a trial.
+	trialRows    = 20_000 // the approximate size of the sample on which a trial trains
+	minTrialRows = 200    // a trial on fewer events is inconclusive
+	fewEvents    = 5000   // up to this many events, a table needs stronger evidence to be kept
+	// tolerableLoss is the relative increase in a trial's loss up to which a table is still kept, if there is another reason to
+	// expect a gain from it.
 	tolerableLoss = 0.005
-	// largeGain is the share of the loss for which a table is kept even if the gain is uncertain.
+	// largeGain is the relative reduction of the loss from which a table needs less statistical evidence to be kept.
 	largeGain = 0.03
 )
 
-// joinedSample returns the sample of the events with the columns of the tables so far, and of one more. The caller releases the rows.
+// joinedSample returns the sample of the events with the columns of the given look-ups added. The caller releases the
+// result.
 func (c *Chooser) joinedSample(lookups []tidemill.Lookup, tables []*lookup.Table) (arrow.RecordBatch, error) {
-	joined, _, err := lookup.NewJoiner(lookups, c.own).Join(tables, lookup.Events{Rows: c.sample})
+	joined, _, err := lookup.NewJoiner(lookups, c.unjoinedEventSchema).Join(tables, lookup.Events{Rows: c.eventSample})
 	return joined, err
 }
 
-// score trains on the sample with the columns of a choice. It returns nil if the job cannot have trials.
+// score runs a trial: it trains a model on the sample of the events, with the columns of a choice added. It returns nil if
+// no trial can be run, because the job has no usable label, too few rows or older rules.
 func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, error) {
-	if !c.own.HasField(c.job.Label.Column) || !edition.TableKinds.In(cmp.Or(c.job.Rules, tidemill.RulesNow)) {
+	if !c.unjoinedEventSchema.HasField(c.job.Label.Column) || !edition.TableKinds.In(cmp.Or(c.job.Rules, tidemill.RulesNow)) {
 		return nil, nil
 	}
-	joined, err := c.joinedSample(choice.Lookups, choice.Tables)
+	joined, err := c.joinedSample(choice.Lookups, choice.LookupTables)
 	if err != nil {
 		return nil, err
 	}
 	defer joined.Release()
-	// A job needs a feature, and the events may have only keys that it ignores.
+	// Add a column of nulls, because a job needs at least one feature, and the events may have only ignored key columns.
 	empty := array.MakeArrayOfNull(memory.DefaultAllocator, arrow.PrimitiveTypes.Float64, int(joined.NumRows()))
 	defer empty.Release()
 	schema := arrow.NewSchema(append(joined.Schema().Fields(), arrow.Field{Name: "(empty)", Type: empty.DataType(), Nullable: true}), nil)
@@ -51,10 +54,10 @@ func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, 
 
 	s := &tidemill.Spec{Model: "trial", Label: c.job.Label, Time: tidemill.TimeSpec{Zone: c.job.Time.Zone}, Rules: tidemill.RulesNow}
 	s.Architecture.Kind, s.Label.Delay = tidemill.Auto, tidemill.Delay{Forever: true}
-	s.Ignore = slices.Concat(c.ignored, lookup.NonFeatureColumns(choice.Lookups))
+	s.Ignore = slices.Concat(c.ignoredColumns, lookup.NonFeatureColumns(choice.Lookups))
 	s.Ignore = slices.DeleteFunc(s.Ignore, func(name string) bool { return !schema.HasField(name) })
 	if autospec.InferSettings(s, schema, autospec.TopicRowSample{log}, nil) != nil {
-		return nil, nil // the job's own submit reports an unusable label
+		return nil, nil // the unusable label is reported when the job is submitted
 	}
 	c.labelType = s.Label.Type
 	if joined.NumRows() < minTrialRows {
@@ -68,41 +71,46 @@ func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, 
 	return scores, nil
 }
 
-// gainOver returns the share by which a trial has a lower loss than another, and that gain in standard errors. It omits the first
-// quarter of the rows, on which every further column is a burden.
+// gainOver returns the reduction of the loss from the trial without to the trial with, as a share of the loss and in
+// standard errors. It omits the first quarter of the rows, where any additional column raises the loss because it is not
+// learned yet.
 func gainOver(without, with *autospec.Scores) (gain, sure float64) {
 	return autospec.LossReductionFrom(len(without.Losses)/4, without.Losses, with.Losses)
 }
 
 // helps reports whether the columns of a table are worth keeping.
 func (c *Chooser) helps(choice *Choice) bool {
-	if choice.scores == c.scores {
+	if choice.trialScores == c.trialScores {
 		return false
 	}
-	gain, _ := gainOver(c.scores, choice.scores)
-	// A weak table may help a model that trains on more rows than the sample has. Nor does the sample have the rows of 0.
-	isUndecided := (c.total > trialRows && gain > -tolerableLoss) || c.job.Series.Missing != ""
+	gain, _ := gainOver(c.trialScores, choice.trialScores)
+	// A trial cannot rule out a gain if the job trains on more rows than the sample has, or on rows that series.missing
+	// adds.
+	isUndecided := (c.eventCount > trialRows && gain > -tolerableLoss) || c.job.Series.Missing != ""
 	return c.lowersLoss(choice) || isUndecided
 }
 
 // lowersLoss reports whether the trial of a choice is better than that with the earlier tables alone.
 func (c *Chooser) lowersLoss(choice *Choice) bool {
-	gain, sure := gainOver(c.scores, choice.scores)
-	// One table of noise in six gains a standard error, and harms a job with few events. Aggregates have already been compared with noise.
+	gain, sure := gainOver(c.trialScores, choice.trialScores)
+	// One in six tables of pure noise lowers the loss by a standard error, and such a table harms a job with few events. So
+	// two standard errors are needed. One is enough for aggregates, since stepwiseRanker has already tested them against
+	// chance.
 	needed := 2.0
-	if choice.Kind == Details || gain >= largeGain || c.total > fewEvents {
+	if choice.TableKind == Details || gain >= largeGain || c.eventCount > fewEvents {
 		needed = 1
 	}
-	// The values of a frequent key help only until the key itself has been learned, but they do so again for each new key.
-	_, sureFromStart := autospec.LossReductionFrom(0, c.scores.Losses, choice.scores.Losses)
+	// A table's attributes help most while the model has not yet learned the key itself. That recurs for each new key, so a
+	// gain that includes the first rows counts too.
+	_, sureFromStart := autospec.LossReductionFrom(0, c.trialScores.Losses, choice.trialScores.Losses)
 	return sure >= needed || (sureFromStart >= needed && gain > -tolerableLoss)
 }
 
-// selectAggregates adds to a choice the aggregates that lower its loss.
+// selectAggregates ranks the given aggregates, and adds the best ones to a choice as far as they lower its loss.
 func (c *Chooser) selectAggregates(ctx context.Context, t *tableSample, choice *Choice, candidates [][]tidemill.Lookup) error {
-	s := &screen{scores: choice.scores}
+	s := &stepwiseRanker{trialScores: choice.trialScores}
 	for _, ofValue := range candidates {
-		table, err := t.Load(ctx, &ofValue[0])
+		table, err := t.LoadForLookup(ctx, &ofValue[0])
 		if err != nil {
 			return err
 		}
@@ -125,11 +133,11 @@ func (c *Chooser) selectAggregates(ctx context.Context, t *tableSample, choice *
 		if n := i + 1; n < len(ranking) && !slices.Contains([]int{1, 2, 3, 4, 6, 8, 12}, n) {
 			continue
 		}
-		if tried.scores, err = c.score(ctx, &tried); err != nil {
+		if tried.trialScores, err = c.score(ctx, &tried); err != nil {
 			return err
 		}
-		gain, sure := gainOver(choice.scores, tried.scores)
-		if (sure >= 0.5 && gain >= 0.002) || (choice.scores == c.scores && c.lowersLoss(&tried)) {
+		gain, sure := gainOver(choice.trialScores, tried.trialScores)
+		if (sure >= 0.5 && gain >= 0.002) || (choice.trialScores == c.trialScores && c.lowersLoss(&tried)) {
 			*choice = tried
 		}
 	}

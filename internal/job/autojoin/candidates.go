@@ -1,0 +1,128 @@
+package autojoin
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/text/zone"
+)
+
+// candidatesOf returns the candidate joins of a table for all its possible keys, the likeliest first. Unless it fails, there
+// is at least one.
+func (c *Chooser) candidatesOf(ctx context.Context, t *tableSample) (all []candidateJoin, err error) {
+	link, stated := t.StatedJoin, len(t.StatedJoin.Keys) > 0 || t.StatedJoin.Time != ""
+	var keys []joinKey
+	if stated {
+		if link, err = lookup.Resolve(link, c.joinedEvents.Schema, t.Rows.Schema); err != nil {
+			return nil, err
+		}
+		if link.At != "" && !c.unjoinedEventSchema.HasField(link.At) {
+			return nil, tidemill.Invalid("column %q is not a time of the events themselves", "join each table as of the event's time", link.At)
+		}
+		keys = []joinKey{{link.Keys, link.By}}
+	} else {
+		keys = namedKeys(t.Rows, link.Topic, c.joinedEvents.Name, c.unjoinedEventSchema, c.joinedEvents.Schema, append(t.nonKeyColumns(), c.job.Label.Column))
+	}
+	link.At = cmp.Or(link.At, c.eventTimeColumn)
+	table, events, err := c.readFrames(ctx, t, &link, keys)
+	if err != nil {
+		return nil, err
+	}
+	if len(keys) == 0 {
+		keys = []joinKey{{}} // a calendar needs no key
+	}
+	if keys = possibleKeys(keys, table, events); len(keys) > 1 && c.trialScores == nil && !table.repeatsTimes(keys[1].tableColumns) {
+		return nil, tidemill.Invalid("table %s could be joined by %s, or by %s", writeClause, link.Topic, autospec.JoinWithAnd(keys[0].eventColumns), autospec.JoinWithAnd(keys[1].eventColumns))
+	}
+
+	for _, key := range keys {
+		k := &keyedRows{
+			table: table, events: events, tableRowsByKey: table.groupBy(key.tableColumns), eventsByKey: events.groupBy(key.eventColumns),
+			clause: link, userStatedKey: stated,
+		}
+		k.clause.Keys, k.clause.By = key.tableColumns, key.eventColumns
+		k.eventsOmitZeroLabels = c.job.Series.Missing != ""
+		candidates, err := k.candidates()
+		if err != nil && len(all) == 0 {
+			return nil, err
+		}
+		for _, r := range candidates {
+			if r.tableKind == Details && r.clause.Time != "" && link.Time == "" {
+				r.clause.Back += c.horizon(events.millisByColumn[link.At])
+			}
+			if r.tableKind == Details {
+				r.aggregateWindows = k.windows(&r.clause)
+			}
+			if len(key.tableColumns) > 0 || r.clause.End.Column != "" {
+				all = append(all, r)
+			}
+		}
+	}
+	if len(all) == 0 {
+		return nil, tidemill.Invalid("no column of the events is named like table %s or like one of its columns", writeClause, link.Topic)
+	}
+	if t.jobReadsColumnByName {
+		for i := range all {
+			if all[i].tableKind == Details {
+				all[i].tableKind = History
+			}
+		}
+	}
+	return all, nil
+}
+
+// nonKeyColumns returns the table's columns that cannot be keys: times, and numbers with fractions.
+func (t *tableSample) nonKeyColumns() []string {
+	names := slices.Clone(t.timeColumns)
+	for c, f := range t.Rows.Schema.Fields() {
+		hasFractions := func(batch arrow.RecordBatch) bool {
+			return slices.ContainsFunc(numbersOf(batch.Column(c)), func(v float64) bool { return v > math.Floor(v) })
+		}
+		if typeOf(f) == expr.Double && slices.ContainsFunc(t.sampledRows, hasFractions) {
+			names = append(names, f.Name)
+		}
+	}
+	return names
+}
+
+// readFrames reads the keys and the times of a table and of the events.
+func (c *Chooser) readFrames(ctx context.Context, t *tableSample, link *tidemill.Lookup, keys []joinKey) (table, events *frame, err error) {
+	clock, err := zone.New(link.Zone)
+	if err != nil {
+		return nil, nil, err
+	}
+	var columns joinKey
+	for _, k := range keys {
+		columns = columns.with(k)
+	}
+	if link.Time != "" && !slices.Contains(t.timeColumns, link.Time) {
+		t.timeColumns = append(t.timeColumns, link.Time)
+	}
+	if table, err = readFrame(ctx, t.Rows, columns.tableColumns, t.timeColumns, clock); err != nil {
+		return nil, nil, err
+	}
+	events, err = readFrame(ctx, c.joinedEvents, columns.eventColumns, []string{link.At}, clock)
+	return table, events, err
+}
+
+// horizon returns how long before an event's time its prediction is requested. That is 0 unless the job forecasts a series
+// with regular time steps.
+func (c *Chooser) horizon(eventTimes []int64) time.Duration {
+	if c.job.Label.Delay.Time <= 0 || c.labelType != tidemill.Regression {
+		return 0
+	}
+	step := periodOf(eventTimes).longest()
+	if step == 0 {
+		return 0
+	}
+	return max(0, c.job.Label.Delay.Time-step).Round(time.Second)
+}
