@@ -9,8 +9,9 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
-// sampleOwnMemory samples the memory of processes that the system cannot reclaim. The system's own record of a peak also
-// counts the pages of mapped files. The function stop returns the peak of each process in bytes, by process id.
+// sampleOwnMemory periodically measures how much unreclaimable memory each process uses. The peak that the operating system
+// records is of no use here, because it includes the pages of mapped files. The function stop returns the peak of each
+// process in bytes, by process id.
 func sampleOwnMemory(ctx context.Context, pids []int) (stop func() map[int]int64) {
 	ctx, cancel := context.WithCancel(ctx)
 	peaks := map[int]int64{}

@@ -13,7 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/peerenv"
 )
 
-// KerasResult compares one output of a Keras model, as a job trains it and as Keras does. The AUCs are means over the seeds.
+// KerasResult compares the AUC of one output of a Keras model when Tidemill trains the model with its AUC when Keras trains
+// it. The AUCs are means over the seeds.
 type KerasResult struct {
 	Model      string  `json:"model"`
 	Output     string  `json:"output"`
@@ -22,9 +23,9 @@ type KerasResult struct {
 	KerasBatch int     `json:"keras_batch"` // the batch size that gave KerasAUC
 }
 
-// KerasModels trains the models of peers/keras_models.py on MovieLens, in a cluster of processes and with Keras. cfg.Python must
-// have the package tidemill with its extra keras, and cfg.Binary the engine tensorflow. Of the rest of cfg, it uses Data, Dir,
-// Seed and Seeds.
+// KerasModels trains the models of peers/keras_models.py on MovieLens, both in a Tidemill cluster and with Keras. The
+// interpreter cfg.Python must have tidemill[keras] installed, and cfg.Binary must be built with TensorFlow. The other fields
+// of cfg that it uses are Data, Dir, Seed and Seeds.
 func KerasModels(ctx context.Context, cfg QualityConfig) ([]KerasResult, error) {
 	data := filepath.Join(cfg.Data, "ml-100k-events.csv")
 	if _, err := os.Stat(data); err != nil || cfg.File != "" {

@@ -22,30 +22,33 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/attacklog"
 )
 
-// The rankings of a LabelledLogResult, besides CountPerKey.
+// Names of the methods that rank rows by how anomalous they are. They and CountPerKey are the keys of
+// LabelledLogResult.AveragePrecision.
 const (
-	ByTail       = "tail"       // Tidemill's output tail, by which it orders incidents
-	ByPrediction = "prediction" // Tidemill's score
+	ByTail       = "tail"       // the output column "tail", by which Tidemill orders incidents
+	ByPrediction = "prediction" // the output column "prediction", which is Tidemill's anomaly score
 	ZScore       = "z-score"    // the largest distance of a number from its earlier mean, in standard deviations
 )
 
-// LabelledLogResult holds the results on one log or one set of metrics. Its unit is the case: one incident, or one group of
-// ordinary rows. A case has the highest score of its rows, so one flood does not decide the result.
+// LabelledLogResult holds the results of anomaly detection on one labelled log or set of metrics. Results are counted by
+// case. A case is one incident, or one group of ordinary rows. Its score is the highest score of its rows, so an incident
+// with very many rows counts only once.
 type LabelledLogResult struct {
 	Set       string `json:"set"`
 	Rows      int    `json:"rows"`
 	Incidents int    `json:"incidents"`
-	// AveragePrecision has an entry for each ranking that applies to the set. It is empty without incidents.
+	// AveragePrecision holds the average precision of each ranking method that applies to the data set. It is empty if the
+	// data set has no incidents.
 	AveragePrecision   map[string]float64 `json:"average_precision"`
-	Found              int                `json:"found"`                 // incidents with an alert
-	FalseCases         int                `json:"false_cases"`           // ordinary cases with an alert
+	Found              int                `json:"found"`                 // number of incidents that raised an alert
+	FalseCases         int                `json:"false_cases"`           // number of ordinary cases that raised an alert
 	FalseAlertsPer1000 float64            `json:"false_alerts_per_1000"` // alerts in 1,000 ordinary rows
 }
 
-// labelledLog is an entry of sets.json.
-type labelledLog struct {
-	By      string   `json:"by"`
-	Numbers []string `json:"nums"`
+// labelledLogConfig names the columns of one data set. It is an entry of sets.json.
+type labelledLogConfig struct {
+	KeyColumn     string   `json:"by"`
+	NumberColumns []string `json:"nums"`
 }
 
 // HasLabelledLogs reports whether a folder has the list of sets that LabelledLogs reads.
@@ -54,10 +57,10 @@ func HasLabelledLogs(folder string) bool {
 	return folder != "" && err == nil
 }
 
-// LabelledLogs runs learn --anomalies and two simple peers on the sets in the folder cfg.Data, whose form docs/PERFORMANCE.md
-// describes. Of cfg, it also uses Binary, Dir, Sets and Say.
+// LabelledLogs compares learn --anomalies with two simple detectors on the data sets in the folder cfg.Data.
+// docs/PERFORMANCE.md describes their format. The other fields of cfg that it uses are Binary, Dir, Sets and Say.
 func LabelledLogs(ctx context.Context, cfg QualityConfig) (results []LabelledLogResult, err error) {
-	var sets map[string]labelledLog
+	var sets map[string]labelledLogConfig
 	list := filepath.Join(cfg.Data, "sets.json")
 	text, err := os.ReadFile(list)
 	if err == nil {
@@ -94,8 +97,8 @@ func LabelledLogs(ctx context.Context, cfg QualityConfig) (results []LabelledLog
 }
 
 // measure runs one job for each series of the table, and completes the result.
-func (l labelledLog) measure(ctx context.Context, cfg QualityConfig, table textTable, result *LabelledLogResult) error {
-	for _, name := range append([]string{"label", "case", l.By}, l.Numbers...) {
+func (l labelledLogConfig) measure(ctx context.Context, cfg QualityConfig, table textTable, result *LabelledLogResult) error {
+	for _, name := range append([]string{"label", "case", l.KeyColumn}, l.NumberColumns...) {
 		if name != "" && !slices.Contains(table.header, name) {
 			return tidemill.Invalid("there is no column %q", "a set needs label, case and the columns that sets.json names", name)
 		}
@@ -122,7 +125,7 @@ func (l labelledLog) measure(ctx context.Context, cfg QualityConfig, table textT
 }
 
 // learn returns the table with the outputs of learn --anomalies, which is told to ignore the labels.
-func (l labelledLog) learn(ctx context.Context, cfg QualityConfig, table textTable) (textTable, error) {
+func (l labelledLogConfig) learn(ctx context.Context, cfg QualityConfig, table textTable) (textTable, error) {
 	dir, err := os.MkdirTemp(cfg.Dir, "log")
 	if err != nil {
 		return textTable{}, err
@@ -140,8 +143,8 @@ func (l labelledLog) learn(ctx context.Context, cfg QualityConfig, table textTab
 	if slices.Contains(table.header, "series") {
 		args = append(args, "--ignore", "series")
 	}
-	if l.By != "" {
-		args = append(args, "--by", l.By)
+	if l.KeyColumn != "" {
+		args = append(args, "--by", l.KeyColumn)
 	}
 	if err := runAndDecodeJSON(ctx, &struct{}{}, cfg.Binary, args...); err != nil {
 		return textTable{}, err
@@ -149,22 +152,22 @@ func (l labelledLog) learn(ctx context.Context, cfg QualityConfig, table textTab
 	return readTextTable(out)
 }
 
-// rankings returns the score of each row in each ranking that applies.
-func (l labelledLog) rankings(scored textTable) (map[string][]float64, error) {
+// rankings returns the anomaly score of each row, for each ranking method that applies to the data set.
+func (l labelledLogConfig) rankings(scored textTable) (map[string][]float64, error) {
 	all := map[string][]float64{ByPrediction: scored.numbers("prediction")}
 	for _, tail := range scored.numbers("tail") {
 		all[ByTail] = append(all[ByTail], -math.Log(tail+1e-300))
 	}
-	if len(l.Numbers) > 0 {
+	if len(l.NumberColumns) > 0 {
 		all[ZScore] = make([]float64, len(scored.rows))
 	}
-	for _, name := range l.Numbers {
+	for _, name := range l.NumberColumns {
 		raiseToZScores(all[ZScore], scored.numbers(name))
 	}
-	if l.By == "" || !slices.Contains(scored.header, "ts") {
+	if l.KeyColumn == "" || !slices.Contains(scored.header, "ts") {
 		return all, nil
 	}
-	log, keys := attacklog.Log{Columns: []string{"key", "has key"}}, scored.column(l.By)
+	log, keys := attacklog.Log{Columns: []string{"key", "has key"}}, scored.column(l.KeyColumn)
 	for i, text := range scored.column("ts") {
 		at, err := time.Parse(time.RFC3339, text)
 		if err != nil {
@@ -194,13 +197,14 @@ func raiseToZScores(scores, values []float64) {
 	}
 }
 
-// caseSet holds the cases of a set by their names.
+// caseSet holds the cases of a data set, by the value of the column "case".
 type caseSet map[string]*labelledCase
 
+// labelledCase summarizes the rows of one incident, or of one group of ordinary rows.
 type labelledCase struct {
-	label        float64
-	rows, alerts int
-	highest      map[string]float64 // the highest score in each ranking
+	label                float64 // 1 for an incident, 0 for ordinary rows
+	rowCount, alertCount int
+	maxScoreByRanking    map[string]float64 // the highest score of the rows, by the name of the ranking method
 }
 
 // add adds the rows that have the label 0 or 1.
@@ -215,17 +219,17 @@ func (s caseSet) add(scored textTable, rankings map[string][]float64) error {
 		}
 		c := s[names[i]]
 		if c == nil {
-			c = &labelledCase{highest: map[string]float64{}}
+			c = &labelledCase{maxScoreByRanking: map[string]float64{}}
 			s[names[i]] = c
 		}
 		c.label = max(c.label, label)
-		c.rows++
+		c.rowCount++
 		if alerts[i] == "true" {
-			c.alerts++
+			c.alertCount++
 		}
 		for name, scores := range rankings {
-			if c.rows == 1 || scores[i] > c.highest[name] {
-				c.highest[name] = scores[i]
+			if c.rowCount == 1 || scores[i] > c.maxScoreByRanking[name] {
+				c.maxScoreByRanking[name] = scores[i]
 			}
 		}
 	}
@@ -238,17 +242,17 @@ func (s caseSet) summarize(r *LabelledLogResult) error {
 	rankings := map[string][]float64{}
 	for _, c := range s {
 		labels = append(labels, c.label)
-		for name, score := range c.highest {
+		for name, score := range c.maxScoreByRanking {
 			rankings[name] = append(rankings[name], score)
 		}
 		if c.label == 1 {
 			r.Incidents++
-			r.Found += min(c.alerts, 1)
+			r.Found += min(c.alertCount, 1)
 			continue
 		}
-		r.FalseCases += min(c.alerts, 1)
-		ordinaryRows += c.rows
-		falseAlerts += c.alerts
+		r.FalseCases += min(c.alertCount, 1)
+		ordinaryRows += c.rowCount
+		falseAlerts += c.alertCount
 	}
 	r.FalseAlertsPer1000 = 1000 * float64(falseAlerts) / float64(max(ordinaryRows, 1))
 	r.AveragePrecision = map[string]float64{}

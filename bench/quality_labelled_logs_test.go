@@ -11,7 +11,7 @@ func TestCasesHaveTheirHighestScore(t *testing.T) {
 	for _, row := range []string{"x,-1,-1,9,0,true", "a,1,1,1,1,false", "a,1,1,2,0.001,true", ",0,2,3,0.01,true", ",0,2,0,1,false", ",0,3,0,1,false", "b,0,3,0,1,false"} {
 		table.rows = append(table.rows, strings.Split("2026-01-01T00:00:00Z,"+row, ","))
 	}
-	rankings, err := labelledLog{By: "ip"}.rankings(table)
+	rankings, err := labelledLogConfig{KeyColumn: "ip"}.rankings(table)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,11 +5,12 @@ import "fmt"
 // This file projects the rate of a job on one machine with many cores, by Amdahl's law. bench/README.md#projections
 // explains the method.
 
-// projectedCores lists the sizes of the projected machines, in ascending order. Their jobs have one lane per core.
+// projectedCores lists the core counts of the machines for which rates are projected, in ascending order. A projected job
+// has one lane per core.
 var projectedCores = []int{projectedPartitions, maxScaleNodes}
 
-// rowTimeOnCores returns the seconds per row if all roles of a pass on one node share a machine with the given number
-// of cores, and the name of the bound. The trainer and the stream use at most trainerCores each.
+// rowTimeOnCores projects the seconds per row that a pass measured on one node would take on a machine with the given number
+// of cores. It also names the bottleneck. The trainer and the stream use at most trainerCores each.
 func (p *measuredPass) rowTimeOnCores(cores, trainerCores int) (seconds float64, bound string) {
 	shared := (p.totalCPU - p.serialCPU) / float64(cores)
 	trainer, stream := p.trainerCPU/float64(trainerCores), p.streamCPU/float64(trainerCores)
@@ -29,7 +30,8 @@ func resultNameForCores(job string, cores int) string {
 	return fmt.Sprintf("projected/job=%s/cores=%d", job, cores)
 }
 
-// addResultForCores adds the projection of a pass on one node with one lane per core. It fails as addResult does.
+// addResultForCores records the projected rate of a job on a machine with the given number of cores. pass was measured on
+// one node, with one lane for each of those cores. The errors are those of addResult.
 func (p *scaleProjection) addResultForCores(job *scaleProjectionJob, cores int, pass *measuredPass) error {
 	if err := p.checkDigest(job, cores, pass.digest); err != nil || pass.serialCPU == 0 {
 		return err

@@ -35,7 +35,8 @@ func (j *pendingJob) recordDuplicateRows(ctx context.Context) error {
 
 // addRecordedRepeats adds the recorded warning of duplicate rows to a job's status, unless the trainer reports one.
 func (svc *Service) addRecordedRepeats(ctx context.Context, st *Status, a *tidemill.Assignment) error {
-	// A job that has been rewound may have a long history, and the trainer has had time to check its topic.
+	// Skip a running job that has been restarted from a snapshot. Its history may be long to read, and the trainer has had
+	// time to check its topic itself.
 	monitored := !tidemill.JobOver(a.State) && a.Spec.Train.End == nil && a.Generation > 1
 	if monitored || slices.ContainsFunc(st.Notices, func(n wire.Notice) bool { return n.Kind == wire.NoticeRepeats }) {
 		return nil

@@ -8,40 +8,41 @@ import (
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 )
 
-// This file chooses the cuts of a job that learns a finished file (Submission.FewVersions). Such a job leaves out the early
-// versions, and the gate tests each of the others on more rows.
+// This file chooses the positions at which a job makes versions if it trains on a complete file (Submission.FewVersions).
+// Such a job skips the early versions, and the gate tests each of the others on more rows.
 
 const (
 	// The gate tests at least a tenth of the rows, or maxTestRows if that is less.
 	maxTestRows = 50_000
-	// A version scores at least rowsAtDelay rows at the label delay, however short that is.
+	// rowsAtDelay is the least number of rows between two versions that are added to measure the loss at the label delay.
 	rowsAtDelay = 100
 )
 
-// canMakeFewVersions reports whether all rows of a job exist, and its spec leaves the interval between versions open. The
-// argument next holds the topic's end offsets.
+// canMakeFewVersions reports whether all rows of a job are already in the topic, and its spec sets no interval between
+// versions or snapshots. The argument next holds the topic's end offsets.
 func canMakeFewVersions(s *tidemill.Spec, next tidemill.Cut) bool {
 	complete := s.Train.End != nil && next.Max(s.Train.End).Rows() == next.Rows()
 	return complete && s.Gate.Every == 0 && s.Train.Snapshot.Rows == 0
 }
 
-// fewGateCuts returns Assignment.Proofs and Assignment.ProofRows. The gate gets at least as many rows as from usual, the
-// positions of a job with all versions. The served loss gets the last third of the rows. The argument delay is the result
-// of labelDelayInRows.
+// fewGateCuts returns the positions at which the job makes versions (Assignment.Proofs), and the number of rows on which the
+// gate tests each (Assignment.ProofRows). usual holds the positions that the job would have otherwise, and the gate tests at
+// least as many rows as it would with those. The first version is early enough for the reported loss to cover the last third
+// of the rows. delay is the label delay in rows.
 func fewGateCuts(s *tidemill.Spec, usual []int64, delay int64) (proofs []int64, proofRows int64) {
 	begin := tidemill.Cut(s.Stream.Offsets).Rows()
 	rows := usual[len(usual)-1] - begin
 	needed := max(countTestRows(usual, jobrecord.DefaultProofRows), min(rows/10, maxTestRows))
 	following := max(needed, rows/3+delay) // number of rows that must follow the first version
 
-	// A model that gets no new labels is judged as it ages, so its versions may lie further apart. A small file keeps the
-	// tenths, because the gate needs nearly all of its rows.
+	// With an infinite label delay, the model is meant to be used long after training, so its versions may be further apart.
+	// A small file still gets a version after each tenth of its rows, because the gate needs to test nearly all of them.
 	if s.Label.Delay.Forever && 4*following <= 3*rows {
 		proofs = cutsAtMostAQuarterApart(begin, rows, following)
 	} else {
 		proofs = cutsAtLastTenths(begin, rows, following)
 	}
-	if delay > 0 { // each row of the last three tenths needs a version that is within half a delay of the right age
+	if delay > 0 { // add versions, so that each row in the last 30 % can be scored by a version about one label delay older
 		gap := max(delay, rowsAtDelay, rows/10/closePerTenth)
 		proofs = divideLastIntervals(proofs, 3, (rows/10+gap-1)/gap)
 	}
@@ -59,7 +60,8 @@ func cutsAtMostAQuarterApart(begin, rows, following int64) (cuts []int64) {
 	return cuts
 }
 
-// cutsAtLastTenths returns the last tenths of a job's rows, back to the first one that enough rows follow.
+// cutsAtLastTenths returns positions at multiples of a tenth of a job's rows, in ascending order. The last is the end of the
+// rows. The first is the latest multiple that at least following rows come after, or else the first tenth.
 func cutsAtLastTenths(begin, rows, following int64) (cuts []int64) {
 	for k := int64(10); k > 0; k-- {
 		cuts = slices.Insert(cuts, 0, begin+k*rows/10)

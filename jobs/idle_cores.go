@@ -11,10 +11,12 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/order"
 )
 
-// This file advises more lanes for a job whose workers have many more cores than it has lanes.
+// This file advises the user to raise train.lanes, the number of batches that a job trains in parallel, if the workers have
+// many more cores than the job can use.
 
 const (
-	// coresPerLane is the number of cores that one lane keeps busy, because its engine and its servers borrow idle ones.
+	// coresPerLane is the number of cores that one lane can keep busy. It exceeds 1, because the engine and the parameter
+	// servers also use idle cores.
 	coresPerLane = 2
 	// mostAdvisedLanes is the largest number of lanes whose effect on the loss has been measured.
 	mostAdvisedLanes = 32
@@ -24,8 +26,8 @@ const (
 	fewestJobRows = 250_000
 )
 
-// describeIdleCores describes the cores for which a job has no work, or returns "" if more lanes would not help. The job
-// has the given number of lanes or partitions, and rows is its age once it has trained all rows of its topic.
+// describeIdleCores returns a message that advises more lanes, or "" if they would not speed up the job. parts is the job's
+// number of lanes or partitions. rows is the number of rows that it will have trained once it reaches the end of its topic.
 func describeIdleCores(a *tidemill.Assignment, parts, cores int, rows int64) string {
 	t := &a.Spec.Train
 	small := t.Batch < fewestLaneRows || rows < fewestJobRows
@@ -37,7 +39,8 @@ func describeIdleCores(a *tidemill.Assignment, parts, cores int, rows int64) str
 	if t.Round > 0 {
 		wider.Train.Lanes = min(wider.Train.Lanes, t.Round/max(fewestLaneRows, t.MinBatch))
 	}
-	// Rounds grow with the job's age. At least half of the rows must come in rounds that use more lanes than it has.
+	// A job uses more of its lanes the more rows it has trained. Advise more lanes only if it would use them for at least
+	// half of its rows.
 	if wider.Train.Lanes <= parts || order.LaneCountAt(&wider, rows/2) <= parts {
 		return ""
 	}
@@ -49,7 +52,7 @@ func describeIdleCores(a *tidemill.Assignment, parts, cores int, rows int64) str
 	return what
 }
 
-// gainsFromMoreLanes reports whether a job computes on CPUs, and can have more lanes without learning in another way.
+// gainsFromMoreLanes reports whether a job trains on CPUs, and has no setting whose effect would change with more lanes.
 func gainsFromMoreLanes(s *tidemill.Spec) bool {
 	mayUseGPUs, _ := engine.GPUs(s)
 	return s.Architecture.Kind != tidemill.Auto && s.Optimizer.ClipNorm == 0 && s.Train.Staleness == 0 && !mayUseGPUs

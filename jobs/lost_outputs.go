@@ -19,7 +19,8 @@ func (j *pendingJob) warnOfLostOutputs(ctx context.Context) error {
 	return nil
 }
 
-// lostOutputsNote returns a warning if current, which may be nil, has further outputs that contender lacks. Otherwise it returns "".
+// lostOutputsNote returns a warning if the serving job, current, has additional outputs that the new job, contender, lacks.
+// It returns "" otherwise, or if current is nil.
 func lostOutputsNote(model string, contender, current *tidemill.Spec) string {
 	if current == nil {
 		return ""

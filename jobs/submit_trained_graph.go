@@ -14,10 +14,11 @@ import (
 
 // This file starts a job from the trained weights in its graph file.
 
-// trainedGraph is the part of a submit that only a graph file with trained weights has.
+// trainedGraph holds the state that a submission needs if its graph file has trained weights. Otherwise it is the zero
+// value.
 type trainedGraph struct {
-	file  *graphfile.File       // nil unless the job's graph file has trained weights
-	start *warmstart.GraphStart // nil if the job does not start from these weights
+	file      *graphfile.File       // the decoded graph file
+	warmStart *warmstart.GraphStart // writes the job's first snapshot from the file; nil if the job starts from an existing snapshot
 }
 
 // planTrainedGraphStart checks that the job can start from the trained weights in its graph file, if there are any.
@@ -42,10 +43,10 @@ func (j *pendingJob) planTrainedGraphStart(m *model.Model) error {
 		return j.doc.ErrorAt("architecture.file", tidemill.Invalid("a backtest cannot start from the trained embeddings in the graph file",
 			"submit the job and use tidemill evaluate, or backtest an export of the untrained model"))
 	}
-	if j.trained.start, err = warmstart.NewGraphStart(f, m); err != nil {
+	if j.trained.warmStart, err = warmstart.NewGraphStart(f, m); err != nil {
 		return j.doc.ErrorAt("architecture.file", err)
 	}
-	j.out.Notes = append(j.out.Notes, j.trained.start.Notes...)
+	j.out.Notes = append(j.out.Notes, j.trained.warmStart.Notes...)
 	return nil
 }
 
@@ -54,7 +55,7 @@ func (j *pendingJob) warnOfRowsSeenByKeras(context.Context) error {
 	s := j.doc.Spec
 	saysStart := j.offsets || j.doc.Says("stream.from") || s.Stream.FromEventTime != ""
 	hasBacklog := j.info.Next.Rows() > tidemill.Cut(s.Stream.Offsets).Rows()
-	if j.trained.start != nil && j.trained.file.Manifest.Trained && hasBacklog && !saysStart {
+	if j.trained.warmStart != nil && j.trained.file.Manifest.Trained && hasBacklog && !saysStart {
 		j.addUserNote("the model is already trained, and the job reads the topic from its first row. Rows on which Keras trained it are not unseen, " +
 			"so their losses are too low. To start after them, set stream.from_event_time, or stream.from: latest")
 	}
@@ -82,7 +83,7 @@ func (j *pendingJob) storeGraphWithoutRows(ctx context.Context) (err error) {
 
 // writeTrainedGraphSnapshot writes the first snapshot of a job that starts from the trained weights in its graph file.
 func (j *pendingJob) writeTrainedGraphSnapshot(ctx context.Context) error {
-	if j.trained.start == nil {
+	if j.trained.warmStart == nil {
 		return nil
 	}
 	m, err := model.CompileWithOptions(&j.a.Spec, j.info.Schema, engine.Options{Graph: j.graph})
@@ -91,7 +92,7 @@ func (j *pendingJob) writeTrainedGraphSnapshot(ctx context.Context) error {
 	}
 	defer m.Close()
 	_, err = j.svc.commitFirstSnapshot(ctx, &j.a, func(name snapshot.PartBlobNaming) (*snapshot.Manifest, error) {
-		first, err := j.trained.start.Write(ctx, j.svc.cfg.Bucket, m, name)
+		first, err := j.trained.warmStart.Write(ctx, j.svc.cfg.Bucket, m, name)
 		if err == nil {
 			first.StreamTopic, first.StreamIdentity = j.a.Spec.Stream.Topic, j.a.Identity
 		}

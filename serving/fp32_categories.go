@@ -19,8 +19,9 @@ import (
 // Many clients send all numbers as FP32. The price 9.99 then arrives as 9.98999977, which is another category. This file finds the
 // category that such a number stands for.
 
-// matchFP32Categories returns batch with the categories in place of the numbers that were sent as FP32 for a wider column. s is nil
-// for the constant baseline. The caller releases batch and the result.
+// matchFP32Categories corrects the category columns of batch that have 64 bits but were sent as FP32. It replaces each value
+// with the category that it stands for. s is nil if the constant baseline serves, and nothing is replaced then. The caller
+// releases both batch and the result.
 func (v *version) matchFP32Categories(s *predict.Scorer, inputs []Input, place []int, batch arrow.RecordBatch) (arrow.RecordBatch, error) {
 	batch.Retain()
 	for at, p := range place {
@@ -98,7 +99,7 @@ func matchCategory(x float32, whole bool, isKnown func(float64) bool) (float64, 
 
 // numbersThatRoundTo returns x, and the decimals of up to nine digits whose nearest float32 is x. There are at most about 120.
 func numbersThatRoundTo(x float32) []float64 {
-	const reach = 64 // half the distance between two normal float32 values is less, in units of the ninth digit
+	const reach = 64 // in units of the ninth digit; more than half the distance between two adjacent normal float32 values
 	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(float64(x), 'e', 8, 64), "e")
 	digits, _ := strconv.Atoi(strings.Replace(mantissa, ".", "", 1)) // x is finite, so both parts are numbers
 	power, _ := strconv.Atoi(exponent)

@@ -17,7 +17,8 @@ import (
 
 // This file serves the outputs of a graph that has several.
 
-// graphOutput is an output that a version serves under the name that a graph gave it.
+// graphOutput is a named output of a graph, as a version serves it. A version that has replaced the graph still offers its
+// outputs, so that requests for them keep working.
 type graphOutput struct {
 	arrow.Field
 	source outputSource
@@ -32,9 +33,9 @@ const (
 	fromNowhere                        // a version that has replaced the graph lacks the output, so it is null
 )
 
-// graphOutputsOf returns the outputs of a version with the given spec. replaced is the spec of the model's own job if the
-// version is an import or a rival's, and otherwise nil. The version then also has that job's outputs, so that requests for
-// them keep working.
+// graphOutputsOf returns the named outputs of a version with the given spec. If the version was imported or comes from a
+// rival job, replaced is the spec of the model's own job, and the result also includes that job's outputs. Otherwise
+// replaced is nil.
 func graphOutputsOf(spec, replaced *tidemill.Spec) (all []graphOutput) {
 	for _, f := range predict.GraphOutputFields(spec) {
 		all = append(all, graphOutput{f, fromGraph})
@@ -54,8 +55,8 @@ func graphOutputsOf(spec, replaced *tidemill.Spec) (all []graphOutput) {
 	return all
 }
 
-// replacedSpec returns the spec of the newest version that the model's own job has made, if v is an import or a rival's.
-// Otherwise, or if there is no such version, it returns nil.
+// replacedSpec returns the spec of the newest version that the model's own job has made, if v was imported or comes from a
+// rival job. Otherwise, or if there is no such version, it returns nil.
 func (s *Server) replacedSpec(ctx context.Context, model string, v tidemill.Version) (*tidemill.Spec, error) {
 	if !v.Outside() {
 		return nil, nil
@@ -67,7 +68,7 @@ func (s *Server) replacedSpec(ctx context.Context, model string, v tidemill.Vers
 	for _, number := range slices.Backward(numbers) {
 		m, err := snapshot.ReadVersionManifest(ctx, s.cfg.Store, model, number)
 		switch {
-		case errors.Is(err, tidemill.ErrNotFound), errors.Is(err, tidemill.ErrCorrupt): // an older version will do
+		case errors.Is(err, tidemill.ErrNotFound), errors.Is(err, tidemill.ErrCorrupt): // try the next older version
 		case err != nil:
 			return nil, err
 		case !m.Version.Outside():

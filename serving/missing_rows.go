@@ -14,8 +14,8 @@ var (
 	errWindowsIncomplete = errors.New("the topic has lost rows that its windowed aggregates need, and no snapshot holds them")
 )
 
-// missingRows returns the reason why the inputs that the server computes for a version lack rows, or nil. The joined tables count only
-// if looksUp is true.
+// missingRows returns an error that says why a version's windowed aggregates or joined tables may lack rows, or nil if they
+// are complete. It checks the joined tables only if looksUp is true.
 func (s *Server) missingRows(v *version, looksUp bool) error {
 	readsTables := looksUp && v.lookups != nil && v.lookups.tables != nil
 	readsStream := readsTables || (v.windows != nil && v.windows.spec.Stream.Kafka == nil)

@@ -14,17 +14,20 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// A request has columns, so a row that omits a value has a null there as soon as another row sends one. A row's answer must not
-// depend on the other rows. Therefore the server fills in each null of a windowed aggregate or a joined column.
+// A request is sent by columns. If one row sends a value and another omits it, the second row has a null there. A row's
+// answer must not depend on the other rows, so the server treats a null in a windowed aggregate or a joined column as
+// omitted, and computes the value.
 
-// keepsNulls reports whether the nulls of a request are values. Commands that replay past rows hold their version, and compute
-// the columns themselves. The server would fill in values from the rows' future.
+// keepsNulls reports whether the server must leave the nulls of a request as they are. That is so for requests to a held
+// version, unless they have the header tensor.FillNullsHeader. They come from commands that replay past rows and compute the
+// columns themselves, and the server's current values would leak the future into those rows.
 func keepsNulls(ctx context.Context, c *Call) bool {
 	return strings.HasPrefix(c.Version, holdPrefix) && len(metadata.ValueFromIncomingContext(ctx, tensor.FillNullsHeader)) == 0
 }
 
-// planNullInputs returns the names of the columns in batch whose nulls the server fills in, and chooses the request's look-ups for
-// them. These are the columns that the request could have omitted. given is place without their inputs.
+// planNullInputs returns the names of the columns in batch whose nulls the server fills in, and chooses the look-ups that
+// this needs. Only columns that the request could have omitted qualify. place maps columns to inputs, as
+// matchInputsToColumns returns it. given is the same mapping without the returned columns.
 func (v *version) planNullInputs(c *Call, batch arrow.RecordBatch, place []int) (partial []string, given []int) {
 	given = place
 	if c.keepsNulls || (v.windows == nil && v.lookups == nil) {
@@ -50,8 +53,9 @@ func (v *version) planNullInputs(c *Call, batch arrow.RecordBatch, place []int) 
 	return partial, given
 }
 
-// addAndFillColumns returns the result of add, which appends the columns that a batch lacks. The partial columns of batch are hidden
-// from add. They keep their places and their values, and their nulls get the values of add. The caller releases batch and the result.
+// addAndFillColumns calls add, which appends the columns that a batch lacks, and also uses it to fill in nulls. The columns
+// named in partial are hidden from add, so that it computes them. They keep their positions and their values, and only their
+// nulls are replaced. The caller releases both batch and the result.
 func addAndFillColumns(batch arrow.RecordBatch, partial []string, add func(arrow.RecordBatch) (arrow.RecordBatch, error)) (arrow.RecordBatch, error) {
 	if len(partial) == 0 {
 		return add(batch)

@@ -7,21 +7,21 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
-// This file makes the versions that a job cannot do without, if the previous leader died before it had made them. They are the
-// first version of a job that starts from a trained model in its graph file, and those of a job with few versions.
+// This file makes required versions that the previous leader did not make before it died. Two kinds are required: the first
+// version of a job that starts from a trained graph file, and each version of a job with Assignment.FewVersions.
 
 // isTrainedGraph reports whether m holds the trained model of a graph file, before the job has trained any row.
 func isTrainedGraph(m *snapshot.Manifest) bool {
 	return m.Spec.Architecture.Trained && m.GraphSnapshot() == m.Number
 }
 
-// makeMissedVersions makes the missed versions of the snapshots before m.
+// makeMissedVersions makes the required versions that are still missing for snapshots older than m.
 func (o *versionMaker) makeMissedVersions(ctx context.Context, m *snapshot.Manifest) error {
 	if first := m.GraphSnapshot(); o.offered == 0 && m.Spec.Architecture.Trained && first != 0 && first != m.Number {
 		return o.makeVersionIf(ctx, first, isTrainedGraph)
 	}
 	if o.fewVersions && m.Parent > o.offered && o.isNeededByGate(m) {
-		return o.makeVersionIf(ctx, m.Parent, o.isNeededByGate) // makeVersion goes on to the parent's parent
+		return o.makeVersionIf(ctx, m.Parent, o.isNeededByGate) // makeVersion handles still older snapshots recursively
 	}
 	return nil
 }

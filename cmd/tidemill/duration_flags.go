@@ -26,7 +26,7 @@ func acceptDaysAndWeeks(cmd *cobra.Command) {
 			return
 		}
 		f.Value = durationValue{f.Value}
-		if f.DefValue == "0s" { // the help omits only this spelling of a zero default
+		if f.DefValue == "0s" { // for a wrapped value, the help hides the default "0" but would print "0s"
 			f.DefValue = "0"
 		}
 	})

@@ -1,30 +1,32 @@
 package gate
 
-// This file adapts a Line to a job that learns a finished file with few versions (Config.FewVersions). Such a job makes no
-// versions in the first part of its rows, and its user waits for the last one.
+// This file adapts a Line to a job that trains on a complete file and makes only a few versions (Config.FewVersions). Such a
+// job makes no versions in the first part of its rows, and its user needs only the last version.
 
 // awaitsLastVersion reports whether the job makes few versions, and has not made the last of them. Until then the gate
 // collects evidence, but writes no champion record, so replicas load one version instead of all.
 func (l *Line) awaitsLastVersion() bool { return l.cfg.FewVersions && !l.s.Caught }
 
-// postponeChampionRecord replaces recordPendingTakeover while the gate awaits the last version. If the job's versions have
-// taken over, it drops the evidence for that moment, which the later rows outdate.
+// postponeChampionRecord is called instead of recordPendingTakeover until the last version exists. If the job's newest
+// version has become the champion, it discards the evidence for that change, because later rows will make it out of date.
 func (l *Line) postponeChampionRecord() {
 	if l.s.Serves == byNewest {
 		l.pending = nil
 	}
 }
 
-// reportAllTestedRows makes the last version's decision give the losses on all tested rows, and not only on those since the
-// last takeover. It does so only if these losses explain why the version serves.
+// reportAllTestedRows makes the decision on the last version report the losses on all tested rows, instead of those since
+// the champion last changed. It does so only if the newest version serves, and these losses are lower than the constant
+// baseline's.
 func (l *Line) reportAllTestedRows() {
 	if s := &l.s; s.Serves == byNewest && s.Tested.Newest < s.Tested.Constant {
 		s.Means, l.pending = s.Tested, nil
 	}
 }
 
-// countUnscoredRows extends the stream of the served loss to a number of trained rows. The served loss then covers the
-// last third of the job's rows, and not only a third of those that follow its first version.
+// countUnscoredRows tells the measurement of the served loss how many rows the job has trained, including those that were
+// not scored. The loss then covers the last third of all the job's rows, and not only a third of those after its first
+// version.
 func (f *servedLossState) countUnscoredRows(trained int64) {
 	for _, w := range []*recentMeanLosses{&f.Fresh, &f.Delayed} {
 		w.Span = max(w.Span, float64(trained))

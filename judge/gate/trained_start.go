@@ -2,10 +2,12 @@ package gate
 
 import "github.com/tidemill/tidemill"
 
-// This file handles a job whose first version is a model that was trained elsewhere (Offer.Pretrained). That version is
-// treated like an import: it serves as the anchor, and the job's later versions must be strictly better to replace it.
+// This file handles a job whose first version is a model that was trained elsewhere (Offer.Pretrained). Like an imported
+// model, that version becomes the anchor: the fallback version with which newer ones are compared. The job's later versions
+// must be strictly better to replace it.
 
-// noteTrainedStart records a pretrained first version, and makes it the anchor unless the model has one.
+// noteTrainedStart records that the job's first version is pretrained. It makes that version the anchor, or fallback
+// version, unless the model already has one.
 func (l *Line) noteTrainedStart(version int64) {
 	l.s.Start = version
 	if l.s.Kept == 0 {
@@ -14,16 +16,16 @@ func (l *Line) noteTrainedStart(version int64) {
 	}
 }
 
-// awaitsTrainedStart reports whether the given predictor must not replace the baseline yet. That holds for the newest
-// versions while the pretrained anchor, which is about to pass too, is not clearly worse.
+// awaitsTrainedStart reports whether predictor a must wait before it replaces the constant baseline. The job's newest
+// version waits while the pretrained version is not clearly worse, so that the pretrained version can serve first.
 func (l *Line) awaitsTrainedStart(a int) bool {
 	s := &l.s
 	waiting := s.Start != 0 && s.Kept == s.Start && s.Serves == byConstant
 	return waiting && a == byNewest && s.Lost[byNewest].Sum-s.Lost[byKept].Sum < l.leastLimit
 }
 
-// isTakeoverByTrainedStart reports whether the predictor next, which has won on the rows of e, is the pretrained version,
-// and replaces the baseline or the champion of an earlier job.
+// isTakeoverByTrainedStart reports whether the pretrained version is about to replace the baseline or the champion of an
+// earlier job. next is the predictor that has won the comparison on the rows of e.
 func (l *Line) isTakeoverByTrainedStart(next int, e *Answered) bool {
 	s := &l.s
 	if s.Start == 0 {
@@ -35,8 +37,8 @@ func (l *Line) isTakeoverByTrainedStart(next int, e *Answered) bool {
 	return next == byNewest && e.By == s.Start && s.Newest == s.Start && !e.Updated
 }
 
-// serveTrainedStart makes the pretrained version the champion. It does so at once, also within the initial backlog, because
-// that version needs no training.
+// serveTrainedStart makes the pretrained version the champion. It does not wait for the job to train the rows that were
+// already in the topic, because that version needs no training.
 func (l *Line) serveTrainedStart(next int) {
 	s := &l.s
 	evidence := l.trainedStartEvidence(next)
@@ -53,7 +55,8 @@ func (l *Line) serveTrainedStart(next int) {
 	l.addChampionRecord(KindTakeover, s.Start, s.Start, evidence.Detail)
 }
 
-// trainedStartEvidence returns the evidence with which the pretrained version takes over as the predictor next.
+// trainedStartEvidence returns the check that explains why the pretrained version becomes the champion. next is the
+// predictor under which its losses were recorded.
 func (l *Line) trainedStartEvidence(next int) tidemill.Check {
 	s := &l.s
 	r, against := s.Stretch[next], "constant_loss"

@@ -9,8 +9,9 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// Outputs returns all outputs of a graph that has several, by name. Each has the values of each row, which are NaN if they
-// are not finite. The rows are as for Replay. Any other model returns tidemill.ErrInvalid.
+// Outputs returns all outputs of a graph that has several, indexed by output name and then by row. If a value is not finite,
+// the row's values for that output are NaN. The rows are as for Replay. For any other model, the error wraps
+// tidemill.ErrInvalid.
 //
 // A graph needs a program that is built with the tag tensorflow.
 func (m *Model) Outputs(ctx context.Context, rows ...Row) (map[string][][]float64, error) {

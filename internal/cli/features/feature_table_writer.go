@@ -50,12 +50,12 @@ func (t *tableWriter) add(p *partition, before int64, pages *windowed.Pages, row
 		if ms > soon {
 			t.out.Future++
 			if t.future == "" {
-				t.future = p.place(before, rowIndexBeforeRemoval(excluded, i))
+				t.future = p.describeRowPosition(before, rowIndexBeforeRemoval(excluded, i))
 			}
 		}
 	}
-	if p.truncated && earliest != feature.NoTime {
-		p.truncated = false
+	if p.oldestRowsDeleted && earliest != feature.NoTime {
+		p.oldestRowsDeleted = false
 		whole := time.UnixMilli(earliest).Add(t.plan.Longest()).UTC()
 		if t.out.WholeFrom == nil || whole.After(*t.out.WholeFrom) {
 			t.out.WholeFrom = &whole
@@ -63,7 +63,7 @@ func (t *tableWriter) add(p *partition, before int64, pages *windowed.Pages, row
 	}
 	bad := t.plan.Check(rows)
 	if len(bad) > 0 && t.untimed == "" {
-		t.untimed = p.place(before, rowIndexBeforeRemoval(excluded, bad[0].Row))
+		t.untimed = p.describeRowPosition(before, rowIndexBeforeRemoval(excluded, bad[0].Row))
 	}
 	t.out.Untimed += int64(len(bad))
 	timed := feature.DropRows(rows, bad)
@@ -108,7 +108,7 @@ func (t *tableWriter) add(p *partition, before int64, pages *windowed.Pages, row
 	if t.held == nil || out.NumRows() == 0 {
 		return t.table.Write(out)
 	}
-	return t.held.Add(out, remainingRows(p.order[before:before+given], excluded, bad, skipped))
+	return t.held.Add(out, remainingRows(p.fileRowIndexes[before:before+given], excluded, bad, skipped))
 }
 
 // remainingRows returns the elements of order that remain after each of the removals in turn.

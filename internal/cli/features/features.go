@@ -132,7 +132,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	}
 	out, err := writeFeatureTable(ctx, &o, doc, l, to)
 	if err == nil {
-		out.Made, out.Notes = slices.Insert(out.Made, 0, joined...), slices.Concat(l.notes, notes, inferred, out.Notes)
+		out.Made, out.Notes = slices.Insert(out.Made, 0, joined...), slices.Concat(l.userNotes, notes, inferred, out.Notes)
 	}
 	return out, err
 }
@@ -149,7 +149,7 @@ func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *j
 		return nil, err
 	}
 	spread := plan.Spread(l.Name)
-	spread.Grown = len(l.info.Former) > 0
+	spread.Grown = len(l.topicInfo.Former) > 0
 	if len(l.partitions) > 1 { // sample every partition, to detect keys spread over partitions before reading the first one in full
 		for p := range l.partitions {
 			if err := l.partitions[p].Head(input.ChunkRows).Scan(ctx, func(rows arrow.RecordBatch) error { return spread.See(p, rows) }); err != nil {
@@ -175,7 +175,7 @@ func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *j
 	}
 	t := tableWriter{plan: plan, computed: made, maker: made.NewMaker(), table: w, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
 	t.out.Made = slices.DeleteFunc(t.out.Made, func(name string) bool { return name == feature.CopiesColumn })
-	if l.partitions[0].order != nil {
+	if l.partitions[0].fileRowIndexes != nil {
 		if t.held, err = rowset.NewSorter(); err != nil {
 			return nil, err
 		}

@@ -24,25 +24,27 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// jobInput is the file or the topic whose rows are written.
+// jobInput is the file or the topic from which the command features reads its rows. The rows can be scanned repeatedly,
+// either all together or by partition. A file has exactly one partition. The caller must call close.
 type jobInput struct {
 	// Set holds all rows, one partition after another.
 	rowset.Set
 	partitions []partition
-	topic      source.Topic    // nil for a file
-	info       source.Info     // describes topic
-	join       *joinfiles.Join // nil if the job joins no table
-	notes      []string
+	topic      source.Topic    // the topic that is read; nil if the input is a file
+	topicInfo  source.Info     // the topic's schema and offsets when it was opened
+	join       *joinfiles.Join // adds the columns of joined tables; nil if the job joins no table
+	userNotes  []string        // messages from reading and sorting the file
 	close      func()
 }
 
-// A partition holds rows that share their windows.
+// A partition is a sequence of rows over which windowed aggregates are computed, independently of other partitions.
 type partition struct {
 	rowset.Set
-	truncated bool         // whether the oldest rows were deleted
-	order     rowset.Order // the index in the file of each row; nil if the rows are written as they are read
-	// place describes for messages the position of a row in the current batch of a scan, which follows the given number of rows.
-	place func(before, row int64) string
+	oldestRowsDeleted bool         // whether the topic no longer holds the partition's first rows
+	fileRowIndexes    rowset.Order // the index in the file of each row; nil if the rows are written in the order of the scan
+	// describeRowPosition returns the position of a row for use in messages. row is its index in the current batch of a scan, and
+	// before is the number of rows in the earlier batches.
+	describeRowPosition func(before, row int64) string
 }
 
 // openFileRows reads o.Input as one partition, in the order in which a job reads it.
@@ -64,14 +66,14 @@ func openFileRows(ctx context.Context, o *Options, doc *spec.Document) (*jobInpu
 			return nil, err
 		}
 	}
-	all := partition{Set: table.Set(), order: table.Places(), place: func(before, row int64) string {
+	all := partition{Set: table.Set(), fileRowIndexes: table.Places(), describeRowPosition: func(before, row int64) string {
 		at := int(before + row)
 		if places := table.Places(); places != nil {
 			at = places[at]
 		}
 		return fmt.Sprintf("row %d", at+1)
 	}}
-	return &jobInput{Set: all.Set, partitions: []partition{all}, notes: table.Notes, close: table.Close}, nil
+	return &jobInput{Set: all.Set, partitions: []partition{all}, userNotes: table.Notes, close: table.Close}, nil
 }
 
 // openTopicRows opens the rows that a topic holds now. An empty name means the job's own topic, which may be in Kafka.
@@ -100,10 +102,10 @@ func openTopicRows(ctx context.Context, con display.Console, p *connect.Target, 
 		disconnect()
 		return nil, err
 	}
-	if disorder, err := merged.TimeDisorderNote(ctx, doc.Spec, t, info); err == nil && disorder != "" { // reading the rows reports an error
+	if disorder, err := merged.TimeDisorderNote(ctx, doc.Spec, t, info); err == nil && disorder != "" { // an error will recur when the rows are read
 		con.Notef("%s", disorder)
 	}
-	l := &jobInput{topic: t, info: info, close: func() { t.Close(); disconnect() }}
+	l := &jobInput{topic: t, topicInfo: info, close: func() { t.Close(); disconnect() }}
 	l.Set = rowset.Set{Name: name, Schema: info.Schema, Scan: func(ctx context.Context, f rowset.Visitor) (err error) {
 		for p := 0; p < info.Partitions && err == nil; p++ {
 			err = l.topicPartition(p).Scan(ctx, f)
@@ -124,7 +126,7 @@ func describeOffset(p int, offset int64) string {
 func (l *jobInput) topicPartition(p int) partition {
 	var current tidemill.Batch
 	scan := func(ctx context.Context, f rowset.Visitor) error {
-		for b, err := range source.Scan(ctx, l.topic, p, tidemill.Range{First: l.info.First[p], Next: l.info.Next[p]}, input.ChunkRows) {
+		for b, err := range source.Scan(ctx, l.topic, p, tidemill.Range{First: l.topicInfo.First[p], Next: l.topicInfo.Next[p]}, input.ChunkRows) {
 			if err == nil && b.Rows.NumRows() > 0 {
 				current = b
 				err = f(b.Rows)
@@ -136,7 +138,7 @@ func (l *jobInput) topicPartition(p int) partition {
 		return nil
 	}
 	place := func(_, row int64) string { return describeOffset(p, current.Offset(int(row))) }
-	return partition{Set: rowset.Set{Name: l.Name, Schema: l.info.Schema, Scan: scan}, truncated: l.info.First[p] > 0, place: place}
+	return partition{Set: rowset.Set{Name: l.Name, Schema: l.topicInfo.Schema, Scan: scan}, oldestRowsDeleted: l.topicInfo.First[p] > 0, describeRowPosition: place}
 }
 
 // mergedPartitions returns all rows of the topic, in the order in which a job reads them.
@@ -146,10 +148,10 @@ func (l *jobInput) mergedPartitions(s tidemill.Spec) partition {
 		span    order.Span
 	)
 	scan := func(ctx context.Context, f rowset.Visitor) (err error) {
-		if s.Train.OrderBy, err = merged.Column(ctx, &s, l.topic, l.info); err != nil {
+		if s.Train.OrderBy, err = merged.Column(ctx, &s, l.topic, l.topicInfo); err != nil {
 			return err
 		}
-		return merged.Scan(ctx, l.topic, l.info, &s, l.info.First, l.info.Next, func(b tidemill.Batch, of order.Span) (bool, error) {
+		return merged.Scan(ctx, l.topic, l.topicInfo, &s, l.topicInfo.First, l.topicInfo.Next, func(b tidemill.Batch, of order.Span) (bool, error) {
 			defer b.Rows.Release()
 			current, span = b, of
 			return true, f(b.Rows)
@@ -161,10 +163,11 @@ func (l *jobInput) mergedPartitions(s tidemill.Spec) partition {
 		}
 		return ""
 	}
-	return partition{Set: rowset.Set{Name: l.Name, Schema: l.info.Schema, Scan: scan}, truncated: l.info.First.Rows() > 0, place: place}
+	return partition{Set: rowset.Set{Name: l.Name, Schema: l.topicInfo.Schema, Scan: scan}, oldestRowsDeleted: l.topicInfo.First.Rows() > 0, describeRowPosition: place}
 }
 
-// preparePartitions merges the partitions if a complete job does, and gives them the joined columns and the rows of 0.
+// preparePartitions makes the rows equal to those that the job would train on. It merges the partitions by time if the job
+// does, adds the joined columns, and inserts the rows with the label 0 that series.missing asks for.
 func (l *jobInput) preparePartitions(s *tidemill.Spec) error {
 	if len(l.partitions) > 1 && windowed.KeepsStatePerKey(s) && merged.UsesTimeOrder(s) {
 		l.partitions = []partition{l.mergedPartitions(*s)}
@@ -179,14 +182,14 @@ func (l *jobInput) preparePartitions(s *tidemill.Spec) error {
 		return tidemill.Invalid("series.missing needs the partitions of topic %s in one order", "leave out train.order", l.Name)
 	}
 	all := &l.partitions[0]
-	all.Set, all.order = all.WithZeroRows(zerofill.DefinitionOf(s), l.join.ForZeroRows()), nil
+	all.Set, all.fileRowIndexes = all.WithZeroRows(zerofill.DefinitionOf(s), l.join.ForZeroRows()), nil
 	l.Schema = all.Schema
-	all.place = func(before, row int64) string { return fmt.Sprintf("row %d, counting the rows of 0", before+row+1) }
+	all.describeRowPosition = func(before, row int64) string { return fmt.Sprintf("row %d, counting the rows of 0", before+row+1) }
 	return nil
 }
 
-// sampler returns a function that samples the joined rows. It takes the first rows of a file. Of a topic it takes rows from several
-// places if spread is true, and otherwise the first ones.
+// sampler returns a function that samples the joined rows. The sample of a file is its first rows. The sample of a topic
+// comes from several positions if spread is true, and from its first rows otherwise.
 func (l *jobInput) sampler(ctx context.Context, spread bool) updates.SampleFunc {
 	return func(most int64, give func(arrow.RecordBatch)) error {
 		if l.topic == nil {
@@ -205,9 +208,9 @@ func (l *jobInput) sampler(ctx context.Context, spread bool) updates.SampleFunc 
 			joinErr = cmp.Or(joinErr, err)
 		}
 		if spread {
-			readErr = source.SampleRows(ctx, l.topic, l.info, most, func(_ int, rows arrow.RecordBatch) { join(rows) })
+			readErr = source.SampleRows(ctx, l.topic, l.topicInfo, most, func(_ int, rows arrow.RecordBatch) { join(rows) })
 		} else {
-			readErr = updates.TopicSampler(ctx, l.topic, l.info)(most, join)
+			readErr = updates.TopicSampler(ctx, l.topic, l.topicInfo)(most, join)
 		}
 		return cmp.Or(readErr, joinErr)
 	}

@@ -9,7 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// This file keeps the types that the columns of a log have in existing jobs and topics; see file.Options.Existing.
+// This file makes the columns of a log file keep the types that existing jobs and topics use for them; see
+// file.Options.Existing.
 
 // categoryColumns returns the columns that a job uses only as categories.
 func categoryColumns(job *tidemill.Spec) (names []string) {
@@ -25,8 +26,8 @@ func categoryColumns(job *tidemill.Spec) (names []string) {
 	return names
 }
 
-// KeepTypesOfTopic reads a log again if an existing topic has other columns, and reports whether the table's columns have changed.
-// The table must come from Open.
+// KeepTypesOfTopic parses a log file again with the column types of the named topic, if that topic exists and has a
+// different schema. It reports whether the table's schema has changed. The table must come from Open.
 func (t *Table) KeepTypesOfTopic(ctx context.Context, stream source.Stream, name string) (changed bool, err error) {
 	if !t.isLog {
 		return false, nil

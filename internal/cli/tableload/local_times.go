@@ -9,8 +9,9 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
-// findZone deals with a job that forecasts by the hours and days of UTC, although the table's times are local. If they name their zone, or
-// show it by their offsets, a table to train on gives it to the job. Otherwise a note advises it.
+// findZone looks for the time zone of the table if the job has a label delay and names no zone. The zone comes from the
+// types of the timestamp columns, or from the UTC offsets of their values. If the table is for training, findZone sets that
+// zone in the job. Otherwise, or if the offsets fit no known zone, it adds a note that advises naming one.
 func (t *Table) findZone(isForTraining bool) {
 	job := t.cfg.Job
 	if job.Time.Zone != "" || job.Label.Delay.Time <= 0 {
@@ -31,7 +32,8 @@ func (t *Table) findZone(isForTraining bool) {
 	}
 }
 
-// zoneOfColumns returns the zone that the types of timestamps name, as in a Parquet file. It is "" unless they name one other than UTC.
+// zoneOfColumns returns the time zone in the types of the timestamp columns, as a Parquet file records it. It returns ""
+// unless the columns name exactly one valid zone other than UTC.
 func zoneOfColumns(schema *arrow.Schema) string {
 	var names []string
 	for _, f := range schema.Fields() {

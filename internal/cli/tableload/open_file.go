@@ -29,7 +29,7 @@ func (t *Table) openCopy(name string, in io.Reader) (_ io.Reader, done func(), e
 	if t.copies[name] == nil {
 		f, err := os.CreateTemp("", "tidemill-rows-")
 		if err == nil {
-			_ = os.Remove(f.Name()) // a file without a name ends with the process
+			_ = os.Remove(f.Name()) // the system frees an unlinked file when the process exits
 			t.copies[name], t.closers = f, append(t.closers, func() { _ = f.Close() })
 			_, err = io.Copy(f, in)
 		}

@@ -14,8 +14,9 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// JobWithTime returns a copy of the table's job, whose time column is the one that orders the rows. If the job names none, it is
-// inferred where the task needs a time, or the files' order is unfit for training. Otherwise it stays empty.
+// JobWithTime returns a copy of the table's job in which Time.Column is the column by which the rows are to be sorted. If
+// the job names no such column, one is inferred, provided that the task needs a time or the order of the files is unfit for
+// training. Otherwise Time.Column stays empty.
 func (t *Table) JobWithTime() *tidemill.Spec {
 	job := *t.cfg.Job
 	job.Rules = cmp.Or(job.Rules, tidemill.RulesNow)
@@ -56,7 +57,8 @@ func (t *Table) SortByTime(ctx context.Context) error {
 	return t.reorder(ctx, order, note)
 }
 
-// noteUnorderedTimes adds a note if a job without a time column would get sorted rows by naming one.
+// noteUnorderedTimes adds a note if the job names no time column, and the rows are not sorted by the column that is most
+// likely their time.
 func (t *Table) noteUnorderedTimes(ctx context.Context, job *tidemill.Spec) error {
 	job.Time.Column = t.order.LikelyTimeColumn()
 	late, err := t.InFileOrder().Lateness(ctx, job)
@@ -67,7 +69,8 @@ func (t *Table) noteUnorderedTimes(ctx context.Context, job *tidemill.Spec) erro
 	return err
 }
 
-// orderForTraining is like SortByTime. If the files' order reveals the label, it also shuffles the rows that no time orders.
+// orderForTraining is like SortByTime. If the order of the files reveals the label, it also shuffles rows that have equal
+// times, or all rows if there is no time column.
 func (t *Table) orderForTraining(ctx context.Context) (err error) {
 	job, unfit := t.JobWithTime(), t.unfitOrder()
 	stated := t.cfg.Job.Time.Column != ""
@@ -76,8 +79,8 @@ func (t *Table) orderForTraining(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	// A stated time alone decides, and with a delay a later row may correct an earlier one of the same time. Even so, blocks of one
-	// label must not remain.
+	// Rows with equal times keep their order if the user has named the time column, or if the job has a label delay, since a
+	// later row may then correct an earlier one. They are still shuffled if the table is grouped by its label.
 	keepsTies := (stated || job.Label.Delay.Time > 0) && job.Time.Column != "" && unfit.By != t.cfg.Label
 	if keepsTies || unfit.By == "" || unfit.By == unfit.Time {
 		return t.SortByTime(ctx)
@@ -113,7 +116,7 @@ func (t *Table) checkTimeColumn(job *tidemill.Spec) error {
 	return tidemill.Invalid("column %q of %s has no readable time in its first %d rows", "name a column of dates, timestamps or Unix times in --time", name, t.name(), min(t.rows, sampleRows))
 }
 
-// reorder gives the rows an order, and adds a note unless that is empty.
+// reorder puts the rows into the given order, unless that is nil. It adds note to t.Notes, unless note is empty.
 func (t *Table) reorder(ctx context.Context, order rowset.Order, note string) error {
 	if note != "" {
 		t.Notes = append(t.Notes, note)

@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
-// Merge merges runs into one. If several runs contain an id, the last run wins. If their formats differ, the result is
-// unpacked. It may share the memory of a single run.
+// Merge merges runs into one. If several runs contain an id, the last run wins. If their formats differ, the result holds
+// float32 values. If only one run is not empty, the result shares its memory.
 func Merge(dim int, runs []Run, pause Pause) (Run, error) {
 	runs = withoutEmptyRuns(runs)
 	if len(runs) == 1 {
@@ -29,7 +29,7 @@ func Merge(dim int, runs []Run, pause Pause) (Run, error) {
 	return out, err
 }
 
-// MergeInHeap is like Merge, but returns rows that lie in the heap.
+// MergeInHeap is like Merge, but the result is always on the Go heap, never in a mapped file.
 func MergeInHeap(dim int, runs []Run) (Rows, error) {
 	runs = withoutEmptyRuns(runs)
 	if len(runs) == 1 && runs[0].file == nil {
@@ -73,30 +73,31 @@ func (r *Rows) fillByMerging(runs []Run, pause Pause) {
 	for i := range runs {
 		in := &runs[i].rows
 		if len(in.IDs) > 0 {
-			waiting = append(waiting, sortedRunCursor{id: in.IDs[0], run: i, ids: in.IDs, rows: in})
+			waiting = append(waiting, sortedRunCursor{currentID: in.IDs[0], runIndex: i, ids: in.IDs, rows: in})
 		}
 		if len(in.Gone) > 0 {
-			waiting = append(waiting, sortedRunCursor{id: in.Gone[0], run: i, ids: in.Gone})
+			waiting = append(waiting, sortedRunCursor{currentID: in.Gone[0], runIndex: i, ids: in.Gone})
 		}
 	}
-	slices.SortFunc(waiting, func(a, b sortedRunCursor) int { return cmp.Compare(a.id, b.id) })
+	slices.SortFunc(waiting, func(a, b sortedRunCursor) int { return cmp.Compare(a.currentID, b.currentID) })
 	r.IDs, r.Values = r.IDs[:0], r.Values[:0]
 
-	// A run enters the heap when the merge reaches its first id, so runs that follow each other do not make the heap deeper.
+	// A run's cursor enters the priority queue only when the merge reaches its first id. This keeps the queue small if the
+	// runs cover consecutive ranges of ids.
 	var heap cursorHeap
 	last, started, rested := uint64(0), false, 0
 	for len(heap)+len(waiting) > 0 {
-		for len(waiting) > 0 && (len(heap) == 0 || waiting[0].id <= heap[0].id) {
+		for len(waiting) > 0 && (len(heap) == 0 || waiting[0].currentID <= heap[0].currentID) {
 			heap, waiting = heap.push(&waiting[0]), waiting[1:]
 		}
 		c := heap[0]
-		end := c.at + 1
-		if !started || c.id != last { // skip an id that a later run has already supplied
+		end := c.position + 1
+		if !started || c.currentID != last { // skip an id that a later run has already supplied
 			next := heap.secondSmallestID()
 			if len(waiting) > 0 {
-				next = min(next, waiting[0].id)
+				next = min(next, waiting[0].currentID)
 			}
-			for end < len(c.ids) && c.ids[end] < next && end-c.at < restRows {
+			for end < len(c.ids) && c.ids[end] < next && end-c.position < restRows {
 				end++
 			}
 			r.appendFromCursor(c, end)
@@ -113,35 +114,36 @@ func (r *Rows) fillByMerging(runs []Run, pause Pause) {
 // appendFromCursor appends to r the rows, or the deleted ids, from the cursor's position up to the index end.
 func (r *Rows) appendFromCursor(c *sortedRunCursor, end int) {
 	if c.rows == nil {
-		r.Gone = append(r.Gone, c.ids[c.at:end]...)
+		r.Gone = append(r.Gone, c.ids[c.position:end]...)
 		return
 	}
-	r.IDs = append(r.IDs, c.ids[c.at:end]...)
+	r.IDs = append(r.IDs, c.ids[c.position:end]...)
 	words := r.Words()
 	if c.rows.Format == r.Format {
-		r.Values = append(r.Values, c.rows.Values[c.at*words:end*words]...)
+		r.Values = append(r.Values, c.rows.Values[c.position*words:end*words]...)
 		return
 	}
-	for i := c.at; i < end; i++ {
+	for i := c.position; i < end; i++ {
 		n := len(r.Values)
 		r.Values = r.Values[:n+r.Dim]
 		c.rows.Format.Unpack(r.Values[n:], c.rows.packedRow(i))
 	}
 }
 
-// sortedRunCursor is a position in the rows of a run or, if rows is nil, in its deleted ids.
+// sortedRunCursor is a position in one of the two ascending id lists of a run: the ids of its rows, or its deleted ids.
 type sortedRunCursor struct {
-	id      uint64 // the id at the cursor's position, ids[at]
-	run, at int
-	ids     []uint64
-	rows    *Rows
+	currentID uint64 // a copy of ids[position]
+	runIndex  int    // index of the run among those being merged
+	position  int    // index into ids
+	ids       []uint64
+	rows      *Rows // the rows to which ids belong; nil if ids lists deleted rows
 }
 
 // cursorHeap is a heap, ordered by id and then by descending run.
 type cursorHeap []*sortedRunCursor
 
 func (h cursorHeap) less(i, j int) bool {
-	return h[i].id < h[j].id || h[i].id == h[j].id && h[i].run > h[j].run
+	return h[i].currentID < h[j].currentID || h[i].currentID == h[j].currentID && h[i].runIndex > h[j].runIndex
 }
 
 func (h cursorHeap) push(c *sortedRunCursor) cursorHeap {
@@ -156,7 +158,7 @@ func (h cursorHeap) push(c *sortedRunCursor) cursorHeap {
 func (h cursorHeap) secondSmallestID() uint64 {
 	id := uint64(math.MaxUint64)
 	for _, c := range h[1:min(3, len(h))] {
-		id = min(id, c.id)
+		id = min(id, c.currentID)
 	}
 	return id
 }
@@ -164,7 +166,7 @@ func (h cursorHeap) secondSmallestID() uint64 {
 // advance moves the first cursor to position to, and removes it from the heap if it is exhausted.
 func (h cursorHeap) advance(to int) cursorHeap {
 	if c := h[0]; to < len(c.ids) {
-		c.at, c.id = to, c.ids[to]
+		c.position, c.currentID = to, c.ids[to]
 	} else {
 		h[0], h = h[len(h)-1], h[:len(h)-1]
 	}

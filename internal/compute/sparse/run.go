@@ -7,18 +7,20 @@ import (
 	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
-// A Run holds Rows whose ids and values may lie in a mapped file. The file is unmapped once no Run refers to it, and a
-// slice that outlived it would end the process. So a Run lends its rows only for the length of a call; see Run.Use.
+// A Run is a list of embedding rows and of deleted ids, each sorted by id. The rows may be stored in a memory-mapped file.
+//
+// The file is unmapped once no Run refers to it, and any later access to its memory would crash the process. The rows are
+// therefore accessible only during a call of [Run.Use].
 type Run struct {
 	rows Rows
-	file *mapped.File // holds rows.IDs and rows.Values; nil if they lie in the heap
+	file *mapped.File // the file that stores rows.IDs and rows.Values; nil if they are on the heap
 }
 
-// Run returns a run that shares the memory of r. r must lie in the heap, so it must not come from Run.Use.
+// Run returns a run that shares the memory of r. r must be on the heap, so it must not come from Run.Use.
 func (r Rows) Run() Run { return Run{rows: r} }
 
-// NewRun allocates n rows with unspecified contents. It is the one place that allocates the rows of large layers. If
-// neither the disk nor the memory has space, the error wraps tidemill.ErrFull.
+// NewRun allocates a run of n rows with unspecified contents. A large run is stored in a mapped file if possible. If neither
+// the disk nor the memory has space, the error wraps tidemill.ErrFull.
 func NewRun(dim int, f quant.Format, n int) (Run, error) {
 	r := Run{rows: Rows{Dim: dim, Format: f}}
 	words, file, err := mapped.Allocate(r.rows.wordsFor(n))
@@ -33,7 +35,7 @@ func NewRun(dim int, f quant.Format, n int) (Run, error) {
 // wordsFor returns the number of 64-bit words that the ids and values of n rows need.
 func (r *Rows) wordsFor(n int) int { return n + (n*r.Words()+1)/2 }
 
-// divide makes words the memory of n rows.
+// divide splits words into r.IDs and r.Values for n rows.
 func (r *Rows) divide(words []uint64, n int) {
 	if n > 0 {
 		r.IDs, r.Values = words[:n:n], asUint32s[float32](words[n:])[:n*r.Words()]
@@ -41,13 +43,13 @@ func (r *Rows) divide(words []uint64, n int) {
 }
 
 // Use calls f with the rows, which f must not keep. Only the creator of a run may change them. If the disk fails, Use
-// returns mapped.ErrDisk. Another goroutine must make its own call.
+// returns mapped.ErrDisk. This covers only the calling goroutine, so any other that reads the rows must call Use itself.
 func (r Run) Use(f func(Rows) error) error {
 	defer runtime.KeepAlive(r.file)
 	return mapped.Guard(func() error { return f(r.rows) })
 }
 
-// WithGone returns r with other deleted ids, which are ascending.
+// WithGone returns a copy of r whose deleted ids are gone, which must be in ascending order.
 func (r Run) WithGone(gone []uint64) Run {
 	r.rows.Gone = gone
 	return r
@@ -62,7 +64,7 @@ func (r Run) Format() quant.Format { return r.rows.Format }
 // Len returns the number of rows.
 func (r Run) Len() int { return len(r.rows.IDs) }
 
-// Gone returns the deleted ids, which always lie in the heap. The caller must not change them.
+// Gone returns the deleted ids, which are always on the heap. The caller must not change them.
 func (r Run) Gone() []uint64 { return r.rows.Gone }
 
 // Entries returns the number of rows and deleted ids.
@@ -94,12 +96,13 @@ func (r Run) Differing(t *Table) (out Run, err error) {
 	return out, err
 }
 
-// findDiffering returns a set with one bit for each row of r that t lacks or has with other weights, and its size.
+// findDiffering returns a bitmap of the rows of r that are missing from t or have different weights there, and the number of
+// those rows.
 func (r *Rows) findDiffering(t *Table) (differs []uint64, n int) {
 	old, own := make([]float32, Batch*r.Dim), make([]float32, r.Dim)
 	for first := 0; first < len(r.IDs); first += Batch {
 		ids := r.IDs[first:min(first+Batch, len(r.IDs))]
-		set := t.lookup(old, ids, false) // the system reads ahead by itself if the ids ascend
+		set := t.lookup(old, ids, false) // no prefetch: the operating system reads ahead, because the ids ascend
 		for i := range ids {
 			r.Format.Unpack(own, r.packedRow(first+i))
 			if set>>i&1 != 0 || !sameBits(own, old[i*r.Dim:][:r.Dim]) {

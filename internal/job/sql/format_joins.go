@@ -40,8 +40,8 @@ func FormatJoins(topic string, lookups []tidemill.Lookup) string {
 	return "SELECT *" + items.String() + separator + "FROM " + expr.QuoteIdentifier(topic) + " AS " + own + tables.String()
 }
 
-// ParseJoins returns the look-ups of a query that FormatJoins has written, without their columns. It returns none for "".
-// zone is the zone of local times. Errors are *tidemill.InputError.
+// ParseJoins returns the look-ups of a query that FormatJoins has written. Their Columns are not set. An empty query has no
+// look-ups. zone is the time zone of local times. Errors are *tidemill.InputError.
 func ParseJoins(query, zone string) (lookups []tidemill.Lookup, err error) {
 	if query == "" {
 		return nil, nil
@@ -113,7 +113,8 @@ func comparisons(l *tidemill.Lookup, alias, prefix string) (terms []string) {
 	if l.Time == "" {
 		return terms
 	}
-	// Intervals are whole seconds, so a further millisecond stands for the other operator.
+	// A look-up encodes the difference between > and >= as one millisecond in its duration. SQL intervals are whole seconds
+	// here, so the remainder selects the operator.
 	operator := func(d time.Duration, whole, other string) string {
 		if d%time.Second == 0 {
 			return " " + whole + " "

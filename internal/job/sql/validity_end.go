@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 )
 
-// This file parses the part of ON that says when a table's row ends.
+// This file parses the condition in an ON clause that gives the end of a row's validity, such as p.ts < c.valid_to.
 
 // openEndForm is an example of an end that may be null, for error messages.
 const openEndForm = "(p.ts < c.valid_to OR c.valid_to IS NULL)"
@@ -17,7 +17,8 @@ const openEndForm = "(p.ts < c.valid_to OR c.valid_to IS NULL)"
 // distantYear is the year from which a date stands for "no end".
 const distantYear = 2099
 
-// parseConditionOrNull parses a condition after an opening parenthesis. It may be like openEndForm, in either order.
+// parseConditionOrNull parses a condition after an opening parenthesis. The condition may be combined by OR with a test for
+// null, before or after it, as in openEndForm.
 func (r *parser) parseConditionOrNull(on *relation) {
 	atNullTest := func(from int) bool { return isKeywordOrSymbol(r.PeekAt(from+3), "IS") }
 	before, tested := *on, operand{}
@@ -80,7 +81,7 @@ func (r *parser) acceptMonths() int {
 	return int(n) * unit
 }
 
-// applyEnd sets the end of a joined table's rows. l has its time already.
+// applyEnd sets l.End, the time at which a joined row stops being valid, from the ON clause. l.Time must already be set.
 func (r *parser) applyEnd(l *tidemill.Lookup, on *relation) {
 	b := on.lower
 	if name := on.mayBeNull; name.text != "" && (b == nil || !strings.EqualFold(name.text, b.column)) {

@@ -12,7 +12,7 @@ import (
 
 var outputNames = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
 
-// checkOutputs validates the prediction, the further outputs, and the inputs that carry their labels.
+// checkOutputs validates the graph's main prediction, its other outputs, and the inputs that carry their labels.
 func checkOutputs(m *Manifest) error {
 	if err := checkOutput(m.Prediction, &m.Label); err != nil {
 		return err

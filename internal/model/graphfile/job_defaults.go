@@ -38,7 +38,8 @@ func (f *File) CompleteJob(s *tidemill.Spec, schema *arrow.Schema) (notes []stri
 	return slices.Concat(f.shareIDs(s), f.setMinBatch(s)), nil
 }
 
-// freezeTables gives the optimizer frozen to the tables that were not trainable in Keras.
+// freezeTables sets the optimizer "frozen" for the tables that were not trainable in Keras, unless the job names an
+// optimizer for them.
 func (f *File) freezeTables(s *tidemill.Spec) {
 	for _, t := range f.Manifest.Tables {
 		if _, chosen := s.Optimizer.Tables[t.Name]; t.Frozen && !chosen {
@@ -49,12 +50,13 @@ func (f *File) freezeTables(s *tidemill.Spec) {
 	}
 }
 
-// completeLabels sets the types of the job's labels, and adds the further labels that the job file omits.
+// completeLabels sets the types of the job's labels. It adds an entry to s.MoreLabels for each labelled output that the job
+// file omits.
 func (f *File) completeLabels(s *tidemill.Spec, schema *arrow.Schema) error {
 	m := &f.Manifest
 	m.Label.complete(&s.Label.Type, &s.Label.Classes)
 	if m.Label.Type == tidemill.Binary && m.Prediction.Kind == Value && s.Architecture.Loss == "" {
-		s.Architecture.Loss = "squared" // a prediction that is no probability has no log loss
+		s.Architecture.Loss = "squared" // log loss is defined only for probabilities
 	}
 	s.MoreLabels = slices.Clone(s.MoreLabels)
 	var labelled []string
@@ -86,7 +88,7 @@ func (f *File) completeLabels(s *tidemill.Spec, schema *arrow.Schema) error {
 	return nil
 }
 
-// checkDefaultLabelColumn checks that a further output can take its label from the column of its own name.
+// checkDefaultLabelColumn checks that an additional output can take its label from the column that has the output's name.
 func (f *File) checkDefaultLabelColumn(s *tidemill.Spec, schema *arrow.Schema, output string) error {
 	remedy := fmt.Sprintf("add more_labels: [{name: %s, column: COLUMN}]", output)
 	switch {
@@ -123,8 +125,8 @@ func featureIndex(s *tidemill.Spec, name string) int {
 	})
 }
 
-// completeFeatures gives each input of the graph a feature, if a column has its name. It makes the features that have no
-// transform fit their inputs.
+// completeFeatures adds a feature for each input of the graph that has none, if a column of that name exists. It then adds
+// the settings that the inputs need, such as hashing or a vector's length.
 func (f *File) completeFeatures(s *tidemill.Spec, schema *arrow.Schema) {
 	findOrAdd := func(name string) *tidemill.FeatureSpec {
 		if at := featureIndex(s, name); at >= 0 {
@@ -167,7 +169,8 @@ func (f *File) vectorLength(name string) (n int) {
 	return n
 }
 
-// fitFeatureToIDs completes a feature that supplies the ids of an input.
+// fitFeatureToIDs sets the hash and multi-hot settings that a feature needs to supply ids to the input in. It keeps those
+// that the job states.
 func (f *File) fitFeatureToIDs(own *tidemill.FeatureSpec, in *Input, schema *arrow.Schema) {
 	columns, _ := schema.FieldsByName(own.Column)
 	if len(columns) == 0 || own.Bucketize != nil || own.Part != "" || own.Raw || own.Standardize != nil || feature.HasFixedTransforms(own) {
@@ -247,7 +250,8 @@ func (f *File) shareIDs(s *tidemill.Spec) (notes []string) {
 	return notes
 }
 
-// setMinBatch sets train.min_batch for a graph whose rows depend on the other rows of their batch.
+// setMinBatch sets train.min_batch if the graph's result for a row depends on the other rows of its batch, as with batch
+// normalization.
 func (f *File) setMinBatch(s *tidemill.Spec) (notes []string) {
 	m, t := &f.Manifest, &s.Train
 	if !m.HasStatistics() && !m.ComparesRows {

@@ -11,17 +11,18 @@ import (
 	"unicode/utf8"
 )
 
-// This file handles rows.bin, the entry with the trained rows of the tables.
+// This file handles rows.bin, the entry of a graph file that holds the trained rows of its embedding tables.
 
-// TableRows holds the trained rows of one table.
+// TableRows holds the trained rows of one embedding table. Row i is the embedding of Values[i], and all rows have the same
+// length.
 type TableRows struct {
-	Values  []string // the column value to which each row belongs
-	weights []byte   // the rows, as little-endian float32
+	Values         []string // the column value to which each row belongs
+	encodedWeights []byte   // the rows, as little-endian float32
 }
 
 // CopyRow copies row i to dst, whose length must be the table's dim.
 func (t *TableRows) CopyRow(dst []float32, i int) {
-	row := t.weights[4*i*len(dst):]
+	row := t.encodedWeights[4*i*len(dst):]
 	for k := range dst {
 		dst[k] = math.Float32frombits(binary.LittleEndian.Uint32(row[4*k:]))
 	}
@@ -29,8 +30,8 @@ func (t *TableRows) CopyRow(dst []float32, i int) {
 
 // EqualRows reports whether rows i and k have the same bits.
 func (t *TableRows) EqualRows(i, k int) bool {
-	size := len(t.weights) / len(t.Values)
-	return bytes.Equal(t.weights[i*size:][:size], t.weights[k*size:][:size])
+	size := len(t.encodedWeights) / len(t.Values)
+	return bytes.Equal(t.encodedWeights[i*size:][:size], t.encodedWeights[k*size:][:size])
 }
 
 // HasRows reports whether the file holds trained rows of any table.
@@ -86,7 +87,7 @@ func (r *fileValidator) readTableRows(t *Table, data []byte) (rows TableRows, re
 				"the row of value %.100q in table %q holds %v", rows.Values[at/4/t.Dim], t.Name, x)
 		}
 	}
-	rows.weights = data[:size]
+	rows.encodedWeights = data[:size]
 	return rows, data[size:], nil
 }
 

@@ -19,7 +19,8 @@ import (
 // k is at least 1, because output 0 is the prediction. The result is valid until the Scorer's next call.
 func (s *Scorer) GraphOutput(k int) []float32 { return s.further[k-1] }
 
-// CheckGraphOutputs returns an error if a further output of the last Predict or Evaluate is not finite.
+// CheckGraphOutputs returns an error if the last Predict or Evaluate gave a value that is not finite in an output other than
+// the prediction.
 func (s *Scorer) CheckGraphOutputs() error {
 	for k, values := range s.further {
 		if !allFinite(values) {
@@ -33,7 +34,7 @@ func allFinite(values []float32) bool {
 	return !slices.ContainsFunc(values, func(x float32) bool { return x-x != 0 })
 }
 
-// clearGraphOutputs empties s.further, and keeps its buffers.
+// clearGraphOutputs discards the stored values of the graph's additional outputs, and keeps their buffers.
 func (s *Scorer) clearGraphOutputs() {
 	if n := len(s.m.Spec().Architecture.Outputs); n > 1 && s.further == nil {
 		s.further = make([][]float32, n-1)
@@ -43,7 +44,7 @@ func (s *Scorer) clearGraphOutputs() {
 	}
 }
 
-// appendGraphOutputs appends the further outputs of the stepper's last batch to s.further.
+// appendGraphOutputs stores the values of the graph's additional outputs for the batch that was computed last.
 func (s *Scorer) appendGraphOutputs() {
 	for k := range s.further {
 		s.further[k] = append(s.further[k], s.step.(engine.GraphStepper).GraphOutput(k+1)...)

@@ -27,7 +27,7 @@ func TestGraphOutputsOfParts(t *testing.T) {
 	spec := predicttest.Spec("m")
 	spec.Architecture = tidemill.Architecture{Kind: tidemill.MLP, Dim: 4, Hidden: []int{1024, 1024}}
 	computed, parts := 0, 1
-	m := loadWithOutputs(t, spec, predicttest.StandIn{Predicted: func(rows int) { computed += rows }})
+	m := loadWithOutputs(t, spec, predicttest.StandIn{OnPredict: func(rows int) { computed += rows }})
 	rows := predicttest.Rows(300, 1)
 	defer rows.Release()
 	s := m.NewScorer()
@@ -54,7 +54,7 @@ func TestGraphOutputsOfParts(t *testing.T) {
 
 // An output that is not finite fails the check of the probe rows, and is null in an answer.
 func TestGraphOutputThatIsNotFinite(t *testing.T) {
-	m := loadWithOutputs(t, predicttest.Spec("m"), predicttest.StandIn{Overflows: true})
+	m := loadWithOutputs(t, predicttest.Spec("m"), predicttest.StandIn{ReturnsInfiniteOutput: true})
 	if _, _, err := m.CheckProbeRows(); !errors.Is(err, tidemill.ErrCorrupt) || !strings.Contains(err.Error(), `"vector"`) {
 		t.Errorf("the probe rows: %v", err)
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-// In a round of several lanes, each worker sums the outcomes of its own batch. The home shard then has work for each
-// lane, and none for each row. A batch's first outcome stays out of the sums, because only the home shard knows the label
-// before it, and whether it is the job's first.
+// When several workers train batches in parallel, each sums the losses and labels of its own batch. The parameter server
+// that keeps the job's metrics then does work per batch, not per row. The first row of a batch is sent on its own, because
+// only that server knows the preceding label, and whether the row is the first of the job.
 
 // firstOutcomeBytes is the size of an encoded outcome with its weight.
 const firstOutcomeBytes = outcomeBytes + 4
@@ -30,8 +30,9 @@ func CanSumBatches(s *tidemill.Spec, weighted bool) bool {
 	return edition.BatchSums.In(s.Rules) || (hasClasses && !weighted)
 }
 
-// AppendBatchSums appends the argument of AddBatchSums for a batch of a job: the first outcome and its weight, and then a
-// state without windows that holds the others. outs must not be empty. weights is empty if all weights are 1.
+// AppendBatchSums encodes the outcomes of a batch for AddBatchSums, and appends them to dst. The encoding is the first
+// outcome, its weight, and a State with the totals of the other outcomes. outs must not be empty. weights is empty if all
+// weights are 1.
 func AppendBatchSums(dst []byte, s *tidemill.Spec, outs []Outcome, weights []float32) ([]byte, error) {
 	weightAt := func(i int) float32 {
 		if len(weights) == 0 {

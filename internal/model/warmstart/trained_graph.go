@@ -13,29 +13,31 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// A GraphStart makes a job's first snapshot from the weights in a graph file. The optimizers' state is fresh.
+// A GraphStart makes a job's first snapshot from the trained weights in a graph file. NewGraphStart maps the file's
+// embedding rows to the job's table keys, and Write stores them. Each key gets at most one row. The optimizers start with
+// fresh state.
 type GraphStart struct {
-	// Notes tells the user which of the file's weights the job does not use as they are.
+	// Notes holds messages for the user about weights in the file that the job leaves out or changes.
 	Notes []string
 
-	file   *graphfile.File
-	tables [][]keyedRow // the rows to store, indexed like the file's tables
+	graphFile   *graphfile.File
+	rowsByTable [][]keyedRow // the rows to store, indexed like the file's tables
 }
 
-// keyedRow names the row of the file that a table key gets.
+// keyedRow pairs a key in the job's embedding table with the graph file's row that initializes it.
 type keyedRow struct {
-	key uint64
-	row int
+	tableKey       uint64
+	rowIndexInFile int
 }
 
-// NewGraphStart finds the table keys of the file's rows with the features of the job to. The error wraps tidemill.ErrInvalid if
-// the job would lose trained rows.
+// NewGraphStart computes the table key of each trained row in f, by applying the features of the model to. The error wraps
+// tidemill.ErrInvalid if the job would lose trained rows.
 func NewGraphStart(f *graphfile.File, to *model.Model) (*GraphStart, error) {
 	binding, err := f.Fit(to.Spec, to.Plan.Shape())
 	if err != nil {
 		return nil, err
 	}
-	g := &GraphStart{file: f, tables: make([][]keyedRow, len(f.Rows))}
+	g := &GraphStart{graphFile: f, rowsByTable: make([][]keyedRow, len(f.Rows))}
 	for t, table := range f.Manifest.Tables {
 		if table.Rows == 0 {
 			g.addNote("the graph file has no trained rows for table %q, which therefore starts from its initializer", table.Name)
@@ -61,7 +63,8 @@ func (g *GraphStart) addNote(format string, args ...any) {
 	g.Notes = append(g.Notes, fmt.Sprintf(format, args...))
 }
 
-// checkTableSettings reports the settings of the job that delete or change a table's trained rows.
+// checkTableSettings adds a note for each setting of the job that deletes or changes a table's trained rows, or leaves no
+// space for new ones. It returns an error if the rows of a frozen table would expire.
 func (g *GraphStart) checkTableSettings(s *tidemill.Spec, t *graphfile.Table) error {
 	choice := s.Tables[t.Name]
 	if choice.Expire.Every > 0 && optimizerForTable(s.Optimizer, t.Name).Kind == tidemill.Frozen {
@@ -79,15 +82,15 @@ func (g *GraphStart) checkTableSettings(s *tidemill.Spec, t *graphfile.Table) er
 	return nil
 }
 
-// Write writes the parts of the first snapshot of the job to, and returns its manifest. The caller must fill in the manifest's
-// Job, Lineage, Generation, Schema, Created, and its position in the stream.
+// Write stores the parts of a job's first snapshot, and returns its manifest. to is the job's model. The caller must fill in
+// the manifest's Job, Lineage, Generation, Schema, Created, and its position in the stream.
 func (g *GraphStart) Write(ctx context.Context, b *blob.Bucket, to *model.Model, name snapshot.PartBlobNaming) (*snapshot.Manifest, error) {
 	p := &Plan{from: to, to: to, tensors: make([]tensorValueSource, len(to.Layout.Tensors))}
 	for t := range p.tensors {
 		p.tensors[t].from = -1 // the initial values come from the graph file
 	}
 	var size int64
-	for t, rows := range g.tables {
+	for t, rows := range g.rowsByTable {
 		size += 4 * int64(len(rows)) * int64(to.Layout.Tables[t].Width())
 	}
 	c := newConverter(p, 0)
@@ -100,7 +103,7 @@ func (g *GraphStart) Write(ctx context.Context, b *blob.Bucket, to *model.Model,
 	}
 	return &snapshot.Manifest{
 		Format: snapshot.Format, Model: to.Spec.Model, Number: name.Number,
-		Ancestor: &snapshot.Ancestor{Graph: g.file.Hash, Snapshot: name.Number},
+		Ancestor: &snapshot.Ancestor{Graph: g.graphFile.Hash, Snapshot: name.Number},
 		SpecHash: to.Spec.Hash(), Spec: *to.Spec, Profile: to.Engine.Profile(),
 		Layout: to.Layout, Parts: parts, Digest: snapshot.DigestOfParts(parts),
 	}, nil
@@ -108,17 +111,17 @@ func (g *GraphStart) Write(ctx context.Context, b *blob.Bucket, to *model.Model,
 
 // addRows adds the trained rows to the shards that c is converting.
 func (g *GraphStart) addRows(c *converter) {
-	for t, rows := range g.tables {
+	for t, rows := range g.rowsByTable {
 		l := c.p.to.Layout.Tables[t]
 		format, rounded := quant.Parse(l.Values)
 		row := make([]float32, l.Width())
 		weights := l.Weight(row)
 		for _, r := range rows {
-			s := tidemill.ShardOf(r.key, c.newShards)
+			s := tidemill.ShardOf(r.tableKey, c.newShards)
 			if s < c.lo || s >= c.hi {
 				continue
 			}
-			g.file.Rows[t].CopyRow(weights, r.row)
+			g.graphFile.Rows[t].CopyRow(weights, r.rowIndexInFile)
 			if rounded {
 				format.Nearest(weights)
 			}
@@ -127,7 +130,7 @@ func (g *GraphStart) addRows(c *converter) {
 				copy(l.AverageOf(row), weights)
 			}
 			out := &c.shards[s-c.lo]
-			out.ids[t] = append(out.ids[t], r.key)
+			out.ids[t] = append(out.ids[t], r.tableKey)
 			out.rows[t] = append(out.rows[t], row...)
 		}
 	}

@@ -16,12 +16,12 @@ import (
 
 // Join describes a table that a model joins, or an aggregate over another topic.
 type Join struct {
-	Name      string `json:"name"`
-	Topic     string `json:"topic"`
-	Aggregate string `json:"aggregate,omitempty"` // such as "SUM(amount) over 30d"; empty for a table
-	Clause    string `json:"clause"`
-	Events    int64  `json:"events"` // number of events that were joined
-	Found     int64  `json:"found"`  // number of those that found a row
+	Name          string `json:"name"`
+	Topic         string `json:"topic"`
+	AggregateText string `json:"aggregate,omitempty"` // such as "SUM(amount) over 30d"; empty for a table
+	OnClause      string `json:"clause"`
+	JoinedEvents  int64  `json:"events"` // number of events that were joined
+	MatchedEvents int64  `json:"found"`  // number of those that found a row
 }
 
 // addJoins adds the joins of the models that wanted selects. It adds none if the pipes cannot be read.
@@ -40,8 +40,8 @@ func (p *Page) addJoins(ctx context.Context, st *State, rights ViewerRights, wan
 	}
 }
 
-// joinsBefore returns the joins of the chain of pipes that fills a topic. Of several pipes into one topic, the newest counts. It
-// modifies pipes.
+// joinsBefore returns the joins of the pipe that writes to a topic, preceded by those of the pipes further upstream. If
+// several pipes write to a topic, it uses the newest. It modifies pipes.
 func joinsBefore(topic string, pipes []wire.PipeStatus) (joins []Join) {
 	slices.SortFunc(pipes, func(a, b wire.PipeStatus) int { return b.Submitted.Compare(a.Submitted) })
 	at := slices.IndexFunc(pipes, func(s wire.PipeStatus) bool { return s.Into == topic })
@@ -55,19 +55,19 @@ func joinsBefore(topic string, pipes []wire.PipeStatus) (joins []Join) {
 	for i, l := range pipe.Step.Lookups {
 		j := Join{Name: l.Name, Topic: l.Topic}
 		if i < len(pipe.Joins) {
-			j.Events, j.Found = pipe.Joins[i].Events(), pipe.Joins[i].Found
+			j.JoinedEvents, j.MatchedEvents = pipe.Joins[i].Events(), pipe.Joins[i].Found
 		}
 		if l.Aggregate != nil {
-			j.Aggregate = describeAggregate(&l)
-			l.Name, l.Aggregate = l.Topic, nil // an aggregate's name is that of its result
+			j.AggregateText = describeAggregate(&l)
+			l.Name, l.Aggregate = l.Topic, nil // l.Name is the output column, so the clause names the topic instead
 		}
-		j.Clause = sql.FormatJoinCondition(&l, "")
+		j.OnClause = sql.FormatJoinCondition(&l, "")
 		joins = append(joins, j)
 	}
 	return joins
 }
 
-// describeAggregate returns Join.Aggregate.
+// describeAggregate returns a short description of an aggregate, such as "SUM(amount) over 30d".
 func describeAggregate(l *tidemill.Lookup) string {
 	a := l.Aggregate
 	text := strings.ToUpper(strings.Replace(a.Function, "mean", "avg", 1)) + "(" + cmp.Or(a.Value, "*") + ")"

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 )
 
-// This file evaluates one of a graph's further outputs in place of its prediction.
+// This file evaluates one of a graph's additional outputs in place of its main prediction.
 
 // measuredLabel returns the label of the output that is measured.
 func (e *Evaluator) measuredLabel() tidemill.LabelSpec {
@@ -23,7 +23,7 @@ func (e *Evaluator) measuredLabel() tidemill.LabelSpec {
 	return e.Spec.Label
 }
 
-// outputLabel returns the label of Options.Output, or nil if that is no further output with a label.
+// outputLabel returns the label of the output that Options.Output names, or nil if Spec.MoreLabels has none for it.
 func (e *Evaluator) outputLabel() *tidemill.OutputLabel {
 	at := slices.IndexFunc(e.Spec.MoreLabels, func(l tidemill.OutputLabel) bool { return l.Name == e.Output })
 	if at < 0 {
@@ -51,7 +51,7 @@ func (e *Evaluator) selectOutput() error {
 	return nil
 }
 
-// noteOtherOutputs adds a note if the graph has further outputs that can be evaluated.
+// noteOtherOutputs adds a note if the graph has additional outputs that can be evaluated.
 func (e *Evaluator) noteOtherOutputs() {
 	var names []string
 	for _, l := range e.Spec.MoreLabels {

@@ -1,7 +1,7 @@
-// Package outputloss compares the further outputs of a graph with their constant baselines.
+// Package outputloss checks whether each additional output of a graph predicts better than a constant.
 //
-// An Account holds the losses of one output on the newest rows that have its label. It reports them as task metrics, which the
-// judge stores with the served loss. DescribeWorse reads from these metrics which outputs are worse than their constants.
+// An [Account] holds the recent losses of one output. It reports them as task metrics, which the judge stores with the loss
+// of the serving model. [DescribeWorse] reads these metrics, and describes the outputs that are worse than a constant.
 package outputloss
 
 import (
@@ -17,12 +17,14 @@ import (
 )
 
 const (
-	// An Account covers the newest third of its rows, which leaves out a job's weak first versions, within these bounds.
+	// An Account keeps the newest third of the rows that it has seen, so that a job's weak first versions drop out.
+	// leastRows and mostRows bound that number.
 	leastRows, mostRows = 500, 10_000
-	// The constant learns from warmUpRows rows before any row counts.
+	// warmUpRows is the number of first rows that only train the constant baseline. Their losses are not recorded.
 	warmUpRows = 10
-	// An output is worse than its constant if its excess loss is at least leastErrors standard errors, and leastNats in total. The
-	// total guards against rows that lack a rare label by chance, on which the smaller prediction always wins.
+	// An output counts as worse than the constant baseline if its loss is higher by at least leastErrors standard errors,
+	// and by leastNats summed over the rows. The second condition prevents a false alarm when a rare label happens to be
+	// absent, which favours whichever prediction is lower.
 	leastErrors, leastNats = 3, 15
 	// The standard error is estimated from blocks of consecutive rows, because neighbouring rows may be correlated.
 	blocks = 25
@@ -32,24 +34,26 @@ const (
 const (
 	logLossSuffix = ".log_loss"
 	rmseSuffix    = ".rmse"
-	excessSuffix  = ".excess_loss" // present only while the output is worse than its constant
+	excessSuffix  = ".excess_loss" // present only while the output is worse than the constant baseline
 )
 
-// An Account holds the losses of one output. It belongs to one goroutine.
+// An Account compares the loss of one output of a graph with that of a constant baseline, on recent rows. Both losses always
+// cover the same rows, of which it keeps at most mostRows. It is not safe for concurrent use.
 type Account struct {
-	name     string
-	spec     tidemill.Spec // has only the output's label
-	constant *predict.ConstantBaseline
-	seen     int
-	rows     []rowLosses // oldest first
+	outputName       string
+	labelOnlySpec    tidemill.Spec // a spec with only the output's label, which selects the loss function
+	baseline         *predict.ConstantBaseline
+	labelledRowsSeen int         // the number of added rows with a label and a positive weight
+	recentLosses     []rowLosses // one entry for each row that is kept, oldest first
 }
 
-type rowLosses struct{ weight, output, constant float32 }
+// rowLosses holds one row's weight, and the losses of the output and of the constant baseline on that row.
+type rowLosses struct{ weight, outputLoss, baselineLoss float32 }
 
 // NewAccount returns an empty Account for the output with the given label.
 func NewAccount(label *tidemill.OutputLabel) *Account {
-	a := &Account{name: label.Name, spec: tidemill.Spec{Label: label.Label()}}
-	a.constant = predict.NewBaselineFromValues(&a.spec, make([]float32, max(1, len(label.Classes))), 0)
+	a := &Account{outputName: label.Name, labelOnlySpec: tidemill.Spec{Label: label.Label()}}
+	a.baseline = predict.NewBaselineFromValues(&a.labelOnlySpec, make([]float32, max(1, len(label.Classes))), 0)
 	return a
 }
 
@@ -57,7 +61,7 @@ func NewAccount(label *tidemill.OutputLabel) *Account {
 // is ignored. Empty weights mean that all weights are 1.
 func (a *Account) Add(predictions, labels, weights []float32) {
 	losses := make([]float32, len(labels))
-	engine.PredictionLosses(losses, &a.spec, predictions, labels)
+	engine.PredictionLosses(losses, &a.labelOnlySpec, predictions, labels)
 	for i, y := range labels {
 		weight := float32(1)
 		if len(weights) > 0 {
@@ -66,14 +70,14 @@ func (a *Account) Add(predictions, labels, weights []float32) {
 		if y != y || !(weight > 0) {
 			continue
 		}
-		constant := a.constant.Losses(labels[i:i+1], []float32{weight}, 0)[0]
-		a.seen++
-		if a.seen > warmUpRows && isFinite(losses[i]) && isFinite(constant) {
-			a.rows = append(a.rows, rowLosses{weight, losses[i], constant})
+		constant := a.baseline.Losses(labels[i:i+1], []float32{weight}, 0)[0]
+		a.labelledRowsSeen++
+		if a.labelledRowsSeen > warmUpRows && isFinite(losses[i]) && isFinite(constant) {
+			a.recentLosses = append(a.recentLosses, rowLosses{weight, losses[i], constant})
 		}
 	}
-	keep := min(max(a.seen/3, leastRows), mostRows)
-	a.rows = a.rows[max(0, len(a.rows)-keep):]
+	keep := min(max(a.labelledRowsSeen/3, leastRows), mostRows)
+	a.recentLosses = a.recentLosses[max(0, len(a.recentLosses)-keep):]
 }
 
 func isFinite(x float32) bool { return x-x == 0 }
@@ -82,34 +86,34 @@ func isFinite(x float32) bool { return x-x == 0 }
 // Metrics returns the earlier values until the account has leastRows rows, or half as many rows as the earlier values covered.
 func (a *Account) Metrics(earlier []tidemill.TaskMetric) []tidemill.TaskMetric {
 	earlier = slices.DeleteFunc(slices.Clone(earlier), func(m tidemill.TaskMetric) bool {
-		return !slices.Contains([]string{a.name + logLossSuffix, a.name + rmseSuffix, a.name + excessSuffix}, m.Name)
+		return !slices.Contains([]string{a.outputName + logLossSuffix, a.outputName + rmseSuffix, a.outputName + excessSuffix}, m.Name)
 	})
-	n := int64(len(a.rows))
+	n := int64(len(a.recentLosses))
 	if n == 0 || (len(earlier) > 0 && n < min(earlier[0].Rows/2, leastRows)) {
 		return earlier
 	}
-	output, constant := meanLosses(a.rows)
+	output, constant := meanLosses(a.recentLosses)
 	unit, suffix, natsPerLoss := numtext.LossUnit{}, logLossSuffix, 1.0
-	if a.spec.Label.Type == tidemill.Regression { // treat the errors as normal, with the variance of the constant's errors
+	if a.labelOnlySpec.Label.Type == tidemill.Regression { // treat the errors as normal, with the variance of the constant's errors
 		unit, suffix, natsPerLoss = numtext.LossUnit{Regression: true}, rmseSuffix, 1/(2*constant)
 	}
 	out := []tidemill.TaskMetric{{
-		Name: a.name + suffix, Title: unit.Name() + " of output " + a.name, Rows: n,
+		Name: a.outputName + suffix, Title: unit.Name() + " of output " + a.outputName, Rows: n,
 		Value: unit.LossForDisplay(output), Baseline: unit.LossForDisplay(constant),
 	}}
 	if errors := a.excessInStandardErrors(); errors >= leastErrors && (output-constant)*float64(n)*natsPerLoss >= leastNats {
-		out = append(out, tidemill.TaskMetric{Name: a.name + excessSuffix, Title: "excess loss of output " + a.name + " in standard errors", Rows: n, Value: errors})
+		out = append(out, tidemill.TaskMetric{Name: a.outputName + excessSuffix, Title: "excess loss of output " + a.outputName + " in standard errors", Rows: n, Value: errors})
 	}
 	return out
 }
 
-// meanLosses returns the weighted mean losses of an output and its constant.
+// meanLosses returns the weighted mean losses of the output and of the constant baseline.
 func meanLosses(rows []rowLosses) (output, constant float64) {
 	total := 0.0
 	for _, r := range rows {
 		total += float64(r.weight)
-		output += float64(r.weight) * float64(r.output)
-		constant += float64(r.weight) * float64(r.constant)
+		output += float64(r.weight) * float64(r.outputLoss)
+		constant += float64(r.weight) * float64(r.baselineLoss)
 	}
 	return output / total, constant / total
 }
@@ -117,12 +121,12 @@ func meanLosses(rows []rowLosses) (output, constant float64) {
 // excessInStandardErrors returns by how many standard errors the output's loss exceeds the constant's, at most 99. It returns 0
 // if there are too few rows.
 func (a *Account) excessInStandardErrors() float64 {
-	if len(a.rows) < 2*blocks {
+	if len(a.recentLosses) < 2*blocks {
 		return 0
 	}
 	var sums [blocks]float64
-	for i, r := range a.rows {
-		sums[i*blocks/len(a.rows)] += float64(r.weight) * (float64(r.output) - float64(r.constant))
+	for i, r := range a.recentLosses {
+		sums[i*blocks/len(a.recentLosses)] += float64(r.weight) * (float64(r.outputLoss) - float64(r.baselineLoss))
 	}
 	var mean, squares float64
 	for _, sum := range sums {
@@ -137,7 +141,8 @@ func (a *Account) excessInStandardErrors() float64 {
 	return min(99, mean/math.Sqrt(squares/(blocks-1)/blocks))
 }
 
-// DescribeWorse returns a sentence for each output that is worse than its constant. m may be nil.
+// DescribeWorse returns a sentence for each output whose metrics show it to be worse than the constant baseline. m may be
+// nil.
 func DescribeWorse(m *tidemill.TaskMetrics) (sentences []string) {
 	if m == nil {
 		return nil

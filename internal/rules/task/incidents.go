@@ -9,13 +9,13 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-// The outputs that describe a row's incident as of that row. They are null for a row outside incidents, and for all rows
-// before edition.UsualPeaks.
+// Names of the output columns that describe the incident to which a row belongs, as it stood when the row was scored. They
+// are null for a row outside any incident, and in jobs whose rules are older than edition.UsualPeaks.
 const (
-	IncidentOutput          = "incident" // the id
+	IncidentOutput          = "incident" // the incident's id
 	IncidentStartOutput     = "incident_start"
 	IncidentRowsOutput      = "incident_rows"
-	IncidentUsualRowsOutput = "incident_usual_rows" // for a burst, the usual peak of its key's rows in ten minutes
+	IncidentUsualRowsOutput = "incident_usual_rows" // for a burst of rows, the usual peak number of rows in ten minutes for the same key
 )
 
 var incidentOutputs = []arrow.Field{
@@ -25,12 +25,14 @@ var incidentOutputs = []arrow.Field{
 	{Name: IncidentUsualRowsOutput, Type: arrow.PrimitiveTypes.Int64, Nullable: true},
 }
 
-// HasIncidentIDs reports whether a job's model assigns rows to incidents, and alerts only when one opens or doubles.
+// HasIncidentIDs reports whether a job's model groups anomalous rows into incidents. Such a model alerts only when an
+// incident opens or doubles.
 func HasIncidentIDs(s *tidemill.Spec) bool {
 	return ValueCounts.In(s) && edition.UsualPeaks.In(s.Rules)
 }
 
-// IncidentOutputs returns the outputs that a pipe writes after the usual ones. The id comes first.
+// IncidentOutputs returns the columns about incidents that a pipe writes after the model's other outputs, beginning with the
+// incident's id. It returns nil if the job has no incidents.
 func IncidentOutputs(s *tidemill.Spec) []arrow.Field {
 	if !HasIncidentIDs(s) {
 		return nil

@@ -9,21 +9,22 @@ import (
 // A Loss is the way in which predictions are compared with outcomes.
 type Loss int
 
-// The losses.
+// The kinds of loss.
 const (
-	// NoLoss: rows have no outcome. A label of the user's choice can still measure how the predictions rank them.
+	// NoLoss means that rows have no outcome to compare with, as in anomaly detection. The user can still name a label
+	// column, to measure how well the predictions rank the rows.
 	NoLoss Loss = iota
-	// LogLoss: the prediction holds the probability of each class.
+	// LogLoss applies if the prediction holds the probability of each class.
 	LogLoss
-	// SquaredError: the prediction is a number.
+	// SquaredError applies if the prediction is a number.
 	SquaredError
-	// OutcomeLogLoss: the prediction is the probability of the row's own outcome, and the loss is its negative logarithm. There are
-	// no classes, and so no accuracy, no thresholds and no constant prediction.
+	// OutcomeLogLoss applies if the prediction is the probability of the outcome that the row actually had. The loss is its
+	// negative logarithm. There are no classes, and so no accuracy, no thresholds and no constant prediction.
 	OutcomeLogLoss
 )
 
-// An Objective says what a job predicts, how that is measured, and what it must beat. The evaluator, the backtest, the judge and
-// the progress of a job all measure by it.
+// An Objective holds the column that a job predicts, the loss by which it is measured, and the baseline that it must beat.
+// The evaluator, the backtest, the judge and the training metrics all use it, so they measure a job in the same way.
 type Objective struct {
 	// Outcome describes the predicted column. With OutcomeLogLoss it has only a Column, and each row with a value there counts as
 	// having the label 1.
@@ -43,7 +44,8 @@ func ObjectiveOf(s *tidemill.Spec) Objective {
 	return o
 }
 
-// HasConstant reports whether a constant prediction has a loss. If not, the model's own baseline is the only one.
+// HasConstant reports whether the loss is defined for a constant prediction. If not, the job can be compared only with the
+// baseline that its model supplies.
 func (o Objective) HasConstant() bool { return o.Loss != OutcomeLogLoss }
 
 // Baseline returns the name of the baseline, for messages.

@@ -12,8 +12,9 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 )
 
-// describeIncompleteJoins returns one message for each model that joins a topic of which c has neither the first rows nor a checkpoint.
-// Older programs left all checkpoints out of their backups. spans maps each stream name to its rows in c.
+// describeIncompleteJoins returns a message for each joined table that cannot be rebuilt from the backup c, because c has
+// neither the first rows of its topic nor a checkpoint. Older releases did not back up checkpoints. spans maps each stream
+// name to its range of offsets in c.
 func describeIncompleteJoins(c *Cut, spans map[string]offsetRange) []string {
 	var out []string
 	for _, key := range slices.Sorted(maps.Keys(c.Records)) {

@@ -8,7 +8,7 @@ import (
 	"gocloud.dev/blob"
 )
 
-// This file keeps the warning that a job's rows are repeated, as events in the job's history.
+// This file stores the warning that a job's topic has duplicate rows, as events in the job's history.
 
 // Kinds of event.
 const (
@@ -16,7 +16,7 @@ const (
 	eventUnique  = "unique"  // the warning no longer holds
 )
 
-// RecordRepeats records a warning that the job's rows are repeated. An empty warning ends the last one.
+// RecordRepeats records a warning that the job's topic has duplicate rows. An empty warning withdraws the previous one.
 func RecordRepeats(ctx context.Context, log *slog.Logger, b *blob.Bucket, job, warning string) {
 	if warning == "" {
 		LogAndAppendEvent(ctx, log, b, job, eventUnique, "few of the topic's rows are repeated now")
@@ -25,7 +25,8 @@ func RecordRepeats(ctx context.Context, log *slog.Logger, b *blob.Bucket, job, w
 	LogAndAppendEvent(ctx, log, b, job, eventRepeats, warning)
 }
 
-// RecordedRepeats returns the last warning that was recorded since the job was submitted, or "".
+// RecordedRepeats returns the last warning of duplicate rows since the job was submitted. It returns "" if there is none, or
+// if it was withdrawn.
 func RecordedRepeats(ctx context.Context, b *blob.Bucket, job string) (string, error) {
 	events, err := Events(ctx, b, job)
 	for _, e := range slices.Backward(events) {

@@ -19,16 +19,17 @@ import (
 
 // This file reads the blobs that a manifest lists, and verifies them.
 
-// pieceBytes is the number of bytes that are read from a file between two pauses.
+// pieceBytes is the number of bytes of a blob that are read between two calls of sparse.Pause.Rest.
 const pieceBytes = 256 << 10
 
 // fetchedBlob holds the verified bytes of a blob.
 type fetchedBlob struct {
 	data []byte
-	file *mapped.File // holds data, which is valid only while file is reachable; nil if data lies in the heap
+	file *mapped.File // the mapped file that stores data, and must stay reachable while data is used; nil if data is on the heap
 }
 
-// holdsRows reports whether the blob belongs to a table. Readers copy what they keep of such a blob.
+// holdsRows reports whether the blob holds rows or deleted ids of an embedding table. Readers must copy any bytes that they
+// keep from such a blob.
 func (b *Blob) holdsRows() bool { return b.Kind == KindTable || b.Kind == KindRemoved }
 
 // readVerifiedBlob reads a blob into the heap and verifies it with the faster of its checksums. If the blob is missing or
@@ -38,7 +39,8 @@ func readVerifiedBlob(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, e
 	return got.data, err
 }
 
-// fetchSnapshotBlob is like readVerifiedBlob, but a large blob of a table lies in a mapped file.
+// fetchSnapshotBlob is like readVerifiedBlob, but reads a large blob of an embedding table into a mapped file instead of the
+// heap.
 func fetchSnapshotBlob(ctx context.Context, b *blob.Bucket, info Blob) (fetchedBlob, error) {
 	if info.holdsRows() {
 		return fetchBlob(ctx, b, info, inFileIfLarge, nil)
@@ -122,7 +124,7 @@ func forEachVerifiedBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, paus
 				switch {
 				case !info.holdsRows():
 					return inHeap(bytes)
-				case bytes > 2*layerFileBytes: // only a version that stores its tables whole has such a file
+				case bytes > 2*layerFileBytes: // a blob is this large only if the version stores whole tables instead of layers
 					return inFileIfLarge(bytes)
 				case int64(len(buffer)) < bytes:
 					buffer = make([]byte, bytes)

@@ -6,8 +6,8 @@ import (
 	"encoding/hex"
 )
 
-// TableCheckpointPrefix returns the beginning of the names of an owner's checkpoints of joined tables. The owner "" stands for the
-// replicas. The table's TableID completes a name.
+// TableCheckpointPrefix returns the prefix of the blob names under which owner stores checkpoints of joined tables. The
+// owner "" stands for the serving replicas. The full name is the prefix followed by the TableID.
 func TableCheckpointPrefix(owner string) string { return "tables/" + cmp.Or(owner, "replicas") + "/" }
 
 // TableID returns the id of a joined table, given its definition as JSON and without its columns.

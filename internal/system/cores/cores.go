@@ -1,5 +1,5 @@
 // Package cores reports the number of processor cores on which the process computes. Pools and queues are sized by that
-// number. The bits of a model must not depend on the number of cores.
+// number. A model's weights must not depend on the number of cores.
 package cores
 
 import (
@@ -10,14 +10,14 @@ import (
 // listeners counts the running servers. While at least one runs, GOMAXPROCS is raised by one.
 var listeners struct {
 	sync.Mutex
-	n int
+	count int
 }
 
 // Count returns the number of cores for computing. It is GOMAXPROCS, without the thread that AddThreadForNetworkPoll adds.
 func Count() int {
 	listeners.Lock()
 	defer listeners.Unlock()
-	return max(1, runtime.GOMAXPROCS(0)-min(1, listeners.n))
+	return max(1, runtime.GOMAXPROCS(0)-min(1, listeners.count))
 }
 
 // AddThreadForNetworkPoll raises GOMAXPROCS by one until stop is called. The Go runtime polls the network only when a thread
@@ -27,9 +27,9 @@ func AddThreadForNetworkPoll() (stop func()) {
 	change := func(n int) {
 		listeners.Lock()
 		defer listeners.Unlock()
-		was := min(1, listeners.n)
-		listeners.n += n
-		if is := min(1, listeners.n); is != was {
+		was := min(1, listeners.count)
+		listeners.count += n
+		if is := min(1, listeners.count); is != was {
 			runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + is - was)
 		}
 	}

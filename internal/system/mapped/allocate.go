@@ -16,62 +16,63 @@ import (
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
-// Config says where the files of a process lie.
+// Config says in which directory a process creates its mapped files, and how much space they may take.
 type Config struct {
 	Dir string
-	// Spare returns the number of bytes that further files may take.
-	Spare  func() int64
-	Logger *slog.Logger
-	// MinBytes is the size from which an array gets a file; 0 means the constant MinBytes.
+	// SpareDiskBytes returns the number of bytes that new files may still take.
+	SpareDiskBytes func() int64
+	Logger         *slog.Logger
+	// MinBytes is the size from which an array is stored in a file. If it is 0, the constant MinBytes applies.
 	MinBytes int64
-	// Free returns the free memory in bytes, and whether it is known; nil means ram.AvailableBytes.
-	Free func() (int64, bool)
+	// FreeMemoryBytes returns the free memory, and whether it is known. If it is nil, ram.AvailableBytes is used.
+	FreeMemoryBytes func() (int64, bool)
 }
 
-// A directory is a Config that is in use.
+// A directory is a place for mapped files that Use has registered.
 type directory struct {
 	Config
-	unusable error       // why the directory can never hold files, or nil
-	warned   atomic.Bool // whether the warning about arrays in the heap was logged since the last file was created
+	unusableReason     error       // why the directory can never hold files, or nil
+	heapFallbackLogged atomic.Bool // whether a fallback to the heap has been logged since the last file was created
 }
 
-// directories holds the directories in use. Only the newest gets files. A process has several if it runs several nodes.
+// directories lists the registered directories, oldest first. New files are created in the last one. A process has several
+// if it runs several nodes.
 var directories struct {
 	sync.Mutex
-	all []*directory
+	inUse []*directory
 }
 
 // Use makes Allocate create files in a directory, for the whole process, until stop is called.
 func Use(cfg Config) (stop func()) {
 	d := &directory{Config: cfg}
 	d.MinBytes = cmp.Or(d.MinBytes, MinBytes)
-	if d.Free == nil {
-		d.Free = ram.AvailableBytes
+	if d.FreeMemoryBytes == nil {
+		d.FreeMemoryBytes = ram.AvailableBytes
 	}
 	if FileSystemOf(cfg.Dir) == InMemory {
-		d.unusable = errors.New("the data directory is on a file system that lies in memory")
+		d.unusableReason = errors.New("the data directory is on a file system that lies in memory")
 	}
 	directories.Lock()
 	defer directories.Unlock()
-	directories.all = append(directories.all, d)
+	directories.inUse = append(directories.inUse, d)
 	return func() {
 		directories.Lock()
 		defer directories.Unlock()
-		directories.all = slices.DeleteFunc(directories.all, func(other *directory) bool { return other == d })
+		directories.inUse = slices.DeleteFunc(directories.inUse, func(other *directory) bool { return other == d })
 	}
 }
 
 func currentDirectory() *directory {
 	directories.Lock()
 	defer directories.Unlock()
-	if n := len(directories.all); n > 0 && supported {
-		return directories.all[n-1]
+	if n := len(directories.inUse); n > 0 && supported {
+		return directories.inUse[n-1]
 	}
 	return noDirectory
 }
 
-// Allocate returns n words that are zero, and the file that holds them. The file is nil if they lie in the
-// heap. If neither the disk nor the memory has space for them, the error wraps tidemill.ErrFull.
+// Allocate returns n zeroed words, and the mapped file that stores them. The file is nil if they are on the heap. If neither
+// the disk nor the memory has space for them, the error wraps tidemill.ErrFull.
 func Allocate(n int) ([]uint64, *File, error) {
 	d, bytes := currentDirectory(), 8*int64(n)
 	if bytes < d.MinBytes {
@@ -79,13 +80,13 @@ func Allocate(n int) ([]uint64, *File, error) {
 	}
 	data, err := d.create(bytes)
 	if err == nil {
-		d.warned.Store(false)
+		d.heapFallbackLogged.Store(false)
 		return unsafe.Slice((*uint64)(unsafe.Pointer(&data[0])), n), newFile(data), nil
 	}
-	if full := d.checkMemory(bytes+workingBytes, d.Free, err); full != nil {
+	if full := d.checkMemory(bytes+workingBytes, d.FreeMemoryBytes, err); full != nil {
 		return nil, nil, full
 	}
-	if d != noDirectory && !d.warned.Swap(true) {
+	if d != noDirectory && !d.heapFallbackLogged.Swap(true) {
 		d.Logger.Warn("large tables are kept in memory instead of files", "why", err, "remedy", diskRemedy)
 	}
 	return heapWords(n), nil, nil
@@ -95,14 +96,15 @@ func Allocate(n int) ([]uint64, *File, error) {
 func AllocateInHeap(n int) ([]uint64, error) {
 	d, bytes := currentDirectory(), 8*int64(n)
 	if bytes >= d.MinBytes {
-		if err := d.checkMemory(bytes, d.Free, nil); err != nil {
+		if err := d.checkMemory(bytes, d.FreeMemoryBytes, nil); err != nil {
 			return nil, err
 		}
 	}
 	return heapWords(n), nil
 }
 
-// workingBytes is the memory that an array must leave free if it goes to the heap, for the buffers that fill it.
+// workingBytes is the memory that must remain free when an array falls back to the heap. It is for the buffers from which
+// the array is filled.
 const workingBytes = 64 << 20
 
 // hugeWords is the minimum array size, in words, for which huge pages are requested.
@@ -132,8 +134,8 @@ func CheckSpace(inFiles, inHeap int64, free func() (int64, bool)) error {
 
 const diskRemedy = "give the data directory a local disk with four times the model's size, and allow that with --max-disk"
 
-// checkMemory returns an error unless the given number of bytes are free. noFile is the reason why they are not in a
-// file, or nil.
+// checkMemory returns an error unless the given number of bytes of memory are free. noFile is the reason why a file cannot
+// be used instead, for the error message. It may be nil.
 func (d *directory) checkMemory(bytes int64, free func() (int64, bool), noFile error) error {
 	left, enough := ram.HasEnoughFree(bytes, free)
 	if enough {
@@ -148,11 +150,11 @@ func (d *directory) checkMemory(bytes int64, free func() (int64, bool), noFile e
 
 // checkDisk returns the reason why the directory cannot take files of the given size, or nil.
 func (d *directory) checkDisk(bytes int64) error {
-	if d.unusable != nil || d.Spare() >= bytes {
-		return d.unusable
+	if d.unusableReason != nil || d.SpareDiskBytes() >= bytes {
+		return d.unusableReason
 	}
 	unmapUnreachableFiles()
-	if spare := d.Spare(); spare < bytes {
+	if spare := d.SpareDiskBytes(); spare < bytes {
 		return fmt.Errorf("the data directory has %d MiB to spare", max(0, spare)>>20)
 	}
 	return nil

@@ -12,35 +12,38 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A File holds one array, and is mapped for as long as it is reachable. A nil File stands for the heap.
+// A File is an unlinked, memory-mapped file that stores one array. It stays mapped for as long as the File is reachable, and
+// its disk space is freed afterwards. A slice of the array does not keep it reachable. A nil *File means that the array is
+// on the heap.
 type File struct {
-	data   []byte
-	failed atomic.Bool
+	mappedBytes []byte
+	diskFailed  atomic.Bool
 }
 
-// files holds the memory of each file that is mapped.
+// files records all mapped files of the process. It refers to them weakly, so that they can become unreachable.
 var files struct {
 	sync.Mutex
-	data  map[weak.Pointer[File]][]byte
-	bytes int64 // total size of data
-	least int64 // the lowest value of bytes since the last call of unmapUnreachableFiles
+	mappings        map[weak.Pointer[File]][]byte
+	totalBytes      int64 // total size of the mappings
+	minBytesSinceGC int64 // the lowest value of totalBytes since the last call of unmapUnreachableFiles
 }
 
 func newFile(data []byte) *File {
-	f := &File{data: data}
+	f := &File{mappedBytes: data}
 	key := weak.Make(f)
 	files.Lock()
 	defer files.Unlock()
-	if files.data == nil {
-		files.data = map[weak.Pointer[File]][]byte{}
+	if files.mappings == nil {
+		files.mappings = map[weak.Pointer[File]][]byte{}
 	}
-	files.data[key] = data
-	files.bytes += int64(len(data))
+	files.mappings[key] = data
+	files.totalBytes += int64(len(data))
 	runtime.AddCleanup(f, unmapFile, key)
 	return f
 }
 
-// unmapping is held while a file is unmapped, which can take seconds. It lets unmapUnreachableFiles wait for the space.
+// unmapping is held while a file is unmapped, which can take seconds. This makes unmapUnreachableFiles wait until the disk
+// space is really free.
 var unmapping sync.Mutex
 
 // unmapFile unmaps an unreachable file, which frees its disk space. It does nothing if the file is unmapped already.
@@ -48,7 +51,7 @@ func unmapFile(key weak.Pointer[File]) {
 	unmapping.Lock()
 	defer unmapping.Unlock()
 	files.Lock()
-	data := files.data[key]
+	data := files.mappings[key]
 	files.Unlock()
 	if data == nil {
 		return
@@ -56,17 +59,18 @@ func unmapFile(key weak.Pointer[File]) {
 	unmap(data)
 	files.Lock()
 	defer files.Unlock()
-	delete(files.data, key)
-	files.bytes -= int64(len(data))
-	files.least = min(files.least, files.bytes)
+	delete(files.mappings, key)
+	files.totalBytes -= int64(len(data))
+	files.minBytesSinceGC = min(files.minBytesSinceGC, files.totalBytes)
 }
 
-// collectionIsDue reports whether the files have grown by more than a quarter and the given number of bytes. The garbage
-// collector paces itself by the heap alone, and would let unreachable files fill the disk.
+// collectionIsDue reports whether the total size of the files exceeds its minimum since the last forced collection by more
+// than a quarter plus slack bytes. The garbage collector paces itself by the heap alone, and would let unreachable files
+// fill the disk.
 func collectionIsDue(slack int64) bool {
 	files.Lock()
 	defer files.Unlock()
-	return files.bytes > files.least+files.least/4+slack
+	return files.totalBytes > files.minBytesSinceGC+files.minBytesSinceGC/4+slack
 }
 
 // unmapUnreachableFiles collects garbage, and returns once the files that it found are unmapped.
@@ -77,8 +81,8 @@ func unmapUnreachableFiles() {
 	runtime.GC()
 	var unreachable []weak.Pointer[File]
 	files.Lock()
-	files.least = files.bytes
-	for key := range files.data {
+	files.minBytesSinceGC = files.totalBytes
+	for key := range files.mappings {
 		if key.Value() == nil {
 			unreachable = append(unreachable, key)
 		}
@@ -93,11 +97,11 @@ func unmapUnreachableFiles() {
 func Bytes() int64 {
 	files.Lock()
 	defer files.Unlock()
-	return files.bytes
+	return files.totalBytes
 }
 
-// Failed reports whether Guard has seen the disk fail to read or write a page of f. The array must then be made again.
-func (f *File) Failed() bool { return f != nil && f.failed.Load() }
+// Failed reports whether Guard has seen the disk fail to read or write a page of f. The owner must then rebuild the array.
+func (f *File) Failed() bool { return f != nil && f.diskFailed.Load() }
 
 // ErrDisk means that the disk failed to read or write a page of a file.
 var ErrDisk = fmt.Errorf("the disk of the data directory failed while a table was in use (check that disk): %w", tidemill.ErrUnavailable)
@@ -109,7 +113,7 @@ func Guard(work func() error) (err error) {
 	defer func() {
 		p := recover()
 		if f := faultedFile(p); f != nil {
-			f.failed.Store(true)
+			f.diskFailed.Store(true)
 			err = ErrDisk
 		} else if p != nil {
 			panic(p)
@@ -118,8 +122,8 @@ func Guard(work func() error) (err error) {
 	return work()
 }
 
-// IsDiskFailure reports whether a recovered value belongs to Guard. Code that recovers panics below Guard must pass such
-// a value on.
+// IsDiskFailure reports whether the recovered panic value p is a memory fault in a mapped file. Code that recovers panics
+// inside Guard must panic again with such a value.
 func IsDiskFailure(p any) bool { return faultedFile(p) != nil }
 
 // faultedFile returns the file in which a memory fault caused the panic p, or nil.
@@ -130,7 +134,7 @@ func faultedFile(p any) *File {
 	}
 	files.Lock()
 	defer files.Unlock()
-	for key, data := range files.data {
+	for key, data := range files.mappings {
 		first := uintptr(unsafe.Pointer(&data[0]))
 		if first <= fault.Addr() && fault.Addr() < first+uintptr(len(data)) {
 			return key.Value()

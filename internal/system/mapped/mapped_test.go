@@ -57,7 +57,7 @@ func TestFullDisk(t *testing.T) {
 	disk, memory := int64(0), int64(1<<30)
 	free := func() (int64, bool) { return memory, true }
 	mappedtest.Use(t, mapped.Config{
-		MinBytes: arrayBytes, Spare: func() int64 { return disk - mapped.Bytes() }, Free: free, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		MinBytes: arrayBytes, SpareDiskBytes: func() int64 { return disk - mapped.Bytes() }, FreeMemoryBytes: free, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})
 	if err := mapped.CheckSpace(arrayBytes, 0, free); err != nil { // this also frees the files of earlier tests
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func TestUnusableDirectories(t *testing.T) {
 	}
 	for dir, why := range dirs {
 		var log bytes.Buffer
-		stop := mapped.Use(mapped.Config{Dir: dir, MinBytes: arrayBytes, Spare: func() int64 { return 1 << 40 }, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		stop := mapped.Use(mapped.Config{Dir: dir, MinBytes: arrayBytes, SpareDiskBytes: func() int64 { return 1 << 40 }, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		if _, file := allocate(t, words); file != nil || !strings.Contains(log.String(), why) {
 			t.Errorf("%s: file %v; log: %s", dir, file, &log)
 		}

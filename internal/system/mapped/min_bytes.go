@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/system/ram"
 )
 
-// MinBytes is the size from which an array is worth a file.
+// MinBytes is the default size from which an array is stored in a mapped file instead of the heap.
 const MinBytes = 16 << 20
 
-// noDirectory stands in for the directory of a process that runs no node.
-var noDirectory = &directory{Config: Config{MinBytes: MinBytes, Free: ram.AvailableBytes}, unusable: errors.ErrUnsupported}
+// noDirectory is the directory of a process that has not called Use. It holds no files, so all arrays are on the heap.
+var noDirectory = &directory{Config: Config{MinBytes: MinBytes, FreeMemoryBytes: ram.AvailableBytes}, unusableReason: errors.ErrUnsupported}

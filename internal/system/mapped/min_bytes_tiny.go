@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/system/ram"
 )
 
-// MinBytes is so small that the models of tests lie in files. `make full-mapped` builds with the tag tinymap.
+// MinBytes is so small that even the models of tests are stored in mapped files. `make full-mapped` builds with the tag tinymap.
 const MinBytes = 256
 
 // noDirectory lets tests that start no node map files too.
-var noDirectory = &directory{Config: Config{Dir: os.TempDir(), Spare: func() int64 { return math.MaxInt64 }, MinBytes: MinBytes, Free: ram.AvailableBytes}}
+var noDirectory = &directory{Config: Config{Dir: os.TempDir(), SpareDiskBytes: func() int64 { return math.MaxInt64 }, MinBytes: MinBytes, FreeMemoryBytes: ram.AvailableBytes}}

@@ -35,11 +35,12 @@ func mapNewFile(dir string, bytes int64) ([]byte, error) {
 	return data, err
 }
 
-// ExpectScatteredReads is called once f is filled. The file keeps the huge pages that it has, which make lookups faster.
-// Evicted rows come back in small pages, because a lookup must not read megabytes from the disk.
+// ExpectScatteredReads advises the kernel that f is filled and will now be read at random. The file keeps its huge pages,
+// which make lookups faster. Evicted data is read back in small pages, so that one lookup does not read megabytes from the
+// disk.
 func (f *File) ExpectScatteredReads() {
 	if f != nil {
-		_ = unix.Madvise(f.data, unix.MADV_NOHUGEPAGE) // only a hint
+		_ = unix.Madvise(f.mappedBytes, unix.MADV_NOHUGEPAGE) // only a hint
 		runtime.KeepAlive(f)
 	}
 }
@@ -62,34 +63,37 @@ func FileSystemOf(dir string) FileSystem {
 }
 
 const (
-	sampleEvery = 10 * time.Millisecond // interval at which Cold asks the system
-	coldPerWait = 20 * time.Millisecond // time for which each wait for the disk keeps the process cold
-	longestCold = 2 * time.Second       // limit on the sum of these times
+	sampleEvery = 10 * time.Millisecond // interval at which Cold reads the count of major page faults
+	coldPerWait = 20 * time.Millisecond // time for which each major page fault makes Cold return true
+	longestCold = 2 * time.Second       // the longest time for which Cold returns true after the last fault
 )
 
-// waits is the state of Cold. Its times count from started.
+// waits records the recent major page faults of the process, for Cold. Its times are nanoseconds since the variable started
+// was set.
 var waits struct {
-	sampledAt, coldUntil atomic.Int64
-	faults               atomic.Int64 // the number of major page faults at sampledAt
+	sampledAtNanos atomic.Int64 // when the count of faults was last read
+	coldUntilNanos atomic.Int64 // the time until which Cold returns true
+	majorFaults    atomic.Int64 // the count of major page faults at sampledAtNanos
 }
 
 var started = time.Now()
 
-// Cold reports whether the process has recently waited for a page of a mapped file, so that Fetch is worth its system calls.
+// Cold reports whether the process has recently had major page faults, which suggests that parts of the mapped files are not
+// in memory. Only then is Fetch worth its system calls.
 func Cold() bool {
 	now := int64(time.Since(started))
-	if last := waits.sampledAt.Load(); now-last > int64(sampleEvery) && waits.sampledAt.CompareAndSwap(last, now) {
+	if last := waits.sampledAtNanos.Load(); now-last > int64(sampleEvery) && waits.sampledAtNanos.CompareAndSwap(last, now) {
 		var usage unix.Rusage
 		if unix.Getrusage(unix.RUSAGE_SELF, &usage) == nil {
 			faults := int64(usage.Majflt) //nolint:unconvert // the field has 32 bits on some processors
-			waits.coldUntil.Store(extendCold(waits.coldUntil.Load(), now, faults-waits.faults.Swap(faults)))
+			waits.coldUntilNanos.Store(extendCold(waits.coldUntilNanos.Load(), now, faults-waits.majorFaults.Swap(faults)))
 		}
 	}
-	return now < waits.coldUntil.Load()
+	return now < waits.coldUntilNanos.Load()
 }
 
-// extendCold returns the time until which the process is cold after further page faults. A few faults, as for the program's
-// own pages, count only briefly, because Fetch slows down lookups of rows that are in memory.
+// extendCold returns the time until which Cold is true after the given number of new page faults. A few faults, such as
+// those for the program's own code, extend it only briefly, because Fetch slows down lookups of rows that are in memory.
 func extendCold(until, now, faults int64) int64 {
 	return min(max(until, now)+faults*int64(coldPerWait), now+int64(longestCold))
 }

@@ -11,30 +11,33 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// This file scores the rows that existed when a job was submitted. Of the rows between two versions, the first ones test the
-// earlier version. With a label delay, a sample of all of them is scored at that delay too. One pass over the topic serves
-// both, so that the windowed columns are restored and computed once.
+// This file scores the initial backlog: the rows that were in the topic when a job was submitted. Each version is tested on
+// the first rows that follow it. If the job has a label delay, a sample of the rows up to the next version is also scored,
+// each row by a version that is one delay older. Both use the same pass over the topic, so that windowed aggregates are
+// restored and computed only once.
 
-// The initial backlog is sampled at a rate that would give sampleRows rows in total. The first part of the backlog, a
-// fraction of earlyShare, does not count in the final served loss, and is sampled at a tenth of that rate.
+// The initial backlog is sampled at a rate that would give sampleRows rows in total. earlyShare is the share of the backlog,
+// from its start, that is too old to count in the final reported loss. That part is sampled at a tenth of the rate.
 const (
 	sampleRows = 120_000
 	earlyShare = 0.55
 )
 
-// backlogSample describes the rows between two versions that are scored at the label delay.
+// backlogSample describes which of the rows between two consecutive versions are scored to measure the loss at the label
+// delay. Each of sampledRanges is a prefix of the same partition's range in rangesBetweenVersions.
 type backlogSample struct {
-	first  int64            // sum of the offsets of the earlier version's cut
-	whole  []tidemill.Range // all rows between the two versions, by partition
-	span   int64            // number of rows in whole
-	near   []tidemill.Range // the part of whole that is close enough to the cut for the delay
-	rate   float64          // share of the rows of near that are scored
-	stride float64          // number of rows of whole that each scored row represents
-	// fallback is the version that scores the rows for which no version is a delay older; 0 leaves them out.
-	fallback int64
+	startOffsetSum        int64            // sum of the offsets at which the earlier version was made
+	rangesBetweenVersions []tidemill.Range // the offsets of all rows between the two versions, by partition
+	rowsBetweenVersions   int64            // number of rows in rangesBetweenVersions
+	sampledRanges         []tidemill.Range // the rows that are close enough to the earlier version to be scored, by partition
+	samplingRate          float64          // share of the rows in sampledRanges that are scored
+	rowsPerSampledRow     float64          // number of rows in rangesBetweenVersions that each scored row represents
+	// fallbackVersion scores the rows for which no version is one label delay older. If it is 0, these rows are left out.
+	fallbackVersion int64
 }
 
-// scoreInitialBacklog scores the rows of the initial backlog between the cut of the version by and that of the next one.
+// scoreInitialBacklog scores the rows of the initial backlog that lie between two versions: by, which predicts them, and
+// next.
 func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next *gate.Offer) error {
 	if by.Cut == nil {
 		return nil
@@ -43,7 +46,7 @@ func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next 
 	tested := make([]tidemill.Range, p.rows.Parts)
 	end := p.rows.PadCutToPartitionCount(by.Cut)
 	for i, first := range end {
-		// Rows that arrived after the first version count as they are read.
+		// Leave out the rows that arrived after the first version. They are scored as they are read from the stream.
 		whole[i] = tidemill.Range{First: first, Next: max(first, min(next.Cut[i], rows.PartitionOffsetInCut(p.line.Began(), i)))}
 		end[i] = min(whole[i].Next, first+max(1, p.cfg.ProofRows/int64(len(end))))
 		tested[i] = tidemill.Range{First: first, Next: end[i]}
@@ -66,18 +69,20 @@ func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next 
 	if err != nil {
 		return err
 	}
-	// The gate ignores losses at the label delay while it takes the labels for stuck, so it gets the true runs first.
+	// Report the runs of equal labels first. The gate ignores losses at the label delay for as long as it believes that the
+	// labels are stuck at one value.
 	if err := p.reportEqualLabelRuns(ctx, end); err != nil {
 		return err
 	}
 	return p.sendDelayedLossEvents(ctx, delayed)
 }
 
-// countUnscoredRows tells the measurements beside the served loss that a job with few versions has trained rows that were not
-// scored. They then cover the same rows as the served loss.
+// countUnscoredRows tells the per-series errors and the task metrics how many rows the job has trained, including those that
+// were not scored. They then cover the same rows as the served loss.
 func (p *Driver) countUnscoredRows(trained int64) {
 	p.series.recent.CountUnscoredRows(trained)
-	// The sample is spread over somewhat fewer rows than will be scored, so that it fills although some rows have no answer.
+	// Spread the sample over three quarters of the rows that will be scored, so that it fills up even if some rows get no
+	// prediction.
 	p.taskMeter.SpreadOver(min(p.cfg.ProofRows*int64(p.cfg.Proofs-1), trained/3) * 3 / 4)
 }
 
@@ -93,35 +98,36 @@ func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []ti
 		end = min(end, stop.Rows())
 	}
 	all := float64(end - first)
-	// accept a step of a little less than a tenth of the backlog, because versions are made only at the ends of batches
+	// Replace the fallback version after each tenth of the backlog. Accept a little less, because versions are made only at
+	// the ends of batches.
 	if d.tenth.Version == 0 || float64(by.Cut.Rows()-d.tenth.Cut.Rows()) >= 0.08*all {
 		d.tenth = by
 	}
-	s := &backlogSample{first: by.Cut.Rows(), whole: whole, near: slices.Clone(whole), fallback: d.tenth.Version}
+	s := &backlogSample{startOffsetSum: by.Cut.Rows(), rangesBetweenVersions: whole, sampledRanges: slices.Clone(whole), fallbackVersion: d.tenth.Version}
 	for _, r := range whole {
-		s.span += r.Next - r.First
+		s.rowsBetweenVersions += r.Next - r.First
 	}
-	if s.span == 0 {
+	if s.rowsBetweenVersions == 0 {
 		return nil
 	}
 	if served := p.line.Served(); served != nil && served.AtDelay && !delay.Forever {
-		s.fallback = 0
+		s.fallbackVersion = 0
 	}
-	near := p.shareNearCut(by, next, s.span)
+	near := p.shareNearCut(by, next, s.rowsBetweenVersions)
 	for i, r := range whole {
-		s.near[i].Next = r.First + int64(math.Ceil(near*float64(r.Next-r.First)))
+		s.sampledRanges[i].Next = r.First + int64(math.Ceil(near*float64(r.Next-r.First)))
 	}
-	s.rate = sampleRows / (near * all)
-	if float64(s.first-first) < earlyShare*all {
-		s.rate /= 10
+	s.samplingRate = sampleRows / (near * all)
+	if float64(s.startOffsetSum-first) < earlyShare*all {
+		s.samplingRate /= 10
 	}
-	s.rate = min(1, s.rate)
-	s.stride = 1 / (near * s.rate)
+	s.samplingRate = min(1, s.samplingRate)
+	s.rowsPerSampledRow = 1 / (near * s.samplingRate)
 	return s
 }
 
-// shareNearCut returns the share of the span rows between by and next that are close enough to the cut of by to be scored at
-// the label delay.
+// shareNearCut returns the share of the rows between the versions by and next that follow by closely enough to be scored at
+// the label delay. span is the number of rows between the two.
 func (p *Driver) shareNearCut(by gate.Serving, next *gate.Offer, span int64) float64 {
 	d, delay := &p.delayed, p.cfg.Gate.Delay
 	gap := float64(span)
@@ -134,22 +140,22 @@ func (p *Driver) shareNearCut(by gate.Serving, next *gate.Offer, span int64) flo
 	return float64(gate.Scored(delay, span, gap)) / float64(span)
 }
 
-// scanBacklog reads the rows of a sample and those in tested. It passes the latter to test, which takes ownership of them,
-// and returns the sample's losses at the label delay.
+// scanBacklog reads the rows of the sample s and those in the ranges tested, in one pass. It passes the tested rows to test,
+// which takes ownership of them. It returns the sample's losses at the label delay.
 func (p *Driver) scanBacklog(ctx context.Context, s *backlogSample, tested []tidemill.Range, test func(tidemill.Batch) error) ([]gate.Delayed, error) {
 	ranges := slices.Clone(tested)
 	for i := range ranges {
-		ranges[i].Next = max(ranges[i].Next, s.near[i].Next)
+		ranges[i].Next = max(ranges[i].Next, s.sampledRanges[i].Next)
 	}
 	var out []gate.Delayed
 	score := func(b tidemill.Batch) error {
-		head, near := headOfBatch(b, tested), headOfBatch(b, s.near)
+		head, near := headOfBatch(b, tested), headOfBatch(b, s.sampledRanges)
 		if !head.Empty() {
 			if err := test(detachFromMessage(b.Slice(head))); err != nil {
 				return err
 			}
 		}
-		// The tested rows are sampled apart from the others, so that their losses can be reused.
+		// Score the sample of the tested rows separately, so that the losses that test has just computed can be reused.
 		split := min(head.Next, near.Next)
 		for _, part := range []tidemill.Range{{First: near.First, Next: split}, {First: split, Next: near.Next}} {
 			if part.Empty() {
@@ -180,16 +186,16 @@ func headOfBatch(b tidemill.Batch, ranges []tidemill.Range) tidemill.Range {
 // scoreBacklogSample scores the rows of b that belong to a sample, and releases b.
 func (p *Driver) scoreBacklogSample(ctx context.Context, s *backlogSample, b tidemill.Batch) ([]gate.Delayed, error) {
 	defer b.Rows.Release()
-	sample := p.rows.KeepUsableRows(rows.SampleBatch(b, s.rate))
+	sample := p.rows.KeepUsableRows(rows.SampleBatch(b, s.samplingRate))
 	defer sample.Rows.Release()
-	r := s.whole[b.Partition]
+	r := s.rangesBetweenVersions[b.Partition]
 	position := func(offset int64) int64 {
-		return s.first + int64(float64(offset-r.First)*float64(s.span)/float64(r.Next-r.First))
+		return s.startOffsetSum + int64(float64(offset-r.First)*float64(s.rowsBetweenVersions)/float64(r.Next-r.First))
 	}
-	return p.scoreAtLabelDelay(ctx, sample, position, gate.Delayed{Stride: s.stride}, s.fallback)
+	return p.scoreAtLabelDelay(ctx, sample, position, gate.Delayed{Stride: s.rowsPerSampledRow}, s.fallbackVersion)
 }
 
-// batchLossesOfVersion holds a stored version's loss on each row of a batch. The zero value has no rows.
+// batchLossesOfVersion caches a stored version's loss on each row of one batch. The zero value has no rows.
 type batchLossesOfVersion struct {
 	version int64
 	batch   tidemill.Batch // only its offsets are read, because its rows have been released

@@ -10,7 +10,8 @@ import (
 )
 
 // A slow stream arrives a few rows at a time, and each batch takes kilobytes however few rows it has. So the recent rows are
-// merged into batches of up to mergedRows. A batch may move ahead of mergeReach rows of other partitions for that.
+// merged into batches of up to mergedRows. To reach the last batch of its partition, a new batch may move ahead of at most
+// mergeReach rows of other partitions.
 const (
 	mergedRows = 32
 	mergeReach = 128
@@ -38,14 +39,15 @@ func (r *recentRows) mergeSmallBatch(s *labelledBatch) bool {
 	return false
 }
 
-// canAppend reports whether next follows s, and has the same columns and the same kinds of values for its rows.
+// canAppend reports whether next can be merged into s. It must have later offsets, the same schema and the same number of
+// weights and predictions per row, and the result must have at most mergedRows rows.
 func (s *labelledBatch) canAppend(next *labelledBatch) bool {
 	alike := func(a, b []float32) bool { return len(a)*len(next.labels) == len(b)*len(s.labels) }
 	return len(s.labels)+len(next.labels) <= mergedRows && s.Range.Next <= next.Range.First && rows.Same(s.Rows.Schema(), next.Rows.Schema()) &&
 		alike(s.weights, next.weights) && alike(s.typical, next.typical) && maps.EqualFunc(s.answers, next.answers, alike)
 }
 
-// appendBatch adds next to s. merged holds the rows of both, and s takes it over.
+// appendBatch adds next to s. merged holds the rows of both, and s takes ownership of it.
 func (s *labelledBatch) appendBatch(next *labelledBatch, merged arrow.RecordBatch) {
 	offsets := make([]int64, 0, merged.NumRows())
 	for _, b := range []*labelledBatch{s, next} {

@@ -8,21 +8,23 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// The last rows of a burst show the present state of the stream, and no later rows may come to show it again. So the judge
-// scores all of them, although it has only sampled the rows before.
+// When rows arrive quickly, the judge scores only a sample of them. It still scores all of the last rows of a burst, because
+// they show the current state of the stream, and no more rows may follow.
 const (
 	// newestRows is the least number of rows at the end of a burst that are all scored.
 	newestRows = 1000
-	// newestWait is the time in which that many rows arrive while a burst lasts.
+	// newestWait is the time in which newestRows rows arrive at the rate from which the judge samples. If they take longer,
+	// the burst has ended.
 	newestWait = newestRows * time.Second / SampleAbove
 )
 
-// A burstEndFinder lies between the readers of the partitions and the judge. While the judge samples, it holds the newest
-// batches back until it is known whether more follow. It is safe for concurrent use.
+// A burstEndFinder finds the last rows of a burst. It passes batches from the readers of the partitions to the judge, and
+// never drops or reorders them while it runs. While the judge samples, it delays the newest batches until more arrive or
+// newestWait has passed. It is safe for concurrent use.
 type burstEndFinder struct {
-	mu       sync.Mutex
-	sampling time.Time              // the time until which the judge may sample
-	newest   map[int]tidemill.Range // by partition, the latest rows that ended a burst
+	mu                  sync.Mutex
+	samplingUntil       time.Time              // the time until which the judge may score only a sample
+	burstEndByPartition map[int]tidemill.Range // the offsets of the last rows of the latest burst
 }
 
 // forward passes all batches from in to out, in their order, until ctx ends.
@@ -64,27 +66,27 @@ func (f *burstEndFinder) forward(ctx context.Context, in <-chan tidemill.Batch, 
 func (f *burstEndFinder) setSamplingUntil(end time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.sampling = end
+	f.samplingUntil = end
 }
 
 func (f *burstEndFinder) isSampling() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return time.Now().Before(f.sampling)
+	return time.Now().Before(f.samplingUntil)
 }
 
 func (f *burstEndFinder) markAsNewest(batches []tidemill.Batch) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.newest == nil {
-		f.newest = map[int]tidemill.Range{}
+	if f.burstEndByPartition == nil {
+		f.burstEndByPartition = map[int]tidemill.Range{}
 	}
 	for _, b := range batches {
 		marked := b.Range
-		if before := f.newest[b.Partition]; before.Next == marked.First {
+		if before := f.burstEndByPartition[b.Partition]; before.Next == marked.First {
 			marked.First = before.First
 		}
-		f.newest[b.Partition] = marked
+		f.burstEndByPartition[b.Partition] = marked
 	}
 }
 
@@ -92,6 +94,6 @@ func (f *burstEndFinder) markAsNewest(batches []tidemill.Batch) {
 func (f *burstEndFinder) endsBurst(b tidemill.Batch) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	marked := f.newest[b.Partition]
+	marked := f.burstEndByPartition[b.Partition]
 	return b.Range.First >= marked.First && b.Range.Next <= marked.Next
 }

@@ -10,14 +10,15 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/outputloss"
 )
 
-// An OutputMeter measures the further outputs of a graph on the newest rows. The results are only reported, and affect no decision
-// of the gate. The zero value is ready to use.
+// An OutputMeter measures the losses of a graph's additional outputs on recent rows. The results are only reported, and
+// affect no decision of the gate. The zero value is ready to use.
 type OutputMeter struct {
-	accounts []*outputloss.Account // one for each of the job's further labels
+	lossesByOutput []*outputloss.Account // indexed like Spec.MoreLabels
 }
 
-// Add scores the outputs of s on the rows of b that have their labels, and returns the metrics to report in place of last, which
-// may be nil. s must not have been trained on these rows. Outputs that s lacks are left out.
+// Add computes the losses of the outputs of s on the labelled rows of b, and returns the updated metrics. last holds the
+// metrics that were reported before, and may be nil. s must not have been trained on these rows. Outputs that s lacks are
+// left out.
 func (m *OutputMeter) Add(r *Reader, s *predict.Scorer, b tidemill.Batch, last *tidemill.TaskMetrics) (*tidemill.TaskMetrics, error) {
 	more, own := r.Spec.MoreLabels, &s.Model().Spec().Architecture
 	if len(more) == 0 || len(own.Outputs) < 2 {
@@ -42,16 +43,16 @@ func (m *OutputMeter) Add(r *Reader, s *predict.Scorer, b tidemill.Batch, last *
 	out := &tidemill.TaskMetrics{Baseline: "constant"}
 	labels := make([]float32, rec.NumRows())
 	for k := range more {
-		if k == len(m.accounts) {
-			m.accounts = append(m.accounts, outputloss.NewAccount(&more[k]))
+		if k == len(m.lossesByOutput) {
+			m.lossesByOutput = append(m.lossesByOutput, outputloss.NewAccount(&more[k]))
 		}
 		if at := own.OutputIndex(more[k].Name); at > 0 && own.Outputs[at].Width == max(1, len(more[k].Classes)) {
 			for i := range labels {
 				labels[i] = in.MoreLabels[i*len(more)+k]
 			}
-			m.accounts[k].Add(s.GraphOutput(at), labels, in.Weights)
+			m.lossesByOutput[k].Add(s.GraphOutput(at), labels, in.Weights)
 		}
-		out.Values = slices.Concat(out.Values, m.accounts[k].Metrics(earlier))
+		out.Values = slices.Concat(out.Values, m.lossesByOutput[k].Metrics(earlier))
 	}
 	if len(out.Values) == 0 {
 		return last, nil

@@ -176,7 +176,7 @@ func TestVersionsWithoutSpace(t *testing.T) {
 	w := startWide(t, t.TempDir(), "0s", node.Config{})
 	before := w.nextVersion().Version.Number
 	var disk, refusals atomic.Int64
-	mappedtest.Use(t, mapped.Config{MinBytes: 16 << 10, Spare: disk.Load, Free: func() (int64, bool) {
+	mappedtest.Use(t, mapped.Config{MinBytes: 16 << 10, SpareDiskBytes: disk.Load, FreeMemoryBytes: func() (int64, bool) {
 		refusals.Add(1)
 		return 0, true
 	}})

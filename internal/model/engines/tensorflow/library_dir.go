@@ -9,8 +9,9 @@ import (
 	"path/filepath"
 )
 
-// defaultLibraryDir returns the directory built if it exists. Otherwise it returns the package tensorflow of the Python
-// environment in which program is installed, if there is one. built is the directory that the program was built with, or "".
+// defaultLibraryDir returns the directory from which the TensorFlow library is loaded by default. built is the directory
+// that was configured at build time, or "". If it does not exist, the result is the directory of the package tensorflow in
+// the Python environment that holds program, if there is one.
 func defaultLibraryDir(built, program string) string {
 	if _, err := os.Stat(built); err == nil {
 		return built

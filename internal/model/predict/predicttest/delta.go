@@ -9,7 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// DeltaTo returns a delta that leads to the version f. It applies to version number from, and to any later state.
+// DeltaTo returns a delta that sets the parameters to those of the version f. It can be applied to version number from, and
+// to any later state.
 func DeltaTo(tb testing.TB, from int64, f *snapshot.VersionFiles) *delta.Delta {
 	tb.Helper()
 	d := &delta.Delta{

@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// WithOutputs turns a version of Spec into one with three outputs, which only a StandIn can load. For the prediction p,
-// the output clicked is p, bought is p/2, and vector is [p, -p].
+// WithOutputs changes a version that was made from Spec so that it has three outputs. Only a StandIn can load the result.
+// For the prediction p, the output "clicked" is p, "bought" is p/2, and "vector" is [p, -p].
 func WithOutputs(f *snapshot.VersionFiles) *snapshot.VersionFiles {
 	f.Spec.Engine = "tensorflow"
 	f.Spec.Architecture.Outputs = []tidemill.GraphOutput{{Name: "clicked", Width: 1}, {Name: "bought", Width: 1}, {Name: "vector", Width: 2}}
@@ -19,7 +19,7 @@ func WithOutputs(f *snapshot.VersionFiles) *snapshot.VersionFiles {
 	return f
 }
 
-// VersionWithOutputs is WithOutputs of RandomVersionFiles.
+// VersionWithOutputs returns a version with random weights and the three outputs of WithOutputs.
 func VersionWithOutputs(tb testing.TB, name string, number int64) *snapshot.VersionFiles {
 	tb.Helper()
 	return WithOutputs(RandomVersionFiles(tb, name, number))
@@ -28,10 +28,10 @@ func VersionWithOutputs(tb testing.TB, name string, number int64) *snapshot.Vers
 // StandIn is an engine.Isolator that takes the place of TensorFlow for the versions of WithOutputs. It computes with the
 // native engine, in this process.
 type StandIn struct {
-	// Overflows makes the second value of the output vector infinite.
-	Overflows bool
-	// Predicted is called with the number of rows of each Predict. It may be nil.
-	Predicted func(rows int)
+	// ReturnsInfiniteOutput makes the second value of the output "vector" infinite.
+	ReturnsInfiniteOutput bool
+	// OnPredict is called with the number of rows of each Predict. It may be nil.
+	OnPredict func(rows int)
 }
 
 // Compile implements engine.Isolator.
@@ -60,8 +60,8 @@ type standInStepper struct {
 func (s *standInStepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	s.Stepper.Predict(dst, in, look, p)
 	s.predictions = append(s.predictions[:0], dst...)
-	if s.options.Predicted != nil {
-		s.options.Predicted(in.N)
+	if s.options.OnPredict != nil {
+		s.options.OnPredict(in.N)
 	}
 }
 
@@ -73,13 +73,13 @@ func (s *standInStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *en
 
 func (s *standInStepper) GraphOutput(k int) []float32 {
 	values := GraphOutput(k, s.predictions)
-	for i := 1; s.options.Overflows && k == 2 && i < len(values); i += 2 {
+	for i := 1; s.options.ReturnsInfiniteOutput && k == 2 && i < len(values); i += 2 {
 		values[i] = float32(math.Inf(1))
 	}
 	return values
 }
 
-// GraphOutput returns the further output k of a version of WithOutputs, given its predictions.
+// GraphOutput returns the values of output k, 1 or 2, of a version from WithOutputs, given its predictions.
 func GraphOutput(k int, predictions []float32) (values []float32) {
 	for _, p := range predictions {
 		if k == 1 {

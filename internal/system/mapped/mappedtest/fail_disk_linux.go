@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// FailDisk makes each further access to the files that are now mapped from dir fault, as a disk does that cannot be read.
+// FailDisk simulates a disk failure. Any later access to a file that is currently mapped from dir causes a memory fault.
 func FailDisk(t testing.TB, dir string) {
 	t.Helper()
 	maps, err := os.ReadFile("/proc/self/maps")

@@ -14,7 +14,7 @@ import (
 // unlimited space and a silent logger unless it has its own. It skips the test if files cannot be mapped.
 func Use(t testing.TB, cfg mapped.Config) (dir string) {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "mapped-") // t.TempDir usually lies in memory
+	dir, err := os.MkdirTemp("", "mapped-") // t.TempDir is usually on a file system in memory
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,8 +23,8 @@ func Use(t testing.TB, cfg mapped.Config) (dir string) {
 	if runtime.GOOS != "linux" || mapped.FileSystemOf(cfg.Dir) == mapped.InMemory {
 		t.Skip("files are mapped only on Linux, and only if TMPDIR is on a disk")
 	}
-	if cfg.Spare == nil {
-		cfg.Spare = func() int64 { return math.MaxInt64 }
+	if cfg.SpareDiskBytes == nil {
+		cfg.SpareDiskBytes = func() int64 { return math.MaxInt64 }
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
