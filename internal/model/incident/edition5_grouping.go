@@ -13,7 +13,7 @@ const (
 	// An incident ends after quietTime without a row. Without event times, it ends after quietRows other rows.
 	quietTime = time.Hour
 	quietRows = 16
-	// A Row with Vague set joins a burst whose last row is at most vagueTime away.
+	// A row that lacks the most specific column, such as the address (Row.Vague), joins any burst whose last row is within vagueTime.
 	vagueTime = time.Minute
 )
 

@@ -5,19 +5,20 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file decides whether a source is in a burst, in jobs with edition.UsualPeaks. It also encodes the state of a source as a
-// row of the table rates.
+// This file decides whether a source of rows (a key, a category value or the whole stream) sends far more rows than usual, in jobs with
+// edition.UsualPeaks. It also encodes the state of a source as a row of the table "rates".
 
 const (
 	dayMillis = 24 * 60 * 60 * 1000
-	// The count of recent rows falls by the factor e in recentMillis.
+	// recentMillis is the time constant of the exponentially decaying count of a source's recent rows, which measures its rate.
 	recentMillis = 10 * 60 * 1000
 	// smoothingRows is added to counts of recent rows before they are compared, so that a few rows are no burst.
 	smoothingRows = 2
-	// A source's peak is measured per half day (in the design, a stretch). A half day begins with a row of the source.
+	// The highest rate of each key or category value is recorded per period of halfDayMillis (in the design, a stretch). A period begins
+	// with a row, not at a fixed time of day.
 	halfDayMillis = dayMillis / 2
-	// A source's usual peak is the mean peak of about its last maxHalfDays half days. The mean also includes priorHalfDays assumed
-	// half days, so that a new source has a usual peak too; see usualLevel.
+	// The usual peak rate of a key or category value is the mean of its peaks in about the last maxHalfDays half days. A prior with the
+	// weight of priorHalfDays half days gives a new one a usual peak too; see usualLevel.
 	maxHalfDays, priorHalfDays = 60, 2
 )
 
@@ -32,8 +33,8 @@ type activity struct {
 	lastRowMillis   int64   // event time of the newest row; all times are Unix milliseconds
 
 	halfDayStartMillis  int64   // event time at which the current half day began
-	halfDayPeakLogCount float64 // the highest level in the current half day
-	meanPeakLogCount    float64 // the mean of the highest levels of the ended half days
+	halfDayPeakLogCount float64 // the highest value of ln(1 + recentRowCount/smoothingRows) in the current half day
+	meanPeakLogCount    float64 // running mean of the peak log counts of the earlier half days
 	endedHalfDays       float64 // number of the half days that have ended, up to maxHalfDays
 
 	// A busy run consists of the source's rows since it last paused or had a usual rate. If a burst follows, it is dated from
@@ -48,8 +49,8 @@ const activityLen = engine.FadingHead + 1 + activityFloats + 2*activityIntegers
 
 const activityFloats, activityIntegers = 5, 10
 
-// runPosition is the index of busyRunStartMillis in a row of the table rates. If the values from there on are zero, the source
-// has no busy run and no incident.
+// runPosition is the offset at which an encoded activity begins to describe its current run of frequent rows and its open incident. Zeroing
+// the values from there on forgets both, and keeps the learned rates.
 const runPosition = engine.FadingHead + 1 + activityFloats + 2*2
 
 // storedFields returns the fields that follow the count in a table row, in their order.
@@ -62,7 +63,7 @@ func (a *activity) storedFields() ([activityFloats]*float64, [activityIntegers]*
 		}
 }
 
-// load decodes a row of the table rates. count is the row's count, decayed to the given tick.
+// load decodes a row of the table "rates". tick is the current time of the decay clock, and count the row's count decayed to that time.
 func (a *activity) load(row []float32, count float64, tick int64) {
 	*a = activity{decayedRowCount: count}
 	if count == 0 {
@@ -79,7 +80,7 @@ func (a *activity) load(row []float32, count float64, tick int64) {
 	a.recentRowCount *= engine.DecayFactor(tick - engine.DecayTickOf(row)) // it decays along with decayedRowCount
 }
 
-// store encodes the activity into a row of the table rates, and dates the row's counts at the given tick.
+// store encodes the activity into a row of the table "rates". tick is the time of the decay clock from which the counts will decay.
 func (a *activity) store(row []float32, tick int64) {
 	setCount(row, a.decayedRowCount, tick)
 	floats, integers := a.storedFields()
@@ -117,13 +118,14 @@ func (a *activity) count(t int64) {
 	a.decayedRowCount++
 }
 
-// newSourcePeaks sums the peak levels that the sources of one kind reached in their first half day. A new source has no past
-// of its own, and is compared with the mean of these peaks.
+// newSourcePeaks gives the mean peak rate, as a log count, that sources of one kind (such as all keys) reached in their first half day. A
+// new source has no past of its own, and is compared with this mean.
 type newSourcePeaks struct {
 	sourceCount, sumOfPeaks float64
 }
 
-// usualLevel returns the level of the source's usual peak. all is the activity of all rows.
+// usualLevel returns the log count of recent rows that the source usually reaches at its busiest. It blends the source's own past peaks
+// with a prior, which comes from other new sources (peers) or from its share of the whole stream (all).
 func (a *activity) usualLevel(peers *newSourcePeaks, all *activity) float64 {
 	// A source that is much busier than its peers from the start is compared with its own share of the earlier rows.
 	const tiny = 0.01
@@ -136,8 +138,8 @@ func (a *activity) usualLevel(peers *newSourcePeaks, all *activity) float64 {
 	return (float64(a.endedHalfDays*a.meanPeakLogCount) + float64(priorHalfDays*prior)) / (a.endedHalfDays + priorHalfDays)
 }
 
-// raisePeak raises the peak of the current half day to level, if that is higher. In the source's first half day, it also updates
-// peers, the peaks of new sources of its kind.
+// raisePeak records level, a log count of recent rows, if it is the highest of the current half day. In the source's first half day, it
+// also updates peers, the baseline with which other new sources are compared.
 func (a *activity) raisePeak(level float64, peers *newSourcePeaks) {
 	const fade = 1 - 1.0/4096 // peers then reflects about the 4,096 newest sources
 	rise := max(level-a.halfDayPeakLogCount, 0)
@@ -151,8 +153,8 @@ func (a *activity) raisePeak(level float64, peers *newSourcePeaks) {
 	a.halfDayPeakLogCount += rise
 }
 
-// extendRun adds the newest row to the busy run. A new run begins after a pause, or if the run's rows have come at less than twice
-// the rate of the usual peak. usualRows is the count of recent rows at that peak.
+// extendRun adds the newest row to the source's current run of frequent rows, from whose start a burst is dated. A new run begins after a
+// pause, or if the run is slower than twice the usual peak rate. usualRows is the count of recent rows at that peak.
 func (a *activity) extendRun(usualRows float64) {
 	const alone = 1.5 // a count of recent rows below this means that the source has paused
 	needed := 2 * usualRows * float64(millisBetween(a.lastRowMillis, a.busyRunStartMillis)) / recentMillis

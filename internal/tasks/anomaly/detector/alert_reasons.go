@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// Kind names the largest term of a feature's contribution.
+// Kind is the main way in which a feature's value is unusual, such as new, high or rare in combination with other values.
 type Kind uint8
 
 // The kinds of reasons.
@@ -70,7 +70,8 @@ type AlertCause struct {
 	Reason string `json:"reason"`
 }
 
-// DecodeAlertCause decodes engine.AnomalyFinding.Reason. ok is false if the job has no such feature.
+// DecodeAlertCause unpacks engine.AnomalyFinding.Reason, an integer that combines a feature's index and a Kind. ok is false if the job has
+// no such feature.
 func DecodeAlertCause(s *tidemill.Spec, reason int) (c AlertCause, ok bool) {
 	features, kinds := termFeatures(s), kindCount(s)
 	if reason < 0 || reason/kinds >= len(features) {

@@ -7,18 +7,19 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file applies the rule of activity.go to the sources of a row. In a job with a key, only the key can be in a burst. In
-// other jobs, each value of a category can, and so can the whole stream.
+// This file checks whether a row is part of a burst, a sudden rise in the rate of rows. In a job with a key, only the rate of each key is
+// watched. In other jobs, the rates of each category value and of the whole stream are.
 
 // docs/design/anomalies.md has the measurements behind these constants.
 const (
-	// The surprise of a burst is −ln of its tail probability. It rises by burstSlope for each unit by which the source's level
-	// exceeds the sum of its usual peak and ordinaryExcess.
+	// The surprise of a burst is −ln of its tail probability. It is burstSlope × (log count of recent rows − log count at the usual peak −
+	// ordinaryExcess), or 0 if that is negative.
 	burstSlope, ordinaryExcess = 10, 0.75
 	// A burst adds the larger of smallBurstWeight × surprise and surprise − smallBurstSurprise to the score, so that a small burst
 	// does not outrank unusual values.
 	smallBurstWeight, smallBurstSurprise = 0.2, 5
-	// These constants shape ownPeakTerm. That term has half its full weight once the key has knownHalfDays ended half days.
+	// A key that is busier than at its mean peak adds ownPeakSlope × (the log ratio of the two − ownPeakExcess) to the score. This term has
+	// half its weight once the key has knownHalfDays half days of history.
 	ownPeakSlope, ownPeakExcess, knownHalfDays = 6, 0.4, 4
 )
 
@@ -29,15 +30,15 @@ const (
 	maxRateTime = 1 << (2*timeBits - 1)
 )
 
-// anyRow is the index of the source that stands for the whole stream. Unlike the count in the field wholeStream, it omits the rows
-// of other sources' bursts.
+// anyRow is the index of the catch-all entry among the sources whose rates are watched. It counts all rows except those in a burst of a key
+// or a category value, whereas the field wholeStream counts those too.
 const anyRow = 0
 
-// keySource is the index of the key among the sources of a job that has one.
+// keySource is the index of the row's key in rowSources.byKind, the list of the sources whose rates are watched, if the job has a key.
 const keySource = 1
 
-// burstState is the part of the learned state that the detection of bursts needs besides the table rates. The table describes
-// single sources, and burstState describes the stream's clock and each kind of source.
+// burstState is the part of burst detection's learned state that all keys and category values share: the newest event times, and statistics
+// per column. The rate of each single key or value is in the table "rates".
 type burstState struct {
 	lastTwoEventMillis [2]int64 // event times of the last two rows that had one, the newest first
 	rowsWithEventTime  float64  // number of the rows so far that had an event time
@@ -72,18 +73,18 @@ func (b *burstState) clone() burstState {
 	return c
 }
 
-// rowSource is a working copy of the activity of one source of the current row, with that row counted. Only storeSources writes
-// it back to the table, so a row that is only scored changes nothing.
+// rowSource is a working copy of the rate statistics of the current row's key, of one of its category values, or of the whole stream, with
+// that row counted. Only storeSources writes it back to the table, so a row that is only scored changes nothing.
 type rowSource struct {
 	activity
 	tableRowID        uint64
 	tableRow          []float32 // the source's row of the table rates; nil if the current row has no such source, or the table is full
-	logRecentRowCount float64   // levelOfCount of recentRowCount; 0 unless compareWithUsualPeak was called
+	logRecentRowCount float64   // ln(1 + recentRowCount/smoothingRows); 0 if the rate was not checked for a burst
 	usualPeakRowCount float64   // the count of recent rows that the source usually reaches at its peak
 	burstSurprise     float64   // −ln of the tail probability of the source's burst; 0 outside a burst
 }
 
-// rowSources holds the sources of the current row.
+// rowSources holds the rate statistics of the groups to which the current row belongs: the whole stream, and its key or category values.
 type rowSources struct {
 	wholeStream rowSource
 	byKind      []rowSource // one source of each kind, in the order of Model.termIndexBySourceKind
@@ -93,7 +94,7 @@ type rowSources struct {
 	hasEventTime        bool
 }
 
-// currentBursts returns the burstState to use for the current row: the overlay's after Follow, and otherwise the learned one.
+// currentBursts returns the shared state of burst detection: the learned one, or after Follow a copy that also counts the scored rows.
 func (s *Stepper) currentBursts() *burstState {
 	if s.ratesOverlay != nil {
 		return &s.ratesOverlay.burstState
@@ -101,7 +102,8 @@ func (s *Stepper) currentBursts() *burstState {
 	return &s.state.bursts
 }
 
-// loadSources reads the sources of example i into s.currentSources, and determines which of them is in a burst.
+// loadSources reads the rates of example i's key or category values, and of the whole stream, into s.currentSources. It determines which of
+// them is in a burst.
 func (s *Stepper) loadSources(i int, look []engine.Lookup) {
 	r, state := &s.currentSources, s.currentBursts()
 	r.burstingSourceIndex = -1
@@ -133,7 +135,8 @@ func (s *Stepper) loadSources(i int, look []engine.Lookup) {
 	}
 }
 
-// loadSource decodes the pulled row of the table rates at index at, and counts the current row in the copy, at time t.
+// loadSource reads the rate statistics of one key, category value or whole stream from position at of the batch's table rows. It counts the
+// current row, at time t, in the copy only.
 func (s *Stepper) loadSource(into *rowSource, id uint64, at int32, t int64) {
 	*into = rowSource{tableRowID: id}
 	if id == noSource {
@@ -161,8 +164,8 @@ func (s *rowSource) compareWithUsualPeak(peers *newSourcePeaks, all *activity) {
 	s.extendRun(s.usualPeakRowCount)
 }
 
-// storeSources writes the sources of the current row back to the table. A row of a burst is not counted in less specific sources,
-// so an attack from one address does not also appear as a burst of all failed logins.
+// storeSources writes the rates that the current row has updated back to the table. A row of a burst is not counted in less specific groups
+// of rows, so an attack from one address does not also appear as a burst of all failed logins.
 func (s *Stepper) storeSources() {
 	r, state := &s.currentSources, s.currentBursts()
 	if r.wholeStream.tableRow != nil {
@@ -190,8 +193,8 @@ func (s *rowSource) ownPeakTerm() float64 {
 	return ownPeakSlope * known * (s.logRecentRowCount - s.meanPeakLogCount - ownPeakExcess)
 }
 
-// addBurstTerm raises the score of example i if one of its sources has unusually many recent rows. In a burst, it also lowers
-// the example's tail probability to that of the burst.
+// addBurstTerm raises the score of example i if its key, one of its category values or the whole stream has unusually many recent rows. In
+// a burst, it also lowers the example's tail probability to that of the burst.
 func (s *Stepper) addBurstTerm(i int) {
 	c, term := s.currentSources.burstingSourceIndex, 0.0
 	if c >= 0 {
@@ -205,7 +208,8 @@ func (s *Stepper) addBurstTerm(i int) {
 	s.addSourceTerm(i, c, term)
 }
 
-// addSourceTerm adds a term for source c to the score of example i.
+// addSourceTerm adds term, the score of a burst, to example i. c selects the column to which it is attributed: the key, a category, or the
+// event time for a burst of the whole stream.
 func (s *Stepper) addSourceTerm(i, c int, term float64) {
 	if term <= 0 {
 		return
@@ -220,8 +224,8 @@ func (s *Stepper) addSourceTerm(i, c int, term float64) {
 	t.Score += term
 }
 
-// assignIncident adds example i to an incident of one of its sources, if the example is unusual or continues a burst that has an
-// incident. Otherwise it returns zero. largest is the index of the example's largest score term.
+// assignIncident adds example i to the incident of its key, of a category value or of the whole stream, if the example is unusual or
+// continues a burst that has an incident. Otherwise it returns zero. largest is the index of the example's largest score term.
 func (s *Stepper) assignIncident(i, largest int) incidentMember {
 	r := &s.currentSources
 	c := r.burstingSourceIndex

@@ -7,27 +7,28 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// This file finds bursts in jobs that have edition.Incidents but not edition.UsualPeaks. A source is in a burst if it has many more
-// recent rows than are expected from its own past and from the current rate of the other rows.
+// This file finds bursts in jobs that have edition.Incidents but not edition.UsualPeaks. A source (a key, a category value or the whole
+// stream) is in a burst if it has many more recent rows than its own past and the current rate of the other rows predict.
 
 const (
-	// An excess is ordinary if it is below leastBurst, or if more than 1 in ordinaryRuns busy runs, plus spareRuns, have reached it.
-	// spareRuns keeps the first attacks in a short log from making attacks ordinary.
+	// A rate's excess is ln(recent rows / expected rows). It is no burst if it is below leastBurst, or if more than 1 in ordinaryRuns
+	// earlier runs of rows, plus spareRuns, have reached it. spareRuns keeps the first attacks in a short log from making attacks ordinary.
 	ordinaryRuns, spareRuns, leastBurst = 100, 3, math.Ln2
-	// A burst's score term rises with the slope gentleSlope beyond the ordinary excess, and with steepSlope from about steepFrom beyond it.
+	// A burst's score grows with ln(recent rows / expected rows): with gentleSlope beyond the highest ordinary value of that log ratio, and
+	// with steepSlope from about steepFrom beyond it.
 	gentleSlope, steepSlope, steepFrom = 2, 14, 0.7
-	// The score term is divided by up to 1 + commonDiscount if other busy runs have come within nearExcess of the same excess. Half
-	// of that discount applies when their number is spareRuns plus 1 in commonRuns of all runs.
+	// A burst's score is divided by up to 1 + commonDiscount if earlier runs of rows were about as strong, that is, within nearExcess in
+	// ln(recent rows / expected rows). Half of that discount applies when their number is spareRuns plus 1 in commonRuns of all runs.
 	nearExcess, commonDiscount, commonRuns = 0.5, 1.5, 5000
 
 	// Once a burst has more than loudRows rows, its score term falls towards quietTerm. Further rows still belong to the incident,
 	// but few of them are alerts.
 	loudRows, quietTerm = 256, 2.5
 
-	// The expected count of a source's recent rows is at least typicalShare times the count of a typical source of its kind.
+	// A key or category value is expected to have at least typicalShare times as many recent rows as a typical value of its column.
 	typicalShare = 0.5
-	// Once other sources of its kind have had bursts, a new source may have up to newSourceRows further recent rows without being
-	// in a burst. This allowance has halved when the source has had knownRows rows.
+	// Once other values of its column have had bursts, a new key or category value may have up to newSourceRows further recent rows without
+	// being in a burst. This allowance has halved when it has had knownRows rows.
 	newSourceRows, knownRows = 2, 10
 	// A young job has not yet seen how rates vary over the day and the week. On its first day, a source's expected count is therefore
 	// multiplied by youngFactor. The same holds for the expected count of the whole stream during the first week.
@@ -37,20 +38,21 @@ const (
 // sourceKindStats holds the statistics that all sources of one kind share, such as all values of one category.
 type sourceKindStats struct {
 	byTimeScale [len(paces)]excessStats
-	// distinctSourceCount counts the rows whose source was new. A burst is named after the kind of source with the highest count.
+	// distinctSourceCount estimates the number of distinct values of the key or category. A burst is attributed to the column with the
+	// most, such as the address rather than the status code.
 	distinctSourceCount float64
 }
 
-// excessStats records which rates are ordinary for one kind of source, at one time scale.
+// excessStats records how far the row rates of one column's values ordinarily rise above their expected rates, at one time scale.
 type excessStats struct {
-	runCountByExcessBin [excessBins]float64 // number of busy runs that have reached each bin of excess
-	ordinaryExcess      float64             // the excess that 1 in ordinaryRuns busy runs reach
+	runCountByExcessBin [excessBins]float64 // histogram: the runs of rows that reached each bin of ln(recent rows / expected rows)
+	ordinaryExcess      float64             // the ln(recent rows / expected rows) that 1 in ordinaryRuns runs of rows reach
 	// rowsOutsideBursts counts the rows outside bursts. For each of them, sumOfInverseRecentCounts adds 1 divided by its
 	// source's count of recent rows. The quotient of the two is the count of recent rows that a source typically has.
 	rowsOutsideBursts, sumOfInverseRecentCounts float64
 }
 
-// term returns the score term of a busy run with the given excess. It is 0 if that excess is ordinary.
+// term returns the score that a burst adds, given its excess, ln(recent rows / expected rows). It is 0 if such an excess is common.
 func (p *excessStats) term(excess float64) float64 {
 	beyond := excess - max(p.ordinaryExcess, leastBurst)
 	if beyond <= 0 {
@@ -72,7 +74,8 @@ func (b *burstState) namesBetter(c, other int) bool {
 	return c != anyRow && (other == anyRow || b.statsBySourceKind[c].distinctSourceCount > b.statsBySourceKind[other].distinctSourceCount)
 }
 
-// endBlock decays the statistics of each kind of source, and recomputes its ordinary excess.
+// endBlock runs every blockRows rows. It decays the rate statistics of each column, and recomputes how far a rate may exceed its expected
+// value without being a burst.
 func (b *burstState) endBlock() {
 	const fade = 1 - 1.0/(1<<14) // the counts halve in about 700,000 rows
 	for c := range b.statsBySourceKind {
@@ -94,7 +97,7 @@ func (b *burstState) endBlock() {
 // burst describes the burst that a row is in. It is zero for other rows.
 type burst struct {
 	scoreTerm               float64 // the amount that the burst adds to the row's score
-	sourceIndex             int     // index of the source after which the burst is named
+	sourceIndex             int     // index in burstFinder.sourcesByKind of the key or value to which the burst is attributed
 	rowCount                int64
 	timeSinceStart          time.Duration
 	lacksMostSpecificSource bool    // the row has no value for a more specific kind of source, such as the address
@@ -106,7 +109,7 @@ type burst struct {
 type burstFinder struct {
 	eventMillis   int64 // event time of the current row
 	wholeStream   ratedSource
-	sourcesByKind []ratedSource // the row's source of each kind: first anyRow, and then the key and the categories
+	sourcesByKind []ratedSource // the rates of the whole stream (at anyRow), of the row's key and of its category values
 }
 
 // find returns the burst that the current row is in, or zero. It compares the recent rows of each loaded source with their expected
@@ -162,8 +165,8 @@ func expectedOfAllRows(usual, days float64) float64 {
 	return usual
 }
 
-// expected returns the expected count of a source's recent rows at time scale k, in a job of the given age in days. If the source
-// has only kept its share of a busier stream, its usual peak is raised to its current count.
+// expected returns the count of recent rows that a key or category value should have at time scale k, in a job of the given age in days. If
+// it is busy only because the whole stream is, its usual peak count is raised to its current count.
 func (f *burstFinder) expected(s *ratedSource, k int, kind *excessStats, days float64) float64 {
 	p := &s.byTimeScale[k]
 	youth := min(max(3-days, 0)/2, 1) // falls from 1 to 0 on the second and third day

@@ -21,8 +21,8 @@ const (
 	rateRowLen = firstPace + len(paces)*paceLen
 )
 
-// A row of the table rates has these values for each time scale. A busy run consists of the source's rows since its rate was
-// last ordinary.
+// These are the offsets of the values that a row of the table "rates" has for each time scale. The run values describe the rows since the
+// rate was last ordinary.
 const (
 	recentRows = iota
 	recentGap  // seconds between recent rows; a longer gap replaces it, and shorter gaps lower it slowly
@@ -30,7 +30,7 @@ const (
 	usualPeak  // a moving average of the peaks of earlier days
 	runRows
 	runSeconds
-	runBins // number of the bins of excess that the run has reached
+	runBins // number of the histogram bins of ln(recent rows / expected rows) in which the current run is already counted
 	paceLen
 )
 
@@ -38,7 +38,7 @@ const (
 	// At the end of a day, the logarithm of a source's usual peak moves towards that of the day's peak. It covers riseShare of the
 	// distance upwards, or fallShare downwards.
 	riseShare, fallShare = 1.0 / 3, 1.0 / 8
-	// A busy run that lasts for lastingSeconds is a lasting change of the rate. The day's peak then becomes the usual peak.
+	// A rate that stays high for lastingSeconds is a lasting change, not a burst. The day's peak rate then becomes the usual peak rate.
 	lastingSeconds = 12 * 60 * 60
 )
 
@@ -55,14 +55,14 @@ type sourceRate struct {
 	excessBinsReachedByRun          int
 }
 
-// ratedSource is a working copy of one source of the current row, with that row counted. load decodes it from the table rates,
-// and the table does not change until store is called.
+// ratedSource is a working copy of the rates of the current row's key, of one of its category values, or of the whole stream, with that row
+// counted. load decodes it from the table "rates", which does not change until store is called.
 type ratedSource struct {
 	tableRow               []float32 // the source's row of the table rates; nil if the current row has no such source, or the table is full
 	decayedRowCount        float64   // all rows of the source, including the current one
 	isFirstRowOfDay        bool
 	byTimeScale            [len(paces)]sourceRate
-	timeScaleOfLargestTerm int // index in byTimeScale
+	timeScaleOfLargestTerm int // index in byTimeScale of the time scale with the highest burst score
 	largestScoreTerm       float64
 }
 
@@ -112,8 +112,8 @@ func (s *ratedSource) endDay(atOnce bool) {
 	}
 }
 
-// earlierRows returns the number of the source's rows without its recent rows and its busy run. If these were included, a long
-// burst would raise its own expected count.
+// earlierRows returns the source's count of rows, without those that are recent at time scale k or belong to its current run of frequent
+// rows. If these were included, a long burst would raise its own expected count.
 func (s *ratedSource) earlierRows(k int) float64 {
 	return max(s.decayedRowCount-max(s.byTimeScale[k].recentRowCount, s.byTimeScale[k].busyRunRowCount), 0)
 }
@@ -129,8 +129,8 @@ func (s *ratedSource) expectedByShare(k int, all *ratedSource) float64 {
 	return (earlier + 1) * growth
 }
 
-// compare computes the excess of the recent rows at time scale k over the larger of the counts expected and allowed. It then extends
-// or restarts the busy run, and updates the largest score term.
+// compare scores the count of recent rows at time scale k by its log ratio to the larger of expected and allowed, and keeps the highest
+// score of all time scales. It extends the current run of frequent rows, or restarts it if the count is ordinary.
 func (s *ratedSource) compare(k int, expected, allowed float64, kind *excessStats) {
 	const ordinary, smoothing = 1.25, 2
 	p := &s.byTimeScale[k]
@@ -146,7 +146,7 @@ func (s *ratedSource) compare(k int, expected, allowed float64, kind *excessStat
 	}
 }
 
-// store writes the source's row, with the current row counted.
+// store writes the updated rates back to the table row. t is the current row's event time, and tick the time of the decay clock.
 func (s *ratedSource) store(t, tick int64) {
 	const longest = 1e9
 	setCount(s.tableRow, s.decayedRowCount, tick)

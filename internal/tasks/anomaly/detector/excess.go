@@ -2,13 +2,15 @@ package detector
 
 import "github.com/tidemill/tidemill/internal/compute/kernel"
 
-// An excess is the logarithm of the factor by which a number or a count of rows exceeds its usual size.
+// An excess measures on a log scale how far a number lies outside the range of its earlier values, or how far a count of recent rows lies
+// above the expected count. Its histograms have excessBins bins.
 const (
 	excessBins  = 64
 	excessWidth = 1.0 / 8 // width of a histogram bin
 )
 
-// excessHistogram counts the recent rows by their excess, in bins of width excessWidth. It shows which excess is ordinary for a column.
+// excessHistogram counts recent rows by how far a number lay outside the range of its earlier values, as about ln(1 + distance / width of
+// the range). It shows which distances are ordinary for a column.
 type excessHistogram [excessBins]float64
 
 func (h *excessHistogram) add(excess, weight float64) {
@@ -24,12 +26,12 @@ func sum(counts []float64) (all float64) {
 	return all
 }
 
-// surprise returns −ln of the share of rows that reached the given excess.
+// surprise returns −ln of the share of rows whose number lay at least excess, a log distance, outside its usual range.
 func (h *excessHistogram) surprise(excess float64) float64 {
 	return kernel.Log((sum(h[:]) + 1) / (sum(h[binOfExcess(excess):]) + 1))
 }
 
-// level returns an upper quantile: the excess that is exceeded by the given share of all rows, plus spare further rows.
+// level returns an upper quantile of the histogram: the value above which lie share × all rows + spare rows.
 func (h *excessHistogram) level(share, spare float64) float64 {
 	left := float64(share*sum(h[:])) + spare
 	for bin := excessBins - 1; bin >= 0; bin-- {

@@ -6,17 +6,18 @@ import (
 
 // This file lets a published version of a model find bursts among the rows that it scores, although it does not learn them.
 
-// followedSources is the number of sources at which a generation of a ratesOverlay is full. The overlay has two generations.
+// followedSources bounds the memory of a ratesOverlay. Once its newer map holds the rates of this many keys or category values, the older
+// map is dropped and a new one is started.
 const followedSources = 1 << 16
 
 // ratesOverlay holds updated copies of rows of the table rates. A published version is read-only, but a burst shows only if
 // the scored rows are counted, so they are counted here. A copy hides the version's row with the same id. Memory is bounded: a
 // source that has not occurred for two generations is forgotten, and is read from the version again.
 type ratesOverlay struct {
-	burstState  burstState // the version's state, updated with the rows scored so far
+	burstState  burstState // a copy of the published model's shared burst statistics, updated with the rows scored so far
 	tableRowLen int
-	// inheritedValueCount is the number of leading values of a table row that are taken from the version. The others start at 0,
-	// so that the scored rows do not continue the version's busy runs and incidents.
+	// inheritedValueCount is the number of leading values of a table row that are taken from the published model. The others start at 0, so
+	// that the scored rows do not continue the bursts and incidents that were open in training.
 	inheritedValueCount int
 	// The updated table rows are kept in two generations. When the newer one is full, it replaces the older one.
 	newerRowsByID, olderRowsByID map[uint64][]float32
@@ -44,8 +45,8 @@ func (s *Stepper) Follow(earlier engine.Stepper) {
 	}
 }
 
-// read returns the table rows for the given ids: the overlay's copy if it has one, and otherwise a copy of the row in version.
-// The caller updates them in place, and then calls write.
+// read returns the rows of the table "rates" for the given ids: the overlay's copy if it has one, and otherwise a copy from version, the
+// published model's rows. The caller updates them in place, and then calls write.
 func (f *ratesOverlay) read(ids []uint64, version []float32) []float32 {
 	f.batchTableRows = append(f.batchTableRows[:0], version...)
 	for k, id := range ids {

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// This file describes the rows of incidents for package incident.
+// This file converts the scored rows that belong to an incident into incident.Row values, from which incidents are reported.
 
 // linesPerAlert is the number of rows that an incident keeps as text for each alert: the alert and the rows that follow it.
 const linesPerAlert = 4
@@ -85,8 +85,8 @@ func timeOfMillis(ms int64) time.Time {
 	return time.Time{}
 }
 
-// chooseIncidentColumns sets messageFeatureIndexes and incidentLineColumns. An incident shows only columns that the model reads,
-// so the values of an ignored column are never stored.
+// chooseIncidentColumns selects the columns that an incident's report shows in its messages and its sample rows. It takes only columns that
+// the model reads, so the values of an ignored column are never stored.
 func (m *Model) chooseIncidentColumns() {
 	var templates []int
 	for j, in := range m.features {
@@ -114,7 +114,8 @@ func (m *Model) chooseIncidentColumns() {
 	}
 }
 
-// message returns the template of the message of row i, or its categories if the job has no template.
+// message returns the text by which an incident counts row i: the template of its log message, or its category values if the job has no
+// such template.
 func (e *AlertExplainer) message(i int) string {
 	m := e.stepper.model
 	var text []byte

@@ -14,12 +14,14 @@ const (
 	// over about recordRows values.
 	momentRows, recordRows      = 500, 10_000
 	maxZScore, maxLearnedZScore = 30, 1000
-	// A new record adds to a value's deviation. Its margin over the old record is measured relative to that record's distance from the
-	// mean, limited to maxRecord, and multiplied by recordWeight.
+	// A value beyond the record high or low counts as more unusual. Its margin over the old record, relative to that record's distance from
+	// the mean, is limited to maxRecord, multiplied by recordWeight, and added to ln(1 + z-score).
 	recordWeight, maxRecord = 3, 0.3
-	// Each unit of a deviation beyond ordinaryDeviation adds deviationWeight to the score, and deviationSlope to −ln(tail).
+	// A value's deviation is about ln(1 + z-score). Each unit of it beyond ordinaryDeviation adds deviationWeight to the score, and
+	// deviationSlope to −ln of the tail probability.
 	ordinaryDeviation, deviationWeight, deviationSlope = 1.5, 20, 3
-	// If the other score terms give a −ln(tail) above trustedSurprise, the part above it is reduced to its logarithm.
+	// trustedSurprise damps the evidence from rare values, which a slow drift of a metric inflates. The part of their −ln(tail probability)
+	// above it is reduced to its logarithm.
 	trustedSurprise = 4
 )
 
@@ -60,8 +62,8 @@ func (m *metricState) learn(x float64) {
 	m.recordLow = min(x, m.recordLow+(m.mean-m.recordLow)/recordRows)
 }
 
-// addMetricTerm finds the number of example i that deviates most from its recent values. If that deviation is not ordinary, it raises
-// the example's score and lowers its tail probability. It also applies the limit trustedSurprise.
+// addMetricTerm finds the number of example i that deviates most from its recent values. If that deviation is not ordinary, it raises the
+// example's score and lowers its tail probability. It first damps a very low tail probability from the other score terms.
 func (s *Stepper) addMetricTerm(i int) {
 	var largest FeatureContribution
 	term := 0

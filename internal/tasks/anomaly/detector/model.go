@@ -11,13 +11,13 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// The tables of counts, in their order. A job without a key has the first two. With edition.Incidents, the tables ranges and
-// rates follow.
+// These are the indexes of the tables of counts. A cell is a category value or a bin of a number, and a grid is one binning of a feature. A
+// job without a key has only the first two tables. With edition.Incidents, the tables "ranges" and "rates" follow.
 const (
-	cellTable    = iota // counts the rows in each cell of each grid
-	viewTable           // counts the rows that share the cells of the first two, three and four grids of a feature subset
-	keyTable            // counts the rows of each key, and for each grid those whose cell was new for the key
-	keyCellTable        // counts the rows of each key in each cell
+	cellTable    = iota // counts the rows with each category value, and in each bin of each number
+	viewTable           // counts how often the values of the first two, three and four features of a random subset occur together
+	keyTable            // counts the rows of each key, and how often the key had a value or bin that was new for it
+	keyCellTable        // counts the rows of each key with each category value, and in each bin of each number
 )
 
 const (
@@ -26,20 +26,20 @@ const (
 	categoryPrior = 1.0 / 32
 	minViews      = 32
 	maxDepth      = 4  // largest number of features in a feature subset
-	viewBits      = 22 // the combinations of cells are hashed to 2^viewBits ids
+	viewBits      = 22 // combinations of feature values are hashed to 2^viewBits ids, which bounds the size of their table
 )
 
-// grids lists the four ways in which the steps of a number are grouped into cells. Each has a cell width and an offset, in steps.
+// grids lists the four binnings in which each number is counted. Widths and offsets are in steps, the levels of the quantized number.
 var grids = [...]struct{ width, shift int }{{3, 0}, {4, 2}, {6, 1}, {8, 4}}
 
-// featureInput is one feature of the job, with the position of its value in an example and of its grids in the Model.
+// featureInput is one feature of the job, with the position of its value in an example and of its binnings in Model.grids.
 type featureInput struct {
 	tidemill.FeatureSpec
 	numberIndex         int            // index among the dense numbers of an example; -1 for a categorical feature
 	fieldIndex          int            // index among the categorical fields of an example; -1 for a number
 	halfHourByID        map[uint64]int // for a feature that is the half hour of a time, the half hour of the day that each id stands for; otherwise nil
 	calendarCycleMillis int64          // for a part of the event time, the milliseconds after which it repeats; otherwise 0
-	firstGridIndex      int            // index of the feature's first grid in Model.grids
+	firstGridIndex      int            // index in Model.grids of the first of the feature's binnings, which are consecutive
 	gridCount           int
 	missingValueID      uint64 // the id that a categorical feature has if its value is missing
 }
@@ -51,7 +51,7 @@ func (in *featureInput) isCategory() bool { return in.fieldIndex >= 0 && in.Part
 type featureGrid struct {
 	featureIndex                        int
 	cellWidthInSteps, cellOffsetInSteps int
-	cellPriorProbability                float64 // probability that a new value falls into a certain cell
+	cellPriorProbability                float64 // prior probability of any one bin or category value, given that a row's value is new
 	cellHashSalt                        uint64
 }
 
@@ -62,23 +62,23 @@ type Model struct {
 	spec                *tidemill.Spec
 	numericProfile      string
 	features            []featureInput
-	grids               []featureGrid // the grids of all features, in the order of the features
+	grids               []featureGrid // the binnings of all features, in the order of the features
 	numericFeatureCount int
 	keyFieldIndexes     []int    // the categorical fields that hold the columns of anomalies.by
 	missingKeyIDs       []uint64 // the id that each of these fields has if its value is missing
 	featuresPerSubset   int
-	subsetGridIndexes   []int // the grids that each feature subset combines, [subsets × featuresPerSubset]
+	subsetGridIndexes   []int // for each random subset of features counted jointly, its members' indexes in grids; [subsets × featuresPerSubset]
 	// An example has one list of ids for all tables. idEndOffsetByTable holds the offset at which each table's ids end in it.
 	idEndOffsetByTable []int
 	tables             []tidemill.TableSpec
-	// reasonJSONPrefixes holds the result of reasonJSONPrefix for each term of the score.
+	// reasonJSONPrefixes holds, for each term of the score, the precomputed start of its JSON object in the output column "why".
 	reasonJSONPrefixes [][]byte
 
 	// learnsRowByRow is true with edition.Incidents. The other fields of this group are set only then.
 	learnsRowByRow                  bool
 	rangeTableIndex, rateTableIndex int
-	// termIndexBySourceKind holds, for each kind of source, the index of the score's term to which its bursts are added. Before
-	// edition.UsualPeaks, it is empty in a job without an event time.
+	// termIndexBySourceKind has an element for each grouping of rows whose rates are watched: the whole stream, the key, and categories. It
+	// is the index of the score term to which their bursts are added. Before edition.UsualPeaks, it is empty without an event time.
 	termIndexBySourceKind []int
 
 	// hasUsualPeaksEdition is true with edition.UsualPeaks. The other fields of this group are set only then.
@@ -136,7 +136,8 @@ func (m *Model) addTable(name string, ids, values int) (table int) {
 	return len(m.tables) - 1
 }
 
-// addRangesAndRates appends the tables of edition.Incidents.
+// addRangesAndRates appends the two tables that edition.Incidents adds: "ranges", with samples of each key's numbers, and "rates", with the
+// row rates from which bursts are detected.
 func (m *Model) addRangesAndRates() {
 	samples := 0
 	if m.numericFeatureCount > 0 {
@@ -171,7 +172,7 @@ func (m *Model) keyTerm() int  { return len(m.features) + 1 }
 
 func (m *Model) findsBursts() bool { return m.learnsRowByRow && m.spec.Time.Column != "" }
 
-// addFeature appends a feature and its grids.
+// addFeature appends a feature and the binnings in which its values are counted.
 func (m *Model) addFeature(in featureInput) {
 	const day = 24 * time.Hour
 	cycles := map[string]time.Duration{tidemill.PartHalfHour: day, tidemill.PartHour: day, tidemill.PartWeekday: 7 * day}
@@ -202,8 +203,8 @@ func (m *Model) addFeature(in featureInput) {
 	m.features = append(m.features, in)
 }
 
-// chooseFeatureSubsets draws the random subsets of features whose values are counted together, and one grid for each member.
-// Features are drawn from successive random permutations, so that all are used about equally often.
+// chooseFeatureSubsets draws the random subsets of features whose values are counted together, and one binning for each member. Features
+// are drawn from successive random permutations, so that all are used about equally often.
 func (m *Model) chooseFeatureSubsets(seed uint64) {
 	draws := tidemill.Mix(seed)
 	draw := func(n int) int {
@@ -237,7 +238,7 @@ func (m *Model) chooseFeatureSubsets(seed uint64) {
 
 func (m *Model) hasKey() bool { return len(m.keyFieldIndexes) > 0 }
 
-// idsPerExample returns the number of ids of one example.
+// idsPerExample returns the number of table rows that one example looks up, over all tables.
 func (m *Model) idsPerExample() int { return m.idEndOffsetByTable[len(m.idEndOffsetByTable)-1] }
 
 // tableRowLen returns the length of a table's rows.
@@ -249,7 +250,7 @@ func (m *Model) Tables() []tidemill.TableSpec { return slices.Clone(m.tables) }
 // Tensors implements engine.Model.
 func (m *Model) Tensors() []tidemill.TensorSpec { return nil }
 
-// UsesField implements engine.Model. The derived inputs have one field for each table.
+// UsesField implements engine.Model. Stepper.Derive puts the ids for table n into input field n.
 func (m *Model) UsesField(table, field int) bool { return table == field }
 
 // Outputs implements engine.Model.

@@ -10,7 +10,7 @@ import (
 // This file decides, with edition.UsualPeaks, which rows form an incident and which of them are alerts.
 
 const (
-	// An incident ends after quietMillis without a row, or after up to maxQuietRows ordinary rows of its source.
+	// An incident ends when no row has joined it for quietMillis, or after at most maxQuietRows ordinary rows of its key or category value.
 	quietMillis  = 60 * 60 * 1000
 	maxQuietRows = 16
 	// Ordinary rows do not end an incident while the source has more than risingFactor times its usual peak of recent rows. Otherwise
@@ -29,7 +29,7 @@ type openIncident struct {
 	rowCount                      int64
 	rowCountAtLastAlert           int64
 	ordinaryRowsSinceLastRow      int64   // number of the source's rows since the last one that joined the incident
-	usualPeakRowCount             float64 // the source's usual peak when the incident became a burst; 0 if it is no burst
+	usualPeakRowCount             float64 // the usual peak count of recent rows when the incident became a burst; 0 if it is no burst
 }
 
 func (in *openIncident) isBurst() bool { return in.usualPeakRowCount > 0 }
@@ -65,8 +65,8 @@ func (s *rowSource) endQuietIncident(t int64, budget tidemill.AlertBudget) {
 	in.ordinaryRowsSinceLastRow++ // joinIncident resets the count if the current row joins the incident
 }
 
-// joinIncident adds the current row, at time t, to the source's incident. unusual is true if the row's tail is within the budget.
-// The row is an alert if it opens the incident, or if it is unusual and the rows have doubled since the last alert.
+// joinIncident adds the current row, at time t, to the source's incident. unusual is true if the row's tail probability is low enough for
+// an alert. The row is an alert if it opens the incident, or if it is unusual and the rows have doubled since the last alert.
 func (s *rowSource) joinIncident(t int64, unusual bool) (member incidentMember) {
 	in := &s.incident
 	if in.id == 0 {
@@ -89,6 +89,6 @@ func (s *rowSource) joinIncident(t int64, unusual bool) (member incidentMember) 
 // incidentMember describes the incident that a row belongs to, and the row's role in it. It is zero for a row outside incidents.
 type incidentMember struct {
 	openIncident               // the incident just after the row has joined it
-	sourceIndex            int // index of the incident's source in rowSources.byKind
+	sourceIndex            int // index in rowSources.byKind of the key, category value or whole stream that has the incident
 	opensIncident, isAlert bool
 }

@@ -9,27 +9,28 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file compares a number with the recent values of its key. For each number, a row of the table ranges holds the count of its
-// values, a sample of up to sampleSize of them in ascending order, and the excess of the last value, which is negative below the range.
+// This file compares a number with the recent values of its key. For each number, a row of the table "ranges" holds the count of its
+// values, a sorted sample of up to sampleSize of them, and the signed log distance by which the last value lay outside the sample.
 
 const (
 	sampleSize = 32
 	lastExcess = 1 + sampleSize
 	sampleLen  = 2 + sampleSize
-	minSample  = 8   // values are not compared with a smaller sample
+	minSample  = 8   // a sample with fewer values is too small to tell whether a number is out of range
 	sampleSpan = 256 // a sample is drawn from about this number of the newest values
 
-	// If the range of a sample is a single value, its width is taken to be flatWidth times the column's mean deviation from such
+	// A constant sample has no width by which to measure a distance. It is given flatWidth times the column's mean deviation from such
 	// samples, but at most the size of a typical deviation.
 	flatWidth = 50
 
-	// An excess is ordinary if 1 in ordinaryRows rows reach it, or if it is at most leastLevel.
+	// A number outside the range of its earlier values adds no score if 1 in ordinaryRows rows lie as far outside, or if its log distance
+	// from the range is at most leastLevel.
 	ordinaryRows, leastLevel = 50, 0.4
 	minUnit, maxUnit         = 0.2, 1
 	rangeWeight, rangeAbove  = 1.5, 5.25
 
-	// If the previous value lay beyond the same side of the range, carried times its excess is added, so that a lasting shift scores
-	// higher than one spike. Each such repeated outlier has the weight repeatedWeight in the histogram of excesses.
+	// If the previous value lay beyond the same side of the range, carried times its log distance is added to this value's, so that a
+	// lasting shift scores higher than one spike. Such a repeated outlier has the weight repeatedWeight in the histogram of distances.
 	carried, repeatedWeight = 0.6, 0.1
 
 	// listedValues is the number of distinct values that are remembered for each number, in order to notice a new value in a column
@@ -43,8 +44,8 @@ const (
 // excessTailScale change only in endBlock.
 type numberState struct {
 	excessHistogram excessHistogram
-	// ordinaryExcess is the excess that 1 in ordinaryRows rows reach. Beyond it, the share of rows falls by the factor e each time
-	// that the excess grows by excessTailScale.
+	// ordinaryExcess is the log distance outside the sample's range that 1 in ordinaryRows rows reach. Beyond it, the share of rows falls
+	// by the factor e each time that this distance grows by excessTailScale.
 	ordinaryExcess, excessTailScale float64
 
 	// rowsWithConstantSample counts the rows that were compared with a sample whose range is a single value. rowsDifferingFromConstant
@@ -106,8 +107,8 @@ func (n *numberState) compare(x float64, sample []float32) (f rangeComparison) {
 	return f
 }
 
-// rangeTerm returns the score term for a value that lies outside its range by the given excess. numbers is the job's count of numeric
-// features; the more there are, the likelier it is that one lies outside by chance.
+// rangeTerm returns the score term for a value that lies outside the range of earlier values by excess, a log distance. numbers is the
+// job's count of numeric features; the more there are, the likelier it is that one lies outside by chance.
 func (n *numberState) rangeTerm(excess float64, numbers int) float64 {
 	level := max(n.ordinaryExcess, leastLevel)
 	if excess <= level {
@@ -159,8 +160,8 @@ func (n *numberState) learn(x float64, f rangeComparison) {
 	n.recentDistinctValues[0] = x
 }
 
-// endBlock multiplies the counts of rows by the decay factor counts, and the histogram by the factor histogram. It then recomputes
-// ordinaryExcess and excessTailScale.
+// endBlock decays the counts of rows by the factor counts, and the histogram by the factor histogram. It then estimates again how far
+// outside their range values ordinarily lie, and how fast larger distances become rare.
 func (n *numberState) endBlock(counts, histogram float64) {
 	const spare, nearer = 2, 5
 	n.rowsWithConstantSample *= counts
@@ -194,5 +195,5 @@ func addToSample(sample []float32, x float32, outlier bool, seed uint64) {
 		values = slices.Delete(values, at, at+1)
 	}
 	at, _ := slices.BinarySearch(values, x)
-	_ = slices.Insert(values, at, x) // the sample has the capacity
+	_ = slices.Insert(values, at, x) // inserts in place, because values has spare capacity within sample
 }

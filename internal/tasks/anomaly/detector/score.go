@@ -12,19 +12,20 @@ import (
 
 // The constants of the score; see docs/design/anomalies.md.
 const (
-	unseen       = 0.05      // a cell with a lower count is new
-	viewTrust    = 1.0 / 256 // a cell with this share of all rows weighs as much as the assumption of independent features
+	unseen       = 0.05      // a category value or bin whose decayed count is below this counts as never seen
+	viewTrust    = 1.0 / 256 // smoothing: a joint frequency based on this share of all rows weighs as much as assuming independent features
 	reachWeight  = 1.0 / 8
-	reachFloor   = 1.0 / 256 // smoothing: this share of the rows is added below and above each step
+	reachFloor   = 1.0 / 256 // smoothing: this share of the rows is added to both sides in the odds of lying below or above a value
 	minDeviation = 0.05
-	keyedShape   = 0.25 // weight of the combination terms in a job with a key
+	keyedShape   = 0.25 // in a job with a key, the weight of the score for rare combinations of values
 
 	seenWeight, newAbove = 8, 5
-	farWeight, farSteps  = 0.5, 16 // a new number gains farWeight for each step beyond farSteps from the centre
+	farWeight, farSteps  = 0.5, 16 // a rare number gains farWeight for each quantization step beyond farSteps from the middle step
 	ownAbove             = 1
 	// With edition.Incidents, these are the weight and the threshold of the term for a value that is unusual for its key.
 	sequenceOwnWeight, sequenceOwnAbove = 1.5, 1.3
-	// The reason for a new number is High or Low, instead of New, if it lies at least outlyingSteps steps from the centre.
+	// A number that was hardly ever seen is reported as High or Low, instead of New, if it is at least outlyingSteps quantization steps
+	// from the middle step.
 	outlyingSteps = 8
 	// Every hour is new on a job's first day, and every weekday in its first week. They add nothing for quietCycles days or
 	// weeks, and reach their full weight after risingCycles more.
@@ -37,11 +38,12 @@ const (
 // scoreNormalizers caches the values that are derived from the learned state and are the same for all rows. computeFromState
 // refreshes them when a state is loaded, and after each block of rows.
 type scoreNormalizers struct {
-	meanCombinationTerms []float64 // mean combination term of each feature
-	// combinationTermWeight multiplies the difference of a combination term from its mean. It is 0 until their variance is known.
+	meanCombinationTerms []float64 // each feature's mean raw score for rare combinations of values, subtracted to centre it
+	// combinationTermWeight scales the centred scores for rare combinations of values. It is inversely proportional to the standard
+	// deviation of their sum, and 0 until that is known.
 	combinationTermWeight float64
-	medianDistanceTerms   []float64 // the term for each step's distance from the median, [numbers × feature.Steps]
-	medianStepByNumber    []int     // the step of each number's median
+	medianDistanceTerms   []float64 // the score for distance from the median, for each quantized value; [numbers × feature.Steps]
+	medianStepByNumber    []int     // the quantized median of each numeric feature
 	// calendarWeights holds the factor of each feature's term. It is below 1 for a part of a time that has not recurred often enough.
 	calendarWeights []float64
 }
@@ -88,8 +90,8 @@ func (s *state) calendarWeight(cycle int64) float64 {
 	return 1
 }
 
-// fillDistanceFromMedian writes to reach the score term for each step of a number, and returns the step of the median. rows holds the
-// count of rows at each step. The term is 0 at the median, and rises with each step outwards, the more so the fewer rows lie beyond.
+// fillDistanceFromMedian writes to reach the score for each quantized value of a number, and returns the quantized median. rows holds the
+// count of rows with each value. The score is 0 at the median, and rises outwards, the more so the fewer rows lie beyond.
 func fillDistanceFromMedian(reach, rows []float64, weight float64) (median int) {
 	all := 0.0
 	for _, n := range rows {
@@ -117,18 +119,18 @@ func fillDistanceFromMedian(reach, rows []float64, weight float64) (median int) 
 
 // exampleScratch holds the intermediate results for one example.
 type exampleScratch struct {
-	cellCountByGrid       []float64 // number of earlier rows in the example's cell of each grid; negative if the table is full
-	cellProbabilityByGrid []float64 // probability of the example's cell of each grid
-	// A feature's probabilities in all feature subsets are multiplied first, so that few logarithms are needed. The feature's
-	// combination term is computed from that product.
+	cellCountByGrid       []float64 // for each binning of a feature, the earlier rows in the example's bin; negative if the table is full
+	cellProbabilityByGrid []float64 // for each binning of a feature, the smoothed probability of the example's bin
+	// probabilityProductByFeature multiplies each feature's conditional probabilities over all random feature subsets, so that few
+	// logarithms are needed. The feature's score for rare combinations of values is computed from that product.
 	probabilityProductByFeature []float64
 	combinationTermByFeature    []float64
 
-	rangeComparisons    []rangeComparison // comparison of each number with its sample
+	rangeComparisons    []rangeComparison // how far each number lies outside the range of its earlier values
 	continuesOutlierRun bool              // a number is beyond its range, and its previous value was too
 	hitFullTable        bool              // a table had no space for one of the example's ids
 	selfCountInTables   float64           // 1 if the tables have already counted this example, and otherwise 0
-	scoreForHistogram   float32           // the part of the score that the distribution of scores counts
+	scoreForHistogram   float32           // the score as recorded in the histogram; with edition.UsualPeaks, without burst and metric terms
 }
 
 func newExampleScratch(m *Model) exampleScratch {
@@ -154,7 +156,7 @@ func (r *exampleScratch) countWithoutSelf(count float64) float64 {
 	return count - r.selfCountInTables
 }
 
-// scoreExample computes the terms, the score and the finding of example i.
+// scoreExample computes the score of example i, its terms, its tail probability and its main reason, and stores them in the Stepper.
 func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 	m, r := s.model, &s.currentExample
 	r.hitFullTable, r.selfCountInTables = false, 0
@@ -221,11 +223,11 @@ func sumOfTerms(terms []FeatureContribution) (score float64, largest int) {
 	return score, largest
 }
 
-// IsWithinBudget reports whether a row with the given tail is within the job's budget of alerts.
+// IsWithinBudget reports whether a tail probability is at most the share of rows on which the job may alert (anomalies.alerts).
 func IsWithinBudget(s *tidemill.Spec, tail float64) bool { return tail <= s.Anomalies.Alerts.Share() }
 
-// computeSubsetSurprise computes each feature's mean surprise over the feature subsets. A surprise is −ln of the probability of the
-// feature's cell, given the cells before it in the subset. joint holds the example's positions among the pulled rows of viewTable.
+// computeSubsetSurprise scores how rare each feature's value is in combination with others. It averages −ln P(the feature's bin | the bins
+// of the preceding features) over the random feature subsets. joint locates the example's joint counts in viewTable.
 func (s *Stepper) computeSubsetSurprise(joint []int32) {
 	const smallest = 1e-200 // further factors cannot make a product underflow from here
 	m, r := s.model, &s.currentExample
@@ -239,7 +241,7 @@ func (s *Stepper) computeSubsetSurprise(joint []int32) {
 			p := r.cellProbabilityByGrid[part]
 			if k > 0 {
 				n := r.countWithoutSelf(s.pulledCountsByTable[viewTable][joint[k-1]])
-				if n > before { // different combinations of cells may share an id
+				if n > before { // a joint count can exceed the count of its prefix only by a hash collision
 					n = before
 				}
 				if n >= 0 {
@@ -264,9 +266,9 @@ func (s *Stepper) computeSubsetSurprise(joint []int32) {
 // pastCountsOfKey holds the counts of the earlier rows that had the same key as an example.
 type pastCountsOfKey struct {
 	earlierRowCount   float64   // decayed count of the key's earlier rows; 0 or negative if none are known
-	newCellRowsByGrid []float32 // for each grid, the key's rows whose cell was new for the key, as stored in the table
+	newCellRowsByGrid []float32 // for each binning of a feature, the key's rows whose bin was new for the key; not yet decayed
 	decayFactor       float64   // the factor by which newCellRowsByGrid has decayed since it was stored
-	cellRowIndexes    []int32   // positions of the example's rows of the table key_cells among the pulled rows
+	cellRowIndexes    []int32   // for each binning, the position of the key's count of the example's bin among the batch's table rows
 }
 
 func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup) pastCountsOfKey {
@@ -281,8 +283,8 @@ func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup) pastCountsOfKey {
 	}
 }
 
-// featureContribution returns the contribution of feature j to the score of example i. It also adds a number's distance
-// from the median to the feature's combination term.
+// featureContribution returns the contribution of feature j to the score of example i. As a side effect, it adds the score for a number's
+// distance from the median to combinationTermByFeature, from which the mean and variance of that term are learned.
 func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureContribution {
 	in, r, steps := &s.model.features[j], &s.currentExample, s.quantizedNumbers[i*s.model.numericFeatureCount:]
 	if slices.Min(r.cellCountByGrid[in.firstGridIndex:in.firstGridIndex+in.gridCount]) < 0 { // nothing is known about a value that could not be counted
@@ -353,7 +355,8 @@ func (s *Stepper) outlierTerm(i int, in *featureInput) FeatureContribution {
 	return t
 }
 
-// rareValueScoreTerm returns the term for a value that was hardly ever seen. distance is a number's distance from its centre, in steps.
+// rareValueScoreTerm returns the score term for a value that was hardly ever seen. distance is the number of quantization steps between a
+// number and the middle step; it is 0 for other features.
 func (s *Stepper) rareValueScoreTerm(in *featureInput, distance int) float64 {
 	odds, rarity := 1.0, 0.0
 	for p := in.firstGridIndex; p < in.firstGridIndex+in.gridCount; p++ {

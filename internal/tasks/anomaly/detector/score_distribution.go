@@ -27,10 +27,10 @@ const YoungRows = 320
 
 // These constants apply with edition.Incidents.
 const (
-	// Before the first block has ended, the tail falls by the factor e in each unit of the score above youngScore.
+	// Until the histogram has its first scores, the tail probability is taken to be exp(youngScore − score), and at most 1.
 	youngScore = 2
-	// keyedSlope is the smallest exponentialTailScale in a job with a key. Most scores of such a job are near 0, and say little about
-	// the rare high ones.
+	// In a job with a key, the extrapolated tail probability falls by at most the factor e per keyedSlope of score. Most scores of such a
+	// job are near 0, and say little about the rare high ones.
 	keyedSlope = 1
 )
 
@@ -92,7 +92,7 @@ func (t *scoreDistribution) mergeBlock(rows float64) {
 	t.exponentialTailScale = max(beyond/t.rowsAtOrAboveBin[top]/binsPerUnit, minSlope)
 }
 
-// tailProbability returns the share of recent rows that scored at least as high. It is 1 before the first block has ended.
+// tailProbability returns the share of recent rows that scored at least as high. It is 1 until the first scores have been merged.
 func (t *scoreDistribution) tailProbability(score float32) float64 {
 	return t.tailProbabilityAtBin((float64(score) - lowestScore) * binsPerUnit)
 }

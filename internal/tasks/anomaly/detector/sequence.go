@@ -14,7 +14,7 @@ import (
 // therefore depend on the order of the rows, but not on the batches.
 
 const (
-	// blockRows is the number of rows in a block. The decay clock and the scoreNormalizers are updated only at the end of a block.
+	// blockRows is the number of rows between two updates of the decay clock and of the statistics that normalize scores.
 	blockRows = 64
 	// openingRows is the number of a job's first rows that are hashed, so that a replay can check that it starts where the job did.
 	openingRows = 16
@@ -67,7 +67,8 @@ func (s *Stepper) isLateInBurst(i int) bool {
 	return c >= 0 && s.currentSources.byKind[c].busyRunRowCount > countedBurstRows && s.currentSources.byKind[c].burstSurprise >= smallBurstSurprise
 }
 
-// setCount stores a count and its tick in a table row. It returns the count as rounded by the row's two float32 values.
+// setCount stores a count in a table row, with the time (tick) from which it decays. The count is split into two float32 values for
+// precision, and setCount returns their sum.
 func setCount(row []float32, count float64, tick int64) float64 {
 	engine.SetDecayTick(row, tick)
 	row[engine.FadingHead] = float32(count)
@@ -75,13 +76,13 @@ func setCount(row []float32, count float64, tick int64) float64 {
 	return float64(row[engine.FadingHead]) + float64(row[engine.FadingHead-1])
 }
 
-// tableRow returns one of the pulled rows of a table.
+// tableRow returns the row at position at among the rows of a table that were fetched for this batch.
 func (s *Stepper) tableRow(table int, at int32) []float32 {
 	n := s.model.tableRowLen(table)
 	return s.pulledRowsByTable[table][int(at)*n:][:n]
 }
 
-// countRow adds 1 to a pulled row, and returns the values after its count. It returns nil if the table has no space for the row.
+// countRow adds 1 to the count of a fetched table row, and returns the row's other values. It returns nil if the table is full.
 func (s *Stepper) countRow(table int, at int32) []float32 {
 	row, count := s.tableRow(table, at), s.pulledCountsByTable[table][at]
 	switch {
@@ -94,7 +95,7 @@ func (s *Stepper) countRow(table int, at int32) []float32 {
 	return row[engine.FadingHead+1:]
 }
 
-// countInTables counts example i in the tables of cells, of feature subsets and of keys.
+// countInTables adds example i to the counts of single values, of combinations of values, and of values per key.
 func (s *Stepper) countInTables(i int, look []engine.Lookup) {
 	for p, at := range s.pulledRowIndexes(i, cellTable, look) {
 		if s.pulledCountsByTable[cellTable][at] < unseen {
@@ -139,8 +140,8 @@ func (s *Stepper) compareNumbers(i int, look []engine.Lookup) {
 	}
 }
 
-// sampleRowIndexes returns positions among the pulled rows of the table ranges: that of the samples of the whole stream, and then
-// that of the samples of example i's key, if it has a key.
+// sampleRowIndexes locates the samples of earlier values with which example i's numbers are compared. It returns positions among the
+// batch's rows of the table "ranges": first for the whole stream, and then for the example's key, if it has one.
 func (s *Stepper) sampleRowIndexes(i int, look []engine.Lookup) []int32 {
 	rows := s.pulledRowIndexes(i, s.model.rangeTableIndex, look)
 	if s.keyID(i) == 0 {
@@ -149,7 +150,7 @@ func (s *Stepper) sampleRowIndexes(i int, look []engine.Lookup) []int32 {
 	return rows
 }
 
-// learnNumbers adds the numbers of example i to their samples.
+// learnNumbers adds the numbers of example i to the samples of recent values of its key and of all rows, and to each column's statistics.
 func (s *Stepper) learnNumbers(i int, look []engine.Lookup) {
 	m := s.model
 	numbers := s.batchInputs.Dense[i*m.numericFeatureCount:][:m.numericFeatureCount]
@@ -173,7 +174,7 @@ func (s *Stepper) learnNumbers(i int, look []engine.Lookup) {
 	}
 }
 
-// eventTime returns the time of example i, and whether it has one that fits into the table rates.
+// eventTime returns the event time of example i in Unix milliseconds. It reports false if the time is missing or too large to store.
 func (s *Stepper) eventTime(i int) (int64, bool) {
 	if i >= len(s.batchInputs.Times) {
 		return engine.NoTime, false
@@ -182,7 +183,7 @@ func (s *Stepper) eventTime(i int) (int64, bool) {
 	return t, -maxRateTime < t && t < maxRateTime
 }
 
-// learnBurst counts example i, which has just been scored, in the table of rates.
+// learnBurst adds example i, which has just been scored, to the row rates from which bursts are detected.
 func (s *Stepper) learnBurst(i int) {
 	if s.model.hasUsualPeaksEdition {
 		s.storeSources()
@@ -191,7 +192,7 @@ func (s *Stepper) learnBurst(i int) {
 	}
 }
 
-// hashOfExample mixes the cells and the event time of example i into hash, and returns the result.
+// hashOfExample mixes the binned feature values and the event time of example i into hash, and returns the result.
 func (s *Stepper) hashOfExample(i int, hash uint64) uint64 {
 	for _, id := range s.exampleIDs(i, cellTable) {
 		hash = tidemill.Mix(hash + id)
@@ -205,15 +206,15 @@ func (s *Stepper) BeganLike(other *Stepper) bool {
 	return s.state.firstRowsHash == other.state.firstRowsHash
 }
 
-// openBlock accumulates the rows since the last block ended. endBlock adds its sums to the fields of state with the same names.
+// openBlock accumulates statistics of up to blockRows rows. They affect scores only after endBlock has added them to the state.
 type openBlock struct {
 	rowWeightSum, combinationSquareSum float64
 	combinationTermSums                []float64
-	quantizedNumbers                   []byte // the step of each number of each row, [rows × numbers]
+	quantizedNumbers                   []byte // the quantized value of each number of each row, [rows × numbers]
 }
 
-// addToBlock adds example i, which the Stepper has just scored, to the open block. counted is true if the example's values were
-// counted in the tables.
+// addToBlock adds example i, which the Stepper has just scored, to the statistics that the next endBlock will apply. counted is false for a
+// row late in a strong burst, whose values are not learned.
 func (s *state) addToBlock(step *Stepper, i int, counted bool) {
 	s.rowsSeen++
 	if s.rowsSeen <= openingRows {
@@ -235,7 +236,7 @@ func (s *state) addToBlock(step *Stepper, i int, counted bool) {
 	if step.currentExample.continuesOutlierRun {
 		weight /= repeatedRows
 	}
-	if s.rowWeightSum > 0 { // earlier scores lack the combination terms, whose variance was unknown
+	if s.rowWeightSum > 0 { // until the first rows give a variance, scores lack the term for rare combinations and are not comparable
 		s.pendingRowsByBin[binOfScore(step.currentExample.scoreForHistogram)] += weight
 	}
 	total := 0.0
@@ -247,7 +248,7 @@ func (s *state) addToBlock(step *Stepper, i int, counted bool) {
 	s.openBlock.combinationSquareSum += float64(weight * total * total)
 }
 
-// endBlock advances the clock, and moves the sums of the open block into the state.
+// endBlock runs every blockRows rows. It advances the decay clock, and merges the statistics of those rows into the state.
 func (s *state) endBlock() {
 	const longestPause = 2 * dayMillis // a longer pause counts as this long, because the job learns nothing during it
 	event := int64(engine.NoTime)

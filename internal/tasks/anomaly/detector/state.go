@@ -65,11 +65,11 @@ type state struct {
 
 	// These counts of rows are decayed to the clock's current tick.
 	decayedRowCount     float64
-	newCellRowsByGrid   []float64 // for each grid, the rows that fell into a new cell
-	rowsByNumberAndStep []float64 // for each number, the rows at each step; [numbers × feature.Steps]
+	newCellRowsByGrid   []float64 // for each binning of a feature, the rows whose bin or category value had not been seen
+	rowsByNumberAndStep []float64 // a histogram of each number's quantized values; [numbers × feature.Steps]
 
-	// These sums give the mean and the variance of the combination terms. They are the total weight of the rows, the sum of the
-	// squares of each row's total term, and the sum of each feature's term.
+	// These sums give the mean and the variance that standardize the score for rare combinations of values. They are the total weight of
+	// the rows, the sum of the squares of each row's score, and the sum of each feature's part of it.
 	rowWeightSum, combinationSquareSum float64
 	combinationTermSums                []float64
 
@@ -133,7 +133,7 @@ func (s *state) Merge(data []byte) error {
 
 	// The scores of a young job decay faster than anomalies.memory says, because its first scores were based on few rows.
 	factor := kernel.Exp(-math.Ln2 * max(halvings, 2*float64(rows)/float64(s.rowsSeen)))
-	if s.rowWeightSum > 0 { // earlier scores lack the combination terms, whose variance was unknown
+	if s.rowWeightSum > 0 { // until the first rows give a variance, scores lack the term for rare combinations and are not comparable
 		s.decayAndAddScores(d.scoreBinByRow, factor, s.rowsSeen)
 	}
 	s.addMoments(factor, float64(rows), d.combinationSquareSum, d.combinationTermSums)
@@ -161,7 +161,8 @@ func (s *state) countSteps(steps []byte) {
 	}
 }
 
-// addMoments multiplies the sums of the combination terms by a decay factor, and then adds the sums of some new rows.
+// addMoments decays the sums that standardize the score for rare combinations of values by factor. It then adds the total weight, the
+// squared scores and the per-feature scores (shapes) of some new rows.
 func (s *state) addMoments(factor, weight, squares float64, shapes []float64) {
 	s.rowWeightSum = float64(s.rowWeightSum*factor) + weight
 	s.combinationSquareSum = float64(s.combinationSquareSum*factor) + squares

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
-// docs/format/anomaly-state.md describes the bytes of a state and of a delta.
+// This file encodes the learned state and its updates; see docs/format/anomaly-state.md.
 
 // The first byte of an encoded state.
 const (
@@ -26,11 +26,11 @@ const missingStep = 255
 // stateUpdate holds the sums that one batch adds to the state. Only jobs before edition.Incidents use it; later jobs send the whole new state.
 type stateUpdate struct {
 	medianEventMillis    int64     // the median event time of the rows, or engine.NoTime
-	combinationSquareSum float64   // sum of the squares of each row's total combination term
-	combinationTermSums  []float64 // sum of each feature's combination terms
-	newCellRowsByGrid    []uint32  // for each grid, the rows that fell into a new cell
+	combinationSquareSum float64   // sum of the squares of each row's raw score for rare combinations of values
+	combinationTermSums  []float64 // for each feature, the sum of its raw scores for rare combinations of values
+	newCellRowsByGrid    []uint32  // for each binning of a feature, the rows whose bin or category value had not been seen
 	scoreBinByRow        []uint16  // the histogram bin of each row's score
-	quantizedNumbers     []byte    // the step of each number of each row, [rows × numbers]
+	quantizedNumbers     []byte    // the quantized value of each number of each row, [rows × numbers]
 }
 
 var order = binary.LittleEndian
@@ -134,8 +134,8 @@ func (s *state) format() byte {
 	return batchFormat
 }
 
-// eachSequenceValue calls f with each scalar that is stored in sequenceFormat or peakFormat but not in batchFormat, in the order of
-// the encoding. signed is true if the value may be negative.
+// eachSequenceValue calls f with each float that only jobs with edition.Incidents store, in the order of the encoding, so that encoding and
+// decoding share one list. signed is true if the value may be negative.
 func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
 	for _, x := range [...]*float64{&s.openBlock.rowWeightSum, &s.openBlock.combinationSquareSum, &s.bursts.rowsWithEventTime} {
 		f(x, false)
@@ -196,7 +196,7 @@ func (s *state) floatSlices() [][]float64 {
 	return all
 }
 
-// encodedSize returns the length of the encoded state, without the steps of an open block.
+// encodedSize returns the length of the encoded state without its only variable part, the quantized numbers of the newest rows.
 func (s *state) encodedSize() int {
 	n := 1 + 10*8
 	for _, list := range s.floatSlices() {
@@ -241,7 +241,7 @@ func (s *state) decode(data []byte) error {
 	return nil
 }
 
-// decodeSequenceValues reads the end of a state in sequenceFormat or peakFormat.
+// decodeSequenceValues reads and validates the last part of an encoded state, which only jobs with edition.Incidents have.
 func (s *state) decodeSequenceValues(data []byte) error {
 	valid := true
 	s.firstRowsHash, data = order.Uint64(data), data[8:]

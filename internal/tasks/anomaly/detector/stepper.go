@@ -23,7 +23,7 @@ type Stepper struct {
 
 	batchInputs      *engine.Inputs // the argument of the last Derive
 	derivedInputs    engine.Inputs  // the result of the last Derive: each example's ids in each table
-	quantizedNumbers []byte         // the step of each number of each row, [rows × numbers]
+	quantizedNumbers []byte         // the quantized value of each number of each row, [rows × numbers]
 
 	pulledRowsByTable   [][]float32 // the table rows that were pulled from the parameter servers for this batch
 	pulledCountsByTable [][]float64 // the count of each pulled row, decayed to the present; negative if its table is full
@@ -31,15 +31,15 @@ type Stepper struct {
 	scoreTerms          []FeatureContribution // the terms of each score, [rows × terms]
 	tailProbabilities   []float64
 	burstByExample      []burst // the burst that each example is in; zero with edition.UsualPeaks
-	// Jobs with edition.UsualPeaks use incidentMembers, which has an element for each example, and currentSources. Older jobs
-	// use burstFinder.
+	// These fields hold the incident of each example, and the row rates of the current example's key or category values. Jobs with
+	// edition.UsualPeaks use the first two, and older jobs use burstFinder.
 	incidentMembers []incidentMember
 	currentSources  rowSources
 	burstFinder     burstFinder
 	// ratesOverlay counts the rows that Evaluate has scored, so that it finds bursts among them. It is nil until Follow is called.
 	ratesOverlay      *ratesOverlay
 	batchUpdate       stateUpdate
-	eventMillisBuffer []int64 // used by medianEventTime
+	eventMillisBuffer []int64 // scratch space for sorting a batch's event times
 	result            engine.Result
 }
 
@@ -100,7 +100,8 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	return out
 }
 
-// writeExampleIDs writes the ids of one example, given the ids of its fields and the steps of its numbers.
+// writeExampleIDs writes to ids the ids of all table rows that one example looks up. fields holds the ids of its categorical values, and
+// steps its quantized numbers.
 func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 	for j := range m.features {
 		in := &m.features[j]
@@ -137,7 +138,7 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 	for c, term := range m.termIndexBySourceKind {
 		rates[0], rates[1+c] = allRows, noSource
 		switch {
-		case term == m.rateTerm() && keyed && m.hasUsualPeaksEdition: // anyRow is unused for a row with a key, and its id would add an empty table row
+		case term == m.rateTerm() && keyed && m.hasUsualPeaksEdition: // a row with a key does not count towards otherRows, so avoid creating that table row
 			rates[1+c] = allRows
 		case term == m.rateTerm():
 			rates[1+c] = otherRows
@@ -151,14 +152,14 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 	}
 }
 
-// Fixed ids in the tables ranges and rates.
+// These ids are reserved in the tables "ranges" and "rates", whose other ids are hashes of keys or category values.
 const (
 	allRows   = 1
-	otherRows = 2 // the id of the source anyRow
-	noSource  = 3 // the id for a row that has no source of some kind, because its value is missing
+	otherRows = 2 // the rate of the whole stream, without the rows in bursts of a key or a category value
+	noSource  = 3 // a placeholder for a missing key or category value, whose rate is not counted
 )
 
-// stepOfNumber quantizes a number to its step. Before edition.Incidents, the input is already quantized.
+// stepOfNumber quantizes a number to one of feature.Steps levels, or to missingStep. Before edition.Incidents, x is already quantized.
 func (m *Model) stepOfNumber(in *featureInput, x float32) byte {
 	switch {
 	case m.learnsRowByRow && x == x:
@@ -169,7 +170,7 @@ func (m *Model) stepOfNumber(in *featureInput, x float32) byte {
 	return missingStep
 }
 
-// exampleIDs returns the ids of example i in a table.
+// exampleIDs returns the ids of the rows that example i looks up in a table.
 func (s *Stepper) exampleIDs(i, table int) []uint64 {
 	at := s.derivedInputs.Offsets[i*len(s.model.idEndOffsetByTable)+table:]
 	return s.derivedInputs.IDs[at[0]:at[1]]
@@ -189,7 +190,7 @@ func (s *Stepper) keyID(i int) uint64 {
 	return s.exampleIDs(i, keyTable)[0]
 }
 
-// gridCellOfExample returns the cell of an example in one grid of a feature.
+// gridCellOfExample returns the bin of an example's value in the binning p of this feature. For a category, that is the value's id.
 func (in *featureInput) gridCellOfExample(p *featureGrid, fields []uint64, steps []byte) uint64 {
 	if in.numberIndex >= 0 {
 		return uint64((uint32(steps[in.numberIndex]) + uint32(p.cellOffsetInSteps)) / uint32(p.cellWidthInSteps))
@@ -284,7 +285,7 @@ func (s *Stepper) beginBatch(n int, rows [][]float32) {
 	clear(s.burstByExample)
 }
 
-// readCounts fills pulledCountsByTable with the count of each pulled row, decayed to the current tick.
+// readCounts fills pulledCountsByTable with the count of each table row fetched for the batch, decayed to the present.
 func (s *Stepper) readCounts() {
 	for t := range s.model.idEndOffsetByTable {
 		s.pulledCountsByTable[t] = s.pulledCountsByTable[t][:0]
@@ -304,13 +305,13 @@ func (s *Stepper) countOfRow(row []float32) float64 {
 	return count
 }
 
-// pulledRowIndexes returns the positions, among the pulled rows of a table, of the rows of example i.
+// pulledRowIndexes returns the positions of example i's table rows among the rows of that table that were fetched for the batch.
 func (s *Stepper) pulledRowIndexes(i, table int, look []engine.Lookup) []int32 {
 	at := s.derivedInputs.Offsets[i*len(s.model.idEndOffsetByTable)+table:]
 	return look[table].Index[at[0]:at[1]]
 }
 
-// learnExample adds example i, which has just been scored, to the gradients and the delta.
+// learnExample adds example i, which has just been scored, to the batch's count increments (sent as gradients) and its state update.
 func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 	m, d := s.model, &s.batchUpdate
 	for t := range m.idEndOffsetByTable {
