@@ -12,16 +12,18 @@ import (
 // to that newest one. The row's distance is the number of steps from that label to the row.
 
 const (
-	// Distance is the index of the distance in the summary of the near columns. In a training row the distance is negated. The model
-	// then learns from the row's near columns, but does not use them for the row's own forecast.
+	// Distance is the index, among the summary columns computed from a series' newest labels, of the number of steps from the newest label
+	// to the row. In a training row the number is negated. The model then learns from these columns, but does not use them for the row's
+	// own forecast.
 	Distance = IdleSteps
-	// maxDistance is the largest distance, in steps, at which a row gets near columns. It limits the number of labels that a row reads.
-	// A row that is further from its series' newest label is forecast as if it were a whole horizon away.
+	// maxDistance is the largest number of steps from a series' newest label to a row at which the row's forecast uses labels newer than
+	// one horizon. It limits the number of labels that a row reads. A row that is further away is forecast as if it were a whole horizon
+	// away.
 	maxDistance = 511
 )
 
-// addNearColumns appends the names of the near columns to names, which must list all other columns, and sets l.nearest. It adds none
-// if the horizon is one step.
+// addNearColumns appends the names of the near columns, which repeat all columns in names but are computed from the series' newest labels.
+// It sets l.nearest to the largest number of steps ahead for which they are computed. It adds none if the horizon is one step.
 func (l *SimpleForecasts) addNearColumns(names []string) []string {
 	l.nearest = min((l.delay-1)/l.StepMillis(), maxDistance)
 	if l.nearest == 0 {
@@ -34,7 +36,8 @@ func (l *SimpleForecasts) addNearColumns(names []string) []string {
 	return names
 }
 
-// NearColumnNames returns the names of the near columns, which are the second half of ColumnNames, or nil if there are none. l may be nil.
+// NearColumnNames returns the names of the columns that are computed from the series' newest labels, not from those a whole horizon old.
+// They are the second half of ColumnNames. It returns nil if there are none. l may be nil.
 func (l *SimpleForecasts) NearColumnNames() []string {
 	if l == nil || l.nearest == 0 {
 		return nil
@@ -42,7 +45,8 @@ func (l *SimpleForecasts) NearColumnNames() []string {
 	return l.names[len(l.names)/2:]
 }
 
-// DistanceColumnName returns the name of the column with the distance, or "" if there are no near columns.
+// DistanceColumnName returns the name of the column that holds the number of steps from the series' newest label to the row, or "" if the
+// job has no such column.
 func (l *SimpleForecasts) DistanceColumnName() string {
 	if l.nearest == 0 {
 		return ""
@@ -50,7 +54,8 @@ func (l *SimpleForecasts) DistanceColumnName() string {
 	return l.NearColumnNames()[l.forecasts+Distance]
 }
 
-// DistanceClass numbers the ranges of distances that are learned together: 1, 2, 3, 4 and 5, 6 and 7, 8 to 11, 12 to 15, and so on.
+// DistanceClass returns the bucket, counted from 0, of a forecast that is distance steps ahead of its series' newest label. The distances
+// of a bucket are learned together. The buckets are 1, 2, 3, 4 and 5, 6 and 7, 8 to 11, 12 to 15, and so on.
 func DistanceClass(distance int64) int {
 	if distance < 4 {
 		return int(distance) - 1
@@ -59,7 +64,7 @@ func DistanceClass(distance int64) int {
 	return 2*power - 3 + int(distance>>(power-1))
 }
 
-// firstDistanceOfClass returns the smallest distance for which DistanceClass returns class.
+// firstDistanceOfClass returns the smallest number of steps ahead that DistanceClass puts in the given bucket.
 func firstDistanceOfClass(class int) int64 {
 	if class == 0 {
 		return 1
@@ -67,11 +72,12 @@ func firstDistanceOfClass(class int) int64 {
 	return int64(3-class%2) << ((class - 1) / 2)
 }
 
-// DistanceClasses returns the number of classes that the job's distances have.
+// DistanceClasses returns the number of buckets into which the job's forecasts below the horizon are divided by how many steps ahead they
+// are.
 func (l *SimpleForecasts) DistanceClasses() int { return DistanceClass(l.nearest) + 1 }
 
-// ReportedDistances returns the distances below the horizon that a backtest measures: all up to 7, and then the first of each class.
-// l may be nil.
+// ReportedDistances returns the numbers of steps ahead, below the horizon, at which a backtest measures the error: 1 to 8, 12, 16, 24, and
+// so on. l may be nil.
 func (l *SimpleForecasts) ReportedDistances() (all []int64) {
 	for d := int64(1); l != nil && d <= l.nearest; d++ {
 		if d < 8 || d == firstDistanceOfClass(DistanceClass(d)) {
@@ -84,8 +90,8 @@ func (l *SimpleForecasts) ReportedDistances() (all []int64) {
 // HorizonSteps returns the horizon in steps: the usual distance from the newest label that a forecast may use to the forecast row.
 func (l *SimpleForecasts) HorizonSteps() int64 { return (l.delay-1)/l.StepMillis() + 1 }
 
-// TrainingDistance returns the distance for which a labelled row is trained. It depends only on the row's series and step, and all
-// classes are equally likely.
+// TrainingDistance returns how many steps ahead a labelled row is forecast in training, so that the model also learns to forecast less than
+// a horizon ahead. The choice is a hash of the row's series and step. Each bucket of DistanceClass is equally likely.
 func (l *SimpleForecasts) TrainingDistance(key uint64, step int64) int64 {
 	random := tidemill.Mix(key + tidemill.Mix(uint64(step))) //nolint:gosec // any bits will do
 	class := int(random>>33) % l.DistanceClasses()
@@ -104,8 +110,9 @@ func (l *SimpleForecasts) forEachNearStepRange(step int64, f func(first, last in
 	}
 }
 
-// ForecastNear writes the near columns of a row to dst, from the newest label that is at least the given distance before the row. It
-// reports false, and writes nothing, if that label is no newer than the row's origin.
+// ForecastNear writes to dst a row's simple forecasts and their summary, computed from the labels up to the newest one that is at least
+// distance steps before the row. It reports false, and writes nothing, if that label is no newer than at.Origin, the last step that a
+// forecast at the full horizon may read.
 func (l *SimpleForecasts) ForecastNear(dst []float64, w *Scratch, at StepAndOrigin, labels Labels, distance int64) bool {
 	for ; distance <= l.nearest && at.Step-distance > at.Origin; distance++ {
 		if w.IsLabelled(labels, at.Step-distance) {

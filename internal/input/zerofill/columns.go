@@ -17,15 +17,16 @@ import (
 
 // This file decides what the output has in the columns other than the time, the key and the label.
 
-// Tables holds the tables that have given the input some of its columns. A Filler looks these columns up again for the rows that it
-// writes, so that each gets the values of its own step, as a request does. The zero value has no tables.
+// Tables holds the look-up tables that were joined to the input. A Filler joins them again to the rows that it writes, so that each row
+// gets the values of its own time step, as a prediction request does. The zero value has no tables.
 type Tables struct {
 	Lookups []tidemill.Lookup
 	// Sync brings the table of each look-up up to date, and returns them.
 	Sync func() ([]*lookup.Table, error)
 }
 
-// joinAgain returns a batch's rows with the columns of f.Tables looked up anew. The caller releases the result, and still owns batch.
+// joinAgain repeats the job's table look-ups for a batch of output rows, so that each row gets the values of its own time step. The caller
+// releases the result, and still owns batch.
 func (f *Filler) joinAgain(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if len(f.Tables.Lookups) == 0 || !edition.SummedLines.In(f.def.Rules) {
 		batch.Retain()
@@ -115,7 +116,8 @@ func (f *Filler) withColumnsOfSums(lines arrow.RecordBatch, read []row) (arrow.R
 	return array.NewRecordBatch(schema, columns, lines.NumRows()), nil
 }
 
-// OldestJoinedTime returns a Unix time in milliseconds before which f needs no row of its tables, unless a row comes very late.
+// OldestJoinedTime returns a Unix time in milliseconds before which f needs no row of its look-up tables, unless an input row comes very
+// late.
 func (f *Filler) OldestJoinedTime() int64 {
 	if f.Closed <= noStep || f.Sample == 0 {
 		return math.MinInt64

@@ -10,13 +10,13 @@ import (
 // those rows to BeginOverlap, and then passes the input since that Progress to Add again. The new Filler writes only the rows that the
 // earlier one has not written, no matter where that one paused.
 
-// writtenRows describes the rows that an earlier Filler has written, by their series and step.
+// writtenRows records, by series and time step, the rows that were written before a restart, so that they are not written twice.
 type writtenRows map[seriesStep]*writtenStep
 
-// writtenStep describes the rows that an earlier Filler has written for one step of one series.
+// writtenStep records the rows that were written before a restart for one time step of one series.
 type writtenStep struct {
-	rowCountByLabelBits map[uint64]int // the key is math.Float64bits of the label
-	lastRow             row            // the row that was written last; its ref is not valid
+	rowCountByLabelBits map[uint64]int // number of rows with each label; the key is math.Float64bits of the label
+	lastRow             row            // the row that was written last; its reference to an Arrow batch is not valid
 }
 
 // A seriesStep identifies one time step of one series.
@@ -28,7 +28,8 @@ type seriesStep struct {
 // has reports whether any row was written for a step of a series.
 func (w writtenRows) has(id uint64, step int64) bool { return w[seriesStep{id, step}] != nil }
 
-// take reports whether the earlier Filler has written an input row. If so it uses that written row up, so that it matches only once.
+// take reports whether a row with r's series, step and label was written before the restart. If so it removes one such row from w, so that
+// each matches only once.
 func (w writtenRows) take(r row) bool {
 	written, label := w[seriesStep{r.id, r.step}], math.Float64bits(r.label)
 	if written == nil || written.rowCountByLabelBits[label] == 0 {
@@ -53,11 +54,12 @@ func (f *Filler) BeginOverlap(written arrow.RecordBatch) error {
 	})
 }
 
-// EndOverlap closes the steps that the earlier Filler had closed. Call it once f has got all the input that the earlier one had.
+// EndOverlap ends the replay after a restart: it marks as complete the time steps that the earlier Filler had written. Call it once f has
+// got all the input that the earlier one had.
 func (f *Filler) EndOverlap() error {
 	closed, last := f.Closed, f.lastStep()
 	for at := range f.overlap {
-		if at.step <= last { // a later row was passed on because its time was too far ahead
+		if at.step <= last { // a row of a later step had an implausible future time, and was written without completing its step
 			closed = max(closed, at.step)
 		}
 	}

@@ -12,19 +12,21 @@ import (
 // new sum, which corrects the first.
 
 const (
-	// The sums of closed steps are kept for keptSteps steps or for keptDays days, whichever is longer, so that late lines can correct
-	// them. A line of an older step is left out.
+	// The sums of time steps that were already written are kept for keptSteps steps or for keptDays days, whichever is longer, so that late
+	// rows can correct them. A row of an older step is left out.
 	keptSteps, keptDays = 128, 28
-	// The newest step of the input is incomplete if its lines cover less than this share of the time that a step's lines usually cover.
+	// completeShare decides whether the input ends in the middle of its newest time step. It does if that step's rows cover less than this
+	// share of the time that a step's rows usually cover.
 	completeShare = 0.8
-	// reachMemory is the number of steps in the moving average of the time from the start of a step to its last line.
+	// reachMemory is the number of steps in the moving average of the time from the start of a step to its last input row.
 	reachMemory = 8
 )
 
-// IncompleteNote explains Progress.Incomplete to a user.
+// IncompleteNote tells a user why the output has no sums for the newest time step.
 const IncompleteNote = "the newest step is not summed yet, because it is not over, or its rows end earlier than usual. It is complete once a row of a later step arrives"
 
-// sumLines replaces the lines of each series and step by one row. It reorders the lines, and reuses their memory.
+// sumLines replaces the input rows of each series and time step by one row with the sum of their labels. It reorders lines, and reuses its
+// memory.
 func sumLines(lines []row) []row {
 	slices.SortStableFunc(lines, func(a, b row) int { return cmp.Or(cmp.Compare(a.step, b.step), cmp.Compare(a.id, b.id)) })
 	sums := lines[:0]
@@ -43,7 +45,8 @@ func sumLines(lines []row) []row {
 	return sums
 }
 
-// addLateLine keeps a line of a closed step until WriteLateLines, so that a step's late lines give one row.
+// addLateLine buffers an input row whose time step has already been summed, so that several late rows give one corrected sum. It drops a
+// row that is too old to correct.
 func (f *Filler) addLateLine(line row) {
 	switch {
 	case !hasLabel(line):
@@ -56,7 +59,8 @@ func (f *Filler) addLateLine(line row) {
 
 func (f *Filler) keepsSumsOf(step int64) bool { return step > f.Closed-f.kept }
 
-// WriteLateLines writes the sums that lines have changed after their step was closed. Closing a step does so too.
+// WriteLateLines writes a corrected sum for each series and time step that got more input rows after its sum was written. This also happens
+// whenever another step is completed.
 func (f *Filler) WriteLateLines() error {
 	f.correctSums()
 	return f.flush()
@@ -70,7 +74,7 @@ func (f *Filler) correctSums() {
 	f.late = f.late[:0]
 }
 
-// recordSum remembers the sum in a row that has been written, so that late lines can be added to it.
+// recordSum remembers the sum in a row that has been written, so that input rows that arrive late can be added to it.
 func (f *Filler) recordSum(r row) {
 	switch {
 	case !hasLabel(r) || !f.keepsSumsOf(r.step):
@@ -83,15 +87,14 @@ func (f *Filler) recordSum(r row) {
 	}
 }
 
-// writeSum writes the row of a sum, unless an earlier Filler has written one for its series and step.
+// writeSum writes the summed row of one series and time step, unless one was written before a restart.
 func (f *Filler) writeSum(r row) {
 	if !f.overlap.has(r.id, r.step) {
 		f.out.addMade(r.ref, r.local, r.label)
 	}
 }
 
-// correctOverlap writes again each sum that differs from the last one that an earlier Filler wrote for its series and step. The earlier
-// Filler may not have read all lines.
+// correctOverlap writes again each sum that differs from the one written before a restart, which may have missed some input rows.
 func (f *Filler) correctOverlap() {
 	order := func(a, b seriesStep) int {
 		return cmp.Or(cmp.Compare(a.step, b.step), cmp.Compare(a.seriesID, b.seriesID))
@@ -106,7 +109,7 @@ func (f *Filler) correctOverlap() {
 	}
 }
 
-// reachOf returns the time from the start of a step to the last of its lines, in milliseconds.
+// reachOf returns the time from the start of a time step to the last of its labelled input rows, in milliseconds.
 func reachOf(lines []row) (reach int64) {
 	for _, line := range lines {
 		if hasLabel(line) {
@@ -116,7 +119,7 @@ func reachOf(lines []row) (reach int64) {
 	return reach
 }
 
-// recordReach updates f.Reach, the moving average of the time from the start of a step to its last line, with a step that is being closed.
+// recordReach adds the input rows of a completed time step to f.Reach, the moving average of the time from a step's start to its last row.
 func (f *Filler) recordReach(lines []row) {
 	switch reach := reachOf(lines); {
 	case len(lines) == 0:
@@ -127,8 +130,8 @@ func (f *Filler) recordReach(lines []row) {
 	}
 }
 
-// lastCompleteStep returns the last step that can be closed at the end of the input. Input that is summed may end in the middle of its
-// newest step. That step stays open, because its sums would look like a sudden drop.
+// lastCompleteStep returns the last time step that can be written at the end of the input. Input that is summed may end in the middle of
+// its newest step. That step is held back, because its partial sums would look like a sudden drop.
 func (f *Filler) lastCompleteStep(now int64) int64 {
 	last := f.lastStep()
 	if !f.def.Sum || last <= f.Closed {

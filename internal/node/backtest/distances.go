@@ -29,13 +29,13 @@ type DistanceLoss struct {
 	Quantiles    *evalmetrics.QuantileMetrics `json:"quantiles,omitempty"`
 }
 
-// nearRows holds the sampled rows of the current chunk that have yet to be forecast at distances below the horizon. Each batch has the
-// same rows, in the order of queueRowNumbers.
+// nearRows holds a sample of the current chunk's rows, which are forecast again at several numbers of steps ahead below the horizon. Each
+// batch has the same rows, in the order of queueRowNumbers.
 type nearRows struct {
-	distancesInSteps  []int64             // the distances to measure; nil if the model does not forecast below its horizon
-	queueRowNumbers   []int64             // the number of each row in the contender's queue, in ascending order
-	batchesByDistance []arrow.RecordBatch // the rows, with the inputs that a request would have at each distance
-	windowLooker      windowed.Looker     // computes those inputs from the windowed aggregates
+	distancesInSteps  []int64             // the numbers of steps ahead to measure; nil if the model does not forecast below its horizon
+	queueRowNumbers   []int64             // the position of each row in the queue of rows that the model has to score, ascending
+	batchesByDistance []arrow.RecordBatch // for each number of steps ahead, the rows with the inputs that a request would then have
+	windowLooker      windowed.Looker     // computes the rows' inputs from the windowed aggregates, for a given number of steps ahead
 }
 
 // A nearAnswer holds the forecasts for one row at one distance from its series' newest label.
@@ -44,8 +44,8 @@ type nearAnswer struct {
 	quantiles                  []float64
 }
 
-// prepareNearRows samples the usable rows of a chunk, and computes their inputs for each distance. The rows must have been added to
-// p.pages, and not yet to the queue.
+// prepareNearRows samples the usable rows of a chunk, and computes the inputs that they would have at each measured number of steps ahead.
+// The rows must already be in the windowed aggregates (p.pages), and not yet in the queue of rows to score.
 func (p *contenderRun) prepareNearRows(usable arrow.RecordBatch, ranks []int64) error {
 	n := &p.near
 	n.queueRowNumbers, n.batchesByDistance = nil, nil
@@ -83,7 +83,8 @@ func (p *contenderRun) prepareNearRows(usable arrow.RecordBatch, ranks []int64) 
 	return nil
 }
 
-// answerNearRows records the answers of a model and its baseline to the sampled rows. scored holds the losses of the rows from first on.
+// answerNearRows forecasts the sampled rows at each measured number of steps ahead, with a model and with its baseline. It stores the
+// forecasts in scored, whose element 0 belongs to the row at position first in the queue.
 func (p *contenderRun) answerNearRows(model, baseline *predict.Scorer, first int64, scored []rowLosses) error {
 	n, levels := &p.near, evalmetrics.DefaultQuantileLevels()
 	count, _ := slices.BinarySearch(n.queueRowNumbers, first+int64(len(scored)))
@@ -97,7 +98,7 @@ func (p *contenderRun) answerNearRows(model, baseline *predict.Scorer, first int
 		if err != nil {
 			return err
 		}
-		simple = slices.Clone(simple) // the model may be the baseline
+		simple = slices.Clone(simple) // the next Evaluate overwrites the slice if model and baseline are the same scorer
 		forecasts, _, err := model.Evaluate(due)
 		if err != nil {
 			return err
@@ -119,7 +120,7 @@ type distanceSums struct {
 	quantileMetrics                                     *evalmetrics.QuantileAccumulator
 }
 
-// addNearAnswers adds the answers in s.answers to the sums of their distances.
+// addNearAnswers adds the errors of each model's forecasts for the current row to the sums that are kept for each number of steps ahead.
 func (s *scoreboard) addNearAnswers(label, weight float64) {
 	for k, row := range s.answers {
 		if row.near == nil {
@@ -142,7 +143,7 @@ func (s *scoreboard) addNearAnswers(label, weight float64) {
 	}
 }
 
-// distanceLosses returns the mean losses of each distance that has rows.
+// distanceLosses returns the mean squared errors for each number of steps ahead at which rows were forecast.
 func distanceLosses(all []distanceSums) (losses []DistanceLoss) {
 	for _, s := range all {
 		if s.weightSum > 0 {
@@ -155,7 +156,7 @@ func distanceLosses(all []distanceSums) (losses []DistanceLoss) {
 	return losses
 }
 
-// distanceTables returns a table of the distances for each contender that has them.
+// distanceTables returns a table of the error by the number of steps ahead, for each model for which that was measured.
 func (r *Result) distanceTables() (tables []chart.Table) {
 	for _, c := range r.All.Contenders {
 		if c.Distances == nil {

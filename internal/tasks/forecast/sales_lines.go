@@ -18,13 +18,13 @@ import (
 
 // Words by which the role of a column is recognized in its name.
 var (
-	// goodsWords name what is sold, and where.
+	// goodsWords are the words in a column's name that suggest a product or a place of sale, and so a key of the series.
 	goodsWords = strings.Fields("store shop branch site outlet location warehouse region product item sku article part stock upc ean plu series")
 	// idWords may follow one of goodsWords in the name of a key column, as in product_id.
 	idWords = strings.Fields("id code no nr nbr num number name key")
-	// saleWords name a single sale, or its buyer.
+	// saleWords are the words in a column's name that suggest a single sale or its buyer. Such a column is not inferred as a key.
 	saleWords = strings.Fields("customer client user member household card receipt basket order invoice transaction ticket line cashier till payment")
-	// soldWords name a label that is summed.
+	// soldWords are the words in a label's name that suggest an amount sold, which it makes sense to sum.
 	soldWords = strings.Fields("sold sales quantity qty units pieces revenue turnover")
 )
 
@@ -39,7 +39,8 @@ const (
 	monday = "2024-01-01"
 )
 
-// detectSummedSeries implements DetectSeries for a job with series.sum.
+// detectSummedSeries infers the time step and the key columns for a job that sums its rows (series.sum). note describes the choice to the
+// user.
 func (x *seriesSample) detectSummedSeries() (found tidemill.SeriesSpec, note string, err error) {
 	found = x.s.Series
 	if len(x.table.Times) == 0 {
@@ -57,8 +58,8 @@ func (x *seriesSample) detectSummedSeries() (found tidemill.SeriesSpec, note str
 		"The model forecasts up to %s after the newest label", seriesFrequencyName(found.Step), describeSeriesKey(found.By), tidemill.Span{Time: x.s.Label.Delay.Time}), nil
 }
 
-// inferStepOfSums fills in the step, the anchor and the periods of s where they are not set. Rows are summed by day. If their dates are
-// further apart, that spacing is the step. Otherwise a horizon of less than a day gives a step of one hour.
+// inferStepOfSums fills in the time step, the date from which steps are counted, and the seasonal periods of s where they are not set. The
+// step is the spacing of the rows' dates if that exceeds a day. Otherwise it is a day, or an hour if the horizon is less than a day.
 func (x *seriesSample) inferStepOfSums(s *tidemill.SeriesSpec) {
 	ofTimes := x.sparseStep()
 	switch delay := x.s.Label.Delay.Time; {
@@ -82,8 +83,8 @@ func (x *seriesSample) inferStepOfSums(s *tidemill.SeriesSpec) {
 	}
 }
 
-// keyOfLines returns the columns that name goods or places, or else the only column that could be a key. It leaves out a column that
-// follows from the others, such as a product's name.
+// keyOfLines chooses the columns by which rows of single sales are grouped into series: those named like a product or a place, or else the
+// only column that could be a key. It leaves out a column that follows from the others, such as a product's name.
 func (x *seriesSample) keyOfLines() (key []column, err error) {
 	var others []column
 	for _, c := range x.table.Columns {
@@ -112,7 +113,7 @@ func (x *seriesSample) keyOfLines() (key []column, err error) {
 	return key, nil
 }
 
-// namesGoods reports whether the words of a name are like those of store, product_id or StockCode.
+// namesGoods reports whether the words of a column's name suggest a product or a place of sale, as in store, product_id or StockCode.
 func namesGoods(words []string) bool {
 	last := len(words) - 1
 	if last > 0 && slices.Contains(idWords, words[last]) {
@@ -140,7 +141,8 @@ func mayBeLines(s *tidemill.Spec) bool {
 	return edition.SummedLines.In(s.Rules) && isSold && !stated.On() && !stated.Off && !stated.Sum && stated.By == nil
 }
 
-// suggestSums returns a note if the table looks like lines of sales, and otherwise "". found is the result of DetectSeries.
+// suggestSums returns a note that recommends series.sum if the rows look like single sales, such as the lines of receipts, and otherwise
+// "". found describes the series that were detected without summing.
 func (x *seriesSample) suggestSums(found *tidemill.SeriesSpec) string {
 	if !mayBeLines(x.s) || len(x.table.Times) == 0 {
 		return ""

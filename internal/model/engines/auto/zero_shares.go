@@ -13,8 +13,8 @@ const (
 	zeroPrior    = 5    // weight of the imaginary rows with a label other than 0 that each bin has as its prior
 )
 
-// zeroShares estimates the probability that a label is 0 from the size of its prediction, measured in the row's unit. Each bin of sizes
-// has two values: the total weight of its recent rows, and the weight of those whose label was 0.
+// zeroShares estimates the probability that a label is 0 from the size of its prediction, relative to the series' typical error. Each bin
+// of sizes has two values: the total weight of its recent rows, and the weight of those whose label was 0.
 type zeroShares [2 * zeroBins]float32
 
 // bin returns the bin for a prediction of the given size: the weight of all its rows, and of those with the label 0.

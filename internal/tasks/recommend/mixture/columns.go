@@ -73,7 +73,7 @@ func (r *Items) name(k int) []byte {
 	switch values := r.itemValues.(type) {
 	case *array.Int64:
 		r.digitBuffer = strconv.AppendInt(r.digitBuffer[:0], values.Value(k), 10)
-	case *array.Float64: // a column of integers may have widened
+	case *array.Float64: // integer ids may arrive as floats if the column's type was widened
 		r.digitBuffer = strconv.AppendFloat(r.digitBuffer[:0], values.Value(k), 'f', -1, 64)
 	default:
 		r.digitBuffer = append(r.digitBuffer[:0], values.ValueStr(k)...)

@@ -17,7 +17,8 @@ type example struct {
 	targetItemID uint64     // the item that came next; 0 if the row has no item
 	seenItems    []seenItem // the distinct items of the history, newest first
 	historyLen   int        // number of events in the history
-	// fullHistoryExampleIndex is the index in batch.examples of the row's second example, or of this one if the row has no second.
+	// fullHistoryExampleIndex is the index in batch.examples of the version of this example whose history also has the events of the row's
+	// own time, such as the rest of its basket. It is the example's own index if there is no such version.
 	fullHistoryExampleIndex int
 }
 
@@ -36,14 +37,15 @@ const unknownAge = 60
 // A batch holds the examples that were read from a batch of rows, and the columns that they come from. Example i belongs to row i.
 // The next call of read reuses the memory of all examples.
 type batch struct {
-	examples                  []example // one for each row, followed by the second examples that training adds (see example)
+	examples                  []example // one for each row; in training, followed by copies whose histories include the events of the row's own time
 	itemColumn, historyColumn Items
 	seenItemBuffer            []seenItem // backing array of the seenItems of all examples
 	distinctHistoryIDs        idSet      // the items of the history that is being read
 }
 
-// read replaces the examples by those of the rows in in. It reads their histories only if withHistories is set. If trains is set too,
-// it adds a second example for each row whose history has events of the row's own time.
+// read replaces the examples by those of the rows in in. It reads the users' histories only if withHistories is set. A history may leave
+// out the events of the row's own time, such as the rest of its basket. If trains is set, such a row gets a second example that includes
+// them.
 func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) error {
 	b.examples, b.seenItemBuffer = engine.Sized(b.examples, in.N), b.seenItemBuffer[:0]
 	if in.N == 0 {
@@ -92,7 +94,8 @@ func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) er
 	return nil
 }
 
-// countEventsOfVisit returns the number of the newest events of a history that are no earlier than now.
+// countEventsOfVisit returns how many events at the start of a history, which is sorted newest first, are no earlier than now. They belong
+// to the same visit as the row, like the items of one basket.
 func countEventsOfVisit(times []int64, now int64) (n int) {
 	for now != engine.NoTime && n < len(times) && times[n] >= now {
 		n++

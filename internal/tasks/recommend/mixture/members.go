@@ -4,12 +4,13 @@ import (
 	"math/bits"
 )
 
-// The kinds of members, which are the distributions that a mixture adds up. Popularity has one kind for each half-life.
+// The kinds of members, which are the component distributions of the mixture that predicts the next item. Popularity is counted with
+// several half-lives, and has one kind for each.
 const (
-	repeatKind     = iota // gives all its probability to one item of the history
-	listUnseenKind        // proportional to the squared counts in a neighbour list, over the items that are not in the history
-	listSeenKind          // like listUnseenKind, but over the items that are in the history
-	uniformKind           // gives the probability anyItem to every item, known or not
+	repeatKind     = iota // gives all its probability to one item of the user's history
+	listUnseenKind        // covers the items not in the user's history, by their squared co-occurrence counts with one item that is
+	listSeenKind          // covers the items in the user's history, by their squared co-occurrence counts with one of them
+	uniformKind           // gives the same small probability to every item, known or not
 	popularKind           // proportional to the popularity counts of one half-life, over the items that are not in the history
 	kinds          = popularKind + halfLives
 )
@@ -17,18 +18,18 @@ const (
 const (
 	// anyItem is the probability that the uniform distribution gives to each item.
 	anyItem = 1.0 / (1 << 24)
-	// listsRead is the number of a history's newest distinct items whose neighbour lists are used.
+	// listsRead is the number of a user's most recent distinct items whose lists of co-occurring items are used for a prediction.
 	listsRead = 16
 )
 
-// A member's weight is proportional to the product of five learned factors: a bias, and one factor for each of four bucketed properties.
-// Each kind of member has parametersPerKind factors, of which the first is the bias. These constants are the offsets at which the
-// factors of each property begin.
+// The weight of a mixture component is proportional to the product of five learned factors: a bias, and one factor for each of four
+// bucketed properties. Each kind of component has parametersPerKind factors, of which the first is the bias. These constants are the
+// offsets at which the factors of each property begin.
 const (
-	placeFactors      = 1                               // indexed by the position of the member's item in the history
-	ageFactors        = placeFactors + 11               // indexed by the age of the member's item; for a member without an item, of the newest event
-	lengthFactors     = ageFactors + 14                 // indexed by the history's length and its share of repeated items
-	sizeFactors       = lengthFactors + 11*repeatShares // indexed by the number of the item's events, or by the total count of its list
+	placeFactors      = 1                               // factors for the position in the user's history of the component's item
+	ageFactors        = placeFactors + 11               // factors for the age of the component's item, or of the newest event if it has no item
+	lengthFactors     = ageFactors + 14                 // factors for the history's length and its share of repeated items
+	sizeFactors       = lengthFactors + 11*repeatShares // factors for the item's number of events, or the total of its co-occurrence counts
 	parametersPerKind = sizeFactors + sizeBuckets
 	parameters        = kinds * parametersPerKind
 
@@ -48,7 +49,7 @@ func placeBucket(place int32) int {
 	return log2(int64(place)) + 1
 }
 
-// ageBucket returns the bucket of an age. There is one bucket for each power of four seconds.
+// ageBucket returns the bucket for the time since an event. Each bucket spans a factor of four.
 func ageBucket(seconds int64) int { return min(noHistoryAge-1, (log2(seconds)+1)/2) }
 
 // lengthBucket returns the bucket for a history's number of events and the share of them that repeat an item.
@@ -67,16 +68,16 @@ func lengthBucket(events, distinct int) int {
 // the meaning of the count depends on the member's kind.
 type member struct {
 	kind int
-	// seenItemIndex is the index in example.seenItems of the item that the member repeats, or whose neighbour list it uses. The
-	// popular and uniform kinds do not use it.
+	// seenItemIndex is the index in example.seenItems of the history item that this component is based on: it predicts either that item
+	// again, or the items that co-occur with it. The popularity and uniform components do not use it.
 	seenItemIndex       int
-	weight              float64  // the weights of all members add up to 1
-	totalCount          float64  // sum of the counts of all items that the member covers
-	targetItemCount     float64  // count of the example's target item
-	weightFactorIndexes [5]int16 // indexes in state.weightFactors of the factors of weight
+	weight              float64  // mixture weight; those of all components add up to 1
+	totalCount          float64  // sum of the counts of all items that this component covers, which normalizes them
+	targetItemCount     float64  // this component's count for the item that came next
+	weightFactorIndexes [5]int16 // where in state.weightFactors the five learned multipliers of this mixture weight are
 }
 
-// share returns what the member adds to the probability of the example's item.
+// share returns the component's weight times the probability that it gives to the item that came next.
 func (c *member) share() float64 { return c.weight * min(1, c.targetItemCount/c.totalCount) }
 
 // A mixture is the predicted distribution of the next item for one example, as a weighted sum of simpler distributions. After build,
@@ -84,16 +85,16 @@ func (c *member) share() float64 { return c.weight * min(1, c.targetItemCount/c.
 type mixture struct {
 	members        []member
 	seenItemIDs    idSet           // the items of the history, numbered as in example.seenItems
-	neighbourLists []neighbourList // the lists of the first listsRead items of example.seenItems
+	neighbourLists []neighbourList // the co-occurrence counts of each of the user's most recent distinct items, at most listsRead
 }
 
 // exampleRows locates the table rows that one example needs among those that were read for its batch.
 type exampleRows struct {
-	batchItemCounts []popularityCounts // the counts of each distinct item of the batch
+	batchItemCounts []popularityCounts // the popularity counts of each distinct item of the batch
 	// itemCountIndexes holds the index in batchItemCounts of each item of the history, and then that of the target item, if any.
 	itemCountIndexes        []int32
-	neighbourListRows       []float32 // the batch's rows from the table of lists, one after another
-	neighbourListRowIndexes []int32   // the row in neighbourListRows of each of the history's first listsRead items
+	neighbourListRows       []float32 // the batch's rows from the table of co-occurrence counts, one after another
+	neighbourListRowIndexes []int32   // the row in neighbourListRows of each of the user's most recent distinct items
 }
 
 // markSeen empties the mixture, and records the items of an example's history.
@@ -105,7 +106,7 @@ func (x *mixture) markSeen(e *example) {
 	}
 }
 
-// build computes the members of an example.
+// build computes the mixture's component distributions and their weights from an example's history.
 func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *exampleRows) {
 	x.markSeen(e)
 	length, gap, sum := lengthBucket(e.historyLen, len(e.seenItems)), noHistoryAge, 0.0
@@ -150,7 +151,7 @@ func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *ex
 		own = rows.batchItemCounts[rows.itemCountIndexes[len(e.seenItems)]]
 	}
 	for k, mass := range unseen {
-		if mass > 1e-4*totals[k] { // a smaller remainder of the subtraction may be a rounding error
+		if mass > 1e-4*totals[k] { // mass is the popularity outside the history; a tiny remainder may be a rounding error
 			add(member{kind: popularKind + k, weight: 1, totalCount: mass, targetItemCount: own[k]}, 0, gap, 0)
 		}
 	}
@@ -160,8 +161,8 @@ func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *ex
 	}
 }
 
-// listMembers returns the two members for the neighbour list of the history's d-th item. The first covers the items that are not in the
-// history, and the second those that are. The caller applies their weight factors.
+// listMembers returns the two mixture components made from l, the co-occurrence counts of the history's d-th item. The first covers the
+// items that are not in the history, and the second those that are. The caller sets their learned weights.
 func (x *mixture) listMembers(l neighbourList, d int, item uint64) [2]member {
 	both := [2]member{{kind: listUnseenKind, seenItemIndex: d, weight: 1}, {kind: listSeenKind, seenItemIndex: d, weight: 1}}
 	for k := 0; ; k++ {
@@ -177,7 +178,7 @@ func (x *mixture) listMembers(l neighbourList, d int, item uint64) [2]member {
 	}
 }
 
-// listKind returns listSeenKind if an item is in the history, and otherwise listUnseenKind.
+// listKind returns the kind of component that covers a co-occurring item, which depends on whether the item is in the user's history.
 func (x *mixture) listKind(id uint64) int {
 	if x.seenItemIDs.find(id) >= 0 {
 		return listSeenKind
@@ -185,7 +186,7 @@ func (x *mixture) listKind(id uint64) int {
 	return listUnseenKind
 }
 
-// probability returns the probability of the example's item.
+// probability returns the probability that the mixture gives to the item that came next.
 func (x *mixture) probability() (p float64) {
 	for i := range x.members {
 		p += x.members[i].share()
@@ -193,14 +194,15 @@ func (x *mixture) probability() (p float64) {
 	return p
 }
 
-// baselineWeights holds the fixed weight of each half-life in the baseline, which predicts items by their popularity alone.
+// baselineWeights holds the fixed mixture weights of the baseline, which predicts items by their popularity alone. There is one for each
+// half-life with which popularity is counted, the shortest first.
 var baselineWeights = popularityCounts{0.05, 0.15, 0.3, 0.25, 0.25}
 
 // baselineUniform is the weight of the uniform distribution in the baseline.
 const baselineUniform = 0.02
 
-// A popularity holds the coefficients of a linear function, which maps an item's popularity counts to the probability that the popular
-// and uniform members give it.
+// A popularity holds the coefficients of a linear function, which maps an item's decayed event counts to the part of its probability that
+// comes from the mixture's popularity and uniform components.
 type popularity struct {
 	probabilityPerCount popularityCounts // for each half-life, the probability that a count of 1 adds
 	uniformProbability  float64          // the probability that every item gets

@@ -11,7 +11,8 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// The indexes of the model's tables. Stepper.Derive makes one sparse field for each table, with the same index.
+// The indexes of the model's tables, which hold each item's popularity counts, co-occurrence counts and name. The sparse input field with
+// the same index lists the ids to read from a table.
 const (
 	itemTable = iota
 	listTable
@@ -25,12 +26,12 @@ type Model struct {
 	spec                 *tidemill.Spec
 	numericProfile       string
 	maxHistoryLen        int           // number of a history's newest events that are used
-	nameRowLen           int           // number of values in a row of the table of names
-	hasNextVisitsEdition bool          // whether the job has edition.NextVisits
+	nameRowLen           int           // number of float32 values in a row of the table that stores the items' names
+	hasNextVisitsEdition bool          // whether an event is scored without the user's other events of the same time (edition.NextVisits)
 	historyWindow        time.Duration // how far a history reaches back; 0 if the job sets no limit
 }
 
-// Compile lays out the tables of a job.
+// Compile returns the model for a recommendation job's spec. profile is the name of its numeric profile.
 func Compile(s *tidemill.Spec, profile string) *Model {
 	m := &Model{
 		spec: s, numericProfile: profile, maxHistoryLen: windowed.MaxRecent,

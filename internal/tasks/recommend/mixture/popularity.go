@@ -18,7 +18,7 @@ const (
 // popularityCounts holds a decayed count of events for each half-life, the shortest first.
 type popularityCounts [halfLives]float64
 
-// halfLifeBits returns the binary logarithm of half-life k.
+// halfLifeBits returns log2 of the k-th half-life of the popularity counts, which is measured in trained rows.
 func halfLifeBits(k int) int { return shortestBits + 3*k }
 
 const fractionBits = longestBits / 2
@@ -33,7 +33,7 @@ var coarseFades, fineFades = func() (coarse, fine [1 << fractionBits]float64) {
 	return coarse, fine
 }()
 
-// fade returns the factor by which a count of half-life k fades in a number of rows.
+// fade returns the factor by which a popularity count with the k-th half-life decays while the given number of rows is trained.
 func fade(k int, rows int64) float64 {
 	const gone = 100 // number of halvings from which the factor is 0; any larger factor is a normal float32
 	bits := halfLifeBits(k)
@@ -45,7 +45,7 @@ func fade(k int, rows int64) float64 {
 	return coarseFades[fraction>>fractionBits] * fineFades[fraction&(1<<fractionBits-1)] * math.Float64frombits(uint64(1023-halvings)<<52)
 }
 
-// totalsAfter returns the sum of all items' counts after a number of rows.
+// totalsAfter returns, for each half-life, the sum of all items' decayed popularity counts once the given number of rows has been trained.
 func totalsAfter(rows int64) (totals popularityCounts) {
 	for k := range totals {
 		totals[k] = (1 - fade(k, rows)) / (1 - fade(k, 1))
@@ -56,23 +56,24 @@ func totalsAfter(rows int64) (totals popularityCounts) {
 // leadersLen is the largest number of items in a list of the most popular items.
 const leadersLen = 1024
 
-// leaders lists the most popular items of one half-life, in descending order. Fading does not change that order, so an item
-// moves only when it is counted.
+// leaders lists the items with the largest popularity counts for one half-life, in descending order. Decay does not change that order, so
+// an item moves only when it has a new event.
 type leaders []leader
 
-// A leader is one of the most popular items of a half-life.
+// A leader is an entry in a list of the most popular items.
 type leader struct {
 	id                 uint64
 	undecayedLog2Count float64 // the item's popularity, on a scale that decay does not change; see levelOf
 }
 
-// levelOf returns the binary logarithm of a count of half-life k, plus the number of half-lives in the rows so far. It stays the
-// same while the count fades.
+// levelOf converts a popularity count with the k-th half-life to a value that stays the same while the count decays: log2 of the count,
+// plus the number of half-lives that have passed in the rows trained so far.
 func levelOf(k int, count float64, rows int64) float64 {
 	return kernel.Log(count)/math.Ln2 + math.Ldexp(float64(rows), -halfLifeBits(k))
 }
 
-// countAt returns the item's count of half-life k after a number of rows. It is the inverse of levelOf.
+// countAt returns the item's popularity count with the k-th half-life, decayed to the given number of trained rows. It is the inverse of
+// levelOf.
 func (l leader) countAt(k int, rows int64) float64 {
 	return kernel.Exp(max(-700, math.Ln2*(l.undecayedLog2Count-math.Ldexp(float64(rows), -halfLifeBits(k)))))
 }
@@ -92,7 +93,7 @@ func (l leaders) raise(item leader) leaders {
 	case len(l):
 		l = append(l, item)
 	default:
-		item.undecayedLog2Count = max(item.undecayedLog2Count, l[was].undecayedLog2Count) // a rounding error must not lower it
+		item.undecayedLog2Count = max(item.undecayedLog2Count, l[was].undecayedLog2Count) // a rounding error must not lower the item's popularity
 	}
 	at, _ := slices.BinarySearchFunc(l[:was], item.undecayedLog2Count, func(other leader, level float64) int {
 		if other.undecayedLog2Count >= level {

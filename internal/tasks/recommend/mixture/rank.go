@@ -22,15 +22,15 @@ type recommendation struct {
 	probability float64
 	name        []byte
 	reason      reason
-	// followedItemIndex is set if the reason is followsItem. It identifies the item of the history whose neighbour list adds most to
-	// the probability, by its index among the values of the history's column.
+	// followedItemIndex identifies the item X in the explanation "follows X", by its index among the values of the history's column. X is
+	// the item of the user's history whose co-occurrence counts add most to the probability. It is set only if the reason is followsItem.
 	followedItemIndex int32
 	// historyLimitText names the limit that may have cut the history short, such as "256 events". It is set only if the request
 	// excludes seen items, because the recommended item may then have been seen after all.
 	historyLimitText string
 }
 
-// A reason names the part of a mixture that gives an item most of its probability.
+// A reason tells why an item is recommended: which of popularity, repetition and co-occurrence adds most to its probability.
 type reason uint8
 
 const (
@@ -41,10 +41,10 @@ const (
 
 // personalScore holds the parts of an item's probability that come from the user's history.
 type personalScore struct {
-	// The item gets repeatProbability because it is in the history, and neighbourProbability from the lists of the history's items.
+	// The item gets repeatProbability because it is in the user's history, and neighbourProbability because it co-occurs with items there.
 	repeatProbability, neighbourProbability float64
-	largestListProbability                  float64 // the largest part of neighbourProbability that comes from one list
-	followedItemIndex                       int32   // the item that has that list, as an index among the values of the history's column
+	largestListProbability                  float64 // the largest part of neighbourProbability that is due to a single item of the history
+	followedItemIndex                       int32   // the history item that adds the most by co-occurrence, as an index into the history column's values
 }
 
 // A ranker finds the most probable items for one example at a time, and reuses its buffers for the next. The first
@@ -52,18 +52,18 @@ type personalScore struct {
 type ranker struct {
 	filters           filters
 	popularity        popularity
-	candidateIDs      idSet            // the items with a personal score, followed by the popular items that have been scored
-	personalScores    []personalScore  // numbered as in candidateIDs
+	candidateIDs      idSet            // the items that the user's history favours, followed by the popular items scored so far
+	personalScores    []personalScore  // the probability that the user's history adds to each of the first items of candidateIDs
 	bestItems         []recommendation // the best items so far; trim sorts them and drops the surplus
 	cutoffProbability float64          // an item with a lower probability cannot enter the answer; 0 until enough items have been found
 	tableRowBuffer    []float32
-	candidateCounts   []popularityCounts // the counts of the items that are being scored
+	candidateCounts   []popularityCounts // the popularity counts of the items that are being scored
 }
 
 // rowsPerRead is the number of rows that are read from a table at a time.
 const rowsPerRead = 1024
 
-// readCounts appends the counts of items to dst.
+// readCounts reads the decayed popularity counts of the items with the given ids, and appends them to dst.
 func (r *ranker) readCounts(s *Stepper, dst []popularityCounts, ids []uint64) []popularityCounts {
 	r.tableRowBuffer = engine.Sized(r.tableRowBuffer, len(ids)*itemRowLen)
 	s.tables.ReadRows(itemTable, r.tableRowBuffer, ids)
@@ -97,8 +97,8 @@ func (s *Stepper) rank(i int) []recommendation {
 	}
 }
 
-// excludeWholeHistory excludes all items of row i's history if the row asks for no repeats, including those that its example leaves out.
-// It returns the limit that may have cut the history short, such as "256 events", or "".
+// excludeWholeHistory excludes all items of row i's history from its recommendations if the row asks for no repeats. That includes the
+// events that are not used for scoring. It returns the limit that may have cut the history short, such as "256 events", or "".
 func (s *Stepper) excludeWholeHistory(i int) (cutTo string) {
 	filters := &s.ranker.filters
 	if !filters.excludesSeenItems || !s.model.hasNextVisitsEdition {
@@ -117,7 +117,8 @@ func (s *Stepper) excludeWholeHistory(i int) (cutTo string) {
 	return ""
 }
 
-// isPastWindow reports whether row i names a user, and the model has counted events that are too old for the row's history.
+// isPastWindow reports whether the time limit on histories may have dropped events of row i's user. That is so if the row names a user, and
+// the model has trained on events that are older than the limit.
 func (s *Stepper) isPastWindow(i int) bool {
 	isMissing := func(name string) bool {
 		values := column(s.batchInputs.Rows, name)
@@ -130,8 +131,8 @@ func (s *Stepper) isPastWindow(i int) bool {
 	return s.batchInputs.Times[i] >= s.state.oldestEventMillis+s.model.historyWindow.Milliseconds()
 }
 
-// distribute converts the members of the mixture into r.popularity, which applies to all items, and r.personalScores, which holds the
-// probability that the history adds to single items.
+// distribute prepares the mixture for scoring many items. It sums the components into r.popularity, a function of any item's event counts,
+// and r.personalScores, the probability that the user's history adds to single items.
 func (r *ranker) distribute(s *Stepper, e *example) {
 	x := &s.mixture
 	r.candidateIDs.reset(len(e.seenItems) + len(x.neighbourLists)*listLen)
@@ -180,7 +181,7 @@ func (r *ranker) search(s *Stepper) {
 	}
 	scored := 0
 	for from, depth := 0, 16; from < leadersLen; from, depth = depth, 4*depth {
-		var bound popularityCounts // no item beyond this depth has larger counts
+		var bound popularityCounts // upper bound on the counts of the items below this depth in the popularity rankings
 		for k, l := range s.state.mostPopularItems {
 			for _, item := range l[min(from, len(l)):min(depth, len(l))] {
 				r.candidateIDs.add(item.id)
@@ -227,7 +228,8 @@ func (r *ranker) consider(s *Stepper, all []uint64) {
 	}
 }
 
-// addPersonal adds a personal score to an item whose probability so far comes from popularity. The largest part becomes the item's reason.
+// addPersonal adds the probability that comes from the user's history to an item that so far has only that from popularity. The largest
+// part becomes the reason given for recommending the item.
 func (item *recommendation) addPersonal(p *personalScore) {
 	switch largest := max(item.probability, p.repeatProbability, p.neighbourProbability); largest {
 	case p.repeatProbability:

@@ -26,7 +26,8 @@ const (
 	wordBits = 24 // a float32 holds every whole number of so many bits
 	wordMask = 1<<wordBits - 1
 
-	// rowsPerTick is the number of trained rows in one tick of the tables' clock. With it, table rows decay with the longest half-life.
+	// rowsPerTick is the number of trained rows in one tick, the unit of a table row's timestamp. It is chosen so that the count that keeps
+	// a row in its table decays with the longest half-life of popularity.
 	rowsPerTick = 1 << longestBits / engine.TicksPerHalving
 	// presencePerEvent is the amount that one event adds to the count which keeps an item in the tables. An item with a single event is
 	// removed after two of the longest half-lives.
@@ -35,16 +36,17 @@ const (
 
 func nameRowLen(bytes int) int { return headLen + 1 + (bytes+2)/3 }
 
-// idOf returns the id of an item. It has 48 bits, and is not 0.
+// idOf returns the id of an item, a 48-bit hash of its name. It is never 0.
 func idOf(name []byte) uint64 { return max(1, xxh3.Hash(name)>>(64-2*wordBits)) }
 
-// isPresent reports whether a row of any table belongs to a known item, after a number of rows. An item that has faded is unknown,
-// whether or not a server has removed its rows yet.
+// isPresent reports whether a table row's item is still known once the given number of rows has been trained. An item whose event count has
+// decayed below engine.Forgotten is unknown, whether or not a parameter server has removed its rows yet.
 func isPresent(row []float32, rows int64) bool {
 	return engine.DecayedCountAt(row, rows/rowsPerTick) >= engine.Forgotten
 }
 
-// lastTick returns the last tick of the tables' clock before a row's item is forgotten, or -1 if the row has never been written.
+// lastTick returns the time after which a row's item is forgotten unless it occurs again, or -1 if the row has never been written. The time
+// is in ticks of rowsPerTick trained rows.
 func lastTick(row []float32) int64 {
 	presence := float64(row[engine.FadingHead])
 	if presence < engine.Forgotten {
@@ -53,7 +55,8 @@ func lastTick(row []float32) int64 {
 	return engine.DecayTickOf(row) + int64(engine.TicksPerHalving*kernel.Log(presence/engine.Forgotten)/math.Ln2)
 }
 
-// readCounts returns the counts in a row of the table of items, decayed to the given number of trained rows. They are 0 for an unknown item.
+// readCounts returns the popularity counts in an item's table row, decayed to the given number of trained rows. They are 0 for an unknown
+// item.
 func readCounts(row []float32, rows int64) (c popularityCounts) {
 	if !isPresent(row, rows) {
 		return c
@@ -65,7 +68,7 @@ func readCounts(row []float32, rows int64) (c popularityCounts) {
 	return c
 }
 
-// writeCounts stores counts in a row of the table of items. rows is the number of trained rows at which the counts hold.
+// writeCounts stores popularity counts in an item's table row. rows is the number of trained rows up to which they have been decayed.
 func writeCounts(row []float32, c *popularityCounts, rows int64) {
 	engine.SetDecayTick(row, rows/rowsPerTick)
 	row[engine.FadingHead] = float32(c[halfLives-1] * presencePerEvent)
@@ -75,14 +78,15 @@ func writeCounts(row []float32, c *popularityCounts, rows int64) {
 	}
 }
 
-// leastCount keeps counts above 0, and away from subnormal numbers, which are slow.
+// leastCount is the floor for decayed counts. It keeps them above 0, and away from subnormal numbers, which are slow.
 const leastCount = 1e-12
 
 // A neighbourList counts the items that occur near one item in users' histories. It has at most listLen entries, the most recently
 // counted first. It points into a row of the table of lists, so add changes that row.
 type neighbourList []float32
 
-// listOf returns the list in a row, which is empty for an unknown item.
+// listOf returns the co-occurrence counts in an item's table row, or nil if the item is unknown once the given number of rows has been
+// trained.
 func listOf(row []float32, rows int64) neighbourList {
 	if !isPresent(row, rows) {
 		return nil
@@ -100,9 +104,10 @@ func (l neighbourList) entry(k int) (id uint64, count float64) {
 }
 
 const (
-	// protectedEntries is the number of the most recently counted entries that are not evicted, so that a new one has time to grow.
+	// protectedEntries is the number of the most recently updated entries in a list of co-occurring items that are never evicted, so that a
+	// new entry's count has time to grow.
 	protectedEntries = 8
-	// listMemory sets how fast a neighbour list forgets: its counts shrink to 1/e while new counts of this sum are added.
+	// listMemory sets how fast an item's co-occurrence counts decay: they shrink to 1/e while new counts of this sum are added.
 	listMemory = 2000
 )
 

@@ -16,11 +16,12 @@ import (
 // It implements engine.PartlyFrozenState.
 type state struct {
 	trainedRows int64
-	// weightFactors holds the exponential of each parameter of the members' weights. squaredGradientSums holds Adagrad's decayed sum of
-	// the squared gradients of each parameter.
+	// weightFactors holds the learned multipliers whose products give the mixture weights; each is the exponential of a parameter.
+	// squaredGradientSums holds Adagrad's decayed sum of the squared gradients of each parameter.
 	weightFactors, squaredGradientSums [parameters]float32
 	mostPopularItems                   [halfLives]leaders
-	// itemCountByExpiryTick[i] is the number of known items that are forgotten after i more ticks, unless they occur again.
+	// itemCountByExpiryTick[i] is the number of known items that are forgotten after i more ticks of rowsPerTick trained rows, unless they
+	// occur again. Its sum is the size of the catalogue.
 	itemCountByExpiryTick [longestStay]uint32
 	// oldestEventMillis is the earliest event time that was counted, in Unix milliseconds. It is engine.NoTime without edition.NextVisits.
 	oldestEventMillis int64
@@ -34,10 +35,10 @@ func earlier(a, b int64) int64 {
 	return min(a, b)
 }
 
-// maxRows bounds the number of rows, so that a damaged one cannot overflow.
+// maxRows bounds the count of trained rows, so that a count from a damaged state cannot overflow.
 const maxRows = 1 << 60
 
-// longestStay exceeds the number of ticks for which an item stays after its last event.
+// longestStay is an upper bound on how long an item stays known after its last event, in ticks of rowsPerTick trained rows.
 const longestStay = 2048
 
 // Constants of Adagrad.
@@ -72,12 +73,12 @@ type update struct {
 	oldestEventMillis int64
 }
 
-// countedItem describes an item after a batch that has counted it.
+// countedItem holds the new popularity counts and expiry time of an item that had events in a training batch.
 type countedItem struct {
 	ID              uint64
 	CountByHalfLife [halfLives]float32
-	// OldExpiryTick and NewExpiryTick are the results of lastTick for the item before and after the batch. OldExpiryTick is -1 for an
-	// item that was unknown.
+	// OldExpiryTick and NewExpiryTick tell when the item is due to be forgotten, before and after the batch, in ticks of rowsPerTick
+	// trained rows. OldExpiryTick is -1 for an item that was unknown.
 	OldExpiryTick, NewExpiryTick int64
 }
 
@@ -154,14 +155,15 @@ func (s *state) Merge(delta []byte) error {
 const (
 	wholeFormat    = 1
 	trainingFormat = 2 // only the number of trained rows and the weight factors; it is never stored
-	datedFormat    = 3 // like wholeFormat, followed by the oldest event time
+	datedFormat    = 3 // the complete state, followed by the time of the oldest event that was trained on
 )
 
-// forTraining is the value that Stepper.Frozen returns during training. AppendPublicSince answers it with the short trainingFormat.
+// forTraining is the value by which a training Stepper asks for only the fields of the state that it reads: the number of trained rows and
+// the parameters of the mixture weights. Stepper.Frozen returns it, and AppendPublicSince receives it.
 const forTraining = 1
 
-// Frozen implements engine.PartlyFrozenState. No part of the state is frozen. The interface is used only to send a training Stepper
-// the few fields that it reads.
+// Frozen implements engine.PartlyFrozenState, which lets a state omit the parts that a receiver does not need. Nothing is frozen here. The
+// interface is used only to send a training Stepper the few fields that it reads.
 func (s *state) Frozen() uint64 { return forTraining }
 
 // AppendPublicSince implements engine.PartlyFrozenState.
@@ -203,7 +205,8 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// decode replaces the state. It accepts trainingFormat unless whole is set.
+// decode replaces s by the state encoded in data. If whole is set, it rejects the short encoding that is sent for training, which has only
+// the number of trained rows and the parameters of the mixture weights.
 func (s *state) decode(data []byte, whole bool) error {
 	d := decoder{unread: data}
 	format := d.take(1)[0]

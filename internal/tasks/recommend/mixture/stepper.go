@@ -21,17 +21,17 @@ type Stepper struct {
 	batchInputs       *engine.Inputs       // the batch as the caller passed it
 	derivedInputs     engine.Inputs        // the result of Derive: the ids of the table rows that the batch needs
 	idRangesByExample [][tableCount][2]int // for each example and table, the range of its ids in derivedInputs
-	tableLookups      []engine.Lookup      // for each table, the positions in params of the rows of those ids
+	tableLookups      []engine.Lookup      // for each table, where in params the rows that the batch needs are
 	params            *engine.Params
-	catalogueTotals   popularityCounts   // the sum of the counts of all items
-	batchItemCounts   []popularityCounts // the counts of each distinct item of the batch; in the baseline, of each row's item
+	catalogueTotals   popularityCounts   // the sum of the popularity counts of all items
+	batchItemCounts   []popularityCounts // popularity counts of each distinct item of the batch; in the baseline, of each row's item
 	mixture           mixture
 	result            engine.Result
 	err               error
 
 	trainingBuffers      trainingBuffers
 	ranker               ranker
-	recommendationsByRow [][]recommendation // the results of rank; nil for a row that has not been ranked
+	recommendationsByRow [][]recommendation // the items recommended for each row; nil for a row that has not been ranked
 }
 
 // Use implements engine.StatefulStepper.
@@ -59,11 +59,12 @@ func (s *Stepper) NewBaseline() engine.Baseline {
 	return &Stepper{model: s.model, state: s.state, tables: s.tables, isBaseline: true}
 }
 
-// AppendTypicalLosses implements engine.Baseline. All rows count equally.
+// AppendTypicalLosses implements engine.Baseline. It appends nothing, because the losses of all rows have the same scale.
 func (s *Stepper) AppendTypicalLosses(dst []float32) []float32 { return dst }
 
-// Derive implements engine.StatefulStepper. It gives each row one field for each table, with the ids that the row needs from that table:
-// items of its history, and then its target item. If the row has a second example, its ids follow in the same fields.
+// Derive implements engine.StatefulStepper. It gives each row one sparse field for each table, with the ids to read from that table: items
+// of the user's history, and then the item that came next. If the row is also trained with the events of its own time in its history, the
+// ids for that follow in the same fields.
 func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	s.batchInputs, s.err = in, s.batch.read(s.model, in, true, s.tables == nil)
 	out := &s.derivedInputs
@@ -82,7 +83,7 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	return out
 }
 
-// appendIDs appends the ids that example i reads in a table to the derived inputs.
+// appendIDs appends to s.derivedInputs the ids of the items whose rows example i needs from a table.
 func (s *Stepper) appendIDs(i, table int) {
 	e, out := &s.batch.examples[i], &s.derivedInputs
 	first := len(out.IDs)
@@ -95,13 +96,13 @@ func (s *Stepper) appendIDs(i, table int) {
 	s.idRangesByExample[i][table] = [2]int{first, len(out.IDs)}
 }
 
-// rowIndexes returns the positions of example i's rows among the rows of a table in s.params.
+// rowIndexes returns where the table rows that example i needs are, among those fetched from that table into s.params.
 func (s *Stepper) rowIndexes(i, table int) []int32 {
 	at := s.idRangesByExample[i][table]
 	return s.tableLookups[table].Index[at[0]:at[1]]
 }
 
-// beginBatch reads the counts of the batch's items, and sizes the results.
+// beginBatch reads the popularity counts of the batch's items, and resizes the result buffers for its rows.
 func (s *Stepper) beginBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	s.tableLookups, s.params, s.catalogueTotals = look, p, totalsAfter(s.state.trainedRows)
 	if s.isBaseline {
@@ -123,7 +124,8 @@ func (s *Stepper) beginBatch(in *engine.Inputs, look []engine.Lookup, p *engine.
 	clear(s.recommendationsByRow)
 }
 
-// buildMixture computes the members of example i. The baseline has none.
+// buildMixture sets s.mixture to the distribution of the next item for example i. For the baseline it records only the items of the
+// history.
 func (s *Stepper) buildMixture(i int) {
 	if s.isBaseline {
 		s.mixture.markSeen(&s.batch.examples[i])
@@ -139,7 +141,7 @@ func (s *Stepper) score(i int) (p float64) {
 	e, baseline := &s.batch.examples[i], baselinePopularity(&s.catalogueTotals)
 	popular := baseline.uniformProbability
 	switch {
-	case e.targetItemID == 0 && s.tables == nil: // a job does not train on such a row
+	case e.targetItemID == 0 && s.tables == nil: // a row without an item has nothing to score in training
 	case e.targetItemID == 0:
 		if best := s.rank(i); len(best) > 0 {
 			p = best[0].probability

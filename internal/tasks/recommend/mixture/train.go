@@ -6,8 +6,8 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// An event's item becomes a neighbour of the newest pairedItems other distinct items of its history. The count of a pair is multiplied
-// by farWeight if its events are more than nearSeconds apart.
+// An event's item is counted as co-occurring with the user's pairedItems most recent other distinct items. The count of a pair is
+// multiplied by farWeight if its events are more than nearSeconds apart.
 const (
 	pairedItems = 8
 	nearSeconds = 3600
@@ -18,10 +18,10 @@ const (
 type trainingBuffers struct {
 	gradient        [parameters]float64
 	stateUpdate     update
-	addedItemCounts []popularityCounts // the counts that the batch adds to each of its distinct items, decayed to the batch's end
+	addedItemCounts []popularityCounts // popularity that the batch adds to each of its distinct items, decayed to the batch's end
 }
 
-// Step implements engine.Stepper. It scores all examples first, and then adds their events to the counts and the neighbour lists.
+// Step implements engine.Stepper. It scores all examples first, and then adds their events to the popularity and co-occurrence counts.
 func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	s.beginBatch(in, look, p)
 	if s.err != nil {
@@ -130,14 +130,15 @@ func (s *Stepper) countItems() {
 	}
 }
 
-// itemName returns the name of example i's target item, cut to the size of a table row. Only a number can be too long, if its column
-// has changed to a wider type.
+// itemName returns the name of the item that came next in example i, truncated to fit a row of the table of names. Only a numeric id can be
+// too long, if its column has changed to a wider type.
 func (s *Stepper) itemName(i int) []byte {
 	name := s.batch.itemColumn.name(i)
 	return name[:min(len(name), 3*(s.model.nameRowLen-headLen-1))]
 }
 
-// countPairs adds example i's target item to the neighbour lists of its history's newest items, and adds those items to the target's list.
+// countPairs counts the co-occurrence of the item that came next in example i with each of the user's most recent items, in the lists of
+// both.
 func (s *Stepper) countPairs(i int) {
 	e, pairs := &s.batch.examples[i], 0
 	for d := 0; e.targetItemID != 0 && d < len(e.seenItems) && pairs < pairedItems; d++ {
