@@ -11,10 +11,10 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// copiedKeys is the set of record keys whose rows have ever matched the WHERE clause of a pipe that copies a table. The pipe writes
-// a delete only for such a key, because a delete for any other could remove a different row that has the same values in the selected
-// key columns. The set holds hashes, and never shrinks. The lanes of a pipe share one copiedKeys, and restore it from the target.
-// It is nil for a pipe without WHERE, or without edition.DatedDeletes.
+// copiedKeys is the set of record keys whose rows have ever matched the WHERE clause of a pipe that copies a table. The pipe writes a
+// delete only for such a key, because a delete for any other could remove a different row that has the same values in the selected key
+// columns. The set holds hashes, and never shrinks. The goroutines of a pipe share one copiedKeys, and restore it from the target topic. It
+// is nil for a pipe without WHERE, and for an older pipe that does not record the times of deletes (edition.DatedDeletes).
 type copiedKeys struct {
 	mu                       sync.Mutex
 	hashes                   map[int64]struct{}
@@ -38,7 +38,7 @@ func (k *copiedKeys) add(key int64) {
 	k.hashes[key] = struct{}{}
 }
 
-// mayHold reports whether the target may have a row that the change replaces.
+// mayHold reports whether the pipe may already have copied a row with the key of ch, so that a delete of that key must be written.
 func (k *copiedKeys) mayHold(ch *change) bool {
 	if ch.keyHash == 0 {
 		return ch.operation == "u" || ch.operation == "d"

@@ -19,14 +19,14 @@ type tombstoneWatch struct {
 	observedAt      time.Time
 }
 
-// step returns the new Record.ReadThrough, and whether tombstones may have expired. through is its present value, cut the pipe's
-// position, and ends the topic's end.
+// step returns the time up to which the pipe has now read its source, and whether tombstones may have expired before it read them. through
+// is the previous such time, cut holds the pipe's offsets, and ends the topic's end offsets.
 func (w *tombstoneWatch) step(now, through time.Time, cut, ends tidemill.Cut, retention time.Duration) (_ time.Time, missed bool) {
 	reached := func(c tidemill.Cut) bool { return cut.Max(c).Rows() == cut.Rows() }
 	unread, changed := now.Sub(through), !reached(ends)
 	if w.topicEndOffsets != nil {
-		unread -= 3 * growEvery                                     // even if the pipe keeps up, through lags by up to two checks
-		changed = changed || !slices.Equal(ends, w.topicEndOffsets) // the pipe may just have caught up after an outage
+		unread -= 3 * growEvery                                     // allow for the check interval: even a pipe that keeps up seems up to two checks behind
+		changed = changed || !slices.Equal(ends, w.topicEndOffsets) // the topic has grown since the last check, even if the pipe has caught up by now
 	}
 	missed = changed && !through.IsZero() && unread > retention
 	switch {
@@ -42,7 +42,8 @@ func (w *tombstoneWatch) step(now, through time.Time, cut, ends tidemill.Cut, re
 	return through, missed
 }
 
-// checkTombstones updates Record.ReadThrough and Record.MissedTombstones, if the pipe copies a compacted topic whose end is ends.
+// checkTombstones saves in the pipe's Record the time up to which it has read a compacted topic, and a message if tombstones may have
+// expired unread. ends holds the topic's end offsets. For any other source it does nothing.
 func (r *pipeRunner) checkTombstones(ctx context.Context, w *tombstoneWatch, from source.Topic, ends tidemill.Cut) error {
 	topic, ok := from.(source.CompactedTopic)
 	if k := r.rec.Reads.Stream.Kafka; !ok || k == nil || !k.Tombstones {
@@ -60,9 +61,9 @@ func (r *pipeRunner) checkTombstones(ctx context.Context, w *tombstoneWatch, fro
 		if rec.Lineage != r.rec.Lineage {
 			return errGone
 		}
-		*w = before // the update may be repeated
+		*w = before // updateRecord may retry this function, so undo the changes of an earlier attempt
 		now := time.Now()
-		if written == 0 { // an empty copy has no row to delete
+		if written == 0 { // a pipe that has written no rows cannot have missed a delete
 			rec.ReadThrough = now
 		}
 		through, missed := w.step(now, rec.ReadThrough, cut, ends, retention)

@@ -34,10 +34,10 @@ func isRowColumn(name string) bool {
 	return !strings.HasPrefix(head, "__") && !strings.HasPrefix(name, "source.") && !slices.Contains([]string{"op", "ts_ms", "_timestamp", "_headers"}, head)
 }
 
-// tableCopy holds the properties of a statement that decide how it copies the changes of a table. It is derived from the pipe's
-// Record and the source's schema, and does not change afterwards.
+// tableCopy holds the settings of a pipe that copies a table from a topic of its inserts, updates and deletes. It is derived from the
+// pipe's Record and the source's schema, and does not change afterwards.
 type tableCopy struct {
-	deletesHaveTimes   bool     // the pipe has edition.DatedDeletes; see Reads.datesDeletes
+	deletesHaveTimes   bool     // whether the time of each delete goes into a column of its own; false for older pipes
 	hasTimeZone        bool     // whether the pipe has a time.zone
 	selectedRowColumns []string // the columns of the table's row that the SELECT list reads
 	// whereFiltersTableRows is true if WHERE is a condition on the table's rows, so that a row which stops matching is deleted from
@@ -45,7 +45,8 @@ type tableCopy struct {
 	whereFiltersTableRows bool
 }
 
-// newTableCopy returns the tableCopy of a pipe, or nil if the pipe does not read Kafka's tombstones. input is the schema of its source.
+// newTableCopy returns the settings with which a pipe copies a table's changes, or nil if the pipe does not read Kafka's tombstones. input
+// is the schema of its source.
 func newTableCopy(rec *Record, input *arrow.Schema) *tableCopy {
 	if k := rec.Reads.Stream.Kafka; k == nil || !k.Tombstones {
 		return nil
@@ -113,7 +114,8 @@ func (c *tableCopy) readChanges(batch arrow.RecordBatch, arrivals []int64, exclu
 	return changes
 }
 
-// changeTimes returns change.unixMillis for each row of a batch.
+// changeTimes returns the time of each change in a batch, in Unix milliseconds: the database's time if the record states it, and otherwise
+// the record's timestamp from arrivals.
 func changeTimes(batch arrow.RecordBatch, arrivals []int64) []int64 {
 	times := slices.Clone(arrivals[:batch.NumRows()])
 	for _, name := range changeTimeColumns {
@@ -137,13 +139,14 @@ func columnByName(batch arrow.RecordBatch, name string) arrow.Array {
 	return nil
 }
 
-// complete returns the output rows with the columns that describe their changes. A delete also gets its time in place of a missing
-// timestamp. kept holds the index of each output row in changes. It releases out.
+// complete fills in the output columns that describe each change: the delete flag, the time of the delete and the key's hash. A delete also
+// gets its time in timestamp columns that are null. kept holds the index in changes of each row of out. It releases out.
 func (c *tableCopy) complete(out arrow.RecordBatch, changes []change, kept []int) (arrow.RecordBatch, error) {
 	defer out.Release()
 	columns := slices.Clone(out.Columns())
 	for k, f := range out.Schema().Fields() {
-		// With DeletedAtColumn, only exact timestamps are filled in. A date or a local time would disagree with that column.
+		// If the time of a delete has a column of its own, only null timestamps that denote an instant are filled with it. A date or a
+		// local time would disagree with that column.
 		isTime := f.Type.ID() == arrow.TIMESTAMP || f.Type.ID() == arrow.DATE32
 		isExact := f.Type.ID() == arrow.TIMESTAMP && !(c.hasTimeZone && zone.IsLocalTimeColumn(f))
 		if fills := isExact || (isTime && !c.deletesHaveTimes); !fills && !lookup.IsChangeColumn(f.Name) {
@@ -158,7 +161,8 @@ func (c *tableCopy) complete(out arrow.RecordBatch, changes []change, kept []int
 	return array.NewRecordBatch(out.Schema(), columns, out.NumRows()), nil
 }
 
-// completeColumn implements tableCopy.complete for one column. The caller releases the result.
+// completeColumn returns a copy of an output column with the values that come from the change records: the key's hash, or for a delete its
+// flag or its time. The caller releases the result.
 func completeColumn(name string, column arrow.Array, changes []change, kept []int) (_ arrow.Array, err error) {
 	b := array.NewBuilder(memory.DefaultAllocator, column.DataType())
 	defer b.Release()

@@ -33,29 +33,32 @@ import (
 // because it is unknown where the source paused. One round then replaces them, which recognizes the written rows by their contents.
 
 const (
-	// quietTime is how long the source must get no rows before the Filler is told of a pause.
+	// quietTime is how long the source must get no rows before it counts as idle. The newest time step may then be closed, and its missing
+	// rows filled with zeros.
 	quietTime = 2 * time.Second
-	// settleTime is the delay between the arrival of rows and their round. It lets a write to several partitions reach all of them.
+	// settleTime is how long the pipe waits after new rows arrive before it reads them. It lets a write to several partitions reach all of
+	// them.
 	settleTime = 200 * time.Millisecond
 )
 
-// zeroRowsRecord is the part of a Record that describes a pipe for series.missing. Together with the source and the target, it is all
-// that a process needs to take over the pipe. LatestRound may not have finished, but all earlier rounds have.
+// zeroRowsRecord is the saved state of a pipe that fills missing time steps with zeros (series.missing). Together with the source and
+// target topics, it is all that a process needs to take over the pipe. The pipe reads its source in ranges, called rounds. LatestRound may
+// not have finished, but all earlier rounds have.
 type zeroRowsRecord struct {
 	Definition zerofill.Definition `json:"definition"`
-	// CaughtUp is false from a submit until the pipe has read the source to its end. If CloseStepsOnCatchUp is set, the pipe then
-	// also closes the newest time steps, without waiting for later rows.
+	// CaughtUp is false from the submission of the job until the pipe has read the source to its end. If CloseStepsOnCatchUp is set, the
+	// pipe then also fills the newest time steps with zeros, without waiting for later rows.
 	CaughtUp            bool      `json:"ready,omitempty"`
 	CloseStepsOnCatchUp bool      `json:"close_all,omitempty"`
 	LatestRound         zeroRound `json:"round"`
 }
 
-// zeroRound describes one round of a pipe for series.missing: the range of the source to read, and the state at its start. It is
-// saved before the round runs, and includes the wall clock, so a repetition of the round produces the same rows.
+// zeroRound describes one unit of work of a pipe that fills missing time steps with zeros: the range of the source to read, and the state
+// at its start. It is saved before the round runs, and includes the wall clock, so a repetition of the round produces the same rows.
 type zeroRound struct {
 	Number int64 `json:"number"`
-	// The round reads the source from ReadStart to ReadEnd. The rows that the Filler has read but not yet written at the start of
-	// the round lie between HeldRowsStart and ReadStart.
+	// The round reads the source from ReadStart to ReadEnd. Rows that earlier rounds have read but still buffer, because their time step is
+	// not complete, lie between HeldRowsStart and ReadStart.
 	HeldRowsStart      tidemill.Cut      `json:"held"`
 	ReadStart          tidemill.Cut      `json:"from"`
 	ReadEnd            tidemill.Cut      `json:"to"`
@@ -63,14 +66,14 @@ type zeroRound struct {
 	TargetStartOffset  int64             `json:"offset"`  // the target's offset after the rows of earlier rounds
 	FillerProgress     zerofill.Progress `json:"progress"`
 	StartUnixMillis    int64             `json:"now"`                 // the wall clock when the round was recorded; a repeated round uses the same time
-	EndsWithPause      bool              `json:"pause,omitempty"`     // the source was idle, so the round ends with Filler.Pause
-	ClosesAllSteps     bool              `json:"close_all,omitempty"` // the round ends with Filler.CloseAll
-	ReplacesLostRounds bool              `json:"restored,omitempty"`  // the round replaces those that are missing from a record restored from a backup
+	EndsWithPause      bool              `json:"pause,omitempty"`     // the source was idle, so the newest time step is closed if it is over
+	ClosesAllSteps     bool              `json:"close_all,omitempty"` // the round closes the time steps up to the newest label
+	ReplacesLostRounds bool              `json:"restored,omitempty"`  // the round redoes all work whose record was lost in a restore from a backup
 }
 
-// zeroRunner runs the rounds of a pipe for series.missing in the process that owns the pipe. It passes the source's rows to a
-// zerofill.Filler, and appends the Filler's output to the target. Each output row is appended once: a round is saved before it runs,
-// and the key of each append counts the rows before it, so a repeated round knows how many rows to skip.
+// zeroRunner runs a pipe that fills missing time steps with zeros (series.missing). It passes one range of the source at a time, called a
+// round, to a zerofill.Filler, and appends the output to the target topic. Each output row is appended once: a round is saved before it
+// runs, and the key of each append counts the rows before it, so a repeated round knows how many rows to skip.
 type zeroRunner struct {
 	*pipeRunner
 	sourceTopic, targetTopic source.Topic
@@ -78,25 +81,26 @@ type zeroRunner struct {
 	definition               *zerofill.Definition
 	filler                   *zerofill.Filler
 	currentRound             zeroRound
-	isNewRound               bool            // false while the runner repeats a round that an earlier owner of the pipe recorded
+	isNewRound               bool            // false while work is repeated that the pipe's previous process began
 	rowsInTarget             int64           // number of rows that the pipe has appended to the target
-	rowsToSkip               int64           // number of the round's next output rows that an earlier owner has already appended
-	heldRowsBounds           []heldRowsBound // candidates for the next round's HeldRowsStart, oldest first
+	rowsToSkip               int64           // number of upcoming output rows that the pipe's previous process has already appended
+	heldRowsBounds           []heldRowsBound // source offsets from which a restart could reread the buffered rows, oldest first
 	// oldestJoinMillisNeeded is the earliest event time for which the joined tables keep their rows, in Unix milliseconds.
 	oldestJoinMillisNeeded atomic.Int64
 }
 
-// heldRowsBound tells from where the source must be read again after a restart. Once the Filler has closed lastHeldTimeStep, it has
-// written all rows before sourceOffsets, and no longer needs them.
+// heldRowsBound is a point from which the source can be read again after a restart. Once the time step lastHeldTimeStep is closed, all rows
+// before sourceOffsets have been written to the target, and are no longer needed.
 type heldRowsBound struct {
 	sourceOffsets    tidemill.Cut
 	lastHeldTimeStep int64
 }
 
-// writeZeroRows runs a pipe for series.missing until ctx ends or an error occurs. noted is the pipe's current record.
+// writeZeroRows copies the topic from to the topic into, and adds a row with the label 0 for each time step that a series lacks. It runs
+// until ctx ends or an error occurs. noted is the pipe's saved state.
 func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRowsRecord, from, into source.Topic) (err error) {
 	z := &zeroRunner{pipeRunner: r, sourceTopic: from, targetTopic: into, definition: &noted.Definition, currentRound: noted.LatestRound}
-	if z.currentRound.ReplacesLostRounds { // the target may again be ahead of the round, if it comes from another backup
+	if z.currentRound.ReplacesLostRounds { // the topics may have been restored from a later backup since, so extend the range to redo
 		if z.currentRound, err = z.recordRestoredRound(ctx); err != nil {
 			return err
 		}
@@ -132,7 +136,9 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRowsRecord, f
 			return err
 		}
 		idle := slices.Equal(to, z.currentRound.ReadEnd)
-		isRecorded := z.filler.Late == z.currentRound.FillerProgress.Late // the status takes its count of late rows from the Record, so a change needs a round
+		// isRecorded is false if the count of late rows has changed; the pipe's status shows the saved count, so it must be saved even if
+		// the source is idle.
+		isRecorded := z.filler.Late == z.currentRound.FillerProgress.Late
 		if idle && (arrived || (isRecorded && !z.filler.CanPause(time.Now().UnixMilli()))) {
 			continue
 		}
@@ -143,7 +149,7 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRowsRecord, f
 	return ctx.Err()
 }
 
-// followTables starts to read the job's joined tables for the Filler. The caller closes the result.
+// followTables starts to read the tables that the job joins, and gives z.filler access to them. The caller closes the result.
 func (z *zeroRunner) followTables(ctx context.Context) *tables.Set {
 	z.oldestJoinMillisNeeded.Store(math.MinInt64)
 	floor := func(context.Context) (lookup.Floor, error) {
@@ -156,8 +162,8 @@ func (z *zeroRunner) followTables(ctx context.Context) *tables.Set {
 	return set
 }
 
-// restore rebuilds the state that the Filler had at the start of the recorded round, from the target and the source. It also
-// determines how many of the round's rows the target already has.
+// restore rebuilds z.filler's state as of the start of the last saved range of work, by reading the target and source topics. It also
+// determines how many of that range's output rows the target already has.
 func (z *zeroRunner) restore(ctx context.Context) error {
 	key, err := z.targetTopic.LastKey(ctx, 0, z.rec.appendKeyPrefix(0))
 	if err == nil && key != "" {
@@ -200,8 +206,8 @@ func (z *zeroRunner) scanTarget(ctx context.Context, first, next int64, visit fu
 	return nil
 }
 
-// recordRestoredRound saves and returns a round that replaces the recorded one. It has the same start, and extends to the current
-// end of the source.
+// recordRestoredRound saves and returns the range of the source to process again after a restore from a backup. The range starts where the
+// last saved one did, and extends to the current end of the source.
 func (z *zeroRunner) recordRestoredRound(ctx context.Context) (round zeroRound, err error) {
 	round = z.currentRound
 	round.Number++
@@ -213,7 +219,8 @@ func (z *zeroRunner) recordRestoredRound(ctx context.Context) (round zeroRound, 
 	return round, z.save(ctx, func(rec *Record) { rec.Zeros.LatestRound = round })
 }
 
-// catchUp processes the source up to its current end. It then sets CaughtUp in the Record, for which a submit may be waiting.
+// catchUp processes the source up to its current end. It then sets CaughtUp in the pipe's Record, for which the submission of a job may be
+// waiting.
 func (z *zeroRunner) catchUp(ctx context.Context, closeAll bool) error {
 	to, err := z.sourceEnd(ctx)
 	if err != nil {
@@ -222,7 +229,7 @@ func (z *zeroRunner) catchUp(ctx context.Context, closeAll bool) error {
 	if err := z.nextRound(ctx, zeroRound{ReadEnd: to, ClosesAllSteps: closeAll}); err != nil {
 		return err
 	}
-	if err := z.nextRound(ctx, zeroRound{ReadEnd: to}); err != nil { // saving an empty round saves the progress of the round before
+	if err := z.nextRound(ctx, zeroRound{ReadEnd: to}); err != nil { // progress is saved only when a round starts, so start one that reads nothing
 		return err
 	}
 	return z.save(ctx, func(rec *Record) { rec.Zeros.CaughtUp = true })
@@ -256,7 +263,8 @@ func (z *zeroRunner) awaitRows(ctx context.Context) bool {
 	return errors.Is(ctx.Err(), context.Canceled)
 }
 
-// nextRound fills in the starting state of the round next, saves that round in the Record, and runs it.
+// nextRound processes the source from the current position to next.ReadEnd. It first saves that range and the starting state in the pipe's
+// Record, so that another process can repeat the work.
 func (z *zeroRunner) nextRound(ctx context.Context, next zeroRound) error {
 	filled, err := z.targetTopic.Info(ctx)
 	if err != nil {
@@ -281,7 +289,8 @@ func (z *zeroRunner) nextRound(ctx context.Context, next zeroRound) error {
 	return z.runRound(ctx)
 }
 
-// save applies change to the pipe's Record. It fails if the pipe was stopped or replaced, or if another process has begun a later round.
+// save applies change to the pipe's Record. It fails if the pipe was stopped or replaced, or if another process has taken it over and moved
+// on.
 func (z *zeroRunner) save(ctx context.Context, change func(*Record)) error {
 	z.mu.Lock()
 	leftOut := maps.Clone(z.leftOut)
@@ -336,8 +345,8 @@ func (z *zeroRunner) runRound(ctx context.Context) error {
 	return nil
 }
 
-// scanSource passes the source's rows between two cuts to visit, in the order of their event times. The second argument of visit
-// is the wall clock of the current round.
+// scanSource passes the source's rows between two sets of offsets to visit, in the order of their event times. visit also gets the saved
+// wall clock time to use as the present, in Unix milliseconds.
 func (z *zeroRunner) scanSource(ctx context.Context, from, to tidemill.Cut, visit func(arrow.RecordBatch, int64) error) error {
 	if from.Rows() >= to.Rows() {
 		return nil
@@ -360,8 +369,9 @@ func (z *zeroRunner) scanSource(ctx context.Context, from, to tidemill.Cut, visi
 	})
 }
 
-// accountForBadRecords counts the source's records that were left out, and writes dead letters for the unreadable ones. The offsets
-// in bad are positions in the merged order of all partitions, which span converts back. A repeated round does not count them again.
+// accountForBadRecords counts the source's records that were left out, and writes dead letters for the unreadable ones. The offsets in bad
+// are positions in the merged order of all partitions; span converts them to partition offsets. Work that is repeated after a restart does
+// not count the records again.
 func (z *zeroRunner) accountForBadRecords(ctx context.Context, bad []tidemill.BadRecord, span order.Span) error {
 	if z.isNewRound {
 		z.mu.Lock()
@@ -387,8 +397,8 @@ func (z *zeroRunner) accountForBadRecords(ctx context.Context, bad []tidemill.Ba
 	return nil
 }
 
-// append appends the Filler's output to the target, except for rows that an earlier owner has appended. The idempotency key of each
-// append holds the number of the pipe's rows before and after it.
+// append appends a batch to the target topic, except for rows that the pipe's previous process has already appended. The idempotency key of
+// each append holds the number of the pipe's rows before and after it.
 func (z *zeroRunner) append(ctx context.Context, batch arrow.RecordBatch) error {
 	skipped := min(z.rowsToSkip, batch.NumRows())
 	z.rowsToSkip -= skipped

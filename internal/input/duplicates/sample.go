@@ -14,23 +14,24 @@ import (
 type sample struct {
 	schema          *arrow.Schema
 	maxDistinctRows int
-	rowsByHash      map[uint64]*distinctRow // the selected rows; a row's hash is the sum of its cells' hashes
+	rowsByHash      map[uint64]*distinctRow // the selected rows; a row's hash is the sum of the hashes of its values
 	samplingMask    uint64                  // a row is selected if these bits of its hash are 0
 	rowsRead        int                     // number of rows that were added, selected or not
 	previousRowHash uint64                  // hash of the row that was added last
 
 	freeEntries     []*distinctRow // allocated entries that new rows can use
 	columnReader    feature.Reader
-	batchCellHashes []uint64 // hashes of the cells of one batch, column by column
+	batchCellHashes []uint64 // hash of each value in the current batch, column by column
 }
 
 // distinctRow describes the occurrences of one row. All occurrences after the first are called copies.
 type distinctRow struct {
 	cellHashes       []uint64
 	occurrences      int
-	trainedCopies    int    // number of copies that the job trains on
+	trainedCopies    int    // number of occurrences after the first that the job trains on
 	precedingRowHash uint64 // hash of the row before the first occurrence
-	// hasCopyInSameOrder is true if a copy follows the same row as the first occurrence does, as when a run of rows is sent again.
+	// hasCopyInSameOrder is true if the row has occurred again right after the same row that preceded its first occurrence. That suggests
+	// that a sequence of rows was sent twice.
 	hasCopyInSameOrder bool
 }
 
@@ -38,7 +39,7 @@ func newSample(schema *arrow.Schema, capacity int) *sample {
 	return &sample{schema: schema, maxDistinctRows: capacity, rowsByHash: map[uint64]*distinctRow{}}
 }
 
-// rate returns the share of the distinct rows that are selected.
+// rate returns the fraction of all distinct rows that the sample keeps.
 func (s *sample) rate() float64 { return 1 / float64(s.samplingMask+1) }
 
 // add adds the rows of a batch. Columns after those of the schema are ignored. trains reports whether the job trains on a row.
@@ -71,7 +72,7 @@ func (s *sample) add(rec arrow.RecordBatch, trains func(row int) bool) {
 	s.rowsRead += n
 }
 
-// takeUnusedRow returns an entry that is not in s.rowsByHash. Entries are allocated in blocks.
+// takeUnusedRow removes an entry from the free list and returns it. If the list is empty, it first allocates a block of entries.
 func (s *sample) takeUnusedRow() *distinctRow {
 	const block = 256
 	if len(s.freeEntries) == 0 {
@@ -88,7 +89,7 @@ func (s *sample) takeUnusedRow() *distinctRow {
 	return r
 }
 
-// dropHalf halves the share of the hashes that are selected.
+// dropHalf halves the sampling rate, and removes the rows whose hashes are no longer selected.
 func (s *sample) dropHalf() {
 	s.samplingMask = s.samplingMask<<1 | 1
 	for h, r := range s.rowsByHash {
@@ -99,7 +100,7 @@ func (s *sample) dropHalf() {
 	}
 }
 
-// hashRows returns the hash of each row of a batch, and stores the hash of each cell in s.batchCellHashes.
+// hashRows returns the hash of each row of a batch. It also stores the hash of each single value in s.batchCellHashes.
 func (s *sample) hashRows(rec arrow.RecordBatch) []uint64 {
 	n, columns := int(rec.NumRows()), s.schema.NumFields()
 	if len(s.batchCellHashes) < n*columns {

@@ -12,16 +12,16 @@ import (
 // This file distinguishes rows that were appended more than once from rows that are equal by chance.
 
 const (
-	leastCopies = 20  // minimum number of copies in the sample for a warning
-	copiesShare = 100 // a warning also needs at least one copy per this many rows
-	mostPasses  = 64  // largest number of times that the same data can be detected to have been appended
+	leastCopies = 20  // minimum number of duplicate rows in the sample for a warning
+	copiesShare = 100 // a warning also needs at least one duplicate per this many rows
+	mostPasses  = 64  // data that was appended up to this many times is recognized as repeated
 )
 
 // A tally holds the statistics of a sample that decide whether to warn about duplicate rows.
 type tally struct {
-	rowCount               int                 // number of rows, including copies
-	trainedCopies          int                 // number of copies that the job trains on
-	rowsCopiedInSameOrder  int                 // number of distinct rows with a copy that follows the same row as its original
+	rowCount               int                 // number of sampled rows, including duplicates
+	trainedCopies          int                 // number of duplicate rows that the job trains on
+	rowsCopiedInSameOrder  int                 // number of distinct rows that recur after the same preceding row
 	rowsByOccurrences      [mostPasses + 2]int // element k is the number of distinct rows that occur k times
 	distinctValuesByColumn []int
 }
@@ -53,8 +53,8 @@ func (s *sample) countValues(t *tally) {
 	}
 }
 
-// warning returns the warning about duplicate rows, or "". share is the share of the topic's rows that were added to the sample. A copy is
-// found only if its original was added too, so the share of copies appears smaller by that factor.
+// warning returns the warning about duplicate rows, or "". share is the fraction of the topic's rows that were checked. A duplicate is
+// found only if its original was checked too, so the observed rate of duplicates is too low by that factor.
 func (s *sample) warning(share float64) string {
 	t, distinct := s.count(), len(s.rowsByHash)
 	copies, least := t.rowCount-distinct, max(leastCopies, int(share*float64(t.rowCount))/copiesShare)
@@ -65,9 +65,9 @@ func (s *sample) warning(share float64) string {
 	id := s.likelyIDColumn(t)
 	mostlyDistinct := 4*distinct >= t.rowCount
 	resent := mostlyDistinct && (id != "" || 3*t.rowsCopiedInSameOrder >= copies)
-	// Rows that come in groups, such as the flights of one day, also cause small peaks in the numbers of occurrences. Data that was
-	// appended again must therefore explain a good part of the copies. The required part shrinks with the share of the rows that were
-	// read, because the peak then becomes flatter.
+	// Rows that come in groups, such as the flights of one day, can also look like a little data that was appended again. So repeated
+	// appends must explain a third of the duplicates. Less is required if only part of the topic was checked, because repeated appends are
+	// then harder to tell from chance.
 	if !resent && t.copiesBeyondChance(distinct) < max(least, int(share*share*float64(copies))/3) {
 		return ""
 	}
@@ -84,10 +84,10 @@ func (s *sample) warning(share float64) string {
 		count, numtext.Count(int64(s.rowsRead)), remedy)
 }
 
-// copiesBeyondChance estimates the number of copies that arose because the same data was appended several times, in any order.
+// copiesBeyondChance estimates the number of duplicate rows that arose because the same data was appended several times, in any order.
 func (t *tally) copiesBeyondChance(distinct int) (copies int) {
-	// Data that enumerates the combinations of a few values also repeats each row equally often. It differs from data that was
-	// appended k times in two ways: it holds most of the possible combinations, and it has no second peak at 2k occurrences.
+	// Data that lists all combinations of a few values also repeats each row equally often, say k times. It differs from data that was
+	// appended k times in two ways: it holds most of the possible combinations, and it has no surplus of rows that occur 2k times.
 	combinations := 1.0
 	for _, n := range t.distinctValuesByColumn {
 		combinations *= float64(n)
@@ -112,10 +112,12 @@ func (t *tally) excessRows(k int) int {
 	return int(max(0, atLeast-bound))
 }
 
-// likelyIDColumn returns a column whose values repeat almost only in copies, or "". It prefers texts and integers to times and measurements.
+// likelyIDColumn returns a column that seems to identify rows, because its values repeat almost only in duplicate rows, or "". It prefers
+// texts and integers to times and measurements.
 func (s *sample) likelyIDColumn(t *tally) (name string) {
 	for k, values := range t.distinctValuesByColumn {
-		// Two different rows with the same value are both selected less often than two copies, by the factor s.rate.
+		// Estimate how many different rows share a value in this column. Sampling keeps both rows of such a pair less often than it keeps a
+		// pair of identical rows, so the count is divided by the sampling rate.
 		shared := float64(len(s.rowsByHash) - values)
 		if s.samplingMask != 0 {
 			shared = (shared + 3) / s.rate()

@@ -9,12 +9,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A KeyFunc returns the table key of a column value, which is written as in a job file. ok is false if the column cannot hold
-// that value. A KeyFunc belongs to one goroutine.
+// A KeyFunc returns the key in the embedding table for one value of a column. The value is written as in a job file. ok is false if the
+// column cannot hold that value. A KeyFunc is not safe for concurrent use.
 type KeyFunc func(value string) (key uint64, ok bool)
 
-// KeysOfValues returns the KeyFunc of a sparse field. For a bucketized field, a value stands for its bucket. The error wraps
-// tidemill.ErrInvalid if the keys cannot be known from the values alone.
+// KeysOfValues returns a function that maps the values of a categorical feature to their keys in the embedding table. A value of a
+// bucketized feature gets its bucket's key. The error wraps tidemill.ErrInvalid if the keys cannot be known from the values alone, as with
+// a learned vocabulary.
 func (p *Plan) KeysOfValues(field int) (KeyFunc, error) {
 	f := &p.fields[field]
 	switch {
@@ -38,7 +39,7 @@ func (p *Plan) KeysOfValues(field int) (KeyFunc, error) {
 	}, nil
 }
 
-// bucketOfValue is the KeyFunc of a field with fixed bucket edges.
+// bucketOfValue parses a number, and returns the embedding key of the bucket that it falls into. The bucket edges must be fixed.
 func (f *sparseField) bucketOfValue(value string) (uint64, bool) {
 	number, err := strconv.ParseFloat(value, 64)
 	if err != nil || !isFinite(number) {
@@ -52,7 +53,8 @@ func (f *sparseField) bucketOfValue(value string) (uint64, bool) {
 	return id[0], true
 }
 
-// rawIDsOfValues returns a function that gives the raw id of a value in a column of type t, or of an element if t is a list.
+// rawIDsOfValues returns a function that hashes a value of type t, or an element if t is a list. The hash has yet to be converted to a key
+// of the embedding table.
 func (f *sparseField) rawIDsOfValues(t arrow.DataType) KeyFunc {
 	list, isList := t.(arrow.ListLikeType)
 	switch {
@@ -61,7 +63,7 @@ func (f *sparseField) rawIDsOfValues(t arrow.DataType) KeyFunc {
 	case f.part != "":
 		t = arrow.PrimitiveTypes.Int64
 	case f.role == roleMulti:
-		return func(value string) (uint64, bool) { // the value must be one part of a split text
+		return func(value string) (uint64, bool) { // the column's texts are split into tokens, so the value must be a single token
 			id := f.textID([]byte(value))
 			return id, slices.Equal(f.appendSplitTextIDs(nil, []byte(value)), []uint64{id})
 		}

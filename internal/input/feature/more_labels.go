@@ -13,7 +13,7 @@ import (
 
 // This file handles the additional labels of a model with several outputs (tidemill.Spec.MoreLabels).
 
-// compileMoreLabels adds an encoder for each label in Spec.MoreLabels.
+// compileMoreLabels adds an encoder for each additional label of a model with several outputs.
 func (p *Plan) compileMoreLabels(s *tidemill.Spec, schema *arrow.Schema) {
 	for i := range s.MoreLabels {
 		label := s.MoreLabels[i].Label()

@@ -16,7 +16,7 @@ import (
 // They do not depend on the learned state, so they can be computed ahead of training. The zero value has no rows.
 type RawNumbers struct {
 	rowCount int
-	columns  []rawColumn // one for each standardized feature, indexed by numberTransform.moments
+	columns  []rawColumn // one for each standardized feature, in the order of Plan.standardized
 }
 
 // rawColumn holds the values of one numeric feature before standardization. It omits the nulls for which no value is imputed.
@@ -25,7 +25,8 @@ type rawColumn struct {
 	rowIndexes []int32 // row of each value, in ascending order
 }
 
-// load sets c to the values of the numeric feature d in rows, which must be a result of computeAndLocateColumns.
+// load sets c to the values of the numeric feature d in rows, before standardization. The caller has already passed the rows through
+// computeAndLocateColumns.
 func (c *rawColumn) load(w *Workspace, rows arrow.RecordBatch, d *numberTransform) error {
 	arr, err := w.columnArray(rows, d.col)
 	if err != nil {
@@ -40,7 +41,7 @@ func (c *rawColumn) load(w *Workspace, rows arrow.RecordBatch, d *numberTransfor
 		fillWithIndexes(at)
 		return nil
 	}
-	// The CPU cannot predict the nulls, so each value is stored, and the next one overwrites it if it is null.
+	// A branch on nulls would often be mispredicted. So every value is stored, and a null is overwritten by the next value.
 	n := 0
 	for i, v := range values {
 		values[n], at[n] = v, int32(i)
@@ -79,11 +80,11 @@ func (r *RawNumbers) Append(src *RawNumbers, lo, hi int) {
 	r.rowCount += hi - lo
 }
 
-// OnlyStandardizes reports whether the plan's transforms learn the moments of dense numbers and nothing else.
+// OnlyStandardizes reports whether the plan learns the means and variances of dense features, and nothing else, such as a vocabulary.
 func (p *Plan) OnlyStandardizes() bool { return p.Transforms() && p.SparseFrozen(nil) }
 
-// NumericBeforeStandardizing is like Numeric, but needs no state. It sets the standardized numbers in in.Dense to 0, and
-// stores their raw values in raw. Plan.OnlyStandardizes must be true.
+// NumericBeforeStandardizing fills in.Dense with the dense features of rows, without needing the learned means and variances. It leaves the
+// features that are to be standardized at 0, and stores their values in raw for Standardize. Plan.OnlyStandardizes must be true.
 func (p *Plan) NumericBeforeStandardizing(w *Workspace, in *engine.Inputs, raw *RawNumbers, rows arrow.RecordBatch) error {
 	rows, err := w.computeAndLocateColumns(p, rows)
 	if err != nil {
@@ -106,8 +107,8 @@ func (p *Plan) NumericBeforeStandardizing(w *Workspace, in *engine.Inputs, raw *
 	return nil
 }
 
-// Standardize completes the dense numbers of NumericBeforeStandardizing, so that they equal those of Numeric with the
-// state st. in and raw must hold the same rows.
+// Standardize scales the values in raw by the means and variances in st, and writes them to in.Dense. Both in and raw must come from
+// NumericBeforeStandardizing, and hold the same rows.
 func (p *Plan) Standardize(w *Workspace, in *engine.Inputs, raw *RawNumbers, st *State) error {
 	if err := w.noteFrozenTransforms(p, st); err != nil {
 		return err
@@ -126,7 +127,8 @@ func (p *Plan) Standardize(w *Workspace, in *engine.Inputs, raw *RawNumbers, st 
 	return nil
 }
 
-// AppendDeltaOfRaw is like AppendDeltaOf, for the rows of a call of Standardize with the same workspace.
+// AppendDeltaOfRaw appends to dst a batch's contribution to the learned state, such as the means and variances of the features. Unlike
+// AppendDeltaOf, it takes the values from raw. Standardize must have been called for the batch with the same workspace.
 func (p *Plan) AppendDeltaOfRaw(dst []byte, w *Workspace, raw *RawNumbers, in *engine.Inputs) ([]byte, error) {
 	start := len(dst)
 	dst = p.beginDelta(dst, w, in)

@@ -15,8 +15,9 @@ import (
 // event is known.
 type Event struct{ Time, AppendTime time.Time }
 
-// NewestEvent returns the newest event that a model version has trained on, or that its windowed aggregates hold in pages. Times in the
-// pages that lie over an hour in the future are ignored. appended is the append time of the last row in the pages, or zero.
+// NewestEvent returns the newest event that a model version has trained on, or that its windowed aggregates have counted. pages holds the
+// state of those aggregates; times in it that lie over an hour in the future are ignored. appended is when the last counted row was
+// appended, or zero.
 func NewestEvent(s *tidemill.Spec, v tidemill.Version, pages []*windowed.Pages, appended, now time.Time) Event {
 	const clockSkew = time.Hour
 	var newest int64
@@ -25,7 +26,7 @@ func NewestEvent(s *tidemill.Spec, v tidemill.Version, pages []*windowed.Pages, 
 			newest = max(newest, ms, v.Watermark)
 		}
 	}
-	if newest == 0 && v.Watermark > 0 { // pages from a snapshot do not know their newest event
+	if newest == 0 && v.Watermark > 0 { // aggregates restored from a snapshot lack their newest time, so derive it from the watermark
 		newest = v.Watermark + s.Time.MaxOutOfOrder.Milliseconds()
 	}
 	if newest == 0 {
@@ -34,8 +35,9 @@ func NewestEvent(s *tidemill.Spec, v tidemill.Version, pages []*windowed.Pages, 
 	return Event{Time: time.UnixMilli(newest), AppendTime: cmp.Or(appended, v.Created)}
 }
 
-// DefaultTime returns the event time for a request, or for a pipe's row, that has none. It is usually now. For a model that recommends,
-// it is the time of the newest event plus the time since that event was appended, so that the users of an old log keep their histories.
+// DefaultTime returns the event time for a request, or for a pipe's row, that has none. It is usually now. For a recommender it is the time
+// of the newest event plus the time since that event was appended. Otherwise, with old data, the users' past events would all lie outside
+// the windows of the aggregates.
 func DefaultTime(s *tidemill.Spec, now time.Time, newest func() Event) time.Time {
 	if !task.Catalogue.In(s) {
 		return now
@@ -58,7 +60,7 @@ func BeyondData(s *tidemill.Spec, at, newest time.Time, window time.Duration) ti
 	return 0
 }
 
-// NewestAppendTime returns the append time of the newest row before a cut, or zero if the topic holds none.
+// NewestAppendTime returns when the newest row before the offsets in cut was appended, or zero if the topic holds no such row.
 func (l *JobTopic) NewestAppendTime(ctx context.Context, cut tidemill.Cut) (newest time.Time, _ error) {
 	for p, next := range cut {
 		if p >= l.Info.Partitions || next <= l.Info.First[p] || next > l.Info.Next[p] {

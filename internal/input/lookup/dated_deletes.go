@@ -11,7 +11,7 @@ import (
 // which column a join uses as the time, so it writes the time of the delete into a separate column. That time and the rows' times come
 // from different clocks. Where they contradict the order of the records in the log, the log's order wins.
 
-// Columns that a pipe adds to the selected ones when it copies a table from Kafka.
+// These columns are added to a pipe's output when it copies a table from a Kafka topic of changes.
 const (
 	DeletedAtColumn = "__deleted_at" // time of a delete, in Unix milliseconds; null in other rows
 	KeyHashColumn   = "__key_hash"   // hash of the record's key
@@ -22,7 +22,8 @@ func IsChangeColumn(name string) bool {
 	return name == DeletedColumn || name == DeletedAtColumn || name == KeyHashColumn
 }
 
-// deleteTimes returns the DeletedAtColumn of a batch, or nil if the table does not use one.
+// deleteTimes returns the column of a batch that holds the time of each delete. It returns nil if there is none, or if the table is an
+// aggregate or has no time column.
 func (t *Table) deleteTimes(batch arrow.RecordBatch) *array.Int64 {
 	if t.def.Time == "" || t.def.Query != nil {
 		return nil
@@ -46,7 +47,7 @@ func (t *Table) orderAroundDeletes(key uint64, r row, deleteTimes *array.Int64, 
 		case r.time() <= newest.time():
 			return r.asBarrier(max(deleteTimes.Value(i), newest.time()))
 		}
-		return r.asBarrier(r.time()) // the delete's time column is newer than the key's rows, so it is not a repeated time
+		return r.asBarrier(r.time()) // the delete has its own time, later than all rows of its key, so keep that time
 	case follows && newest.has(flagBarrier) && r.time() <= newest.time():
 		t.insert(key, r)
 		return r.asBarrier(newest.time())
@@ -74,7 +75,7 @@ func (r row) samePartition(o row) bool {
 	return !r.has(flagPlace) || !o.has(flagPlace) || r[r.placeAt():][:2] == o[o.placeAt():][:2]
 }
 
-// asBarrier returns the row with flagBarrier and the given time.
+// asBarrier returns a copy of the row with the given time, marked so that rows later in the log replace it even if their time is earlier.
 func (r row) asBarrier(time int64) row {
 	header := binary.LittleEndian.AppendUint64(nil, uint64(time))
 	return row(append(header, r[flagsAt]|flagBarrier)) + r[headerSize:]

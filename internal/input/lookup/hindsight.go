@@ -17,7 +17,8 @@ import (
 // reason. A past event would be joined with these later values, which a live request never sees. This file finds such columns.
 
 const (
-	// A historySample has about sampledKeys keys at most. Of each it takes the first sampledRowsPerKey rows and the newest row.
+	// These limits bound the sample in which columns that leak future values are sought. It has about sampledKeys keys at most, and of each
+	// key the first sampledRowsPerKey rows and the newest row.
 	sampledKeys, sampledRowsPerKey = 4096, 16
 	// minEvidence is the smallest number of rows in which a pattern must occur to count as more than chance.
 	minEvidence = 10
@@ -33,7 +34,7 @@ type historySample struct {
 	replacementTimes                                          []int64 // for each element of replacedRowIndexes, the time of the key's next row
 }
 
-// sampleHistories returns rows of the keys with the smallest hashes. The caller holds mu.
+// sampleHistories returns a sample of the table's keys, chosen by hash, with their old and current rows. The caller holds mu.
 func (t *Table) sampleHistories() *historySample {
 	s := new(historySample)
 	limit := ^uint64(0) / uint64(1+t.single.keys/sampledKeys)
@@ -79,7 +80,8 @@ func (t *Table) HindsightColumns() (names []string) {
 		encoded[i] = r.values()
 	}
 
-	// First find the columns that show whether a row is current. They tell which of the newest rows have not ended.
+	// First find the columns that show whether a row is still valid, such as is_current or valid_to. Use them to narrow current, which
+	// starts as the newest row of each key, to the rows that are still valid.
 	others := map[string][]string{}
 	current := slices.Clone(s.newestRowIndexes)
 	for _, f := range t.fields {
@@ -114,8 +116,8 @@ func (t *Table) HindsightColumns() (names []string) {
 	return names
 }
 
-// MarkHindsight sets Hindsight in those columns of a look-up that come from the given columns of its table, and clears it in the others.
-// It does not change copies of l.
+// MarkHindsight flags the look-up's columns that come from the given table columns, and clears the flag of the others. The flag means that
+// a value is written only after the events that read it, and so would leak the future. Copies of l do not change.
 func MarkHindsight(l *tidemill.Lookup, columns []string) {
 	l.Columns = slices.Clone(l.Columns)
 	for i := range l.Columns {
@@ -159,8 +161,8 @@ func (s *historySample) markOfCurrentRows(values []string, isTime bool) (mark st
 	return mark, isUsual && len(s.replacedRowIndexes) >= minEvidence && 50*marked <= len(s.replacedRowIndexes)
 }
 
-// openEnd reports whether a column looks like the end of a row's validity, such as a date of cancellation. Such a column holds a time
-// after the row's own in the rows that have ended, and null or a distant date in the others. mark is the value of those others.
+// openEnd reports whether a column looks like the end of a row's validity, such as a date of cancellation. In a row that has ended, such a
+// column holds a time after the row's own. In a row that is still valid it holds null or a distant date, which is returned as mark.
 func (s *historySample) openEnd(f arrow.Field, a arrow.Array, values []string) (mark string, ok bool) {
 	if !isTime(f) && !isNumber(f) {
 		return "", false
@@ -180,7 +182,8 @@ func (s *historySample) openEnd(f arrow.Field, a arrow.Array, values []string) (
 	return mark, share > 0.9 && later > 0 && 10*later >= 9*(len(values)-len(open))
 }
 
-// holdsTimeOfNextRow reports whether a column of nearly all replaced rows has the time of the next row, or the day before.
+// holdsTimeOfNextRow reports whether a column behaves like valid_to: in nearly all rows that a newer row of their key has replaced, it
+// holds a time within a day of that newer row's time.
 func (s *historySample) holdsTimeOfNextRow(f arrow.Field, a arrow.Array) bool {
 	if !isTime(f) && !isNumber(f) {
 		return false

@@ -18,7 +18,7 @@ func (t *Table) endsOf(batch arrow.RecordBatch) []int64 {
 		return nil
 	}
 	e := t.def.End
-	var clock *zone.Converter // an interval is added to a local time on the wall clock, where a day may have 23 hours
+	var clock *zone.Converter // set for local times: the period of validity is added on the wall clock, where a day may have 23 hours
 	if fields, _ := batch.Schema().FieldsByName(e.Column); zone.IsLocalTimeColumn(fields[0]) {
 		clock = t.zone
 	}
@@ -50,7 +50,8 @@ func (h *history) indexEndsFrom(i int) {
 	}
 }
 
-// findValid implements Table.find for rows that end: it skips those that have ended at the given time.
+// findValid returns the newest row of a key's history that is valid at time at, and had arrived by arrival. missed is a newer valid row
+// that arrived too late, or "".
 func (t *Table) findValid(h *history, at, arrival int64) (_, missed row, _ outcome) {
 	if at < t.horizon {
 		return "", "", dropped
@@ -59,7 +60,7 @@ func (t *Table) findValid(h *history, at, arrival int64) (_, missed row, _ outco
 	if begun == 0 {
 		return "", "", tooEarly
 	}
-	var ended row // the last row that was skipped; it replaces the other rows of its time
+	var ended row // the last row skipped as expired; earlier rows with the same time are skipped too, because it replaced them
 	for i := begun - 1; i >= 0 && (h.latestEnds == nil || h.latestEnds[i] > at); i-- {
 		switch r := h.rows[i]; {
 		case ended != "" && r.time() == ended.time():
@@ -95,7 +96,7 @@ func (t *Table) dropEndedRows(f Floor) {
 				t.count(r, -1, true)
 			}
 		}
-		t.stats.HistoryBytes += int64(len(h.rows[0]) - len(kept[0])) // the history is the rows after the key's first
+		t.stats.HistoryBytes += int64(len(h.rows[0]) - len(kept[0])) // HistoryBytes omits each key's first row, which may now be another one
 		h.rows, h.ordered = kept, len(kept)
 		h.indexEndsFrom(0)
 	}

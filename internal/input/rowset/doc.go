@@ -3,5 +3,5 @@
 // A [Set] can be scanned repeatedly. Its methods derive further sets, such as one with joined columns or one in which
 // the missing steps of a series are filled with zeros.
 //
-// Invariant: all commands read a file in the same order, which [Lateness] decides.
+// Invariant: all commands read a file in the same order. [Lateness] decides whether that is the file's own order or time order.
 package rowset

@@ -8,7 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 )
 
-// lateBlock is the number of consecutive late rows that count as a misplaced part, such as an older file after a newer one.
+// lateBlock is the number of consecutive out-of-order rows at which a file is sorted by time. So many suggest a misplaced part, such as an
+// older file appended to a newer one.
 const lateBlock = 20
 
 // Lateness counts the rows of a file that are out of time order, to decide whether they are sorted before a job reads them.
@@ -45,8 +46,8 @@ func (l *Lateness) Add(times []int64) {
 	}
 }
 
-// NeedsSort reports whether more than a tenth of the rows are late, or lateBlock rows in succession. With series.missing one late row
-// suffices, because its step would already have been filled with a row whose label is 0.
+// NeedsSort reports whether the rows must be sorted by time: more than a tenth of them are late, or lateBlock rows in succession. If the
+// job fills missing time steps with zeros (series.missing), one late row suffices, because its step would already have been filled.
 func (l *Lateness) NeedsSort() bool {
 	return 10*l.lateRows > l.rowsWithTime || l.maxConsecutiveLateRows >= lateBlock || (l.lateRows > 0 && zerofill.Wanted(l.Job))
 }

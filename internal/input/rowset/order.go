@@ -15,8 +15,8 @@ import (
 // An Order lists the indexes of all rows of a Set, in the order in which they are to be read. A nil Order keeps the rows in place.
 type Order []int
 
-// TimeOrder returns the order in which a job reads the rows, as Lateness decides, and a note for the user or "". Rows without
-// the job's time column stay in place.
+// TimeOrder returns the order in which a job reads the rows: by event time if too many are out of order, and otherwise as they are. It also
+// returns a note for the user, or "". Rows without the job's time column stay in place.
 func (s Set) TimeOrder(ctx context.Context, job *tidemill.Spec) (order Order, note string, err error) {
 	late, err := s.Lateness(ctx, job)
 	if err == nil && late.NeedsSort() {
@@ -46,8 +46,8 @@ func (s Set) SortByTime(ctx context.Context, job *tidemill.Spec, order Order) (O
 	return order, nil
 }
 
-// FillTimes replaces each feature.NoTime with the time before it, and returns their number. last is the time before times[0]; if
-// that is NoTime, the first known time stands in for it.
+// FillTimes replaces each missing time (feature.NoTime) with the time before it, and returns how many it replaced. last is the time before
+// times[0]. If last is missing too, the first known time is used.
 func FillTimes(times []int64, last int64) (filled int64) {
 	for i := 0; i < len(times) && last == feature.NoTime; i++ {
 		last = times[i]
@@ -111,7 +111,7 @@ func (s Set) Reorder(ctx context.Context, order Order) (_ Set, done func(), err 
 	return sorter.Set(s.Name), sorter.Close, nil
 }
 
-// ChangedError returns the error for a scan that gives other rows than an earlier one.
+// ChangedError returns the error to report when the rows have changed between two scans of s.
 func (s Set) ChangedError() error {
 	return fmt.Errorf("%s changed while it was read: %w", s.Name, tidemill.ErrConflict)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 )
 
-// WithZeroRows returns the rows of s, and a row with the label 0 for each step that a series lacks, as the pipe of a job with
-// series.missing writes them. A scan fails unless s is in time order.
+// WithZeroRows returns the rows of s, plus a row with the label 0 for each time step in which a series has no row. A running job with
+// series.missing gets the same rows. A scan fails unless s is in time order.
 func (s Set) WithZeroRows(def zerofill.Definition, tables zerofill.Tables) Set {
 	now := time.Now().UnixMilli()
 	return Set{s.Name, def.Schema(s.Schema), func(ctx context.Context, visit Visitor) error {

@@ -18,14 +18,16 @@ type Cache struct {
 	Stream          source.Stream
 	CheckpointStore *blob.Bucket // if it is nil, tables are read from the start of their topics
 	Logger          *slog.Logger // receives warnings about tables that cannot be read; may be nil
-	// KeepsAllHistory makes the tables keep all rows. Otherwise they may drop rows that requests for the present do not need.
+	// KeepsAllHistory makes the tables keep all rows. Otherwise they may drop old versions of rows, which only a join as of a past time
+	// would need.
 	KeepsAllHistory bool
 	// IdleTimeout is how long a table is still read after its last user has closed it. If it is not 0, the owner must call Close.
 	IdleTimeout time.Duration
 
 	mu                  sync.Mutex
 	entriesByDefinition map[string]*cacheEntry
-	// fixedTablesByLookupName holds the tables that were passed to Fixed, in followers that read no topic. It is nil in any other Cache.
+	// fixedTablesByLookupName holds ready-made tables that are never updated from a topic. It is nil unless the function Fixed made the
+	// Cache.
 	fixedTablesByLookupName map[string]*Follower
 }
 

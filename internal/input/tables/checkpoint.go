@@ -14,14 +14,15 @@ import (
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
-// minRowsBetweenCheckpoints is the number of new rows below which no checkpoint is written. So few are read in a fraction of a second.
+// minRowsBetweenCheckpoints is the number of new rows below which no checkpoint is written. Fewer rows can be read again from the topic in
+// a fraction of a second.
 const minRowsBetweenCheckpoints = 200_000
 
 // isCheckpointDue reports whether a new checkpoint would shorten the loading of a table. since is the number of rows that the topic has
 // gained since the last checkpoint, and rows is the size of the table.
 func isCheckpointDue(since, rows int64) bool { return since > max(minRowsBetweenCheckpoints, rows) }
 
-// definitionID returns the id of a table's definition. Definitions that differ only in their columns have the same id.
+// definitionID returns the id that names a table's checkpoint. It depends on the whole definition except for the selected columns.
 func definitionID(d lookup.Definition) string {
 	d.Columns = nil
 	text, _ := json.Marshal(d) // a Definition always marshals
@@ -53,7 +54,8 @@ func holdsPosition(ctx context.Context, topic source.Topic, info *source.Info, a
 
 var errOtherRows = errors.New("the topic has other rows than the checkpoint")
 
-// openCheckpoint calls use with the reader of a checkpoint that matches the topic.
+// openCheckpoint opens a table's checkpoint, and calls use with its reader. It fails if the checkpoint was taken from other rows than the
+// topic has now.
 func openCheckpoint(ctx context.Context, cfg *Config, topic source.Topic, info *source.Info, use func(*lookup.CheckpointReader) error) (err error) {
 	name := checkpointName(cfg.CheckpointOwner, cfg.Definition)
 	in, err := download.Open(ctx, cfg.CheckpointStore, name)
@@ -97,8 +99,8 @@ func (f *Follower) loadCheckpoint(ctx context.Context, topic source.Topic, info 
 	return s, nil
 }
 
-// SaveIfDue writes a checkpoint if the topic has grown by more rows than the table has since the last one. It returns the position of the
-// new checkpoint, or nil.
+// SaveIfDue writes a checkpoint if the rows read since the last one outnumber both the table's rows and minRowsBetweenCheckpoints. It
+// returns the topic offsets of the new checkpoint, or nil if it wrote none.
 func (f *Follower) SaveIfDue(ctx context.Context) (tidemill.Cut, error) {
 	header, err := f.save(ctx, isCheckpointDue)
 	if header == nil {
@@ -157,8 +159,8 @@ func holderName(user string, d lookup.Definition) string {
 	return user + diskspace.TableHolderMark + id
 }
 
-// Hold keeps the stream from dropping the rows that a pipe or a model needs to read a table. saved is the position of its checkpoint, or
-// nil. A table needs its whole topic, but an aggregate only the rows after the checkpoint.
+// Hold keeps the stream from dropping the rows that a pipe or a model, named by user, needs to load a table. A plain table needs its whole
+// topic. A table of aggregates needs only the rows after saved, which holds the offsets of its checkpoint, or is nil.
 func Hold(ctx context.Context, stream source.Stream, user string, d lookup.Definition, saved tidemill.Cut) error {
 	topic, err := stream.Open(ctx, d.Topic)
 	if err != nil {

@@ -29,9 +29,11 @@ type Config struct {
 
 	// CheckpointStore holds the checkpoint from which reading starts. If it is nil, the topic is read from its start.
 	CheckpointStore *blob.Bucket
-	// CheckpointOwner names the owner of a private checkpoint. It is "" for the checkpoint that serving replicas share.
+	// CheckpointOwner selects a checkpoint that belongs to one reader, such as a pipe. It is "" for the checkpoint that serving replicas
+	// share.
 	CheckpointOwner string
-	// RequiredTopicIdentity makes reading fail if the topic was deleted and created again. If it is "", the new topic replaces the table.
+	// RequiredTopicIdentity is the unique id that the topic must have, so that reading fails if the topic was deleted and created again. If
+	// it is "", the table is then rebuilt from the new topic.
 	RequiredTopicIdentity string
 	// AlwaysVisibleBefore is the position in the topic before which rows are visible to every event. Later rows keep their arrival times,
 	// which hide them from events that arrived earlier. If it is nil, all rows are visible to every event.
@@ -43,19 +45,20 @@ type Config struct {
 	availableMemory func() (bytes int64, known bool) // reports the free memory; nil means ram.AvailableForHeap
 }
 
-// FloorOfRequests is the Config.OldestEventToServe of a table that answers requests for the present.
+// FloorOfRequests returns the earliest event time and arrival time that live requests may still look up. Use it as
+// Config.OldestEventToServe, so that a table drops older history.
 func FloorOfRequests(context.Context) (lookup.Floor, error) {
 	return lookup.Floor{Time: time.Now().UnixMilli(), Arrival: math.MaxInt64}, nil
 }
 
 const (
-	readRows     = 2048            // number of rows added at a time; look-ups wait meanwhile
+	readRows     = 2048            // number of rows added to a table at a time; look-ups are blocked meanwhile
 	recheckEvery = 5 * time.Second // interval between checks for new partitions
 	pruneEvery   = time.Minute     // interval between attempts to drop history from a table that does not grow
 	retryAfter   = time.Second
 	// retryWhenFull is the wait after a table did not fit into memory. It is long, because each attempt fills the memory again.
 	retryWhenFull = 30 * time.Second
-	// Free memory is checked each time that a table has grown by memoryStep. At least twice as much must remain.
+	// memoryStep is the number of bytes by which a table grows between checks of free memory. At least twice as much must be free.
 	memoryStep = 16 << 20
 )
 
@@ -76,7 +79,9 @@ type Follower struct {
 	// currentTable is the newest table that has reached the end of its topic. isStale is true while that table is not being updated.
 	currentTable atomic.Pointer[lookup.Table]
 	isStale      atomic.Bool
-	lostRows     atomic.Pointer[rowLoss] // the rows of the topic that currentTable could not read; nil if there are none
+	// lostRows holds the count and latest time of the rows that currentTable lacks because they were dropped or damaged; nil if there are
+	// none.
+	lostRows atomic.Pointer[rowLoss]
 	// endOffsetSum is the sum of the end offsets of the topic's partitions at the last check.
 	endOffsetSum atomic.Int64
 
@@ -94,10 +99,10 @@ type tableState struct {
 	// tableWriteMu is held while rows are added or dropped. Changes of readPosition also need Follower.mu.
 	tableWriteMu         sync.Mutex
 	readPosition         lookup.Position
-	rowsReadAtCheckpoint int64 // readPosition.Cut.Rows() when the table's last checkpoint was taken
+	rowsReadAtCheckpoint int64 // number of the topic's rows that had been read at the last checkpoint
 	memoryLimit          MemoryLimit
-	// partitionsWithUndatedLoss holds the partitions that dropped rows before they were read, and have given no row with a time since.
-	// That time will be the estimate for the lost rows in readPosition.LostUntil. The map is guarded by Follower.mu.
+	// partitionsWithUndatedLoss holds the partitions that dropped unread rows whose event time is not yet estimated. The time of the next
+	// row read from such a partition becomes that estimate (readPosition.LostUntil). The map is guarded by Follower.mu.
 	partitionsWithUndatedLoss map[int]bool
 }
 
@@ -126,7 +131,7 @@ func (f *Follower) Current() (t *lookup.Table, behind bool) {
 	return f.currentTable.Load(), f.isStale.Load()
 }
 
-// update changes the follower's state, and wakes the calls of Sync.
+// update calls change under the follower's lock, and wakes the goroutines that wait in Sync.
 func (f *Follower) update(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -247,7 +252,8 @@ func (f *Follower) read(ctx context.Context) error {
 	return g.Wait()
 }
 
-// stateFor returns the table that has been read so far if it belongs to the topic. Otherwise it returns the checkpoint's, or an empty one.
+// stateFor returns the table and position from which to continue reading the topic. That is the table in memory if it still matches the
+// topic, or else the one in the checkpoint, or else an empty one.
 func (f *Follower) stateFor(ctx context.Context, topic source.Topic, info *source.Info) (*tableState, error) {
 	f.mu.Lock()
 	s := f.tableBeingRead
@@ -265,7 +271,8 @@ func (f *Follower) stateFor(ctx context.Context, topic source.Topic, info *sourc
 		if s != nil || errors.Is(err, ErrTooLarge) || ctx.Err() != nil {
 			return s, errors.Join(err, ctx.Err())
 		}
-		if wire.IsTransient(err) && (f.cfg.Query != nil || info.First.Rows() > 0) { // the checkpoint may hold rows that the topic has dropped
+		// Do not fall back to the topic: it may have dropped rows that only the checkpoint holds.
+		if wire.IsTransient(err) && (f.cfg.Query != nil || info.First.Rows() > 0) {
 			return nil, err
 		}
 		if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
@@ -276,7 +283,8 @@ func (f *Follower) stateFor(ctx context.Context, topic source.Topic, info *sourc
 	return &tableState{table: t, readPosition: lookup.Position{Identity: info.Identity}}, err
 }
 
-// publishIfComplete makes a table the current one once it has the rows in info. The caller holds mu.
+// publishIfComplete makes the table in s visible to look-ups once it has been read up to the topic's end offsets in info. The caller holds
+// mu.
 func (f *Follower) publishIfComplete(s *tableState, info *source.Info) {
 	if covers(s.readPosition.Cut, info.Next) {
 		var loss *rowLoss
@@ -346,7 +354,7 @@ func (f *Follower) add(ctx context.Context, s *tableState, b tidemill.Batch, o l
 	return f.checkMemory(s, memoryStep)
 }
 
-// prune drops the history that no event needs. The caller holds s.tableWriteMu.
+// prune drops the old row versions that no future event can be joined with, if they take too much memory. The caller holds s.tableWriteMu.
 func (f *Follower) prune(ctx context.Context, s *tableState) error {
 	if f.cfg.OldestEventToServe == nil || s.table.Stats().HistoryBytes <= lookup.MaxHistoryBytes {
 		return nil

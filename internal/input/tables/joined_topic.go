@@ -23,7 +23,7 @@ type JoinedTopic struct {
 	OmitsEventsWithDroppedHistory bool
 	// FillsMissingTimes makes an event without a time join as of the present, as a request does. Otherwise it gets nulls.
 	FillsMissingTimes bool
-	// ReportLookupCounts is called after each batch, with the outcomes of each look-up. It may be nil.
+	// ReportLookupCounts is called after each batch, with counts for each look-up, such as how many events found a row. It may be nil.
 	ReportLookupCounts func([]lookup.Counts)
 
 	lookups        []tidemill.Lookup
@@ -86,7 +86,7 @@ func (t *JoinedTopic) Info(ctx context.Context) (source.Info, error) {
 	return info, err
 }
 
-// Schema returns the columns that events of a schema have after the look-ups.
+// Schema returns the schema of the events with the looked-up columns added.
 func (t *JoinedTopic) Schema(events *arrow.Schema) (_ *arrow.Schema, err error) {
 	for i := 0; i < len(t.lookups) && err == nil; i++ {
 		events, err = lookup.Extend(events, &t.lookups[i], t.tableSchemas[i])
@@ -154,7 +154,8 @@ func (r *joinedReader) Next(ctx context.Context, most int) (tidemill.Batch, erro
 	return b, nil
 }
 
-// omitGaps returns a copy of a batch in which the rows in r.omittedEvents are bad records.
+// omitGaps returns a copy of a batch without the events that could not be joined because a table had dropped the rows that they need. The
+// copy lists those events as bad records.
 func (r *joinedReader) omitGaps(b tidemill.Batch) (out tidemill.Batch, err error) {
 	kept := make([]int, b.Rows.NumRows())
 	for i := range kept {
@@ -178,7 +179,7 @@ func (r *joinedReader) omitGaps(b tidemill.Batch) (out tidemill.Batch, err error
 	return out, err
 }
 
-// withoutGaps removes the values of omitted rows from a slice in which the rows begin at index first.
+// withoutGaps removes from a slice of per-event values those of the events in gaps. The batch's first event has the index first.
 func withoutGaps[T any](values []T, first int, gaps []lookup.Gap) []T {
 	out := values[:first]
 	for i, v := range values[first:] {

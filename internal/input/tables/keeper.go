@@ -31,7 +31,8 @@ type Keeper struct {
 	Logger          *slog.Logger
 }
 
-// Register records that versions of a model read the tables of look-ups, until Unregister is called. Calls must not be concurrent.
+// Register records which tables a model joins, and keeps their topics from dropping rows until Unregister is called. Calls must not be
+// concurrent.
 func (k *Keeper) Register(ctx context.Context, model string, lookups []tidemill.Lookup) error {
 	if len(lookups) == 0 {
 		return nil
@@ -121,10 +122,11 @@ func (k *Keeper) CheckUnused(ctx context.Context, topic string) error {
 	return err
 }
 
-// keepEvery is the interval at which the tables' topics are compared with their checkpoints.
+// keepEvery is the interval at which a Keeper checks whether a table needs a new checkpoint.
 const keepEvery = 10 * time.Second
 
-// Run writes checkpoints while leads returns true, and deletes those that no model needs. It returns when ctx ends.
+// Run writes the tables' checkpoints, and deletes those that no model needs, until ctx ends. It does so only while leads reports that this
+// process is the leader.
 func (k *Keeper) Run(ctx context.Context, leads func() bool) error {
 	changes, err := k.Records.Watch(ctx, wire.TablesPrefix)
 	if err != nil {
@@ -133,7 +135,7 @@ func (k *Keeper) Run(ctx context.Context, leads func() bool) error {
 	tick := time.NewTicker(keepEvery)
 	defer tick.Stop()
 	saved := map[string]*lookup.CheckpointHeader{}
-	used, changed := false, false // a cluster without tables makes no requests
+	used, changed := false, false // whether any table is in use, and whether the list has changed; if neither, a tick does nothing
 	for {
 		select {
 		case e, ok := <-changes:
@@ -175,7 +177,7 @@ func (k *Keeper) deleteUnused(ctx context.Context, used map[string]usedTable, sa
 	})
 }
 
-// DeleteCheckpoints deletes the checkpoints of an owner.
+// DeleteCheckpoints deletes all table checkpoints that were written with the given Config.CheckpointOwner.
 func DeleteCheckpoints(ctx context.Context, store *blob.Bucket, owner string) error {
 	return deleteCheckpoints(ctx, store, owner, func(string) bool { return false })
 }
@@ -220,12 +222,12 @@ func (k *Keeper) renew(ctx context.Context, u usedTable, last *lookup.Checkpoint
 		return last, nil
 	}
 
-	if cfg.Query == nil { // any version can then take its columns from the checkpoint
+	if cfg.Query == nil { // store all columns of a plain table, so that the checkpoint serves every model version
 		cfg.Columns = slices.Sorted(slices.Values(colname.ListFromSchema(info.Schema)))
 	}
 	f := Follow(cfg)
 	defer f.Stop()
-	if _, err := f.Sync(ctx); errors.Is(err, ErrTooLarge) { // try again once the topic has doubled
+	if _, err := f.Sync(ctx); errors.Is(err, ErrTooLarge) { // the header returned here delays the next attempt until the topic has doubled
 		return &lookup.CheckpointHeader{Position: lookup.Position{Identity: info.Identity, Cut: info.Next}, Rows: info.Next.Rows()}, err
 	} else if err != nil {
 		return last, err

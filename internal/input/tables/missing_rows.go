@@ -30,8 +30,8 @@ func (s *tableState) skipDroppedRows(info *source.Info) {
 	}
 }
 
-// noteLostRows counts the damaged rows of a batch that was just added as lost. If the topic dropped rows right before the batch, it
-// takes the batch's first time as the latest time of those rows. The caller holds Follower.mu.
+// noteLostRows counts the damaged rows of a batch that was just added as lost. If the topic dropped unread rows right before the batch, the
+// batch's first event time becomes the upper bound of their times. The caller holds Follower.mu.
 func (s *tableState) noteLostRows(b tidemill.Batch) {
 	if s.partitionsWithUndatedLoss[b.Partition] {
 		if at, ok := s.table.FirstTime(b.Rows); ok {
@@ -61,8 +61,8 @@ func (f *Follower) Lost() error {
 	return fmt.Errorf("topic %s has lost %d rows, and no checkpoint holds them", f.cfg.Topic, at.rowCount)
 }
 
-// A rowLoss describes the rows that a table could not read. It is a copy of lookup.Position's Lost and LostUntil, which requests can
-// read without a lock.
+// A rowLoss holds the number of rows that a table lacks because they were dropped or damaged, and an estimate of their latest event time.
+// It never changes, so requests can read it without a lock.
 type rowLoss struct{ rowCount, latestTimeMillis int64 }
 
 // MissingRows returns the reason why one of the tables lacks rows at present, or nil. Sync must have succeeded before.
@@ -75,7 +75,7 @@ func (s *Set) MissingRows() error {
 	return s.Lost()
 }
 
-// Lost returns the first error of Follower.Lost among the tables. It returns nil for a nil Set.
+// Lost returns an error if one of the tables permanently lacks rows that look-ups need (see Follower.Lost). It returns nil for a nil Set.
 func (s *Set) Lost() error {
 	if s == nil {
 		return nil

@@ -5,11 +5,12 @@ import (
 	"time"
 )
 
-// OperationColumn is a metadata column of a Kafka topic whose tombstones are rows. It holds Debezium's operation, "d" for a tombstone,
-// and "" for a plain record. If the topic has this column, a delete also gets the columns that a tombstone of its key would have.
+// OperationColumn names a metadata column that a Kafka topic has if its tombstones are read as rows. It holds Debezium's operation code,
+// "d" for a tombstone, and "" for a plain record. With this column, a Debezium delete also gets the columns that a tombstone of its key
+// would have.
 const OperationColumn = "_operation"
 
-// UnappliedDelete is the cause under which a delete is counted as left out because it names no key. The truncation of a table is an example.
+// UnappliedDelete is the reason recorded for a delete that is skipped because it names no key, such as the truncation of a table.
 const UnappliedDelete = "unapplied"
 
 // A CompactedTopic is a Topic that may remove tombstones from the middle of its log.

@@ -25,12 +25,13 @@ func unindentedLines(text []byte) (lines [][]byte) {
 	return lines
 }
 
-// chooseGeneralLayout returns the notation and the position of the time that most lines have. Its timeForm is nil if no line has a time.
+// chooseGeneralLayout finds the most common way in which the lines of a log write their time: its notation, and whether words precede it.
+// The result's timeForm is nil if no line has a time.
 func chooseGeneralLayout(lines [][]byte) (best generalLayout) {
 	votes := map[generalLayout]int{}
 	for _, line := range lines {
 		m, ok := findTime(line, timeForms, true)
-		if !ok || (m.form == clockOnlyForm && hasDigit(line[:m.startOffset])) { // the digits may be a date of an unknown form
+		if !ok || (m.form == clockOnlyForm && hasDigit(line[:m.startOffset])) { // digits before a time of day may be a date in an unknown notation
 			continue
 		}
 		g := generalLayout{timeForm: m.form, timeFollowsPrefix: m.startOffset > boolToInt(line[0] == '[')}
@@ -73,14 +74,15 @@ func isGeneralLog(text []byte) bool {
 		for _, line := range lines {
 			alike += boolToInt(bytes.Count(line, []byte{separator}) == n)
 		}
-		if n > 0 && 4*alike > 3*len(lines) { // quoted cells may hold further separators
+		if n > 0 && 4*alike > 3*len(lines) { // 3/4 of the lines suffice for a table, because quoted values may hold extra separators
 			return false
 		}
 	}
 	return 10*messages >= len(lines)
 }
 
-// detectGeneralLayout sets d.general, and adds a warning for each assumption.
+// detectGeneralLayout finds out how a log of no known format writes its times, and stores that in d.general. It adds a warning for each
+// assumption, such as a missing year.
 func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Options) error {
 	g := &d.general
 	*g = chooseGeneralLayout(unindentedLines(text))

@@ -114,13 +114,13 @@ var (
 	// only in capitals, because most of them are ordinary words otherwise.
 	levelNames        = strings.Fields("trace debug info information note notice warn warning err error severe crit critical alert emerg fatal panic")
 	capitalLevelNames = strings.Fields("LOG DETAIL HINT STATEMENT CONTEXT FINE FINER FINEST CONFIG VERBOSE TRC DBG INF WRN FTL")
-	// levelByPosition has a group for the level in each of "PID TID D Tag" and "D/Tag" (Android), "app.ERROR:" (Monolog),
-	// "[INFO/Process]" (Celery) and "[System]" after a thread's number (MySQL).
+	// levelByPosition matches log levels that are recognized by their place in the line. It has one group for each of "PID TID D Tag" and
+	// "D/Tag" (Android), "app.ERROR:" (Monolog), "[INFO/Process]" (Celery) and "[System]" after a thread's number (MySQL).
 	levelByPosition = regexp.MustCompile(`^(?:\d+ +\d+ ([VDIWEF]) |([VDIWEF]/)\w\w|\w+(\.[A-Z]{4,9}): |\[([A-Z]{4,8}/)\w+(?:Process|Worker)|\d+ \[(System)\])`)
 )
 
-// cutLevel returns the level among the first words of a text, or nil, and the remaining message. A level is in capitals, in
-// brackets, or the first word. The search ends where a sentence begins.
+// cutLevel returns the log level among the first words of a text, or nil, and the remaining message. A level must be in capitals, in
+// brackets, or the first word. Two lower-case words in a row are taken to begin the message, and no level is sought after them.
 func cutLevel(text []byte) (level, message []byte) {
 	const maxHeaderBytes, separators = 160, " \t\n[]()<>|:;,"
 	if at := levelByPosition.FindSubmatchIndex(text[:min(len(text), maxHeaderBytes)]); at != nil {
@@ -140,7 +140,7 @@ func cutLevel(text []byte) (level, message []byte) {
 		switch {
 		case isLevel && (word == strings.ToUpper(word) || endsField), isLevel && from == 0 && !inSentence:
 			return text[from:to], withoutField(text, from, to)
-		case isLevel && from == 0: // as in "error opening the file"
+		case isLevel && from == 0: // the level is also the message's first word, as in "error opening the file", so it stays there
 			return text[from:to], text
 		case inSentence && word != "" && strings.Trim(word, "abcdefghijklmnopqrstuvwxyz") == "":
 			plainWords++

@@ -10,8 +10,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// A timeForm is a notation of times in logs. The groups of its pattern are named after the parts of a time. The groups
-// first, second and third are numbers of a date whose meaning depends on an Order.
+// A timeForm is a notation of times in logs. The groups of its regular expression are named after the parts of a time. In an ambiguous date
+// such as 01/02/03 they are named first, second and third, and an Order says which is the day, the month and the year.
 type timeForm struct {
 	pattern            *regexp.Regexp
 	possibleDateOrders []Order // the orders of day, month and year that fit the form, the most common first; nil if it is unambiguous
@@ -62,8 +62,8 @@ var (
 	// exceptionLine matches an unindented line of a traceback. A time in it is part of the exception's message.
 	exceptionLine = regexp.MustCompile(`^(?:Caused by|[\w.$]+(?:Exception|Error)): `)
 
-	// zoneAfterTime matches what may be a zone. After a space, an offset of two digits could be a number of the message,
-	// so it counts only before a bracket, as PostgreSQL writes it.
+	// zoneAfterTime matches what may be a time zone or a UTC offset. A space and an offset of two digits, such as " +02", could also begin
+	// the message. They count as a zone only before a bracket, as PostgreSQL writes them.
 	zoneAfterTime = regexp.MustCompile(`^(?: ?(Z|[A-Z]{3,4}|[+-][01]\d:?[034][05])\b|([+-]\d\d)\b| ([+-]\d\d) \[)`)
 )
 
@@ -76,7 +76,7 @@ type timeMatch struct {
 	zoneText               []byte // the time's zone name or UTC offset; empty if it has none, or an unknown one
 }
 
-// matchAt matches the form at an offset of a line.
+// matchAt reports whether a time in this notation begins at byte from of a line, and returns the match.
 func (f *timeForm) matchAt(line []byte, from int) (timeMatch, bool) {
 	const maxTimeBytes = 64
 	line = line[:min(len(line), from+maxTimeBytes)]
@@ -114,7 +114,7 @@ func monthOfName(name []byte) (month int) {
 	return month
 }
 
-// group returns the text of a group, or nil if the time has no such part.
+// group returns the text of a named part of the matched time, such as "year", or nil if the time has no such part.
 func (m *timeMatch) group(name string) []byte {
 	i := m.form.pattern.SubexpIndex(name)
 	if i < 0 || m.submatchOffsets[2*i] < 0 {
@@ -133,7 +133,7 @@ func (m *timeMatch) number(name string) (n int) {
 
 // date returns the numbers of the date. The year is 0 if the date has none.
 func (m *timeMatch) date(order Order) (year, month, day int) {
-	y, mo, d := "year", "month", "day" // names of groups
+	y, mo, d := "year", "month", "day" // names of the regular expression's groups that hold the year, month and day
 	if m.group("third") != nil {
 		y = "third"
 	}

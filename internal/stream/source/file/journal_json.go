@@ -29,7 +29,8 @@ func isJournalAsSyslog(text []byte, opts *Options) bool {
 func (p *syslogParser) parseJournalJSON(line []byte) *recordError {
 	members := map[string][]byte{}
 	isObject := ForEachJSONMember(line, func(name, value []byte) { members[string(name)] = value })
-	// text returns the first of the members that has a value. A text with control characters is written as a list of bytes.
+	// text returns the value of the first named JSON member that has one. journalctl writes a text with control characters as an array of
+	// bytes.
 	text := func(names ...string) []byte {
 		for _, name := range names {
 			var s string

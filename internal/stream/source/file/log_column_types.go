@@ -27,8 +27,8 @@ func (d *DetectedLayout) detectJSONLog(name string, members []string) {
 	d.log = d.log || d.zeekJSON || hasMessage || strings.Contains(filepath.Base(name)+".", ".log.")
 }
 
-// logColumnType returns the type that a column has because the file is a log, or nil. It is also nil if an existing topic
-// or model has the column with another type.
+// logColumnType returns the special type that a column gets in a log, such as a number for durations like "5ms", or nil if it gets none. It
+// also returns nil if an existing topic or model has the column with another type.
 func (d *DetectedLayout) logColumnType(name string, e *columnTypeEvidence, opts *Options) (t arrow.DataType) {
 	isNumber := e.typ != nil && (e.typ.ID() == arrow.INT64 || e.typ.ID() == arrow.FLOAT64)
 	switch {
@@ -47,8 +47,9 @@ func (d *DetectedLayout) logColumnType(name string, e *columnTypeEvidence, opts 
 	return t
 }
 
-// baseUnitOf returns the unit to which the values of a column of type t are converted, or "". An existing column keeps its
-// unit. A column that the user declares as a number keeps the unit that all its values have, as it does in a table.
+// baseUnitOf returns the unit, such as milliseconds or bytes, to which a log's column of type t is converted, or "" for no conversion. A
+// column of an existing topic or model keeps its unit. A column that the user declares as a number is not converted if all its values have
+// the same unit.
 func (d *DetectedLayout) baseUnitOf(name string, t arrow.DataType, e *columnTypeEvidence, opts *Options) baseUnit {
 	if f, exists := opts.Existing[name]; exists {
 		return baseUnit(rows.LogUnit(f))
@@ -65,15 +66,15 @@ func (d *DetectedLayout) baseUnitOf(name string, t arrow.DataType, e *columnType
 	return e.quantity.unit
 }
 
-// existsUnconverted reports whether an existing topic or model has the named column without a base unit. The log's values must
-// then be read as they are written.
+// existsUnconverted reports whether an existing topic or model has the named column, and records no unit for it, such as milliseconds. The
+// log's values must then be read as they are written.
 func (o *Options) existsUnconverted(name string) bool {
 	f, exists := o.Existing[name]
 	return exists && rows.LogUnit(f) == ""
 }
 
-// AddExisting adds the columns of a topic or a model to Existing. A column that is already there keeps its type, unless
-// the new type is text.
+// AddExisting records the columns of a topic or a model that the rows are meant for, so that a log is read with matching types. A column
+// that was recorded before keeps its type, unless the new type is text.
 func (o *Options) AddExisting(schema *arrow.Schema) {
 	existing := make(map[string]arrow.Field, schema.NumFields())
 	maps.Copy(existing, o.Existing)

@@ -14,7 +14,7 @@ type baseUnit string
 const (
 	inMilliseconds baseUnit = "milliseconds"
 	inBytes        baseUnit = "bytes"
-	inMessages     baseUnit = "messages" // marks a text column whose values include continuation lines
+	inMessages     baseUnit = "messages" // not a real unit: marks a log's message column, which may hold several lines
 )
 
 var (
@@ -59,7 +59,7 @@ func quantityParser(want baseUnit, number parseFunc) parseFunc {
 // quantityEvidence records whether the values of a column are durations or sizes.
 type quantityEvidence struct {
 	unit               baseUnit // unit of the first duration or size
-	hasOtherValues     bool     // whether some value lacks that unit, and is neither 0 nor missing
+	hasOtherValues     bool     // whether some value has another unit than the first, or none; 0 and missing values do not count
 	hasUnambiguousUnit bool     // whether some value can only be a duration or a size; 500m may be metres, and 12b an id
 }
 

@@ -13,7 +13,7 @@ import (
 // A logStamp is the time of a line of a log.
 type logStamp struct {
 	time.Time
-	textWithYear []byte // the time as the text of a column's value; nil if the line states no year
+	textWithYear []byte // the time as it is written to the output column; nil if the line states no year
 }
 
 // formatLogTime returns the text of a time. The location time.UTC stands for a time without a zone.
@@ -54,8 +54,8 @@ func cutSyslogTime(line []byte) (stamp logStamp, rest []byte, ok bool) {
 	return logStamp{Time: t}, rest, err == nil
 }
 
-// syslogStampOf is the stampFunc of syslog. A line of RFC 5424 or of JSON always has a year, which is all that firstYear needs
-// to know, so its time is not parsed and is left zero.
+// syslogStampOf returns the time of a syslog line, for inferring the year of a log. A line of RFC 5424 or of JSON always states its year,
+// so it is only marked as having one, and its time is left zero.
 func syslogStampOf(line []byte) (logStamp, bool) {
 	_, line = cutPriority(line)
 	if bytes.HasPrefix(line, []byte(rfc5424Version)) || bytes.Contains(line, []byte(`"`+journalTime+`"`)) {
@@ -74,8 +74,8 @@ type yearTracker struct {
 	previousMonth time.Month // month of the previous line; 0 before the first line
 }
 
-// advance returns the year of the next line. A step back by more than six months begins a new year. A step from January
-// to December is a late line of the old year.
+// advance takes the time of the next line, and returns its year. If the month falls by more than six, a new year has begun. A December line
+// right after a January line is a late line of the old year.
 func (y *yearTracker) advance(s logStamp) int {
 	switch {
 	case s.textWithYear != nil:
@@ -89,7 +89,7 @@ func (y *yearTracker) advance(s logStamp) int {
 	return y.year
 }
 
-// textWithYear returns the text of the next line's time.
+// textWithYear formats the time of the next line, and adds the inferred year if the line states none.
 func (y *yearTracker) textWithYear(s logStamp) ([]byte, *recordError) {
 	year := y.advance(s)
 	if s.textWithYear != nil {
@@ -136,15 +136,15 @@ func logStamps(l *lineReader, stampOf stampFunc) iter.Seq[logStamp] {
 	}
 }
 
-// firstYear returns the year of a log's first line, or 0 if that line states its year. It is the latest year that puts
-// no line after the time when the log was written, and puts 29 February into a leap year. A line that states its year
-// ends the search; its time replaces written, unless it is zero.
+// firstYear infers the year of a log's first line, or returns 0 if that line states its year. The result is the latest year that dates no
+// line after the time written, and puts any 29 February into a leap year. Only the lines before the first one that states its year are
+// considered. That line's time, if known, is used in place of written.
 func firstYear(stamps iter.Seq[logStamp], written time.Time) int {
-	const base = 2000 // the year that the first line has during the search
+	const base = 2000 // provisional year of the first line; the loop at the end shifts it to the real one
 	var (
 		years    = yearTracker{year: base}
 		latest   time.Time
-		leapYear int // year of the first 29 February, or 0
+		leapYear int // provisional year, counted from base, of the first line dated 29 February; 0 if there is none
 	)
 	for s := range stamps {
 		if s.textWithYear != nil {
@@ -195,8 +195,8 @@ func newRegularFile(r io.Reader, info fs.FileInfo) *regularFile {
 	return &regularFile{io.NewSectionReader(f, at, info.Size()-at), info.ModTime()}
 }
 
-// rereadLog returns the lines of a log, the time when it was written, and the source of that time. For a regular file these
-// are all lines and the modification time. For a pipe there are only the sample and the clock.
+// rereadLog returns the lines of a log from its start, the time when it was written, and a phrase for messages that says where that time
+// comes from. A regular file gives all its lines and its modification time. A pipe gives only the lines in sample, and the current time.
 func (d *DetectedLayout) rereadLog(name string, sample []byte, opts *Options) (lines *lineReader, written time.Time, source string, err error) {
 	lines, written, source = lineReaderForText(sample, opts.MaxLine), time.Now(), "today's date"
 	if f := opts.file; f != nil {

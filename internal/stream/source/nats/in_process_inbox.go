@@ -43,18 +43,18 @@ type inProcessConn struct {
 	inboxesBySubject map[string]*inProcessInbox // the open inboxes; empty once the connection is closed
 }
 
-// inProcessInbox is an inbox on an inProcessConn.
+// inProcessInbox receives the replies to one reader's pull requests from the NATS server in this process.
 type inProcessInbox struct {
 	conn          *inProcessConn
 	subject       string       // the subject on which replies arrive; it also serves as the subscription's id
-	reusesBuffers *atomic.Bool // whether payloads are allocated from rows.Reused
+	reusesBuffers *atomic.Bool // whether payload buffers come from the pool rows.Reused
 	replies       chan *delivery
 	ended         chan struct{} // closed when the inbox is closed or its connection fails
 }
 
 // openInbox subscribes to a new inbox, and connects first if no other inbox is open.
 func (d *inProcessDialer) openInbox(reuses *atomic.Bool) (inbox, error) {
-	// A request has at most pullBatch messages, and the rest of the queue is for status messages.
+	// The queue holds the pullBatch messages that one pull request can return, plus the server's status messages.
 	in := &inProcessInbox{subject: nats.NewInbox(), reusesBuffers: reuses, replies: make(chan *delivery, pullBatch+64), ended: make(chan struct{})}
 	if err := d.register(in); err != nil {
 		return nil, err
@@ -124,7 +124,7 @@ func (c *inProcessConn) receive(r *bufio.Reader) error {
 	op, args, _ := strings.Cut(strings.TrimSpace(line), " ")
 	switch op {
 	case "PING":
-		// The pipe has no buffer, and the server may be waiting to write.
+		// Reply in another goroutine: the connection is unbuffered, so a write here could deadlock with a server that is also writing.
 		go c.send("PONG\r\n") //nolint:errcheck // a failed write closes the connection
 	case "MSG", "HMSG":
 		h, err := parseMessageLine(strings.Fields(args), op == "HMSG")

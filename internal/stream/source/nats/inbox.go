@@ -32,7 +32,7 @@ func (r *reader) openInbox() (inbox, error) {
 	return clientInbox{s.nc, sub}, err
 }
 
-// clientInbox is an inbox on a connection of the client library.
+// clientInbox receives the replies to pull requests through an ordinary subscription of the NATS client library.
 type clientInbox struct {
 	conn         *nats.Conn
 	subscription *nats.Subscription
