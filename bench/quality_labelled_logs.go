@@ -96,7 +96,8 @@ func LabelledLogs(ctx context.Context, cfg QualityConfig) (results []LabelledLog
 	return results, nil
 }
 
-// measure runs one job for each series of the table, and completes the result.
+// measure runs anomaly detection on each series of the table separately, compares the scores and alerts with the labels, and writes the
+// totals to result.
 func (l labelledLogConfig) measure(ctx context.Context, cfg QualityConfig, table textTable, result *LabelledLogResult) error {
 	for _, name := range append([]string{"label", "case", l.KeyColumn}, l.NumberColumns...) {
 		if name != "" && !slices.Contains(table.header, name) {
@@ -197,7 +198,8 @@ func raiseToZScores(scores, values []float64) {
 	}
 }
 
-// caseSet holds the cases of a data set, by the value of the column "case".
+// caseSet holds the incidents and the groups of ordinary rows of a data set. Its key is the column "case", which names a row's incident
+// or group.
 type caseSet map[string]*labelledCase
 
 // labelledCase summarizes the rows of one incident, or of one group of ordinary rows.
@@ -207,7 +209,7 @@ type labelledCase struct {
 	maxScoreByRanking    map[string]float64 // the highest score of the rows, by the name of the ranking method
 }
 
-// add adds the rows that have the label 0 or 1.
+// add counts each scored row towards its incident or group of ordinary rows. It skips rows with the label -1.
 func (s caseSet) add(scored textTable, rankings map[string][]float64) error {
 	names, alerts := scored.column("case"), scored.column("alert")
 	for i, label := range scored.numbers("label") {

@@ -5,12 +5,12 @@ import "fmt"
 // This file projects the rate of a job on one machine with many cores, by Amdahl's law. bench/README.md#projections
 // explains the method.
 
-// projectedCores lists the core counts of the machines for which rates are projected, in ascending order. A projected job
-// has one lane per core.
+// projectedCores lists the core counts of the machines for which rates are projected, in ascending order. A projected job trains one
+// batch per core in parallel.
 var projectedCores = []int{projectedPartitions, maxScaleNodes}
 
-// rowTimeOnCores projects the seconds per row that a pass measured on one node would take on a machine with the given number
-// of cores. It also names the bottleneck. The trainer and the stream use at most trainerCores each.
+// rowTimeOnCores projects the seconds per row of a measured training run onto a machine with the given number of cores, and names the
+// bottleneck. The trainer, which coordinates the job, and the stream server use at most trainerCores each.
 func (p *measuredPass) rowTimeOnCores(cores, trainerCores int) (seconds float64, bound string) {
 	shared := (p.totalCPU - p.serialCPU) / float64(cores)
 	trainer, stream := p.trainerCPU/float64(trainerCores), p.streamCPU/float64(trainerCores)
@@ -30,8 +30,8 @@ func resultNameForCores(job string, cores int) string {
 	return fmt.Sprintf("projected/job=%s/cores=%d", job, cores)
 }
 
-// addResultForCores records the projected rate of a job on a machine with the given number of cores. pass was measured on
-// one node, with one lane for each of those cores. The errors are those of addResult.
+// addResultForCores records the projected rate of a job on a machine with the given number of cores. pass is a training run on one node,
+// with as many parallel batches as that machine has cores. The errors are those of addResult.
 func (p *scaleProjection) addResultForCores(job *scaleProjectionJob, cores int, pass *measuredPass) error {
 	if err := p.checkDigest(job, cores, pass.digest); err != nil || pass.serialCPU == 0 {
 		return err

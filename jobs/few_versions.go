@@ -8,13 +8,14 @@ import (
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 )
 
-// This file chooses the positions at which a job makes versions if it trains on a complete file (Submission.FewVersions).
-// Such a job skips the early versions, and the gate tests each of the others on more rows.
+// This file chooses after which rows a job makes model versions if it trains on a complete file (Submission.FewVersions). Such a job
+// skips the early versions. The gate, which tests versions before they serve, tests each of the others on more rows.
 
 const (
-	// The gate tests at least a tenth of the rows, or maxTestRows if that is less.
+	// A job's versions are tested on at least a tenth of its rows in total, or on maxTestRows if that is less.
 	maxTestRows = 50_000
-	// rowsAtDelay is the least number of rows between two versions that are added to measure the loss at the label delay.
+	// rowsAtDelay is the least spacing, in rows, of the extra versions that a job makes if its labels arrive late. They let each row be
+	// scored by a version that is one label delay older.
 	rowsAtDelay = 100
 )
 
@@ -25,18 +26,18 @@ func canMakeFewVersions(s *tidemill.Spec, next tidemill.Cut) bool {
 	return complete && s.Gate.Every == 0 && s.Train.Snapshot.Rows == 0
 }
 
-// fewGateCuts returns the positions at which the job makes versions (Assignment.Proofs), and the number of rows on which the
-// gate tests each (Assignment.ProofRows). usual holds the positions that the job would have otherwise, and the gate tests at
-// least as many rows as it would with those. The first version is early enough for the reported loss to cover the last third
-// of the rows. delay is the label delay in rows.
+// fewGateCuts returns the stream positions at which a job makes model versions (Assignment.Proofs), and the number of following rows on
+// which each is tested (Assignment.ProofRows). usual holds the positions that the job would have otherwise, and at least as many rows are
+// tested as with those. The first version is early enough for the reported loss to cover the last third of the rows. delay is the time
+// until a label is known, expressed in rows.
 func fewGateCuts(s *tidemill.Spec, usual []int64, delay int64) (proofs []int64, proofRows int64) {
 	begin := tidemill.Cut(s.Stream.Offsets).Rows()
 	rows := usual[len(usual)-1] - begin
 	needed := max(countTestRows(usual, jobrecord.DefaultProofRows), min(rows/10, maxTestRows))
 	following := max(needed, rows/3+delay) // number of rows that must follow the first version
 
-	// With an infinite label delay, the model is meant to be used long after training, so its versions may be further apart.
-	// A small file still gets a version after each tenth of its rows, because the gate needs to test nearly all of them.
+	// If the label delay is infinite, the model is meant to be used long after training, so its versions may be further apart. A small
+	// file still gets a version after each tenth of its rows, because nearly all of its rows are needed to test the versions.
 	if s.Label.Delay.Forever && 4*following <= 3*rows {
 		proofs = cutsAtMostAQuarterApart(begin, rows, following)
 	} else {
@@ -50,8 +51,8 @@ func fewGateCuts(s *tidemill.Spec, usual []int64, delay int64) (proofs []int64, 
 	return proofs, max(int64(enough), jobrecord.DefaultProofRows)
 }
 
-// cutsAtMostAQuarterApart divides the last rows of a job evenly, into parts of at most a quarter of all its rows. The job's
-// rows start at the position begin, and the argument following is the number of rows to divide.
+// cutsAtMostAQuarterApart returns the stream positions that divide the last rows of a job evenly, into parts of at most a quarter of all
+// its rows. The job's rows start at the position begin, and the argument following is the number of rows to divide.
 func cutsAtMostAQuarterApart(begin, rows, following int64) (cuts []int64) {
 	parts := (4*following + rows - 1) / rows
 	for k := parts; k >= 0; k-- {
@@ -60,8 +61,9 @@ func cutsAtMostAQuarterApart(begin, rows, following int64) (cuts []int64) {
 	return cuts
 }
 
-// cutsAtLastTenths returns positions at multiples of a tenth of a job's rows, in ascending order. The last is the end of the
-// rows. The first is the latest multiple that at least following rows come after, or else the first tenth.
+// cutsAtLastTenths returns stream positions at multiples of a tenth of a job's rows, in ascending order. The last is the end of the rows.
+// The first leaves at least the number of rows given by the argument following, and is as late as possible. If no position does, the
+// first tenth is used.
 func cutsAtLastTenths(begin, rows, following int64) (cuts []int64) {
 	for k := int64(10); k > 0; k-- {
 		cuts = slices.Insert(cuts, 0, begin+k*rows/10)
@@ -72,7 +74,8 @@ func cutsAtLastTenths(begin, rows, following int64) (cuts []int64) {
 	return cuts
 }
 
-// countTestRows returns the number of rows that the gate tests, if it takes up to limit rows after each position.
+// countTestRows returns the total number of rows on which a job's versions are tested. proofs holds the stream positions of the versions,
+// and each is tested on up to limit rows that follow it.
 func countTestRows(proofs []int64, limit int64) (rows int64) {
 	for i := 1; i < len(proofs); i++ {
 		rows += min(limit, proofs[i]-proofs[i-1])

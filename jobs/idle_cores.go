@@ -15,10 +15,11 @@ import (
 // many more cores than the job can use.
 
 const (
-	// coresPerLane is the number of cores that one lane can keep busy. It exceeds 1, because the engine and the parameter
-	// servers also use idle cores.
+	// coresPerLane is the number of cores that each of a job's parallel batches (lanes) can keep busy. It exceeds 1, because the engine
+	// and the parameter servers also use idle cores.
 	coresPerLane = 2
-	// mostAdvisedLanes is the largest number of lanes whose effect on the loss has been measured.
+	// mostAdvisedLanes is the most parallel batches (train.lanes) that are ever advised. The effect of more on the loss has not been
+	// measured.
 	mostAdvisedLanes = 32
 	// fewestLaneRows is the batch size below which waking another core costs more than it saves.
 	fewestLaneRows = 128
@@ -26,8 +27,9 @@ const (
 	fewestJobRows = 250_000
 )
 
-// describeIdleCores returns a message that advises more lanes, or "" if they would not speed up the job. parts is the job's
-// number of lanes or partitions. rows is the number of rows that it will have trained once it reaches the end of its topic.
+// describeIdleCores returns a message that advises training more batches in parallel (train.lanes), or "" if that would not speed up the
+// job. parts is the job's number of lanes or partitions. rows is the number of rows that it will have trained once it reaches the end of
+// its topic.
 func describeIdleCores(a *tidemill.Assignment, parts, cores int, rows int64) string {
 	t := &a.Spec.Train
 	small := t.Batch < fewestLaneRows || rows < fewestJobRows
@@ -39,8 +41,8 @@ func describeIdleCores(a *tidemill.Assignment, parts, cores int, rows int64) str
 	if t.Round > 0 {
 		wider.Train.Lanes = min(wider.Train.Lanes, t.Round/max(fewestLaneRows, t.MinBatch))
 	}
-	// A job uses more of its lanes the more rows it has trained. Advise more lanes only if it would use them for at least
-	// half of its rows.
+	// A job raises its number of parallel batches gradually as it trains. Advise a higher limit only if the job would exceed its present
+	// one for at least half of its rows.
 	if wider.Train.Lanes <= parts || order.LaneCountAt(&wider, rows/2) <= parts {
 		return ""
 	}
@@ -52,13 +54,13 @@ func describeIdleCores(a *tidemill.Assignment, parts, cores int, rows int64) str
 	return what
 }
 
-// gainsFromMoreLanes reports whether a job trains on CPUs, and has no setting whose effect would change with more lanes.
+// gainsFromMoreLanes reports whether a job trains on CPUs, and has no setting whose effect would change with more parallel batches.
 func gainsFromMoreLanes(s *tidemill.Spec) bool {
 	mayUseGPUs, _ := engine.GPUs(s)
 	return s.Architecture.Kind != tidemill.Auto && s.Optimizer.ClipNorm == 0 && s.Train.Staleness == 0 && !mayUseGPUs
 }
 
-// warnOfIdleCores adds a note if more lanes would train the rows that are already in the topic faster.
+// warnOfIdleCores adds a note if more parallel batches (train.lanes) would train the rows that are already in the topic faster.
 func (j *pendingJob) warnOfIdleCores(ctx context.Context) error {
 	members, err := jobrecord.SessionLeases(ctx, j.svc.cfg.Sessions)
 	if err != nil {

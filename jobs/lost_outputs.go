@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// warnOfLostOutputs warns if the job may replace a graph whose named outputs it lacks.
+// warnOfLostOutputs warns if the model that serves now has named outputs that the submitted job, which may replace it, does not produce.
 func (j *pendingJob) warnOfLostOutputs(ctx context.Context) error {
 	s := j.doc.Spec
 	model, current := s.Model, j.svc.servingSpec(ctx, s.Model)

@@ -50,7 +50,8 @@ func (j *pendingJob) planTrainedGraphStart(m *model.Model) error {
 	return nil
 }
 
-// warnOfRowsSeenByKeras warns that a trained model may have learned the topic's rows, unless the job file says where to start.
+// warnOfRowsSeenByKeras warns that a model imported from Keras may already have been trained on the topic's rows. It is silent if the job
+// file says where in the topic to start.
 func (j *pendingJob) warnOfRowsSeenByKeras(context.Context) error {
 	s := j.doc.Spec
 	saysStart := j.offsets || j.doc.Says("stream.from") || s.Stream.FromEventTime != ""
@@ -62,8 +63,8 @@ func (j *pendingJob) warnOfRowsSeenByKeras(context.Context) error {
 	return nil
 }
 
-// storeGraphWithoutRows stores a copy of the graph file without its trained rows, and makes the job refer to that copy.
-// Workers, servers and scorers therefore never load the rows.
+// storeGraphWithoutRows stores a copy of the graph file without its trained embedding rows, and makes the job refer to that copy.
+// Workers, servers and scorers therefore never load the rows from the file.
 func (j *pendingJob) storeGraphWithoutRows(ctx context.Context) (err error) {
 	if f := j.trained.file; f == nil || !f.Manifest.HasRows() {
 		return nil
@@ -76,7 +77,7 @@ func (j *pendingJob) storeGraphWithoutRows(ctx context.Context) (err error) {
 		return err
 	}
 	j.svc.uploads.Note(sum)
-	j.doc.Spec.Architecture.Graph = sum // the plan of a warm start shares this spec
+	j.doc.Spec.Architecture.Graph = sum // a planned warm start points to this spec, so it sees the new graph too
 	j.a.Spec.Architecture.Graph = sum
 	return nil
 }

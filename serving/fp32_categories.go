@@ -58,7 +58,8 @@ func (v *version) matchFP32Categories(s *predict.Scorer, inputs []Input, place [
 	return batch, nil
 }
 
-// matchColumn applies matchCategory to the values of the column sent. The caller releases the result.
+// matchColumn replaces each value of a column that was sent as FP32 with the 64-bit category that it was rounded from. The caller
+// releases the result.
 func matchColumn[T float64 | int64 | uint64](sent arrow.Array, values []T, isKnown func(float64) bool) (arrow.Array, error) {
 	values = slices.Clone(values)
 	found := map[T]T{}

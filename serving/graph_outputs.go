@@ -15,10 +15,10 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// This file serves the outputs of a graph that has several.
+// This file serves the named outputs of models whose computation graph has more outputs than the main prediction.
 
-// graphOutput is a named output of a graph, as a version serves it. A version that has replaced the graph still offers its
-// outputs, so that requests for them keep working.
+// graphOutput is a named output of a model's computation graph that clients can request. If a version without that graph becomes the
+// champion, it still offers the output, so that such requests keep working.
 type graphOutput struct {
 	arrow.Field
 	source outputSource
@@ -29,13 +29,12 @@ type outputSource uint8
 
 const (
 	fromGraph      outputSource = iota // the version's own graph
-	fromPrediction                     // the prediction of a version that has replaced the graph
-	fromNowhere                        // a version that has replaced the graph lacks the output, so it is null
+	fromPrediction                     // the serving version lacks the output, and its own prediction is returned in its place
+	fromNowhere                        // the serving version lacks the output and has no substitute, so it is null
 )
 
-// graphOutputsOf returns the named outputs of a version with the given spec. If the version was imported or comes from a
-// rival job, replaced is the spec of the model's own job, and the result also includes that job's outputs. Otherwise
-// replaced is nil.
+// graphOutputsOf returns the named outputs of a version with the given spec. If the version was imported or comes from a challenger job,
+// replaced is the spec of the model's own job, and the result also includes that job's outputs. Otherwise replaced is nil.
 func graphOutputsOf(spec, replaced *tidemill.Spec) (all []graphOutput) {
 	for _, f := range predict.GraphOutputFields(spec) {
 		all = append(all, graphOutput{f, fromGraph})
@@ -55,8 +54,8 @@ func graphOutputsOf(spec, replaced *tidemill.Spec) (all []graphOutput) {
 	return all
 }
 
-// replacedSpec returns the spec of the newest version that the model's own job has made, if v was imported or comes from a
-// rival job. Otherwise, or if there is no such version, it returns nil.
+// replacedSpec returns the spec of the newest version that the model's own job has made, if v was imported or comes from a challenger
+// job. Otherwise, or if there is no such version, it returns nil.
 func (s *Server) replacedSpec(ctx context.Context, model string, v tidemill.Version) (*tidemill.Spec, error) {
 	if !v.Outside() {
 		return nil, nil
@@ -103,7 +102,7 @@ func (o *graphOutput) describe() Field {
 	return f
 }
 
-// computeGraphOutput returns the tensor of o. The other arguments are as for version.computeDerivedOutputs.
+// computeGraphOutput returns the response tensor of the named output o. s is the scorer that has just computed predictions for rows.
 func (v *version) computeGraphOutput(o *graphOutput, rows arrow.RecordBatch, s *predict.Scorer, predictions []float32) (_ Made, err error) {
 	var column arrow.Array
 	n := int(rows.NumRows())

@@ -6,7 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// A replica whose windows or joined tables lack rows still answers. It marks these answers as stale, and reports the reason.
+// A serving replica still answers if its windowed aggregates or joined tables lack rows of the stream. It marks these answers as stale,
+// and reports the reason.
 
 var (
 	errCutOff            = errors.New("the replica has no connection to the stream")
@@ -50,7 +51,8 @@ func (s *Server) MissingRows() map[string]string {
 	return all
 }
 
-// missingRowsCollector exports Server.MissingRows. A replica that is cut off from the stream has no other way to report it.
+// missingRowsCollector exports as a Prometheus metric which models' windowed aggregates or joined tables lack rows. A replica that is cut
+// off from the stream has no other way to report it.
 type missingRowsCollector struct {
 	server *Server
 	desc   *prometheus.Desc

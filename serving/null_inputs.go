@@ -18,16 +18,17 @@ import (
 // answer must not depend on the other rows, so the server treats a null in a windowed aggregate or a joined column as
 // omitted, and computes the value.
 
-// keepsNulls reports whether the server must leave the nulls of a request as they are. That is so for requests to a held
-// version, unless they have the header tensor.FillNullsHeader. They come from commands that replay past rows and compute the
-// columns themselves, and the server's current values would leak the future into those rows.
+// keepsNulls reports whether the server must leave the nulls of a request as they are, instead of computing values for them. That is so
+// for requests to a version that a client has pinned (a hold), unless they have the header tensor.FillNullsHeader. They come from
+// commands that replay past rows and compute the columns themselves, and the server's current values would leak the future into those
+// rows.
 func keepsNulls(ctx context.Context, c *Call) bool {
 	return strings.HasPrefix(c.Version, holdPrefix) && len(metadata.ValueFromIncomingContext(ctx, tensor.FillNullsHeader)) == 0
 }
 
-// planNullInputs returns the names of the columns in batch whose nulls the server fills in, and chooses the look-ups that
-// this needs. Only columns that the request could have omitted qualify. place maps columns to inputs, as
-// matchInputsToColumns returns it. given is the same mapping without the returned columns.
+// planNullInputs returns the names of the request's columns whose nulls the server fills in, and chooses the joins that this needs. Only
+// windowed aggregates and joined columns that the request could have omitted qualify. place says which input of the request supplies each
+// column of the model. given is the same mapping without the returned columns.
 func (v *version) planNullInputs(c *Call, batch arrow.RecordBatch, place []int) (partial []string, given []int) {
 	given = place
 	if c.keepsNulls || (v.windows == nil && v.lookups == nil) {

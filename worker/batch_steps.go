@@ -22,24 +22,25 @@ import (
 //  7. Run the engine. If it finds bad rows, drop them and return to step 6.
 //  8. Build the pushes.
 
-// A batchStage says how far a batch has come with the ids of its parameter rows. Dropping rows returns a batch to rowsRead.
+// A batchStage says whether a batch already knows the ids of the embedding rows that it must pull from the parameter servers. Dropping
+// bad input rows returns a batch to rowsRead.
 type batchStage int
 
 const (
-	rowsRead    batchStage = iota // the batch has no ids for its present rows
-	idsGuessed                    // the ids come from the learned state of an earlier round
-	idsComputed                   // the ids are final, and have been divided among the parameter servers
+	rowsRead    batchStage = iota // the input rows are read, but their embedding ids are not computed yet
+	idsGuessed                    // the embedding ids were computed with older vocabularies and statistics, and may change
+	idsComputed                   // the embedding ids are final, and have been divided among the parameter servers
 )
 
-// An inputSource says where the inputs of a batch come from.
+// An inputSource says whether a batch computes the model's inputs itself, or takes them precomputed.
 type inputSource int
 
 const (
-	fromRows   inputSource = iota // they are computed from the batch's rows: first the ids, then the numbers and labels
-	fromBlocks                    // they were precomputed when the blocks of rows were read ahead
+	fromRows   inputSource = iota // the inputs are computed from the batch's rows: first the embedding ids, then the numbers and labels
+	fromBlocks                    // the inputs were precomputed when the rows were read ahead from the stream
 )
 
-// prepareInputsBeforePull reads the rows of a batch and computes the inputs that do not depend on the pull.
+// prepareInputsBeforePull reads the rows of a batch, and computes those model inputs that need nothing from the parameter servers.
 func (b *batchProcessor) prepareInputsBeforePull(ctx context.Context, rng tidemill.Range) error {
 	if err := b.readRows(ctx, rng); err != nil {
 		return err
@@ -52,7 +53,7 @@ func (b *batchProcessor) prepareInputsBeforePull(ctx context.Context, rng tidemi
 	return b.computeIDsBeforePull()
 }
 
-// readRows makes a range of rows the batch's own.
+// readRows releases the previous batch, and loads the rows with the offsets rng as the current one. It waits for them if necessary.
 func (b *batchProcessor) readRows(ctx context.Context, rng tidemill.Range) (err error) {
 	b.preparedBatch.release()
 	b.from = b.loop.reader.rows
@@ -73,8 +74,8 @@ func (b *batchProcessor) readRows(ctx context.Context, rng tidemill.Range) (err 
 	return b.usePrecomputedInputs()
 }
 
-// canUsePrecomputedInputs reports whether all blocks of the batch have inputs that it can use. They are unusable if the pages of
-// the windowed aggregates must be pulled separately from the weights, or if some rows only update the aggregates.
+// canUsePrecomputedInputs reports whether the batch can use the model inputs that were computed when its rows were read ahead. It cannot
+// if the state of the windowed aggregates must be pulled separately from the weights, or if some rows only update the aggregates.
 func (b *batchProcessor) canUsePrecomputedInputs() bool {
 	if b.m.Memory != nil && (b.hot != nil || b.hasWarmUpRows()) {
 		return false
@@ -82,7 +83,8 @@ func (b *batchProcessor) canUsePrecomputedInputs() bool {
 	return !slices.ContainsFunc(b.parts, func(p rowBlockSlice) bool { return p.plan != b.m.Plan })
 }
 
-// computeIDsBeforePull computes or guesses the batch's ids if it can, so that the round's first pull brings their rows.
+// computeIDsBeforePull computes or guesses the batch's embedding ids if it can, so that the first request to the parameter servers
+// already fetches their embedding rows.
 func (b *batchProcessor) computeIDsBeforePull() (err error) {
 	switch {
 	case b.needsWindows():
@@ -94,19 +96,21 @@ func (b *batchProcessor) computeIDsBeforePull() (err error) {
 	case b.idsNeedNoLearnedState():
 		err = b.computeAndRouteIDs()
 	case b.loop.remote && b.hasState:
-		// The learned state seldom changes a batch's ids from one round to the next, so a guess usually saves a round trip.
+		// The ids depend on learned state such as vocabularies, but updates of that state seldom change them. So computing them from the
+		// state of the last pull usually saves a round trip to the parameter servers.
 		err = b.computeAndRouteIDs()
 		b.stage = idsGuessed
 	}
 	return err
 }
 
-// idsNeedNoLearnedState reports whether a batch's ids can be computed without the learned state of its round.
+// idsNeedNoLearnedState reports whether a batch's embedding ids can be computed without pulling the current state of the feature
+// transforms, such as vocabularies.
 func (b *batchProcessor) idsNeedNoLearnedState() bool {
 	return b.deriver == nil && (!b.m.Plan.Learns() || b.m.Plan.SparseFrozen(b.state))
 }
 
-// computeGradient computes the predictions, outcomes and gradient from the reply to the round's pull.
+// computeGradient computes the batch's predictions, losses and gradient, once the parameter servers have replied to its pull.
 func (b *batchProcessor) computeGradient(ctx context.Context) error {
 	if err := b.loadLearnedState(); err != nil {
 		return err
@@ -133,7 +137,8 @@ func (b *batchProcessor) computeGradient(ctx context.Context) error {
 	return b.buildPushTag()
 }
 
-// pullMissingParameters brings the batch to the stage idsComputed, and pulls again unless the last pull had those ids.
+// pullMissingParameters makes the batch's embedding ids final, and pulls their rows from the parameter servers unless the last pull
+// already did.
 func (b *batchProcessor) pullMissingParameters(ctx context.Context) error {
 	switch b.stage {
 	case rowsRead:
@@ -148,8 +153,8 @@ func (b *batchProcessor) pullMissingParameters(ctx context.Context) error {
 	return nil
 }
 
-// pullAgainIfIDsChanged recomputes the ids with the learned state of the batch's round, and pulls again if they differ from the
-// guessed ids.
+// pullAgainIfIDsChanged recomputes the embedding ids with the feature transforms' state that has just been pulled. If they differ from
+// the ids guessed before, it pulls the embedding rows again.
 func (b *batchProcessor) pullAgainIfIDsChanged(ctx context.Context) error {
 	b.guessedIDs = resizeSlice(b.guessedIDs, len(b.lookups))
 	for t := range b.lookups {

@@ -12,14 +12,14 @@ import (
 // and the gradients of the previous one are copied back.
 const gpuSlots = 4
 
-// slotPools limits the number of batches that a worker computes at once. Each channel is a semaphore, of which a batch
-// holds one slot while it is computed. A slot has no memory, because the buffers of a batch belong to its lane.
+// slotPools limits the number of batches that a worker computes at once. Each channel is a semaphore, of which a batch holds one slot
+// while it is computed. A slot is only a permit, and owns no buffers.
 type slotPools struct {
 	cores int
 	cpu   chan struct{} // for batches that need one core, and at most borrow idle ones
 	gpu   chan struct{}
-	// exclusive is for an engine whose own threads divide the machine among the slots, or that manages a GPU itself. It
-	// has one slot unless Config.Slots is set, and is then the same semaphore as cpu.
+	// exclusive is the semaphore for an engine that runs its own threads on many cores, or that manages a GPU itself. It admits one batch
+	// at a time. If Config.Slots is set, it is the same semaphore as cpu instead.
 	exclusive chan struct{}
 }
 
@@ -36,7 +36,8 @@ func newSlotPools(cfg *Config, cores int) slotPools {
 	return p
 }
 
-// forJob returns the semaphore for the batches of a job that computes with the given numeric profile.
+// forJob returns the semaphore that limits a job's concurrent batches. profile names the arithmetic that the job uses, and so tells
+// whether it runs on a GPU.
 func (p *slotPools) forJob(s *tidemill.Spec, profile string) chan struct{} {
 	if strings.HasPrefix(profile, tidemill.OnGPUs) {
 		return p.gpu
@@ -49,8 +50,8 @@ func (p *slotPools) forJob(s *tidemill.Spec, profile string) chan struct{} {
 	return p.cpu
 }
 
-// threadsPerSlot returns the number of threads per slot for engines that run their own threads. It is the slot's share of the
-// cores, or 1 at staleness 0, where sums must not depend on the machine.
+// threadsPerSlot returns the number of threads for one batch, for engines that run their own threads. It is the batch's share of the
+// cores. It is 1 in synchronous training (staleness 0), where sums must not depend on the machine.
 func (p *slotPools) threadsPerSlot(s *tidemill.Spec) int {
 	if s.Train.Staleness == 0 {
 		return 1

@@ -1,14 +1,14 @@
 package gate
 
-// This file adapts a Line to a job that trains on a complete file and makes only a few versions (Config.FewVersions). Such a
-// job makes no versions in the first part of its rows, and its user needs only the last version.
+// This file adapts the choice of the serving version to a job that trains on a complete file and makes only a few versions
+// (Config.FewVersions). Such a job makes no versions in the first part of its rows, and its user needs only the last version.
 
-// awaitsLastVersion reports whether the job makes few versions, and has not made the last of them. Until then the gate
-// collects evidence, but writes no champion record, so replicas load one version instead of all.
+// awaitsLastVersion reports whether the job trains on a complete file (Config.FewVersions), and has not made its last version yet. Until
+// then its versions are tested but none is announced as the champion, so serving replicas load one version instead of all.
 func (l *Line) awaitsLastVersion() bool { return l.cfg.FewVersions && !l.s.Caught }
 
-// postponeChampionRecord is called instead of recordPendingTakeover until the last version exists. If the job's newest
-// version has become the champion, it discards the evidence for that change, because later rows will make it out of date.
+// postponeChampionRecord takes the place of announcing a new champion until the job's last version exists. If the job's newest version
+// has won, it discards the evidence for that change, because later rows will make it out of date.
 func (l *Line) postponeChampionRecord() {
 	if l.s.Serves == byNewest {
 		l.pending = nil
@@ -24,9 +24,8 @@ func (l *Line) reportAllTestedRows() {
 	}
 }
 
-// countUnscoredRows tells the measurement of the served loss how many rows the job has trained, including those that were
-// not scored. The loss then covers the last third of all the job's rows, and not only a third of those after its first
-// version.
+// countUnscoredRows records how many rows the job has trained, including those that were not scored. The reported loss of the serving
+// model then covers the last third of all the job's rows, and not only a third of those after its first version.
 func (f *servedLossState) countUnscoredRows(trained int64) {
 	for _, w := range []*recentMeanLosses{&f.Fresh, &f.Delayed} {
 		w.Span = max(w.Span, float64(trained))

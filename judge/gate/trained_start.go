@@ -16,16 +16,16 @@ func (l *Line) noteTrainedStart(version int64) {
 	}
 }
 
-// awaitsTrainedStart reports whether predictor a must wait before it replaces the constant baseline. The job's newest
-// version waits while the pretrained version is not clearly worse, so that the pretrained version can serve first.
+// awaitsTrainedStart reports whether the challenger a must wait before it replaces the constant baseline. The job's newest version waits
+// while the pretrained version that the job started from is not clearly worse, so that the pretrained version can serve first.
 func (l *Line) awaitsTrainedStart(a int) bool {
 	s := &l.s
 	waiting := s.Start != 0 && s.Kept == s.Start && s.Serves == byConstant
 	return waiting && a == byNewest && s.Lost[byNewest].Sum-s.Lost[byKept].Sum < l.leastLimit
 }
 
-// isTakeoverByTrainedStart reports whether the pretrained version is about to replace the baseline or the champion of an
-// earlier job. next is the predictor that has won the comparison on the rows of e.
+// isTakeoverByTrainedStart reports whether the pretrained version that the job started from is about to replace the baseline or the
+// champion of an earlier job. next identifies the challenger that has won the comparison on the scored rows e.
 func (l *Line) isTakeoverByTrainedStart(next int, e *Answered) bool {
 	s := &l.s
 	if s.Start == 0 {
@@ -55,8 +55,8 @@ func (l *Line) serveTrainedStart(next int) {
 	l.addChampionRecord(KindTakeover, s.Start, s.Start, evidence.Detail)
 }
 
-// trainedStartEvidence returns the check that explains why the pretrained version becomes the champion. next is the
-// predictor under which its losses were recorded.
+// trainedStartEvidence returns the passed check, with its losses, that explains why the job's pretrained first version becomes the
+// champion. next says whether it competed as the newest version or as the fallback version.
 func (l *Line) trainedStartEvidence(next int) tidemill.Check {
 	s := &l.s
 	r, against := s.Stretch[next], "constant_loss"

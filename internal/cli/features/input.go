@@ -166,8 +166,9 @@ func (l *jobInput) mergedPartitions(s tidemill.Spec) partition {
 	return partition{Set: rowset.Set{Name: l.Name, Schema: l.topicInfo.Schema, Scan: scan}, oldestRowsDeleted: l.topicInfo.First.Rows() > 0, describeRowPosition: place}
 }
 
-// preparePartitions makes the rows equal to those that the job would train on. It merges the partitions by time if the job
-// does, adds the joined columns, and inserts the rows with the label 0 that series.missing asks for.
+// preparePartitions makes the rows equal to those that the job would train on. It merges the partitions by time if the job does, and adds
+// the joined columns. If the setting series.missing asks for it, it inserts a row with the label 0 for each time step that a series
+// lacks.
 func (l *jobInput) preparePartitions(s *tidemill.Spec) error {
 	if len(l.partitions) > 1 && windowed.KeepsStatePerKey(s) && merged.UsesTimeOrder(s) {
 		l.partitions = []partition{l.mergedPartitions(*s)}

@@ -67,7 +67,8 @@ func (fs *Files) addFile(ctx context.Context, j *Join, chooser *autojoin.Chooser
 	return err
 }
 
-// inferForJobs is like Infer, for jobs that share the joined rows.
+// inferForJobs infers one join of the files to the events for several jobs. It takes the features and columns of all the jobs into
+// account.
 func (fs *Files) inferForJobs(ctx context.Context, jobs []*tidemill.Spec, events rowset.Set) (*Join, error) {
 	var all tidemill.Spec
 	for i, s := range jobs {

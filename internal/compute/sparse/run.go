@@ -35,7 +35,7 @@ func NewRun(dim int, f quant.Format, n int) (Run, error) {
 // wordsFor returns the number of 64-bit words that the ids and values of n rows need.
 func (r *Rows) wordsFor(n int) int { return n + (n*r.Words()+1)/2 }
 
-// divide splits words into r.IDs and r.Values for n rows.
+// divide makes r.IDs and r.Values views of one allocation: the first n words hold the ids of n rows, and the rest their weights.
 func (r *Rows) divide(words []uint64, n int) {
 	if n > 0 {
 		r.IDs, r.Values = words[:n:n], asUint32s[float32](words[n:])[:n*r.Words()]
@@ -49,7 +49,7 @@ func (r Run) Use(f func(Rows) error) error {
 	return mapped.Guard(func() error { return f(r.rows) })
 }
 
-// WithGone returns a copy of r whose deleted ids are gone, which must be in ascending order.
+// WithGone returns a copy of r that lists the given ids as deleted. They must be in ascending order.
 func (r Run) WithGone(gone []uint64) Run {
 	r.rows.Gone = gone
 	return r

@@ -21,8 +21,8 @@ import (
 
 // Limits on the aggregates that are tried for one table.
 const (
-	maxValues         = 32 // expressions that are aggregated
-	maxCategoryValues = 8  // values of one column that are counted separately
+	maxValues         = 32 // the most expressions over the table's columns that are aggregated
+	maxCategoryValues = 8  // the most values of one categorical column that each get their own aggregates
 	maxFactors        = 4  // products of two columns are tried only in tables with at most this many numeric columns
 )
 
@@ -33,8 +33,8 @@ type aggregateInput struct {
 	functions []join.Function
 }
 
-// valuesOf returns the expressions to aggregate for a table of kind Details, the simplest first. The first has no SQL text.
-// It gives the number of rows, and the time since the last row.
+// valuesOf returns the expressions to aggregate for a table with many rows per key, the simplest first. The first has no SQL text. It
+// gives the number of rows, and the time since the last row.
 func valuesOf(t *tableSample, link *tidemill.Lookup) []aggregateInput {
 	ofNumbers := []join.Function{join.Mean, join.Sum, join.Max, join.Min, join.Last}
 	values := []aggregateInput{{functions: []join.Function{join.Count, join.Since}}}
@@ -128,8 +128,8 @@ func (k *keyedRows) windows(link *tidemill.Lookup) []time.Duration {
 	return windows
 }
 
-// aggregatesOf returns a look-up for each function of v and each window. They all aggregate the same expression, so they can
-// share the lookup.Table of the first.
+// aggregatesOf returns one aggregating join for each combination of a time window and an aggregate function of v. They all aggregate the
+// same expression, so they can share the lookup.Table that is loaded for the first.
 func aggregatesOf(link tidemill.Lookup, v aggregateInput, windows []time.Duration) (all []tidemill.Lookup) {
 	for i, window := range windows {
 		for _, f := range v.functions {
@@ -154,8 +154,8 @@ func aggregatesOf(link tidemill.Lookup, v aggregateInput, windows []time.Duratio
 	return all
 }
 
-// usualAggregates returns the default aggregates, for a job on which no trial can be run. They are the row count, the time
-// since the last row, and the means and sums of up to three expressions, all over the longest window.
+// usualAggregates returns the default aggregates, for a job whose aggregates cannot be chosen by training on a sample. They are the row
+// count, the time since the last row, and the means and sums of up to three expressions, all over the longest window.
 func usualAggregates(link tidemill.Lookup, values []aggregateInput, windows []time.Duration) (all []tidemill.Lookup) {
 	for _, v := range values[:min(len(values), 4)] {
 		v.functions = v.functions[:min(len(v.functions), 2)]

@@ -94,7 +94,7 @@ func (t *tableSample) nonKeyColumns() []string {
 	return names
 }
 
-// readFrames reads the keys and the times of a table and of the events.
+// readFrames reads the hashed key columns and the time columns of a table and of the events. The join is inferred from these copies.
 func (c *Chooser) readFrames(ctx context.Context, t *tableSample, link *tidemill.Lookup, keys []joinKey) (table, events *frame, err error) {
 	clock, err := zone.New(link.Zone)
 	if err != nil {

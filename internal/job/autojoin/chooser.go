@@ -27,7 +27,7 @@ type Table struct {
 	// StatedJoin holds the table's name, topic and time zone, and the part of the ON clause that the user has written.
 	StatedJoin tidemill.Lookup
 	Rows       rowset.Set
-	// LoadForLookup builds the lookup.Table that the given look-up needs from the rows.
+	// LoadForLookup loads the file's rows into a table that is indexed for the given join.
 	LoadForLookup func(context.Context, *tidemill.Lookup) (*lookup.Table, error)
 }
 
@@ -44,16 +44,16 @@ type tableSample struct {
 // A Choice says how one table is joined to the events. Lookups and LookupTables always have the same length.
 type Choice struct {
 	TableKind    Kind
-	Lookups      []tidemill.Lookup // a look-up of one row, or aggregates, or both; never empty
-	LookupTables []*lookup.Table   // the table that each look-up reads
-	// FailsToLowerLoss is true if a trial found no gain from the look-ups. The job should then ignore their columns.
+	Lookups      []tidemill.Lookup // the joins: one that selects a single row, or aggregates, or both; never empty
+	LookupTables []*lookup.Table   // LookupTables[i] holds the indexed rows that the join Lookups[i] reads
+	// FailsToLowerLoss is true if the joined columns did not improve a model trained on a sample. The job should then ignore them.
 	FailsToLowerLoss bool
 	UserNotes        []string // messages that explain the choice to the user
 
-	trialScores *autospec.Scores // the result of training with these look-ups; nil if no trial can be run
+	trialScores *autospec.Scores // the losses of a model trained on a sample with these joins; nil if none can be trained
 }
 
-// add adds a look-up to the choice, without changing copies of it.
+// add loads the table for the join l, and appends both to the choice. Copies of the choice stay unchanged.
 func (c *Choice) add(ctx context.Context, t *tableSample, l tidemill.Lookup) error {
 	if slices.ContainsFunc(c.Lookups, func(o tidemill.Lookup) bool { return strings.EqualFold(o.Name, l.Name) }) {
 		return nil
@@ -74,14 +74,14 @@ type Chooser struct {
 	unjoinedEventSchema *arrow.Schema // the columns of the events before any join
 	eventTimeColumn     string        // the column with the time of an event; "" if it is not known
 	timeColumns         []string      // all columns of the events that hold times
-	labelType           string        // the label's type as the job states it, or as a trial has inferred it
+	labelType           string        // the label's type as the job states it, or as inferred from the sample
 	eventCount          int           // the number of all events, not only of those in the sample
-	ignoredColumns      []string      // the columns that trials do not use as features
+	ignoredColumns      []string      // the columns that the models trained on the sample do not use as features
 
 	// The following fields include the tables that have been joined so far.
 	joinedEvents rowset.Set
 	eventSample  arrow.RecordBatch
-	trialScores  *autospec.Scores // the result of training on eventSample; nil if no trial can be run
+	trialScores  *autospec.Scores // the losses of a model trained on eventSample; nil if none can be trained
 }
 
 // NewChooser returns a Chooser for the events of a job. events.Name is the name of their topic. at is the name of their time
@@ -167,8 +167,8 @@ func (c *Chooser) Join(ctx context.Context, table Table) (_ *Choice, err error) 
 	return best, c.include(best)
 }
 
-// choose returns the choice that uses the first candidate, unless a trial shows that another candidate has a clearly lower
-// loss.
+// choose picks one of the possible joins of a table. It takes the first, unless another gives a clearly lower loss in training on a
+// sample.
 func (c *Chooser) choose(ctx context.Context, t *tableSample, candidates []candidateJoin) (*Choice, error) {
 	if first := candidates[0]; c.trialScores == nil && first.tiesWithNextCandidate {
 		second := candidates[1]
@@ -198,7 +198,8 @@ func (c *Chooser) choose(ctx context.Context, t *tableSample, candidates []candi
 	return best, nil
 }
 
-// apply adds the look-ups of a candidate join to a choice. If trials can be run, it also measures the loss with them.
+// apply adds the candidate join r to a choice. If a model can be trained on the sample, it also measures the loss with the joined
+// columns.
 func (c *Chooser) apply(ctx context.Context, t *tableSample, r candidateJoin, choice *Choice) (err error) {
 	choice.TableKind = r.tableKind
 	if r.tableKind == Details {
@@ -234,7 +235,8 @@ func (c *Chooser) apply(ctx context.Context, t *tableSample, r candidateJoin, ch
 	return err
 }
 
-// addAggregates implements apply for a table of kind Details.
+// addAggregates adds aggregates over a table with many rows per key to a choice. It selects them by training on a sample if that is
+// possible, and otherwise uses defaults.
 func (c *Chooser) addAggregates(ctx context.Context, t *tableSample, r candidateJoin, choice *Choice) error {
 	values := valuesOf(t, &r.clause)
 	usual := usualAggregates(r.clause, values, r.aggregateWindows)
@@ -261,7 +263,7 @@ func (c *Chooser) addAggregates(ctx context.Context, t *tableSample, r candidate
 	return nil
 }
 
-// include adds the columns of a choice to the events.
+// include joins a table to the events and to their sample in the chosen way, so that the choice for a later table sees its columns.
 func (c *Chooser) include(choice *Choice) error {
 	joined, err := c.joinedSample(choice.Lookups, choice.LookupTables)
 	if err != nil {
@@ -283,7 +285,7 @@ func (c *Chooser) include(choice *Choice) error {
 	return nil
 }
 
-// describe returns the notes that name a table's kind and its clauses.
+// describe returns messages that tell the user what a table was taken to hold, such as a calendar, and by which SQL clauses it is joined.
 func describe(t *tableSample, choice *Choice) (notes []string) {
 	file, first := t.Rows.Name, &choice.Lookups[0]
 	switch {

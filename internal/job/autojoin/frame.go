@@ -19,11 +19,11 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
-// maxFrameRows is the largest number of rows from which a table's kind is inferred. Later rows are not read.
+// maxFrameRows is the largest number of rows that are read to infer how a table is joined.
 const maxFrameRows = 2_000_000
 
-// A frame is a compact copy of a table or of the events, from which keys and kinds are inferred. It holds hashes in place of
-// the values, except for times. Every slice other than timeColumns has one element for each row, in the order of the rows.
+// A frame is a compact copy of a table or of the events, from which their join is inferred. It holds hashes in place of the values,
+// except for times. Every slice other than timeColumns has one element for each row, in the order of the rows.
 type frame struct {
 	schema            *arrow.Schema
 	timeColumns       []string
@@ -35,8 +35,8 @@ type frame struct {
 	oneValuedColumnBits, zeroValuedColumnBits []uint64
 }
 
-// readFrame builds a frame from the first rows of set, with the given key and time columns. clock converts timestamps that
-// have a zone to local time.
+// readFrame copies the hashes of the given key columns, and the given time columns, from the first rows of set. clock converts timestamps
+// that have a zone to local time.
 func readFrame(ctx context.Context, set rowset.Set, keys, times []string, clock *zone.Converter) (*frame, error) {
 	f := &frame{schema: set.Schema, timeColumns: times, keyHashesByColumn: map[string][]uint64{}, millisByColumn: map[string][]int64{}}
 	return f, set.Head(maxFrameRows).Scan(ctx, func(batch arrow.RecordBatch) error {
@@ -102,7 +102,7 @@ func typeOf(f arrow.Field) expr.Type {
 	return t
 }
 
-// rowIndexesByKey maps the hash of a key to the indexes of its rows in a frame.
+// rowIndexesByKey maps the hash of a join key to the indexes of the rows that have this key.
 type rowIndexesByKey map[uint64][]int32
 
 // groupBy groups the rows that have a value in all the given columns.

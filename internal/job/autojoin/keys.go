@@ -57,8 +57,8 @@ func refersTo(column, table string) bool {
 // maxSingleKeys is the number of single columns that are tried as the key of one table.
 const maxSingleKeys = 3
 
-// possibleKeys returns the keys by which the events may be joined, the likeliest first. It selects and combines the
-// one-column keys in named, by their values.
+// possibleKeys returns the keys by which the events may be joined to a table, the likeliest first. named holds the one-column keys that
+// the column names suggest. The values in the rows decide which of these are kept, and which are combined into a key of several columns.
 func possibleKeys(named []joinKey, table, events *frame) []joinKey {
 	if len(named) == 1 {
 		return named

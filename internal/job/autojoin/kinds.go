@@ -34,7 +34,7 @@ type candidateJoin struct {
 	// futureTimeColumns lists the table's time columns that are often later than the event, such as a last login. It is set only
 	// for joins without a time.
 	futureTimeColumns []string
-	aggregateWindows  []time.Duration // the window lengths to try for a table of kind Details
+	aggregateWindows  []time.Duration // the lengths of the time windows to try, if the table's rows are aggregated
 	// samePeriodJoin is set if the row with the event's own time or period seems to be a result of the event. It is the join that
 	// would select that row, and is only shown to the user.
 	samePeriodJoin *tidemill.Lookup
@@ -64,10 +64,10 @@ type keyedRows struct {
 	// clause holds the table's name and topic, and the key. Its field At is the events' time column, or "" if that is not known.
 	clause               tidemill.Lookup
 	userStatedKey        bool // whether the user has written the ON clause
-	eventsOmitZeroLabels bool // whether the events lack the time steps whose label is 0 (series.missing)
+	eventsOmitZeroLabels bool // whether a time series has no event for the time steps in which its label is 0 (series.missing)
 }
 
-// candidates returns the candidates that fit the rows, the likeliest first.
+// candidates returns the ways to join the table by this key that fit its rows, the likeliest first.
 func (k *keyedRows) candidates() ([]candidateJoin, error) {
 	if k.clause.Time != "" {
 		return k.withStatedTime(), nil
@@ -118,8 +118,8 @@ func (k *keyedRows) candidates() ([]candidateJoin, error) {
 	return k.withoutTime(later), nil
 }
 
-// withStatedTime returns the candidates for a clause in which the user has compared the times. The first is that clause. If
-// the table seems to be of kind Details, a second one aggregates its rows.
+// withStatedTime returns the possible joins for an ON clause in which the user has compared the times. The first is that clause. If the
+// table seems to list many items per key, a second one aggregates its rows.
 func (k *keyedRows) withStatedTime() []candidateJoin {
 	stated := candidateJoin{tableKind: History, clause: k.clause}
 	if lookup.IsCalendar(&k.clause) {
@@ -136,8 +136,8 @@ func (k *keyedRows) isNamedAfterKey() bool {
 	return len(k.clause.Keys) == 1 && (strings.EqualFold(k.clause.Keys[0], "id") || refersTo(k.clause.Keys[0], k.clause.Topic))
 }
 
-// withoutTime returns the only candidate for a join that compares no times. Its kind is Attributes, or Details if keys have
-// several rows.
+// withoutTime returns the only possible join that compares no times. It selects one row per key (Attributes), or aggregates if keys have
+// several rows (Details).
 func (k *keyedRows) withoutTime(laterTimes []string) []candidateJoin {
 	r := candidateJoin{tableKind: Attributes, clause: k.clause, futureTimeColumns: laterTimes}
 	r.clause.At = ""
@@ -146,8 +146,8 @@ func (k *keyedRows) withoutTime(laterTimes []string) []candidateJoin {
 		repeated.add(len(members) > 1)
 		conflicting.add(slices.ContainsFunc(members, func(i int32) bool { return k.table.rowHashes[i] != k.table.rowHashes[members[0]] }))
 	}
-	// If only a small share of the keys is repeated, the kind stays Attributes, and Chooser.apply reports the duplicates as
-	// an error.
+	// If only a small share of the keys is repeated, the table still counts as having one row per key, and Chooser.apply reports the
+	// duplicates as an error.
 	limit := few
 	if k.isNamedAfterKey() || k.eventsByKey.rowsPerKey() > 1 {
 		limit = 0.25
@@ -227,8 +227,8 @@ func (k *keyedRows) withBothEnds(times []string) []candidateJoin {
 	return nil
 }
 
-// unlessUpdatedAt returns r as the only candidate. It removes the end column from r if that seems to hold the time of the
-// last update. The sign of this is that the newest rows of most keys have equal start and end times.
+// unlessUpdatedAt returns r as the only possible join. If the column that r takes for the end of a row's validity seems to hold the time
+// of the last update, r no longer uses it. The sign of this is that the newest rows of most keys have equal start and end times.
 func (k *keyedRows) unlessUpdatedAt(r candidateJoin) []candidateJoin {
 	var empty conditionTally
 	for _, members := range k.tableRowsByKey {
@@ -241,7 +241,7 @@ func (k *keyedRows) unlessUpdatedAt(r candidateJoin) []candidateJoin {
 	return []candidateJoin{r}
 }
 
-// withTime returns the candidates of a table whose rows have the time in the given column.
+// withTime returns the possible joins, the likeliest first, that compare an event's time with the given time column of the table.
 func (k *keyedRows) withTime(column string) []candidateJoin {
 	history := candidateJoin{tableKind: History, clause: k.clause}
 	history.clause.Time = column
@@ -298,9 +298,8 @@ func (k *keyedRows) withTime(column string) []candidateJoin {
 	return []candidateJoin{details, k.earlierRows(History, column)}
 }
 
-// minEventsOfCalendar is the number of events per key that is needed to treat a table with gaps between its periods as a
-// calendar. Keys with fewer events are more likely customers, and a customer's row of the same day may be a result of the
-// event.
+// minEventsOfCalendar is the number of events per key from which a table with gaps between its dates is joined on the event's own period,
+// such as its day. Keys with fewer events are more likely customers, and a customer's row of the same day may be a result of the event.
 const minEventsOfCalendar = 10
 
 // earlierRows returns a candidate that uses only rows whose time in column is strictly before the event. If column holds

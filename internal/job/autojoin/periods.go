@@ -16,7 +16,7 @@ type period struct {
 	fixedDuration time.Duration
 }
 
-// instant is the period of a row with an exact time.
+// instant is the shortest period, one millisecond. It is used to match rows and events that have exactly the same time.
 var instant = period{fixedDuration: time.Millisecond}
 
 // periodOf returns the longest period that divides all differences between the times. It returns the zero period unless that

@@ -40,8 +40,8 @@ func (k *keyedRows) resultsFromEvents(column string, p period, dense bool) bool 
 			}
 		}
 	}
-	// A large excess is required, because rows that are known in advance, such as promotions, also coincide with more
-	// events.
+	// Rows must coincide with events far more often than by chance, because rows that are known in advance, such as promotions, also
+	// attract events.
 	always := own.share() > 1-few && next.share() < 0.8
 	return own.trueCount >= minResults && (always || own.trueCount > 3*next.trueCount)
 }

@@ -60,8 +60,8 @@ func (s *stepwiseRanker) add(column []float64) {
 	s.regressorsByColumn = append(s.regressorsByColumn, [][]float32{normalized(ranks), normalized(distances), normalized(clipped)})
 }
 
-// ranking returns the indexes of the most useful columns, the best first. The result is empty if even the best column
-// explains no more than could be expected by chance among so many columns.
+// ranking returns the indexes of the columns that explain most of the model's error, the best first. The result is empty if even the best
+// column explains no more than could be expected by chance among so many columns.
 func (s *stepwiseRanker) ranking() (best []int) {
 	for _, target := range s.trialScores.Targets {
 		s.residualsByOutput = append(s.residualsByOutput, slices.Clone(target))
@@ -84,7 +84,7 @@ func (s *stepwiseRanker) ranking() (best []int) {
 		next, largest := -1, 0.0
 		for c, forms := range s.regressorsByColumn {
 			for _, v := range forms {
-				// Simpler aggregates come first, so a later column must be clearly better.
+				// The columns are ordered from simple to complex aggregates. A later one must explain 2 % more to displace a simpler one.
 				if gain, score := s.explainedBy(v); score >= needed && gain > 1.02*largest {
 					next, largest = c, gain
 				}
@@ -101,7 +101,8 @@ func (s *stepwiseRanker) ranking() (best []int) {
 	return best
 }
 
-// minLength is the squared length below which a unit vector counts as a combination of the removed vectors.
+// minLength is the squared length below which a regressor is ignored. It began as a unit vector, so it is then almost a linear
+// combination of the vectors that were projected out.
 const minLength = 1e-3
 
 // explainedBy returns by how much a vector lowers the squared residuals, and the largest squared z-score among the outputs. The

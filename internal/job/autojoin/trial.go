@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	trialRows    = 20_000 // the approximate size of the sample on which a trial trains
-	minTrialRows = 200    // a trial on fewer events is inconclusive
-	fewEvents    = 5000   // up to this many events, a table needs stronger evidence to be kept
-	// tolerableLoss is the relative increase in a trial's loss up to which a table is still kept, if there is another reason to
-	// expect a gain from it.
+	trialRows    = 20_000 // the approximate number of sampled events on which a model is trained to test a join
+	minTrialRows = 200    // with fewer events than this, training cannot show whether a join helps
+	fewEvents    = 5000   // up to this many events, a joined table must lower the loss more significantly to be kept
+	// tolerableLoss is the relative increase in the loss on the sample up to which a joined table is still kept, if there is another
+	// reason to expect a gain from it.
 	tolerableLoss = 0.005
 	// largeGain is the relative reduction of the loss from which a table needs less statistical evidence to be kept.
 	largeGain = 0.03
@@ -34,8 +34,8 @@ func (c *Chooser) joinedSample(lookups []tidemill.Lookup, tables []*lookup.Table
 	return joined, err
 }
 
-// score runs a trial: it trains a model on the sample of the events, with the columns of a choice added. It returns nil if
-// no trial can be run, because the job has no usable label, too few rows or older rules.
+// score trains a model on the sample of the events, with the joined columns of a choice added, and returns its predictions and losses. It
+// returns nil if the job has no usable label or too few rows, or keeps the behaviour of a release without such trials.
 func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, error) {
 	if !c.unjoinedEventSchema.HasField(c.job.Label.Column) || !edition.TableKinds.In(cmp.Or(c.job.Rules, tidemill.RulesNow)) {
 		return nil, nil
@@ -71,9 +71,9 @@ func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, 
 	return scores, nil
 }
 
-// gainOver returns the reduction of the loss from the trial without to the trial with, as a share of the loss and in
-// standard errors. It omits the first quarter of the rows, where any additional column raises the loss because it is not
-// learned yet.
+// gainOver compares two training runs on the same sample, without and with some joined columns. It returns the reduction of the loss as a
+// share of the loss (gain) and in standard errors (sure). It omits the first quarter of the rows, where any additional column raises the
+// loss because it is not learned yet.
 func gainOver(without, with *autospec.Scores) (gain, sure float64) {
 	return autospec.LossReductionFrom(len(without.Losses)/4, without.Losses, with.Losses)
 }
@@ -84,13 +84,13 @@ func (c *Chooser) helps(choice *Choice) bool {
 		return false
 	}
 	gain, _ := gainOver(c.trialScores, choice.trialScores)
-	// A trial cannot rule out a gain if the job trains on more rows than the sample has, or on rows that series.missing
-	// adds.
+	// Training on the sample cannot rule out a gain if the job has more rows than the sample, or adds rows for the missing time steps of
+	// a series.
 	isUndecided := (c.eventCount > trialRows && gain > -tolerableLoss) || c.job.Series.Missing != ""
 	return c.lowersLoss(choice) || isUndecided
 }
 
-// lowersLoss reports whether the trial of a choice is better than that with the earlier tables alone.
+// lowersLoss reports whether the columns of a choice significantly lower the loss on the sample, compared with the tables joined before.
 func (c *Chooser) lowersLoss(choice *Choice) bool {
 	gain, sure := gainOver(c.trialScores, choice.trialScores)
 	// One in six tables of pure noise lowers the loss by a standard error, and such a table harms a job with few events. So

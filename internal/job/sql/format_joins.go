@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
-// FormatJoins returns the query that adds the columns of look-ups to the rows of a topic.
+// FormatJoins returns the SQL query that adds the columns of the given joins to the rows of a topic.
 func FormatJoins(topic string, lookups []tidemill.Lookup) string {
 	own := "p"
 	for slices.ContainsFunc(lookups, func(l tidemill.Lookup) bool { return strings.EqualFold(l.Name, own) }) {
@@ -40,8 +40,8 @@ func FormatJoins(topic string, lookups []tidemill.Lookup) string {
 	return "SELECT *" + items.String() + separator + "FROM " + expr.QuoteIdentifier(topic) + " AS " + own + tables.String()
 }
 
-// ParseJoins returns the look-ups of a query that FormatJoins has written. Their Columns are not set. An empty query has no
-// look-ups. zone is the time zone of local times. Errors are *tidemill.InputError.
+// ParseJoins returns the joins in a query that FormatJoins has written. Their Columns are not set. An empty query has no joins. zone is
+// the time zone of local times. Errors are *tidemill.InputError.
 func ParseJoins(query, zone string) (lookups []tidemill.Lookup, err error) {
 	if query == "" {
 		return nil, nil
@@ -104,7 +104,7 @@ func FormatAggregate(l *tidemill.Lookup, prefix string) string {
 	return text + " AS " + expr.QuoteIdentifier(l.Name)
 }
 
-// comparisons returns the conditions on the keys and the times of a look-up whose topic has the given alias.
+// comparisons returns the SQL conditions on the keys and the times of the join l. alias is the joined table's name in the query.
 func comparisons(l *tidemill.Lookup, alias, prefix string) (terms []string) {
 	theirs := func(column string) string { return expr.QuoteIdentifier(alias) + "." + expr.QuoteIdentifier(column) }
 	for i, key := range l.Keys {
@@ -113,7 +113,7 @@ func comparisons(l *tidemill.Lookup, alias, prefix string) (terms []string) {
 	if l.Time == "" {
 		return terms
 	}
-	// A look-up encodes the difference between > and >= as one millisecond in its duration. SQL intervals are whole seconds
+	// A tidemill.Lookup encodes the difference between > and >= as one millisecond in a time offset. SQL intervals are whole seconds
 	// here, so the remainder selects the operator.
 	operator := func(d time.Duration, whole, other string) string {
 		if d%time.Second == 0 {

@@ -11,7 +11,7 @@ import (
 
 // This file parses the condition in an ON clause that gives the end of a row's validity, such as p.ts < c.valid_to.
 
-// openEndForm is an example of an end that may be null, for error messages.
+// openEndForm shows in error messages how to join rows whose end of validity may be null.
 const openEndForm = "(p.ts < c.valid_to OR c.valid_to IS NULL)"
 
 // distantYear is the year from which a date stands for "no end".

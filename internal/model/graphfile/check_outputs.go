@@ -60,8 +60,8 @@ func checkOutput(p Prediction, l *LabelType) error {
 	return nil
 }
 
-// checkLabelInputs checks that each labelled output has one input of kind Label. If there are several labels, each also needs
-// an input of kind Known.
+// checkLabelInputs checks that each labelled output has one graph input for its label. If there are several labels, each also needs a
+// mask input (kind Known) that says which examples have it.
 func checkLabelInputs(inputs []Input, labelled map[string]bool) error {
 	type key struct{ kind, name string }
 	counts := map[key]int{}

@@ -190,7 +190,7 @@ func (f *File) fitFeatureToIDs(own *tidemill.FeatureSpec, in *Input, schema *arr
 	}
 	own.MultiHot.Max = cmp.Or(own.MultiHot.Max, positions)
 	own.MultiHot.Padding = cmp.Or(own.MultiHot.Padding, in.Padding)
-	if f.Manifest.Format == 1 && in.Kind == Present { // format 1 does not name the padding, which is 0 in Keras
+	if f.Manifest.Format == 1 && in.Kind == Present { // a file of format 1 does not record the id that pads short lists, which is 0 in Keras
 		own.MultiHot.Padding = cmp.Or(own.MultiHot.Padding, "0")
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// This file handles the outputs of a graph that has several.
+// This file handles models whose computation graph, such as one exported from Keras, has outputs besides the main prediction.
 
 // GraphOutput returns output k of Spec.Architecture.Outputs for the rows of the last Predict or Evaluate, as [rows × width].
 // k is at least 1, because output 0 is the prediction. The result is valid until the Scorer's next call.
@@ -72,7 +72,8 @@ func graphOutputType(s *tidemill.Spec, k int) arrow.DataType {
 	return arrow.PrimitiveTypes.Float32
 }
 
-// graphOutput implements Model.Output for output k of a graph.
+// graphOutput returns output k of the model's graph as an Arrow column. Output 0 is taken from predictions. Any other comes from the last
+// batch of s, and is null if s is nil.
 func (m *Model) graphOutput(s *Scorer, k, rows int, predictions []float32) arrow.Array {
 	t := graphOutputType(m.Spec(), k)
 	switch {

@@ -13,14 +13,14 @@ import (
 // that keeps the job's metrics then does work per batch, not per row. The first row of a batch is sent on its own, because
 // only that server knows the preceding label, and whether the row is the first of the job.
 
-// firstOutcomeBytes is the size of an encoded outcome with its weight.
+// firstOutcomeBytes is the encoded size of the result for a batch's first row, followed by that row's weight as a float32.
 const firstOutcomeBytes = outcomeBytes + 4
 
-// CanSumBatches reports whether a job's outcomes may be added by AddBatchSums. weighted is true if the job has a weight
-// column.
+// CanSumBatches reports whether workers may send a job's training metrics as totals per batch (AddBatchSums) instead of row by row.
+// weighted is true if the job has a weight column.
 //
-// The gate's baseline is computed from the sums of labels and weights. Jobs without edition.BatchSums therefore qualify only
-// if these are whole numbers, which give the same sums in any order.
+// The sums of labels and weights determine the baseline that versions must beat, so their rounding must not change within a job. A job
+// from a release before edition.BatchSums therefore qualifies only if these are whole numbers, which give the same sums in any order.
 func CanSumBatches(s *tidemill.Spec, weighted bool) bool {
 	kind := Kind(s)
 	if kind == Anomalies { // alerts are listed one by one

@@ -109,7 +109,7 @@ func (g *GraphStart) Write(ctx context.Context, b *blob.Bucket, to *model.Model,
 	}, nil
 }
 
-// addRows adds the trained rows to the shards that c is converting.
+// addRows adds the graph file's trained embedding rows, with fresh optimizer state, to the snapshot shards that c is building.
 func (g *GraphStart) addRows(c *converter) {
 	for t, rows := range g.rowsByTable {
 		l := c.p.to.Layout.Tables[t]

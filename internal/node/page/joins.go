@@ -24,7 +24,8 @@ type Join struct {
 	MatchedEvents int64  `json:"found"`  // number of those that found a row
 }
 
-// addJoins adds the joins of the models that wanted selects. It adds none if the pipes cannot be read.
+// addJoins adds to the page the joins of the models that wanted selects. It adds none if it cannot list the pipes, which are the stream
+// processors that perform the joins.
 func (p *Page) addJoins(ctx context.Context, st *State, rights ViewerRights, wanted func(model string) bool) {
 	for i := range st.Models {
 		m := &st.Models[i]
@@ -40,8 +41,8 @@ func (p *Page) addJoins(ctx context.Context, st *State, rights ViewerRights, wan
 	}
 }
 
-// joinsBefore returns the joins of the pipe that writes to a topic, preceded by those of the pipes further upstream. If
-// several pipes write to a topic, it uses the newest. It modifies pipes.
+// joinsBefore returns the joins that a topic's rows have passed through, the earliest first. It follows the pipes (stream processors)
+// upstream from the topic. If several pipes write to a topic, it uses the newest. It modifies pipes.
 func joinsBefore(topic string, pipes []wire.PipeStatus) (joins []Join) {
 	slices.SortFunc(pipes, func(a, b wire.PipeStatus) int { return b.Submitted.Compare(a.Submitted) })
 	at := slices.IndexFunc(pipes, func(s wire.PipeStatus) bool { return s.Into == topic })
@@ -80,7 +81,7 @@ func describeAggregate(l *tidemill.Lookup) string {
 		text = "EXISTS"
 	}
 	if l.Time != "" && a.Within > 0 {
-		text += " over " + windowed.Span(a.Within.Round(time.Second)) // a strict comparison takes a millisecond off
+		text += " over " + windowed.Span(a.Within.Round(time.Second)) // a window that excludes its boundary is stored one millisecond shorter
 	}
 	if a.Where != "" {
 		text += " WHERE " + a.Where

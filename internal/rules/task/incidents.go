@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-// Names of the output columns that describe the incident to which a row belongs, as it stood when the row was scored. They
-// are null for a row outside any incident, and in jobs whose rules are older than edition.UsualPeaks.
+// Names of the output columns that describe the incident (a group of related anomalous rows) to which a row belongs, as it stood when the
+// row was scored. They are null for a row outside any incident, and in jobs from releases before edition.UsualPeaks.
 const (
 	IncidentOutput          = "incident" // the incident's id
 	IncidentStartOutput     = "incident_start"
@@ -25,14 +25,14 @@ var incidentOutputs = []arrow.Field{
 	{Name: IncidentUsualRowsOutput, Type: arrow.PrimitiveTypes.Int64, Nullable: true},
 }
 
-// HasIncidentIDs reports whether a job's model groups anomalous rows into incidents. Such a model alerts only when an
-// incident opens or doubles.
+// HasIncidentIDs reports whether a job's model groups anomalous rows into incidents. Such a model does not alert on every anomalous row,
+// but only when an incident opens or doubles.
 func HasIncidentIDs(s *tidemill.Spec) bool {
 	return ValueCounts.In(s) && edition.UsualPeaks.In(s.Rules)
 }
 
-// IncidentOutputs returns the columns about incidents that a pipe writes after the model's other outputs, beginning with the
-// incident's id. It returns nil if the job has no incidents.
+// IncidentOutputs returns the columns that describe a scored row's incident (its group of anomalous rows), beginning with the incident's
+// id. They follow the model's other outputs in a topic of predictions. It returns nil if the job has no incidents.
 func IncidentOutputs(s *tidemill.Spec) []arrow.Field {
 	if !HasIncidentIDs(s) {
 		return nil

@@ -37,7 +37,8 @@ func describeIncompleteJoins(c *Cut, spans map[string]offsetRange) []string {
 	return slices.Compact(out)
 }
 
-// droppedRows returns the number of a topic's rows that precede those in spans.
+// droppedRows returns the number of a topic's oldest rows that a backup lacks. spans holds the backed-up range of offsets of each
+// partition, by stream name.
 func droppedRows(topic string, spans map[string]offsetRange) (n int64) {
 	for p := 0; ; p++ {
 		s, ok := spans[natsource.StreamName(topic, p)]

@@ -10,9 +10,9 @@ import (
 
 // This file stores the warning that a job's topic has duplicate rows, as events in the job's history.
 
-// Kinds of event.
+// Kinds of the events in a job's history that raise and withdraw the warning of duplicate rows.
 const (
-	eventRepeats = "repeats" // Event.What is the warning
+	eventRepeats = "repeats" // the topic has duplicate rows; Event.What holds the text of the warning
 	eventUnique  = "unique"  // the warning no longer holds
 )
 

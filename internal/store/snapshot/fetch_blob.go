@@ -19,7 +19,7 @@ import (
 
 // This file reads the blobs that a manifest lists, and verifies them.
 
-// pieceBytes is the number of bytes of a blob that are read between two calls of sparse.Pause.Rest.
+// pieceBytes is the number of bytes of a blob that are read before a throttled download gets a chance to sleep.
 const pieceBytes = 256 << 10
 
 // fetchedBlob holds the verified bytes of a blob.
@@ -124,7 +124,7 @@ func forEachVerifiedBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, paus
 				switch {
 				case !info.holdsRows():
 					return inHeap(bytes)
-				case bytes > 2*layerFileBytes: // a blob is this large only if the version stores whole tables instead of layers
+				case bytes > 2*layerFileBytes: // too large for a reused buffer; occurs only if the version stores each embedding table in one piece
 					return inFileIfLarge(bytes)
 				case int64(len(buffer)) < bytes:
 					buffer = make([]byte, bytes)

@@ -42,7 +42,7 @@ var directories struct {
 	inUse []*directory
 }
 
-// Use makes Allocate create files in a directory, for the whole process, until stop is called.
+// Use makes Allocate store large arrays as mapped files in cfg.Dir. This applies to the whole process, until stop is called.
 func Use(cfg Config) (stop func()) {
 	d := &directory{Config: cfg}
 	d.MinBytes = cmp.Or(d.MinBytes, MinBytes)

@@ -100,7 +100,8 @@ func Bytes() int64 {
 	return files.totalBytes
 }
 
-// Failed reports whether Guard has seen the disk fail to read or write a page of f. The owner must then rebuild the array.
+// Failed reports whether the disk has failed to read or write a page of f during a call of Guard. The owner must then rebuild the array
+// that f stores.
 func (f *File) Failed() bool { return f != nil && f.diskFailed.Load() }
 
 // ErrDisk means that the disk failed to read or write a page of a file.

@@ -63,16 +63,16 @@ func FileSystemOf(dir string) FileSystem {
 }
 
 const (
-	sampleEvery = 10 * time.Millisecond // interval at which Cold reads the count of major page faults
-	coldPerWait = 20 * time.Millisecond // time for which each major page fault makes Cold return true
-	longestCold = 2 * time.Second       // the longest time for which Cold returns true after the last fault
+	sampleEvery = 10 * time.Millisecond // the shortest interval between two readings of the process's count of major page faults
+	coldPerWait = 20 * time.Millisecond // for each major page fault, the mapped files count as partly evicted (Cold) for this much longer
+	longestCold = 2 * time.Second       // the longest time after the last fault for which the mapped files count as partly evicted
 )
 
 // waits records the recent major page faults of the process, for Cold. Its times are nanoseconds since the variable started
 // was set.
 var waits struct {
 	sampledAtNanos atomic.Int64 // when the count of faults was last read
-	coldUntilNanos atomic.Int64 // the time until which Cold returns true
+	coldUntilNanos atomic.Int64 // the time until which the mapped files count as partly evicted from memory
 	majorFaults    atomic.Int64 // the count of major page faults at sampledAtNanos
 }
 
@@ -92,8 +92,9 @@ func Cold() bool {
 	return now < waits.coldUntilNanos.Load()
 }
 
-// extendCold returns the time until which Cold is true after the given number of new page faults. A few faults, such as
-// those for the program's own code, extend it only briefly, because Fetch slows down lookups of rows that are in memory.
+// extendCold returns the time until which the mapped files count as partly evicted, after the given number of new major page faults. A
+// few faults, such as those for the program's own code, extend it only briefly, because prefetching slows down lookups of rows that are
+// in memory.
 func extendCold(until, now, faults int64) int64 {
 	return min(max(until, now)+faults*int64(coldPerWait), now+int64(longestCold))
 }

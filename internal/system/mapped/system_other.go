@@ -16,11 +16,11 @@ func unmap([]byte) {}
 // FileSystemOf returns OnLocalDisk, because this system maps no files.
 func FileSystemOf(string) FileSystem { return OnLocalDisk }
 
-// ExpectScatteredReads does nothing.
+// ExpectScatteredReads does nothing, because files are mapped only on Linux.
 func (*File) ExpectScatteredReads() {}
 
-// Cold returns false.
+// Cold reports whether parts of the mapped files seem to be evicted from memory. It returns false, because this system maps no files.
 func Cold() bool { return false }
 
-// Fetch does nothing.
+// Fetch prefetches parts of mapped files on Linux. On this system it does nothing.
 func Fetch([]unsafe.Pointer, int) {}

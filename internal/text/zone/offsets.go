@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 )
 
-// furtherZones lists additional zones that Offsets.Zone tries. Their daylight saving rules or offsets differ from those of
-// every zone in the list known.
+// furtherZones lists additional time zones that are tried when a zone is inferred from UTC offsets. Their daylight saving rules or
+// offsets differ from those of every zone in the package's main list, the variable known.
 var furtherZones = []string{
 	"America/Halifax", "America/St_Johns", "America/Anchorage", "America/Santiago", "America/Mexico_City", "America/Havana",
 	"Atlantic/Azores", "Africa/Cairo", "Asia/Jerusalem", "Asia/Beirut", "Australia/Adelaide",

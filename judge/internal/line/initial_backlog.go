@@ -23,21 +23,22 @@ const (
 	earlyShare = 0.55
 )
 
-// backlogSample describes which of the rows between two consecutive versions are scored to measure the loss at the label
-// delay. Each of sampledRanges is a prefix of the same partition's range in rangesBetweenVersions.
+// backlogSample describes which of the rows between two consecutive versions are scored to measure the loss with late labels, that is, by
+// a version one label delay older than the row. Each of sampledRanges is a prefix of the same partition's range in rangesBetweenVersions.
 type backlogSample struct {
-	startOffsetSum        int64            // sum of the offsets at which the earlier version was made
+	startOffsetSum        int64            // stream position of the earlier of the two versions, as the sum of its partition offsets
 	rangesBetweenVersions []tidemill.Range // the offsets of all rows between the two versions, by partition
 	rowsBetweenVersions   int64            // number of rows in rangesBetweenVersions
 	sampledRanges         []tidemill.Range // the rows that are close enough to the earlier version to be scored, by partition
 	samplingRate          float64          // share of the rows in sampledRanges that are scored
 	rowsPerSampledRow     float64          // number of rows in rangesBetweenVersions that each scored row represents
-	// fallbackVersion scores the rows for which no version is one label delay older. If it is 0, these rows are left out.
+	// fallbackVersion is the model version that scores a row if no version is older than the row by the time that labels take to arrive.
+	// If it is 0, such rows are left out.
 	fallbackVersion int64
 }
 
-// scoreInitialBacklog scores the rows of the initial backlog that lie between two versions: by, which predicts them, and
-// next.
+// scoreInitialBacklog tests the version by on the rows between it and the version next. It takes only rows that were already in the topic
+// when the job began.
 func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next *gate.Offer) error {
 	if by.Cut == nil {
 		return nil
@@ -69,16 +70,16 @@ func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next 
 	if err != nil {
 		return err
 	}
-	// Report the runs of equal labels first. The gate ignores losses at the label delay for as long as it believes that the
-	// labels are stuck at one value.
+	// Report the stretches of identical labels before the losses. The gate, which picks the serving version, ignores these losses for as
+	// long as it believes that the labels are stuck at one value.
 	if err := p.reportEqualLabelRuns(ctx, end); err != nil {
 		return err
 	}
 	return p.sendDelayedLossEvents(ctx, delayed)
 }
 
-// countUnscoredRows tells the per-series errors and the task metrics how many rows the job has trained, including those that
-// were not scored. They then cover the same rows as the served loss.
+// countUnscoredRows tells the per-series errors and the task metrics how many rows the job has trained, including those that were not
+// scored. They then cover the same rows as the reported loss of the serving model.
 func (p *Driver) countUnscoredRows(trained int64) {
 	p.series.recent.CountUnscoredRows(trained)
 	// Spread the sample over three quarters of the rows that will be scored, so that it fills up even if some rows get no
@@ -86,8 +87,8 @@ func (p *Driver) countUnscoredRows(trained int64) {
 	p.taskMeter.SpreadOver(min(p.cfg.ProofRows*int64(p.cfg.Proofs-1), trained/3) * 3 / 4)
 }
 
-// planBacklogSample returns the sample of the rows in whole, which lie between the cuts of by and next. It returns nil if the
-// job has no label delay, or there are no rows.
+// planBacklogSample chooses which rows to score to measure the loss with late labels. whole holds the offsets of the rows trained after
+// the version by and up to the version next. It returns nil if the job has no label delay, or there are no rows.
 func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []tidemill.Range) *backlogSample {
 	d, delay := &p.delayed, p.cfg.Gate.Delay
 	if delay.IsZero() || !p.rows.IsTopicUsable() {
@@ -98,8 +99,8 @@ func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []ti
 		end = min(end, stop.Rows())
 	}
 	all := float64(end - first)
-	// Replace the fallback version after each tenth of the backlog. Accept a little less, because versions are made only at
-	// the ends of batches.
+	// d.tenth is the version that scores rows for which no version is old enough. Replace it after each tenth of the rows that existed at
+	// submit. Accept a little less, because versions are made only at the ends of batches.
 	if d.tenth.Version == 0 || float64(by.Cut.Rows()-d.tenth.Cut.Rows()) >= 0.08*all {
 		d.tenth = by
 	}
@@ -126,8 +127,8 @@ func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []ti
 	return s
 }
 
-// shareNearCut returns the share of the rows between the versions by and next that follow by closely enough to be scored at
-// the label delay. span is the number of rows between the two.
+// shareNearCut returns the share of the rows between two versions that are close enough to the earlier one, by, to be used for measuring
+// the loss with late labels. span is the number of rows between the two.
 func (p *Driver) shareNearCut(by gate.Serving, next *gate.Offer, span int64) float64 {
 	d, delay := &p.delayed, p.cfg.Gate.Delay
 	gap := float64(span)
@@ -140,8 +141,8 @@ func (p *Driver) shareNearCut(by gate.Serving, next *gate.Offer, span int64) flo
 	return float64(gate.Scored(delay, span, gap)) / float64(span)
 }
 
-// scanBacklog reads the rows of the sample s and those in the ranges tested, in one pass. It passes the tested rows to test,
-// which takes ownership of them. It returns the sample's losses at the label delay.
+// scanBacklog reads the rows of the sample s and those in the ranges tested, in one pass. It passes the tested rows to test, which takes
+// ownership of them. It returns the losses of the sampled rows, each scored by a version one label delay older.
 func (p *Driver) scanBacklog(ctx context.Context, s *backlogSample, tested []tidemill.Range, test func(tidemill.Batch) error) ([]gate.Delayed, error) {
 	ranges := slices.Clone(tested)
 	for i := range ranges {
@@ -155,7 +156,8 @@ func (p *Driver) scanBacklog(ctx context.Context, s *backlogSample, tested []tid
 				return err
 			}
 		}
-		// Score the sample of the tested rows separately, so that the losses that test has just computed can be reused.
+		// Score the sampled rows that were also passed to test as a separate part, so that the losses that test has just computed can be
+		// reused.
 		split := min(head.Next, near.Next)
 		for _, part := range []tidemill.Range{{First: near.First, Next: split}, {First: split, Next: near.Next}} {
 			if part.Empty() {

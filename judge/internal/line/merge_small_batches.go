@@ -9,9 +9,9 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// A slow stream arrives a few rows at a time, and each batch takes kilobytes however few rows it has. So the recent rows are
-// merged into batches of up to mergedRows. To reach the last batch of its partition, a new batch may move ahead of at most
-// mergeReach rows of other partitions.
+// A slow stream arrives a few rows at a time, and each batch takes kilobytes however few rows it has. So the recent rows that are kept in
+// memory are merged into batches of up to mergedRows. A new batch is merged with the last one of its partition only if at most mergeReach
+// rows of other partitions have arrived between them.
 const (
 	mergedRows = 32
 	mergeReach = 128

@@ -13,8 +13,8 @@ import (
 const (
 	// newestRows is the least number of rows at the end of a burst that are all scored.
 	newestRows = 1000
-	// newestWait is the time in which newestRows rows arrive at the rate from which the judge samples. If they take longer,
-	// the burst has ended.
+	// newestWait is how long the newest rows are held back to see whether a burst has ended. It is the time that newestRows rows take to
+	// arrive at SampleAbove rows a second, the rate above which only a sample is scored.
 	newestWait = newestRows * time.Second / SampleAbove
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/outputloss"
 )
 
-// An OutputMeter measures the losses of a graph's additional outputs on recent rows. The results are only reported, and
-// affect no decision of the gate. The zero value is ready to use.
+// An OutputMeter measures the losses of a graph's additional outputs on recent rows. The results are only reported, and do not affect
+// which version serves. The zero value is ready to use.
 type OutputMeter struct {
 	lossesByOutput []*outputloss.Account // indexed like Spec.MoreLabels
 }

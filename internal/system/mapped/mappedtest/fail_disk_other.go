@@ -4,5 +4,5 @@ package mappedtest
 
 import "testing"
 
-// FailDisk skips the test.
+// FailDisk simulates a disk failure under mapped files on Linux. On this system it skips the test.
 func FailDisk(t testing.TB, _ string) { t.Skip("files are mapped only on Linux") }
