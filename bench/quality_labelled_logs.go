@@ -80,7 +80,7 @@ func LabelledLogs(ctx context.Context, cfg QualityConfig) (results []LabelledLog
 		}
 		path := filepath.Join(cfg.Data, name+".csv.gz")
 		table, err := readTextTable(path)
-		if errors.Is(err, fs.ErrNotExist) && cfg.Say != nil {
+		if errors.Is(err, fs.ErrNotExist) && cfg.Say != nil { // a set is never left out silently
 			cfg.Say(path + " is missing, so its set is left out")
 			continue
 		}
