@@ -25,7 +25,7 @@ import (
 // Names of the methods that rank rows by how anomalous they are. They and CountPerKey are the keys of
 // LabelledLogResult.AveragePrecision.
 const (
-	ByTail       = "tail"       // the output column "tail", by which Tidemill orders incidents
+	ByTail       = "tail"       // ranks by the output column "tail": the share of recent rows that scored at least as high
 	ByPrediction = "prediction" // the output column "prediction", which is Tidemill's anomaly score
 	ZScore       = "z-score"    // the largest distance of a number from its earlier mean, in standard deviations
 )
@@ -96,8 +96,8 @@ func LabelledLogs(ctx context.Context, cfg QualityConfig) (results []LabelledLog
 	return results, nil
 }
 
-// measure runs anomaly detection on each series of the table separately, compares the scores and alerts with the labels, and writes the
-// totals to result.
+// measure evaluates anomaly detection on one data set. It scores each time series (the rows with the same value in the column "series")
+// separately, compares the scores and alerts with the labels, and writes the totals to result.
 func (l labelledLogConfig) measure(ctx context.Context, cfg QualityConfig, table textTable, result *LabelledLogResult) error {
 	for _, name := range append([]string{"label", "case", l.KeyColumn}, l.NumberColumns...) {
 		if name != "" && !slices.Contains(table.header, name) {
@@ -125,7 +125,8 @@ func (l labelledLogConfig) measure(ctx context.Context, cfg QualityConfig, table
 	return cases.summarize(result)
 }
 
-// learn returns the table with the outputs of learn --anomalies, which is told to ignore the labels.
+// learn runs the command "tidemill learn --anomalies" on the table, without showing it the labels. It returns the table with the command's
+// output columns added.
 func (l labelledLogConfig) learn(ctx context.Context, cfg QualityConfig, table textTable) (textTable, error) {
 	dir, err := os.MkdirTemp(cfg.Dir, "log")
 	if err != nil {
@@ -180,7 +181,8 @@ func (l labelledLogConfig) rankings(scored textTable) (map[string][]float64, err
 	return all, nil
 }
 
-// raiseToZScores raises each score to the distance of its value from the mean of the earlier values, in standard deviations.
+// raiseToZScores sets scores[i] to the absolute z-score of values[i] if that is higher. The z-score uses the mean and the standard
+// deviation of the earlier values.
 func raiseToZScores(scores, values []float64) {
 	const minValues = 30
 	var n, mean, squares float64
@@ -200,13 +202,13 @@ func raiseToZScores(scores, values []float64) {
 
 // caseSet holds the incidents and the groups of ordinary rows of a data set. Its key is the column "case", which names a row's incident
 // or group.
-type caseSet map[string]*labelledCase
+type caseSet map[string]*labelledRowGroup
 
-// labelledCase summarizes the rows of one incident, or of one group of ordinary rows.
-type labelledCase struct {
+// labelledRowGroup summarizes the rows of one incident, or of one group of ordinary rows.
+type labelledRowGroup struct {
 	label                float64 // 1 for an incident, 0 for ordinary rows
 	rowCount, alertCount int
-	maxScoreByRanking    map[string]float64 // the highest score of the rows, by the name of the ranking method
+	maxScoreByMethod     map[string]float64 // the highest score of the rows, by the name of the ranking method
 }
 
 // add counts each scored row towards its incident or group of ordinary rows. It skips rows with the label -1.
@@ -221,7 +223,7 @@ func (s caseSet) add(scored textTable, rankings map[string][]float64) error {
 		}
 		c := s[names[i]]
 		if c == nil {
-			c = &labelledCase{maxScoreByRanking: map[string]float64{}}
+			c = &labelledRowGroup{maxScoreByMethod: map[string]float64{}}
 			s[names[i]] = c
 		}
 		c.label = max(c.label, label)
@@ -230,8 +232,8 @@ func (s caseSet) add(scored textTable, rankings map[string][]float64) error {
 			c.alertCount++
 		}
 		for name, scores := range rankings {
-			if c.rowCount == 1 || scores[i] > c.maxScoreByRanking[name] {
-				c.maxScoreByRanking[name] = scores[i]
+			if c.rowCount == 1 || scores[i] > c.maxScoreByMethod[name] {
+				c.maxScoreByMethod[name] = scores[i]
 			}
 		}
 	}
@@ -244,7 +246,7 @@ func (s caseSet) summarize(r *LabelledLogResult) error {
 	rankings := map[string][]float64{}
 	for _, c := range s {
 		labels = append(labels, c.label)
-		for name, score := range c.maxScoreByRanking {
+		for name, score := range c.maxScoreByMethod {
 			rankings[name] = append(rankings[name], score)
 		}
 		if c.label == 1 {

@@ -9,8 +9,8 @@ import "fmt"
 // batch per core in parallel.
 var projectedCores = []int{projectedPartitions, maxScaleNodes}
 
-// rowTimeOnCores projects the seconds per row of a measured training run onto a machine with the given number of cores, and names the
-// bottleneck. The trainer, which coordinates the job, and the stream server use at most trainerCores each.
+// rowTimeOnCores estimates the seconds per row that the measured training run p would take on a machine with the given number of cores, and
+// names the bottleneck. It assumes that the job's coordinator (the trainer) and the stream server can each use at most trainerCores cores.
 func (p *measuredPass) rowTimeOnCores(cores, trainerCores int) (seconds float64, bound string) {
 	shared := (p.totalCPU - p.serialCPU) / float64(cores)
 	trainer, stream := p.trainerCPU/float64(trainerCores), p.streamCPU/float64(trainerCores)
@@ -30,8 +30,8 @@ func resultNameForCores(job string, cores int) string {
 	return fmt.Sprintf("projected/job=%s/cores=%d", job, cores)
 }
 
-// addResultForCores records the projected rate of a job on a machine with the given number of cores. pass is a training run on one node,
-// with as many parallel batches as that machine has cores. The errors are those of addResult.
+// addResultForCores estimates and records a job's throughput on a machine with the given number of cores. The estimate is based on pass, a
+// measured run on one node that trained that many batches in parallel. It returns the same errors as addResult.
 func (p *scaleProjection) addResultForCores(job *scaleProjectionJob, cores int, pass *measuredPass) error {
 	if err := p.checkDigest(job, cores, pass.digest); err != nil || pass.serialCPU == 0 {
 		return err
@@ -44,7 +44,7 @@ func (p *scaleProjection) addResultForCores(job *scaleProjectionJob, cores int, 
 	return nil
 }
 
-// addNotesOnCores compares a job's median rates on many cores with base, its rate on one node of one core.
+// addNotesOnCores adds notes to the report on how much faster a job is projected to run on many cores. base is its rate on a single core.
 func (p *scaleProjection) addNotesOnCores(job *scaleProjectionJob, base float64) {
 	r := p.report
 	for _, cores := range projectedCores {

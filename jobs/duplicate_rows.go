@@ -35,8 +35,8 @@ func (j *pendingJob) recordDuplicateRows(ctx context.Context) error {
 
 // addRecordedRepeats adds the recorded warning of duplicate rows to a job's status, unless the trainer reports one.
 func (svc *Service) addRecordedRepeats(ctx context.Context, st *Status, a *tidemill.Assignment) error {
-	// Skip a running job that has been restarted from a snapshot. Its history may be long to read, and the trainer has had
-	// time to check its topic itself.
+	// The stored warning is not looked up for a running, unbounded job that has been restarted. Its event history may be long to read, and
+	// its trainer has had time to check for duplicates itself.
 	monitored := !tidemill.JobOver(a.State) && a.Spec.Train.End == nil && a.Generation > 1
 	if monitored || slices.ContainsFunc(st.Notices, func(n wire.Notice) bool { return n.Kind == wire.NoticeRepeats }) {
 		return nil

@@ -14,8 +14,8 @@ import (
 const (
 	// A job's versions are tested on at least a tenth of its rows in total, or on maxTestRows if that is less.
 	maxTestRows = 50_000
-	// rowsAtDelay is the least spacing, in rows, of the extra versions that a job makes if its labels arrive late. They let each row be
-	// scored by a version that is one label delay older.
+	// rowsAtDelay is the minimum number of rows between two model versions that are made to simulate late labels. With these extra
+	// versions, each row can be scored by a model that has seen only the labels that would have arrived by then.
 	rowsAtDelay = 100
 )
 
@@ -26,10 +26,9 @@ func canMakeFewVersions(s *tidemill.Spec, next tidemill.Cut) bool {
 	return complete && s.Gate.Every == 0 && s.Train.Snapshot.Rows == 0
 }
 
-// fewGateCuts returns the stream positions at which a job makes model versions (Assignment.Proofs), and the number of following rows on
-// which each is tested (Assignment.ProofRows). usual holds the positions that the job would have otherwise, and at least as many rows are
-// tested as with those. The first version is early enough for the reported loss to cover the last third of the rows. delay is the time
-// until a label is known, expressed in rows.
+// fewGateCuts plans a small number of model versions for a job that trains on a complete file. It returns the stream positions at which
+// they are made, and the number of following rows on which each is tested. The plan tests at least as many rows as the default positions,
+// usual, and covers the last third of the file. delay is the number of rows that arrive before a row's label is known.
 func fewGateCuts(s *tidemill.Spec, usual []int64, delay int64) (proofs []int64, proofRows int64) {
 	begin := tidemill.Cut(s.Stream.Offsets).Rows()
 	rows := usual[len(usual)-1] - begin
@@ -43,7 +42,8 @@ func fewGateCuts(s *tidemill.Spec, usual []int64, delay int64) (proofs []int64, 
 	} else {
 		proofs = cutsAtLastTenths(begin, rows, following)
 	}
-	if delay > 0 { // add versions, so that each row in the last 30 % can be scored by a version about one label delay older
+	// Labels arrive late: add versions in the last 30 % of the rows, so that each row can be scored by a model that is delay rows older.
+	if delay > 0 {
 		gap := max(delay, rowsAtDelay, rows/10/closePerTenth)
 		proofs = divideLastIntervals(proofs, 3, (rows/10+gap-1)/gap)
 	}
@@ -51,8 +51,8 @@ func fewGateCuts(s *tidemill.Spec, usual []int64, delay int64) (proofs []int64, 
 	return proofs, max(int64(enough), jobrecord.DefaultProofRows)
 }
 
-// cutsAtMostAQuarterApart returns the stream positions that divide the last rows of a job evenly, into parts of at most a quarter of all
-// its rows. The job's rows start at the position begin, and the argument following is the number of rows to divide.
+// cutsAtMostAQuarterApart returns evenly spaced stream positions at which to make model versions, at most a quarter of the job's rows
+// apart. They span the job's last rows, whose number is given by following. begin is the position of the job's first row.
 func cutsAtMostAQuarterApart(begin, rows, following int64) (cuts []int64) {
 	parts := (4*following + rows - 1) / rows
 	for k := parts; k >= 0; k-- {
@@ -61,9 +61,8 @@ func cutsAtMostAQuarterApart(begin, rows, following int64) (cuts []int64) {
 	return cuts
 }
 
-// cutsAtLastTenths returns stream positions at multiples of a tenth of a job's rows, in ascending order. The last is the end of the rows.
-// The first leaves at least the number of rows given by the argument following, and is as late as possible. If no position does, the
-// first tenth is used.
+// cutsAtLastTenths returns the stream positions at which to make model versions, such as 70 %, 80 %, 90 % and 100 % of a job's rows. It
+// goes back from the end in steps of 10 %, until the number of rows after the first position reaches following, but not beyond 10 %.
 func cutsAtLastTenths(begin, rows, following int64) (cuts []int64) {
 	for k := int64(10); k > 0; k-- {
 		cuts = slices.Insert(cuts, 0, begin+k*rows/10)

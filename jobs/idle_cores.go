@@ -54,7 +54,8 @@ func describeIdleCores(a *tidemill.Assignment, parts, cores int, rows int64) str
 	return what
 }
 
-// gainsFromMoreLanes reports whether a job trains on CPUs, and has no setting whose effect would change with more parallel batches.
+// gainsFromMoreLanes reports whether it makes sense to advise a job to train more batches in parallel (lanes). The job must train on CPUs,
+// and have no setting whose effect depends on that number.
 func gainsFromMoreLanes(s *tidemill.Spec) bool {
 	mayUseGPUs, _ := engine.GPUs(s)
 	return s.Architecture.Kind != tidemill.Auto && s.Optimizer.ClipNorm == 0 && s.Train.Staleness == 0 && !mayUseGPUs

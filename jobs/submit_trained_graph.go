@@ -77,7 +77,7 @@ func (j *pendingJob) storeGraphWithoutRows(ctx context.Context) (err error) {
 		return err
 	}
 	j.svc.uploads.Note(sum)
-	j.doc.Spec.Architecture.Graph = sum // a planned warm start points to this spec, so it sees the new graph too
+	j.doc.Spec.Architecture.Graph = sum // changed in place, so that a warm start that already holds a pointer to this spec uses the copy too
 	j.a.Spec.Architecture.Graph = sum
 	return nil
 }

@@ -100,7 +100,7 @@ func matchCategory(x float32, whole bool, isKnown func(float64) bool) (float64, 
 
 // numbersThatRoundTo returns x, and the decimals of up to nine digits whose nearest float32 is x. There are at most about 120.
 func numbersThatRoundTo(x float32) []float64 {
-	const reach = 64 // in units of the ninth digit; more than half the distance between two adjacent normal float32 values
+	const reach = 64 // how many nine-digit decimals to try on each side of x; enough to cover all that round to x
 	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(float64(x), 'e', 8, 64), "e")
 	digits, _ := strconv.Atoi(strings.Replace(mantissa, ".", "", 1)) // x is finite, so both parts are numbers
 	power, _ := strconv.Atoi(exponent)

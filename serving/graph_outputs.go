@@ -33,8 +33,8 @@ const (
 	fromNowhere                        // the serving version lacks the output and has no substitute, so it is null
 )
 
-// graphOutputsOf returns the named outputs of a version with the given spec. If the version was imported or comes from a challenger job,
-// replaced is the spec of the model's own job, and the result also includes that job's outputs. Otherwise replaced is nil.
+// graphOutputsOf lists the named outputs that clients can request from a model version with the given spec. A version that was imported, or
+// trained by a competing job, must also offer the outputs of the model that it displaces. replaced is the spec of that model, or nil.
 func graphOutputsOf(spec, replaced *tidemill.Spec) (all []graphOutput) {
 	for _, f := range predict.GraphOutputFields(spec) {
 		all = append(all, graphOutput{f, fromGraph})
@@ -54,8 +54,8 @@ func graphOutputsOf(spec, replaced *tidemill.Spec) (all []graphOutput) {
 	return all
 }
 
-// replacedSpec returns the spec of the newest version that the model's own job has made, if v was imported or comes from a challenger
-// job. Otherwise, or if there is no such version, it returns nil.
+// replacedSpec returns the spec of the model that v displaces, if v was imported or trained by a competing (challenger) job. That is the
+// spec of the newest version from the model's main training job. Otherwise, or if there is no such version, it returns nil.
 func (s *Server) replacedSpec(ctx context.Context, model string, v tidemill.Version) (*tidemill.Spec, error) {
 	if !v.Outside() {
 		return nil, nil
@@ -97,7 +97,7 @@ func (o *graphOutput) width() []int64 {
 
 // describe returns the description of the output's tensor.
 func (o *graphOutput) describe() Field {
-	f, _ := outputField(o.Name, o.Type) // all types of a graph's outputs have tensors
+	f, _ := outputField(o.Name, o.Type) // cannot fail: every type that a graph can output has a tensor type
 	f.Shape = append([]int64{-1}, o.width()...)
 	return f
 }

@@ -18,17 +18,16 @@ import (
 // answer must not depend on the other rows, so the server treats a null in a windowed aggregate or a joined column as
 // omitted, and computes the value.
 
-// keepsNulls reports whether the server must leave the nulls of a request as they are, instead of computing values for them. That is so
-// for requests to a version that a client has pinned (a hold), unless they have the header tensor.FillNullsHeader. They come from
-// commands that replay past rows and compute the columns themselves, and the server's current values would leak the future into those
-// rows.
+// keepsNulls reports whether the server must leave the nulls of a request as they are, instead of computing values for them. Tools that
+// replay past rows need this, because current values would leak the future into those rows. Such a request is recognized by its use of a
+// pinned model version, without the header tensor.FillNullsHeader.
 func keepsNulls(ctx context.Context, c *Call) bool {
 	return strings.HasPrefix(c.Version, holdPrefix) && len(metadata.ValueFromIncomingContext(ctx, tensor.FillNullsHeader)) == 0
 }
 
-// planNullInputs returns the names of the request's columns whose nulls the server fills in, and chooses the joins that this needs. Only
-// windowed aggregates and joined columns that the request could have omitted qualify. place says which input of the request supplies each
-// column of the model. given is the same mapping without the returned columns.
+// planNullInputs decides in which request columns the server replaces nulls with values that it computes, and which joins that needs. Only
+// optional columns qualify: windowed aggregates and joined columns. partial holds their names. place maps the model's columns to the
+// request's inputs, and given is that mapping without the columns in partial.
 func (v *version) planNullInputs(c *Call, batch arrow.RecordBatch, place []int) (partial []string, given []int) {
 	given = place
 	if c.keepsNulls || (v.windows == nil && v.lookups == nil) {
@@ -95,7 +94,8 @@ func addAndFillColumns(batch arrow.RecordBatch, partial []string, add func(arrow
 
 // coalesce returns sent with the values of computed in place of its nulls. The caller releases the result.
 func coalesce(sent, computed arrow.Array) (arrow.Array, error) {
-	if !arrow.TypeEqual(sent.DataType(), computed.DataType()) { // a request has the widest type of each class, such as int64
+	// Convert computed to the request's type, which may be wider, such as int64 for int32.
+	if !arrow.TypeEqual(sent.DataType(), computed.DataType()) {
 		b := array.NewBuilder(memory.DefaultAllocator, sent.DataType())
 		defer b.Release()
 		for i := range computed.Len() {

@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
-// This file makes required model versions that the job's previous trainer did not make before it died. Two kinds are required: the first
-// version of a job that starts from a trained graph file, and each of the few planned versions of a job that trains on a complete file.
+// This file lets a restarted trainer catch up on model versions that its predecessor crashed before making. Two kinds must not be skipped:
+// the first version of a job that starts from pretrained weights, and each planned version of a job that trains on a complete file.
 
 // isTrainedGraph reports whether the snapshot m holds the imported weights of a graph file, before the job has trained any row.
 func isTrainedGraph(m *snapshot.Manifest) bool {
@@ -22,7 +22,8 @@ func (o *versionMaker) makeMissedVersions(ctx context.Context, m *snapshot.Manif
 		return o.makeVersionIf(ctx, first, isTrainedGraph)
 	}
 	if o.fewVersions && m.Parent > o.offered && o.isNeededByGate(m) {
-		return o.makeVersionIf(ctx, m.Parent, o.isNeededByGate) // makeVersion handles still older snapshots recursively
+		// Make the parent snapshot's version, which in turn makes any older missed ones.
+		return o.makeVersionIf(ctx, m.Parent, o.isNeededByGate)
 	}
 	return nil
 }

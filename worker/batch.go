@@ -171,6 +171,6 @@ func (b *batchProcessor) fallBackToCPU(err error) bool {
 	if m == nil || compile != nil {
 		return false
 	}
-	b.step, b.pool = m.NewStepper(), b.loop.w.slots.cpu
+	b.step, b.pool = m.NewStepper(), b.loop.w.slots.cpuSlots
 	return true
 }

@@ -8,19 +8,20 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// This file has the order in which a batch is computed. prepareInputsBeforePull runs the steps before the round's pull:
+// This file lists the steps in which a worker computes a batch. prepareInputsBeforePull runs those that come before the request to the
+// parameter servers (the pull):
 //
-//  1. Read the rows, and take their inputs from the blocks if those are usable.
-//  2. List the pages of the windowed aggregates that the rows need.
-//  3. Compute or guess the ids of the parameter rows, unless they depend on what the pull returns.
+//  1. Read the rows, and use their precomputed model inputs if possible.
+//  2. List the parts (pages) of the windowed aggregates' state that the rows need.
+//  3. Compute or guess the ids of the embedding rows, unless they depend on what the pull returns.
 //
-// The pull then brings the learned state, the pages, and the parameter rows of step 3. computeGradient runs the other steps:
+// The pull then brings the feature transforms' state, the pages, and the embedding rows of step 3. computeGradient runs the other steps:
 //
-//  4. Load the learned state.
+//  4. Load the feature transforms' state, such as vocabularies.
 //  5. Compute the windowed aggregates.
-//  6. Compute the ids, unless step 3 has, and pull the parameter rows that are missing.
+//  6. Compute the ids, unless step 3 has, and pull the embedding rows that are missing.
 //  7. Run the engine. If it finds bad rows, drop them and return to step 6.
-//  8. Build the pushes.
+//  8. Build the updates to send to the parameter servers.
 
 // A batchStage says whether a batch already knows the ids of the embedding rows that it must pull from the parameter servers. Dropping
 // bad input rows returns a batch to rowsRead.

@@ -16,7 +16,7 @@ func TestSlotsAndThreadsOn32Cores(t *testing.T) {
 		"native":                                {0, "", "native/x", 0, 32, 1},
 		"native with --slots":                   {3, "", "native/x", 0, 3, 1},
 		"native with staleness":                 {0, "", "native/x", 2, 32, 32},
-		"a GPU":                                 {0, "", tidemill.OnGPUs + "x", 0, gpuSlots, 1},
+		"a GPU":                                 {0, "", tidemill.OnGPUs + "x", 0, slotsPerGPU, 1},
 		"TensorFlow":                            {0, "tensorflow", "tensorflow/x", 0, 32, 1},
 		"TensorFlow on a GPU":                   {0, "tensorflow", "tensorflow/x/cuda", 0, 1, 1},
 		"TensorFlow with staleness":             {0, "tensorflow", "tensorflow/x", 2, 1, 32},

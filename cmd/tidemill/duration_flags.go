@@ -26,7 +26,7 @@ func acceptDaysAndWeeks(cmd *cobra.Command) {
 			return
 		}
 		f.Value = durationValue{f.Value}
-		if f.DefValue == "0s" { // for a wrapped value, the help hides the default "0" but would print "0s"
+		if f.DefValue == "0s" { // keep a zero default out of the help text: pflag hides "0" for a custom flag type, but not "0s"
 			f.DefValue = "0"
 		}
 	})

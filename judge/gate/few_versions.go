@@ -7,17 +7,16 @@ package gate
 // then its versions are tested but none is announced as the champion, so serving replicas load one version instead of all.
 func (l *Line) awaitsLastVersion() bool { return l.cfg.FewVersions && !l.s.Caught }
 
-// postponeChampionRecord takes the place of announcing a new champion until the job's last version exists. If the job's newest version
-// has won, it discards the evidence for that change, because later rows will make it out of date.
+// postponeChampionRecord is called when a new champion is chosen but must not be announced until the job's last version exists. If the
+// winner is the job's newest version, it discards the losses that justified the choice, because later rows will make them out of date.
 func (l *Line) postponeChampionRecord() {
 	if l.s.Serves == byNewest {
 		l.pending = nil
 	}
 }
 
-// reportAllTestedRows makes the decision on the last version report the losses on all tested rows, instead of those since
-// the champion last changed. It does so only if the newest version serves, and these losses are lower than the constant
-// baseline's.
+// reportAllTestedRows makes the job's final report show the mean losses over all tested rows, not only over those since the champion last
+// changed. It does so only if the newest version is serving and beats the constant baseline on those rows.
 func (l *Line) reportAllTestedRows() {
 	if s := &l.s; s.Serves == byNewest && s.Tested.Newest < s.Tested.Constant {
 		s.Means, l.pending = s.Tested, nil

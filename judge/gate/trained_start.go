@@ -16,16 +16,17 @@ func (l *Line) noteTrainedStart(version int64) {
 	}
 }
 
-// awaitsTrainedStart reports whether the challenger a must wait before it replaces the constant baseline. The job's newest version waits
-// while the pretrained version that the job started from is not clearly worse, so that the pretrained version can serve first.
+// awaitsTrainedStart gives the pretrained model that a job started from the first chance to serve. It reports whether the candidate a must
+// wait for that reason. The job's newest version waits while only the constant baseline serves and the pretrained model is not clearly
+// worse.
 func (l *Line) awaitsTrainedStart(a int) bool {
 	s := &l.s
 	waiting := s.Start != 0 && s.Kept == s.Start && s.Serves == byConstant
 	return waiting && a == byNewest && s.Lost[byNewest].Sum-s.Lost[byKept].Sum < l.leastLimit
 }
 
-// isTakeoverByTrainedStart reports whether the pretrained version that the job started from is about to replace the baseline or the
-// champion of an earlier job. next identifies the challenger that has won the comparison on the scored rows e.
+// isTakeoverByTrainedStart reports whether the pretrained model that the job started from is about to begin serving, in place of the
+// baseline or of an earlier job's model. next identifies the candidate that has just won, and e holds the results that it won on.
 func (l *Line) isTakeoverByTrainedStart(next int, e *Answered) bool {
 	s := &l.s
 	if s.Start == 0 {
@@ -55,8 +56,8 @@ func (l *Line) serveTrainedStart(next int) {
 	l.addChampionRecord(KindTakeover, s.Start, s.Start, evidence.Detail)
 }
 
-// trainedStartEvidence returns the passed check, with its losses, that explains why the job's pretrained first version becomes the
-// champion. next says whether it competed as the newest version or as the fallback version.
+// trainedStartEvidence returns the record that tells the user why the job's pretrained first version was chosen to serve: a passed check
+// with the compared losses. next says in which role the version won, as the job's newest or as the fallback.
 func (l *Line) trainedStartEvidence(next int) tidemill.Check {
 	s := &l.s
 	r, against := s.Stretch[next], "constant_loss"

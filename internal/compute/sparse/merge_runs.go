@@ -53,7 +53,7 @@ func withoutEmptyRuns(runs []Run) []Run {
 	return slices.DeleteFunc(slices.Clone(runs), func(r Run) bool { return r.Entries() == 0 })
 }
 
-// mergedShape returns the format of the merge of runs, and an upper bound on its number of rows.
+// mergedShape returns the number format that the result of merging runs will have, and an upper bound on its number of rows.
 func mergedShape(runs []Run) (format quant.Format, rows int) {
 	for _, r := range runs {
 		if rows == 0 && r.Len() > 0 {
@@ -66,7 +66,7 @@ func mergedShape(runs []Run) (format quant.Format, rows int) {
 	return format, rows
 }
 
-// fillByMerging replaces the rows of r, which has space for all rows of runs, with their merge.
+// fillByMerging merges the sorted runs into r, replacing its contents. r must have space for all their rows.
 func (r *Rows) fillByMerging(runs []Run, pause Pause) {
 	defer runtime.KeepAlive(runs)
 	var waiting []sortedRunCursor
@@ -139,7 +139,7 @@ type sortedRunCursor struct {
 	rows      *Rows // the rows to which ids belong; nil if ids lists deleted rows
 }
 
-// cursorHeap is a heap, ordered by id and then by descending run.
+// cursorHeap is a min-heap of cursors, ordered by their current id. For equal ids, the cursor of the later run comes first.
 type cursorHeap []*sortedRunCursor
 
 func (h cursorHeap) less(i, j int) bool {

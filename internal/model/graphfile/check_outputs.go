@@ -20,7 +20,7 @@ func checkOutputs(m *Manifest) error {
 	if (m.Prediction.Name != "") != (len(m.Outputs) > 0) {
 		return fmt.Errorf("the prediction has the name %.100q, and there are %d further outputs", m.Prediction.Name, len(m.Outputs))
 	}
-	labelled := map[string]bool{"": true} // the outputs that have a label, by Input.Name
+	labelled := map[string]bool{"": true} // the names of the outputs that have a label; "" stands for the main prediction
 	names := map[string]bool{}
 	for _, o := range m.NamedOutputs() {
 		if !outputNames.MatchString(o.Name) || names[o.Name] {
@@ -63,25 +63,25 @@ func checkOutput(p Prediction, l *LabelType) error {
 // checkLabelInputs checks that each labelled output has one graph input for its label. If there are several labels, each also needs a
 // mask input (kind Known) that says which examples have it.
 func checkLabelInputs(inputs []Input, labelled map[string]bool) error {
-	type key struct{ kind, name string }
-	counts := map[key]int{}
+	type inputRole struct{ inputKind, outputName string }
+	counts := map[inputRole]int{}
 	for i := range inputs {
 		in := &inputs[i]
 		if in.Name != "" && (!labelled[in.Name] || (in.Kind != Label && in.Kind != Known)) {
 			return fmt.Errorf("input %.200q belongs to the label of %.200q, which does not exist", in.Tensor, in.Name)
 		}
-		counts[key{in.Kind, in.Name}]++
+		counts[inputRole{in.Kind, in.Name}]++
 	}
 	for name := range labelled {
-		if n := counts[key{Label, name}]; n != 1 {
+		if n := counts[inputRole{Label, name}]; n != 1 {
 			return fmt.Errorf("there are %d inputs of kind %s", n, Label)
 		}
-		if n := counts[key{Known, name}]; n > 1 || (n == 0 && len(labelled) > 1) {
+		if n := counts[inputRole{Known, name}]; n > 1 || (n == 0 && len(labelled) > 1) {
 			return fmt.Errorf("there are %d inputs of kind %s", n, Known)
 		}
 	}
 	for _, kind := range []string{Weight, Keys} {
-		if n := counts[key{kind: kind}]; n > 1 {
+		if n := counts[inputRole{inputKind: kind}]; n > 1 {
 			return fmt.Errorf("there are %d inputs of kind %s", n, kind)
 		}
 	}

@@ -34,7 +34,7 @@ func (f *File) CompleteJob(s *tidemill.Spec, schema *arrow.Schema) (notes []stri
 		return nil, err
 	}
 	f.completeFeatures(s, schema)
-	s.Ignore = nil // the features now list every column that is used
+	s.Ignore = nil // the list of ignored columns is no longer needed, because s.Features now names every column to use
 	return slices.Concat(f.shareIDs(s), f.setMinBatch(s)), nil
 }
 
@@ -133,7 +133,7 @@ func (f *File) completeFeatures(s *tidemill.Spec, schema *arrow.Schema) {
 			return &s.Features[at]
 		}
 		if !schema.HasField(name) || slices.Contains(s.Ignore, name) {
-			return nil // Fit reports the missing feature
+			return nil // no usable column has this name; a later check of the job against the graph reports the error
 		}
 		s.Features = append(s.Features, tidemill.FeatureSpec{Column: name})
 		return &s.Features[len(s.Features)-1]
@@ -169,8 +169,8 @@ func (f *File) vectorLength(name string) (n int) {
 	return n
 }
 
-// fitFeatureToIDs sets the hash and multi-hot settings that a feature needs to supply ids to the input in. It keeps those
-// that the job states.
+// fitFeatureToIDs configures the feature own so that it produces the embedding ids that the graph input in expects. It fills in the hash
+// and multi-hot settings, and keeps any that the job file sets.
 func (f *File) fitFeatureToIDs(own *tidemill.FeatureSpec, in *Input, schema *arrow.Schema) {
 	columns, _ := schema.FieldsByName(own.Column)
 	if len(columns) == 0 || own.Bucketize != nil || own.Part != "" || own.Raw || own.Standardize != nil || feature.HasFixedTransforms(own) {

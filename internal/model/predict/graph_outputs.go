@@ -51,7 +51,8 @@ func (s *Scorer) appendGraphOutputs() {
 	}
 }
 
-// GraphOutputFields returns the names and types of a graph's outputs. It omits one that is named like the prediction.
+// GraphOutputFields returns an Arrow field for each named output of the model's computation graph. It omits an output whose name is that of
+// the standard prediction column, PredictionOutput.
 func GraphOutputFields(s *tidemill.Spec) (fields []arrow.Field) {
 	for k, o := range s.Architecture.Outputs {
 		if o.Name != PredictionOutput {

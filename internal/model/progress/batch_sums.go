@@ -19,11 +19,11 @@ const firstOutcomeBytes = outcomeBytes + 4
 // CanSumBatches reports whether workers may send a job's training metrics as totals per batch (AddBatchSums) instead of row by row.
 // weighted is true if the job has a weight column.
 //
-// The sums of labels and weights determine the baseline that versions must beat, so their rounding must not change within a job. A job
-// from a release before edition.BatchSums therefore qualifies only if these are whole numbers, which give the same sums in any order.
+// Totals per batch round differently from totals per row. That would change the baseline that a running job's versions must beat. So a job
+// created by an older release (before edition.BatchSums) qualifies only if its labels and weights are whole numbers, whose sums are exact.
 func CanSumBatches(s *tidemill.Spec, weighted bool) bool {
 	kind := Kind(s)
-	if kind == Anomalies { // alerts are listed one by one
+	if kind == Anomalies { // anomaly detection reports each alert individually, so it needs the result of every row
 		return false
 	}
 	hasClasses := kind == tidemill.Binary || kind == tidemill.Multiclass
@@ -50,8 +50,8 @@ func AppendBatchSums(dst []byte, s *tidemill.Spec, outs []Outcome, weights []flo
 	return rest.AppendBinary(dst)
 }
 
-// AddBatchSums is like Add, for a batch that AppendBatchSums has encoded. The whole batch counts in the window of its first
-// offset. Sums of fractions are added in another order than in Add, so their rounding may differ.
+// AddBatchSums adds the totals of one batch, as encoded by AppendBatchSums, to the training metrics. The metrics are kept per range of
+// offsets, and the whole batch counts in the range of its first row. The sums may round differently from those of Add.
 func (s *State) AddBatchSums(partition int, first int64, sums []byte) error {
 	if len(sums) < firstOutcomeBytes {
 		return fmt.Errorf("progress: sums of %d bytes: %w", len(sums), tidemill.ErrCorrupt)

@@ -87,7 +87,7 @@ func (g *GraphStart) checkTableSettings(s *tidemill.Spec, t *graphfile.Table) er
 func (g *GraphStart) Write(ctx context.Context, b *blob.Bucket, to *model.Model, name snapshot.PartBlobNaming) (*snapshot.Manifest, error) {
 	p := &Plan{from: to, to: to, tensors: make([]tensorValueSource, len(to.Layout.Tensors))}
 	for t := range p.tensors {
-		p.tensors[t].from = -1 // the initial values come from the graph file
+		p.tensors[t].from = -1 // -1 means that the tensor is not copied from an earlier model; it keeps the graph file's values
 	}
 	var size int64
 	for t, rows := range g.rowsByTable {

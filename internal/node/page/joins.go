@@ -24,8 +24,8 @@ type Join struct {
 	MatchedEvents int64  `json:"found"`  // number of those that found a row
 }
 
-// addJoins adds to the page the joins of the models that wanted selects. It adds none if it cannot list the pipes, which are the stream
-// processors that perform the joins.
+// addJoins adds to the page the joins that feed each model for which wanted returns true. It adds none if the stream processors (pipes)
+// that perform the joins cannot be listed.
 func (p *Page) addJoins(ctx context.Context, st *State, rights ViewerRights, wanted func(model string) bool) {
 	for i := range st.Models {
 		m := &st.Models[i]
@@ -60,7 +60,7 @@ func joinsBefore(topic string, pipes []wire.PipeStatus) (joins []Join) {
 		}
 		if l.Aggregate != nil {
 			j.AggregateText = describeAggregate(&l)
-			l.Name, l.Aggregate = l.Topic, nil // l.Name is the output column, so the clause names the topic instead
+			l.Name, l.Aggregate = l.Topic, nil // make the ON clause formatted below name the joined topic, not the aggregate's output column
 		}
 		j.OnClause = sql.FormatJoinCondition(&l, "")
 		joins = append(joins, j)
@@ -81,7 +81,8 @@ func describeAggregate(l *tidemill.Lookup) string {
 		text = "EXISTS"
 	}
 	if l.Time != "" && a.Within > 0 {
-		text += " over " + windowed.Span(a.Within.Round(time.Second)) // a window that excludes its boundary is stored one millisecond shorter
+		// Rounded, because a 30d window that excludes its boundary is stored as 30d minus 1 ms.
+		text += " over " + windowed.Span(a.Within.Round(time.Second))
 	}
 	if a.Where != "" {
 		text += " WHERE " + a.Where

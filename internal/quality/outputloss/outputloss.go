@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// An Account keeps the newest third of the rows that it has seen, so that a job's weak first versions drop out.
-	// leastRows and mostRows bound that number.
+	// leastRows and mostRows bound the number of recent rows whose losses are kept. Within these bounds it is the newest third of all rows
+	// seen, so that the losses of a job's early, weak models are forgotten.
 	leastRows, mostRows = 500, 10_000
 	// warmUpRows is the number of first rows that only train the constant baseline. Their losses are not recorded.
 	warmUpRows = 10
@@ -41,7 +41,7 @@ const (
 // cover the same rows, of which it keeps at most mostRows. It is not safe for concurrent use.
 type Account struct {
 	outputName       string
-	labelOnlySpec    tidemill.Spec // a spec with only the output's label, which selects the loss function
+	lossFunctionSpec tidemill.Spec // a spec with only the output's label, which selects the loss function
 	baseline         *predict.ConstantBaseline
 	labelledRowsSeen int         // the number of added rows with a label and a positive weight
 	recentLosses     []rowLosses // one entry for each row that is kept, oldest first
@@ -52,8 +52,8 @@ type rowLosses struct{ weight, outputLoss, baselineLoss float32 }
 
 // NewAccount returns an empty Account for the output with the given label.
 func NewAccount(label *tidemill.OutputLabel) *Account {
-	a := &Account{outputName: label.Name, labelOnlySpec: tidemill.Spec{Label: label.Label()}}
-	a.baseline = predict.NewBaselineFromValues(&a.labelOnlySpec, make([]float32, max(1, len(label.Classes))), 0)
+	a := &Account{outputName: label.Name, lossFunctionSpec: tidemill.Spec{Label: label.Label()}}
+	a.baseline = predict.NewBaselineFromValues(&a.lossFunctionSpec, make([]float32, max(1, len(label.Classes))), 0)
 	return a
 }
 
@@ -61,7 +61,7 @@ func NewAccount(label *tidemill.OutputLabel) *Account {
 // is ignored. Empty weights mean that all weights are 1.
 func (a *Account) Add(predictions, labels, weights []float32) {
 	losses := make([]float32, len(labels))
-	engine.PredictionLosses(losses, &a.labelOnlySpec, predictions, labels)
+	engine.PredictionLosses(losses, &a.lossFunctionSpec, predictions, labels)
 	for i, y := range labels {
 		weight := float32(1)
 		if len(weights) > 0 {
@@ -82,8 +82,8 @@ func (a *Account) Add(predictions, labels, weights []float32) {
 
 func isFinite(x float32) bool { return x-x == 0 }
 
-// Metrics returns the output's metrics. earlier holds the last reported metrics of all outputs. After a restart of the judge,
-// Metrics returns the earlier values until the account has leastRows rows, or half as many rows as the earlier values covered.
+// Metrics returns the recent loss of the output and of its baseline, for reporting. An Account is empty after a restart, so Metrics repeats
+// the values in earlier, the last report, until it has leastRows rows or half as many rows as that report covered.
 func (a *Account) Metrics(earlier []tidemill.TaskMetric) []tidemill.TaskMetric {
 	earlier = slices.DeleteFunc(slices.Clone(earlier), func(m tidemill.TaskMetric) bool {
 		return !slices.Contains([]string{a.outputName + logLossSuffix, a.outputName + rmseSuffix, a.outputName + excessSuffix}, m.Name)
@@ -94,7 +94,8 @@ func (a *Account) Metrics(earlier []tidemill.TaskMetric) []tidemill.TaskMetric {
 	}
 	output, constant := meanLosses(a.recentLosses)
 	unit, suffix, natsPerLoss := numtext.LossUnit{}, logLossSuffix, 1.0
-	if a.labelOnlySpec.Label.Type == tidemill.Regression { // treat the errors as normal, with the variance of the constant's errors
+	// natsPerLoss converts squared error to log loss, assuming Gaussian errors with the baseline's variance.
+	if a.lossFunctionSpec.Label.Type == tidemill.Regression {
 		unit, suffix, natsPerLoss = numtext.LossUnit{Regression: true}, rmseSuffix, 1/(2*constant)
 	}
 	out := []tidemill.TaskMetric{{

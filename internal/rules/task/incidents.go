@@ -12,10 +12,11 @@ import (
 // Names of the output columns that describe the incident (a group of related anomalous rows) to which a row belongs, as it stood when the
 // row was scored. They are null for a row outside any incident, and in jobs from releases before edition.UsualPeaks.
 const (
-	IncidentOutput          = "incident" // the incident's id
-	IncidentStartOutput     = "incident_start"
-	IncidentRowsOutput      = "incident_rows"
-	IncidentUsualRowsOutput = "incident_usual_rows" // for a burst of rows, the usual peak number of rows in ten minutes for the same key
+	IncidentOutput      = "incident" // the incident's id
+	IncidentStartOutput = "incident_start"
+	IncidentRowsOutput  = "incident_rows"
+	// For an incident that is a burst of rows: the highest number of rows in ten minutes that is normal for its key.
+	IncidentUsualRowsOutput = "incident_usual_rows"
 )
 
 var incidentOutputs = []arrow.Field{
@@ -26,7 +27,7 @@ var incidentOutputs = []arrow.Field{
 }
 
 // HasIncidentIDs reports whether a job's model groups anomalous rows into incidents. Such a model does not alert on every anomalous row,
-// but only when an incident opens or doubles.
+// but only when an incident begins or doubles in size.
 func HasIncidentIDs(s *tidemill.Spec) bool {
 	return ValueCounts.In(s) && edition.UsualPeaks.In(s.Rules)
 }

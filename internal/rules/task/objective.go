@@ -26,8 +26,8 @@ const (
 // An Objective holds the column that a job predicts, the loss by which it is measured, and the baseline that it must beat.
 // The evaluator, the backtest, the judge and the training metrics all use it, so they measure a job in the same way.
 type Objective struct {
-	// Outcome describes the predicted column. With OutcomeLogLoss it has only a Column, and each row with a value there counts as
-	// having the label 1.
+	// Outcome describes the column that the job predicts. If Loss is OutcomeLogLoss, only Outcome.Column is set. The model then predicts
+	// the probability of the value that occurred, so every row with a value is scored as a positive example.
 	Outcome tidemill.LabelSpec
 	Loss    Loss
 	// OwnBaseline names the baseline that the job's model supplies. It is "" if the baseline is a constant.

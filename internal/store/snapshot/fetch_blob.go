@@ -124,7 +124,8 @@ func forEachVerifiedBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, paus
 				switch {
 				case !info.holdsRows():
 					return inHeap(bytes)
-				case bytes > 2*layerFileBytes: // too large for a reused buffer; occurs only if the version stores each embedding table in one piece
+				// Too large for a reused buffer; only an embedding table that was not split into several blobs gets this large.
+				case bytes > 2*layerFileBytes:
 					return inFileIfLarge(bytes)
 				case int64(len(buffer)) < bytes:
 					buffer = make([]byte, bytes)

@@ -7,17 +7,17 @@ import (
 	"sync"
 )
 
-// listeners counts the running servers. While at least one runs, GOMAXPROCS is raised by one.
-var listeners struct {
+// runningServers counts the running servers. While at least one runs, GOMAXPROCS is raised by one.
+var runningServers struct {
 	sync.Mutex
 	count int
 }
 
 // Count returns the number of cores for computing. It is GOMAXPROCS, without the thread that AddThreadForNetworkPoll adds.
 func Count() int {
-	listeners.Lock()
-	defer listeners.Unlock()
-	return max(1, runtime.GOMAXPROCS(0)-min(1, listeners.count))
+	runningServers.Lock()
+	defer runningServers.Unlock()
+	return max(1, runtime.GOMAXPROCS(0)-min(1, runningServers.count))
 }
 
 // AddThreadForNetworkPoll raises GOMAXPROCS by one until stop is called. The Go runtime polls the network only when a thread
@@ -25,11 +25,11 @@ func Count() int {
 // operating system schedules the extra thread as soon as data arrives.
 func AddThreadForNetworkPoll() (stop func()) {
 	change := func(n int) {
-		listeners.Lock()
-		defer listeners.Unlock()
-		was := min(1, listeners.count)
-		listeners.count += n
-		if is := min(1, listeners.count); is != was {
+		runningServers.Lock()
+		defer runningServers.Unlock()
+		was := min(1, runningServers.count)
+		runningServers.count += n
+		if is := min(1, runningServers.count); is != was {
 			runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + is - was)
 		}
 	}

@@ -23,9 +23,9 @@ type File struct {
 // files records all mapped files of the process. It refers to them weakly, so that they can become unreachable.
 var files struct {
 	sync.Mutex
-	mappings        map[weak.Pointer[File]][]byte
-	totalBytes      int64 // total size of the mappings
-	minBytesSinceGC int64 // the lowest value of totalBytes since the last call of unmapUnreachableFiles
+	mappings                map[weak.Pointer[File]][]byte
+	totalBytes              int64 // total size of the mappings
+	lowestTotalBytesSinceGC int64 // the lowest value of totalBytes since the last call of unmapUnreachableFiles
 }
 
 func newFile(data []byte) *File {
@@ -61,16 +61,16 @@ func unmapFile(key weak.Pointer[File]) {
 	defer files.Unlock()
 	delete(files.mappings, key)
 	files.totalBytes -= int64(len(data))
-	files.minBytesSinceGC = min(files.minBytesSinceGC, files.totalBytes)
+	files.lowestTotalBytesSinceGC = min(files.lowestTotalBytesSinceGC, files.totalBytes)
 }
 
-// collectionIsDue reports whether the total size of the files exceeds its minimum since the last forced collection by more
-// than a quarter plus slack bytes. The garbage collector paces itself by the heap alone, and would let unreachable files
-// fill the disk.
+// collectionIsDue reports whether a garbage collection should be forced, to free the disk space of unreachable files. The collector paces
+// itself by the heap alone, and would let them fill the disk. One is due once the files have grown by a quarter plus slack bytes from their
+// smallest total size since the last one.
 func collectionIsDue(slack int64) bool {
 	files.Lock()
 	defer files.Unlock()
-	return files.totalBytes > files.minBytesSinceGC+files.minBytesSinceGC/4+slack
+	return files.totalBytes > files.lowestTotalBytesSinceGC+files.lowestTotalBytesSinceGC/4+slack
 }
 
 // unmapUnreachableFiles collects garbage, and returns once the files that it found are unmapped.
@@ -81,7 +81,7 @@ func unmapUnreachableFiles() {
 	runtime.GC()
 	var unreachable []weak.Pointer[File]
 	files.Lock()
-	files.minBytesSinceGC = files.totalBytes
+	files.lowestTotalBytesSinceGC = files.totalBytes
 	for key := range files.mappings {
 		if key.Value() == nil {
 			unreachable = append(unreachable, key)

@@ -12,5 +12,6 @@ import (
 // MinBytes is so small that even the models of tests are stored in mapped files. `make full-mapped` builds with the tag tinymap.
 const MinBytes = 256
 
-// noDirectory lets tests that start no node map files too.
+// noDirectory is the default place for mapped files, until Use registers one. In this test build it is the temporary directory, so that
+// even tests that never call Use exercise mapped files.
 var noDirectory = &directory{Config: Config{Dir: os.TempDir(), SpareDiskBytes: func() int64 { return math.MaxInt64 }, MinBytes: MinBytes, FreeMemoryBytes: ram.AvailableBytes}}

@@ -64,16 +64,16 @@ func FileSystemOf(dir string) FileSystem {
 
 const (
 	sampleEvery = 10 * time.Millisecond // the shortest interval between two readings of the process's count of major page faults
-	coldPerWait = 20 * time.Millisecond // for each major page fault, the mapped files count as partly evicted (Cold) for this much longer
-	longestCold = 2 * time.Second       // the longest time after the last fault for which the mapped files count as partly evicted
+	coldPerWait = 20 * time.Millisecond // each major page fault extends by this much the period in which Cold advises prefetching
+	longestCold = 2 * time.Second       // Cold advises prefetching for at most this long after the last major page fault
 )
 
-// waits records the recent major page faults of the process, for Cold. Its times are nanoseconds since the variable started
-// was set.
-var waits struct {
-	sampledAtNanos atomic.Int64 // when the count of faults was last read
-	coldUntilNanos atomic.Int64 // the time until which the mapped files count as partly evicted from memory
-	majorFaults    atomic.Int64 // the count of major page faults at sampledAtNanos
+// pageFaults records the recent major page faults of the process, from which Cold decides whether to prefetch. Its times are in nanoseconds
+// since the process started.
+var pageFaults struct {
+	sampledAtNanos     atomic.Int64 // when the count of faults was last read
+	prefetchUntilNanos atomic.Int64 // the time until which Cold advises prefetching, because mapped pages seem to have been evicted
+	majorFaults        atomic.Int64 // the count of major page faults at sampledAtNanos
 }
 
 var started = time.Now()
@@ -82,19 +82,19 @@ var started = time.Now()
 // in memory. Only then is Fetch worth its system calls.
 func Cold() bool {
 	now := int64(time.Since(started))
-	if last := waits.sampledAtNanos.Load(); now-last > int64(sampleEvery) && waits.sampledAtNanos.CompareAndSwap(last, now) {
+	if last := pageFaults.sampledAtNanos.Load(); now-last > int64(sampleEvery) && pageFaults.sampledAtNanos.CompareAndSwap(last, now) {
 		var usage unix.Rusage
 		if unix.Getrusage(unix.RUSAGE_SELF, &usage) == nil {
 			faults := int64(usage.Majflt) //nolint:unconvert // the field has 32 bits on some processors
-			waits.coldUntilNanos.Store(extendCold(waits.coldUntilNanos.Load(), now, faults-waits.majorFaults.Swap(faults)))
+			pageFaults.prefetchUntilNanos.Store(extendCold(pageFaults.prefetchUntilNanos.Load(), now, faults-pageFaults.majorFaults.Swap(faults)))
 		}
 	}
-	return now < waits.coldUntilNanos.Load()
+	return now < pageFaults.prefetchUntilNanos.Load()
 }
 
-// extendCold returns the time until which the mapped files count as partly evicted, after the given number of new major page faults. A
-// few faults, such as those for the program's own code, extend it only briefly, because prefetching slows down lookups of rows that are
-// in memory.
+// extendCold returns the new time until which mapped pages should be prefetched, after the given number of new major page faults. A few
+// faults, such as those for the program's own code, extend it only briefly, because prefetching slows down lookups of rows that are in
+// memory.
 func extendCold(until, now, faults int64) int64 {
 	return min(max(until, now)+faults*int64(coldPerWait), now+int64(longestCold))
 }

@@ -16,29 +16,30 @@ import (
 // each row by a version that is one delay older. Both use the same pass over the topic, so that windowed aggregates are
 // restored and computed only once.
 
-// The initial backlog is sampled at a rate that would give sampleRows rows in total. earlyShare is the share of the backlog,
-// from its start, that is too old to count in the final reported loss. That part is sampled at a tenth of the rate.
+// sampleRows is the target size of the sample of rows that are scored among those that predate the job (the backlog). The first earlyShare
+// of the backlog is too old to count in the final reported loss, so it is sampled ten times more sparsely.
 const (
 	sampleRows = 120_000
 	earlyShare = 0.55
 )
 
-// backlogSample describes which of the rows between two consecutive versions are scored to measure the loss with late labels, that is, by
-// a version one label delay older than the row. Each of sampledRanges is a prefix of the same partition's range in rangesBetweenVersions.
+// backlogSample says which of the rows between two consecutive model versions are scored to simulate late labels. Each such row is scored
+// by an older version, which has seen only the labels that would have arrived by then.
 type backlogSample struct {
-	startOffsetSum        int64            // stream position of the earlier of the two versions, as the sum of its partition offsets
-	rangesBetweenVersions []tidemill.Range // the offsets of all rows between the two versions, by partition
-	rowsBetweenVersions   int64            // number of rows in rangesBetweenVersions
-	sampledRanges         []tidemill.Range // the rows that are close enough to the earlier version to be scored, by partition
-	samplingRate          float64          // share of the rows in sampledRanges that are scored
-	rowsPerSampledRow     float64          // number of rows in rangesBetweenVersions that each scored row represents
-	// fallbackVersion is the model version that scores a row if no version is older than the row by the time that labels take to arrive.
-	// If it is 0, such rows are left out.
-	fallbackVersion int64
+	startStreamPosition         int64            // stream position of the earlier of the two versions, as the sum of its partition offsets
+	offsetsBetweenModelVersions []tidemill.Range // the offsets of all rows between the two versions, by partition
+	rowsBetweenModelVersions    int64            // number of rows in offsetsBetweenModelVersions
+	// For each partition, the first part of its range in offsetsBetweenModelVersions; the sample is drawn from these rows.
+	sampledRanges              []tidemill.Range
+	samplingRate               float64 // share of the rows in sampledRanges that are scored
+	inverseSamplingProbability float64 // number of rows in offsetsBetweenModelVersions that each scored row represents
+	// versionIfNoneOldEnough is the model version that scores a row if no version predates the row by the full label delay. If it is 0,
+	// such rows are left out.
+	versionIfNoneOldEnough int64
 }
 
-// scoreInitialBacklog tests the version by on the rows between it and the version next. It takes only rows that were already in the topic
-// when the job began.
+// scoreInitialBacklog tests one model version, by, on rows that were trained after it and before the following version, next. It takes only
+// rows that were already in the topic when the job began.
 func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next *gate.Offer) error {
 	if by.Cut == nil {
 		return nil
@@ -70,25 +71,26 @@ func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next 
 	if err != nil {
 		return err
 	}
-	// Report the stretches of identical labels before the losses. The gate, which picks the serving version, ignores these losses for as
-	// long as it believes that the labels are stuck at one value.
+	// Tell the gate, which picks the serving version, about long runs of identical labels before sending it the losses. Such a run suggests
+	// a broken label source, and the gate ignores the losses while it lasts.
 	if err := p.reportEqualLabelRuns(ctx, end); err != nil {
 		return err
 	}
 	return p.sendDelayedLossEvents(ctx, delayed)
 }
 
-// countUnscoredRows tells the per-series errors and the task metrics how many rows the job has trained, including those that were not
-// scored. They then cover the same rows as the reported loss of the serving model.
+// countUnscoredRows passes the number of trained rows, scored or not, to the meters of forecast errors and task metrics. They size their
+// window of recent rows from it, so that it matches the window of the serving model's reported loss.
 func (p *Driver) countUnscoredRows(trained int64) {
 	p.series.recent.CountUnscoredRows(trained)
-	// Spread the sample over three quarters of the rows that will be scored, so that it fills up even if some rows get no
-	// prediction.
+	// The task metrics keep a sample of limited size. Tell them to expect only three quarters of the rows that will be scored, so that the
+	// sample fills up even if some rows get no prediction.
 	p.taskMeter.SpreadOver(min(p.cfg.ProofRows*int64(p.cfg.Proofs-1), trained/3) * 3 / 4)
 }
 
-// planBacklogSample chooses which rows to score to measure the loss with late labels. whole holds the offsets of the rows trained after
-// the version by and up to the version next. It returns nil if the job has no label delay, or there are no rows.
+// planBacklogSample chooses a sample of rows on which to measure the loss that the model would have if labels arrived late. whole holds the
+// offsets of all rows between two consecutive model versions, by and next. It returns nil if the job has no label delay, or there are no
+// rows.
 func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []tidemill.Range) *backlogSample {
 	d, delay := &p.delayed, p.cfg.Gate.Delay
 	if delay.IsZero() || !p.rows.IsTopicUsable() {
@@ -99,36 +101,36 @@ func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []ti
 		end = min(end, stop.Rows())
 	}
 	all := float64(end - first)
-	// d.tenth is the version that scores rows for which no version is old enough. Replace it after each tenth of the rows that existed at
-	// submit. Accept a little less, because versions are made only at the ends of batches.
+	// If no version predates a row by the full label delay, d.tenth scores the row instead. Advance d.tenth to the current version after
+	// about each tenth of the backlog. The threshold is 8 %, because versions are not made at exact tenths.
 	if d.tenth.Version == 0 || float64(by.Cut.Rows()-d.tenth.Cut.Rows()) >= 0.08*all {
 		d.tenth = by
 	}
-	s := &backlogSample{startOffsetSum: by.Cut.Rows(), rangesBetweenVersions: whole, sampledRanges: slices.Clone(whole), fallbackVersion: d.tenth.Version}
+	s := &backlogSample{startStreamPosition: by.Cut.Rows(), offsetsBetweenModelVersions: whole, sampledRanges: slices.Clone(whole), versionIfNoneOldEnough: d.tenth.Version}
 	for _, r := range whole {
-		s.rowsBetweenVersions += r.Next - r.First
+		s.rowsBetweenModelVersions += r.Next - r.First
 	}
-	if s.rowsBetweenVersions == 0 {
+	if s.rowsBetweenModelVersions == 0 {
 		return nil
 	}
 	if served := p.line.Served(); served != nil && served.AtDelay && !delay.Forever {
-		s.fallbackVersion = 0
+		s.versionIfNoneOldEnough = 0
 	}
-	near := p.shareNearCut(by, next, s.rowsBetweenVersions)
+	near := p.shareNearCut(by, next, s.rowsBetweenModelVersions)
 	for i, r := range whole {
 		s.sampledRanges[i].Next = r.First + int64(math.Ceil(near*float64(r.Next-r.First)))
 	}
 	s.samplingRate = sampleRows / (near * all)
-	if float64(s.startOffsetSum-first) < earlyShare*all {
+	if float64(s.startStreamPosition-first) < earlyShare*all {
 		s.samplingRate /= 10
 	}
 	s.samplingRate = min(1, s.samplingRate)
-	s.rowsPerSampledRow = 1 / (near * s.samplingRate)
+	s.inverseSamplingProbability = 1 / (near * s.samplingRate)
 	return s
 }
 
-// shareNearCut returns the share of the rows between two versions that are close enough to the earlier one, by, to be used for measuring
-// the loss with late labels. span is the number of rows between the two.
+// shareNearCut returns the fraction of the rows between two versions to use for measuring the loss with late labels. Only rows soon after
+// the earlier version, by, are used, because a version would be too stale for the others. span is the number of rows between the two.
 func (p *Driver) shareNearCut(by gate.Serving, next *gate.Offer, span int64) float64 {
 	d, delay := &p.delayed, p.cfg.Gate.Delay
 	gap := float64(span)
@@ -141,8 +143,8 @@ func (p *Driver) shareNearCut(by gate.Serving, next *gate.Offer, span int64) flo
 	return float64(gate.Scored(delay, span, gap)) / float64(span)
 }
 
-// scanBacklog reads the rows of the sample s and those in the ranges tested, in one pass. It passes the tested rows to test, which takes
-// ownership of them. It returns the losses of the sampled rows, each scored by a version one label delay older.
+// scanBacklog reads the topic once for two purposes. It passes the rows in the ranges tested to the function test, which takes ownership of
+// them. It also scores the rows of the sample s as if labels arrived late, and returns these losses.
 func (p *Driver) scanBacklog(ctx context.Context, s *backlogSample, tested []tidemill.Range, test func(tidemill.Batch) error) ([]gate.Delayed, error) {
 	ranges := slices.Clone(tested)
 	for i := range ranges {
@@ -156,8 +158,7 @@ func (p *Driver) scanBacklog(ctx context.Context, s *backlogSample, tested []tid
 				return err
 			}
 		}
-		// Score the sampled rows that were also passed to test as a separate part, so that the losses that test has just computed can be
-		// reused.
+		// Split the sampled rows where the tested rows end. The first part can then reuse the losses that test has just computed.
 		split := min(head.Next, near.Next)
 		for _, part := range []tidemill.Range{{First: near.First, Next: split}, {First: split, Next: near.Next}} {
 			if part.Empty() {
@@ -180,7 +181,7 @@ func (p *Driver) scanBacklog(ctx context.Context, s *backlogSample, tested []tid
 	return out, cmp.Or(failed, p.keepOnlyTransientError(ctx, err, "rows from before the job cannot be scored"))
 }
 
-// headOfBatch returns the offsets of b that lie before the end of its partition's range.
+// headOfBatch returns the offset range of b, truncated at the end of ranges[b.Partition].
 func headOfBatch(b tidemill.Batch, ranges []tidemill.Range) tidemill.Range {
 	return tidemill.Range{First: b.Range.First, Next: max(b.Range.First, min(b.Range.Next, ranges[b.Partition].Next))}
 }
@@ -190,11 +191,11 @@ func (p *Driver) scoreBacklogSample(ctx context.Context, s *backlogSample, b tid
 	defer b.Rows.Release()
 	sample := p.rows.KeepUsableRows(rows.SampleBatch(b, s.samplingRate))
 	defer sample.Rows.Release()
-	r := s.rangesBetweenVersions[b.Partition]
+	r := s.offsetsBetweenModelVersions[b.Partition]
 	position := func(offset int64) int64 {
-		return s.startOffsetSum + int64(float64(offset-r.First)*float64(s.rowsBetweenVersions)/float64(r.Next-r.First))
+		return s.startStreamPosition + int64(float64(offset-r.First)*float64(s.rowsBetweenModelVersions)/float64(r.Next-r.First))
 	}
-	return p.scoreAtLabelDelay(ctx, sample, position, gate.Delayed{Stride: s.rowsPerSampledRow}, s.fallbackVersion)
+	return p.scoreAtLabelDelay(ctx, sample, position, gate.Delayed{Stride: s.inverseSamplingProbability}, s.versionIfNoneOldEnough)
 }
 
 // batchLossesOfVersion caches a stored version's loss on each row of one batch. The zero value has no rows.

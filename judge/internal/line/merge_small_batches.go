@@ -29,7 +29,7 @@ func (r *recentRows) mergeSmallBatch(s *labelledBatch) bool {
 			return false
 		}
 		merged, err := rows.Concat([]arrow.RecordBatch{b.Rows, s.Rows}, nil)
-		if err != nil { // the batches then stay apart
+		if err != nil { // merging only saves memory, so on failure the batches are kept separate
 			return false
 		}
 		r.bytes += rows.Size(merged) - rows.Size(b.Rows)

@@ -22,9 +22,9 @@ const (
 // never drops or reorders them while it runs. While the judge samples, it delays the newest batches until more arrive or
 // newestWait has passed. It is safe for concurrent use.
 type burstEndFinder struct {
-	mu                  sync.Mutex
-	samplingUntil       time.Time              // the time until which the judge may score only a sample
-	burstEndByPartition map[int]tidemill.Range // the offsets of the last rows of the latest burst
+	mu                          sync.Mutex
+	scoreOnlySampleUntil        time.Time              // until this time, rows arrive too fast to score them all, and only a sample may be scored
+	lastBurstOffsetsByPartition map[int]tidemill.Range // the offsets of the last rows of the latest burst
 }
 
 // forward passes all batches from in to out, in their order, until ctx ends.
@@ -66,27 +66,27 @@ func (f *burstEndFinder) forward(ctx context.Context, in <-chan tidemill.Batch, 
 func (f *burstEndFinder) setSamplingUntil(end time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.samplingUntil = end
+	f.scoreOnlySampleUntil = end
 }
 
 func (f *burstEndFinder) isSampling() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return time.Now().Before(f.samplingUntil)
+	return time.Now().Before(f.scoreOnlySampleUntil)
 }
 
 func (f *burstEndFinder) markAsNewest(batches []tidemill.Batch) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.burstEndByPartition == nil {
-		f.burstEndByPartition = map[int]tidemill.Range{}
+	if f.lastBurstOffsetsByPartition == nil {
+		f.lastBurstOffsetsByPartition = map[int]tidemill.Range{}
 	}
 	for _, b := range batches {
 		marked := b.Range
-		if before := f.burstEndByPartition[b.Partition]; before.Next == marked.First {
+		if before := f.lastBurstOffsetsByPartition[b.Partition]; before.Next == marked.First {
 			marked.First = before.First
 		}
-		f.burstEndByPartition[b.Partition] = marked
+		f.lastBurstOffsetsByPartition[b.Partition] = marked
 	}
 }
 
@@ -94,6 +94,6 @@ func (f *burstEndFinder) markAsNewest(batches []tidemill.Batch) {
 func (f *burstEndFinder) endsBurst(b tidemill.Batch) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	marked := f.burstEndByPartition[b.Partition]
+	marked := f.lastBurstOffsetsByPartition[b.Partition]
 	return b.Range.First >= marked.First && b.Range.Next <= marked.Next
 }

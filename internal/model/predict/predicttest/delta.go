@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// DeltaTo returns a delta that sets the parameters to those of the version f. It can be applied to version number from, and
-// to any later state.
+// DeltaTo returns a model update (a delta) that overwrites a model's parameters with those stored in f. It can be applied to the version
+// whose number is from, or to any later state of the model.
 func DeltaTo(tb testing.TB, from int64, f *snapshot.VersionFiles) *delta.Delta {
 	tb.Helper()
 	d := &delta.Delta{

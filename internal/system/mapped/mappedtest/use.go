@@ -14,11 +14,11 @@ import (
 // unlimited space and a silent logger unless it has its own. It skips the test if files cannot be mapped.
 func Use(t testing.TB, cfg mapped.Config) (dir string) {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "mapped-") // t.TempDir is usually on a file system in memory
+	dir, err := os.MkdirTemp("", "mapped-") // not t.TempDir, which is usually on a RAM file system, where no files are mapped
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) }) // the directory is empty
+	t.Cleanup(func() { _ = os.RemoveAll(dir) }) // the mapped files are unlinked, so only an empty directory is left to remove
 	cfg.Dir = dir
 	if runtime.GOOS != "linux" || mapped.FileSystemOf(cfg.Dir) == mapped.InMemory {
 		t.Skip("files are mapped only on Linux, and only if TMPDIR is on a disk")
