@@ -27,21 +27,21 @@ import (
 // jobInput is the file or the topic from which the command features reads its rows. The rows can be scanned repeatedly,
 // either all together or by partition. A file has exactly one partition. The caller must call close.
 type jobInput struct {
-	// Set holds all rows, one partition after another.
+	// The embedded Set scans all rows of the input, one partition after another.
 	rowset.Set
 	partitions []partition
 	topic      source.Topic    // the topic that is read; nil if the input is a file
 	topicInfo  source.Info     // the topic's schema and offsets when it was opened
 	join       *joinfiles.Join // adds the columns of joined tables; nil if the job joins no table
-	userNotes  []string        // messages from reading and sorting the file
+	userNotes  []string        // notes for the user on how the file was read and sorted
 	close      func()
 }
 
 // A partition is a sequence of rows over which windowed aggregates are computed, independently of other partitions.
 type partition struct {
 	rowset.Set
-	oldestRowsDeleted bool         // whether the topic no longer holds the partition's first rows
-	fileRowIndexes    rowset.Order // the index in the file of each row; nil if the rows are written in the order of the scan
+	oldestRowsDeleted  bool         // whether the topic no longer holds the partition's first rows
+	originalRowIndexes rowset.Order // for each row in scan order, its index in the input file; nil if the output need not be put back into file order
 	// describeRowPosition returns the position of a row for use in messages. row is its index in the current batch of a scan, and
 	// before is the number of rows in the earlier batches.
 	describeRowPosition func(before, row int64) string
@@ -66,7 +66,7 @@ func openFileRows(ctx context.Context, o *Options, doc *spec.Document) (*jobInpu
 			return nil, err
 		}
 	}
-	all := partition{Set: table.Set(), fileRowIndexes: table.Places(), describeRowPosition: func(before, row int64) string {
+	all := partition{Set: table.Set(), originalRowIndexes: table.Places(), describeRowPosition: func(before, row int64) string {
 		at := int(before + row)
 		if places := table.Places(); places != nil {
 			at = places[at]
@@ -102,7 +102,8 @@ func openTopicRows(ctx context.Context, con display.Console, p *connect.Target, 
 		disconnect()
 		return nil, err
 	}
-	if disorder, err := merged.TimeDisorderNote(ctx, doc.Spec, t, info); err == nil && disorder != "" { // an error will recur when the rows are read
+	// Warn if the topic's rows are out of time order. An error is ignored here, because reading the rows reports it again.
+	if disorder, err := merged.TimeDisorderNote(ctx, doc.Spec, t, info); err == nil && disorder != "" {
 		con.Notef("%s", disorder)
 	}
 	l := &jobInput{topic: t, topicInfo: info, close: func() { t.Close(); disconnect() }}
@@ -166,9 +167,9 @@ func (l *jobInput) mergedPartitions(s tidemill.Spec) partition {
 	return partition{Set: rowset.Set{Name: l.Name, Schema: l.topicInfo.Schema, Scan: scan}, oldestRowsDeleted: l.topicInfo.First.Rows() > 0, describeRowPosition: place}
 }
 
-// preparePartitions makes the rows equal to those that the job would train on. It merges the partitions by time if the job does, and adds
-// the joined columns. If the setting series.missing asks for it, it inserts a row with the label 0 for each time step that a series
-// lacks.
+// preparePartitions makes the input yield the same rows that the job would train on. It merges the partitions by time if the job does, and
+// adds the columns of joined tables. If the job fills gaps in time series (the setting series.missing), it inserts a row with the label 0
+// for each missing time step.
 func (l *jobInput) preparePartitions(s *tidemill.Spec) error {
 	if len(l.partitions) > 1 && windowed.KeepsStatePerKey(s) && merged.UsesTimeOrder(s) {
 		l.partitions = []partition{l.mergedPartitions(*s)}
@@ -183,7 +184,7 @@ func (l *jobInput) preparePartitions(s *tidemill.Spec) error {
 		return tidemill.Invalid("series.missing needs the partitions of topic %s in one order", "leave out train.order", l.Name)
 	}
 	all := &l.partitions[0]
-	all.Set, all.fileRowIndexes = all.WithZeroRows(zerofill.DefinitionOf(s), l.join.ForZeroRows()), nil
+	all.Set, all.originalRowIndexes = all.WithZeroRows(zerofill.DefinitionOf(s), l.join.ForZeroRows()), nil
 	l.Schema = all.Schema
 	all.describeRowPosition = func(before, row int64) string { return fmt.Sprintf("row %d, counting the rows of 0", before+row+1) }
 	return nil

@@ -36,7 +36,8 @@ func WaitForReplica(ctx context.Context, p *connect.Target, st jobs.Status) {
 	}
 }
 
-// isStillLoading reports whether a replica has yet to load the champion, given the result of NewestLoadedVersion.
+// isStillLoading reports whether a serving replica has yet to load the model version champion. newest is the newest version that the
+// replica has loaded, and err is the error from asking for that version.
 func isStillLoading(champion, newest int64, err error) bool {
 	if err != nil {
 		return errors.Is(err, tidemill.ErrNotReady)

@@ -85,7 +85,7 @@ func (fs *Files) inferForJobs(ctx context.Context, jobs []*tidemill.Spec, events
 	return j.withoutKeysAndTimes(jobs)
 }
 
-// identifiesRows reports whether no two rows of a file agree in the given columns and differ in another.
+// identifiesRows reports whether the given columns are a unique key of the file, if exact duplicates of a row count as one row.
 func identifiesRows(ctx context.Context, f *File, columns []string) (bool, error) {
 	def := lookup.Definition{Topic: f.Topic, Keys: columns}
 	for _, field := range f.Table.Schema().Fields() {

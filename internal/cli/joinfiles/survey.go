@@ -68,7 +68,9 @@ func (j *Join) Requests(requests rowset.Set, notef func(format string, args ...a
 		})
 		for i, c := range counts {
 			l := &j.Lookups[i]
-			usual := c.Found == c.Events() || (l.Aggregate != nil && c.Found > 0) // it is normal for some keys to have no rows to aggregate
+			// No warning is needed if every row found a match. For an aggregate one match is enough, since many keys have no rows to
+			// aggregate.
+			usual := c.Found == c.Events() || (l.Aggregate != nil && c.Found > 0)
 			if err == nil && !usual && !noted[l.Topic] {
 				noted[l.Topic] = true
 				notef("%d of %d rows find no row in table %s by %s, and are predicted without it", c.Events()-c.Found, c.Events(), l.Topic, strings.Join(l.By, ", "))

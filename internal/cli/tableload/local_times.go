@@ -9,9 +9,9 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
-// findZone looks for the time zone of the table if the job has a label delay and names no zone. The zone comes from the
-// types of the timestamp columns, or from the UTC offsets of their values. If the table is for training, findZone sets that
-// zone in the job. Otherwise, or if the offsets fit no known zone, it adds a note that advises naming one.
+// findZone detects the time zone of the table's times, from the types of the timestamp columns or the UTC offsets of their values. It acts
+// only if the job waits for delayed labels and names no zone. For training, it sets the zone in the job. Otherwise, or if the offsets fit
+// no known zone, it adds a note that advises the user to name one.
 func (t *Table) findZone(isForTraining bool) {
 	job := t.cfg.Job
 	if job.Time.Zone != "" || job.Label.Delay.Time <= 0 {

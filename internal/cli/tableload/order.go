@@ -14,9 +14,9 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// JobWithTime returns a copy of the table's job in which Time.Column is the column by which the rows are to be sorted. If
-// the job names no such column, one is inferred, provided that the task needs a time or the order of the files is unfit for
-// training. Otherwise Time.Column stays empty.
+// JobWithTime returns a copy of the table's job in which Time.Column is the column to sort the rows by. If the job names none, it is
+// inferred when the task needs a time, or when the file order would harm training, as with the newest row first. Otherwise Time.Column
+// stays empty.
 func (t *Table) JobWithTime() *tidemill.Spec {
 	job := *t.cfg.Job
 	job.Rules = cmp.Or(job.Rules, tidemill.RulesNow)
@@ -30,14 +30,16 @@ func (t *Table) JobWithTime() *tidemill.Spec {
 	return &job
 }
 
-// unfitOrder reports whether the files' order reveals the label, or has the newest row first.
+// unfitOrder decides whether the rows must be reordered for training: because they are sorted in a way that leaks the label, or because the
+// newest row comes first.
 func (t *Table) unfitOrder() autospec.RowReorderDecision {
 	label := tidemill.LabelSpec{Column: t.cfg.Label, Type: t.cfg.Job.Label.Type}
 	fields, ok := t.schema.FieldsByName(label.Column)
 	if !ok {
 		return autospec.RowReorderDecision{}
 	}
-	_, _, _ = autospec.InferTask(&label, fields[0], t.labels) // Check reports the error
+	// Only the inferred label.Type is needed here. Table.Check reports an unusable label later.
+	_, _, _ = autospec.InferTask(&label, fields[0], t.labels)
 	return t.order.DecideRowReorder(t.labels, label.Type)
 }
 
@@ -79,8 +81,8 @@ func (t *Table) orderForTraining(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	// Rows with equal times keep their order if the user has named the time column, or if the job has a label delay, since a
-	// later row may then correct an earlier one. They are still shuffled if the table is grouped by its label.
+	// Decide whether rows with equal times keep their file order, or may be shuffled. They keep it if the user has named the time column,
+	// or if labels are delayed, since a later row may then correct an earlier one. A file that is sorted by its label never keeps it.
 	keepsTies := (stated || job.Label.Delay.Time > 0) && job.Time.Column != "" && unfit.By != t.cfg.Label
 	if keepsTies || unfit.By == "" || unfit.By == unfit.Time {
 		return t.SortByTime(ctx)

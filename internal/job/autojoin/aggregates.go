@@ -21,14 +21,14 @@ import (
 
 // Limits on the aggregates that are tried for one table.
 const (
-	maxValues         = 32 // the most expressions over the table's columns that are aggregated
-	maxCategoryValues = 8  // the most values of one categorical column that each get their own aggregates
+	maxValues         = 32 // the maximum number of expressions, such as a column or a product of two, to aggregate
+	maxCategoryValues = 8  // the maximum number of categories of one column that each get their own aggregates
 	maxFactors        = 4  // products of two columns are tried only in tables with at most this many numeric columns
 )
 
 // An aggregateInput is a SQL expression over one row of a joined table, with the aggregate functions to try on it.
 type aggregateInput struct {
-	name      string // the part of the aggregates' column names that stands for the expression
+	name      string // a short name for the expression, such as quantity_times_price; used in the names of the output columns
 	sqlExpr   string // empty for functions that need no argument, such as COUNT(*)
 	functions []join.Function
 }
@@ -67,7 +67,9 @@ func valuesOf(t *tableSample, link *tidemill.Lookup) []aggregateInput {
 			fractional = append(fractional, f.Name)
 		}
 	}
-	if link.Time == "" && len(whole)+len(fractional) <= maxFactors { // an order's total is a sum of quantity times price
+	// If the join has no time and the table has few numeric columns, also try summing the product of each integer column and each
+	// fractional column. This finds totals such as quantity times price.
+	if link.Time == "" && len(whole)+len(fractional) <= maxFactors {
 		for _, a := range whole {
 			for _, b := range fractional {
 				values = append(values, aggregateInput{a + "_times_" + b, expr.QuoteIdentifier(a) + " * " + expr.QuoteIdentifier(b), []join.Function{join.Sum}})
@@ -99,9 +101,9 @@ func frequentValues(sample []arrow.RecordBatch, c int) []string {
 	return texts[:min(len(texts), maxCategoryValues)]
 }
 
-// windows returns the lengths of the time windows to aggregate over, the longest first. Each window covers over 10 % more
-// rows than the next shorter one. For a join without a time, the only length is 0.
-func (k *keyedRows) windows(link *tidemill.Lookup) []time.Duration {
+// windows returns the lengths of the time windows to aggregate over, the longest first. A length is left out unless it covers over 10 %
+// more rows than the next shorter window. For a join that compares no times, the result is a single 0, which means all rows.
+func (k *rowsByJoinKey) windows(link *tidemill.Lookup) []time.Duration {
 	if link.Time == "" {
 		return []time.Duration{0}
 	}

@@ -33,31 +33,31 @@ func (c *Chooser) candidatesOf(ctx context.Context, t *tableSample) (all []candi
 		keys = namedKeys(t.Rows, link.Topic, c.joinedEvents.Name, c.unjoinedEventSchema, c.joinedEvents.Schema, append(t.nonKeyColumns(), c.job.Label.Column))
 	}
 	link.At = cmp.Or(link.At, c.eventTimeColumn)
-	table, events, err := c.readFrames(ctx, t, &link, keys)
+	table, events, err := c.hashTableAndEvents(ctx, t, &link, keys)
 	if err != nil {
 		return nil, err
 	}
 	if len(keys) == 0 {
-		keys = []joinKey{{}} // a calendar needs no key
+		keys = []joinKey{{}} // try a join on time alone, with an empty key, as for a table of holidays
 	}
-	if keys = possibleKeys(keys, table, events); len(keys) > 1 && c.trialScores == nil && !table.repeatsTimes(keys[1].tableColumns) {
+	if keys = possibleKeys(keys, table, events); len(keys) > 1 && c.sampleModelScores == nil && !table.repeatsTimes(keys[1].tableColumns) {
 		return nil, tidemill.Invalid("table %s could be joined by %s, or by %s", writeClause, link.Topic, autospec.JoinWithAnd(keys[0].eventColumns), autospec.JoinWithAnd(keys[1].eventColumns))
 	}
 
 	for _, key := range keys {
-		k := &keyedRows{
+		k := &rowsByJoinKey{
 			table: table, events: events, tableRowsByKey: table.groupBy(key.tableColumns), eventsByKey: events.groupBy(key.eventColumns),
 			clause: link, userStatedKey: stated,
 		}
 		k.clause.Keys, k.clause.By = key.tableColumns, key.eventColumns
-		k.eventsOmitZeroLabels = c.job.Series.Missing != ""
+		k.seriesOmitsZeroLabelRows = c.job.Series.Missing != ""
 		candidates, err := k.candidates()
 		if err != nil && len(all) == 0 {
 			return nil, err
 		}
 		for _, r := range candidates {
 			if r.tableKind == Details && r.clause.Time != "" && link.Time == "" {
-				r.clause.Back += c.horizon(events.millisByColumn[link.At])
+				r.clause.Back += c.horizon(events.timeMillisByColumn[link.At])
 			}
 			if r.tableKind == Details {
 				r.aggregateWindows = k.windows(&r.clause)
@@ -70,7 +70,7 @@ func (c *Chooser) candidatesOf(ctx context.Context, t *tableSample) (all []candi
 	if len(all) == 0 {
 		return nil, tidemill.Invalid("no column of the events is named like table %s or like one of its columns", writeClause, link.Topic)
 	}
-	if t.jobReadsColumnByName {
+	if t.jobNamesTableColumn {
 		for i := range all {
 			if all[i].tableKind == Details {
 				all[i].tableKind = History
@@ -94,8 +94,8 @@ func (t *tableSample) nonKeyColumns() []string {
 	return names
 }
 
-// readFrames reads the hashed key columns and the time columns of a table and of the events. The join is inferred from these copies.
-func (c *Chooser) readFrames(ctx context.Context, t *tableSample, link *tidemill.Lookup, keys []joinKey) (table, events *frame, err error) {
+// hashTableAndEvents reads compact copies of a table and of the events, with their times and hashed keys, from which the join is inferred.
+func (c *Chooser) hashTableAndEvents(ctx context.Context, t *tableSample, link *tidemill.Lookup, keys []joinKey) (table, events *hashedRows, err error) {
 	clock, err := zone.New(link.Zone)
 	if err != nil {
 		return nil, nil, err
@@ -107,10 +107,10 @@ func (c *Chooser) readFrames(ctx context.Context, t *tableSample, link *tidemill
 	if link.Time != "" && !slices.Contains(t.timeColumns, link.Time) {
 		t.timeColumns = append(t.timeColumns, link.Time)
 	}
-	if table, err = readFrame(ctx, t.Rows, columns.tableColumns, t.timeColumns, clock); err != nil {
+	if table, err = readHashedRows(ctx, t.Rows, columns.tableColumns, t.timeColumns, clock); err != nil {
 		return nil, nil, err
 	}
-	events, err = readFrame(ctx, c.joinedEvents, columns.eventColumns, []string{link.At}, clock)
+	events, err = readHashedRows(ctx, c.joinedEvents, columns.eventColumns, []string{link.At}, clock)
 	return table, events, err
 }
 

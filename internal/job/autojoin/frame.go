@@ -19,27 +19,27 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
-// maxFrameRows is the largest number of rows that are read to infer how a table is joined.
-const maxFrameRows = 2_000_000
+// maxHashedRows is the largest number of rows that are read to infer how a table is joined.
+const maxHashedRows = 2_000_000
 
-// A frame is a compact copy of a table or of the events, from which their join is inferred. It holds hashes in place of the values,
+// hashedRows is a compact copy of a table or of the events, from which their join is inferred. It holds hashes in place of the values,
 // except for times. Every slice other than timeColumns has one element for each row, in the order of the rows.
-type frame struct {
-	schema            *arrow.Schema
-	timeColumns       []string
-	keyHashesByColumn map[string][]uint64 // hashes of the possible key columns; lookup.NoKey stands for a missing value
-	millisByColumn    map[string][]int64  // the time columns, in milliseconds of local time; feature.NoTime stands for a missing value
-	rowHashes         []uint64            // a hash of all columns of a row other than its times
-	// oneValuedColumnBits has bit c set if column c of the row holds the integer 1. zeroValuedColumnBits is the same for 0. Both
-	// cover only the first 64 columns.
-	oneValuedColumnBits, zeroValuedColumnBits []uint64
+type hashedRows struct {
+	schema             *arrow.Schema
+	timeColumns        []string
+	keyHashesByColumn  map[string][]uint64 // hashes of the possible key columns; lookup.NoKey stands for a missing value
+	timeMillisByColumn map[string][]int64  // the time columns, in milliseconds of local time; feature.NoTime stands for a missing value
+	rowHashes          []uint64            // a hash of all columns of a row other than its times
+	// These bit masks, one per row, help to detect a column that numbers the rows of each key from 0 or 1, such as an order's line numbers.
+	// Bit c is set if column c of the row holds the integer 1 or 0, respectively. Only the first 64 columns are covered.
+	equalsOneMaskByRow, equalsZeroMaskByRow []uint64
 }
 
-// readFrame copies the hashes of the given key columns, and the given time columns, from the first rows of set. clock converts timestamps
-// that have a zone to local time.
-func readFrame(ctx context.Context, set rowset.Set, keys, times []string, clock *zone.Converter) (*frame, error) {
-	f := &frame{schema: set.Schema, timeColumns: times, keyHashesByColumn: map[string][]uint64{}, millisByColumn: map[string][]int64{}}
-	return f, set.Head(maxFrameRows).Scan(ctx, func(batch arrow.RecordBatch) error {
+// readHashedRows copies the hashes of the given key columns, and the given time columns, from the first rows of set. clock converts
+// timestamps that have a zone to local time.
+func readHashedRows(ctx context.Context, set rowset.Set, keys, times []string, clock *zone.Converter) (*hashedRows, error) {
+	f := &hashedRows{schema: set.Schema, timeColumns: times, keyHashesByColumn: map[string][]uint64{}, timeMillisByColumn: map[string][]int64{}}
+	return f, set.Head(maxHashedRows).Scan(ctx, func(batch arrow.RecordBatch) error {
 		n := int(batch.NumRows())
 		contents, ones, zeros := make([]uint64, n), make([]uint64, n), make([]uint64, n)
 		for c, field := range batch.Schema().Fields() {
@@ -49,7 +49,7 @@ func readFrame(ctx context.Context, set rowset.Set, keys, times []string, clock 
 				f.keyHashesByColumn[field.Name] = append(f.keyHashesByColumn[field.Name], hashes...)
 			}
 			if slices.Contains(times, field.Name) {
-				f.millisByColumn[field.Name] = append(f.millisByColumn[field.Name], wallTimes(field, column, clock)...)
+				f.timeMillisByColumn[field.Name] = append(f.timeMillisByColumn[field.Name], wallTimes(field, column, clock)...)
 				continue
 			}
 			for i, h := range hashes {
@@ -68,8 +68,8 @@ func readFrame(ctx context.Context, set rowset.Set, keys, times []string, clock 
 			}
 		}
 		f.rowHashes = append(f.rowHashes, contents...)
-		f.oneValuedColumnBits = append(f.oneValuedColumnBits, ones...)
-		f.zeroValuedColumnBits = append(f.zeroValuedColumnBits, zeros...)
+		f.equalsOneMaskByRow = append(f.equalsOneMaskByRow, ones...)
+		f.equalsZeroMaskByRow = append(f.equalsZeroMaskByRow, zeros...)
 		return nil
 	})
 }
@@ -90,7 +90,7 @@ func wallTimes(f arrow.Field, a arrow.Array, clock *zone.Converter) []int64 {
 // numbersOf returns the values of a column of numbers or booleans, with NaN for null.
 func numbersOf(a arrow.Array) []float64 {
 	values := make([]float64, a.Len())
-	_ = new(feature.Reader).Numbers(values, a) // it fails only for other types
+	_ = new(feature.Reader).Numbers(values, a) // cannot fail for an array of numbers or booleans
 	feature.FillNulls(values, a, math.NaN())
 	return values
 }
@@ -106,7 +106,7 @@ func typeOf(f arrow.Field) expr.Type {
 type rowIndexesByKey map[uint64][]int32
 
 // groupBy groups the rows that have a value in all the given columns.
-func (f *frame) groupBy(columns []string) rowIndexesByKey {
+func (f *hashedRows) groupBy(columns []string) rowIndexesByKey {
 	out := rowIndexesByKey{}
 	for i := range f.rowHashes {
 		key, complete := uint64(0), true

@@ -20,8 +20,9 @@ func (k joinKey) with(other joinKey) joinKey {
 	return joinKey{slices.Concat(k.tableColumns, other.tableColumns), slices.Concat(k.eventColumns, other.eventColumns)}
 }
 
-// namedKeys returns the one-column join keys that the column names suggest. own is the schema of the events, and joined also
-// has the columns of earlier joins. excluded lists the table's columns that cannot be keys.
+// namedKeys returns the one-column join keys that the column names suggest, such as customer_id for the column id of a table customers. own
+// is the original schema of the events, and joined is their schema after earlier joins. excluded lists the table's columns that cannot be
+// keys.
 func namedKeys(table rowset.Set, topic, events string, own, joined *arrow.Schema, excluded []string) (keys []joinKey) {
 	add := func(theirs, name string) {
 		for _, column := range lookup.ColumnsNamed(name, own, joined) {
@@ -59,7 +60,7 @@ const maxSingleKeys = 3
 
 // possibleKeys returns the keys by which the events may be joined to a table, the likeliest first. named holds the one-column keys that
 // the column names suggest. The values in the rows decide which of these are kept, and which are combined into a key of several columns.
-func possibleKeys(named []joinKey, table, events *frame) []joinKey {
+func possibleKeys(named []joinKey, table, events *hashedRows) []joinKey {
 	if len(named) == 1 {
 		return named
 	}
@@ -77,14 +78,16 @@ func possibleKeys(named []joinKey, table, events *frame) []joinKey {
 		}
 	}
 	switch {
-	case len(matching) == 0: // a later check of the join tells the user why no values match
+	// No key has values in common with the events. Return the first anyway, so that the later check of the join reports the mismatch.
+	case len(matching) == 0:
 		return named[:1]
 	case len(unique) > 0:
 		return unique
 	}
 	slices.SortStableFunc(matching, func(a, b joinKey) int { return distinct[b.tableColumns[0]] - distinct[a.tableColumns[0]] })
 
-	// Add a column to the key if that gives over 10 % more distinct keys, as when a store is added to a product.
+	// Build a composite key, such as product and store. Start with the column that has the most distinct values, and add each column that
+	// raises the number of distinct keys by over 10 %.
 	all, keys := matching[0], distinct[matching[0].tableColumns[0]]
 	singles := []joinKey{all}
 	for _, k := range matching[1:] {
@@ -107,14 +110,14 @@ func possibleKeys(named []joinKey, table, events *frame) []joinKey {
 }
 
 // repeatsTimes reports whether more than a few rows equal an earlier row in the given columns and in all time columns.
-func (f *frame) repeatsTimes(columns []string) bool {
+func (f *hashedRows) repeatsTimes(columns []string) bool {
 	var repeated conditionTally
 	for _, members := range f.groupBy(columns) {
 		seen := map[uint64]bool{}
 		for _, i := range members {
 			var times uint64
 			for _, name := range f.timeColumns {
-				times = combine(times, uint64(f.millisByColumn[name][i]))
+				times = combine(times, uint64(f.timeMillisByColumn[name][i]))
 			}
 			repeated.add(seen[times])
 			seen[times] = true

@@ -29,18 +29,18 @@ type candidateJoin struct {
 	tableKind Kind
 	// clause holds the key and time columns of the join. Its output columns and its aggregate are not set yet.
 	clause tidemill.Lookup
-	// tiesWithNextCandidate is true if the table's rows fit the next candidate in the list just as well.
+	// tiesWithNextCandidate is true if the data give no reason to prefer this join to the next one in the list of candidates.
 	tiesWithNextCandidate bool
-	// futureTimeColumns lists the table's time columns that are often later than the event, such as a last login. It is set only
+	// columnsLaterThanEvent lists the table's time columns that are often later than the event, such as a last login. It is set only
 	// for joins without a time.
-	futureTimeColumns []string
-	aggregateWindows  []time.Duration // the lengths of the time windows to try, if the table's rows are aggregated
-	// samePeriodJoin is set if the row with the event's own time or period seems to be a result of the event. It is the join that
-	// would select that row, and is only shown to the user.
-	samePeriodJoin *tidemill.Lookup
+	columnsLaterThanEvent []string
+	aggregateWindows      []time.Duration // the lengths of the time windows to try, if the table's rows are aggregated
+	// rejectedLeakyJoin is the join on the event's own time or period, such as its day, if that join would leak the label because the
+	// matching row seems to be a result of the event. It is only shown to the user. Otherwise it is nil.
+	rejectedLeakyJoin *tidemill.Lookup
 }
 
-// few and most are the thresholds below which a share counts as small, and from which it counts as nearly all.
+// few and most are thresholds for fractions: below few counts as "hardly any", and at least most counts as "nearly all".
 const few, most = 0.05, 0.9
 
 // Words that occur in the names of the columns with the start and the end of a row's period of validity.
@@ -56,19 +56,20 @@ var (
 	overwrittenName = namesWith("last|latest")
 )
 
-// keyedRows holds the rows of a table and the events, both grouped by one possible join key. Its methods infer the candidate
+// rowsByJoinKey holds the rows of a table and the events, both grouped by one possible join key. Its methods infer the candidate
 // joins for that key. They change nothing but the order of the row indexes within a group.
-type keyedRows struct {
-	table, events               *frame
+type rowsByJoinKey struct {
+	table, events               *hashedRows
 	tableRowsByKey, eventsByKey rowIndexesByKey
-	// clause holds the table's name and topic, and the key. Its field At is the events' time column, or "" if that is not known.
-	clause               tidemill.Lookup
-	userStatedKey        bool // whether the user has written the ON clause
-	eventsOmitZeroLabels bool // whether a time series has no event for the time steps in which its label is 0 (series.missing)
+	// clause is the part of the join that all candidates share: the table's name and topic, the key columns, and the events' time column
+	// (At), if known.
+	clause                   tidemill.Lookup
+	userStatedKey            bool // whether the user has written the ON clause
+	seriesOmitsZeroLabelRows bool // whether the events are a time series that leaves out the time steps whose label is 0
 }
 
 // candidates returns the ways to join the table by this key that fit its rows, the likeliest first.
-func (k *keyedRows) candidates() ([]candidateJoin, error) {
+func (k *rowsByJoinKey) candidates() ([]candidateJoin, error) {
 	if k.clause.Time != "" {
 		return k.withStatedTime(), nil
 	}
@@ -89,8 +90,8 @@ func (k *keyedRows) candidates() ([]candidateJoin, error) {
 		return ranges, nil
 	}
 
-	// If all rows of a key have the same time, the join compares that time only if the rows may be outcomes of the events,
-	// such as returns or reviews.
+	// Detect a table that describes single events, as returns or reviews describe orders: each key occurs in only one event, and nearly all
+	// events have a row in the table.
 	belongsToEvents := k.eventsByKey.rowsPerKey() == 1 && k.eventsByKey.shareIn(k.tableRowsByKey) >= most
 	copiesEventTime := func(name string) bool { return k.shareInPeriods(name, period{fixedDuration: day}) >= most }
 	switch {
@@ -120,7 +121,7 @@ func (k *keyedRows) candidates() ([]candidateJoin, error) {
 
 // withStatedTime returns the possible joins for an ON clause in which the user has compared the times. The first is that clause. If the
 // table seems to list many items per key, a second one aggregates its rows.
-func (k *keyedRows) withStatedTime() []candidateJoin {
+func (k *rowsByJoinKey) withStatedTime() []candidateJoin {
 	stated := candidateJoin{tableKind: History, clause: k.clause}
 	if lookup.IsCalendar(&k.clause) {
 		stated.tableKind = Calendar
@@ -132,22 +133,22 @@ func (k *keyedRows) withStatedTime() []candidateJoin {
 }
 
 // isNamedAfterKey reports whether the table describes the things that its key names, as customers does with customer_id.
-func (k *keyedRows) isNamedAfterKey() bool {
+func (k *rowsByJoinKey) isNamedAfterKey() bool {
 	return len(k.clause.Keys) == 1 && (strings.EqualFold(k.clause.Keys[0], "id") || refersTo(k.clause.Keys[0], k.clause.Topic))
 }
 
 // withoutTime returns the only possible join that compares no times. It selects one row per key (Attributes), or aggregates if keys have
 // several rows (Details).
-func (k *keyedRows) withoutTime(laterTimes []string) []candidateJoin {
-	r := candidateJoin{tableKind: Attributes, clause: k.clause, futureTimeColumns: laterTimes}
+func (k *rowsByJoinKey) withoutTime(laterTimes []string) []candidateJoin {
+	r := candidateJoin{tableKind: Attributes, clause: k.clause, columnsLaterThanEvent: laterTimes}
 	r.clause.At = ""
 	var repeated, conflicting conditionTally
 	for _, members := range k.tableRowsByKey {
 		repeated.add(len(members) > 1)
 		conflicting.add(slices.ContainsFunc(members, func(i int32) bool { return k.table.rowHashes[i] != k.table.rowHashes[members[0]] }))
 	}
-	// If only a small share of the keys is repeated, the table still counts as having one row per key, and Chooser.apply reports the
-	// duplicates as an error.
+	// limit is the fraction of repeated keys from which the table's rows are aggregated. Below it, the table is taken to have one row per
+	// key, and its duplicates are later reported as an error.
 	limit := few
 	if k.isNamedAfterKey() || k.eventsByKey.rowsPerKey() > 1 {
 		limit = 0.25
@@ -161,8 +162,8 @@ func (k *keyedRows) withoutTime(laterTimes []string) []candidateJoin {
 
 // hasLineNumbers reports whether a column numbers the rows within each key, as the line numbers of an order do. In such a
 // column, nearly every key has exactly one row with the first number, 0 or 1.
-func (k *keyedRows) hasLineNumbers() bool {
-	for _, marks := range [][]uint64{k.table.oneValuedColumnBits, k.table.zeroValuedColumnBits} {
+func (k *rowsByJoinKey) hasLineNumbers() bool {
+	for _, marks := range [][]uint64{k.table.equalsOneMaskByRow, k.table.equalsZeroMaskByRow} {
 		for c := range min(64, k.table.schema.NumFields()) {
 			var single, several conditionTally
 			for _, members := range k.tableRowsByKey {
@@ -186,11 +187,11 @@ func (k *keyedRows) hasLineNumbers() bool {
 
 // withBothEnds looks among the given time columns for the start and the end of a row's validity, and returns the candidates
 // that use them. It returns nil if there is no such pair.
-func (k *keyedRows) withBothEnds(times []string) []candidateJoin {
+func (k *rowsByJoinKey) withBothEnds(times []string) []candidateJoin {
 	for _, start := range times {
-		from := k.table.millisByColumn[start]
+		from := k.table.timeMillisByColumn[start]
 		for _, end := range times {
-			to := k.table.millisByColumn[end]
+			to := k.table.timeMillisByColumn[end]
 			var ordered, touches, endsDayBefore conditionTally
 			for i := range from {
 				ordered.add(from[i] != feature.NoTime && (to[i] == feature.NoTime || from[i] <= to[i]))
@@ -227,13 +228,13 @@ func (k *keyedRows) withBothEnds(times []string) []candidateJoin {
 	return nil
 }
 
-// unlessUpdatedAt returns r as the only possible join. If the column that r takes for the end of a row's validity seems to hold the time
-// of the last update, r no longer uses it. The sign of this is that the newest rows of most keys have equal start and end times.
-func (k *keyedRows) unlessUpdatedAt(r candidateJoin) []candidateJoin {
+// unlessUpdatedAt returns r as the only candidate, but drops its end-of-validity column if that column is really a time of last update.
+// That is assumed if, for most keys, the newest row ends at the same time as it starts.
+func (k *rowsByJoinKey) unlessUpdatedAt(r candidateJoin) []candidateJoin {
 	var empty conditionTally
 	for _, members := range k.tableRowsByKey {
 		last := members[len(members)-1]
-		empty.add(k.table.millisByColumn[r.clause.Time][last] == k.table.millisByColumn[r.clause.End.Column][last])
+		empty.add(k.table.timeMillisByColumn[r.clause.Time][last] == k.table.timeMillisByColumn[r.clause.End.Column][last])
 	}
 	if empty.share() > 0.5 && !endName(r.clause.End.Column) {
 		r.clause.End = tidemill.LookupEnd{}
@@ -242,13 +243,13 @@ func (k *keyedRows) unlessUpdatedAt(r candidateJoin) []candidateJoin {
 }
 
 // withTime returns the possible joins, the likeliest first, that compare an event's time with the given time column of the table.
-func (k *keyedRows) withTime(column string) []candidateJoin {
+func (k *rowsByJoinKey) withTime(column string) []candidateJoin {
 	history := candidateJoin{tableKind: History, clause: k.clause}
 	history.clause.Time = column
 	if k.table.schema.HasField(lookup.DeletedColumn) || k.isNamedAfterKey() {
 		return []candidateJoin{history}
 	}
-	times := k.table.millisByColumn[column]
+	times := k.table.timeMillisByColumn[column]
 	step := periodOf(times)
 	calendar := candidateJoin{tableKind: Calendar, clause: history.clause}
 	calendar.clause.End = tidemill.LookupEnd{Column: column, Months: step.months, Offset: step.fixedDuration}
@@ -262,7 +263,8 @@ func (k *keyedRows) withTime(column string) []candidateJoin {
 	}
 	eventsPerKey := k.eventsByKey.rowsPerKey()
 	periodic := step != period{} && tied.share() < few && k.shareInPeriods(column, step) > 0
-	// In a history of changes, each row differs from the previous one, and a key's first row precedes its events.
+	// Look for two signs that the table is a history of changes: nearly every row differs from the key's previous row (changes), and hardly
+	// any event precedes its key's first row (begins).
 	changes, begins := changed.share() > 1-few, k.shareBeforeFirstRow(column) < 0.01
 	recordsChanges := begins && changeName(column)
 	hasFewRows := k.tableRowsByKey.rowsPerKey() <= 2 || (k.tableRowsByKey.rowsPerKey() <= eventsPerKey && (begins || changeName(column)))
@@ -273,10 +275,10 @@ func (k *keyedRows) withTime(column string) []candidateJoin {
 		return nil
 	case tied.share() > 0.2:
 		return []candidateJoin{details}
-	case !k.eventsOmitZeroLabels && k.resultsFromEvents(column, cmp.Or(step, instant), adjacent.share() >= most):
-		details.samePeriodJoin = &history.clause
+	case !k.seriesOmitsZeroLabelRows && k.resultsFromEvents(column, cmp.Or(step, instant), adjacent.share() >= most):
+		details.rejectedLeakyJoin = &history.clause
 		if periodic && !recordsChanges {
-			details.samePeriodJoin = &calendar.clause
+			details.rejectedLeakyJoin = &calendar.clause
 			details.clause.Back = step.longest()
 		}
 		lastRow := details
@@ -298,24 +300,24 @@ func (k *keyedRows) withTime(column string) []candidateJoin {
 	return []candidateJoin{details, k.earlierRows(History, column)}
 }
 
-// minEventsOfCalendar is the number of events per key from which a table with gaps between its dates is joined on the event's own period,
-// such as its day. Keys with fewer events are more likely customers, and a customer's row of the same day may be a result of the event.
+// minEventsOfCalendar is the mean number of events per key from which a table with irregular dates may be joined on the event's own day or
+// other period. Keys with fewer events are likely customers, whose row of the same day may result from the event and leak its label.
 const minEventsOfCalendar = 10
 
 // earlierRows returns a candidate that uses only rows whose time in column is strictly before the event. If column holds
 // dates and the events have times of day, it also excludes the event's own day.
-func (k *keyedRows) earlierRows(kind Kind, column string) candidateJoin {
+func (k *rowsByJoinKey) earlierRows(kind Kind, column string) candidateJoin {
 	r := candidateJoin{tableKind: kind, clause: k.clause}
 	r.clause.Time, r.clause.Back = column, time.Millisecond
-	if areDates(k.table.millisByColumn[column]) && !areDates(k.events.millisByColumn[k.clause.At]) {
+	if areDates(k.table.timeMillisByColumn[column]) && !areDates(k.events.timeMillisByColumn[k.clause.At]) {
 		r.clause.Back = day
 	}
 	return r
 }
 
 // consecutive yields each row that has a time in the given column, with the next row of its key.
-func (k *keyedRows) consecutive(column string) iter.Seq2[int32, int32] {
-	times := k.table.millisByColumn[column]
+func (k *rowsByJoinKey) consecutive(column string) iter.Seq2[int32, int32] {
+	times := k.table.timeMillisByColumn[column]
 	return func(yield func(a, b int32) bool) {
 		for _, members := range k.tableRowsByKey {
 			slices.SortFunc(members, func(a, b int32) int { return cmp.Or(cmp.Compare(times[a], times[b]), cmp.Compare(a, b)) })
@@ -330,8 +332,8 @@ func (k *keyedRows) consecutive(column string) iter.Seq2[int32, int32] {
 
 // variesWithinKeys reports whether the rows of a key differ in a time column, for more than a few of the keys that have
 // several rows.
-func (k *keyedRows) variesWithinKeys(column string) bool {
-	times := k.table.millisByColumn[column]
+func (k *rowsByJoinKey) variesWithinKeys(column string) bool {
+	times := k.table.timeMillisByColumn[column]
 	var varies conditionTally
 	for _, members := range k.tableRowsByKey {
 		if len(members) > 1 {
@@ -342,17 +344,19 @@ func (k *keyedRows) variesWithinKeys(column string) bool {
 }
 
 // latestOf returns the column that most often has a row's latest time, because all of the row's values are known by then.
-func (k *keyedRows) latestOf(columns []string) string {
+func (k *rowsByJoinKey) latestOf(columns []string) string {
 	wins := map[string]int{}
 	for i := 0; i < len(k.table.rowHashes) && len(columns) > 1; i++ {
-		wins[slices.MaxFunc(columns, func(a, b string) int { return cmp.Compare(k.table.millisByColumn[a][i], k.table.millisByColumn[b][i]) })]++
+		wins[slices.MaxFunc(columns, func(a, b string) int {
+			return cmp.Compare(k.table.timeMillisByColumn[a][i], k.table.timeMillisByColumn[b][i])
+		})]++
 	}
 	return slices.MaxFunc(columns, func(a, b string) int { return wins[a] - wins[b] })
 }
 
 // eachEvent calls f with the time of each event whose key has rows with a time in the given column, and with these times in order.
-func (k *keyedRows) eachEvent(column string, f func(at int64, rowTimes []int64)) {
-	rowTimes, eventTimes := k.table.millisByColumn[column], k.events.millisByColumn[k.clause.At]
+func (k *rowsByJoinKey) eachEvent(column string, f func(at int64, rowTimes []int64)) {
+	rowTimes, eventTimes := k.table.timeMillisByColumn[column], k.events.timeMillisByColumn[k.clause.At]
 	var times []int64
 	for key, events := range k.eventsByKey {
 		times = times[:0]
@@ -372,7 +376,7 @@ func (k *keyedRows) eachEvent(column string, f func(at int64, rowTimes []int64))
 
 // shareBeforeFirstRow returns the share of events that are earlier than all table rows of their key. Events whose key has no
 // rows do not count.
-func (k *keyedRows) shareBeforeFirstRow(column string) float64 {
+func (k *rowsByJoinKey) shareBeforeFirstRow(column string) float64 {
 	var early conditionTally
 	k.eachEvent(column, func(at int64, times []int64) { early.add(at < times[0]) })
 	return early.share()
@@ -380,7 +384,7 @@ func (k *keyedRows) shareBeforeFirstRow(column string) float64 {
 
 // shareInPeriods returns the share of events that fall within the period p after a table row of their key. Events whose key
 // has no rows do not count.
-func (k *keyedRows) shareInPeriods(column string, p period) float64 {
+func (k *rowsByJoinKey) shareInPeriods(column string, p period) float64 {
 	var inside conditionTally
 	k.eachEvent(column, func(at int64, times []int64) {
 		begun, _ := slices.BinarySearch(times, at+1)

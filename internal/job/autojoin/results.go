@@ -5,14 +5,13 @@ import "slices"
 // minResults is the number of table rows that must coincide with events before the events count as their cause.
 const minResults = 20
 
-// resultsFromEvents reports whether the events seem to cause the table's rows, as orders cause payments and daily totals. It
-// counts the rows whose key has an event in the row's own period. It compares this with the count for the following period,
-// which shows how many would coincide by chance.
+// resultsFromEvents reports whether the events seem to cause the table's rows, as orders cause payments. Joining such rows would leak the
+// label. It counts the rows whose key has an event in the same period, such as the same day. The count for the following period shows how
+// many would coincide by chance.
 //
-// dense means that nearly all periods have a row. Rows with a key's most common contents, such as a total of 0, are then not
-// counted.
-func (k *keyedRows) resultsFromEvents(column string, p period, dense bool) bool {
-	rowTimes, eventTimes := k.table.millisByColumn[column], k.events.millisByColumn[k.clause.At]
+// dense means that nearly all periods have a row. Rows with a key's most common contents, such as a total of 0, are then not counted.
+func (k *rowsByJoinKey) resultsFromEvents(column string, p period, dense bool) bool {
+	rowTimes, eventTimes := k.table.timeMillisByColumn[column], k.events.timeMillisByColumn[k.clause.At]
 	hasEvent := func(sorted []int64, start int64) bool {
 		i, _ := slices.BinarySearch(sorted, start)
 		return i < len(sorted) && sorted[i] < p.after(start)
@@ -40,8 +39,8 @@ func (k *keyedRows) resultsFromEvents(column string, p period, dense bool) bool 
 			}
 		}
 	}
-	// Rows must coincide with events far more often than by chance, because rows that are known in advance, such as promotions, also
-	// attract events.
+	// always is true if nearly every row has an event in its own period, and clearly fewer have one in the next. A small difference would
+	// not show that events cause the rows, because rows that are known in advance, such as promotions, also attract events.
 	always := own.share() > 1-few && next.share() < 0.8
 	return own.trueCount >= minResults && (always || own.trueCount > 3*next.trueCount)
 }

@@ -13,7 +13,7 @@ import (
 
 const (
 	maxAggregates = 16 // the largest number of aggregates that are selected for one table
-	// minScore is the squared z-score that each aggregate after the first needs to be selected.
+	// minScore is the significance, as a squared z-score, that each aggregate after the first must reach to be selected.
 	minScore = 4
 )
 
@@ -23,10 +23,11 @@ const (
 // Each vector has one element for each row that the model has scored. During ranking, all vectors are kept orthogonal to the
 // model's predictions and to the columns selected so far.
 type stepwiseRanker struct {
-	trialScores       *autospec.Scores // the model's targets, predictions and losses
+	sampleModelScores *autospec.Scores // the model's targets, predictions and losses
 	residualsByOutput [][]float32      // for each output of the model, the part of its target that is not explained yet
-	// regressorsByColumn holds three vectors for each column: its centred ranks, their squares, and its values with outliers
-	// clipped. The entry is nil if the column has no finite value, or has been selected.
+	// regressorsByColumn holds, for each candidate column, three transformations that are tested against the model's errors: its centred
+	// ranks, their squares, and its values with outliers clipped. The entry is nil if the column has no finite value, or is already
+	// selected.
 	regressorsByColumn [][][]float32
 }
 
@@ -34,7 +35,7 @@ type stepwiseRanker struct {
 func (s *stepwiseRanker) add(column []float64) {
 	var values []float64
 	for i, v := range column {
-		if !math.IsNaN(s.trialScores.Losses[i]) {
+		if !math.IsNaN(s.sampleModelScores.Losses[i]) {
 			values = append(values, v)
 		}
 	}
@@ -63,15 +64,16 @@ func (s *stepwiseRanker) add(column []float64) {
 // ranking returns the indexes of the columns that explain most of the model's error, the best first. The result is empty if even the best
 // column explains no more than could be expected by chance among so many columns.
 func (s *stepwiseRanker) ranking() (best []int) {
-	for _, target := range s.trialScores.Targets {
+	for _, target := range s.sampleModelScores.Targets {
 		s.residualsByOutput = append(s.residualsByOutput, slices.Clone(target))
 	}
 	n := len(s.residualsByOutput[0])
 	known := [][]float32{slices.Repeat([]float32{1}, n), make([]float32, n)}
-	for i := range n { // remove the linear trend, or any count that grows over time would seem to explain it
+	// Regress out the row index too. Otherwise any count that grows over time would seem to explain a trend in the model's errors.
+	for i := range n {
 		known[1][i] = float32(i)
 	}
-	for _, predictions := range s.trialScores.Predictions {
+	for _, predictions := range s.sampleModelScores.Predictions {
 		known = append(known, slices.Clone(predictions))
 	}
 	for _, v := range known {
@@ -101,12 +103,12 @@ func (s *stepwiseRanker) ranking() (best []int) {
 	return best
 }
 
-// minLength is the squared length below which a regressor is ignored. It began as a unit vector, so it is then almost a linear
-// combination of the vectors that were projected out.
+// minLength is the squared norm below which a regressor is ignored as redundant. Regressors start with norm 1, and shrink as the columns
+// already selected are projected out of them.
 const minLength = 1e-3
 
-// explainedBy returns by how much a vector lowers the squared residuals, and the largest squared z-score among the outputs. The
-// z-score allows for errors of unequal size.
+// explainedBy measures how well the regressor v explains the model's remaining errors. gain is the reduction in their sum of squares. score
+// is its significance: the largest squared z-score among the model's outputs, robust to unequal error variances.
 func (s *stepwiseRanker) explainedBy(v []float32) (gain, score float64) {
 	length := dot(v, v)
 	if length < minLength {

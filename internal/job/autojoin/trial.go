@@ -19,9 +19,9 @@ import (
 const (
 	trialRows    = 20_000 // the approximate number of sampled events on which a model is trained to test a join
 	minTrialRows = 200    // with fewer events than this, training cannot show whether a join helps
-	fewEvents    = 5000   // up to this many events, a joined table must lower the loss more significantly to be kept
-	// tolerableLoss is the relative increase in the loss on the sample up to which a joined table is still kept, if there is another
-	// reason to expect a gain from it.
+	fewEvents    = 5000   // with at most this many events, keeping a joined table needs stronger evidence that it lowers the loss
+	// tolerableLoss is the largest relative increase in the loss on the sample (0.5 %) at which a joined table may still be kept, for
+	// example because it could help on the full data.
 	tolerableLoss = 0.005
 	// largeGain is the relative reduction of the loss from which a table needs less statistical evidence to be kept.
 	largeGain = 0.03
@@ -35,7 +35,7 @@ func (c *Chooser) joinedSample(lookups []tidemill.Lookup, tables []*lookup.Table
 }
 
 // score trains a model on the sample of the events, with the joined columns of a choice added, and returns its predictions and losses. It
-// returns nil if the job has no usable label or too few rows, or keeps the behaviour of a release without such trials.
+// returns nil if the job has no usable label or too few rows, or is pinned to an older release that did not test joins by training.
 func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, error) {
 	if !c.unjoinedEventSchema.HasField(c.job.Label.Column) || !edition.TableKinds.In(cmp.Or(c.job.Rules, tidemill.RulesNow)) {
 		return nil, nil
@@ -57,7 +57,7 @@ func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, 
 	s.Ignore = slices.Concat(c.ignoredColumns, lookup.NonFeatureColumns(choice.Lookups))
 	s.Ignore = slices.DeleteFunc(s.Ignore, func(name string) bool { return !schema.HasField(name) })
 	if autospec.InferSettings(s, schema, autospec.TopicRowSample{log}, nil) != nil {
-		return nil, nil // the unusable label is reported when the job is submitted
+		return nil, nil // skip the training; submitting the job reports the error later
 	}
 	c.labelType = s.Label.Type
 	if joined.NumRows() < minTrialRows {
@@ -71,44 +71,43 @@ func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, 
 	return scores, nil
 }
 
-// gainOver compares two training runs on the same sample, without and with some joined columns. It returns the reduction of the loss as a
-// share of the loss (gain) and in standard errors (sure). It omits the first quarter of the rows, where any additional column raises the
-// loss because it is not learned yet.
+// gainOver measures how much some joined columns help, by comparing training runs without and with them on the same sample. gain is the
+// relative reduction of the loss, and sure is the reduction in standard errors. The first quarter of the rows is left out, because a new
+// column raises the loss until the model has learned it.
 func gainOver(without, with *autospec.Scores) (gain, sure float64) {
 	return autospec.LossReductionFrom(len(without.Losses)/4, without.Losses, with.Losses)
 }
 
 // helps reports whether the columns of a table are worth keeping.
 func (c *Chooser) helps(choice *Choice) bool {
-	if choice.trialScores == c.trialScores {
+	if choice.sampleModelScores == c.sampleModelScores {
 		return false
 	}
-	gain, _ := gainOver(c.trialScores, choice.trialScores)
-	// Training on the sample cannot rule out a gain if the job has more rows than the sample, or adds rows for the missing time steps of
-	// a series.
+	gain, _ := gainOver(c.sampleModelScores, choice.sampleModelScores)
+	// Keep the table if the sample is inconclusive: either the full data is larger and the table did little or no harm, or the job fills
+	// gaps in time series with rows that the sample lacks.
 	isUndecided := (c.eventCount > trialRows && gain > -tolerableLoss) || c.job.Series.Missing != ""
 	return c.lowersLoss(choice) || isUndecided
 }
 
 // lowersLoss reports whether the columns of a choice significantly lower the loss on the sample, compared with the tables joined before.
 func (c *Chooser) lowersLoss(choice *Choice) bool {
-	gain, sure := gainOver(c.trialScores, choice.trialScores)
-	// One in six tables of pure noise lowers the loss by a standard error, and such a table harms a job with few events. So
-	// two standard errors are needed. One is enough for aggregates, since stepwiseRanker has already tested them against
-	// chance.
+	gain, sure := gainOver(c.sampleModelScores, choice.sampleModelScores)
+	// needed is the number of standard errors by which the loss must fall. It is 2, because one in six tables of pure noise reaches 1. It
+	// is lowered to 1 if the gain is large, if there are many events, or for aggregates, which have already passed a significance test.
 	needed := 2.0
 	if choice.TableKind == Details || gain >= largeGain || c.eventCount > fewEvents {
 		needed = 1
 	}
-	// A table's attributes help most while the model has not yet learned the key itself. That recurs for each new key, so a
-	// gain that includes the first rows counts too.
-	_, sureFromStart := autospec.LossReductionFrom(0, c.trialScores.Losses, choice.trialScores.Losses)
+	// Also measure the gain over all rows, including the earliest. A table's columns help most while the model has seen few events of a
+	// key, and that happens again with every new key.
+	_, sureFromStart := autospec.LossReductionFrom(0, c.sampleModelScores.Losses, choice.sampleModelScores.Losses)
 	return sure >= needed || (sureFromStart >= needed && gain > -tolerableLoss)
 }
 
 // selectAggregates ranks the given aggregates, and adds the best ones to a choice as far as they lower its loss.
 func (c *Chooser) selectAggregates(ctx context.Context, t *tableSample, choice *Choice, candidates [][]tidemill.Lookup) error {
-	s := &stepwiseRanker{trialScores: choice.trialScores}
+	s := &stepwiseRanker{sampleModelScores: choice.sampleModelScores}
 	for _, ofValue := range candidates {
 		table, err := t.LoadForLookup(ctx, &ofValue[0])
 		if err != nil {
@@ -133,11 +132,11 @@ func (c *Chooser) selectAggregates(ctx context.Context, t *tableSample, choice *
 		if n := i + 1; n < len(ranking) && !slices.Contains([]int{1, 2, 3, 4, 6, 8, 12}, n) {
 			continue
 		}
-		if tried.trialScores, err = c.score(ctx, &tried); err != nil {
+		if tried.sampleModelScores, err = c.score(ctx, &tried); err != nil {
 			return err
 		}
-		gain, sure := gainOver(choice.trialScores, tried.trialScores)
-		if (sure >= 0.5 && gain >= 0.002) || (choice.trialScores == c.trialScores && c.lowersLoss(&tried)) {
+		gain, sure := gainOver(choice.sampleModelScores, tried.sampleModelScores)
+		if (sure >= 0.5 && gain >= 0.002) || (choice.sampleModelScores == c.sampleModelScores && c.lowersLoss(&tried)) {
 			*choice = tried
 		}
 	}

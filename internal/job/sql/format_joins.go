@@ -113,8 +113,8 @@ func comparisons(l *tidemill.Lookup, alias, prefix string) (terms []string) {
 	if l.Time == "" {
 		return terms
 	}
-	// A tidemill.Lookup encodes the difference between > and >= as one millisecond in a time offset. SQL intervals are whole seconds
-	// here, so the remainder selects the operator.
+	// operator chooses between a strict and an inclusive comparison, such as > and >=. A join stores that difference as one millisecond in
+	// its time offset d, so the result depends on whether d is a whole number of seconds.
 	operator := func(d time.Duration, whole, other string) string {
 		if d%time.Second == 0 {
 			return " " + whole + " "

@@ -14,7 +14,7 @@ import (
 // openEndForm shows in error messages how to join rows whose end of validity may be null.
 const openEndForm = "(p.ts < c.valid_to OR c.valid_to IS NULL)"
 
-// distantYear is the year from which a date stands for "no end".
+// distantYear is the first year whose dates, such as 9999-12-31, are taken to mean that a row never expires.
 const distantYear = 2099
 
 // parseConditionOrNull parses a condition after an opening parenthesis. The condition may be combined by OR with a test for
@@ -52,7 +52,7 @@ func (r *parser) parseEndWithDefault(on *relation) operand {
 	r.Expect(",", remedy)
 	_ = r.Accept("TIMESTAMP") || r.Accept("DATE")
 	t := r.Next()
-	date, _ := tidemill.ParseTime(t.Text) // the year is 1 if the text is no time
+	date, _ := tidemill.ParseTime(t.Text) // invalid text gives the zero time, which the next check rejects unless the text is "infinity"
 	if !o.theirs || t.Kind != expr.Text || (date.Year() < distantYear && t.Text != "infinity") {
 		r.Fail(t.At, remedy, "in ON, COALESCE can only give a distant end to the rows without one")
 	}

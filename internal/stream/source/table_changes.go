@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// OperationColumn names a metadata column that a Kafka topic has if its tombstones are read as rows. It holds Debezium's operation code,
-// "d" for a tombstone, and "" for a plain record. With this column, a Debezium delete also gets the columns that a tombstone of its key
-// would have.
+// OperationColumn names the metadata column that says which change a row records. A Kafka topic has it if its tombstones are read as rows.
+// It holds Debezium's operation code, "d" for a tombstone, and "" for a plain record. If the column is present, the key columns of a
+// Debezium delete are filled from the Kafka record's key, as they are for a tombstone.
 const OperationColumn = "_operation"
 
 // UnappliedDelete is the reason recorded for a delete that is skipped because it names no key, such as the truncation of a table.

@@ -43,7 +43,7 @@ type DetectedLayout struct {
 	beginning uint64 // hash of the text up to and including its first row
 	year      int    // year of the first line of a log
 
-	general  generalLayout
+	general  logTimeLayout
 	log      bool // whether the file is a log, which may also be in JSON
 	zeekJSON bool
 }
@@ -389,7 +389,7 @@ func (d *DetectedLayout) newRecordScanner(name string, l *lineReader, opts *Opti
 		}
 		return &logScanner{logLines: lines, opts: opts, parser: &syslogParser{years: yearTracker{year: d.year}}}
 	case GeneralLog:
-		p := &generalParser{layout: d.general, years: yearTracker{year: d.year}}
+		p := &freeFormLogParser{layout: d.general, yearTracker: yearTracker{year: d.year}}
 		return &logScanner{logLines: logLines{reader: l, isContinuation: p.continues}, opts: opts, parser: p}
 	case AccessLog:
 		return &logScanner{logLines: logLines{reader: l}, opts: opts, parser: &accessParser{dashIsMissing: opts.existsUnconverted("bytes")}}

@@ -25,16 +25,17 @@ func unindentedLines(text []byte) (lines [][]byte) {
 	return lines
 }
 
-// chooseGeneralLayout finds the most common way in which the lines of a log write their time: its notation, and whether words precede it.
+// chooseLogTimeLayout finds the most common way in which the lines of a log write their time: its notation, and whether words precede it.
 // The result's timeForm is nil if no line has a time.
-func chooseGeneralLayout(lines [][]byte) (best generalLayout) {
-	votes := map[generalLayout]int{}
+func chooseLogTimeLayout(lines [][]byte) (best logTimeLayout) {
+	votes := map[logTimeLayout]int{}
 	for _, line := range lines {
 		m, ok := findTime(line, timeForms, true)
-		if !ok || (m.form == clockOnlyForm && hasDigit(line[:m.startOffset])) { // digits before a time of day may be a date in an unknown notation
+		// Skip a line without a time. Also skip one whose time of day follows other digits, which may be a date in an unknown notation.
+		if !ok || (m.form == clockOnlyForm && hasDigit(line[:m.startOffset])) {
 			continue
 		}
-		g := generalLayout{timeForm: m.form, timeFollowsPrefix: m.startOffset > boolToInt(line[0] == '[')}
+		g := logTimeLayout{timeForm: m.form, textPrecedesTime: m.startOffset > boolToInt(line[0] == '[')}
 		votes[g]++
 		if votes[g] > votes[best] {
 			best = g
@@ -47,7 +48,7 @@ func chooseGeneralLayout(lines [][]byte) (best generalLayout) {
 // not the rows of a delimited table.
 func isGeneralLog(text []byte) bool {
 	lines := unindentedLines(text)
-	g := chooseGeneralLayout(lines)
+	g := chooseLogTimeLayout(lines)
 	if g.timeForm == nil {
 		return false
 	}
@@ -63,7 +64,8 @@ func isGeneralLog(text []byte) bool {
 	_, beginsWithTime := g.find(lines[0])
 	separators := ""
 	switch {
-	case !beginsWithTime: // the first line may be a header
+	// The first line does not start with a time, so it may be the header of a table. Test all common separators.
+	case !beginsWithTime:
 		separators = ",;\t| "
 	case levels == 0:
 		separators = ";\t"
@@ -74,7 +76,9 @@ func isGeneralLog(text []byte) bool {
 		for _, line := range lines {
 			alike += boolToInt(bytes.Count(line, []byte{separator}) == n)
 		}
-		if n > 0 && 4*alike > 3*len(lines) { // 3/4 of the lines suffice for a table, because quoted values may hold extra separators
+		// The text is a table, not a log, if over 3/4 of its lines have the same number of separators. The rest may have some inside
+		// quotes.
+		if n > 0 && 4*alike > 3*len(lines) {
 			return false
 		}
 	}
@@ -85,7 +89,7 @@ func isGeneralLog(text []byte) bool {
 // assumption, such as a missing year.
 func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Options) error {
 	g := &d.general
-	*g = chooseGeneralLayout(unindentedLines(text))
+	*g = chooseLogTimeLayout(unindentedLines(text))
 	g.dateOrder = opts.Dates
 	switch {
 	case g.timeForm == nil:
@@ -94,7 +98,7 @@ func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Opt
 		}}
 	case g.timeForm == clockOnlyForm:
 		return d.assumeDay(name, text, opts)
-	case g.timeForm == unixTimeForm && g.timeFollowsPrefix:
+	case g.timeForm == unixTimeForm && g.textPrecedesTime:
 		d.Warnings = append(d.Warnings, "the first number of 10 or 13 digits in each line is read as its Unix time")
 	case g.timeForm.possibleDateOrders != nil && g.dateOrder == "":
 		if err := d.chooseDateOrder(name, text); err != nil {
@@ -108,16 +112,16 @@ func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Opt
 // and among those the one with the least time between consecutive lines. For a date such as 01/02/2024, a remaining tie is an error
 // if the choice could matter.
 func (d *DetectedLayout) chooseDateOrder(name string, text []byte) error {
-	type dateOrderTrial struct {
+	type dateOrderCandidate struct {
 		order                  Order
-		validDateCount         int // number of lines whose date exists in this order
+		validDateCount         int // the number of lines whose date is valid when it is read in this order of day, month and year
 		totalHoursBetweenLines float64
 		firstTime, lastTime    time.Time
 	}
 	g := &d.general
-	readings := make([]dateOrderTrial, len(g.timeForm.possibleDateOrders))
+	readings := make([]dateOrderCandidate, len(g.timeForm.possibleDateOrders))
 	for line := range bytes.Lines(text) {
-		m, ok := findTime(withoutColours(trimLineEnding(line)), []*timeForm{g.timeForm}, g.timeFollowsPrefix)
+		m, ok := findTime(withoutColours(trimLineEnding(line)), []*timeForm{g.timeForm}, g.textPrecedesTime)
 		if !ok {
 			continue
 		}
@@ -125,7 +129,7 @@ func (d *DetectedLayout) chooseDateOrder(name string, text []byte) error {
 			r := &readings[i]
 			if s, ok := m.stamp(order); ok {
 				if r.validDateCount == 0 {
-					*r = dateOrderTrial{order: order, firstTime: s.Time, lastTime: s.Time}
+					*r = dateOrderCandidate{order: order, firstTime: s.Time, lastTime: s.Time}
 				}
 				r.validDateCount++
 				r.totalHoursBetweenLines += s.Sub(r.lastTime).Abs().Hours()
@@ -133,13 +137,13 @@ func (d *DetectedLayout) chooseDateOrder(name string, text []byte) error {
 			}
 		}
 	}
-	slices.SortStableFunc(readings, func(a, b dateOrderTrial) int {
+	slices.SortStableFunc(readings, func(a, b dateOrderCandidate) int {
 		return cmp.Or(b.validDateCount-a.validDateCount, cmp.Compare(a.totalHoursBetweenLines, b.totalHoursBetweenLines))
 	})
 	best, next := readings[0], readings[1]
 	g.dateOrder = best.order
 	const remedy = "choose with --dates dmy or --dates mdy"
-	date := func(r dateOrderTrial) string {
+	date := func(r dateOrderCandidate) string {
 		return strings.TrimSuffix(r.firstTime.Format("2 January 2006"), " 0000")
 	}
 	switch {

@@ -12,18 +12,18 @@ import (
 // generalFields lists the columns of a log of no known format.
 var generalFields = [...]logField{{name: "ts", typ: logTime}, {name: "level", typ: logText}, {name: "message", typ: logText}}
 
-// A generalLayout describes the times of a log of no known format.
-type generalLayout struct {
-	timeForm          *timeForm // the notation of the time in most lines
-	timeFollowsPrefix bool      // whether words come before the time
-	dateOrder         Order     // the order of day, month and year, if the notation allows several
-	assumedFirstDay   time.Time // the date assumed for the first line, if the times have no date
+// A logTimeLayout describes the times of a log of no known format.
+type logTimeLayout struct {
+	timeForm         *timeForm // the notation of the time in most lines
+	textPrecedesTime bool      // whether words come before the time
+	dateOrder        Order     // the order of day, month and year, if the notation allows several
+	assumedFirstDay  time.Time // the date assumed for the first line, if the times have no date
 }
 
-// find returns the time of a line. Several programs may write to one log, so a line may also begin with an unambiguous
-// date of another form.
-func (g *generalLayout) find(line []byte) (timeMatch, bool) {
-	if m, ok := findTime(line, []*timeForm{g.timeForm}, g.timeFollowsPrefix); ok {
+// find locates the timestamp in a line. It tries the log's usual notation first. Since several programs may write to one log, it then
+// accepts any other notation with an unambiguous date at the start of the line.
+func (g *logTimeLayout) find(line []byte) (timeMatch, bool) {
+	if m, ok := findTime(line, []*timeForm{g.timeForm}, g.textPrecedesTime); ok {
 		return m, true
 	}
 	m, ok := findTime(line, timeForms, false)
@@ -31,29 +31,29 @@ func (g *generalLayout) find(line []byte) (timeMatch, bool) {
 }
 
 // stampOf returns the time of a line, if it has a valid one.
-func (g *generalLayout) stampOf(line []byte) (logStamp, bool) {
+func (g *logTimeLayout) stampOf(line []byte) (logTimestamp, bool) {
 	m, ok := g.find(withoutColours(line))
 	if !ok {
-		return logStamp{}, false
+		return logTimestamp{}, false
 	}
 	return m.stamp(g.dateOrder)
 }
 
-// generalParser splits the records of a log of no known format into a time, a level and a message. The message is all other text
+// freeFormLogParser splits the records of a log of no known format into a time, a level and a message. The message is all other text
 // of the record. Records must be parsed in order, because a missing year or date is inferred from the lines before.
-type generalParser struct {
-	layout    generalLayout
-	years     yearTracker
-	days      dayCounter
-	rowValues [len(generalFields)]logValue
+type freeFormLogParser struct {
+	layout      logTimeLayout
+	yearTracker yearTracker
+	dayCounter  dayCounter
+	rowValues   [len(generalFields)]logValue
 }
 
-func (p *generalParser) continues(line []byte) bool {
+func (p *freeFormLogParser) continues(line []byte) bool {
 	_, hasTime := p.layout.find(withoutColours(line))
 	return !hasTime
 }
 
-func (p *generalParser) parse(record []byte) (logRecord, *recordError) {
+func (p *freeFormLogParser) parse(record []byte) (logRecord, *recordError) {
 	record = withoutColours(record)
 	line, _, _ := bytes.Cut(record, []byte("\n"))
 	m, ok := p.layout.find(line)
@@ -66,10 +66,10 @@ func (p *generalParser) parse(record []byte) (logRecord, *recordError) {
 	}
 	if m.form == clockOnlyForm {
 		year, month, day := p.layout.assumedFirstDay.Date()
-		stamp.Time = stamp.AddDate(year, int(month)-1, day-1+p.days.advance(stamp))
+		stamp.Time = stamp.AddDate(year, int(month)-1, day-1+p.dayCounter.advance(stamp))
 		stamp.textWithYear = formatLogTime(stamp.Time)
 	}
-	ts, bad := p.years.textWithYear(stamp)
+	ts, bad := p.yearTracker.textWithYear(stamp)
 	if bad != nil {
 		return logRecord{}, bad
 	}
@@ -98,7 +98,7 @@ func withoutField(text []byte, from, to int) []byte {
 		switch string([]byte{before[len(before)-1], after[0]}) {
 		case "[]", "()", "<>":
 			before, after = bytes.TrimRight(before[:len(before)-1], " \t"), after[1:]
-		case ":]": // Apache's [module:level]
+		case ":]": // the field ends a bracket, as the level does in Apache's [module:level]
 			return slices.Concat(before[:len(before)-1], after)
 		}
 	}

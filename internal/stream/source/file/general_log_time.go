@@ -43,18 +43,18 @@ var (
 	timeForms = []*timeForm{
 		newTimeForm(`WEEKDAYYEAR[-/.](?P<month>\d\d?)[-/.]DAY(?:[-T_:\t]|,? +| - )CLOCK`),
 		newTimeForm(`YEAR[- ]MONTH[- ]DAY CLOCK`),
-		newTimeForm(`WEEKDAYDAY[-/ ]MONTH[-/ ]YEAR,?[ :]CLOCK`),                    // Tomcat, Redis, PHP
-		newTimeForm(`WEEKDAYMONTH +DAY,? YEAR,? CLOCK`),                            // java.util.logging
-		newTimeForm(`WEEKDAYMONTH +DAY HH:MM:SS(?: (?P<zone>[A-Z]{3,4}))? YEAR\b`), // Apache, date
+		newTimeForm(`WEEKDAYDAY[-/ ]MONTH[-/ ]YEAR,?[ :]CLOCK`),                    // as Tomcat, Redis and PHP write times
+		newTimeForm(`WEEKDAYMONTH +DAY,? YEAR,? CLOCK`),                            // as java.util.logging writes times
+		newTimeForm(`WEEKDAYMONTH +DAY HH:MM:SS(?: (?P<zone>[A-Z]{3,4}))? YEAR\b`), // as Apache's error log and the date command write times
 		newTimeForm(`WEEKDAYMONTH +DAY HH:MM:SS`),
-		newTimeForm(`(?P<level>[IWEF])(?:YEAR)?(?P<month>\d\d)(?P<day>\d\d) CLOCK`), // glog, Kubernetes
+		newTimeForm(`(?P<level>[IWEF])(?:YEAR)?(?P<month>\d\d)(?P<day>\d\d) CLOCK`), // as glog and Kubernetes write times
 		newTimeForm(`YEAR(?P<month>\d\d)(?P<day>\d\d)[-T_ ]CLOCK`),
-		newTimeForm(`(?P<year>(?:20)?\d\d)(?P<month>\d\d)(?P<day>\d\d)[-T_ ]HHMMSS`),                               // HDFS
-		newTimeForm(`(?P<year>\d\d)(?P<month>\d\d)(?P<day>\d\d)  (?P<hour>\d):(?P<minute>\d\d):(?P<seconds>\d\d)`), // MySQL 5
+		newTimeForm(`(?P<year>(?:20)?\d\d)(?P<month>\d\d)(?P<day>\d\d)[-T_ ]HHMMSS`),                               // as HDFS writes times
+		newTimeForm(`(?P<year>\d\d)(?P<month>\d\d)(?P<day>\d\d)  (?P<hour>\d):(?P<minute>\d\d):(?P<seconds>\d\d)`), // as MySQL 5 writes times
 		newTimeForm(`DAY\.(?P<month>\d\d?)\.(?P<year>(?:20)?\d\d),? CLOCK`),
 		yearLastForm,
-		newTimeForm(`(?P<first>\d\d?)[-/](?P<second>\d\d?)[-/](?P<third>\d\d),? CLOCK`, yearFirst, DayFirst, MonthFirst), // Spark
-		newTimeForm(`(?P<first>\d\d)[-/.](?P<second>\d\d) HH:MM:SS`, MonthFirst, DayFirst),                               // Android
+		newTimeForm(`(?P<first>\d\d?)[-/](?P<second>\d\d?)[-/](?P<third>\d\d),? CLOCK`, yearFirst, DayFirst, MonthFirst), // as Spark writes times
+		newTimeForm(`(?P<first>\d\d)[-/.](?P<second>\d\d) HH:MM:SS`, MonthFirst, DayFirst),                               // as Android writes times
 		unixTimeForm,
 		clockOnlyForm,
 	}
@@ -159,14 +159,14 @@ func (m *timeMatch) date(order Order) (year, month, day int) {
 }
 
 // stamp converts the match to a time. It reports false if a number is out of range, as in 30 February.
-func (m *timeMatch) stamp(order Order) (logStamp, bool) {
+func (m *timeMatch) stamp(order Order) (logTimestamp, bool) {
 	if m.form == unixTimeForm {
 		return unixLogStamp(m.group("unix"))
 	}
 	year, month, day := m.date(order)
 	hour, minute, seconds := m.number("hour"), m.number("minute"), m.number("seconds")
 	if month < 1 || month > 12 || day < 1 || day > daysInMonth(year, month) || hour > 23 || minute > 59 || seconds > 60 {
-		return logStamp{}, false
+		return logTimestamp{}, false
 	}
 	switch lowercaseShortWord(m.group("half")) {
 	case "am":
@@ -181,7 +181,7 @@ func (m *timeMatch) stamp(order Order) (logStamp, bool) {
 		offset, _ := parseUTCOffset(m.zoneText)
 		location = time.FixedZone("", int(offset.Seconds()))
 	}
-	s := logStamp{Time: time.Date(year, time.Month(month), day, hour, minute, seconds, nanos, location)}
+	s := logTimestamp{Time: time.Date(year, time.Month(month), day, hour, minute, seconds, nanos, location)}
 	if year > 0 {
 		s.textWithYear = formatLogTime(s.Time)
 	}
@@ -189,20 +189,21 @@ func (m *timeMatch) stamp(order Order) (logStamp, bool) {
 }
 
 // unixLogStamp parses a Unix time, whose magnitude gives its unit.
-func unixLogStamp(b []byte) (logStamp, bool) {
+func unixLogStamp(b []byte) (logTimestamp, bool) {
 	var c cell
 	if !isPlainNumber(b) || parseUnixTime(b, 0, arrow.Microsecond, &c) != "" {
-		return logStamp{}, false
+		return logTimestamp{}, false
 	}
 	t := time.UnixMicro(c.i).UTC()
-	return logStamp{t, t.AppendFormat(nil, time.RFC3339Nano)}, true
+	return logTimestamp{t, t.AppendFormat(nil, time.RFC3339Nano)}, true
 }
 
 // findTime returns the first time of one of the forms that begins a line, perhaps within a bracket. If afterPrefix is set,
 // some words may come before it.
 func findTime(line []byte, forms []*timeForm, afterPrefix bool) (timeMatch, bool) {
 	const maxPrefixBytes = 120
-	if len(line) == 0 || line[0] == '\t' || bytes.HasPrefix(line, []byte("  ")) { // the line is indented; a single space may be the padding of a log level
+	// Ignore empty and indented lines. One leading space does not count as indentation, because it may pad a log level.
+	if len(line) == 0 || line[0] == '\t' || bytes.HasPrefix(line, []byte("  ")) {
 		return timeMatch{}, false
 	}
 	last := boolToInt(line[0] == '[')

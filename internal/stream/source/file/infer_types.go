@@ -84,7 +84,7 @@ type columnTypeEvidence struct {
 	other bool           // whether a value was seen that no column can hold
 
 	base64   numtext.Base64Detector
-	quantity quantityEvidence
+	quantity unitEvidence
 }
 
 // newTypeInference returns an inference with one column for each of names, in order. Several names may be "", for fields

@@ -36,7 +36,7 @@ func (d *DetectedLayout) logColumnType(name string, e *columnTypeEvidence, opts 
 		t = logTime
 	case d.zeekJSON && isNumber && (name == "p" || strings.HasSuffix(name, "_p")):
 		t = logText
-	case d.log && e.typ == nil && e.quantity.hasUnambiguousUnit && !e.quantity.hasOtherValues && !slices.Contains(opts.Categories, name):
+	case d.log && e.typ == nil && e.quantity.hasUnambiguousUnit && !e.quantity.hasValueWithoutSameUnit && !slices.Contains(opts.Categories, name):
 		t = arrow.PrimitiveTypes.Float64
 	default:
 		return nil

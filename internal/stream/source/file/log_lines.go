@@ -10,10 +10,10 @@ import (
 // maxJoinedBytes is the size up to which continuation lines are joined to a record. It is well below the size limit of a row.
 const maxJoinedBytes = 512 << 10
 
-// logLines reads the records of a log. A record is a line and the further lines that belong to it, such as a traceback.
+// logLines reads the records of a log. A record is a line and its continuation lines, such as a traceback.
 //
-// Only a record's first line counts for the numbers and hashes of rows. These are therefore the same whether or not the
-// further lines had been written when the log was read, so a later run can resume it.
+// A later run finds its place in the log by the number and the hash of a record. Both depend only on first lines, so they do not change if
+// continuation lines are appended after the log was read.
 type logLines struct {
 	reader         *lineReader
 	isContinuation func(line []byte) bool // reports whether a line belongs to the one before; nil if each line is a record
@@ -36,7 +36,7 @@ func (s *logLines) readAhead() bool {
 	return s.hasLookahead
 }
 
-// next reads the next record. Its errors are those of recordScanner.scan.
+// next reads the next log record into recordText. It returns the same errors as recordScanner.scan.
 func (s *logLines) next() error {
 	for !s.hasLookahead {
 		s.readAhead()

@@ -56,14 +56,14 @@ func quantityParser(want baseUnit, number parseFunc) parseFunc {
 	}
 }
 
-// quantityEvidence records whether the values of a column are durations or sizes.
-type quantityEvidence struct {
-	unit               baseUnit // unit of the first duration or size
-	hasOtherValues     bool     // whether some value has another unit than the first, or none; 0 and missing values do not count
-	hasUnambiguousUnit bool     // whether some value can only be a duration or a size; 500m may be metres, and 12b an id
+// unitEvidence records whether the values of a column are durations or sizes.
+type unitEvidence struct {
+	unit                    baseUnit // unit of the first duration or size
+	hasValueWithoutSameUnit bool     // whether some value has no unit, or another base unit than the first; 0 and nulls do not count
+	hasUnambiguousUnit      bool     // whether some value is surely a duration or a size, unlike 500m (maybe metres) or 12b (maybe an id)
 }
 
-func (q *quantityEvidence) add(b []byte) {
+func (q *unitEvidence) add(b []byte) {
 	if string(b) == "0" || isMissingValueMarker(b) {
 		return
 	}
@@ -72,7 +72,7 @@ func (q *quantityEvidence) add(b []byte) {
 		q.unit = unit
 	}
 	if unit == "" || unit != q.unit {
-		q.hasOtherValues = true
+		q.hasValueWithoutSameUnit = true
 		return
 	}
 	suffix := string(bytes.TrimLeft(b, "0123456789. -"))

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// A logStamp is the time of a line of a log.
-type logStamp struct {
+// A logTimestamp is the time of a line of a log.
+type logTimestamp struct {
 	time.Time
 	textWithYear []byte // the time as it is written to the output column; nil if the line states no year
 }
@@ -26,11 +26,11 @@ func formatLogTime(t time.Time) []byte {
 
 // cutSyslogTime splits a line after its time, which is "Jan 2 15:04:05", in ISO 8601, or as in journalctl's short-unix or
 // short-full. Seconds may have a fraction.
-func cutSyslogTime(line []byte) (stamp logStamp, rest []byte, ok bool) {
+func cutSyslogTime(line []byte) (stamp logTimestamp, rest []byte, ok bool) {
 	word, rest := cutWord(line)
 	if len(word) >= len("2006-01-02T15:04:05") && word[10] == 'T' {
 		t, ok := parseDateTime(word, "")
-		return logStamp{t, word}, rest, ok
+		return logTimestamp{t, word}, rest, ok
 	}
 	if len(word) == len("1136214245.000000") && word[10] == '.' {
 		stamp, ok = unixLogStamp(word)
@@ -45,28 +45,28 @@ func cutSyslogTime(line []byte) (stamp logStamp, rest []byte, ok bool) {
 			text = fmt.Appendf(text, " %s", zone)
 		}
 		t, ok := parseDateTime(text, "")
-		return logStamp{t, text}, rest, ok && !logLevel.Match(zone)
+		return logTimestamp{t, text}, rest, ok && !logLevel.Match(zone)
 	}
 	t, err := time.Parse(time.Stamp, unsafeString(bytes.TrimRight(line[:len(line)-len(rest)], " ")))
 	if err != nil { // the month may be in another language
 		t, err = time.Parse("1 2 15:04:05", fmt.Sprintf("%d %s %s", monthOfName(word), date, clock))
 	}
-	return logStamp{Time: t}, rest, err == nil
+	return logTimestamp{Time: t}, rest, err == nil
 }
 
-// syslogStampOf returns the time of a syslog line, for inferring the year of a log. A line of RFC 5424 or of JSON always states its year,
-// so it is only marked as having one, and its time is left zero.
-func syslogStampOf(line []byte) (logStamp, bool) {
+// syslogStampOf returns the time of a syslog line, for inferring the year of a log. RFC 5424 and JSON lines always state their year, so
+// they are not parsed: the result has the zero time, and only records that the year is known.
+func syslogStampOf(line []byte) (logTimestamp, bool) {
 	_, line = cutPriority(line)
 	if bytes.HasPrefix(line, []byte(rfc5424Version)) || bytes.Contains(line, []byte(`"`+journalTime+`"`)) {
-		return logStamp{textWithYear: line}, true
+		return logTimestamp{textWithYear: line}, true
 	}
 	s, _, ok := cutSyslogTime(line)
 	return s, ok
 }
 
 // inYear returns the time in the given year. 29 February becomes 1 March if the year is not a leap year.
-func (s logStamp) inYear(year int) time.Time { return s.AddDate(year-s.Year(), 0, 0) }
+func (s logTimestamp) inYear(year int) time.Time { return s.AddDate(year-s.Year(), 0, 0) }
 
 // yearTracker infers the year of each line of a log whose dates have none. It must be given the lines in order.
 type yearTracker struct {
@@ -76,7 +76,7 @@ type yearTracker struct {
 
 // advance takes the time of the next line, and returns its year. If the month falls by more than six, a new year has begun. A December line
 // right after a January line is a late line of the old year.
-func (y *yearTracker) advance(s logStamp) int {
+func (y *yearTracker) advance(s logTimestamp) int {
 	switch {
 	case s.textWithYear != nil:
 		y.year = s.Year()
@@ -90,7 +90,7 @@ func (y *yearTracker) advance(s logStamp) int {
 }
 
 // textWithYear formats the time of the next line, and adds the inferred year if the line states none.
-func (y *yearTracker) textWithYear(s logStamp) ([]byte, *recordError) {
+func (y *yearTracker) textWithYear(s logTimestamp) ([]byte, *recordError) {
 	year := y.advance(s)
 	if s.textWithYear != nil {
 		return s.textWithYear, nil
@@ -110,7 +110,7 @@ type dayCounter struct {
 
 // advance takes the time of the next line, and returns the number of days since the first line. If the hour falls by more than 1,
 // a new day has begun.
-func (c *dayCounter) advance(s logStamp) int {
+func (c *dayCounter) advance(s logTimestamp) int {
 	if c.previousHour-s.Hour() > 1 {
 		c.daysSinceFirstLine++
 	}
@@ -119,11 +119,11 @@ func (c *dayCounter) advance(s logStamp) int {
 }
 
 // A stampFunc returns the time of a line, if it has one.
-type stampFunc func(line []byte) (logStamp, bool)
+type stampFunc func(line []byte) (logTimestamp, bool)
 
 // logStamps returns the times of all lines that have one.
-func logStamps(l *lineReader, stampOf stampFunc) iter.Seq[logStamp] {
-	return func(yield func(logStamp) bool) {
+func logStamps(l *lineReader, stampOf stampFunc) iter.Seq[logTimestamp] {
+	return func(yield func(logTimestamp) bool) {
 		for {
 			line, err := l.next()
 			if err != nil && !errors.Is(err, errTooLong) {
@@ -136,15 +136,15 @@ func logStamps(l *lineReader, stampOf stampFunc) iter.Seq[logStamp] {
 	}
 }
 
-// firstYear infers the year of a log's first line, or returns 0 if that line states its year. The result is the latest year that dates no
-// line after the time written, and puts any 29 February into a leap year. Only the lines before the first one that states its year are
-// considered. That line's time, if known, is used in place of written.
-func firstYear(stamps iter.Seq[logStamp], written time.Time) int {
+// firstYear infers the year of the first line of a log whose dates have no year. It returns 0 if that line states its year. written is the
+// time when the log was last written. The result is the latest year for which no line is later than written, and any 29 February falls in a
+// leap year. If a later line states its year, the scan stops there, and that line's time, if known, replaces written.
+func firstYear(stamps iter.Seq[logTimestamp], written time.Time) int {
 	const base = 2000 // provisional year of the first line; the loop at the end shifts it to the real one
 	var (
 		years    = yearTracker{year: base}
 		latest   time.Time
-		leapYear int // provisional year, counted from base, of the first line dated 29 February; 0 if there is none
+		leapYear int // the provisional year of the first line dated 29 February, which must become a leap year; 0 if there is none
 	)
 	for s := range stamps {
 		if s.textWithYear != nil {
@@ -205,7 +205,8 @@ func (d *DetectedLayout) rereadLog(name string, sample []byte, opts *Options) (l
 			return nil, time.Time{}, "", err
 		}
 		lines = newLineReader(d.charset.reader(all), opts.MaxLine)
-		if f.modified.Year() > 1980 { // archives and images often reset the time to 1970 or 1980
+		// Trust the modification time only if it is after 1980. Archives and container images often reset it to 1970 or 1980.
+		if f.modified.Year() > 1980 {
 			written, source = f.modified, "the file's modification time"
 		}
 	}

@@ -47,15 +47,15 @@ type inProcessConn struct {
 type inProcessInbox struct {
 	conn          *inProcessConn
 	subject       string       // the subject on which replies arrive; it also serves as the subscription's id
-	reusesBuffers *atomic.Bool // whether payload buffers come from the pool rows.Reused
+	reusesBuffers *atomic.Bool // whether payloads are read into pooled buffers instead of newly allocated ones
 	replies       chan *delivery
-	ended         chan struct{} // closed when the inbox is closed or its connection fails
+	done          chan struct{} // closed when the inbox is closed or its connection fails
 }
 
 // openInbox subscribes to a new inbox, and connects first if no other inbox is open.
 func (d *inProcessDialer) openInbox(reuses *atomic.Bool) (inbox, error) {
 	// The queue holds the pullBatch messages that one pull request can return, plus the server's status messages.
-	in := &inProcessInbox{subject: nats.NewInbox(), reusesBuffers: reuses, replies: make(chan *delivery, pullBatch+64), ended: make(chan struct{})}
+	in := &inProcessInbox{subject: nats.NewInbox(), reusesBuffers: reuses, replies: make(chan *delivery, pullBatch+64), done: make(chan struct{})}
 	if err := d.register(in); err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (c *inProcessConn) run() {
 	c.dialer.mu.Lock()
 	defer c.dialer.mu.Unlock()
 	for _, in := range c.inboxesBySubject {
-		close(in.ended)
+		close(in.done)
 	}
 	clear(c.inboxesBySubject)
 }
@@ -191,7 +191,7 @@ func (c *inProcessConn) receiveMessage(r *bufio.Reader, h messageLine) error {
 	}
 	m := &nats.Msg{Reply: h.replySubject, Data: payload.Bytes(), Sub: boundSubscription}
 	if len(headers) > 0 {
-		m.Header, _ = nats.DecodeHeadersMsg(headers) // the client library also delivers a message with malformed headers
+		m.Header, _ = nats.DecodeHeadersMsg(headers) // ignore malformed headers and deliver the message anyway, as the NATS client library does
 	}
 	select {
 	case in.replies <- &delivery{m, payload}:
@@ -217,7 +217,7 @@ func (in *inProcessInbox) next(timeout time.Duration) (delivery, error) {
 	select {
 	case d := <-in.replies:
 		return *d, nil
-	case <-in.ended:
+	case <-in.done:
 		return delivery{}, nats.ErrBadSubscription
 	case <-time.After(timeout):
 		return delivery{}, nats.ErrTimeout
@@ -234,7 +234,7 @@ func (in *inProcessInbox) close() {
 	if !open {
 		return
 	}
-	close(in.ended)
+	close(in.done)
 	if last {
 		c.pipe.Close()
 		return

@@ -2,5 +2,5 @@
 
 package rows
 
-// poisonFreed is false without the race detector, so the allocator Reused does not overwrite freed buffers to expose a use after release.
+// poisonFreed says whether freed buffers are overwritten to expose use-after-free bugs. That is done only in builds with the race detector.
 const poisonFreed = false
