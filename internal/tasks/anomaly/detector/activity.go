@@ -5,41 +5,40 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file decides whether a source of rows (a key, a category value or the whole stream) sends far more rows than usual, in jobs with
-// edition.UsualPeaks. It also encodes the state of a source as a row of the table "rates".
+// This file decides whether a substream (a key, a category value or the whole stream) sends far more rows than usual, in jobs with
+// edition.UsualPeaks. It also encodes the state of a substream as a row of the table "rates".
 
 const (
 	dayMillis = 24 * 60 * 60 * 1000
-	// recentMillis is the time constant of the exponentially decaying count of a source's recent rows, which measures its rate.
+	// recentMillis is the time constant of the exponentially decaying count of a substream's recent rows, which measures its rate.
 	recentMillis = 10 * 60 * 1000
 	// smoothingRows is added to counts of recent rows before they are compared, so that a few rows are no burst.
 	smoothingRows = 2
-	// The highest rate of each key or category value is recorded per period of halfDayMillis (in the design, a stretch). A period begins
-	// with a row, not at a fixed time of day.
+	// Peak rates are recorded per half day, for each key or category value. A half day begins with a row, not at a fixed time of day.
 	halfDayMillis = dayMillis / 2
 	// The usual peak rate of a key or category value is the mean of its peaks in about the last maxHalfDays half days. A prior with the
 	// weight of priorHalfDays half days gives a new one a usual peak too; see usualLevel.
 	maxHalfDays, priorHalfDays = 60, 2
 )
 
-// activity is the state of one source of rows: a key, a value of a category, or the whole stream. It is one row of the table
-// rates. A source is in a burst while its count of recent rows is well above its usual peak.
+// activity tracks the row rate of one substream (the rows of a key, of a category value, or of the whole stream), and is stored as a row of
+// the table "rates". A substream is in a burst while its count of recent rows is well above its usual peak.
 //
-// A level is the logarithm of a count (levelOfCount). The usual peak is a mean of levels, so that an earlier attack moves it
-// little and does not hide the next one. An activity is read and written for each row, so its rounding does not depend on batches.
+// Peaks are averaged as logarithms, so that an earlier attack moves the usual peak little and does not hide the next one. An activity is
+// read and written for each input row, so its rounding does not depend on batches.
 type activity struct {
-	decayedRowCount float64 // all rows of the source; the count decays with anomalies.memory
-	recentRowCount  float64 // the same rows, in a count that falls by the factor e in recentMillis
+	decayedRowCount float64 // all rows of the substream; the count decays with anomalies.memory
+	recentRowCount  float64 // measures the current rate: a count of rows that decays with the time constant recentMillis
 	lastRowMillis   int64   // event time of the newest row; all times are Unix milliseconds
 
-	halfDayStartMillis  int64   // event time at which the current half day began
-	halfDayPeakLogCount float64 // the highest value of ln(1 + recentRowCount/smoothingRows) in the current half day
-	meanPeakLogCount    float64 // running mean of the peak log counts of the earlier half days
-	endedHalfDays       float64 // number of the half days that have ended, up to maxHalfDays
+	halfDayStartMillis     int64   // event time at which the current half day began
+	halfDayPeakLogRowCount float64 // the highest count of recent rows in the current half day, on a log scale
+	meanPeakLogRowCount    float64 // running mean of the peak log counts of the earlier half days
+	halfDaysOfHistory      float64 // number of the half days that have ended, up to maxHalfDays
 
-	// A busy run consists of the source's rows since it last paused or had a usual rate. If a burst follows, it is dated from
-	// the start of that run.
-	busyRunStartMillis, busyRunRowCount int64
+	// These give the start and the size of the current run of unusually frequent rows. If it turns into a burst, the burst is dated from that
+	// start.
+	busyPeriodStartMillis, busyPeriodRowCount int64
 
 	incident openIncident
 }
@@ -56,10 +55,10 @@ const runPosition = engine.FadingHead + 1 + activityFloats + 2*2
 // storedFields returns the fields that follow the count in a table row, in their order.
 func (a *activity) storedFields() ([activityFloats]*float64, [activityIntegers]*int64) {
 	in := &a.incident
-	return [...]*float64{&a.recentRowCount, &a.halfDayPeakLogCount, &a.meanPeakLogCount, &a.endedHalfDays, &in.usualPeakRowCount},
+	return [...]*float64{&a.recentRowCount, &a.halfDayPeakLogRowCount, &a.meanPeakLogRowCount, &a.halfDaysOfHistory, &in.usualPeakRowCount},
 		[...]*int64{
-			&a.lastRowMillis, &a.halfDayStartMillis, &a.busyRunStartMillis, &a.busyRunRowCount, &in.id, &in.firstRowMillis,
-			&in.lastRowMillis, &in.rowCount, &in.rowCountAtLastAlert, &in.ordinaryRowsSinceLastRow,
+			&a.lastRowMillis, &a.halfDayStartMillis, &a.busyPeriodStartMillis, &a.busyPeriodRowCount, &in.id, &in.firstRowMillis,
+			&in.lastRowMillis, &in.rowCount, &in.rowCountAtLastAlert, &in.consecutiveNormalRows,
 		}
 }
 
@@ -77,7 +76,7 @@ func (a *activity) load(row []float32, count float64, tick int64) {
 	for k, n := range integers {
 		*n = int64(values[activityFloats+2*k])<<timeBits + int64(values[activityFloats+2*k+1])
 	}
-	a.recentRowCount *= engine.DecayFactor(tick - engine.DecayTickOf(row)) // it decays along with decayedRowCount
+	a.recentRowCount *= engine.DecayFactor(tick - engine.DecayTickOf(row)) // apply the slow decay of all counts (anomalies.memory) since the row was stored
 }
 
 // store encodes the activity into a row of the table "rates". tick is the time of the decay clock from which the counts will decay.
@@ -100,7 +99,7 @@ func countOfLevel(level float64) float64 { return smoothingRows * (kernel.Exp(le
 func millisBetween(a, b int64) int64 { return max(a-b, b-a) }
 
 // count adds a row with event time t. A row that is up to recentMillis late counts as if it had the newest time. An even earlier
-// time becomes the source's newest time, so that one row from a clock far ahead does not make all further rows late.
+// time becomes the substream's newest time, so that one row from a clock far ahead does not make all further rows late.
 func (a *activity) count(t int64) {
 	switch {
 	case a.recentRowCount == 0:
@@ -108,9 +107,9 @@ func (a *activity) count(t int64) {
 	case t < a.lastRowMillis && a.lastRowMillis-t <= recentMillis:
 		t = a.lastRowMillis
 	case millisBetween(t, a.halfDayStartMillis) > halfDayMillis:
-		a.endedHalfDays = min(a.endedHalfDays+1, maxHalfDays)
-		a.meanPeakLogCount += (a.halfDayPeakLogCount - a.meanPeakLogCount) / a.endedHalfDays
-		a.halfDayStartMillis, a.halfDayPeakLogCount = t, 0
+		a.halfDaysOfHistory = min(a.halfDaysOfHistory+1, maxHalfDays)
+		a.meanPeakLogRowCount += (a.halfDayPeakLogRowCount - a.meanPeakLogRowCount) / a.halfDaysOfHistory
+		a.halfDayStartMillis, a.halfDayPeakLogRowCount = t, 0
 	}
 	fade := kernel.Exp(-min(float64(millisBetween(t, a.lastRowMillis))/recentMillis, 100))
 	a.recentRowCount = 1 + float64(a.recentRowCount*fade)
@@ -118,51 +117,51 @@ func (a *activity) count(t int64) {
 	a.decayedRowCount++
 }
 
-// newSourcePeaks gives the mean peak rate, as a log count, that sources of one kind (such as all keys) reached in their first half day. A
-// new source has no past of its own, and is compared with this mean.
-type newSourcePeaks struct {
-	sourceCount, sumOfPeaks float64
+// newSubstreamPeakRates gives the mean peak rate, as a log count, that substreams of one kind (such as all keys) reached in their first
+// half day. A new substream has no past of its own, and is compared with this mean.
+type newSubstreamPeakRates struct {
+	substreamCount, sumOfLogPeakCounts float64
 }
 
-// usualLevel returns the log count of recent rows that the source usually reaches at its busiest. It blends the source's own past peaks
-// with a prior, which comes from other new sources (peers) or from its share of the whole stream (all).
-func (a *activity) usualLevel(peers *newSourcePeaks, all *activity) float64 {
-	// A source that is much busier than its peers from the start is compared with its own share of the earlier rows.
+// usualLevel returns the log count of recent rows that the substream usually reaches at its busiest. It blends the substream's own past peaks
+// with a prior, which comes from other new substreams (peers) or from its share of the whole stream (all).
+func (a *activity) usualLevel(peers *newSubstreamPeakRates, all *activity) float64 {
+	// tiny prevents a division by zero if no other key or category value has had rows.
 	const tiny = 0.01
 	earlier := max(a.decayedRowCount-a.recentRowCount, 0)
 	othersEarlier := max(all.decayedRowCount-all.recentRowCount-earlier, 0)
 	othersRecent := max(all.recentRowCount-a.recentRowCount, 0)
 	byShare := levelOfCount(earlier * othersRecent / (othersEarlier + tiny))
 
-	prior := max(peers.sumOfPeaks/max(peers.sourceCount, 1), byShare)
-	return (float64(a.endedHalfDays*a.meanPeakLogCount) + float64(priorHalfDays*prior)) / (a.endedHalfDays + priorHalfDays)
+	prior := max(peers.sumOfLogPeakCounts/max(peers.substreamCount, 1), byShare)
+	return (float64(a.halfDaysOfHistory*a.meanPeakLogRowCount) + float64(priorHalfDays*prior)) / (a.halfDaysOfHistory + priorHalfDays)
 }
 
-// raisePeak records level, a log count of recent rows, if it is the highest of the current half day. In the source's first half day, it
-// also updates peers, the baseline with which other new sources are compared.
-func (a *activity) raisePeak(level float64, peers *newSourcePeaks) {
-	const fade = 1 - 1.0/4096 // peers then reflects about the 4,096 newest sources
-	rise := max(level-a.halfDayPeakLogCount, 0)
-	if a.endedHalfDays == 0 {
-		if a.halfDayPeakLogCount == 0 {
-			peers.sourceCount = float64(peers.sourceCount*fade) + 1
-			peers.sumOfPeaks = float64(peers.sumOfPeaks * fade)
+// raisePeak records level, a log count of recent rows, if it is the highest of the current half day. In the substream's first half day, it
+// also updates peers, the baseline with which other new substreams are compared.
+func (a *activity) raisePeak(level float64, peers *newSubstreamPeakRates) {
+	const fade = 1 - 1.0/4096 // the mean peak of new substreams then reflects about the newest 4,096 of them
+	rise := max(level-a.halfDayPeakLogRowCount, 0)
+	if a.halfDaysOfHistory == 0 {
+		if a.halfDayPeakLogRowCount == 0 {
+			peers.substreamCount = float64(peers.substreamCount*fade) + 1
+			peers.sumOfLogPeakCounts = float64(peers.sumOfLogPeakCounts * fade)
 		}
-		peers.sumOfPeaks += rise
+		peers.sumOfLogPeakCounts += rise
 	}
-	a.halfDayPeakLogCount += rise
+	a.halfDayPeakLogRowCount += rise
 }
 
-// extendRun adds the newest row to the source's current run of frequent rows, from whose start a burst is dated. A new run begins after a
+// extendRun adds the newest row to the substream's current run of frequent rows, from whose start a burst is dated. A new run begins after a
 // pause, or if the run is slower than twice the usual peak rate. usualRows is the count of recent rows at that peak.
 func (a *activity) extendRun(usualRows float64) {
-	const alone = 1.5 // a count of recent rows below this means that the source has paused
-	needed := 2 * usualRows * float64(millisBetween(a.lastRowMillis, a.busyRunStartMillis)) / recentMillis
-	if a.recentRowCount < alone || float64(a.busyRunRowCount) < needed {
+	const alone = 1.5 // a count of recent rows below this means that the substream has paused
+	needed := 2 * usualRows * float64(millisBetween(a.lastRowMillis, a.busyPeriodStartMillis)) / recentMillis
+	if a.recentRowCount < alone || float64(a.busyPeriodRowCount) < needed {
 		a.restartRun()
 		return
 	}
-	a.busyRunRowCount++
+	a.busyPeriodRowCount++
 }
 
-func (a *activity) restartRun() { a.busyRunStartMillis, a.busyRunRowCount = a.lastRowMillis, 1 }
+func (a *activity) restartRun() { a.busyPeriodStartMillis, a.busyPeriodRowCount = a.lastRowMillis, 1 }

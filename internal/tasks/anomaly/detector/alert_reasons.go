@@ -42,7 +42,7 @@ func kindCount(s *tidemill.Spec) int {
 // ratePart is the value of AlertCause.Part for a burst of the whole stream. Such a burst is attributed to the column of the event time.
 const ratePart = "rate"
 
-// termFeatures returns the feature to which each term of a job's score is attributed. The job's own features come first. A job that
+// termFeatures returns the feature to which each component of a job's score is attributed. The job's own features come first. A job that
 // finds bursts has one more for a burst of all rows, and one for a burst of its key, which is named after the key's first column.
 func termFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
 	all := slices.Clip(s.Features)
@@ -113,13 +113,13 @@ type AlertReason struct {
 // maxReasons is the largest number of reasons that are reported for one row.
 const maxReasons = 3
 
-// AlertExplainer describes why the rows of a batch got their scores. It combines the terms that a Stepper has computed with
+// AlertExplainer describes why the rows of a batch got their scores. It combines the score components that a Stepper has computed with
 // the input values behind them. It reads the Stepper's buffers, so it is valid only until that Stepper gets its next batch.
 type AlertExplainer struct {
-	stepper             *Stepper
-	batch               arrow.RecordBatch
-	valueColumns        []arrow.Array // the input values behind each term of the score, and then the key's columns; nil for a feature cross
-	termsByContribution []int         // buffer for the result of topContributors
+	stepper                      *Stepper
+	batch                        arrow.RecordBatch
+	valueColumns                 []arrow.Array // the input values behind each component of the score, and then the key's columns; nil for a feature cross
+	featureIndexesByContribution []int         // buffer for the result of topContributors
 }
 
 // Explain returns the AlertExplainer of the last batch. rows are the rows of that batch, and plan is the job's plan. The caller
@@ -166,14 +166,14 @@ func (e *AlertExplainer) appendColumnJSON(dst []byte, column, i int) []byte {
 func (e *AlertExplainer) topContributors(i int) []int {
 	const least = 0.0005 // smaller contributions would be written as 0
 	terms := e.stepper.FeatureContributions(i)
-	e.termsByContribution = e.termsByContribution[:0]
+	e.featureIndexesByContribution = e.featureIndexesByContribution[:0]
 	for j, t := range terms {
 		if t.Score >= least {
-			e.termsByContribution = append(e.termsByContribution, j)
+			e.featureIndexesByContribution = append(e.featureIndexesByContribution, j)
 		}
 	}
-	slices.SortStableFunc(e.termsByContribution, func(a, b int) int { return cmp.Compare(terms[b].Score, terms[a].Score) })
-	return e.termsByContribution[:min(len(e.termsByContribution), maxReasons)]
+	slices.SortStableFunc(e.featureIndexesByContribution, func(a, b int) int { return cmp.Compare(terms[b].Score, terms[a].Score) })
+	return e.featureIndexesByContribution[:min(len(e.featureIndexesByContribution), maxReasons)]
 }
 
 // AppendReasonsJSON appends the reasons of row i as a JSON list. It is several times as fast as package json.

@@ -7,87 +7,86 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// This file finds bursts in jobs that have edition.Incidents but not edition.UsualPeaks. A source (a key, a category value or the whole
+// This file finds bursts in jobs that have edition.Incidents but not edition.UsualPeaks. A substream (a key, a category value or the whole
 // stream) is in a burst if it has many more recent rows than its own past and the current rate of the other rows predict.
 
 const (
-	// A rate's excess is ln(recent rows / expected rows). It is no burst if it is below leastBurst, or if more than 1 in ordinaryRuns
-	// earlier runs of rows, plus spareRuns, have reached it. spareRuns keeps the first attacks in a short log from making attacks ordinary.
+	// These set how far a rate must exceed its expected value to be a burst. The log ratio must be above leastBurst, and rare: reached by at
+	// most 1 in ordinaryRuns earlier busy periods, plus spareRuns. The latter keeps the first few attacks from making attacks look normal.
 	ordinaryRuns, spareRuns, leastBurst = 100, 3, math.Ln2
-	// A burst's score grows with ln(recent rows / expected rows): with gentleSlope beyond the highest ordinary value of that log ratio, and
-	// with steepSlope from about steepFrom beyond it.
+	// A burst's score rises slowly at first (gentleSlope), and fast (steepSlope) once the log ratio of actual to expected rows is about
+	// steepFrom above its normal range.
 	gentleSlope, steepSlope, steepFrom = 2, 14, 0.7
-	// A burst's score is divided by up to 1 + commonDiscount if earlier runs of rows were about as strong, that is, within nearExcess in
-	// ln(recent rows / expected rows). Half of that discount applies when their number is spareRuns plus 1 in commonRuns of all runs.
+	// Bursts of a familiar strength score lower: the score is divided by up to 1 + commonDiscount. Earlier busy periods are similar if their
+	// log ratio of actual to expected rows was at most nearExcess lower. Half the discount applies if spareRuns plus 1 in commonRuns were.
 	nearExcess, commonDiscount, commonRuns = 0.5, 1.5, 5000
 
-	// Once a burst has more than loudRows rows, its score term falls towards quietTerm. Further rows still belong to the incident,
-	// but few of them are alerts.
+	// A long burst must not raise endless alerts, so after loudRows rows the score that it adds falls towards quietTerm.
 	loudRows, quietTerm = 256, 2.5
 
 	// A key or category value is expected to have at least typicalShare times as many recent rows as a typical value of its column.
 	typicalShare = 0.5
-	// Once other values of its column have had bursts, a new key or category value may have up to newSourceRows further recent rows without
-	// being in a burst. This allowance has halved when it has had knownRows rows.
-	newSourceRows, knownRows = 2, 10
-	// A young job has not yet seen how rates vary over the day and the week. On its first day, a source's expected count is therefore
+	// The usual rate of a new key or category value is unknown, so it may have up to newSubstreamRows extra recent rows without being in a
+	// burst. That allowance has halved after knownRows rows, and applies only in columns that have had bursts.
+	newSubstreamRows, knownRows = 2, 10
+	// A young job has not yet seen how rates vary over the day and the week. On its first day, a substream's expected count is therefore
 	// multiplied by youngFactor. The same holds for the expected count of the whole stream during the first week.
 	youngFactor = 4
 )
 
-// sourceKindStats holds the statistics that all sources of one kind share, such as all values of one category.
-type sourceKindStats struct {
-	byTimeScale [len(paces)]excessStats
-	// distinctSourceCount estimates the number of distinct values of the key or category. A burst is attributed to the column with the
+// columnRateStats holds the statistics that all substreams of one kind share, such as all values of one category.
+type columnRateStats struct {
+	byTimeScale [len(timeScales)]rateRatioStats
+	// distinctValueCount estimates the number of distinct values of the key or category. A burst is attributed to the column with the
 	// most, such as the address rather than the status code.
-	distinctSourceCount float64
+	distinctValueCount float64
 }
 
-// excessStats records how far the row rates of one column's values ordinarily rise above their expected rates, at one time scale.
-type excessStats struct {
-	runCountByExcessBin [excessBins]float64 // histogram: the runs of rows that reached each bin of ln(recent rows / expected rows)
-	ordinaryExcess      float64             // the ln(recent rows / expected rows) that 1 in ordinaryRuns runs of rows reach
-	// rowsOutsideBursts counts the rows outside bursts. For each of them, sumOfInverseRecentCounts adds 1 divided by its
-	// source's count of recent rows. The quotient of the two is the count of recent rows that a source typically has.
+// rateRatioStats records how far the row rates of one column's values ordinarily rise above their expected rates, at one time scale.
+type rateRatioStats struct {
+	busyPeriodsByLogRateRatio [excessBins]float64 // histogram of busy periods by how far their rate exceeded the expected rate, on a log scale
+	maxNormalLogRateRatio     float64             // the highest log ratio of actual to expected rows that is still normal
+	// These estimate the typical count of recent rows of a key or category value, as a harmonic mean over the rows outside bursts: the number
+	// of such rows, divided by the sum of 1 / count.
 	rowsOutsideBursts, sumOfInverseRecentCounts float64
 }
 
 // term returns the score that a burst adds, given its excess, ln(recent rows / expected rows). It is 0 if such an excess is common.
-func (p *excessStats) term(excess float64) float64 {
-	beyond := excess - max(p.ordinaryExcess, leastBurst)
+func (p *rateRatioStats) term(excess float64) float64 {
+	beyond := excess - max(p.maxNormalLogRateRatio, leastBurst)
 	if beyond <= 0 {
 		return 0
 	}
-	others := max(p.runCountByExcessBin[binOfExcess(excess-nearExcess)]-1, 0)
-	return max(gentleSlope*beyond, steepSlope*(beyond-steepFrom)) / (1 + commonDiscount*others/(others+spareRuns+p.runCountByExcessBin[0]/commonRuns))
+	others := max(p.busyPeriodsByLogRateRatio[binOfExcess(excess-nearExcess)]-1, 0)
+	return max(gentleSlope*beyond, steepSlope*(beyond-steepFrom)) / (1 + commonDiscount*others/(others+spareRuns+p.busyPeriodsByLogRateRatio[0]/commonRuns))
 }
 
-// allowedForNewSource returns a count of recent rows that is never a burst. It is higher for a source with few earlier rows,
+// allowedForNewSubstream returns a count of recent rows that is never a burst. It is higher for a substream with few earlier rows,
 // whose usual rate is not yet known.
-func (p *excessStats) allowedForNewSource(earlier float64) float64 {
-	others := max(p.runCountByExcessBin[binOfExcess(leastBurst+nearExcess)]-1, 0)
-	return 1 + newSourceRows*others/(others+1)/(1+earlier/knownRows)
+func (p *rateRatioStats) allowedForNewSubstream(earlier float64) float64 {
+	others := max(p.busyPeriodsByLogRateRatio[binOfExcess(leastBurst+nearExcess)]-1, 0)
+	return 1 + newSubstreamRows*others/(others+1)/(1+earlier/knownRows)
 }
 
-// namesBetter reports whether kind c is more specific than the other kind, which means that it has had more distinct sources.
+// namesBetter reports whether a burst should be attributed to column c rather than to the other, because c has had more distinct values.
 func (b *burstState) namesBetter(c, other int) bool {
-	return c != anyRow && (other == anyRow || b.statsBySourceKind[c].distinctSourceCount > b.statsBySourceKind[other].distinctSourceCount)
+	return c != anyRow && (other == anyRow || b.rateStatsByColumn[c].distinctValueCount > b.rateStatsByColumn[other].distinctValueCount)
 }
 
 // endBlock runs every blockRows rows. It decays the rate statistics of each column, and recomputes how far a rate may exceed its expected
 // value without being a burst.
 func (b *burstState) endBlock() {
 	const fade = 1 - 1.0/(1<<14) // the counts halve in about 700,000 rows
-	for c := range b.statsBySourceKind {
-		for k := range paces {
-			p := &b.statsBySourceKind[c].byTimeScale[k]
-			scaleCounts(p.runCountByExcessBin[:], fade)
+	for c := range b.rateStatsByColumn {
+		for k := range timeScales {
+			p := &b.rateStatsByColumn[c].byTimeScale[k]
+			scaleCounts(p.busyPeriodsByLogRateRatio[:], fade)
 			p.rowsOutsideBursts *= fade
 			p.sumOfInverseRecentCounts *= fade
-			p.ordinaryExcess = 0
-			for _, runs := range p.runCountByExcessBin[1:] {
-				if runs > p.runCountByExcessBin[0]/ordinaryRuns+spareRuns {
-					p.ordinaryExcess += excessWidth
+			p.maxNormalLogRateRatio = 0
+			for _, runs := range p.busyPeriodsByLogRateRatio[1:] {
+				if runs > p.busyPeriodsByLogRateRatio[0]/ordinaryRuns+spareRuns {
+					p.maxNormalLogRateRatio += excessWidth
 				}
 			}
 		}
@@ -96,59 +95,59 @@ func (b *burstState) endBlock() {
 
 // burst describes the burst that a row is in. It is zero for other rows.
 type burst struct {
-	scoreTerm               float64 // the amount that the burst adds to the row's score
-	sourceIndex             int     // index in burstFinder.sourcesByKind of the key or value to which the burst is attributed
-	rowCount                int64
-	timeSinceStart          time.Duration
-	lacksMostSpecificSource bool    // the row has no value for a more specific kind of source, such as the address
-	recentRowCount          float64 // count of the source's recent rows
+	addedScore                 float64 // the amount that the burst adds to the row's score
+	substreamIndex             int     // index in burstFinder.substreamsByColumn of the key or value to which the burst is attributed
+	rowCount                   int64
+	timeSinceStart             time.Duration
+	rowLacksMoreSpecificColumn bool    // the row has no value in a column that would identify the burst better, such as the address
+	recentRowCount             float64 // count of the substream's recent rows
 }
 
 // burstFinder finds the burst of one row at a time, in jobs before edition.UsualPeaks. It holds working copies of the row's
-// sources. Only learn writes them back to the table, so a row that is only scored changes nothing.
+// substreams. Only learn writes them back to the table, so a row that is only scored changes nothing.
 type burstFinder struct {
-	eventMillis   int64 // event time of the current row
-	wholeStream   ratedSource
-	sourcesByKind []ratedSource // the rates of the whole stream (at anyRow), of the row's key and of its category values
+	eventMillis        int64 // event time of the current row
+	wholeStream        substreamRates
+	substreamsByColumn []substreamRates // the rates of the whole stream, of the row's key and of its category values
 }
 
-// find returns the burst that the current row is in, or zero. It compares the recent rows of each loaded source with their expected
+// find returns the burst that the current row is in, or zero. It compares the recent rows of each loaded substream with their expected
 // count. span is the event time that has passed since the job's first row, in milliseconds.
 func (f *burstFinder) find(state *burstState, span int64) (b burst) {
 	days := float64(span) / dayMillis
-	for c := range f.sourcesByKind {
-		s := &f.sourcesByKind[c]
+	for c := range f.substreamsByColumn {
+		s := &f.substreamsByColumn[c]
 		if s.tableRow == nil {
 			continue
 		}
 		if s.isFirstRowOfDay {
 			s.endDay(c == anyRow && days < 7)
 		}
-		for k := range paces {
-			kind := &state.statsBySourceKind[c].byTimeScale[k]
+		for k := range timeScales {
+			kind := &state.rateStatsByColumn[c].byTimeScale[k]
 			if c == anyRow {
 				s.compare(k, expectedOfAllRows(s.byTimeScale[k].usualPeakRowCount, days), 0, kind)
 			} else {
-				s.compare(k, f.expected(s, k, kind, days), kind.allowedForNewSource(s.earlierRows(k)), kind)
+				s.compare(k, f.expected(s, k, kind, days), kind.allowedForNewSubstream(s.earlierRows(k)), kind)
 			}
 		}
-		if s.largestScoreTerm > 0 && (b.scoreTerm == 0 || state.namesBetter(c, b.sourceIndex)) {
-			b.sourceIndex = c
+		if s.highestBurstScore > 0 && (b.addedScore == 0 || state.namesBetter(c, b.substreamIndex)) {
+			b.substreamIndex = c
 		}
-		b.scoreTerm = max(b.scoreTerm, s.largestScoreTerm)
+		b.addedScore = max(b.addedScore, s.highestBurstScore)
 	}
-	if b.scoreTerm == 0 {
+	if b.addedScore == 0 {
 		return burst{}
 	}
 
-	named := &f.sourcesByKind[b.sourceIndex]
-	p := &named.byTimeScale[named.timeScaleOfLargestTerm]
-	b.rowCount = int64(p.busyRunRowCount)
-	b.timeSinceStart = time.Duration(math.Round(min(p.busyRunSeconds, 1e9)*1000)) * time.Millisecond
+	named := &f.substreamsByColumn[b.substreamIndex]
+	p := &named.byTimeScale[named.highestScoringTimeScaleIndex]
+	b.rowCount = int64(p.busyPeriodRowCount)
+	b.timeSinceStart = time.Duration(math.Round(min(p.busyPeriodSeconds, 1e9)*1000)) * time.Millisecond
 	b.recentRowCount = p.sustainedRowCount
-	b.scoreTerm = min(b.scoreTerm, max(b.scoreTerm*loudRows*loudRows/(p.busyRunRowCount*p.busyRunRowCount), quietTerm))
-	for c := range f.sourcesByKind {
-		b.lacksMostSpecificSource = b.lacksMostSpecificSource || f.sourcesByKind[c].tableRow == nil && state.namesBetter(c, b.sourceIndex)
+	b.addedScore = min(b.addedScore, max(b.addedScore*loudRows*loudRows/(p.busyPeriodRowCount*p.busyPeriodRowCount), quietTerm))
+	for c := range f.substreamsByColumn {
+		b.rowLacksMoreSpecificColumn = b.rowLacksMoreSpecificColumn || f.substreamsByColumn[c].tableRow == nil && state.namesBetter(c, b.substreamIndex)
 	}
 	return b
 }
@@ -167,9 +166,9 @@ func expectedOfAllRows(usual, days float64) float64 {
 
 // expected returns the count of recent rows that a key or category value should have at time scale k, in a job of the given age in days. If
 // it is busy only because the whole stream is, its usual peak count is raised to its current count.
-func (f *burstFinder) expected(s *ratedSource, k int, kind *excessStats, days float64) float64 {
+func (f *burstFinder) expected(s *substreamRates, k int, kind *rateRatioStats, days float64) float64 {
 	p := &s.byTimeScale[k]
-	youth := min(max(3-days, 0)/2, 1) // falls from 1 to 0 on the second and third day
+	youth := min(max(3-days, 0)/2, 1) // how new the job is: 1 on its first day, falling to 0 by the end of the third
 	byShare := s.expectedByShare(k, &f.wholeStream) * (1 + float64((youngFactor-1)*youth))
 	if p.sustainedRowCount <= byShare {
 		p.usualPeakRowCount = max(p.usualPeakRowCount, p.sustainedRowCount)
@@ -177,32 +176,32 @@ func (f *burstFinder) expected(s *ratedSource, k int, kind *excessStats, days fl
 	return max(p.usualPeakRowCount, byShare, typicalShare*kind.rowsOutsideBursts/max(kind.sumOfInverseRecentCounts, 1))
 }
 
-// learn writes the sources of the current row back to the table, and updates the statistics of their kinds. A row of a burst is not
-// counted in less specific sources, so an attack from one address does not also appear as a burst of all failed logins.
+// learn writes the substreams of the current row back to the table, and updates the statistics of their kinds. A row of a burst is not
+// counted in less specific substreams, so an attack from one address does not also appear as a burst of all failed logins.
 func (f *burstFinder) learn(state *burstState, b *burst, tick int64) {
 	if f.wholeStream.tableRow != nil {
 		f.wholeStream.store(state.clock(f.eventMillis), tick)
 	}
-	for c := range f.sourcesByKind {
-		s := &f.sourcesByKind[c]
-		if s.tableRow == nil || b.scoreTerm > 0 && state.namesBetter(b.sourceIndex, c) {
+	for c := range f.substreamsByColumn {
+		s := &f.substreamsByColumn[c]
+		if s.tableRow == nil || b.addedScore > 0 && state.namesBetter(b.substreamIndex, c) {
 			continue
 		}
 		s.store(f.eventMillis, tick)
 		for k, p := range s.byTimeScale {
-			kind := &state.statsBySourceKind[c].byTimeScale[k]
-			for bin := p.excessBinsReachedByRun; bin <= binOfExcess(p.logRatioToExpected); bin++ {
-				kind.runCountByExcessBin[bin]++
+			kind := &state.rateStatsByColumn[c].byTimeScale[k]
+			for bin := p.histogramBinsReachedInBusyPeriod; bin <= binOfExcess(p.logRatioToExpected); bin++ {
+				kind.busyPeriodsByLogRateRatio[bin]++
 			}
-			if b.scoreTerm == 0 {
+			if b.addedScore == 0 {
 				kind.rowsOutsideBursts++
 				kind.sumOfInverseRecentCounts += 1 / p.sustainedRowCount
 			}
 		}
 	}
-	for c := range f.sourcesByKind {
-		if f.sourcesByKind[c].tableRow != nil && f.sourcesByKind[c].decayedRowCount == 1 {
-			state.statsBySourceKind[c].distinctSourceCount++
+	for c := range f.substreamsByColumn {
+		if f.substreamsByColumn[c].tableRow != nil && f.substreamsByColumn[c].decayedRowCount == 1 {
+			state.rateStatsByColumn[c].distinctValueCount++
 		}
 	}
 	state.addTime(f.eventMillis)
@@ -220,7 +219,7 @@ func (s *Stepper) findBurst(i int, look []engine.Lookup) burst {
 	if !timed || !m.findsBursts() {
 		return burst{}
 	}
-	load := func(into *ratedSource, at int32, t int64) {
+	load := func(into *substreamRates, at int32, t int64) {
 		row := s.tableRow(m.rateTableIndex, at)
 		count := s.countOfRow(row)
 		into.tableRow, s.currentExample.hitFullTable = nil, s.currentExample.hitFullTable || count < 0
@@ -230,10 +229,10 @@ func (s *Stepper) findBurst(i int, look []engine.Lookup) burst {
 	}
 	rows, ids := s.pulledRowIndexes(i, m.rateTableIndex, look), s.exampleIDs(i, m.rateTableIndex)
 	load(&f.wholeStream, rows[0], state.clock(f.eventMillis))
-	for c := range f.sourcesByKind {
-		f.sourcesByKind[c].tableRow = nil
-		if ids[1+c] != noSource && f.wholeStream.tableRow != nil {
-			load(&f.sourcesByKind[c], rows[1+c], f.eventMillis)
+	for c := range f.substreamsByColumn {
+		f.substreamsByColumn[c].tableRow = nil
+		if ids[1+c] != noSubstream && f.wholeStream.tableRow != nil {
+			load(&f.substreamsByColumn[c], rows[1+c], f.eventMillis)
 		}
 	}
 	return f.find(state, s.state.elapsedEventMillis)

@@ -18,7 +18,7 @@ func (e *AlertExplainer) rowsToGroup() (all []incident.Row) {
 		}
 		b := &s.burstByExample[i]
 		r := incident.Row{
-			Number: int64(i) + 1, KeyID: s.keyID(i), BurstRows: b.rowCount, BurstAge: b.timeSinceStart, Vague: b.lacksMostSpecificSource,
+			Number: int64(i) + 1, KeyID: s.keyID(i), BurstRows: b.rowCount, BurstAge: b.timeSinceStart, Vague: b.rowLacksMoreSpecificColumn,
 			Alert: s.IsAlert(i),
 		}
 		r.Time = s.rowTime(i)
@@ -38,18 +38,18 @@ func (e *AlertExplainer) rowsToGroup() (all []incident.Row) {
 }
 
 // causeOfIncident returns an id of the reason why example i is unusual. Rows with the same id are grouped into one incident. term is
-// the index of the score term whose value names that incident, or -1 if there is none.
+// the index of the score component whose value names that incident, or -1 if there is none.
 func (s *Stepper) causeOfIncident(i int) (id uint64, term int) {
 	m := s.model
-	if b := &s.burstByExample[i]; b.scoreTerm > 0 {
-		return s.exampleIDs(i, m.rateTableIndex)[1+b.sourceIndex], m.termIndexBySourceKind[b.sourceIndex]
+	if b := &s.burstByExample[i]; b.addedScore > 0 {
+		return s.exampleIDs(i, m.rateTableIndex)[1+b.substreamIndex], m.burstScoreIndexByColumn[b.substreamIndex]
 	}
 	if key := s.keyID(i); key != 0 {
 		return key, m.keyTerm()
 	}
 	reason := s.result.Findings[i].Reason
 	term = reason / kindCount(m.spec)
-	if c := slices.Index(m.termIndexBySourceKind, term); c >= 0 && s.exampleIDs(i, m.rateTableIndex)[1+c] != noSource {
+	if c := slices.Index(m.burstScoreIndexByColumn, term); c >= 0 && s.exampleIDs(i, m.rateTableIndex)[1+c] != noSubstream {
 		return s.exampleIDs(i, m.rateTableIndex)[1+c], term
 	}
 	return tidemill.Mix(uint64(term) + 1), -1

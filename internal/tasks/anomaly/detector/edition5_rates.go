@@ -7,22 +7,22 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file reads and writes the rows of the table rates for edition5_bursts.go. Each describes one source of rows: a value of a
+// This file reads and writes the rows of the table rates for edition5_bursts.go. Each describes one substream: a value of a
 // category, a key, or all rows together.
 
-// paces holds the two time scales at which rates are measured: a short one for bursts, and a long one for slow attacks. Each is
+// timeScales holds the two time scales at which rates are measured: a short one for bursts, and a long one for slow attacks. Each is
 // the number of seconds in which the count of recent rows falls by the factor e.
-var paces = [...]float64{5 * 60, 3 * 60 * 60}
+var timeScales = [...]float64{5 * 60, 3 * 60 * 60}
 
-// These are the indexes of the values in a row of the table rates. They follow the count of the source's rows.
+// These are the offsets within a row of the table "rates", after the header and the row count with which every table row begins.
 const (
-	newestTime = engine.FadingHead + 1 // two values: the time of the source's last row
+	newestTime = engine.FadingHead + 1 // two values: the time of the substream's last row
 	firstPace  = newestTime + 2
-	rateRowLen = firstPace + len(paces)*paceLen
+	rateRowLen = firstPace + len(timeScales)*paceLen
 )
 
-// These are the offsets of the values that a row of the table "rates" has for each time scale. The run values describe the rows since the
-// rate was last ordinary.
+// These are the offsets of the values that a row of the table "rates" has for each time scale. Those named run… describe the current busy
+// period, that is, the rows since the rate was last normal.
 const (
 	recentRows = iota
 	recentGap  // seconds between recent rows; a longer gap replaces it, and shorter gaps lower it slowly
@@ -30,56 +30,56 @@ const (
 	usualPeak  // a moving average of the peaks of earlier days
 	runRows
 	runSeconds
-	runBins // number of the histogram bins of ln(recent rows / expected rows) in which the current run is already counted
+	runBins // how many bins of the histogram of burst strengths already count the current busy period
 	paceLen
 )
 
 const (
-	// At the end of a day, the logarithm of a source's usual peak moves towards that of the day's peak. It covers riseShare of the
-	// distance upwards, or fallShare downwards.
+	// The usual peak rate adapts faster upwards than downwards. After each day it moves towards that day's peak by riseShare or fallShare of
+	// the distance, on a log scale.
 	riseShare, fallShare = 1.0 / 3, 1.0 / 8
 	// A rate that stays high for lastingSeconds is a lasting change, not a burst. The day's peak rate then becomes the usual peak rate.
 	lastingSeconds = 12 * 60 * 60
 )
 
-// sourceRate describes the rate of a source's rows at one time scale, including the current row.
-type sourceRate struct {
+// rateAtTimeScale describes the rate of a substream's rows at one time scale, including the current row.
+type rateAtTimeScale struct {
 	recentRowCount, recentSecondsBetweenRows float64
 	// sustainedRowCount is recentRowCount, or less if the last rows came too far apart for such a count. It drops as soon as a
 	// burst has ended.
 	sustainedRowCount  float64
 	usualPeakRowCount  float64
-	logRatioToExpected float64 // the excess: ln of the ratio of sustainedRowCount to the expected count, or 0 if that is negative
+	logRatioToExpected float64 // ln(sustainedRowCount / expected count), or 0 if the rate is not above the expected one
 
-	busyRunRowCount, busyRunSeconds float64
-	excessBinsReachedByRun          int
+	busyPeriodRowCount, busyPeriodSeconds float64
+	histogramBinsReachedInBusyPeriod      int
 }
 
-// ratedSource is a working copy of the rates of the current row's key, of one of its category values, or of the whole stream, with that row
+// substreamRates is a working copy of the rates of the current row's key, of one of its category values, or of the whole stream, with that row
 // counted. load decodes it from the table "rates", which does not change until store is called.
-type ratedSource struct {
-	tableRow               []float32 // the source's row of the table rates; nil if the current row has no such source, or the table is full
-	decayedRowCount        float64   // all rows of the source, including the current one
-	isFirstRowOfDay        bool
-	byTimeScale            [len(paces)]sourceRate
-	timeScaleOfLargestTerm int // index in byTimeScale of the time scale with the highest burst score
-	largestScoreTerm       float64
+type substreamRates struct {
+	tableRow                     []float32 // the substream's row of the table rates; nil if the current row has no such substream, or the table is full
+	decayedRowCount              float64   // all rows of the substream, including the current one
+	isFirstRowOfDay              bool
+	byTimeScale                  [len(timeScales)]rateAtTimeScale
+	highestScoringTimeScaleIndex int // index in byTimeScale of the time scale with the highest burst score
+	highestBurstScore            float64
 }
 
-// load reads the source's row of rates, and counts a row at time t. count is the number of its earlier rows, and fade the factor
+// load reads the substream's row of rates, and counts a row at time t. count is the number of its earlier rows, and fade the factor
 // by which that count has faded since the row was written.
-func (s *ratedSource) load(row []float32, count, fade float64, t int64) {
+func (s *substreamRates) load(row []float32, count, fade float64, t int64) {
 	const (
 		gapFactor, gapsPerPace = 0.85, 3
-		alone                  = 1.5 // a count of recent rows below this means a pause, and a new busy run begins
+		alone                  = 1.5 // a count of recent rows below this means a pause, and a new busy period begins
 	)
-	*s = ratedSource{tableRow: row, decayedRowCount: count + 1}
+	*s = substreamRates{tableRow: row, decayedRowCount: count + 1}
 	var seconds float64
-	if count > 0 { // the gap to the last row is an absolute value, so that a wrong clock has no lasting effect
+	if count > 0 { // a substream with earlier rows has a stored time of its last row
 		newest := int64(row[newestTime])<<timeBits + int64(row[newestTime+1])
 		seconds, s.isFirstRowOfDay = math.Abs(float64(t-newest))/1000, t/dayMillis > newest/dayMillis
 	}
-	for k, tau := range paces {
+	for k, tau := range timeScales {
 		p, v := &s.byTimeScale[k], row[firstPace+k*paceLen:]
 		p.recentRowCount, p.recentSecondsBetweenRows = 1, tau
 		if count > 0 {
@@ -88,22 +88,22 @@ func (s *ratedSource) load(row []float32, count, fade float64, t int64) {
 			p.usualPeakRowCount = float64(v[usualPeak])
 		}
 		if p.recentRowCount >= alone {
-			p.busyRunRowCount = float64(v[runRows])
-			p.busyRunSeconds = float64(v[runSeconds]) + seconds
-			p.excessBinsReachedByRun = int(min(max(v[runBins], 0), excessBins))
+			p.busyPeriodRowCount = float64(v[runRows])
+			p.busyPeriodSeconds = float64(v[runSeconds]) + seconds
+			p.histogramBinsReachedInBusyPeriod = int(min(max(v[runBins], 0), excessBins))
 		}
 		p.sustainedRowCount = min(p.recentRowCount, gapsPerPace*tau/p.recentSecondsBetweenRows)
 	}
 }
 
 // endDay moves the usual peak towards the peak of the day that has ended. If atOnce is set, a higher peak replaces it.
-func (s *ratedSource) endDay(atOnce bool) {
+func (s *substreamRates) endDay(atOnce bool) {
 	for k := range s.byTimeScale {
 		p, v := &s.byTimeScale[k], s.tableRow[firstPace+k*paceLen:]
 		usual, peak := max(p.usualPeakRowCount, 1), max(float64(v[dayPeak]), 1)
 		share := fallShare
 		switch {
-		case peak > usual && (atOnce || p.busyRunSeconds >= lastingSeconds):
+		case peak > usual && (atOnce || p.busyPeriodSeconds >= lastingSeconds):
 			share = 1
 		case peak > usual:
 			share = riseShare
@@ -112,42 +112,42 @@ func (s *ratedSource) endDay(atOnce bool) {
 	}
 }
 
-// earlierRows returns the source's count of rows, without those that are recent at time scale k or belong to its current run of frequent
+// earlierRows returns the substream's count of rows, without those that are recent at time scale k or belong to its current run of frequent
 // rows. If these were included, a long burst would raise its own expected count.
-func (s *ratedSource) earlierRows(k int) float64 {
-	return max(s.decayedRowCount-max(s.byTimeScale[k].recentRowCount, s.byTimeScale[k].busyRunRowCount), 0)
+func (s *substreamRates) earlierRows(k int) float64 {
+	return max(s.decayedRowCount-max(s.byTimeScale[k].recentRowCount, s.byTimeScale[k].busyPeriodRowCount), 0)
 }
 
-// expectedByShare returns the count of recent rows that the source would have if it kept its earlier share of all rows. The rate of the
-// other rows shows how busy the stream is now. If there are hardly any other rows, the source's own rate is used.
-func (s *ratedSource) expectedByShare(k int, all *ratedSource) float64 {
+// expectedByShare returns the count of recent rows that the substream would have if it kept its earlier share of all rows. The rate of the
+// other rows shows how busy the stream is now. If there are hardly any other rows, the substream's own rate is used.
+func (s *substreamRates) expectedByShare(k int, all *substreamRates) float64 {
 	const tiny = 1e-9
 	recent, earlier := s.byTimeScale[k].recentRowCount, s.earlierRows(k)
 	allRecent := max(all.byTimeScale[k].recentRowCount, recent)
-	allEarlier := max(all.decayedRowCount-allRecent-max(s.byTimeScale[k].busyRunRowCount-recent, 0), tiny)
+	allEarlier := max(all.decayedRowCount-allRecent-max(s.byTimeScale[k].busyPeriodRowCount-recent, 0), tiny)
 	growth := (allRecent - recent + allRecent/allEarlier) / (max(allEarlier-earlier, 0) + 1)
 	return (earlier + 1) * growth
 }
 
-// compare scores the count of recent rows at time scale k by its log ratio to the larger of expected and allowed, and keeps the highest
-// score of all time scales. It extends the current run of frequent rows, or restarts it if the count is ordinary.
-func (s *ratedSource) compare(k int, expected, allowed float64, kind *excessStats) {
+// compare scores how far the rate at time scale k exceeds both the expected and the allowed count of rows, and keeps the highest score of
+// all time scales. It also extends the current busy period, or restarts it if the rate is normal.
+func (s *substreamRates) compare(k int, expected, allowed float64, kind *rateRatioStats) {
 	const ordinary, smoothing = 1.25, 2
 	p := &s.byTimeScale[k]
 	if ratio := (p.sustainedRowCount + smoothing) / (max(expected, allowed, 1) + smoothing); ratio > 1 {
 		p.logRatioToExpected = kernel.Log(ratio)
 	}
-	p.busyRunRowCount++
+	p.busyPeriodRowCount++
 	if p.sustainedRowCount+smoothing <= ordinary*(max(expected, 1)+smoothing) {
-		p.busyRunRowCount, p.busyRunSeconds, p.excessBinsReachedByRun = 1, 0, 0
+		p.busyPeriodRowCount, p.busyPeriodSeconds, p.histogramBinsReachedInBusyPeriod = 1, 0, 0
 	}
-	if term := kind.term(p.logRatioToExpected); term > s.largestScoreTerm {
-		s.timeScaleOfLargestTerm, s.largestScoreTerm = k, term
+	if term := kind.term(p.logRatioToExpected); term > s.highestBurstScore {
+		s.highestScoringTimeScaleIndex, s.highestBurstScore = k, term
 	}
 }
 
 // store writes the updated rates back to the table row. t is the current row's event time, and tick the time of the decay clock.
-func (s *ratedSource) store(t, tick int64) {
+func (s *substreamRates) store(t, tick int64) {
 	const longest = 1e9
 	setCount(s.tableRow, s.decayedRowCount, tick)
 	s.tableRow[newestTime], s.tableRow[newestTime+1] = float32(t>>timeBits), float32(t&(1<<timeBits-1))
@@ -158,8 +158,8 @@ func (s *ratedSource) store(t, tick int64) {
 		}
 		v[recentRows], v[recentGap], v[usualPeak] = float32(p.recentRowCount), float32(p.recentSecondsBetweenRows), float32(p.usualPeakRowCount)
 		v[dayPeak] = max(v[dayPeak], float32(p.sustainedRowCount))
-		v[runRows] = float32(p.busyRunRowCount)
-		v[runSeconds] = float32(min(p.busyRunSeconds, longest))
-		v[runBins] = float32(max(p.excessBinsReachedByRun, binOfExcess(p.logRatioToExpected)+1))
+		v[runRows] = float32(p.busyPeriodRowCount)
+		v[runSeconds] = float32(min(p.busyPeriodSeconds, longest))
+		v[runBins] = float32(max(p.histogramBinsReachedInBusyPeriod, binOfExcess(p.logRatioToExpected)+1))
 	}
 }

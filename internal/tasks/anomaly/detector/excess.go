@@ -9,11 +9,11 @@ const (
 	excessWidth = 1.0 / 8 // width of a histogram bin
 )
 
-// excessHistogram counts recent rows by how far a number lay outside the range of its earlier values, as about ln(1 + distance / width of
-// the range). It shows which distances are ordinary for a column.
-type excessHistogram [excessBins]float64
+// outlierDistanceHistogram counts recent rows by how far a number lay outside the range of its earlier values, as about ln(1 + distance /
+// width of the range). It shows which distances are ordinary for a column.
+type outlierDistanceHistogram [excessBins]float64
 
-func (h *excessHistogram) add(excess, weight float64) {
+func (h *outlierDistanceHistogram) add(excess, weight float64) {
 	h[binOfExcess(excess)] += weight
 }
 
@@ -27,12 +27,12 @@ func sum(counts []float64) (all float64) {
 }
 
 // surprise returns −ln of the share of rows whose number lay at least excess, a log distance, outside its usual range.
-func (h *excessHistogram) surprise(excess float64) float64 {
+func (h *outlierDistanceHistogram) surprise(excess float64) float64 {
 	return kernel.Log((sum(h[:]) + 1) / (sum(h[binOfExcess(excess):]) + 1))
 }
 
-// level returns an upper quantile of the histogram: the value above which lie share × all rows + spare rows.
-func (h *excessHistogram) level(share, spare float64) float64 {
+// level returns an upper quantile of the histogram: the value that the given share of the rows, and spare further rows, exceed.
+func (h *outlierDistanceHistogram) level(share, spare float64) float64 {
 	left := float64(share*sum(h[:])) + spare
 	for bin := excessBins - 1; bin >= 0; bin-- {
 		if h[bin] > left {

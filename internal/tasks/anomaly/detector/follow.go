@@ -6,19 +6,18 @@ import (
 
 // This file lets a published version of a model find bursts among the rows that it scores, although it does not learn them.
 
-// followedSources bounds the memory of a ratesOverlay. Once its newer map holds the rates of this many keys or category values, the older
+// followedSubstreams bounds the memory of a ratesOverlay. Once its newer map holds the rates of this many keys or category values, the older
 // map is dropped and a new one is started.
-const followedSources = 1 << 16
+const followedSubstreams = 1 << 16
 
-// ratesOverlay holds updated copies of rows of the table rates. A published version is read-only, but a burst shows only if
-// the scored rows are counted, so they are counted here. A copy hides the version's row with the same id. Memory is bounded: a
-// source that has not occurred for two generations is forgotten, and is read from the version again.
+// ratesOverlay lets a read-only, published model detect bursts among the rows that it scores. It counts these rows in private copies of the
+// model's table "rates". To bound memory, copies that have not been used for long are dropped.
 type ratesOverlay struct {
 	burstState  burstState // a copy of the published model's shared burst statistics, updated with the rows scored so far
 	tableRowLen int
-	// inheritedValueCount is the number of leading values of a table row that are taken from the published model. The others start at 0, so
-	// that the scored rows do not continue the bursts and incidents that were open in training.
-	inheritedValueCount int
+	// tableRowPrefixLenFromModel is the number of leading values of a table row that are taken from the published model. The others start at
+	// 0, so that the scored rows do not continue the bursts and incidents that were open in training.
+	tableRowPrefixLenFromModel int
 	// The updated table rows are kept in two generations. When the newer one is full, it replaces the older one.
 	newerRowsByID, olderRowsByID map[uint64][]float32
 	batchTableRows               []float32 // the table rows of the current batch, one after another
@@ -31,7 +30,7 @@ func (s *Stepper) Follow(earlier engine.Stepper) {
 	}
 	e, _ := earlier.(*Stepper)
 	if e != nil && e.ratesOverlay != nil &&
-		e.model.hasUsualPeaksEdition == s.model.hasUsualPeaksEdition && len(e.model.termIndexBySourceKind) == len(s.model.termIndexBySourceKind) {
+		e.model.hasUsualPeaksEdition == s.model.hasUsualPeaksEdition && len(e.model.burstScoreIndexByColumn) == len(s.model.burstScoreIndexByColumn) {
 		s.ratesOverlay = e.ratesOverlay
 		return
 	}
@@ -39,9 +38,9 @@ func (s *Stepper) Follow(earlier engine.Stepper) {
 		burstState: s.state.bursts.clone(), tableRowLen: s.model.tableRowLen(s.model.rateTableIndex),
 		newerRowsByID: map[uint64][]float32{},
 	}
-	s.ratesOverlay.inheritedValueCount = rateRowLen
+	s.ratesOverlay.tableRowPrefixLenFromModel = rateRowLen
 	if s.model.hasUsualPeaksEdition {
-		s.ratesOverlay.inheritedValueCount = runPosition
+		s.ratesOverlay.tableRowPrefixLenFromModel = runPosition
 	}
 }
 
@@ -50,7 +49,7 @@ func (s *Stepper) Follow(earlier engine.Stepper) {
 func (f *ratesOverlay) read(ids []uint64, version []float32) []float32 {
 	f.batchTableRows = append(f.batchTableRows[:0], version...)
 	for k, id := range ids {
-		clear(f.batchTableRows[k*f.tableRowLen:][f.inheritedValueCount:f.tableRowLen])
+		clear(f.batchTableRows[k*f.tableRowLen:][f.tableRowPrefixLenFromModel:f.tableRowLen])
 		copy(f.batchTableRows[k*f.tableRowLen:], f.olderRowsByID[id])
 		copy(f.batchTableRows[k*f.tableRowLen:], f.newerRowsByID[id])
 	}
@@ -59,7 +58,7 @@ func (f *ratesOverlay) read(ids []uint64, version []float32) []float32 {
 
 // write saves the table rows that the last read returned, with the caller's updates, for later batches. ids must be the same as for read.
 func (f *ratesOverlay) write(ids []uint64) {
-	if len(f.newerRowsByID) >= followedSources {
+	if len(f.newerRowsByID) >= followedSubstreams {
 		f.newerRowsByID, f.olderRowsByID = map[uint64][]float32{}, f.newerRowsByID
 	}
 	for k, id := range ids {

@@ -45,7 +45,7 @@ func (e *AlertExplainer) IncidentRows() (all []incident.Row) {
 			Incident: s.Incident(i), Opens: member.opensIncident, Message: e.message(i),
 		}
 		if member.isAlert {
-			r.Key = e.describeValue(s.model.termIndexBySourceKind[member.sourceIndex], i)
+			r.Key = e.describeValue(s.model.burstScoreIndexByColumn[member.substreamIndex], i)
 			r.Why = DescribeReasons(e.AppendReasonsJSON(nil, i), r.Key)
 		}
 		if member.isAlert || member.rowCount-member.rowCountAtLastAlert < linesPerAlert {
@@ -98,13 +98,13 @@ func (m *Model) chooseIncidentColumns() {
 		if at >= 0 {
 			columns = expr.ReferencedColumns(m.spec.Columns[at].Expr)
 		}
-		columns = slices.DeleteFunc(columns, func(name string) bool { return slices.Contains(m.incidentLineColumns, name) })
+		columns = slices.DeleteFunc(columns, func(name string) bool { return slices.Contains(m.incidentSampleColumns, name) })
 		if at >= 0 && strings.HasPrefix(strings.ToUpper(m.spec.Columns[at].Expr), "LOG_TEMPLATE(") {
 			templates = append(templates, j)
-			m.incidentLineColumns = append(columns, m.incidentLineColumns...) // the message comes first, because long lines are truncated
+			m.incidentSampleColumns = append(columns, m.incidentSampleColumns...) // the message comes first, because long lines are truncated
 			continue
 		}
-		m.incidentLineColumns = append(m.incidentLineColumns, columns...)
+		m.incidentSampleColumns = append(m.incidentSampleColumns, columns...)
 		if in.isCategory() {
 			m.messageFeatureIndexes = append(m.messageFeatureIndexes, j)
 		}
@@ -135,7 +135,7 @@ func (e *AlertExplainer) line(i int) string {
 	if t := e.stepper.rowTime(i); !t.IsZero() {
 		text = t.AppendFormat(text, time.RFC3339Nano)
 	}
-	for _, name := range e.stepper.model.incidentLineColumns {
+	for _, name := range e.stepper.model.incidentSampleColumns {
 		for _, at := range e.batch.Schema().FieldIndices(name) {
 			text = appendPair(text, name, e.batch.Column(at), i)
 		}
@@ -154,7 +154,7 @@ func appendPair(dst []byte, name string, column arrow.Array, i int) []byte {
 	return rows.AppendJSONValue(append(append(dst, name...), '='), column, i)
 }
 
-// describeValue returns the column and the value behind a score term of row i, such as: address "192.0.2.7". It returns "" for
+// describeValue returns the column and the value behind a score component of row i, such as: address "192.0.2.7". It returns "" for
 // the term -1, and for a burst of the whole stream.
 func (e *AlertExplainer) describeValue(term, i int) string {
 	m := e.stepper.model

@@ -6,37 +6,38 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file scores metrics with edition.UsualPeaks. A job has metrics if it has an event time and numbers, but no key and no category.
+// This file detects spikes and jumps in numeric time series (metrics). It applies to jobs with edition.UsualPeaks that have an event time
+// and numbers, but no key and no category.
 
 const (
-	minMetricRows = 32
+	minTimeSeriesRows = 32
 	// The mean and the variance reflect about the last momentRows values. The record high and the record low decay towards the mean
 	// over about recordRows values.
 	momentRows, recordRows      = 500, 10_000
 	maxZScore, maxLearnedZScore = 30, 1000
-	// A value beyond the record high or low counts as more unusual. Its margin over the old record, relative to that record's distance from
-	// the mean, is limited to maxRecord, multiplied by recordWeight, and added to ln(1 + z-score).
+	// A value beyond the record high or low gets a bonus, so that a new spike outranks one that recurs. The bonus is recordWeight times the
+	// relative margin over the old record; that margin is capped at maxRecord.
 	recordWeight, maxRecord = 3, 0.3
-	// A value's deviation is about ln(1 + z-score). Each unit of it beyond ordinaryDeviation adds deviationWeight to the score, and
-	// deviationSlope to −ln of the tail probability.
+	// These turn a value's distance from the recent mean, about ln(1 + z-score), into a score. Up to ordinaryDeviation it is normal. Each
+	// further unit adds deviationWeight to the score, and deviationSlope to −ln of the tail probability.
 	ordinaryDeviation, deviationWeight, deviationSlope = 1.5, 20, 3
-	// trustedSurprise damps the evidence from rare values, which a slow drift of a metric inflates. The part of their −ln(tail probability)
-	// above it is reduced to its logarithm.
+	// A slowly drifting time series makes many values look rare. To avoid false alerts, −ln(tail probability) grows only logarithmically above
+	// trustedSurprise.
 	trustedSurprise = 4
 )
 
-// metricState holds the recent mean and variance of one number, and its record high and low. Consecutive values of a metric resemble
+// timeSeriesStats holds the recent mean and variance of one number, and its record high and low. Consecutive values of a metric resemble
 // each other, so a slow drift makes many rows look rare. The distance from the recent mean distinguishes a spike or a jump from such a
 // drift, and the records distinguish a new spike from one that recurs.
-type metricState struct {
+type timeSeriesStats struct {
 	valueCount            float64 // number of the values learned, up to momentRows
 	mean, variance        float64
 	recordHigh, recordLow float64
 }
 
 // deviation returns ln(1 + the z-score of x), plus a bonus if x is a new record high or low.
-func (m *metricState) deviation(x float64) float64 {
-	if m.valueCount < minMetricRows || x != x {
+func (m *timeSeriesStats) deviation(x float64) float64 {
+	if m.valueCount < minTimeSeriesRows || x != x {
 		return 0
 	}
 	width := math.Sqrt(m.variance) + float64(1e-3*math.Abs(m.mean)) + 1e-12
@@ -47,11 +48,11 @@ func (m *metricState) deviation(x float64) float64 {
 }
 
 // learn adds a value, which must not be NaN.
-func (m *metricState) learn(x float64) {
+func (m *timeSeriesStats) learn(x float64) {
 	if m.valueCount == 0 {
 		m.recordHigh, m.recordLow = x, x
 	}
-	if limit := float64(maxLearnedZScore * math.Sqrt(m.variance)); m.valueCount >= minMetricRows && limit > 0 { // one absurd value must not hide all later ones
+	if limit := float64(maxLearnedZScore * math.Sqrt(m.variance)); m.valueCount >= minTimeSeriesRows && limit > 0 { // one absurd value must not hide all later ones
 		x = min(max(x, m.recordLow-limit), m.recordHigh+limit)
 	}
 	m.valueCount = min(m.valueCount+1, momentRows)
@@ -62,9 +63,9 @@ func (m *metricState) learn(x float64) {
 	m.recordLow = min(x, m.recordLow+(m.mean-m.recordLow)/recordRows)
 }
 
-// addMetricTerm finds the number of example i that deviates most from its recent values. If that deviation is not ordinary, it raises the
-// example's score and lowers its tail probability. It first damps a very low tail probability from the other score terms.
-func (s *Stepper) addMetricTerm(i int) {
+// addTimeSeriesScore finds the number of example i that deviates most from its recent values. If that deviation is not ordinary, it raises the
+// example's score and lowers its tail probability. It first damps a very low tail probability from the other score components.
+func (s *Stepper) addTimeSeriesScore(i int) {
 	var largest FeatureContribution
 	term := 0
 	for j := range s.model.features {
@@ -72,7 +73,7 @@ func (s *Stepper) addMetricTerm(i int) {
 		if k < 0 {
 			continue
 		}
-		metric, x := &s.state.metrics[k], float64(s.batchInputs.Dense[i*s.model.numericFeatureCount+k])
+		metric, x := &s.state.timeSeries[k], float64(s.batchInputs.Dense[i*s.model.numericFeatureCount+k])
 		if beyond := metric.deviation(x) - ordinaryDeviation; beyond > largest.Score {
 			term, largest = j, FeatureContribution{Score: beyond, Kind: High}
 			if x < metric.mean {

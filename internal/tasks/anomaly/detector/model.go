@@ -11,13 +11,13 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// These are the indexes of the tables of counts. A cell is a category value or a bin of a number, and a grid is one binning of a feature. A
-// job without a key has only the first two tables. With edition.Incidents, the tables "ranges" and "rates" follow.
+// These are the indexes of the tables of counts. A job without a key has only the first two. With edition.Incidents, the tables "ranges"
+// and "rates" follow.
 const (
-	cellTable    = iota // counts the rows with each category value, and in each bin of each number
-	viewTable           // counts how often the values of the first two, three and four features of a random subset occur together
-	keyTable            // counts the rows of each key, and how often the key had a value or bin that was new for it
-	keyCellTable        // counts the rows of each key with each category value, and in each bin of each number
+	binTable    = iota // counts the rows with each category value, and in each bin of each number
+	viewTable          // counts how often the values of the first two, three and four features of a random subset occur together
+	keyTable           // counts the rows of each key, and how often the key had a value or bin that was new for it
+	keyBinTable        // counts the rows of each key with each category value, and in each bin of each number
 )
 
 const (
@@ -29,63 +29,64 @@ const (
 	viewBits      = 22 // combinations of feature values are hashed to 2^viewBits ids, which bounds the size of their table
 )
 
-// grids lists the four binnings in which each number is counted. Widths and offsets are in steps, the levels of the quantized number.
-var grids = [...]struct{ width, shift int }{{3, 0}, {4, 2}, {6, 1}, {8, 4}}
+// binLayouts defines the four overlapping histograms in which each number is counted: the width of their bins and the offset of the bin
+// edges, both in quantization levels.
+var binLayouts = [...]struct{ binWidth, binOffset int }{{3, 0}, {4, 2}, {6, 1}, {8, 4}}
 
-// featureInput is one feature of the job, with the position of its value in an example and of its binnings in Model.grids.
+// featureInput is one feature of the job, with the position of its value in an example and of its histograms in Model.histograms.
 type featureInput struct {
 	tidemill.FeatureSpec
 	numberIndex         int            // index among the dense numbers of an example; -1 for a categorical feature
 	fieldIndex          int            // index among the categorical fields of an example; -1 for a number
 	halfHourByID        map[uint64]int // for a feature that is the half hour of a time, the half hour of the day that each id stands for; otherwise nil
 	calendarCycleMillis int64          // for a part of the event time, the milliseconds after which it repeats; otherwise 0
-	firstGridIndex      int            // index in Model.grids of the first of the feature's binnings, which are consecutive
-	gridCount           int
+	firstHistogramIndex int            // index in Model.histograms of the first of the feature's histograms, which are consecutive
+	histogramCount      int
 	missingValueID      uint64 // the id that a categorical feature has if its value is missing
 }
 
 func (in *featureInput) isCategory() bool { return in.fieldIndex >= 0 && in.Part == "" }
 
-// featureGrid is one way to divide the values of a feature into cells, in which rows are counted. A number or a half hour has
-// several grids. Any other feature has one, with a cell for each value, and with a width and an offset of 0.
-type featureGrid struct {
-	featureIndex                        int
-	cellWidthInSteps, cellOffsetInSteps int
-	cellPriorProbability                float64 // prior probability of any one bin or category value, given that a row's value is new
-	cellHashSalt                        uint64
+// featureHistogram defines the bins of one histogram of a feature's values. A number or a time of day has several histograms with different
+// bins. Any other feature has one, with a bin for each value, and with a width and an offset of 0.
+type featureHistogram struct {
+	featureIndex                                        int
+	binWidthInQuantizedUnits, binOffsetInQuantizedUnits int
+	binPriorProbability                                 float64 // prior probability of any one bin or category value, given that a row's value is new
+	binHashSalt                                         uint64
 }
 
 // Model is the compiled form of a job that finds anomalies. It determines the tables of counts, and the ids under which an example
 // is counted in each. It holds no learned values and does not change after Compile, so Steppers can share it. Its layout depends only
 // on the job and the shape of its inputs, so stored counts stay valid when the job is compiled again. It implements engine.StatefulModel.
 type Model struct {
-	spec                *tidemill.Spec
-	numericProfile      string
-	features            []featureInput
-	grids               []featureGrid // the binnings of all features, in the order of the features
-	numericFeatureCount int
-	keyFieldIndexes     []int    // the categorical fields that hold the columns of anomalies.by
-	missingKeyIDs       []uint64 // the id that each of these fields has if its value is missing
-	featuresPerSubset   int
-	subsetGridIndexes   []int // for each random subset of features counted jointly, its members' indexes in grids; [subsets × featuresPerSubset]
+	spec                       *tidemill.Spec
+	numericProfile             string
+	features                   []featureInput
+	histograms                 []featureHistogram // the histograms of all features, in the order of the features
+	numericFeatureCount        int
+	keyFieldIndexes            []int    // the categorical fields that hold the columns of anomalies.by
+	missingKeyIDs              []uint64 // the id that each of these fields has if its value is missing
+	featuresPerSubset          int
+	histogramsOfFeatureSubsets []int // the histograms that each random feature subset counts jointly; [subsets × featuresPerSubset]
 	// An example has one list of ids for all tables. idEndOffsetByTable holds the offset at which each table's ids end in it.
 	idEndOffsetByTable []int
 	tables             []tidemill.TableSpec
-	// reasonJSONPrefixes holds, for each term of the score, the precomputed start of its JSON object in the output column "why".
+	// reasonJSONPrefixes holds, for each component of the score, the precomputed start of its JSON object in the output column "why".
 	reasonJSONPrefixes [][]byte
 
 	// learnsRowByRow is true with edition.Incidents. The other fields of this group are set only then.
 	learnsRowByRow                  bool
 	rangeTableIndex, rateTableIndex int
-	// termIndexBySourceKind has an element for each grouping of rows whose rates are watched: the whole stream, the key, and categories. It
-	// is the index of the score term to which their bursts are added. Before edition.UsualPeaks, it is empty without an event time.
-	termIndexBySourceKind []int
+	// burstScoreIndexByColumn says which component of the score a burst is added to: that of the whole stream, of the key, or of a categorical
+	// feature. Before edition.UsualPeaks, it is empty without an event time.
+	burstScoreIndexByColumn []int
 
 	// hasUsualPeaksEdition is true with edition.UsualPeaks. The other fields of this group are set only then.
-	hasUsualPeaksEdition   bool
-	scoresNumbersAsMetrics bool     // the job has an event time and numbers, but no key and no category; see metrics.go
-	messageFeatureIndexes  []int    // the features whose values form the message that an incident shows for a row
-	incidentLineColumns    []string // the columns that an incident shows in its sample of rows
+	hasUsualPeaksEdition      bool
+	treatsNumbersAsTimeSeries bool     // the job has an event time and numbers, but no key and no category
+	messageFeatureIndexes     []int    // the features whose values form the message that an incident shows for a row
+	incidentSampleColumns     []string // the columns that an incident shows in its sample of rows
 }
 
 // Compile returns the Model of a job. Each numeric feature must have Steps, the constants that quantize it.
@@ -110,17 +111,17 @@ func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, erro
 	for _, f := range termFeatures(s) {
 		m.reasonJSONPrefixes = append(m.reasonJSONPrefixes, reasonJSONPrefix(&f))
 	}
-	m.addTable("cells", len(m.grids), 0)
-	m.addTable("views", len(m.subsetGridIndexes)/m.featuresPerSubset*(m.featuresPerSubset-1), 0)
+	m.addTable("cells", len(m.histograms), 0)
+	m.addTable("views", len(m.histogramsOfFeatureSubsets)/m.featuresPerSubset*(m.featuresPerSubset-1), 0)
 	if m.hasKey() {
-		m.addTable("keys", 1, len(m.grids))
-		m.addTable("key_cells", len(m.grids), 0)
+		m.addTable("keys", 1, len(m.histograms))
+		m.addTable("key_cells", len(m.histograms), 0)
 	}
 	if m.learnsRowByRow {
 		m.addRangesAndRates()
 	}
 	if m.hasUsualPeaksEdition {
-		m.scoresNumbersAsMetrics = s.Time.Column != "" && m.numericFeatureCount > 0 && len(m.termIndexBySourceKind) == 1
+		m.treatsNumbersAsTimeSeries = s.Time.Column != "" && m.numericFeatureCount > 0 && len(m.burstScoreIndexByColumn) == 1
 		m.chooseIncidentColumns()
 	}
 	return m, nil
@@ -151,28 +152,28 @@ func (m *Model) addRangesAndRates() {
 	}
 	if m.spec.Time.Column != "" || m.hasUsualPeaksEdition {
 		onlyKey := m.hasUsualPeaksEdition && m.hasKey()
-		m.termIndexBySourceKind = []int{m.rateTerm()}
+		m.burstScoreIndexByColumn = []int{m.rateTerm()}
 		if m.hasKey() {
-			m.termIndexBySourceKind = append(m.termIndexBySourceKind, m.keyTerm())
+			m.burstScoreIndexByColumn = append(m.burstScoreIndexByColumn, m.keyTerm())
 		}
 		for j, in := range m.features {
 			if in.isCategory() && !onlyKey {
-				m.termIndexBySourceKind = append(m.termIndexBySourceKind, j)
+				m.burstScoreIndexByColumn = append(m.burstScoreIndexByColumn, j)
 			}
 		}
-		rates = 1 + len(m.termIndexBySourceKind)
+		rates = 1 + len(m.burstScoreIndexByColumn)
 	}
 	m.rateTableIndex = m.addTable("rates", rates, rowLen-engine.FadingHead-1)
 }
 
-// rateTerm and keyTerm return the indexes of the score terms for a burst of all rows, and for a burst of a key. These two follow
-// the terms of the features.
+// rateTerm and keyTerm return the indexes of the score components for a burst of all rows, and for a burst of a key. These two follow
+// the score components of the features.
 func (m *Model) rateTerm() int { return len(m.features) }
 func (m *Model) keyTerm() int  { return len(m.features) + 1 }
 
 func (m *Model) findsBursts() bool { return m.learnsRowByRow && m.spec.Time.Column != "" }
 
-// addFeature appends a feature and the binnings in which its values are counted.
+// addFeature appends a feature and the histograms in which its values are counted.
 func (m *Model) addFeature(in featureInput) {
 	const day = 24 * time.Hour
 	cycles := map[string]time.Duration{tidemill.PartHalfHour: day, tidemill.PartHour: day, tidemill.PartWeekday: 7 * day}
@@ -188,22 +189,22 @@ func (m *Model) addFeature(in featureInput) {
 			in.halfHourByID[feature.TimePartID(in.Name, n)] = n
 		}
 	}
-	in.firstGridIndex, in.missingValueID = len(m.grids), feature.NullID(in.Name)
+	in.firstHistogramIndex, in.missingValueID = len(m.histograms), feature.NullID(in.Name)
 	if in.numberIndex >= 0 || in.halfHourByID != nil {
-		for _, g := range grids {
-			m.grids = append(m.grids, featureGrid{cellWidthInSteps: g.width, cellOffsetInSteps: g.shift, cellPriorProbability: float64(g.width) / feature.Steps})
+		for _, g := range binLayouts {
+			m.histograms = append(m.histograms, featureHistogram{binWidthInQuantizedUnits: g.binWidth, binOffsetInQuantizedUnits: g.binOffset, binPriorProbability: float64(g.binWidth) / feature.Steps})
 		}
 	} else {
-		m.grids = append(m.grids, featureGrid{cellPriorProbability: categoryPrior})
+		m.histograms = append(m.histograms, featureHistogram{binPriorProbability: categoryPrior})
 	}
-	in.gridCount = len(m.grids) - in.firstGridIndex
-	for p := in.firstGridIndex; p < len(m.grids); p++ {
-		m.grids[p].featureIndex, m.grids[p].cellHashSalt = len(m.features), tidemill.Mix(uint64(p+1))
+	in.histogramCount = len(m.histograms) - in.firstHistogramIndex
+	for p := in.firstHistogramIndex; p < len(m.histograms); p++ {
+		m.histograms[p].featureIndex, m.histograms[p].binHashSalt = len(m.features), tidemill.Mix(uint64(p+1))
 	}
 	m.features = append(m.features, in)
 }
 
-// chooseFeatureSubsets draws the random subsets of features whose values are counted together, and one binning for each member. Features
+// chooseFeatureSubsets draws the random subsets of features whose values are counted together, and one histogram for each member. Features
 // are drawn from successive random permutations, so that all are used about equally often.
 func (m *Model) chooseFeatureSubsets(seed uint64) {
 	draws := tidemill.Mix(seed)
@@ -231,7 +232,7 @@ func (m *Model) chooseFeatureSubsets(seed uint64) {
 			}
 		}
 		for _, j := range view {
-			m.subsetGridIndexes = append(m.subsetGridIndexes, m.features[j].firstGridIndex+draw(m.features[j].gridCount))
+			m.histogramsOfFeatureSubsets = append(m.histogramsOfFeatureSubsets, m.features[j].firstHistogramIndex+draw(m.features[j].histogramCount))
 		}
 	}
 }

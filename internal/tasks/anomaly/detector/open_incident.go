@@ -13,13 +13,13 @@ const (
 	// An incident ends when no row has joined it for quietMillis, or after at most maxQuietRows ordinary rows of its key or category value.
 	quietMillis  = 60 * 60 * 1000
 	maxQuietRows = 16
-	// Ordinary rows do not end an incident while the source has more than risingFactor times its usual peak of recent rows. Otherwise
-	// the first row of a burst could become a separate incident.
+	// An incident stays open while the rate is more than risingFactor times its usual peak, even if the rows look normal. Otherwise the first
+	// row of a burst could become a separate incident.
 	risingFactor = 1.5
 )
 
-// openIncident is the current incident of one source, or zero if it has none. An incident opens with an unusual row, which is a row
-// whose tail probability is within the job's budget of alerts. The source's further unusual rows join it, and so do all rows of
+// openIncident is the current incident of one substream, or zero if it has none. An incident opens with an unusual row, which is a row
+// whose tail probability is within the job's budget of alerts. The substream's further unusual rows join it, and so do all rows of
 // its burst. No row is in two incidents.
 //
 // It is stored in the table rates, so a scan that continues from a published version gives the same ids and alerts as the job.
@@ -28,7 +28,7 @@ type openIncident struct {
 	firstRowMillis, lastRowMillis int64 // event times of the incident's first and last row
 	rowCount                      int64
 	rowCountAtLastAlert           int64
-	ordinaryRowsSinceLastRow      int64   // number of the source's rows since the last one that joined the incident
+	consecutiveNormalRows         int64   // number of the substream's rows since the last one that joined the incident
 	usualPeakRowCount             float64 // the usual peak count of recent rows when the incident became a burst; 0 if it is no burst
 }
 
@@ -42,9 +42,9 @@ func newIncidentID(hash uint64) int64 {
 
 func formatIncidentID(id int64) string { return strconv.FormatInt(id, 36) }
 
-// endQuietIncident ends the source's incident if no row has joined it for too long before time t, or for too many rows. With a
+// endQuietIncident ends the substream's incident if no row has joined it for too long before time t, or for too many rows. With a
 // large budget of alerts, unusual rows often lie close together by chance, so fewer ordinary rows suffice to end an incident.
-func (s *rowSource) endQuietIncident(t int64, budget tidemill.AlertBudget) {
+func (s *substreamOfRow) endQuietIncident(t int64, budget tidemill.AlertBudget) {
 	in := &s.incident
 	if in.id == 0 {
 		return
@@ -53,30 +53,30 @@ func (s *rowSource) endQuietIncident(t int64, budget tidemill.AlertBudget) {
 		s.restartRun()
 	}
 	enough := min(1+int64(budget)/maxQuietRows, maxQuietRows)
-	sharesRowsWithRun := s.busyRunRowCount > in.ordinaryRowsSinceLastRow
+	sharesRowsWithRun := s.busyPeriodRowCount > in.consecutiveNormalRows
 	burstMayFollow := sharesRowsWithRun && s.recentRowCount > risingFactor*s.usualPeakRowCount
-	if millisBetween(t, in.lastRowMillis) > quietMillis || (in.ordinaryRowsSinceLastRow >= enough && !burstMayFollow) {
+	if millisBetween(t, in.lastRowMillis) > quietMillis || (in.consecutiveNormalRows >= enough && !burstMayFollow) {
 		if sharesRowsWithRun {
 			s.restartRun()
 		}
 		*in = openIncident{}
 		return
 	}
-	in.ordinaryRowsSinceLastRow++ // joinIncident resets the count if the current row joins the incident
+	in.consecutiveNormalRows++ // joinIncident resets the count if the current row joins the incident
 }
 
-// joinIncident adds the current row, at time t, to the source's incident. unusual is true if the row's tail probability is low enough for
+// joinIncident adds the current row, at time t, to the substream's incident. unusual is true if the row's tail probability is low enough for
 // an alert. The row is an alert if it opens the incident, or if it is unusual and the rows have doubled since the last alert.
-func (s *rowSource) joinIncident(t int64, unusual bool) (member incidentMember) {
+func (s *substreamOfRow) joinIncident(t int64, unusual bool) (member incidentMember) {
 	in := &s.incident
 	if in.id == 0 {
 		*in = openIncident{id: newIncidentID(tidemill.Mix(s.tableRowID+uint64(t)) + math.Float64bits(s.decayedRowCount)), firstRowMillis: t}
 		member.opensIncident = true
 	}
 	in.rowCount++
-	in.firstRowMillis, in.lastRowMillis, in.ordinaryRowsSinceLastRow = min(in.firstRowMillis, t), t, 0
+	in.firstRowMillis, in.lastRowMillis, in.consecutiveNormalRows = min(in.firstRowMillis, t), t, 0
 	if s.burstSurprise > 0 && !in.isBurst() { // include the burst's first rows, which came before it was detected
-		in.firstRowMillis, in.rowCount = min(in.firstRowMillis, s.busyRunStartMillis), max(in.rowCount, s.busyRunRowCount)
+		in.firstRowMillis, in.rowCount = min(in.firstRowMillis, s.busyPeriodStartMillis), max(in.rowCount, s.busyPeriodRowCount)
 		in.usualPeakRowCount = max(math.Round(s.usualPeakRowCount), 1)
 	}
 	if unusual && in.rowCount >= 2*in.rowCountAtLastAlert {
@@ -89,6 +89,6 @@ func (s *rowSource) joinIncident(t int64, unusual bool) (member incidentMember) 
 // incidentMember describes the incident that a row belongs to, and the row's role in it. It is zero for a row outside incidents.
 type incidentMember struct {
 	openIncident               // the incident just after the row has joined it
-	sourceIndex            int // index in rowSources.byKind of the key, category value or whole stream that has the incident
+	substreamIndex         int // index in substreamsOfRow.byColumn of the key, category value or whole stream that has the incident
 	opensIncident, isAlert bool
 }

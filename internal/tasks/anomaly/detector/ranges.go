@@ -19,18 +19,18 @@ const (
 	minSample  = 8   // a sample with fewer values is too small to tell whether a number is out of range
 	sampleSpan = 256 // a sample is drawn from about this number of the newest values
 
-	// A constant sample has no width by which to measure a distance. It is given flatWidth times the column's mean deviation from such
-	// samples, but at most the size of a typical deviation.
+	// If all sampled values are equal, their range has no width by which to measure an outlier. The substitute is the column's typical
+	// deviation from such samples, times flatWidth times the share of rows that deviate, with that factor capped at 1.
 	flatWidth = 50
 
-	// A number outside the range of its earlier values adds no score if 1 in ordinaryRows rows lie as far outside, or if its log distance
-	// from the range is at most leastLevel.
+	// A number slightly outside the range of its earlier values is normal and adds no score. That holds if 1 in ordinaryRows rows lie as far
+	// outside, or if the distance, on a log scale, is at most leastLevel.
 	ordinaryRows, leastLevel = 50, 0.4
 	minUnit, maxUnit         = 0.2, 1
 	rangeWeight, rangeAbove  = 1.5, 5.25
 
-	// If the previous value lay beyond the same side of the range, carried times its log distance is added to this value's, so that a
-	// lasting shift scores higher than one spike. Such a repeated outlier has the weight repeatedWeight in the histogram of distances.
+	// A lasting shift should score higher than one spike, so an outlier inherits the share carried of the previous outlier's distance on the
+	// same side. Such a repeated outlier has only the weight repeatedWeight when normal distances are learned.
 	carried, repeatedWeight = 0.6, 0.1
 
 	// listedValues is the number of distinct values that are remembered for each number, in order to notice a new value in a column
@@ -39,22 +39,21 @@ const (
 	unseenWeight, unseenAbove = 2, 3.5
 )
 
-// numberState holds the statistics of one numeric feature over all keys. The samples in the table ranges show how far a value lies
-// outside its key's range, and numberState shows how unusual such a distance is for the column. Its ordinaryExcess and
-// excessTailScale change only in endBlock.
-type numberState struct {
-	excessHistogram excessHistogram
-	// ordinaryExcess is the log distance outside the sample's range that 1 in ordinaryRows rows reach. Beyond it, the share of rows falls
-	// by the factor e each time that this distance grows by excessTailScale.
-	ordinaryExcess, excessTailScale float64
+// numericFeatureStats holds the statistics of one numeric feature over all keys. They tell how unusual it is for the feature to lie a given
+// distance outside the range of its earlier values, or to take a new value.
+type numericFeatureStats struct {
+	outlierDistanceHistogram outlierDistanceHistogram
+	// These model how far values normally lie outside the range of earlier values, on a log scale: the largest distance that is still normal,
+	// and the scale of the exponential tail beyond it.
+	maxNormalOutlierDistance, outlierDistanceTailScale float64
 
-	// rowsWithConstantSample counts the rows that were compared with a sample whose range is a single value. rowsDifferingFromConstant
-	// counts those of them that had another value, and meanLogDeviation is the running mean of the logarithms of their differences.
-	rowsWithConstantSample, rowsDifferingFromConstant, meanLogDeviation float64
+	// rowsWithConstantHistory counts the rows that were compared with a sample whose range is a single value. rowsDifferingFromConstant
+	// counts those of them that had another value, and meanLogDeviationFromConstant is the running mean of the logarithms of their differences.
+	rowsWithConstantHistory, rowsDifferingFromConstant, meanLogDeviationFromConstant float64
 
 	recentDistinctValues [listedValues]float64 // the newest distinct values, the newest first
 	distinctValueCount   float64               // number of the elements of recentDistinctValues that are in use
-	rowsWithNewValue     float64               // decayed count of the rows whose value was not in recentDistinctValues
+	rowsWithUnseenValue  float64               // decayed count of the rows whose value was not in recentDistinctValues
 }
 
 // rangeComparison is the result of comparing a number with the range of a sample of earlier values.
@@ -62,12 +61,12 @@ type rangeComparison struct {
 	wasCompared              bool    // false if the number is missing or the sample is too small
 	sampleIsConstant         bool    // the sample's range is a single value
 	distanceFromRange        float64 // negative for a value below the sample's range, and 0 within it
-	logDistanceInRangeWidths float64 // the excess: about ln(1 + distance / width of the sample), plus a part of the previous value's excess
+	logDistanceInRangeWidths float64 // about ln(1 + distance / width of the range); higher if the previous value was an outlier too
 	previousWasOutlierToo    bool    // the previous value was also well beyond this side of the range
 }
 
 // compare compares x with a sample. The sample's lowest and highest values do not count, so one outlier changes nothing.
-func (n *numberState) compare(x float64, sample []float32) (f rangeComparison) {
+func (n *numericFeatureStats) compare(x float64, sample []float32) (f rangeComparison) {
 	size := sampleCount(sample)
 	if size < minSample {
 		return f
@@ -88,9 +87,9 @@ func (n *numberState) compare(x float64, sample []float32) (f rangeComparison) {
 	if f.sampleIsConstant {
 		typical := math.Abs(f.distanceFromRange)
 		if n.rowsDifferingFromConstant > 0 {
-			typical = kernel.Exp(n.meanLogDeviation)
+			typical = kernel.Exp(n.meanLogDeviationFromConstant)
 		}
-		ratio = math.Abs(f.distanceFromRange) / typical / min(1, flatWidth*(n.rowsDifferingFromConstant+1)/(n.rowsWithConstantSample+1))
+		ratio = math.Abs(f.distanceFromRange) / typical / min(1, flatWidth*(n.rowsDifferingFromConstant+1)/(n.rowsWithConstantHistory+1))
 	} else {
 		distance := func(a, b float64) float64 { return math.Abs(a - b) }
 		if x > high && low > 0 { // positive numbers, such as sizes and times, tend to vary by factors
@@ -107,52 +106,52 @@ func (n *numberState) compare(x float64, sample []float32) (f rangeComparison) {
 	return f
 }
 
-// rangeTerm returns the score term for a value that lies outside the range of earlier values by excess, a log distance. numbers is the
+// rangeTerm returns the score component for a value that lies outside the range of earlier values by excess, a log distance. numbers is the
 // job's count of numeric features; the more there are, the likelier it is that one lies outside by chance.
-func (n *numberState) rangeTerm(excess float64, numbers int) float64 {
-	level := max(n.ordinaryExcess, leastLevel)
+func (n *numericFeatureStats) rangeTerm(excess float64, numbers int) float64 {
+	level := max(n.maxNormalOutlierDistance, leastLevel)
 	if excess <= level {
 		return 0
 	}
-	surprise := kernel.Log(ordinaryRows) + (excess-level)/max(n.excessTailScale, minUnit)
-	if measured := n.excessHistogram.surprise(excess); surprise > measured { // damp the part that is extrapolated beyond the histogram
+	surprise := kernel.Log(ordinaryRows) + (excess-level)/max(n.outlierDistanceTailScale, minUnit)
+	if measured := n.outlierDistanceHistogram.surprise(excess); surprise > measured { // damp the part that is extrapolated beyond the histogram
 		surprise = measured + float64((1+1/float64(numbers))*kernel.Log(1+surprise-measured))
 	}
 	return rangeWeight * max(surprise-kernel.Log(float64(numbers))-rangeAbove, 0)
 }
 
 // isListed reports whether x is one of the column's newest distinct values.
-func (n *numberState) isListed(x float64) bool {
+func (n *numericFeatureStats) isListed(x float64) bool {
 	return slices.Contains(n.recentDistinctValues[:int(n.distinctValueCount)], x)
 }
 
-// unseenTerm returns the score term for a value that no earlier row had. rows is the count of all rows, unseen the count of those
+// unseenTerm returns the score component for a value that no earlier row had. rows is the count of all rows, unseen the count of those
 // that had a new value, and features the job's number of features.
 func unseenTerm(rows, unseen float64, features int) float64 {
 	return unseenWeight * max(kernel.Log((1+rows/(unseen+1))/math.Sqrt(float64(features)))-unseenAbove, 0)
 }
 
 // learn updates the statistics with the value x. f is the result of compare for that value.
-func (n *numberState) learn(x float64, f rangeComparison) {
-	const memory = 16 // meanLogDeviation averages about this number of the newest deviations
+func (n *numericFeatureStats) learn(x float64, f rangeComparison) {
+	const memory = 16 // meanLogDeviationFromConstant averages about this number of the newest deviations
 	if f.wasCompared {
 		weight := 1.0
 		if f.previousWasOutlierToo {
 			weight = repeatedWeight
 		}
-		n.excessHistogram.add(f.logDistanceInRangeWidths, weight)
+		n.outlierDistanceHistogram.add(f.logDistanceInRangeWidths, weight)
 	}
 	if f.sampleIsConstant {
-		n.rowsWithConstantSample++
+		n.rowsWithConstantHistory++
 	}
 	if f.sampleIsConstant && f.distanceFromRange != 0 {
 		n.rowsDifferingFromConstant++
-		n.meanLogDeviation += (kernel.Log(math.Abs(f.distanceFromRange)) - n.meanLogDeviation) / min(n.rowsDifferingFromConstant, memory)
+		n.meanLogDeviationFromConstant += (kernel.Log(math.Abs(f.distanceFromRange)) - n.meanLogDeviationFromConstant) / min(n.rowsDifferingFromConstant, memory)
 	}
 
 	at := slices.Index(n.recentDistinctValues[:int(n.distinctValueCount)], x)
 	if at < 0 {
-		n.rowsWithNewValue++
+		n.rowsWithUnseenValue++
 		n.distinctValueCount = min(n.distinctValueCount+1, listedValues)
 		at = int(n.distinctValueCount) - 1
 	}
@@ -162,14 +161,14 @@ func (n *numberState) learn(x float64, f rangeComparison) {
 
 // endBlock decays the counts of rows by the factor counts, and the histogram by the factor histogram. It then estimates again how far
 // outside their range values ordinarily lie, and how fast larger distances become rare.
-func (n *numberState) endBlock(counts, histogram float64) {
+func (n *numericFeatureStats) endBlock(counts, histogram float64) {
 	const spare, nearer = 2, 5
-	n.rowsWithConstantSample *= counts
+	n.rowsWithConstantHistory *= counts
 	n.rowsDifferingFromConstant *= counts
-	n.rowsWithNewValue *= counts
-	scaleCounts(n.excessHistogram[:], histogram)
-	n.ordinaryExcess = n.excessHistogram.level(1.0/ordinaryRows, spare)
-	n.excessTailScale = min((n.ordinaryExcess-n.excessHistogram.level(float64(nearer)/ordinaryRows, spare))/kernel.Log(nearer), maxUnit)
+	n.rowsWithUnseenValue *= counts
+	scaleCounts(n.outlierDistanceHistogram[:], histogram)
+	n.maxNormalOutlierDistance = n.outlierDistanceHistogram.level(1.0/ordinaryRows, spare)
+	n.outlierDistanceTailScale = min((n.maxNormalOutlierDistance-n.outlierDistanceHistogram.level(float64(nearer)/ordinaryRows, spare))/kernel.Log(nearer), maxUnit)
 }
 
 // sampleCount returns the number of values in a sample.

@@ -13,22 +13,21 @@ import (
 // The constants of the score; see docs/design/anomalies.md.
 const (
 	unseen       = 0.05      // a category value or bin whose decayed count is below this counts as never seen
-	viewTrust    = 1.0 / 256 // smoothing: a joint frequency based on this share of all rows weighs as much as assuming independent features
+	viewTrust    = 1.0 / 256 // smoothing: a combination of values needs this share of all rows before its count outweighs the prior
 	reachWeight  = 1.0 / 8
-	reachFloor   = 1.0 / 256 // smoothing: this share of the rows is added to both sides in the odds of lying below or above a value
+	reachFloor   = 1.0 / 256 // smoothing: this share of the rows is added on both sides of a value, so that its odds stay finite
 	minDeviation = 0.05
 	keyedShape   = 0.25 // in a job with a key, the weight of the score for rare combinations of values
 
 	seenWeight, newAbove = 8, 5
-	farWeight, farSteps  = 0.5, 16 // a rare number gains farWeight for each quantization step beyond farSteps from the middle step
+	farWeight, farSteps  = 0.5, 16 // a rare number scores farWeight more for each quantization level beyond farSteps from the centre
 	ownAbove             = 1
-	// With edition.Incidents, these are the weight and the threshold of the term for a value that is unusual for its key.
+	// With edition.Incidents, these are the weight and the threshold of the score component for a value that is unusual for its key.
 	sequenceOwnWeight, sequenceOwnAbove = 1.5, 1.3
-	// A number that was hardly ever seen is reported as High or Low, instead of New, if it is at least outlyingSteps quantization steps
-	// from the middle step.
+	// An alert calls a rare number high or low, rather than new, if it lies at least outlyingSteps quantization levels from the centre.
 	outlyingSteps = 8
-	// Every hour is new on a job's first day, and every weekday in its first week. They add nothing for quietCycles days or
-	// weeks, and reach their full weight after risingCycles more.
+	// A new job has seen no hour or weekday yet, so all would look rare. These features therefore add no score for the first quietCycles days
+	// or weeks, and reach their full weight after risingCycles more.
 	quietCycles, risingCycles = 2, 4
 	// Before edition.Incidents, the hour adds nothing on the first day, and the weekday nothing in the first week. This applies
 	// only once the job has busyRows rows.
@@ -38,40 +37,40 @@ const (
 // scoreNormalizers caches the values that are derived from the learned state and are the same for all rows. computeFromState
 // refreshes them when a state is loaded, and after each block of rows.
 type scoreNormalizers struct {
-	meanCombinationTerms []float64 // each feature's mean raw score for rare combinations of values, subtracted to centre it
-	// combinationTermWeight scales the centred scores for rare combinations of values. It is inversely proportional to the standard
-	// deviation of their sum, and 0 until that is known.
-	combinationTermWeight float64
-	medianDistanceTerms   []float64 // the score for distance from the median, for each quantized value; [numbers × feature.Steps]
-	medianStepByNumber    []int     // the quantized median of each numeric feature
-	// calendarWeights holds the factor of each feature's term. It is below 1 for a part of a time that has not recurred often enough.
-	calendarWeights []float64
+	meanJointRarityByFeature []float64 // each feature's mean raw score for rare combinations of values, subtracted to centre it
+	// jointRarityWeight standardizes the score for rare combinations of feature values. It is inversely proportional to that score's standard
+	// deviation, and 0 until that is known.
+	jointRarityWeight        float64
+	distanceFromMedianScores []float64 // the score for distance from the median, for each quantized value; [numbers × feature.Steps]
+	quantizedMedians         []int     // the quantized median of each numeric feature
+	// timeFeatureWarmupWeights holds the factor of each feature's score. It is below 1 for a part of a time that has not recurred often enough.
+	timeFeatureWarmupWeights []float64
 }
 
 func (n *scoreNormalizers) computeFromState(s *state) {
-	n.meanCombinationTerms, n.combinationTermWeight = engine.Sized(n.meanCombinationTerms, len(s.combinationTermSums)), 0
+	n.meanJointRarityByFeature, n.jointRarityWeight = engine.Sized(n.meanJointRarityByFeature, len(s.jointRaritySumByFeature)), 0
 	mean := 0.0
-	for j, sum := range s.combinationTermSums {
-		n.meanCombinationTerms[j] = sum / max(s.rowWeightSum, 1)
-		mean += n.meanCombinationTerms[j]
+	for j, sum := range s.jointRaritySumByFeature {
+		n.meanJointRarityByFeature[j] = sum / max(s.rowWeightSum, 1)
+		mean += n.meanJointRarityByFeature[j]
 	}
 	if s.rowWeightSum > 1 {
-		n.combinationTermWeight = 1 / math.Sqrt(max(s.combinationSquareSum/s.rowWeightSum-mean*mean, minDeviation*minDeviation))
+		n.jointRarityWeight = 1 / math.Sqrt(max(s.jointRaritySumOfSquares/s.rowWeightSum-mean*mean, minDeviation*minDeviation))
 	}
 	if s.model.hasKey() {
-		n.combinationTermWeight *= keyedShape
+		n.jointRarityWeight *= keyedShape
 	}
 
-	n.calendarWeights = engine.Sized(n.calendarWeights, len(s.model.features))
+	n.timeFeatureWarmupWeights = engine.Sized(n.timeFeatureWarmupWeights, len(s.model.features))
 	for j := range s.model.features {
-		n.calendarWeights[j] = s.calendarWeight(s.model.features[j].calendarCycleMillis)
+		n.timeFeatureWarmupWeights[j] = s.calendarWeight(s.model.features[j].calendarCycleMillis)
 	}
 
-	n.medianDistanceTerms = engine.Sized(n.medianDistanceTerms, len(s.rowsByNumberAndStep))
-	n.medianStepByNumber = engine.Sized(n.medianStepByNumber, s.model.numericFeatureCount)
-	for k := range n.medianStepByNumber {
+	n.distanceFromMedianScores = engine.Sized(n.distanceFromMedianScores, len(s.quantizedValueCounts))
+	n.quantizedMedians = engine.Sized(n.quantizedMedians, s.model.numericFeatureCount)
+	for k := range n.quantizedMedians {
 		at := k * feature.Steps
-		n.medianStepByNumber[k] = fillDistanceFromMedian(n.medianDistanceTerms[at:at+feature.Steps], s.rowsByNumberAndStep[at:at+feature.Steps],
+		n.quantizedMedians[k] = fillDistanceFromMedian(n.distanceFromMedianScores[at:at+feature.Steps], s.quantizedValueCounts[at:at+feature.Steps],
 			reachWeight/float64(len(s.model.features)))
 	}
 }
@@ -119,27 +118,27 @@ func fillDistanceFromMedian(reach, rows []float64, weight float64) (median int) 
 
 // exampleScratch holds the intermediate results for one example.
 type exampleScratch struct {
-	cellCountByGrid       []float64 // for each binning of a feature, the earlier rows in the example's bin; negative if the table is full
-	cellProbabilityByGrid []float64 // for each binning of a feature, the smoothed probability of the example's bin
+	binCountByHistogram       []float64 // for each histogram, the count in the example's bin; negative if the table had no space to count it
+	binProbabilityByHistogram []float64 // for each histogram of a feature, the smoothed probability of the example's bin
 	// probabilityProductByFeature multiplies each feature's conditional probabilities over all random feature subsets, so that few
 	// logarithms are needed. The feature's score for rare combinations of values is computed from that product.
 	probabilityProductByFeature []float64
-	combinationTermByFeature    []float64
+	jointRarityByFeature        []float64
 
-	rangeComparisons    []rangeComparison // how far each number lies outside the range of its earlier values
-	continuesOutlierRun bool              // a number is beyond its range, and its previous value was too
-	hitFullTable        bool              // a table had no space for one of the example's ids
-	selfCountInTables   float64           // 1 if the tables have already counted this example, and otherwise 0
-	scoreForHistogram   float32           // the score as recorded in the histogram; with edition.UsualPeaks, without burst and metric terms
+	rangeComparisons        []rangeComparison // how far each number lies outside the range of its earlier values
+	continuesOutlierRun     bool              // a number is beyond its range, and its previous value was too
+	hitFullTable            bool              // a table had no space for one of the example's ids
+	ownContributionToCounts float64           // 1 if the tables have already counted this example, and otherwise 0
+	scoreForHistogram       float32           // the score from which tail probabilities are learned; with edition.UsualPeaks, without bursts and spikes
 }
 
 func newExampleScratch(m *Model) exampleScratch {
-	parts, inputs := len(m.grids), len(m.features)
+	parts, inputs := len(m.histograms), len(m.features)
 	return exampleScratch{
-		cellCountByGrid:             make([]float64, parts),
-		cellProbabilityByGrid:       make([]float64, parts),
+		binCountByHistogram:         make([]float64, parts),
+		binProbabilityByHistogram:   make([]float64, parts),
 		probabilityProductByFeature: make([]float64, inputs),
-		combinationTermByFeature:    make([]float64, inputs),
+		jointRarityByFeature:        make([]float64, inputs),
 		rangeComparisons:            make([]rangeComparison, m.numericFeatureCount),
 	}
 }
@@ -150,23 +149,23 @@ func (r *exampleScratch) countWithoutSelf(count float64) float64 {
 	case count < 0:
 		r.hitFullTable = true
 		return count
-	case count < r.selfCountInTables:
+	case count < r.ownContributionToCounts:
 		return 0
 	}
-	return count - r.selfCountInTables
+	return count - r.ownContributionToCounts
 }
 
-// scoreExample computes the score of example i, its terms, its tail probability and its main reason, and stores them in the Stepper.
+// scoreExample computes the score of example i, its components, its tail probability and its main reason, and stores them in the Stepper.
 func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 	m, r := s.model, &s.currentExample
-	r.hitFullTable, r.selfCountInTables = false, 0
+	r.hitFullTable, r.ownContributionToCounts = false, 0
 	if i < len(s.batchInputs.Counted) && s.batchInputs.Counted[i] {
-		r.selfCountInTables = 1
+		r.ownContributionToCounts = 1
 	}
-	for k, at := range s.pulledRowIndexes(i, cellTable, look) {
-		novel := s.state.newCellRowsByGrid[k] + 1
-		r.cellCountByGrid[k] = r.countWithoutSelf(s.pulledCountsByTable[cellTable][at])
-		r.cellProbabilityByGrid[k] = (max(r.cellCountByGrid[k], 0) + novel*m.grids[k].cellPriorProbability) / (s.state.decayedRowCount + novel)
+	for k, at := range s.pulledRowIndexes(i, binTable, look) {
+		novel := s.state.emptyBinHitsByHistogram[k] + 1
+		r.binCountByHistogram[k] = r.countWithoutSelf(s.pulledCountsByTable[binTable][at])
+		r.binProbabilityByHistogram[k] = (max(r.binCountByHistogram[k], 0) + novel*m.histograms[k].binPriorProbability) / (s.state.decayedRowCount + novel)
 	}
 	s.computeSubsetSurprise(s.pulledRowIndexes(i, viewTable, look))
 	key := s.lookupKeyCounts(i, look)
@@ -185,21 +184,21 @@ func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 	case m.hasUsualPeaksEdition:
 		r.scoreForHistogram = float32(score)
 		s.tailProbabilities[i] = s.state.cautiousTail(float32(score), false)
-		if m.scoresNumbersAsMetrics {
-			s.addMetricTerm(i)
+		if m.treatsNumbersAsTimeSeries {
+			s.addTimeSeriesScore(i)
 		}
-		s.loadSources(i, look)
+		s.loadSubstreams(i, look)
 		s.addBurstTerm(i)
 		score, largest = sumOfTerms(terms)
 		s.incidentMembers[i] = s.assignIncident(i, largest)
 		inIncident = s.incidentMembers[i].id != 0
 	case m.learnsRowByRow:
 		s.burstByExample[i] = s.findBurst(i, look)
-		s.addSourceTerm(i, s.burstByExample[i].sourceIndex, s.burstByExample[i].scoreTerm)
+		s.addSubstreamScore(i, s.burstByExample[i].substreamIndex, s.burstByExample[i].addedScore)
 		score, largest = sumOfTerms(terms)
 		r.scoreForHistogram = float32(score)
 		s.tailProbabilities[i] = s.state.cautiousTail(float32(score), terms[largest].Kind == Burst)
-		inIncident = s.IsAlert(i) || s.burstByExample[i].scoreTerm > 0
+		inIncident = s.IsAlert(i) || s.burstByExample[i].addedScore > 0
 	default:
 		s.tailProbabilities[i] = s.state.tailProbability(float32(score))
 	}
@@ -212,7 +211,7 @@ func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 	out.Findings[i] = engine.AnomalyFinding{Reason: largest*kindCount(m.spec) + int(terms[largest].Kind), Uncounted: r.hitFullTable, InIncident: inIncident}
 }
 
-// sumOfTerms returns a score, and the index of its largest term.
+// sumOfTerms returns a score, and the index of its largest component.
 func sumOfTerms(terms []FeatureContribution) (score float64, largest int) {
 	for j, t := range terms {
 		score += t.Score
@@ -232,13 +231,13 @@ func (s *Stepper) computeSubsetSurprise(joint []int32) {
 	const smallest = 1e-200 // further factors cannot make a product underflow from here
 	m, r := s.model, &s.currentExample
 	for j := range r.probabilityProductByFeature {
-		r.probabilityProductByFeature[j], r.combinationTermByFeature[j] = 1, 0
+		r.probabilityProductByFeature[j], r.jointRarityByFeature[j] = 1, 0
 	}
 	trust := 1 + viewTrust*s.state.decayedRowCount
-	for view := range slices.Chunk(m.subsetGridIndexes, m.featuresPerSubset) {
-		before := r.cellCountByGrid[view[0]]
+	for view := range slices.Chunk(m.histogramsOfFeatureSubsets, m.featuresPerSubset) {
+		before := r.binCountByHistogram[view[0]]
 		for k, part := range view {
-			p := r.cellProbabilityByGrid[part]
+			p := r.binProbabilityByHistogram[part]
 			if k > 0 {
 				n := r.countWithoutSelf(s.pulledCountsByTable[viewTable][joint[k-1]])
 				if n > before { // a joint count can exceed the count of its prefix only by a hash collision
@@ -249,26 +248,26 @@ func (s *Stepper) computeSubsetSurprise(joint []int32) {
 				}
 				before = n
 			}
-			j := m.grids[part].featureIndex
+			j := m.histograms[part].featureIndex
 			r.probabilityProductByFeature[j] *= p
 			if r.probabilityProductByFeature[j] < smallest {
-				r.combinationTermByFeature[j] -= kernel.Log(r.probabilityProductByFeature[j])
+				r.jointRarityByFeature[j] -= kernel.Log(r.probabilityProductByFeature[j])
 				r.probabilityProductByFeature[j] = 1
 			}
 		}
 		joint = joint[m.featuresPerSubset-1:]
 	}
 	for j, product := range r.probabilityProductByFeature {
-		r.combinationTermByFeature[j] = max(r.combinationTermByFeature[j]-kernel.Log(product), 0) / float64(len(m.subsetGridIndexes))
+		r.jointRarityByFeature[j] = max(r.jointRarityByFeature[j]-kernel.Log(product), 0) / float64(len(m.histogramsOfFeatureSubsets))
 	}
 }
 
 // pastCountsOfKey holds the counts of the earlier rows that had the same key as an example.
 type pastCountsOfKey struct {
-	earlierRowCount   float64   // decayed count of the key's earlier rows; 0 or negative if none are known
-	newCellRowsByGrid []float32 // for each binning of a feature, the key's rows whose bin was new for the key; not yet decayed
-	decayFactor       float64   // the factor by which newCellRowsByGrid has decayed since it was stored
-	cellRowIndexes    []int32   // for each binning, the position of the key's count of the example's bin among the batch's table rows
+	earlierRowCount         float64   // decayed count of the key's earlier rows; 0 or negative if none are known
+	emptyBinHitsByHistogram []float32 // for each histogram, how often the key had a value in a bin that was new for it; not yet decayed
+	decayFactor             float64   // the factor by which emptyBinHitsByHistogram has decayed since it was stored
+	binTableRowIndexes      []int32   // for each histogram, the index of the fetched table row that counts this key in the example's bin
 }
 
 func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup) pastCountsOfKey {
@@ -278,38 +277,38 @@ func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup) pastCountsOfKey {
 	at := s.pulledRowIndexes(i, keyTable, look)[0]
 	row := s.tableRow(keyTable, at)
 	return pastCountsOfKey{
-		earlierRowCount: s.currentExample.countWithoutSelf(s.pulledCountsByTable[keyTable][at]), newCellRowsByGrid: row[engine.FadingHead+1:],
-		decayFactor: engine.DecayFactor(s.state.decayTick - engine.DecayTickOf(row)), cellRowIndexes: s.pulledRowIndexes(i, keyCellTable, look),
+		earlierRowCount: s.currentExample.countWithoutSelf(s.pulledCountsByTable[keyTable][at]), emptyBinHitsByHistogram: row[engine.FadingHead+1:],
+		decayFactor: engine.DecayFactor(s.state.decayTick - engine.DecayTickOf(row)), binTableRowIndexes: s.pulledRowIndexes(i, keyBinTable, look),
 	}
 }
 
-// featureContribution returns the contribution of feature j to the score of example i. As a side effect, it adds the score for a number's
-// distance from the median to combinationTermByFeature, from which the mean and variance of that term are learned.
+// featureContribution returns the contribution of feature j to the score of example i. It also completes the feature's entry in
+// jointRarityByFeature, from which training learns how to standardize scores.
 func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureContribution {
 	in, r, steps := &s.model.features[j], &s.currentExample, s.quantizedNumbers[i*s.model.numericFeatureCount:]
-	if slices.Min(r.cellCountByGrid[in.firstGridIndex:in.firstGridIndex+in.gridCount]) < 0 { // nothing is known about a value that could not be counted
-		r.combinationTermByFeature[j] = s.meanCombinationTerms[j]
+	if slices.Min(r.binCountByHistogram[in.firstHistogramIndex:in.firstHistogramIndex+in.histogramCount]) < 0 { // nothing is known about a value that could not be counted
+		r.jointRarityByFeature[j] = s.meanJointRarityByFeature[j]
 		return FeatureContribution{}
 	}
 	var reach float64
 	distance, side := 0, New
 	if in.numberIndex >= 0 && steps[in.numberIndex] != missingStep {
 		step := int(steps[in.numberIndex])
-		reach = s.medianDistanceTerms[in.numberIndex*feature.Steps+step]
+		reach = s.distanceFromMedianScores[in.numberIndex*feature.Steps+step]
 		distance, side = max(step-feature.MiddleStep, feature.MiddleStep-step), High
-		if step < s.medianStepByNumber[in.numberIndex] {
+		if step < s.quantizedMedians[in.numberIndex] {
 			side = Low
 		}
 	}
-	r.combinationTermByFeature[j] += reach
+	r.jointRarityByFeature[j] += reach
 	if s.model.hasUsualPeaksEdition && s.model.hasKey() { // otherwise the unseen hours of a young job would inflate the variance
-		r.combinationTermByFeature[j] = float64(r.combinationTermByFeature[j] * s.calendarWeights[j])
+		r.jointRarityByFeature[j] = float64(r.jointRarityByFeature[j] * s.timeFeatureWarmupWeights[j])
 	}
-	if s.calendarWeights[j] == 0 {
+	if s.timeFeatureWarmupWeights[j] == 0 {
 		return FeatureContribution{}
 	}
 
-	shape := s.combinationTermWeight * (r.combinationTermByFeature[j] - s.meanCombinationTerms[j])
+	shape := s.jointRarityWeight * (r.jointRarityByFeature[j] - s.meanJointRarityByFeature[j])
 	fresh := s.rareValueScoreTerm(in, distance)
 	own := s.unusualForKeyTerm(in, key)
 	t := FeatureContribution{Score: shape + fresh + own, Kind: RareCombination}
@@ -318,32 +317,32 @@ func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureCon
 		t.Kind = UnusualForKey
 	case fresh > max(shape, 0) && distance < outlyingSteps:
 		t.Kind = New
-	case fresh > max(shape, 0), reach > 0 && 2*s.combinationTermWeight*reach > shape:
+	case fresh > max(shape, 0), reach > 0 && 2*s.jointRarityWeight*reach > shape:
 		t.Kind = side
 	}
 	if s.model.learnsRowByRow {
 		if far := s.outlierTerm(i, in); far.Score > 0 && far.Score+min(shape, 0) > t.Score {
 			t = FeatureContribution{Score: far.Score + min(shape, 0), Kind: far.Kind}
 		}
-		t.Score *= s.calendarWeights[j]
+		t.Score *= s.timeFeatureWarmupWeights[j]
 	}
 	return t
 }
 
-// outlierTerm returns the score term for a number outside its key's range, or for a new value in a column that rarely has new values.
+// outlierTerm returns the score component for a number outside its key's range, or for a new value in a column that rarely has new values.
 func (s *Stepper) outlierTerm(i int, in *featureInput) FeatureContribution {
 	t := FeatureContribution{Kind: New}
 	if in.numberIndex < 0 {
-		if in.Part == "" && s.currentExample.cellCountByGrid[in.firstGridIndex] == 0 {
-			t.Score = unseenTerm(s.state.decayedRowCount, s.state.newCellRowsByGrid[in.firstGridIndex], len(s.model.features))
+		if in.Part == "" && s.currentExample.binCountByHistogram[in.firstHistogramIndex] == 0 {
+			t.Score = unseenTerm(s.state.decayedRowCount, s.state.emptyBinHitsByHistogram[in.firstHistogramIndex], len(s.model.features))
 		}
 		return t
 	}
-	n := &s.state.numbers[in.numberIndex]
+	n := &s.state.numericFeatures[in.numberIndex]
 	found := s.currentExample.rangeComparisons[in.numberIndex]
 	x := s.batchInputs.Dense[i*s.model.numericFeatureCount+in.numberIndex]
-	if s.state.decayedRowCount > 64*n.rowsWithNewValue && x == x && !n.isListed(float64(x)) {
-		t.Score = unseenTerm(s.state.decayedRowCount, n.rowsWithNewValue, len(s.model.features))
+	if s.state.decayedRowCount > 64*n.rowsWithUnseenValue && x == x && !n.isListed(float64(x)) {
+		t.Score = unseenTerm(s.state.decayedRowCount, n.rowsWithUnseenValue, len(s.model.features))
 	}
 	if term := n.rangeTerm(found.logDistanceInRangeWidths, s.model.numericFeatureCount); term > t.Score {
 		t = FeatureContribution{Score: term, Kind: High}
@@ -355,37 +354,37 @@ func (s *Stepper) outlierTerm(i int, in *featureInput) FeatureContribution {
 	return t
 }
 
-// rareValueScoreTerm returns the score term for a value that was hardly ever seen. distance is the number of quantization steps between a
+// rareValueScoreTerm returns the score component for a value that was hardly ever seen. distance is the number of quantization steps between a
 // number and the middle step; it is 0 for other features.
 func (s *Stepper) rareValueScoreTerm(in *featureInput, distance int) float64 {
 	odds, rarity := 1.0, 0.0
-	for p := in.firstGridIndex; p < in.firstGridIndex+in.gridCount; p++ {
-		novel, count := s.state.newCellRowsByGrid[p]+1, s.currentExample.cellCountByGrid[p]
+	for p := in.firstHistogramIndex; p < in.firstHistogramIndex+in.histogramCount; p++ {
+		novel, count := s.state.emptyBinHitsByHistogram[p]+1, s.currentExample.binCountByHistogram[p]
 		odds *= (s.state.decayedRowCount + novel) / (seenWeight*count + novel)
 		rarity += 1 / (1 + count)
 	}
 	far := farWeight * float64(max(distance-farSteps, 0)) * rarity
-	return max((kernel.Log(odds)+far)/float64(in.gridCount)-newAbove, 0)
+	return max((kernel.Log(odds)+far)/float64(in.histogramCount)-newAbove, 0)
 }
 
-// unusualForKeyTerm returns the term for a value that is less likely for the example's key than for all rows.
+// unusualForKeyTerm returns the score component for a value that is less likely for the example's key than for all rows.
 func (s *Stepper) unusualForKeyTerm(in *featureInput, key *pastCountsOfKey) float64 {
 	if key.earlierRowCount <= 0 {
 		return 0
 	}
 	odds := 1.0
-	for p := in.firstGridIndex; p < in.firstGridIndex+in.gridCount; p++ {
-		count := s.currentExample.countWithoutSelf(s.pulledCountsByTable[keyCellTable][key.cellRowIndexes[p]])
+	for p := in.firstHistogramIndex; p < in.firstHistogramIndex+in.histogramCount; p++ {
+		count := s.currentExample.countWithoutSelf(s.pulledCountsByTable[keyBinTable][key.binTableRowIndexes[p]])
 		if count < 0 {
 			return 0
 		}
-		novel := max(float64(key.newCellRowsByGrid[p])*key.decayFactor, 1)
-		odds *= (key.earlierRowCount + novel) / (count/s.currentExample.cellProbabilityByGrid[p] + novel)
+		novel := max(float64(key.emptyBinHitsByHistogram[p])*key.decayFactor, 1)
+		odds *= (key.earlierRowCount + novel) / (count/s.currentExample.binProbabilityByHistogram[p] + novel)
 	}
 	if odds <= math.E {
 		return 0
 	}
-	surprise := kernel.Log(odds) / float64(in.gridCount)
+	surprise := kernel.Log(odds) / float64(in.histogramCount)
 	switch {
 	case s.model.hasUsualPeaksEdition:
 		return max(sequenceOwnWeight*(surprise-sequenceOwnAbove), surprise-ownAbove, 0)

@@ -10,14 +10,13 @@ const (
 )
 
 const (
-	// New scores are collected in a block, which is merged into the distribution once it has an eighth of the job's rows so far. That
-	// size is kept between minBlock and maxBlock.
+	// New scores are added to the histogram in blocks. A block has an eighth of the job's rows so far, but between minBlock and maxBlock scores.
 	minBlock, maxBlock = 128, 1024
-	// floodLimit is the largest multiple of the expected number of high scores that one block may add. Otherwise a flood
-	// of alerts would hide the anomalies that follow it.
+	// floodLimit keeps a flood of alerts from making high scores look normal, which would hide later anomalies. One update of the score
+	// histogram adds at most floodLimit times the expected number of high scores.
 	floodLimit = 6
-	// The tail probability is read from the histogram up to the score that measuredRows rows have reached. Beyond it, the probability
-	// falls exponentially, at a rate estimated from the highest slopeRows scores.
+	// Very high scores are too rare to count reliably. Above the measuredRows highest scores, the tail probability is therefore extrapolated
+	// with an exponential that is fitted to the slopeRows highest.
 	measuredRows, slopeRows = 8, 32
 	minSlope                = 0.25
 )
@@ -29,8 +28,8 @@ const YoungRows = 320
 const (
 	// Until the histogram has its first scores, the tail probability is taken to be exp(youngScore − score), and at most 1.
 	youngScore = 2
-	// In a job with a key, the extrapolated tail probability falls by at most the factor e per keyedSlope of score. Most scores of such a
-	// job are near 0, and say little about the rare high ones.
+	// keyedSlope is the smallest scale of the exponential tail of scores in a job with a key. Most scores of such a job are near 0, so a
+	// fitted tail would be too steep and cause false alerts.
 	keyedSlope = 1
 )
 
@@ -38,11 +37,11 @@ const (
 // alert. New scores affect the result only once their block is merged. rowsAtOrAboveBin is cumulative, so it never rises from one
 // bin to the next, and its first element is the count of all merged rows.
 type scoreDistribution struct {
-	pendingRowsByBin [bins]float64 // rows in each bin that mergeBlock has not yet added to rowsAtOrAboveBin
-	rowsAtOrAboveBin [bins]float64 // decayed count of the merged rows in each bin or a higher one
-	lastMeasuredBin  int           // the highest bin with measuredRows rows at or above it; beyond it, the tail is extrapolated
-	// exponentialTailScale is the rise of the score over which the extrapolated tail falls by the factor e. It is 0 until the
-	// first block has been merged.
+	pendingRowsByBin           [bins]float64 // rows in each bin that mergeBlock has not yet added to rowsAtOrAboveBin
+	rowsAtOrAboveBin           [bins]float64 // decayed count of the merged rows in each bin or a higher one
+	lastBinBeforeExtrapolation int           // the highest bin with measuredRows rows at or above it; beyond it, the tail is extrapolated
+	// exponentialTailScale is the scale of the exponential distribution that is fitted to the highest scores. It is 0 until the histogram has
+	// its first scores.
 	exponentialTailScale float64
 }
 
@@ -81,7 +80,7 @@ func (t *scoreDistribution) mergeBlock(rows float64) {
 	for bin, n := range t.pendingRowsByBin {
 		t.rowsAtOrAboveBin[bin] += n
 		if t.rowsAtOrAboveBin[bin] >= measuredRows {
-			t.lastMeasuredBin = bin
+			t.lastBinBeforeExtrapolation = bin
 		}
 		if t.rowsAtOrAboveBin[bin] >= slopeRows {
 			top, beyond = bin, 0
@@ -97,10 +96,9 @@ func (t *scoreDistribution) tailProbability(score float32) float64 {
 	return t.tailProbabilityAtBin((float64(score) - lowestScore) * binsPerUnit)
 }
 
-// cautiousTail returns the tail probability of a score in a job with edition.Incidents, raised in three ways to avoid false alerts.
-// The scores of a young job still spread as it learns, so small tails are multiplied by 2 at first, and by 1.5 after cautiousRows
-// rows. An extrapolated tail is at least the share of the rows that did score as high, not counting spareRows of them. For a row in
-// a burst, an exponential bound replaces that share, because the histogram has few such rows.
+// cautiousTail returns the tail probability of a score, overestimated to avoid false alerts (edition.Incidents). A small probability is
+// doubled in a new job, whose scores have not settled; that factor falls towards 1. An extrapolated probability is kept near or above the
+// observed share of such scores. For a row in a burst, of which the histogram has few, an exponential bound replaces that share.
 func (s *state) cautiousTail(score float32, inBurst bool) float64 {
 	const cautiousRows, spareRows, burstSlope = 4000, 2, 0.7
 	var tail float64
@@ -124,10 +122,10 @@ func (s *state) cautiousTail(score float32, inBurst bool) float64 {
 // tailProbabilityAtBin returns the tail probability at a position in the histogram. The position is a bin's index, and may have a fraction.
 func (t *scoreDistribution) tailProbabilityAtBin(at float64) float64 {
 	switch {
-	case t.exponentialTailScale == 0 || !(at > 0) || t.rowsAtOrAboveBin[t.lastMeasuredBin] == 0:
+	case t.exponentialTailScale == 0 || !(at > 0) || t.rowsAtOrAboveBin[t.lastBinBeforeExtrapolation] == 0:
 		return 1
-	case at >= float64(t.lastMeasuredBin):
-		return t.rowsAtOrAboveBin[t.lastMeasuredBin] / t.rowsAtOrAboveBin[0] * kernel.Exp((float64(t.lastMeasuredBin)-at)/binsPerUnit/t.exponentialTailScale)
+	case at >= float64(t.lastBinBeforeExtrapolation):
+		return t.rowsAtOrAboveBin[t.lastBinBeforeExtrapolation] / t.rowsAtOrAboveBin[0] * kernel.Exp((float64(t.lastBinBeforeExtrapolation)-at)/binsPerUnit/t.exponentialTailScale)
 	}
 	bin := int(at)
 	low, high := t.rowsAtOrAboveBin[bin], t.rowsAtOrAboveBin[bin+1]

@@ -22,8 +22,8 @@ const (
 	countedBurstRows = 32
 )
 
-// stepInSequence implements Step with edition.Incidents. The result has the updated table rows in place of gradients, and the whole
-// new state as its Delta.
+// stepInSequence implements Step for jobs that learn each row before they score the next (edition.Incidents). The result has the updated
+// table rows in place of gradients, and the whole new state as its Delta.
 func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	for t := range s.model.idEndOffsetByTable {
 		s.result.RowGrads[t] = append(s.result.RowGrads[t][:0], p.Rows[t]...)
@@ -51,20 +51,20 @@ func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *eng
 	for t, rows := range s.result.RowGrads {
 		engine.SetTickOfUnadmittedRows(rows, s.model.tableRowLen(t), s.state.decayTick)
 		for row := range slices.Chunk(rows, s.model.tableRowLen(t)) {
-			row[engine.FadingHead] = max(row[engine.FadingHead], 0) // clear the mark of a full table, which may have space by now
+			row[engine.FadingHead] = max(row[engine.FadingHead], 0) // a negative value marks a row for which the table had no space; clear it to try again
 		}
 	}
-	s.result.Delta, _ = s.state.AppendBinary(s.result.Delta[:0]) // it cannot fail
+	s.result.Delta, _ = s.state.AppendBinary(s.result.Delta[:0]) // encoding the state never fails
 	return &s.result
 }
 
 // isLateInBurst reports whether example i, which has just been scored, is in a strong burst that has more than countedBurstRows rows.
 func (s *Stepper) isLateInBurst(i int) bool {
 	if !s.model.hasUsualPeaksEdition {
-		return s.burstByExample[i].rowCount > countedBurstRows && s.burstByExample[i].scoreTerm >= quietTerm
+		return s.burstByExample[i].rowCount > countedBurstRows && s.burstByExample[i].addedScore >= quietTerm
 	}
-	c := s.currentSources.burstingSourceIndex
-	return c >= 0 && s.currentSources.byKind[c].busyRunRowCount > countedBurstRows && s.currentSources.byKind[c].burstSurprise >= smallBurstSurprise
+	c := s.currentSubstreams.burstingSubstreamIndex
+	return c >= 0 && s.currentSubstreams.byColumn[c].busyPeriodRowCount > countedBurstRows && s.currentSubstreams.byColumn[c].burstSurprise >= smallBurstSurprise
 }
 
 // setCount stores a count in a table row, with the time (tick) from which it decays. The count is split into two float32 values for
@@ -97,11 +97,11 @@ func (s *Stepper) countRow(table int, at int32) []float32 {
 
 // countInTables adds example i to the counts of single values, of combinations of values, and of values per key.
 func (s *Stepper) countInTables(i int, look []engine.Lookup) {
-	for p, at := range s.pulledRowIndexes(i, cellTable, look) {
-		if s.pulledCountsByTable[cellTable][at] < unseen {
-			s.state.newCellRowsByGrid[p]++
+	for p, at := range s.pulledRowIndexes(i, binTable, look) {
+		if s.pulledCountsByTable[binTable][at] < unseen {
+			s.state.emptyBinHitsByHistogram[p]++
 		}
-		s.countRow(cellTable, at)
+		s.countRow(binTable, at)
 	}
 	for _, at := range s.pulledRowIndexes(i, viewTable, look) {
 		s.countRow(viewTable, at)
@@ -112,14 +112,14 @@ func (s *Stepper) countInTables(i int, look []engine.Lookup) {
 	at := s.pulledRowIndexes(i, keyTable, look)[0]
 	fade := float32(engine.DecayFactor(s.state.decayTick - engine.DecayTickOf(s.tableRow(keyTable, at))))
 	novel := s.countRow(keyTable, at)
-	for p, at := range s.pulledRowIndexes(i, keyCellTable, look) {
+	for p, at := range s.pulledRowIndexes(i, keyBinTable, look) {
 		if novel != nil {
 			novel[p] *= fade
-			if s.pulledCountsByTable[keyCellTable][at] < unseen {
+			if s.pulledCountsByTable[keyBinTable][at] < unseen {
 				novel[p]++
 			}
 		}
-		s.countRow(keyCellTable, at)
+		s.countRow(keyBinTable, at)
 	}
 }
 
@@ -134,7 +134,7 @@ func (s *Stepper) compareNumbers(i int, look []engine.Lookup) {
 		for _, at := range slices.Backward(rows) {
 			r.hitFullTable = r.hitFullTable || s.pulledCountsByTable[m.rangeTableIndex][at] < 0
 			if x == x && !r.rangeComparisons[k].wasCompared && s.pulledCountsByTable[m.rangeTableIndex][at] > 0 {
-				r.rangeComparisons[k] = s.state.numbers[k].compare(float64(x), s.tableRow(m.rangeTableIndex, at)[engine.FadingHead+1+k*sampleLen:])
+				r.rangeComparisons[k] = s.state.numericFeatures[k].compare(float64(x), s.tableRow(m.rangeTableIndex, at)[engine.FadingHead+1+k*sampleLen:])
 			}
 		}
 	}
@@ -166,10 +166,10 @@ func (s *Stepper) learnNumbers(i int, look []engine.Lookup) {
 	}
 	for k, x := range numbers {
 		if x == x {
-			s.state.numbers[k].learn(float64(x), s.currentExample.rangeComparisons[k])
+			s.state.numericFeatures[k].learn(float64(x), s.currentExample.rangeComparisons[k])
 		}
-		if x == x && m.scoresNumbersAsMetrics {
-			s.state.metrics[k].learn(float64(x))
+		if x == x && m.treatsNumbersAsTimeSeries {
+			s.state.timeSeries[k].learn(float64(x))
 		}
 	}
 }
@@ -186,7 +186,7 @@ func (s *Stepper) eventTime(i int) (int64, bool) {
 // learnBurst adds example i, which has just been scored, to the row rates from which bursts are detected.
 func (s *Stepper) learnBurst(i int) {
 	if s.model.hasUsualPeaksEdition {
-		s.storeSources()
+		s.storeSubstreams()
 	} else if _, timed := s.eventTime(i); timed && s.model.findsBursts() {
 		s.burstFinder.learn(s.currentBursts(), &s.burstByExample[i], s.state.decayTick)
 	}
@@ -194,7 +194,7 @@ func (s *Stepper) learnBurst(i int) {
 
 // hashOfExample mixes the binned feature values and the event time of example i into hash, and returns the result.
 func (s *Stepper) hashOfExample(i int, hash uint64) uint64 {
-	for _, id := range s.exampleIDs(i, cellTable) {
+	for _, id := range s.exampleIDs(i, binTable) {
 		hash = tidemill.Mix(hash + id)
 	}
 	t, _ := s.eventTime(i)
@@ -206,11 +206,11 @@ func (s *Stepper) BeganLike(other *Stepper) bool {
 	return s.state.firstRowsHash == other.state.firstRowsHash
 }
 
-// openBlock accumulates statistics of up to blockRows rows. They affect scores only after endBlock has added them to the state.
-type openBlock struct {
-	rowWeightSum, combinationSquareSum float64
-	combinationTermSums                []float64
-	quantizedNumbers                   []byte // the quantized value of each number of each row, [rows × numbers]
+// pendingStats accumulates statistics of up to blockRows rows. They affect scores only after endBlock has added them to the state.
+type pendingStats struct {
+	rowWeightSum, jointRaritySumOfSquares float64
+	jointRaritySumByFeature               []float64
+	quantizedNumbers                      []byte // the quantized value of each number of each row, [rows × numbers]
 }
 
 // addToBlock adds example i, which the Stepper has just scored, to the statistics that the next endBlock will apply. counted is false for a
@@ -221,11 +221,11 @@ func (s *state) addToBlock(step *Stepper, i int, counted bool) {
 		s.firstRowsHash = step.hashOfExample(i, s.firstRowsHash)
 	}
 	if !counted {
-		s.openBlock.quantizedNumbers = append(s.openBlock.quantizedNumbers, bytes.Repeat([]byte{missingStep}, s.model.numericFeatureCount)...)
+		s.pendingStats.quantizedNumbers = append(s.pendingStats.quantizedNumbers, bytes.Repeat([]byte{missingStep}, s.model.numericFeatureCount)...)
 		return
 	}
 	s.decayedRowCount++
-	s.openBlock.quantizedNumbers = append(s.openBlock.quantizedNumbers, step.quantizedNumbers[i*s.model.numericFeatureCount:][:s.model.numericFeatureCount]...)
+	s.pendingStats.quantizedNumbers = append(s.pendingStats.quantizedNumbers, step.quantizedNumbers[i*s.model.numericFeatureCount:][:s.model.numericFeatureCount]...)
 	if s.rowsSeen <= firstRows {
 		return
 	}
@@ -236,16 +236,16 @@ func (s *state) addToBlock(step *Stepper, i int, counted bool) {
 	if step.currentExample.continuesOutlierRun {
 		weight /= repeatedRows
 	}
-	if s.rowWeightSum > 0 { // until the first rows give a variance, scores lack the term for rare combinations and are not comparable
+	if s.rowWeightSum > 0 { // skip the first scores: they are not yet standardized, so they are not comparable with later ones
 		s.pendingRowsByBin[binOfScore(step.currentExample.scoreForHistogram)] += weight
 	}
 	total := 0.0
-	for j, shape := range step.currentExample.combinationTermByFeature {
-		s.openBlock.combinationTermSums[j] += float64(weight * shape)
+	for j, shape := range step.currentExample.jointRarityByFeature {
+		s.pendingStats.jointRaritySumByFeature[j] += float64(weight * shape)
 		total += shape
 	}
-	s.openBlock.rowWeightSum += weight
-	s.openBlock.combinationSquareSum += float64(weight * total * total)
+	s.pendingStats.rowWeightSum += weight
+	s.pendingStats.jointRaritySumOfSquares += float64(weight * total * total)
 }
 
 // endBlock runs every blockRows rows. It advances the decay clock, and merges the statistics of those rows into the state.
@@ -253,24 +253,24 @@ func (s *state) endBlock() {
 	const longestPause = 2 * dayMillis // a longer pause counts as this long, because the job learns nothing during it
 	event := int64(engine.NoTime)
 	if b := &s.bursts; b.rowsWithEventTime > 0 {
-		event = min(b.lastTwoEventMillis[0], b.lastTwoEventMillis[min(int(b.rowsWithEventTime), 2)-1]) // one time far ahead does not move the clock
+		event = min(b.lastTwoEventMillis[0], b.lastTwoEventMillis[min(int(b.rowsWithEventTime), 2)-1]) // the earlier of the last two times, so that one wrong time is ignored
 	}
 	next, halvings := s.advance(s.model.spec.Anomalies.Memory, blockRows, event)
 	next.elapsedEventMillis = min(next.elapsedEventMillis, s.elapsedEventMillis+longestPause)
 	counts := s.setClock(next)
-	s.countSteps(s.openBlock.quantizedNumbers)
+	s.countSteps(s.pendingStats.quantizedNumbers)
 
 	factor := kernel.Exp(-math.Ln2 * max(halvings, 2*blockRows/float64(s.rowsSeen)))
-	for k := range s.numbers {
-		s.numbers[k].endBlock(counts, factor)
+	for k := range s.numericFeatures {
+		s.numericFeatures[k].endBlock(counts, factor)
 	}
 	if s.rowsSeen > firstRows {
 		s.decayAndAddScores(nil, factor, s.rowsSeen)
 		if s.exponentialTailScale > 0 && s.model.hasKey() {
 			s.exponentialTailScale = max(s.exponentialTailScale, keyedSlope)
 		}
-		s.addMoments(factor, s.openBlock.rowWeightSum, s.openBlock.combinationSquareSum, s.openBlock.combinationTermSums)
+		s.addMoments(factor, s.pendingStats.rowWeightSum, s.pendingStats.jointRaritySumOfSquares, s.pendingStats.jointRaritySumByFeature)
 	}
-	clear(s.openBlock.combinationTermSums)
-	s.openBlock.rowWeightSum, s.openBlock.combinationSquareSum, s.openBlock.quantizedNumbers = 0, 0, s.openBlock.quantizedNumbers[:0]
+	clear(s.pendingStats.jointRaritySumByFeature)
+	s.pendingStats.rowWeightSum, s.pendingStats.jointRaritySumOfSquares, s.pendingStats.quantizedNumbers = 0, 0, s.pendingStats.quantizedNumbers[:0]
 }

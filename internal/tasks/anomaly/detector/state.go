@@ -64,49 +64,48 @@ type state struct {
 	rowsSeen int64 // number of all rows so far; this count does not decay
 
 	// These counts of rows are decayed to the clock's current tick.
-	decayedRowCount     float64
-	newCellRowsByGrid   []float64 // for each binning of a feature, the rows whose bin or category value had not been seen
-	rowsByNumberAndStep []float64 // a histogram of each number's quantized values; [numbers × feature.Steps]
+	decayedRowCount         float64
+	emptyBinHitsByHistogram []float64 // for each histogram, the number of rows that fell into a bin that was empty until then
+	quantizedValueCounts    []float64 // a histogram of each number's quantized values; [numbers × feature.Steps]
 
-	// These sums give the mean and the variance that standardize the score for rare combinations of values. They are the total weight of
-	// the rows, the sum of the squares of each row's score, and the sum of each feature's part of it.
-	rowWeightSum, combinationSquareSum float64
-	combinationTermSums                []float64
+	// These running sums give the mean and the variance of the score for rare combinations of feature values, by which it is standardized.
+	rowWeightSum, jointRaritySumOfSquares float64
+	jointRaritySumByFeature               []float64
 
 	scoreDistribution
 
 	// These fields are used only with edition.Incidents.
-	firstRowsHash uint64 // hash of the first openingRows rows
-	openBlock     openBlock
-	numbers       []numberState
-	bursts        burstState
-	metrics       []metricState // one element for each number, if the job scores its numbers as metrics
+	firstRowsHash   uint64 // hash of the first openingRows rows
+	pendingStats    pendingStats
+	numericFeatures []numericFeatureStats
+	bursts          burstState
+	timeSeries      []timeSeriesStats // recent statistics of each number, if the job treats its numbers as time series
 }
 
 func newState(m *Model) *state {
 	s := &state{
 		model: m, decayClock: decayClock{latestEventMillis: engine.NoTime},
-		newCellRowsByGrid:   make([]float64, len(m.grids)),
-		rowsByNumberAndStep: make([]float64, m.numericFeatureCount*feature.Steps),
-		combinationTermSums: make([]float64, len(m.features)),
+		emptyBinHitsByHistogram: make([]float64, len(m.histograms)),
+		quantizedValueCounts:    make([]float64, m.numericFeatureCount*feature.Steps),
+		jointRaritySumByFeature: make([]float64, len(m.features)),
 	}
 	if m.learnsRowByRow {
-		s.openBlock.combinationTermSums, s.numbers = make([]float64, len(m.features)), make([]numberState, m.numericFeatureCount)
+		s.pendingStats.jointRaritySumByFeature, s.numericFeatures = make([]float64, len(m.features)), make([]numericFeatureStats, m.numericFeatureCount)
 	}
 	if m.hasUsualPeaksEdition {
-		s.bursts.newSourcePeaksByKind = make([]newSourcePeaks, len(m.termIndexBySourceKind))
+		s.bursts.initialPeakRatesByColumn = make([]newSubstreamPeakRates, len(m.burstScoreIndexByColumn))
 	} else {
-		s.bursts.statsBySourceKind = make([]sourceKindStats, len(m.termIndexBySourceKind))
+		s.bursts.rateStatsByColumn = make([]columnRateStats, len(m.burstScoreIndexByColumn))
 	}
-	if m.scoresNumbersAsMetrics {
-		s.metrics = make([]metricState, m.numericFeatureCount)
+	if m.treatsNumbersAsTimeSeries {
+		s.timeSeries = make([]timeSeriesStats, m.numericFeatureCount)
 	}
 	return s
 }
 
 // Merge implements engine.Learned.
 func (s *state) Merge(data []byte) error {
-	if s.model.learnsRowByRow { // the update is the new state
+	if s.model.learnsRowByRow { // such a job sends its whole new state, not a difference
 		next := newState(s.model)
 		err := next.decode(data)
 		if err == nil {
@@ -123,8 +122,8 @@ func (s *state) Merge(data []byte) error {
 	s.setClock(next)
 	s.rowsSeen += int64(rows)
 	s.decayedRowCount += float64(rows)
-	for p, n := range d.newCellRowsByGrid {
-		s.newCellRowsByGrid[p] += float64(n)
+	for p, n := range d.emptyBinHitsByHistogram {
+		s.emptyBinHitsByHistogram[p] += float64(n)
 	}
 	s.countSteps(d.quantizedNumbers)
 	if s.rowsSeen <= firstRows {
@@ -133,10 +132,10 @@ func (s *state) Merge(data []byte) error {
 
 	// The scores of a young job decay faster than anomalies.memory says, because its first scores were based on few rows.
 	factor := kernel.Exp(-math.Ln2 * max(halvings, 2*float64(rows)/float64(s.rowsSeen)))
-	if s.rowWeightSum > 0 { // until the first rows give a variance, scores lack the term for rare combinations and are not comparable
+	if s.rowWeightSum > 0 { // skip the first scores: they are not yet standardized, so they are not comparable with later ones
 		s.decayAndAddScores(d.scoreBinByRow, factor, s.rowsSeen)
 	}
-	s.addMoments(factor, float64(rows), d.combinationSquareSum, d.combinationTermSums)
+	s.addMoments(factor, float64(rows), d.jointRaritySumOfSquares, d.jointRaritySumByFeature)
 	return nil
 }
 
@@ -145,29 +144,29 @@ func (s *state) setClock(next decayClock) (factor float64) {
 	factor = engine.DecayFactor(next.decayTick - s.decayTick)
 	if factor < 1 {
 		s.decayedRowCount *= factor
-		scaleCounts(s.newCellRowsByGrid, factor)
-		scaleCounts(s.rowsByNumberAndStep, factor)
+		scaleCounts(s.emptyBinHitsByHistogram, factor)
+		scaleCounts(s.quantizedValueCounts, factor)
 	}
 	s.decayClock = next
 	return factor
 }
 
-// countSteps counts the quantized numbers of some rows in rowsByNumberAndStep. steps has the layout [rows × numbers].
+// countSteps counts the quantized numbers of some rows in quantizedValueCounts. steps has the layout [rows × numbers].
 func (s *state) countSteps(steps []byte) {
 	for i, step := range steps {
 		if step != missingStep {
-			s.rowsByNumberAndStep[i%s.model.numericFeatureCount*feature.Steps+int(step)]++
+			s.quantizedValueCounts[i%s.model.numericFeatureCount*feature.Steps+int(step)]++
 		}
 	}
 }
 
-// addMoments decays the sums that standardize the score for rare combinations of values by factor. It then adds the total weight, the
-// squared scores and the per-feature scores (shapes) of some new rows.
+// addMoments adds some new rows to the running mean and variance of the score for rare combinations of values. It decays the old sums by
+// factor. weight, squares and shapes are the new rows' total weight, sum of squared scores, and sum of scores per feature.
 func (s *state) addMoments(factor, weight, squares float64, shapes []float64) {
 	s.rowWeightSum = float64(s.rowWeightSum*factor) + weight
-	s.combinationSquareSum = float64(s.combinationSquareSum*factor) + squares
+	s.jointRaritySumOfSquares = float64(s.jointRaritySumOfSquares*factor) + squares
 	for j, sum := range shapes {
-		s.combinationTermSums[j] = float64(s.combinationTermSums[j]*factor) + sum
+		s.jointRaritySumByFeature[j] = float64(s.jointRaritySumByFeature[j]*factor) + sum
 	}
 }
 

@@ -16,8 +16,8 @@ import (
 // The first byte of an encoded state.
 const (
 	batchFormat    = 1
-	sequenceFormat = 2 // with edition.Incidents
-	peakFormat     = 3 // with edition.UsualPeaks
+	sequenceFormat = 2 // the format of jobs with edition.Incidents
+	peakFormat     = 3 // the format of jobs with edition.UsualPeaks
 )
 
 // missingStep is the quantized value of a missing number.
@@ -25,12 +25,12 @@ const missingStep = 255
 
 // stateUpdate holds the sums that one batch adds to the state. Only jobs before edition.Incidents use it; later jobs send the whole new state.
 type stateUpdate struct {
-	medianEventMillis    int64     // the median event time of the rows, or engine.NoTime
-	combinationSquareSum float64   // sum of the squares of each row's raw score for rare combinations of values
-	combinationTermSums  []float64 // for each feature, the sum of its raw scores for rare combinations of values
-	newCellRowsByGrid    []uint32  // for each binning of a feature, the rows whose bin or category value had not been seen
-	scoreBinByRow        []uint16  // the histogram bin of each row's score
-	quantizedNumbers     []byte    // the quantized value of each number of each row, [rows × numbers]
+	medianEventMillis       int64     // the median event time of the rows, or engine.NoTime
+	jointRaritySumOfSquares float64   // sum of the squares of each row's raw score for rare combinations of values
+	jointRaritySumByFeature []float64 // for each feature, the sum of its raw scores for rare combinations of values
+	emptyBinHitsByHistogram []uint32  // for each histogram, the number of rows that fell into a bin that was empty until then
+	scoreBinByRow           []uint16  // the histogram bin of each row's score
+	quantizedNumbers        []byte    // the quantized value of each number of each row, [rows × numbers]
 }
 
 var order = binary.LittleEndian
@@ -66,8 +66,8 @@ func corruptError(what string) error {
 
 func (d *stateUpdate) appendEncoded(dst []byte) []byte {
 	dst = order.AppendUint64(dst, uint64(d.medianEventMillis))
-	dst = appendFloats(appendFloats(dst, d.combinationSquareSum), d.combinationTermSums...)
-	for _, n := range d.newCellRowsByGrid {
+	dst = appendFloats(appendFloats(dst, d.jointRaritySumOfSquares), d.jointRaritySumByFeature...)
+	for _, n := range d.emptyBinHitsByHistogram {
 		dst = order.AppendUint32(dst, n)
 	}
 	for _, bin := range d.scoreBinByRow {
@@ -78,12 +78,12 @@ func (d *stateUpdate) appendEncoded(dst []byte) []byte {
 
 // decodeStateUpdate reads the output of stateUpdate.appendEncoded. The result refers to data.
 func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
-	head, perRow := 16+8*len(m.features)+4*len(m.grids), 2+m.numericFeatureCount
+	head, perRow := 16+8*len(m.features)+4*len(m.histograms), 2+m.numericFeatureCount
 	if len(data) < head || (len(data)-head)%perRow != 0 {
 		return nil, corruptError(fmt.Sprintf("an update has %d bytes", len(data)))
 	}
 	d := &stateUpdate{
-		medianEventMillis: int64(order.Uint64(data)), newCellRowsByGrid: make([]uint32, len(m.grids)),
+		medianEventMillis: int64(order.Uint64(data)), emptyBinHitsByHistogram: make([]uint32, len(m.histograms)),
 		scoreBinByRow: make([]uint16, (len(data)-head)/perRow),
 	}
 	sums := make([]float64, 1+len(m.features))
@@ -91,9 +91,9 @@ func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 	if data == nil || !isValidTime(d.medianEventMillis) {
 		return nil, corruptError("an update has an invalid sum or time")
 	}
-	d.combinationSquareSum, d.combinationTermSums = sums[0], sums[1:]
-	for p := range d.newCellRowsByGrid {
-		d.newCellRowsByGrid[p], data = order.Uint32(data), data[4:]
+	d.jointRaritySumOfSquares, d.jointRaritySumByFeature = sums[0], sums[1:]
+	for p := range d.emptyBinHitsByHistogram {
+		d.emptyBinHitsByHistogram[p], data = order.Uint32(data), data[4:]
 	}
 	for i := range d.scoreBinByRow {
 		d.scoreBinByRow[i], data = order.Uint16(data), data[2:]
@@ -108,10 +108,10 @@ func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 // AppendBinary implements engine.Learned.
 func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	dst = append(slices.Grow(dst, s.encodedSize()), s.format())
-	for _, n := range []int64{s.decayTick, s.latestEventMillis, s.elapsedEventMillis, s.rowsSeen, int64(s.lastMeasuredBin)} {
+	for _, n := range []int64{s.decayTick, s.latestEventMillis, s.elapsedEventMillis, s.rowsSeen, int64(s.lastBinBeforeExtrapolation)} {
 		dst = order.AppendUint64(dst, uint64(n))
 	}
-	dst = appendFloats(dst, s.fractionOfTick, s.decayedRowCount, s.rowWeightSum, s.combinationSquareSum, s.exponentialTailScale)
+	dst = appendFloats(dst, s.fractionOfTick, s.decayedRowCount, s.rowWeightSum, s.jointRaritySumOfSquares, s.exponentialTailScale)
 	for _, list := range s.floatSlices() {
 		dst = appendFloats(dst, list...)
 	}
@@ -121,7 +121,7 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	dst = order.AppendUint64(dst, s.firstRowsHash)
 	dst = order.AppendUint64(order.AppendUint64(dst, uint64(s.bursts.lastTwoEventMillis[0])), uint64(s.bursts.lastTwoEventMillis[1]))
 	s.eachSequenceValue(func(x *float64, _ bool) { dst = order.AppendUint64(dst, math.Float64bits(*x)) })
-	return append(dst, s.openBlock.quantizedNumbers...), nil
+	return append(dst, s.pendingStats.quantizedNumbers...), nil
 }
 
 func (s *state) format() byte {
@@ -137,41 +137,41 @@ func (s *state) format() byte {
 // eachSequenceValue calls f with each float that only jobs with edition.Incidents store, in the order of the encoding, so that encoding and
 // decoding share one list. signed is true if the value may be negative.
 func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
-	for _, x := range [...]*float64{&s.openBlock.rowWeightSum, &s.openBlock.combinationSquareSum, &s.bursts.rowsWithEventTime} {
+	for _, x := range [...]*float64{&s.pendingStats.rowWeightSum, &s.pendingStats.jointRaritySumOfSquares, &s.bursts.rowsWithEventTime} {
 		f(x, false)
 	}
-	for k := range s.numbers {
-		n := &s.numbers[k]
+	for k := range s.numericFeatures {
+		n := &s.numericFeatures[k]
 		for _, x := range [...]*float64{
-			&n.ordinaryExcess, &n.excessTailScale, &n.rowsWithConstantSample, &n.rowsDifferingFromConstant, &n.distinctValueCount,
-			&n.rowsWithNewValue,
+			&n.maxNormalOutlierDistance, &n.outlierDistanceTailScale, &n.rowsWithConstantHistory, &n.rowsDifferingFromConstant, &n.distinctValueCount,
+			&n.rowsWithUnseenValue,
 		} {
 			f(x, false)
 		}
-		f(&n.meanLogDeviation, true)
+		f(&n.meanLogDeviationFromConstant, true)
 		for i := range n.recentDistinctValues {
 			f(&n.recentDistinctValues[i], true)
 		}
 	}
-	for c := range s.bursts.newSourcePeaksByKind {
-		f(&s.bursts.newSourcePeaksByKind[c].sourceCount, false)
-		f(&s.bursts.newSourcePeaksByKind[c].sumOfPeaks, false)
+	for c := range s.bursts.initialPeakRatesByColumn {
+		f(&s.bursts.initialPeakRatesByColumn[c].substreamCount, false)
+		f(&s.bursts.initialPeakRatesByColumn[c].sumOfLogPeakCounts, false)
 	}
-	for k := range s.metrics {
-		m := &s.metrics[k]
+	for k := range s.timeSeries {
+		m := &s.timeSeries[k]
 		f(&m.valueCount, false)
 		f(&m.variance, false)
 		for _, x := range [...]*float64{&m.mean, &m.recordHigh, &m.recordLow} {
 			f(x, true)
 		}
 	}
-	for c := range s.bursts.statsBySourceKind {
-		source := &s.bursts.statsBySourceKind[c]
-		f(&source.distinctSourceCount, false)
-		for k := range paces {
-			f(&source.byTimeScale[k].ordinaryExcess, false)
-			f(&source.byTimeScale[k].rowsOutsideBursts, false)
-			f(&source.byTimeScale[k].sumOfInverseRecentCounts, false)
+	for c := range s.bursts.rateStatsByColumn {
+		substream := &s.bursts.rateStatsByColumn[c]
+		f(&substream.distinctValueCount, false)
+		for k := range timeScales {
+			f(&substream.byTimeScale[k].maxNormalLogRateRatio, false)
+			f(&substream.byTimeScale[k].rowsOutsideBursts, false)
+			f(&substream.byTimeScale[k].sumOfInverseRecentCounts, false)
 		}
 	}
 }
@@ -181,16 +181,16 @@ func (s *state) AppendPublic(dst []byte) ([]byte, error) { return s.AppendBinary
 
 func (s *state) floatSlices() [][]float64 {
 	all := [][]float64{
-		s.newCellRowsByGrid, s.rowsByNumberAndStep, s.combinationTermSums, s.pendingRowsByBin[:], s.rowsAtOrAboveBin[:],
-		s.openBlock.combinationTermSums,
+		s.emptyBinHitsByHistogram, s.quantizedValueCounts, s.jointRaritySumByFeature, s.pendingRowsByBin[:], s.rowsAtOrAboveBin[:],
+		s.pendingStats.jointRaritySumByFeature,
 	}
-	for k := range s.numbers {
-		all = append(all, s.numbers[k].excessHistogram[:])
+	for k := range s.numericFeatures {
+		all = append(all, s.numericFeatures[k].outlierDistanceHistogram[:])
 	}
-	for c := range s.bursts.statsBySourceKind {
-		source := &s.bursts.statsBySourceKind[c]
-		for k := range paces {
-			all = append(all, source.byTimeScale[k].runCountByExcessBin[:])
+	for c := range s.bursts.rateStatsByColumn {
+		substream := &s.bursts.rateStatsByColumn[c]
+		for k := range timeScales {
+			all = append(all, substream.byTimeScale[k].busyPeriodsByLogRateRatio[:])
 		}
 	}
 	return all
@@ -219,10 +219,10 @@ func (s *state) decode(data []byte) error {
 	for i := range whole {
 		whole[i] = int64(order.Uint64(data[1+8*i:]))
 	}
-	s.decayTick, s.latestEventMillis, s.elapsedEventMillis, s.rowsSeen, s.lastMeasuredBin = whole[0], whole[1], whole[2], whole[3], int(whole[4])
+	s.decayTick, s.latestEventMillis, s.elapsedEventMillis, s.rowsSeen, s.lastBinBeforeExtrapolation = whole[0], whole[1], whole[2], whole[3], int(whole[4])
 	var sums [5]float64
 	data = readFloats(sums[:], data[1+8*len(whole):])
-	s.fractionOfTick, s.decayedRowCount, s.rowWeightSum, s.combinationSquareSum, s.exponentialTailScale = sums[0], sums[1], sums[2], sums[3], sums[4]
+	s.fractionOfTick, s.decayedRowCount, s.rowWeightSum, s.jointRaritySumOfSquares, s.exponentialTailScale = sums[0], sums[1], sums[2], sums[3], sums[4]
 	for _, list := range s.floatSlices() {
 		data = readFloats(list, data)
 	}
@@ -253,9 +253,9 @@ func (s *state) decodeSequenceValues(data []byte) error {
 		*x, data = math.Float64frombits(order.Uint64(data)), data[8:]
 		valid = valid && math.Abs(*x) < 1e100 && (signed || *x >= 0)
 	})
-	s.openBlock.quantizedNumbers = append(s.openBlock.quantizedNumbers[:0], data...)
+	s.pendingStats.quantizedNumbers = append(s.pendingStats.quantizedNumbers[:0], data...)
 	if !valid || int64(len(data)) != s.rowsSeen%blockRows*int64(s.model.numericFeatureCount) || slices.ContainsFunc(data, isInvalidStep) ||
-		slices.ContainsFunc(s.numbers, func(n numberState) bool { return n.distinctValueCount > listedValues }) {
+		slices.ContainsFunc(s.numericFeatures, func(n numericFeatureStats) bool { return n.distinctValueCount > listedValues }) {
 		return corruptError("the state has an invalid value or step")
 	}
 	return nil

@@ -26,16 +26,16 @@ type Stepper struct {
 	quantizedNumbers []byte         // the quantized value of each number of each row, [rows × numbers]
 
 	pulledRowsByTable   [][]float32 // the table rows that were pulled from the parameter servers for this batch
-	pulledCountsByTable [][]float64 // the count of each pulled row, decayed to the present; negative if its table is full
+	pulledCountsByTable [][]float64 // the decayed count in each fetched table row; negative if the table had no space for that row
 	currentExample      exampleScratch
-	scoreTerms          []FeatureContribution // the terms of each score, [rows × terms]
+	scoreComponents     []FeatureContribution // the components that add up to each row's score, [rows × components]
 	tailProbabilities   []float64
 	burstByExample      []burst // the burst that each example is in; zero with edition.UsualPeaks
 	// These fields hold the incident of each example, and the row rates of the current example's key or category values. Jobs with
 	// edition.UsualPeaks use the first two, and older jobs use burstFinder.
-	incidentMembers []incidentMember
-	currentSources  rowSources
-	burstFinder     burstFinder
+	incidentMembers   []incidentMember
+	currentSubstreams substreamsOfRow
+	burstFinder       burstFinder
 	// ratesOverlay counts the rows that Evaluate has scored, so that it finds bursts among them. It is nil until Follow is called.
 	ratesOverlay      *ratesOverlay
 	batchUpdate       stateUpdate
@@ -45,12 +45,12 @@ type Stepper struct {
 
 func newStepper(m *Model) *Stepper {
 	s := &Stepper{model: m, state: newState(m), currentExample: newExampleScratch(m)}
-	s.batchUpdate.combinationTermSums, s.batchUpdate.newCellRowsByGrid = make([]float64, len(m.features)), make([]uint32, len(m.grids))
+	s.batchUpdate.jointRaritySumByFeature, s.batchUpdate.emptyBinHitsByHistogram = make([]float64, len(m.features)), make([]uint32, len(m.histograms))
 	s.result.RowGrads, s.pulledCountsByTable = make([][]float32, len(m.idEndOffsetByTable)), make([][]float64, len(m.idEndOffsetByTable))
-	s.currentSources.byKind = make([]rowSource, len(m.termIndexBySourceKind))
-	s.burstFinder.sourcesByKind = make([]ratedSource, len(m.termIndexBySourceKind))
+	s.currentSubstreams.byColumn = make([]substreamOfRow, len(m.burstScoreIndexByColumn))
+	s.burstFinder.substreamsByColumn = make([]substreamRates, len(m.burstScoreIndexByColumn))
 	if m.learnsRowByRow {
-		s.savedStateBytes, _ = s.state.AppendBinary(nil) // it cannot fail
+		s.savedStateBytes, _ = s.state.AppendBinary(nil) // encoding the state never fails
 	}
 	s.scoreNormalizers.computeFromState(s.state)
 	return s
@@ -105,12 +105,12 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 	for j := range m.features {
 		in := &m.features[j]
-		for p := in.firstGridIndex; p < in.firstGridIndex+in.gridCount; p++ {
-			ids[p] = tidemill.Mix(in.gridCellOfExample(&m.grids[p], fields, steps) + m.grids[p].cellHashSalt)
+		for p := in.firstHistogramIndex; p < in.firstHistogramIndex+in.histogramCount; p++ {
+			ids[p] = tidemill.Mix(in.binOfExample(&m.histograms[p], fields, steps) + m.histograms[p].binHashSalt)
 		}
 	}
-	at := m.idEndOffsetByTable[cellTable]
-	for view := range slices.Chunk(m.subsetGridIndexes, m.featuresPerSubset) {
+	at := m.idEndOffsetByTable[binTable]
+	for view := range slices.Chunk(m.histogramsOfFeatureSubsets, m.featuresPerSubset) {
 		id := ids[view[0]]
 		for _, p := range view[1:] {
 			id = tidemill.Mix(id*31 + ids[p])
@@ -124,7 +124,7 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 			key = tidemill.Mix(key*31 + fields[f])
 		}
 		ids[at] = key
-		for p := range m.grids {
+		for p := range m.histograms {
 			ids[at+1+p] = tidemill.Mix(key + ids[p])
 		}
 	}
@@ -135,10 +135,10 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 	copy(ids[m.idEndOffsetByTable[m.rangeTableIndex-1]:m.idEndOffsetByTable[m.rangeTableIndex]], []uint64{allRows, key})
 	rates := ids[m.idEndOffsetByTable[m.rangeTableIndex]:]
 	keyed := m.hasKey() && !slices.Equal(fields[m.keyFieldIndexes[0]:], m.missingKeyIDs)
-	for c, term := range m.termIndexBySourceKind {
-		rates[0], rates[1+c] = allRows, noSource
+	for c, term := range m.burstScoreIndexByColumn {
+		rates[0], rates[1+c] = allRows, noSubstream
 		switch {
-		case term == m.rateTerm() && keyed && m.hasUsualPeaksEdition: // a row with a key does not count towards otherRows, so avoid creating that table row
+		case term == m.rateTerm() && keyed && m.hasUsualPeaksEdition: // the stream's own rate counts only rows without a key here, so reuse an id instead of creating a table row
 			rates[1+c] = allRows
 		case term == m.rateTerm():
 			rates[1+c] = otherRows
@@ -147,16 +147,16 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 				rates[1+c] = key
 			}
 		case fields[m.features[term].fieldIndex] != m.features[term].missingValueID:
-			rates[1+c] = ids[m.features[term].firstGridIndex]
+			rates[1+c] = ids[m.features[term].firstHistogramIndex]
 		}
 	}
 }
 
 // These ids are reserved in the tables "ranges" and "rates", whose other ids are hashes of keys or category values.
 const (
-	allRows   = 1
-	otherRows = 2 // the rate of the whole stream, without the rows in bursts of a key or a category value
-	noSource  = 3 // a placeholder for a missing key or category value, whose rate is not counted
+	allRows     = 1
+	otherRows   = 2 // the rate of the whole stream, without the rows in bursts of a key or a category value
+	noSubstream = 3 // a placeholder for a missing key or category value, whose rate is not counted
 )
 
 // stepOfNumber quantizes a number to one of feature.Steps levels, or to missingStep. Before edition.Incidents, x is already quantized.
@@ -190,14 +190,14 @@ func (s *Stepper) keyID(i int) uint64 {
 	return s.exampleIDs(i, keyTable)[0]
 }
 
-// gridCellOfExample returns the bin of an example's value in the binning p of this feature. For a category, that is the value's id.
-func (in *featureInput) gridCellOfExample(p *featureGrid, fields []uint64, steps []byte) uint64 {
+// binOfExample returns the bin of an example's value in the feature's histogram p. For a category, that is the value's id.
+func (in *featureInput) binOfExample(p *featureHistogram, fields []uint64, steps []byte) uint64 {
 	if in.numberIndex >= 0 {
-		return uint64((uint32(steps[in.numberIndex]) + uint32(p.cellOffsetInSteps)) / uint32(p.cellWidthInSteps))
+		return uint64((uint32(steps[in.numberIndex]) + uint32(p.binOffsetInQuantizedUnits)) / uint32(p.binWidthInQuantizedUnits))
 	}
 	if in.halfHourByID != nil {
 		if n, known := in.halfHourByID[fields[in.fieldIndex]]; known {
-			return uint64((n + p.cellOffsetInSteps) % halfHours / p.cellWidthInSteps)
+			return uint64((n + p.binOffsetInQuantizedUnits) % halfHours / p.binWidthInQuantizedUnits)
 		}
 	}
 	return fields[in.fieldIndex]
@@ -236,9 +236,9 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	if m.learnsRowByRow {
 		return s.stepInSequence(in, look, p)
 	}
-	d.medianEventMillis, d.combinationSquareSum, d.scoreBinByRow, d.quantizedNumbers = s.medianEventTime(), 0, d.scoreBinByRow[:0], s.quantizedNumbers
-	clear(d.combinationTermSums)
-	clear(d.newCellRowsByGrid)
+	d.medianEventMillis, d.jointRaritySumOfSquares, d.scoreBinByRow, d.quantizedNumbers = s.medianEventTime(), 0, d.scoreBinByRow[:0], s.quantizedNumbers
+	clear(d.jointRaritySumByFeature)
+	clear(d.emptyBinHitsByHistogram)
 	next, _ := s.state.advance(m.spec.Anomalies.Memory, in.N, d.medianEventMillis)
 	for t := range m.idEndOffsetByTable {
 		grads := engine.Sized(s.result.RowGrads[t], len(p.Rows[t]))
@@ -272,13 +272,13 @@ func (s *Stepper) medianEventTime() int64 {
 // beginBatch restores the state if Step has changed it, reads the counts of the pulled rows, and sizes the results for n examples.
 func (s *Stepper) beginBatch(n int, rows [][]float32) {
 	if s.stateChanged {
-		_ = s.Use(s.savedStateBytes) // it has accepted these bytes before
+		_ = s.Use(s.savedStateBytes) // cannot fail: these bytes were decoded before
 	}
 	s.pulledRowsByTable = rows
 	s.readCounts()
 	r := &s.result
 	r.Predictions, r.Losses, r.Findings = engine.Sized(r.Predictions, n), engine.Sized(r.Losses, n), engine.Sized(r.Findings, n)
-	s.scoreTerms = engine.Sized(s.scoreTerms, n*len(s.model.reasonJSONPrefixes))
+	s.scoreComponents = engine.Sized(s.scoreComponents, n*len(s.model.reasonJSONPrefixes))
 	s.tailProbabilities = engine.Sized(s.tailProbabilities, n)
 	s.burstByExample = engine.Sized(s.burstByExample, n)
 	s.incidentMembers = engine.Sized(s.incidentMembers, n)
@@ -320,25 +320,25 @@ func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 			grads[int(at)*dim+engine.FadingHead]++
 		}
 	}
-	for p, at := range s.pulledRowIndexes(i, cellTable, look) {
-		if s.pulledCountsByTable[cellTable][at] < unseen {
-			d.newCellRowsByGrid[p]++
+	for p, at := range s.pulledRowIndexes(i, binTable, look) {
+		if s.pulledCountsByTable[binTable][at] < unseen {
+			d.emptyBinHitsByHistogram[p]++
 		}
 	}
 	if m.hasKey() {
 		novel := s.result.RowGrads[keyTable][int(s.pulledRowIndexes(i, keyTable, look)[0])*m.tableRowLen(keyTable)+engine.FadingHead+1:]
-		for p, at := range s.pulledRowIndexes(i, keyCellTable, look) {
-			if s.pulledCountsByTable[keyCellTable][at] < unseen {
+		for p, at := range s.pulledRowIndexes(i, keyBinTable, look) {
+			if s.pulledCountsByTable[keyBinTable][at] < unseen {
 				novel[p]++
 			}
 		}
 	}
 	total := 0.0
-	for j, shape := range s.currentExample.combinationTermByFeature {
-		d.combinationTermSums[j] += shape
+	for j, shape := range s.currentExample.jointRarityByFeature {
+		d.jointRaritySumByFeature[j] += shape
 		total += shape
 	}
-	d.combinationSquareSum += total * total
+	d.jointRaritySumOfSquares += total * total
 	d.scoreBinByRow = append(d.scoreBinByRow, binOfScore(s.result.Predictions[i]))
 }
 
@@ -356,12 +356,12 @@ func (s *Stepper) IsAlert(i int) bool {
 // Scores returns the scores of the last batch. They are valid until the next batch.
 func (s *Stepper) Scores() []float32 { return s.result.Predictions }
 
-// FeatureContributions returns the terms of example i of the last batch, in the order of termFeatures. They add up to its score.
+// FeatureContributions returns the score components of example i of the last batch, in the order of termFeatures. They add up to its score.
 func (s *Stepper) FeatureContributions(i int) []FeatureContribution {
-	return s.scoreTerms[i*len(s.model.reasonJSONPrefixes):][:len(s.model.reasonJSONPrefixes)]
+	return s.scoreComponents[i*len(s.model.reasonJSONPrefixes):][:len(s.model.reasonJSONPrefixes)]
 }
 
-// LargestCause returns the cause of the largest score term of example i of the last batch.
+// LargestCause returns the cause of the largest score component of example i of the last batch.
 func (s *Stepper) LargestCause(i int) AlertCause {
 	cause, _ := DecodeAlertCause(s.model.spec, s.result.Findings[i].Reason)
 	return cause
