@@ -28,14 +28,14 @@ import (
 type compiledQuery struct {
 	rec      *Record
 	spec     *tidemill.Spec
-	computed *expr.Columns  // computed columns and WHERE condition; may be nil
-	qualify  *expr.Columns  // the condition of QUALIFY; may be nil
-	windows  *windowed.Plan // plan of the statement's windowed aggregates; nil if it has none
-	ids      *windowed.Plan // plan that detects repeats; nil if the pipe keeps repeats
-	input    *arrow.Schema  // schema of the source topic at submit
-	schema   *arrow.Schema  // schema of the output rows
-	models   []string       // distinct names of the models that score rows
-	table    *tableCopy     // nil unless the pipe copies a table from Kafka
+	computed *expr.Columns      // computed columns and WHERE condition; may be nil
+	qualify  *expr.Columns      // the condition of QUALIFY; may be nil
+	windows  *windowed.Plan     // plan of the statement's windowed aggregates; nil if it has none
+	ids      *windowed.Plan     // plan that detects repeats; nil if the pipe keeps repeats
+	input    *arrow.Schema      // schema of the source topic at submit
+	schema   *arrow.Schema      // schema of the output rows
+	models   []string           // distinct names of the models that score rows
+	table    *tableCopySettings // nil unless the pipe copies a table from Kafka
 	dealer   *produce.Partitioner
 }
 
@@ -182,7 +182,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	if err != nil {
 		return transformedBatch{}, err
 	}
-	var changes []change
+	var changes []rowChange
 	deletes := func(row int) bool { return changes != nil && changes[row].isWrittenAsDelete }
 	if h.q.table != nil {
 		changes = h.q.table.readChanges(b.Rows, h.arrivals, out, h.copied)
@@ -197,7 +197,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 			m.leftOut[tidemill.Excluded]++
 			continue
 		}
-		if deletes(i) && changes[i].isDeleteWithoutValues {
+		if deletes(i) && changes[i].isDeleteWithAllColumnsNull {
 			m.leftOut[source.UnappliedDelete]++
 			continue
 		}
@@ -388,7 +388,7 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 			query := h.q.rec.Reads.labelJoinQuery()
 			a = query.Column(labels)
 			held = append(held, a)
-		case it.Change: // tableCopy.complete sets the values
+		case it.Change: // tableCopySettings.complete sets the values
 			a = array.MakeArrayOfNull(memory.DefaultAllocator, t, len(kept))
 			held = append(held, a)
 		case it.Version:

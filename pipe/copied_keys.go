@@ -11,15 +11,15 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// copiedKeys is the set of record keys whose rows have ever matched the WHERE clause of a pipe that copies a table. The pipe writes a
-// delete only for such a key, because a delete for any other could remove a different row that has the same values in the selected key
-// columns. The set holds hashes, and never shrinks. The goroutines of a pipe share one copiedKeys, and restore it from the target topic. It
-// is nil for a pipe without WHERE, and for an older pipe that does not record the times of deletes (edition.DatedDeletes).
+// copiedKeys is the set of keys that a pipe with a WHERE clause has ever copied from a table's change stream. The pipe forwards a delete
+// only for such a key, because any other delete could remove an unrelated row from the copy. The set holds hashes, and never shrinks. The
+// pipe's goroutines share it, and restore it from the target topic. It is nil for a pipe without WHERE, and for one created before
+// edition.DatedDeletes.
 type copiedKeys struct {
-	mu                       sync.Mutex
-	hashes                   map[int64]struct{}
-	scannedOffsetByPartition map[int]int64 // offset up to which catchUp has read each partition of the target
-	targetHasUnknownKeys     bool          // whether the target has, or had, rows whose keys are not known
+	mu                          sync.Mutex
+	hashes                      map[int64]struct{}
+	scannedOffsetByPartition    map[int]int64 // offset up to which catchUp has read each partition of the target
+	targetTopicHasUntrackedKeys bool          // whether the target has, or had, rows whose keys are not known
 }
 
 func newCopiedKeys(r *Reads) *copiedKeys {
@@ -39,14 +39,14 @@ func (k *copiedKeys) add(key int64) {
 }
 
 // mayHold reports whether the pipe may already have copied a row with the key of ch, so that a delete of that key must be written.
-func (k *copiedKeys) mayHold(ch *change) bool {
+func (k *copiedKeys) mayHold(ch *rowChange) bool {
 	if ch.keyHash == 0 {
 		return ch.operation == "u" || ch.operation == "d"
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	_, copied := k.hashes[ch.keyHash]
-	return copied || (k.targetHasUnknownKeys && ch.operation != "c")
+	return copied || (k.targetTopicHasUntrackedKeys && ch.operation != "c")
 }
 
 // catchUp adds the keys that other processes have written to the target.
@@ -61,13 +61,13 @@ func (k *copiedKeys) catchUp(ctx context.Context, target source.Topic) error {
 		return err
 	}
 	for p, first := range info.First {
-		k.targetHasUnknownKeys = k.targetHasUnknownKeys || first > k.scannedOffsetByPartition[p]
+		k.targetTopicHasUntrackedKeys = k.targetTopicHasUntrackedKeys || first > k.scannedOffsetByPartition[p]
 		for b, err := range source.Scan(ctx, target, p, tidemill.Range{First: max(first, k.scannedOffsetByPartition[p]), Next: info.Next[p]}, chunkRows) {
 			if err != nil {
 				return err
 			}
 			hashes, ok := columnByName(b.Rows, lookup.KeyHashColumn).(*array.Int64)
-			k.targetHasUnknownKeys = k.targetHasUnknownKeys || !ok || hashes.NullN() > 0 || len(b.Bad) > 0
+			k.targetTopicHasUntrackedKeys = k.targetTopicHasUntrackedKeys || !ok || hashes.NullN() > 0 || len(b.Bad) > 0
 			for i := 0; ok && i < hashes.Len(); i++ {
 				k.hashes[hashes.Value(i)] = struct{}{}
 			}

@@ -11,21 +11,21 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// tombstoneWatch detects that a pipe which copies a compacted topic has left records unread for longer than the topic keeps
-// tombstones. The copy may then keep rows that were deleted. It remembers an earlier end of the topic: once the pipe has reached
-// that end, it has read everything written up to observedAt.
-type tombstoneWatch struct {
+// tombstoneExpiryCheck detects that a pipe has fallen so far behind a compacted topic that tombstones may have expired unread. The pipe's
+// copy may then keep rows that were deleted. To measure the lag, it remembers the topic's end offsets and when it saw them.
+type tombstoneExpiryCheck struct {
 	topicEndOffsets tidemill.Cut // the topic's end at the time observedAt; nil before the first check
 	observedAt      time.Time
 }
 
-// step returns the time up to which the pipe has now read its source, and whether tombstones may have expired before it read them. through
-// is the previous such time, cut holds the pipe's offsets, and ends the topic's end offsets.
-func (w *tombstoneWatch) step(now, through time.Time, cut, ends tidemill.Cut, retention time.Duration) (_ time.Time, missed bool) {
+// step performs one check of the pipe's lag. It returns a time before which the pipe has read all records, and whether the lag exceeded
+// retention, so that tombstones may have expired unread. through is the time that the previous check returned. cut holds the pipe's
+// offsets, and ends the topic's end offsets.
+func (w *tombstoneExpiryCheck) step(now, through time.Time, cut, ends tidemill.Cut, retention time.Duration) (_ time.Time, missed bool) {
 	reached := func(c tidemill.Cut) bool { return cut.Max(c).Rows() == cut.Rows() }
 	unread, changed := now.Sub(through), !reached(ends)
 	if w.topicEndOffsets != nil {
-		unread -= 3 * growEvery                                     // allow for the check interval: even a pipe that keeps up seems up to two checks behind
+		unread -= 3 * growEvery                                     // the lag is measured only once per growEvery, so discount the lag that the measuring itself adds
 		changed = changed || !slices.Equal(ends, w.topicEndOffsets) // the topic has grown since the last check, even if the pipe has caught up by now
 	}
 	missed = changed && !through.IsZero() && unread > retention
@@ -44,7 +44,7 @@ func (w *tombstoneWatch) step(now, through time.Time, cut, ends tidemill.Cut, re
 
 // checkTombstones saves in the pipe's Record the time up to which it has read a compacted topic, and a message if tombstones may have
 // expired unread. ends holds the topic's end offsets. For any other source it does nothing.
-func (r *pipeRunner) checkTombstones(ctx context.Context, w *tombstoneWatch, from source.Topic, ends tidemill.Cut) error {
+func (r *pipeRunner) checkTombstones(ctx context.Context, w *tombstoneExpiryCheck, from source.Topic, ends tidemill.Cut) error {
 	topic, ok := from.(source.CompactedTopic)
 	if k := r.rec.Reads.Stream.Kafka; !ok || k == nil || !k.Tombstones {
 		return nil

@@ -20,7 +20,7 @@ func TestTombstoneWatch(t *testing.T) {
 		"far behind":          {[]check{{0, 1, 9}, {50, 2, 9}, {100, 3, 9}}, true},
 		"outage":              {[]check{{0, 1, 1}, {100, 2, 2}}, true},
 	} {
-		var w tombstoneWatch
+		var w tombstoneExpiryCheck
 		through, ever := time.Unix(0, 0), false
 		for _, at := range c.checks {
 			var missed bool

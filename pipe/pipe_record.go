@@ -103,7 +103,7 @@ type Record struct {
 	MissedTombstones string    `json:"missed_tombstones,omitempty"`
 
 	// Zeros is set if the pipe adds the rows of 0 for series.missing. SQL then holds only a comment.
-	Zeros *zeroRowsRecord `json:"zeros,omitempty"`
+	Zeros *zeroFillState `json:"zeros,omitempty"`
 }
 
 // Reads describes the rows that a pipe reads and the columns that it computes, using the types of a job's spec.

@@ -271,7 +271,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	r.notNumbers, r.leftOut, r.remainder, r.ids = mergeCountsByMax(r.notNumbers, noted.NotNumbers), mergeCountsByMax(r.leftOut, noted.LeftOut), map[string]int64{}, q.ids
 	copy(r.cut, noted.Cut)
 	r.mu.Unlock()
-	var tombstones tombstoneWatch
+	var tombstones tombstoneExpiryCheck
 	if err := r.checkTombstones(ctx, &tombstones, unjoined, info.Next); err != nil {
 		return "", err
 	}

@@ -104,9 +104,9 @@ func (t *Pipes) createZeroRows(ctx context.Context, name string, o *wire.PipeOrd
 		SQL:   fmt.Sprintf("-- series.missing of job %s: %s of topic %s, and a row of 0 for each step in which a series has none", job.Model, rows, info.Name),
 		Reads: Reads{Stream: tidemill.StreamSpec{Topic: job.Stream.Topic, Kafka: job.Stream.Kafka, Offsets: begin}, Schema: schema, Identity: info.Identity, Rules: job.Rules},
 		Fills: Fills{Topic: name, Schema: filledSchema, Partitions: 1},
-		Zeros: &zeroRowsRecord{
+		Zeros: &zeroFillState{
 			Definition: def, CloseStepsOnCatchUp: o.UntilEnd,
-			LatestRound: zeroRound{HeldRowsStart: begin, ReadStart: begin, ReadEnd: begin, FillerProgress: zerofill.Start()},
+			LatestRound: zeroFillRound{HeldRowsStart: begin, ReadStart: begin, ReadEnd: begin, FillerProgress: zerofill.Start()},
 		},
 	}
 	for _, f := range info.Schema.Fields() {

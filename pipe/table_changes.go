@@ -21,9 +21,6 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
-// This file serves pipes that copy a table from a Kafka topic of its changes. It decides which records are written as deletes, and
-// fills in the columns that describe each change.
-
 // changeTimeColumns lists the columns that may hold the time of a change in the database: the one in Debezium's envelope, and the
 // one in a flattened record.
 var changeTimeColumns = []string{"source.ts_ms", "__source_ts_ms"}
@@ -34,20 +31,20 @@ func isRowColumn(name string) bool {
 	return !strings.HasPrefix(head, "__") && !strings.HasPrefix(name, "source.") && !slices.Contains([]string{"op", "ts_ms", "_timestamp", "_headers"}, head)
 }
 
-// tableCopy holds the settings of a pipe that copies a table from a topic of its inserts, updates and deletes. It is derived from the
+// tableCopySettings holds the settings of a pipe that copies a table from a topic of its inserts, updates and deletes. It is derived from the
 // pipe's Record and the source's schema, and does not change afterwards.
-type tableCopy struct {
-	deletesHaveTimes   bool     // whether the time of each delete goes into a column of its own; false for older pipes
-	hasTimeZone        bool     // whether the pipe has a time.zone
-	selectedRowColumns []string // the columns of the table's row that the SELECT list reads
-	// whereFiltersTableRows is true if WHERE is a condition on the table's rows, so that a row which stops matching is deleted from
-	// the copy. A condition on the row before an update, or only on the operation, selects changes instead, and deletes nothing.
-	whereFiltersTableRows bool
+type tableCopySettings struct {
+	writesDeleteTimeColumn bool     // whether the output has a column for the time of each delete; false for pipes created before edition.DatedDeletes
+	hasTimeZone            bool     // whether a time zone is configured for the pipe's local times (time.zone)
+	selectedTableColumns   []string // the columns of the table's row that the SELECT list reads
+	// deletesRowsFailingWhere is true if a row that stops matching WHERE is deleted from the copy. It is false if WHERE tests only the kind
+	// of operation, or tests the values before an update, because such a condition selects changes and not rows.
+	deletesRowsFailingWhere bool
 }
 
 // newTableCopy returns the settings with which a pipe copies a table's changes, or nil if the pipe does not read Kafka's tombstones. input
 // is the schema of its source.
-func newTableCopy(rec *Record, input *arrow.Schema) *tableCopy {
+func newTableCopy(rec *Record, input *arrow.Schema) *tableCopySettings {
 	if k := rec.Reads.Stream.Kafka; k == nil || !k.Tombstones {
 		return nil
 	}
@@ -61,33 +58,34 @@ func newTableCopy(rec *Record, input *arrow.Schema) *tableCopy {
 		}
 		return names
 	}
-	c := &tableCopy{deletesHaveTimes: rec.Reads.datesDeletes(), hasTimeZone: rec.Reads.Time.Zone != ""}
+	c := &tableCopySettings{writesDeleteTimeColumn: rec.Reads.datesDeletes(), hasTimeZone: rec.Reads.Time.Zone != ""}
 	for _, it := range rec.Select {
 		if it.Column != "" && isRowColumn(it.Column) {
-			c.selectedRowColumns = append(c.selectedRowColumns, it.Column)
+			c.selectedTableColumns = append(c.selectedTableColumns, it.Column)
 		}
 	}
 	for _, m := range rec.Reads.Columns {
-		c.selectedRowColumns = append(c.selectedRowColumns, rowColumns(m.Expr)...)
+		c.selectedTableColumns = append(c.selectedTableColumns, rowColumns(m.Expr)...)
 	}
 	where := rowColumns(rec.Reads.Where)
-	c.whereFiltersTableRows = len(where) > 0 && !slices.ContainsFunc(where, func(name string) bool { return strings.Contains(name, "before.") })
+	c.deletesRowsFailingWhere = len(where) > 0 && !slices.ContainsFunc(where, func(name string) bool { return strings.Contains(name, "before.") })
 	return c
 }
 
-// A change describes one record of a topic that holds the inserts, updates and deletes of a table.
-type change struct {
-	operation             string // Debezium's operation, such as "c", "u" or "d"; see source.OperationColumn
-	keyHash               int64  // hash of the record's key; 0 if it has none
-	unixMillis            int64  // time of the change in the database if the record states it, and otherwise the record's timestamp
-	isWrittenAsDelete     bool   // the record is written as a delete, even if WHERE excludes it
-	isDeleteWithoutValues bool   // the record is a delete in which all selected columns are null, so it names no row
+// A rowChange describes one record of a topic that holds the inserts, updates and deletes of a table.
+type rowChange struct {
+	operation                  string // Debezium's operation, such as "c", "u" or "d"; see source.OperationColumn
+	keyHash                    int64  // hash of the record's key; 0 if it has none
+	unixMillis                 int64  // time of the change in the database if the record states it, and otherwise the record's timestamp
+	isWrittenAsDelete          bool   // the record is written as a delete, even if WHERE excludes it
+	isDeleteWithAllColumnsNull bool   // the record is a delete in which all selected columns are null, so it cannot identify the row to delete
 }
 
-// readChanges describes the records of a batch. arrivals holds their timestamps, and excluded the rows that WHERE excludes. It adds the
-// keys of the other rows to copied, which is nil for a statement without WHERE.
-func (c *tableCopy) readChanges(batch arrow.RecordBatch, arrivals []int64, excluded []int, copied *copiedKeys) []change {
-	changes := make([]change, batch.NumRows())
+// readChanges returns the operation, key and time of each change record in a batch, and decides which to write as deletes. arrivals holds
+// the records' timestamps, and excluded the indexes of those that fail WHERE. The keys of the copied rows are added to copied, which is nil
+// if there is no WHERE.
+func (c *tableCopySettings) readChanges(batch arrow.RecordBatch, arrivals []int64, excluded []int, copied *copiedKeys) []rowChange {
+	changes := make([]rowChange, batch.NumRows())
 	tombstones, _ := columnByName(batch, tidemill.TombstoneColumn).(*array.Boolean)
 	operations, _ := columnByName(batch, source.OperationColumn).(*array.String)
 	keys := columnByName(batch, tidemill.KeyColumn)
@@ -95,7 +93,7 @@ func (c *tableCopy) readChanges(batch arrow.RecordBatch, arrivals []int64, exclu
 	for i, at := range changeTimes(batch, arrivals) {
 		ch := &changes[i]
 		ch.unixMillis, ch.isWrittenAsDelete = at, tombstones.Value(i)
-		if !c.deletesHaveTimes {
+		if !c.writesDeleteTimeColumn {
 			continue
 		}
 		if text = lookup.AppendKeyText(text[:0], keys, i); len(text) > 0 {
@@ -104,12 +102,12 @@ func (c *tableCopy) readChanges(batch arrow.RecordBatch, arrivals []int64, exclu
 		ch.operation = operations.Value(i)
 		ch.isWrittenAsDelete = ch.operation == "d"
 		if _, out := slices.BinarySearch(excluded, i); out {
-			ch.isWrittenAsDelete = (ch.isWrittenAsDelete || c.whereFiltersTableRows) && copied.mayHold(ch)
+			ch.isWrittenAsDelete = (ch.isWrittenAsDelete || c.deletesRowsFailingWhere) && copied.mayHold(ch)
 		} else if !ch.isWrittenAsDelete {
 			copied.add(ch.keyHash)
 		}
-		ch.isDeleteWithoutValues = ch.isWrittenAsDelete &&
-			!slices.ContainsFunc(c.selectedRowColumns, func(name string) bool { return columnByName(batch, name).IsValid(i) })
+		ch.isDeleteWithAllColumnsNull = ch.isWrittenAsDelete &&
+			!slices.ContainsFunc(c.selectedTableColumns, func(name string) bool { return columnByName(batch, name).IsValid(i) })
 	}
 	return changes
 }
@@ -139,17 +137,17 @@ func columnByName(batch arrow.RecordBatch, name string) arrow.Array {
 	return nil
 }
 
-// complete fills in the output columns that describe each change: the delete flag, the time of the delete and the key's hash. A delete also
-// gets its time in timestamp columns that are null. kept holds the index in changes of each row of out. It releases out.
-func (c *tableCopy) complete(out arrow.RecordBatch, changes []change, kept []int) (arrow.RecordBatch, error) {
+// complete returns the output rows with their change metadata filled in: the delete flag, the time of the delete and the key's hash. In a
+// delete, null timestamps are also set to the time of the delete. Row i of out came from changes[kept[i]]. complete releases out.
+func (c *tableCopySettings) complete(out arrow.RecordBatch, changes []rowChange, kept []int) (arrow.RecordBatch, error) {
 	defer out.Release()
 	columns := slices.Clone(out.Columns())
 	for k, f := range out.Schema().Fields() {
-		// If the time of a delete has a column of its own, only null timestamps that denote an instant are filled with it. A date or a
-		// local time would disagree with that column.
+		// Decide whether this column's nulls in a delete get the time of the delete. If the output has a separate column for that time,
+		// dates and local times stay null, because they would disagree with it.
 		isTime := f.Type.ID() == arrow.TIMESTAMP || f.Type.ID() == arrow.DATE32
 		isExact := f.Type.ID() == arrow.TIMESTAMP && !(c.hasTimeZone && zone.IsLocalTimeColumn(f))
-		if fills := isExact || (isTime && !c.deletesHaveTimes); !fills && !lookup.IsChangeColumn(f.Name) {
+		if fills := isExact || (isTime && !c.writesDeleteTimeColumn); !fills && !lookup.IsChangeColumn(f.Name) {
 			continue
 		}
 		var err error
@@ -163,7 +161,7 @@ func (c *tableCopy) complete(out arrow.RecordBatch, changes []change, kept []int
 
 // completeColumn returns a copy of an output column with the values that come from the change records: the key's hash, or for a delete its
 // flag or its time. The caller releases the result.
-func completeColumn(name string, column arrow.Array, changes []change, kept []int) (_ arrow.Array, err error) {
+func completeColumn(name string, column arrow.Array, changes []rowChange, kept []int) (_ arrow.Array, err error) {
 	b := array.NewBuilder(memory.DefaultAllocator, column.DataType())
 	defer b.Release()
 	order := make([]rows.RowRef, len(kept))
@@ -188,7 +186,7 @@ func completeColumn(name string, column arrow.Array, changes []change, kept []in
 	return rows.GatherFromArrays([]arrow.Array{column, added}, order)
 }
 
-// appendTimeOrTrue appends the given time to a column of times, and true to any other.
+// appendTimeOrTrue appends the value that marks a delete to a column: the time at for a timestamp or a date, and otherwise true.
 func appendTimeOrTrue(b array.Builder, at time.Time) error {
 	switch b := b.(type) {
 	case *array.TimestampBuilder:

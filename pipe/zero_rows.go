@@ -24,13 +24,8 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
-// A pipe for series.missing copies a topic, and adds a row with the label 0 for each time step in which a series has no row. It
-// reads all partitions together, because a time step ends in all of them at once. It works in rounds. Each round is saved in the
-// pipe's Record before it is run, and its output depends only on that Record and on the two topics. A process that takes over the
-// pipe therefore runs the last round again, and skips the rows that the target already has.
-//
-// A backup copies the Record before the topics, so a restored target can be many rounds ahead of it. Those rounds cannot be repeated,
-// because it is unknown where the source paused. One round then replaces them, which recognizes the written rows by their contents.
+// These delays apply to a pipe that copies a topic, and adds a row with the label 0 for each time step in which a series has no row
+// (series.missing). The pipe reads all partitions together, because a time step ends in all of them at once.
 
 const (
 	// quietTime is how long the source must get no rows before it counts as idle. The newest time step may then be closed, and its missing
@@ -41,66 +36,69 @@ const (
 	settleTime = 200 * time.Millisecond
 )
 
-// zeroRowsRecord is the saved state of a pipe that fills missing time steps with zeros (series.missing). Together with the source and
-// target topics, it is all that a process needs to take over the pipe. The pipe reads its source in ranges, called rounds. LatestRound may
-// not have finished, but all earlier rounds have.
-type zeroRowsRecord struct {
+// zeroFillState is the saved state of a pipe that fills missing time steps with zeros (series.missing). Together with the source and target
+// topics, it is all that a process needs to take over the pipe. The pipe reads its source in ranges, called rounds. Only LatestRound may be
+// unfinished, so the new process repeats it, and skips the rows that the target already has.
+//
+// A backup copies this state before the topics, so a restored target can be many rounds ahead of it. Those rounds cannot be repeated,
+// because it is unknown where the source paused. One round then replaces them, which recognizes the written rows by their contents.
+type zeroFillState struct {
 	Definition zerofill.Definition `json:"definition"`
 	// CaughtUp is false from the submission of the job until the pipe has read the source to its end. If CloseStepsOnCatchUp is set, the
 	// pipe then also fills the newest time steps with zeros, without waiting for later rows.
-	CaughtUp            bool      `json:"ready,omitempty"`
-	CloseStepsOnCatchUp bool      `json:"close_all,omitempty"`
-	LatestRound         zeroRound `json:"round"`
+	CaughtUp            bool          `json:"ready,omitempty"`
+	CloseStepsOnCatchUp bool          `json:"close_all,omitempty"`
+	LatestRound         zeroFillRound `json:"round"`
 }
 
-// zeroRound describes one unit of work of a pipe that fills missing time steps with zeros: the range of the source to read, and the state
+// zeroFillRound describes one unit of work of a pipe that fills missing time steps with zeros: the range of the source to read, and the state
 // at its start. It is saved before the round runs, and includes the wall clock, so a repetition of the round produces the same rows.
-type zeroRound struct {
+type zeroFillRound struct {
 	Number int64 `json:"number"`
-	// The round reads the source from ReadStart to ReadEnd. Rows that earlier rounds have read but still buffer, because their time step is
-	// not complete, lie between HeldRowsStart and ReadStart.
+	// HeldRowsStart is the source position of the oldest rows that are still buffered, because their time step is not complete. A restart
+	// rereads the rows from there to ReadStart to refill the buffer. The rows from ReadStart to ReadEnd are the new input.
 	HeldRowsStart      tidemill.Cut      `json:"held"`
 	ReadStart          tidemill.Cut      `json:"from"`
 	ReadEnd            tidemill.Cut      `json:"to"`
-	RowsWrittenBefore  int64             `json:"written"` // number of rows that earlier rounds have written
-	TargetStartOffset  int64             `json:"offset"`  // the target's offset after the rows of earlier rounds
+	RowsWrittenBefore  int64             `json:"written"` // number of rows that the pipe had written before this unit of work
+	TargetStartOffset  int64             `json:"offset"`  // end offset of the target topic before this unit of work
 	FillerProgress     zerofill.Progress `json:"progress"`
-	StartUnixMillis    int64             `json:"now"`                 // the wall clock when the round was recorded; a repeated round uses the same time
-	EndsWithPause      bool              `json:"pause,omitempty"`     // the source was idle, so the newest time step is closed if it is over
-	ClosesAllSteps     bool              `json:"close_all,omitempty"` // the round closes the time steps up to the newest label
-	ReplacesLostRounds bool              `json:"restored,omitempty"`  // the round redoes all work whose record was lost in a restore from a backup
+	StartUnixMillis    int64             `json:"now"`                 // wall clock time at the first attempt; a retry reuses it, to produce the same rows
+	EndsWithPause      bool              `json:"pause,omitempty"`     // the source was idle, so fill the newest time step with zeros if its time has passed
+	ClosesAllSteps     bool              `json:"close_all,omitempty"` // fill all time steps up to the newest labelled row with zeros, without waiting for later rows
+	ReplacesLostRounds bool              `json:"restored,omitempty"`  // redo all work since the last saved state, because a restored backup has a newer target topic
 }
 
-// zeroRunner runs a pipe that fills missing time steps with zeros (series.missing). It passes one range of the source at a time, called a
+// zeroFillRunner runs a pipe that fills missing time steps with zeros (series.missing). It passes one range of the source at a time, called a
 // round, to a zerofill.Filler, and appends the output to the target topic. Each output row is appended once: a round is saved before it
 // runs, and the key of each append counts the rows before it, so a repeated round knows how many rows to skip.
-type zeroRunner struct {
+type zeroFillRunner struct {
 	*pipeRunner
 	sourceTopic, targetTopic source.Topic
 	targetSchema             *arrow.Schema
 	definition               *zerofill.Definition
 	filler                   *zerofill.Filler
-	currentRound             zeroRound
-	isNewRound               bool            // false while work is repeated that the pipe's previous process began
-	rowsInTarget             int64           // number of rows that the pipe has appended to the target
-	rowsToSkip               int64           // number of upcoming output rows that the pipe's previous process has already appended
-	heldRowsBounds           []heldRowsBound // source offsets from which a restart could reread the buffered rows, oldest first
-	// oldestJoinMillisNeeded is the earliest event time for which the joined tables keep their rows, in Unix milliseconds.
-	oldestJoinMillisNeeded atomic.Int64
+	currentRound             zeroFillRound
+	isFirstAttemptAtRound    bool          // false while the pipe repeats work that was interrupted by a restart
+	rowsInTarget             int64         // number of rows that the pipe has appended to the target
+	alreadyWrittenRowsToSkip int64         // number of upcoming output rows that the pipe's previous process has already appended
+	replayPoints             []replayPoint // source offsets from which a restart could reread the buffered rows, oldest first
+	// joinHistoryCutoffUnixMillis is the earliest event time for which the joined tables keep their rows, in Unix milliseconds.
+	joinHistoryCutoffUnixMillis atomic.Int64
 }
 
-// heldRowsBound is a point from which the source can be read again after a restart. Once the time step lastHeldTimeStep is closed, all rows
-// before sourceOffsets have been written to the target, and are no longer needed.
-type heldRowsBound struct {
-	sourceOffsets    tidemill.Cut
-	lastHeldTimeStep int64
+// replayPoint is a position from which the source can be read again after a restart, to recover the buffered rows. It becomes usable once
+// the time step newestBufferedTimeStep is complete, because all rows before sourceOffsets have then been written to the target.
+type replayPoint struct {
+	sourceOffsets          tidemill.Cut
+	newestBufferedTimeStep int64
 }
 
 // writeZeroRows copies the topic from to the topic into, and adds a row with the label 0 for each time step that a series lacks. It runs
 // until ctx ends or an error occurs. noted is the pipe's saved state.
-func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRowsRecord, from, into source.Topic) (err error) {
-	z := &zeroRunner{pipeRunner: r, sourceTopic: from, targetTopic: into, definition: &noted.Definition, currentRound: noted.LatestRound}
-	if z.currentRound.ReplacesLostRounds { // the topics may have been restored from a later backup since, so extend the range to redo
+func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroFillState, from, into source.Topic) (err error) {
+	z := &zeroFillRunner{pipeRunner: r, sourceTopic: from, targetTopic: into, definition: &noted.Definition, currentRound: noted.LatestRound}
+	if z.currentRound.ReplacesLostRounds { // a recovery from a backup was interrupted; restart it, up to the current end of the source
 		if z.currentRound, err = z.recordRestoredRound(ctx); err != nil {
 			return err
 		}
@@ -117,7 +115,7 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRowsRecord, f
 	if err := z.runRound(ctx); err != nil {
 		return err
 	}
-	if z.rowsToSkip > 0 {
+	if z.alreadyWrittenRowsToSkip > 0 {
 		noted.LatestRound.ReplacesLostRounds = true
 		return r.writeZeroRows(ctx, noted, from, into)
 	}
@@ -136,13 +134,13 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRowsRecord, f
 			return err
 		}
 		idle := slices.Equal(to, z.currentRound.ReadEnd)
-		// isRecorded is false if the count of late rows has changed; the pipe's status shows the saved count, so it must be saved even if
-		// the source is idle.
+		// isRecorded reports whether the saved count of late rows is up to date. If it is not, the state must be saved even though the
+		// source is idle, because the pipe's status shows the saved count.
 		isRecorded := z.filler.Late == z.currentRound.FillerProgress.Late
 		if idle && (arrived || (isRecorded && !z.filler.CanPause(time.Now().UnixMilli()))) {
 			continue
 		}
-		if err := z.nextRound(ctx, zeroRound{ReadEnd: to, EndsWithPause: idle}); err != nil {
+		if err := z.nextRound(ctx, zeroFillRound{ReadEnd: to, EndsWithPause: idle}); err != nil {
 			return err
 		}
 	}
@@ -150,10 +148,10 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroRowsRecord, f
 }
 
 // followTables starts to read the tables that the job joins, and gives z.filler access to them. The caller closes the result.
-func (z *zeroRunner) followTables(ctx context.Context) *tables.Set {
-	z.oldestJoinMillisNeeded.Store(math.MinInt64)
+func (z *zeroFillRunner) followTables(ctx context.Context) *tables.Set {
+	z.joinHistoryCutoffUnixMillis.Store(math.MinInt64)
 	floor := func(context.Context) (lookup.Floor, error) {
-		return lookup.Floor{Time: z.oldestJoinMillisNeeded.Load(), Arrival: math.MaxInt64}, nil
+		return lookup.Floor{Time: z.joinHistoryCutoffUnixMillis.Load(), Arrival: math.MaxInt64}, nil
 	}
 	set := tables.NewSet(z.definition.Lookups, func(d lookup.Definition) tables.Config {
 		return tables.Config{Definition: d, Stream: z.t.cfg.Source, Logger: z.log, OldestEventToServe: floor}
@@ -164,7 +162,7 @@ func (z *zeroRunner) followTables(ctx context.Context) *tables.Set {
 
 // restore rebuilds z.filler's state as of the start of the last saved range of work, by reading the target and source topics. It also
 // determines how many of that range's output rows the target already has.
-func (z *zeroRunner) restore(ctx context.Context) error {
+func (z *zeroFillRunner) restore(ctx context.Context) error {
 	key, err := z.targetTopic.LastKey(ctx, 0, z.rec.appendKeyPrefix(0))
 	if err == nil && key != "" {
 		_, z.rowsInTarget, err = source.SplitAppendKey(key)
@@ -179,22 +177,22 @@ func (z *zeroRunner) restore(ctx context.Context) error {
 	if filled.Next[0] < z.currentRound.TargetStartOffset {
 		return tidemill.Invalid("topic %s has lost rows that the pipe wrote", "delete the pipe and that topic, and submit the job again", filled.Name)
 	}
-	z.targetSchema, z.rowsToSkip, z.filler.Progress = filled.Schema, max(0, z.rowsInTarget-z.currentRound.RowsWrittenBefore), z.currentRound.FillerProgress
+	z.targetSchema, z.alreadyWrittenRowsToSkip, z.filler.Progress = filled.Schema, max(0, z.rowsInTarget-z.currentRound.RowsWrittenBefore), z.currentRound.FillerProgress
 	if err := z.scanTarget(ctx, filled.First[0], z.currentRound.TargetStartOffset, z.filler.RestoreSeries); err != nil {
 		return err
 	}
 	if z.currentRound.ReplacesLostRounds {
-		z.rowsToSkip = 0
+		z.alreadyWrittenRowsToSkip = 0
 		if err := z.scanTarget(ctx, max(filled.First[0], z.currentRound.TargetStartOffset), filled.Next[0], z.filler.BeginOverlap); err != nil {
 			return err
 		}
 	}
-	z.heldRowsBounds = []heldRowsBound{{sourceOffsets: z.currentRound.HeldRowsStart}}
+	z.replayPoints = []replayPoint{{sourceOffsets: z.currentRound.HeldRowsStart}}
 	return z.scanSource(ctx, z.currentRound.HeldRowsStart, z.currentRound.ReadStart, z.filler.RestoreHeld)
 }
 
 // scanTarget passes the target's rows between two offsets to visit.
-func (z *zeroRunner) scanTarget(ctx context.Context, first, next int64, visit func(arrow.RecordBatch) error) error {
+func (z *zeroFillRunner) scanTarget(ctx context.Context, first, next int64, visit func(arrow.RecordBatch) error) error {
 	for b, err := range source.Scan(ctx, z.targetTopic, 0, tidemill.Range{First: first, Next: next}, chunkRows) {
 		if err == nil {
 			err = visit(b.Rows)
@@ -208,7 +206,7 @@ func (z *zeroRunner) scanTarget(ctx context.Context, first, next int64, visit fu
 
 // recordRestoredRound saves and returns the range of the source to process again after a restore from a backup. The range starts where the
 // last saved one did, and extends to the current end of the source.
-func (z *zeroRunner) recordRestoredRound(ctx context.Context) (round zeroRound, err error) {
+func (z *zeroFillRunner) recordRestoredRound(ctx context.Context) (round zeroFillRound, err error) {
 	round = z.currentRound
 	round.Number++
 	round.StartUnixMillis = time.Now().UnixMilli()
@@ -221,22 +219,22 @@ func (z *zeroRunner) recordRestoredRound(ctx context.Context) (round zeroRound, 
 
 // catchUp processes the source up to its current end. It then sets CaughtUp in the pipe's Record, for which the submission of a job may be
 // waiting.
-func (z *zeroRunner) catchUp(ctx context.Context, closeAll bool) error {
+func (z *zeroFillRunner) catchUp(ctx context.Context, closeAll bool) error {
 	to, err := z.sourceEnd(ctx)
 	if err != nil {
 		return err
 	}
-	if err := z.nextRound(ctx, zeroRound{ReadEnd: to, ClosesAllSteps: closeAll}); err != nil {
+	if err := z.nextRound(ctx, zeroFillRound{ReadEnd: to, ClosesAllSteps: closeAll}); err != nil {
 		return err
 	}
-	if err := z.nextRound(ctx, zeroRound{ReadEnd: to}); err != nil { // progress is saved only when a round starts, so start one that reads nothing
+	if err := z.nextRound(ctx, zeroFillRound{ReadEnd: to}); err != nil { // process an empty range to save the progress, which is saved only before a range is read
 		return err
 	}
 	return z.save(ctx, func(rec *Record) { rec.Zeros.CaughtUp = true })
 }
 
 // sourceEnd returns the current end of the source.
-func (z *zeroRunner) sourceEnd(ctx context.Context) (tidemill.Cut, error) {
+func (z *zeroFillRunner) sourceEnd(ctx context.Context) (tidemill.Cut, error) {
 	info, err := z.sourceTopic.Info(ctx)
 	if err != nil {
 		return nil, err
@@ -245,14 +243,14 @@ func (z *zeroRunner) sourceEnd(ctx context.Context) (tidemill.Cut, error) {
 }
 
 // awaitRows waits up to quietTime for new rows in the source, and reports whether there are any.
-func (z *zeroRunner) awaitRows(ctx context.Context) bool {
+func (z *zeroFillRunner) awaitRows(ctx context.Context) bool {
 	ctx, stop := context.WithTimeout(ctx, quietTime)
 	defer stop()
 	var readers sync.WaitGroup
 	for p, next := range z.currentRound.ReadEnd {
 		readers.Go(func() {
 			for _, err := range source.Scan(ctx, z.sourceTopic, p, tidemill.Range{First: next, Next: next + 1}, 1) {
-				if err == nil { // errors are ignored here, because sourceEnd reports a persistent one
+				if err == nil { // a new row has arrived, so stop waiting; errors are left for sourceEnd to report
 					stop()
 				}
 			}
@@ -265,12 +263,12 @@ func (z *zeroRunner) awaitRows(ctx context.Context) bool {
 
 // nextRound processes the source from the current position to next.ReadEnd. It first saves that range and the starting state in the pipe's
 // Record, so that another process can repeat the work.
-func (z *zeroRunner) nextRound(ctx context.Context, next zeroRound) error {
+func (z *zeroFillRunner) nextRound(ctx context.Context, next zeroFillRound) error {
 	filled, err := z.targetTopic.Info(ctx)
 	if err != nil {
 		return err
 	}
-	next.Number, next.HeldRowsStart, next.ReadStart = z.currentRound.Number+1, z.heldRowsBounds[0].sourceOffsets, z.currentRound.ReadEnd
+	next.Number, next.HeldRowsStart, next.ReadStart = z.currentRound.Number+1, z.replayPoints[0].sourceOffsets, z.currentRound.ReadEnd
 	next.RowsWrittenBefore = z.rowsInTarget
 	next.TargetStartOffset = filled.Next[0]
 	next.FillerProgress = z.filler.Progress
@@ -285,13 +283,13 @@ func (z *zeroRunner) nextRound(ctx context.Context, next zeroRound) error {
 			z.log.Warn("could not update the rows that the stream retains for the pipe", "err", err)
 		}
 	}
-	z.currentRound, z.isNewRound = next, true
+	z.currentRound, z.isFirstAttemptAtRound = next, true
 	return z.runRound(ctx)
 }
 
 // save applies change to the pipe's Record. It fails if the pipe was stopped or replaced, or if another process has taken it over and moved
 // on.
-func (z *zeroRunner) save(ctx context.Context, change func(*Record)) error {
+func (z *zeroFillRunner) save(ctx context.Context, change func(*Record)) error {
 	z.mu.Lock()
 	leftOut := maps.Clone(z.leftOut)
 	z.mu.Unlock()
@@ -308,7 +306,7 @@ func (z *zeroRunner) save(ctx context.Context, change func(*Record)) error {
 	})
 }
 
-func (z *zeroRunner) runRound(ctx context.Context) error {
+func (z *zeroFillRunner) runRound(ctx context.Context) error {
 	round, before := &z.currentRound, z.rowsInTarget
 	err := z.scanSource(ctx, round.ReadStart, round.ReadEnd, z.filler.Add)
 	switch {
@@ -325,14 +323,14 @@ func (z *zeroRunner) runRound(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	z.oldestJoinMillisNeeded.Store(z.filler.OldestJoinedTime())
-	mark := heldRowsBound{round.ReadEnd, z.filler.LastHeldStep()}
-	if last := len(z.heldRowsBounds) - 1; last > 0 && z.heldRowsBounds[last].lastHeldTimeStep == mark.lastHeldTimeStep {
-		z.heldRowsBounds = z.heldRowsBounds[:last]
+	z.joinHistoryCutoffUnixMillis.Store(z.filler.OldestJoinedTime())
+	mark := replayPoint{round.ReadEnd, z.filler.LastHeldStep()}
+	if last := len(z.replayPoints) - 1; last > 0 && z.replayPoints[last].newestBufferedTimeStep == mark.newestBufferedTimeStep {
+		z.replayPoints = z.replayPoints[:last]
 	}
-	z.heldRowsBounds = append(z.heldRowsBounds, mark)
-	for len(z.heldRowsBounds) > 1 && z.heldRowsBounds[1].lastHeldTimeStep <= z.filler.Closed {
-		z.heldRowsBounds = z.heldRowsBounds[1:]
+	z.replayPoints = append(z.replayPoints, mark)
+	for len(z.replayPoints) > 1 && z.replayPoints[1].newestBufferedTimeStep <= z.filler.Closed {
+		z.replayPoints = z.replayPoints[1:]
 	}
 
 	z.mu.Lock()
@@ -347,7 +345,7 @@ func (z *zeroRunner) runRound(ctx context.Context) error {
 
 // scanSource passes the source's rows between two sets of offsets to visit, in the order of their event times. visit also gets the saved
 // wall clock time to use as the present, in Unix milliseconds.
-func (z *zeroRunner) scanSource(ctx context.Context, from, to tidemill.Cut, visit func(arrow.RecordBatch, int64) error) error {
+func (z *zeroFillRunner) scanSource(ctx context.Context, from, to tidemill.Cut, visit func(arrow.RecordBatch, int64) error) error {
 	if from.Rows() >= to.Rows() {
 		return nil
 	}
@@ -355,7 +353,7 @@ func (z *zeroRunner) scanSource(ctx context.Context, from, to tidemill.Cut, visi
 	if err != nil {
 		return err
 	}
-	from = from.Max(info.First[:min(len(to), len(info.First))]) // the source may have dropped rows while the pipe was cancelled
+	from = from.Max(info.First[:min(len(to), len(info.First))]) // skip rows that retention has deleted while the pipe was cancelled
 	to = to.Max(from)
 	s := z.rec.Reads.equivalentJobSpec()
 	s.Time, s.Columns = z.definition.Time, z.definition.Columns
@@ -369,11 +367,11 @@ func (z *zeroRunner) scanSource(ctx context.Context, from, to tidemill.Cut, visi
 	})
 }
 
-// accountForBadRecords counts the source's records that were left out, and writes dead letters for the unreadable ones. The offsets in bad
-// are positions in the merged order of all partitions; span converts them to partition offsets. Work that is repeated after a restart does
-// not count the records again.
-func (z *zeroRunner) accountForBadRecords(ctx context.Context, bad []tidemill.BadRecord, span order.Span) error {
-	if z.isNewRound {
+// accountForBadRecords counts the source records that were skipped, and writes the unreadable ones to the dead-letter topic. Records that
+// are read again after a restart are not counted twice. The offsets in bad number the rows of all partitions in one sequence; span maps
+// them back to partitions and offsets.
+func (z *zeroFillRunner) accountForBadRecords(ctx context.Context, bad []tidemill.BadRecord, span order.Span) error {
+	if z.isFirstAttemptAtRound {
 		z.mu.Lock()
 		addCounts(z.leftOut, countOmittedRecords(bad))
 		z.mu.Unlock()
@@ -399,9 +397,9 @@ func (z *zeroRunner) accountForBadRecords(ctx context.Context, bad []tidemill.Ba
 
 // append appends a batch to the target topic, except for rows that the pipe's previous process has already appended. The idempotency key of
 // each append holds the number of the pipe's rows before and after it.
-func (z *zeroRunner) append(ctx context.Context, batch arrow.RecordBatch) error {
-	skipped := min(z.rowsToSkip, batch.NumRows())
-	z.rowsToSkip -= skipped
+func (z *zeroFillRunner) append(ctx context.Context, batch arrow.RecordBatch) error {
+	skipped := min(z.alreadyWrittenRowsToSkip, batch.NumRows())
+	z.alreadyWrittenRowsToSkip -= skipped
 	if skipped == batch.NumRows() {
 		return nil
 	}

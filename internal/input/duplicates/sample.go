@@ -12,27 +12,27 @@ import (
 // A sample counts how often distinct rows occur, in bounded memory. It selects rows by their hash, so it counts all copies of a row or
 // none. Whenever it is full, it halves the share of the hashes that it selects, and drops the other rows.
 type sample struct {
-	schema          *arrow.Schema
-	maxDistinctRows int
-	rowsByHash      map[uint64]*distinctRow // the selected rows; a row's hash is the sum of the hashes of its values
-	samplingMask    uint64                  // a row is selected if these bits of its hash are 0
-	rowsRead        int                     // number of rows that were added, selected or not
-	previousRowHash uint64                  // hash of the row that was added last
+	schema           *arrow.Schema
+	maxDistinctRows  int
+	rowsByHash       map[uint64]*distinctRow // the selected rows; a row's hash is the sum of the hashes of its values
+	hashSamplingMask uint64                  // a row is selected if these bits of its hash are 0
+	rowsRead         int                     // number of rows that were added, selected or not
+	previousRowHash  uint64                  // hash of the row that was added last
 
-	freeEntries     []*distinctRow // allocated entries that new rows can use
+	rowFreeList     []*distinctRow // allocated entries that new rows can use
 	columnReader    feature.Reader
 	batchCellHashes []uint64 // hash of each value in the current batch, column by column
 }
 
 // distinctRow describes the occurrences of one row. All occurrences after the first are called copies.
 type distinctRow struct {
-	cellHashes       []uint64
-	occurrences      int
-	trainedCopies    int    // number of occurrences after the first that the job trains on
-	precedingRowHash uint64 // hash of the row before the first occurrence
-	// hasCopyInSameOrder is true if the row has occurred again right after the same row that preceded its first occurrence. That suggests
+	cellHashes          []uint64
+	occurrences         int
+	duplicatesTrainedOn int    // number of occurrences after the first that the job trains on
+	precedingRowHash    uint64 // hash of the row before the first occurrence
+	// repeatsAfterSamePredecessor is true if the row has occurred again right after the same row that preceded its first occurrence. That suggests
 	// that a sequence of rows was sent twice.
-	hasCopyInSameOrder bool
+	repeatsAfterSamePredecessor bool
 }
 
 func newSample(schema *arrow.Schema, capacity int) *sample {
@@ -40,7 +40,7 @@ func newSample(schema *arrow.Schema, capacity int) *sample {
 }
 
 // rate returns the fraction of all distinct rows that the sample keeps.
-func (s *sample) rate() float64 { return 1 / float64(s.samplingMask+1) }
+func (s *sample) rate() float64 { return 1 / float64(s.hashSamplingMask+1) }
 
 // add adds the rows of a batch. Columns after those of the schema are ignored. trains reports whether the job trains on a row.
 func (s *sample) add(rec arrow.RecordBatch, trains func(row int) bool) {
@@ -48,14 +48,14 @@ func (s *sample) add(rec arrow.RecordBatch, trains func(row int) bool) {
 	for i, h := range s.hashRows(rec) {
 		previous := s.previousRowHash
 		s.previousRowHash = h
-		if h&s.samplingMask != 0 {
+		if h&s.hashSamplingMask != 0 {
 			continue
 		}
 		if r := s.rowsByHash[h]; r != nil {
 			r.occurrences++
-			r.hasCopyInSameOrder = r.hasCopyInSameOrder || r.precedingRowHash == previous
+			r.repeatsAfterSamePredecessor = r.repeatsAfterSamePredecessor || r.precedingRowHash == previous
 			if trains(i) {
-				r.trainedCopies++
+				r.duplicatesTrainedOn++
 			}
 			continue
 		}
@@ -75,27 +75,27 @@ func (s *sample) add(rec arrow.RecordBatch, trains func(row int) bool) {
 // takeUnusedRow removes an entry from the free list and returns it. If the list is empty, it first allocates a block of entries.
 func (s *sample) takeUnusedRow() *distinctRow {
 	const block = 256
-	if len(s.freeEntries) == 0 {
+	if len(s.rowFreeList) == 0 {
 		columns := s.schema.NumFields()
 		entries, cells := make([]distinctRow, block), make([]uint64, block*columns)
 		for i := range entries {
 			entries[i].cellHashes = cells[i*columns:][:columns]
-			s.freeEntries = append(s.freeEntries, &entries[i])
+			s.rowFreeList = append(s.rowFreeList, &entries[i])
 		}
 	}
-	last := len(s.freeEntries) - 1
-	r := s.freeEntries[last]
-	s.freeEntries = s.freeEntries[:last]
+	last := len(s.rowFreeList) - 1
+	r := s.rowFreeList[last]
+	s.rowFreeList = s.rowFreeList[:last]
 	return r
 }
 
 // dropHalf halves the sampling rate, and removes the rows whose hashes are no longer selected.
 func (s *sample) dropHalf() {
-	s.samplingMask = s.samplingMask<<1 | 1
+	s.hashSamplingMask = s.hashSamplingMask<<1 | 1
 	for h, r := range s.rowsByHash {
-		if h&s.samplingMask != 0 {
+		if h&s.hashSamplingMask != 0 {
 			delete(s.rowsByHash, h)
-			s.freeEntries = append(s.freeEntries, r)
+			s.rowFreeList = append(s.rowFreeList, r)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
-// This file distinguishes rows that were appended more than once from rows that are equal by chance.
+// These limits decide whether a sample has enough duplicate rows for a warning, and which duplicates are more than chance.
 
 const (
 	leastCopies = 20  // minimum number of duplicate rows in the sample for a warning
@@ -17,62 +17,61 @@ const (
 	mostPasses  = 64  // data that was appended up to this many times is recognized as repeated
 )
 
-// A tally holds the statistics of a sample that decide whether to warn about duplicate rows.
-type tally struct {
-	rowCount               int                 // number of sampled rows, including duplicates
-	trainedCopies          int                 // number of duplicate rows that the job trains on
-	rowsCopiedInSameOrder  int                 // number of distinct rows that recur after the same preceding row
-	rowsByOccurrences      [mostPasses + 2]int // element k is the number of distinct rows that occur k times
-	distinctValuesByColumn []int
+// A duplicateStats holds the statistics of a sample that decide whether to warn about duplicate rows.
+type duplicateStats struct {
+	rowCount                         int                 // number of sampled rows, including duplicates
+	duplicatesTrainedOn              int                 // number of duplicate rows that the job trains on
+	rowsRepeatedAfterSamePredecessor int                 // number of distinct rows that occurred twice right after the same row, as when a batch is sent again
+	rowCountByOccurrences            [mostPasses + 2]int // element k is the number of distinct rows that occur k times
+	distinctValueCountByColumn       []int
 }
 
-func (s *sample) count() *tally {
-	t := &tally{}
+func (s *sample) count() *duplicateStats {
+	t := &duplicateStats{}
 	for _, r := range s.rowsByHash {
 		t.rowCount += r.occurrences
-		t.trainedCopies += r.trainedCopies
-		if r.hasCopyInSameOrder {
-			t.rowsCopiedInSameOrder++
+		t.duplicatesTrainedOn += r.duplicatesTrainedOn
+		if r.repeatsAfterSamePredecessor {
+			t.rowsRepeatedAfterSamePredecessor++
 		}
-		if r.occurrences < len(t.rowsByOccurrences) {
-			t.rowsByOccurrences[r.occurrences]++
+		if r.occurrences < len(t.rowCountByOccurrences) {
+			t.rowCountByOccurrences[r.occurrences]++
 		}
 	}
 	return t
 }
 
 // countValues counts the distinct values of each column, and stores the numbers in t.
-func (s *sample) countValues(t *tally) {
+func (s *sample) countValues(t *duplicateStats) {
 	values := make(map[uint64]bool, len(s.rowsByHash))
 	for k := range s.schema.NumFields() {
 		clear(values)
 		for _, r := range s.rowsByHash {
 			values[r.cellHashes[k]] = true
 		}
-		t.distinctValuesByColumn = append(t.distinctValuesByColumn, len(values))
+		t.distinctValueCountByColumn = append(t.distinctValueCountByColumn, len(values))
 	}
 }
 
-// warning returns the warning about duplicate rows, or "". share is the fraction of the topic's rows that were checked. A duplicate is
-// found only if its original was checked too, so the observed rate of duplicates is too low by that factor.
+// warning returns a message if too many rows are duplicates, and otherwise "". share is the fraction of the topic's rows that were checked.
+// The threshold falls with it, because a duplicate is found only if its original was checked too.
 func (s *sample) warning(share float64) string {
 	t, distinct := s.count(), len(s.rowsByHash)
 	copies, least := t.rowCount-distinct, max(leastCopies, int(share*float64(t.rowCount))/copiesShare)
-	if t.trainedCopies < least {
+	if t.duplicatesTrainedOn < least {
 		return ""
 	}
 	s.countValues(t)
 	id := s.likelyIDColumn(t)
 	mostlyDistinct := 4*distinct >= t.rowCount
-	resent := mostlyDistinct && (id != "" || 3*t.rowsCopiedInSameOrder >= copies)
-	// Rows that come in groups, such as the flights of one day, can also look like a little data that was appended again. So repeated
-	// appends must explain a third of the duplicates. Less is required if only part of the topic was checked, because repeated appends are
-	// then harder to tell from chance.
+	resent := mostlyDistinct && (id != "" || 3*t.rowsRepeatedAfterSamePredecessor >= copies)
+	// Do not warn if the duplicates may be natural. Without direct evidence that rows were sent again, the duplicates that chance cannot
+	// explain must be a third of all duplicates, or less if only part of the topic was checked.
 	if !resent && t.copiesBeyondChance(distinct) < max(least, int(share*share*float64(copies))/3) {
 		return ""
 	}
 	count := numtext.Count(int64(copies))
-	if s.samplingMask != 0 {
+	if s.hashSamplingMask != 0 {
 		count = "about " + numtext.Count(int64(float64(copies)/float64(t.rowCount)*float64(s.rowsRead)))
 	}
 	remedy := "Append each row once, to a new topic"
@@ -85,11 +84,11 @@ func (s *sample) warning(share float64) string {
 }
 
 // copiesBeyondChance estimates the number of duplicate rows that arose because the same data was appended several times, in any order.
-func (t *tally) copiesBeyondChance(distinct int) (copies int) {
-	// Data that lists all combinations of a few values also repeats each row equally often, say k times. It differs from data that was
-	// appended k times in two ways: it holds most of the possible combinations, and it has no surplus of rows that occur 2k times.
+func (t *duplicateStats) copiesBeyondChance(distinct int) (copies int) {
+	// Count the possible combinations of the columns' values. If the data holds a large share of them, its rows may repeat by design, as in
+	// a full grid of experiments, and not because they were appended again.
 	combinations := 1.0
-	for _, n := range t.distinctValuesByColumn {
+	for _, n := range t.distinctValueCountByColumn {
 		combinations *= float64(n)
 	}
 	for k := 2; k <= mostPasses; k++ {
@@ -100,33 +99,34 @@ func (t *tally) copiesBeyondChance(distinct int) (copies int) {
 	return copies
 }
 
-// excessRows returns the number of rows that occur k times, less the number that chance explains.
+// excessRows estimates how many more distinct rows occur exactly k times than chance would explain. Data that was appended k times has many
+// such rows.
 //
-// If rows are drawn independently, from any distribution, their counts are a mixture of Poisson distributions. The expected
-// number n(k) of rows that occur k times then satisfies n(k)² ≤ (k+1)/k · n(k-1) · n(k+1). A history that was appended k times
-// makes a peak at k, which breaks that bound. Each n is moved by three standard errors in favour of chance.
-func (t *tally) excessRows(k int) int {
+// If rows are drawn independently, from any distribution, their counts are a mixture of Poisson distributions. The expected number n(k) of
+// rows that occur k times then satisfies n(k)² ≤ (k+1)/k · n(k-1) · n(k+1). The result is the amount by which n(k) exceeds that bound,
+// after each n is moved by three standard errors in favour of chance.
+func (t *duplicateStats) excessRows(k int) int {
 	atMost := func(n int) float64 { return float64(n) + 3*math.Sqrt(float64(n)) + 5 }
-	atLeast := float64(t.rowsByOccurrences[k]) - 3*math.Sqrt(float64(t.rowsByOccurrences[k]))
-	bound := math.Sqrt(float64(k+1) / float64(k) * atMost(t.rowsByOccurrences[k-1]) * atMost(t.rowsByOccurrences[k+1]))
+	atLeast := float64(t.rowCountByOccurrences[k]) - 3*math.Sqrt(float64(t.rowCountByOccurrences[k]))
+	bound := math.Sqrt(float64(k+1) / float64(k) * atMost(t.rowCountByOccurrences[k-1]) * atMost(t.rowCountByOccurrences[k+1]))
 	return int(max(0, atLeast-bound))
 }
 
 // likelyIDColumn returns a column that seems to identify rows, because its values repeat almost only in duplicate rows, or "". It prefers
 // texts and integers to times and measurements.
-func (s *sample) likelyIDColumn(t *tally) (name string) {
-	for k, values := range t.distinctValuesByColumn {
-		// Estimate how many different rows share a value in this column. Sampling keeps both rows of such a pair less often than it keeps a
-		// pair of identical rows, so the count is divided by the sampling rate.
+func (s *sample) likelyIDColumn(t *duplicateStats) (name string) {
+	for k, values := range t.distinctValueCountByColumn {
+		// In an ID column, different rows rarely have the same value. Count the rows that do. If only a sample of the rows is kept, the
+		// count is too low, and is scaled up below.
 		shared := float64(len(s.rowsByHash) - values)
-		if s.samplingMask != 0 {
+		if s.hashSamplingMask != 0 {
 			shared = (shared + 3) / s.rate()
 		}
 		if 20*shared > float64(t.rowCount-len(s.rowsByHash)) {
 			continue
 		}
-		// Skip this column if the other columns are mostly constant. Rows that share a value in it are then equal by
-		// chance.
+		// Count the rows by their values in the other columns. If most rows agree in all of those, only this column varies, so its repeated
+		// values do not show that it is an ID.
 		others, commonest := map[uint64]int{}, 0
 		for h, r := range s.rowsByHash {
 			others[h-r.cellHashes[k]] += r.occurrences

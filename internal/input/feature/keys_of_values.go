@@ -53,8 +53,8 @@ func (f *sparseField) bucketOfValue(value string) (uint64, bool) {
 	return id[0], true
 }
 
-// rawIDsOfValues returns a function that hashes a value of type t, or an element if t is a list. The hash has yet to be converted to a key
-// of the embedding table.
+// rawIDsOfValues returns a function that parses a categorical value of type t from text, and hashes it. For a list type, the text is one
+// element. The caller converts the hash to a key of the embedding table.
 func (f *sparseField) rawIDsOfValues(t arrow.DataType) KeyFunc {
 	list, isList := t.(arrow.ListLikeType)
 	switch {
@@ -63,7 +63,7 @@ func (f *sparseField) rawIDsOfValues(t arrow.DataType) KeyFunc {
 	case f.part != "":
 		t = arrow.PrimitiveTypes.Int64
 	case f.role == roleMulti:
-		return func(value string) (uint64, bool) { // the column's texts are split into tokens, so the value must be a single token
+		return func(value string) (uint64, bool) { // this feature splits texts into tokens, so accept only a value that is exactly one token
 			id := f.textID([]byte(value))
 			return id, slices.Equal(f.appendSplitTextIDs(nil, []byte(value)), []uint64{id})
 		}

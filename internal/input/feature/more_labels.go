@@ -11,8 +11,6 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-// This file handles the additional labels of a model with several outputs (tidemill.Spec.MoreLabels).
-
 // compileMoreLabels adds an encoder for each additional label of a model with several outputs.
 func (p *Plan) compileMoreLabels(s *tidemill.Spec, schema *arrow.Schema) {
 	for i := range s.MoreLabels {
@@ -24,8 +22,8 @@ func (p *Plan) compileMoreLabels(s *tidemill.Spec, schema *arrow.Schema) {
 	}
 }
 
-// MoreLabels returns the further labels of rows, as [rows × len(Spec.MoreLabels)]. It reuses the memory of dst. A label is NaN
-// if it is missing or unusable, or if the rows lack its column.
+// MoreLabels returns the additional labels of a model with several outputs, as a row-major matrix with one column for each element of
+// Spec.MoreLabels. It reuses the memory of dst. A label is NaN if it is missing or unusable, or if the rows lack its column.
 func (p *Plan) MoreLabels(dst []float32, rows arrow.RecordBatch) ([]float32, error) {
 	if len(p.more) == 0 {
 		return dst[:0], nil
@@ -50,8 +48,8 @@ func (p *Plan) MoreLabels(dst []float32, rows arrow.RecordBatch) ([]float32, err
 	return dst, nil
 }
 
-// readMoreLabel returns each row's value of the k-th label in Spec.MoreLabels, and the label's column. If the rows lack the column, it is
-// nil and all values are NaN. The values are stored in a buffer of w.
+// readMoreLabel reads the k-th additional label of a model with several outputs. It returns the label's value in each row, in a buffer of
+// w, and the column that it came from. If the rows lack that column, it returns NaNs and a nil column.
 func (p *Plan) readMoreLabel(w *Workspace, rows arrow.RecordBatch, k int) ([]float32, arrow.Array, error) {
 	l := &p.more[k]
 	labels, column := grow(&w.labels, int(rows.NumRows())), &p.columns[l.col]
@@ -68,8 +66,8 @@ func (p *Plan) readMoreLabel(w *Workspace, rows arrow.RecordBatch, k int) ([]flo
 	return labels, rows.Column(at), nil
 }
 
-// checkMoreLabels appends to bad the rows in which a label of Spec.MoreLabels is unusable. It also reports for each row whether any of
-// these labels has a usable value. That result is nil if the job has no such labels.
+// checkMoreLabels validates the additional labels of a model with several outputs, and appends the rows with an invalid one to bad. The
+// second result tells for each row whether it has any valid additional label. It is nil if the job has only one label.
 func (p *Plan) checkMoreLabels(bad []BadRow, w *Workspace, rows arrow.RecordBatch) ([]BadRow, []bool) {
 	if len(p.more) == 0 {
 		return bad, nil
@@ -113,7 +111,7 @@ func (c *specChecker) checkMoreLabels() {
 			c.addProblem(path, "add name: with the name of the model's output", "the label has no name")
 		case slices.Contains(names, l.Name):
 			c.addProblem(path+".name", "keep one of them", "output %q has two labels", l.Name)
-		case l.Type != "": // a label without a type is not checked yet: submit reads its type from the graph
+		case l.Type != "": // validate the label only if its type is given; an omitted type is inferred later from the model
 			c.checkLabel(path, new(l.Label()))
 		}
 		names = append(names, l.Name)

@@ -8,12 +8,9 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// Of the steps that compute a standardized feature, only the last needs the learned mean and variance. This file lets a worker
-// compute the earlier steps for a whole block of rows at once. A batch then needs no Arrow arrays of its own, and its mean and
-// variance need no second pass over the rows.
-
-// RawNumbers holds, for some rows, the values of a plan's standardized features after every step except the standardization itself.
-// They do not depend on the learned state, so they can be computed ahead of training. The zero value has no rows.
+// RawNumbers holds the values of numeric features before they are standardized to mean 0 and variance 1. These values do not depend on the
+// learned means and variances, so a worker can compute them ahead of training, for many batches at once. A batch then needs no Arrow arrays
+// of its own, and no second pass over its rows to compute its means and variances. The zero value has no rows.
 type RawNumbers struct {
 	rowCount int
 	columns  []rawColumn // one for each standardized feature, in the order of Plan.standardized
@@ -25,8 +22,8 @@ type rawColumn struct {
 	rowIndexes []int32 // row of each value, in ascending order
 }
 
-// load sets c to the values of the numeric feature d in rows, before standardization. The caller has already passed the rows through
-// computeAndLocateColumns.
+// load reads the numeric feature d from rows into c, and applies all of its transforms except standardization. computeAndLocateColumns must
+// already have prepared w for these rows.
 func (c *rawColumn) load(w *Workspace, rows arrow.RecordBatch, d *numberTransform) error {
 	arr, err := w.columnArray(rows, d.col)
 	if err != nil {
@@ -41,7 +38,8 @@ func (c *rawColumn) load(w *Workspace, rows arrow.RecordBatch, d *numberTransfor
 		fillWithIndexes(at)
 		return nil
 	}
-	// A branch on nulls would often be mispredicted. So every value is stored, and a null is overwritten by the next value.
+	// Remove the nulls in place; n counts the values kept. To avoid a mispredicted branch, every value is copied, but n advances only after
+	// one that is not null.
 	n := 0
 	for i, v := range values {
 		values[n], at[n] = v, int32(i)
@@ -127,8 +125,8 @@ func (p *Plan) Standardize(w *Workspace, in *engine.Inputs, raw *RawNumbers, st 
 	return nil
 }
 
-// AppendDeltaOfRaw appends to dst a batch's contribution to the learned state, such as the means and variances of the features. Unlike
-// AppendDeltaOf, it takes the values from raw. Standardize must have been called for the batch with the same workspace.
+// AppendDeltaOfRaw encodes a batch's update to the learned feature statistics, such as means and variances, and appends it to dst. It takes
+// the unstandardized values from raw. Standardize must have been called for the batch with the same workspace.
 func (p *Plan) AppendDeltaOfRaw(dst []byte, w *Workspace, raw *RawNumbers, in *engine.Inputs) ([]byte, error) {
 	start := len(dst)
 	dst = p.beginDelta(dst, w, in)

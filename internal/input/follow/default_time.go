@@ -15,9 +15,9 @@ import (
 // event is known.
 type Event struct{ Time, AppendTime time.Time }
 
-// NewestEvent returns the newest event that a model version has trained on, or that its windowed aggregates have counted. pages holds the
-// state of those aggregates; times in it that lie over an hour in the future are ignored. appended is when the last counted row was
-// appended, or zero.
+// NewestEvent returns the times of the newest event that model version v has trained on, or that its windowed aggregates have counted.
+// pages is the state of those aggregates; event times in it that are over an hour after now are ignored. appended is the time at which the
+// last counted row was appended to the topic, or zero if that is unknown.
 func NewestEvent(s *tidemill.Spec, v tidemill.Version, pages []*windowed.Pages, appended, now time.Time) Event {
 	const clockSkew = time.Hour
 	var newest int64
@@ -35,9 +35,9 @@ func NewestEvent(s *tidemill.Spec, v tidemill.Version, pages []*windowed.Pages, 
 	return Event{Time: time.UnixMilli(newest), AppendTime: cmp.Or(appended, v.Created)}
 }
 
-// DefaultTime returns the event time for a request, or for a pipe's row, that has none. It is usually now. For a recommender it is the time
-// of the newest event plus the time since that event was appended. Otherwise, with old data, the users' past events would all lie outside
-// the windows of the aggregates.
+// DefaultTime returns the event time to assume for a request or row that has none. It is usually now. For a recommender, the clock instead
+// continues from the newest event: the result is that event's time plus the time since it was appended. This keeps the users' past events
+// within the windows of the aggregates even if the data is old.
 func DefaultTime(s *tidemill.Spec, now time.Time, newest func() Event) time.Time {
 	if !task.Catalogue.In(s) {
 		return now
@@ -49,9 +49,8 @@ func DefaultTime(s *tidemill.Spec, now time.Time, newest func() Event) time.Time
 	return e.Time.Add(max(time.Millisecond, now.Sub(e.AppendTime)))
 }
 
-// BeyondData returns the time from the newest row to at, if that gap is so long that aggregates over the given window would mislead.
-// Otherwise it returns 0. The gap is too long if it exceeds the label's delay plus the window, where the window counts as at least
-// 1 day and at most 30 days.
+// BeyondData detects a prediction time, at, that is so long after the newest row that windowed aggregates would mislead. It returns the gap
+// between the two if it is too long, and otherwise 0. The limit is the label's delay plus window, clamped to between 1 and 30 days.
 func BeyondData(s *tidemill.Spec, at, newest time.Time, window time.Duration) time.Duration {
 	const day = 24 * time.Hour
 	if gap := at.Sub(newest); !newest.IsZero() && gap > s.Label.Delay.Time+min(max(window, day), 30*day) {

@@ -7,11 +7,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 )
 
-// A delete in a change stream repeats the time of the row that it deletes, or has no time. The pipe that copies the stream does not know
-// which column a join uses as the time, so it writes the time of the delete into a separate column. That time and the rows' times come
-// from different clocks. Where they contradict the order of the records in the log, the log's order wins.
-
-// These columns are added to a pipe's output when it copies a table from a Kafka topic of changes.
+// These columns are added to a pipe's output when it copies a table from a Kafka topic of changes. The time of a delete needs its own
+// column, because a delete record only repeats the time of the deleted row, or has no time.
 const (
 	DeletedAtColumn = "__deleted_at" // time of a delete, in Unix milliseconds; null in other rows
 	KeyHashColumn   = "__key_hash"   // hash of the record's key
@@ -32,9 +29,10 @@ func (t *Table) deleteTimes(batch arrow.RecordBatch) *array.Int64 {
 	return times
 }
 
-// orderAroundDeletes returns the row to insert for r, which is row i of a batch with the given deleteTimes. It adjusts the row's time
-// so that a delete sorts after the earlier rows of its key, and a row that follows a delete in the log sorts after that delete. In the
-// second case it also inserts r with its original time. The caller holds mu.
+// orderAroundDeletes returns r with its time adjusted so that deletes take effect in the order of the log. The times of deletes and of rows
+// come from different clocks, and can contradict that order. A delete is moved after the earlier rows of its key. A row that follows a
+// delete is moved after it, and is also inserted with its original time. r is row i of the batch that deleteTimes belongs to. The caller
+// holds mu.
 func (t *Table) orderAroundDeletes(key uint64, r row, deleteTimes *array.Int64, i int) row {
 	newest := t.newestRow(key)
 	follows := newest != "" && r.samePartition(newest)
@@ -47,7 +45,7 @@ func (t *Table) orderAroundDeletes(key uint64, r row, deleteTimes *array.Int64, 
 		case r.time() <= newest.time():
 			return r.asBarrier(max(deleteTimes.Value(i), newest.time()))
 		}
-		return r.asBarrier(r.time()) // the delete has its own time, later than all rows of its key, so keep that time
+		return r.asBarrier(r.time()) // this delete is already later than all rows of its key, so its time needs no adjustment
 	case follows && newest.has(flagBarrier) && r.time() <= newest.time():
 		t.insert(key, r)
 		return r.asBarrier(newest.time())
@@ -75,7 +73,8 @@ func (r row) samePartition(o row) bool {
 	return !r.has(flagPlace) || !o.has(flagPlace) || r[r.placeAt():][:2] == o[o.placeAt():][:2]
 }
 
-// asBarrier returns a copy of the row with the given time, marked so that rows later in the log replace it even if their time is earlier.
+// asBarrier returns a copy of the row with the given time and with flagBarrier set. The flag marks a delete, or a row that followed one.
+// The key's next row in the log replaces a flagged row even if it has an earlier time.
 func (r row) asBarrier(time int64) row {
 	header := binary.LittleEndian.AppendUint64(nil, uint64(time))
 	return row(append(header, r[flagsAt]|flagBarrier)) + r[headerSize:]

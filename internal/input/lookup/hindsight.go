@@ -13,12 +13,12 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
-// A table that records history often updates a row when a newer one replaces it: it sets valid_to, clears is_current, or notes a
-// reason. A past event would be joined with these later values, which a live request never sees. This file finds such columns.
+// These constants tune the search for table columns that leak the future into training. A history table often sets columns such as valid_to
+// or is_current only when a row is replaced. A past event would be joined with these later values, which a live request never sees.
 
 const (
-	// These limits bound the sample in which columns that leak future values are sought. It has about sampledKeys keys at most, and of each
-	// key the first sampledRowsPerKey rows and the newest row.
+	// The search for columns that leak future values samples at most about sampledKeys keys of a table. For each key it takes the first
+	// sampledRowsPerKey rows and the newest row.
 	sampledKeys, sampledRowsPerKey = 4096, 16
 	// minEvidence is the smallest number of rows in which a pattern must occur to count as more than chance.
 	minEvidence = 10
@@ -30,8 +30,8 @@ type historySample struct {
 	rows []row
 	// These fields hold indexes in rows: of the rows that were replaced, of each key's newest row, and of the rows that are the only
 	// one of their key. The third list is a subset of the second.
-	replacedRowIndexes, newestRowIndexes, singleRowKeyIndexes []int
-	replacementTimes                                          []int64 // for each element of replacedRowIndexes, the time of the key's next row
+	replacedRowIndexes, newestRowIndexes, soleVersionRowIndexes []int
+	replacementTimes                                            []int64 // for each element of replacedRowIndexes, the time of the key's next row
 }
 
 // sampleHistories returns a sample of the table's keys, chosen by hash, with their old and current rows. The caller holds mu.
@@ -40,11 +40,11 @@ func (t *Table) sampleHistories() *historySample {
 	limit := ^uint64(0) / uint64(1+t.single.keys/sampledKeys)
 	for key, r := range t.single.all() {
 		if key <= limit && !r.has(flagDeleted|flagTruncated) {
-			s.singleRowKeyIndexes = append(s.singleRowKeyIndexes, len(s.rows))
+			s.soleVersionRowIndexes = append(s.soleVersionRowIndexes, len(s.rows))
 			s.rows = append(s.rows, r)
 		}
 	}
-	s.newestRowIndexes = slices.Clone(s.singleRowKeyIndexes)
+	s.newestRowIndexes = slices.Clone(s.soleVersionRowIndexes)
 	for key, h := range t.several {
 		if key > limit {
 			continue
@@ -67,7 +67,8 @@ func (t *Table) sampleHistories() *historySample {
 	return s
 }
 
-// HindsightColumns returns the names of the table's columns whose values are written only when a row is replaced or ends.
+// HindsightColumns returns the names of the columns that would leak the future into a join with past events. These are columns, such as
+// valid_to, that are filled in only when a row is replaced or expires.
 func (t *Table) HindsightColumns() (names []string) {
 	if t.def.Query != nil || t.def.Time == "" || t.def.End.Column == t.def.Time {
 		return nil
@@ -80,8 +81,8 @@ func (t *Table) HindsightColumns() (names []string) {
 		encoded[i] = r.values()
 	}
 
-	// First find the columns that show whether a row is still valid, such as is_current or valid_to. Use them to narrow current, which
-	// starts as the newest row of each key, to the rows that are still valid.
+	// First find the columns that show whether a row is still valid, such as is_current or valid_to. others collects the values of the
+	// remaining columns, by name, for a second test.
 	others := map[string][]string{}
 	current := slices.Clone(s.newestRowIndexes)
 	for _, f := range t.fields {
@@ -104,7 +105,8 @@ func (t *Table) HindsightColumns() (names []string) {
 		a.Release()
 	}
 
-	// Then find the columns that have the same value in all current rows, but differ in too many other rows for that to be chance.
+	// Then find other columns that are set when a row is replaced, such as a reason for the change: they are constant in all valid rows,
+	// but differ in many others. The constant must be null, unless a column found above proves that old rows are updated.
 	isUpdated := len(names) > 0
 	for _, name := range slices.Sorted(maps.Keys(others)) {
 		value, share := commonestValue(others[name], current)
@@ -116,8 +118,8 @@ func (t *Table) HindsightColumns() (names []string) {
 	return names
 }
 
-// MarkHindsight flags the look-up's columns that come from the given table columns, and clears the flag of the others. The flag means that
-// a value is written only after the events that read it, and so would leak the future. Copies of l do not change.
+// MarkHindsight records which of a look-up's columns leak the future, because they are filled in only after the events that read them. It
+// sets Hindsight for those that come from the named table columns, and clears it for the others. Copies of l do not change.
 func MarkHindsight(l *tidemill.Lookup, columns []string) {
 	l.Columns = slices.Clone(l.Columns)
 	for i := range l.Columns {
@@ -141,11 +143,11 @@ func keyTexts(a arrow.Array) []string {
 	return texts
 }
 
-// markOfCurrentRows returns a column's most common value among the rows that have not been replaced. ok is true if that value marks a row
-// as current: it is null, a time or a flag, and hardly any replaced row has it. A final state such as "closed" is no such mark, because
-// keys with one row lack it.
+// markOfCurrentRows looks for a value that marks a row as current, such as true in is_current or null in valid_to. values holds one column
+// of the sample. mark is its most common value in rows that were never replaced. ok is true if mark is null, a time or a flag, and hardly
+// any replaced row has it.
 func (s *historySample) markOfCurrentRows(values []string, isTime bool) (mark string, ok bool) {
-	unreplaced := s.singleRowKeyIndexes
+	unreplaced := s.soleVersionRowIndexes
 	if len(unreplaced) < minEvidence {
 		unreplaced = s.newestRowIndexes
 	}
@@ -161,8 +163,8 @@ func (s *historySample) markOfCurrentRows(values []string, isTime bool) (mark st
 	return mark, isUsual && len(s.replacedRowIndexes) >= minEvidence && 50*marked <= len(s.replacedRowIndexes)
 }
 
-// openEnd reports whether a column looks like the end of a row's validity, such as a date of cancellation. In a row that has ended, such a
-// column holds a time after the row's own. In a row that is still valid it holds null or a distant date, which is returned as mark.
+// openEnd reports whether a column seems to hold the time at which each row expires, such as a date of cancellation. Nearly all its values
+// must either be later than the row's own time, or be one placeholder for "not yet": null or a distant date. mark is that placeholder.
 func (s *historySample) openEnd(f arrow.Field, a arrow.Array, values []string) (mark string, ok bool) {
 	if !isTime(f) && !isNumber(f) {
 		return "", false

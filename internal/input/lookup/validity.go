@@ -9,16 +9,14 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
-// This file handles tables whose rows are valid only until an end time, such as a calendar or a history with valid_from and valid_to.
-// The periods of a key's rows may overlap. If the newest row that has begun has also ended, an event may thus get an earlier row.
-
-// endsOf returns the time at which each row of a batch stops being valid, or nil if the table has no end times. The caller holds t.adding.
+// endsOf returns the time at which each row of a batch stops being valid, as given by a column such as valid_to. It returns nil if the
+// table's rows never expire. The caller holds t.adding.
 func (t *Table) endsOf(batch arrow.RecordBatch) []int64 {
 	if !t.def.rowsEnd() {
 		return nil
 	}
 	e := t.def.End
-	var clock *zone.Converter // set for local times: the period of validity is added on the wall clock, where a day may have 23 hours
+	var clock *zone.Converter // converts to and from local time, so that added days respect daylight saving; nil unless the column holds local times
 	if fields, _ := batch.Schema().FieldsByName(e.Column); zone.IsLocalTimeColumn(fields[0]) {
 		clock = t.zone
 	}
@@ -38,7 +36,8 @@ func (t *Table) endsOf(batch arrow.RecordBatch) []int64 {
 	return ends
 }
 
-// indexEndsFrom recomputes h.latestEnds, the running maximum of the rows' end times, from index i on.
+// indexEndsFrom updates h.latestEnds after the rows from index i on have changed. For each row, that slice holds the latest expiry time of
+// the rows up to it, so that a backward search for a valid row can stop early.
 func (h *history) indexEndsFrom(i int) {
 	h.latestEnds = h.latestEnds[:min(i, len(h.latestEnds))]
 	for k := len(h.latestEnds); k < len(h.rows); k++ {
@@ -50,8 +49,9 @@ func (h *history) indexEndsFrom(i int) {
 	}
 }
 
-// findValid returns the newest row of a key's history that is valid at time at, and had arrived by arrival. missed is a newer valid row
-// that arrived too late, or "".
+// findValid returns the row to join with an event that happened at time at and arrived at time arrival: the newest row in h that was valid
+// and had already arrived. Periods of validity may overlap, so that need not be the row that began last. missed is a newer valid row that
+// arrived after the event, or "".
 func (t *Table) findValid(h *history, at, arrival int64) (_, missed row, _ outcome) {
 	if at < t.horizon {
 		return "", "", dropped
@@ -60,7 +60,7 @@ func (t *Table) findValid(h *history, at, arrival int64) (_, missed row, _ outco
 	if begun == 0 {
 		return "", "", tooEarly
 	}
-	var ended row // the last row skipped as expired; earlier rows with the same time are skipped too, because it replaced them
+	var ended row // the expired row that the search passed last; the older versions with the same start time must be skipped too
 	for i := begun - 1; i >= 0 && (h.latestEnds == nil || h.latestEnds[i] > at); i-- {
 		switch r := h.rows[i]; {
 		case ended != "" && r.time() == ended.time():
@@ -79,8 +79,8 @@ func (t *Table) findValid(h *history, at, arrival int64) (_, missed row, _ outco
 	return "", missed, expired
 }
 
-// dropEndedRows drops the rows whose validity has ended by f.Time, with the rows of the same time that they have replaced. Each key
-// keeps its newest row.
+// dropEndedRows frees the rows that expired by f.Time, which no future event can be joined with. It also drops their older versions with
+// the same start time. Each key keeps its newest row.
 func (t *Table) dropEndedRows(f Floor) {
 	for _, h := range t.several {
 		var kept []row
@@ -96,7 +96,7 @@ func (t *Table) dropEndedRows(f Floor) {
 				t.count(r, -1, true)
 			}
 		}
-		t.stats.HistoryBytes += int64(len(h.rows[0]) - len(kept[0])) // HistoryBytes omits each key's first row, which may now be another one
+		t.stats.HistoryBytes += int64(len(h.rows[0]) - len(kept[0])) // the total excludes each key's first row, so correct it if the first row has changed
 		h.rows, h.ordered = kept, len(kept)
 		h.indexEndsFrom(0)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 )
 
-// lateBlock is the number of consecutive out-of-order rows at which a file is sorted by time. So many suggest a misplaced part, such as an
-// older file appended to a newer one.
+// lateBlock is the number of consecutive out-of-order rows that causes a file to be sorted by time before it is read. Such a run suggests a
+// misplaced part, such as an older file appended to a newer one.
 const lateBlock = 20
 
 // Lateness counts the rows of a file that are out of time order, to decide whether they are sorted before a job reads them.

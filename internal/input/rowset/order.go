@@ -15,8 +15,8 @@ import (
 // An Order lists the indexes of all rows of a Set, in the order in which they are to be read. A nil Order keeps the rows in place.
 type Order []int
 
-// TimeOrder returns the order in which a job reads the rows: by event time if too many are out of order, and otherwise as they are. It also
-// returns a note for the user, or "". Rows without the job's time column stay in place.
+// TimeOrder returns the order in which a job should read the rows. It sorts them by event time if too many are out of order. Otherwise, or
+// if the job's time column is missing, order is nil and the rows stay in place. note is a message about this for the user, or "".
 func (s Set) TimeOrder(ctx context.Context, job *tidemill.Spec) (order Order, note string, err error) {
 	late, err := s.Lateness(ctx, job)
 	if err == nil && late.NeedsSort() {
@@ -31,8 +31,8 @@ func (s Set) Lateness(ctx context.Context, job *tidemill.Spec) (*Lateness, error
 	return late, s.scanTimes(ctx, job, late.Add)
 }
 
-// SortByTime sorts order by a job's event time, and returns it. Rows of equal time keep their order. A row without a time
-// gets that of the row before it in s, or else the first time.
+// SortByTime sorts the row indexes in order by the job's event time, and returns them. The sort is stable. A row without a time sorts with
+// the row before it in s, or with the first row that has a time.
 func (s Set) SortByTime(ctx context.Context, job *tidemill.Spec, order Order) (Order, error) {
 	var times []int64
 	if err := s.scanTimes(ctx, job, func(next []int64) { times = append(times, next...) }); err != nil || times == nil {
@@ -62,7 +62,7 @@ func FillTimes(times []int64, last int64) (filled int64) {
 	return filled
 }
 
-// HasTimeOf reports whether a job has a time column, which the rows hold or can compute.
+// HasTimeOf reports whether the rows have event times for a job: the job names a time column, and s holds it or can compute it.
 func (s Set) HasTimeOf(job *tidemill.Spec) bool {
 	return job.Time.Column != "" && feature.SchemaWithComputedColumns(job, s.Schema).HasField(job.Time.Column)
 }

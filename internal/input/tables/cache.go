@@ -26,17 +26,17 @@ type Cache struct {
 
 	mu                  sync.Mutex
 	entriesByDefinition map[string]*cacheEntry
-	// fixedTablesByLookupName holds ready-made tables that are never updated from a topic. It is nil unless the function Fixed made the
+	// staticTablesByLookupName holds ready-made tables that are never updated from a topic. It is nil unless the function Fixed made the
 	// Cache.
-	fixedTablesByLookupName map[string]*Follower
+	staticTablesByLookupName map[string]*Follower
 }
 
 // Fixed returns a Cache that reads no topic, and has the given table for each look-up.
 func Fixed(lookups []tidemill.Lookup, tables []*lookup.Table) *Cache {
-	c := &Cache{fixedTablesByLookupName: map[string]*Follower{}}
+	c := &Cache{staticTablesByLookupName: map[string]*Follower{}}
 	for i, t := range tables {
-		c.fixedTablesByLookupName[lookups[i].Name] = new(Follower)
-		c.fixedTablesByLookupName[lookups[i].Name].currentTable.Store(t)
+		c.staticTablesByLookupName[lookups[i].Name] = new(Follower)
+		c.staticTablesByLookupName[lookups[i].Name].currentTable.Store(t)
 	}
 	return c
 }
@@ -57,8 +57,8 @@ func (c *Cache) Open(lookups []tidemill.Lookup) *Set {
 	}
 	s := &Set{Lookups: lookups}
 	for i := range lookups {
-		if c.fixedTablesByLookupName != nil {
-			s.Followers = append(s.Followers, c.fixedTablesByLookupName[lookups[i].Name])
+		if c.staticTablesByLookupName != nil {
+			s.Followers = append(s.Followers, c.staticTablesByLookupName[lookups[i].Name])
 			continue
 		}
 		cfg := Config{Definition: lookup.DefinitionOf(&lookups[i]), Stream: c.Stream, CheckpointStore: c.CheckpointStore, Logger: c.Logger}

@@ -33,8 +33,8 @@ func checkpointName(owner string, d lookup.Definition) string {
 	return snapshot.TableCheckpointPrefix(owner) + definitionID(d)
 }
 
-// holdsPosition reports whether reading can continue at a position: the topic must be the same one, and must reach that far. The last row
-// read from each partition must also have the recorded append time, unless the topic has dropped it.
+// holdsPosition reports whether a saved read position is still valid for a topic. The topic must have the same identity, and must extend to
+// the saved offsets. The last row read from each partition, if the topic still has it, must have the saved append time.
 func holdsPosition(ctx context.Context, topic source.Topic, info *source.Info, at *lookup.Position) (bool, error) {
 	if at.Identity != info.Identity || len(at.Cut) > info.Partitions || !covers(info.Next, at.Cut) {
 		return false, nil
@@ -54,8 +54,8 @@ func holdsPosition(ctx context.Context, topic source.Topic, info *source.Info, a
 
 var errOtherRows = errors.New("the topic has other rows than the checkpoint")
 
-// openCheckpoint opens a table's checkpoint, and calls use with its reader. It fails if the checkpoint was taken from other rows than the
-// topic has now.
+// openCheckpoint opens a table's checkpoint, and calls use with its reader. It fails if the checkpoint does not match the topic, as when
+// the topic was replaced after the checkpoint was written.
 func openCheckpoint(ctx context.Context, cfg *Config, topic source.Topic, info *source.Info, use func(*lookup.CheckpointReader) error) (err error) {
 	name := checkpointName(cfg.CheckpointOwner, cfg.Definition)
 	in, err := download.Open(ctx, cfg.CheckpointStore, name)
@@ -159,8 +159,8 @@ func holderName(user string, d lookup.Definition) string {
 	return user + diskspace.TableHolderMark + id
 }
 
-// Hold keeps the stream from dropping the rows that a pipe or a model, named by user, needs to load a table. A plain table needs its whole
-// topic. A table of aggregates needs only the rows after saved, which holds the offsets of its checkpoint, or is nil.
+// Hold suspends retention for the rows that a pipe or a model, named by user, needs to load table d from its topic. A table of aggregates
+// needs only the rows after saved, the offsets of its checkpoint, if that is not nil. Any other table needs its whole topic.
 func Hold(ctx context.Context, stream source.Stream, user string, d lookup.Definition, saved tidemill.Cut) error {
 	topic, err := stream.Open(ctx, d.Topic)
 	if err != nil {

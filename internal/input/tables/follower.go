@@ -35,11 +35,11 @@ type Config struct {
 	// RequiredTopicIdentity is the unique id that the topic must have, so that reading fails if the topic was deleted and created again. If
 	// it is "", the table is then rebuilt from the new topic.
 	RequiredTopicIdentity string
-	// AlwaysVisibleBefore is the position in the topic before which rows are visible to every event. Later rows keep their arrival times,
-	// which hide them from events that arrived earlier. If it is nil, all rows are visible to every event.
+	// AlwaysVisibleBefore holds the offsets that end the table's initial contents. Any event may be joined with the rows before them. A
+	// later row is joined only with events that arrived after it. If the field is nil, arrival times are ignored for all rows.
 	AlwaysVisibleBefore tidemill.Cut
-	// OldestEventToServe returns the earliest time and arrival of the events that are still to be joined. The table may drop rows that
-	// only earlier events need. If the function is nil, the table keeps all rows.
+	// OldestEventToServe returns lower bounds for the event time and the arrival time of the events that are still to be joined. The table
+	// may drop rows that only earlier events need. If the function is nil, the table keeps all rows.
 	OldestEventToServe func(context.Context) (lookup.Floor, error)
 
 	availableMemory func() (bytes int64, known bool) // reports the free memory; nil means ram.AvailableForHeap
@@ -71,10 +71,10 @@ var errReopen = errors.New("the topic has changed")
 // the end of its topic, so they never see one that is partly loaded. If the table must be built anew, as when the topic was replaced,
 // Current returns the old one until the new one has caught up. A Follower is safe for concurrent use.
 type Follower struct {
-	cfg             Config
-	stop            context.CancelFunc
-	done            chan struct{}
-	recheckRequests chan struct{} // asks for an immediate check whether the topic was replaced or has new partitions
+	cfg                Config
+	stop               context.CancelFunc
+	done               chan struct{}
+	topicCheckRequests chan struct{} // asks for an immediate check whether the topic was replaced or has new partitions
 
 	// currentTable is the newest table that has reached the end of its topic. isStale is true while that table is not being updated.
 	currentTable atomic.Pointer[lookup.Table]
@@ -82,8 +82,8 @@ type Follower struct {
 	// lostRows holds the count and latest time of the rows that currentTable lacks because they were dropped or damaged; nil if there are
 	// none.
 	lostRows atomic.Pointer[rowLoss]
-	// endOffsetSum is the sum of the end offsets of the topic's partitions at the last check.
-	endOffsetSum atomic.Int64
+	// topicRowCount is the number of rows ever appended to the topic, as of the last check. It is the sum of the partitions' end offsets.
+	topicRowCount atomic.Int64
 
 	mu             sync.Mutex    // guards the fields below
 	tableBeingRead *tableState   // the table that receives new rows; nil until the topic has been opened, and after it was discarded
@@ -101,9 +101,9 @@ type tableState struct {
 	readPosition         lookup.Position
 	rowsReadAtCheckpoint int64 // number of the topic's rows that had been read at the last checkpoint
 	memoryLimit          MemoryLimit
-	// partitionsWithUndatedLoss holds the partitions that dropped unread rows whose event time is not yet estimated. The time of the next
-	// row read from such a partition becomes that estimate (readPosition.LostUntil). The map is guarded by Follower.mu.
-	partitionsWithUndatedLoss map[int]bool
+	// partitionsAwaitingLossTime holds the partitions in which retention deleted rows before they were read. The event time of those rows
+	// is unknown, so the time of the partition's next row will serve as an upper bound. The map is guarded by Follower.mu.
+	partitionsAwaitingLossTime map[int]bool
 }
 
 // Follow starts to read a table. The caller must call Stop.
@@ -115,7 +115,7 @@ func Follow(cfg Config) *Follower {
 		cfg.availableMemory = ram.AvailableForHeap
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	f := &Follower{cfg: cfg, stop: stop, done: make(chan struct{}), recheckRequests: make(chan struct{}, 1), stateChanged: make(chan struct{})}
+	f := &Follower{cfg: cfg, stop: stop, done: make(chan struct{}), topicCheckRequests: make(chan struct{}, 1), stateChanged: make(chan struct{})}
 	go f.run(ctx)
 	return f
 }
@@ -164,7 +164,7 @@ func (f *Follower) Sync(ctx context.Context) (*lookup.Table, error) {
 				continue
 			}
 			select {
-			case f.recheckRequests <- struct{}{}:
+			case f.topicCheckRequests <- struct{}{}:
 			default:
 			}
 		}
@@ -235,7 +235,7 @@ func (f *Follower) read(ctx context.Context) error {
 		return err
 	}
 	from := s.readPosition.Cut.Max(info.First)
-	f.endOffsetSum.Store(info.Next.Rows())
+	f.topicRowCount.Store(info.Next.Rows())
 	f.update(func() {
 		s.skipDroppedRows(&info)
 		s.readPosition.Appended = append(s.readPosition.Appended, make([]int64, len(from)-len(s.readPosition.Appended))...)
@@ -271,7 +271,8 @@ func (f *Follower) stateFor(ctx context.Context, topic source.Topic, info *sourc
 		if s != nil || errors.Is(err, ErrTooLarge) || ctx.Err() != nil {
 			return s, errors.Join(err, ctx.Err())
 		}
-		// Do not fall back to the topic: it may have dropped rows that only the checkpoint holds.
+		// After a transient error in loading the checkpoint, fail so that the load is retried. Rebuilding the table from the topic could
+		// miss rows that retention has deleted.
 		if wire.IsTransient(err) && (f.cfg.Query != nil || info.First.Rows() > 0) {
 			return nil, err
 		}
@@ -289,7 +290,7 @@ func (f *Follower) publishIfComplete(s *tableState, info *source.Info) {
 	if covers(s.readPosition.Cut, info.Next) {
 		var loss *rowLoss
 		if s.readPosition.Lost > 0 {
-			loss = &rowLoss{rowCount: s.readPosition.Lost, latestTimeMillis: s.readPosition.LostUntil}
+			loss = &rowLoss{rowCount: s.readPosition.Lost, newestLostEventUnixMillis: s.readPosition.LostUntil}
 		}
 		f.lostRows.Store(loss)
 		f.currentTable.Store(s.table)
@@ -337,7 +338,7 @@ func (f *Follower) originOf(r source.Reader, b tidemill.Batch, partitions int) l
 func (f *Follower) add(ctx context.Context, s *tableState, b tidemill.Batch, o lookup.Origin, info *source.Info) error {
 	s.tableWriteMu.Lock()
 	defer s.tableWriteMu.Unlock()
-	o.Following = f.endOffsetSum.Load() - s.readPosition.Cut.Rows() - b.Rows.NumRows()
+	o.Following = f.topicRowCount.Load() - s.readPosition.Cut.Rows() - b.Rows.NumRows()
 	if err := s.table.Add(b.Rows, o); err != nil {
 		return err
 	}
@@ -389,7 +390,7 @@ func (f *Follower) watch(ctx context.Context, s *tableState, topic source.Topic)
 			}
 			continue
 		case <-recheck.C:
-		case <-f.recheckRequests:
+		case <-f.topicCheckRequests:
 		}
 		now, err := topic.Info(ctx)
 		if err != nil {
@@ -398,6 +399,6 @@ func (f *Follower) watch(ctx context.Context, s *tableState, topic source.Topic)
 		if f.needsReopen(s, &now) {
 			return errReopen
 		}
-		f.endOffsetSum.Store(now.Next.Rows())
+		f.topicRowCount.Store(now.Next.Rows())
 	}
 }

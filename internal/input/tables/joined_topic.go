@@ -18,10 +18,10 @@ import (
 // to date after they have read a batch of events, so the batch is joined with every table row that arrived before it.
 type JoinedTopic struct {
 	source.Topic
-	// OmitsEventsWithDroppedHistory makes readers list an event as a bad record if it needs rows that a table has dropped from memory.
-	// Otherwise the event gets nulls.
+	// OmitsEventsWithDroppedHistory decides what happens to an event that is so old that the table rows for it are no longer in memory. If
+	// it is true, readers skip the event and report it as a bad record. Otherwise the event's joined columns are null.
 	OmitsEventsWithDroppedHistory bool
-	// FillsMissingTimes makes an event without a time join as of the present, as a request does. Otherwise it gets nulls.
+	// FillsMissingTimes makes an event that has no time join with the tables' current rows. Otherwise its joined columns are null.
 	FillsMissingTimes bool
 	// ReportLookupCounts is called after each batch, with counts for each look-up, such as how many events found a row. It may be nil.
 	ReportLookupCounts func([]lookup.Counts)
@@ -32,8 +32,8 @@ type JoinedTopic struct {
 	closeTables    func()
 }
 
-// Join returns events with the columns of look-ups in the topics of stream. It calls open when the first row is read. Closing the result
-// closes the Set and the events' topic.
+// Join returns a view of the topic events, in which each row also has the columns that lookups fetch from tables. The tables' topics are in
+// stream. open is called to load the tables when the first row is read. Closing the view closes both the tables and events.
 func Join(ctx context.Context, stream source.Stream, events source.Topic, lookups []tidemill.Lookup, open func() *Set) (*JoinedTopic, error) {
 	t := &JoinedTopic{Topic: events, lookups: lookups}
 	for i := range lookups {
@@ -179,7 +179,8 @@ func (r *joinedReader) omitGaps(b tidemill.Batch) (out tidemill.Batch, err error
 	return out, err
 }
 
-// withoutGaps removes from a slice of per-event values those of the events in gaps. The batch's first event has the index first.
+// withoutGaps removes in place the elements of values that belong to skipped events. values[first:] has one element for each event of a
+// batch, and gaps lists the skipped events in order.
 func withoutGaps[T any](values []T, first int, gaps []lookup.Gap) []T {
 	out := values[:first]
 	for i, v := range values[first:] {

@@ -135,7 +135,7 @@ func (k *Keeper) Run(ctx context.Context, leads func() bool) error {
 	tick := time.NewTicker(keepEvery)
 	defer tick.Stop()
 	saved := map[string]*lookup.CheckpointHeader{}
-	used, changed := false, false // whether any table is in use, and whether the list has changed; if neither, a tick does nothing
+	used, changed := false, false // used: some model joins a table; changed: a model was registered or unregistered since the last tick
 	for {
 		select {
 		case e, ok := <-changes:
@@ -196,7 +196,8 @@ func deleteCheckpoints(ctx context.Context, store *blob.Bucket, owner string, ke
 	return snapshot.WrapStoreError("list", prefix, listErr())
 }
 
-// renew writes a new checkpoint of a table if one is due, and returns the header of the newest. last is the result of the previous call.
+// renew writes a new checkpoint of a table if enough rows were added since the last one. It returns the header of the newest checkpoint,
+// which the caller passes as last in the next call.
 func (k *Keeper) renew(ctx context.Context, u usedTable, last *lookup.CheckpointHeader) (*lookup.CheckpointHeader, error) {
 	topic, err := k.Stream.Open(ctx, u.Topic)
 	if err != nil {
@@ -214,7 +215,7 @@ func (k *Keeper) renew(ctx context.Context, u usedTable, last *lookup.Checkpoint
 			last = new(r.CheckpointHeader)
 			return nil
 		})
-		if wire.IsTransient(err) { // after any other error there is no usable checkpoint, and a new one is due
+		if wire.IsTransient(err) { // retry later; any other error means that there is no usable checkpoint, so go on without one
 			return nil, err
 		}
 	}
@@ -222,12 +223,12 @@ func (k *Keeper) renew(ctx context.Context, u usedTable, last *lookup.Checkpoint
 		return last, nil
 	}
 
-	if cfg.Query == nil { // store all columns of a plain table, so that the checkpoint serves every model version
+	if cfg.Query == nil { // the table is not an aggregate, so store all its columns, whichever of them a model version selects
 		cfg.Columns = slices.Sorted(slices.Values(colname.ListFromSchema(info.Schema)))
 	}
 	f := Follow(cfg)
 	defer f.Stop()
-	if _, err := f.Sync(ctx); errors.Is(err, ErrTooLarge) { // the header returned here delays the next attempt until the topic has doubled
+	if _, err := f.Sync(ctx); errors.Is(err, ErrTooLarge) { // the table does not fit into memory; do not try again until the topic has doubled
 		return &lookup.CheckpointHeader{Position: lookup.Position{Identity: info.Identity, Cut: info.Next}, Rows: info.Next.Rows()}, err
 	} else if err != nil {
 		return last, err
@@ -237,7 +238,7 @@ func (k *Keeper) renew(ctx context.Context, u usedTable, last *lookup.Checkpoint
 		return last, err
 	}
 	for _, model := range u.modelNames {
-		if _, revision, _ := k.tablesOf(ctx, model); revision != 0 && cfg.Query != nil { // the model may have been deleted meanwhile
+		if _, revision, _ := k.tablesOf(ctx, model); revision != 0 && cfg.Query != nil { // only an aggregate's topic may drop checkpointed rows; revision 0 means that the model was deleted
 			err = errors.Join(err, Hold(ctx, k.Stream, model, u.Definition, now.Cut))
 		}
 	}

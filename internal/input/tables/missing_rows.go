@@ -8,14 +8,13 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// A table that lacks rows gives plausible answers, such as nulls and low counts. This file finds out whether it does.
-
-// skipDroppedRows moves the position past the rows that the topic no longer has, and counts them as lost. The caller holds Follower.mu.
+// skipDroppedRows moves the read position past the rows that retention has deleted from the topic, and counts them as lost. Without that
+// count, an incomplete table would silently give plausible answers, such as nulls and low counts. The caller holds Follower.mu.
 func (s *tableState) skipDroppedRows(info *source.Info) {
 	read := s.readPosition.Cut.Max(make(tidemill.Cut, len(info.First)))
 	s.readPosition.Cut = read.Max(info.First)
-	if s.partitionsWithUndatedLoss == nil {
-		s.partitionsWithUndatedLoss = map[int]bool{}
+	if s.partitionsAwaitingLossTime == nil {
+		s.partitionsAwaitingLossTime = map[int]bool{}
 	}
 	for p, first := range info.First {
 		if first <= read[p] {
@@ -23,20 +22,21 @@ func (s *tableState) skipDroppedRows(info *source.Info) {
 		}
 		s.readPosition.Lost += first - read[p]
 		if first < info.Next[p] {
-			s.partitionsWithUndatedLoss[p] = true
+			s.partitionsAwaitingLossTime[p] = true
 		} else {
 			s.readPosition.LostUntil = max(s.readPosition.LostUntil, time.Now().UnixMilli())
 		}
 	}
 }
 
-// noteLostRows counts the damaged rows of a batch that was just added as lost. If the topic dropped unread rows right before the batch, the
-// batch's first event time becomes the upper bound of their times. The caller holds Follower.mu.
+// noteLostRows updates the count and the latest event time of the rows that the table lacks, after batch b was added. Damaged records of b
+// count as lost. If retention deleted unread rows just before b, they are assumed to be no later than b's first row. The caller holds
+// Follower.mu.
 func (s *tableState) noteLostRows(b tidemill.Batch) {
-	if s.partitionsWithUndatedLoss[b.Partition] {
+	if s.partitionsAwaitingLossTime[b.Partition] {
 		if at, ok := s.table.FirstTime(b.Rows); ok {
 			s.readPosition.LostUntil = max(s.readPosition.LostUntil, at)
-			delete(s.partitionsWithUndatedLoss, b.Partition)
+			delete(s.partitionsAwaitingLossTime, b.Partition)
 		}
 	}
 	for _, bad := range b.Bad {
@@ -47,15 +47,14 @@ func (s *tableState) noteLostRows(b tidemill.Batch) {
 	}
 }
 
-// Lost returns an error if the current table lacks rows that look-ups need and that it can never get. For a plain table the error is
-// permanent, because any lost row may be the latest of its key. An aggregate needs only the rows within its window, so it recovers
-// once its newest row is more than a window later than the lost ones.
+// Lost returns an error if the current table permanently lacks rows that look-ups need. A table of aggregates recovers once the lost rows
+// have left its window. Any other table never does, because a lost row may have been the latest of its key.
 func (f *Follower) Lost() error {
 	at, t := f.lostRows.Load(), f.currentTable.Load()
 	if at == nil || t == nil {
 		return nil
 	}
-	if f.cfg.Query != nil && t.Stats().Newest > at.latestTimeMillis+f.cfg.Reach.Milliseconds() {
+	if f.cfg.Query != nil && t.Stats().Newest > at.newestLostEventUnixMillis+f.cfg.Reach.Milliseconds() {
 		return nil
 	}
 	return fmt.Errorf("topic %s has lost %d rows, and no checkpoint holds them", f.cfg.Topic, at.rowCount)
@@ -63,7 +62,7 @@ func (f *Follower) Lost() error {
 
 // A rowLoss holds the number of rows that a table lacks because they were dropped or damaged, and an estimate of their latest event time.
 // It never changes, so requests can read it without a lock.
-type rowLoss struct{ rowCount, latestTimeMillis int64 }
+type rowLoss struct{ rowCount, newestLostEventUnixMillis int64 }
 
 // MissingRows returns the reason why one of the tables lacks rows at present, or nil. Sync must have succeeded before.
 func (s *Set) MissingRows() error {

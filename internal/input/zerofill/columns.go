@@ -15,8 +15,6 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// This file decides what the output has in the columns other than the time, the key and the label.
-
 // Tables holds the look-up tables that were joined to the input. A Filler joins them again to the rows that it writes, so that each row
 // gets the values of its own time step, as a prediction request does. The zero value has no tables.
 type Tables struct {
@@ -116,8 +114,8 @@ func (f *Filler) withColumnsOfSums(lines arrow.RecordBatch, read []row) (arrow.R
 	return array.NewRecordBatch(schema, columns, lines.NumRows()), nil
 }
 
-// OldestJoinedTime returns a Unix time in milliseconds before which f needs no row of its look-up tables, unless an input row comes very
-// late.
+// OldestJoinedTime returns the earliest time, in Unix milliseconds, for which f may still look up rows in its joined tables. The tables may
+// drop older history, which only a very late input row would need.
 func (f *Filler) OldestJoinedTime() int64 {
 	if f.Closed <= noStep || f.Sample == 0 {
 		return math.MinInt64

@@ -6,50 +6,47 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// A Filler can resume from the Progress of an earlier Filler that wrote more rows after that Progress was recorded. The caller passes
-// those rows to BeginOverlap, and then passes the input since that Progress to Add again. The new Filler writes only the rows that the
-// earlier one has not written, no matter where that one paused.
-
 // writtenRows records, by series and time step, the rows that were written before a restart, so that they are not written twice.
-type writtenRows map[seriesStep]*writtenStep
+type writtenRows map[seriesTimeStep]*writtenTimeStep
 
-// writtenStep records the rows that were written before a restart for one time step of one series.
-type writtenStep struct {
-	rowCountByLabelBits map[uint64]int // number of rows with each label; the key is math.Float64bits of the label
-	lastRow             row            // the row that was written last; its reference to an Arrow batch is not valid
+// writtenTimeStep records the rows that were written before a restart for one time step of one series.
+type writtenTimeStep struct {
+	rowCountByLabelFloatBits map[uint64]int // number of rows with each label; the key is math.Float64bits of the label
+	lastRow                  row            // the row that was written last; the Arrow batch that it points to may have been released
 }
 
-// A seriesStep identifies one time step of one series.
-type seriesStep struct {
+// A seriesTimeStep identifies one time step of one series.
+type seriesTimeStep struct {
 	seriesID uint64
 	step     int64
 }
 
 // has reports whether any row was written for a step of a series.
-func (w writtenRows) has(id uint64, step int64) bool { return w[seriesStep{id, step}] != nil }
+func (w writtenRows) has(id uint64, step int64) bool { return w[seriesTimeStep{id, step}] != nil }
 
 // take reports whether a row with r's series, step and label was written before the restart. If so it removes one such row from w, so that
 // each matches only once.
 func (w writtenRows) take(r row) bool {
-	written, label := w[seriesStep{r.id, r.step}], math.Float64bits(r.label)
-	if written == nil || written.rowCountByLabelBits[label] == 0 {
+	written, label := w[seriesTimeStep{r.id, r.step}], math.Float64bits(r.label)
+	if written == nil || written.rowCountByLabelFloatBits[label] == 0 {
 		return false
 	}
-	written.rowCountByLabelBits[label]--
+	written.rowCountByLabelFloatBits[label]--
 	return true
 }
 
-// BeginOverlap records rows that an earlier Filler has written, so that f does not write them again. It may be called several times.
+// BeginOverlap records rows that were written before a restart but after the last saved Progress, so that f does not write them again. It
+// may be called several times. The caller then replays the input since that Progress through Add, and calls EndOverlap.
 func (f *Filler) BeginOverlap(written arrow.RecordBatch) error {
 	if f.overlap == nil {
 		f.overlap = writtenRows{}
 	}
 	return f.each(written, func(r row) {
-		at := seriesStep{r.id, r.step}
+		at := seriesTimeStep{r.id, r.step}
 		if f.overlap[at] == nil {
-			f.overlap[at] = &writtenStep{rowCountByLabelBits: map[uint64]int{}}
+			f.overlap[at] = &writtenTimeStep{rowCountByLabelFloatBits: map[uint64]int{}}
 		}
-		f.overlap[at].rowCountByLabelBits[math.Float64bits(r.label)]++
+		f.overlap[at].rowCountByLabelFloatBits[math.Float64bits(r.label)]++
 		f.overlap[at].lastRow = r
 	})
 }
@@ -59,7 +56,7 @@ func (f *Filler) BeginOverlap(written arrow.RecordBatch) error {
 func (f *Filler) EndOverlap() error {
 	closed, last := f.Closed, f.lastStep()
 	for at := range f.overlap {
-		if at.step <= last { // a row of a later step had an implausible future time, and was written without completing its step
+		if at.step <= last { // ignore steps after the newest plausible one: their rows have wrong times, and do not show that the step was complete
 			closed = max(closed, at.step)
 		}
 	}

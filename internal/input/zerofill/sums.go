@@ -7,18 +7,17 @@ import (
 	"slices"
 )
 
-// With series.sum, the input may have any number of rows for a series and step, such as the lines of receipts. This file calls them
-// lines. A Filler writes one row with the sum of their labels. A line that arrives after its step was closed causes another row with the
-// new sum, which corrects the first.
+// These constants apply to jobs with series.sum, which add up the labels of all input rows of a series and time step into one output row.
+// The input rows are called lines here, like the lines of a receipt. A line that arrives late causes another row with the corrected sum.
 
 const (
 	// The sums of time steps that were already written are kept for keptSteps steps or for keptDays days, whichever is longer, so that late
 	// rows can correct them. A row of an older step is left out.
 	keptSteps, keptDays = 128, 28
-	// completeShare decides whether the input ends in the middle of its newest time step. It does if that step's rows cover less than this
-	// share of the time that a step's rows usually cover.
+	// completeShare is the threshold for treating the input's newest time step as complete. Its rows must extend at least this fraction as
+	// far into the step as usual: if a day's rows usually end at 20:00, they must reach 16:00.
 	completeShare = 0.8
-	// reachMemory is the number of steps in the moving average of the time from the start of a step to its last input row.
+	// reachMemory is the number of recent time steps that are averaged to estimate how far into a step its last input row usually lies.
 	reachMemory = 8
 )
 
@@ -96,7 +95,7 @@ func (f *Filler) writeSum(r row) {
 
 // correctOverlap writes again each sum that differs from the one written before a restart, which may have missed some input rows.
 func (f *Filler) correctOverlap() {
-	order := func(a, b seriesStep) int {
+	order := func(a, b seriesTimeStep) int {
 		return cmp.Or(cmp.Compare(a.step, b.step), cmp.Compare(a.seriesID, b.seriesID))
 	}
 	for _, at := range slices.SortedFunc(maps.Keys(f.overlap), order) {
@@ -119,7 +118,7 @@ func reachOf(lines []row) (reach int64) {
 	return reach
 }
 
-// recordReach adds the input rows of a completed time step to f.Reach, the moving average of the time from a step's start to its last row.
+// recordReach updates f.Reach, the estimate of how far into a time step its last row usually lies, with the rows of a completed step.
 func (f *Filler) recordReach(lines []row) {
 	switch reach := reachOf(lines); {
 	case len(lines) == 0:
