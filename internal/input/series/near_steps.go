@@ -7,23 +7,22 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A forecast is normally computed from labels that are a whole horizon old. From edition 6 on, a row that lies less than a horizon after
-// its series' newest label also gets "near columns": a second set of the simple forecasts and the summary, computed from the labels up
-// to that newest one. The row's distance is the number of steps from that label to the row.
+// This file lets a short-range forecast use its series' newest labels. Normally the inputs of a forecast, such as the simple forecasts,
+// come from labels that are at least one forecast horizon old. From edition 6 on, a row that is less than a horizon after the newest label
+// also gets the same inputs computed from all labels up to that one. These extra inputs are called near columns. The number of time steps
+// from that label to the row is called the distance.
 
 const (
-	// Distance is the index, among the summary columns computed from a series' newest labels, of the number of steps from the newest label
-	// to the row. In a training row the number is negated. The model then learns from these columns, but does not use them for the row's
-	// own forecast.
+	// Distance is the index of the summary column that tells how many time steps a row is ahead of its series' newest label. A negative
+	// number there marks a training row: the model learns from its newest labels, but scores it without them.
 	Distance = IdleSteps
-	// maxDistance is the largest number of steps from a series' newest label to a row at which the row's forecast uses labels newer than
-	// one horizon. It limits the number of labels that a row reads. A row that is further away is forecast as if it were a whole horizon
-	// away.
+	// maxDistance limits how many labels a forecast reads. A row that is more than this many time steps after its series' newest label is
+	// forecast only from labels that are at least one horizon old.
 	maxDistance = 511
 )
 
-// addNearColumns appends the names of the near columns, which repeat all columns in names but are computed from the series' newest labels.
-// It sets l.nearest to the largest number of steps ahead for which they are computed. It adds none if the horizon is one step.
+// addNearColumns appends a copy of each column name with the prefix "near.". Those columns let a short-range forecast use the series'
+// newest labels. It sets l.nearest to the most steps ahead for which they are computed, and adds nothing if the horizon is one step.
 func (l *SimpleForecasts) addNearColumns(names []string) []string {
 	l.nearest = min((l.delay-1)/l.StepMillis(), maxDistance)
 	if l.nearest == 0 {
@@ -54,8 +53,8 @@ func (l *SimpleForecasts) DistanceColumnName() string {
 	return l.NearColumnNames()[l.forecasts+Distance]
 }
 
-// DistanceClass returns the bucket, counted from 0, of a forecast that is distance steps ahead of its series' newest label. The distances
-// of a bucket are learned together. The buckets are 1, 2, 3, 4 and 5, 6 and 7, 8 to 11, 12 to 15, and so on.
+// DistanceClass groups forecasts by how many steps ahead they are, so that similar ones can be learned together. It returns the index of
+// the bucket for distance steps. The buckets are 1, 2, 3, 4-5, 6-7, 8-11, 12-15, and so on.
 func DistanceClass(distance int64) int {
 	if distance < 4 {
 		return int(distance) - 1
@@ -72,8 +71,7 @@ func firstDistanceOfClass(class int) int64 {
 	return int64(3-class%2) << ((class - 1) / 2)
 }
 
-// DistanceClasses returns the number of buckets into which the job's forecasts below the horizon are divided by how many steps ahead they
-// are.
+// DistanceClasses returns how many buckets of DistanceClass are needed to cover all forecasts of less than a horizon ahead.
 func (l *SimpleForecasts) DistanceClasses() int { return DistanceClass(l.nearest) + 1 }
 
 // ReportedDistances returns the numbers of steps ahead, below the horizon, at which a backtest measures the error: 1 to 8, 12, 16, 24, and
@@ -110,9 +108,9 @@ func (l *SimpleForecasts) forEachNearStepRange(step int64, f func(first, last in
 	}
 }
 
-// ForecastNear writes to dst a row's simple forecasts and their summary, computed from the labels up to the newest one that is at least
-// distance steps before the row. It reports false, and writes nothing, if that label is no newer than at.Origin, the last step that a
-// forecast at the full horizon may read.
+// ForecastNear computes the inputs for a short-range forecast: it writes to dst the row's simple forecasts and their summary, using only
+// labels that are at least distance steps before the row. It reports false, and writes nothing, if none of these labels is newer than
+// at.Origin, the last step that a forecast a whole horizon ahead may read.
 func (l *SimpleForecasts) ForecastNear(dst []float64, w *Scratch, at StepAndOrigin, labels Labels, distance int64) bool {
 	for ; distance <= l.nearest && at.Step-distance > at.Origin; distance++ {
 		if w.IsLabelled(labels, at.Step-distance) {

@@ -39,7 +39,7 @@ type contenderRun struct {
 	pace      labelBatchSizer
 
 	measure evalmetrics.TaskMeasure // nil unless the job's task has metrics of its own
-	near    nearRows
+	near    shortRangeSample
 	// fixedBaseline is the baseline of a model file whose objective has no constant to answer before its first version.
 	fixedBaseline *predict.Scorer
 
@@ -81,7 +81,7 @@ type rowLosses struct {
 	baseline     float64                 // the prediction of the baseline that the job's task supplies, or NaN
 	baselineLoss float64                 // its loss; used only if the objective has no constant
 	observation  evalmetrics.Observation // nil unless the row is in the sample for the task's metrics
-	near         []nearAnswer            // for each of nearRows.distances; nil unless the row is in that sample
+	near         []shortRangeForecast    // for each of shortRangeSample.stepsAheadToMeasure; nil unless the row is in that sample
 }
 
 // The predictors that can serve.
@@ -109,7 +109,7 @@ func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, 
 	schema := r.schema
 	if p.windows != nil {
 		schema, p.pages = p.windows.Schema(), p.windows.Pages()
-		p.pages.Trains, p.near.distancesInSteps = true, series.SimpleForecastsOf(e.spec).ReportedDistances()
+		p.pages.Trains, p.near.stepsAheadToMeasure = true, series.SimpleForecastsOf(e.spec).ReportedDistances()
 	}
 	if e.file != nil {
 		p.fixed, err = predict.Load(e.file)

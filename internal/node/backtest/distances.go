@@ -29,30 +29,30 @@ type DistanceLoss struct {
 	Quantiles    *evalmetrics.QuantileMetrics `json:"quantiles,omitempty"`
 }
 
-// nearRows holds a sample of the current chunk's rows, which are forecast again at several numbers of steps ahead below the horizon. Each
-// batch has the same rows, in the order of queueRowNumbers.
-type nearRows struct {
-	distancesInSteps  []int64             // the numbers of steps ahead to measure; nil if the model does not forecast below its horizon
-	queueRowNumbers   []int64             // the position of each row in the queue of rows that the model has to score, ascending
-	batchesByDistance []arrow.RecordBatch // for each number of steps ahead, the rows with the inputs that a request would then have
-	windowLooker      windowed.Looker     // computes the rows' inputs from the windowed aggregates, for a given number of steps ahead
+// shortRangeSample holds a sample of rows that the backtest forecasts several times, to measure the error at each number of steps ahead.
+// Each batch has the same rows, in the order of scoringQueuePositions.
+type shortRangeSample struct {
+	stepsAheadToMeasure   []int64             // the numbers of steps ahead to measure; nil if the model does not forecast below its horizon
+	scoringQueuePositions []int64             // the position of each row in the queue of rows that the model has to score, ascending
+	batchesByStepsAhead   []arrow.RecordBatch // for each number of steps ahead, the rows with the inputs that a request would then have
+	windowAggregateReader windowed.Looker     // computes the rows' inputs from the windowed aggregates, for a given number of steps ahead
 }
 
-// A nearAnswer holds the forecasts for one row at one distance from its series' newest label.
-type nearAnswer struct {
+// A shortRangeForecast holds the forecasts for one row at one distance from its series' newest label.
+type shortRangeForecast struct {
 	forecast, baselineForecast float64
 	quantiles                  []float64
 }
 
-// prepareNearRows samples the usable rows of a chunk, and computes the inputs that they would have at each measured number of steps ahead.
-// The rows must already be in the windowed aggregates (p.pages), and not yet in the queue of rows to score.
+// prepareNearRows picks the rows on which short-range forecasts are measured, and computes the inputs that they would have at each number
+// of steps ahead. Call it after the rows are added to the windowed aggregates (p.pages), and before they are queued for scoring.
 func (p *contenderRun) prepareNearRows(usable arrow.RecordBatch, ranks []int64) error {
 	n := &p.near
-	n.queueRowNumbers, n.batchesByDistance = nil, nil
+	n.scoringQueuePositions, n.batchesByStepsAhead = nil, nil
 	var chosen []int
 	for i, rank := range ranks {
-		if n.distancesInSteps != nil && rank >= p.r.from && p.r.isMeasured(rank) {
-			chosen, n.queueRowNumbers = append(chosen, i), append(n.queueRowNumbers, p.q.end+int64(i))
+		if n.stepsAheadToMeasure != nil && rank >= p.r.from && p.r.isMeasured(rank) {
+			chosen, n.scoringQueuePositions = append(chosen, i), append(n.scoringQueuePositions, p.q.end+int64(i))
 		}
 	}
 	if chosen == nil {
@@ -73,12 +73,12 @@ func (p *contenderRun) prepareNearRows(usable arrow.RecordBatch, ranks []int64) 
 		}
 	}
 	requests := array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, sample.NumRows())
-	for _, n.windowLooker.Distance = range n.distancesInSteps {
-		batch, err := p.windows.Look(&n.windowLooker, []*windowed.Pages{p.pages}, requests, 0)
+	for _, n.windowAggregateReader.Distance = range n.stepsAheadToMeasure {
+		batch, err := p.windows.Look(&n.windowAggregateReader, []*windowed.Pages{p.pages}, requests, 0)
 		if err != nil {
 			return err
 		}
-		n.batchesByDistance = append(n.batchesByDistance, batch)
+		n.batchesByStepsAhead = append(n.batchesByStepsAhead, batch)
 	}
 	return nil
 }
@@ -87,13 +87,13 @@ func (p *contenderRun) prepareNearRows(usable arrow.RecordBatch, ranks []int64) 
 // forecasts in scored, whose element 0 belongs to the row at position first in the queue.
 func (p *contenderRun) answerNearRows(model, baseline *predict.Scorer, first int64, scored []rowLosses) error {
 	n, levels := &p.near, evalmetrics.DefaultQuantileLevels()
-	count, _ := slices.BinarySearch(n.queueRowNumbers, first+int64(len(scored)))
+	count, _ := slices.BinarySearch(n.scoringQueuePositions, first+int64(len(scored)))
 	if count == 0 {
 		return nil
 	}
-	for k, batch := range n.batchesByDistance {
+	for k, batch := range n.batchesByStepsAhead {
 		due := batch.NewSlice(0, int64(count))
-		n.batchesByDistance[k] = batch.NewSlice(int64(count), batch.NumRows())
+		n.batchesByStepsAhead[k] = batch.NewSlice(int64(count), batch.NumRows())
 		simple, _, err := baseline.Evaluate(due)
 		if err != nil {
 			return err
@@ -104,12 +104,12 @@ func (p *contenderRun) answerNearRows(model, baseline *predict.Scorer, first int
 			return err
 		}
 		quantiles := model.Quantiles(forecasts, levels)
-		for i, number := range n.queueRowNumbers[:count] {
-			a := nearAnswer{p.spec.Label.Offset + float64(forecasts[i]), p.spec.Label.Offset + float64(simple[i]), quantiles[i*len(levels):][:len(levels)]}
+		for i, number := range n.scoringQueuePositions[:count] {
+			a := shortRangeForecast{p.spec.Label.Offset + float64(forecasts[i]), p.spec.Label.Offset + float64(simple[i]), quantiles[i*len(levels):][:len(levels)]}
 			scored[number-first].near = append(scored[number-first].near, a)
 		}
 	}
-	n.queueRowNumbers = n.queueRowNumbers[count:]
+	n.scoringQueuePositions = n.scoringQueuePositions[count:]
 	return nil
 }
 
@@ -128,11 +128,11 @@ func (s *scoreboard) addNearAnswers(label, weight float64) {
 		}
 		if s.distances[k] == nil {
 			p := s.players[k]
-			for _, steps := range append(slices.Clip(p.near.distancesInSteps), series.SimpleForecastsOf(p.spec).HorizonSteps()) {
+			for _, steps := range append(slices.Clip(p.near.stepsAheadToMeasure), series.SimpleForecastsOf(p.spec).HorizonSteps()) {
 				s.distances[k] = append(s.distances[k], distanceSums{stepsAhead: steps, quantileMetrics: evalmetrics.NewQuantileAccumulator(evalmetrics.DefaultQuantileLevels())})
 			}
 		}
-		for i, a := range append(row.near, nearAnswer{row.forecast, row.baseline, row.quantiles}) {
+		for i, a := range append(row.near, shortRangeForecast{row.forecast, row.baseline, row.quantiles}) {
 			sums := &s.distances[k][i]
 			sums.rowCount++
 			sums.weightSum += weight

@@ -33,9 +33,10 @@ const (
 	sumAdvice = "to forecast the sums of its rows, use learn --sum, or series.sum: true"
 	// linesOfSales is the start of the message that suggests series.sum to the user.
 	linesOfSales = "the rows look like lines of sales"
-	// leastRepeats is the share of the rows that must have the same series and step as an earlier row for series.sum to be suggested.
+	// leastRepeats is the smallest share of duplicate rows (same series and time step as an earlier row) at which the user is advised to
+	// sum the rows with series.sum.
 	leastRepeats = 0.1
-	// monday is the date from which summed steps of more than a day are counted by default, so that weeks begin on Mondays.
+	// monday is an arbitrary Monday. By default, time steps longer than a day are aligned to it, so that weekly sums begin on Mondays.
 	monday = "2024-01-01"
 )
 

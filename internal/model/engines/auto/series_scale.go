@@ -205,12 +205,12 @@ func (f *forecastStepper) addScaledRowToUpdate(i int, label, weight float64) flo
 func (l *learnedState) addScaledErrors(d *stateUpdate, i int, score float64) {
 	level, own := float64(d.bases[i]), d.scaled.rows[4*i:]
 	score *= l.errors.learnerScoreShrinkage()
-	o := nearOutcome{scoreBeforeLearning: score, rowWeight: d.weights[i], forecastsAreNonNegative: isFinite(l.plan.minPrediction(l.minLabelSeen()))}
+	o := correctionTrainingRow{predictionBeforeLearning: score, rowWeight: d.weights[i], forecastsAreNonNegative: isFinite(l.plan.minPrediction(l.minLabelSeen()))}
 	if o.forecastsAreNonNegative {
 		score = max(score, -level)
 	}
 	size := (level + score) / float64(own[0])
-	o.groupNoiseFactor = l.addErrorWithGroupNoise(d, i, levelIndex(size), score, (float64(d.labels[i])-score)/float64(own[0]), sizeSlot(own[3]))
+	o.seriesGroupErrorRatio = l.addErrorWithGroupNoise(d, i, levelIndex(size), score, (float64(d.labels[i])-score)/float64(own[0]), sizeSlot(own[3]))
 	l.baselineErrors.addMiss(levelIndex(float64(own[1])), 0, float64(own[2]), d.weights[i])
 	if !l.plan.nearSteps {
 		return

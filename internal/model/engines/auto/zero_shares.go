@@ -6,11 +6,12 @@ import "math"
 // little above 0. From edition 6 on, a job with series therefore also counts how often the label was 0.
 
 const (
-	// zeroBins is the number of bins into which predictions are divided by their size: four for each power of two, from smallestSize on.
+	// zeroBins is the number of ranges of predicted values for which the share of zero labels is counted separately. There are four for
+	// each power of two, from smallestSize on.
 	zeroBins     = 40
 	smallestSize = 1.0 / 32
 	zeroMemory   = 1000 // limit on the total weight of a bin's rows; beyond it, older rows decay
-	zeroPrior    = 5    // weight of the imaginary rows with a label other than 0 that each bin has as its prior
+	zeroPrior    = 5    // smoothing: each bin counts this many extra rows with a nonzero label
 )
 
 // zeroShares estimates the probability that a label is 0 from the size of its prediction, relative to the series' typical error. Each bin

@@ -25,8 +25,8 @@ type Items struct {
 	listColumn   array.ListLike // the column, if it holds lists; otherwise nil
 	itemValues   arrow.Array    // the column's items, with those of all lists in one array; nil if there is no column
 	stringValues *array.String  // itemValues, if that is a plain string array; otherwise nil
-	itemTexts    [][]byte       // the text of each item, if the column has another type of text
-	textIsNull   []bool         // whether each element of itemTexts is null
+	itemTexts    [][]byte       // the text of each item, if the column holds text but is not a plain string array
+	itemIsNull   []bool         // whether each element of itemTexts is null
 	digitBuffer  []byte         // the text of the number that was formatted last
 }
 
@@ -41,8 +41,8 @@ func (r *Items) Read(col arrow.Array) error {
 	}
 	t := r.itemValues.DataType()
 	if feature.IsText(t) {
-		r.itemTexts, r.textIsNull = engine.Sized(r.itemTexts, r.itemValues.Len()), engine.Sized(r.textIsNull, r.itemValues.Len())
-		return feature.ReadTexts(r.itemTexts, r.textIsNull, r.itemValues)
+		r.itemTexts, r.itemIsNull = engine.Sized(r.itemTexts, r.itemValues.Len()), engine.Sized(r.itemIsNull, r.itemValues.Len())
+		return feature.ReadTexts(r.itemTexts, r.itemIsNull, r.itemValues)
 	}
 	if !arrow.IsInteger(t.ID()) && !arrow.IsFloating(t.ID()) && t.ID() != arrow.NULL {
 		return tidemill.Invalid("items cannot have the type %s", "send text or integers", t)

@@ -10,16 +10,16 @@ import (
 
 // An example is one row of a batch: a user's history, and the item that came next.
 //
-// With edition.NextVisits, a row that has an item is scored without the history's events of the same time, such as the rest of its
-// basket, because a request before that visit could not know them. Training also learns from a second example that includes those
-// events, so that a request can complete a basket.
+// With edition.NextVisits, items that share a timestamp, such as those of one shopping basket, are left out of each other's histories,
+// because a request before that visit could not know them. Training adds a second example that includes them, so that the model also learns
+// to complete a basket.
 type example struct {
 	targetItemID uint64     // the item that came next; 0 if the row has no item
 	seenItems    []seenItem // the distinct items of the history, newest first
 	historyLen   int        // number of events in the history
-	// fullHistoryExampleIndex is the index in batch.examples of the version of this example whose history also has the events of the row's
-	// own time, such as the rest of its basket. It is the example's own index if there is no such version.
-	fullHistoryExampleIndex int
+	// withBasketExampleIndex is the index in batch.examples of a copy of this example whose history also includes the events with the same
+	// timestamp, such as the rest of a shopping basket. It is the example's own index if there is no such copy.
+	withBasketExampleIndex int
 }
 
 // A seenItem is one of the distinct items in a user's history.
@@ -37,15 +37,14 @@ const unknownAge = 60
 // A batch holds the examples that were read from a batch of rows, and the columns that they come from. Example i belongs to row i.
 // The next call of read reuses the memory of all examples.
 type batch struct {
-	examples                  []example // one for each row; in training, followed by copies whose histories include the events of the row's own time
+	examples                  []example // one for each row; training appends copies whose histories include the rest of the row's basket
 	itemColumn, historyColumn Items
 	seenItemBuffer            []seenItem // backing array of the seenItems of all examples
 	distinctHistoryIDs        idSet      // the items of the history that is being read
 }
 
-// read replaces the examples by those of the rows in in. It reads the users' histories only if withHistories is set. A history may leave
-// out the events of the row's own time, such as the rest of its basket. If trains is set, such a row gets a second example that includes
-// them.
+// read replaces the examples by those of the rows in in. It reads the users' histories only if withHistories is set. If trains is set, it
+// also adds examples that teach the model to complete a basket: their histories include the events that share the row's timestamp.
 func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) error {
 	b.examples, b.seenItemBuffer = engine.Sized(b.examples, in.N), b.seenItemBuffer[:0]
 	if in.N == 0 {
@@ -55,7 +54,7 @@ func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) er
 		return err
 	}
 	for i := range b.examples {
-		b.examples[i] = example{targetItemID: b.itemColumn.ID(i), fullHistoryExampleIndex: i}
+		b.examples[i] = example{targetItemID: b.itemColumn.ID(i), withBasketExampleIndex: i}
 	}
 	if !withHistories {
 		return nil
@@ -81,11 +80,11 @@ func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) er
 		}
 		to = min(to, from+m.maxHistoryLen)
 		ties := 0
-		if m.hasNextVisitsEdition && b.examples[i].targetItemID != 0 {
+		if m.hidesSameTimeEvents && b.examples[i].targetItemID != 0 {
 			ties = min(to-from, countEventsOfVisit(ms, now))
 		}
 		if ties > 0 && trains {
-			b.examples[i].fullHistoryExampleIndex = len(b.examples)
+			b.examples[i].withBasketExampleIndex = len(b.examples)
 			b.examples = append(b.examples, b.examples[i])
 			b.readHistory(&b.examples[len(b.examples)-1], from, to, ms, now)
 		}

@@ -8,10 +8,10 @@ import (
 // several half-lives, and has one kind for each.
 const (
 	repeatKind     = iota // gives all its probability to one item of the user's history
-	listUnseenKind        // covers the items not in the user's history, by their squared co-occurrence counts with one item that is
-	listSeenKind          // covers the items in the user's history, by their squared co-occurrence counts with one of them
+	listUnseenKind        // predicts items that are new to the user and often occur with one item of the user's history
+	listSeenKind          // predicts items that the user has had before and that often occur with one item of the history
 	uniformKind           // gives the same small probability to every item, known or not
-	popularKind           // proportional to the popularity counts of one half-life, over the items that are not in the history
+	popularKind           // predicts popular items that are new to the user; the first of one kind for each half-life
 	kinds          = popularKind + halfLives
 )
 
@@ -22,14 +22,14 @@ const (
 	listsRead = 16
 )
 
-// The weight of a mixture component is proportional to the product of five learned factors: a bias, and one factor for each of four
-// bucketed properties. Each kind of component has parametersPerKind factors, of which the first is the bias. These constants are the
-// offsets at which the factors of each property begin.
+// The weight of a mixture component depends on its context, such as the age of the history item that it is based on. Each of four such
+// properties is bucketed, and each bucket has a learned multiplier. The weight is proportional to the product of the four multipliers and a
+// bias. These constants tell where each property's multipliers begin among those of one kind of component; the bias is at 0.
 const (
-	placeFactors      = 1                               // factors for the position in the user's history of the component's item
-	ageFactors        = placeFactors + 11               // factors for the age of the component's item, or of the newest event if it has no item
-	lengthFactors     = ageFactors + 14                 // factors for the history's length and its share of repeated items
-	sizeFactors       = lengthFactors + 11*repeatShares // factors for the item's number of events, or the total of its co-occurrence counts
+	placeFactors      = 1                               // multipliers chosen by an item's position in the user's history
+	ageFactors        = placeFactors + 11               // multipliers chosen by the time since the item's last event, or else the user's
+	lengthFactors     = ageFactors + 14                 // multipliers chosen by the history's length and its share of repeats
+	sizeFactors       = lengthFactors + 11*repeatShares // multipliers chosen by how often the item occurred, or co-occurred with others
 	parametersPerKind = sizeFactors + sizeBuckets
 	parameters        = kinds * parametersPerKind
 
@@ -64,9 +64,9 @@ func lengthBucket(events, distinct int) int {
 	return log2(int64(events))*repeatShares + share
 }
 
-// A member is one of the distributions over items that a mixture adds up. It gives an item the probability count / totalCount, where
-// the meaning of the count depends on the member's kind.
-type member struct {
+// A mixtureMember is one component of the mixture that predicts the next item: a distribution over items, with a weight. It gives each item
+// a probability in proportion to a count, such as the item's popularity or its co-occurrence with an item of the user's history.
+type mixtureMember struct {
 	kind int
 	// seenItemIndex is the index in example.seenItems of the history item that this component is based on: it predicts either that item
 	// again, or the items that co-occur with it. The popularity and uniform components do not use it.
@@ -74,27 +74,27 @@ type member struct {
 	weight              float64  // mixture weight; those of all components add up to 1
 	totalCount          float64  // sum of the counts of all items that this component covers, which normalizes them
 	targetItemCount     float64  // this component's count for the item that came next
-	weightFactorIndexes [5]int16 // where in state.weightFactors the five learned multipliers of this mixture weight are
+	weightFactorIndexes [5]int16 // where in state.mixtureWeightFactors the five learned multipliers of this mixture weight are
 }
 
 // share returns the component's weight times the probability that it gives to the item that came next.
-func (c *member) share() float64 { return c.weight * min(1, c.targetItemCount/c.totalCount) }
+func (c *mixtureMember) share() float64 { return c.weight * min(1, c.targetItemCount/c.totalCount) }
 
 // A mixture is the predicted distribution of the next item for one example, as a weighted sum of simpler distributions. After build,
 // the weights of its members add up to 1. One value is reused for all examples.
 type mixture struct {
-	members        []member
+	members        []mixtureMember
 	seenItemIDs    idSet           // the items of the history, numbered as in example.seenItems
 	neighbourLists []neighbourList // the co-occurrence counts of each of the user's most recent distinct items, at most listsRead
 }
 
-// exampleRows locates the table rows that one example needs among those that were read for its batch.
-type exampleRows struct {
+// exampleTableRows locates the table rows that one example needs among those that were read for its batch.
+type exampleTableRows struct {
 	batchItemCounts []popularityCounts // the popularity counts of each distinct item of the batch
-	// itemCountIndexes holds the index in batchItemCounts of each item of the history, and then that of the target item, if any.
-	itemCountIndexes        []int32
-	neighbourListRows       []float32 // the batch's rows from the table of co-occurrence counts, one after another
-	neighbourListRowIndexes []int32   // the row in neighbourListRows of each of the user's most recent distinct items
+	// historyAndTargetCountIndexes holds the index in batchItemCounts of each item of the history, and then that of the target item, if any.
+	historyAndTargetCountIndexes []int32
+	cooccurrenceTableRows        []float32 // the batch's rows from the table of co-occurrence counts, one after another
+	cooccurrenceRowByHistoryItem []int32   // the row in cooccurrenceTableRows of each of the user's most recent distinct items
 }
 
 // markSeen empties the mixture, and records the items of an example's history.
@@ -107,16 +107,16 @@ func (x *mixture) markSeen(e *example) {
 }
 
 // build computes the mixture's component distributions and their weights from an example's history.
-func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *exampleRows) {
+func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *exampleTableRows) {
 	x.markSeen(e)
 	length, gap, sum := lengthBucket(e.historyLen, len(e.seenItems)), noHistoryAge, 0.0
 	if len(e.seenItems) > 0 {
 		gap = ageBucket(e.seenItems[0].ageSeconds)
 	}
-	add := func(c member, place, age, size int) {
+	add := func(c mixtureMember, place, age, size int) {
 		for k, offset := range [...]int{0, placeFactors + place, ageFactors + age, lengthFactors + length, sizeFactors + min(size, sizeBuckets-1)} {
 			c.weightFactorIndexes[k] = int16(c.kind*parametersPerKind + offset)
-			c.weight *= float64(s.weightFactors[c.weightFactorIndexes[k]])
+			c.weight *= float64(s.mixtureWeightFactors[c.weightFactorIndexes[k]])
 		}
 		sum += c.weight
 		x.members = append(x.members, c)
@@ -125,19 +125,19 @@ func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *ex
 	unseen := *totals
 	for d := range e.seenItems {
 		item := &e.seenItems[d]
-		repeat := member{kind: repeatKind, seenItemIndex: d, weight: float64(item.eventCount), totalCount: 1}
+		repeat := mixtureMember{kind: repeatKind, seenItemIndex: d, weight: float64(item.eventCount), totalCount: 1}
 		if item.id == e.targetItemID {
 			repeat.targetItemCount = 1
 		}
 		age := ageBucket(item.ageSeconds)
 		add(repeat, placeBucket(item.positionInHistory), age, placeBucket(item.eventCount-1))
-		for k, count := range &rows.batchItemCounts[rows.itemCountIndexes[d]] {
+		for k, count := range &rows.batchItemCounts[rows.historyAndTargetCountIndexes[d]] {
 			unseen[k] -= count
 		}
 		if d >= listsRead {
 			continue
 		}
-		l := listOf(rows.neighbourListRows[int(rows.neighbourListRowIndexes[d])*listRowLen:], s.trainedRows)
+		l := listOf(rows.cooccurrenceTableRows[int(rows.cooccurrenceRowByHistoryItem[d])*listRowLen:], s.trainedRows)
 		x.neighbourLists = append(x.neighbourLists, l)
 		for _, c := range x.listMembers(l, d, e.targetItemID) {
 			if c.totalCount > 0 {
@@ -148,14 +148,14 @@ func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *ex
 
 	var own popularityCounts
 	if e.targetItemID != 0 && x.seenItemIDs.find(e.targetItemID) < 0 {
-		own = rows.batchItemCounts[rows.itemCountIndexes[len(e.seenItems)]]
+		own = rows.batchItemCounts[rows.historyAndTargetCountIndexes[len(e.seenItems)]]
 	}
 	for k, mass := range unseen {
-		if mass > 1e-4*totals[k] { // mass is the popularity outside the history; a tiny remainder may be a rounding error
-			add(member{kind: popularKind + k, weight: 1, totalCount: mass, targetItemCount: own[k]}, 0, gap, 0)
+		if mass > 1e-4*totals[k] { // skip it if the user has seen nearly all popular items: mass may be only rounding error
+			add(mixtureMember{kind: popularKind + k, weight: 1, totalCount: mass, targetItemCount: own[k]}, 0, gap, 0)
 		}
 	}
-	add(member{kind: uniformKind, weight: 1, totalCount: 1, targetItemCount: anyItem}, 0, gap, 0)
+	add(mixtureMember{kind: uniformKind, weight: 1, totalCount: 1, targetItemCount: anyItem}, 0, gap, 0)
 	for i := range x.members {
 		x.members[i].weight /= sum
 	}
@@ -163,8 +163,8 @@ func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *ex
 
 // listMembers returns the two mixture components made from l, the co-occurrence counts of the history's d-th item. The first covers the
 // items that are not in the history, and the second those that are. The caller sets their learned weights.
-func (x *mixture) listMembers(l neighbourList, d int, item uint64) [2]member {
-	both := [2]member{{kind: listUnseenKind, seenItemIndex: d, weight: 1}, {kind: listSeenKind, seenItemIndex: d, weight: 1}}
+func (x *mixture) listMembers(l neighbourList, d int, item uint64) [2]mixtureMember {
+	both := [2]mixtureMember{{kind: listUnseenKind, seenItemIndex: d, weight: 1}, {kind: listSeenKind, seenItemIndex: d, weight: 1}}
 	for k := 0; ; k++ {
 		id, count := l.entry(k)
 		if id == 0 {
@@ -201,26 +201,26 @@ var baselineWeights = popularityCounts{0.05, 0.15, 0.3, 0.25, 0.25}
 // baselineUniform is the weight of the uniform distribution in the baseline.
 const baselineUniform = 0.02
 
-// A popularity holds the coefficients of a linear function, which maps an item's decayed event counts to the part of its probability that
-// comes from the mixture's popularity and uniform components.
-type popularity struct {
-	probabilityPerCount popularityCounts // for each half-life, the probability that a count of 1 adds
-	uniformProbability  float64          // the probability that every item gets
+// A popularityScorer computes the part of an item's probability that is due to its popularity, as a linear function of the item's decayed
+// event counts.
+type popularityScorer struct {
+	probabilityPerEventByHalfLife popularityCounts // for each half-life, the probability that a count of 1 adds
+	uniformProbability            float64          // the probability that every item gets
 }
 
-func baselinePopularity(totals *popularityCounts) popularity {
-	p := popularity{uniformProbability: baselineUniform * anyItem}
+func baselinePopularity(totals *popularityCounts) popularityScorer {
+	p := popularityScorer{uniformProbability: baselineUniform * anyItem}
 	for k, total := range totals {
-		p.probabilityPerCount[k] = (1 - baselineUniform) * baselineWeights[k] / max(1, total)
+		p.probabilityPerEventByHalfLife[k] = (1 - baselineUniform) * baselineWeights[k] / max(1, total)
 	}
 	return p
 }
 
 // of returns the probability of an item with the given counts.
-func (p *popularity) of(c *popularityCounts) float64 {
+func (p *popularityScorer) of(c *popularityCounts) float64 {
 	sum := p.uniformProbability
 	for k, count := range c {
-		sum += p.probabilityPerCount[k] * count
+		sum += p.probabilityPerEventByHalfLife[k] * count
 	}
 	return sum
 }

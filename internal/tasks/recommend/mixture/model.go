@@ -26,8 +26,8 @@ type Model struct {
 	spec                 *tidemill.Spec
 	numericProfile       string
 	maxHistoryLen        int           // number of a history's newest events that are used
-	nameRowLen           int           // number of float32 values in a row of the table that stores the items' names
-	hasNextVisitsEdition bool          // whether an event is scored without the user's other events of the same time (edition.NextVisits)
+	floatsPerItemNameRow int           // number of float32 values in a row of the table that stores the items' names
+	hidesSameTimeEvents  bool          // edition.NextVisits: events with the same timestamp are left out of each other's histories
 	historyWindow        time.Duration // how far a history reaches back; 0 if the job sets no limit
 }
 
@@ -35,7 +35,7 @@ type Model struct {
 func Compile(s *tidemill.Spec, profile string) *Model {
 	m := &Model{
 		spec: s, numericProfile: profile, maxHistoryLen: windowed.MaxRecent,
-		nameRowLen: nameRowLen(task.MaxItemBytes(s)), hasNextVisitsEdition: edition.NextVisits.In(s.Rules),
+		floatsPerItemNameRow: nameRowLen(task.MaxItemBytes(s)), hidesSameTimeEvents: edition.NextVisits.In(s.Rules),
 	}
 	if h := task.History(s); h != nil && h.N > 0 {
 		m.maxHistoryLen, m.historyWindow = h.N, h.Within
@@ -45,7 +45,7 @@ func Compile(s *tidemill.Spec, profile string) *Model {
 
 // Tables implements engine.Model.
 func (m *Model) Tables() []tidemill.TableSpec {
-	return []tidemill.TableSpec{{Name: "items", Dim: itemRowLen}, {Name: "lists", Dim: listRowLen}, {Name: "names", Dim: m.nameRowLen}}
+	return []tidemill.TableSpec{{Name: "items", Dim: itemRowLen}, {Name: "lists", Dim: listRowLen}, {Name: "names", Dim: m.floatsPerItemNameRow}}
 }
 
 // Tensors implements engine.Model.

@@ -74,10 +74,10 @@ func (s *Stepper) describe(item *recommendation) string {
 	case seenBefore:
 		why = "seen before"
 	case followsItem:
-		why = "follows " + string(s.batch.historyColumn.name(int(item.followedItemIndex)))
+		why = "follows " + string(s.batch.historyColumn.name(int(item.becauseOfHistoryIndex)))
 	}
-	if item.historyLimitText != "" {
-		why += "; may be a repeat, because the history was cut to " + item.historyLimitText
+	if item.historyTruncatedTo != "" {
+		why += "; may be a repeat, because the history was cut to " + item.historyTruncatedTo
 	}
 	return why
 }

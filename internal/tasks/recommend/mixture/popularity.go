@@ -35,7 +35,7 @@ var coarseFades, fineFades = func() (coarse, fine [1 << fractionBits]float64) {
 
 // fade returns the factor by which a popularity count with the k-th half-life decays while the given number of rows is trained.
 func fade(k int, rows int64) float64 {
-	const gone = 100 // number of halvings from which the factor is 0; any larger factor is a normal float32
+	const gone = 100 // after this many half-lives the factor is taken as 0, which avoids subnormal float32 values
 	bits := halfLifeBits(k)
 	halvings := max(0, rows) >> bits
 	if halvings >= gone {
@@ -58,29 +58,29 @@ const leadersLen = 1024
 
 // leaders lists the items with the largest popularity counts for one half-life, in descending order. Decay does not change that order, so
 // an item moves only when it has a new event.
-type leaders []leader
+type leaders []popularItem
 
-// A leader is an entry in a list of the most popular items.
-type leader struct {
-	id                 uint64
-	undecayedLog2Count float64 // the item's popularity, on a scale that decay does not change; see levelOf
+// A popularItem is an entry in a list of the most popular items.
+type popularItem struct {
+	id                uint64
+	popularitySortKey float64 // log2 of the item's popularity, adjusted so that it stays constant while the count decays
 }
 
-// levelOf converts a popularity count with the k-th half-life to a value that stays the same while the count decays: log2 of the count,
-// plus the number of half-lives that have passed in the rows trained so far.
+// levelOf returns a sort key for an item's popularity that need not be updated as counts decay. The key is log2 of the count, plus the
+// number of half-lives (of the k-th length) that have passed in the rows trained so far.
 func levelOf(k int, count float64, rows int64) float64 {
 	return kernel.Log(count)/math.Ln2 + math.Ldexp(float64(rows), -halfLifeBits(k))
 }
 
 // countAt returns the item's popularity count with the k-th half-life, decayed to the given number of trained rows. It is the inverse of
 // levelOf.
-func (l leader) countAt(k int, rows int64) float64 {
-	return kernel.Exp(max(-700, math.Ln2*(l.undecayedLog2Count-math.Ldexp(float64(rows), -halfLifeBits(k)))))
+func (l popularItem) countAt(k int, rows int64) float64 {
+	return kernel.Exp(max(-700, math.Ln2*(l.popularitySortKey-math.Ldexp(float64(rows), -halfLifeBits(k)))))
 }
 
 // raise moves or inserts an item whose count has grown to its place in the list, and returns the list. A full list drops its last item.
-func (l leaders) raise(item leader) leaders {
-	if len(l) == leadersLen && item.undecayedLog2Count <= l[leadersLen-1].undecayedLog2Count {
+func (l leaders) raise(item popularItem) leaders {
+	if len(l) == leadersLen && item.popularitySortKey <= l[leadersLen-1].popularitySortKey {
 		return l
 	}
 	was := 0
@@ -93,10 +93,10 @@ func (l leaders) raise(item leader) leaders {
 	case len(l):
 		l = append(l, item)
 	default:
-		item.undecayedLog2Count = max(item.undecayedLog2Count, l[was].undecayedLog2Count) // a rounding error must not lower the item's popularity
+		item.popularitySortKey = max(item.popularitySortKey, l[was].popularitySortKey) // a rounding error must not lower the item's popularity
 	}
-	at, _ := slices.BinarySearchFunc(l[:was], item.undecayedLog2Count, func(other leader, level float64) int {
-		if other.undecayedLog2Count >= level {
+	at, _ := slices.BinarySearchFunc(l[:was], item.popularitySortKey, func(other popularItem, level float64) int {
+		if other.popularitySortKey >= level {
 			return -1
 		}
 		return 1

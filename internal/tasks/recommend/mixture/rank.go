@@ -22,12 +22,12 @@ type recommendation struct {
 	probability float64
 	name        []byte
 	reason      reason
-	// followedItemIndex identifies the item X in the explanation "follows X", by its index among the values of the history's column. X is
-	// the item of the user's history whose co-occurrence counts add most to the probability. It is set only if the reason is followsItem.
-	followedItemIndex int32
-	// historyLimitText names the limit that may have cut the history short, such as "256 events". It is set only if the request
-	// excludes seen items, because the recommended item may then have been seen after all.
-	historyLimitText string
+	// becauseOfHistoryIndex locates the item of the user's history that did most to cause this recommendation: X in the explanation
+	// "follows X". It is an index into the history column's values, and is set only if the reason is followsItem.
+	becauseOfHistoryIndex int32
+	// historyTruncatedTo is the length to which the user's history may have been cut, such as "256 events". It serves to warn a request
+	// that excludes seen items that the user may have seen this item earlier. It is empty for other requests.
+	historyTruncatedTo string
 }
 
 // A reason tells why an item is recommended: which of popularity, repetition and co-occurrence adds most to its probability.
@@ -39,23 +39,22 @@ const (
 	followsItem
 )
 
-// personalScore holds the parts of an item's probability that come from the user's history.
-type personalScore struct {
-	// The item gets repeatProbability because it is in the user's history, and neighbourProbability because it co-occurs with items there.
-	repeatProbability, neighbourProbability float64
-	largestListProbability                  float64 // the largest part of neighbourProbability that is due to a single item of the history
-	followedItemIndex                       int32   // the history item that adds the most by co-occurrence, as an index into the history column's values
+// scoreFromHistory holds the parts of an item's probability that come from the user's history.
+type scoreFromHistory struct {
+	// The item gets repeatProbability because it is in the user's history, and cooccurrenceProbability because it co-occurs with items there.
+	repeatProbability, cooccurrenceProbability float64
+	largestCooccurrenceProbability             float64 // the largest part of cooccurrenceProbability that is due to a single item of the history
+	becauseOfHistoryIndex                      int32   // the history item that adds the most by co-occurrence, as an index into the history column's values
 }
 
-// A ranker finds the most probable items for one example at a time, and reuses its buffers for the next. The first
-// len(personalScores) items of candidateIDs are those to which the history adds probability.
+// A ranker finds the most probable items for one example at a time, and reuses its buffers for the next.
 type ranker struct {
 	filters           filters
-	popularity        popularity
-	candidateIDs      idSet            // the items that the user's history favours, followed by the popular items scored so far
-	personalScores    []personalScore  // the probability that the user's history adds to each of the first items of candidateIDs
-	bestItems         []recommendation // the best items so far; trim sorts them and drops the surplus
-	cutoffProbability float64          // an item with a lower probability cannot enter the answer; 0 until enough items have been found
+	popularity        popularityScorer
+	candidateIDs      idSet              // the items that the user's history favours, followed by the popular items scored so far
+	scoresFromHistory []scoreFromHistory // the probability that the user's history adds to each of the first items of candidateIDs
+	bestItems         []recommendation   // the best items so far; trim sorts them and drops the surplus
+	cutoffProbability float64            // an item with a lower probability cannot enter the answer; 0 until enough items have been found
 	tableRowBuffer    []float32
 	candidateCounts   []popularityCounts // the popularity counts of the items that are being scored
 }
@@ -89,7 +88,7 @@ func (s *Stepper) rank(i int) []recommendation {
 		r.search(s)
 		if r.readNames(s) {
 			for k := range r.bestItems {
-				r.bestItems[k].historyLimitText = cutTo
+				r.bestItems[k].historyTruncatedTo = cutTo
 			}
 			s.recommendationsByRow[i] = append([]recommendation{}, r.bestItems...)
 			return s.recommendationsByRow[i]
@@ -97,11 +96,11 @@ func (s *Stepper) rank(i int) []recommendation {
 	}
 }
 
-// excludeWholeHistory excludes all items of row i's history from its recommendations if the row asks for no repeats. That includes the
-// events that are not used for scoring. It returns the limit that may have cut the history short, such as "256 events", or "".
+// excludeWholeHistory keeps every item of row i's history out of its recommendations, if the row asks for no repeats. If older events may
+// be missing from the history, it returns the length to which it was cut, such as "256 events", and otherwise "".
 func (s *Stepper) excludeWholeHistory(i int) (cutTo string) {
 	filters := &s.ranker.filters
-	if !filters.excludesSeenItems || !s.model.hasNextVisitsEdition {
+	if !filters.excludesSeenItems || !s.model.hidesSameTimeEvents {
 		return ""
 	}
 	from, to, _ := s.batch.historyColumn.Span(i)
@@ -131,21 +130,21 @@ func (s *Stepper) isPastWindow(i int) bool {
 	return s.batchInputs.Times[i] >= s.state.oldestEventMillis+s.model.historyWindow.Milliseconds()
 }
 
-// distribute prepares the mixture for scoring many items. It sums the components into r.popularity, a function of any item's event counts,
-// and r.personalScores, the probability that the user's history adds to single items.
+// distribute precomputes the mixture's probabilities, so that many items can be scored quickly. The part that depends only on an item's
+// popularity goes into r.popularity. The part that comes from the user's history goes into r.scoresFromHistory.
 func (r *ranker) distribute(s *Stepper, e *example) {
 	x := &s.mixture
 	r.candidateIDs.reset(len(e.seenItems) + len(x.neighbourLists)*listLen)
-	r.personalScores, r.popularity = r.personalScores[:0], popularity{}
+	r.scoresFromHistory, r.popularity = r.scoresFromHistory[:0], popularityScorer{}
 	if s.isBaseline {
-		r.popularity = baselinePopularity(&s.catalogueTotals)
+		r.popularity = baselinePopularity(&s.totalPopularityCounts)
 	}
-	partsOf := func(id uint64) *personalScore {
+	partsOf := func(id uint64) *scoreFromHistory {
 		number, added := r.candidateIDs.add(id)
 		if added {
-			r.personalScores = append(r.personalScores, personalScore{})
+			r.scoresFromHistory = append(r.scoresFromHistory, scoreFromHistory{})
 		}
-		return &r.personalScores[number]
+		return &r.scoresFromHistory[number]
 	}
 	for _, c := range x.members {
 		switch c.kind {
@@ -160,13 +159,13 @@ func (r *ranker) distribute(s *Stepper, e *example) {
 					continue
 				}
 				p, share := partsOf(id), c.weight*count*count/c.totalCount
-				p.neighbourProbability += share
-				if share > p.largestListProbability {
-					p.largestListProbability, p.followedItemIndex = share, e.seenItems[c.seenItemIndex].indexInHistoryColumn
+				p.cooccurrenceProbability += share
+				if share > p.largestCooccurrenceProbability {
+					p.largestCooccurrenceProbability, p.becauseOfHistoryIndex = share, e.seenItems[c.seenItemIndex].indexInHistoryColumn
 				}
 			}
 		default:
-			r.popularity.probabilityPerCount[c.kind-popularKind] = c.weight / c.totalCount
+			r.popularity.probabilityPerEventByHalfLife[c.kind-popularKind] = c.weight / c.totalCount
 		}
 	}
 }
@@ -181,7 +180,7 @@ func (r *ranker) search(s *Stepper) {
 	}
 	scored := 0
 	for from, depth := 0, 16; from < leadersLen; from, depth = depth, 4*depth {
-		var bound popularityCounts // upper bound on the counts of the items below this depth in the popularity rankings
+		var bound popularityCounts // no item that is still unscored has higher popularity counts than these
 		for k, l := range s.state.mostPopularItems {
 			for _, item := range l[min(from, len(l)):min(depth, len(l))] {
 				r.candidateIDs.add(item.id)
@@ -215,8 +214,8 @@ func (r *ranker) consider(s *Stepper, all []uint64) {
 			if !seen || s.isBaseline {
 				item.probability = r.popularity.of(&r.candidateCounts[k])
 			}
-			if at := r.candidateIDs.find(id); at >= 0 && at < len(r.personalScores) {
-				item.addPersonal(&r.personalScores[at])
+			if at := r.candidateIDs.find(id); at >= 0 && at < len(r.scoresFromHistory) {
+				item.addPersonal(&r.scoresFromHistory[at])
 			}
 			if item.probability >= r.cutoffProbability && r.filters.excludedIDs.find(id) < 0 {
 				r.bestItems = append(r.bestItems, item)
@@ -230,14 +229,14 @@ func (r *ranker) consider(s *Stepper, all []uint64) {
 
 // addPersonal adds the probability that comes from the user's history to an item that so far has only that from popularity. The largest
 // part becomes the reason given for recommending the item.
-func (item *recommendation) addPersonal(p *personalScore) {
-	switch largest := max(item.probability, p.repeatProbability, p.neighbourProbability); largest {
+func (item *recommendation) addPersonal(p *scoreFromHistory) {
+	switch largest := max(item.probability, p.repeatProbability, p.cooccurrenceProbability); largest {
 	case p.repeatProbability:
 		item.reason = seenBefore
-	case p.neighbourProbability:
-		item.reason, item.followedItemIndex = followsItem, p.followedItemIndex
+	case p.cooccurrenceProbability:
+		item.reason, item.becauseOfHistoryIndex = followsItem, p.becauseOfHistoryIndex
 	}
-	item.probability += p.repeatProbability + p.neighbourProbability
+	item.probability += p.repeatProbability + p.cooccurrenceProbability
 }
 
 // trim sorts r.bestItems, removes duplicates, and keeps at most as many items as the request asks for.
@@ -258,11 +257,11 @@ func (r *ranker) readNames(s *Stepper) bool {
 	for k := range ids {
 		ids[k] = r.bestItems[k].id
 	}
-	r.tableRowBuffer = engine.Sized(r.tableRowBuffer, len(ids)*s.model.nameRowLen)
+	r.tableRowBuffer = engine.Sized(r.tableRowBuffer, len(ids)*s.model.floatsPerItemNameRow)
 	s.tables.ReadRows(nameTable, r.tableRowBuffer, ids)
 	complete, text := true, []byte(nil)
 	for k, id := range ids {
-		row := r.tableRowBuffer[k*s.model.nameRowLen:][:s.model.nameRowLen]
+		row := r.tableRowBuffer[k*s.model.floatsPerItemNameRow:][:s.model.floatsPerItemNameRow]
 		if !isPresent(row, s.state.trainedRows) {
 			r.filters.excludedIDs.add(id)
 			complete = false

@@ -23,14 +23,14 @@ const (
 	entryLen   = 3
 	listRowLen = headLen + listLen*entryLen
 
-	wordBits = 24 // a float32 holds every whole number of so many bits
+	wordBits = 24 // bits of an integer that one float32 can store exactly
 	wordMask = 1<<wordBits - 1
 
-	// rowsPerTick is the number of trained rows in one tick, the unit of a table row's timestamp. It is chosen so that the count that keeps
-	// a row in its table decays with the longest half-life of popularity.
+	// rowsPerTick is the number of trained rows in one tick, the unit of time in the tables. It is chosen so that the event count that
+	// decides when an item is forgotten decays as slowly as the slowest popularity count.
 	rowsPerTick = 1 << longestBits / engine.TicksPerHalving
-	// presencePerEvent is the amount that one event adds to the count which keeps an item in the tables. An item with a single event is
-	// removed after two of the longest half-lives.
+	// presencePerEvent sets how long an item is remembered. Each event adds this much to a decaying count, and the item is removed when
+	// that falls below engine.Forgotten. After a single event, this takes two half-lives.
 	presencePerEvent = 4 * engine.Forgotten
 )
 
@@ -107,7 +107,7 @@ const (
 	// protectedEntries is the number of the most recently updated entries in a list of co-occurring items that are never evicted, so that a
 	// new entry's count has time to grow.
 	protectedEntries = 8
-	// listMemory sets how fast an item's co-occurrence counts decay: they shrink to 1/e while new counts of this sum are added.
+	// listMemory is roughly how many recent co-occurrences an item's list remembers: old counts decay to 1/e while this many are added.
 	listMemory = 2000
 )
 

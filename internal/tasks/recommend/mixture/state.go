@@ -16,14 +16,15 @@ import (
 // It implements engine.PartlyFrozenState.
 type state struct {
 	trainedRows int64
-	// weightFactors holds the learned multipliers whose products give the mixture weights; each is the exponential of a parameter.
-	// squaredGradientSums holds Adagrad's decayed sum of the squared gradients of each parameter.
-	weightFactors, squaredGradientSums [parameters]float32
-	mostPopularItems                   [halfLives]leaders
-	// itemCountByExpiryTick[i] is the number of known items that are forgotten after i more ticks of rowsPerTick trained rows, unless they
-	// occur again. Its sum is the size of the catalogue.
-	itemCountByExpiryTick [longestStay]uint32
-	// oldestEventMillis is the earliest event time that was counted, in Unix milliseconds. It is engine.NoTime without edition.NextVisits.
+	// mixtureWeightFactors holds the learned multipliers from which the weight of each mixture component is computed. Adagrad trains their
+	// logarithms, and keeps its decayed sum of squared gradients for each in squaredGradientSums.
+	mixtureWeightFactors, squaredGradientSums [parameters]float32
+	mostPopularItems                          [halfLives]leaders
+	// itemCountByTimeToExpiry is a histogram of the known items by how soon they are forgotten unless they occur again. Each bin spans
+	// rowsPerTick trained rows. Its sum is the size of the catalogue.
+	itemCountByTimeToExpiry [longestStay]uint32
+	// oldestEventMillis is the time of the earliest event that was trained on, in Unix milliseconds, or engine.NoTime if the job's edition
+	// does not record it (see edition.NextVisits).
 	oldestEventMillis int64
 }
 
@@ -50,15 +51,15 @@ const (
 
 func newState() *state {
 	s := &state{oldestEventMillis: engine.NoTime}
-	for i := range s.weightFactors {
-		s.weightFactors[i], s.squaredGradientSums[i] = 1, 1
+	for i := range s.mixtureWeightFactors {
+		s.mixtureWeightFactors[i], s.squaredGradientSums[i] = 1, 1
 	}
 	return s
 }
 
 // catalogueSize returns the number of known items.
 func (s *state) catalogueSize() (n int64) {
-	for _, items := range s.itemCountByExpiryTick {
+	for _, items := range s.itemCountByTimeToExpiry {
 		n += int64(items)
 	}
 	return n
@@ -126,8 +127,8 @@ func (s *state) Merge(delta []byte) error {
 			continue
 		}
 		squares := float64(squareDecay*float64(s.squaredGradientSums[i])) + float64(float64(g)*float64(g)) // the conversions prevent a fused multiply-add
-		factor := float64(s.weightFactors[i]) * kernel.Exp(learningRate*float64(g)/math.Sqrt(squares+1e-6))
-		s.squaredGradientSums[i], s.weightFactors[i] = float32(min(squares, math.MaxFloat32)), float32(min(maxFactor, max(1/maxFactor, factor)))
+		factor := float64(s.mixtureWeightFactors[i]) * kernel.Exp(learningRate*float64(g)/math.Sqrt(squares+1e-6))
+		s.squaredGradientSums[i], s.mixtureWeightFactors[i] = float32(min(squares, math.MaxFloat32)), float32(min(maxFactor, max(1/maxFactor, factor)))
 	}
 
 	s.oldestEventMillis = earlier(s.oldestEventMillis, u.oldestEventMillis)
@@ -135,17 +136,17 @@ func (s *state) Merge(delta []byte) error {
 	s.trainedRows = min(s.trainedRows+u.rowCount, maxRows)
 	now := s.trainedRows / rowsPerTick
 	if passed := min(now-before, longestStay); passed > 0 {
-		clear(s.itemCountByExpiryTick[copy(s.itemCountByExpiryTick[:], s.itemCountByExpiryTick[passed:]):])
+		clear(s.itemCountByTimeToExpiry[copy(s.itemCountByTimeToExpiry[:], s.itemCountByTimeToExpiry[passed:]):])
 	}
 	for _, item := range u.countedItems {
-		if at := item.OldExpiryTick - now; at >= 0 && at < longestStay && s.itemCountByExpiryTick[at] > 0 {
-			s.itemCountByExpiryTick[at]--
+		if at := item.OldExpiryTick - now; at >= 0 && at < longestStay && s.itemCountByTimeToExpiry[at] > 0 {
+			s.itemCountByTimeToExpiry[at]--
 		}
 		if at := item.NewExpiryTick - now; at >= 0 && at < longestStay {
-			s.itemCountByExpiryTick[at]++
+			s.itemCountByTimeToExpiry[at]++
 		}
 		for k, count := range item.CountByHalfLife {
-			s.mostPopularItems[k] = s.mostPopularItems[k].raise(leader{item.ID, levelOf(k, float64(count), s.trainedRows)})
+			s.mostPopularItems[k] = s.mostPopularItems[k].raise(popularItem{item.ID, levelOf(k, float64(count), s.trainedRows)})
 		}
 	}
 	return nil
@@ -154,16 +155,16 @@ func (s *state) Merge(delta []byte) error {
 // The first byte of an encoded state. docs/format/recommend-state.md has the layout.
 const (
 	wholeFormat    = 1
-	trainingFormat = 2 // only the number of trained rows and the weight factors; it is never stored
+	trainingFormat = 2 // a short encoding that is sent to training workers and never stored
 	datedFormat    = 3 // the complete state, followed by the time of the oldest event that was trained on
 )
 
-// forTraining is the value by which a training Stepper asks for only the fields of the state that it reads: the number of trained rows and
-// the parameters of the mixture weights. Stepper.Frozen returns it, and AppendPublicSince receives it.
+// forTraining asks for the short encoding of the state, which has only what training reads: the number of trained rows and the parameters
+// of the mixture weights. Stepper.Frozen returns it, and AppendPublicSince receives it.
 const forTraining = 1
 
-// Frozen implements engine.PartlyFrozenState, which lets a state omit the parts that a receiver does not need. Nothing is frozen here. The
-// interface is used only to send a training Stepper the few fields that it reads.
+// Frozen implements engine.PartlyFrozenState. No part of this state is frozen; it implements the interface only because that lets it send a
+// shorter encoding to a Stepper that trains.
 func (s *state) Frozen() uint64 { return forTraining }
 
 // AppendPublicSince implements engine.PartlyFrozenState.
@@ -176,7 +177,7 @@ func (s *state) AppendPublicSince(dst []byte, known uint64) ([]byte, error) {
 
 func (s *state) appendHead(dst []byte, format byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(append(dst, format), uint64(s.trainedRows))
-	return appendFloats(dst, s.weightFactors[:])
+	return appendFloats(dst, s.mixtureWeightFactors[:])
 }
 
 // AppendPublic implements engine.Learned.
@@ -189,14 +190,14 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 		format = datedFormat
 	}
 	dst = appendFloats(s.appendHead(dst, format), s.squaredGradientSums[:])
-	for _, n := range s.itemCountByExpiryTick {
+	for _, n := range s.itemCountByTimeToExpiry {
 		dst = binary.LittleEndian.AppendUint32(dst, n)
 	}
 	for _, l := range s.mostPopularItems {
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(len(l)))
 		for _, item := range l {
 			dst = binary.LittleEndian.AppendUint64(dst, item.id)
-			dst = binary.LittleEndian.AppendUint64(dst, math.Float64bits(item.undecayedLog2Count))
+			dst = binary.LittleEndian.AppendUint64(dst, math.Float64bits(item.popularitySortKey))
 		}
 	}
 	if format == datedFormat {
@@ -214,20 +215,20 @@ func (s *state) decode(data []byte, whole bool) error {
 		return fmt.Errorf("%w: the state of a recommender has the format %d", tidemill.ErrCorrupt, format)
 	}
 	s.trainedRows = d.number(maxRows)
-	d.floats(s.weightFactors[:], 1/maxFactor, maxFactor)
+	d.floats(s.mixtureWeightFactors[:], 1/maxFactor, maxFactor)
 	if format == trainingFormat {
 		return d.finish("state")
 	}
 	d.floats(s.squaredGradientSums[:], 0, math.MaxFloat32)
-	for i := range s.itemCountByExpiryTick {
-		s.itemCountByExpiryTick[i] = binary.LittleEndian.Uint32(d.take(4))
+	for i := range s.itemCountByTimeToExpiry {
+		s.itemCountByTimeToExpiry[i] = binary.LittleEndian.Uint32(d.take(4))
 	}
 	for k := range s.mostPopularItems {
 		n := int(d.number(leadersLen))
 		l := slices.Grow(s.mostPopularItems[k][:0], n)
 		for i := range n {
-			l = append(l, leader{d.word(), math.Float64frombits(d.word())})
-			d.isMalformed = d.isMalformed || l[i].undecayedLog2Count-l[i].undecayedLog2Count != 0 || i > 0 && l[i].undecayedLog2Count > l[i-1].undecayedLog2Count
+			l = append(l, popularItem{d.word(), math.Float64frombits(d.word())})
+			d.isMalformed = d.isMalformed || l[i].popularitySortKey-l[i].popularitySortKey != 0 || i > 0 && l[i].popularitySortKey > l[i-1].popularitySortKey
 		}
 		s.mostPopularItems[k] = l
 	}

@@ -17,17 +17,17 @@ type Stepper struct {
 	tables     engine.TableReader // reads any row of the model's tables; nil in training
 	isBaseline bool               // whether items are predicted by their popularity alone
 
-	batch             batch
-	batchInputs       *engine.Inputs       // the batch as the caller passed it
-	derivedInputs     engine.Inputs        // the result of Derive: the ids of the table rows that the batch needs
-	idRangesByExample [][tableCount][2]int // for each example and table, the range of its ids in derivedInputs
-	tableLookups      []engine.Lookup      // for each table, where in params the rows that the batch needs are
-	params            *engine.Params
-	catalogueTotals   popularityCounts   // the sum of the popularity counts of all items
-	batchItemCounts   []popularityCounts // popularity counts of each distinct item of the batch; in the baseline, of each row's item
-	mixture           mixture
-	result            engine.Result
-	err               error
+	batch                    batch
+	batchInputs              *engine.Inputs       // the batch as the caller passed it
+	itemIDsToFetch           engine.Inputs        // the result of Derive: the ids of the table rows that the batch needs
+	fetchedIDRangesByExample [][tableCount][2]int // for each example and table, the range of its ids in itemIDsToFetch
+	tableLookups             []engine.Lookup      // for each table, the positions in params of the table rows that the batch needs
+	params                   *engine.Params
+	totalPopularityCounts    popularityCounts   // the sum of the popularity counts of all items
+	batchItemCounts          []popularityCounts // popularity counts of each distinct item of the batch; in the baseline, of each row's item
+	mixture                  mixture
+	result                   engine.Result
+	err                      error
 
 	trainingBuffers      trainingBuffers
 	ranker               ranker
@@ -62,19 +62,19 @@ func (s *Stepper) NewBaseline() engine.Baseline {
 // AppendTypicalLosses implements engine.Baseline. It appends nothing, because the losses of all rows have the same scale.
 func (s *Stepper) AppendTypicalLosses(dst []float32) []float32 { return dst }
 
-// Derive implements engine.StatefulStepper. It gives each row one sparse field for each table, with the ids to read from that table: items
-// of the user's history, and then the item that came next. If the row is also trained with the events of its own time in its history, the
-// ids for that follow in the same fields.
+// Derive implements engine.StatefulStepper. It tells the caller which table rows to fetch for a batch. The result has one sparse field for
+// each table, which lists the ids of the items in the user's history and then of the item that came next. If training makes a second
+// example from a row, the ids for that example follow in the same fields.
 func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	s.batchInputs, s.err = in, s.batch.read(s.model, in, true, s.tables == nil)
-	out := &s.derivedInputs
+	out := &s.itemIDsToFetch
 	out.Reset(tableCount, 0)
 	out.N = in.N
-	s.idRangesByExample = engine.Sized(s.idRangesByExample, len(s.batch.examples))
+	s.fetchedIDRangesByExample = engine.Sized(s.fetchedIDRangesByExample, len(s.batch.examples))
 	for i := range in.N {
 		for table := range tableCount {
 			s.appendIDs(i, table)
-			if whole := s.batch.examples[i].fullHistoryExampleIndex; whole != i {
+			if whole := s.batch.examples[i].withBasketExampleIndex; whole != i {
 				s.appendIDs(whole, table)
 			}
 			out.Offsets = append(out.Offsets, int32(len(out.IDs)))
@@ -83,9 +83,9 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	return out
 }
 
-// appendIDs appends to s.derivedInputs the ids of the items whose rows example i needs from a table.
+// appendIDs appends to s.itemIDsToFetch the ids of the items whose rows example i needs from a table.
 func (s *Stepper) appendIDs(i, table int) {
-	e, out := &s.batch.examples[i], &s.derivedInputs
+	e, out := &s.batch.examples[i], &s.itemIDsToFetch
 	first := len(out.IDs)
 	for k := range [tableCount]int{len(e.seenItems), min(len(e.seenItems), listsRead), 0}[table] {
 		out.IDs = append(out.IDs, e.seenItems[k].id)
@@ -93,18 +93,18 @@ func (s *Stepper) appendIDs(i, table int) {
 	if e.targetItemID != 0 && (table == itemTable || s.tables == nil) {
 		out.IDs = append(out.IDs, e.targetItemID)
 	}
-	s.idRangesByExample[i][table] = [2]int{first, len(out.IDs)}
+	s.fetchedIDRangesByExample[i][table] = [2]int{first, len(out.IDs)}
 }
 
 // rowIndexes returns where the table rows that example i needs are, among those fetched from that table into s.params.
 func (s *Stepper) rowIndexes(i, table int) []int32 {
-	at := s.idRangesByExample[i][table]
+	at := s.fetchedIDRangesByExample[i][table]
 	return s.tableLookups[table].Index[at[0]:at[1]]
 }
 
 // beginBatch reads the popularity counts of the batch's items, and resizes the result buffers for its rows.
 func (s *Stepper) beginBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
-	s.tableLookups, s.params, s.catalogueTotals = look, p, totalsAfter(s.state.trainedRows)
+	s.tableLookups, s.params, s.totalPopularityCounts = look, p, totalsAfter(s.state.trainedRows)
 	if s.isBaseline {
 		s.batchInputs, s.err = in, s.batch.read(s.model, in, in.Rows.Schema().HasField(task.RepeatsInput), false)
 		ids := make([]uint64, in.N)
@@ -131,14 +131,14 @@ func (s *Stepper) buildMixture(i int) {
 		s.mixture.markSeen(&s.batch.examples[i])
 		return
 	}
-	rows := exampleRows{s.batchItemCounts, s.rowIndexes(i, itemTable), s.params.Rows[listTable], s.rowIndexes(i, listTable)}
-	s.mixture.build(s.state, &s.catalogueTotals, &s.batch.examples[i], &rows)
+	rows := exampleTableRows{s.batchItemCounts, s.rowIndexes(i, itemTable), s.params.Rows[listTable], s.rowIndexes(i, listTable)}
+	s.mixture.build(s.state, &s.totalPopularityCounts, &s.batch.examples[i], &rows)
 }
 
 // score stores the prediction and the losses of example i in s.result, and returns the probability of its target item. An example
 // without a target gets the probability of the best item to recommend.
 func (s *Stepper) score(i int) (p float64) {
-	e, baseline := &s.batch.examples[i], baselinePopularity(&s.catalogueTotals)
+	e, baseline := &s.batch.examples[i], baselinePopularity(&s.totalPopularityCounts)
 	popular := baseline.uniformProbability
 	switch {
 	case e.targetItemID == 0 && s.tables == nil: // a row without an item has nothing to score in training

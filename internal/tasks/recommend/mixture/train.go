@@ -6,8 +6,8 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// An event's item is counted as co-occurring with the user's pairedItems most recent other distinct items. The count of a pair is
-// multiplied by farWeight if its events are more than nearSeconds apart.
+// These constants define which items co-occur. An event's item is paired with each of the last pairedItems other items in the user's
+// history. A pair counts only farWeight times as much if its events are more than nearSeconds apart.
 const (
 	pairedItems = 8
 	nearSeconds = 3600
@@ -47,10 +47,10 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	}
 	s.countItems()
 	for i := range in.N {
-		s.countPairs(s.batch.examples[i].fullHistoryExampleIndex)
+		s.countPairs(s.batch.examples[i].withBasketExampleIndex)
 	}
 	c.stateUpdate.oldestEventMillis = engine.NoTime
-	if s.model.hasNextVisitsEdition {
+	if s.model.hidesSameTimeEvents {
 		for _, ms := range s.batchInputs.Times {
 			c.stateUpdate.oldestEventMillis = earlier(c.stateUpdate.oldestEventMillis, ms)
 		}
@@ -71,7 +71,7 @@ func (s *Stepper) addGradient(probability float64) {
 
 // rowLen returns the length of a table's rows.
 func (s *Stepper) rowLen(table int) int {
-	return [tableCount]int{itemRowLen, listRowLen, s.model.nameRowLen}[table]
+	return [tableCount]int{itemRowLen, listRowLen, s.model.floatsPerItemNameRow}[table]
 }
 
 // newRow returns the buffer for the new value of a table row: that of the k-th item in example i's history, or of its target item if
@@ -86,7 +86,7 @@ func (s *Stepper) newRow(i, table, k int) []float32 {
 
 // countItems adds the batch's events to the counts of their items, and writes the rows of new items.
 func (s *Stepper) countItems() {
-	c, examples := &s.trainingBuffers, s.batch.examples[:s.derivedInputs.N]
+	c, examples := &s.trainingBuffers, s.batch.examples[:s.itemIDsToFetch.N]
 	n := int64(len(examples))
 	c.stateUpdate.rowCount, c.stateUpdate.countedItems = n, c.stateUpdate.countedItems[:0]
 	c.addedItemCounts = engine.Sized(c.addedItemCounts, len(s.batchItemCounts))
@@ -104,7 +104,7 @@ func (s *Stepper) countItems() {
 		}
 		at := s.rowIndexes(i, itemTable)[len(e.seenItems)]
 		row, sum := s.newRow(i, itemTable, -1), c.addedItemCounts[at]
-		if sum == (popularityCounts{}) || row[engine.FadingHead] < 0 { // an earlier example has written the item's rows, or its table is full
+		if sum == (popularityCounts{}) || row[engine.FadingHead] < 0 { // skip an item that is already counted, or that a full table has no room for
 			continue
 		}
 		c.addedItemCounts[at] = popularityCounts{}
@@ -134,7 +134,7 @@ func (s *Stepper) countItems() {
 // too long, if its column has changed to a wider type.
 func (s *Stepper) itemName(i int) []byte {
 	name := s.batch.itemColumn.name(i)
-	return name[:min(len(name), 3*(s.model.nameRowLen-headLen-1))]
+	return name[:min(len(name), 3*(s.model.floatsPerItemNameRow-headLen-1))]
 }
 
 // countPairs counts the co-occurrence of the item that came next in example i with each of the user's most recent items, in the lists of
