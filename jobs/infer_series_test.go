@@ -113,7 +113,7 @@ func TestSearchForSeriesSucceedsOrSaysWhy(t *testing.T) {
 		{"label: {column: state, delay: 7d}", "state", 4, tidemill.Multiclass, false, "--task regression"},
 		{"label: {column: sold, delay: 7d, type: multiclass}", "sold", 4, tidemill.Multiclass, false, ""},
 		{"label: {column: sold, delay: 7d}\nrules: 4", "sold", 4, tidemill.Multiclass, false, ""},
-		{"label: {column: sold, delay: 7d}\nignore: [store]", "sold", 4, tidemill.Multiclass, false, ""},
+		{"label: {column: sold, delay: 7d}\nignore: [store]", "sold", 4, tidemill.Multiclass, false, "learn --sum"},
 		{"label: {column: sold, delay: 7d}\nignore: [store]", "sold", 1000, tidemill.Regression, false, "tells them apart"},
 		{"label: {column: sold, delay: 7d}\narchitecture: {kind: linear}", "sold", 1000, tidemill.Regression, false, "architecture.kind: auto"},
 		{fmt.Sprintf(statement, ""), "sold", 1000, tidemill.Regression, true, "3 daily series, by store"},

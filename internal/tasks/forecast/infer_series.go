@@ -81,8 +81,9 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 	if err != nil {
 		return found, nil, j.Doc.ErrorAt("series", err)
 	}
-	advice := cmp.Or(sample.suggestSums(&found), sample.suggestZeroRows(found))
-	if note != "" && (advice == "" || found.On()) {
+	sums := sample.suggestSums(&found)
+	advice := cmp.Or(sums, sample.suggestZeroRows(found))
+	if note != "" && (advice == "" || sums != "" || found.On()) {
 		notes = append(notes, note)
 	}
 	if advice != "" {
