@@ -66,7 +66,7 @@ type zeroFillRound struct {
 	StartUnixMillis    int64             `json:"now"`                 // wall clock time at the first attempt; a retry reuses it, to produce the same rows
 	EndsWithPause      bool              `json:"pause,omitempty"`     // the source was idle, so fill the newest time step with zeros if its time has passed
 	ClosesAllSteps     bool              `json:"close_all,omitempty"` // fill all time steps up to the newest labelled row with zeros, without waiting for later rows
-	ReplacesLostRounds bool              `json:"restored,omitempty"`  // redo all work since the last saved state, because a restored backup has a newer target topic
+	ReplacesLostRounds bool              `json:"restored,omitempty"`  // after a restore, this round repeats those whose output the backup has but whose records it lacks
 }
 
 // zeroFillRunner runs a pipe that fills missing time steps with zeros (series.missing). It passes one range of the source at a time, called a

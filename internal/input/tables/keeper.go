@@ -238,7 +238,9 @@ func (k *Keeper) renew(ctx context.Context, u usedTable, last *lookup.Checkpoint
 		return last, err
 	}
 	for _, model := range u.modelNames {
-		if _, revision, _ := k.tablesOf(ctx, model); revision != 0 && cfg.Query != nil { // only an aggregate's topic may drop checkpointed rows; revision 0 means that the model was deleted
+		// A topic whose rows are aggregated, such as counted per key, is allowed to drop the rows that a checkpoint covers. A model
+		// with the revision 0 has been deleted.
+		if _, revision, _ := k.tablesOf(ctx, model); revision != 0 && cfg.Query != nil {
 			err = errors.Join(err, Hold(ctx, k.Stream, model, u.Definition, now.Cut))
 		}
 	}

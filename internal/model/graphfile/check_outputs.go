@@ -63,7 +63,7 @@ func checkOutput(p Prediction, l *LabelType) error {
 // checkLabelInputs checks that each labelled output has one graph input for its label. If there are several labels, each also needs a
 // mask input (kind Known) that says which examples have it.
 func checkLabelInputs(inputs []Input, labelled map[string]bool) error {
-	type inputRole struct{ inputKind, outputName string }
+	type inputRole struct{ inputKind, labelledOutputName string }
 	counts := map[inputRole]int{}
 	for i := range inputs {
 		in := &inputs[i]

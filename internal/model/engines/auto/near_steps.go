@@ -143,7 +143,7 @@ func (n *nearSteps) scale(c *recentLabelCorrection) float64 {
 type correctionTrainingRow struct {
 	predictionBeforeLearning float64 // the learner's output for the row before it learned the row
 	rowWeight                float64
-	seriesGroupErrorRatio    float64 // expected error of series like this row's, as a multiple of the usual error
+	expectedOverUsualError   float64 // expected error of series like this row's, as a multiple of the usual error
 	labelIsZero              bool
 	forecastsAreNonNegative  bool
 }
@@ -160,7 +160,7 @@ func (n *nearSteps) learn(row []float32, o correctionTrainingRow) {
 	if o.forecastsAreNonNegative {
 		answer = max(forecast, -level)
 	}
-	miss := clipMagnitude(label-answer, mostUnits) / (noise * o.seriesGroupErrorRatio)
+	miss := clipMagnitude(label-answer, mostUnits) / (noise * o.expectedOverUsualError)
 	if !isFinite(miss) {
 		return
 	}

@@ -61,8 +61,8 @@ func (p *rateRatioStats) term(excess float64) float64 {
 	return max(gentleSlope*beyond, steepSlope*(beyond-steepFrom)) / (1 + commonDiscount*others/(others+spareRuns+p.busyPeriodsByLogRateRatio[0]/commonRuns))
 }
 
-// allowedForNewSubstream returns a count of recent rows that is never a burst. It is higher for a substream with few earlier rows,
-// whose usual rate is not yet known.
+// allowedForNewSubstream returns the number of recent rows up to which a key or category value raises no alert for a burst. It is
+// higher for one with few earlier rows, whose usual rate is not yet known.
 func (p *rateRatioStats) allowedForNewSubstream(earlier float64) float64 {
 	others := max(p.busyPeriodsByLogRateRatio[binOfExcess(leastBurst+nearExcess)]-1, 0)
 	return 1 + newSubstreamRows*others/(others+1)/(1+earlier/knownRows)

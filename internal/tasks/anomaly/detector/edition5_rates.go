@@ -30,7 +30,7 @@ const (
 	usualPeak  // a moving average of the peaks of earlier days
 	runRows
 	runSeconds
-	runBins // how many bins of the histogram of burst strengths already count the current busy period
+	runBins // the highest strength that the current burst has been counted with, as a number of histogram bins
 	paceLen
 )
 

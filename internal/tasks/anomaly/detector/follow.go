@@ -19,8 +19,8 @@ type ratesOverlay struct {
 	// 0, so that the scored rows do not continue the bursts and incidents that were open in training.
 	tableRowPrefixLenFromModel int
 	// The updated table rows are kept in two generations. When the newer one is full, it replaces the older one.
-	newerRowsByID, olderRowsByID map[uint64][]float32
-	batchTableRows               []float32 // the table rows of the current batch, one after another
+	currentGenerationOfTableRows, previousGenerationOfTableRows map[uint64][]float32
+	batchTableRows                                              []float32 // the table rows of the current batch, one after another
 }
 
 // Follow implements predict.SequenceStepper.
@@ -36,7 +36,7 @@ func (s *Stepper) Follow(earlier engine.Stepper) {
 	}
 	s.ratesOverlay = &ratesOverlay{
 		burstState: s.state.bursts.clone(), tableRowLen: s.model.tableRowLen(s.model.rateTableIndex),
-		newerRowsByID: map[uint64][]float32{},
+		currentGenerationOfTableRows: map[uint64][]float32{},
 	}
 	s.ratesOverlay.tableRowPrefixLenFromModel = rateRowLen
 	if s.model.hasUsualPeaksEdition {
@@ -50,18 +50,18 @@ func (f *ratesOverlay) read(ids []uint64, version []float32) []float32 {
 	f.batchTableRows = append(f.batchTableRows[:0], version...)
 	for k, id := range ids {
 		clear(f.batchTableRows[k*f.tableRowLen:][f.tableRowPrefixLenFromModel:f.tableRowLen])
-		copy(f.batchTableRows[k*f.tableRowLen:], f.olderRowsByID[id])
-		copy(f.batchTableRows[k*f.tableRowLen:], f.newerRowsByID[id])
+		copy(f.batchTableRows[k*f.tableRowLen:], f.previousGenerationOfTableRows[id])
+		copy(f.batchTableRows[k*f.tableRowLen:], f.currentGenerationOfTableRows[id])
 	}
 	return f.batchTableRows
 }
 
 // write saves the table rows that the last read returned, with the caller's updates, for later batches. ids must be the same as for read.
 func (f *ratesOverlay) write(ids []uint64) {
-	if len(f.newerRowsByID) >= followedSubstreams {
-		f.newerRowsByID, f.olderRowsByID = map[uint64][]float32{}, f.newerRowsByID
+	if len(f.currentGenerationOfTableRows) >= followedSubstreams {
+		f.currentGenerationOfTableRows, f.previousGenerationOfTableRows = map[uint64][]float32{}, f.currentGenerationOfTableRows
 	}
 	for k, id := range ids {
-		f.newerRowsByID[id] = append(f.newerRowsByID[id][:0], f.batchTableRows[k*f.tableRowLen:][:f.tableRowLen]...)
+		f.currentGenerationOfTableRows[id] = append(f.currentGenerationOfTableRows[id][:0], f.batchTableRows[k*f.tableRowLen:][:f.tableRowLen]...)
 	}
 }

@@ -47,9 +47,9 @@ type numericFeatureStats struct {
 	// and the scale of the exponential tail beyond it.
 	maxNormalOutlierDistance, outlierDistanceTailScale float64
 
-	// rowsWithConstantHistory counts the rows that were compared with a sample whose range is a single value. rowsDifferingFromConstant
+	// rowsWithConstantHistory counts the rows that were compared with a sample whose range is a single value. countOfChangesAfterConstantHistory
 	// counts those of them that had another value, and meanLogDeviationFromConstant is the running mean of the logarithms of their differences.
-	rowsWithConstantHistory, rowsDifferingFromConstant, meanLogDeviationFromConstant float64
+	rowsWithConstantHistory, countOfChangesAfterConstantHistory, meanLogDeviationFromConstant float64
 
 	recentDistinctValues [listedValues]float64 // the newest distinct values, the newest first
 	distinctValueCount   float64               // number of the elements of recentDistinctValues that are in use
@@ -86,10 +86,10 @@ func (n *numericFeatureStats) compare(x float64, sample []float32) (f rangeCompa
 	var ratio float64
 	if f.sampleIsConstant {
 		typical := math.Abs(f.distanceFromRange)
-		if n.rowsDifferingFromConstant > 0 {
+		if n.countOfChangesAfterConstantHistory > 0 {
 			typical = kernel.Exp(n.meanLogDeviationFromConstant)
 		}
-		ratio = math.Abs(f.distanceFromRange) / typical / min(1, flatWidth*(n.rowsDifferingFromConstant+1)/(n.rowsWithConstantHistory+1))
+		ratio = math.Abs(f.distanceFromRange) / typical / min(1, flatWidth*(n.countOfChangesAfterConstantHistory+1)/(n.rowsWithConstantHistory+1))
 	} else {
 		distance := func(a, b float64) float64 { return math.Abs(a - b) }
 		if x > high && low > 0 { // positive numbers, such as sizes and times, tend to vary by factors
@@ -145,8 +145,8 @@ func (n *numericFeatureStats) learn(x float64, f rangeComparison) {
 		n.rowsWithConstantHistory++
 	}
 	if f.sampleIsConstant && f.distanceFromRange != 0 {
-		n.rowsDifferingFromConstant++
-		n.meanLogDeviationFromConstant += (kernel.Log(math.Abs(f.distanceFromRange)) - n.meanLogDeviationFromConstant) / min(n.rowsDifferingFromConstant, memory)
+		n.countOfChangesAfterConstantHistory++
+		n.meanLogDeviationFromConstant += (kernel.Log(math.Abs(f.distanceFromRange)) - n.meanLogDeviationFromConstant) / min(n.countOfChangesAfterConstantHistory, memory)
 	}
 
 	at := slices.Index(n.recentDistinctValues[:int(n.distinctValueCount)], x)
@@ -164,7 +164,7 @@ func (n *numericFeatureStats) learn(x float64, f rangeComparison) {
 func (n *numericFeatureStats) endBlock(counts, histogram float64) {
 	const spare, nearer = 2, 5
 	n.rowsWithConstantHistory *= counts
-	n.rowsDifferingFromConstant *= counts
+	n.countOfChangesAfterConstantHistory *= counts
 	n.rowsWithUnseenValue *= counts
 	scaleCounts(n.outlierDistanceHistogram[:], histogram)
 	n.maxNormalOutlierDistance = n.outlierDistanceHistogram.level(1.0/ordinaryRows, spare)

@@ -37,7 +37,7 @@ const (
 // scoreNormalizers caches the values that are derived from the learned state and are the same for all rows. computeFromState
 // refreshes them when a state is loaded, and after each block of rows.
 type scoreNormalizers struct {
-	meanJointRarityByFeature []float64 // each feature's mean raw score for rare combinations of values, subtracted to centre it
+	meanRareCombinationScoreByFeature []float64 // each feature's mean raw score for rare combinations of values, subtracted to centre it
 	// jointRarityWeight standardizes the score for rare combinations of feature values. It is inversely proportional to that score's standard
 	// deviation, and 0 until that is known.
 	jointRarityWeight        float64
@@ -48,11 +48,11 @@ type scoreNormalizers struct {
 }
 
 func (n *scoreNormalizers) computeFromState(s *state) {
-	n.meanJointRarityByFeature, n.jointRarityWeight = engine.Sized(n.meanJointRarityByFeature, len(s.jointRaritySumByFeature)), 0
+	n.meanRareCombinationScoreByFeature, n.jointRarityWeight = engine.Sized(n.meanRareCombinationScoreByFeature, len(s.jointRaritySumByFeature)), 0
 	mean := 0.0
 	for j, sum := range s.jointRaritySumByFeature {
-		n.meanJointRarityByFeature[j] = sum / max(s.rowWeightSum, 1)
-		mean += n.meanJointRarityByFeature[j]
+		n.meanRareCombinationScoreByFeature[j] = sum / max(s.rowWeightSum, 1)
+		mean += n.meanRareCombinationScoreByFeature[j]
 	}
 	if s.rowWeightSum > 1 {
 		n.jointRarityWeight = 1 / math.Sqrt(max(s.jointRaritySumOfSquares/s.rowWeightSum-mean*mean, minDeviation*minDeviation))
@@ -285,9 +285,9 @@ func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup) pastCountsOfKey {
 // featureContribution returns the contribution of feature j to the score of example i. It also completes the feature's entry in
 // jointRarityByFeature, from which training learns how to standardize scores.
 func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureContribution {
-	in, r, steps := &s.model.features[j], &s.currentExample, s.quantizedNumbers[i*s.model.numericFeatureCount:]
+	in, r, steps := &s.model.features[j], &s.currentExample, s.quantizedNumericFeatures[i*s.model.numericFeatureCount:]
 	if slices.Min(r.binCountByHistogram[in.firstHistogramIndex:in.firstHistogramIndex+in.histogramCount]) < 0 { // nothing is known about a value that could not be counted
-		r.jointRarityByFeature[j] = s.meanJointRarityByFeature[j]
+		r.jointRarityByFeature[j] = s.meanRareCombinationScoreByFeature[j]
 		return FeatureContribution{}
 	}
 	var reach float64
@@ -308,7 +308,7 @@ func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureCon
 		return FeatureContribution{}
 	}
 
-	shape := s.jointRarityWeight * (r.jointRarityByFeature[j] - s.meanJointRarityByFeature[j])
+	shape := s.jointRarityWeight * (r.jointRarityByFeature[j] - s.meanRareCombinationScoreByFeature[j])
 	fresh := s.rareValueScoreTerm(in, distance)
 	own := s.unusualForKeyTerm(in, key)
 	t := FeatureContribution{Score: shape + fresh + own, Kind: RareCombination}

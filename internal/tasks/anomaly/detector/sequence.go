@@ -210,7 +210,7 @@ func (s *Stepper) BeganLike(other *Stepper) bool {
 type pendingStats struct {
 	rowWeightSum, jointRaritySumOfSquares float64
 	jointRaritySumByFeature               []float64
-	quantizedNumbers                      []byte // the quantized value of each number of each row, [rows × numbers]
+	quantizedNumericFeatures              []byte // the quantized value of each number of each row, [rows × numbers]
 }
 
 // addToBlock adds example i, which the Stepper has just scored, to the statistics that the next endBlock will apply. counted is false for a
@@ -221,11 +221,11 @@ func (s *state) addToBlock(step *Stepper, i int, counted bool) {
 		s.firstRowsHash = step.hashOfExample(i, s.firstRowsHash)
 	}
 	if !counted {
-		s.pendingStats.quantizedNumbers = append(s.pendingStats.quantizedNumbers, bytes.Repeat([]byte{missingStep}, s.model.numericFeatureCount)...)
+		s.pendingStats.quantizedNumericFeatures = append(s.pendingStats.quantizedNumericFeatures, bytes.Repeat([]byte{missingStep}, s.model.numericFeatureCount)...)
 		return
 	}
 	s.decayedRowCount++
-	s.pendingStats.quantizedNumbers = append(s.pendingStats.quantizedNumbers, step.quantizedNumbers[i*s.model.numericFeatureCount:][:s.model.numericFeatureCount]...)
+	s.pendingStats.quantizedNumericFeatures = append(s.pendingStats.quantizedNumericFeatures, step.quantizedNumericFeatures[i*s.model.numericFeatureCount:][:s.model.numericFeatureCount]...)
 	if s.rowsSeen <= firstRows {
 		return
 	}
@@ -258,7 +258,7 @@ func (s *state) endBlock() {
 	next, halvings := s.advance(s.model.spec.Anomalies.Memory, blockRows, event)
 	next.elapsedEventMillis = min(next.elapsedEventMillis, s.elapsedEventMillis+longestPause)
 	counts := s.setClock(next)
-	s.countSteps(s.pendingStats.quantizedNumbers)
+	s.countSteps(s.pendingStats.quantizedNumericFeatures)
 
 	factor := kernel.Exp(-math.Ln2 * max(halvings, 2*blockRows/float64(s.rowsSeen)))
 	for k := range s.numericFeatures {
@@ -272,5 +272,5 @@ func (s *state) endBlock() {
 		s.addMoments(factor, s.pendingStats.rowWeightSum, s.pendingStats.jointRaritySumOfSquares, s.pendingStats.jointRaritySumByFeature)
 	}
 	clear(s.pendingStats.jointRaritySumByFeature)
-	s.pendingStats.rowWeightSum, s.pendingStats.jointRaritySumOfSquares, s.pendingStats.quantizedNumbers = 0, 0, s.pendingStats.quantizedNumbers[:0]
+	s.pendingStats.rowWeightSum, s.pendingStats.jointRaritySumOfSquares, s.pendingStats.quantizedNumericFeatures = 0, 0, s.pendingStats.quantizedNumericFeatures[:0]
 }

@@ -125,7 +125,7 @@ func (s *state) Merge(data []byte) error {
 	for p, n := range d.emptyBinHitsByHistogram {
 		s.emptyBinHitsByHistogram[p] += float64(n)
 	}
-	s.countSteps(d.quantizedNumbers)
+	s.countSteps(d.quantizedNumericFeatures)
 	if s.rowsSeen <= firstRows {
 		return nil
 	}

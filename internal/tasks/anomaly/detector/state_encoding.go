@@ -25,12 +25,12 @@ const missingStep = 255
 
 // stateUpdate holds the sums that one batch adds to the state. Only jobs before edition.Incidents use it; later jobs send the whole new state.
 type stateUpdate struct {
-	medianEventMillis       int64     // the median event time of the rows, or engine.NoTime
-	jointRaritySumOfSquares float64   // sum of the squares of each row's raw score for rare combinations of values
-	jointRaritySumByFeature []float64 // for each feature, the sum of its raw scores for rare combinations of values
-	emptyBinHitsByHistogram []uint32  // for each histogram, the number of rows that fell into a bin that was empty until then
-	scoreBinByRow           []uint16  // the histogram bin of each row's score
-	quantizedNumbers        []byte    // the quantized value of each number of each row, [rows × numbers]
+	medianEventMillis        int64     // the median event time of the rows, or engine.NoTime
+	jointRaritySumOfSquares  float64   // sum of the squares of each row's raw score for rare combinations of values
+	jointRaritySumByFeature  []float64 // for each feature, the sum of its raw scores for rare combinations of values
+	emptyBinHitsByHistogram  []uint32  // for each histogram, the number of rows that fell into a bin that was empty until then
+	scoreBinByRow            []uint16  // the histogram bin of each row's score
+	quantizedNumericFeatures []byte    // the quantized value of each number of each row, [rows × numbers]
 }
 
 var order = binary.LittleEndian
@@ -73,7 +73,7 @@ func (d *stateUpdate) appendEncoded(dst []byte) []byte {
 	for _, bin := range d.scoreBinByRow {
 		dst = order.AppendUint16(dst, bin)
 	}
-	return append(dst, d.quantizedNumbers...)
+	return append(dst, d.quantizedNumericFeatures...)
 }
 
 // decodeStateUpdate reads the output of stateUpdate.appendEncoded. The result refers to data.
@@ -98,8 +98,8 @@ func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 	for i := range d.scoreBinByRow {
 		d.scoreBinByRow[i], data = order.Uint16(data), data[2:]
 	}
-	d.quantizedNumbers = data
-	if slices.ContainsFunc(d.scoreBinByRow, func(bin uint16) bool { return bin >= bins }) || slices.ContainsFunc(d.quantizedNumbers, isInvalidStep) {
+	d.quantizedNumericFeatures = data
+	if slices.ContainsFunc(d.scoreBinByRow, func(bin uint16) bool { return bin >= bins }) || slices.ContainsFunc(d.quantizedNumericFeatures, isInvalidStep) {
 		return nil, corruptError("an update has an invalid score or step")
 	}
 	return d, nil
@@ -121,7 +121,7 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	dst = order.AppendUint64(dst, s.firstRowsHash)
 	dst = order.AppendUint64(order.AppendUint64(dst, uint64(s.bursts.lastTwoEventMillis[0])), uint64(s.bursts.lastTwoEventMillis[1]))
 	s.eachSequenceValue(func(x *float64, _ bool) { dst = order.AppendUint64(dst, math.Float64bits(*x)) })
-	return append(dst, s.pendingStats.quantizedNumbers...), nil
+	return append(dst, s.pendingStats.quantizedNumericFeatures...), nil
 }
 
 func (s *state) format() byte {
@@ -143,7 +143,7 @@ func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
 	for k := range s.numericFeatures {
 		n := &s.numericFeatures[k]
 		for _, x := range [...]*float64{
-			&n.maxNormalOutlierDistance, &n.outlierDistanceTailScale, &n.rowsWithConstantHistory, &n.rowsDifferingFromConstant, &n.distinctValueCount,
+			&n.maxNormalOutlierDistance, &n.outlierDistanceTailScale, &n.rowsWithConstantHistory, &n.countOfChangesAfterConstantHistory, &n.distinctValueCount,
 			&n.rowsWithUnseenValue,
 		} {
 			f(x, false)
@@ -253,7 +253,7 @@ func (s *state) decodeSequenceValues(data []byte) error {
 		*x, data = math.Float64frombits(order.Uint64(data)), data[8:]
 		valid = valid && math.Abs(*x) < 1e100 && (signed || *x >= 0)
 	})
-	s.pendingStats.quantizedNumbers = append(s.pendingStats.quantizedNumbers[:0], data...)
+	s.pendingStats.quantizedNumericFeatures = append(s.pendingStats.quantizedNumericFeatures[:0], data...)
 	if !valid || int64(len(data)) != s.rowsSeen%blockRows*int64(s.model.numericFeatureCount) || slices.ContainsFunc(data, isInvalidStep) ||
 		slices.ContainsFunc(s.numericFeatures, func(n numericFeatureStats) bool { return n.distinctValueCount > listedValues }) {
 		return corruptError("the state has an invalid value or step")

@@ -21,9 +21,9 @@ type Stepper struct {
 	stateChanged    bool
 	scoreNormalizers
 
-	batchInputs      *engine.Inputs // the argument of the last Derive
-	derivedInputs    engine.Inputs  // the result of the last Derive: each example's ids in each table
-	quantizedNumbers []byte         // the quantized value of each number of each row, [rows × numbers]
+	batchInputs              *engine.Inputs // the argument of the last Derive
+	derivedInputs            engine.Inputs  // the result of the last Derive: each example's ids in each table
+	quantizedNumericFeatures []byte         // the quantized value of each number of each row, [rows × numbers]
 
 	pulledRowsByTable   [][]float32 // the table rows that were pulled from the parameter servers for this batch
 	pulledCountsByTable [][]float64 // the decayed count in each fetched table row; negative if the table had no space for that row
@@ -83,16 +83,16 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	s.batchInputs = in
 	out.Reset(len(m.idEndOffsetByTable), 0)
 	out.N, out.IDs = in.N, engine.Sized(out.IDs, in.N*m.idsPerExample())
-	s.quantizedNumbers = engine.Sized(s.quantizedNumbers, in.N*m.numericFeatureCount)
+	s.quantizedNumericFeatures = engine.Sized(s.quantizedNumericFeatures, in.N*m.numericFeatureCount)
 	for j := range m.features {
 		number := &m.features[j]
-		for i := number.numberIndex; i >= 0 && i < len(s.quantizedNumbers); i += m.numericFeatureCount {
-			s.quantizedNumbers[i] = m.stepOfNumber(number, in.Dense[i])
+		for i := number.numberIndex; i >= 0 && i < len(s.quantizedNumericFeatures); i += m.numericFeatureCount {
+			s.quantizedNumericFeatures[i] = m.stepOfNumber(number, in.Dense[i])
 		}
 	}
 	for i := range in.N {
 		from, to := in.Span(i)
-		m.writeExampleIDs(out.IDs[i*m.idsPerExample():][:m.idsPerExample()], in.IDs[from:to], s.quantizedNumbers[i*m.numericFeatureCount:])
+		m.writeExampleIDs(out.IDs[i*m.idsPerExample():][:m.idsPerExample()], in.IDs[from:to], s.quantizedNumericFeatures[i*m.numericFeatureCount:])
 		for _, end := range m.idEndOffsetByTable {
 			out.Offsets = append(out.Offsets, int32(i*m.idsPerExample()+end))
 		}
@@ -236,7 +236,7 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	if m.learnsRowByRow {
 		return s.stepInSequence(in, look, p)
 	}
-	d.medianEventMillis, d.jointRaritySumOfSquares, d.scoreBinByRow, d.quantizedNumbers = s.medianEventTime(), 0, d.scoreBinByRow[:0], s.quantizedNumbers
+	d.medianEventMillis, d.jointRaritySumOfSquares, d.scoreBinByRow, d.quantizedNumericFeatures = s.medianEventTime(), 0, d.scoreBinByRow[:0], s.quantizedNumericFeatures
 	clear(d.jointRaritySumByFeature)
 	clear(d.emptyBinHitsByHistogram)
 	next, _ := s.state.advance(m.spec.Anomalies.Memory, in.N, d.medianEventMillis)

@@ -133,7 +133,7 @@ func (s *Stepper) isPastWindow(i int) bool {
 // distribute precomputes the mixture's probabilities, so that many items can be scored quickly. The part that depends only on an item's
 // popularity goes into r.popularity. The part that comes from the user's history goes into r.scoresFromHistory.
 func (r *ranker) distribute(s *Stepper, e *example) {
-	x := &s.mixture
+	x := &s.currentExampleMixture
 	r.candidateIDs.reset(len(e.seenItems) + len(x.neighbourLists)*listLen)
 	r.scoresFromHistory, r.popularity = r.scoresFromHistory[:0], popularityScorer{}
 	if s.isBaseline {
@@ -206,7 +206,7 @@ func (r *ranker) consider(s *Stepper, all []uint64) {
 	for ids := range slices.Chunk(all, rowsPerRead) {
 		r.candidateCounts = r.readCounts(s, r.candidateCounts[:0], ids)
 		for k, id := range ids {
-			seen := s.mixture.seenItemIDs.find(id) >= 0
+			seen := s.currentExampleMixture.seenItemIDs.find(id) >= 0
 			if r.candidateCounts[k][halfLives-1] == 0 || seen && r.filters.excludesSeenItems {
 				continue
 			}

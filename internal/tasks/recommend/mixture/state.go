@@ -167,7 +167,7 @@ const forTraining = 1
 // shorter encoding to a Stepper that trains.
 func (s *state) Frozen() uint64 { return forTraining }
 
-// AppendPublicSince implements engine.PartlyFrozenState.
+// AppendPublicSince encodes the state for a worker. A worker that trains gets only the row count and the weights' parameters.
 func (s *state) AppendPublicSince(dst []byte, known uint64) ([]byte, error) {
 	if known != forTraining {
 		return s.AppendBinary(dst)

@@ -25,7 +25,7 @@ type Stepper struct {
 	params                   *engine.Params
 	totalPopularityCounts    popularityCounts   // the sum of the popularity counts of all items
 	batchItemCounts          []popularityCounts // popularity counts of each distinct item of the batch; in the baseline, of each row's item
-	mixture                  mixture
+	currentExampleMixture    mixture
 	result                   engine.Result
 	err                      error
 
@@ -124,15 +124,15 @@ func (s *Stepper) beginBatch(in *engine.Inputs, look []engine.Lookup, p *engine.
 	clear(s.recommendationsByRow)
 }
 
-// buildMixture sets s.mixture to the distribution of the next item for example i. For the baseline it records only the items of the
+// buildMixture sets s.currentExampleMixture to the distribution of the next item for example i. For the baseline it records only the items of the
 // history.
 func (s *Stepper) buildMixture(i int) {
 	if s.isBaseline {
-		s.mixture.markSeen(&s.batch.examples[i])
+		s.currentExampleMixture.markSeen(&s.batch.examples[i])
 		return
 	}
 	rows := exampleTableRows{s.batchItemCounts, s.rowIndexes(i, itemTable), s.params.Rows[listTable], s.rowIndexes(i, listTable)}
-	s.mixture.build(s.state, &s.totalPopularityCounts, &s.batch.examples[i], &rows)
+	s.currentExampleMixture.build(s.state, &s.totalPopularityCounts, &s.batch.examples[i], &rows)
 }
 
 // score stores the prediction and the losses of example i in s.result, and returns the probability of its target item. An example
@@ -152,7 +152,7 @@ func (s *Stepper) score(i int) (p float64) {
 	default:
 		s.buildMixture(i)
 		popular = baseline.of(&s.batchItemCounts[s.rowIndexes(i, itemTable)[len(e.seenItems)]])
-		p = s.mixture.probability()
+		p = s.currentExampleMixture.probability()
 	}
 	s.result.Predictions[i] = float32(p)
 	s.result.Losses[i], s.result.BaselineLosses[i] = float32(-kernel.Log(p)), float32(-kernel.Log(popular))

@@ -34,7 +34,7 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	}
 	for i := in.N; i < len(s.batch.examples); i++ {
 		s.buildMixture(i)
-		s.addGradient(s.mixture.probability())
+		s.addGradient(s.currentExampleMixture.probability())
 	}
 	for i, g := range c.gradient {
 		c.stateUpdate.gradient[i] = float32(g)
@@ -59,10 +59,10 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	return &s.result
 }
 
-// addGradient adds the gradient of the current example's log-probability. probability is that of its target item under s.mixture.
+// addGradient adds the gradient of the current example's log-probability. probability is that of its target item under s.currentExampleMixture.
 func (s *Stepper) addGradient(probability float64) {
-	for k := 0; probability > 0 && k < len(s.mixture.members); k++ {
-		member := &s.mixture.members[k]
+	for k := 0; probability > 0 && k < len(s.currentExampleMixture.members); k++ {
+		member := &s.currentExampleMixture.members[k]
 		for _, at := range member.weightFactorIndexes {
 			s.trainingBuffers.gradient[at] += member.share()/probability - member.weight
 		}
