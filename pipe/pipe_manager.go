@@ -327,8 +327,8 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	st.Qualifies, st.Joins = rec.Qualify != "", rec.joinStatus()
 	st.MissedTombstones = rec.MissedTombstones
 	if z := rec.Zeros; z != nil {
-		p := &z.LatestRound.FillerProgress
-		st.Zeros = &wire.ZeroRowsStatus{Ready: z.CaughtUp, Disorder: p.CheckOrder("topic " + st.Topic), Incomplete: p.Incomplete}
+		p := &z.Round.Progress
+		st.Zeros = &wire.ZeroRowsStatus{Ready: z.Ready, Disorder: p.CheckOrder("topic " + st.Topic), Incomplete: p.Incomplete}
 		if z.Definition.Sum {
 			st.Zeros.LateLines = p.Late - p.TooLate
 		}

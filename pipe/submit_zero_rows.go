@@ -73,7 +73,7 @@ func (t *Pipes) topicIdentity(ctx context.Context, name string) (string, error) 
 func (t *Pipes) restartZeroRows(ctx context.Context, name string, untilEnd bool) (st wire.PipeStatus, err error) {
 	err = t.updateRecord(ctx, name, func(rec *Record) error {
 		rec.Lineage, rec.State, rec.Reason = rand.Text(), tidemill.JobRunning, ""
-		rec.Zeros.CaughtUp, rec.Zeros.CloseStepsOnCatchUp = false, untilEnd
+		rec.Zeros.Ready, rec.Zeros.CloseAll = false, untilEnd
 		st = statusOf(rec, nil)
 		return nil
 	})
@@ -105,8 +105,8 @@ func (t *Pipes) createZeroRows(ctx context.Context, name string, o *wire.PipeOrd
 		Reads: Reads{Stream: tidemill.StreamSpec{Topic: job.Stream.Topic, Kafka: job.Stream.Kafka, Offsets: begin}, Schema: schema, Identity: info.Identity, Rules: job.Rules},
 		Fills: Fills{Topic: name, Schema: filledSchema, Partitions: 1},
 		Zeros: &zeroFillState{
-			Definition: def, CloseStepsOnCatchUp: o.UntilEnd,
-			LatestRound: zeroFillRound{HeldRowsStart: begin, ReadStart: begin, ReadEnd: begin, FillerProgress: zerofill.Start()},
+			Definition: def, CloseAll: o.UntilEnd,
+			Round: zeroFillRound{Held: begin, From: begin, To: begin, Progress: zerofill.Start()},
 		},
 	}
 	for _, f := range info.Schema.Fields() {

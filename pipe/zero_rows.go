@@ -37,35 +37,35 @@ const (
 )
 
 // zeroFillState is the saved state of a pipe that fills missing time steps with zeros (series.missing). Together with the source and target
-// topics, it is all that a process needs to take over the pipe. The pipe reads its source in ranges, called rounds. Only LatestRound may be
+// topics, it is all that a process needs to take over the pipe. The pipe reads its source in ranges, called rounds. Only Round may be
 // unfinished, so the new process repeats it, and skips the rows that the target already has.
 //
 // A backup copies this state before the topics, so a restored target can be many rounds ahead of it. Those rounds cannot be repeated,
 // because it is unknown where the source paused. One round then replaces them, which recognizes the written rows by their contents.
 type zeroFillState struct {
 	Definition zerofill.Definition `json:"definition"`
-	// CaughtUp is false from the submission of the job until the pipe has read the source to its end. If CloseStepsOnCatchUp is set, the
+	// Ready is false from the submission of the job until the pipe has read the source to its end. If CloseAll is set, the
 	// pipe then also fills the newest time steps with zeros, without waiting for later rows.
-	CaughtUp            bool          `json:"ready,omitempty"`
-	CloseStepsOnCatchUp bool          `json:"close_all,omitempty"`
-	LatestRound         zeroFillRound `json:"round"`
+	Ready    bool          `json:"ready,omitempty"`
+	CloseAll bool          `json:"close_all,omitempty"`
+	Round    zeroFillRound `json:"round"`
 }
 
 // zeroFillRound describes one unit of work of a pipe that fills missing time steps with zeros: the range of the source to read, and the state
 // at its start. It is saved before the round runs, and includes the wall clock, so a repetition of the round produces the same rows.
 type zeroFillRound struct {
 	Number int64 `json:"number"`
-	// HeldRowsStart is the source position of the oldest rows that are still buffered, because their time step is not complete. A restart
-	// rereads the rows from there to ReadStart to refill the buffer. The rows from ReadStart to ReadEnd are the new input.
-	HeldRowsStart      tidemill.Cut      `json:"held"`
-	ReadStart          tidemill.Cut      `json:"from"`
-	ReadEnd            tidemill.Cut      `json:"to"`
-	RowsWrittenBefore  int64             `json:"written"` // number of rows that the pipe had written before this unit of work
-	TargetStartOffset  int64             `json:"offset"`  // end offset of the target topic before this unit of work
-	FillerProgress     zerofill.Progress `json:"progress"`
-	StartUnixMillis    int64             `json:"now"`                 // wall clock time at the first attempt; a retry reuses it, to produce the same rows
-	EndsWithPause      bool              `json:"pause,omitempty"`     // the source was idle, so fill the newest time step with zeros if its time has passed
-	ClosesAllSteps     bool              `json:"close_all,omitempty"` // fill all time steps up to the newest labelled row with zeros, without waiting for later rows
+	// Held is the source position of the oldest rows that are still buffered, because their time step is not complete. A restart
+	// rereads the rows from there to From to refill the buffer. The rows from From to To are the new input.
+	Held               tidemill.Cut      `json:"held"`
+	From               tidemill.Cut      `json:"from"`
+	To                 tidemill.Cut      `json:"to"`
+	Written            int64             `json:"written"` // number of rows that the pipe had written before this unit of work
+	Offset             int64             `json:"offset"`  // end offset of the target topic before this unit of work
+	Progress           zerofill.Progress `json:"progress"`
+	Now                int64             `json:"now"`                 // wall clock time at the first attempt; a retry reuses it, to produce the same rows
+	Pause              bool              `json:"pause,omitempty"`     // the source was idle, so fill the newest time step with zeros if its time has passed
+	CloseAll           bool              `json:"close_all,omitempty"` // fill all time steps up to the newest labelled row with zeros, without waiting for later rows
 	ReplacesLostRounds bool              `json:"restored,omitempty"`  // after a restore, this round repeats those whose output the backup has but whose records it lacks
 }
 
@@ -97,7 +97,7 @@ type replayPoint struct {
 // writeZeroRows copies the topic from to the topic into, and adds a row with the label 0 for each time step that a series lacks. It runs
 // until ctx ends or an error occurs. noted is the pipe's saved state.
 func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroFillState, from, into source.Topic) (err error) {
-	z := &zeroFillRunner{pipeRunner: r, sourceTopic: from, targetTopic: into, definition: &noted.Definition, currentRound: noted.LatestRound}
+	z := &zeroFillRunner{pipeRunner: r, sourceTopic: from, targetTopic: into, definition: &noted.Definition, currentRound: noted.Round}
 	if z.currentRound.ReplacesLostRounds { // a recovery from a backup was interrupted; restart it, up to the current end of the source
 		if z.currentRound, err = z.recordRestoredRound(ctx); err != nil {
 			return err
@@ -116,11 +116,11 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroFillState, fr
 		return err
 	}
 	if z.alreadyWrittenRowsToSkip > 0 {
-		noted.LatestRound.ReplacesLostRounds = true
+		noted.Round.ReplacesLostRounds = true
 		return r.writeZeroRows(ctx, noted, from, into)
 	}
-	if !noted.CaughtUp {
-		if err := z.catchUp(ctx, noted.CloseStepsOnCatchUp); err != nil {
+	if !noted.Ready {
+		if err := z.catchUp(ctx, noted.CloseAll); err != nil {
 			return err
 		}
 	}
@@ -133,14 +133,14 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroFillState, fr
 		if err != nil {
 			return err
 		}
-		idle := slices.Equal(to, z.currentRound.ReadEnd)
+		idle := slices.Equal(to, z.currentRound.To)
 		// isRecorded reports whether the saved count of late rows is up to date. If it is not, the state must be saved even though the
 		// source is idle, because the pipe's status shows the saved count.
-		isRecorded := z.filler.Late == z.currentRound.FillerProgress.Late
+		isRecorded := z.filler.Late == z.currentRound.Progress.Late
 		if idle && (arrived || (isRecorded && !z.filler.CanPause(time.Now().UnixMilli()))) {
 			continue
 		}
-		if err := z.nextRound(ctx, zeroFillRound{ReadEnd: to, EndsWithPause: idle}); err != nil {
+		if err := z.nextRound(ctx, zeroFillRound{To: to, Pause: idle}); err != nil {
 			return err
 		}
 	}
@@ -174,21 +174,21 @@ func (z *zeroFillRunner) restore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if filled.Next[0] < z.currentRound.TargetStartOffset {
+	if filled.Next[0] < z.currentRound.Offset {
 		return tidemill.Invalid("topic %s has lost rows that the pipe wrote", "delete the pipe and that topic, and submit the job again", filled.Name)
 	}
-	z.targetSchema, z.alreadyWrittenRowsToSkip, z.filler.Progress = filled.Schema, max(0, z.rowsInTarget-z.currentRound.RowsWrittenBefore), z.currentRound.FillerProgress
-	if err := z.scanTarget(ctx, filled.First[0], z.currentRound.TargetStartOffset, z.filler.RestoreSeries); err != nil {
+	z.targetSchema, z.alreadyWrittenRowsToSkip, z.filler.Progress = filled.Schema, max(0, z.rowsInTarget-z.currentRound.Written), z.currentRound.Progress
+	if err := z.scanTarget(ctx, filled.First[0], z.currentRound.Offset, z.filler.RestoreSeries); err != nil {
 		return err
 	}
 	if z.currentRound.ReplacesLostRounds {
 		z.alreadyWrittenRowsToSkip = 0
-		if err := z.scanTarget(ctx, max(filled.First[0], z.currentRound.TargetStartOffset), filled.Next[0], z.filler.BeginOverlap); err != nil {
+		if err := z.scanTarget(ctx, max(filled.First[0], z.currentRound.Offset), filled.Next[0], z.filler.BeginOverlap); err != nil {
 			return err
 		}
 	}
-	z.replayPoints = []replayPoint{{sourceOffsets: z.currentRound.HeldRowsStart}}
-	return z.scanSource(ctx, z.currentRound.HeldRowsStart, z.currentRound.ReadStart, z.filler.RestoreHeld)
+	z.replayPoints = []replayPoint{{sourceOffsets: z.currentRound.Held}}
+	return z.scanSource(ctx, z.currentRound.Held, z.currentRound.From, z.filler.RestoreHeld)
 }
 
 // scanTarget passes the target's rows between two offsets to visit.
@@ -209,28 +209,28 @@ func (z *zeroFillRunner) scanTarget(ctx context.Context, first, next int64, visi
 func (z *zeroFillRunner) recordRestoredRound(ctx context.Context) (round zeroFillRound, err error) {
 	round = z.currentRound
 	round.Number++
-	round.StartUnixMillis = time.Now().UnixMilli()
-	round.ReplacesLostRounds, round.EndsWithPause, round.ClosesAllSteps = true, false, false
-	if round.ReadEnd, err = z.sourceEnd(ctx); err != nil {
+	round.Now = time.Now().UnixMilli()
+	round.ReplacesLostRounds, round.Pause, round.CloseAll = true, false, false
+	if round.To, err = z.sourceEnd(ctx); err != nil {
 		return round, err
 	}
-	return round, z.save(ctx, func(rec *Record) { rec.Zeros.LatestRound = round })
+	return round, z.save(ctx, func(rec *Record) { rec.Zeros.Round = round })
 }
 
-// catchUp processes the source up to its current end. It then sets CaughtUp in the pipe's Record, for which the submission of a job may be
+// catchUp processes the source up to its current end. It then sets Ready in the pipe's Record, for which the submission of a job may be
 // waiting.
 func (z *zeroFillRunner) catchUp(ctx context.Context, closeAll bool) error {
 	to, err := z.sourceEnd(ctx)
 	if err != nil {
 		return err
 	}
-	if err := z.nextRound(ctx, zeroFillRound{ReadEnd: to, ClosesAllSteps: closeAll}); err != nil {
+	if err := z.nextRound(ctx, zeroFillRound{To: to, CloseAll: closeAll}); err != nil {
 		return err
 	}
-	if err := z.nextRound(ctx, zeroFillRound{ReadEnd: to}); err != nil { // process an empty range to save the progress, which is saved only before a range is read
+	if err := z.nextRound(ctx, zeroFillRound{To: to}); err != nil { // process an empty range to save the progress, which is saved only before a range is read
 		return err
 	}
-	return z.save(ctx, func(rec *Record) { rec.Zeros.CaughtUp = true })
+	return z.save(ctx, func(rec *Record) { rec.Zeros.Ready = true })
 }
 
 // sourceEnd returns the current end of the source.
@@ -239,7 +239,7 @@ func (z *zeroFillRunner) sourceEnd(ctx context.Context) (tidemill.Cut, error) {
 	if err != nil {
 		return nil, err
 	}
-	return info.Next.Max(z.currentRound.ReadEnd), checkTopicIdentity(&info, z.rec.Reads.Identity)
+	return info.Next.Max(z.currentRound.To), checkTopicIdentity(&info, z.rec.Reads.Identity)
 }
 
 // awaitRows waits up to quietTime for new rows in the source, and reports whether there are any.
@@ -247,7 +247,7 @@ func (z *zeroFillRunner) awaitRows(ctx context.Context) bool {
 	ctx, stop := context.WithTimeout(ctx, quietTime)
 	defer stop()
 	var readers sync.WaitGroup
-	for p, next := range z.currentRound.ReadEnd {
+	for p, next := range z.currentRound.To {
 		readers.Go(func() {
 			for _, err := range source.Scan(ctx, z.sourceTopic, p, tidemill.Range{First: next, Next: next + 1}, 1) {
 				if err == nil { // a new row has arrived, so stop waiting; errors are left for sourceEnd to report
@@ -261,25 +261,25 @@ func (z *zeroFillRunner) awaitRows(ctx context.Context) bool {
 	return errors.Is(ctx.Err(), context.Canceled)
 }
 
-// nextRound processes the source from the current position to next.ReadEnd. It first saves that range and the starting state in the pipe's
+// nextRound processes the source from the current position to next.To. It first saves that range and the starting state in the pipe's
 // Record, so that another process can repeat the work.
 func (z *zeroFillRunner) nextRound(ctx context.Context, next zeroFillRound) error {
 	filled, err := z.targetTopic.Info(ctx)
 	if err != nil {
 		return err
 	}
-	next.Number, next.HeldRowsStart, next.ReadStart = z.currentRound.Number+1, z.replayPoints[0].sourceOffsets, z.currentRound.ReadEnd
-	next.RowsWrittenBefore = z.rowsInTarget
-	next.TargetStartOffset = filled.Next[0]
-	next.FillerProgress = z.filler.Progress
-	next.StartUnixMillis = time.Now().UnixMilli()
+	next.Number, next.Held, next.From = z.currentRound.Number+1, z.replayPoints[0].sourceOffsets, z.currentRound.To
+	next.Written = z.rowsInTarget
+	next.Offset = filled.Next[0]
+	next.Progress = z.filler.Progress
+	next.Now = time.Now().UnixMilli()
 	if err := z.save(ctx, func(rec *Record) {
-		rec.Zeros.LatestRound, rec.Cut, rec.Written = next, next.ReadStart, next.RowsWrittenBefore
+		rec.Zeros.Round, rec.Cut, rec.Written = next, next.From, next.Written
 	}); err != nil {
 		return err
 	}
-	if !slices.Equal(next.HeldRowsStart, z.currentRound.HeldRowsStart) {
-		if err := z.sourceTopic.Retain(ctx, z.rec.Name, next.HeldRowsStart); err != nil {
+	if !slices.Equal(next.Held, z.currentRound.Held) {
+		if err := z.sourceTopic.Retain(ctx, z.rec.Name, next.Held); err != nil {
 			z.log.Warn("could not update the rows that the stream retains for the pipe", "err", err)
 		}
 	}
@@ -297,7 +297,7 @@ func (z *zeroFillRunner) save(ctx context.Context, change func(*Record)) error {
 		switch {
 		case rec.Lineage != z.rec.Lineage || rec.State != tidemill.JobRunning:
 			return errGone
-		case rec.Zeros.LatestRound.Number != z.currentRound.Number:
+		case rec.Zeros.Round.Number != z.currentRound.Number:
 			return fmt.Errorf("another process runs the pipe too: %w", tidemill.ErrUnavailable)
 		}
 		change(rec)
@@ -308,15 +308,15 @@ func (z *zeroFillRunner) save(ctx context.Context, change func(*Record)) error {
 
 func (z *zeroFillRunner) runRound(ctx context.Context) error {
 	round, before := &z.currentRound, z.rowsInTarget
-	err := z.scanSource(ctx, round.ReadStart, round.ReadEnd, z.filler.Add)
+	err := z.scanSource(ctx, round.From, round.To, z.filler.Add)
 	switch {
 	case err != nil:
 	case round.ReplacesLostRounds:
 		err = z.filler.EndOverlap()
-	case round.ClosesAllSteps:
-		err = z.filler.CloseAll(round.StartUnixMillis)
-	case round.EndsWithPause:
-		err = z.filler.Pause(round.StartUnixMillis)
+	case round.CloseAll:
+		err = z.filler.CloseAll(round.Now)
+	case round.Pause:
+		err = z.filler.Pause(round.Now)
 	default:
 		err = z.filler.WriteLateLines()
 	}
@@ -324,7 +324,7 @@ func (z *zeroFillRunner) runRound(ctx context.Context) error {
 		return err
 	}
 	z.joinHistoryCutoffUnixMillis.Store(z.filler.OldestJoinedTime())
-	mark := replayPoint{round.ReadEnd, z.filler.LastHeldStep()}
+	mark := replayPoint{round.To, z.filler.LastHeldStep()}
 	if last := len(z.replayPoints) - 1; last > 0 && z.replayPoints[last].newestBufferedTimeStep == mark.newestBufferedTimeStep {
 		z.replayPoints = z.replayPoints[:last]
 	}
@@ -334,11 +334,11 @@ func (z *zeroFillRunner) runRound(ctx context.Context) error {
 	}
 
 	z.mu.Lock()
-	z.cut, z.ends, z.written, z.trouble = round.ReadEnd.Clone(), round.ReadEnd.Clone(), z.rowsInTarget, nil
+	z.cut, z.ends, z.written, z.trouble = round.To.Clone(), round.To.Clone(), z.rowsInTarget, nil
 	z.mu.Unlock()
 	z.publishStatus()
 	if f := z.t.cfg.Events.Moved; f != nil {
-		f(z.rec.Name, round.ReadEnd.Rows()-round.ReadStart.Rows(), z.rowsInTarget-before)
+		f(z.rec.Name, round.To.Rows()-round.From.Rows(), z.rowsInTarget-before)
 	}
 	return nil
 }
@@ -363,7 +363,7 @@ func (z *zeroFillRunner) scanSource(ctx context.Context, from, to tidemill.Cut, 
 		if err := z.accountForBadRecords(ctx, b.Bad, span); err != nil {
 			return false, err
 		}
-		return true, visit(b.Rows, z.currentRound.StartUnixMillis)
+		return true, visit(b.Rows, z.currentRound.Now)
 	})
 }
 
