@@ -108,11 +108,17 @@ func (c *taskCell) withLabel(args ...string) []string {
 	return append(args, "--label", "y")
 }
 
-// wantMetrics checks an evaluation of the requests against the served answers.
+// wantMetrics checks an evaluation of the requests against the served answers. A forecast is evaluated at its horizon, without the
+// newer labels that a request uses. A replay gives those answers for rows that have their labels.
 func (c *taskCell) wantMetrics(evaluation any) {
 	c.Helper()
+	answers := c.served
+	if c.task.Has(task.Horizon) {
+		labelled := tempTextFile(c.T, "labelled.csv", shopCSV(append(c.rows(0, historyRows), c.requests()...)))
+		answers = lastAnswers(c.predict(c.name, labelled, "--replay"))
+	}
 	c.wantNumber("rows", jsonMember(evaluation, "rows"), shopCount)
-	for path, want := range c.metrics(c.requests(), c.served) {
+	for path, want := range c.metrics(c.requests(), answers) {
 		c.wantNumber(path, jsonMember(evaluation, path), want)
 	}
 }

@@ -38,12 +38,13 @@ const (
 // with dots, only the last part remains. A fragment that is not listed must consist of top-level keys, or of one key
 // with dots.
 var surroundings = map[string]string{
-	"label.delay: 1d":          inSalesLabel,
+	"series.missing: zero":     "series: {by: [store, product], step: 1d, %s}\nlabel: {column: sold, delay: 7d}",
 	"label.delay: 3 months":    inSalesLabel,
 	"label.offset: 1700000000": "label: {column: delivered, type: regression, %s}",
 	"type: multiclass":         "label: {column: category, %s}",
 	"series: {by: [store, product], step: 1d, periods: [7d, 364d]}": "%s\nlabel: {column: sold, delay: 7d}",
 	"series: {by: [store, product], step: 1d, missing: zero}":       "%s\nlabel: {column: sold, delay: 7d}",
+	"series: {by: [store, product], step: 1d, sum: true}":           "%s\nlabel: {column: sold, delay: 7d}",
 	"columns:": "%s\nlabel: {column: load, delay: 1d}",
 
 	"{name: amount_log, expr: ln(1 + amount)}": "columns: [%s]",
