@@ -320,7 +320,7 @@ func (n *Node) writeClusterNameToStream(ctx context.Context, id string) error {
 
 // deleteProvisionalClusterName deletes this node's provisional cluster name after another node's name has won.
 func (n *Node) deleteProvisionalClusterName() error {
-	n.identity = clusterIdentity{}
+	n.setIdentity(clusterIdentity{})
 	if err := os.Remove(filepath.Join(n.cfg.DataDir, clusterKey)); err != nil {
 		return dataDirWriteError(err)
 	}
@@ -332,9 +332,22 @@ func (n *Node) hasJobs(ctx context.Context) (bool, error) {
 	return len(jobs) > 0, err
 }
 
+func (n *Node) setIdentity(i clusterIdentity) {
+	n.clusterIDMu.Lock()
+	defer n.clusterIDMu.Unlock()
+	n.identity = i
+}
+
+// clusterID returns the cluster's name. Any goroutine may call it.
+func (n *Node) clusterID() string {
+	n.clusterIDMu.Lock()
+	defer n.clusterIDMu.Unlock()
+	return n.identity.ID
+}
+
 // saveAndAnnounceClusterName stores the cluster's name in the data directory, and announces it by gossip.
 func (n *Node) saveAndAnnounceClusterName(i clusterIdentity) error {
-	n.identity = i
+	n.setIdentity(i)
 	if was, err := readClusterIdentity(n.cfg.DataDir); err != nil || was != i {
 		if err := writeClusterIdentity(n.cfg.DataDir, i); err != nil {
 			return err

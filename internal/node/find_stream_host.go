@@ -222,7 +222,7 @@ func (n *Node) watchForOtherStreamHost(ctx context.Context) error {
 	reported := ""
 	for lost := 0; ctx.Err() == nil; retry.Sleep(ctx, recheckEvery) {
 		members := n.cluster.Members()
-		all := streamHosts(members, n.identity.ID)
+		all := streamHosts(members, n.clusterID())
 		if len(all) < 2 {
 			lost = 0
 			continue
@@ -243,7 +243,7 @@ func (n *Node) watchForOtherStreamHost(ctx context.Context) error {
 			lost = 0
 		}
 		if lost > 4 {
-			return errors.Join(recordOtherStreamHost(n.cfg.DataDir, first), errStreamHostedElsewhere(n.identity.ID, first))
+			return errors.Join(recordOtherStreamHost(n.cfg.DataDir, first), errStreamHostedElsewhere(n.clusterID(), first))
 		}
 	}
 	return nil
@@ -331,7 +331,7 @@ func (n *Node) followStreamHostChanges(ctx context.Context) error {
 		changed := n.cluster.Watch()
 		members := n.cluster.Members()
 		var again <-chan time.Time
-		if all := streamHosts(members, n.identity.ID); len(all) > 0 {
+		if all := streamHosts(members, n.clusterID()); len(all) > 0 {
 			later, err := n.switchStreamHost(mostUsedStreamHost(all, members), all)
 			if err != nil {
 				n.log.Warn("the stream has moved, and cannot be followed", "err", err)

@@ -78,6 +78,7 @@ type Node struct {
 	newStreamConn func(ctx context.Context) (*nats.Conn, error) // opens an additional connection to the stream
 	upstream      remoteStream                                  // the other node that hosts the stream; unused if this node hosts it
 	identity      clusterIdentity                               // the cluster's name and this node's highest epoch
+	clusterIDMu   sync.Mutex                                    // guards identity.ID for the goroutines that read it but do not change it
 	fresh         bool                                          // whether this process created the cluster
 	records       lease.Store
 	sessions      lease.Store
