@@ -51,8 +51,8 @@ func (fs *Files) Check(ctx context.Context, j *Join, events rowset.Set) error {
 	return nil
 }
 
-// Requests adds the joined columns to rows that are to be predicted. Their keys may be missing from the tables. After a scan, it calls
-// notef once for each table in which some rows found no match.
+// Requests adds the joined columns to rows that are to be predicted. A row's key may be missing from a table. After a scan, notef
+// is called once for each table in which some rows found no match.
 func (j *Join) Requests(requests rowset.Set, notef func(format string, args ...any)) rowset.Set {
 	if j == nil {
 		return requests

@@ -42,7 +42,7 @@ func newSample(schema *arrow.Schema, capacity int) *sample {
 // rate returns the fraction of all distinct rows that the sample keeps.
 func (s *sample) rate() float64 { return 1 / float64(s.hashSamplingMask+1) }
 
-// add adds the rows of a batch. Columns after those of the schema are ignored. trains reports whether the job trains on a row.
+// add adds the rows of a batch. Columns beyond the schema's last are ignored. trains reports whether the job trains on a row.
 func (s *sample) add(rec arrow.RecordBatch, trains func(row int) bool) {
 	n := int(rec.NumRows())
 	for i, h := range s.hashRows(rec) {

@@ -25,7 +25,7 @@ func (s Set) TimeOrder(ctx context.Context, job *tidemill.Spec) (order Order, no
 	return order, late.Note(s.Name), err
 }
 
-// Lateness scans the rows, and counts those that are out of order by the job's event time.
+// Lateness scans the set, and counts the rows that are out of order by the job's event time.
 func (s Set) Lateness(ctx context.Context, job *tidemill.Spec) (*Lateness, error) {
 	late := &Lateness{Job: job}
 	return late, s.scanTimes(ctx, job, late.Add)

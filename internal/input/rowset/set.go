@@ -25,8 +25,8 @@ func OfBatch(name string, batch arrow.RecordBatch) Set {
 	return Set{name, batch.Schema(), func(_ context.Context, f Visitor) error { return f(batch) }}
 }
 
-// Map returns a Set whose batches are the results of calling change on those of s. They must have the given schema. The Set releases
-// each of them after its visit.
+// Map returns a Set that passes each batch of s through change. A changed batch must have the given schema, and the Set
+// releases it after its visit.
 func (s Set) Map(schema *arrow.Schema, change func(arrow.RecordBatch) (arrow.RecordBatch, error)) Set {
 	return Set{s.Name, schema, func(ctx context.Context, f Visitor) error {
 		return s.Scan(ctx, func(batch arrow.RecordBatch) error {

@@ -125,8 +125,8 @@ func (k *Keeper) CheckUnused(ctx context.Context, topic string) error {
 // keepEvery is the interval at which a Keeper checks whether a table needs a new checkpoint.
 const keepEvery = 10 * time.Second
 
-// Run writes the tables' checkpoints, and deletes those that no model needs, until ctx ends. It does so only while leads reports that this
-// process is the leader.
+// Run writes the tables' checkpoints, and deletes the checkpoints that no model needs, until ctx ends. Run works only while leads
+// reports that this process is the leader.
 func (k *Keeper) Run(ctx context.Context, leads func() bool) error {
 	changes, err := k.Records.Watch(ctx, wire.TablesPrefix)
 	if err != nil {
