@@ -24,13 +24,13 @@ func column(rows arrow.RecordBatch, name string) arrow.Array {
 type Items struct {
 	listColumn   array.ListLike // the column, if it holds lists; otherwise nil
 	itemValues   arrow.Array    // the column's items, with those of all lists in one array; nil if there is no column
-	stringValues *array.String  // itemValues, if that is a plain string array; otherwise nil
+	stringValues *array.String  // the same array as itemValues, if it is a plain string array; otherwise nil
 	itemTexts    [][]byte       // the text of each item, if the column holds text but is not a plain string array
 	itemIsNull   []bool         // whether each element of itemTexts is null
 	digitBuffer  []byte         // the text of the number that was formatted last
 }
 
-// Read makes r read a column, which may be nil. The column must outlive its use.
+// Read points r at col, which may be nil. r does not copy the column, so the caller must not release col while it uses r.
 func (r *Items) Read(col arrow.Array) error {
 	r.itemValues, r.itemTexts = col, r.itemTexts[:0]
 	if r.listColumn, _ = col.(array.ListLike); r.listColumn != nil {

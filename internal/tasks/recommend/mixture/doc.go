@@ -1,4 +1,4 @@
-// Package mixture is the engine of a job that recommends. docs/design/recommend.md has the formulas and their reasons.
+// Package mixture is the engine of recommendation jobs. docs/design/recommend.md has the formulas and their reasons.
 //
 // The probability of a user's next item is a weighted sum of distributions, called members (members.go). The user's history is the
 // sequence of the user's recent events, and an item is seen if it occurs there. Each item has a neighbour list, which counts the items
@@ -10,6 +10,6 @@
 // of rows that the job has trained on, and an item whose count has become too small is removed. The learned state lists the most
 // popular items, so that the best items are usually found without a scan of the catalogue (rank.go).
 //
-// A job trains on one batch at a time, with current parameters. In place of a gradient, a batch can therefore send the new value of
-// each table row that it has read.
+// A job trains on one batch at a time, with current parameters, so no other batch changes a table row between the read and the update.
+// The worker therefore sends the parameter servers the new value of each row that it has read, in place of a gradient.
 package mixture

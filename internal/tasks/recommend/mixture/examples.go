@@ -10,16 +10,16 @@ import (
 
 // An example is one row of a batch: a user's history, and the item that came next.
 //
-// With edition.NextVisits, items that share a timestamp, such as those of one shopping basket, are left out of each other's histories,
-// because a request before that visit could not know them. Training adds a second example that includes them, so that the model also learns
-// to complete a basket.
+// A visit is a set of one user's events that share a timestamp, such as the items of one shopping basket. In a job that has the capability
+// edition.NextVisits, an example's history omits the other events of its visit, because a request made before the visit could not include
+// them. Training adds a copy of the example whose history does include them, so that the model also learns to complete a basket.
 type example struct {
 	targetItemID uint64     // the item that came next; 0 if the row has no item
 	seenItems    []seenItem // the distinct items of the history, newest first
 	historyLen   int        // number of events in the history
-	// withBasketExampleIndex is the index in batch.examples of a copy of this example whose history also includes the events with the same
+	// indexOfCopyWithBasket is the index in batch.examples of a copy of this example whose history also includes the events with the same
 	// timestamp, such as the rest of a shopping basket. It is the example's own index if there is no such copy.
-	withBasketExampleIndex int
+	indexOfCopyWithBasket int
 }
 
 // A seenItem is one of the distinct items in a user's history.
@@ -31,7 +31,8 @@ type seenItem struct {
 	indexInHistoryColumn int32 // index of the item's newest event among the values of the history's column
 }
 
-// unknownAge is the age, in seconds, of the items of a history without times.
+// unknownAge is the age, in seconds, that is assumed for every item of a history that has no timestamps. If only the row itself has no
+// time, unknownAge is the assumed age of the history's newest event.
 const unknownAge = 60
 
 // A batch holds the examples that were read from a batch of rows, and the columns that they come from. Example i belongs to row i.
@@ -43,8 +44,10 @@ type batch struct {
 	distinctHistoryIDs        idSet      // the items of the history that is being read
 }
 
-// read replaces the examples by those of the rows in in. It reads the users' histories only if withHistories is set. If trains is set, it
-// also adds examples that teach the model to complete a basket: their histories include the events that share the row's timestamp.
+// read replaces b's examples with one example for each input row. It reads the users' histories only if withHistories is set.
+//
+// If trains is set and a row's history omits events with the row's timestamp, read also appends a copy of the example that includes those
+// events. The copy teaches the model to complete a basket.
 func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) error {
 	b.examples, b.seenItemBuffer = engine.Sized(b.examples, in.N), b.seenItemBuffer[:0]
 	if in.N == 0 {
@@ -54,7 +57,7 @@ func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) er
 		return err
 	}
 	for i := range b.examples {
-		b.examples[i] = example{targetItemID: b.itemColumn.ID(i), withBasketExampleIndex: i}
+		b.examples[i] = example{targetItemID: b.itemColumn.ID(i), indexOfCopyWithBasket: i}
 	}
 	if !withHistories {
 		return nil
@@ -80,11 +83,11 @@ func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) er
 		}
 		to = min(to, from+m.maxHistoryLen)
 		ties := 0
-		if m.hidesSameTimeEvents && b.examples[i].targetItemID != 0 {
+		if m.historyOmitsSameTimeEvents && b.examples[i].targetItemID != 0 {
 			ties = min(to-from, countEventsOfVisit(ms, now))
 		}
 		if ties > 0 && trains {
-			b.examples[i].withBasketExampleIndex = len(b.examples)
+			b.examples[i].indexOfCopyWithBasket = len(b.examples)
 			b.examples = append(b.examples, b.examples[i])
 			b.readHistory(&b.examples[len(b.examples)-1], from, to, ms, now)
 		}
@@ -93,8 +96,8 @@ func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) er
 	return nil
 }
 
-// countEventsOfVisit returns how many events at the start of a history, which is sorted newest first, are no earlier than now. They belong
-// to the same visit as the row, like the items of one basket.
+// countEventsOfVisit returns how many events of a history belong to the same visit as the row, like the items of one basket. times holds
+// the history's timestamps, newest first, and now is the row's timestamp. The function counts the leading timestamps that are >= now.
 func countEventsOfVisit(times []int64, now int64) (n int) {
 	for now != engine.NoTime && n < len(times) && times[n] >= now {
 		n++

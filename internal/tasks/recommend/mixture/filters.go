@@ -8,14 +8,14 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// filters holds the optional inputs with which one row of a request restricts the items that are recommended to it.
+// filters holds the options of one request row that restrict which items are recommended, and how many.
 type filters struct {
-	maxItems             int  // number of items to recommend
-	excludesSeenItems    bool // whether the items of the user's history are left out
-	excludedIDs          idSet
-	allowedIDs           idSet
-	hasAllowList         bool  // whether only the items in allowedIDs may be recommended
-	itemListColumnReader Items // reads the columns that excludedIDs and allowedIDs come from
+	maxItems          int  // number of items to recommend
+	excludesSeenItems bool // whether the items of the user's history are left out
+	excludedIDs       idSet
+	allowedIDs        idSet
+	hasAllowList      bool  // whether only the items in allowedIDs may be recommended
+	columnReader      Items // reads the columns that excludedIDs and allowedIDs come from
 }
 
 // read reads the filters of a row.
@@ -46,16 +46,16 @@ func (f *filters) read(rows arrow.RecordBatch, row int) (err error) {
 // readList fills a set with a row's list of items, and reports whether the row has a list.
 func (f *filters) readList(set *idSet, rows arrow.RecordBatch, name string, row int) (bool, error) {
 	col := column(rows, name)
-	if err := f.itemListColumnReader.Read(col); err != nil {
+	if err := f.columnReader.Read(col); err != nil {
 		return false, err
 	}
-	from, to, ok := f.itemListColumnReader.Span(row)
+	from, to, ok := f.columnReader.Span(row)
 	if !ok && col != nil && col.IsValid(row) {
 		return false, tidemill.Invalid("row %d has no list in %s", "send a list of items", row, name)
 	}
 	set.reset(to - from)
 	for k := from; k < to; k++ {
-		if id := f.itemListColumnReader.ID(k); id != 0 {
+		if id := f.columnReader.ID(k); id != 0 {
 			set.add(id)
 		}
 	}

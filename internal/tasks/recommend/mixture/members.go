@@ -11,7 +11,7 @@ const (
 	listUnseenKind        // predicts items that are new to the user and often occur with one item of the user's history
 	listSeenKind          // predicts items that the user has had before and that often occur with one item of the history
 	uniformKind           // gives the same small probability to every item, known or not
-	popularKind           // predicts popular items that are new to the user; the first of one kind for each half-life
+	popularKind           // predicts popular items that are new to the user; the k-th half-life has the kind popularKind+k
 	kinds          = popularKind + halfLives
 )
 
@@ -22,16 +22,26 @@ const (
 	listsRead = 16
 )
 
-// The weight of a mixture component depends on its context, such as the age of the history item that it is based on. Each of four such
-// properties is bucketed, and each bucket has a learned multiplier. The weight is proportional to the product of the four multipliers and a
-// bias. These constants tell where each property's multipliers begin among those of one kind of component; the bias is at 0.
+// The weight of a mixture component is proportional to a product of five learned multipliers. The first is a bias. Each of the other four
+// is selected by the bucket that one property of the component falls into:
+//
+//	place   the position in the user's history of the item that the component is based on
+//	age     the time since that item's last event
+//	length  the length of the history, and its share of repeated items
+//	size    for repeatKind, how often the item is in the history; for the two list kinds, the component's totalCount
+//
+// The popularity and uniform components are not based on an item. Their age is the time since the user's last event, and their place and
+// size are 0. The weight of a repeatKind component is also multiplied by the number of the item's events in the history.
+//
+// Each kind of component has its own block of multipliers, with the bias at offset 0. The first four constants are the offsets in a block
+// at which the multipliers of each property begin.
 const (
-	placeFactors      = 1                               // multipliers chosen by an item's position in the user's history
-	ageFactors        = placeFactors + 11               // multipliers chosen by the time since the item's last event, or else the user's
-	lengthFactors     = ageFactors + 14                 // multipliers chosen by the history's length and its share of repeats
-	sizeFactors       = lengthFactors + 11*repeatShares // multipliers chosen by how often the item occurred, or co-occurred with others
+	placeFactors      = 1
+	ageFactors        = placeFactors + 11
+	lengthFactors     = ageFactors + 14
+	sizeFactors       = lengthFactors + 11*repeatShares
 	parametersPerKind = sizeFactors + sizeBuckets
-	parameters        = kinds * parametersPerKind
+	parameterCount    = kinds * parametersPerKind
 
 	repeatShares = 9
 	sizeBuckets  = 25
@@ -74,7 +84,7 @@ type mixtureMember struct {
 	weight              float64  // mixture weight; those of all components add up to 1
 	totalCount          float64  // sum of the counts of all items that this component covers, which normalizes them
 	targetItemCount     float64  // this component's count for the item that came next
-	weightFactorIndexes [5]int16 // where in state.mixtureWeightFactors the five learned multipliers of this mixture weight are
+	weightFactorIndexes [5]int16 // indexes in state.mixtureWeightFactors of the weight's five learned multipliers
 }
 
 // share returns the component's weight times the probability that it gives to the item that came next.
@@ -91,10 +101,11 @@ type mixture struct {
 // exampleTableRows locates the table rows that one example needs among those that were read for its batch.
 type exampleTableRows struct {
 	batchItemCounts []popularityCounts // the popularity counts of each distinct item of the batch
-	// historyAndTargetCountIndexes holds the index in batchItemCounts of each item of the history, and then that of the target item, if any.
-	historyAndTargetCountIndexes []int32
-	cooccurrenceTableRows        []float32 // the batch's rows from the table of co-occurrence counts, one after another
-	cooccurrenceRowByHistoryItem []int32   // the row in cooccurrenceTableRows of each of the user's most recent distinct items
+	// itemCountIndexes holds the index in batchItemCounts of each distinct item of the history. The index of the target item, if there is
+	// one, comes last.
+	itemCountIndexes       []int32
+	cooccurrenceTableRows  []float32 // the batch's rows from the table of co-occurrence counts, one after another
+	cooccurrenceRowIndexes []int32   // the row number in cooccurrenceTableRows of each of the user's most recent distinct items
 }
 
 // markSeen empties the mixture, and records the items of an example's history.
@@ -131,13 +142,13 @@ func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *ex
 		}
 		age := ageBucket(item.ageSeconds)
 		add(repeat, placeBucket(item.positionInHistory), age, placeBucket(item.eventCount-1))
-		for k, count := range &rows.batchItemCounts[rows.historyAndTargetCountIndexes[d]] {
+		for k, count := range &rows.batchItemCounts[rows.itemCountIndexes[d]] {
 			unseen[k] -= count
 		}
 		if d >= listsRead {
 			continue
 		}
-		l := listOf(rows.cooccurrenceTableRows[int(rows.cooccurrenceRowByHistoryItem[d])*listRowLen:], s.trainedRows)
+		l := listOf(rows.cooccurrenceTableRows[int(rows.cooccurrenceRowIndexes[d])*listRowLen:], s.trainedRows)
 		x.neighbourLists = append(x.neighbourLists, l)
 		for _, c := range x.listMembers(l, d, e.targetItemID) {
 			if c.totalCount > 0 {
@@ -148,10 +159,12 @@ func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *ex
 
 	var own popularityCounts
 	if e.targetItemID != 0 && x.seenItemIDs.find(e.targetItemID) < 0 {
-		own = rows.batchItemCounts[rows.historyAndTargetCountIndexes[len(e.seenItems)]]
+		own = rows.batchItemCounts[rows.itemCountIndexes[len(e.seenItems)]]
 	}
 	for k, mass := range unseen {
-		if mass > 1e-4*totals[k] { // skip it if the user has seen nearly all popular items: mass may be only rounding error
+		// mass is the total popularity count of the items that are not in the history. If it is a tiny part of the total, it may be only
+		// rounding error, so this half-life gets no component.
+		if mass > 1e-4*totals[k] {
 			add(mixtureMember{kind: popularKind + k, weight: 1, totalCount: mass, targetItemCount: own[k]}, 0, gap, 0)
 		}
 	}
@@ -161,8 +174,9 @@ func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *ex
 	}
 }
 
-// listMembers returns the two mixture components made from l, the co-occurrence counts of the history's d-th item. The first covers the
-// items that are not in the history, and the second those that are. The caller sets their learned weights.
+// listMembers returns the two mixture components made from l, the co-occurrence counts of the history's d-th distinct item. The first
+// component covers the items of l that are new to the user. The second covers the items of l that are in the user's history. Both use the
+// squares of the counts. item is the id of the item that came next. The caller sets the learned weights.
 func (x *mixture) listMembers(l neighbourList, d int, item uint64) [2]mixtureMember {
 	both := [2]mixtureMember{{kind: listUnseenKind, seenItemIndex: d, weight: 1}, {kind: listSeenKind, seenItemIndex: d, weight: 1}}
 	for k := 0; ; k++ {
@@ -204,14 +218,14 @@ const baselineUniform = 0.02
 // A popularityScorer computes the part of an item's probability that is due to its popularity, as a linear function of the item's decayed
 // event counts.
 type popularityScorer struct {
-	probabilityPerEventByHalfLife popularityCounts // for each half-life, the probability that a count of 1 adds
-	uniformProbability            float64          // the probability that every item gets
+	probabilityPerCount popularityCounts // for each half-life, the probability that a count of 1 adds
+	uniformProbability  float64          // the probability that every item gets
 }
 
 func baselinePopularity(totals *popularityCounts) popularityScorer {
 	p := popularityScorer{uniformProbability: baselineUniform * anyItem}
 	for k, total := range totals {
-		p.probabilityPerEventByHalfLife[k] = (1 - baselineUniform) * baselineWeights[k] / max(1, total)
+		p.probabilityPerCount[k] = (1 - baselineUniform) * baselineWeights[k] / max(1, total)
 	}
 	return p
 }
@@ -220,7 +234,7 @@ func baselinePopularity(totals *popularityCounts) popularityScorer {
 func (p *popularityScorer) of(c *popularityCounts) float64 {
 	sum := p.uniformProbability
 	for k, count := range c {
-		sum += p.probabilityPerEventByHalfLife[k] * count
+		sum += p.probabilityPerCount[k] * count
 	}
 	return sum
 }

@@ -39,7 +39,7 @@ func TestTopItemsEqualThoseOfAScan(t *testing.T) {
 		x := newTrainer(t)
 		x.train(7000, walks(r, 500, 2200, skew))
 		known := x.knownItems()
-		if len(known) < leadersLen+200 || x.state.catalogueSize() != int64(len(known)) {
+		if len(known) < maxRankingLen+200 || x.state.catalogueSize() != int64(len(known)) {
 			t.Fatalf("%d items are known, and the state counts %d", len(known), x.state.catalogueSize())
 		}
 		for k := range 16 {
@@ -48,7 +48,7 @@ func TestTopItemsEqualThoseOfAScan(t *testing.T) {
 			if k%5 == 1 {
 				q.among = append(slices.Clone(known[r.IntN(100):][:50]), "unknown", known[120], known[120])
 			}
-			for _, leader := range x.state.mostPopularItems[halfLives-1][:[]int{0, 5, leadersLen}[k%3]] {
+			for _, leader := range x.state.mostPopularItems[halfLives-1][:[]int{0, 5, maxRankingLen}[k%3]] {
 				q.exclude = append(q.exclude, string(appendName(nil, x.tables[nameTable][leader.id])))
 			}
 			checkAnswer(t, x, s, q, known)

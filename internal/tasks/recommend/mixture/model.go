@@ -20,22 +20,25 @@ const (
 	tableCount
 )
 
-// Model is a compiled job that recommends. It holds the settings that follow from the job's spec, and does not change after Compile.
-// The learned values are in the tables and in the state. It implements engine.StatefulModel.
+// Model is the model of a recommendation job. It holds the settings that follow from the job's spec, and does not change after Compile. The
+// learned values are in the tables and in the state. Model implements engine.StatefulModel.
 type Model struct {
-	spec                 *tidemill.Spec
-	numericProfile       string
-	maxHistoryLen        int           // number of a history's newest events that are used
-	floatsPerItemNameRow int           // number of float32 values in a row of the table that stores the items' names
-	hidesSameTimeEvents  bool          // edition.NextVisits: events with the same timestamp are left out of each other's histories
-	historyWindow        time.Duration // how far a history reaches back; 0 if the job sets no limit
+	spec            *tidemill.Spec
+	numericProfile  string
+	maxHistoryLen   int           // number of a history's newest events that are used
+	nameTableRowLen int           // number of float32 values in a row of the table that stores the items' names
+	historyWindow   time.Duration // how far a history reaches back; 0 if the job sets no limit
+	// historyOmitsSameTimeEvents is true if the job has the capability edition.NextVisits. Events with the same timestamp are then left out
+	// of each other's histories.
+	historyOmitsSameTimeEvents bool
 }
 
-// Compile returns the model for a recommendation job's spec. profile is the name of its numeric profile.
+// Compile returns the model for a recommendation job's spec. profile is the numeric profile, a string that names everything that affects
+// the exact bits of a result, such as GOARCH and the Go version.
 func Compile(s *tidemill.Spec, profile string) *Model {
 	m := &Model{
 		spec: s, numericProfile: profile, maxHistoryLen: windowed.MaxRecent,
-		floatsPerItemNameRow: nameRowLen(task.MaxItemBytes(s)), hidesSameTimeEvents: edition.NextVisits.In(s.Rules),
+		nameTableRowLen: nameRowLen(task.MaxItemBytes(s)), historyOmitsSameTimeEvents: edition.NextVisits.In(s.Rules),
 	}
 	if h := task.History(s); h != nil && h.N > 0 {
 		m.maxHistoryLen, m.historyWindow = h.N, h.Within
@@ -45,7 +48,7 @@ func Compile(s *tidemill.Spec, profile string) *Model {
 
 // Tables implements engine.Model.
 func (m *Model) Tables() []tidemill.TableSpec {
-	return []tidemill.TableSpec{{Name: "items", Dim: itemRowLen}, {Name: "lists", Dim: listRowLen}, {Name: "names", Dim: m.floatsPerItemNameRow}}
+	return []tidemill.TableSpec{{Name: "items", Dim: itemRowLen}, {Name: "lists", Dim: listRowLen}, {Name: "names", Dim: m.nameTableRowLen}}
 }
 
 // Tensors implements engine.Model.

@@ -49,7 +49,8 @@ func (s *Stepper) Output(name string, _ *feature.Plan, rows arrow.RecordBatch) (
 	return b.NewArray(), nil
 }
 
-// appendValue appends a recommended item's probability, reason or name to b, whichever the named output lists.
+// appendValue appends one value of a recommended item to b. The name of the output selects the value: the item's probability, the reason
+// for recommending it, or by default its name.
 func (s *Stepper) appendValue(b array.Builder, output string, item *recommendation) error {
 	switch output {
 	case task.ProbabilitiesOutput:
@@ -74,10 +75,10 @@ func (s *Stepper) describe(item *recommendation) string {
 	case seenBefore:
 		why = "seen before"
 	case followsItem:
-		why = "follows " + string(s.batch.historyColumn.name(int(item.becauseOfHistoryIndex)))
+		why = "follows " + string(s.batch.historyColumn.name(int(item.reasonItemIndex)))
 	}
-	if item.historyTruncatedTo != "" {
-		why += "; may be a repeat, because the history was cut to " + item.historyTruncatedTo
+	if item.historyLimitText != "" {
+		why += "; may be a repeat, because the history was cut to " + item.historyLimitText
 	}
 	return why
 }

@@ -53,12 +53,12 @@ func totalsAfter(rows int64) (totals popularityCounts) {
 	return totals
 }
 
-// leadersLen is the largest number of items in a list of the most popular items.
-const leadersLen = 1024
+// maxRankingLen is the largest number of items in a list of the most popular items.
+const maxRankingLen = 1024
 
-// leaders lists the items with the largest popularity counts for one half-life, in descending order. Decay does not change that order, so
-// an item moves only when it has a new event.
-type leaders []popularItem
+// popularityRanking lists the items with the largest popularity counts for one half-life, in descending order. Decay does not change that
+// order, so an item moves only when it has a new event.
+type popularityRanking []popularItem
 
 // A popularItem is an entry in a list of the most popular items.
 type popularItem struct {
@@ -78,9 +78,10 @@ func (l popularItem) countAt(k int, rows int64) float64 {
 	return kernel.Exp(max(-700, math.Ln2*(l.popularitySortKey-math.Ldexp(float64(rows), -halfLifeBits(k)))))
 }
 
-// raise moves or inserts an item whose count has grown to its place in the list, and returns the list. A full list drops its last item.
-func (l leaders) raise(item popularItem) leaders {
-	if len(l) == leadersLen && item.popularitySortKey <= l[leadersLen-1].popularitySortKey {
+// raise updates the list after an item's count has grown, and returns the list. It moves the item up to its sorted position, or inserts the
+// item there if it was not listed. A full list keeps only the maxRankingLen most popular items.
+func (l popularityRanking) raise(item popularItem) popularityRanking {
+	if len(l) == maxRankingLen && item.popularitySortKey <= l[maxRankingLen-1].popularitySortKey {
 		return l
 	}
 	was := 0
@@ -88,7 +89,7 @@ func (l leaders) raise(item popularItem) leaders {
 		was++
 	}
 	switch was {
-	case leadersLen:
+	case maxRankingLen:
 		was--
 	case len(l):
 		l = append(l, item)

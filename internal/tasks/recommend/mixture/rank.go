@@ -22,12 +22,13 @@ type recommendation struct {
 	probability float64
 	name        []byte
 	reason      reason
-	// becauseOfHistoryIndex locates the item of the user's history that did most to cause this recommendation: X in the explanation
-	// "follows X". It is an index into the history column's values, and is set only if the reason is followsItem.
-	becauseOfHistoryIndex int32
-	// historyTruncatedTo is the length to which the user's history may have been cut, such as "256 events". It serves to warn a request
-	// that excludes seen items that the user may have seen this item earlier. It is empty for other requests.
-	historyTruncatedTo string
+	// reasonItemIndex identifies the item X in the explanation "follows X". X is the item of the user's history that contributes most to
+	// this recommendation by co-occurrence. The field is an index into the history column's values, and is set only if reason is
+	// followsItem.
+	reasonItemIndex int32
+	// historyLimitText is the limit that may have truncated the user's history, as text such as "256 events". It is set only if the request
+	// excludes seen items. The explanation then warns that this item may be a repeat, because older events were not checked.
+	historyLimitText string
 }
 
 // A reason tells why an item is recommended: which of popularity, repetition and co-occurrence adds most to its probability.
@@ -43,8 +44,10 @@ const (
 type scoreFromHistory struct {
 	// The item gets repeatProbability because it is in the user's history, and cooccurrenceProbability because it co-occurs with items there.
 	repeatProbability, cooccurrenceProbability float64
-	largestCooccurrenceProbability             float64 // the largest part of cooccurrenceProbability that is due to a single item of the history
-	becauseOfHistoryIndex                      int32   // the history item that adds the most by co-occurrence, as an index into the history column's values
+	largestCooccurrenceProbability             float64 // the largest part of cooccurrenceProbability due to one history item
+	// largestContributorIndex identifies the history item that contributes largestCooccurrenceProbability. It is an index into the history
+	// column's values.
+	largestContributorIndex int32
 }
 
 // A ranker finds the most probable items for one example at a time, and reuses its buffers for the next.
@@ -52,7 +55,7 @@ type ranker struct {
 	filters           filters
 	popularity        popularityScorer
 	candidateIDs      idSet              // the items that the user's history favours, followed by the popular items scored so far
-	scoresFromHistory []scoreFromHistory // the probability that the user's history adds to each of the first items of candidateIDs
+	scoresFromHistory []scoreFromHistory // one for each item that the history favours, in the order of candidateIDs
 	bestItems         []recommendation   // the best items so far; trim sorts them and drops the surplus
 	cutoffProbability float64            // an item with a lower probability cannot enter the answer; 0 until enough items have been found
 	tableRowBuffer    []float32
@@ -88,7 +91,7 @@ func (s *Stepper) rank(i int) []recommendation {
 		r.search(s)
 		if r.readNames(s) {
 			for k := range r.bestItems {
-				r.bestItems[k].historyTruncatedTo = cutTo
+				r.bestItems[k].historyLimitText = cutTo
 			}
 			s.recommendationsByRow[i] = append([]recommendation{}, r.bestItems...)
 			return s.recommendationsByRow[i]
@@ -96,11 +99,14 @@ func (s *Stepper) rank(i int) []recommendation {
 	}
 }
 
-// excludeWholeHistory keeps every item of row i's history out of its recommendations, if the row asks for no repeats. If older events may
-// be missing from the history, it returns the length to which it was cut, such as "256 events", and otherwise "".
+// excludeWholeHistory excludes every item of row i's history from the row's recommendations. It does so only if the row asks for no repeats
+// and the job has the capability edition.NextVisits.
+//
+// If it excludes the history and a limit may have dropped older events from that history, it returns the limit as text, such as "256
+// events". Otherwise it returns "".
 func (s *Stepper) excludeWholeHistory(i int) (cutTo string) {
 	filters := &s.ranker.filters
-	if !filters.excludesSeenItems || !s.model.hidesSameTimeEvents {
+	if !filters.excludesSeenItems || !s.model.historyOmitsSameTimeEvents {
 		return ""
 	}
 	from, to, _ := s.batch.historyColumn.Span(i)
@@ -161,11 +167,11 @@ func (r *ranker) distribute(s *Stepper, e *example) {
 				p, share := partsOf(id), c.weight*count*count/c.totalCount
 				p.cooccurrenceProbability += share
 				if share > p.largestCooccurrenceProbability {
-					p.largestCooccurrenceProbability, p.becauseOfHistoryIndex = share, e.seenItems[c.seenItemIndex].indexInHistoryColumn
+					p.largestCooccurrenceProbability, p.largestContributorIndex = share, e.seenItems[c.seenItemIndex].indexInHistoryColumn
 				}
 			}
 		default:
-			r.popularity.probabilityPerEventByHalfLife[c.kind-popularKind] = c.weight / c.totalCount
+			r.popularity.probabilityPerCount[c.kind-popularKind] = c.weight / c.totalCount
 		}
 	}
 }
@@ -179,7 +185,7 @@ func (r *ranker) search(s *Stepper) {
 		return
 	}
 	scored := 0
-	for from, depth := 0, 16; from < leadersLen; from, depth = depth, 4*depth {
+	for from, depth := 0, 16; from < maxRankingLen; from, depth = depth, 4*depth {
 		var bound popularityCounts // no item that is still unscored has higher popularity counts than these
 		for k, l := range s.state.mostPopularItems {
 			for _, item := range l[min(from, len(l)):min(depth, len(l))] {
@@ -227,14 +233,14 @@ func (r *ranker) consider(s *Stepper, all []uint64) {
 	}
 }
 
-// addPersonal adds the probability that comes from the user's history to an item that so far has only that from popularity. The largest
-// part becomes the reason given for recommending the item.
+// addPersonal adds p's repeat and co-occurrence probabilities to item.probability, which so far holds only the part from popularity. The
+// largest of these three parts determines item.reason.
 func (item *recommendation) addPersonal(p *scoreFromHistory) {
 	switch largest := max(item.probability, p.repeatProbability, p.cooccurrenceProbability); largest {
 	case p.repeatProbability:
 		item.reason = seenBefore
 	case p.cooccurrenceProbability:
-		item.reason, item.becauseOfHistoryIndex = followsItem, p.becauseOfHistoryIndex
+		item.reason, item.reasonItemIndex = followsItem, p.largestContributorIndex
 	}
 	item.probability += p.repeatProbability + p.cooccurrenceProbability
 }
@@ -250,18 +256,18 @@ func (r *ranker) trim() {
 	}
 }
 
-// readNames gives the best items their names, and reports whether all have one. It excludes those that have none, which happens
-// if the table of names has reached train.max_rows.
+// readNames reads the name of each item in r.bestItems, and reports whether every item has a name. A name can be missing if the table of
+// names has reached train.max_rows. readNames adds an item without a name to the excluded ids, so that the next search skips it.
 func (r *ranker) readNames(s *Stepper) bool {
 	ids := make([]uint64, len(r.bestItems))
 	for k := range ids {
 		ids[k] = r.bestItems[k].id
 	}
-	r.tableRowBuffer = engine.Sized(r.tableRowBuffer, len(ids)*s.model.floatsPerItemNameRow)
+	r.tableRowBuffer = engine.Sized(r.tableRowBuffer, len(ids)*s.model.nameTableRowLen)
 	s.tables.ReadRows(nameTable, r.tableRowBuffer, ids)
 	complete, text := true, []byte(nil)
 	for k, id := range ids {
-		row := r.tableRowBuffer[k*s.model.floatsPerItemNameRow:][:s.model.floatsPerItemNameRow]
+		row := r.tableRowBuffer[k*s.model.nameTableRowLen:][:s.model.nameTableRowLen]
 		if !isPresent(row, s.state.trainedRows) {
 			r.filters.excludedIDs.add(id)
 			complete = false

@@ -9,13 +9,19 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// The rows of all tables begin as engine.DecayingCountRule requires, with a time in ticks of rowsPerTick rows, and a first count. That
-// count, called the item's presence, decides when a row is removed. It is the same in all three tables, so that an item's rows are
-// removed together. The rest of a row is:
+// The layout of table rows. Time is measured in trained rows, and a tick is rowsPerTick trained rows.
 //
-//	items  the number of trained rows from the tick to the end of the item's last batch | the count of each half-life at that point
-//	lists  entries of three values (two for an id, one for its count), the most recently counted first; the id 0 ends a short list
-//	names  the length in bytes | the name, with three bytes in each value
+// A row of any table begins with a header of headLen values, as engine.DecayingCountRule requires. The header holds a time in ticks and a
+// decaying count of the item's events, called the item's presence. A row is removed when its presence becomes too small. The presence is
+// the same in all three tables, so that an item's rows are removed together.
+//
+// The values after the header depend on the table:
+//
+//	items  One value for the number of rows trained between the header's tick and the end of the item's last batch.
+//	       Then the popularity count for each half-life, as of the end of that batch.
+//	lists  Entries of three values: two for an item's id, and one for its count. The most recently counted entry is first.
+//	       An entry with the id 0 ends a list that is not full.
+//	names  One value for the length of the name in bytes. Then the name, with three bytes in each value.
 const (
 	headLen    = engine.FadingHead + 1
 	itemRowLen = headLen + 1 + halfLives
@@ -26,8 +32,8 @@ const (
 	wordBits = 24 // bits of an integer that one float32 can store exactly
 	wordMask = 1<<wordBits - 1
 
-	// rowsPerTick is the number of trained rows in one tick, the unit of time in the tables. It is chosen so that the event count that
-	// decides when an item is forgotten decays as slowly as the slowest popularity count.
+	// rowsPerTick is the number of trained rows in one tick, the unit of time in the tables. An item's presence halves every
+	// engine.TicksPerHalving ticks. With this tick length, the half-life of the presence equals the longest half-life of popularity.
 	rowsPerTick = 1 << longestBits / engine.TicksPerHalving
 	// presencePerEvent sets how long an item is remembered. Each event adds this much to a decaying count, and the item is removed when
 	// that falls below engine.Forgotten. After a single event, this takes two half-lives.

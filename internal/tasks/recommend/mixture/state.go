@@ -18,13 +18,13 @@ type state struct {
 	trainedRows int64
 	// mixtureWeightFactors holds the learned multipliers from which the weight of each mixture component is computed. Adagrad trains their
 	// logarithms, and keeps its decayed sum of squared gradients for each in squaredGradientSums.
-	mixtureWeightFactors, squaredGradientSums [parameters]float32
-	mostPopularItems                          [halfLives]leaders
-	// itemCountByTimeToExpiry is a histogram of the known items by how soon they are forgotten unless they occur again. Each bin spans
+	mixtureWeightFactors, squaredGradientSums [parameterCount]float32
+	mostPopularItems                          [halfLives]popularityRanking
+	// expiryHistogram is a histogram of the known items by how soon they are forgotten unless they occur again. Each bin spans
 	// rowsPerTick trained rows. Its sum is the size of the catalogue.
-	itemCountByTimeToExpiry [longestStay]uint32
-	// oldestEventMillis is the time of the earliest event that was trained on, in Unix milliseconds, or engine.NoTime if the job's edition
-	// does not record it (see edition.NextVisits).
+	expiryHistogram [maxTicksToExpiry]uint32
+	// oldestEventMillis is the time of the earliest event that was trained on, in Unix milliseconds. It is engine.NoTime if no time has
+	// been recorded. Only jobs with the capability edition.NextVisits record it.
 	oldestEventMillis int64
 }
 
@@ -39,8 +39,8 @@ func earlier(a, b int64) int64 {
 // maxRows bounds the count of trained rows, so that a count from a damaged state cannot overflow.
 const maxRows = 1 << 60
 
-// longestStay is an upper bound on how long an item stays known after its last event, in ticks of rowsPerTick trained rows.
-const longestStay = 2048
+// maxTicksToExpiry is an upper bound on how long an item stays known after its last event, in ticks of rowsPerTick trained rows.
+const maxTicksToExpiry = 2048
 
 // Constants of Adagrad.
 const (
@@ -59,7 +59,7 @@ func newState() *state {
 
 // catalogueSize returns the number of known items.
 func (s *state) catalogueSize() (n int64) {
-	for _, items := range s.itemCountByTimeToExpiry {
+	for _, items := range s.expiryHistogram {
 		n += int64(items)
 	}
 	return n
@@ -68,7 +68,7 @@ func (s *state) catalogueSize() (n int64) {
 // An update holds the changes that one batch makes to the state. Stepper.Step encodes it, and state.Merge applies it.
 type update struct {
 	rowCount     int64
-	gradient     [parameters]float32 // gradient of the batch's log-likelihood with respect to the parameters of the weights
+	gradient     [parameterCount]float32 // gradient of the batch's log-likelihood with respect to the parameters of the weights
 	countedItems []countedItem
 	// oldestEventMillis is the batch's earliest event time. It is left out of the encoding if it is engine.NoTime.
 	oldestEventMillis int64
@@ -135,15 +135,15 @@ func (s *state) Merge(delta []byte) error {
 	before := s.trainedRows / rowsPerTick
 	s.trainedRows = min(s.trainedRows+u.rowCount, maxRows)
 	now := s.trainedRows / rowsPerTick
-	if passed := min(now-before, longestStay); passed > 0 {
-		clear(s.itemCountByTimeToExpiry[copy(s.itemCountByTimeToExpiry[:], s.itemCountByTimeToExpiry[passed:]):])
+	if passed := min(now-before, maxTicksToExpiry); passed > 0 {
+		clear(s.expiryHistogram[copy(s.expiryHistogram[:], s.expiryHistogram[passed:]):])
 	}
 	for _, item := range u.countedItems {
-		if at := item.OldExpiryTick - now; at >= 0 && at < longestStay && s.itemCountByTimeToExpiry[at] > 0 {
-			s.itemCountByTimeToExpiry[at]--
+		if at := item.OldExpiryTick - now; at >= 0 && at < maxTicksToExpiry && s.expiryHistogram[at] > 0 {
+			s.expiryHistogram[at]--
 		}
-		if at := item.NewExpiryTick - now; at >= 0 && at < longestStay {
-			s.itemCountByTimeToExpiry[at]++
+		if at := item.NewExpiryTick - now; at >= 0 && at < maxTicksToExpiry {
+			s.expiryHistogram[at]++
 		}
 		for k, count := range item.CountByHalfLife {
 			s.mostPopularItems[k] = s.mostPopularItems[k].raise(popularItem{item.ID, levelOf(k, float64(count), s.trainedRows)})
@@ -159,12 +159,13 @@ const (
 	datedFormat    = 3 // the complete state, followed by the time of the oldest event that was trained on
 )
 
-// forTraining asks for the short encoding of the state, which has only what training reads: the number of trained rows and the parameters
-// of the mixture weights. Stepper.Frozen returns it, and AppendPublicSince receives it.
+// forTraining is the value that Stepper.Frozen returns in training. When AppendPublicSince receives this value, it writes the short
+// encoding of the state. The short encoding has only the fields that training reads: the number of trained rows and the parameters of the
+// mixture weights.
 const forTraining = 1
 
-// Frozen implements engine.PartlyFrozenState. No part of this state is frozen; it implements the interface only because that lets it send a
-// shorter encoding to a Stepper that trains.
+// Frozen implements engine.PartlyFrozenState. That interface is meant for a state with frozen parts, which stop changing and need not be
+// sent again. This state has no frozen parts. It uses the interface only to send the short encoding to a Stepper that trains.
 func (s *state) Frozen() uint64 { return forTraining }
 
 // AppendPublicSince encodes the state for a worker. A worker that trains gets only the row count and the weights' parameters.
@@ -190,7 +191,7 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 		format = datedFormat
 	}
 	dst = appendFloats(s.appendHead(dst, format), s.squaredGradientSums[:])
-	for _, n := range s.itemCountByTimeToExpiry {
+	for _, n := range s.expiryHistogram {
 		dst = binary.LittleEndian.AppendUint32(dst, n)
 	}
 	for _, l := range s.mostPopularItems {
@@ -206,8 +207,8 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// decode replaces s by the state encoded in data. If whole is set, it rejects the short encoding that is sent for training, which has only
-// the number of trained rows and the parameters of the mixture weights.
+// decode replaces s by the state encoded in data. The short encoding for training has only the number of trained rows and the parameters of
+// the mixture weights. If the argument whole is true, decode rejects the short encoding.
 func (s *state) decode(data []byte, whole bool) error {
 	d := decoder{unread: data}
 	format := d.take(1)[0]
@@ -220,11 +221,11 @@ func (s *state) decode(data []byte, whole bool) error {
 		return d.finish("state")
 	}
 	d.floats(s.squaredGradientSums[:], 0, math.MaxFloat32)
-	for i := range s.itemCountByTimeToExpiry {
-		s.itemCountByTimeToExpiry[i] = binary.LittleEndian.Uint32(d.take(4))
+	for i := range s.expiryHistogram {
+		s.expiryHistogram[i] = binary.LittleEndian.Uint32(d.take(4))
 	}
 	for k := range s.mostPopularItems {
-		n := int(d.number(leadersLen))
+		n := int(d.number(maxRankingLen))
 		l := slices.Grow(s.mostPopularItems[k][:0], n)
 		for i := range n {
 			l = append(l, popularItem{d.word(), math.Float64frombits(d.word())})

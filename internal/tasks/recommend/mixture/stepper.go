@@ -6,28 +6,31 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// A Stepper runs the model on batches of rows: it computes their losses, finds the items to recommend, and in training counts their
-// events. It holds one batch at a time, so it is not safe for concurrent use, and the next batch overwrites its results. Derive must
-// see a batch first, to name the table rows that the batch needs. Only the baseline, which reads the tables itself, does without it.
+// A Stepper runs the model on batches of rows: it computes their losses, finds the items to recommend, and in training counts their events.
+// It holds one batch at a time, so it is not safe for concurrent use, and the next batch overwrites its results.
 //
-// It implements engine.StatefulStepper, engine.SearchStepper and engine.BaselineStepper, and as the baseline engine.Baseline.
+// For each batch, the caller first calls Derive, which returns the ids of the table rows to fetch. The caller then passes the fetched rows
+// to Step, Evaluate or Predict. A Stepper from NewBaseline reads the tables itself, so it needs no call of Derive.
+//
+// Stepper implements engine.StatefulStepper, engine.SearchStepper and engine.BaselineStepper. The baseline also serves as an
+// engine.Baseline.
 type Stepper struct {
 	model      *Model
 	state      *state
 	tables     engine.TableReader // reads any row of the model's tables; nil in training
 	isBaseline bool               // whether items are predicted by their popularity alone
 
-	batch                    batch
-	batchInputs              *engine.Inputs       // the batch as the caller passed it
-	itemIDsToFetch           engine.Inputs        // the result of Derive: the ids of the table rows that the batch needs
-	fetchedIDRangesByExample [][tableCount][2]int // for each example and table, the range of its ids in itemIDsToFetch
-	tableLookups             []engine.Lookup      // for each table, the positions in params of the table rows that the batch needs
-	params                   *engine.Params
-	totalPopularityCounts    popularityCounts   // the sum of the popularity counts of all items
-	batchItemCounts          []popularityCounts // popularity counts of each distinct item of the batch; in the baseline, of each row's item
-	currentExampleMixture    mixture
-	result                   engine.Result
-	err                      error
+	batch                 batch
+	batchInputs           *engine.Inputs       // the batch as the caller passed it
+	itemIDsToFetch        engine.Inputs        // the result of Derive: the ids of the table rows that the batch needs
+	idRangesByExample     [][tableCount][2]int // for each example and table, the range [from, to) of its ids in itemIDsToFetch.IDs
+	tableLookups          []engine.Lookup      // for each table, the positions in params of the table rows that the batch needs
+	params                *engine.Params
+	totalPopularityCounts popularityCounts   // the sum of the popularity counts of all items
+	batchItemCounts       []popularityCounts // popularity counts of each distinct item of the batch; in the baseline, of each row's item
+	currentExampleMixture mixture
+	result                engine.Result
+	err                   error
 
 	trainingBuffers      trainingBuffers
 	ranker               ranker
@@ -63,18 +66,23 @@ func (s *Stepper) NewBaseline() engine.Baseline {
 func (s *Stepper) AppendTypicalLosses(dst []float32) []float32 { return dst }
 
 // Derive implements engine.StatefulStepper. It tells the caller which table rows to fetch for a batch. The result has one sparse field for
-// each table, which lists the ids of the items in the user's history and then of the item that came next. If training makes a second
-// example from a row, the ids for that example follow in the same fields.
+// each table, which lists these item ids for each row:
+//
+//	items  the distinct items of the user's history, then the item that came next
+//	lists  the newest listsRead distinct items of the history, then in training the item that came next
+//	names  in training, the item that came next
+//
+// If training makes a second example from a row, the ids for that example follow in the same fields.
 func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	s.batchInputs, s.err = in, s.batch.read(s.model, in, true, s.tables == nil)
 	out := &s.itemIDsToFetch
 	out.Reset(tableCount, 0)
 	out.N = in.N
-	s.fetchedIDRangesByExample = engine.Sized(s.fetchedIDRangesByExample, len(s.batch.examples))
+	s.idRangesByExample = engine.Sized(s.idRangesByExample, len(s.batch.examples))
 	for i := range in.N {
 		for table := range tableCount {
 			s.appendIDs(i, table)
-			if whole := s.batch.examples[i].withBasketExampleIndex; whole != i {
+			if whole := s.batch.examples[i].indexOfCopyWithBasket; whole != i {
 				s.appendIDs(whole, table)
 			}
 			out.Offsets = append(out.Offsets, int32(len(out.IDs)))
@@ -93,12 +101,12 @@ func (s *Stepper) appendIDs(i, table int) {
 	if e.targetItemID != 0 && (table == itemTable || s.tables == nil) {
 		out.IDs = append(out.IDs, e.targetItemID)
 	}
-	s.fetchedIDRangesByExample[i][table] = [2]int{first, len(out.IDs)}
+	s.idRangesByExample[i][table] = [2]int{first, len(out.IDs)}
 }
 
-// rowIndexes returns where the table rows that example i needs are, among those fetched from that table into s.params.
+// rowIndexes returns the row numbers in s.params.Rows[table] of the rows that example i needs from that table.
 func (s *Stepper) rowIndexes(i, table int) []int32 {
-	at := s.fetchedIDRangesByExample[i][table]
+	at := s.idRangesByExample[i][table]
 	return s.tableLookups[table].Index[at[0]:at[1]]
 }
 
@@ -124,8 +132,8 @@ func (s *Stepper) beginBatch(in *engine.Inputs, look []engine.Lookup, p *engine.
 	clear(s.recommendationsByRow)
 }
 
-// buildMixture sets s.currentExampleMixture to the distribution of the next item for example i. For the baseline it records only the items of the
-// history.
+// buildMixture sets s.currentExampleMixture to the distribution of the next item for example i. For the baseline it records only the items
+// of the history.
 func (s *Stepper) buildMixture(i int) {
 	if s.isBaseline {
 		s.currentExampleMixture.markSeen(&s.batch.examples[i])
@@ -135,8 +143,8 @@ func (s *Stepper) buildMixture(i int) {
 	s.currentExampleMixture.build(s.state, &s.totalPopularityCounts, &s.batch.examples[i], &rows)
 }
 
-// score stores the prediction and the losses of example i in s.result, and returns the probability of its target item. An example
-// without a target gets the probability of the best item to recommend.
+// score stores the prediction and the losses of example i in s.result, and returns the probability of its target item. An example without a
+// target gets the probability of the best item to recommend, or 0 in training.
 func (s *Stepper) score(i int) (p float64) {
 	e, baseline := &s.batch.examples[i], baselinePopularity(&s.totalPopularityCounts)
 	popular := baseline.uniformProbability

@@ -16,7 +16,7 @@ const (
 
 // trainingBuffers holds the sums that Step collects over one batch, and reuses for the next.
 type trainingBuffers struct {
-	gradient        [parameters]float64
+	gradient        [parameterCount]float64
 	stateUpdate     update
 	addedItemCounts []popularityCounts // popularity that the batch adds to each of its distinct items, decayed to the batch's end
 }
@@ -47,10 +47,10 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	}
 	s.countItems()
 	for i := range in.N {
-		s.countPairs(s.batch.examples[i].withBasketExampleIndex)
+		s.countPairs(s.batch.examples[i].indexOfCopyWithBasket)
 	}
 	c.stateUpdate.oldestEventMillis = engine.NoTime
-	if s.model.hidesSameTimeEvents {
+	if s.model.historyOmitsSameTimeEvents {
 		for _, ms := range s.batchInputs.Times {
 			c.stateUpdate.oldestEventMillis = earlier(c.stateUpdate.oldestEventMillis, ms)
 		}
@@ -59,7 +59,8 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	return &s.result
 }
 
-// addGradient adds the gradient of the current example's log-probability. probability is that of its target item under s.currentExampleMixture.
+// addGradient adds the gradient of the current example's log-probability to s.trainingBuffers.gradient. The argument is the probability
+// that s.currentExampleMixture gives to the example's target item.
 func (s *Stepper) addGradient(probability float64) {
 	for k := 0; probability > 0 && k < len(s.currentExampleMixture.members); k++ {
 		member := &s.currentExampleMixture.members[k]
@@ -71,11 +72,11 @@ func (s *Stepper) addGradient(probability float64) {
 
 // rowLen returns the length of a table's rows.
 func (s *Stepper) rowLen(table int) int {
-	return [tableCount]int{itemRowLen, listRowLen, s.model.floatsPerItemNameRow}[table]
+	return [tableCount]int{itemRowLen, listRowLen, s.model.nameTableRowLen}[table]
 }
 
-// newRow returns the buffer for the new value of a table row: that of the k-th item in example i's history, or of its target item if
-// k is -1.
+// newRow returns the buffer for the new value of an item's row in a table. The item is the k-th distinct item of example i's history. If k
+// is -1, the item is the example's target.
 func (s *Stepper) newRow(i, table, k int) []float32 {
 	indexes, dim := s.rowIndexes(i, table), s.rowLen(table)
 	if k < 0 {
@@ -104,7 +105,8 @@ func (s *Stepper) countItems() {
 		}
 		at := s.rowIndexes(i, itemTable)[len(e.seenItems)]
 		row, sum := s.newRow(i, itemTable, -1), c.addedItemCounts[at]
-		if sum == (popularityCounts{}) || row[engine.FadingHead] < 0 { // skip an item that is already counted, or that a full table has no room for
+		// Skip the item if an earlier example has already updated its row, or if it has no row because the table is full.
+		if sum == (popularityCounts{}) || row[engine.FadingHead] < 0 {
 			continue
 		}
 		c.addedItemCounts[at] = popularityCounts{}
@@ -134,11 +136,11 @@ func (s *Stepper) countItems() {
 // too long, if its column has changed to a wider type.
 func (s *Stepper) itemName(i int) []byte {
 	name := s.batch.itemColumn.name(i)
-	return name[:min(len(name), 3*(s.model.floatsPerItemNameRow-headLen-1))]
+	return name[:min(len(name), 3*(s.model.nameTableRowLen-headLen-1))]
 }
 
-// countPairs counts the co-occurrence of the item that came next in example i with each of the user's most recent items, in the lists of
-// both.
+// countPairs counts the co-occurrences of example i. It pairs the target item with each of the newest pairedItems other items in the
+// history, and adds each item of a pair to the other item's neighbour list.
 func (s *Stepper) countPairs(i int) {
 	e, pairs := &s.batch.examples[i], 0
 	for d := 0; e.targetItemID != 0 && d < len(e.seenItems) && pairs < pairedItems; d++ {
