@@ -7,8 +7,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 )
 
-// These columns are added to a pipe's output when it copies a table from a Kafka topic of changes. The time of a delete needs its own
-// column, because a delete record only repeats the time of the deleted row, or has no time.
+// A pipe adds these columns to its output when it copies a table from a Kafka topic of change records (change data capture). The time of a
+// delete needs its own column, because the time column of a delete record is either empty or holds the time of the row that was deleted.
 const (
 	DeletedAtColumn = "__deleted_at" // time of a delete, in Unix milliseconds; null in other rows
 	KeyHashColumn   = "__key_hash"   // hash of the record's key
@@ -19,8 +19,8 @@ func IsChangeColumn(name string) bool {
 	return name == DeletedColumn || name == DeletedAtColumn || name == KeyHashColumn
 }
 
-// deleteTimes returns the column of a batch that holds the time of each delete. It returns nil if there is none, or if the table is an
-// aggregate or has no time column.
+// deleteTimes returns the [DeletedAtColumn] of a batch. It returns nil if the batch has no such column, if the table serves a windowed
+// aggregate, or if the table has no time column.
 func (t *Table) deleteTimes(batch arrow.RecordBatch) *array.Int64 {
 	if t.def.Time == "" || t.def.Query != nil {
 		return nil
@@ -29,10 +29,14 @@ func (t *Table) deleteTimes(batch arrow.RecordBatch) *array.Int64 {
 	return times
 }
 
-// orderAroundDeletes returns r with its time adjusted so that deletes take effect in the order of the log. The times of deletes and of rows
-// come from different clocks, and can contradict that order. A delete is moved after the earlier rows of its key. A row that follows a
-// delete is moved after it, and is also inserted with its original time. r is row i of the batch that deleteTimes belongs to. The caller
-// holds mu.
+// orderAroundDeletes returns r with its time adjusted so that deletes take effect in the order in which they were written to the topic. The
+// times of deletes and of other rows come from different clocks, so they can contradict that order.
+//   - If r is a delete, it gets a time no earlier than the newest row of its key, so that it removes that row.
+//   - If r was written after a delete but its time is not later, r gets the time of the delete, so that it brings the key back. A copy of r
+//     with the original time is inserted into the table, for the events that happened before the delete.
+//
+// r is compared with the key's newest row only if both come from the same partition. Element i of deleteTimes belongs to r, and is null
+// unless r is a delete. The caller holds mu.
 func (t *Table) orderAroundDeletes(key uint64, r row, deleteTimes *array.Int64, i int) row {
 	newest := t.newestRow(key)
 	follows := newest != "" && r.samePartition(newest)
@@ -53,7 +57,7 @@ func (t *Table) orderAroundDeletes(key uint64, r row, deleteTimes *array.Int64, 
 	return r
 }
 
-// newestRow returns the row of a key with the latest time, or "". The caller holds mu.
+// newestRow returns the row of a key that has the latest time, or the empty row "" if the key is unknown. The caller holds mu.
 func (t *Table) newestRow(key uint64) row {
 	newest, known := t.single.get(key)
 	if !known || newest != "" {
@@ -73,8 +77,9 @@ func (r row) samePartition(o row) bool {
 	return !r.has(flagPlace) || !o.has(flagPlace) || r[r.placeAt():][:2] == o[o.placeAt():][:2]
 }
 
-// asBarrier returns a copy of the row with the given time and with flagBarrier set. The flag marks a delete, or a row that followed one.
-// The key's next row in the log replaces a flagged row even if it has an earlier time.
+// asBarrier returns a copy of the row with the given time and with flagBarrier set. The flag marks a delete, or a row whose time was moved
+// forward to that of a delete. The next row that is written for the key replaces the flagged row, even if that next row has an earlier
+// time.
 func (r row) asBarrier(time int64) row {
 	header := binary.LittleEndian.AppendUint64(nil, uint64(time))
 	return row(append(header, r[flagsAt]|flagBarrier)) + r[headerSize:]

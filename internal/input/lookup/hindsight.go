@@ -17,7 +17,7 @@ import (
 // or is_current only when a row is replaced. A past event would be joined with these later values, which a live request never sees.
 
 const (
-	// The search for columns that leak future values samples at most about sampledKeys keys of a table. For each key it takes the first
+	// sampledKeys is the approximate limit on the number of keys in a historySample. For each key, the sample takes the first
 	// sampledRowsPerKey rows and the newest row.
 	sampledKeys, sampledRowsPerKey = 4096, 16
 	// minEvidence is the smallest number of rows in which a pattern must occur to count as more than chance.
@@ -27,11 +27,12 @@ const (
 // A historySample holds the rows of some keys of a table, divided into those that a later row has replaced and those that are the
 // newest of their key. Comparing the two groups shows which columns change when a row is replaced.
 type historySample struct {
-	rows []row
-	// These fields hold indexes in rows: of the rows that were replaced, of each key's newest row, and of the rows that are the only
-	// one of their key. The third list is a subset of the second.
-	replacedRowIndexes, newestRowIndexes, soleVersionRowIndexes []int
-	replacementTimes                                            []int64 // for each element of replacedRowIndexes, the time of the key's next row
+	rows []row // all sampled rows; the next three fields hold indexes into this slice
+
+	replacedRowIndexes    []int   // the rows that a later row of the same key has replaced
+	newestRowIndexes      []int   // the newest row of each key
+	soleVersionRowIndexes []int   // the rows whose key has no other row; a subset of newestRowIndexes
+	replacementTimes      []int64 // for each element of replacedRowIndexes, the time of the key's next row
 }
 
 // sampleHistories returns a sample of the table's keys, chosen by hash, with their old and current rows. The caller holds mu.
@@ -89,7 +90,7 @@ func (t *Table) HindsightColumns() (names []string) {
 		a := takeColumn(f.Type, encoded)
 		values := keyTexts(a)
 		mark, marks := s.markOfCurrentRows(values, isTime(f))
-		if open, ok := s.openEnd(f, a, values); ok {
+		if open, ok := s.holdsExpiryTimes(f, a, values); ok {
 			mark, marks = open, true
 		}
 		switch {
@@ -105,8 +106,9 @@ func (t *Table) HindsightColumns() (names []string) {
 		a.Release()
 	}
 
-	// Then find other columns that are set when a row is replaced, such as a reason for the change: they are constant in all valid rows,
-	// but differ in many others. The constant must be null, unless a column found above proves that old rows are updated.
+	// Then find the other columns that are set when a row is replaced, such as a reason for the change. Such a column has one value in all
+	// current rows, and other values in many old rows. If the first test found a column, old rows are known to be updated, and any such
+	// value counts. Otherwise only null counts.
 	isUpdated := len(names) > 0
 	for _, name := range slices.Sorted(maps.Keys(others)) {
 		value, share := commonestValue(others[name], current)
@@ -118,8 +120,9 @@ func (t *Table) HindsightColumns() (names []string) {
 	return names
 }
 
-// MarkHindsight records which of a look-up's columns leak the future, because they are filled in only after the events that read them. It
-// sets Hindsight for those that come from the named table columns, and clears it for the others. Copies of l do not change.
+// MarkHindsight records which of a look-up's columns leak the future into training. columns names the table columns that are filled in
+// after the fact (see [Table.HindsightColumns]). Each element of l.Columns gets Hindsight set to whether it reads one of them. l.Columns is
+// cloned first, so other copies of the look-up do not change.
 func MarkHindsight(l *tidemill.Lookup, columns []string) {
 	l.Columns = slices.Clone(l.Columns)
 	for i := range l.Columns {
@@ -134,7 +137,7 @@ func Same(a, b tidemill.Lookup) bool {
 	return reflect.DeepEqual(a, b)
 }
 
-// keyTexts returns the values of a column as texts, with "" for a missing one.
+// keyTexts returns the values of a column as strings. A missing value becomes "".
 func keyTexts(a arrow.Array) []string {
 	texts := make([]string, a.Len())
 	for i := range texts {
@@ -144,8 +147,8 @@ func keyTexts(a arrow.Array) []string {
 }
 
 // markOfCurrentRows looks for a value that marks a row as current, such as true in is_current or null in valid_to. values holds one column
-// of the sample. mark is its most common value in rows that were never replaced. ok is true if mark is null, a time or a flag, and hardly
-// any replaced row has it.
+// of the sample. mark is the column's most common value in the rows that were never replaced. ok is true if hardly any replaced row has
+// mark, and mark is null, a time, or a boolean such as true, 0 or "yes".
 func (s *historySample) markOfCurrentRows(values []string, isTime bool) (mark string, ok bool) {
 	unreplaced := s.soleVersionRowIndexes
 	if len(unreplaced) < minEvidence {
@@ -163,9 +166,10 @@ func (s *historySample) markOfCurrentRows(values []string, isTime bool) (mark st
 	return mark, isUsual && len(s.replacedRowIndexes) >= minEvidence && 50*marked <= len(s.replacedRowIndexes)
 }
 
-// openEnd reports whether a column seems to hold the time at which each row expires, such as a date of cancellation. Nearly all its values
-// must either be later than the row's own time, or be one placeholder for "not yet": null or a distant date. mark is that placeholder.
-func (s *historySample) openEnd(f arrow.Field, a arrow.Array, values []string) (mark string, ok bool) {
+// holdsExpiryTimes reports whether a column seems to hold the time at which each row expires, such as a date of cancellation. Nearly all
+// its values must either be later than the row's own time, or be the same placeholder for "not yet". The placeholder is null or a distant
+// date such as 9999-12-31, and is returned as mark.
+func (s *historySample) holdsExpiryTimes(f arrow.Field, a arrow.Array, values []string) (mark string, ok bool) {
 	if !isTime(f) && !isNumber(f) {
 		return "", false
 	}

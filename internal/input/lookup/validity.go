@@ -16,7 +16,9 @@ func (t *Table) endsOf(batch arrow.RecordBatch) []int64 {
 		return nil
 	}
 	e := t.def.End
-	var clock *zone.Converter // converts to and from local time, so that added days respect daylight saving; nil unless the column holds local times
+	// If the column holds local times, clock converts to and from the wall clock, so that added days respect daylight saving time.
+	// Otherwise clock stays nil, and converts nothing.
+	var clock *zone.Converter
 	if fields, _ := batch.Schema().FieldsByName(e.Column); zone.IsLocalTimeColumn(fields[0]) {
 		clock = t.zone
 	}
@@ -36,8 +38,8 @@ func (t *Table) endsOf(batch arrow.RecordBatch) []int64 {
 	return ends
 }
 
-// indexEndsFrom updates h.latestEnds after the rows from index i on have changed. For each row, that slice holds the latest expiry time of
-// the rows up to it, so that a backward search for a valid row can stop early.
+// indexEndsFrom updates h.latestEnds after the rows from index i on have changed. h.latestEnds[k] is the latest expiry time in
+// h.rows[:k+1]. It lets a backward search for a valid row stop once all earlier rows have expired.
 func (h *history) indexEndsFrom(i int) {
 	h.latestEnds = h.latestEnds[:min(i, len(h.latestEnds))]
 	for k := len(h.latestEnds); k < len(h.rows); k++ {
@@ -49,9 +51,11 @@ func (h *history) indexEndsFrom(i int) {
 	}
 }
 
-// findValid returns the row to join with an event that happened at time at and arrived at time arrival: the newest row in h that was valid
-// and had already arrived. Periods of validity may overlap, so that need not be the row that began last. missed is a newer valid row that
-// arrived after the event, or "".
+// findValid returns the row of h to join with an event. The parameters at and arrival are the event's time and its arrival time. The result
+// is the newest row that was valid at the event's time and did not arrive after the event. Periods of validity may overlap, so an older row
+// can still be valid when a newer row has expired.
+//
+// missed is a newer valid row that could not be used because it arrived after the event. It is "" if there is no such row.
 func (t *Table) findValid(h *history, at, arrival int64) (_, missed row, _ outcome) {
 	if at < t.horizon {
 		return "", "", dropped
@@ -60,7 +64,9 @@ func (t *Table) findValid(h *history, at, arrival int64) (_, missed row, _ outco
 	if begun == 0 {
 		return "", "", tooEarly
 	}
-	var ended row // the expired row that the search passed last; the older versions with the same start time must be skipped too
+	// ended is the last expired row that the loop has seen. It has replaced the older rows with the same start time, so the loop skips
+	// them.
+	var ended row
 	for i := begun - 1; i >= 0 && (h.latestEnds == nil || h.latestEnds[i] > at); i-- {
 		switch r := h.rows[i]; {
 		case ended != "" && r.time() == ended.time():
@@ -79,8 +85,8 @@ func (t *Table) findValid(h *history, at, arrival int64) (_, missed row, _ outco
 	return "", missed, expired
 }
 
-// dropEndedRows frees the rows that expired by f.Time, which no future event can be joined with. It also drops their older versions with
-// the same start time. Each key keeps its newest row.
+// dropEndedRows frees the rows that had expired by f.Time, because no future event can be joined with them. Older versions of such a row,
+// which have the same start time, are dropped with it. Each key keeps its newest row.
 func (t *Table) dropEndedRows(f Floor) {
 	for _, h := range t.several {
 		var kept []row
@@ -96,7 +102,8 @@ func (t *Table) dropEndedRows(f Floor) {
 				t.count(r, -1, true)
 			}
 		}
-		t.stats.HistoryBytes += int64(len(h.rows[0]) - len(kept[0])) // the total excludes each key's first row, so correct it if the first row has changed
+		// HistoryBytes does not count the first row of a key, so correct it if another row is now the first.
+		t.stats.HistoryBytes += int64(len(h.rows[0]) - len(kept[0]))
 		h.rows, h.ordered = kept, len(kept)
 		h.indexEndsFrom(0)
 	}

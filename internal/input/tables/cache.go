@@ -15,8 +15,9 @@ import (
 // A Cache lets the users of a table within one process share one copy of it. Look-ups with the same definition get the same Follower,
 // which runs while any open Set uses it, and for IdleTimeout after that. A Cache is safe for concurrent use.
 type Cache struct {
-	Stream          source.Stream
-	CheckpointStore *blob.Bucket // if it is nil, tables are read from the start of their topics
+	Stream source.Stream
+	// CheckpointStore holds the checkpoints from which the tables are loaded. If it is nil, each topic is read from its start.
+	CheckpointStore *blob.Bucket
 	Logger          *slog.Logger // receives warnings about tables that cannot be read; may be nil
 	// KeepsAllHistory makes the tables keep all rows. Otherwise they may drop old versions of rows, which only a join as of a past time
 	// would need.
@@ -26,17 +27,17 @@ type Cache struct {
 
 	mu                  sync.Mutex
 	entriesByDefinition map[string]*cacheEntry
-	// staticTablesByLookupName holds ready-made tables that are never updated from a topic. It is nil unless the function Fixed made the
-	// Cache.
-	staticTablesByLookupName map[string]*Follower
+	// fixedTablesByName holds the tables that were passed to [Fixed], by the name of their look-up. They are never updated from a topic.
+	// The map is nil in any other Cache.
+	fixedTablesByName map[string]*Follower
 }
 
-// Fixed returns a Cache that reads no topic, and has the given table for each look-up.
+// Fixed returns a Cache of tables that are already loaded and never change. It reads no topic. tables[i] is the table for lookups[i].
 func Fixed(lookups []tidemill.Lookup, tables []*lookup.Table) *Cache {
-	c := &Cache{staticTablesByLookupName: map[string]*Follower{}}
+	c := &Cache{fixedTablesByName: map[string]*Follower{}}
 	for i, t := range tables {
-		c.staticTablesByLookupName[lookups[i].Name] = new(Follower)
-		c.staticTablesByLookupName[lookups[i].Name].currentTable.Store(t)
+		c.fixedTablesByName[lookups[i].Name] = new(Follower)
+		c.fixedTablesByName[lookups[i].Name].currentTable.Store(t)
 	}
 	return c
 }
@@ -48,7 +49,8 @@ type cacheEntry struct {
 	idleTimer *time.Timer // removes the entry once it has been unused for Cache.IdleTimeout
 }
 
-// Open returns the tables of look-ups, and starts to read those that are new. The caller must close the Set.
+// Open returns a Set with the table of each look-up. It starts to read the tables that are not in the Cache yet. The caller must close the
+// Set.
 func (c *Cache) Open(lookups []tidemill.Lookup) *Set {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,8 +59,8 @@ func (c *Cache) Open(lookups []tidemill.Lookup) *Set {
 	}
 	s := &Set{Lookups: lookups}
 	for i := range lookups {
-		if c.staticTablesByLookupName != nil {
-			s.Followers = append(s.Followers, c.staticTablesByLookupName[lookups[i].Name])
+		if c.fixedTablesByName != nil {
+			s.Followers = append(s.Followers, c.fixedTablesByName[lookups[i].Name])
 			continue
 		}
 		cfg := Config{Definition: lookup.DefinitionOf(&lookups[i]), Stream: c.Stream, CheckpointStore: c.CheckpointStore, Logger: c.Logger}

@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
-// minRowsBetweenCheckpoints is the number of new rows below which no checkpoint is written. Fewer rows can be read again from the topic in
-// a fraction of a second.
+// minRowsBetweenCheckpoints is the number of new rows that a topic must exceed before another checkpoint is written. Fewer rows can be read
+// again from the topic in a fraction of a second.
 const minRowsBetweenCheckpoints = 200_000
 
 // isCheckpointDue reports whether a new checkpoint would shorten the loading of a table. since is the number of rows that the topic has
@@ -150,7 +150,8 @@ func (f *Follower) save(ctx context.Context, due func(since, rows int64) bool) (
 	return &lookup.CheckpointHeader{Position: at, Rows: rows}, nil
 }
 
-// holderName returns the name under which a pipe or a model asks a table's topic to retain rows.
+// holderName returns the name of the retention hold that [Hold] places on the topic of table d. user names the pipe or model that needs the
+// table.
 func holderName(user string, d lookup.Definition) string {
 	id := definitionID(d)
 	if most := source.MaxNameLength - len(diskspace.TableHolderMark) - 2*len(id); len(user) > most {
@@ -159,8 +160,10 @@ func holderName(user string, d lookup.Definition) string {
 	return user + diskspace.TableHolderMark + id
 }
 
-// Hold suspends retention for the rows that a pipe or a model, named by user, needs to load table d from its topic. A table of aggregates
-// needs only the rows after saved, the offsets of its checkpoint, if that is not nil. Any other table needs its whole topic.
+// Hold stops retention from deleting the rows that are needed to load table d from its topic. user names the pipe or model that needs the
+// table. saved holds the topic offsets of the table's checkpoint, or is nil if no checkpoint is known.
+//
+// For a table of aggregates, Hold keeps only the rows that the checkpoint does not cover. For any other table it keeps the whole topic.
 func Hold(ctx context.Context, stream source.Stream, user string, d lookup.Definition, saved tidemill.Cut) error {
 	topic, err := stream.Open(ctx, d.Topic)
 	if err != nil {

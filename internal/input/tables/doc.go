@@ -1,8 +1,9 @@
 // Package tables keeps the tables of package lookup up to date with their topics. Pipes, serving replicas and the commands that read
 // files all use it, so they give an event the same columns.
 //
-// A table is read from its checkpoint in the object store, if that matches the topic, and then from the topic. A topic that is only aggregated
-// may drop the rows that the checkpoint holds. Follower.Lost reports rows that are in neither place.
+// A table is first loaded from its checkpoint in the object store, provided that the checkpoint matches the topic. The later rows are then
+// read from the topic. If a topic is used only for aggregates, retention may delete the rows that the checkpoint covers. [Follower.Lost]
+// reports rows that are neither in the checkpoint nor in the topic.
 //
 //	follower.go      reads one topic into a table
 //	checkpoint.go    stores and loads checkpoints

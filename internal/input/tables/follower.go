@@ -33,10 +33,11 @@ type Config struct {
 	// share.
 	CheckpointOwner string
 	// RequiredTopicIdentity is the unique id that the topic must have, so that reading fails if the topic was deleted and created again. If
-	// it is "", the table is then rebuilt from the new topic.
+	// it is "", any topic of that name is accepted, and the table is rebuilt when the topic is replaced.
 	RequiredTopicIdentity string
-	// AlwaysVisibleBefore holds the offsets that end the table's initial contents. Any event may be joined with the rows before them. A
-	// later row is joined only with events that arrived after it. If the field is nil, arrival times are ignored for all rows.
+	// AlwaysVisibleBefore holds one offset for each partition of the table's topic. The rows before these offsets are the table's initial
+	// contents, and may be joined with any event. A later row is joined only with events that arrived after that row. If the field is nil,
+	// arrival times are ignored for all rows.
 	AlwaysVisibleBefore tidemill.Cut
 	// OldestEventToServe returns lower bounds for the event time and the arrival time of the events that are still to be joined. The table
 	// may drop rows that only earlier events need. If the function is nil, the table keeps all rows.
@@ -58,7 +59,8 @@ const (
 	retryAfter   = time.Second
 	// retryWhenFull is the wait after a table did not fit into memory. It is long, because each attempt fills the memory again.
 	retryWhenFull = 30 * time.Second
-	// memoryStep is the number of bytes by which a table grows between checks of free memory. At least twice as much must be free.
+	// memoryStep is the number of bytes by which a table grows between checks of free memory. A check fails if fewer than 2*memoryStep
+	// bytes are free. A large table needs more (see MemoryLimit.checkAfter).
 	memoryStep = 16 << 20
 )
 
@@ -81,7 +83,7 @@ type Follower struct {
 	isStale      atomic.Bool
 	// lostRows holds the count and latest time of the rows that currentTable lacks because they were dropped or damaged; nil if there are
 	// none.
-	lostRows atomic.Pointer[rowLoss]
+	lostRows atomic.Pointer[lostRowSummary]
 	// topicRowCount is the number of rows ever appended to the topic, as of the last check. It is the sum of the partitions' end offsets.
 	topicRowCount atomic.Int64
 
@@ -101,9 +103,10 @@ type tableState struct {
 	readPosition         lookup.Position
 	rowsReadAtCheckpoint int64 // number of the topic's rows that had been read at the last checkpoint
 	memoryLimit          MemoryLimit
-	// partitionsAwaitingLossTime holds the partitions in which retention deleted rows before they were read. The event time of those rows
-	// is unknown, so the time of the partition's next row will serve as an upper bound. The map is guarded by Follower.mu.
-	partitionsAwaitingLossTime map[int]bool
+	// partitionsWithUndatedLostRows holds the partitions in which retention deleted unread rows, and the event time of those rows has not
+	// been estimated yet. noteLostRows takes the time of the partition's next row as an upper bound, and removes the entry. The map is
+	// guarded by Follower.mu.
+	partitionsWithUndatedLostRows map[int]bool
 }
 
 // Follow starts to read a table. The caller must call Stop.
@@ -126,7 +129,8 @@ func (f *Follower) Stop() {
 	<-f.done
 }
 
-// Current returns the table, or nil if it has never reached the end of its topic. behind is true if it is not being updated.
+// Current returns the newest table that has reached the end of its topic, or nil if no table has yet. behind is true while an error keeps
+// the table from being updated.
 func (f *Follower) Current() (t *lookup.Table, behind bool) {
 	return f.currentTable.Load(), f.isStale.Load()
 }
@@ -140,7 +144,8 @@ func (f *Follower) update(change func()) {
 	f.stateChanged = make(chan struct{})
 }
 
-// Sync waits until the table has the rows that its topic has now, and returns it. It fails if the topic cannot be read at present.
+// Sync waits until the table has caught up with the current end of its topic, and returns the table. It fails if the topic cannot be read
+// at present.
 func (f *Follower) Sync(ctx context.Context) (*lookup.Table, error) {
 	var want *source.Info
 	for {
@@ -252,8 +257,8 @@ func (f *Follower) read(ctx context.Context) error {
 	return g.Wait()
 }
 
-// stateFor returns the table and position from which to continue reading the topic. That is the table in memory if it still matches the
-// topic, or else the one in the checkpoint, or else an empty one.
+// stateFor returns the table and position from which to continue reading the topic. It prefers the table in memory, if that table still
+// matches the topic. Otherwise it loads the checkpoint. Without a usable checkpoint it returns an empty table.
 func (f *Follower) stateFor(ctx context.Context, topic source.Topic, info *source.Info) (*tableState, error) {
 	f.mu.Lock()
 	s := f.tableBeingRead
@@ -288,11 +293,11 @@ func (f *Follower) stateFor(ctx context.Context, topic source.Topic, info *sourc
 // mu.
 func (f *Follower) publishIfComplete(s *tableState, info *source.Info) {
 	if covers(s.readPosition.Cut, info.Next) {
-		var loss *rowLoss
+		var lost *lostRowSummary
 		if s.readPosition.Lost > 0 {
-			loss = &rowLoss{rowCount: s.readPosition.Lost, newestLostEventUnixMillis: s.readPosition.LostUntil}
+			lost = &lostRowSummary{rowCount: s.readPosition.Lost, latestUnixMillis: s.readPosition.LostUntil}
 		}
-		f.lostRows.Store(loss)
+		f.lostRows.Store(lost)
 		f.currentTable.Store(s.table)
 		f.isStale.Store(false)
 	}
@@ -317,7 +322,8 @@ func (f *Follower) readPartition(ctx context.Context, s *tableState, topic sourc
 	}
 }
 
-// originOf returns the partition, write order and arrival times of the rows in b, which must be the batch that r has returned last.
+// originOf returns the partition of the rows in b, their arrival times, and the write stamps that order them among the rows of other
+// partitions. b must be the last batch that r returned.
 func (f *Follower) originOf(r source.Reader, b tidemill.Batch, partitions int) lookup.Origin {
 	o := lookup.Origin{Partition: b.Partition}
 	if stamper, ok := r.(source.WriteStampReader); ok && partitions > 1 {
@@ -367,7 +373,8 @@ func (f *Follower) prune(ctx context.Context, s *tableState) error {
 	return err
 }
 
-// checkMemory returns ErrTooLarge if little memory is left. It does nothing until the table has grown by step since the last check.
+// checkMemory returns ErrTooLarge if little memory is left. It skips the check until the table has grown by step bytes since the last
+// successful check.
 func (f *Follower) checkMemory(s *tableState, step int64) error {
 	return s.memoryLimit.checkAfter(step, f.cfg.Topic, s.table, f.cfg.availableMemory)
 }

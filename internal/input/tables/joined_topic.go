@@ -18,8 +18,8 @@ import (
 // to date after they have read a batch of events, so the batch is joined with every table row that arrived before it.
 type JoinedTopic struct {
 	source.Topic
-	// OmitsEventsWithDroppedHistory decides what happens to an event that is so old that the table rows for it are no longer in memory. If
-	// it is true, readers skip the event and report it as a bad record. Otherwise the event's joined columns are null.
+	// OmitsEventsWithDroppedHistory decides what happens to an old event that needs row versions which a table has already dropped from
+	// memory. If it is true, readers skip the event and report it as a bad record. Otherwise the event's joined columns are null.
 	OmitsEventsWithDroppedHistory bool
 	// FillsMissingTimes makes an event that has no time join with the tables' current rows. Otherwise its joined columns are null.
 	FillsMissingTimes bool
@@ -32,8 +32,10 @@ type JoinedTopic struct {
 	closeTables    func()
 }
 
-// Join returns a view of the topic events, in which each row also has the columns that lookups fetch from tables. The tables' topics are in
-// stream. open is called to load the tables when the first row is read. Closing the view closes both the tables and events.
+// Join returns a view of a topic of events, in which each row also has the columns that the look-ups fetch from their tables. The topics of
+// the tables must be in the given stream.
+//
+// The view calls the function open once, when it first needs the tables. Closing the view closes the tables and the topic of events.
 func Join(ctx context.Context, stream source.Stream, events source.Topic, lookups []tidemill.Lookup, open func() *Set) (*JoinedTopic, error) {
 	t := &JoinedTopic{Topic: events, lookups: lookups}
 	for i := range lookups {
@@ -109,7 +111,8 @@ type joinedReader struct {
 	topic         *JoinedTopic
 	joiner        *lookup.Joiner
 	unjoinedBatch *tidemill.Batch // the events that have been read, but not yet joined and returned; nil if there are none
-	omittedEvents []lookup.Gap    // the events that were left out of the last batch, because a table had dropped the rows that they need
+	// omittedEvents lists the events that were left out of the last batch. They needed old rows that a table had already dropped.
+	omittedEvents []lookup.Gap
 }
 
 // Next implements source.Reader. It reads the events first, and then the tables to their ends. The tables thus have every row that

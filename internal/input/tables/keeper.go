@@ -21,9 +21,9 @@ import (
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
-// A Keeper makes sure that a serving replica can always load the tables that its models join. It records which models read which
-// tables, stops their topics from dropping rows that are still needed, and writes the checkpoints from which replicas start. The topic
-// of an aggregate is allowed to drop rows only after a checkpoint holds them.
+// A Keeper makes sure that a serving replica can always load the tables that its models join. It records which models read which tables,
+// stops the tables' topics from dropping rows that are still needed, and writes the checkpoints from which replicas start. If a table holds
+// aggregates, its topic may drop rows once a checkpoint covers them.
 type Keeper struct {
 	Records         lease.Store // holds the list of tables of each model
 	Stream          source.Stream
@@ -76,7 +76,7 @@ func (k *Keeper) Unregister(ctx context.Context, model string) error {
 	return k.Records.Delete(ctx, wire.TablesPrefix+model, revision)
 }
 
-// tablesOf returns the tables of a model and the revision of their record, which is 0 if there is none.
+// tablesOf returns the tables of a model, and the revision of the model's entry in k.Records. The revision is 0 if there is no entry.
 func (k *Keeper) tablesOf(ctx context.Context, model string) (all []lookup.Definition, revision uint64, err error) {
 	e, err := k.Records.Get(ctx, wire.TablesPrefix+model)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -135,7 +135,8 @@ func (k *Keeper) Run(ctx context.Context, leads func() bool) error {
 	tick := time.NewTicker(keepEvery)
 	defer tick.Stop()
 	saved := map[string]*lookup.CheckpointHeader{}
-	used, changed := false, false // used: some model joins a table; changed: a model was registered or unregistered since the last tick
+	used := false    // whether some model joins a table
+	changed := false // whether a model was registered or unregistered since the last successful cleanup
 	for {
 		select {
 		case e, ok := <-changes:
@@ -215,7 +216,9 @@ func (k *Keeper) renew(ctx context.Context, u usedTable, last *lookup.Checkpoint
 			last = new(r.CheckpointHeader)
 			return nil
 		})
-		if wire.IsTransient(err) { // retry later; any other error means that there is no usable checkpoint, so go on without one
+		// After a transient error, the next call tries again. Any other error means that there is no usable checkpoint, so continue without
+		// one.
+		if wire.IsTransient(err) {
 			return nil, err
 		}
 	}
@@ -223,7 +226,9 @@ func (k *Keeper) renew(ctx context.Context, u usedTable, last *lookup.Checkpoint
 		return last, nil
 	}
 
-	if cfg.Query == nil { // the table is not an aggregate, so store all its columns, whichever of them a model version selects
+	// Unless the table holds aggregates, store all columns of the topic. One checkpoint then serves all model versions, which may select
+	// different columns.
+	if cfg.Query == nil {
 		cfg.Columns = slices.Sorted(slices.Values(colname.ListFromSchema(info.Schema)))
 	}
 	f := Follow(cfg)
@@ -238,8 +243,8 @@ func (k *Keeper) renew(ctx context.Context, u usedTable, last *lookup.Checkpoint
 		return last, err
 	}
 	for _, model := range u.modelNames {
-		// A topic whose rows are aggregated, such as counted per key, is allowed to drop the rows that a checkpoint covers. A model
-		// with the revision 0 has been deleted.
+		// If the table holds aggregates, such as counts per key, let its topic drop the rows that the new checkpoint covers. Skip a model
+		// whose revision is 0, because it has been deleted in the meantime.
 		if _, revision, _ := k.tablesOf(ctx, model); revision != 0 && cfg.Query != nil {
 			err = errors.Join(err, Hold(ctx, k.Stream, model, u.Definition, now.Cut))
 		}

@@ -12,13 +12,14 @@ type MemoryLimit struct {
 	tableBytesAtLastCheck int64 // size of the table when free memory was last found to suffice
 }
 
-// Check returns ErrTooLarge if little memory is left. It is cheap enough to follow each batch. available is
-// ram.AvailableForHeap, except in tests.
+// Check returns ErrTooLarge if too little memory is left for table t to grow. It is cheap enough to call after each batch. name is the
+// table's name in the error. available reports the free memory; it is ram.AvailableForHeap, except in tests.
 func (m *MemoryLimit) Check(name string, t *lookup.Table, available func() (bytes int64, known bool)) error {
 	return m.checkAfter(memoryStep, name, t, available)
 }
 
-// checkAfter is like Check, and does nothing until the table has grown by step since the last check.
+// checkAfter implements Check. It skips the check until the table has grown by step bytes since the last successful check. It never checks
+// a table that is smaller than memoryStep.
 func (m *MemoryLimit) checkAfter(step int64, name string, t *lookup.Table, available func() (bytes int64, known bool)) error {
 	stats := t.Stats()
 	if stats.Bytes < max(memoryStep, m.tableBytesAtLastCheck+step) {
@@ -27,7 +28,7 @@ func (m *MemoryLimit) checkAfter(step int64, name string, t *lookup.Table, avail
 	reserve := max(2*memoryStep, stats.Bytes/2) // the garbage collector needs free memory in proportion to the table
 	free, known := available()
 	if known && free < 2*reserve {
-		runtime.GC() // the estimate of free memory dates from the last garbage collection
+		runtime.GC() // refreshes the estimate of free memory, which dates from the last garbage collection
 		free, known = available()
 	}
 	if !known || free >= reserve {

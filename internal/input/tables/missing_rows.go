@@ -13,8 +13,8 @@ import (
 func (s *tableState) skipDroppedRows(info *source.Info) {
 	read := s.readPosition.Cut.Max(make(tidemill.Cut, len(info.First)))
 	s.readPosition.Cut = read.Max(info.First)
-	if s.partitionsAwaitingLossTime == nil {
-		s.partitionsAwaitingLossTime = map[int]bool{}
+	if s.partitionsWithUndatedLostRows == nil {
+		s.partitionsWithUndatedLostRows = map[int]bool{}
 	}
 	for p, first := range info.First {
 		if first <= read[p] {
@@ -22,7 +22,7 @@ func (s *tableState) skipDroppedRows(info *source.Info) {
 		}
 		s.readPosition.Lost += first - read[p]
 		if first < info.Next[p] {
-			s.partitionsAwaitingLossTime[p] = true
+			s.partitionsWithUndatedLostRows[p] = true
 		} else {
 			s.readPosition.LostUntil = max(s.readPosition.LostUntil, time.Now().UnixMilli())
 		}
@@ -33,10 +33,10 @@ func (s *tableState) skipDroppedRows(info *source.Info) {
 // count as lost. If retention deleted unread rows just before b, they are assumed to be no later than b's first row. The caller holds
 // Follower.mu.
 func (s *tableState) noteLostRows(b tidemill.Batch) {
-	if s.partitionsAwaitingLossTime[b.Partition] {
+	if s.partitionsWithUndatedLostRows[b.Partition] {
 		if at, ok := s.table.FirstTime(b.Rows); ok {
 			s.readPosition.LostUntil = max(s.readPosition.LostUntil, at)
-			delete(s.partitionsAwaitingLossTime, b.Partition)
+			delete(s.partitionsWithUndatedLostRows, b.Partition)
 		}
 	}
 	for _, bad := range b.Bad {
@@ -47,24 +47,26 @@ func (s *tableState) noteLostRows(b tidemill.Batch) {
 	}
 }
 
-// Lost returns an error if the current table permanently lacks rows that look-ups need. A table of aggregates recovers once the lost rows
-// have left its window. Any other table never does, because a lost row may have been the latest of its key.
+// Lost returns an error if look-ups need rows that the current table lacks, and that can no longer be read from the topic. For a table of
+// aggregates, the error ends once the lost rows are older than the aggregate's window. For any other table it never ends, because a lost
+// row may have been the latest of its key.
 func (f *Follower) Lost() error {
 	at, t := f.lostRows.Load(), f.currentTable.Load()
 	if at == nil || t == nil {
 		return nil
 	}
-	if f.cfg.Query != nil && t.Stats().Newest > at.newestLostEventUnixMillis+f.cfg.Reach.Milliseconds() {
+	if f.cfg.Query != nil && t.Stats().Newest > at.latestUnixMillis+f.cfg.Reach.Milliseconds() {
 		return nil
 	}
 	return fmt.Errorf("topic %s has lost %d rows, and no checkpoint holds them", f.cfg.Topic, at.rowCount)
 }
 
-// A rowLoss holds the number of rows that a table lacks because they were dropped or damaged, and an estimate of their latest event time.
-// It never changes, so requests can read it without a lock.
-type rowLoss struct{ rowCount, newestLostEventUnixMillis int64 }
+// A lostRowSummary holds the number of rows that a table lacks because they were dropped or damaged, and an estimate of their latest event
+// time. It never changes, so requests can read it without a lock.
+type lostRowSummary struct{ rowCount, latestUnixMillis int64 }
 
-// MissingRows returns the reason why one of the tables lacks rows at present, or nil. Sync must have succeeded before.
+// MissingRows returns an error if one of the tables may be incomplete, either because its topic cannot be read at present or because it has
+// lost rows (see [Set.Lost]). Call it only after Sync has succeeded.
 func (s *Set) MissingRows() error {
 	for _, f := range s.Followers {
 		if f.isStale.Load() {
@@ -74,7 +76,7 @@ func (s *Set) MissingRows() error {
 	return s.Lost()
 }
 
-// Lost returns an error if one of the tables permanently lacks rows that look-ups need (see Follower.Lost). It returns nil for a nil Set.
+// Lost returns an error if one of the tables has lost rows that look-ups need (see [Follower.Lost]). It returns nil for a nil Set.
 func (s *Set) Lost() error {
 	if s == nil {
 		return nil

@@ -47,7 +47,7 @@ func (s *Set) Close() {
 	}
 }
 
-// Sync waits until the tables have the rows that their topics have now, and returns them.
+// Sync waits until each table has caught up with the current end of its topic, and returns the tables.
 func (s *Set) Sync(ctx context.Context) ([]*lookup.Table, error) {
 	all := make([]*lookup.Table, len(s.Followers))
 	for i, f := range s.Followers {
@@ -59,7 +59,7 @@ func (s *Set) Sync(ctx context.Context) ([]*lookup.Table, error) {
 	return all, nil
 }
 
-// AppendCurrent appends the tables as they are now. Sync must have succeeded before.
+// AppendCurrent appends the table of each look-up to dst, without waiting for new rows. Call it only after Sync has succeeded.
 func (s *Set) AppendCurrent(dst []*lookup.Table) []*lookup.Table {
 	for _, f := range s.Followers {
 		t, _ := f.Current()
