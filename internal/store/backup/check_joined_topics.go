@@ -12,9 +12,10 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 )
 
-// describeIncompleteJoins returns a message for each joined table that cannot be rebuilt from the backup c, because c has
-// neither the first rows of its topic nor a checkpoint. Older releases did not back up checkpoints. spans maps each stream
-// name to its range of offsets in c.
+// describeIncompleteJoins returns a message for each joined table that cannot be rebuilt from the backup c. A table is rebuilt from a
+// checkpoint, or by reading its topic from the first row. The backup may lack both, because older releases did not back up checkpoints.
+//
+// Each partition of a topic is a NATS stream. spans maps the name of each stream to the range of offsets that c holds.
 func describeIncompleteJoins(c *Cut, spans map[string]offsetRange) []string {
 	var out []string
 	for _, key := range slices.Sorted(maps.Keys(c.Records)) {
@@ -37,8 +38,8 @@ func describeIncompleteJoins(c *Cut, spans map[string]offsetRange) []string {
 	return slices.Compact(out)
 }
 
-// droppedRows returns the number of a topic's oldest rows that a backup lacks. spans holds the backed-up range of offsets of each
-// partition, by stream name.
+// droppedRows returns the number of a topic's oldest rows that a backup lacks. spans maps the name of each partition's NATS stream to
+// the range of offsets that the backup holds.
 func droppedRows(topic string, spans map[string]offsetRange) (n int64) {
 	for p := 0; ; p++ {
 		s, ok := spans[natsource.StreamName(topic, p)]

@@ -19,13 +19,15 @@ import (
 
 // This file reads the blobs that a manifest lists, and verifies them.
 
-// pieceBytes is the number of bytes of a blob that are read before a throttled download gets a chance to sleep.
+// pieceBytes is the number of bytes of a blob that are read at a time. A throttled download may sleep after each piece.
 const pieceBytes = 256 << 10
 
 // fetchedBlob holds the verified bytes of a blob.
 type fetchedBlob struct {
 	data []byte
-	file *mapped.File // the mapped file that stores data, and must stay reachable while data is used; nil if data is on the heap
+	// file is the mapped file that backs the slice data, or nil if the slice is on the heap. The file must stay reachable while the
+	// slice is in use.
+	file *mapped.File
 }
 
 // holdsRows reports whether the blob holds rows or deleted ids of an embedding table. Readers must copy any bytes that they
@@ -102,15 +104,17 @@ func openListedBlob(ctx context.Context, b *blob.Bucket, info Blob) (*download.R
 	return r, nil
 }
 
-// forEachVerifiedBlob verifies each blob of a version, and calls decode with its index and bytes. decode must not keep the
-// bytes of a table. An error from decode is reported as corruption of the blob, unless it is mapped.ErrDisk. Blobs are
-// read concurrently, or one at a time if pause is set.
+// forEachVerifiedBlob reads and verifies each blob of a model version, and calls decode with the blob's index and bytes. If the blob
+// belongs to an embedding table, decode must not keep the bytes, because their memory is reused. An error from decode is reported as
+// corruption of the blob, unless it is mapped.ErrDisk.
+//
+// If pause is nil, the blobs are read concurrently. Otherwise they are read one at a time, and pause throttles the download.
 func forEachVerifiedBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, pause sparse.Pause, decode func(i int, data []byte) error) error {
 	atOnce := readers
 	if pause != nil {
 		atOnce = 1
 	}
-	buffers := make(chan []byte, atOnce) // one for each blob that is being read
+	buffers := make(chan []byte, atOnce) // a pool with one reusable buffer for each concurrent read
 	for range atOnce {
 		buffers <- nil
 	}

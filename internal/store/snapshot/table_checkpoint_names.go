@@ -6,8 +6,9 @@ import (
 	"encoding/hex"
 )
 
-// TableCheckpointPrefix returns the prefix of the blob names under which owner stores checkpoints of joined tables. The
-// owner "" stands for the serving replicas. The full name is the prefix followed by the TableID.
+// TableCheckpointPrefix returns the prefix of the blob names for checkpoints of joined tables. owner identifies the reader that the
+// checkpoints belong to, such as a pipe. It is "" for the checkpoints that the serving replicas share. A checkpoint's full name is the
+// prefix followed by the [TableID].
 func TableCheckpointPrefix(owner string) string { return "tables/" + cmp.Or(owner, "replicas") + "/" }
 
 // TableID returns the id under which the checkpoints of a joined table are stored. definition is the table's definition as JSON, with the

@@ -5,9 +5,14 @@ import (
 	"time"
 )
 
-// OperationColumn names the metadata column that says which change a row records. A Kafka topic has it if its tombstones are read as rows.
-// It holds Debezium's operation code, "d" for a tombstone, and "" for a plain record. If the column is present, the key columns of a
-// Debezium delete are filled from the Kafka record's key, as they are for a tombstone.
+// OperationColumn names the metadata column that says which kind of change a row records. A Kafka topic can have this column if its
+// tombstones are read as rows. The value is:
+//   - Debezium's operation code, such as "c", "u" or "d", for a Debezium change record;
+//   - "d" for a tombstone;
+//   - "" for any other record.
+//
+// The column also affects Debezium deletes. If it is present, their key columns are filled from the Kafka record's key, as for a
+// tombstone.
 const OperationColumn = "_operation"
 
 // UnappliedDelete is the reason recorded for a delete that is skipped because it names no key, such as the truncation of a table.

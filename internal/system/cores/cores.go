@@ -7,7 +7,8 @@ import (
 	"sync"
 )
 
-// runningServers counts the running servers. While at least one runs, GOMAXPROCS is raised by one.
+// runningServers counts the servers that have called AddThreadForNetworkPoll and have not yet stopped. While the count is above 0,
+// GOMAXPROCS is raised by one.
 var runningServers struct {
 	sync.Mutex
 	count int

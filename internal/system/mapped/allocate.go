@@ -22,7 +22,7 @@ type Config struct {
 	// SpareDiskBytes returns the number of bytes that new files may still take.
 	SpareDiskBytes func() int64
 	Logger         *slog.Logger
-	// MinBytes is the size from which an array is stored in a file. If it is 0, the constant MinBytes applies.
+	// MinBytes is the size of the smallest array that is stored in a file. If it is 0, the constant MinBytes applies.
 	MinBytes int64
 	// FreeMemoryBytes returns the free memory, and whether it is known. If it is nil, ram.AvailableBytes is used.
 	FreeMemoryBytes func() (int64, bool)
@@ -71,8 +71,8 @@ func currentDirectory() *directory {
 	return noDirectory
 }
 
-// Allocate returns n zeroed words, and the mapped file that stores them. The file is nil if they are on the heap. If neither
-// the disk nor the memory has space for them, the error wraps tidemill.ErrFull.
+// Allocate returns a zeroed array of n 64-bit words, and the mapped file that stores the array. The file is nil if the array is on the
+// heap. If neither the disk nor the memory has enough space, the error wraps tidemill.ErrFull.
 func Allocate(n int) ([]uint64, *File, error) {
 	d, bytes := currentDirectory(), 8*int64(n)
 	if bytes < d.MinBytes {
@@ -103,8 +103,8 @@ func AllocateInHeap(n int) ([]uint64, error) {
 	return heapWords(n), nil
 }
 
-// workingBytes is the memory that must remain free when an array falls back to the heap. It is for the buffers from which
-// the array is filled.
+// workingBytes is the memory that must remain free after an array has been put on the heap instead of in a file. The caller needs this
+// memory for temporary buffers while it fills the array.
 const workingBytes = 64 << 20
 
 // hugeWords is the minimum array size, in words, for which huge pages are requested.
@@ -118,8 +118,9 @@ func heapWords(n int) []uint64 {
 	return words
 }
 
-// CheckSpace returns an error that wraps tidemill.ErrFull unless there is space for large arrays of inFiles bytes, and
-// for other data of inHeap bytes. free reports the free memory.
+// CheckSpace checks that there is space for a planned allocation, and returns an error that wraps tidemill.ErrFull if there is not.
+// inFiles is the total size in bytes of the large arrays, which may be stored in mapped files. inHeap is the size in bytes of all other
+// data. free reports the free memory.
 func CheckSpace(inFiles, inHeap int64, free func() (int64, bool)) error {
 	d := currentDirectory()
 	if inFiles < d.MinBytes {
@@ -180,7 +181,7 @@ type FileSystem int
 
 // The kinds of file systems.
 const (
-	OnLocalDisk FileSystem = iota // also any kind that is not known
+	OnLocalDisk FileSystem = iota // a local disk, or a file system that is not recognized
 	InMemory                      // such as tmpfs, whose files take as much memory as the heap would
 	OnNetwork                     // such as NFS, on which a page that is not cached costs a round trip
 )

@@ -64,9 +64,11 @@ func unmapFile(key weak.Pointer[File]) {
 	files.lowestTotalBytesSinceGC = min(files.lowestTotalBytesSinceGC, files.totalBytes)
 }
 
-// collectionIsDue reports whether a garbage collection should be forced, to free the disk space of unreachable files. The collector paces
-// itself by the heap alone, and would let them fill the disk. One is due once the files have grown by a quarter plus slack bytes from their
-// smallest total size since the last one.
+// collectionIsDue reports whether a garbage collection should be forced, to free the disk space of unreachable files. The garbage
+// collector looks only at the size of the heap, so on its own it would let such files fill the disk.
+//
+// A collection is due when the total size of the files exceeds 1.25*lowest + slack bytes, where lowest is the smallest total size since
+// the last forced collection.
 func collectionIsDue(slack int64) bool {
 	files.Lock()
 	defer files.Unlock()
@@ -93,7 +95,7 @@ func unmapUnreachableFiles() {
 	}
 }
 
-// Bytes returns the size of all files of the process.
+// Bytes returns the total size of the mapped files that this package holds.
 func Bytes() int64 {
 	files.Lock()
 	defer files.Unlock()

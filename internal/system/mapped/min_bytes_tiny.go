@@ -9,7 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/system/ram"
 )
 
-// MinBytes is so small that even the models of tests are stored in mapped files. `make full-mapped` builds with the tag tinymap.
+// MinBytes is the default for [Config.MinBytes]. With the build tag tinymap, which `make full-mapped` sets, it is so small that even
+// the models of tests are stored in mapped files.
 const MinBytes = 256
 
 // noDirectory is the default place for mapped files, until Use registers one. In this test build it is the temporary directory, so that

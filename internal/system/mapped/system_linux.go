@@ -35,9 +35,9 @@ func mapNewFile(dir string, bytes int64) ([]byte, error) {
 	return data, err
 }
 
-// ExpectScatteredReads advises the kernel that f is filled and will now be read at random. The file keeps its huge pages,
-// which make lookups faster. Evicted data is read back in small pages, so that one lookup does not read megabytes from the
-// disk.
+// ExpectScatteredReads advises the kernel that f will now be read at random offsets. It is called after the array has been written.
+// Data that is already in huge pages stays there, which makes lookups faster. Evicted data is read back in normal pages, so that one
+// lookup does not read megabytes from the disk.
 func (f *File) ExpectScatteredReads() {
 	if f != nil {
 		_ = unix.Madvise(f.mappedBytes, unix.MADV_NOHUGEPAGE) // only a hint
@@ -62,9 +62,10 @@ func FileSystemOf(dir string) FileSystem {
 	return OnLocalDisk
 }
 
+// These constants tune [Cold], which advises prefetching for a while after the process has had major page faults.
 const (
 	sampleEvery = 10 * time.Millisecond // the shortest interval between two readings of the process's count of major page faults
-	coldPerWait = 20 * time.Millisecond // each major page fault extends by this much the period in which Cold advises prefetching
+	coldPerWait = 20 * time.Millisecond // the time that each major page fault adds to the period of prefetching
 	longestCold = 2 * time.Second       // Cold advises prefetching for at most this long after the last major page fault
 )
 
@@ -101,7 +102,8 @@ func extendCold(until, now, faults int64) int64 {
 
 var pageBytes = uintptr(os.Getpagesize())
 
-// Fetch starts to read the n bytes at each address, so that the waits for the disk overlap.
+// Fetch asks the kernel to prefetch the n bytes at each address, and does not wait for the data. The disk can then serve these reads
+// concurrently.
 func Fetch(addresses []unsafe.Pointer, n int) {
 	for _, p := range addresses {
 		first := uintptr(p) &^ (pageBytes - 1)

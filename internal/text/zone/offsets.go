@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 )
 
-// furtherZones lists additional time zones that are tried when a zone is inferred from UTC offsets. Their daylight saving rules or
-// offsets differ from those of every zone in the package's main list, the variable known.
+// furtherZones lists the time zones that [Offsets.Zone] tries after those in the list [known]. Their daylight saving rules or UTC
+// offsets differ from those of every zone in that list.
 var furtherZones = []string{
 	"America/Halifax", "America/St_Johns", "America/Anchorage", "America/Santiago", "America/Mexico_City", "America/Havana",
 	"Atlantic/Azores", "Africa/Cairo", "Asia/Jerusalem", "Asia/Beirut", "Australia/Adelaide",
@@ -16,7 +16,8 @@ var furtherZones = []string{
 // Offsets collects the UTC offsets of parsed timestamps, so that their time zone can be inferred. It keeps one timestamp for
 // each day and offset, and at most maxOffsetDays in all. It is safe for concurrent use. The zero value is empty.
 type Offsets struct {
-	lastAdded atomic.Pointer[dayAndOffset] // lets Add skip the lock when consecutive times have the same day and offset
+	// lastAdded holds the day and offset of the last call of Add. If the next call has the same day and offset, it skips the lock.
+	lastAdded atomic.Pointer[dayAndOffset]
 
 	mu sync.Mutex
 	// unixTimeByDayAndOffset holds one time, in seconds, for each day and offset that has occurred.

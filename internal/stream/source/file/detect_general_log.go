@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// unindentedLines returns the first lines of a text that are neither blank nor indented.
+// unindentedLines returns the lines of a text that are neither blank nor indented. It stops after detectionLines such lines.
 func unindentedLines(text []byte) (lines [][]byte) {
 	for line := range bytes.Lines(text) {
 		if line = withoutColours(trimDamage(trimLineEnding(line))); len(line) > 0 && !isIndented(bytes.TrimPrefix(line, []byte(" "))) {
@@ -31,7 +31,8 @@ func chooseLogTimeLayout(lines [][]byte) (best logTimeLayout) {
 	votes := map[logTimeLayout]int{}
 	for _, line := range lines {
 		m, ok := findTime(line, timeForms, true)
-		// Skip a line without a time. Also skip one whose time of day follows other digits, which may be a date in an unknown notation.
+		// Skip a line without a time. Also skip a line in which digits precede a bare time of day, because those digits may be a date
+		// in an unknown notation.
 		if !ok || (m.form == clockOnlyForm && hasDigit(line[:m.startOffset])) {
 			continue
 		}
@@ -76,8 +77,8 @@ func isGeneralLog(text []byte) bool {
 		for _, line := range lines {
 			alike += boolToInt(bytes.Count(line, []byte{separator}) == n)
 		}
-		// The text is a table, not a log, if over 3/4 of its lines have the same number of separators. The rest may have some inside
-		// quotes.
+		// The text is a table, not a log, if over 3/4 of its lines have as many separators as the first line. Not all lines need to
+		// agree, because a quoted value may contain separators.
 		if n > 0 && 4*alike > 3*len(lines) {
 			return false
 		}
@@ -108,9 +109,11 @@ func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Opt
 	return d.assumeYear(name, text, opts, g.stampOf)
 }
 
-// chooseDateOrder decides whether dates have the day, the month or the year first. It chooses the order in which most dates are valid,
-// and among those the one with the least time between consecutive lines. For a date such as 01/02/2024, a remaining tie is an error
-// if the choice could matter.
+// chooseDateOrder decides whether dates have the day, the month or the year first. It chooses the order that makes the most dates
+// valid. If several orders tie, it adds a warning and chooses the order with the least total time between consecutive lines.
+//
+// If that also ties, and the dates look like 01/02/2024, it returns an error instead. The tie is harmless, and only a warning, if both
+// orders give the same first date, as for 01/01/2024, and text is the whole log.
 func (d *DetectedLayout) chooseDateOrder(name string, text []byte) error {
 	type dateOrderCandidate struct {
 		order                  Order

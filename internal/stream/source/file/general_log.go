@@ -91,14 +91,15 @@ func withoutColours(text []byte) []byte {
 	return colourCode.ReplaceAll(text, nil)
 }
 
-// withoutField returns a text without text[from:to], the brackets around that field, and the separator after it.
+// withoutField removes the field text[from:to] from a text. It also removes the brackets around the field and the separator after it.
+// For example, removing the level from "[INFO]: started" leaves "started".
 func withoutField(text []byte, from, to int) []byte {
 	before, after := bytes.TrimRight(text[:from], " \t"), bytes.TrimLeft(text[to:], " \t")
 	if len(before) > 0 && len(after) > 0 {
 		switch string([]byte{before[len(before)-1], after[0]}) {
 		case "[]", "()", "<>":
 			before, after = bytes.TrimRight(before[:len(before)-1], " \t"), after[1:]
-		case ":]": // the field ends a bracket, as the level does in Apache's [module:level]
+		case ":]": // the field is the last of several in brackets, like the level in Apache's [module:level]
 			return slices.Concat(before[:len(before)-1], after)
 		}
 	}
@@ -110,8 +111,8 @@ func withoutField(text []byte, from, to int) []byte {
 }
 
 var (
-	// levelNames lists the log levels that are recognized in upper and lower case. Those in capitalLevelNames are recognized
-	// only in capitals, because most of them are ordinary words otherwise.
+	// levelNames lists the log levels that are recognized in upper and lower case. capitalLevelNames lists the levels that are
+	// recognized only in capitals, because most of them are ordinary words in lower case, such as "detail".
 	levelNames        = strings.Fields("trace debug info information note notice warn warning err error severe crit critical alert emerg fatal panic")
 	capitalLevelNames = strings.Fields("LOG DETAIL HINT STATEMENT CONTEXT FINE FINER FINEST CONFIG VERBOSE TRC DBG INF WRN FTL")
 	// levelByPosition matches log levels that are recognized by their place in the line. It has one group for each of "PID TID D Tag" and
@@ -119,8 +120,9 @@ var (
 	levelByPosition = regexp.MustCompile(`^(?:\d+ +\d+ ([VDIWEF]) |([VDIWEF]/)\w\w|\w+(\.[A-Z]{4,9}): |\[([A-Z]{4,8}/)\w+(?:Process|Worker)|\d+ \[(System)\])`)
 )
 
-// cutLevel returns the log level among the first words of a text, or nil, and the remaining message. A level must be in capitals, in
-// brackets, or the first word. Two lower-case words in a row are taken to begin the message, and no level is sought after them.
+// cutLevel looks for a log level among the first words of a text, and returns the level and the remaining message. level is nil if
+// there is none. A level must be in capitals, in brackets, or the first word. The search ends at two lower-case words in a row, which
+// are taken to begin the message.
 func cutLevel(text []byte) (level, message []byte) {
 	const maxHeaderBytes, separators = 160, " \t\n[]()<>|:;,"
 	if at := levelByPosition.FindSubmatchIndex(text[:min(len(text), maxHeaderBytes)]); at != nil {

@@ -10,8 +10,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// A timeForm is a notation of times in logs. The groups of its regular expression are named after the parts of a time. In an ambiguous date
-// such as 01/02/03 they are named first, second and third, and an Order says which is the day, the month and the year.
+// A timeForm is a notation of times in logs. The groups of its regular expression are named after the parts of a time, such as "hour".
+// For an ambiguous date such as 01/02/03, the groups are named "first", "second" and "third". An Order then says which group is the
+// day, which the month and which the year.
 type timeForm struct {
 	pattern            *regexp.Regexp
 	possibleDateOrders []Order // the orders of day, month and year that fit the form, the most common first; nil if it is unambiguous
@@ -59,11 +60,12 @@ var (
 		clockOnlyForm,
 	}
 
-	// exceptionLine matches an unindented line of a traceback. A time in it is part of the exception's message.
+	// exceptionLine matches an unindented line of a traceback, such as "ValueError: ...". A time in such a line is part of the
+	// exception's message, so it does not start a new record.
 	exceptionLine = regexp.MustCompile(`^(?:Caused by|[\w.$]+(?:Exception|Error)): `)
 
-	// zoneAfterTime matches what may be a time zone or a UTC offset. A space and an offset of two digits, such as " +02", could also begin
-	// the message. They count as a zone only before a bracket, as PostgreSQL writes them.
+	// zoneAfterTime matches text that may be a time zone or a UTC offset. A two-digit offset after a space, such as " +02", could also
+	// be the start of the message. It therefore matches only if " [" follows, as in PostgreSQL's logs.
 	zoneAfterTime = regexp.MustCompile(`^(?: ?(Z|[A-Z]{3,4}|[+-][01]\d:?[034][05])\b|([+-]\d\d)\b| ([+-]\d\d) \[)`)
 )
 
@@ -76,7 +78,7 @@ type timeMatch struct {
 	zoneText               []byte // the time's zone name or UTC offset; empty if it has none, or an unknown one
 }
 
-// matchAt reports whether a time in this notation begins at byte from of a line, and returns the match.
+// matchAt reports whether line[from:] begins with a time in this notation, and returns the match.
 func (f *timeForm) matchAt(line []byte, from int) (timeMatch, bool) {
 	const maxTimeBytes = 64
 	line = line[:min(len(line), from+maxTimeBytes)]
@@ -108,7 +110,7 @@ func isKnownZone(b []byte) bool {
 	return ok && len(b) > 0
 }
 
-// monthOfName returns the number of a month, or 0.
+// monthOfName returns the number of the named month, from 1 to 12. It returns 0 if name is not the name of a month.
 func monthOfName(name []byte) (month int) {
 	parseMonthName(strings.ToLower(string(name)), &month)
 	return month
@@ -188,7 +190,7 @@ func (m *timeMatch) stamp(order Order) (logTimestamp, bool) {
 	return s, true
 }
 
-// unixLogStamp parses a Unix time, whose magnitude gives its unit.
+// unixLogStamp parses a Unix time. The unit, such as seconds or milliseconds, is inferred from the size of the number.
 func unixLogStamp(b []byte) (logTimestamp, bool) {
 	var c cell
 	if !isPlainNumber(b) || parseUnixTime(b, 0, arrow.Microsecond, &c) != "" {
@@ -198,8 +200,8 @@ func unixLogStamp(b []byte) (logTimestamp, bool) {
 	return logTimestamp{t, t.AppendFormat(nil, time.RFC3339Nano)}, true
 }
 
-// findTime returns the first time of one of the forms that begins a line, perhaps within a bracket. If afterPrefix is set,
-// some words may come before it.
+// findTime returns the first time in a line that is written in one of the given notations. If afterPrefix is false, the time must be at
+// the start of the line, or follow a "[" there. If afterPrefix is true, up to 120 bytes of other text may precede the time.
 func findTime(line []byte, forms []*timeForm, afterPrefix bool) (timeMatch, bool) {
 	const maxPrefixBytes = 120
 	// Ignore empty and indented lines. One leading space does not count as indentation, because it may pad a log level.

@@ -10,8 +10,9 @@ import (
 // journalTime is the name of the JSON member that holds the time in every entry of `journalctl -o json`.
 const journalTime = "__REALTIME_TIMESTAMP"
 
-// isJournalAsSyslog reports whether a text of JSON lines comes from systemd's journal and is to be read with the columns of syslog.
-// It is read as plain JSON if the options, or an existing topic or model, name one of its members as a column.
+// isJournalAsSyslog reports whether a text of JSON lines comes from systemd's journal and is to be read with the columns of syslog. It
+// reports false if the options, or an existing topic or model, have a column that is named after a JSON member of the first line. The
+// journal is then read as plain JSON.
 func isJournalAsSyslog(text []byte, opts *Options) bool {
 	line, _, _ := bytes.Cut(text, []byte("\n"))
 	isJournal, isNamed := false, false
@@ -29,8 +30,8 @@ func isJournalAsSyslog(text []byte, opts *Options) bool {
 func (p *syslogParser) parseJournalJSON(line []byte) *recordError {
 	members := map[string][]byte{}
 	isObject := ForEachJSONMember(line, func(name, value []byte) { members[string(name)] = value })
-	// text returns the value of the first named JSON member that has one. journalctl writes a text with control characters as an array of
-	// bytes.
+	// text tries the named JSON members in order, and returns the first text that it finds. journalctl writes a text with control
+	// characters as an array of bytes.
 	text := func(names ...string) []byte {
 		for _, name := range names {
 			var s string

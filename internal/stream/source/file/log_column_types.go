@@ -11,9 +11,9 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// This file chooses the types that columns have only in logs: durations, sizes, and the times and ports of Zeek's JSON.
+// This file infers the column types that apply only to logs: durations, sizes, and the times and ports in Zeek's JSON logs.
 
-// IsLog reports whether the file is a log, which may also be in JSON.
+// IsLog reports whether the file is a log. A file of JSON lines can be a log too.
 func (d DetectedLayout) IsLog() bool { return d.log }
 
 // detectJSONLog records in d whether JSON objects with the given members are the lines of a log, and whether Zeek wrote that log.
@@ -36,7 +36,7 @@ func (d *DetectedLayout) logColumnType(name string, e *columnTypeEvidence, opts 
 		t = logTime
 	case d.zeekJSON && isNumber && (name == "p" || strings.HasSuffix(name, "_p")):
 		t = logText
-	case d.log && e.typ == nil && e.quantity.hasUnambiguousUnit && !e.quantity.hasValueWithoutSameUnit && !slices.Contains(opts.Categories, name):
+	case d.log && e.typ == nil && e.quantity.hasUnambiguousUnit && !e.quantity.hasMissingOrMixedUnits && !slices.Contains(opts.Categories, name):
 		t = arrow.PrimitiveTypes.Float64
 	default:
 		return nil
@@ -47,9 +47,11 @@ func (d *DetectedLayout) logColumnType(name string, e *columnTypeEvidence, opts 
 	return t
 }
 
-// baseUnitOf returns the unit, such as milliseconds or bytes, to which a log's column of type t is converted, or "" for no conversion. A
-// column of an existing topic or model keeps its unit. A column that the user declares as a number is not converted if all its values have
-// the same unit.
+// baseUnitOf returns the unit, such as milliseconds or bytes, to which a log's column of type t is converted, or "" for no conversion.
+// A column of an existing topic or model keeps its unit.
+//
+// A column is not converted if the user has declared its type and all its values are written with the same unit. For example, the
+// values 5s and 7s are then not converted to milliseconds.
 func (d *DetectedLayout) baseUnitOf(name string, t arrow.DataType, e *columnTypeEvidence, opts *Options) baseUnit {
 	if f, exists := opts.Existing[name]; exists {
 		return baseUnit(rows.LogUnit(f))
@@ -73,8 +75,8 @@ func (o *Options) existsUnconverted(name string) bool {
 	return exists && rows.LogUnit(f) == ""
 }
 
-// AddExisting records the columns of a topic or a model that the rows are meant for, so that a log is read with matching types. A column
-// that was recorded before keeps its type, unless the new type is text.
+// AddExisting records the columns of the topic or model that will receive the rows, so that a log is read with matching types. It may
+// be called with several schemas. If they share a column, the first type is kept, but a later text type replaces it.
 func (o *Options) AddExisting(schema *arrow.Schema) {
 	existing := make(map[string]arrow.Field, schema.NumFields())
 	maps.Copy(existing, o.Existing)

@@ -12,8 +12,8 @@ const maxJoinedBytes = 512 << 10
 
 // logLines reads the records of a log. A record is a line and its continuation lines, such as a traceback.
 //
-// A later run finds its place in the log by the number and the hash of a record. Both depend only on first lines, so they do not change if
-// continuation lines are appended after the log was read.
+// When the same log is read again, the place to resume is found by the number and the hash of a record. The number and the hash depend
+// only on the first line of each record. They therefore stay valid if continuation lines are appended after the log was read.
 type logLines struct {
 	reader         *lineReader
 	isContinuation func(line []byte) bool // reports whether a line belongs to the one before; nil if each line is a record

@@ -58,9 +58,9 @@ func quantityParser(want baseUnit, number parseFunc) parseFunc {
 
 // unitEvidence records whether the values of a column are durations or sizes.
 type unitEvidence struct {
-	unit                    baseUnit // unit of the first duration or size
-	hasValueWithoutSameUnit bool     // whether some value has no unit, or another base unit than the first; 0 and nulls do not count
-	hasUnambiguousUnit      bool     // whether some value is surely a duration or a size, unlike 500m (maybe metres) or 12b (maybe an id)
+	unit                   baseUnit // unit of the first duration or size
+	hasMissingOrMixedUnits bool     // whether some value has no unit, or durations and sizes are mixed; 0 and nulls do not count
+	hasUnambiguousUnit     bool     // whether some value is surely a duration or a size, unlike 500m (maybe metres) or 12b (maybe an id)
 }
 
 func (q *unitEvidence) add(b []byte) {
@@ -72,7 +72,7 @@ func (q *unitEvidence) add(b []byte) {
 		q.unit = unit
 	}
 	if unit == "" || unit != q.unit {
-		q.hasValueWithoutSameUnit = true
+		q.hasMissingOrMixedUnits = true
 		return
 	}
 	suffix := string(bytes.TrimLeft(b, "0123456789. -"))

@@ -24,8 +24,8 @@ func formatLogTime(t time.Time) []byte {
 	return t.AppendFormat(nil, time.RFC3339Nano)
 }
 
-// cutSyslogTime splits a line after its time, which is "Jan 2 15:04:05", in ISO 8601, or as in journalctl's short-unix or
-// short-full. Seconds may have a fraction.
+// cutSyslogTime parses the time at the start of a syslog line, and also returns the rest of the line. It accepts "Jan 2 15:04:05", ISO
+// 8601, and journalctl's output formats short-unix and short-full. Seconds may have a fraction.
 func cutSyslogTime(line []byte) (stamp logTimestamp, rest []byte, ok bool) {
 	word, rest := cutWord(line)
 	if len(word) >= len("2006-01-02T15:04:05") && word[10] == 'T' {
@@ -55,7 +55,7 @@ func cutSyslogTime(line []byte) (stamp logTimestamp, rest []byte, ok bool) {
 }
 
 // syslogStampOf returns the time of a syslog line, for inferring the year of a log. RFC 5424 and JSON lines always state their year, so
-// they are not parsed: the result has the zero time, and only records that the year is known.
+// they are not parsed. For such a line, the result's Time is zero, and its textWithYear is not nil, which marks the year as known.
 func syslogStampOf(line []byte) (logTimestamp, bool) {
 	_, line = cutPriority(line)
 	if bytes.HasPrefix(line, []byte(rfc5424Version)) || bytes.Contains(line, []byte(`"`+journalTime+`"`)) {
@@ -136,20 +136,24 @@ func logStamps(l *lineReader, stampOf stampFunc) iter.Seq[logTimestamp] {
 	}
 }
 
-// firstYear infers the year of the first line of a log whose dates have no year. It returns 0 if that line states its year. written is the
-// time when the log was last written. The result is the latest year for which no line is later than written, and any 29 February falls in a
-// leap year. If a later line states its year, the scan stops there, and that line's time, if known, replaces written.
-func firstYear(stamps iter.Seq[logTimestamp], written time.Time) int {
+// firstYear infers the year of the first line of a log whose dates have no year. It returns 0 if that line states its year.
+//
+// lastWrite is the time when the log was last written. firstYear chooses the latest year that meets two conditions:
+//   - No line is more than a day later than lastWrite.
+//   - The first line dated 29 February, if there is one, falls in a leap year.
+//
+// If a later line states its year, only the lines before it count. The time of that line, if known, is then used as lastWrite.
+func firstYear(stamps iter.Seq[logTimestamp], lastWrite time.Time) int {
 	const base = 2000 // provisional year of the first line; the loop at the end shifts it to the real one
 	var (
 		years    = yearTracker{year: base}
 		latest   time.Time
-		leapYear int // the provisional year of the first line dated 29 February, which must become a leap year; 0 if there is none
+		leapYear int // provisional year of the first 29 February, or 0 if there is none; the shift must make it a leap year
 	)
 	for s := range stamps {
 		if s.textWithYear != nil {
 			if !s.IsZero() {
-				written = s.Time
+				lastWrite = s.Time
 			}
 			break
 		}
@@ -164,16 +168,17 @@ func firstYear(stamps iter.Seq[logTimestamp], written time.Time) int {
 	if latest.IsZero() {
 		return 0
 	}
-	written = written.UTC().Add(24 * time.Hour) // the log's local time may be ahead of UTC
-	for shift := written.Year() - latest.Year(); ; shift-- {
+	lastWrite = lastWrite.UTC().Add(24 * time.Hour) // the log's local time may be ahead of UTC
+	for shift := lastWrite.Year() - latest.Year(); ; shift-- {
 		leap := time.Date(leapYear+shift, time.February, 29, 0, 0, 0, 0, time.UTC).Day() == 29
-		if !latest.AddDate(shift, 0, 0).After(written) && (leapYear == 0 || leap) {
+		if !latest.AddDate(shift, 0, 0).After(lastWrite) && (leapYear == 0 || leap) {
 			return base + shift
 		}
 	}
 }
 
-// A regularFile gives access to the whole of a file while its rows are being read.
+// A regularFile allows a file to be read a second time, without disturbing the reader of its rows. This is needed to infer the year or
+// the date of a log.
 type regularFile struct {
 	content  *io.SectionReader
 	modified time.Time
@@ -229,7 +234,7 @@ func (d *DetectedLayout) assumeDay(name string, sample []byte, opts *Options) er
 	return nil
 }
 
-// assumeYear chooses the year of a log's first line, and adds a warning if the line has none.
+// assumeYear chooses the year of a log's first line. It adds a warning if that line states no year.
 func (d *DetectedLayout) assumeYear(name string, sample []byte, opts *Options, stampOf stampFunc) error {
 	lines, written, source, err := d.rereadLog(name, sample, opts)
 	if err != nil {

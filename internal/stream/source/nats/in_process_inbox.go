@@ -18,10 +18,10 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// This file receives the messages of a server in the same process. The client library copies each message from its read
-// buffer into new memory, and has no option to avoid that. The readers therefore share a second connection, on which each
-// payload is read straight into its final buffer. It speaks the part of the NATS client protocol that pull requests need:
-// https://docs.nats.io/reference/reference-protocols/nats-protocol.
+// This file receives messages from a NATS server that runs in the same process. The NATS client library copies each message from its
+// read buffer into new memory, and has no option to avoid that copy. The readers of topics therefore share a second connection, which
+// bypasses the library and reads each payload straight into its final buffer. This file implements the part of the NATS client protocol
+// that pull requests need: https://docs.nats.io/reference/reference-protocols/nats-protocol.
 
 const connectCommand = `CONNECT {"name":"tidemill readers","verbose":false,"protocol":1,"headers":true,"no_responders":true}` + "\r\n"
 
@@ -34,28 +34,28 @@ type inProcessDialer struct {
 	conn *inProcessConn // the newest connection; nil before the first
 }
 
-// inProcessConn is a connection to the NATS server in this process, which the readers' inboxes share. It stays open while it has
-// inboxes. If it fails, all of them end, and the next inbox opens a new connection.
+// inProcessConn is a connection to the NATS server in this process. The inboxes of all readers share it, and it stays open while it has
+// inboxes. If the connection fails, its inboxes are closed, and the next new inbox opens a new connection.
 type inProcessConn struct {
 	dialer           *inProcessDialer
 	pipe             net.Conn
-	writeMu          sync.Mutex                 // held during a write, so that each has its own deadline
+	writeMu          sync.Mutex                 // held during a write, so that each write has its own deadline
 	inboxesBySubject map[string]*inProcessInbox // the open inboxes; empty once the connection is closed
 }
 
 // inProcessInbox receives the replies to one reader's pull requests from the NATS server in this process.
 type inProcessInbox struct {
-	conn          *inProcessConn
-	subject       string       // the subject on which replies arrive; it also serves as the subscription's id
-	reusesBuffers *atomic.Bool // whether payloads are read into pooled buffers instead of newly allocated ones
-	replies       chan *delivery
-	done          chan struct{} // closed when the inbox is closed or its connection fails
+	conn           *inProcessConn
+	subject        string       // the subject on which replies arrive; it also serves as the subscription's id
+	usesBufferPool *atomic.Bool // whether payloads are read into pooled buffers instead of newly allocated ones
+	replies        chan *delivery
+	done           chan struct{} // closed when the inbox is closed or its connection fails
 }
 
 // openInbox subscribes to a new inbox, and connects first if no other inbox is open.
 func (d *inProcessDialer) openInbox(reuses *atomic.Bool) (inbox, error) {
 	// The queue holds the pullBatch messages that one pull request can return, plus the server's status messages.
-	in := &inProcessInbox{subject: nats.NewInbox(), reusesBuffers: reuses, replies: make(chan *delivery, pullBatch+64), done: make(chan struct{})}
+	in := &inProcessInbox{subject: nats.NewInbox(), usesBufferPool: reuses, replies: make(chan *delivery, pullBatch+64), done: make(chan struct{})}
 	if err := d.register(in); err != nil {
 		return nil, err
 	}
@@ -127,7 +127,7 @@ func (c *inProcessConn) receive(r *bufio.Reader) error {
 		// Reply in another goroutine: the connection is unbuffered, so a write here could deadlock with a server that is also writing.
 		go c.send("PONG\r\n") //nolint:errcheck // a failed write closes the connection
 	case "MSG", "HMSG":
-		h, err := parseMessageLine(strings.Fields(args), op == "HMSG")
+		h, err := parseControlLine(strings.Fields(args), op == "HMSG")
 		if err != nil {
 			return err
 		}
@@ -136,14 +136,14 @@ func (c *inProcessConn) receive(r *bufio.Reader) error {
 	return nil
 }
 
-// messageLine holds the arguments of the line that precedes a message.
-type messageLine struct {
+// controlLine holds the arguments of a MSG or HMSG line, which precedes each message in the NATS protocol.
+type controlLine struct {
 	subscriptionID, replySubject string
 	headerBytes, totalBytes      int
 }
 
-// parseMessageLine parses the arguments SUBJECT SUBSCRIPTION [REPLY] [HEADER_BYTES] TOTAL_BYTES.
-func parseMessageLine(args []string, hasHeaders bool) (h messageLine, err error) {
+// parseControlLine parses the arguments SUBJECT SUBSCRIPTION [REPLY] [HEADER_BYTES] TOTAL_BYTES.
+func parseControlLine(args []string, hasHeaders bool) (h controlLine, err error) {
 	sizes := []*int{&h.totalBytes}
 	if hasHeaders {
 		sizes = []*int{&h.headerBytes, &h.totalBytes}
@@ -171,7 +171,7 @@ func parseMessageLine(args []string, hasHeaders bool) (h messageLine, err error)
 var boundSubscription = new(nats.Subscription)
 
 // receiveMessage reads a message's headers and payload, and queues it in its inbox.
-func (c *inProcessConn) receiveMessage(r *bufio.Reader, h messageLine) error {
+func (c *inProcessConn) receiveMessage(r *bufio.Reader, h controlLine) error {
 	const lineEnd = len("\r\n")
 	c.dialer.mu.Lock()
 	in := c.inboxesBySubject[h.subscriptionID]
@@ -203,7 +203,7 @@ func (c *inProcessConn) receiveMessage(r *bufio.Reader, h messageLine) error {
 
 // allocate returns the buffer for a payload.
 func (in *inProcessInbox) allocate(size int) *memory.Buffer {
-	if size > 0 && in.reusesBuffers.Load() {
+	if size > 0 && in.usesBufferPool.Load() {
 		return memory.NewBufferWithAllocator(rows.Reused.Allocate(size), rows.Reused)
 	}
 	return memory.NewBufferBytes(make([]byte, size))

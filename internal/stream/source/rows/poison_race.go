@@ -2,6 +2,6 @@
 
 package rows
 
-// poisonFreed makes the pooling allocator Reused overwrite each freed buffer, to expose use-after-free bugs. A value that is used after its
-// array was released is then visibly wrong, and the race detector reports its use by another goroutine.
+// poisonFreed says whether [Reused], the pooling allocator, overwrites each freed buffer. This exposes use-after-free bugs: a value
+// that is used after its array was released is visibly wrong. If another goroutine uses the value, the race detector reports it.
 const poisonFreed = true

@@ -1,3 +1,3 @@
-// Package mappedtest lets tests map small arrays, and make their disk fail. It affects the whole process, so such a test
-// must not run in parallel with others.
+// Package mappedtest lets tests store small arrays in mapped files, and simulate a disk failure under those files. It affects the whole
+// process, so a test that uses it must not run in parallel with other tests.
 package mappedtest

@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
-// Use calls mapped.Use for the length of a test, and returns the directory. It gives cfg a temporary directory, and
-// unlimited space and a silent logger unless it has its own. It skips the test if files cannot be mapped.
+// Use calls mapped.Use with a new temporary directory until the test ends, and returns the directory. If cfg.SpareDiskBytes is nil,
+// disk space is unlimited. If cfg.Logger is nil, nothing is logged. Use skips the test if files cannot be mapped.
 func Use(t testing.TB, cfg mapped.Config) (dir string) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "mapped-") // not t.TempDir, which is usually on a RAM file system, where no files are mapped
