@@ -43,7 +43,8 @@ func kindCount(s *tidemill.Spec) int {
 const ratePart = "rate"
 
 // termFeatures returns the feature to which each component of a job's score is attributed. The job's own features come first. A job that
-// finds bursts has one more for a burst of all rows, and one for a burst of its key, which is named after the key's first column.
+// finds bursts has up to two more components: one for a burst of the whole stream, and one for a burst of a key. They are attributed to the
+// event time and to the key's first column.
 func termFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
 	all := slices.Clip(s.Features)
 	if edition.Incidents.In(s.Rules) && s.Time.Column != "" {
@@ -66,7 +67,7 @@ type FeatureContribution struct {
 // AlertCause names a column that raised a row's score, and the way in which its value is unusual.
 type AlertCause struct {
 	Column string `json:"column"`
-	Part   string `json:"part,omitempty"` // the part of a time, such as half_hour
+	Part   string `json:"part,omitempty"` // for a feature derived from a timestamp, the calendar part, such as half_hour
 	Reason string `json:"reason"`
 }
 
@@ -84,7 +85,8 @@ func alertCauseOfFeature(f *tidemill.FeatureSpec, k Kind) AlertCause {
 	return AlertCause{Column: ReasonColumn(f), Part: f.Part, Reason: k.String()}
 }
 
-// ReasonColumn returns the name under which a feature appears in reasons: that of its column, or its own for a feature cross.
+// ReasonColumn returns the name under which a feature appears in an alert's reasons. This is the name of the feature's column. A feature
+// cross has no column, so it appears under its own name.
 func ReasonColumn(f *tidemill.FeatureSpec) string { return cmp.Or(f.Column, f.Name) }
 
 // displayName returns the words for the cause in a sentence, such as "country" or "the hour of ts".
@@ -116,10 +118,11 @@ const maxReasons = 3
 // AlertExplainer describes why the rows of a batch got their scores. It combines the score components that a Stepper has computed with
 // the input values behind them. It reads the Stepper's buffers, so it is valid only until that Stepper gets its next batch.
 type AlertExplainer struct {
-	stepper                      *Stepper
-	batch                        arrow.RecordBatch
-	valueColumns                 []arrow.Array // the input values behind each component of the score, and then the key's columns; nil for a feature cross
-	featureIndexesByContribution []int         // buffer for the result of topContributors
+	stepper *Stepper
+	batch   arrow.RecordBatch
+	// valueColumns holds the input column of each score component, followed by the columns of the key. The entry of a feature cross is nil.
+	valueColumns                 []arrow.Array
+	featureIndexesByContribution []int // buffer for the result of topContributors
 }
 
 // Explain returns the AlertExplainer of the last batch. rows are the rows of that batch, and plan is the job's plan. The caller

@@ -12,26 +12,29 @@ import (
 
 // docs/design/anomalies.md has the measurements behind these constants.
 const (
-	// These set how unlikely a burst is taken to be. The log ratio of recent rows to their usual peak is normal up to ordinaryExcess. Each
-	// further unit adds burstSlope to the surprise, which is −ln of the tail probability.
+	// These constants turn a substream's rate into the surprise of its burst, which is −ln of the burst's tail probability:
+	//
+	//	surprise = burstSlope × max(log rate − usual peak log rate − ordinaryExcess, 0)
 	burstSlope, ordinaryExcess = 10, 0.75
-	// A small burst must not outrank unusual values, so its surprise (−ln of its tail probability) is discounted. The score gains the larger
-	// of smallBurstWeight × surprise and surprise − smallBurstSurprise.
+	// A small burst must not outrank a row with unusual values, so a burst adds less than its surprise, −ln(tail probability), to the
+	// score. It adds max(smallBurstWeight × surprise, surprise − smallBurstSurprise).
 	smallBurstWeight, smallBurstSurprise = 0.2, 5
-	// A key that is busier than its own mean peak scores higher, even without a burst: by ownPeakSlope for each unit of the log ratio above
-	// ownPeakExcess. This counts half when the key has knownHalfDays half days of history, and more with a longer one.
+	// A key whose rate is above the mean of its own past peaks scores higher, even without a burst. The score gains up to ownPeakSlope ×
+	// (log rate − mean peak log rate − ownPeakExcess). The gain grows with the key's history: a key with knownHalfDays 12-hour windows of
+	// history gets half of it.
 	ownPeakSlope, ownPeakExcess, knownHalfDays = 6, 0.4, 4
 )
 
 const (
-	// A table row holds a time as two float32 values, of which the second has the lowest timeBits bits. The magnitude of such a
-	// time must be below maxRateTime.
+	// A table row stores a time as two float32 values: first the high bits, and then the low timeBits bits. The magnitude of the time must
+	// be below maxRateTime.
 	timeBits    = 24
 	maxRateTime = 1 << (2*timeBits - 1)
 )
 
-// anyRow is the index of the stream itself in the lists of substreams whose rates are watched; the key and categories follow. Its rate
-// leaves out rows that are already attributed to a burst of a key or a category value.
+// anyRow is the index of the whole stream in every list that has one entry per watched column, such as substreamsOfRow.byColumn. The
+// entries of the key and of the categorical columns follow. The rate at this index excludes the rows that are attributed to a burst of a
+// key or of a category value.
 const anyRow = 0
 
 // keySubstream is the index of the row's key in substreamsOfRow.byColumn, the list of the substreams whose rates are watched, if the job
@@ -43,10 +46,10 @@ const keySubstream = 1
 type burstState struct {
 	lastTwoEventMillis [2]int64 // event times of the last two rows that had one, the newest first
 	rowsWithEventTime  float64  // number of the rows so far that had an event time
-	// These lists hold rate statistics for the stream, the key and each categorical column. Jobs with edition.UsualPeaks use the first list,
-	// and older jobs the second.
-	initialPeakRatesByColumn []newSubstreamPeakRates
-	rateStatsByColumn        []columnRateStats
+	// These lists have one entry each for the whole stream, the key and every watched categorical column. Jobs with edition.UsualPeaks use
+	// newSubstreamPeaksByColumn, and older jobs use rateStatsByColumn.
+	newSubstreamPeaksByColumn []newSubstreamPeakRates
+	rateStatsByColumn         []columnRateStats
 }
 
 // clock returns the median of t and the last two event times. A single row with a wrong time therefore does not move it.
@@ -62,43 +65,50 @@ func (b *burstState) addTime(t int64) {
 	b.rowsWithEventTime++
 }
 
-// isFiner reports whether column c has had more distinct values than the other column. A burst is attributed to the column with the most,
-// such as the address rather than the status code.
+// isFiner reports whether column c has had more distinct values than column other. If a row is in bursts of several columns, the column
+// with the most distinct values is reported as the cause: for example, the address rather than the status code.
 func (b *burstState) isFiner(c, other int) bool {
-	return c != anyRow && (other == anyRow || b.initialPeakRatesByColumn[c].substreamCount > b.initialPeakRatesByColumn[other].substreamCount)
+	return c != anyRow &&
+		(other == anyRow || b.newSubstreamPeaksByColumn[c].substreamCount > b.newSubstreamPeaksByColumn[other].substreamCount)
 }
 
 func (b *burstState) clone() burstState {
 	c := *b
-	c.initialPeakRatesByColumn, c.rateStatsByColumn = slices.Clone(b.initialPeakRatesByColumn), slices.Clone(b.rateStatsByColumn)
+	c.newSubstreamPeaksByColumn, c.rateStatsByColumn = slices.Clone(b.newSubstreamPeaksByColumn), slices.Clone(b.rateStatsByColumn)
 	return c
 }
 
-// substreamOfRow is a working copy of the rate statistics of the current row's key, of one of its category values, or of the whole stream,
-// with that row counted. Only storeSubstreams writes it back to the table, so a row that is only scored changes nothing.
+// substreamOfRow holds the rate statistics of one substream of the current input row: its key, one of its category values, or the whole
+// stream. It is a working copy in which the input row is already counted. Only storeSubstreams writes the copy back to the table, so a row
+// that is only scored changes nothing.
 type substreamOfRow struct {
 	activity
-	tableRowID        uint64
-	tableRow          []float32 // the substream's row of the table rates; nil if the current row has no such substream, or the table is full
-	logRecentRowCount float64   // the count of recent rows on a log scale; 0 if the rate was not checked for a burst
-	usualPeakRowCount float64   // the count of recent rows that the substream usually reaches at its peak
-	burstSurprise     float64   // −ln of the tail probability of the substream's burst; 0 outside a burst
+	tableRowID uint64
+	// tableRow is the substream's row of the table "rates". It is nil if the input row has no such substream, or if the table is full.
+	tableRow          []float32
+	currentLogRate    float64 // ln(1 + recentRowCount / smoothingRows); 0 if the rate was not checked for a burst
+	usualPeakRowCount float64 // the count of recent rows that the substream usually reaches at its peak
+	burstSurprise     float64 // −ln of the tail probability of the substream's burst; 0 outside a burst
 }
 
-// substreamsOfRow holds the rate statistics of the groups to which the current row belongs: the whole stream, and its key or category values.
+// substreamsOfRow holds the rate statistics of the groups to which the current row belongs: the whole stream, and its key or category
+// values.
 type substreamsOfRow struct {
 	wholeStream substreamOfRow
 	byColumn    []substreamOfRow // the rates of the stream, and of the row's key or of each of its category values
 	// burstingSubstreamIndex is the index in byColumn of the most specific substream that is in a burst, or -1 if none is.
 	burstingSubstreamIndex int
-	eventMillis            int64 // the row's event time; for a row without one, a substitute that lets incidents time out
-	hasEventTime           bool
+	// eventMillis is the row's event time. A row without an event time gets the last known time, or else a time computed from the number of
+	// rows so far, so that incidents can still time out.
+	eventMillis  int64
+	hasEventTime bool
 }
 
-// currentBursts returns the shared state of burst detection: the learned one, or after Follow a copy that also counts the scored rows.
+// currentBursts returns the burstState that scoring uses. This is normally the learned state. After Follow, it is a private copy that also
+// counts the rows that this Stepper scores.
 func (s *Stepper) currentBursts() *burstState {
-	if s.ratesOverlay != nil {
-		return &s.ratesOverlay.burstState
+	if s.ratesOfScoredRows != nil {
+		return &s.ratesOfScoredRows.burstState
 	}
 	return &s.state.bursts
 }
@@ -127,7 +137,7 @@ func (s *Stepper) loadSubstreams(i int, look []engine.Lookup) {
 		}
 		s.loadSubstream(substream, id, rows[1+c], r.eventMillis)
 		if substream.tableRow != nil && r.hasEventTime && !holdsRowsWithoutKey {
-			substream.compareWithUsualPeak(&state.initialPeakRatesByColumn[c], &r.wholeStream.activity)
+			substream.compareWithUsualPeak(&state.newSubstreamPeaksByColumn[c], &r.wholeStream.activity)
 		}
 		substream.endQuietIncident(r.eventMillis, s.model.spec.Anomalies.Alerts)
 		if substream.burstSurprise > 0 && (r.burstingSubstreamIndex < 0 || state.isFiner(c, r.burstingSubstreamIndex)) {
@@ -136,8 +146,8 @@ func (s *Stepper) loadSubstreams(i int, look []engine.Lookup) {
 	}
 }
 
-// loadSubstream reads the rate statistics of one key, category value or whole stream from position at of the batch's table rows. It counts the
-// current row, at time t, in the copy only.
+// loadSubstream reads the rate statistics of one key, category value or whole stream from position at of the batch's table rows. It counts
+// the current row, at time t, in the copy only.
 func (s *Stepper) loadSubstream(into *substreamOfRow, id uint64, at int32, t int64) {
 	*into = substreamOfRow{tableRowID: id}
 	if id == noSubstream {
@@ -160,13 +170,13 @@ func (s *Stepper) loadSubstream(into *substreamOfRow, id uint64, at int32, t int
 
 func (s *substreamOfRow) compareWithUsualPeak(peers *newSubstreamPeakRates, all *activity) {
 	usual := s.usualLevel(peers, all)
-	s.logRecentRowCount, s.usualPeakRowCount = levelOfCount(s.recentRowCount), countOfLevel(usual)
-	s.burstSurprise = float64(burstSlope * max(s.logRecentRowCount-usual-ordinaryExcess, 0))
-	s.extendRun(s.usualPeakRowCount)
+	s.currentLogRate, s.usualPeakRowCount = levelOfCount(s.recentRowCount), countOfLevel(usual)
+	s.burstSurprise = float64(burstSlope * max(s.currentLogRate-usual-ordinaryExcess, 0))
+	s.extendBusyPeriod(s.usualPeakRowCount)
 }
 
-// storeSubstreams writes the rates that the current row has updated back to the table. A row of a burst is not counted in less specific groups
-// of rows, so an attack from one address does not also appear as a burst of all failed logins.
+// storeSubstreams writes the rates that the current row has updated back to the table. A row of a burst is not counted in less specific
+// groups of rows, so an attack from one address does not also appear as a burst of all failed logins.
 func (s *Stepper) storeSubstreams() {
 	r, state := &s.currentSubstreams, s.currentBursts()
 	if r.wholeStream.tableRow != nil {
@@ -177,8 +187,8 @@ func (s *Stepper) storeSubstreams() {
 		if substream.tableRow == nil || (r.burstingSubstreamIndex >= 0 && state.isFiner(r.burstingSubstreamIndex, c)) {
 			continue
 		}
-		if substream.logRecentRowCount > 0 {
-			substream.raisePeak(substream.logRecentRowCount, &state.initialPeakRatesByColumn[c])
+		if substream.currentLogRate > 0 {
+			substream.raisePeak(substream.currentLogRate, &state.newSubstreamPeaksByColumn[c])
 		}
 		substream.store(substream.tableRow, s.state.decayTick)
 	}
@@ -187,11 +197,11 @@ func (s *Stepper) storeSubstreams() {
 	}
 }
 
-// ownPeakTerm returns the score component for a key that has more recent rows than at its mean peak, even if they are too few for a
-// burst. The result may be negative.
+// ownPeakTerm returns the score component for a key whose rate is above the mean of its own past peak rates, even if the rate is too low
+// for a burst. The result is negative or zero if the rate is not far enough above that mean.
 func (s *substreamOfRow) ownPeakTerm() float64 {
 	known := s.halfDaysOfHistory / (s.halfDaysOfHistory + knownHalfDays)
-	return ownPeakSlope * known * (s.logRecentRowCount - s.meanPeakLogRowCount - ownPeakExcess)
+	return ownPeakSlope * known * (s.currentLogRate - s.meanPeakLogRate - ownPeakExcess)
 }
 
 // addBurstTerm raises the score of example i if its key, one of its category values or the whole stream has unusually many recent rows. In
@@ -217,37 +227,40 @@ func (s *Stepper) addSubstreamScore(i, c int, term float64) {
 	}
 	terms := s.FeatureContributions(i)
 	score, _ := sumOfTerms(terms)
-	term += float64(min(term, 1) * max(-score, 0)) // cancel a negative score, because a burst makes its own values look common
-	t := &terms[s.model.burstScoreIndexByColumn[c]]
+	// A burst repeats the same values, so its rows look common and may have a negative score. Cancel that negative score, or only a part of
+	// it if term is below 1.
+	term += float64(min(term, 1) * max(-score, 0))
+	t := &terms[s.model.scoreComponentBySubstream[c]]
 	if term > t.Score {
 		t.Kind = Burst
 	}
 	t.Score += term
 }
 
-// assignIncident adds example i to the incident of its key, of a category value or of the whole stream, if the example is unusual or
-// continues a burst that has an incident. Otherwise it returns zero. largest is the index of the example's largest score component.
-func (s *Stepper) assignIncident(i, largest int) incidentMember {
+// assignIncident adds example i to an incident, and returns its membership. The incident belongs to the example's key, to one of its
+// category values, or to the whole stream. The example joins if it is unusual, or if it is in a burst that already has an incident.
+// Otherwise the result is zero. largest is the index of the example's largest score component.
+func (s *Stepper) assignIncident(i, largest int) incidentMembership {
 	r := &s.currentSubstreams
 	c := r.burstingSubstreamIndex
 	unusual := IsWithinBudget(s.model.spec, s.tailProbabilities[i])
 	if !unusual && (c < 0 || r.byColumn[c].incident.id == 0) {
-		return incidentMember{}
+		return incidentMembership{}
 	}
 	if c < 0 {
 		if s.hasKey(i) {
 			largest = s.model.keyTerm()
 		}
-		c = slices.Index(s.model.burstScoreIndexByColumn, largest)
+		c = slices.Index(s.model.scoreComponentBySubstream, largest)
 	}
 	if c < 0 || r.byColumn[c].tableRowID == noSubstream {
 		c = anyRow
 	}
 	member := r.byColumn[c].joinIncident(r.eventMillis, unusual)
 	member.substreamIndex = c
-	// Every unusual row is an alert in two cases. The client of a prediction request may not have seen the incident's earlier
-	// alerts, and rows without an event time may be unrelated.
-	isRequest := !s.stateChanged && s.ratesOverlay == nil
+	// Normally only a few rows of an incident are alerts. In a prediction request, every unusual row is an alert, because the client may
+	// not have seen the earlier alerts. So is every unusual row without an event time, because such rows may be unrelated.
+	isRequest := !s.stateChanged && s.ratesOfScoredRows == nil
 	if isRequest || !r.hasEventTime {
 		member.isAlert = unusual
 	}

@@ -11,14 +11,16 @@ import (
 // stream) is in a burst if it has many more recent rows than its own past and the current rate of the other rows predict.
 
 const (
-	// These set how far a rate must exceed its expected value to be a burst. The log ratio must be above leastBurst, and rare: reached by at
-	// most 1 in ordinaryRuns earlier busy periods, plus spareRuns. The latter keeps the first few attacks from making attacks look normal.
+	// A rate is a burst only if ln(actual rows / expected rows) is both above leastBurst and rare. The log ratio is rare if at most N /
+	// ordinaryRuns + spareRuns of the N earlier busy periods reached it. spareRuns keeps the first few attacks from making further attacks
+	// look normal.
 	ordinaryRuns, spareRuns, leastBurst = 100, 3, math.Ln2
-	// A burst's score rises slowly at first (gentleSlope), and fast (steepSlope) once the log ratio of actual to expected rows is about
-	// steepFrom above its normal range.
+	// These constants turn the size of a burst into a score. If ln(actual rows / expected rows) exceeds its normal maximum by x, the score
+	// is max(gentleSlope × x, steepSlope × (x − steepFrom)). A small burst thus scores little, and a large burst much.
 	gentleSlope, steepSlope, steepFrom = 2, 14, 0.7
-	// Bursts of a familiar strength score lower: the score is divided by up to 1 + commonDiscount. Earlier busy periods are similar if their
-	// log ratio of actual to expected rows was at most nearExcess lower. Half the discount applies if spareRuns plus 1 in commonRuns were.
+	// A burst scores lower if similar bursts were common: its score is divided by up to 1 + commonDiscount. An earlier busy period is
+	// similar if its ln(actual rows / expected rows) came within nearExcess of the burst's, or exceeded it. The divisor is 1 +
+	// commonDiscount / 2 if N / commonRuns + spareRuns of the N earlier busy periods are similar.
 	nearExcess, commonDiscount, commonRuns = 0.5, 1.5, 5000
 
 	// A long burst must not raise endless alerts, so after loudRows rows the score that it adds falls towards quietTerm.
@@ -26,15 +28,16 @@ const (
 
 	// A key or category value is expected to have at least typicalShare times as many recent rows as a typical value of its column.
 	typicalShare = 0.5
-	// The usual rate of a new key or category value is unknown, so it may have up to newSubstreamRows extra recent rows without being in a
-	// burst. That allowance has halved after knownRows rows, and applies only in columns that have had bursts.
+	// The usual rate of a new key or category value is unknown, so it may send up to newSubstreamRows extra recent rows without being in a
+	// burst. The number of extra rows shrinks as the key or value gains history, and is halved at knownRows rows. Only columns that have
+	// had bursts allow extra rows.
 	newSubstreamRows, knownRows = 2, 10
-	// A young job has not yet seen how rates vary over the day and the week. On its first day, a substream's expected count is therefore
-	// multiplied by youngFactor. The same holds for the expected count of the whole stream during the first week.
+	// A new job has not yet seen how rates vary over the day and the week, so it multiplies expected row counts by youngFactor. For a key
+	// or a category value, the full factor applies on the job's first day. For the whole stream, it applies during the first week.
 	youngFactor = 4
 )
 
-// columnRateStats holds the statistics that all substreams of one kind share, such as all values of one category.
+// columnRateStats holds the rate statistics that all values of one column share, such as all keys or all status codes.
 type columnRateStats struct {
 	byTimeScale [len(timeScales)]rateRatioStats
 	// distinctValueCount estimates the number of distinct values of the key or category. A burst is attributed to the column with the
@@ -44,11 +47,18 @@ type columnRateStats struct {
 
 // rateRatioStats records how far the row rates of one column's values ordinarily rise above their expected rates, at one time scale.
 type rateRatioStats struct {
-	busyPeriodsByLogRateRatio [excessBins]float64 // histogram of busy periods by how far their rate exceeded the expected rate, on a log scale
-	maxNormalLogRateRatio     float64             // the highest log ratio of actual to expected rows that is still normal
-	// These estimate the typical count of recent rows of a key or category value, as a harmonic mean over the rows outside bursts: the number
-	// of such rows, divided by the sum of 1 / count.
-	rowsOutsideBursts, sumOfInverseRecentCounts float64
+	// cumulativeLogRatioHistogram counts, for each bin of ln(actual rows / expected rows), the busy periods that reached that bin or a
+	// higher one. Element 0 is thus the count of all busy periods.
+	cumulativeLogRatioHistogram [excessBins]float64
+	// maxNormalLogRateRatio is the highest ln(actual rows / expected rows) that is still normal.
+	maxNormalLogRateRatio float64
+	// typicalRecentRows estimates how many recent rows a typical value of the column has. Only rows outside bursts contribute to it.
+	typicalRecentRows harmonicMean
+}
+
+// harmonicMean holds the running sums of a harmonic mean, which is valueCount / sumOfReciprocals.
+type harmonicMean struct {
+	valueCount, sumOfReciprocals float64
 }
 
 // term returns the score that a burst adds, given its excess, ln(recent rows / expected rows). It is 0 if such an excess is common.
@@ -57,14 +67,14 @@ func (p *rateRatioStats) term(excess float64) float64 {
 	if beyond <= 0 {
 		return 0
 	}
-	others := max(p.busyPeriodsByLogRateRatio[binOfExcess(excess-nearExcess)]-1, 0)
-	return max(gentleSlope*beyond, steepSlope*(beyond-steepFrom)) / (1 + commonDiscount*others/(others+spareRuns+p.busyPeriodsByLogRateRatio[0]/commonRuns))
+	others := max(p.cumulativeLogRatioHistogram[binOfExcess(excess-nearExcess)]-1, 0)
+	return max(gentleSlope*beyond, steepSlope*(beyond-steepFrom)) / (1 + commonDiscount*others/(others+spareRuns+p.cumulativeLogRatioHistogram[0]/commonRuns))
 }
 
-// allowedForNewSubstream returns the number of recent rows up to which a key or category value raises no alert for a burst. It is
-// higher for one with few earlier rows, whose usual rate is not yet known.
+// allowedForNewSubstream returns the number of recent rows that a key or category value may always have without being in a burst. earlier
+// is its number of earlier rows. The result is higher if earlier is small, because the usual rate is then not yet known.
 func (p *rateRatioStats) allowedForNewSubstream(earlier float64) float64 {
-	others := max(p.busyPeriodsByLogRateRatio[binOfExcess(leastBurst+nearExcess)]-1, 0)
+	others := max(p.cumulativeLogRatioHistogram[binOfExcess(leastBurst+nearExcess)]-1, 0)
 	return 1 + newSubstreamRows*others/(others+1)/(1+earlier/knownRows)
 }
 
@@ -80,12 +90,12 @@ func (b *burstState) endBlock() {
 	for c := range b.rateStatsByColumn {
 		for k := range timeScales {
 			p := &b.rateStatsByColumn[c].byTimeScale[k]
-			scaleCounts(p.busyPeriodsByLogRateRatio[:], fade)
-			p.rowsOutsideBursts *= fade
-			p.sumOfInverseRecentCounts *= fade
+			scaleCounts(p.cumulativeLogRatioHistogram[:], fade)
+			p.typicalRecentRows.valueCount *= fade
+			p.typicalRecentRows.sumOfReciprocals *= fade
 			p.maxNormalLogRateRatio = 0
-			for _, runs := range p.busyPeriodsByLogRateRatio[1:] {
-				if runs > p.busyPeriodsByLogRateRatio[0]/ordinaryRuns+spareRuns {
+			for _, runs := range p.cumulativeLogRatioHistogram[1:] {
+				if runs > p.cumulativeLogRatioHistogram[0]/ordinaryRuns+spareRuns {
 					p.maxNormalLogRateRatio += excessWidth
 				}
 			}
@@ -95,12 +105,14 @@ func (b *burstState) endBlock() {
 
 // burst describes the burst that a row is in. It is zero for other rows.
 type burst struct {
-	addedScore                 float64 // the amount that the burst adds to the row's score
-	substreamIndex             int     // index in burstFinder.substreamsByColumn of the key or value to which the burst is attributed
-	rowCount                   int64
-	timeSinceStart             time.Duration
-	rowLacksMoreSpecificColumn bool    // the row has no value in a column that would identify the burst better, such as the address
-	recentRowCount             float64 // count of the substream's recent rows
+	addedScore     float64 // the amount that the burst adds to the row's score
+	substreamIndex int     // index in burstFinder.substreamsByColumn of the key or value to which the burst is attributed
+	rowCount       int64
+	timeSinceStart time.Duration
+	// causeIsUncertain is true if the row has no value in a more specific column than the one to which the burst is attributed. For
+	// example, the burst is attributed to a status code, and the row's address is missing.
+	causeIsUncertain bool
+	recentRowCount   float64 // count of the substream's recent rows
 }
 
 // burstFinder finds the burst of one row at a time, in jobs before edition.UsualPeaks. It holds working copies of the row's
@@ -144,10 +156,10 @@ func (f *burstFinder) find(state *burstState, span int64) (b burst) {
 	p := &named.byTimeScale[named.highestScoringTimeScaleIndex]
 	b.rowCount = int64(p.busyPeriodRowCount)
 	b.timeSinceStart = time.Duration(math.Round(min(p.busyPeriodSeconds, 1e9)*1000)) * time.Millisecond
-	b.recentRowCount = p.sustainedRowCount
+	b.recentRowCount = p.cappedRecentRowCount
 	b.addedScore = min(b.addedScore, max(b.addedScore*loudRows*loudRows/(p.busyPeriodRowCount*p.busyPeriodRowCount), quietTerm))
 	for c := range f.substreamsByColumn {
-		b.rowLacksMoreSpecificColumn = b.rowLacksMoreSpecificColumn || f.substreamsByColumn[c].tableRow == nil && state.namesBetter(c, b.substreamIndex)
+		b.causeIsUncertain = b.causeIsUncertain || f.substreamsByColumn[c].tableRow == nil && state.namesBetter(c, b.substreamIndex)
 	}
 	return b
 }
@@ -164,19 +176,20 @@ func expectedOfAllRows(usual, days float64) float64 {
 	return usual
 }
 
-// expected returns the count of recent rows that a key or category value should have at time scale k, in a job of the given age in days. If
-// it is busy only because the whole stream is, its usual peak count is raised to its current count.
+// expected returns the count of recent rows that the substream s should have at time scale k. days is the job's age.
+//
+// If a rise in the rate of the whole stream explains the current count of s, expected also raises the usual peak of s to that count.
 func (f *burstFinder) expected(s *substreamRates, k int, kind *rateRatioStats, days float64) float64 {
 	p := &s.byTimeScale[k]
 	youth := min(max(3-days, 0)/2, 1) // how new the job is: 1 on its first day, falling to 0 by the end of the third
 	byShare := s.expectedByShare(k, &f.wholeStream) * (1 + float64((youngFactor-1)*youth))
-	if p.sustainedRowCount <= byShare {
-		p.usualPeakRowCount = max(p.usualPeakRowCount, p.sustainedRowCount)
+	if p.cappedRecentRowCount <= byShare {
+		p.usualPeakRowCount = max(p.usualPeakRowCount, p.cappedRecentRowCount)
 	}
-	return max(p.usualPeakRowCount, byShare, typicalShare*kind.rowsOutsideBursts/max(kind.sumOfInverseRecentCounts, 1))
+	return max(p.usualPeakRowCount, byShare, typicalShare*kind.typicalRecentRows.valueCount/max(kind.typicalRecentRows.sumOfReciprocals, 1))
 }
 
-// learn writes the substreams of the current row back to the table, and updates the statistics of their kinds. A row of a burst is not
+// learn writes the substreams of the current row back to the table, and updates the statistics of their columns. A row of a burst is not
 // counted in less specific substreams, so an attack from one address does not also appear as a burst of all failed logins.
 func (f *burstFinder) learn(state *burstState, b *burst, tick int64) {
 	if f.wholeStream.tableRow != nil {
@@ -190,12 +203,12 @@ func (f *burstFinder) learn(state *burstState, b *burst, tick int64) {
 		s.store(f.eventMillis, tick)
 		for k, p := range s.byTimeScale {
 			kind := &state.rateStatsByColumn[c].byTimeScale[k]
-			for bin := p.histogramBinsReachedInBusyPeriod; bin <= binOfExcess(p.logRatioToExpected); bin++ {
-				kind.busyPeriodsByLogRateRatio[bin]++
+			for bin := p.histogramBinsAlreadyCounted; bin <= binOfExcess(p.logRatioToExpected); bin++ {
+				kind.cumulativeLogRatioHistogram[bin]++
 			}
 			if b.addedScore == 0 {
-				kind.rowsOutsideBursts++
-				kind.sumOfInverseRecentCounts += 1 / p.sustainedRowCount
+				kind.typicalRecentRows.valueCount++
+				kind.typicalRecentRows.sumOfReciprocals += 1 / p.cappedRecentRowCount
 			}
 		}
 	}

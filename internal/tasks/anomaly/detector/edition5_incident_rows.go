@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/model/incident"
 )
 
-// rowsToGroup implements IncidentRows before edition.UsualPeaks. It returns the alerts and the other rows of bursts, which an
-// incident.Log groups by their keys and causes.
+// rowsToGroup does the work of IncidentRows for jobs without edition.UsualPeaks. It returns the batch's alerts and all its rows that are in
+// a burst. An incident.Log later groups these rows into incidents by key and cause.
 func (e *AlertExplainer) rowsToGroup() (all []incident.Row) {
 	s := e.stepper
 	var why []byte
@@ -18,7 +18,7 @@ func (e *AlertExplainer) rowsToGroup() (all []incident.Row) {
 		}
 		b := &s.burstByExample[i]
 		r := incident.Row{
-			Number: int64(i) + 1, KeyID: s.keyID(i), BurstRows: b.rowCount, BurstAge: b.timeSinceStart, Vague: b.rowLacksMoreSpecificColumn,
+			Number: int64(i) + 1, KeyID: s.keyID(i), BurstRows: b.rowCount, BurstAge: b.timeSinceStart, Vague: b.causeIsUncertain,
 			Alert: s.IsAlert(i),
 		}
 		r.Time = s.rowTime(i)
@@ -37,19 +37,19 @@ func (e *AlertExplainer) rowsToGroup() (all []incident.Row) {
 	return all
 }
 
-// causeOfIncident returns an id of the reason why example i is unusual. Rows with the same id are grouped into one incident. term is
-// the index of the score component whose value names that incident, or -1 if there is none.
+// causeOfIncident returns an id for the reason why example i is unusual. Rows with the same id are grouped into one incident. term is the
+// index of the score component whose input value, such as an address, is shown as the incident's cause. It is -1 if there is no such value.
 func (s *Stepper) causeOfIncident(i int) (id uint64, term int) {
 	m := s.model
 	if b := &s.burstByExample[i]; b.addedScore > 0 {
-		return s.exampleIDs(i, m.rateTableIndex)[1+b.substreamIndex], m.burstScoreIndexByColumn[b.substreamIndex]
+		return s.exampleIDs(i, m.rateTableIndex)[1+b.substreamIndex], m.scoreComponentBySubstream[b.substreamIndex]
 	}
 	if key := s.keyID(i); key != 0 {
 		return key, m.keyTerm()
 	}
 	reason := s.result.Findings[i].Reason
 	term = reason / kindCount(m.spec)
-	if c := slices.Index(m.burstScoreIndexByColumn, term); c >= 0 && s.exampleIDs(i, m.rateTableIndex)[1+c] != noSubstream {
+	if c := slices.Index(m.scoreComponentBySubstream, term); c >= 0 && s.exampleIDs(i, m.rateTableIndex)[1+c] != noSubstream {
 		return s.exampleIDs(i, m.rateTableIndex)[1+c], term
 	}
 	return tidemill.Mix(uint64(term) + 1), -1

@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file reads and writes the rows of the table rates for edition5_bursts.go. Each describes one substream: a value of a
-// category, a key, or all rows together.
+// This file reads and writes the rows of the table "rates" for edition5_bursts.go. Each table row describes one substream: a category
+// value, a key, or the whole stream.
 
 // timeScales holds the two time scales at which rates are measured: a short one for bursts, and a long one for slow attacks. Each is
 // the number of seconds in which the count of recent rows falls by the factor e.
@@ -21,22 +21,22 @@ const (
 	rateRowLen = firstPace + len(timeScales)*paceLen
 )
 
-// These are the offsets of the values that a row of the table "rates" has for each time scale. Those named run… describe the current busy
-// period, that is, the rows since the rate was last normal.
+// A row of the table "rates" has one group of values for each time scale. These constants are the offsets within a group. runRows,
+// runSeconds and runBins describe the current busy period, which consists of the rows since the rate was last normal.
 const (
 	recentRows = iota
-	recentGap  // seconds between recent rows; a longer gap replaces it, and shorter gaps lower it slowly
+	recentGap  // seconds between recent rows; it jumps up after a long gap, and falls slowly after short gaps
 	dayPeak    // the highest count of recent rows on the day of the last row
 	usualPeak  // a moving average of the peaks of earlier days
 	runRows
 	runSeconds
-	runBins // the highest strength that the current burst has been counted with, as a number of histogram bins
+	runBins // number of the bins of cumulativeLogRatioHistogram in which the busy period is already counted
 	paceLen
 )
 
 const (
-	// The usual peak rate adapts faster upwards than downwards. After each day it moves towards that day's peak by riseShare or fallShare of
-	// the distance, on a log scale.
+	// The usual peak rate adapts faster upwards than downwards. After each day it moves towards that day's peak by riseShare or fallShare
+	// of the distance, on a log scale.
 	riseShare, fallShare = 1.0 / 3, 1.0 / 8
 	// A rate that stays high for lastingSeconds is a lasting change, not a burst. The day's peak rate then becomes the usual peak rate.
 	lastingSeconds = 12 * 60 * 60
@@ -45,29 +45,30 @@ const (
 // rateAtTimeScale describes the rate of a substream's rows at one time scale, including the current row.
 type rateAtTimeScale struct {
 	recentRowCount, recentSecondsBetweenRows float64
-	// sustainedRowCount is recentRowCount, or less if the last rows came too far apart for such a count. It drops as soon as a
-	// burst has ended.
-	sustainedRowCount  float64
-	usualPeakRowCount  float64
-	logRatioToExpected float64 // ln(sustainedRowCount / expected count), or 0 if the rate is not above the expected one
+	// cappedRecentRowCount is recentRowCount, capped by a limit that is inversely proportional to recentSecondsBetweenRows. It therefore
+	// drops as soon as a burst ends, whereas recentRowCount decays slowly.
+	cappedRecentRowCount float64
+	usualPeakRowCount    float64
+	logRatioToExpected   float64 // ln(cappedRecentRowCount / expected count), or 0 if the rate is not above the expected one
 
 	busyPeriodRowCount, busyPeriodSeconds float64
-	histogramBinsReachedInBusyPeriod      int
+	histogramBinsAlreadyCounted           int
 }
 
-// substreamRates is a working copy of the rates of the current row's key, of one of its category values, or of the whole stream, with that row
-// counted. load decodes it from the table "rates", which does not change until store is called.
+// substreamRates is a working copy of the rates of the current row's key, of one of its category values, or of the whole stream, with that
+// row counted. load decodes it from the table "rates", which does not change until store is called.
 type substreamRates struct {
-	tableRow                     []float32 // the substream's row of the table rates; nil if the current row has no such substream, or the table is full
-	decayedRowCount              float64   // all rows of the substream, including the current one
+	// tableRow is the substream's row of the table "rates". It is nil if the input row has no such substream, or if the table is full.
+	tableRow                     []float32
+	decayedRowCount              float64 // decayed number of the substream's rows so far, including the current row
 	isFirstRowOfDay              bool
 	byTimeScale                  [len(timeScales)]rateAtTimeScale
 	highestScoringTimeScaleIndex int // index in byTimeScale of the time scale with the highest burst score
 	highestBurstScore            float64
 }
 
-// load reads the substream's row of rates, and counts a row at time t. count is the number of its earlier rows, and fade the factor
-// by which that count has faded since the row was written.
+// load decodes row, the substream's row of the table "rates", and counts one input row with event time t. count is the decayed number of
+// the substream's earlier input rows. fade is the factor by which counts have decayed since the table row was written.
 func (s *substreamRates) load(row []float32, count, fade float64, t int64) {
 	const (
 		gapFactor, gapsPerPace = 0.85, 3
@@ -90,13 +91,14 @@ func (s *substreamRates) load(row []float32, count, fade float64, t int64) {
 		if p.recentRowCount >= alone {
 			p.busyPeriodRowCount = float64(v[runRows])
 			p.busyPeriodSeconds = float64(v[runSeconds]) + seconds
-			p.histogramBinsReachedInBusyPeriod = int(min(max(v[runBins], 0), excessBins))
+			p.histogramBinsAlreadyCounted = int(min(max(v[runBins], 0), excessBins))
 		}
-		p.sustainedRowCount = min(p.recentRowCount, gapsPerPace*tau/p.recentSecondsBetweenRows)
+		p.cappedRecentRowCount = min(p.recentRowCount, gapsPerPace*tau/p.recentSecondsBetweenRows)
 	}
 }
 
-// endDay moves the usual peak towards the peak of the day that has ended. If atOnce is set, a higher peak replaces it.
+// endDay moves the usual peak a part of the way towards the peak of the day that has ended. If atOnce is set and the day's peak is higher,
+// the day's peak becomes the usual peak.
 func (s *substreamRates) endDay(atOnce bool) {
 	for k := range s.byTimeScale {
 		p, v := &s.byTimeScale[k], s.tableRow[firstPace+k*paceLen:]
@@ -112,8 +114,8 @@ func (s *substreamRates) endDay(atOnce bool) {
 	}
 }
 
-// earlierRows returns the substream's count of rows, without those that are recent at time scale k or belong to its current run of frequent
-// rows. If these were included, a long burst would raise its own expected count.
+// earlierRows returns the number of the substream's rows that came before its current activity at time scale k. It excludes the recent rows
+// and the current busy period, so that a long burst does not raise its own expected count.
 func (s *substreamRates) earlierRows(k int) float64 {
 	return max(s.decayedRowCount-max(s.byTimeScale[k].recentRowCount, s.byTimeScale[k].busyPeriodRowCount), 0)
 }
@@ -129,17 +131,18 @@ func (s *substreamRates) expectedByShare(k int, all *substreamRates) float64 {
 	return (earlier + 1) * growth
 }
 
-// compare scores how far the rate at time scale k exceeds both the expected and the allowed count of rows, and keeps the highest score of
-// all time scales. It also extends the current busy period, or restarts it if the rate is normal.
+// compare computes the burst score of time scale k, and keeps it if it is the highest of all time scales so far. The score measures how far
+// the count of recent rows exceeds max(expected, allowed). compare also extends the current busy period, or restarts it if the rate is
+// normal.
 func (s *substreamRates) compare(k int, expected, allowed float64, kind *rateRatioStats) {
 	const ordinary, smoothing = 1.25, 2
 	p := &s.byTimeScale[k]
-	if ratio := (p.sustainedRowCount + smoothing) / (max(expected, allowed, 1) + smoothing); ratio > 1 {
+	if ratio := (p.cappedRecentRowCount + smoothing) / (max(expected, allowed, 1) + smoothing); ratio > 1 {
 		p.logRatioToExpected = kernel.Log(ratio)
 	}
 	p.busyPeriodRowCount++
-	if p.sustainedRowCount+smoothing <= ordinary*(max(expected, 1)+smoothing) {
-		p.busyPeriodRowCount, p.busyPeriodSeconds, p.histogramBinsReachedInBusyPeriod = 1, 0, 0
+	if p.cappedRecentRowCount+smoothing <= ordinary*(max(expected, 1)+smoothing) {
+		p.busyPeriodRowCount, p.busyPeriodSeconds, p.histogramBinsAlreadyCounted = 1, 0, 0
 	}
 	if term := kind.term(p.logRatioToExpected); term > s.highestBurstScore {
 		s.highestScoringTimeScaleIndex, s.highestBurstScore = k, term
@@ -157,9 +160,9 @@ func (s *substreamRates) store(t, tick int64) {
 			v[dayPeak] = 0
 		}
 		v[recentRows], v[recentGap], v[usualPeak] = float32(p.recentRowCount), float32(p.recentSecondsBetweenRows), float32(p.usualPeakRowCount)
-		v[dayPeak] = max(v[dayPeak], float32(p.sustainedRowCount))
+		v[dayPeak] = max(v[dayPeak], float32(p.cappedRecentRowCount))
 		v[runRows] = float32(p.busyPeriodRowCount)
 		v[runSeconds] = float32(min(p.busyPeriodSeconds, longest))
-		v[runBins] = float32(max(p.histogramBinsReachedInBusyPeriod, binOfExcess(p.logRatioToExpected)+1))
+		v[runBins] = float32(max(p.histogramBinsAlreadyCounted, binOfExcess(p.logRatioToExpected)+1))
 	}
 }

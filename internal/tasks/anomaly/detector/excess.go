@@ -2,8 +2,8 @@ package detector
 
 import "github.com/tidemill/tidemill/internal/compute/kernel"
 
-// An excess measures on a log scale how far a number lies outside the range of its earlier values, or how far a count of recent rows lies
-// above the expected count. Its histograms have excessBins bins.
+// An excess says, on a log scale, how far an observation lies beyond its expected limit. For a number, the limit is the range of its
+// earlier values. For a count of recent rows, it is the expected count. A histogram of excesses has excessBins bins.
 const (
 	excessBins  = 64
 	excessWidth = 1.0 / 8 // width of a histogram bin
@@ -26,12 +26,12 @@ func sum(counts []float64) (all float64) {
 	return all
 }
 
-// surprise returns −ln of the share of rows whose number lay at least excess, a log distance, outside its usual range.
+// surprise returns −ln of the share of the counted rows whose log distance from the range was at least excess.
 func (h *outlierDistanceHistogram) surprise(excess float64) float64 {
 	return kernel.Log((sum(h[:]) + 1) / (sum(h[binOfExcess(excess):]) + 1))
 }
 
-// level returns an upper quantile of the histogram: the value that the given share of the rows, and spare further rows, exceed.
+// level returns an upper quantile of the histogram: the log distance that share × N + spare of its N rows exceed.
 func (h *outlierDistanceHistogram) level(share, spare float64) float64 {
 	left := float64(share*sum(h[:])) + spare
 	for bin := excessBins - 1; bin >= 0; bin-- {

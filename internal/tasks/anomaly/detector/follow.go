@@ -6,8 +6,8 @@ import (
 
 // This file lets a published version of a model find bursts among the rows that it scores, although it does not learn them.
 
-// followedSubstreams bounds the memory of a ratesOverlay. Once its newer map holds the rates of this many keys or category values, the older
-// map is dropped and a new one is started.
+// followedSubstreams bounds the memory of a ratesOverlay, which keeps its table rows in two maps. Once the map newerTableRows holds this
+// many rows, it replaces olderTableRows, and an empty map takes its place.
 const followedSubstreams = 1 << 16
 
 // ratesOverlay lets a read-only, published model detect bursts among the rows that it scores. It counts these rows in private copies of the
@@ -15,12 +15,12 @@ const followedSubstreams = 1 << 16
 type ratesOverlay struct {
 	burstState  burstState // a copy of the published model's shared burst statistics, updated with the rows scored so far
 	tableRowLen int
-	// tableRowPrefixLenFromModel is the number of leading values of a table row that are taken from the published model. The others start at
-	// 0, so that the scored rows do not continue the bursts and incidents that were open in training.
-	tableRowPrefixLenFromModel int
-	// The updated table rows are kept in two generations. When the newer one is full, it replaces the older one.
-	currentGenerationOfTableRows, previousGenerationOfTableRows map[uint64][]float32
-	batchTableRows                                              []float32 // the table rows of the current batch, one after another
+	// floatsCopiedFromModel is the number of floats at the start of each table row that are copied from the published model. The rest of
+	// the table row starts at 0, so that bursts and incidents that were open in training do not continue among the scored rows.
+	floatsCopiedFromModel int
+	// These maps hold the updated table rows by id. Rows are written to newerTableRows, which replaces olderTableRows when it is full.
+	newerTableRows, olderTableRows map[uint64][]float32
+	batchTableRows                 []float32 // the table rows of the current batch, one after another
 }
 
 // Follow implements predict.SequenceStepper.
@@ -29,39 +29,40 @@ func (s *Stepper) Follow(earlier engine.Stepper) {
 		return
 	}
 	e, _ := earlier.(*Stepper)
-	if e != nil && e.ratesOverlay != nil &&
-		e.model.hasUsualPeaksEdition == s.model.hasUsualPeaksEdition && len(e.model.burstScoreIndexByColumn) == len(s.model.burstScoreIndexByColumn) {
-		s.ratesOverlay = e.ratesOverlay
+	if e != nil && e.ratesOfScoredRows != nil &&
+		e.model.usesPeakRateRules == s.model.usesPeakRateRules &&
+		len(e.model.scoreComponentBySubstream) == len(s.model.scoreComponentBySubstream) {
+		s.ratesOfScoredRows = e.ratesOfScoredRows
 		return
 	}
-	s.ratesOverlay = &ratesOverlay{
+	s.ratesOfScoredRows = &ratesOverlay{
 		burstState: s.state.bursts.clone(), tableRowLen: s.model.tableRowLen(s.model.rateTableIndex),
-		currentGenerationOfTableRows: map[uint64][]float32{},
+		newerTableRows: map[uint64][]float32{},
 	}
-	s.ratesOverlay.tableRowPrefixLenFromModel = rateRowLen
-	if s.model.hasUsualPeaksEdition {
-		s.ratesOverlay.tableRowPrefixLenFromModel = runPosition
+	s.ratesOfScoredRows.floatsCopiedFromModel = rateRowLen
+	if s.model.usesPeakRateRules {
+		s.ratesOfScoredRows.floatsCopiedFromModel = busyPeriodOffset
 	}
 }
 
-// read returns the rows of the table "rates" for the given ids: the overlay's copy if it has one, and otherwise a copy from version, the
-// published model's rows. The caller updates them in place, and then calls write.
+// read returns the rows of the table "rates" for the given ids. version holds the published model's rows for the same ids. read takes each
+// row from the overlay if it is there, and otherwise copies it from version. The caller updates the result in place, and then calls write.
 func (f *ratesOverlay) read(ids []uint64, version []float32) []float32 {
 	f.batchTableRows = append(f.batchTableRows[:0], version...)
 	for k, id := range ids {
-		clear(f.batchTableRows[k*f.tableRowLen:][f.tableRowPrefixLenFromModel:f.tableRowLen])
-		copy(f.batchTableRows[k*f.tableRowLen:], f.previousGenerationOfTableRows[id])
-		copy(f.batchTableRows[k*f.tableRowLen:], f.currentGenerationOfTableRows[id])
+		clear(f.batchTableRows[k*f.tableRowLen:][f.floatsCopiedFromModel:f.tableRowLen])
+		copy(f.batchTableRows[k*f.tableRowLen:], f.olderTableRows[id])
+		copy(f.batchTableRows[k*f.tableRowLen:], f.newerTableRows[id])
 	}
 	return f.batchTableRows
 }
 
 // write saves the table rows that the last read returned, with the caller's updates, for later batches. ids must be the same as for read.
 func (f *ratesOverlay) write(ids []uint64) {
-	if len(f.currentGenerationOfTableRows) >= followedSubstreams {
-		f.currentGenerationOfTableRows, f.previousGenerationOfTableRows = map[uint64][]float32{}, f.currentGenerationOfTableRows
+	if len(f.newerTableRows) >= followedSubstreams {
+		f.newerTableRows, f.olderTableRows = map[uint64][]float32{}, f.newerTableRows
 	}
 	for k, id := range ids {
-		f.currentGenerationOfTableRows[id] = append(f.currentGenerationOfTableRows[id][:0], f.batchTableRows[k*f.tableRowLen:][:f.tableRowLen]...)
+		f.newerTableRows[id] = append(f.newerTableRows[id][:0], f.batchTableRows[k*f.tableRowLen:][:f.tableRowLen]...)
 	}
 }

@@ -16,7 +16,8 @@ import (
 
 // This file converts the scored rows that belong to an incident into incident.Row values, from which incidents are reported.
 
-// linesPerAlert is the number of rows that an incident keeps as text for each alert: the alert and the rows that follow it.
+// linesPerAlert is the number of sample rows that an incident keeps as text for each alert. They are the alert's own row and the incident's
+// next rows.
 const linesPerAlert = 4
 
 // IncidentRows implements progress.IncidentStepper.
@@ -29,14 +30,15 @@ func (s *Stepper) IncidentRows(plan *feature.Plan, rows arrow.RecordBatch) ([]in
 	return e.IncidentRows(), nil
 }
 
-// IncidentRows describes the rows of the batch that are in an incident. Their numbers count from the batch's first row.
+// IncidentRows describes the rows of the batch that are in an incident. The field Number of each result is the row's position in the batch,
+// starting at 1.
 func (e *AlertExplainer) IncidentRows() (all []incident.Row) {
 	s := e.stepper
-	if !s.model.hasUsualPeaksEdition {
+	if !s.model.usesPeakRateRules {
 		return e.rowsToGroup()
 	}
-	for i := range s.incidentMembers {
-		member := &s.incidentMembers[i]
+	for i := range s.incidentByExample {
+		member := &s.incidentByExample[i]
 		if member.id == 0 {
 			continue
 		}
@@ -45,7 +47,7 @@ func (e *AlertExplainer) IncidentRows() (all []incident.Row) {
 			Incident: s.Incident(i), Opens: member.opensIncident, Message: e.message(i),
 		}
 		if member.isAlert {
-			r.Key = e.describeValue(s.model.burstScoreIndexByColumn[member.substreamIndex], i)
+			r.Key = e.describeValue(s.model.scoreComponentBySubstream[member.substreamIndex], i)
 			r.Why = DescribeReasons(e.AppendReasonsJSON(nil, i), r.Key)
 		}
 		if member.isAlert || member.rowCount-member.rowCountAtLastAlert < linesPerAlert {
@@ -58,7 +60,7 @@ func (e *AlertExplainer) IncidentRows() (all []incident.Row) {
 
 // Incident returns the incident of example i of the last batch, as of that example. It is zero if there is none.
 func (s *Stepper) Incident(i int) incident.Status {
-	member := &s.incidentMembers[i]
+	member := &s.incidentByExample[i]
 	if member.id == 0 {
 		return incident.Status{}
 	}
@@ -101,7 +103,8 @@ func (m *Model) chooseIncidentColumns() {
 		columns = slices.DeleteFunc(columns, func(name string) bool { return slices.Contains(m.incidentSampleColumns, name) })
 		if at >= 0 && strings.HasPrefix(strings.ToUpper(m.spec.Columns[at].Expr), "LOG_TEMPLATE(") {
 			templates = append(templates, j)
-			m.incidentSampleColumns = append(columns, m.incidentSampleColumns...) // the message comes first, because long lines are truncated
+			// The message comes first, because long lines are truncated.
+			m.incidentSampleColumns = append(columns, m.incidentSampleColumns...)
 			continue
 		}
 		m.incidentSampleColumns = append(m.incidentSampleColumns, columns...)
@@ -114,8 +117,8 @@ func (m *Model) chooseIncidentColumns() {
 	}
 }
 
-// message returns the text by which an incident counts row i: the template of its log message, or its category values if the job has no
-// such template.
+// message returns a short text for row i. An incident counts how many of its rows have each text. The text is the template of the row's log
+// message. If the job has no log template, the text lists the row's category values.
 func (e *AlertExplainer) message(i int) string {
 	m := e.stepper.model
 	var text []byte
@@ -154,8 +157,8 @@ func appendPair(dst []byte, name string, column arrow.Array, i int) []byte {
 	return rows.AppendJSONValue(append(append(dst, name...), '='), column, i)
 }
 
-// describeValue returns the column and the value behind a score component of row i, such as: address "192.0.2.7". It returns "" for
-// the term -1, and for a burst of the whole stream.
+// describeValue returns the column and the input value that the score component with index term has in row i, such as: address "192.0.2.7".
+// It returns "" if term is -1, or if the component is a burst of the whole stream.
 func (e *AlertExplainer) describeValue(term, i int) string {
 	m := e.stepper.model
 	switch term {

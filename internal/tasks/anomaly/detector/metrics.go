@@ -15,14 +15,14 @@ const (
 	// over about recordRows values.
 	momentRows, recordRows      = 500, 10_000
 	maxZScore, maxLearnedZScore = 30, 1000
-	// A value beyond the record high or low gets a bonus, so that a new spike outranks one that recurs. The bonus is recordWeight times the
-	// relative margin over the old record; that margin is capped at maxRecord.
+	// A value beyond the record high or low gets a bonus, so that a new spike outranks a recurring one. The bonus is recordWeight ×
+	// min(margin, maxRecord). The margin is the distance beyond the old record, relative to about that record's distance from the mean.
 	recordWeight, maxRecord = 3, 0.3
-	// These turn a value's distance from the recent mean, about ln(1 + z-score), into a score. Up to ordinaryDeviation it is normal. Each
-	// further unit adds deviationWeight to the score, and deviationSlope to −ln of the tail probability.
+	// A value's deviation from the recent mean is about ln(1 + z-score). A deviation up to ordinaryDeviation is normal. Each further unit
+	// adds deviationWeight to the score, and deviationSlope to −ln of the tail probability.
 	ordinaryDeviation, deviationWeight, deviationSlope = 1.5, 20, 3
-	// A slowly drifting time series makes many values look rare. To avoid false alerts, −ln(tail probability) grows only logarithmically above
-	// trustedSurprise.
+	// A slowly drifting time series makes many values look rare. To avoid false alerts, the part of −ln(tail probability) that exceeds
+	// trustedSurprise is compressed: an excess of x counts as ln(1 + x).
 	trustedSurprise = 4
 )
 
@@ -52,7 +52,8 @@ func (m *timeSeriesStats) learn(x float64) {
 	if m.valueCount == 0 {
 		m.recordHigh, m.recordLow = x, x
 	}
-	if limit := float64(maxLearnedZScore * math.Sqrt(m.variance)); m.valueCount >= minTimeSeriesRows && limit > 0 { // one absurd value must not hide all later ones
+	// Clamp x. One extreme value would otherwise inflate the variance so much that no later spike is detected.
+	if limit := float64(maxLearnedZScore * math.Sqrt(m.variance)); m.valueCount >= minTimeSeriesRows && limit > 0 {
 		x = min(max(x, m.recordLow-limit), m.recordHigh+limit)
 	}
 	m.valueCount = min(m.valueCount+1, momentRows)
@@ -63,13 +64,14 @@ func (m *timeSeriesStats) learn(x float64) {
 	m.recordLow = min(x, m.recordLow+(m.mean-m.recordLow)/recordRows)
 }
 
-// addTimeSeriesScore finds the number of example i that deviates most from its recent values. If that deviation is not ordinary, it raises the
-// example's score and lowers its tail probability. It first damps a very low tail probability from the other score components.
+// addTimeSeriesScore adjusts the score and the tail probability of example i in a job that treats its numbers as time series. It first
+// raises a very low tail probability, which a slow drift may have caused; see trustedSurprise. It then takes the number that deviates most
+// from its recent values. If the deviation exceeds ordinaryDeviation, the score rises and the tail probability falls.
 func (s *Stepper) addTimeSeriesScore(i int) {
 	var largest FeatureContribution
 	term := 0
 	for j := range s.model.features {
-		k := s.model.features[j].numberIndex
+		k := s.model.features[j].denseInputIndex
 		if k < 0 {
 			continue
 		}

@@ -15,14 +15,15 @@ import (
 // and "rates" follow.
 const (
 	binTable    = iota // counts the rows with each category value, and in each bin of each number
-	viewTable          // counts how often the values of the first two, three and four features of a random subset occur together
+	viewTable          // holds joint counts: for each random subset of features, of its first two, first three and all four values
 	keyTable           // counts the rows of each key, and how often the key had a value or bin that was new for it
 	keyBinTable        // counts the rows of each key with each category value, and in each bin of each number
 )
 
 const (
 	halfHours = 48
-	// categoryPrior is the probability assumed for any one value of a category, given that a row has a new value.
+	// categoryPrior is the prior probability of a category value: if a row has a value that was never seen, any particular value is assumed
+	// to have this probability.
 	categoryPrior = 1.0 / 32
 	minViews      = 32
 	maxDepth      = 4  // largest number of features in a feature subset
@@ -36,11 +37,13 @@ var binLayouts = [...]struct{ binWidth, binOffset int }{{3, 0}, {4, 2}, {6, 1}, 
 // featureInput is one feature of the job, with the position of its value in an example and of its histograms in Model.histograms.
 type featureInput struct {
 	tidemill.FeatureSpec
-	numberIndex         int            // index among the dense numbers of an example; -1 for a categorical feature
-	fieldIndex          int            // index among the categorical fields of an example; -1 for a number
-	halfHourByID        map[uint64]int // for a feature that is the half hour of a time, the half hour of the day that each id stands for; otherwise nil
-	calendarCycleMillis int64          // for a part of the event time, the milliseconds after which it repeats; otherwise 0
-	firstHistogramIndex int            // index in Model.histograms of the first of the feature's histograms, which are consecutive
+	denseInputIndex int // index among the dense numbers of an example; -1 for a categorical feature
+	fieldIndex      int // index among the categorical fields of an example; -1 for a number
+	// halfHourOfDayByID maps each id of the feature to a half hour of the day, from 0 to 47. It is nil unless the feature is the half hour
+	// of a timestamp.
+	halfHourOfDayByID   map[uint64]int
+	calendarCycleMillis int64 // for a part of the event time, the milliseconds after which it repeats; otherwise 0
+	firstHistogramIndex int   // index in Model.histograms of the first of the feature's histograms, which are consecutive
 	histogramCount      int
 	missingValueID      uint64 // the id that a categorical feature has if its value is missing
 }
@@ -50,40 +53,47 @@ func (in *featureInput) isCategory() bool { return in.fieldIndex >= 0 && in.Part
 // featureHistogram defines the bins of one histogram of a feature's values. A number or a time of day has several histograms with different
 // bins. Any other feature has one, with a bin for each value, and with a width and an offset of 0.
 type featureHistogram struct {
-	featureIndex                                        int
-	binWidthInQuantizedUnits, binOffsetInQuantizedUnits int
-	binPriorProbability                                 float64 // prior probability of any one bin or category value, given that a row's value is new
-	binHashSalt                                         uint64
+	featureIndex        int
+	binWidth, binOffset int // width of a bin and offset of the bin edges, in quantization levels or half hours
+	// binPriorProbability is the prior probability of any one bin or category value, given that a row's value is new.
+	binPriorProbability float64
+	binHashSalt         uint64
 }
 
 // Model is the compiled form of a job that finds anomalies. It determines the tables of counts, and the ids under which an example
 // is counted in each. It holds no learned values and does not change after Compile, so Steppers can share it. Its layout depends only
 // on the job and the shape of its inputs, so stored counts stay valid when the job is compiled again. It implements engine.StatefulModel.
 type Model struct {
-	spec                       *tidemill.Spec
-	numericProfile             string
-	features                   []featureInput
-	histograms                 []featureHistogram // the histograms of all features, in the order of the features
-	numericFeatureCount        int
-	keyFieldIndexes            []int    // the categorical fields that hold the columns of anomalies.by
-	missingKeyIDs              []uint64 // the id that each of these fields has if its value is missing
-	featuresPerSubset          int
-	histogramsOfFeatureSubsets []int // the histograms that each random feature subset counts jointly; [subsets × featuresPerSubset]
-	// An example has one list of ids for all tables. idEndOffsetByTable holds the offset at which each table's ids end in it.
-	idEndOffsetByTable []int
-	tables             []tidemill.TableSpec
+	spec                *tidemill.Spec
+	numericProfile      string
+	features            []featureInput
+	histograms          []featureHistogram // the histograms of all features, in the order of the features
+	numericFeatureCount int
+	keyFieldIndexes     []int    // the categorical fields that hold the columns of anomalies.by
+	missingKeyIDs       []uint64 // the id that each of these fields has if its value is missing
+	featuresPerSubset   int
+	// subsetHistogramIndexes lists, for each random subset of features, the indexes of the histograms that the subset counts jointly. Its
+	// layout is [subsets × featuresPerSubset].
+	subsetHistogramIndexes []int
+	// The ids that an example looks up form one list, table after table. cumulativeIDCountByTable[t] is the number of ids for the tables 0
+	// to t, and thus the offset in the list at which the ids of table t end.
+	cumulativeIDCountByTable []int
+	tables                   []tidemill.TableSpec
 	// reasonJSONPrefixes holds, for each component of the score, the precomputed start of its JSON object in the output column "why".
 	reasonJSONPrefixes [][]byte
 
-	// learnsRowByRow is true with edition.Incidents. The other fields of this group are set only then.
+	// learnsRowByRow is true if the job counts each row before it scores the next, as jobs with edition.Incidents do. The other fields of
+	// this group are set only for such jobs.
 	learnsRowByRow                  bool
 	rangeTableIndex, rateTableIndex int
-	// burstScoreIndexByColumn says which component of the score a burst is added to: that of the whole stream, of the key, or of a categorical
-	// feature. Before edition.UsualPeaks, it is empty without an event time.
-	burstScoreIndexByColumn []int
+	// scoreComponentBySubstream has one entry for each of a row's watched substreams: the whole stream, the key, and categorical features.
+	// The entry is the index of the score component to which a burst of that substream is added. The list is empty in a job that has
+	// neither an event time nor edition.UsualPeaks.
+	scoreComponentBySubstream []int
 
-	// hasUsualPeaksEdition is true with edition.UsualPeaks. The other fields of this group are set only then.
-	hasUsualPeaksEdition      bool
+	// usesPeakRateRules is true if the job has edition.UsualPeaks: it finds bursts by comparing rates with their usual peaks, and keeps its
+	// open incidents in the table "rates". The other fields of this group are set only for such jobs.
+	usesPeakRateRules         bool
 	treatsNumbersAsTimeSeries bool     // the job has an event time and numbers, but no key and no category
 	messageFeatureIndexes     []int    // the features whose values form the message that an incident shows for a row
 	incidentSampleColumns     []string // the columns that an incident shows in its sample of rows
@@ -93,12 +103,16 @@ type Model struct {
 func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, error) {
 	m := &Model{
 		spec: s, numericProfile: profile, numericFeatureCount: shape.Width, learnsRowByRow: edition.Incidents.In(s.Rules),
-		hasUsualPeaksEdition: edition.UsualPeaks.In(s.Rules),
+		usesPeakRateRules: edition.UsualPeaks.In(s.Rules),
 	}
 	for _, f := range s.Features {
 		feature.SetDefaults(&f)
-		in := featureInput{FeatureSpec: f, numberIndex: slices.Index(shape.DenseNames, f.Name), fieldIndex: slices.Index(shape.FieldNames, f.Name)}
-		if in.numberIndex >= 0 && f.Steps == nil {
+		in := featureInput{
+			FeatureSpec:     f,
+			denseInputIndex: slices.Index(shape.DenseNames, f.Name),
+			fieldIndex:      slices.Index(shape.FieldNames, f.Name),
+		}
+		if in.denseInputIndex >= 0 && f.Steps == nil {
 			return nil, tidemill.Invalid("the number %q has no steps", "submit the job, which chooses them from the topic's rows", f.Name)
 		}
 		m.addFeature(in)
@@ -112,7 +126,7 @@ func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, erro
 		m.reasonJSONPrefixes = append(m.reasonJSONPrefixes, reasonJSONPrefix(&f))
 	}
 	m.addTable("cells", len(m.histograms), 0)
-	m.addTable("views", len(m.histogramsOfFeatureSubsets)/m.featuresPerSubset*(m.featuresPerSubset-1), 0)
+	m.addTable("views", len(m.subsetHistogramIndexes)/m.featuresPerSubset*(m.featuresPerSubset-1), 0)
 	if m.hasKey() {
 		m.addTable("keys", 1, len(m.histograms))
 		m.addTable("key_cells", len(m.histograms), 0)
@@ -120,20 +134,21 @@ func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, erro
 	if m.learnsRowByRow {
 		m.addRangesAndRates()
 	}
-	if m.hasUsualPeaksEdition {
-		m.treatsNumbersAsTimeSeries = s.Time.Column != "" && m.numericFeatureCount > 0 && len(m.burstScoreIndexByColumn) == 1
+	if m.usesPeakRateRules {
+		m.treatsNumbersAsTimeSeries = s.Time.Column != "" && m.numericFeatureCount > 0 && len(m.scoreComponentBySubstream) == 1
 		m.chooseIncidentColumns()
 	}
 	return m, nil
 }
 
-// addTable appends a table and returns its index. ids is the number of ids that an example has in it, and values the number of
-// values that follow the count in each row.
+// addTable appends a table and returns its index. Each example looks up ids rows of the table. Each table row holds a count, followed by
+// values further floats.
 func (m *Model) addTable(name string, ids, values int) (table int) {
-	if len(m.idEndOffsetByTable) > 0 {
+	if len(m.cumulativeIDCountByTable) > 0 {
 		ids += m.idsPerExample()
 	}
-	m.idEndOffsetByTable, m.tables = append(m.idEndOffsetByTable, ids), append(m.tables, tidemill.TableSpec{Name: name, Dim: engine.FadingHead + 1 + values})
+	m.cumulativeIDCountByTable = append(m.cumulativeIDCountByTable, ids)
+	m.tables = append(m.tables, tidemill.TableSpec{Name: name, Dim: engine.FadingHead + 1 + values})
 	return len(m.tables) - 1
 }
 
@@ -147,21 +162,21 @@ func (m *Model) addRangesAndRates() {
 	m.rangeTableIndex = m.addTable("ranges", samples, m.numericFeatureCount*sampleLen)
 
 	rates, rowLen := 0, rateRowLen
-	if m.hasUsualPeaksEdition {
+	if m.usesPeakRateRules {
 		rowLen = activityLen
 	}
-	if m.spec.Time.Column != "" || m.hasUsualPeaksEdition {
-		onlyKey := m.hasUsualPeaksEdition && m.hasKey()
-		m.burstScoreIndexByColumn = []int{m.rateTerm()}
+	if m.spec.Time.Column != "" || m.usesPeakRateRules {
+		onlyKey := m.usesPeakRateRules && m.hasKey()
+		m.scoreComponentBySubstream = []int{m.rateTerm()}
 		if m.hasKey() {
-			m.burstScoreIndexByColumn = append(m.burstScoreIndexByColumn, m.keyTerm())
+			m.scoreComponentBySubstream = append(m.scoreComponentBySubstream, m.keyTerm())
 		}
 		for j, in := range m.features {
 			if in.isCategory() && !onlyKey {
-				m.burstScoreIndexByColumn = append(m.burstScoreIndexByColumn, j)
+				m.scoreComponentBySubstream = append(m.scoreComponentBySubstream, j)
 			}
 		}
-		rates = 1 + len(m.burstScoreIndexByColumn)
+		rates = 1 + len(m.scoreComponentBySubstream)
 	}
 	m.rateTableIndex = m.addTable("rates", rates, rowLen-engine.FadingHead-1)
 }
@@ -184,15 +199,15 @@ func (m *Model) addFeature(in featureInput) {
 		in.calendarCycleMillis = cycles[in.Part].Milliseconds()
 	}
 	if in.Part == tidemill.PartHalfHour {
-		in.halfHourByID = map[uint64]int{}
+		in.halfHourOfDayByID = map[uint64]int{}
 		for n := range halfHours {
-			in.halfHourByID[feature.TimePartID(in.Name, n)] = n
+			in.halfHourOfDayByID[feature.TimePartID(in.Name, n)] = n
 		}
 	}
 	in.firstHistogramIndex, in.missingValueID = len(m.histograms), feature.NullID(in.Name)
-	if in.numberIndex >= 0 || in.halfHourByID != nil {
+	if in.denseInputIndex >= 0 || in.halfHourOfDayByID != nil {
 		for _, g := range binLayouts {
-			m.histograms = append(m.histograms, featureHistogram{binWidthInQuantizedUnits: g.binWidth, binOffsetInQuantizedUnits: g.binOffset, binPriorProbability: float64(g.binWidth) / feature.Steps})
+			m.histograms = append(m.histograms, featureHistogram{binWidth: g.binWidth, binOffset: g.binOffset, binPriorProbability: float64(g.binWidth) / feature.Steps})
 		}
 	} else {
 		m.histograms = append(m.histograms, featureHistogram{binPriorProbability: categoryPrior})
@@ -232,7 +247,7 @@ func (m *Model) chooseFeatureSubsets(seed uint64) {
 			}
 		}
 		for _, j := range view {
-			m.histogramsOfFeatureSubsets = append(m.histogramsOfFeatureSubsets, m.features[j].firstHistogramIndex+draw(m.features[j].histogramCount))
+			m.subsetHistogramIndexes = append(m.subsetHistogramIndexes, m.features[j].firstHistogramIndex+draw(m.features[j].histogramCount))
 		}
 	}
 }
@@ -240,7 +255,9 @@ func (m *Model) chooseFeatureSubsets(seed uint64) {
 func (m *Model) hasKey() bool { return len(m.keyFieldIndexes) > 0 }
 
 // idsPerExample returns the number of table rows that one example looks up, over all tables.
-func (m *Model) idsPerExample() int { return m.idEndOffsetByTable[len(m.idEndOffsetByTable)-1] }
+func (m *Model) idsPerExample() int {
+	return m.cumulativeIDCountByTable[len(m.cumulativeIDCountByTable)-1]
+}
 
 // tableRowLen returns the length of a table's rows.
 func (m *Model) tableRowLen(table int) int { return m.tables[table].Dim }

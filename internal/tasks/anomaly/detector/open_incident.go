@@ -10,11 +10,12 @@ import (
 // This file decides, with edition.UsualPeaks, which rows form an incident and which of them are alerts.
 
 const (
-	// An incident ends when no row has joined it for quietMillis, or after at most maxQuietRows ordinary rows of its key or category value.
+	// An incident ends when no row has joined it for quietMillis. It also ends after a series of normal rows in its substream. The required
+	// length of that series depends on the job's alert budget, and is at most maxQuietRows.
 	quietMillis  = 60 * 60 * 1000
 	maxQuietRows = 16
-	// An incident stays open while the rate is more than risingFactor times its usual peak, even if the rows look normal. Otherwise the first
-	// row of a burst could become a separate incident.
+	// An incident stays open while the rate is more than risingFactor times its usual peak, even if the rows look normal. Otherwise the
+	// first row of a burst could become a separate incident.
 	risingFactor = 1.5
 )
 
@@ -34,7 +35,8 @@ type openIncident struct {
 
 func (in *openIncident) isBurst() bool { return in.usualPeakRowCount > 0 }
 
-// newIncidentID turns a hash into an id. In base 36 it has nine digits and begins with a letter, so no reader takes it for a number.
+// newIncidentID turns a hash into an id. Written in base 36, the id has nine digits and begins with a letter, so that it cannot be mistaken
+// for a number.
 func newIncidentID(hash uint64) int64 {
 	const firstDigit = 36 * 36 * 36 * 36 * 36 * 36 * 36 * 36
 	return int64(10*firstDigit + tidemill.Mix(hash)%(26*firstDigit))
@@ -42,22 +44,23 @@ func newIncidentID(hash uint64) int64 {
 
 func formatIncidentID(id int64) string { return strconv.FormatInt(id, 36) }
 
-// endQuietIncident ends the substream's incident if no row has joined it for too long before time t, or for too many rows. With a
-// large budget of alerts, unusual rows often lie close together by chance, so fewer ordinary rows suffice to end an incident.
+// endQuietIncident ends the substream's incident if no row has joined it for quietMillis before time t, or if enough normal rows have
+// followed it. If the job may alert on a large share of its rows (budget), unusual rows often lie close together by chance. Fewer normal
+// rows then suffice to end an incident.
 func (s *substreamOfRow) endQuietIncident(t int64, budget tidemill.AlertBudget) {
 	in := &s.incident
 	if in.id == 0 {
 		return
 	}
 	if in.isBurst() && s.burstSurprise == 0 {
-		s.restartRun()
+		s.restartBusyPeriod()
 	}
 	enough := min(1+int64(budget)/maxQuietRows, maxQuietRows)
 	sharesRowsWithRun := s.busyPeriodRowCount > in.consecutiveNormalRows
 	burstMayFollow := sharesRowsWithRun && s.recentRowCount > risingFactor*s.usualPeakRowCount
 	if millisBetween(t, in.lastRowMillis) > quietMillis || (in.consecutiveNormalRows >= enough && !burstMayFollow) {
 		if sharesRowsWithRun {
-			s.restartRun()
+			s.restartBusyPeriod()
 		}
 		*in = openIncident{}
 		return
@@ -65,9 +68,10 @@ func (s *substreamOfRow) endQuietIncident(t int64, budget tidemill.AlertBudget) 
 	in.consecutiveNormalRows++ // joinIncident resets the count if the current row joins the incident
 }
 
-// joinIncident adds the current row, at time t, to the substream's incident. unusual is true if the row's tail probability is low enough for
-// an alert. The row is an alert if it opens the incident, or if it is unusual and the rows have doubled since the last alert.
-func (s *substreamOfRow) joinIncident(t int64, unusual bool) (member incidentMember) {
+// joinIncident adds the current row, at time t, to the substream's incident. unusual is true if the row's tail probability is low enough
+// for an alert. The row that opens the incident is an alert. A later row is an alert if it is unusual and the incident's number of rows has
+// doubled since the last alert.
+func (s *substreamOfRow) joinIncident(t int64, unusual bool) (member incidentMembership) {
 	in := &s.incident
 	if in.id == 0 {
 		*in = openIncident{id: newIncidentID(tidemill.Mix(s.tableRowID+uint64(t)) + math.Float64bits(s.decayedRowCount)), firstRowMillis: t}
@@ -86,8 +90,8 @@ func (s *substreamOfRow) joinIncident(t int64, unusual bool) (member incidentMem
 	return member
 }
 
-// incidentMember describes the incident that a row belongs to, and the row's role in it. It is zero for a row outside incidents.
-type incidentMember struct {
+// incidentMembership describes the incident that a row belongs to, and the row's role in it. It is zero for a row outside incidents.
+type incidentMembership struct {
 	openIncident               // the incident just after the row has joined it
 	substreamIndex         int // index in substreamsOfRow.byColumn of the key, category value or whole stream that has the incident
 	opensIncident, isAlert bool

@@ -9,8 +9,12 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file compares a number with the recent values of its key. For each number, a row of the table "ranges" holds the count of its
-// values, a sorted sample of up to sampleSize of them, and the signed log distance by which the last value lay outside the sample.
+// This file compares a numeric feature with the recent values that it had for the same key. A row of the table "ranges" holds the following
+// for each numeric feature:
+//
+//   - the number of values seen, up to sampleSpan;
+//   - a sorted sample of up to sampleSize of these values;
+//   - the signed log distance by which the last value lay outside the sample's range.
 
 const (
 	sampleSize = 32
@@ -19,18 +23,20 @@ const (
 	minSample  = 8   // a sample with fewer values is too small to tell whether a number is out of range
 	sampleSpan = 256 // a sample is drawn from about this number of the newest values
 
-	// If all sampled values are equal, their range has no width by which to measure an outlier. The substitute is the column's typical
-	// deviation from such samples, times flatWidth times the share of rows that deviate, with that factor capped at 1.
+	// An outlier's distance is normally measured relative to the width of the sample's range. A constant sample has no width, so it gets
+	// the width d × min(flatWidth × p, 1). Here p is the share of the column's values that differed from a constant sample, and d is their
+	// typical difference.
 	flatWidth = 50
 
-	// A number slightly outside the range of its earlier values is normal and adds no score. That holds if 1 in ordinaryRows rows lie as far
-	// outside, or if the distance, on a log scale, is at most leastLevel.
+	// A number that lies only slightly outside the range of its earlier values adds no score. Its log distance from the range is slight if
+	// it is at most leastLevel, or if at least 1 in ordinaryRows rows lie as far outside.
 	ordinaryRows, leastLevel = 50, 0.4
 	minUnit, maxUnit         = 0.2, 1
 	rangeWeight, rangeAbove  = 1.5, 5.25
 
-	// A lasting shift should score higher than one spike, so an outlier inherits the share carried of the previous outlier's distance on the
-	// same side. Such a repeated outlier has only the weight repeatedWeight when normal distances are learned.
+	// A lasting shift should score higher than a single spike. If the previous value was an outlier on the same side, carried times its log
+	// distance is therefore added to the log distance of the current outlier. Such a repeated outlier is counted with the weight
+	// repeatedWeight, instead of 1, in the histogram of distances.
 	carried, repeatedWeight = 0.6, 0.1
 
 	// listedValues is the number of distinct values that are remembered for each number, in order to notice a new value in a column
@@ -43,13 +49,14 @@ const (
 // distance outside the range of its earlier values, or to take a new value.
 type numericFeatureStats struct {
 	outlierDistanceHistogram outlierDistanceHistogram
-	// These model how far values normally lie outside the range of earlier values, on a log scale: the largest distance that is still normal,
-	// and the scale of the exponential tail beyond it.
+	// These model how far values normally lie outside the range of earlier values, on a log scale: the largest distance that is still
+	// normal, and the scale of the exponential tail beyond it.
 	maxNormalOutlierDistance, outlierDistanceTailScale float64
 
-	// rowsWithConstantHistory counts the rows that were compared with a sample whose range is a single value. countOfChangesAfterConstantHistory
-	// counts those of them that had another value, and meanLogDeviationFromConstant is the running mean of the logarithms of their differences.
-	rowsWithConstantHistory, countOfChangesAfterConstantHistory, meanLogDeviationFromConstant float64
+	// These fields describe the values that were compared with a constant sample, that is, a sample whose range is a single value.
+	comparisonsWithConstantSample float64 // decayed count of all such values
+	deviationsFromConstantSample  float64 // decayed count of the values that differed from the constant
+	meanLogDeviation              float64 // running mean of ln |value − constant| over the values that differed
 
 	recentDistinctValues [listedValues]float64 // the newest distinct values, the newest first
 	distinctValueCount   float64               // number of the elements of recentDistinctValues that are in use
@@ -58,11 +65,11 @@ type numericFeatureStats struct {
 
 // rangeComparison is the result of comparing a number with the range of a sample of earlier values.
 type rangeComparison struct {
-	wasCompared              bool    // false if the number is missing or the sample is too small
-	sampleIsConstant         bool    // the sample's range is a single value
-	distanceFromRange        float64 // negative for a value below the sample's range, and 0 within it
-	logDistanceInRangeWidths float64 // about ln(1 + distance / width of the range); higher if the previous value was an outlier too
-	previousWasOutlierToo    bool    // the previous value was also well beyond this side of the range
+	wasCompared           bool    // false if the number is missing or the sample is too small
+	sampleIsConstant      bool    // the sample's range is a single value
+	distanceFromRange     float64 // negative for a value below the sample's range, and 0 within it
+	logRelativeDistance   float64 // about ln(1 + distance / width of the range); higher if the previous value was an outlier too
+	previousWasOutlierToo bool    // the previous value was also well beyond this side of the range
 }
 
 // compare compares x with a sample. The sample's lowest and highest values do not count, so one outlier changes nothing.
@@ -86,10 +93,10 @@ func (n *numericFeatureStats) compare(x float64, sample []float32) (f rangeCompa
 	var ratio float64
 	if f.sampleIsConstant {
 		typical := math.Abs(f.distanceFromRange)
-		if n.countOfChangesAfterConstantHistory > 0 {
-			typical = kernel.Exp(n.meanLogDeviationFromConstant)
+		if n.deviationsFromConstantSample > 0 {
+			typical = kernel.Exp(n.meanLogDeviation)
 		}
-		ratio = math.Abs(f.distanceFromRange) / typical / min(1, flatWidth*(n.countOfChangesAfterConstantHistory+1)/(n.rowsWithConstantHistory+1))
+		ratio = math.Abs(f.distanceFromRange) / typical / min(1, flatWidth*(n.deviationsFromConstantSample+1)/(n.comparisonsWithConstantSample+1))
 	} else {
 		distance := func(a, b float64) float64 { return math.Abs(a - b) }
 		if x > high && low > 0 { // positive numbers, such as sizes and times, tend to vary by factors
@@ -98,23 +105,26 @@ func (n *numericFeatureStats) compare(x float64, sample []float32) (f rangeCompa
 		width := max(distance(edge, float64(values[size/2])), distance(float64(values[size/4]), float64(values[size-1-size/4])))
 		ratio = distance(x, edge) / cmp.Or(width, distance(edge, far)/2)
 	}
-	f.logDistanceInRangeWidths = kernel.Log(1 + ratio*float64(size)/sampleSize)
+	f.logRelativeDistance = kernel.Log(1 + ratio*float64(size)/sampleSize)
 	if before := float64(sample[lastExcess]) * math.Copysign(1, f.distanceFromRange); before > 0 {
-		f.logDistanceInRangeWidths += float64(carried * min(before, 3*f.logDistanceInRangeWidths))
+		f.logRelativeDistance += float64(carried * min(before, 3*f.logRelativeDistance))
 		f.previousWasOutlierToo = before > leastLevel
 	}
 	return f
 }
 
-// rangeTerm returns the score component for a value that lies outside the range of earlier values by excess, a log distance. numbers is the
-// job's count of numeric features; the more there are, the likelier it is that one lies outside by chance.
+// rangeTerm returns the score component for a value outside the range of earlier values. excess is the value's log distance from that
+// range. numbers is the job's count of numeric features. The result falls as numbers grows, because one of many features is more likely to
+// lie outside its range by chance.
 func (n *numericFeatureStats) rangeTerm(excess float64, numbers int) float64 {
 	level := max(n.maxNormalOutlierDistance, leastLevel)
 	if excess <= level {
 		return 0
 	}
 	surprise := kernel.Log(ordinaryRows) + (excess-level)/max(n.outlierDistanceTailScale, minUnit)
-	if measured := n.outlierDistanceHistogram.surprise(excess); surprise > measured { // damp the part that is extrapolated beyond the histogram
+	// The surprise above comes from an exponential model. Where it exceeds the surprise that the histogram has measured, let it grow only
+	// logarithmically.
+	if measured := n.outlierDistanceHistogram.surprise(excess); surprise > measured {
 		surprise = measured + float64((1+1/float64(numbers))*kernel.Log(1+surprise-measured))
 	}
 	return rangeWeight * max(surprise-kernel.Log(float64(numbers))-rangeAbove, 0)
@@ -133,20 +143,20 @@ func unseenTerm(rows, unseen float64, features int) float64 {
 
 // learn updates the statistics with the value x. f is the result of compare for that value.
 func (n *numericFeatureStats) learn(x float64, f rangeComparison) {
-	const memory = 16 // meanLogDeviationFromConstant averages about this number of the newest deviations
+	const memory = 16 // meanLogDeviation averages about this number of the newest deviations
 	if f.wasCompared {
 		weight := 1.0
 		if f.previousWasOutlierToo {
 			weight = repeatedWeight
 		}
-		n.outlierDistanceHistogram.add(f.logDistanceInRangeWidths, weight)
+		n.outlierDistanceHistogram.add(f.logRelativeDistance, weight)
 	}
 	if f.sampleIsConstant {
-		n.rowsWithConstantHistory++
+		n.comparisonsWithConstantSample++
 	}
 	if f.sampleIsConstant && f.distanceFromRange != 0 {
-		n.countOfChangesAfterConstantHistory++
-		n.meanLogDeviationFromConstant += (kernel.Log(math.Abs(f.distanceFromRange)) - n.meanLogDeviationFromConstant) / min(n.countOfChangesAfterConstantHistory, memory)
+		n.deviationsFromConstantSample++
+		n.meanLogDeviation += (kernel.Log(math.Abs(f.distanceFromRange)) - n.meanLogDeviation) / min(n.deviationsFromConstantSample, memory)
 	}
 
 	at := slices.Index(n.recentDistinctValues[:int(n.distinctValueCount)], x)
@@ -159,12 +169,12 @@ func (n *numericFeatureStats) learn(x float64, f rangeComparison) {
 	n.recentDistinctValues[0] = x
 }
 
-// endBlock decays the counts of rows by the factor counts, and the histogram by the factor histogram. It then estimates again how far
-// outside their range values ordinarily lie, and how fast larger distances become rare.
+// endBlock decays the feature's statistics after a block of rows. counts is the decay factor for the row counts, and histogram the decay
+// factor for the histogram of distances. endBlock then recomputes maxNormalOutlierDistance and outlierDistanceTailScale from the histogram.
 func (n *numericFeatureStats) endBlock(counts, histogram float64) {
 	const spare, nearer = 2, 5
-	n.rowsWithConstantHistory *= counts
-	n.countOfChangesAfterConstantHistory *= counts
+	n.comparisonsWithConstantSample *= counts
+	n.deviationsFromConstantSample *= counts
 	n.rowsWithUnseenValue *= counts
 	scaleCounts(n.outlierDistanceHistogram[:], histogram)
 	n.maxNormalOutlierDistance = n.outlierDistanceHistogram.level(1.0/ordinaryRows, spare)
@@ -174,8 +184,9 @@ func (n *numericFeatureStats) endBlock(counts, histogram float64) {
 // sampleCount returns the number of values in a sample.
 func sampleCount(sample []float32) int { return int(min(max(sample[0], 0), sampleSize)) }
 
-// addToSample adds x to a sample by reservoir sampling. Once the sample is full, x replaces a random value with a probability that
-// never falls below sampleSize / sampleSpan. An outlier is always added with that lowest probability.
+// addToSample adds x to a sample by reservoir sampling. Once the sample is full, x replaces a random value with the probability sampleSize
+// / n, where n is the number of values seen, capped at sampleSpan. If outlier is set, x is added with the probability sampleSize /
+// sampleSpan, even if the sample is not full.
 func addToSample(sample []float32, x float32, outlier bool, seed uint64) {
 	size := sampleCount(sample)
 	if outlier && size < sampleSize && tidemill.Mix(seed)%sampleSpan >= sampleSize {

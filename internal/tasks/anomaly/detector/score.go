@@ -12,22 +12,28 @@ import (
 
 // The constants of the score; see docs/design/anomalies.md.
 const (
-	unseen       = 0.05      // a category value or bin whose decayed count is below this counts as never seen
-	viewTrust    = 1.0 / 256 // smoothing: a combination of values needs this share of all rows before its count outweighs the prior
-	reachWeight  = 1.0 / 8
-	reachFloor   = 1.0 / 256 // smoothing: this share of the rows is added on both sides of a value, so that its odds stay finite
+	unseen = 0.05 // a category value or bin whose decayed count is below this counts as never seen
+	// viewTrust smooths conditional probabilities. The observed joint counts outweigh a value's marginal probability only if the condition
+	// holds in more than about this share of all rows.
+	viewTrust   = 1.0 / 256
+	reachWeight = 1.0 / 8
+	// reachFloor smooths the odds (rows at or below a value) / (rows above it). This share of all rows is added to both counts, so that the
+	// odds stay finite.
+	reachFloor   = 1.0 / 256
 	minDeviation = 0.05
-	keyedShape   = 0.25 // in a job with a key, the weight of the score for rare combinations of values
+	keyedShape   = 0.25 // in a job with a key, the weight of the standardized raw score (see exampleScratch.rawScoreByFeature)
 
 	seenWeight, newAbove = 8, 5
-	farWeight, farSteps  = 0.5, 16 // a rare number scores farWeight more for each quantization level beyond farSteps from the centre
-	ownAbove             = 1
+	// A rare number scores higher if it lies more than farSteps quantization levels from the middle level. Each further level adds up to
+	// farWeight to its score.
+	farWeight, farSteps = 0.5, 16
+	ownAbove            = 1
 	// With edition.Incidents, these are the weight and the threshold of the score component for a value that is unusual for its key.
 	sequenceOwnWeight, sequenceOwnAbove = 1.5, 1.3
 	// An alert calls a rare number high or low, rather than new, if it lies at least outlyingSteps quantization levels from the centre.
 	outlyingSteps = 8
-	// A new job has seen no hour or weekday yet, so all would look rare. These features therefore add no score for the first quietCycles days
-	// or weeks, and reach their full weight after risingCycles more.
+	// To a new job, every hour and every weekday would look rare. A calendar feature therefore adds no score during its first quietCycles
+	// cycles (days for the hour, weeks for the weekday). Its weight then rises to 1 over risingCycles more cycles.
 	quietCycles, risingCycles = 2, 4
 	// Before edition.Incidents, the hour adds nothing on the first day, and the weekday nothing in the first week. This applies
 	// only once the job has busyRows rows.
@@ -37,28 +43,30 @@ const (
 // scoreNormalizers caches the values that are derived from the learned state and are the same for all rows. computeFromState
 // refreshes them when a state is loaded, and after each block of rows.
 type scoreNormalizers struct {
-	meanRareCombinationScoreByFeature []float64 // each feature's mean raw score for rare combinations of values, subtracted to centre it
-	// jointRarityWeight standardizes the score for rare combinations of feature values. It is inversely proportional to that score's standard
-	// deviation, and 0 until that is known.
-	jointRarityWeight        float64
+	// meanRawScoreByFeature holds the running mean of each feature's raw score. The mean is subtracted to centre the raw score.
+	meanRawScoreByFeature []float64
+	// rawScoreScaleFactor is the factor that standardizes the centred raw scores. It is inversely proportional to the standard deviation of
+	// a row's total raw score, and is 0 until that deviation is known.
+	rawScoreScaleFactor      float64
 	distanceFromMedianScores []float64 // the score for distance from the median, for each quantized value; [numbers × feature.Steps]
 	quantizedMedians         []int     // the quantized median of each numeric feature
-	// timeFeatureWarmupWeights holds the factor of each feature's score. It is below 1 for a part of a time that has not recurred often enough.
+	// timeFeatureWarmupWeights holds a weight from 0 to 1 for each feature's score. The weight of a calendar feature, such as the weekday,
+	// is below 1 until the job has seen enough of its cycles. All other features have the weight 1.
 	timeFeatureWarmupWeights []float64
 }
 
 func (n *scoreNormalizers) computeFromState(s *state) {
-	n.meanRareCombinationScoreByFeature, n.jointRarityWeight = engine.Sized(n.meanRareCombinationScoreByFeature, len(s.jointRaritySumByFeature)), 0
+	n.meanRawScoreByFeature, n.rawScoreScaleFactor = engine.Sized(n.meanRawScoreByFeature, len(s.rawScoreSumByFeature)), 0
 	mean := 0.0
-	for j, sum := range s.jointRaritySumByFeature {
-		n.meanRareCombinationScoreByFeature[j] = sum / max(s.rowWeightSum, 1)
-		mean += n.meanRareCombinationScoreByFeature[j]
+	for j, sum := range s.rawScoreSumByFeature {
+		n.meanRawScoreByFeature[j] = sum / max(s.rowWeightSum, 1)
+		mean += n.meanRawScoreByFeature[j]
 	}
 	if s.rowWeightSum > 1 {
-		n.jointRarityWeight = 1 / math.Sqrt(max(s.jointRaritySumOfSquares/s.rowWeightSum-mean*mean, minDeviation*minDeviation))
+		n.rawScoreScaleFactor = 1 / math.Sqrt(max(s.rawScoreSumOfSquares/s.rowWeightSum-mean*mean, minDeviation*minDeviation))
 	}
 	if s.model.hasKey() {
-		n.jointRarityWeight *= keyedShape
+		n.rawScoreScaleFactor *= keyedShape
 	}
 
 	n.timeFeatureWarmupWeights = engine.Sized(n.timeFeatureWarmupWeights, len(s.model.features))
@@ -89,8 +97,9 @@ func (s *state) calendarWeight(cycle int64) float64 {
 	return 1
 }
 
-// fillDistanceFromMedian writes to reach the score for each quantized value of a number, and returns the quantized median. rows holds the
-// count of rows with each value. The score is 0 at the median, and rises outwards, the more so the fewer rows lie beyond.
+// fillDistanceFromMedian computes the score for distance from the median of one numeric feature, and returns the quantized median. rows[q]
+// is the count of rows with the quantized value q, and reach[q] receives the score of q. The score is 0 at the median and rises in both
+// directions. It rises fastest where few rows lie further out.
 func fillDistanceFromMedian(reach, rows []float64, weight float64) (median int) {
 	all := 0.0
 	for _, n := range rows {
@@ -118,52 +127,57 @@ func fillDistanceFromMedian(reach, rows []float64, weight float64) (median int) 
 
 // exampleScratch holds the intermediate results for one example.
 type exampleScratch struct {
-	binCountByHistogram       []float64 // for each histogram, the count in the example's bin; negative if the table had no space to count it
+	binCountByHistogram       []float64 // for each histogram, the count in the example's bin; negative if the table had no space for it
 	binProbabilityByHistogram []float64 // for each histogram of a feature, the smoothed probability of the example's bin
-	// probabilityProductByFeature multiplies each feature's conditional probabilities over all random feature subsets, so that few
-	// logarithms are needed. The feature's score for rare combinations of values is computed from that product.
-	probabilityProductByFeature []float64
-	jointRarityByFeature        []float64
+	// likelihoodByFeature holds, for each feature, the product of its conditional probabilities in the random feature subsets. Multiplying
+	// first saves most of the logarithms that the raw score needs.
+	likelihoodByFeature []float64
+	// rawScoreByFeature holds each feature's raw score: the score for a rare combination of values plus the score for distance from the
+	// median, before standardization.
+	rawScoreByFeature []float64
 
-	rangeComparisons        []rangeComparison // how far each number lies outside the range of its earlier values
-	continuesOutlierRun     bool              // a number is beyond its range, and its previous value was too
-	hitFullTable            bool              // a table had no space for one of the example's ids
-	ownContributionToCounts float64           // 1 if the tables have already counted this example, and otherwise 0
-	scoreForHistogram       float32           // the score from which tail probabilities are learned; with edition.UsualPeaks, without bursts and spikes
+	rangeComparisons    []rangeComparison // how far each number lies outside the range of its earlier values
+	continuesOutlierRun bool              // a number is beyond its range, and its previous value was too
+	hitFullTable        bool              // a table had no space for one of the example's ids
+	timesAlreadyCounted float64           // 1 if the tables have already counted this example, and otherwise 0
+	// scoreForCalibration is the score that is added to the histogram of recent scores, which turns scores into tail probabilities. With
+	// edition.UsualPeaks, it excludes the components for bursts and for spikes in time series.
+	scoreForCalibration float32
 }
 
 func newExampleScratch(m *Model) exampleScratch {
 	parts, inputs := len(m.histograms), len(m.features)
 	return exampleScratch{
-		binCountByHistogram:         make([]float64, parts),
-		binProbabilityByHistogram:   make([]float64, parts),
-		probabilityProductByFeature: make([]float64, inputs),
-		jointRarityByFeature:        make([]float64, inputs),
-		rangeComparisons:            make([]rangeComparison, m.numericFeatureCount),
+		binCountByHistogram:       make([]float64, parts),
+		binProbabilityByHistogram: make([]float64, parts),
+		likelihoodByFeature:       make([]float64, inputs),
+		rawScoreByFeature:         make([]float64, inputs),
+		rangeComparisons:          make([]rangeComparison, m.numericFeatureCount),
 	}
 }
 
-// countWithoutSelf returns a count without the example's own. A negative count, from a full table, stays negative.
+// countWithoutSelf returns the leave-one-out count: it subtracts 1 from count if the tables have already counted the example. A negative
+// count means that the table was full, and is returned unchanged.
 func (r *exampleScratch) countWithoutSelf(count float64) float64 {
 	switch {
 	case count < 0:
 		r.hitFullTable = true
 		return count
-	case count < r.ownContributionToCounts:
+	case count < r.timesAlreadyCounted:
 		return 0
 	}
-	return count - r.ownContributionToCounts
+	return count - r.timesAlreadyCounted
 }
 
 // scoreExample computes the score of example i, its components, its tail probability and its main reason, and stores them in the Stepper.
 func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 	m, r := s.model, &s.currentExample
-	r.hitFullTable, r.ownContributionToCounts = false, 0
+	r.hitFullTable, r.timesAlreadyCounted = false, 0
 	if i < len(s.batchInputs.Counted) && s.batchInputs.Counted[i] {
-		r.ownContributionToCounts = 1
+		r.timesAlreadyCounted = 1
 	}
 	for k, at := range s.pulledRowIndexes(i, binTable, look) {
-		novel := s.state.emptyBinHitsByHistogram[k] + 1
+		novel := s.state.newValueCountByHistogram[k] + 1
 		r.binCountByHistogram[k] = r.countWithoutSelf(s.pulledCountsByTable[binTable][at])
 		r.binProbabilityByHistogram[k] = (max(r.binCountByHistogram[k], 0) + novel*m.histograms[k].binPriorProbability) / (s.state.decayedRowCount + novel)
 	}
@@ -181,8 +195,8 @@ func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 	score, largest := sumOfTerms(terms)
 	inIncident := false
 	switch {
-	case m.hasUsualPeaksEdition:
-		r.scoreForHistogram = float32(score)
+	case m.usesPeakRateRules:
+		r.scoreForCalibration = float32(score)
 		s.tailProbabilities[i] = s.state.cautiousTail(float32(score), false)
 		if m.treatsNumbersAsTimeSeries {
 			s.addTimeSeriesScore(i)
@@ -190,13 +204,13 @@ func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 		s.loadSubstreams(i, look)
 		s.addBurstTerm(i)
 		score, largest = sumOfTerms(terms)
-		s.incidentMembers[i] = s.assignIncident(i, largest)
-		inIncident = s.incidentMembers[i].id != 0
+		s.incidentByExample[i] = s.assignIncident(i, largest)
+		inIncident = s.incidentByExample[i].id != 0
 	case m.learnsRowByRow:
 		s.burstByExample[i] = s.findBurst(i, look)
 		s.addSubstreamScore(i, s.burstByExample[i].substreamIndex, s.burstByExample[i].addedScore)
 		score, largest = sumOfTerms(terms)
-		r.scoreForHistogram = float32(score)
+		r.scoreForCalibration = float32(score)
 		s.tailProbabilities[i] = s.state.cautiousTail(float32(score), terms[largest].Kind == Burst)
 		inIncident = s.IsAlert(i) || s.burstByExample[i].addedScore > 0
 	default:
@@ -225,22 +239,26 @@ func sumOfTerms(terms []FeatureContribution) (score float64, largest int) {
 // IsWithinBudget reports whether a tail probability is at most the share of rows on which the job may alert (anomalies.alerts).
 func IsWithinBudget(s *tidemill.Spec, tail float64) bool { return tail <= s.Anomalies.Alerts.Share() }
 
-// computeSubsetSurprise scores how rare each feature's value is in combination with others. It averages −ln P(the feature's bin | the bins
-// of the preceding features) over the random feature subsets. joint locates the example's joint counts in viewTable.
+// computeSubsetSurprise scores how rare each feature's value is in combination with other values, and stores the result in
+// rawScoreByFeature. Within a random subset of features, a feature contributes −ln P(its bin | the bins of the features before it in the
+// subset). Each feature's contributions are summed, and divided by the total size of all subsets. joint holds the positions of the
+// example's joint counts among the pulled rows of viewTable.
 func (s *Stepper) computeSubsetSurprise(joint []int32) {
-	const smallest = 1e-200 // further factors cannot make a product underflow from here
+	// A product that falls below smallest is converted to a logarithm and restarted at 1, so that it cannot underflow.
+	const smallest = 1e-200
 	m, r := s.model, &s.currentExample
-	for j := range r.probabilityProductByFeature {
-		r.probabilityProductByFeature[j], r.jointRarityByFeature[j] = 1, 0
+	for j := range r.likelihoodByFeature {
+		r.likelihoodByFeature[j], r.rawScoreByFeature[j] = 1, 0
 	}
 	trust := 1 + viewTrust*s.state.decayedRowCount
-	for view := range slices.Chunk(m.histogramsOfFeatureSubsets, m.featuresPerSubset) {
+	for view := range slices.Chunk(m.subsetHistogramIndexes, m.featuresPerSubset) {
 		before := r.binCountByHistogram[view[0]]
 		for k, part := range view {
 			p := r.binProbabilityByHistogram[part]
 			if k > 0 {
 				n := r.countWithoutSelf(s.pulledCountsByTable[viewTable][joint[k-1]])
-				if n > before { // a joint count can exceed the count of its prefix only by a hash collision
+				// The count of (a, b, c) can exceed the count of (a, b) only through a hash collision, so cap it.
+				if n > before {
 					n = before
 				}
 				if n >= 0 {
@@ -249,25 +267,25 @@ func (s *Stepper) computeSubsetSurprise(joint []int32) {
 				before = n
 			}
 			j := m.histograms[part].featureIndex
-			r.probabilityProductByFeature[j] *= p
-			if r.probabilityProductByFeature[j] < smallest {
-				r.jointRarityByFeature[j] -= kernel.Log(r.probabilityProductByFeature[j])
-				r.probabilityProductByFeature[j] = 1
+			r.likelihoodByFeature[j] *= p
+			if r.likelihoodByFeature[j] < smallest {
+				r.rawScoreByFeature[j] -= kernel.Log(r.likelihoodByFeature[j])
+				r.likelihoodByFeature[j] = 1
 			}
 		}
 		joint = joint[m.featuresPerSubset-1:]
 	}
-	for j, product := range r.probabilityProductByFeature {
-		r.jointRarityByFeature[j] = max(r.jointRarityByFeature[j]-kernel.Log(product), 0) / float64(len(m.histogramsOfFeatureSubsets))
+	for j, product := range r.likelihoodByFeature {
+		r.rawScoreByFeature[j] = max(r.rawScoreByFeature[j]-kernel.Log(product), 0) / float64(len(m.subsetHistogramIndexes))
 	}
 }
 
 // pastCountsOfKey holds the counts of the earlier rows that had the same key as an example.
 type pastCountsOfKey struct {
-	earlierRowCount         float64   // decayed count of the key's earlier rows; 0 or negative if none are known
-	emptyBinHitsByHistogram []float32 // for each histogram, how often the key had a value in a bin that was new for it; not yet decayed
-	decayFactor             float64   // the factor by which emptyBinHitsByHistogram has decayed since it was stored
-	binTableRowIndexes      []int32   // for each histogram, the index of the fetched table row that counts this key in the example's bin
+	earlierRowCount          float64   // decayed count of the key's earlier rows; 0 or negative if none are known
+	newValueCountByHistogram []float32 // for each histogram, how often the key had a value in a bin that was new for it; not yet decayed
+	decayFactor              float64   // the factor by which newValueCountByHistogram has decayed since it was stored
+	tableRowIndexByHistogram []int32   // for each histogram, the index of the fetched table row that counts this key in the example's bin
 }
 
 func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup) pastCountsOfKey {
@@ -277,38 +295,43 @@ func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup) pastCountsOfKey {
 	at := s.pulledRowIndexes(i, keyTable, look)[0]
 	row := s.tableRow(keyTable, at)
 	return pastCountsOfKey{
-		earlierRowCount: s.currentExample.countWithoutSelf(s.pulledCountsByTable[keyTable][at]), emptyBinHitsByHistogram: row[engine.FadingHead+1:],
-		decayFactor: engine.DecayFactor(s.state.decayTick - engine.DecayTickOf(row)), binTableRowIndexes: s.pulledRowIndexes(i, keyBinTable, look),
+		earlierRowCount:          s.currentExample.countWithoutSelf(s.pulledCountsByTable[keyTable][at]),
+		newValueCountByHistogram: row[engine.FadingHead+1:],
+		decayFactor:              engine.DecayFactor(s.state.decayTick - engine.DecayTickOf(row)),
+		tableRowIndexByHistogram: s.pulledRowIndexes(i, keyBinTable, look),
 	}
 }
 
-// featureContribution returns the contribution of feature j to the score of example i. It also completes the feature's entry in
-// jointRarityByFeature, from which training learns how to standardize scores.
+// featureContribution returns the contribution of feature j to the score of example i. It also adds the score for distance from the median
+// to rawScoreByFeature[j]. Training uses that raw score to update the mean and the variance of raw scores.
 func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureContribution {
 	in, r, steps := &s.model.features[j], &s.currentExample, s.quantizedNumericFeatures[i*s.model.numericFeatureCount:]
-	if slices.Min(r.binCountByHistogram[in.firstHistogramIndex:in.firstHistogramIndex+in.histogramCount]) < 0 { // nothing is known about a value that could not be counted
-		r.jointRarityByFeature[j] = s.meanRareCombinationScoreByFeature[j]
+	// Nothing is known about a value that could not be counted.
+	if slices.Min(r.binCountByHistogram[in.firstHistogramIndex:in.firstHistogramIndex+in.histogramCount]) < 0 {
+		r.rawScoreByFeature[j] = s.meanRawScoreByFeature[j]
 		return FeatureContribution{}
 	}
 	var reach float64
 	distance, side := 0, New
-	if in.numberIndex >= 0 && steps[in.numberIndex] != missingStep {
-		step := int(steps[in.numberIndex])
-		reach = s.distanceFromMedianScores[in.numberIndex*feature.Steps+step]
+	if in.denseInputIndex >= 0 && steps[in.denseInputIndex] != missingStep {
+		step := int(steps[in.denseInputIndex])
+		reach = s.distanceFromMedianScores[in.denseInputIndex*feature.Steps+step]
 		distance, side = max(step-feature.MiddleStep, feature.MiddleStep-step), High
-		if step < s.quantizedMedians[in.numberIndex] {
+		if step < s.quantizedMedians[in.denseInputIndex] {
 			side = Low
 		}
 	}
-	r.jointRarityByFeature[j] += reach
-	if s.model.hasUsualPeaksEdition && s.model.hasKey() { // otherwise the unseen hours of a young job would inflate the variance
-		r.jointRarityByFeature[j] = float64(r.jointRarityByFeature[j] * s.timeFeatureWarmupWeights[j])
+	r.rawScoreByFeature[j] += reach
+	// Scale down the raw score of a calendar feature that is still warming up. In a new job, hours that were never seen would otherwise
+	// inflate the variance of raw scores.
+	if s.model.usesPeakRateRules && s.model.hasKey() {
+		r.rawScoreByFeature[j] = float64(r.rawScoreByFeature[j] * s.timeFeatureWarmupWeights[j])
 	}
 	if s.timeFeatureWarmupWeights[j] == 0 {
 		return FeatureContribution{}
 	}
 
-	shape := s.jointRarityWeight * (r.jointRarityByFeature[j] - s.meanRareCombinationScoreByFeature[j])
+	shape := s.rawScoreScaleFactor * (r.rawScoreByFeature[j] - s.meanRawScoreByFeature[j])
 	fresh := s.rareValueScoreTerm(in, distance)
 	own := s.unusualForKeyTerm(in, key)
 	t := FeatureContribution{Score: shape + fresh + own, Kind: RareCombination}
@@ -317,7 +340,7 @@ func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureCon
 		t.Kind = UnusualForKey
 	case fresh > max(shape, 0) && distance < outlyingSteps:
 		t.Kind = New
-	case fresh > max(shape, 0), reach > 0 && 2*s.jointRarityWeight*reach > shape:
+	case fresh > max(shape, 0), reach > 0 && 2*s.rawScoreScaleFactor*reach > shape:
 		t.Kind = side
 	}
 	if s.model.learnsRowByRow {
@@ -332,19 +355,19 @@ func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureCon
 // outlierTerm returns the score component for a number outside its key's range, or for a new value in a column that rarely has new values.
 func (s *Stepper) outlierTerm(i int, in *featureInput) FeatureContribution {
 	t := FeatureContribution{Kind: New}
-	if in.numberIndex < 0 {
+	if in.denseInputIndex < 0 {
 		if in.Part == "" && s.currentExample.binCountByHistogram[in.firstHistogramIndex] == 0 {
-			t.Score = unseenTerm(s.state.decayedRowCount, s.state.emptyBinHitsByHistogram[in.firstHistogramIndex], len(s.model.features))
+			t.Score = unseenTerm(s.state.decayedRowCount, s.state.newValueCountByHistogram[in.firstHistogramIndex], len(s.model.features))
 		}
 		return t
 	}
-	n := &s.state.numericFeatures[in.numberIndex]
-	found := s.currentExample.rangeComparisons[in.numberIndex]
-	x := s.batchInputs.Dense[i*s.model.numericFeatureCount+in.numberIndex]
+	n := &s.state.numericFeatures[in.denseInputIndex]
+	found := s.currentExample.rangeComparisons[in.denseInputIndex]
+	x := s.batchInputs.Dense[i*s.model.numericFeatureCount+in.denseInputIndex]
 	if s.state.decayedRowCount > 64*n.rowsWithUnseenValue && x == x && !n.isListed(float64(x)) {
 		t.Score = unseenTerm(s.state.decayedRowCount, n.rowsWithUnseenValue, len(s.model.features))
 	}
-	if term := n.rangeTerm(found.logDistanceInRangeWidths, s.model.numericFeatureCount); term > t.Score {
+	if term := n.rangeTerm(found.logRelativeDistance, s.model.numericFeatureCount); term > t.Score {
 		t = FeatureContribution{Score: term, Kind: High}
 		s.currentExample.continuesOutlierRun = s.currentExample.continuesOutlierRun || found.previousWasOutlierToo
 		if found.distanceFromRange < 0 {
@@ -354,12 +377,12 @@ func (s *Stepper) outlierTerm(i int, in *featureInput) FeatureContribution {
 	return t
 }
 
-// rareValueScoreTerm returns the score component for a value that was hardly ever seen. distance is the number of quantization steps between a
-// number and the middle step; it is 0 for other features.
+// rareValueScoreTerm returns the score component for a value that was hardly ever seen. distance is the number of quantization steps
+// between a number and the middle step; it is 0 for other features.
 func (s *Stepper) rareValueScoreTerm(in *featureInput, distance int) float64 {
 	odds, rarity := 1.0, 0.0
 	for p := in.firstHistogramIndex; p < in.firstHistogramIndex+in.histogramCount; p++ {
-		novel, count := s.state.emptyBinHitsByHistogram[p]+1, s.currentExample.binCountByHistogram[p]
+		novel, count := s.state.newValueCountByHistogram[p]+1, s.currentExample.binCountByHistogram[p]
 		odds *= (s.state.decayedRowCount + novel) / (seenWeight*count + novel)
 		rarity += 1 / (1 + count)
 	}
@@ -374,11 +397,11 @@ func (s *Stepper) unusualForKeyTerm(in *featureInput, key *pastCountsOfKey) floa
 	}
 	odds := 1.0
 	for p := in.firstHistogramIndex; p < in.firstHistogramIndex+in.histogramCount; p++ {
-		count := s.currentExample.countWithoutSelf(s.pulledCountsByTable[keyBinTable][key.binTableRowIndexes[p]])
+		count := s.currentExample.countWithoutSelf(s.pulledCountsByTable[keyBinTable][key.tableRowIndexByHistogram[p]])
 		if count < 0 {
 			return 0
 		}
-		novel := max(float64(key.emptyBinHitsByHistogram[p])*key.decayFactor, 1)
+		novel := max(float64(key.newValueCountByHistogram[p])*key.decayFactor, 1)
 		odds *= (key.earlierRowCount + novel) / (count/s.currentExample.binProbabilityByHistogram[p] + novel)
 	}
 	if odds <= math.E {
@@ -386,7 +409,7 @@ func (s *Stepper) unusualForKeyTerm(in *featureInput, key *pastCountsOfKey) floa
 	}
 	surprise := kernel.Log(odds) / float64(in.histogramCount)
 	switch {
-	case s.model.hasUsualPeaksEdition:
+	case s.model.usesPeakRateRules:
 		return max(sequenceOwnWeight*(surprise-sequenceOwnAbove), surprise-ownAbove, 0)
 	case s.model.learnsRowByRow:
 		return sequenceOwnWeight * max(surprise-sequenceOwnAbove, 0)

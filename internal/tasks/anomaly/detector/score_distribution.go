@@ -10,13 +10,14 @@ const (
 )
 
 const (
-	// New scores are added to the histogram in blocks. A block has an eighth of the job's rows so far, but between minBlock and maxBlock scores.
+	// New scores are added to the histogram in blocks. A block has an eighth of the job's rows so far, but between minBlock and maxBlock
+	// scores.
 	minBlock, maxBlock = 128, 1024
 	// floodLimit keeps a flood of alerts from making high scores look normal, which would hide later anomalies. One update of the score
 	// histogram adds at most floodLimit times the expected number of high scores.
 	floodLimit = 6
-	// Very high scores are too rare to count reliably. Above the measuredRows highest scores, the tail probability is therefore extrapolated
-	// with an exponential that is fitted to the slopeRows highest.
+	// Very high scores are too rare to count reliably. The tail probability is therefore extrapolated for a score that fewer than
+	// measuredRows rows have reached. The extrapolation uses an exponential distribution that is fitted to the highest slopeRows scores.
 	measuredRows, slopeRows = 8, 32
 	minSlope                = 0.25
 )
@@ -28,8 +29,8 @@ const YoungRows = 320
 const (
 	// Until the histogram has its first scores, the tail probability is taken to be exp(youngScore − score), and at most 1.
 	youngScore = 2
-	// keyedSlope is the smallest scale of the exponential tail of scores in a job with a key. Most scores of such a job are near 0, so a
-	// fitted tail would be too steep and cause false alerts.
+	// keyedSlope is the lower bound of exponentialTailScale in a job with a key. Most scores of such a job are near 0, so the fitted
+	// exponential distribution would fall too fast and cause false alerts.
 	keyedSlope = 1
 )
 
@@ -40,8 +41,8 @@ type scoreDistribution struct {
 	pendingRowsByBin           [bins]float64 // rows in each bin that mergeBlock has not yet added to rowsAtOrAboveBin
 	rowsAtOrAboveBin           [bins]float64 // decayed count of the merged rows in each bin or a higher one
 	lastBinBeforeExtrapolation int           // the highest bin with measuredRows rows at or above it; beyond it, the tail is extrapolated
-	// exponentialTailScale is the scale of the exponential distribution that is fitted to the highest scores. It is 0 until the histogram has
-	// its first scores.
+	// exponentialTailScale is the scale of the exponential distribution that is fitted to the highest scores. It is 0 until the histogram
+	// has its first scores.
 	exponentialTailScale float64
 }
 
@@ -96,9 +97,12 @@ func (t *scoreDistribution) tailProbability(score float32) float64 {
 	return t.tailProbabilityAtBin((float64(score) - lowestScore) * binsPerUnit)
 }
 
-// cautiousTail returns the tail probability of a score, overestimated to avoid false alerts (edition.Incidents). A small probability is
-// doubled in a new job, whose scores have not settled; that factor falls towards 1. An extrapolated probability is kept near or above the
-// observed share of such scores. For a row in a burst, of which the histogram has few, an exponential bound replaces that share.
+// cautiousTail returns the tail probability of a score in a job with edition.Incidents. To avoid false alerts, it overestimates the
+// probability in three ways:
+//
+//   - A new job, whose scores have not settled, doubles a small probability. The factor falls towards 1 as the job sees more rows.
+//   - Outside a burst, the result is at least about the observed share of rows that scored as high, even if extrapolation gives less.
+//   - In a burst, the result is at least exp(−max(score, 0) / burstSlope), because the histogram holds few rows of bursts.
 func (s *state) cautiousTail(score float32, inBurst bool) float64 {
 	const cautiousRows, spareRows, burstSlope = 4000, 2, 0.7
 	var tail float64

@@ -18,14 +18,15 @@ const (
 	blockRows = 64
 	// openingRows is the number of a job's first rows that are hashed, so that a replay can check that it starts where the job did.
 	openingRows = 16
-	// Only the first countedBurstRows rows of a strong burst have their values counted. More would make ordinary rows look unusual afterwards.
+	// Only the first countedBurstRows rows of a strong burst have their values counted. More would make ordinary rows look unusual
+	// afterwards.
 	countedBurstRows = 32
 )
 
 // stepInSequence implements Step for jobs that learn each row before they score the next (edition.Incidents). The result has the updated
 // table rows in place of gradients, and the whole new state as its Delta.
 func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	for t := range s.model.idEndOffsetByTable {
+	for t := range s.model.cumulativeIDCountByTable {
 		s.result.RowGrads[t] = append(s.result.RowGrads[t][:0], p.Rows[t]...)
 	}
 	s.beginBatch(in.N, s.result.RowGrads)
@@ -51,7 +52,9 @@ func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *eng
 	for t, rows := range s.result.RowGrads {
 		engine.SetTickOfUnadmittedRows(rows, s.model.tableRowLen(t), s.state.decayTick)
 		for row := range slices.Chunk(rows, s.model.tableRowLen(t)) {
-			row[engine.FadingHead] = max(row[engine.FadingHead], 0) // a negative value marks a row for which the table had no space; clear it to try again
+			// A negative count marks a row for which the table had no space. Reset it to 0, so that the server tries again to insert the
+			// row.
+			row[engine.FadingHead] = max(row[engine.FadingHead], 0)
 		}
 	}
 	s.result.Delta, _ = s.state.AppendBinary(s.result.Delta[:0]) // encoding the state never fails
@@ -60,7 +63,7 @@ func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *eng
 
 // isLateInBurst reports whether example i, which has just been scored, is in a strong burst that has more than countedBurstRows rows.
 func (s *Stepper) isLateInBurst(i int) bool {
-	if !s.model.hasUsualPeaksEdition {
+	if !s.model.usesPeakRateRules {
 		return s.burstByExample[i].rowCount > countedBurstRows && s.burstByExample[i].addedScore >= quietTerm
 	}
 	c := s.currentSubstreams.burstingSubstreamIndex
@@ -82,7 +85,8 @@ func (s *Stepper) tableRow(table int, at int32) []float32 {
 	return s.pulledRowsByTable[table][int(at)*n:][:n]
 }
 
-// countRow adds 1 to the count of a fetched table row, and returns the row's other values. It returns nil if the table is full.
+// countRow adds 1 to the count of a fetched table row, and returns the floats that follow the count in that row. It returns nil if the
+// table had no space for the row.
 func (s *Stepper) countRow(table int, at int32) []float32 {
 	row, count := s.tableRow(table, at), s.pulledCountsByTable[table][at]
 	switch {
@@ -99,7 +103,7 @@ func (s *Stepper) countRow(table int, at int32) []float32 {
 func (s *Stepper) countInTables(i int, look []engine.Lookup) {
 	for p, at := range s.pulledRowIndexes(i, binTable, look) {
 		if s.pulledCountsByTable[binTable][at] < unseen {
-			s.state.emptyBinHitsByHistogram[p]++
+			s.state.newValueCountByHistogram[p]++
 		}
 		s.countRow(binTable, at)
 	}
@@ -123,8 +127,8 @@ func (s *Stepper) countInTables(i int, look []engine.Lookup) {
 	}
 }
 
-// compareNumbers compares the numbers of example i with the sample of its key, or with the sample of all rows while the key's is
-// too small.
+// compareNumbers compares each number of example i with a sample of earlier values of the same key. If the key's sample is too small, it
+// uses the sample of all rows instead.
 func (s *Stepper) compareNumbers(i int, look []engine.Lookup) {
 	m, r := s.model, &s.currentExample
 	rows := s.sampleRowIndexes(i, look)
@@ -160,7 +164,7 @@ func (s *Stepper) learnNumbers(i int, look []engine.Lookup) {
 			if x == x && samples != nil {
 				found := &s.currentExample.rangeComparisons[k]
 				addToSample(samples[k*sampleLen:][:sampleLen:sampleLen], x, found.previousWasOutlierToo, uint64(s.state.rowsSeen)*uint64(m.numericFeatureCount)+uint64(k))
-				samples[k*sampleLen+lastExcess] = float32(math.Copysign(found.logDistanceInRangeWidths, found.distanceFromRange))
+				samples[k*sampleLen+lastExcess] = float32(math.Copysign(found.logRelativeDistance, found.distanceFromRange))
 			}
 		}
 	}
@@ -185,7 +189,7 @@ func (s *Stepper) eventTime(i int) (int64, bool) {
 
 // learnBurst adds example i, which has just been scored, to the row rates from which bursts are detected.
 func (s *Stepper) learnBurst(i int) {
-	if s.model.hasUsualPeaksEdition {
+	if s.model.usesPeakRateRules {
 		s.storeSubstreams()
 	} else if _, timed := s.eventTime(i); timed && s.model.findsBursts() {
 		s.burstFinder.learn(s.currentBursts(), &s.burstByExample[i], s.state.decayTick)
@@ -208,9 +212,9 @@ func (s *Stepper) BeganLike(other *Stepper) bool {
 
 // pendingStats accumulates statistics of up to blockRows rows. They affect scores only after endBlock has added them to the state.
 type pendingStats struct {
-	rowWeightSum, jointRaritySumOfSquares float64
-	jointRaritySumByFeature               []float64
-	quantizedNumericFeatures              []byte // the quantized value of each number of each row, [rows × numbers]
+	rowWeightSum, rawScoreSumOfSquares float64
+	rawScoreSumByFeature               []float64
+	quantizedNumericFeatures           []byte // the quantized value of each number of each row, [rows × numbers]
 }
 
 // addToBlock adds example i, which the Stepper has just scored, to the statistics that the next endBlock will apply. counted is false for a
@@ -237,15 +241,15 @@ func (s *state) addToBlock(step *Stepper, i int, counted bool) {
 		weight /= repeatedRows
 	}
 	if s.rowWeightSum > 0 { // skip the first scores: they are not yet standardized, so they are not comparable with later ones
-		s.pendingRowsByBin[binOfScore(step.currentExample.scoreForHistogram)] += weight
+		s.pendingRowsByBin[binOfScore(step.currentExample.scoreForCalibration)] += weight
 	}
 	total := 0.0
-	for j, shape := range step.currentExample.jointRarityByFeature {
-		s.pendingStats.jointRaritySumByFeature[j] += float64(weight * shape)
+	for j, shape := range step.currentExample.rawScoreByFeature {
+		s.pendingStats.rawScoreSumByFeature[j] += float64(weight * shape)
 		total += shape
 	}
 	s.pendingStats.rowWeightSum += weight
-	s.pendingStats.jointRaritySumOfSquares += float64(weight * total * total)
+	s.pendingStats.rawScoreSumOfSquares += float64(weight * total * total)
 }
 
 // endBlock runs every blockRows rows. It advances the decay clock, and merges the statistics of those rows into the state.
@@ -253,7 +257,8 @@ func (s *state) endBlock() {
 	const longestPause = 2 * dayMillis // a longer pause counts as this long, because the job learns nothing during it
 	event := int64(engine.NoTime)
 	if b := &s.bursts; b.rowsWithEventTime > 0 {
-		event = min(b.lastTwoEventMillis[0], b.lastTwoEventMillis[min(int(b.rowsWithEventTime), 2)-1]) // the earlier of the last two times, so that one wrong time is ignored
+		// Take the earlier of the last two event times, so that a single timestamp far in the future does not advance the clock.
+		event = min(b.lastTwoEventMillis[0], b.lastTwoEventMillis[min(int(b.rowsWithEventTime), 2)-1])
 	}
 	next, halvings := s.advance(s.model.spec.Anomalies.Memory, blockRows, event)
 	next.elapsedEventMillis = min(next.elapsedEventMillis, s.elapsedEventMillis+longestPause)
@@ -269,8 +274,8 @@ func (s *state) endBlock() {
 		if s.exponentialTailScale > 0 && s.model.hasKey() {
 			s.exponentialTailScale = max(s.exponentialTailScale, keyedSlope)
 		}
-		s.addMoments(factor, s.pendingStats.rowWeightSum, s.pendingStats.jointRaritySumOfSquares, s.pendingStats.jointRaritySumByFeature)
+		s.addMoments(factor, s.pendingStats.rowWeightSum, s.pendingStats.rawScoreSumOfSquares, s.pendingStats.rawScoreSumByFeature)
 	}
-	clear(s.pendingStats.jointRaritySumByFeature)
-	s.pendingStats.rowWeightSum, s.pendingStats.jointRaritySumOfSquares, s.pendingStats.quantizedNumericFeatures = 0, 0, s.pendingStats.quantizedNumericFeatures[:0]
+	clear(s.pendingStats.rawScoreSumByFeature)
+	s.pendingStats.rowWeightSum, s.pendingStats.rawScoreSumOfSquares, s.pendingStats.quantizedNumericFeatures = 0, 0, s.pendingStats.quantizedNumericFeatures[:0]
 }

@@ -19,7 +19,8 @@ const firstRows = 128
 type decayClock struct {
 	decayTick      int64   // the time in ticks; counts halve in engine.TicksPerHalving ticks
 	fractionOfTick float64 // the part of a tick that has passed since decayTick; below 1
-	// latestEventMillis is the event time that the rows have reached, in Unix milliseconds; engine.NoTime before the first.
+	// latestEventMillis is the event time to which the clock has advanced, in Unix milliseconds. It is engine.NoTime until a row has an
+	// event time.
 	latestEventMillis int64
 	// elapsedEventMillis is the event time that has passed since the first row.
 	elapsedEventMillis int64
@@ -34,7 +35,8 @@ func (c decayClock) advance(memory tidemill.HalfLife, rows int, event int64) (ne
 		c.latestEventMillis = event
 	case event > c.latestEventMillis:
 		passed, c.latestEventMillis = event-c.latestEventMillis, event
-	case c.latestEventMillis-event > max(memory.Time, 24*time.Hour).Milliseconds(): // the clock was wrong, or old events are being replayed
+	case c.latestEventMillis-event > max(memory.Time, 24*time.Hour).Milliseconds():
+		// The event time has jumped far back: either earlier timestamps were wrong, or old events are being replayed.
 		c.latestEventMillis = event
 	}
 	c.elapsedEventMillis = min(c.elapsedEventMillis+passed, maxTime)
@@ -64,13 +66,14 @@ type state struct {
 	rowsSeen int64 // number of all rows so far; this count does not decay
 
 	// These counts of rows are decayed to the clock's current tick.
-	decayedRowCount         float64
-	emptyBinHitsByHistogram []float64 // for each histogram, the number of rows that fell into a bin that was empty until then
-	quantizedValueCounts    []float64 // a histogram of each number's quantized values; [numbers × feature.Steps]
+	decayedRowCount          float64
+	newValueCountByHistogram []float64 // for each histogram, the number of rows that fell into a bin that was empty until then
+	quantizedValueCounts     []float64 // a histogram of each number's quantized values; [numbers × feature.Steps]
 
-	// These running sums give the mean and the variance of the score for rare combinations of feature values, by which it is standardized.
-	rowWeightSum, jointRaritySumOfSquares float64
-	jointRaritySumByFeature               []float64
+	// These running sums give the mean and the variance with which raw scores are standardized. A feature's raw score measures how rare its
+	// value is in combination with other values, and how far a number lies from the median.
+	rowWeightSum, rawScoreSumOfSquares float64
+	rawScoreSumByFeature               []float64
 
 	scoreDistribution
 
@@ -85,17 +88,17 @@ type state struct {
 func newState(m *Model) *state {
 	s := &state{
 		model: m, decayClock: decayClock{latestEventMillis: engine.NoTime},
-		emptyBinHitsByHistogram: make([]float64, len(m.histograms)),
-		quantizedValueCounts:    make([]float64, m.numericFeatureCount*feature.Steps),
-		jointRaritySumByFeature: make([]float64, len(m.features)),
+		newValueCountByHistogram: make([]float64, len(m.histograms)),
+		quantizedValueCounts:     make([]float64, m.numericFeatureCount*feature.Steps),
+		rawScoreSumByFeature:     make([]float64, len(m.features)),
 	}
 	if m.learnsRowByRow {
-		s.pendingStats.jointRaritySumByFeature, s.numericFeatures = make([]float64, len(m.features)), make([]numericFeatureStats, m.numericFeatureCount)
+		s.pendingStats.rawScoreSumByFeature, s.numericFeatures = make([]float64, len(m.features)), make([]numericFeatureStats, m.numericFeatureCount)
 	}
-	if m.hasUsualPeaksEdition {
-		s.bursts.initialPeakRatesByColumn = make([]newSubstreamPeakRates, len(m.burstScoreIndexByColumn))
+	if m.usesPeakRateRules {
+		s.bursts.newSubstreamPeaksByColumn = make([]newSubstreamPeakRates, len(m.scoreComponentBySubstream))
 	} else {
-		s.bursts.rateStatsByColumn = make([]columnRateStats, len(m.burstScoreIndexByColumn))
+		s.bursts.rateStatsByColumn = make([]columnRateStats, len(m.scoreComponentBySubstream))
 	}
 	if m.treatsNumbersAsTimeSeries {
 		s.timeSeries = make([]timeSeriesStats, m.numericFeatureCount)
@@ -122,20 +125,20 @@ func (s *state) Merge(data []byte) error {
 	s.setClock(next)
 	s.rowsSeen += int64(rows)
 	s.decayedRowCount += float64(rows)
-	for p, n := range d.emptyBinHitsByHistogram {
-		s.emptyBinHitsByHistogram[p] += float64(n)
+	for p, n := range d.newValueCountByHistogram {
+		s.newValueCountByHistogram[p] += float64(n)
 	}
 	s.countSteps(d.quantizedNumericFeatures)
 	if s.rowsSeen <= firstRows {
 		return nil
 	}
 
-	// The scores of a young job decay faster than anomalies.memory says, because its first scores were based on few rows.
+	// In a new job, the statistics of scores decay faster than anomalies.memory says, because the first scores were based on few rows.
 	factor := kernel.Exp(-math.Ln2 * max(halvings, 2*float64(rows)/float64(s.rowsSeen)))
 	if s.rowWeightSum > 0 { // skip the first scores: they are not yet standardized, so they are not comparable with later ones
 		s.decayAndAddScores(d.scoreBinByRow, factor, s.rowsSeen)
 	}
-	s.addMoments(factor, float64(rows), d.jointRaritySumOfSquares, d.jointRaritySumByFeature)
+	s.addMoments(factor, float64(rows), d.rawScoreSumOfSquares, d.rawScoreSumByFeature)
 	return nil
 }
 
@@ -144,7 +147,7 @@ func (s *state) setClock(next decayClock) (factor float64) {
 	factor = engine.DecayFactor(next.decayTick - s.decayTick)
 	if factor < 1 {
 		s.decayedRowCount *= factor
-		scaleCounts(s.emptyBinHitsByHistogram, factor)
+		scaleCounts(s.newValueCountByHistogram, factor)
 		scaleCounts(s.quantizedValueCounts, factor)
 	}
 	s.decayClock = next
@@ -160,13 +163,13 @@ func (s *state) countSteps(steps []byte) {
 	}
 }
 
-// addMoments adds some new rows to the running mean and variance of the score for rare combinations of values. It decays the old sums by
-// factor. weight, squares and shapes are the new rows' total weight, sum of squared scores, and sum of scores per feature.
+// addMoments decays the running sums of raw scores by factor, and then adds the sums of some new rows. weight is the total weight of the
+// new rows. squares is the sum of their squared raw scores. shapes holds the sum of their raw scores for each feature.
 func (s *state) addMoments(factor, weight, squares float64, shapes []float64) {
 	s.rowWeightSum = float64(s.rowWeightSum*factor) + weight
-	s.jointRaritySumOfSquares = float64(s.jointRaritySumOfSquares*factor) + squares
+	s.rawScoreSumOfSquares = float64(s.rawScoreSumOfSquares*factor) + squares
 	for j, sum := range shapes {
-		s.jointRaritySumByFeature[j] = float64(s.jointRaritySumByFeature[j]*factor) + sum
+		s.rawScoreSumByFeature[j] = float64(s.rawScoreSumByFeature[j]*factor) + sum
 	}
 }
 

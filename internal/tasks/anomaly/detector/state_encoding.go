@@ -23,12 +23,13 @@ const (
 // missingStep is the quantized value of a missing number.
 const missingStep = 255
 
-// stateUpdate holds the sums that one batch adds to the state. Only jobs before edition.Incidents use it; later jobs send the whole new state.
+// stateUpdate holds the sums that one batch adds to the state. Only jobs before edition.Incidents use it; later jobs send the whole new
+// state.
 type stateUpdate struct {
 	medianEventMillis        int64     // the median event time of the rows, or engine.NoTime
-	jointRaritySumOfSquares  float64   // sum of the squares of each row's raw score for rare combinations of values
-	jointRaritySumByFeature  []float64 // for each feature, the sum of its raw scores for rare combinations of values
-	emptyBinHitsByHistogram  []uint32  // for each histogram, the number of rows that fell into a bin that was empty until then
+	rawScoreSumOfSquares     float64   // sum of the squares of each row's total raw score, before standardization
+	rawScoreSumByFeature     []float64 // for each feature, the sum of its raw scores over the rows
+	newValueCountByHistogram []uint32  // for each histogram, the number of rows that fell into a bin that was empty until then
 	scoreBinByRow            []uint16  // the histogram bin of each row's score
 	quantizedNumericFeatures []byte    // the quantized value of each number of each row, [rows × numbers]
 }
@@ -66,8 +67,8 @@ func corruptError(what string) error {
 
 func (d *stateUpdate) appendEncoded(dst []byte) []byte {
 	dst = order.AppendUint64(dst, uint64(d.medianEventMillis))
-	dst = appendFloats(appendFloats(dst, d.jointRaritySumOfSquares), d.jointRaritySumByFeature...)
-	for _, n := range d.emptyBinHitsByHistogram {
+	dst = appendFloats(appendFloats(dst, d.rawScoreSumOfSquares), d.rawScoreSumByFeature...)
+	for _, n := range d.newValueCountByHistogram {
 		dst = order.AppendUint32(dst, n)
 	}
 	for _, bin := range d.scoreBinByRow {
@@ -83,7 +84,7 @@ func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 		return nil, corruptError(fmt.Sprintf("an update has %d bytes", len(data)))
 	}
 	d := &stateUpdate{
-		medianEventMillis: int64(order.Uint64(data)), emptyBinHitsByHistogram: make([]uint32, len(m.histograms)),
+		medianEventMillis: int64(order.Uint64(data)), newValueCountByHistogram: make([]uint32, len(m.histograms)),
 		scoreBinByRow: make([]uint16, (len(data)-head)/perRow),
 	}
 	sums := make([]float64, 1+len(m.features))
@@ -91,9 +92,9 @@ func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 	if data == nil || !isValidTime(d.medianEventMillis) {
 		return nil, corruptError("an update has an invalid sum or time")
 	}
-	d.jointRaritySumOfSquares, d.jointRaritySumByFeature = sums[0], sums[1:]
-	for p := range d.emptyBinHitsByHistogram {
-		d.emptyBinHitsByHistogram[p], data = order.Uint32(data), data[4:]
+	d.rawScoreSumOfSquares, d.rawScoreSumByFeature = sums[0], sums[1:]
+	for p := range d.newValueCountByHistogram {
+		d.newValueCountByHistogram[p], data = order.Uint32(data), data[4:]
 	}
 	for i := range d.scoreBinByRow {
 		d.scoreBinByRow[i], data = order.Uint16(data), data[2:]
@@ -111,7 +112,7 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	for _, n := range []int64{s.decayTick, s.latestEventMillis, s.elapsedEventMillis, s.rowsSeen, int64(s.lastBinBeforeExtrapolation)} {
 		dst = order.AppendUint64(dst, uint64(n))
 	}
-	dst = appendFloats(dst, s.fractionOfTick, s.decayedRowCount, s.rowWeightSum, s.jointRaritySumOfSquares, s.exponentialTailScale)
+	dst = appendFloats(dst, s.fractionOfTick, s.decayedRowCount, s.rowWeightSum, s.rawScoreSumOfSquares, s.exponentialTailScale)
 	for _, list := range s.floatSlices() {
 		dst = appendFloats(dst, list...)
 	}
@@ -126,7 +127,7 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 
 func (s *state) format() byte {
 	switch {
-	case s.model.hasUsualPeaksEdition:
+	case s.model.usesPeakRateRules:
 		return peakFormat
 	case s.model.learnsRowByRow:
 		return sequenceFormat
@@ -134,28 +135,28 @@ func (s *state) format() byte {
 	return batchFormat
 }
 
-// eachSequenceValue calls f with each float that only jobs with edition.Incidents store, in the order of the encoding, so that encoding and
-// decoding share one list. signed is true if the value may be negative.
+// eachSequenceValue calls f for each float of the state that only jobs with edition.Incidents store. The calls come in the stored order, so
+// the encoder and the decoder both use this method. signed is true if the value may be negative.
 func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
-	for _, x := range [...]*float64{&s.pendingStats.rowWeightSum, &s.pendingStats.jointRaritySumOfSquares, &s.bursts.rowsWithEventTime} {
+	for _, x := range [...]*float64{&s.pendingStats.rowWeightSum, &s.pendingStats.rawScoreSumOfSquares, &s.bursts.rowsWithEventTime} {
 		f(x, false)
 	}
 	for k := range s.numericFeatures {
 		n := &s.numericFeatures[k]
 		for _, x := range [...]*float64{
-			&n.maxNormalOutlierDistance, &n.outlierDistanceTailScale, &n.rowsWithConstantHistory, &n.countOfChangesAfterConstantHistory, &n.distinctValueCount,
-			&n.rowsWithUnseenValue,
+			&n.maxNormalOutlierDistance, &n.outlierDistanceTailScale, &n.comparisonsWithConstantSample, &n.deviationsFromConstantSample,
+			&n.distinctValueCount, &n.rowsWithUnseenValue,
 		} {
 			f(x, false)
 		}
-		f(&n.meanLogDeviationFromConstant, true)
+		f(&n.meanLogDeviation, true)
 		for i := range n.recentDistinctValues {
 			f(&n.recentDistinctValues[i], true)
 		}
 	}
-	for c := range s.bursts.initialPeakRatesByColumn {
-		f(&s.bursts.initialPeakRatesByColumn[c].substreamCount, false)
-		f(&s.bursts.initialPeakRatesByColumn[c].sumOfLogPeakCounts, false)
+	for c := range s.bursts.newSubstreamPeaksByColumn {
+		f(&s.bursts.newSubstreamPeaksByColumn[c].substreamCount, false)
+		f(&s.bursts.newSubstreamPeaksByColumn[c].sumOfPeakLogRates, false)
 	}
 	for k := range s.timeSeries {
 		m := &s.timeSeries[k]
@@ -170,8 +171,8 @@ func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
 		f(&substream.distinctValueCount, false)
 		for k := range timeScales {
 			f(&substream.byTimeScale[k].maxNormalLogRateRatio, false)
-			f(&substream.byTimeScale[k].rowsOutsideBursts, false)
-			f(&substream.byTimeScale[k].sumOfInverseRecentCounts, false)
+			f(&substream.byTimeScale[k].typicalRecentRows.valueCount, false)
+			f(&substream.byTimeScale[k].typicalRecentRows.sumOfReciprocals, false)
 		}
 	}
 }
@@ -181,8 +182,8 @@ func (s *state) AppendPublic(dst []byte) ([]byte, error) { return s.AppendBinary
 
 func (s *state) floatSlices() [][]float64 {
 	all := [][]float64{
-		s.emptyBinHitsByHistogram, s.quantizedValueCounts, s.jointRaritySumByFeature, s.pendingRowsByBin[:], s.rowsAtOrAboveBin[:],
-		s.pendingStats.jointRaritySumByFeature,
+		s.newValueCountByHistogram, s.quantizedValueCounts, s.rawScoreSumByFeature, s.pendingRowsByBin[:], s.rowsAtOrAboveBin[:],
+		s.pendingStats.rawScoreSumByFeature,
 	}
 	for k := range s.numericFeatures {
 		all = append(all, s.numericFeatures[k].outlierDistanceHistogram[:])
@@ -190,7 +191,7 @@ func (s *state) floatSlices() [][]float64 {
 	for c := range s.bursts.rateStatsByColumn {
 		substream := &s.bursts.rateStatsByColumn[c]
 		for k := range timeScales {
-			all = append(all, substream.byTimeScale[k].busyPeriodsByLogRateRatio[:])
+			all = append(all, substream.byTimeScale[k].cumulativeLogRatioHistogram[:])
 		}
 	}
 	return all
@@ -222,7 +223,7 @@ func (s *state) decode(data []byte) error {
 	s.decayTick, s.latestEventMillis, s.elapsedEventMillis, s.rowsSeen, s.lastBinBeforeExtrapolation = whole[0], whole[1], whole[2], whole[3], int(whole[4])
 	var sums [5]float64
 	data = readFloats(sums[:], data[1+8*len(whole):])
-	s.fractionOfTick, s.decayedRowCount, s.rowWeightSum, s.jointRaritySumOfSquares, s.exponentialTailScale = sums[0], sums[1], sums[2], sums[3], sums[4]
+	s.fractionOfTick, s.decayedRowCount, s.rowWeightSum, s.rawScoreSumOfSquares, s.exponentialTailScale = sums[0], sums[1], sums[2], sums[3], sums[4]
 	for _, list := range s.floatSlices() {
 		data = readFloats(list, data)
 	}

@@ -15,14 +15,14 @@ import (
 type Stepper struct {
 	model *Model
 	state *state
-	// With edition.Incidents, Step changes the state and sets stateChanged. The next batch then starts again from savedStateBytes,
-	// the argument of the last Use.
+	// savedStateBytes is the encoded state that Use last loaded. With edition.Incidents, Step modifies the state in place and sets
+	// stateChanged. The next batch then restores the state from savedStateBytes.
 	savedStateBytes []byte
 	stateChanged    bool
 	scoreNormalizers
 
 	batchInputs              *engine.Inputs // the argument of the last Derive
-	derivedInputs            engine.Inputs  // the result of the last Derive: each example's ids in each table
+	tableRowIDs              engine.Inputs  // the result of the last Derive: each example's ids in each table
 	quantizedNumericFeatures []byte         // the quantized value of each number of each row, [rows × numbers]
 
 	pulledRowsByTable   [][]float32 // the table rows that were pulled from the parameter servers for this batch
@@ -31,13 +31,12 @@ type Stepper struct {
 	scoreComponents     []FeatureContribution // the components that add up to each row's score, [rows × components]
 	tailProbabilities   []float64
 	burstByExample      []burst // the burst that each example is in; zero with edition.UsualPeaks
-	// These fields hold the incident of each example, and the row rates of the current example's key or category values. Jobs with
-	// edition.UsualPeaks use the first two, and older jobs use burstFinder.
-	incidentMembers   []incidentMember
-	currentSubstreams substreamsOfRow
-	burstFinder       burstFinder
-	// ratesOverlay counts the rows that Evaluate has scored, so that it finds bursts among them. It is nil until Follow is called.
-	ratesOverlay      *ratesOverlay
+
+	incidentByExample []incidentMembership // the incident that each example is in; only with edition.UsualPeaks
+	currentSubstreams substreamsOfRow      // the row rates of the current example's substreams; only with edition.UsualPeaks
+	burstFinder       burstFinder          // finds the current example's burst in jobs without edition.UsualPeaks
+	// ratesOfScoredRows counts the rows that Evaluate has scored, so that it finds bursts among them. It is nil until Follow is called.
+	ratesOfScoredRows *ratesOverlay
 	batchUpdate       stateUpdate
 	eventMillisBuffer []int64 // scratch space for sorting a batch's event times
 	result            engine.Result
@@ -45,10 +44,11 @@ type Stepper struct {
 
 func newStepper(m *Model) *Stepper {
 	s := &Stepper{model: m, state: newState(m), currentExample: newExampleScratch(m)}
-	s.batchUpdate.jointRaritySumByFeature, s.batchUpdate.emptyBinHitsByHistogram = make([]float64, len(m.features)), make([]uint32, len(m.histograms))
-	s.result.RowGrads, s.pulledCountsByTable = make([][]float32, len(m.idEndOffsetByTable)), make([][]float64, len(m.idEndOffsetByTable))
-	s.currentSubstreams.byColumn = make([]substreamOfRow, len(m.burstScoreIndexByColumn))
-	s.burstFinder.substreamsByColumn = make([]substreamRates, len(m.burstScoreIndexByColumn))
+	s.batchUpdate.rawScoreSumByFeature, s.batchUpdate.newValueCountByHistogram = make([]float64, len(m.features)), make([]uint32, len(m.histograms))
+	s.result.RowGrads = make([][]float32, len(m.cumulativeIDCountByTable))
+	s.pulledCountsByTable = make([][]float64, len(m.cumulativeIDCountByTable))
+	s.currentSubstreams.byColumn = make([]substreamOfRow, len(m.scoreComponentBySubstream))
+	s.burstFinder.substreamsByColumn = make([]substreamRates, len(m.scoreComponentBySubstream))
 	if m.learnsRowByRow {
 		s.savedStateBytes, _ = s.state.AppendBinary(nil) // encoding the state never fails
 	}
@@ -79,21 +79,21 @@ func (s *Stepper) Err() error { return nil }
 
 // Derive implements engine.StatefulStepper. The result has one field for each table.
 func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
-	m, out := s.model, &s.derivedInputs
+	m, out := s.model, &s.tableRowIDs
 	s.batchInputs = in
-	out.Reset(len(m.idEndOffsetByTable), 0)
+	out.Reset(len(m.cumulativeIDCountByTable), 0)
 	out.N, out.IDs = in.N, engine.Sized(out.IDs, in.N*m.idsPerExample())
 	s.quantizedNumericFeatures = engine.Sized(s.quantizedNumericFeatures, in.N*m.numericFeatureCount)
 	for j := range m.features {
 		number := &m.features[j]
-		for i := number.numberIndex; i >= 0 && i < len(s.quantizedNumericFeatures); i += m.numericFeatureCount {
+		for i := number.denseInputIndex; i >= 0 && i < len(s.quantizedNumericFeatures); i += m.numericFeatureCount {
 			s.quantizedNumericFeatures[i] = m.stepOfNumber(number, in.Dense[i])
 		}
 	}
 	for i := range in.N {
 		from, to := in.Span(i)
 		m.writeExampleIDs(out.IDs[i*m.idsPerExample():][:m.idsPerExample()], in.IDs[from:to], s.quantizedNumericFeatures[i*m.numericFeatureCount:])
-		for _, end := range m.idEndOffsetByTable {
+		for _, end := range m.cumulativeIDCountByTable {
 			out.Offsets = append(out.Offsets, int32(i*m.idsPerExample()+end))
 		}
 	}
@@ -109,8 +109,8 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 			ids[p] = tidemill.Mix(in.binOfExample(&m.histograms[p], fields, steps) + m.histograms[p].binHashSalt)
 		}
 	}
-	at := m.idEndOffsetByTable[binTable]
-	for view := range slices.Chunk(m.histogramsOfFeatureSubsets, m.featuresPerSubset) {
+	at := m.cumulativeIDCountByTable[binTable]
+	for view := range slices.Chunk(m.subsetHistogramIndexes, m.featuresPerSubset) {
 		id := ids[view[0]]
 		for _, p := range view[1:] {
 			id = tidemill.Mix(id*31 + ids[p])
@@ -132,13 +132,15 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 		return
 	}
 
-	copy(ids[m.idEndOffsetByTable[m.rangeTableIndex-1]:m.idEndOffsetByTable[m.rangeTableIndex]], []uint64{allRows, key})
-	rates := ids[m.idEndOffsetByTable[m.rangeTableIndex]:]
+	copy(ids[m.cumulativeIDCountByTable[m.rangeTableIndex-1]:m.cumulativeIDCountByTable[m.rangeTableIndex]], []uint64{allRows, key})
+	rates := ids[m.cumulativeIDCountByTable[m.rangeTableIndex]:]
 	keyed := m.hasKey() && !slices.Equal(fields[m.keyFieldIndexes[0]:], m.missingKeyIDs)
-	for c, term := range m.burstScoreIndexByColumn {
+	for c, term := range m.scoreComponentBySubstream {
 		rates[0], rates[1+c] = allRows, noSubstream
 		switch {
-		case term == m.rateTerm() && keyed && m.hasUsualPeaksEdition: // the stream's own rate counts only rows without a key here, so reuse an id instead of creating a table row
+		case term == m.rateTerm() && keyed && m.usesPeakRateRules:
+			// In such a job, the entry of the whole stream counts only rows without a key, so this row does not use it. Repeat the id
+			// allRows, which is looked up anyway, to avoid creating another table row.
 			rates[1+c] = allRows
 		case term == m.rateTerm():
 			rates[1+c] = otherRows
@@ -172,8 +174,8 @@ func (m *Model) stepOfNumber(in *featureInput, x float32) byte {
 
 // exampleIDs returns the ids of the rows that example i looks up in a table.
 func (s *Stepper) exampleIDs(i, table int) []uint64 {
-	at := s.derivedInputs.Offsets[i*len(s.model.idEndOffsetByTable)+table:]
-	return s.derivedInputs.IDs[at[0]:at[1]]
+	at := s.tableRowIDs.Offsets[i*len(s.model.cumulativeIDCountByTable)+table:]
+	return s.tableRowIDs.IDs[at[0]:at[1]]
 }
 
 // hasKey reports whether example i has a value in a column of the job's key.
@@ -192,12 +194,12 @@ func (s *Stepper) keyID(i int) uint64 {
 
 // binOfExample returns the bin of an example's value in the feature's histogram p. For a category, that is the value's id.
 func (in *featureInput) binOfExample(p *featureHistogram, fields []uint64, steps []byte) uint64 {
-	if in.numberIndex >= 0 {
-		return uint64((uint32(steps[in.numberIndex]) + uint32(p.binOffsetInQuantizedUnits)) / uint32(p.binWidthInQuantizedUnits))
+	if in.denseInputIndex >= 0 {
+		return uint64((uint32(steps[in.denseInputIndex]) + uint32(p.binOffset)) / uint32(p.binWidth))
 	}
-	if in.halfHourByID != nil {
-		if n, known := in.halfHourByID[fields[in.fieldIndex]]; known {
-			return uint64((n + p.binOffsetInQuantizedUnits) % halfHours / p.binWidthInQuantizedUnits)
+	if in.halfHourOfDayByID != nil {
+		if n, known := in.halfHourOfDayByID[fields[in.fieldIndex]]; known {
+			return uint64((n + p.binOffset) % halfHours / p.binWidth)
 		}
 	}
 	return fields[in.fieldIndex]
@@ -210,7 +212,7 @@ func (s *Stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup
 
 // Evaluate implements engine.Stepper.
 func (s *Stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	f := s.ratesOverlay
+	f := s.ratesOfScoredRows
 	if f == nil {
 		s.beginBatch(in.N, p.Rows)
 		for i := range in.N {
@@ -230,17 +232,18 @@ func (s *Stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 	return &s.result
 }
 
-// Step implements engine.Stepper. The gradients are the batch's counts.
+// Step implements engine.Stepper. The detector has no real gradients, so the result's RowGrads hold the amounts to add to the counts in the
+// tables. Jobs with edition.Incidents return whole table rows instead; see stepInSequence.
 func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	m, d := s.model, &s.batchUpdate
 	if m.learnsRowByRow {
 		return s.stepInSequence(in, look, p)
 	}
-	d.medianEventMillis, d.jointRaritySumOfSquares, d.scoreBinByRow, d.quantizedNumericFeatures = s.medianEventTime(), 0, d.scoreBinByRow[:0], s.quantizedNumericFeatures
-	clear(d.jointRaritySumByFeature)
-	clear(d.emptyBinHitsByHistogram)
+	d.medianEventMillis, d.rawScoreSumOfSquares, d.scoreBinByRow, d.quantizedNumericFeatures = s.medianEventTime(), 0, d.scoreBinByRow[:0], s.quantizedNumericFeatures
+	clear(d.rawScoreSumByFeature)
+	clear(d.newValueCountByHistogram)
 	next, _ := s.state.advance(m.spec.Anomalies.Memory, in.N, d.medianEventMillis)
-	for t := range m.idEndOffsetByTable {
+	for t := range m.cumulativeIDCountByTable {
 		grads := engine.Sized(s.result.RowGrads[t], len(p.Rows[t]))
 		clear(grads)
 		for row := range slices.Chunk(grads, m.tableRowLen(t)) {
@@ -258,7 +261,8 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	return &s.result
 }
 
-// medianEventTime returns the median event time of the batch, which a few wrong clocks do not move, or engine.NoTime.
+// medianEventTime returns the median event time of the batch, or engine.NoTime if no row has a valid time. It takes the median so that a
+// few wrong timestamps have no effect.
 func (s *Stepper) medianEventTime() int64 {
 	s.eventMillisBuffer = append(s.eventMillisBuffer[:0], s.batchInputs.Times...)
 	s.eventMillisBuffer = slices.DeleteFunc(s.eventMillisBuffer, func(ms int64) bool { return ms == engine.NoTime || !isValidTime(ms) })
@@ -281,13 +285,13 @@ func (s *Stepper) beginBatch(n int, rows [][]float32) {
 	s.scoreComponents = engine.Sized(s.scoreComponents, n*len(s.model.reasonJSONPrefixes))
 	s.tailProbabilities = engine.Sized(s.tailProbabilities, n)
 	s.burstByExample = engine.Sized(s.burstByExample, n)
-	s.incidentMembers = engine.Sized(s.incidentMembers, n)
+	s.incidentByExample = engine.Sized(s.incidentByExample, n)
 	clear(s.burstByExample)
 }
 
 // readCounts fills pulledCountsByTable with the count of each table row fetched for the batch, decayed to the present.
 func (s *Stepper) readCounts() {
-	for t := range s.model.idEndOffsetByTable {
+	for t := range s.model.cumulativeIDCountByTable {
 		s.pulledCountsByTable[t] = s.pulledCountsByTable[t][:0]
 		for row := range slices.Chunk(s.pulledRowsByTable[t], s.model.tableRowLen(t)) {
 			s.pulledCountsByTable[t] = append(s.pulledCountsByTable[t], s.countOfRow(row))
@@ -307,14 +311,14 @@ func (s *Stepper) countOfRow(row []float32) float64 {
 
 // pulledRowIndexes returns the positions of example i's table rows among the rows of that table that were fetched for the batch.
 func (s *Stepper) pulledRowIndexes(i, table int, look []engine.Lookup) []int32 {
-	at := s.derivedInputs.Offsets[i*len(s.model.idEndOffsetByTable)+table:]
+	at := s.tableRowIDs.Offsets[i*len(s.model.cumulativeIDCountByTable)+table:]
 	return look[table].Index[at[0]:at[1]]
 }
 
 // learnExample adds example i, which has just been scored, to the batch's count increments (sent as gradients) and its state update.
 func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 	m, d := s.model, &s.batchUpdate
-	for t := range m.idEndOffsetByTable {
+	for t := range m.cumulativeIDCountByTable {
 		grads, dim := s.result.RowGrads[t], m.tableRowLen(t)
 		for _, at := range s.pulledRowIndexes(i, t, look) {
 			grads[int(at)*dim+engine.FadingHead]++
@@ -322,7 +326,7 @@ func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 	}
 	for p, at := range s.pulledRowIndexes(i, binTable, look) {
 		if s.pulledCountsByTable[binTable][at] < unseen {
-			d.emptyBinHitsByHistogram[p]++
+			d.newValueCountByHistogram[p]++
 		}
 	}
 	if m.hasKey() {
@@ -334,11 +338,11 @@ func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 		}
 	}
 	total := 0.0
-	for j, shape := range s.currentExample.jointRarityByFeature {
-		d.jointRaritySumByFeature[j] += shape
+	for j, shape := range s.currentExample.rawScoreByFeature {
+		d.rawScoreSumByFeature[j] += shape
 		total += shape
 	}
-	d.jointRaritySumOfSquares += total * total
+	d.rawScoreSumOfSquares += total * total
 	d.scoreBinByRow = append(d.scoreBinByRow, binOfScore(s.result.Predictions[i]))
 }
 
@@ -347,8 +351,8 @@ func (s *Stepper) Tail(i int) float64 { return s.tailProbabilities[i] }
 
 // IsAlert reports whether example i of the last batch is an alert.
 func (s *Stepper) IsAlert(i int) bool {
-	if s.model.hasUsualPeaksEdition {
-		return s.incidentMembers[i].isAlert
+	if s.model.usesPeakRateRules {
+		return s.incidentByExample[i].isAlert
 	}
 	return IsWithinBudget(s.model.spec, s.tailProbabilities[i])
 }
