@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/metric"
 )
 
-// PredictionLoss returns the job's loss for one prediction and the label y. For a multiclass label, prediction is the
-// probability of class y. The constant baseline and graphs both use it, so their losses can be compared.
+// PredictionLoss returns the job's loss for one prediction and the label y. For a multiclass label, prediction is the probability of class
+// y. This function scores both the constant baseline and the outputs of TensorFlow graphs, so their losses can be compared.
 func PredictionLoss(s *tidemill.Spec, prediction, y float64) float64 {
 	r := math.Abs(prediction - y)
 	switch Loss(s) {

@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
-// Merge merges sorted lists of embedding rows into one. If several runs contain an id, the last run wins. If their number formats differ,
-// the result holds float32 values. If only one run is not empty, the result shares its memory.
+// Merge merges several runs (sorted lists of embedding rows) into one. If several runs contain an id, the last run wins. If the runs differ
+// in their number format, the result holds float32 values. If all runs but one are empty, the result shares that run's memory.
 func Merge(dim int, runs []Run, pause Pause) (Run, error) {
 	runs = withoutEmptyRuns(runs)
 	if len(runs) == 1 {

@@ -42,8 +42,10 @@ func (r *Rows) divide(words []uint64, n int) {
 	}
 }
 
-// Use calls f with the rows, which f must not keep. Only the creator of a run may change them. If the disk fails, Use
-// returns mapped.ErrDisk. This covers only the calling goroutine, so any other that reads the rows must call Use itself.
+// Use calls f with the rows of r. f must not keep the rows, and only the creator of the run may change them.
+//
+// If a disk error occurs while f accesses the mapped file, Use returns mapped.ErrDisk. Use catches such errors only in the calling
+// goroutine, so every other goroutine that reads the rows must call Use itself.
 func (r Run) Use(f func(Rows) error) error {
 	defer runtime.KeepAlive(r.file)
 	return mapped.Guard(func() error { return f(r.rows) })
@@ -73,8 +75,8 @@ func (r Run) Entries() int { return len(r.rows.IDs) + len(r.rows.Gone) }
 // Bytes returns the size of the ids and values.
 func (r Run) Bytes() int64 { return r.rows.Bytes() }
 
-// Differing returns r without the rows that are identical in t, and without the deletions of ids that t lacks. It reads
-// t once, in the order of its ids. It shares the memory of r if all rows differ.
+// Differing returns the entries of r that would change the table t: the rows that are missing from t or have other weights there, and the
+// deletions of ids that t contains. It reads t once, in ascending order of id. If all rows of r differ, the result shares the memory of r.
 func (r Run) Differing(t *Table) (out Run, err error) {
 	out = r
 	err = r.Use(func(in Rows) error {

@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A KeyFunc returns the key in the embedding table for one value of a column. The value is written as in a job file. ok is false if the
-// column cannot hold that value. A KeyFunc is not safe for concurrent use.
+// A KeyFunc returns the key in the embedding table for one value of a column. The value is given as text, as in a job file: "42" stands for
+// the number 42 in a numeric column. ok is false if the column cannot hold that value. A KeyFunc is not safe for concurrent use.
 type KeyFunc func(value string) (key uint64, ok bool)
 
 // KeysOfValues returns a function that maps the values of a categorical feature to their keys in the embedding table. A value of a

@@ -66,8 +66,9 @@ func (p *Plan) readMoreLabel(w *Workspace, rows arrow.RecordBatch, k int) ([]flo
 	return labels, rows.Column(at), nil
 }
 
-// checkMoreLabels validates the additional labels of a model with several outputs, and appends the rows with an invalid one to bad. The
-// second result tells for each row whether it has any valid additional label. It is nil if the job has only one label.
+// checkMoreLabels validates the additional labels of a model with several outputs. It appends a BadRow to bad for each invalid label. The
+// second result tells for each row whether the row has at least one valid additional label. That result is nil if the job has only one
+// label.
 func (p *Plan) checkMoreLabels(bad []BadRow, w *Workspace, rows arrow.RecordBatch) ([]BadRow, []bool) {
 	if len(p.more) == 0 {
 		return bad, nil

@@ -2,8 +2,8 @@ package feature
 
 import "slices"
 
-// NumericCategory returns the sparse field that treats the numbers of a column as categories, and a function that hashes a number to its
-// id in that field. field is -1 if there is none.
+// NumericCategory finds the categorical feature that treats each number in the given column as a category. field is the feature's index
+// among the plan's sparse fields, and id hashes a number to its id in that feature. If there is no such feature, field is -1 and id is nil.
 func (p *Plan) NumericCategory(column string) (field int, id func(float64) uint64) {
 	field = slices.IndexFunc(p.fields, func(f sparseField) bool {
 		return f.role == roleCategory && f.part == "" && p.columns[f.col].Name == column

@@ -8,9 +8,10 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// RawNumbers holds the values of numeric features before they are standardized to mean 0 and variance 1. These values do not depend on the
-// learned means and variances, so a worker can compute them ahead of training, for many batches at once. A batch then needs no Arrow arrays
-// of its own, and no second pass over its rows to compute its means and variances. The zero value has no rows.
+// RawNumbers holds the values of numeric features before they are standardized to mean 0 and variance 1. The zero value has no rows.
+//
+// These values do not depend on the learned means and variances, so a worker can compute them ahead of training, for many batches at once.
+// The worker then need not build Arrow arrays for each batch, nor read a batch's rows a second time to compute their means and variances.
 type RawNumbers struct {
 	rowCount int
 	columns  []rawColumn // one for each standardized feature, in the order of Plan.standardized
@@ -78,7 +79,8 @@ func (r *RawNumbers) Append(src *RawNumbers, lo, hi int) {
 	r.rowCount += hi - lo
 }
 
-// OnlyStandardizes reports whether the plan learns the means and variances of dense features, and nothing else, such as a vocabulary.
+// OnlyStandardizes reports whether the means and variances of dense features are the only statistics that the plan learns. For example, it
+// is false for a plan that learns a vocabulary.
 func (p *Plan) OnlyStandardizes() bool { return p.Transforms() && p.SparseFrozen(nil) }
 
 // NumericBeforeStandardizing fills in.Dense with the dense features of rows, without needing the learned means and variances. It leaves the

@@ -16,8 +16,9 @@ import (
 type Event struct{ Time, AppendTime time.Time }
 
 // NewestEvent returns the times of the newest event that model version v has trained on, or that its windowed aggregates have counted.
-// pages is the state of those aggregates; event times in it that are over an hour after now are ignored. appended is the time at which the
-// last counted row was appended to the topic, or zero if that is unknown.
+//
+// pages holds the state of the aggregates. An event time in pages is ignored if it is more than an hour after now. appended is the time at
+// which the last counted row was appended to the topic, or zero if that time is unknown.
 func NewestEvent(s *tidemill.Spec, v tidemill.Version, pages []*windowed.Pages, appended, now time.Time) Event {
 	const clockSkew = time.Hour
 	var newest int64
@@ -49,8 +50,11 @@ func DefaultTime(s *tidemill.Spec, now time.Time, newest func() Event) time.Time
 	return e.Time.Add(max(time.Millisecond, now.Sub(e.AppendTime)))
 }
 
-// BeyondData detects a prediction time, at, that is so long after the newest row that windowed aggregates would mislead. It returns the gap
-// between the two if it is too long, and otherwise 0. The limit is the label's delay plus window, clamped to between 1 and 30 days.
+// BeyondData checks whether a prediction at the time at comes so long after the newest row that windowed aggregates would be misleading. It
+// returns the gap from newest to at if the gap exceeds a limit. It returns 0 otherwise, and also if newest is zero.
+//
+// window is how far back the job's aggregates reach. It is clamped to between 1 and 30 days, and the label's delay is then added to give
+// the limit.
 func BeyondData(s *tidemill.Spec, at, newest time.Time, window time.Duration) time.Duration {
 	const day = 24 * time.Hour
 	if gap := at.Sub(newest); !newest.IsZero() && gap > s.Label.Delay.Time+min(max(window, day), 30*day) {

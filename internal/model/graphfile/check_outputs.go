@@ -60,8 +60,8 @@ func checkOutput(p Prediction, l *LabelType) error {
 	return nil
 }
 
-// checkLabelInputs checks that each labelled output has one graph input for its label. If there are several labels, each also needs a
-// mask input (kind Known) that says which examples have it.
+// checkLabelInputs checks that each labelled output has one graph input for its label. If there are several labels, each label also needs a
+// mask input (kind Known), which marks the examples that have a value for that label.
 func checkLabelInputs(inputs []Input, labelled map[string]bool) error {
 	type inputRole struct{ inputKind, labelledOutputName string }
 	counts := map[inputRole]int{}

@@ -125,8 +125,8 @@ func featureIndex(s *tidemill.Spec, name string) int {
 	})
 }
 
-// completeFeatures adds a feature for each input of the graph that has none, if a column of that name exists. It then adds
-// the settings that the inputs need, such as hashing or a vector's length.
+// completeFeatures adds to s each feature that the graph reads and the job file omits, provided that a column of that name exists and is
+// not ignored. It then adds the settings that the graph's inputs need, such as hashing or a vector's length.
 func (f *File) completeFeatures(s *tidemill.Spec, schema *arrow.Schema) {
 	findOrAdd := func(name string) *tidemill.FeatureSpec {
 		if at := featureIndex(s, name); at >= 0 {
@@ -169,8 +169,8 @@ func (f *File) vectorLength(name string) (n int) {
 	return n
 }
 
-// fitFeatureToIDs configures the feature own so that it produces the embedding ids that the graph input in expects. It fills in the hash
-// and multi-hot settings, and keeps any that the job file sets.
+// fitFeatureToIDs configures one of the job's features (own) to produce the embedding ids that a graph input (in) expects. It fills in the
+// hash and multi-hot settings that the job file omits.
 func (f *File) fitFeatureToIDs(own *tidemill.FeatureSpec, in *Input, schema *arrow.Schema) {
 	columns, _ := schema.FieldsByName(own.Column)
 	if len(columns) == 0 || own.Bucketize != nil || own.Part != "" || own.Raw || own.Standardize != nil || feature.HasFixedTransforms(own) {
@@ -220,7 +220,8 @@ func (f *File) featureGroups(s *tidemill.Spec) [][]int {
 	return slices.DeleteFunc(groups, func(group []int) bool { return len(group) < 2 })
 }
 
-// shareIDs gives the same ids to the features that share an Embedding layer, so that a value has one row in all of them.
+// shareIDs makes the features that share a Keras Embedding layer use the same ids. A value then selects the same embedding row, whichever
+// of these features it occurs in. shareIDs returns a note for each group of features that cannot share ids.
 func (f *File) shareIDs(s *tidemill.Spec) (notes []string) {
 	for _, group := range f.featureGroups(s) {
 		var names, stated []string

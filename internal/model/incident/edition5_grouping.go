@@ -6,14 +6,16 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file groups rows into incidents by their keys and causes. Only jobs before edition.UsualPeaks need it, because later jobs
-// assign each row to its incident themselves.
+// This file groups anomalous rows into incidents. A row joins an open incident that has the same key (Row.KeyID) or the same cause
+// (Row.CauseID). Only jobs of edition 5 and earlier need this grouping. With edition.UsualPeaks, the detector assigns each row to its
+// incident.
 
 const (
 	// An incident ends after quietTime without a row. Without event times, it ends after quietRows other rows.
 	quietTime = time.Hour
 	quietRows = 16
-	// A row that lacks the most specific column, such as the address (Row.Vague), joins any burst whose last row is within vagueTime.
+	// vagueTime applies to a row that is part of a burst, but lacks the value that would best identify the burst, such as the address
+	// (Row.Vague). If no open incident has its key or cause, the row joins any burst incident whose last row is within vagueTime.
 	vagueTime = time.Minute
 )
 

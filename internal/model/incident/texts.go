@@ -34,8 +34,8 @@ type Message struct {
 	Rows int64  `json:"rows"`
 }
 
-// Messages counts the messages of an incident from its first alert on, the most frequent first. Unused elements are zero. If all
-// are in use, a new message replaces the last one, so a count may be too low but never too high.
+// Messages counts the messages of an incident, starting at its first alert. The most frequent message comes first, and unused elements are
+// zero. When the array is full, a new message replaces the least frequent message. A count may therefore be too low, but never too high.
 type Messages [8]Message
 
 func (m *Messages) add(text string) {
@@ -48,7 +48,7 @@ func (m *Messages) add(text string) {
 		m[at] = Message{Text: text}
 	}
 	m[at].Rows++
-	for ; at > 0 && m[at].Rows >= m[at-1].Rows; at-- { // of equally frequent messages, the oldest is replaced first
+	for ; at > 0 && m[at].Rows >= m[at-1].Rows; at-- { // among equal counts, the least recently seen message is replaced first
 		m[at], m[at-1] = m[at-1], m[at]
 	}
 }
@@ -56,8 +56,8 @@ func (m *Messages) add(text string) {
 // MarshalJSON writes the elements in use as a list.
 func (m Messages) MarshalJSON() ([]byte, error) { return json.Marshal(inUse(m[:])) }
 
-// Lines is a sample of an incident's rows as text, in their order. Unused elements are empty. If all are in use, the first half
-// stays and the second half has the newest lines.
+// Lines is a sample of an incident's rows as text, oldest first. Unused elements are empty. When more than 16 lines have been added, it
+// holds the first 8 and the newest 8.
 type Lines [16]string
 
 func (l *Lines) add(line string) {

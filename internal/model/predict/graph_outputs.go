@@ -73,8 +73,8 @@ func graphOutputType(s *tidemill.Spec, k int) arrow.DataType {
 	return arrow.PrimitiveTypes.Float32
 }
 
-// graphOutput returns output k of the model's graph as an Arrow column. Output 0 is taken from predictions. Any other comes from the last
-// batch of s, and is null if s is nil.
+// graphOutput returns output k of the model's graph as an Arrow column. Output 0 is taken from predictions. The other outputs are taken
+// from the last batch that s scored. If s is nil, they are null in every row.
 func (m *Model) graphOutput(s *Scorer, k, rows int, predictions []float32) arrow.Array {
 	t := graphOutputType(m.Spec(), k)
 	switch {
@@ -86,9 +86,11 @@ func (m *Model) graphOutput(s *Scorer, k, rows int, predictions []float32) arrow
 	return GraphOutputColumn(t, rows, s.GraphOutput(k), 0)
 }
 
-// GraphOutputColumn converts the values of an output to a column of its type t. offset is added to a column of float64. A
-// row is null if one of its values is not finite, and all rows are null if values is nil. The elements of a null row are
-// null and NaN, for clients that ignore nulls. The caller releases the result.
+// GraphOutputColumn converts the values of a graph's output to an Arrow column of type t. If t is float64, offset is added to each value.
+// The caller releases the result.
+//
+// A row is null if one of its values is not finite, and all rows are null if values is nil. Each element of a null row is marked as null
+// and also holds NaN, so that a client that ignores nulls reads NaN.
 func GraphOutputColumn(t arrow.DataType, rows int, values []float32, offset float64) arrow.Array {
 	column := array.NewBuilder(memory.DefaultAllocator, t)
 	defer column.Release()

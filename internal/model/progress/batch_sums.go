@@ -13,14 +13,15 @@ import (
 // that keeps the job's metrics then does work per batch, not per row. The first row of a batch is sent on its own, because
 // only that server knows the preceding label, and whether the row is the first of the job.
 
-// firstOutcomeBytes is the encoded size of the result for a batch's first row, followed by that row's weight as a float32.
+// firstOutcomeBytes is the encoded size of a batch's first row: its Outcome, followed by its weight as a float32.
 const firstOutcomeBytes = outcomeBytes + 4
 
 // CanSumBatches reports whether workers may send a job's training metrics as totals per batch (AddBatchSums) instead of row by row.
 // weighted is true if the job has a weight column.
 //
-// Totals per batch round differently from totals per row. That would change the baseline that a running job's versions must beat. So a job
-// created by an older release (before edition.BatchSums) qualifies only if its labels and weights are whole numbers, whose sums are exact.
+// Summing per batch rounds differently from summing row by row. Switching a running job to sums per batch would therefore change the
+// baseline that its versions must beat. A job that was created before edition.BatchSums qualifies only if its sums are exact, which means
+// that its labels are classes and it has no weight column.
 func CanSumBatches(s *tidemill.Spec, weighted bool) bool {
 	kind := Kind(s)
 	if kind == Anomalies { // anomaly detection reports each alert individually, so it needs the result of every row

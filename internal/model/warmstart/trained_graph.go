@@ -20,8 +20,8 @@ type GraphStart struct {
 	// Notes holds messages for the user about weights in the file that the job leaves out or changes.
 	Notes []string
 
-	graphFile   *graphfile.File
-	rowsByTable [][]keyedRow // the rows to store, indexed like the file's tables
+	graphFile        *graphfile.File
+	keyedRowsByTable [][]keyedRow // the rows to store, indexed like the file's tables
 }
 
 // keyedRow pairs a key in the job's embedding table with the graph file's row that initializes it.
@@ -30,14 +30,14 @@ type keyedRow struct {
 	rowIndexInFile int
 }
 
-// NewGraphStart computes the table key of each trained row in f, by applying the features of the model to. The error wraps
-// tidemill.ErrInvalid if the job would lose trained rows.
+// NewGraphStart computes the table key of each trained embedding row in f. to is the job's model, whose features convert a row's column
+// value to its key. The error wraps tidemill.ErrInvalid if the job would lose trained rows.
 func NewGraphStart(f *graphfile.File, to *model.Model) (*GraphStart, error) {
 	binding, err := f.Fit(to.Spec, to.Plan.Shape())
 	if err != nil {
 		return nil, err
 	}
-	g := &GraphStart{graphFile: f, rowsByTable: make([][]keyedRow, len(f.Rows))}
+	g := &GraphStart{graphFile: f, keyedRowsByTable: make([][]keyedRow, len(f.Rows))}
 	for t, table := range f.Manifest.Tables {
 		if table.Rows == 0 {
 			g.addNote("the graph file has no trained rows for table %q, which therefore starts from its initializer", table.Name)
@@ -90,7 +90,7 @@ func (g *GraphStart) Write(ctx context.Context, b *blob.Bucket, to *model.Model,
 		p.tensors[t].from = -1 // -1 means that the tensor is not copied from an earlier model; it keeps the graph file's values
 	}
 	var size int64
-	for t, rows := range g.rowsByTable {
+	for t, rows := range g.keyedRowsByTable {
 		size += 4 * int64(len(rows)) * int64(to.Layout.Tables[t].Width())
 	}
 	c := newConverter(p, 0)
@@ -111,7 +111,7 @@ func (g *GraphStart) Write(ctx context.Context, b *blob.Bucket, to *model.Model,
 
 // addRows adds the graph file's trained embedding rows, with fresh optimizer state, to the snapshot shards that c is building.
 func (g *GraphStart) addRows(c *converter) {
-	for t, rows := range g.rowsByTable {
+	for t, rows := range g.keyedRowsByTable {
 		l := c.p.to.Layout.Tables[t]
 		format, rounded := quant.Parse(l.Values)
 		row := make([]float32, l.Width())

@@ -36,8 +36,8 @@ func (f *tableFeatures) keyOf(value string) (key uint64, ok bool, err error) {
 	return key, ok, nil
 }
 
-// assignKeys computes the key of each trained row of table t, and stores the pairs in g.rowsByTable[t]. uses reports for
-// each sparse field whether it looks up rows in that table.
+// assignKeys computes the key of each trained row of table t, and stores the results in g.keyedRowsByTable[t]. uses[i] is true if sparse
+// field i of the plan looks up rows in that table.
 func (g *GraphStart) assignKeys(plan *feature.Plan, t int, uses []bool) error {
 	features := tableFeatures{tableName: g.graphFile.Manifest.Tables[t].Name}
 	for field, name := range plan.Shape().FieldNames {
@@ -66,7 +66,7 @@ func (g *GraphStart) assignKeys(plan *feature.Plan, t int, uses []bool) error {
 			impossible = append(impossible, value)
 		case !taken:
 			rowOf[key] = i
-			g.rowsByTable[t] = append(g.rowsByTable[t], keyedRow{key, i})
+			g.keyedRowsByTable[t] = append(g.keyedRowsByTable[t], keyedRow{key, i})
 		case !rows.EqualRows(earlier, i):
 			return tidemill.Invalid("the values %.100q and %.100q have different trained rows in table %q, and feature %q gives them the same id",
 				"give the feature hash: {} without buckets or a vocabulary, and export one row for each distinct value or bucket",

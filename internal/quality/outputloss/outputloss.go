@@ -1,7 +1,8 @@
 // Package outputloss checks whether each additional output of a graph predicts better than a constant.
 //
-// An [Account] holds the recent losses of one output. It reports them as task metrics, which the judge stores with the loss
-// of the serving model. [DescribeWorse] reads these metrics, and describes the outputs that are worse than a constant.
+// An [Account] holds the recent losses of one output, and reports them as task metrics. The judge, which decides whether a model version is
+// published, stores these metrics with the loss of the serving model. [DescribeWorse] reads the metrics, and describes the outputs that are
+// worse than a constant.
 package outputloss
 
 import (
@@ -17,14 +18,15 @@ import (
 )
 
 const (
-	// leastRows and mostRows bound the number of recent rows whose losses are kept. Within these bounds it is the newest third of all rows
-	// seen, so that the losses of a job's early, weak models are forgotten.
+	// leastRows and mostRows bound the number of recent rows whose losses are kept. Within these bounds, an Account keeps the newest third
+	// of all rows seen, so that it forgets the losses of a job's early, weak models.
 	leastRows, mostRows = 500, 10_000
 	// warmUpRows is the number of first rows that only train the constant baseline. Their losses are not recorded.
 	warmUpRows = 10
-	// An output counts as worse than the constant baseline if its loss is higher by at least leastErrors standard errors,
-	// and by leastNats summed over the rows. The second condition prevents a false alarm when a rare label happens to be
-	// absent, which favours whichever prediction is lower.
+	// An output counts as worse than the constant baseline if two conditions hold. Its loss must exceed the baseline's by at least
+	// leastErrors standard errors, and the excess summed over the rows must be at least leastNats nats. The second condition prevents a
+	// false alarm when a rare class happens not to occur in the rows. The predictor that gives that class the lower probability then wins
+	// by chance.
 	leastErrors, leastNats = 3, 15
 	// The standard error is estimated from blocks of consecutive rows, because neighbouring rows may be correlated.
 	blocks = 25
@@ -82,8 +84,10 @@ func (a *Account) Add(predictions, labels, weights []float32) {
 
 func isFinite(x float32) bool { return x-x == 0 }
 
-// Metrics returns the recent loss of the output and of its baseline, for reporting. An Account is empty after a restart, so Metrics repeats
-// the values in earlier, the last report, until it has leastRows rows or half as many rows as that report covered.
+// Metrics returns the recent loss of the output and of its baseline, for reporting. earlier holds the metrics of the previous report.
+//
+// An Account is empty after a restart, so Metrics returns the output's metrics from earlier until the Account has enough rows. Enough is
+// leastRows, or half the number of rows that the previous report covered, whichever is smaller.
 func (a *Account) Metrics(earlier []tidemill.TaskMetric) []tidemill.TaskMetric {
 	earlier = slices.DeleteFunc(slices.Clone(earlier), func(m tidemill.TaskMetric) bool {
 		return !slices.Contains([]string{a.outputName + logLossSuffix, a.outputName + rmseSuffix, a.outputName + excessSuffix}, m.Name)

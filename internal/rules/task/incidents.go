@@ -9,13 +9,15 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-// Names of the output columns that describe the incident (a group of related anomalous rows) to which a row belongs, as it stood when the
-// row was scored. They are null for a row outside any incident, and in jobs from releases before edition.UsualPeaks.
+// These constants name the output columns that describe a row's incident. An incident is a group of related anomalous rows. The columns
+// show its state at the time when the row was scored. They are null for a row outside any incident, and in jobs from releases before
+// edition.UsualPeaks.
 const (
 	IncidentOutput      = "incident" // the incident's id
 	IncidentStartOutput = "incident_start"
 	IncidentRowsOutput  = "incident_rows"
-	// For an incident that is a burst of rows: the highest number of rows in ten minutes that is normal for its key.
+	// IncidentUsualRowsOutput is set only if the incident is a burst of rows. It is the number of rows that the incident's key, such as an
+	// address, usually has in its busiest ten minutes.
 	IncidentUsualRowsOutput = "incident_usual_rows"
 )
 

@@ -23,8 +23,9 @@ const (
 	OutcomeLogLoss
 )
 
-// An Objective holds the column that a job predicts, the loss by which it is measured, and the baseline that it must beat.
-// The evaluator, the backtest, the judge and the training metrics all use it, so they measure a job in the same way.
+// An Objective holds the column that a job predicts, the loss by which the job is measured, and the baseline that it must beat. The
+// evaluator, the backtest, the training metrics and the judge (which decides whether a version is published) all use the Objective, so they
+// measure a job in the same way.
 type Objective struct {
 	// Outcome describes the column that the job predicts. If Loss is OutcomeLogLoss, only Outcome.Column is set. The model then predicts
 	// the probability of the value that occurred, so every row with a value is scored as a positive example.
@@ -51,7 +52,8 @@ func (o Objective) HasConstant() bool { return o.Loss != OutcomeLogLoss }
 // Baseline returns the name of the baseline, for messages.
 func (o Objective) Baseline() string { return cmp.Or(o.OwnBaseline, constantBaseline) }
 
-// IsComparable reports whether the losses of two objectives can be compared, provided that their labels are equal row by row.
+// IsComparable reports whether losses that were measured under o and under other can be compared. It assumes that both were measured on the
+// same rows, with the same labels.
 func (o Objective) IsComparable(other Objective) bool {
 	return (o.HasConstant() && other.HasConstant()) || (o.Loss == other.Loss && o.Outcome.Column == other.Outcome.Column)
 }

@@ -8,48 +8,55 @@ import (
 	"github.com/tidemill/tidemill/internal/input/series"
 )
 
-// This file improves short-range forecasts, from edition 6 on. The model first forecasts every row as if it were a whole horizon ahead,
-// from old labels and from the inputs that are known in advance. If the series has newer labels, a small learned correction then adjusts
-// the forecast by them. Forecasts are bucketed by how many steps ahead of the newest label they are, and each bucket has its own
-// correction.
+// This file improves short-range forecasts, in jobs that have edition.NearSteps (edition 6 and later). A forecast has two stages:
+//   - The model forecasts the row as if it lay a whole horizon ahead. For example, with a horizon of 7 days, the model sees only labels
+//     that are at least 7 days older than the row, and the inputs that are known in advance.
+//   - If the series has newer labels, a small learned correction uses these labels to adjust the forecast.
+//
+// Rows are grouped into buckets by the number of steps from the newest label to the row, and each bucket has its own correction.
+//
+// A simple forecast is computed from a series' labels by a fixed rule (see package series). It is called "far" if it uses only labels that
+// are at least a horizon old, and "near" if it uses the newest labels. A series likewise has a far and a near scale.
 
-// Indexes into the slice of values from which one row's forecast is corrected by its series' newest labels. To make series comparable,
-// labels and forecasts are normalized: the base forecast (the weighted average of the simple forecasts made a whole horizon ahead) is
-// subtracted, and the result is divided by the series' scale, as estimated from its newest labels.
+// These constants are indexes into the slice that appendNearRow builds. The slice holds the values that are needed to correct the forecast
+// of one row.
+//
+// The label and the forecasts in the slice are normalized, so that different series are comparable. A value x is stored as (x-base)/scale,
+// where base is the weighted average of the far simple forecasts, and scale is the series' near scale.
 const (
-	nearDistance = iota // steps from the newest label to the row; 0 if the row gets no correction
-	nearFarUnit         // converts the model's output to the unit of these values: the series' older scale over its newest
-	nearLevel           // added to a normalized forecast to measure it from a label of 0, not from the base forecast
-	nearNoise           // the expected size of the row's error, relative to the series' scale
-	nearLabel           // the row's label; 0 in a request, which has none
-	nearBaseline
-	nearForecasts // the first of the simple forecasts; the others follow
+	nearDistance  = iota // steps from the newest label to the row; 0 if the row gets no correction
+	nearFarUnit          // far scale / near scale; the model's output times this factor is a normalized forecast
+	nearLevel            // base / scale, with the label's offset added to base; a label of 0 is normalized to minus this value
+	nearNoise            // the expected size of the row's error, relative to the near scale
+	nearLabel            // the row's label; 0 in a request, which has none
+	nearBaseline         // the forecast of the series' baseline, from the newest labels
+	nearForecasts        // the first of the near simple forecasts; the others follow
 )
 
-// Indexes of the inputs of the linear regression that corrects a forecast by its series' newest labels.
+// These constants are indexes into the inputs of the linear regression in a recentLabelCorrection.
 const (
-	blendInput     = iota // the weighted average of the simple forecasts from the newest labels
+	blendInput     = iota // the blend, which is the weighted average of the near simple forecasts
 	scoreInput            // the model's uncorrected forecast, rescaled to the unit of the other inputs
-	forecastInputs        // from here on: how far the baseline and each simple forecast are from the average forecast
+	forecastInputs        // the first of the remaining inputs: the baseline's forecast and each near simple forecast, minus the blend
 )
 
 const (
-	shareVariance    = 0.3   // prior variance of the regression weights of the averaged simple forecasts and of the model's output
-	forecastVariance = 0.005 // prior variance of the regression weights of the baseline and of each simple forecast
+	shareVariance    = 0.3   // prior variance of the regression weights for blendInput and scoreInput
+	forecastVariance = 0.005 // prior variance of the regression weights for the inputs from forecastInputs on
 	forgetNear       = 1e-3
 	mostNearUnits    = 2  // errors are clipped to this multiple of the series' scale before the regression learns from them
-	scalePriorRows   = 10 // smoothing: an error estimate from fewer rows than this stays close to the overall one
+	scalePriorRows   = 10 // smoothing: each bucket counts this many extra rows whose error is the mean error of all buckets
 )
 
-// A recentLabelCorrection improves a short-range forecast with the labels that were too new for the model to use. It adds a weighted
-// average of the simple forecasts from those labels, and the output of a linear regression on them. There is one for each bucket of the
-// number of steps ahead.
+// A recentLabelCorrection improves a short-range forecast with the labels that were too new for the model to use. The corrected forecast is
+// the sum of three normalized terms: the model's forecast, a weighted average of the near simple forecasts, and the output of a linear
+// regression. Each bucket of steps ahead has its own recentLabelCorrection.
 type recentLabelCorrection struct {
 	simpleForecastErrorSums series.BlendErrorSums // the errors of the simple forecasts, which determine their weights in the average
 	regression              newtonSolver
-	// recentRowWeight is the decayed sum of the training rows' weights. absoluteErrorSum is the decayed, weighted sum of their absolute
+	// rowWeightSum is the decayed sum of the training rows' weights. absoluteErrorSum is the decayed, weighted sum of their absolute
 	// errors, each divided by its expected size. Their ratio is the typical error of the corrected forecasts.
-	recentRowWeight, absoluteErrorSum float64
+	rowWeightSum, absoluteErrorSum float64
 }
 
 func newCorrection(forecasts int) recentLabelCorrection {
@@ -62,18 +69,19 @@ func newCorrection(forecasts int) recentLabelCorrection {
 func (c *recentLabelCorrection) encodeOrDecode(to *codec) {
 	to.floats(c.simpleForecastErrorSums)
 	c.regression.encodeOrDecode(to)
-	to.float(&c.recentRowWeight)
+	to.float(&c.rowWeightSum)
 	to.float(&c.absoluteErrorSum)
 }
 
-// nearSteps holds what is learned for forecasts of less than a horizon ahead: how to correct them with the series' newest labels, and
-// histograms of the remaining errors, which give the quantiles. The histograms serve any number of steps ahead, because each error is first
-// divided by the typical error for its number of steps.
+// nearSteps holds the learned state for forecasts of less than a horizon ahead: the corrections, and histograms of the errors that remain
+// after correction. The quantiles of a forecast are computed from these histograms. All buckets of steps ahead share the histograms,
+// because each error is first divided by the typical error of its bucket.
 type nearSteps struct {
 	correctionsByStepsAhead []recentLabelCorrection // one for each bucket of the number of steps ahead; indexed by series.DistanceClass
 	forecastErrors          errorHistograms
 
-	// These are scratch buffers. The method forecast fills the first two, and learn relies on the regressionInputs that it leaves.
+	// These are scratch buffers. The method forecast fills simpleForecastWeights and regressionInputs. The method learn calls forecast, and
+	// then trains the regression on regressionInputs.
 	simpleForecastWeights, regressionInputs, solverScratch []float64
 }
 
@@ -92,8 +100,8 @@ func (n *nearSteps) correctionAt(distance float64) *recentLabelCorrection {
 	return &n.correctionsByStepsAhead[min(class, len(n.correctionsByStepsAhead)-1)]
 }
 
-// appendNearRow appends the values that are needed to correct the forecast of row i by its series' newest labels, in the order of the
-// constants nearDistance to nearForecasts. They are all 0 if the row gets no correction.
+// appendNearRow appends to dst the values that are needed to correct the forecast of row i. The constants nearDistance to nearForecasts
+// give their order. All values are 0 if the row gets no correction.
 func (r *seriesReader) appendNearRow(dst, dense []float32, i int, label float64) []float32 {
 	p, far, near := r.view.plan, &r.rows[i], &r.near[i]
 	if near.distance == 0 || near.unit == 0 {
@@ -108,8 +116,8 @@ func (r *seriesReader) appendNearRow(dst, dense []float32, i int, label float64)
 	return dst
 }
 
-// forecast corrects score, the model's forecast from labels a whole horizon old, with the series' newest labels. row comes from
-// appendNearRow. The result is normalized like the forecasts in row, so the caller must convert it to the label's unit.
+// forecast returns the corrected forecast of one row. score is the model's uncorrected forecast, and row comes from appendNearRow. The
+// result is normalized like the forecasts in row, so the caller must convert it to the label's unit.
 func (n *nearSteps) forecast(row []float32, score float64) float64 {
 	c, forecasts := n.correctionAt(float64(row[nearDistance])), row[nearForecasts:]
 	n.simpleForecastWeights = resizeSlice(n.simpleForecastWeights, len(forecasts))
@@ -126,30 +134,30 @@ func (n *nearSteps) forecast(row []float32, score float64) float64 {
 	return n.regressionInputs[blendInput] + n.regressionInputs[scoreInput] + dot(c.regression.w, n.regressionInputs)
 }
 
-// scale returns the typical error of the forecasts that c corrects, divided by that of all corrected forecasts.
+// scale returns the typical error of the corrected forecasts in the bucket of c, divided by the typical error over all buckets.
 func (n *nearSteps) scale(c *recentLabelCorrection) float64 {
 	var weight, misses float64
 	for i := range n.correctionsByStepsAhead {
-		weight += n.correctionsByStepsAhead[i].recentRowWeight
+		weight += n.correctionsByStepsAhead[i].rowWeightSum
 		misses += n.correctionsByStepsAhead[i].absoluteErrorSum
 	}
 	if !(misses > 0) {
 		return 1
 	}
-	return (c.absoluteErrorSum*weight/misses + scalePriorRows) / (c.recentRowWeight + scalePriorRows)
+	return (c.absoluteErrorSum*weight/misses + scalePriorRows) / (c.rowWeightSum + scalePriorRows)
 }
 
 // A correctionTrainingRow holds what nearSteps.learn needs to know about a training row, besides its label and simple forecasts.
 type correctionTrainingRow struct {
 	predictionBeforeLearning float64 // the learner's output for the row before it learned the row
 	rowWeight                float64
-	expectedOverUsualError   float64 // expected error of series like this row's, as a multiple of the usual error
+	groupNoiseFactor         float64 // expected size of the error in the row's groups, such as its categories; 1 is the usual size
 	labelIsZero              bool
 	forecastsAreNonNegative  bool
 }
 
-// learn trains the correction by the newest labels on one row. It first adds the error of the corrected forecast to the histograms from
-// which quantiles are computed.
+// learn trains on one row, which comes from appendNearRow. It first adds the error of the row's corrected forecast to the histograms from
+// which quantiles are computed. It then updates the correction of the row's bucket.
 func (n *nearSteps) learn(row []float32, o correctionTrainingRow) {
 	if row[nearDistance] == 0 || !(o.rowWeight > 0) {
 		return
@@ -160,7 +168,7 @@ func (n *nearSteps) learn(row []float32, o correctionTrainingRow) {
 	if o.forecastsAreNonNegative {
 		answer = max(forecast, -level)
 	}
-	miss := clipMagnitude(label-answer, mostUnits) / (noise * o.expectedOverUsualError)
+	miss := clipMagnitude(label-answer, mostUnits) / (noise * o.groupNoiseFactor)
 	if !isFinite(miss) {
 		return
 	}
@@ -168,23 +176,24 @@ func (n *nearSteps) learn(row []float32, o correctionTrainingRow) {
 	n.forecastErrors.addMiss(levelIndex(size), 0, miss/n.scale(c), o.rowWeight)
 	n.forecastErrors.zeros.add(size, o.labelIsZero, o.rowWeight)
 	kept := 1 - math.Ln2/n.forecastErrors.halfLife()
-	c.recentRowWeight, c.absoluteErrorSum = kept*c.recentRowWeight+o.rowWeight, kept*c.absoluteErrorSum+o.rowWeight*math.Abs(miss)
+	c.rowWeightSum, c.absoluteErrorSum = kept*c.rowWeightSum+o.rowWeight, kept*c.absoluteErrorSum+o.rowWeight*math.Abs(miss)
 
 	c.simpleForecastErrorSums.AddScaled(row[nearForecasts:], label, o.rowWeight, 1, mostUnits)
 	n.solverScratch = resizeSlice(n.solverScratch, len(n.regressionInputs))
 	c.regression.updateWithRow(n.regressionInputs, o.rowWeight*clipMagnitude(label-forecast, mostNearUnits), o.rowWeight, forgetNear, 1, n.solverScratch)
 }
 
-// fade forgets old errors of the simple forecasts, so that their weights follow recent accuracy. kept is the decay factor of the main
-// model's error sums. Each correction decays more slowly than that, because it sees only a share of the rows.
+// fade decays the recorded errors of the simple forecasts, so that the forecasts' weights follow their recent accuracy. kept is the decay
+// factor of the main model's error sums. A correction's error sums decay more slowly than the main model's, because each correction sees
+// only a share of the rows.
 func (n *nearSteps) fade(kept float64) {
 	for i := 0; kept < 1 && i < len(n.correctionsByStepsAhead); i++ {
 		n.correctionsByStepsAhead[i].simpleForecastErrorSums.Decay(-kernel.Log(kept) / math.Ln2 / float64(len(n.correctionsByStepsAhead)))
 	}
 }
 
-// nearForecast returns the forecast of row i of a request, corrected by the simple forecasts from its series' newest labels. score is the
-// model's output for the row at the full horizon.
+// nearForecast returns the corrected forecast for row i of a request, in the label's unit. score is the model's uncorrected output for the
+// row.
 func (f *forecastStepper) nearForecast(i int, score float64) float64 {
 	far, near := &f.summaries.rows[i], &f.summaries.near[i]
 	if far.unit == 0 || near.unit == 0 {

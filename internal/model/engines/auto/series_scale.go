@@ -210,7 +210,7 @@ func (l *learnedState) addScaledErrors(d *stateUpdate, i int, score float64) {
 		score = max(score, -level)
 	}
 	size := (level + score) / float64(own[0])
-	o.expectedOverUsualError = l.addErrorWithGroupNoise(d, i, levelIndex(size), score, (float64(d.labels[i])-score)/float64(own[0]), sizeSlot(own[3]))
+	o.groupNoiseFactor = l.addErrorWithGroupNoise(d, i, levelIndex(size), score, (float64(d.labels[i])-score)/float64(own[0]), sizeSlot(own[3]))
 	l.baselineErrors.addMiss(levelIndex(float64(own[1])), 0, float64(own[2]), d.weights[i])
 	if !l.plan.nearSteps {
 		return

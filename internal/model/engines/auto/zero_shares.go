@@ -2,20 +2,21 @@ package auto
 
 import "math"
 
-// In a series of small counts many labels are exactly 0. A histogram of errors spreads them over a range, and so puts low quantiles a
-// little above 0. From edition 6 on, a job with series therefore also counts how often the label was 0.
+// In a series of small counts, many labels are exactly 0. A histogram of errors spreads these labels over a range, so its low quantiles lie
+// a little above 0. From edition 6 on (edition.NearSteps), a job with series therefore also counts how often the label was 0.
 
 const (
-	// zeroBins is the number of ranges of predicted values for which the share of zero labels is counted separately. There are four for
-	// each power of two, from smallestSize on.
+	// zeroBins is the number of bins of a zeroShares. Each bin covers a range of prediction sizes. The ranges begin at smallestSize, and
+	// there are four bins for each power of two.
 	zeroBins     = 40
 	smallestSize = 1.0 / 32
 	zeroMemory   = 1000 // limit on the total weight of a bin's rows; beyond it, older rows decay
 	zeroPrior    = 5    // smoothing: each bin counts this many extra rows with a nonzero label
 )
 
-// zeroShares estimates the probability that a label is 0 from the size of its prediction, relative to the series' typical error. Each bin
-// of sizes has two values: the total weight of its recent rows, and the weight of those whose label was 0.
+// zeroShares estimates the probability that a label is 0, given the size of its prediction. The size is the prediction divided by the
+// series' typical error. Sizes are grouped into bins. Each bin has two values: the total weight of its recent rows, and the weight of the
+// recent rows whose label was 0.
 type zeroShares [2 * zeroBins]float32
 
 // bin returns the bin for a prediction of the given size: the weight of all its rows, and of those with the label 0.

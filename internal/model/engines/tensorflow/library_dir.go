@@ -9,9 +9,11 @@ import (
 	"path/filepath"
 )
 
-// defaultLibraryDir returns the directory from which the TensorFlow library is loaded by default. built is the directory
-// that was configured at build time, or "". If it does not exist, the result is the directory of the package tensorflow in
-// the Python environment that holds program, if there is one.
+// defaultLibraryDir returns the directory from which the TensorFlow library is loaded by default. built is the directory that was
+// configured at build time, or "". program is the path of the executable.
+//
+// If built exists, it is the result. Otherwise defaultLibraryDir looks for the package tensorflow in the Python environment in which
+// program is installed, and returns the package's directory. If that search fails, it returns built.
 func defaultLibraryDir(built, program string) string {
 	if _, err := os.Stat(built); err == nil {
 		return built

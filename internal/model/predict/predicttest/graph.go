@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// WithOutputs changes a version that was made from Spec so that it has three outputs. Only a StandIn can load the result.
-// For the prediction p, the output "clicked" is p, "bought" is p/2, and "vector" is [p, -p].
+// WithOutputs gives three outputs to the model version f, whose spec must come from the function [Spec]. Only a StandIn can load the
+// result. For the prediction p, the output "clicked" is p, "bought" is p/2, and "vector" is [p, -p].
 func WithOutputs(f *snapshot.VersionFiles) *snapshot.VersionFiles {
 	f.Spec.Engine = "tensorflow"
 	f.Spec.Architecture.Outputs = []tidemill.GraphOutput{{Name: "clicked", Width: 1}, {Name: "bought", Width: 1}, {Name: "vector", Width: 2}}
