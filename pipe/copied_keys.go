@@ -11,15 +11,17 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// copiedKeys is the set of keys that a pipe with a WHERE clause has ever copied from a table's change stream. The pipe forwards a delete
-// only for such a key, because any other delete could remove an unrelated row from the copy. The set holds hashes, and never shrinks. The
-// pipe's goroutines share it, and restore it from the target topic. It is nil for a pipe without WHERE, and for one created before
-// edition.DatedDeletes.
+// copiedKeys is the set of record keys that a pipe with a WHERE clause has ever copied from a table's change stream. If WHERE excludes a
+// record, the pipe writes it as a delete only if its key is in the set. A delete for a row that was never copied could remove a different
+// row that has the same values in the selected key columns.
+//
+// The set holds hashes, and never shrinks. The pipe's goroutines share it, and restore it from the target topic. It is nil for a pipe
+// without WHERE, and for a pipe created before edition.DatedDeletes.
 type copiedKeys struct {
-	mu                          sync.Mutex
-	hashes                      map[int64]struct{}
-	scannedOffsetByPartition    map[int]int64 // offset up to which catchUp has read each partition of the target
-	targetTopicHasUntrackedKeys bool          // whether the target has, or had, rows whose keys are not known
+	mu                       sync.Mutex
+	hashes                   map[int64]struct{}
+	scannedOffsetByPartition map[int]int64 // offset up to which catchUp has read each partition of the target
+	targetHasUnknownKeys     bool          // whether the target has, or had, rows whose keys are not known
 }
 
 func newCopiedKeys(r *Reads) *copiedKeys {
@@ -46,7 +48,7 @@ func (k *copiedKeys) mayHold(ch *rowChange) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	_, copied := k.hashes[ch.keyHash]
-	return copied || (k.targetTopicHasUntrackedKeys && ch.operation != "c")
+	return copied || (k.targetHasUnknownKeys && ch.operation != "c")
 }
 
 // catchUp adds the keys that other processes have written to the target.
@@ -61,13 +63,13 @@ func (k *copiedKeys) catchUp(ctx context.Context, target source.Topic) error {
 		return err
 	}
 	for p, first := range info.First {
-		k.targetTopicHasUntrackedKeys = k.targetTopicHasUntrackedKeys || first > k.scannedOffsetByPartition[p]
+		k.targetHasUnknownKeys = k.targetHasUnknownKeys || first > k.scannedOffsetByPartition[p]
 		for b, err := range source.Scan(ctx, target, p, tidemill.Range{First: max(first, k.scannedOffsetByPartition[p]), Next: info.Next[p]}, chunkRows) {
 			if err != nil {
 				return err
 			}
 			hashes, ok := columnByName(b.Rows, lookup.KeyHashColumn).(*array.Int64)
-			k.targetTopicHasUntrackedKeys = k.targetTopicHasUntrackedKeys || !ok || hashes.NullN() > 0 || len(b.Bad) > 0
+			k.targetHasUnknownKeys = k.targetHasUnknownKeys || !ok || hashes.NullN() > 0 || len(b.Bad) > 0
 			for i := 0; ok && i < hashes.Len(); i++ {
 				k.hashes[hashes.Value(i)] = struct{}{}
 			}

@@ -17,8 +17,9 @@ import (
 // maxLetterBytes is the length to which a record is truncated in its dead letter, so that the dead letter fits into one append.
 const maxLetterBytes = appendBytes / 2
 
-// writeDeadLetters appends the unreadable records among bad, which are from partition p of the source, to the pipe's dead-letter
-// topic. The pipe calls it before it moves past them. A record never gets a second dead letter.
+// writeDeadLetters appends unreadable records to the pipe's dead-letter topic. bad holds records from partition p of the source; records
+// that were skipped on purpose are ignored. The pipe calls writeDeadLetters before it advances its offset past the records. A record never
+// gets a second dead letter.
 func writeDeadLetters(ctx context.Context, stream source.Stream, rec *Record, p int, bad []tidemill.BadRecord) error {
 	unreadable := slices.DeleteFunc(slices.Clone(bad), func(r tidemill.BadRecord) bool { return r.Cause != "" })
 	if len(unreadable) == 0 {

@@ -18,15 +18,18 @@ type tombstoneExpiryCheck struct {
 	observedAt      time.Time
 }
 
-// step performs one check of the pipe's lag. It returns a time before which the pipe has read all records, and whether the lag exceeded
-// retention, so that tombstones may have expired unread. through is the time that the previous check returned. cut holds the pipe's
-// offsets, and ends the topic's end offsets.
+// step performs one check of the pipe's lag. It returns a time before which the pipe has read all records. It also reports whether the lag
+// exceeded retention, so that tombstones may have expired unread.
+//
+// The argument through is the time that the previous check returned, cut holds the pipe's offsets, and ends holds the topic's end offsets.
 func (w *tombstoneExpiryCheck) step(now, through time.Time, cut, ends tidemill.Cut, retention time.Duration) (_ time.Time, missed bool) {
 	reached := func(c tidemill.Cut) bool { return cut.Max(c).Rows() == cut.Rows() }
 	unread, changed := now.Sub(through), !reached(ends)
 	if w.topicEndOffsets != nil {
-		unread -= 3 * growEvery                                     // the lag is measured only once per growEvery, so discount the lag that the measuring itself adds
-		changed = changed || !slices.Equal(ends, w.topicEndOffsets) // the topic has grown since the last check, even if the pipe has caught up by now
+		// Checks run only at intervals of growEvery, so they overestimate the lag. Subtract a margin for that error.
+		unread -= 3 * growEvery
+		// The topic also counts as changed if it has grown since the last check, even if the pipe has caught up by now.
+		changed = changed || !slices.Equal(ends, w.topicEndOffsets)
 	}
 	missed = changed && !through.IsZero() && unread > retention
 	switch {

@@ -42,8 +42,8 @@ type tableCopySettings struct {
 	deletesRowsFailingWhere bool
 }
 
-// newTableCopy returns the settings with which a pipe copies a table's changes, or nil if the pipe does not read Kafka's tombstones. input
-// is the schema of its source.
+// newTableCopy returns the settings with which a pipe copies a table's changes. input is the schema of the pipe's source. Only a pipe that
+// reads Kafka's tombstones (delete markers) as rows copies a table. For any other pipe, newTableCopy returns nil.
 func newTableCopy(rec *Record, input *arrow.Schema) *tableCopySettings {
 	if k := rec.Reads.Stream.Kafka; k == nil || !k.Tombstones {
 		return nil
@@ -76,14 +76,14 @@ func newTableCopy(rec *Record, input *arrow.Schema) *tableCopySettings {
 type rowChange struct {
 	operation                  string // Debezium's operation, such as "c", "u" or "d"; see source.OperationColumn
 	keyHash                    int64  // hash of the record's key; 0 if it has none
-	unixMillis                 int64  // time of the change in the database if the record states it, and otherwise the record's timestamp
+	changeTimeMillis           int64  // Unix time of the change in the database if stated, and otherwise the record's timestamp
 	isWrittenAsDelete          bool   // the record is written as a delete, even if WHERE excludes it
 	isDeleteWithAllColumnsNull bool   // the record is a delete in which all selected columns are null, so it cannot identify the row to delete
 }
 
-// readChanges returns the operation, key and time of each change record in a batch, and decides which to write as deletes. arrivals holds
-// the records' timestamps, and excluded the indexes of those that fail WHERE. The keys of the copied rows are added to copied, which is nil
-// if there is no WHERE.
+// readChanges returns the operation, key and time of each change record in a batch, and decides which records to write as deletes. arrivals
+// holds the records' timestamps. excluded holds the indexes of the records that fail WHERE, in ascending order. The keys of the copied rows
+// are added to the set copied, which is nil if there is no WHERE.
 func (c *tableCopySettings) readChanges(batch arrow.RecordBatch, arrivals []int64, excluded []int, copied *copiedKeys) []rowChange {
 	changes := make([]rowChange, batch.NumRows())
 	tombstones, _ := columnByName(batch, tidemill.TombstoneColumn).(*array.Boolean)
@@ -92,7 +92,7 @@ func (c *tableCopySettings) readChanges(batch arrow.RecordBatch, arrivals []int6
 	var text []byte
 	for i, at := range changeTimes(batch, arrivals) {
 		ch := &changes[i]
-		ch.unixMillis, ch.isWrittenAsDelete = at, tombstones.Value(i)
+		ch.changeTimeMillis, ch.isWrittenAsDelete = at, tombstones.Value(i)
 		if !c.writesDeleteTimeColumn {
 			continue
 		}
@@ -143,8 +143,9 @@ func (c *tableCopySettings) complete(out arrow.RecordBatch, changes []rowChange,
 	defer out.Release()
 	columns := slices.Clone(out.Columns())
 	for k, f := range out.Schema().Fields() {
-		// Decide whether this column's nulls in a delete get the time of the delete. If the output has a separate column for that time,
-		// dates and local times stay null, because they would disagree with it.
+		// In a delete row, a null in a time column is replaced by the time of the delete. Decide whether that applies to this column. If
+		// the output has a separate column for the time of the delete, dates and local times stay null, because they would disagree with
+		// that column.
 		isTime := f.Type.ID() == arrow.TIMESTAMP || f.Type.ID() == arrow.DATE32
 		isExact := f.Type.ID() == arrow.TIMESTAMP && !(c.hasTimeZone && zone.IsLocalTimeColumn(f))
 		if fills := isExact || (isTime && !c.writesDeleteTimeColumn); !fills && !lookup.IsChangeColumn(f.Name) {
@@ -159,8 +160,9 @@ func (c *tableCopySettings) complete(out arrow.RecordBatch, changes []rowChange,
 	return array.NewRecordBatch(out.Schema(), columns, out.NumRows()), nil
 }
 
-// completeColumn returns a copy of an output column with the values that come from the change records: the key's hash, or for a delete its
-// flag or its time. The caller releases the result.
+// completeColumn returns a copy of an output column, with values filled in from the change records. The column of key hashes is filled in
+// every row. Any other column is filled only in delete rows, with the delete flag or the time of the delete. The caller releases the
+// result.
 func completeColumn(name string, column arrow.Array, changes []rowChange, kept []int) (_ arrow.Array, err error) {
 	b := array.NewBuilder(memory.DefaultAllocator, column.DataType())
 	defer b.Release()
@@ -171,9 +173,9 @@ func completeColumn(name string, column arrow.Array, changes []rowChange, kept [
 		case name == lookup.KeyHashColumn:
 			err = b.AppendValueFromString(strconv.FormatInt(ch.keyHash, 10))
 		case ch.isWrittenAsDelete && name == lookup.DeletedAtColumn:
-			err = b.AppendValueFromString(strconv.FormatInt(ch.unixMillis, 10))
+			err = b.AppendValueFromString(strconv.FormatInt(ch.changeTimeMillis, 10))
 		case ch.isWrittenAsDelete && (name == lookup.DeletedColumn || column.IsNull(i)):
-			err = appendTimeOrTrue(b, time.UnixMilli(ch.unixMillis))
+			err = appendTimeOrTrue(b, time.UnixMilli(ch.changeTimeMillis))
 		default:
 			order[i] = rows.RowRef{Row: int32(i)}
 		}
@@ -186,7 +188,8 @@ func completeColumn(name string, column arrow.Array, changes []rowChange, kept [
 	return rows.GatherFromArrays([]arrow.Array{column, added}, order)
 }
 
-// appendTimeOrTrue appends the value that marks a delete to a column: the time at for a timestamp or a date, and otherwise true.
+// appendTimeOrTrue appends the value that marks a delete to b. A timestamp or date column gets the given time. Any other column gets true,
+// or 1 if it is numeric.
 func appendTimeOrTrue(b array.Builder, at time.Time) error {
 	switch b := b.(type) {
 	case *array.TimestampBuilder:

@@ -37,41 +37,50 @@ const (
 )
 
 // zeroFillState is the saved state of a pipe that fills missing time steps with zeros (series.missing). Together with the source and target
-// topics, it is all that a process needs to take over the pipe. The pipe reads its source in ranges, called rounds. Only Round may be
-// unfinished, so the new process repeats it, and skips the rows that the target already has.
+// topics, it is all that a process needs to take over the pipe. The pipe reads its source in ranges, called rounds. Only the latest round
+// can be unfinished. The new process repeats that round, and skips the rows that the target already has.
 //
-// A backup copies this state before the topics, so a restored target can be many rounds ahead of it. Those rounds cannot be repeated,
-// because it is unknown where the source paused. One round then replaces them, which recognizes the written rows by their contents.
+// A backup copies this state before it copies the topics, so a restored target can be many rounds ahead of the state. The lost rounds
+// cannot be repeated exactly, because their output depends on when the source was idle, which is no longer known. The pipe runs a single
+// round in their place. That round compares its output with the target's rows by series, time step and label, to avoid writing a row twice.
 type zeroFillState struct {
 	Definition zerofill.Definition `json:"definition"`
-	// Ready is false from the submission of the job until the pipe has read the source to its end. If CloseAll is set, the
-	// pipe then also fills the newest time steps with zeros, without waiting for later rows.
-	Ready    bool          `json:"ready,omitempty"`
+	// Ready is true once the pipe has caught up with the end of its source. Submitting the job resets it to false.
+	Ready bool `json:"ready,omitempty"`
+	// CloseAll makes the pipe fill the newest time steps with zeros when it has caught up, without waiting for later rows.
 	CloseAll bool          `json:"close_all,omitempty"`
 	Round    zeroFillRound `json:"round"`
 }
 
-// zeroFillRound describes one unit of work of a pipe that fills missing time steps with zeros: the range of the source to read, and the state
-// at its start. It is saved before the round runs, and includes the wall clock, so a repetition of the round produces the same rows.
+// zeroFillRound describes a round, the unit of work of a pipe that fills missing time steps with zeros. It holds the range of the source to
+// read, and the state at the round's start. It is saved before the round runs, and includes the wall clock time, so a repetition of the
+// round produces the same rows.
 type zeroFillRound struct {
 	Number int64 `json:"number"`
 	// Held is the source position of the oldest rows that are still buffered, because their time step is not complete. A restart
 	// rereads the rows from there to From to refill the buffer. The rows from From to To are the new input.
-	Held               tidemill.Cut      `json:"held"`
-	From               tidemill.Cut      `json:"from"`
-	To                 tidemill.Cut      `json:"to"`
-	Written            int64             `json:"written"` // number of rows that the pipe had written before this unit of work
-	Offset             int64             `json:"offset"`  // end offset of the target topic before this unit of work
-	Progress           zerofill.Progress `json:"progress"`
-	Now                int64             `json:"now"`                 // wall clock time at the first attempt; a retry reuses it, to produce the same rows
-	Pause              bool              `json:"pause,omitempty"`     // the source was idle, so fill the newest time step with zeros if its time has passed
-	CloseAll           bool              `json:"close_all,omitempty"` // fill all time steps up to the newest labelled row with zeros, without waiting for later rows
-	ReplacesLostRounds bool              `json:"restored,omitempty"`  // after a restore, this round repeats those whose output the backup has but whose records it lacks
+	Held     tidemill.Cut      `json:"held"`
+	From     tidemill.Cut      `json:"from"`
+	To       tidemill.Cut      `json:"to"`
+	Written  int64             `json:"written"` // number of rows that the pipe had written before this round
+	Offset   int64             `json:"offset"`  // end offset of the target topic before this round
+	Progress zerofill.Progress `json:"progress"`
+	// Now is the wall clock time of the first attempt, in Unix milliseconds. A retry reuses it, to produce the same rows.
+	Now int64 `json:"now"`
+	// Pause is true if the source was idle. The round may then fill the newest time step with zeros, provided that the step is over.
+	Pause bool `json:"pause,omitempty"`
+	// CloseAll makes the round fill all time steps up to the newest labelled row with zeros, without waiting for later rows.
+	CloseAll bool `json:"close_all,omitempty"`
+	// ReplacesLostRounds is true for the round that recovers from a restored backup. It redoes the work of the rounds that wrote rows to
+	// the target after the backup had copied the pipe's state. See [zeroFillState].
+	ReplacesLostRounds bool `json:"restored,omitempty"`
 }
 
-// zeroFillRunner runs a pipe that fills missing time steps with zeros (series.missing). It passes one range of the source at a time, called a
-// round, to a zerofill.Filler, and appends the output to the target topic. Each output row is appended once: a round is saved before it
-// runs, and the key of each append counts the rows before it, so a repeated round knows how many rows to skip.
+// zeroFillRunner runs a pipe that fills missing time steps with zeros (series.missing). It passes one range of the source at a time, called
+// a round, to a zerofill.Filler, and appends the output to the target topic.
+//
+// Each output row is appended once. A round is saved before it runs, with the number of rows written so far. The idempotency key of the
+// last append tells how many rows the pipe has written in all. A repeated round skips the difference.
 type zeroFillRunner struct {
 	*pipeRunner
 	sourceTopic, targetTopic source.Topic
@@ -79,23 +88,24 @@ type zeroFillRunner struct {
 	definition               *zerofill.Definition
 	filler                   *zerofill.Filler
 	currentRound             zeroFillRound
-	isFirstAttemptAtRound    bool          // false while the pipe repeats work that was interrupted by a restart
+	isFirstAttemptAtRound    bool          // whether currentRound is new, and not repeated after a restart
 	rowsInTarget             int64         // number of rows that the pipe has appended to the target
 	alreadyWrittenRowsToSkip int64         // number of upcoming output rows that the pipe's previous process has already appended
 	replayPoints             []replayPoint // source offsets from which a restart could reread the buffered rows, oldest first
-	// joinHistoryCutoffUnixMillis is the earliest event time for which the joined tables keep their rows, in Unix milliseconds.
-	joinHistoryCutoffUnixMillis atomic.Int64
+	// oldestJoinedTime is the earliest event time for which the joined tables keep their rows, in Unix milliseconds.
+	oldestJoinedTime atomic.Int64
 }
 
-// replayPoint is a position from which the source can be read again after a restart, to recover the buffered rows. It becomes usable once
-// the time step newestBufferedTimeStep is complete, because all rows before sourceOffsets have then been written to the target.
+// replayPoint is a position in the source at which a round ended. It is a candidate for [zeroFillRound.Held], the position from which a
+// restart rereads the buffered rows. newestBufferedTimeStep is the newest time step that had buffered rows when the round ended. Once that
+// step is complete, all rows before sourceOffsets have been written to the target, so a restart need not reread them.
 type replayPoint struct {
 	sourceOffsets          tidemill.Cut
 	newestBufferedTimeStep int64
 }
 
-// writeZeroRows copies the topic from to the topic into, and adds a row with the label 0 for each time step that a series lacks. It runs
-// until ctx ends or an error occurs. noted is the pipe's saved state.
+// writeZeroRows copies the source topic (from) to the target topic (into), and adds a row with the label 0 for each time step that a series
+// lacks. It runs until ctx ends or an error occurs. noted is the pipe's saved state.
 func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroFillState, from, into source.Topic) (err error) {
 	z := &zeroFillRunner{pipeRunner: r, sourceTopic: from, targetTopic: into, definition: &noted.Definition, currentRound: noted.Round}
 	if z.currentRound.ReplacesLostRounds { // a recovery from a backup was interrupted; restart it, up to the current end of the source
@@ -149,9 +159,9 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroFillState, fr
 
 // followTables starts to read the tables that the job joins, and gives z.filler access to them. The caller closes the result.
 func (z *zeroFillRunner) followTables(ctx context.Context) *tables.Set {
-	z.joinHistoryCutoffUnixMillis.Store(math.MinInt64)
+	z.oldestJoinedTime.Store(math.MinInt64)
 	floor := func(context.Context) (lookup.Floor, error) {
-		return lookup.Floor{Time: z.joinHistoryCutoffUnixMillis.Load(), Arrival: math.MaxInt64}, nil
+		return lookup.Floor{Time: z.oldestJoinedTime.Load(), Arrival: math.MaxInt64}, nil
 	}
 	set := tables.NewSet(z.definition.Lookups, func(d lookup.Definition) tables.Config {
 		return tables.Config{Definition: d, Stream: z.t.cfg.Source, Logger: z.log, OldestEventToServe: floor}
@@ -160,8 +170,8 @@ func (z *zeroFillRunner) followTables(ctx context.Context) *tables.Set {
 	return set
 }
 
-// restore rebuilds z.filler's state as of the start of the last saved range of work, by reading the target and source topics. It also
-// determines how many of that range's output rows the target already has.
+// restore rebuilds z.filler's state as of the start of the last saved round, by reading the target and source topics. It also determines
+// how many of that round's output rows the target already has.
 func (z *zeroFillRunner) restore(ctx context.Context) error {
 	key, err := z.targetTopic.LastKey(ctx, 0, z.rec.appendKeyPrefix(0))
 	if err == nil && key != "" {
@@ -227,7 +237,8 @@ func (z *zeroFillRunner) catchUp(ctx context.Context, closeAll bool) error {
 	if err := z.nextRound(ctx, zeroFillRound{To: to, CloseAll: closeAll}); err != nil {
 		return err
 	}
-	if err := z.nextRound(ctx, zeroFillRound{To: to}); err != nil { // process an empty range to save the progress, which is saved only before a range is read
+	// Progress is saved only at the start of a round, so run an empty round to save the progress of the round above.
+	if err := z.nextRound(ctx, zeroFillRound{To: to}); err != nil {
 		return err
 	}
 	return z.save(ctx, func(rec *Record) { rec.Zeros.Ready = true })
@@ -287,8 +298,8 @@ func (z *zeroFillRunner) nextRound(ctx context.Context, next zeroFillRound) erro
 	return z.runRound(ctx)
 }
 
-// save applies change to the pipe's Record. It fails if the pipe was stopped or replaced, or if another process has taken it over and moved
-// on.
+// save applies change to the pipe's Record. It fails if the pipe was stopped or replaced, or if another process has saved a different
+// round.
 func (z *zeroFillRunner) save(ctx context.Context, change func(*Record)) error {
 	z.mu.Lock()
 	leftOut := maps.Clone(z.leftOut)
@@ -323,7 +334,7 @@ func (z *zeroFillRunner) runRound(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	z.joinHistoryCutoffUnixMillis.Store(z.filler.OldestJoinedTime())
+	z.oldestJoinedTime.Store(z.filler.OldestJoinedTime())
 	mark := replayPoint{round.To, z.filler.LastHeldStep()}
 	if last := len(z.replayPoints) - 1; last > 0 && z.replayPoints[last].newestBufferedTimeStep == mark.newestBufferedTimeStep {
 		z.replayPoints = z.replayPoints[:last]
@@ -396,7 +407,7 @@ func (z *zeroFillRunner) accountForBadRecords(ctx context.Context, bad []tidemil
 }
 
 // append appends a batch to the target topic, except for rows that the pipe's previous process has already appended. The idempotency key of
-// each append holds the number of the pipe's rows before and after it.
+// each append holds two counts: the total number of rows that the pipe has written before the append, and the total after it.
 func (z *zeroFillRunner) append(ctx context.Context, batch arrow.RecordBatch) error {
 	skipped := min(z.alreadyWrittenRowsToSkip, batch.NumRows())
 	z.alreadyWrittenRowsToSkip -= skipped

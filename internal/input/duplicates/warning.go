@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
-// These limits decide whether a sample has enough duplicate rows for a warning, and which duplicates are more than chance.
+// These limits decide whether a sample has enough duplicate rows for a warning, and whether the duplicates arose by chance.
 
 const (
 	leastCopies = 20  // minimum number of duplicate rows in the sample for a warning
@@ -54,7 +54,7 @@ func (s *sample) countValues(t *duplicateStats) {
 }
 
 // warning returns a message if too many rows are duplicates, and otherwise "". share is the fraction of the topic's rows that were checked.
-// The threshold falls with it, because a duplicate is found only if its original was checked too.
+// A smaller share lowers the threshold, because a duplicate is found only if its original was checked too.
 func (s *sample) warning(share float64) string {
 	t, distinct := s.count(), len(s.rowsByHash)
 	copies, least := t.rowCount-distinct, max(leastCopies, int(share*float64(t.rowCount))/copiesShare)
@@ -65,8 +65,8 @@ func (s *sample) warning(share float64) string {
 	id := s.likelyIDColumn(t)
 	mostlyDistinct := 4*distinct >= t.rowCount
 	resent := mostlyDistinct && (id != "" || 3*t.rowsRepeatedAfterSamePredecessor >= copies)
-	// Do not warn if the duplicates may be natural. Without direct evidence that rows were sent again, the duplicates that chance cannot
-	// explain must be a third of all duplicates, or less if only part of the topic was checked.
+	// Rows can also be equal by chance. If there is no direct evidence that rows were sent again, warn only if chance fails to explain at
+	// least a third of the duplicates. That fraction is lower if only part of the topic was checked.
 	if !resent && t.copiesBeyondChance(distinct) < max(least, int(share*share*float64(copies))/3) {
 		return ""
 	}
@@ -112,12 +112,12 @@ func (t *duplicateStats) excessRows(k int) int {
 	return int(max(0, atLeast-bound))
 }
 
-// likelyIDColumn returns a column that seems to identify rows, because its values repeat almost only in duplicate rows, or "". It prefers
-// texts and integers to times and measurements.
+// likelyIDColumn returns the name of a column that seems to be a row ID: two rows with the same value in the column are almost always exact
+// duplicates. It prefers text and integer columns to times and measurements. It returns "" if no column qualifies.
 func (s *sample) likelyIDColumn(t *duplicateStats) (name string) {
 	for k, values := range t.distinctValueCountByColumn {
-		// In an ID column, different rows rarely have the same value. Count the rows that do. If only a sample of the rows is kept, the
-		// count is too low, and is scaled up below.
+		// In an ID column, distinct rows rarely have the same value. shared is the number of distinct rows that repeat the value of another
+		// row. Sampling makes this number too low, so it is then scaled up.
 		shared := float64(len(s.rowsByHash) - values)
 		if s.hashSamplingMask != 0 {
 			shared = (shared + 3) / s.rate()
@@ -125,8 +125,8 @@ func (s *sample) likelyIDColumn(t *duplicateStats) (name string) {
 		if 20*shared > float64(t.rowCount-len(s.rowsByHash)) {
 			continue
 		}
-		// Count the rows by their values in the other columns. If most rows agree in all of those, only this column varies, so its repeated
-		// values do not show that it is an ID.
+		// Group the rows by the values of all other columns. If one group has more than three quarters of the rows, this column is nearly
+		// the only one that varies. Rows with the same value in it are then usually duplicates, even if it is not an ID.
 		others, commonest := map[uint64]int{}, 0
 		for h, r := range s.rowsByHash {
 			others[h-r.cellHashes[k]] += r.occurrences

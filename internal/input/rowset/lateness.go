@@ -14,8 +14,9 @@ const lateBlock = 20
 
 // Lateness counts the rows of a file that are out of time order, to decide whether they are sorted before a job reads them.
 //
-// A row is late if it follows one that is newer by more than time.max_out_of_order. A few late rows are normal in a stream, and
-// stay in place. A log then gives the same results as the topic that it was copied to, and keeps its order when it grows.
+// A row is late if it follows a row that is newer by more than time.max_out_of_order. A few late rows are normal in a stream, so they do
+// not cause a sort. A log file with a few late rows thus gives the same results as a topic that it was copied to, and its rows keep their
+// order when the file grows.
 type Lateness struct {
 	Job *tidemill.Spec
 
@@ -46,8 +47,9 @@ func (l *Lateness) Add(times []int64) {
 	}
 }
 
-// NeedsSort reports whether the rows must be sorted by time: more than a tenth of them are late, or lateBlock rows in succession. If the
-// job fills missing time steps with zeros (series.missing), one late row suffices, because its step would already have been filled.
+// NeedsSort reports whether the rows must be sorted by time. They must if more than a tenth of them are late, or if lateBlock consecutive
+// rows are late. If the job fills missing time steps with zeros (series.missing), one late row suffices, because its step would already
+// have been filled.
 func (l *Lateness) NeedsSort() bool {
 	return 10*l.lateRows > l.rowsWithTime || l.maxConsecutiveLateRows >= lateBlock || (l.lateRows > 0 && zerofill.Wanted(l.Job))
 }

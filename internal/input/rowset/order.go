@@ -31,8 +31,8 @@ func (s Set) Lateness(ctx context.Context, job *tidemill.Spec) (*Lateness, error
 	return late, s.scanTimes(ctx, job, late.Add)
 }
 
-// SortByTime sorts the row indexes in order by the job's event time, and returns them. The sort is stable. A row without a time sorts with
-// the row before it in s, or with the first row that has a time.
+// SortByTime sorts order, a list of row indexes, by the job's event time, and returns it. A nil order stands for the rows as they are in s.
+// The sort is stable. A row without a time gets the time of the row before it in s. Such rows at the start of s get the first known time.
 func (s Set) SortByTime(ctx context.Context, job *tidemill.Spec, order Order) (Order, error) {
 	var times []int64
 	if err := s.scanTimes(ctx, job, func(next []int64) { times = append(times, next...) }); err != nil || times == nil {
@@ -81,7 +81,8 @@ func (s Set) scanTimes(ctx context.Context, job *tidemill.Spec, f func([]int64))
 	})
 }
 
-// Reorder returns the rows in the given order. Unless it fails, the caller calls done to delete their temporary file.
+// Reorder returns a Set with the rows of s in the given order. It may store the rows in a temporary file. If Reorder succeeds, the caller
+// must call done to delete the file.
 func (s Set) Reorder(ctx context.Context, order Order) (_ Set, done func(), err error) {
 	if order == nil {
 		return s, func() {}, nil

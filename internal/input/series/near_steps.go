@@ -7,22 +7,27 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file lets a short-range forecast use its series' newest labels. Normally the inputs of a forecast, such as the simple forecasts,
-// come from labels that are at least one forecast horizon old. From edition 6 on, a row that is less than a horizon after the newest label
-// also gets the same inputs computed from all labels up to that one. These extra inputs are called near columns. The number of time steps
-// from that label to the row is called the distance.
+// This file lets a short-range forecast use its series' newest labels. The inputs of a forecast include simple forecasts, such as the mean
+// of recent labels (simple_forecasts.go), and a summary of the series (series_summary.go). Normally these inputs come from labels that are
+// at least one forecast horizon older than the row.
+//
+// If a row is less than a horizon after the newest label, it also gets a second set of these inputs, computed from all labels including the
+// newest. The extra inputs are called near columns. The number of time steps from the newest label to the row is called the distance. For
+// example, with a horizon of 7 days, a forecast for the day after the newest label has near columns with the distance 1. Only jobs with
+// edition.NearSteps (edition 6 and later) have near columns.
 
 const (
-	// Distance is the index of the summary column that tells how many time steps a row is ahead of its series' newest label. A negative
-	// number there marks a training row: the model learns from its newest labels, but scores it without them.
+	// Distance is the index of the distance within the series summary of the near columns, where it takes the place of IdleSteps. The
+	// distance is the number of time steps from the series' newest label to the row. In a training row it is negated: the model then learns
+	// from the near columns, but does not use them for its forecast of that row.
 	Distance = IdleSteps
 	// maxDistance limits how many labels a forecast reads. A row that is more than this many time steps after its series' newest label is
 	// forecast only from labels that are at least one horizon old.
 	maxDistance = 511
 )
 
-// addNearColumns appends a copy of each column name with the prefix "near.". Those columns let a short-range forecast use the series'
-// newest labels. It sets l.nearest to the most steps ahead for which they are computed, and adds nothing if the horizon is one step.
+// addNearColumns appends the names of the near columns to names: a copy of each name with the prefix "near.". It sets l.nearest to the
+// largest distance for which near columns are computed. It appends nothing if the horizon is one step.
 func (l *SimpleForecasts) addNearColumns(names []string) []string {
 	l.nearest = min((l.delay-1)/l.StepMillis(), maxDistance)
 	if l.nearest == 0 {
@@ -53,8 +58,8 @@ func (l *SimpleForecasts) DistanceColumnName() string {
 	return l.NearColumnNames()[l.forecasts+Distance]
 }
 
-// DistanceClass groups forecasts by how many steps ahead they are, so that similar ones can be learned together. It returns the index of
-// the bucket for distance steps. The buckets are 1, 2, 3, 4-5, 6-7, 8-11, 12-15, and so on.
+// DistanceClass returns the index of the bucket for a forecast that is distance steps ahead. The buckets are 1, 2, 3, 4-5, 6-7, 8-11,
+// 12-15, and so on. The model learns one correction for all forecasts in a bucket.
 func DistanceClass(distance int64) int {
 	if distance < 4 {
 		return int(distance) - 1
@@ -108,9 +113,11 @@ func (l *SimpleForecasts) forEachNearStepRange(step int64, f func(first, last in
 	}
 }
 
-// ForecastNear computes the inputs for a short-range forecast: it writes to dst the row's simple forecasts and their summary, using only
-// labels that are at least distance steps before the row. It reports false, and writes nothing, if none of these labels is newer than
-// at.Origin, the last step that a forecast a whole horizon ahead may read.
+// ForecastNear computes a row's near columns, the inputs for a short-range forecast, and writes them to dst. They are the simple forecasts
+// and the series summary, computed from the labels that are at least distance steps before the row.
+//
+// at.Origin is the last step that a forecast at the full horizon may read. If none of the labels is newer than at.Origin, ForecastNear
+// writes nothing and reports false.
 func (l *SimpleForecasts) ForecastNear(dst []float64, w *Scratch, at StepAndOrigin, labels Labels, distance int64) bool {
 	for ; distance <= l.nearest && at.Step-distance > at.Origin; distance++ {
 		if w.IsLabelled(labels, at.Step-distance) {

@@ -19,7 +19,7 @@ import (
 // gets the values of its own time step, as a prediction request does. The zero value has no tables.
 type Tables struct {
 	Lookups []tidemill.Lookup
-	// Sync brings the table of each look-up up to date, and returns them.
+	// Sync brings the tables up to date and returns them, one for each element of Lookups.
 	Sync func() ([]*lookup.Table, error)
 }
 
@@ -65,7 +65,7 @@ func (f *Filler) isJoined(name string) bool {
 	return lookup.Giving(f.Tables.Lookups, name) != nil && name != d.Label && name != d.Time.Column && !slices.Contains(d.By, name)
 }
 
-// Schema returns the schema of the output for that of an input. With series.sum, the label is widened to 64 bits to hold sums, and all
+// Schema returns the output schema for the given input schema. With series.sum, the label is widened to 64 bits to hold sums, and all
 // columns are nullable, because a summed row has no value in some of them.
 func (d *Definition) Schema(input *arrow.Schema) *arrow.Schema {
 	if !d.Sum {

@@ -51,12 +51,13 @@ func (f *Filler) BeginOverlap(written arrow.RecordBatch) error {
 	})
 }
 
-// EndOverlap ends the replay after a restart: it marks as complete the time steps that the earlier Filler had written. Call it once f has
-// got all the input that the earlier one had.
+// EndOverlap ends the replay after a restart. It marks as complete the time steps that were written before the restart. Call it once f has
+// received all the input that was read before the restart.
 func (f *Filler) EndOverlap() error {
 	closed, last := f.Closed, f.lastStep()
 	for at := range f.overlap {
-		if at.step <= last { // ignore steps after the newest plausible one: their rows have wrong times, and do not show that the step was complete
+		// A row after the newest step with a credible label (see lastStep) has a wrong time. It does not show that its step was complete.
+		if at.step <= last {
 			closed = max(closed, at.step)
 		}
 	}

@@ -14,8 +14,8 @@ const (
 	// The sums of time steps that were already written are kept for keptSteps steps or for keptDays days, whichever is longer, so that late
 	// rows can correct them. A row of an older step is left out.
 	keptSteps, keptDays = 128, 28
-	// completeShare is the threshold for treating the input's newest time step as complete. Its rows must extend at least this fraction as
-	// far into the step as usual: if a day's rows usually end at 20:00, they must reach 16:00.
+	// completeShare decides whether the input's newest time step is complete. The time from the start of the step to its last row must be
+	// at least this fraction of the usual time. For example, if a day's rows usually end at 20:00, they must reach 16:00.
 	completeShare = 0.8
 	// reachMemory is the number of recent time steps that are averaged to estimate how far into a step its last input row usually lies.
 	reachMemory = 8
@@ -93,7 +93,8 @@ func (f *Filler) writeSum(r row) {
 	}
 }
 
-// correctOverlap writes again each sum that differs from the one written before a restart, which may have missed some input rows.
+// correctOverlap compares the sums that were written before a restart with the sums of the replayed input, and writes a corrected row where
+// they differ. A sum from before the restart may lack some input rows.
 func (f *Filler) correctOverlap() {
 	order := func(a, b seriesTimeStep) int {
 		return cmp.Or(cmp.Compare(a.step, b.step), cmp.Compare(a.seriesID, b.seriesID))

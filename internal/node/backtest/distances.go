@@ -29,13 +29,14 @@ type DistanceLoss struct {
 	Quantiles    *evalmetrics.QuantileMetrics `json:"quantiles,omitempty"`
 }
 
-// shortRangeSample holds a sample of rows that the backtest forecasts several times, to measure the error at each number of steps ahead.
-// Each batch has the same rows, in the order of scoringQueuePositions.
+// shortRangeSample holds a sample of rows that the backtest forecasts several times, to measure the error at each number of steps ahead. It
+// has one batch for each number of steps. All batches have the same rows, in the order of scoringQueuePositions.
 type shortRangeSample struct {
-	stepsAheadToMeasure   []int64             // the numbers of steps ahead to measure; nil if the model does not forecast below its horizon
-	scoringQueuePositions []int64             // the position of each row in the queue of rows that the model has to score, ascending
-	batchesByStepsAhead   []arrow.RecordBatch // for each number of steps ahead, the rows with the inputs that a request would then have
-	windowAggregateReader windowed.Looker     // computes the rows' inputs from the windowed aggregates, for a given number of steps ahead
+	stepsAheadToMeasure   []int64 // the numbers of steps ahead to measure; nil if the model does not forecast below its horizon
+	scoringQueuePositions []int64 // the position of each row in the queue of rows that the model has to score, ascending
+	// batchesByStepsAhead[k] holds the rows with the inputs that a prediction request would have stepsAheadToMeasure[k] steps ahead.
+	batchesByStepsAhead   []arrow.RecordBatch
+	windowAggregateReader windowed.Looker // computes the rows' inputs from the windowed aggregates, for a given number of steps ahead
 }
 
 // A shortRangeForecast holds the forecasts for one row at one distance from its series' newest label.
@@ -84,7 +85,7 @@ func (p *contenderRun) prepareNearRows(usable arrow.RecordBatch, ranks []int64) 
 }
 
 // answerNearRows forecasts the sampled rows at each measured number of steps ahead, with a model and with its baseline. It stores the
-// forecasts in scored, whose element 0 belongs to the row at position first in the queue.
+// forecasts in scored. scored[i] belongs to the row whose position in the scoring queue is first+i.
 func (p *contenderRun) answerNearRows(model, baseline *predict.Scorer, first int64, scored []rowLosses) error {
 	n, levels := &p.near, evalmetrics.DefaultQuantileLevels()
 	count, _ := slices.BinarySearch(n.scoringQueuePositions, first+int64(len(scored)))

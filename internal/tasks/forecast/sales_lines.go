@@ -13,8 +13,9 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-// This file infers the series for a job with series.sum, whose rows are single sales such as the lines of receipts. Grouping such rows
-// by any column gives valid series, so the data cannot show which key is meant. The key is chosen by the columns' names.
+// This file infers the time step and the key columns for a job with series.sum. The rows of such a job are single sales, such as the lines
+// of receipts. Grouping them by any column gives valid series, so the values cannot show which key the user wants. The key is therefore
+// chosen by the columns' names.
 
 // Words by which the role of a column is recognized in its name.
 var (
@@ -84,8 +85,9 @@ func (x *seriesSample) inferStepOfSums(s *tidemill.SeriesSpec) {
 	}
 }
 
-// keyOfLines chooses the columns by which rows of single sales are grouped into series: those named like a product or a place, or else the
-// only column that could be a key. It leaves out a column that follows from the others, such as a product's name.
+// keyOfLines chooses the columns by which rows of single sales are grouped into series. It takes the columns that are named like a product
+// or a place. If there are none, it takes the only column that could be a key, and fails if there are several. It omits a column that the
+// other key columns determine, as a product's ID determines its name.
 func (x *seriesSample) keyOfLines() (key []column, err error) {
 	var others []column
 	for _, c := range x.table.Columns {
