@@ -108,7 +108,7 @@ func (t *tableWriter) add(p *partition, before int64, pages *windowed.Pages, row
 	if t.held == nil || out.NumRows() == 0 {
 		return t.table.Write(out)
 	}
-	return t.held.Add(out, remainingRows(p.originalRowIndexes[before:before+given], excluded, bad, skipped))
+	return t.held.Add(out, remainingRows(p.rowIndexesInFile[before:before+given], excluded, bad, skipped))
 }
 
 // remainingRows returns the elements of order that remain after each of the removals in turn.

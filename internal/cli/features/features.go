@@ -175,7 +175,7 @@ func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *j
 	}
 	t := tableWriter{plan: plan, computed: made, maker: made.NewMaker(), table: w, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
 	t.out.Made = slices.DeleteFunc(t.out.Made, func(name string) bool { return name == feature.CopiesColumn })
-	if l.partitions[0].originalRowIndexes != nil {
+	if l.partitions[0].rowIndexesInFile != nil {
 		if t.held, err = rowset.NewSorter(); err != nil {
 			return nil, err
 		}

@@ -24,8 +24,8 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// jobInput is the file or the topic from which the command features reads its rows. The rows can be scanned repeatedly,
-// either all together or by partition. A file has exactly one partition. The caller must call close.
+// jobInput is the file or the topic that "tidemill features" reads. Its rows can be scanned repeatedly, either all together or by
+// partition. A file has exactly one partition. The caller must call close.
 type jobInput struct {
 	// The embedded Set scans all rows of the input, one partition after another.
 	rowset.Set
@@ -40,8 +40,10 @@ type jobInput struct {
 // A partition is a sequence of rows over which windowed aggregates are computed, independently of other partitions.
 type partition struct {
 	rowset.Set
-	oldestRowsDeleted  bool         // whether the topic no longer holds the partition's first rows
-	originalRowIndexes rowset.Order // for each row in scan order, its index in the input file; nil if the output need not be put back into file order
+	oldestRowsDeleted bool // whether the topic no longer holds the partition's first rows
+	// rowIndexesInFile[i] is the index in the input file of the i-th row of a scan. It is used to put the output back into file order,
+	// and is nil if that is not needed.
+	rowIndexesInFile rowset.Order
 	// describeRowPosition returns the position of a row for use in messages. row is its index in the current batch of a scan, and
 	// before is the number of rows in the earlier batches.
 	describeRowPosition func(before, row int64) string
@@ -66,7 +68,7 @@ func openFileRows(ctx context.Context, o *Options, doc *spec.Document) (*jobInpu
 			return nil, err
 		}
 	}
-	all := partition{Set: table.Set(), originalRowIndexes: table.Places(), describeRowPosition: func(before, row int64) string {
+	all := partition{Set: table.Set(), rowIndexesInFile: table.Places(), describeRowPosition: func(before, row int64) string {
 		at := int(before + row)
 		if places := table.Places(); places != nil {
 			at = places[at]
@@ -184,7 +186,7 @@ func (l *jobInput) preparePartitions(s *tidemill.Spec) error {
 		return tidemill.Invalid("series.missing needs the partitions of topic %s in one order", "leave out train.order", l.Name)
 	}
 	all := &l.partitions[0]
-	all.Set, all.originalRowIndexes = all.WithZeroRows(zerofill.DefinitionOf(s), l.join.ForZeroRows()), nil
+	all.Set, all.rowIndexesInFile = all.WithZeroRows(zerofill.DefinitionOf(s), l.join.ForZeroRows()), nil
 	l.Schema = all.Schema
 	all.describeRowPosition = func(before, row int64) string { return fmt.Sprintf("row %d, counting the rows of 0", before+row+1) }
 	return nil

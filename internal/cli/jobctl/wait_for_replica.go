@@ -12,8 +12,9 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// WaitForReplica waits until the node in the data directory has loaded the job's champion, which takes seconds for a large
-// model or a TensorFlow model. The function gives up after connect.ReadyTimeout, and at once if the node cannot be asked.
+// WaitForReplica waits until the local node, which runs on the target's data directory, has loaded the job's champion. Loading takes
+// seconds for a large model or a TensorFlow model. WaitForReplica gives up after connect.ReadyTimeout. It returns at once if it cannot
+// query the node.
 func WaitForReplica(ctx context.Context, p *connect.Target, st jobs.Status) {
 	info, err := p.Info()
 	otherNode := p.Server != "" && p.Server != info.RPC
@@ -36,8 +37,8 @@ func WaitForReplica(ctx context.Context, p *connect.Target, st jobs.Status) {
 	}
 }
 
-// isStillLoading reports whether a serving replica has yet to load the model version champion. newest is the newest version that the
-// replica has loaded, and err is the error from asking for that version.
+// isStillLoading reports whether a serving replica has yet to load the champion. champion is the champion's version number. newest and
+// err are the result of asking the replica for the newest version that it has loaded.
 func isStillLoading(champion, newest int64, err error) bool {
 	if err != nil {
 		return errors.Is(err, tidemill.ErrNotReady)

@@ -67,7 +67,7 @@ func (fs *Files) addFile(ctx context.Context, j *Join, chooser *autojoin.Chooser
 	return err
 }
 
-// inferForJobs infers one join of the files to the events for several jobs. It takes the features and columns of all the jobs into
+// inferForJobs is like Infer for several jobs that share a single Join. It takes the features and columns of all the jobs into
 // account.
 func (fs *Files) inferForJobs(ctx context.Context, jobs []*tidemill.Spec, events rowset.Set) (*Join, error) {
 	var all tidemill.Spec

@@ -20,8 +20,9 @@ func (j *Join) Rows(events rowset.Set) rowset.Set {
 	return events.Map(j.Schema, j.Apply)
 }
 
-// Check joins past events with the tables, and adds notes on the result to fs.Notes. It returns an error for a table in
-// which no event finds a row. If j is nil, it does nothing.
+// Check tests j by joining the given events with its tables, and appends any findings for the user to fs.Notes. It returns an
+// error if a join looks wrong, typically because no event has a matching row in the table; see [lookup.Survey.Findings]. If j is
+// nil, Check does nothing.
 func (fs *Files) Check(ctx context.Context, j *Join, events rowset.Set) error {
 	if j == nil {
 		return nil
@@ -57,7 +58,7 @@ func (j *Join) Requests(requests rowset.Set, notef func(format string, args ...a
 	if j == nil {
 		return requests
 	}
-	noted := map[string]bool{} // the topics for which notef has been called
+	noted := map[string]bool{} // the tables for which notef has been called, by topic name
 	return rowset.Set{Name: requests.Name, Schema: j.Schema, Scan: func(ctx context.Context, f rowset.Visitor) error {
 		counts := make([]lookup.Counts, len(j.Lookups))
 		err := j.Rows(requests).Scan(ctx, func(joined arrow.RecordBatch) error {
@@ -68,8 +69,8 @@ func (j *Join) Requests(requests rowset.Set, notef func(format string, args ...a
 		})
 		for i, c := range counts {
 			l := &j.Lookups[i]
-			// No warning is needed if every row found a match. For an aggregate one match is enough, since many keys have no rows to
-			// aggregate.
+			// No warning is needed if every request found a row in the table. If the join aggregates, it is enough that one request
+			// did, because it is normal for many keys to have no rows to aggregate.
 			usual := c.Found == c.Events() || (l.Aggregate != nil && c.Found > 0)
 			if err == nil && !usual && !noted[l.Topic] {
 				noted[l.Topic] = true

@@ -9,9 +9,11 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
-// findZone detects the time zone of the table's times, from the types of the timestamp columns or the UTC offsets of their values. It acts
-// only if the job waits for delayed labels and names no zone. For training, it sets the zone in the job. Otherwise, or if the offsets fit
-// no known zone, it adds a note that advises the user to name one.
+// findZone detects the time zone of the table's times, from the types of the timestamp columns or the UTC offsets of their values. It
+// does nothing unless the job waits for delayed labels and names no zone.
+//
+// If isForTraining is true, findZone sets the detected zone in the job. If it is false, findZone only adds a note that advises the
+// user to name the zone. It also adds such a note if the times have offsets that fit no known zone.
 func (t *Table) findZone(isForTraining bool) {
 	job := t.cfg.Job
 	if job.Time.Zone != "" || job.Label.Delay.Time <= 0 {

@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 )
 
-// openFile opens one of the table's files at its beginning. Unless it fails, the caller calls done.
+// openFile opens one of the table's files for reading from its beginning. If err is nil, the caller must call done after reading.
 func (t *Table) openFile(name string) (_ io.Reader, done func(), err error) {
 	if t.cfg.Input != nil || t.copies[name] != nil {
 		return t.openCopy(name, t.cfg.Input)

@@ -14,9 +14,9 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// JobWithTime returns a copy of the table's job in which Time.Column is the column to sort the rows by. If the job names none, it is
-// inferred when the task needs a time, or when the file order would harm training, as with the newest row first. Otherwise Time.Column
-// stays empty.
+// JobWithTime returns a copy of the table's job in which Time.Column is the column to sort the rows by. If the job names no time
+// column, JobWithTime infers one when the task needs a time. It also infers one when the file order would harm training, for example
+// because the newest row comes first. In all other cases Time.Column stays empty.
 func (t *Table) JobWithTime() *tidemill.Spec {
 	job := *t.cfg.Job
 	job.Rules = cmp.Or(job.Rules, tidemill.RulesNow)
@@ -81,8 +81,9 @@ func (t *Table) orderForTraining(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	// Decide whether rows with equal times keep their file order, or may be shuffled. They keep it if the user has named the time column,
-	// or if labels are delayed, since a later row may then correct an earlier one. A file that is sorted by its label never keeps it.
+	// keepsTies is true if rows with equal times must stay in file order and not be shuffled. The order is kept if the user has named
+	// the time column. It is also kept if labels are delayed, because a later row may then correct an earlier one. A file that is
+	// sorted by its label is an exception to both rules.
 	keepsTies := (stated || job.Label.Delay.Time > 0) && job.Time.Column != "" && unfit.By != t.cfg.Label
 	if keepsTies || unfit.By == "" || unfit.By == unfit.Time {
 		return t.SortByTime(ctx)
@@ -103,7 +104,8 @@ func (t *Table) orderForTraining(ctx context.Context) (err error) {
 	return t.reorder(ctx, order, fmt.Sprintf("the table was %s %q, unlike future rows: its rows were %s", was, unfit.By, now))
 }
 
-// checkTimeColumn returns an error unless the first rows have a time in a job's time column.
+// checkTimeColumn returns an error if the job's time column does not exist, or if none of the table's first rows has a readable time
+// in that column.
 func (t *Table) checkTimeColumn(job *tidemill.Spec) error {
 	name := t.cfg.Job.Time.Column
 	if err := t.CheckColumnExists(name); err != nil {

@@ -29,12 +29,12 @@ const (
 // An aggregateInput is a SQL expression over one row of a joined table, with the aggregate functions to try on it.
 type aggregateInput struct {
 	name      string // a short name for the expression, such as quantity_times_price; used in the names of the output columns
-	sqlExpr   string // empty for functions that need no argument, such as COUNT(*)
+	sqlExpr   string // the expression as SQL text; empty for functions that need no argument, such as COUNT(*)
 	functions []join.Function
 }
 
-// valuesOf returns the expressions to aggregate for a table with many rows per key, the simplest first. The first has no SQL text. It
-// gives the number of rows, and the time since the last row.
+// valuesOf returns the expressions to aggregate for a table with many rows per key, the simplest first. The first element has an empty
+// expression, because its functions need no argument: they return the number of rows and the time since the last row.
 func valuesOf(t *tableSample, link *tidemill.Lookup) []aggregateInput {
 	ofNumbers := []join.Function{join.Mean, join.Sum, join.Max, join.Min, join.Last}
 	values := []aggregateInput{{functions: []join.Function{join.Count, join.Since}}}
@@ -67,8 +67,8 @@ func valuesOf(t *tableSample, link *tidemill.Lookup) []aggregateInput {
 			fractional = append(fractional, f.Name)
 		}
 	}
-	// If the join has no time and the table has few numeric columns, also try summing the product of each integer column and each
-	// fractional column. This finds totals such as quantity times price.
+	// If the join compares no times and the table has few numeric columns, also try summing the product of each integer column and
+	// each floating-point column. This finds totals such as quantity times price.
 	if link.Time == "" && len(whole)+len(fractional) <= maxFactors {
 		for _, a := range whole {
 			for _, b := range fractional {
@@ -84,7 +84,8 @@ func indicator(name, condition string) aggregateInput {
 	return aggregateInput{name, "CASE WHEN " + condition + " THEN 1 ELSE 0 END", []join.Function{join.Mean, join.Sum, join.Last}}
 }
 
-// frequentValues returns the short values that column c has in at least 1 % of the rows, but not in all, the most frequent first.
+// frequentValues returns up to maxCategoryValues common values of column c, the most frequent first. A value must occur more than once
+// and in at least 1 % of the rows, but not in every row. It must also be a valid feature name of at most 40 bytes.
 func frequentValues(sample []arrow.RecordBatch, c int) []string {
 	counts, n := map[string]int{}, 0
 	for _, batch := range sample {

@@ -40,17 +40,17 @@ func (c *Chooser) candidatesOf(ctx context.Context, t *tableSample) (all []candi
 	if len(keys) == 0 {
 		keys = []joinKey{{}} // try a join on time alone, with an empty key, as for a table of holidays
 	}
-	if keys = possibleKeys(keys, table, events); len(keys) > 1 && c.sampleModelScores == nil && !table.repeatsTimes(keys[1].tableColumns) {
+	if keys = possibleKeys(keys, table, events); len(keys) > 1 && c.scoresOnSample == nil && !table.repeatsTimes(keys[1].tableColumns) {
 		return nil, tidemill.Invalid("table %s could be joined by %s, or by %s", writeClause, link.Topic, autospec.JoinWithAnd(keys[0].eventColumns), autospec.JoinWithAnd(keys[1].eventColumns))
 	}
 
 	for _, key := range keys {
 		k := &rowsByJoinKey{
 			table: table, events: events, tableRowsByKey: table.groupBy(key.tableColumns), eventsByKey: events.groupBy(key.eventColumns),
-			clause: link, userStatedKey: stated,
+			baseClause: link, userStatedKey: stated,
 		}
-		k.clause.Keys, k.clause.By = key.tableColumns, key.eventColumns
-		k.seriesOmitsZeroLabelRows = c.job.Series.Missing != ""
+		k.baseClause.Keys, k.baseClause.By = key.tableColumns, key.eventColumns
+		k.jobFillsGapsWithZeros = c.job.Series.Missing != ""
 		candidates, err := k.candidates()
 		if err != nil && len(all) == 0 {
 			return nil, err
@@ -70,7 +70,7 @@ func (c *Chooser) candidatesOf(ctx context.Context, t *tableSample) (all []candi
 	if len(all) == 0 {
 		return nil, tidemill.Invalid("no column of the events is named like table %s or like one of its columns", writeClause, link.Topic)
 	}
-	if t.jobNamesTableColumn {
+	if t.hasColumnUsedByJob {
 		for i := range all {
 			if all[i].tableKind == Details {
 				all[i].tableKind = History
@@ -114,8 +114,8 @@ func (c *Chooser) hashTableAndEvents(ctx context.Context, t *tableSample, link *
 	return table, events, err
 }
 
-// horizon returns how long before an event's time its prediction is requested. That is 0 unless the job forecasts a series
-// with regular time steps.
+// horizon returns the forecast horizon: the time between the request for a prediction and the event that is predicted. It is 0 unless
+// the job forecasts a series with regular time steps.
 func (c *Chooser) horizon(eventTimes []int64) time.Duration {
 	if c.job.Label.Delay.Time <= 0 || c.labelType != tidemill.Regression {
 		return 0

@@ -37,21 +37,23 @@ type tableSample struct {
 	sampledRows    []arrow.RecordBatch
 	timeColumns    []string
 	ignoredColumns []string // the table's columns that the job ignores
-	// jobNamesTableColumn is true if the job's settings refer to a column of this table. The join must then select a single row, because
-	// aggregating would not provide that column.
-	jobNamesTableColumn bool
+	// hasColumnUsedByJob is true if the job's settings refer to a column of this table. The join must then select a single row,
+	// because aggregating would not provide that column.
+	hasColumnUsedByJob bool
 }
 
 // A Choice says how one table is joined to the events. Lookups and LookupTables always have the same length.
 type Choice struct {
-	TableKind    Kind
-	Lookups      []tidemill.Lookup // the joins: one that selects a single row, or aggregates, or both; never empty
-	LookupTables []*lookup.Table   // LookupTables[i] holds the indexed rows that the join Lookups[i] reads
+	TableKind Kind
+	// Lookups holds the joins with the table, and is never empty. At most one of them selects a single row. Each of the others
+	// computes an aggregate.
+	Lookups      []tidemill.Lookup
+	LookupTables []*lookup.Table // LookupTables[i] holds the indexed rows that the join Lookups[i] reads
 	// FailsToLowerLoss is true if the joined columns did not improve a model trained on a sample. The job should then ignore them.
 	FailsToLowerLoss bool
 	UserNotes        []string // messages that explain the choice to the user
 
-	sampleModelScores *autospec.Scores // the predictions and losses of a model trained on a sample with these joins; nil if none can be trained
+	scoresOnSample *autospec.Scores // the predictions and losses of a model trained on a sample with these joins; nil if none can be trained
 }
 
 // add loads the table for the join l, and appends both to the choice. Copies of the choice stay unchanged.
@@ -79,10 +81,10 @@ type Chooser struct {
 	eventCount          int           // the number of all events, not only of those in the sample
 	ignoredColumns      []string      // the columns that the models trained on the sample do not use as features
 
-	// joinedEvents holds the events with the columns of all tables joined so far. The two fields below also include these columns.
-	joinedEvents      rowset.Set
-	eventSample       arrow.RecordBatch
-	sampleModelScores *autospec.Scores // the losses of a model trained on eventSample; nil if none can be trained
+	// joinedEvents holds the events with the columns of all tables joined so far. eventSample is a random sample of joinedEvents.
+	joinedEvents   rowset.Set
+	eventSample    arrow.RecordBatch
+	scoresOnSample *autospec.Scores // the losses of a model trained on eventSample; nil if none can be trained
 }
 
 // NewChooser returns a Chooser for the events of a job. events.Name is the name of their topic. at is the name of their time
@@ -116,7 +118,7 @@ func NewChooser(ctx context.Context, events rowset.Set, job *tidemill.Spec, at s
 	} else if sorted := slices.DeleteFunc(slices.Clone(c.timeColumns), c.isUnsorted); len(sorted) == 1 {
 		c.eventTimeColumn = sorted[0]
 	}
-	if c.sampleModelScores, err = c.score(ctx, &Choice{}); err != nil {
+	if c.scoresOnSample, err = c.score(ctx, &Choice{}); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -146,7 +148,7 @@ func (c *Chooser) Join(ctx context.Context, table Table) (_ *Choice, err error) 
 	read := used.Columns(c.job)
 	for _, f := range t.Rows.Schema.Fields() {
 		name := t.StatedJoin.Name + "." + f.Name
-		t.jobNamesTableColumn = t.jobNamesTableColumn || slices.Contains(read, name)
+		t.hasColumnUsedByJob = t.hasColumnUsedByJob || slices.Contains(read, name)
 		if slices.Contains(c.job.Ignore, name) {
 			t.ignoredColumns = append(t.ignoredColumns, f.Name)
 		}
@@ -159,7 +161,7 @@ func (c *Chooser) Join(ctx context.Context, table Table) (_ *Choice, err error) 
 	if err != nil {
 		return nil, err
 	}
-	best.FailsToLowerLoss = c.sampleModelScores != nil && !t.jobNamesTableColumn && !c.helps(best)
+	best.FailsToLowerLoss = c.scoresOnSample != nil && !t.hasColumnUsedByJob && !c.helps(best)
 	best.UserNotes = append(describe(t, best), best.UserNotes...)
 	if l := candidates[0].rejectedLeakyJoin; l != nil {
 		best.UserNotes = append(best.UserNotes, fmt.Sprintf("the rows of %s coincide with the events and may hold their results, so an event gets only earlier rows; if a request can know its own row, write %s",
@@ -171,17 +173,17 @@ func (c *Chooser) Join(ctx context.Context, table Table) (_ *Choice, err error) 
 // choose picks one of the possible joins of a table. It takes the first, unless another gives a clearly lower loss in training on a
 // sample.
 func (c *Chooser) choose(ctx context.Context, t *tableSample, candidates []candidateJoin) (*Choice, error) {
-	if first := candidates[0]; c.sampleModelScores == nil && first.tiesWithNextCandidate {
+	if first := candidates[0]; c.scoresOnSample == nil && first.tiesWithNextCandidate {
 		second := candidates[1]
 		return nil, tidemill.Invalid("table %s may hold %s or %s", fmt.Sprintf("after the file's name, write %s for the first, or %s for the second",
 			sql.FormatJoinCondition(&first.clause, ""), sql.FormatJoinCondition(&second.clause, "")), t.StatedJoin.Topic, first.tableKind, second.tableKind)
 	}
-	best := &Choice{sampleModelScores: c.sampleModelScores}
-	if err := c.apply(ctx, t, candidates[0], best); err != nil || c.sampleModelScores == nil {
+	best := &Choice{scoresOnSample: c.scoresOnSample}
+	if err := c.apply(ctx, t, candidates[0], best); err != nil || c.scoresOnSample == nil {
 		return best, err
 	}
 	for _, r := range candidates[1:] {
-		other := &Choice{sampleModelScores: c.sampleModelScores}
+		other := &Choice{scoresOnSample: c.scoresOnSample}
 		// If the user's ON clause compares times, the other candidates add aggregates to that join instead of replacing it.
 		if t.StatedJoin.Time != "" {
 			*other = *best
@@ -192,8 +194,8 @@ func (c *Chooser) choose(ctx context.Context, t *tableSample, candidates []candi
 		} else if err != nil {
 			return nil, err
 		}
-		gain, sure := gainOver(best.sampleModelScores, other.sampleModelScores)
-		if _, proof := gainOver(c.sampleModelScores, other.sampleModelScores); sure >= 1.5 && gain >= 0.005 && proof >= 2 {
+		gain, sure := gainOver(best.scoresOnSample, other.scoresOnSample)
+		if _, proof := gainOver(c.scoresOnSample, other.scoresOnSample); sure >= 1.5 && gain >= 0.005 && proof >= 2 {
 			best = other
 		}
 	}
@@ -218,11 +220,12 @@ func (c *Chooser) apply(ctx context.Context, t *tableSample, r candidateJoin, ch
 		return tidemill.Invalid("table %s has several rows for the key %q, but one row for most keys",
 			"keep one row for each key, add a further key to ON, or compare the times there; to have the rows aggregated, add a column that numbers each key's rows from 1", l.Topic, stats.ReplacedKey)
 	}
-	lookup.MarkHindsight(&choice.Lookups[0], append(choice.LookupTables[0].HindsightColumns(), r.columnsLaterThanEvent...))
-	for _, name := range r.columnsLaterThanEvent {
+	lookup.MarkHindsight(&choice.Lookups[0], append(choice.LookupTables[0].HindsightColumns(), r.timeColumnsAfterEvent...))
+	for _, name := range r.timeColumnsAfterEvent {
 		choice.UserNotes = append(choice.UserNotes, fmt.Sprintf("column %s.%s is often later than the event, so a request could not know it; it is left out", l.Name, name))
 	}
-	// A table that only lists dates, such as holidays, has no values to join. Add a column that counts its rows for the event's date.
+	// A table that only lists dates, such as holidays, has no values to join. Add a column that counts the table's rows with the
+	// event's date, so that the model can tell whether the date is listed.
 	if lookup.IsCalendar(&l) && len(lookup.ValueColumns(choice.Lookups)) == 0 && l.End.Months == 0 {
 		length := r.clause.End.Offset - r.clause.Back
 		r.clause.End = tidemill.LookupEnd{}
@@ -232,8 +235,8 @@ func (c *Chooser) apply(ctx context.Context, t *tableSample, r candidateJoin, ch
 			return err
 		}
 	}
-	if c.sampleModelScores != nil {
-		choice.sampleModelScores, err = c.score(ctx, choice)
+	if c.scoresOnSample != nil {
+		choice.scoresOnSample, err = c.score(ctx, choice)
 	}
 	return err
 }
@@ -243,7 +246,7 @@ func (c *Chooser) apply(ctx context.Context, t *tableSample, r candidateJoin, ch
 func (c *Chooser) addAggregates(ctx context.Context, t *tableSample, r candidateJoin, choice *Choice) error {
 	values := valuesOf(t, &r.clause)
 	usual := usualAggregates(r.clause, values, r.aggregateWindows)
-	if c.sampleModelScores != nil {
+	if c.scoresOnSample != nil {
 		if len(values) > maxValues {
 			choice.UserNotes = append(choice.UserNotes, fmt.Sprintf("table %s has too many columns and categories to try, so those from %s on are not aggregated; to try them, ignore others, as in --ignore %s.COLUMN",
 				t.StatedJoin.Topic, values[maxValues].name, t.StatedJoin.Name))
@@ -285,7 +288,7 @@ func (c *Chooser) include(choice *Choice) error {
 	if choice.FailsToLowerLoss {
 		c.ignoredColumns = append(c.ignoredColumns, lookup.ValueColumns(choice.Lookups)...)
 	} else {
-		c.sampleModelScores = choice.sampleModelScores
+		c.scoresOnSample = choice.scoresOnSample
 	}
 	return nil
 }

@@ -30,13 +30,14 @@ type hashedRows struct {
 	keyHashesByColumn  map[string][]uint64 // hashes of the possible key columns; lookup.NoKey stands for a missing value
 	timeMillisByColumn map[string][]int64  // the time columns, in milliseconds of local time; feature.NoTime stands for a missing value
 	rowHashes          []uint64            // a hash of all columns of a row other than its times
-	// These bit masks, one per row, help to detect a column that numbers the rows of each key from 0 or 1, such as an order's line numbers.
-	// Bit c is set if column c of the row holds the integer 1 or 0, respectively. Only the first 64 columns are covered.
-	equalsOneMaskByRow, equalsZeroMaskByRow []uint64
+	// columnsEqualToOne holds a bit mask for each row, in which bit c is set if column c holds the integer 1. columnsEqualToZero does
+	// the same for 0. Only the first 64 columns are covered. The masks help to detect a column that numbers the rows of each key from
+	// 0 or 1, such as an order's line numbers.
+	columnsEqualToOne, columnsEqualToZero []uint64
 }
 
-// readHashedRows copies the hashes of the given key columns, and the given time columns, from the first rows of set. clock converts
-// timestamps that have a zone to local time.
+// readHashedRows reads up to maxHashedRows rows from the start of set. keys names the possible key columns, and times names the time
+// columns. clock converts timestamps that have a zone to local time.
 func readHashedRows(ctx context.Context, set rowset.Set, keys, times []string, clock *zone.Converter) (*hashedRows, error) {
 	f := &hashedRows{schema: set.Schema, timeColumns: times, keyHashesByColumn: map[string][]uint64{}, timeMillisByColumn: map[string][]int64{}}
 	return f, set.Head(maxHashedRows).Scan(ctx, func(batch arrow.RecordBatch) error {
@@ -68,8 +69,8 @@ func readHashedRows(ctx context.Context, set rowset.Set, keys, times []string, c
 			}
 		}
 		f.rowHashes = append(f.rowHashes, contents...)
-		f.equalsOneMaskByRow = append(f.equalsOneMaskByRow, ones...)
-		f.equalsZeroMaskByRow = append(f.equalsZeroMaskByRow, zeros...)
+		f.columnsEqualToOne = append(f.columnsEqualToOne, ones...)
+		f.columnsEqualToZero = append(f.columnsEqualToZero, zeros...)
 		return nil
 	})
 }
@@ -207,8 +208,8 @@ func timeColumnsOf(schema *arrow.Schema, sample []arrow.RecordBatch) (names []st
 
 var timeName = namesWith("ts|at|time|timestamp|date|day|changed|created|updated|modified|" + startWords + "|" + endWords)
 
-// holdsUnixTimes reports whether column c is named like a time and has only times since 1980. Unlike the times of events, those of a
-// table may be few and unsorted.
+// holdsUnixTimes reports whether column c has a name that suggests a time, and only values that are Unix times since 1980. It does not
+// require many or sorted values: unlike the times of events, the times in a table may be few and unsorted.
 func holdsUnixTimes(sample []arrow.RecordBatch, c int) bool {
 	var recent conditionTally
 	for _, batch := range sample {

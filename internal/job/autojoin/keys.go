@@ -109,7 +109,8 @@ func possibleKeys(named []joinKey, table, events *hashedRows) []joinKey {
 	return append([]joinKey{all}, singles...)
 }
 
-// repeatsTimes reports whether more than a few rows equal an earlier row in the given columns and in all time columns.
+// repeatsTimes reports whether more than a few rows are duplicates of an earlier row, if only the given columns and all time columns
+// are compared.
 func (f *hashedRows) repeatsTimes(columns []string) bool {
 	var repeated conditionTally
 	for _, members := range f.groupBy(columns) {

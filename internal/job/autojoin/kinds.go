@@ -19,7 +19,7 @@ type Kind string
 // The kinds of table.
 const (
 	Attributes Kind = "attributes"           // one row for each key
-	History    Kind = "a history of changes" // a row is valid until its end, or until the key's next row
+	History    Kind = "a history of changes" // a row is valid until its end time, or until the next row with the same key
 	Calendar   Kind = "a calendar"           // a row is valid for one period
 	Details    Kind = "details"              // many rows for each key, such as an order's items, which are aggregated
 )
@@ -31,12 +31,13 @@ type candidateJoin struct {
 	clause tidemill.Lookup
 	// tiesWithNextCandidate is true if the data give no reason to prefer this join to the next one in the list of candidates.
 	tiesWithNextCandidate bool
-	// columnsLaterThanEvent lists the table's time columns that are often later than the event, such as a last login. It is set only
-	// for joins without a time.
-	columnsLaterThanEvent []string
+	// timeColumnsAfterEvent lists the table's time columns whose values are often later than the event's time, such as a last login. A
+	// prediction request could not know them, so the model must not use them. The field is set only for joins that compare no times.
+	timeColumnsAfterEvent []string
 	aggregateWindows      []time.Duration // the lengths of the time windows to try, if the table's rows are aggregated
-	// rejectedLeakyJoin is the join on the event's own time or period, such as its day, if that join would leak the label because the
-	// matching row seems to be a result of the event. It is only shown to the user. Otherwise it is nil.
+	// rejectedLeakyJoin is a join that was rejected because it would leak the label, or nil if there is none. It would match an event
+	// with the row of the same time or period, such as the same day, and that row seems to be an outcome of the event. It is kept only
+	// to be shown to the user.
 	rejectedLeakyJoin *tidemill.Lookup
 }
 
@@ -61,24 +62,24 @@ var (
 type rowsByJoinKey struct {
 	table, events               *hashedRows
 	tableRowsByKey, eventsByKey rowIndexesByKey
-	// clause is the part of the join that all candidates share: the table's name and topic, the key columns, and the events' time column
-	// (At), if known.
-	clause                   tidemill.Lookup
-	userStatedKey            bool // whether the user has written the ON clause
-	seriesOmitsZeroLabelRows bool // whether the events are a time series that leaves out the time steps whose label is 0
+	// baseClause is the part of the join that all candidates share: the table's name and topic, the key columns, and the events' time
+	// column (At), if known.
+	baseClause            tidemill.Lookup
+	userStatedKey         bool // whether the user has written the ON clause
+	jobFillsGapsWithZeros bool // whether the events are a time series that leaves out the time steps whose label is 0
 }
 
 // candidates returns the ways to join the table by this key that fit its rows, the likeliest first.
 func (k *rowsByJoinKey) candidates() ([]candidateJoin, error) {
-	if k.clause.Time != "" {
+	if k.baseClause.Time != "" {
 		return k.withStatedTime(), nil
 	}
-	times := slices.DeleteFunc(slices.Clone(k.table.timeColumns), func(name string) bool { return slices.Contains(k.clause.Keys, name) })
+	times := slices.DeleteFunc(slices.Clone(k.table.timeColumns), func(name string) bool { return slices.Contains(k.baseClause.Keys, name) })
 	varying := slices.DeleteFunc(slices.Clone(times), func(name string) bool { return !k.variesWithinKeys(name) })
-	if k.clause.At == "" {
+	if k.baseClause.At == "" {
 		if len(varying) > 0 && !k.userStatedKey {
 			return nil, tidemill.Invalid("table %s has the time column %s, and the events have no single time to compare it with",
-				"name the events' time with learn --time or the job's time.column, or "+writeClause, k.clause.Topic, varying[0])
+				"name the events' time with learn --time or the job's time.column, or "+writeClause, k.baseClause.Topic, varying[0])
 		}
 		return k.withoutTime(nil), nil
 	}
@@ -105,14 +106,14 @@ func (k *rowsByJoinKey) candidates() ([]candidateJoin, error) {
 		return k.withTime(k.latestOf(later)), nil
 	case k.eventsByKey.rowsPerKey() == 1 && k.eventsByKey.shareIn(k.tableRowsByKey) < 0.5 && slices.ContainsFunc(times, copiesEventTime):
 		return nil, tidemill.Invalid("some events have a row of their own day in table %s, which may hold their attributes or their results",
-			"leave out a table of results; if a request can know the row, write "+sql.FormatJoinCondition(&k.clause, "")+" after the file's name", k.clause.Topic)
+			"leave out a table of results; if a request can know the row, write "+sql.FormatJoinCondition(&k.baseClause, "")+" after the file's name", k.baseClause.Topic)
 	case len(times) == 0 || len(later) < len(times):
 		return k.withoutTime(later), nil
 	}
 	column := k.latestOf(times)
 	followsEachEvent := belongsToEvents && k.tableRowsByKey.rowsPerKey() == 1 && !k.isNamedAfterKey() && k.shareBeforeFirstRow(column) > most
-	// Never join as of a column that is overwritten, such as a last login. An event would find a row only if the customer
-	// never came back, which leaks the future.
+	// Never compare the event's time with a column that is overwritten, such as a customer's last login. An event would match a row
+	// only if the customer never came back, which leaks the future.
 	if !overwrittenName(column) && (followsEachEvent || k.eventsByKey.shareIn(k.tableRowsByKey) < most) {
 		return k.withTime(column), nil
 	}
@@ -122,38 +123,40 @@ func (k *rowsByJoinKey) candidates() ([]candidateJoin, error) {
 // withStatedTime returns the possible joins for an ON clause in which the user has compared the times. The first is that clause. If the
 // table seems to list many items per key, a second one aggregates its rows.
 func (k *rowsByJoinKey) withStatedTime() []candidateJoin {
-	stated := candidateJoin{tableKind: History, clause: k.clause}
-	if lookup.IsCalendar(&k.clause) {
+	stated := candidateJoin{tableKind: History, clause: k.baseClause}
+	if lookup.IsCalendar(&k.baseClause) {
 		stated.tableKind = Calendar
 	}
-	if k.clause.End.Column != "" || k.withTime(k.clause.Time)[0].tableKind != Details {
+	if k.baseClause.End.Column != "" || k.withTime(k.baseClause.Time)[0].tableKind != Details {
 		return []candidateJoin{stated}
 	}
-	return []candidateJoin{stated, {tableKind: Details, clause: k.clause}}
+	return []candidateJoin{stated, {tableKind: Details, clause: k.baseClause}}
 }
 
-// isNamedAfterKey reports whether the table describes the things that its key names, as customers does with customer_id.
+// isNamedAfterKey reports whether the names suggest that the key identifies the rows of the table. The key must be a single column
+// that is named id, or is named after the table, such as customer_id in the table customers.
 func (k *rowsByJoinKey) isNamedAfterKey() bool {
-	return len(k.clause.Keys) == 1 && (strings.EqualFold(k.clause.Keys[0], "id") || refersTo(k.clause.Keys[0], k.clause.Topic))
+	keys := k.baseClause.Keys
+	return len(keys) == 1 && (strings.EqualFold(keys[0], "id") || refersTo(keys[0], k.baseClause.Topic))
 }
 
 // withoutTime returns the only possible join that compares no times. It selects one row per key (Attributes), or aggregates if keys have
 // several rows (Details).
 func (k *rowsByJoinKey) withoutTime(laterTimes []string) []candidateJoin {
-	r := candidateJoin{tableKind: Attributes, clause: k.clause, columnsLaterThanEvent: laterTimes}
+	r := candidateJoin{tableKind: Attributes, clause: k.baseClause, timeColumnsAfterEvent: laterTimes}
 	r.clause.At = ""
 	var repeated, conflicting conditionTally
 	for _, members := range k.tableRowsByKey {
 		repeated.add(len(members) > 1)
 		conflicting.add(slices.ContainsFunc(members, func(i int32) bool { return k.table.rowHashes[i] != k.table.rowHashes[members[0]] }))
 	}
-	// limit is the fraction of repeated keys from which the table's rows are aggregated. Below it, the table is taken to have one row per
-	// key, and its duplicates are later reported as an error.
+	// The table's rows are aggregated if the fraction of keys with several rows is at least limit. Below limit, the table is taken to
+	// have one row per key, and its duplicates are later reported as an error.
 	limit := few
 	if k.isNamedAfterKey() || k.eventsByKey.rowsPerKey() > 1 {
 		limit = 0.25
 	}
-	onlyCopies := conflicting.trueCount == 0 && k.table.schema.NumFields() > len(k.clause.Keys)
+	onlyCopies := conflicting.trueCount == 0 && k.table.schema.NumFields() > len(k.baseClause.Keys)
 	if repeated.trueCount > 0 && !onlyCopies && (repeated.share() >= limit || k.hasLineNumbers()) {
 		r.tableKind = Details
 	}
@@ -163,7 +166,7 @@ func (k *rowsByJoinKey) withoutTime(laterTimes []string) []candidateJoin {
 // hasLineNumbers reports whether a column numbers the rows within each key, as the line numbers of an order do. In such a
 // column, nearly every key has exactly one row with the first number, 0 or 1.
 func (k *rowsByJoinKey) hasLineNumbers() bool {
-	for _, marks := range [][]uint64{k.table.equalsOneMaskByRow, k.table.equalsZeroMaskByRow} {
+	for _, marks := range [][]uint64{k.table.columnsEqualToOne, k.table.columnsEqualToZero} {
 		for c := range min(64, k.table.schema.NumFields()) {
 			var single, several conditionTally
 			for _, members := range k.tableRowsByKey {
@@ -209,7 +212,7 @@ func (k *rowsByJoinKey) withBothEnds(times []string) []candidateJoin {
 			if !chained && !(startName(start) && endName(end)) {
 				continue
 			}
-			r := candidateJoin{tableKind: History, clause: k.clause}
+			r := candidateJoin{tableKind: History, clause: k.baseClause}
 			r.clause.Time, r.clause.End.Column = start, end
 			switch {
 			case touches.share() > few && touches.trueCount > 2*endsDayBefore.trueCount:
@@ -228,8 +231,9 @@ func (k *rowsByJoinKey) withBothEnds(times []string) []candidateJoin {
 	return nil
 }
 
-// unlessUpdatedAt returns r as the only candidate, but drops its end-of-validity column if that column is really a time of last update.
-// That is assumed if, for most keys, the newest row ends at the same time as it starts.
+// unlessUpdatedAt returns a list that holds only r. It first removes r's end-of-validity column if that column seems to be a time of
+// last update, such as updated_at. It assumes so if the newest row of most keys has equal start and end times, and the column's name
+// does not suggest an end.
 func (k *rowsByJoinKey) unlessUpdatedAt(r candidateJoin) []candidateJoin {
 	var empty conditionTally
 	for _, members := range k.tableRowsByKey {
@@ -244,7 +248,7 @@ func (k *rowsByJoinKey) unlessUpdatedAt(r candidateJoin) []candidateJoin {
 
 // withTime returns the possible joins, the likeliest first, that compare an event's time with the given time column of the table.
 func (k *rowsByJoinKey) withTime(column string) []candidateJoin {
-	history := candidateJoin{tableKind: History, clause: k.clause}
+	history := candidateJoin{tableKind: History, clause: k.baseClause}
 	history.clause.Time = column
 	if k.table.schema.HasField(lookup.DeletedColumn) || k.isNamedAfterKey() {
 		return []candidateJoin{history}
@@ -263,19 +267,19 @@ func (k *rowsByJoinKey) withTime(column string) []candidateJoin {
 	}
 	eventsPerKey := k.eventsByKey.rowsPerKey()
 	periodic := step != period{} && tied.share() < few && k.shareInPeriods(column, step) > 0
-	// Look for two signs that the table is a history of changes: nearly every row differs from the key's previous row (changes), and hardly
-	// any event precedes its key's first row (begins).
+	// Look for two signs that the table is a history of changes. changes is true if nearly every row differs from the previous row
+	// with the same key. begins is true if hardly any event is earlier than the first row with its key.
 	changes, begins := changed.share() > 1-few, k.shareBeforeFirstRow(column) < 0.01
 	recordsChanges := begins && changeName(column)
 	hasFewRows := k.tableRowsByKey.rowsPerKey() <= 2 || (k.tableRowsByKey.rowsPerKey() <= eventsPerKey && (begins || changeName(column)))
 	switch {
-	case periodic && len(k.clause.Keys) == 0:
+	case periodic && len(k.baseClause.Keys) == 0:
 		return []candidateJoin{calendar}
-	case len(k.clause.Keys) == 0:
+	case len(k.baseClause.Keys) == 0:
 		return nil
 	case tied.share() > 0.2:
 		return []candidateJoin{details}
-	case !k.seriesOmitsZeroLabelRows && k.resultsFromEvents(column, cmp.Or(step, instant), adjacent.share() >= most):
+	case !k.jobFillsGapsWithZeros && k.resultsFromEvents(column, cmp.Or(step, instant), adjacent.share() >= most):
 		details.rejectedLeakyJoin = &history.clause
 		if periodic && !recordsChanges {
 			details.rejectedLeakyJoin = &calendar.clause
@@ -300,16 +304,17 @@ func (k *rowsByJoinKey) withTime(column string) []candidateJoin {
 	return []candidateJoin{details, k.earlierRows(History, column)}
 }
 
-// minEventsOfCalendar is the mean number of events per key from which a table with irregular dates may be joined on the event's own day or
-// other period. Keys with fewer events are likely customers, whose row of the same day may result from the event and leak its label.
+// minEventsOfCalendar is a threshold for tables that have rows for only some days (or other periods). Such a table is preferably
+// joined as a [Calendar], on the event's own day, if the keys have at least this many events on average. With fewer events, a key
+// probably identifies a customer. A customer's row of the same day may be an outcome of the event, and would leak its label.
 const minEventsOfCalendar = 10
 
 // earlierRows returns a candidate that uses only rows whose time in column is strictly before the event. If column holds
 // dates and the events have times of day, it also excludes the event's own day.
 func (k *rowsByJoinKey) earlierRows(kind Kind, column string) candidateJoin {
-	r := candidateJoin{tableKind: kind, clause: k.clause}
+	r := candidateJoin{tableKind: kind, clause: k.baseClause}
 	r.clause.Time, r.clause.Back = column, time.Millisecond
-	if areDates(k.table.timeMillisByColumn[column]) && !areDates(k.events.timeMillisByColumn[k.clause.At]) {
+	if areDates(k.table.timeMillisByColumn[column]) && !areDates(k.events.timeMillisByColumn[k.baseClause.At]) {
 		r.clause.Back = day
 	}
 	return r
@@ -343,7 +348,8 @@ func (k *rowsByJoinKey) variesWithinKeys(column string) bool {
 	return varies.share() > few
 }
 
-// latestOf returns the column that most often has a row's latest time, because all of the row's values are known by then.
+// latestOf returns, from the given time columns, the column that most often holds a row's latest time. That column is the safest to
+// join on, because all values of a row are known by its latest time.
 func (k *rowsByJoinKey) latestOf(columns []string) string {
 	wins := map[string]int{}
 	for i := 0; i < len(k.table.rowHashes) && len(columns) > 1; i++ {
@@ -354,9 +360,10 @@ func (k *rowsByJoinKey) latestOf(columns []string) string {
 	return slices.MaxFunc(columns, func(a, b string) int { return wins[a] - wins[b] })
 }
 
-// eachEvent calls f with the time of each event whose key has rows with a time in the given column, and with these times in order.
+// eachEvent calls f for each event. at is the event's time. rowTimes holds the sorted times, from the given column, of the table rows
+// with the event's key. An event is skipped if it has no time, or if rowTimes would be empty.
 func (k *rowsByJoinKey) eachEvent(column string, f func(at int64, rowTimes []int64)) {
-	rowTimes, eventTimes := k.table.timeMillisByColumn[column], k.events.timeMillisByColumn[k.clause.At]
+	rowTimes, eventTimes := k.table.timeMillisByColumn[column], k.events.timeMillisByColumn[k.baseClause.At]
 	var times []int64
 	for key, events := range k.eventsByKey {
 		times = times[:0]
@@ -382,8 +389,8 @@ func (k *rowsByJoinKey) shareBeforeFirstRow(column string) float64 {
 	return early.share()
 }
 
-// shareInPeriods returns the share of events that fall within the period p after a table row of their key. Events whose key
-// has no rows do not count.
+// shareInPeriods returns the share of events that are covered by a table row with the same key. A row covers a period of length p that
+// starts at its time in the given column. Events whose key has no rows do not count.
 func (k *rowsByJoinKey) shareInPeriods(column string, p period) float64 {
 	var inside conditionTally
 	k.eachEvent(column, func(at int64, times []int64) {

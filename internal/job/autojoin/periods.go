@@ -9,8 +9,8 @@ import (
 
 const day = 24 * time.Hour
 
-// A period is the time for which each row of a calendar is valid, either in months or as a fixed duration. At most one field
-// is set. The zero value means that the times are irregular.
+// A period is the length of time for which each row of a [Calendar] table is valid, such as a day or a month. At most one field is
+// set. The zero value means that the times are irregular.
 type period struct {
 	months        int
 	fixedDuration time.Duration

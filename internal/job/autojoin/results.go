@@ -2,16 +2,21 @@ package autojoin
 
 import "slices"
 
-// minResults is the number of table rows that must coincide with events before the events count as their cause.
+// minResults is the least evidence that resultsFromEvents accepts: this many table rows must have an event with the same key in the
+// same period.
 const minResults = 20
 
-// resultsFromEvents reports whether the events seem to cause the table's rows, as orders cause payments. Joining such rows would leak the
-// label. It counts the rows whose key has an event in the same period, such as the same day. The count for the following period shows how
-// many would coincide by chance.
+// resultsFromEvents reports whether the events seem to cause the table's rows, as orders cause payments. Joining such rows would leak
+// the label.
 //
-// dense means that nearly all periods have a row. Rows with a key's most common contents, such as a total of 0, are then not counted.
+// Each row covers a period of length p, such as a day, that starts at its time in the given column. The function counts the rows that
+// have an event with the same key in that period. It repeats the count with the following period, to estimate how many rows would have
+// an event by chance.
+//
+// If dense is true, a key has a row for nearly every period, even when nothing happened. If more than half of a key's rows then hold
+// the same values, such as a total of 0, those rows are not counted.
 func (k *rowsByJoinKey) resultsFromEvents(column string, p period, dense bool) bool {
-	rowTimes, eventTimes := k.table.timeMillisByColumn[column], k.events.timeMillisByColumn[k.clause.At]
+	rowTimes, eventTimes := k.table.timeMillisByColumn[column], k.events.timeMillisByColumn[k.baseClause.At]
 	hasEvent := func(sorted []int64, start int64) bool {
 		i, _ := slices.BinarySearch(sorted, start)
 		return i < len(sorted) && sorted[i] < p.after(start)
@@ -39,8 +44,9 @@ func (k *rowsByJoinKey) resultsFromEvents(column string, p period, dense bool) b
 			}
 		}
 	}
-	// always is true if nearly every row has an event in its own period, and clearly fewer have one in the next. A small difference would
-	// not show that events cause the rows, because rows that are known in advance, such as promotions, also attract events.
+	// always is true if nearly every row has an event in the row's period, and clearly fewer rows have one in the next period. A small
+	// difference would not show that events cause the rows. The cause may be the reverse: a promotion is known in advance, and leads
+	// to more orders on its day.
 	always := own.share() > 1-few && next.share() < 0.8
 	return own.trueCount >= minResults && (always || own.trueCount > 3*next.trueCount)
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/job/autospec"
 )
 
-// Training a model for each of several hundred aggregates would take minutes. This file ranks them in a second by forward
-// stepwise regression. Training on a sample then decides how many of the best are kept.
+// This file ranks aggregates by forward stepwise regression. For several hundred aggregates that takes about a second, whereas
+// training a model for each would take minutes. Training on a sample then decides how many of the best are kept.
 
 const (
 	maxAggregates = 16 // the largest number of aggregates that are selected for one table
@@ -23,7 +23,7 @@ const (
 // Each vector has one element for each row that the model has scored. During ranking, all vectors are kept orthogonal to the
 // model's predictions and to the columns selected so far.
 type stepwiseRanker struct {
-	sampleModelScores *autospec.Scores // the model's targets, predictions and losses
+	modelScores       *autospec.Scores // the model's targets, predictions and losses
 	residualsByOutput [][]float32      // for each output of the model, the part of its target that is not explained yet
 	// regressorsByColumn holds, for each candidate column, three transformations that are tested against the model's errors: its centred
 	// ranks, their squares, and its values with outliers clipped. The entry is nil if the column has no finite value, or is already
@@ -31,11 +31,11 @@ type stepwiseRanker struct {
 	regressorsByColumn [][][]float32
 }
 
-// add adds a column, which has NaN for null.
+// add registers a candidate column for ranking. column has one value for each sampled row, with NaN for null.
 func (s *stepwiseRanker) add(column []float64) {
 	var values []float64
 	for i, v := range column {
-		if !math.IsNaN(s.sampleModelScores.Losses[i]) {
+		if !math.IsNaN(s.modelScores.Losses[i]) {
 			values = append(values, v)
 		}
 	}
@@ -64,7 +64,7 @@ func (s *stepwiseRanker) add(column []float64) {
 // ranking returns the indexes of the columns that explain most of the model's error, the best first. The result is empty if even the best
 // column explains no more than could be expected by chance among so many columns.
 func (s *stepwiseRanker) ranking() (best []int) {
-	for _, target := range s.sampleModelScores.Targets {
+	for _, target := range s.modelScores.Targets {
 		s.residualsByOutput = append(s.residualsByOutput, slices.Clone(target))
 	}
 	n := len(s.residualsByOutput[0])
@@ -73,7 +73,7 @@ func (s *stepwiseRanker) ranking() (best []int) {
 	for i := range n {
 		known[1][i] = float32(i)
 	}
-	for _, predictions := range s.sampleModelScores.Predictions {
+	for _, predictions := range s.modelScores.Predictions {
 		known = append(known, slices.Clone(predictions))
 	}
 	for _, v := range known {

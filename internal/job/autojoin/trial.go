@@ -23,7 +23,8 @@ const (
 	// tolerableLoss is the largest relative increase in the loss on the sample (0.5 %) at which a joined table may still be kept, for
 	// example because it could help on the full data.
 	tolerableLoss = 0.005
-	// largeGain is the relative reduction of the loss from which a table needs less statistical evidence to be kept.
+	// largeGain is a relative reduction of the loss (3 %). A table that gains at least this much needs less statistical evidence to be
+	// kept.
 	largeGain = 0.03
 )
 
@@ -71,43 +72,45 @@ func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, 
 	return scores, nil
 }
 
-// gainOver measures how much some joined columns help, by comparing training runs without and with them on the same sample. gain is the
-// relative reduction of the loss, and sure is the reduction in standard errors. The first quarter of the rows is left out, because a new
-// column raises the loss until the model has learned it.
+// gainOver measures how much some joined columns help, by comparing training runs without and with them on the same sample. gain is
+// the relative reduction of the loss. sure is the reduction divided by its standard error. The first quarter of the rows is left out,
+// because a new column raises the loss until the model has learned it.
 func gainOver(without, with *autospec.Scores) (gain, sure float64) {
 	return autospec.LossReductionFrom(len(without.Losses)/4, without.Losses, with.Losses)
 }
 
 // helps reports whether the columns of a table are worth keeping.
 func (c *Chooser) helps(choice *Choice) bool {
-	if choice.sampleModelScores == c.sampleModelScores {
+	if choice.scoresOnSample == c.scoresOnSample {
 		return false
 	}
-	gain, _ := gainOver(c.sampleModelScores, choice.sampleModelScores)
-	// Keep the table if the sample is inconclusive: either the full data is larger and the table did little or no harm, or the job fills
-	// gaps in time series with rows that the sample lacks.
+	gain, _ := gainOver(c.scoresOnSample, choice.scoresOnSample)
+	// Keep the table if the sample is inconclusive, which happens in two cases. In the first, there are more events than the sample
+	// holds, and the table did little or no harm. In the second, the job fills gaps in time series with rows that the sample lacks.
 	isUndecided := (c.eventCount > trialRows && gain > -tolerableLoss) || c.job.Series.Missing != ""
 	return c.lowersLoss(choice) || isUndecided
 }
 
 // lowersLoss reports whether the columns of a choice significantly lower the loss on the sample, compared with the tables joined before.
 func (c *Chooser) lowersLoss(choice *Choice) bool {
-	gain, sure := gainOver(c.sampleModelScores, choice.sampleModelScores)
-	// needed is the number of standard errors by which the loss must fall. It is 2, because one in six tables of pure noise reaches 1. It
-	// is lowered to 1 if the gain is large, if there are many events, or for aggregates, which have already passed a significance test.
+	gain, sure := gainOver(c.scoresOnSample, choice.scoresOnSample)
+	// needed is the number of standard errors by which the loss must fall. The default is 2, because one in six tables of pure noise
+	// lowers the loss by one standard error. One standard error is enough if the gain is large or there are many events. It is also
+	// enough for aggregates, which have already passed a significance test.
 	needed := 2.0
 	if choice.TableKind == Details || gain >= largeGain || c.eventCount > fewEvents {
 		needed = 1
 	}
 	// Also measure the gain over all rows, including the earliest. A table's columns help most while the model has seen few events of a
 	// key, and that happens again with every new key.
-	_, sureFromStart := autospec.LossReductionFrom(0, c.sampleModelScores.Losses, choice.sampleModelScores.Losses)
+	_, sureFromStart := autospec.LossReductionFrom(0, c.scoresOnSample.Losses, choice.scoresOnSample.Losses)
 	return sure >= needed || (sureFromStart >= needed && gain > -tolerableLoss)
 }
 
-// selectAggregates ranks the given aggregates, and adds the best ones to a choice as far as they lower its loss.
+// selectAggregates ranks the candidate aggregates, and trains on the sample with more and more of the top-ranked ones. Whenever a
+// larger set lowers the loss enough, it updates choice to include that set.
 func (c *Chooser) selectAggregates(ctx context.Context, t *tableSample, choice *Choice, candidates [][]tidemill.Lookup) error {
-	s := &stepwiseRanker{sampleModelScores: choice.sampleModelScores}
+	s := &stepwiseRanker{modelScores: choice.scoresOnSample}
 	for _, ofValue := range candidates {
 		table, err := t.LoadForLookup(ctx, &ofValue[0])
 		if err != nil {
@@ -132,11 +135,11 @@ func (c *Chooser) selectAggregates(ctx context.Context, t *tableSample, choice *
 		if n := i + 1; n < len(ranking) && !slices.Contains([]int{1, 2, 3, 4, 6, 8, 12}, n) {
 			continue
 		}
-		if tried.sampleModelScores, err = c.score(ctx, &tried); err != nil {
+		if tried.scoresOnSample, err = c.score(ctx, &tried); err != nil {
 			return err
 		}
-		gain, sure := gainOver(choice.sampleModelScores, tried.sampleModelScores)
-		if (sure >= 0.5 && gain >= 0.002) || (choice.sampleModelScores == c.sampleModelScores && c.lowersLoss(&tried)) {
+		gain, sure := gainOver(choice.scoresOnSample, tried.scoresOnSample)
+		if (sure >= 0.5 && gain >= 0.002) || (choice.scoresOnSample == c.scoresOnSample && c.lowersLoss(&tried)) {
 			*choice = tried
 		}
 	}

@@ -71,7 +71,8 @@ func FormatJoinCondition(l *tidemill.Lookup, prefix string) string {
 	return "ON " + strings.Join(comparisons(l, l.Name, prefix), " AND ")
 }
 
-// FormatAggregate returns the item of a SELECT list that computes an aggregate. prefix is as for FormatJoinCondition, but not "".
+// FormatAggregate returns the item of a SELECT list that computes an aggregate. The events' own columns get the given prefix, such as
+// "p.". The prefix must not be empty.
 func FormatAggregate(l *tidemill.Lookup, prefix string) string {
 	a := l.Aggregate
 	terms := comparisons(l, "d", prefix)
@@ -113,8 +114,9 @@ func comparisons(l *tidemill.Lookup, alias, prefix string) (terms []string) {
 	if l.Time == "" {
 		return terms
 	}
-	// operator chooses between a strict and an inclusive comparison, such as > and >=. A join stores that difference as one millisecond in
-	// its time offset d, so the result depends on whether d is a whole number of seconds.
+	// operator returns the comparison operator for the time offset d: whole if d is a whole number of seconds, and other if it is not.
+	// A Lookup does not store the operator. It encodes the difference between >= and >, or between < and <=, as one millisecond in the
+	// offset. For example, a > b is stored as a - 1ms >= b.
 	operator := func(d time.Duration, whole, other string) string {
 		if d%time.Second == 0 {
 			return " " + whole + " "
@@ -141,7 +143,8 @@ func comparisons(l *tidemill.Lookup, alias, prefix string) (terms []string) {
 	return terms
 }
 
-// formatOffset returns a sign and an interval, which is rounded to seconds. It returns "" for 0.
+// formatOffset returns the SQL text that adds d to a time if sign is "+", or subtracts d if sign is "-". It rounds d to seconds, and
+// returns "" if the result is 0.
 func formatOffset(sign string, d time.Duration) string {
 	d = d.Round(time.Second)
 	if d == 0 {

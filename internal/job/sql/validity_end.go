@@ -11,7 +11,7 @@ import (
 
 // This file parses the condition in an ON clause that gives the end of a row's validity, such as p.ts < c.valid_to.
 
-// openEndForm shows in error messages how to join rows whose end of validity may be null.
+// openEndForm is an example for error messages. It shows the condition for a table in which the end of validity may be null.
 const openEndForm = "(p.ts < c.valid_to OR c.valid_to IS NULL)"
 
 // distantYear is the first year whose dates, such as 9999-12-31, are taken to mean that a row never expires.
@@ -45,7 +45,8 @@ func (r *parser) parseConditionOrNull(on *relation) {
 	on.mayBeNull = identifier{tested.column, tested.at}
 }
 
-// parseEndWithDefault parses the rest of COALESCE(c.valid_to, '9999-12-31').
+// parseEndWithDefault parses an expression such as COALESCE(c.valid_to, '9999-12-31'), starting after the opening parenthesis. It
+// returns the column. The date must mean that a row never expires; see distantYear.
 func (r *parser) parseEndWithDefault(on *relation) operand {
 	const remedy = "write COALESCE(c.valid_to, '9999-12-31'), or " + openEndForm
 	o := r.parseQualifiedColumn(on)
