@@ -8,12 +8,12 @@ type GraphOutput struct {
 	Width int    `json:"width"` // number of values per row
 }
 
-// OutputLabel is the label of one further output of a graph. It only trains the model: the gate judges by Spec.Label. A row
-// may lack any of its labels.
+// OutputLabel describes the label for one additional output of a graph that has several outputs. This label is used only for training. The
+// gate, which decides whether a version may serve, uses Spec.Label. A row may lack any of its labels.
 type OutputLabel struct {
 	Name   string `json:"name" yaml:"name"`     // name of the graph's output
-	Column string `json:"column" yaml:"column"` // default: the output's name
-	// The remaining fields mean the same as in LabelSpec. The default type is the one that the graph learns.
+	Column string `json:"column" yaml:"column"` // the column that holds the label; the default is the output's name
+	// The remaining fields mean the same as in [LabelSpec]. Type defaults to the label type that the graph file gives for the output.
 	Type     string   `json:"type,omitempty" yaml:"type"`
 	Positive []string `json:"positive,omitempty" yaml:"positive"`
 	Negative []string `json:"negative,omitempty" yaml:"negative"`
@@ -21,7 +21,7 @@ type OutputLabel struct {
 	Classes  []string `json:"classes,omitempty" yaml:"classes"`
 }
 
-// Label returns l as the label of a job that skips rows without it.
+// Label converts l to a [LabelSpec]. Its field Missing is [MissingSkip], so rows without this label are skipped.
 func (l *OutputLabel) Label() LabelSpec {
 	return LabelSpec{
 		Column: l.Column, Type: l.Type, Positive: l.Positive, Negative: l.Negative, AtLeast: l.AtLeast, Classes: l.Classes,

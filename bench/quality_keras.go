@@ -13,14 +13,14 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/peerenv"
 )
 
-// KerasResult compares the AUC of one output of a Keras model when Tidemill trains the model with its AUC when Keras trains
-// it. The AUCs are means over the seeds.
+// KerasResult holds two AUCs for one output of a Keras model: one after training by Tidemill, and one after training by Keras. Both are
+// means over the seeds.
 type KerasResult struct {
-	Model      string  `json:"model"`
-	Output     string  `json:"output"`
-	AUC        float64 `json:"auc"`
-	KerasAUC   float64 `json:"keras_auc"`
-	KerasBatch int     `json:"keras_batch"` // the batch size that gave KerasAUC
+	Model          string  `json:"model"`
+	Output         string  `json:"output"`
+	TidemillAUC    float64 `json:"auc"`
+	KerasAUC       float64 `json:"keras_auc"`
+	KerasBatchSize int     `json:"keras_batch"` // the batch size that gave KerasAUC
 }
 
 // KerasModels trains the models of peers/keras_models.py on MovieLens, both in a Tidemill cluster and with Keras. The

@@ -22,27 +22,28 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/attacklog"
 )
 
-// Names of the methods that rank rows by how anomalous they are. They and CountPerKey are the keys of
-// LabelledLogResult.AveragePrecision.
+// These constants name the methods that rank rows by how anomalous they are. [CountPerKey] is a fourth method. The names are the keys of
+// [LabelledLogResult.AveragePrecision].
 const (
 	ByTail       = "tail"       // ranks by the output column "tail": the share of recent rows that scored at least as high
-	ByPrediction = "prediction" // the output column "prediction", which is Tidemill's anomaly score
-	ZScore       = "z-score"    // the largest distance of a number from its earlier mean, in standard deviations
+	ByPrediction = "prediction" // ranks by the output column "prediction", which is Tidemill's anomaly score
+	ZScore       = "z-score"    // ranks by the largest absolute z-score of a row's numeric columns, relative to the earlier rows
 )
 
-// LabelledLogResult holds the results of anomaly detection on one labelled log or set of metrics. Results are counted by
-// case. A case is one incident, or one group of ordinary rows. Its score is the highest score of its rows, so an incident
-// with very many rows counts only once.
+// LabelledLogResult holds the results of anomaly detection on one labelled log or set of metrics.
+//
+// Rows with the same value in the column "case" form a case. A case is either an incident or a group of ordinary rows. The score of a case
+// is the highest score of its rows, so an incident with very many rows counts only once.
 type LabelledLogResult struct {
 	Set       string `json:"set"`
 	Rows      int    `json:"rows"`
 	Incidents int    `json:"incidents"`
 	// AveragePrecision holds the average precision of each ranking method that applies to the data set. It is empty if the
 	// data set has no incidents.
-	AveragePrecision   map[string]float64 `json:"average_precision"`
-	Found              int                `json:"found"`                 // number of incidents that raised an alert
-	FalseCases         int                `json:"false_cases"`           // number of ordinary cases that raised an alert
-	FalseAlertsPer1000 float64            `json:"false_alerts_per_1000"` // alerts in 1,000 ordinary rows
+	AveragePrecision       map[string]float64 `json:"average_precision"`
+	IncidentsFound         int                `json:"found"`                 // number of incidents that raised an alert
+	FalsePositiveCases     int                `json:"false_cases"`           // number of cases that are not incidents but raised an alert
+	FalseAlertsPer1000Rows float64            `json:"false_alerts_per_1000"` // alerts per 1,000 ordinary rows
 }
 
 // labelledLogConfig names the columns of one data set. It is an entry of sets.json.
@@ -51,7 +52,7 @@ type labelledLogConfig struct {
 	NumberColumns []string `json:"nums"`
 }
 
-// HasLabelledLogs reports whether a folder has the list of sets that LabelledLogs reads.
+// HasLabelledLogs reports whether folder contains sets.json, the file that lists the data sets for [LabelledLogs].
 func HasLabelledLogs(folder string) bool {
 	_, err := os.Stat(filepath.Join(folder, "sets.json"))
 	return folder != "" && err == nil
@@ -80,7 +81,7 @@ func LabelledLogs(ctx context.Context, cfg QualityConfig) (results []LabelledLog
 		}
 		path := filepath.Join(cfg.Data, name+".csv.gz")
 		table, err := readTextTable(path)
-		if errors.Is(err, fs.ErrNotExist) && cfg.Say != nil { // a set is never left out silently
+		if errors.Is(err, fs.ErrNotExist) && cfg.Say != nil { // skip a missing data set only if the user can be told
 			cfg.Say(path + " is missing, so its set is left out")
 			continue
 		}
@@ -251,14 +252,14 @@ func (s caseSet) summarize(r *LabelledLogResult) error {
 		}
 		if c.label == 1 {
 			r.Incidents++
-			r.Found += min(c.alertCount, 1)
+			r.IncidentsFound += min(c.alertCount, 1)
 			continue
 		}
-		r.FalseCases += min(c.alertCount, 1)
+		r.FalsePositiveCases += min(c.alertCount, 1)
 		ordinaryRows += c.rowCount
 		falseAlerts += c.alertCount
 	}
-	r.FalseAlertsPer1000 = 1000 * float64(falseAlerts) / float64(max(ordinaryRows, 1))
+	r.FalseAlertsPer1000Rows = 1000 * float64(falseAlerts) / float64(max(ordinaryRows, 1))
 	r.AveragePrecision = map[string]float64{}
 	if r.Incidents == 0 {
 		return nil
@@ -310,7 +311,7 @@ func (t textTable) column(name string) []string {
 	return values
 }
 
-// numbers returns the values of a column, with NaN for those that are no numbers.
+// numbers returns the values of a column, parsed as numbers. A value that cannot be parsed becomes NaN.
 func (t textTable) numbers(name string) (values []float64) {
 	for _, text := range t.column(name) {
 		x, err := strconv.ParseFloat(text, 64)

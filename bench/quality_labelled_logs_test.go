@@ -21,7 +21,8 @@ func TestCasesHaveTheirHighestScore(t *testing.T) {
 	}
 	var got LabelledLogResult
 	want := LabelledLogResult{
-		Incidents: 1, Found: 1, FalseCases: 1, FalseAlertsPer1000: 250, AveragePrecision: map[string]float64{ByTail: 1, ByPrediction: 0.5, CountPerKey: 1},
+		Incidents: 1, IncidentsFound: 1, FalsePositiveCases: 1, FalseAlertsPer1000Rows: 250,
+		AveragePrecision: map[string]float64{ByTail: 1, ByPrediction: 0.5, CountPerKey: 1},
 	}
 	if err := cases.summarize(&got); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, error %v", got, err)

@@ -31,7 +31,8 @@ func resultNameForCores(job string, cores int) string {
 }
 
 // addResultForCores estimates and records a job's throughput on a machine with the given number of cores. The estimate is based on pass, a
-// measured run on one node that trained that many batches in parallel. It returns the same errors as addResult.
+// measured run on one node. That run trained as many batches in parallel as the projected machine has cores. The errors are the same as for
+// addResult.
 func (p *scaleProjection) addResultForCores(job *scaleProjectionJob, cores int, pass *measuredPass) error {
 	if err := p.checkDigest(job, cores, pass.digest); err != nil || pass.serialCPU == 0 {
 		return err

@@ -25,7 +25,7 @@ func (j *pendingJob) warnOfDuplicateRows(ctx context.Context) (err error) {
 	return err
 }
 
-// recordDuplicateRows keeps the warning of duplicate rows for the job's status.
+// recordDuplicateRows stores the warning of duplicate rows, if there is one, so that the job's status can show it later.
 func (j *pendingJob) recordDuplicateRows(ctx context.Context) error {
 	if j.repeats != "" {
 		jobrecord.RecordRepeats(ctx, j.svc.log, j.svc.cfg.Bucket, j.a.Job, j.repeats)

@@ -8,14 +8,14 @@ import (
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 )
 
-// This file chooses after which rows a job makes model versions if it trains on a complete file (Submission.FewVersions). Such a job
-// skips the early versions. The gate, which tests versions before they serve, tests each of the others on more rows.
+// This file plans the model versions of a job that trains on a complete file (Submission.FewVersions). Such a job makes no versions early
+// in training. To compensate, the gate, which tests versions before they serve, tests each version on more rows.
 
 const (
 	// A job's versions are tested on at least a tenth of its rows in total, or on maxTestRows if that is less.
 	maxTestRows = 50_000
-	// rowsAtDelay is the minimum number of rows between two model versions that are made to simulate late labels. With these extra
-	// versions, each row can be scored by a model that has seen only the labels that would have arrived by then.
+	// rowsAtDelay is the minimum number of rows between the extra model versions of a job whose labels arrive late. The extra versions let
+	// each row be scored by a model that has seen only the labels that would have arrived by then.
 	rowsAtDelay = 100
 )
 
@@ -26,23 +26,27 @@ func canMakeFewVersions(s *tidemill.Spec, next tidemill.Cut) bool {
 	return complete && s.Gate.Every == 0 && s.Train.Snapshot.Rows == 0
 }
 
-// fewGateCuts plans a small number of model versions for a job that trains on a complete file. It returns the stream positions at which
-// they are made, and the number of following rows on which each is tested. The plan tests at least as many rows as the default positions,
-// usual, and covers the last third of the file. delay is the number of rows that arrive before a row's label is known.
+// fewGateCuts plans a small number of model versions for a job that trains on a complete file. It returns the stream positions at which the
+// versions are made, and the number of following rows on which each version is tested.
+//
+// The argument usual holds the positions of the default plan. The new plan tests at least as many rows as the default plan, and its
+// versions span at least the last third of the file. delay is the number of rows that arrive before a row's label is known.
 func fewGateCuts(s *tidemill.Spec, usual []int64, delay int64) (proofs []int64, proofRows int64) {
 	begin := tidemill.Cut(s.Stream.Offsets).Rows()
 	rows := usual[len(usual)-1] - begin
 	needed := max(countTestRows(usual, jobrecord.DefaultProofRows), min(rows/10, maxTestRows))
 	following := max(needed, rows/3+delay) // number of rows that must follow the first version
 
-	// If the label delay is infinite, the model is meant to be used long after training, so its versions may be further apart. A small
-	// file still gets a version after each tenth of its rows, because nearly all of its rows are needed to test the versions.
+	// Delay.Forever means that the model will serve without learning further labels, so its versions may be further apart. The exception is
+	// a small file, where more than three quarters of the rows are needed to test the versions. Its versions stay a tenth of the rows
+	// apart.
 	if s.Label.Delay.Forever && 4*following <= 3*rows {
 		proofs = cutsAtMostAQuarterApart(begin, rows, following)
 	} else {
 		proofs = cutsAtLastTenths(begin, rows, following)
 	}
-	// Labels arrive late: add versions in the last 30 % of the rows, so that each row can be scored by a model that is delay rows older.
+	// If labels arrive late, add versions in the last 30 % of the rows. Each of these rows can then be scored by a version that was made
+	// one label delay before the row.
 	if delay > 0 {
 		gap := max(delay, rowsAtDelay, rows/10/closePerTenth)
 		proofs = divideLastIntervals(proofs, 3, (rows/10+gap-1)/gap)
@@ -52,7 +56,8 @@ func fewGateCuts(s *tidemill.Spec, usual []int64, delay int64) (proofs []int64, 
 }
 
 // cutsAtMostAQuarterApart returns evenly spaced stream positions at which to make model versions, at most a quarter of the job's rows
-// apart. They span the job's last rows, whose number is given by following. begin is the position of the job's first row.
+// apart. The last position is the end of the job. The argument following is the number of rows after the first position, and begin is the
+// position of the job's first row.
 func cutsAtMostAQuarterApart(begin, rows, following int64) (cuts []int64) {
 	parts := (4*following + rows - 1) / rows
 	for k := parts; k >= 0; k-- {
@@ -61,8 +66,9 @@ func cutsAtMostAQuarterApart(begin, rows, following int64) (cuts []int64) {
 	return cuts
 }
 
-// cutsAtLastTenths returns the stream positions at which to make model versions, such as 70 %, 80 %, 90 % and 100 % of a job's rows. It
-// goes back from the end in steps of 10 %, until the number of rows after the first position reaches following, but not beyond 10 %.
+// cutsAtLastTenths returns the stream positions at which to make model versions, such as 70 %, 80 %, 90 % and 100 % of a job's rows. The
+// argument following is the number of rows that should come after the first position. The first position is the latest multiple of 10 %
+// that leaves so many rows, or 10 % if none does.
 func cutsAtLastTenths(begin, rows, following int64) (cuts []int64) {
 	for k := int64(10); k > 0; k-- {
 		cuts = slices.Insert(cuts, 0, begin+k*rows/10)

@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 )
 
-// applyGraphSettings adds the settings that follow from the job's graph file: features, shared ids, labels, frozen tables and
-// the minimum batch size.
+// applyGraphSettings adds the settings that follow from the job's graph file: the features, the labels, the minimum batch size, which
+// features share embedding ids, and which embedding tables are frozen (not trained).
 func (j *pendingJob) applyGraphSettings(ctx context.Context) error {
 	s := j.doc.Spec
 	if s.Architecture.Kind != tidemill.Graph {

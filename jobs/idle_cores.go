@@ -18,8 +18,8 @@ const (
 	// coresPerLane is the number of cores that each of a job's parallel batches (lanes) can keep busy. It exceeds 1, because the engine
 	// and the parameter servers also use idle cores.
 	coresPerLane = 2
-	// mostAdvisedLanes is the most parallel batches (train.lanes) that are ever advised. The effect of more on the loss has not been
-	// measured.
+	// mostAdvisedLanes is the highest number of parallel batches (train.lanes) that is ever advised. It has not been measured how a higher
+	// number affects the loss.
 	mostAdvisedLanes = 32
 	// fewestLaneRows is the batch size below which waking another core costs more than it saves.
 	fewestLaneRows = 128
@@ -41,8 +41,8 @@ func describeIdleCores(a *tidemill.Assignment, parts, cores int, rows int64) str
 	if t.Round > 0 {
 		wider.Train.Lanes = min(wider.Train.Lanes, t.Round/max(fewestLaneRows, t.MinBatch))
 	}
-	// A job raises its number of parallel batches gradually as it trains. Advise a higher limit only if the job would exceed its present
-	// one for at least half of its rows.
+	// A job raises its number of parallel batches gradually as it trains. Advise a higher limit only if the job would then run more batches
+	// in parallel than it can now, for at least half of its rows.
 	if wider.Train.Lanes <= parts || order.LaneCountAt(&wider, rows/2) <= parts {
 		return ""
 	}
@@ -55,7 +55,7 @@ func describeIdleCores(a *tidemill.Assignment, parts, cores int, rows int64) str
 }
 
 // gainsFromMoreLanes reports whether it makes sense to advise a job to train more batches in parallel (lanes). The job must train on CPUs,
-// and have no setting whose effect depends on that number.
+// and have no setting whose effect depends on the number of lanes, such as gradient clipping.
 func gainsFromMoreLanes(s *tidemill.Spec) bool {
 	mayUseGPUs, _ := engine.GPUs(s)
 	return s.Architecture.Kind != tidemill.Auto && s.Optimizer.ClipNorm == 0 && s.Train.Staleness == 0 && !mayUseGPUs

@@ -16,12 +16,12 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
-// Many clients send all numbers as FP32. The price 9.99 then arrives as 9.98999977, which is another category. This file finds the
-// category that such a number stands for.
+// Many clients send all numbers as FP32, even in a column that the model treats as categorical. The category 9.99 then arrives as
+// 9.98999977, which the model would take for a different category. This file finds the category that such a rounded number stands for.
 
-// matchFP32Categories corrects the category columns of batch that have 64 bits but were sent as FP32. It replaces each value
-// with the category that it stands for. s is nil if the constant baseline serves, and nothing is replaced then. The caller
-// releases both batch and the result.
+// matchFP32Categories corrects the categorical columns of batch that have a 64-bit type in the model but were sent as FP32. It replaces
+// each value with the category that the value stands for. s is nil if the constant baseline serves, and nothing is replaced then. The
+// caller releases both batch and the result.
 func (v *version) matchFP32Categories(s *predict.Scorer, inputs []Input, place []int, batch arrow.RecordBatch) (arrow.RecordBatch, error) {
 	batch.Retain()
 	for at, p := range place {

@@ -77,7 +77,8 @@ func (s *Server) replacedSpec(ctx context.Context, model string, v tidemill.Vers
 	return nil, nil
 }
 
-// graphOutputNamed returns the output with the given name, or nil. It takes precedence over all other kinds of output.
+// graphOutputNamed returns the graph output with the given name, or nil. A graph output takes precedence over any other kind of output with
+// the same name, such as a derived column.
 func (v *version) graphOutputNamed(name string) *graphOutput {
 	for i := range v.outputs {
 		if v.outputs[i].Name == name {

@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// A request is sent by columns. If one row sends a value and another omits it, the second row has a null there. A row's
-// answer must not depend on the other rows, so the server treats a null in a windowed aggregate or a joined column as
+// A request holds its rows in columnar form. If one row has a value for a column and another row omits it, the second row gets a null in
+// that column. A row's answer must not depend on the other rows. So the server treats a null in a windowed aggregate or a joined column as
 // omitted, and computes the value.
 
 // keepsNulls reports whether the server must leave the nulls of a request as they are, instead of computing values for them. Tools that
@@ -25,9 +25,11 @@ func keepsNulls(ctx context.Context, c *Call) bool {
 	return strings.HasPrefix(c.Version, holdPrefix) && len(metadata.ValueFromIncomingContext(ctx, tensor.FillNullsHeader)) == 0
 }
 
-// planNullInputs decides in which request columns the server replaces nulls with values that it computes, and which joins that needs. Only
-// optional columns qualify: windowed aggregates and joined columns. partial holds their names. place maps the model's columns to the
-// request's inputs, and given is that mapping without the columns in partial.
+// planNullInputs chooses the request columns whose nulls the server replaces with computed values, and the joins that are needed to compute
+// them. Only optional columns qualify: windowed aggregates and joined columns.
+//
+// place maps the model's columns to the request's inputs. The result partial holds the names of the chosen columns. The result given is the
+// same mapping as place, but with the chosen columns marked as not sent.
 func (v *version) planNullInputs(c *Call, batch arrow.RecordBatch, place []int) (partial []string, given []int) {
 	given = place
 	if c.keepsNulls || (v.windows == nil && v.lookups == nil) {
@@ -53,9 +55,9 @@ func (v *version) planNullInputs(c *Call, batch arrow.RecordBatch, place []int) 
 	return partial, given
 }
 
-// addAndFillColumns calls add, which appends the columns that a batch lacks, and also uses it to fill in nulls. The columns
-// named in partial are hidden from add, so that it computes them. They keep their positions and their values, and only their
-// nulls are replaced. The caller releases both batch and the result.
+// addAndFillColumns appends the columns that batch lacks, and fills in the nulls of the columns named in partial. The function add computes
+// missing columns, so the columns in partial are hidden from it and computed too. In the result, these columns keep their positions and
+// their non-null values. The caller releases both batch and the result.
 func addAndFillColumns(batch arrow.RecordBatch, partial []string, add func(arrow.RecordBatch) (arrow.RecordBatch, error)) (arrow.RecordBatch, error) {
 	if len(partial) == 0 {
 		return add(batch)

@@ -15,8 +15,8 @@ func isTrainedGraph(m *snapshot.Manifest) bool {
 	return m.Spec.Architecture.Trained && m.GraphSnapshot() == m.Number
 }
 
-// makeMissedVersions turns snapshots older than m into model versions, if these are required and the previous trainer died before making
-// them.
+// makeMissedVersions makes the required model versions that the previous trainer did not make before it died. It makes them from snapshots
+// older than m.
 func (o *versionMaker) makeMissedVersions(ctx context.Context, m *snapshot.Manifest) error {
 	if first := m.GraphSnapshot(); o.offered == 0 && m.Spec.Architecture.Trained && first != 0 && first != m.Number {
 		return o.makeVersionIf(ctx, first, isTrainedGraph)

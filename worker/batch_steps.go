@@ -75,8 +75,10 @@ func (b *batchProcessor) readRows(ctx context.Context, rng tidemill.Range) (err 
 	return b.usePrecomputedInputs()
 }
 
-// canUsePrecomputedInputs reports whether the batch can use the model inputs that were computed when its rows were read ahead. It cannot
-// if the state of the windowed aggregates must be pulled separately from the weights, or if some rows only update the aggregates.
+// canUsePrecomputedInputs reports whether the batch can use the model inputs that were computed when its rows were read ahead. The inputs
+// must have been computed with the model's current feature plan. A job with windowed aggregates also cannot use them in these cases:
+//   - The job caches frequently used embedding rows, so the aggregates' state is pulled separately from the weights.
+//   - The batch has warm-up rows, which only update the aggregates.
 func (b *batchProcessor) canUsePrecomputedInputs() bool {
 	if b.m.Memory != nil && (b.hot != nil || b.hasWarmUpRows()) {
 		return false

@@ -50,8 +50,9 @@ func (p *slotPools) forJob(s *tidemill.Spec, profile string) chan struct{} {
 	return p.cpuSlots
 }
 
-// threadsPerSlot returns the number of threads for one batch, for engines that run their own threads. It is the batch's share of the
-// cores. It is 1 in synchronous training (staleness 0), where sums must not depend on the machine.
+// threadsPerSlot returns the number of threads for one batch, for engines that run their own threads. This is normally the batch's share of
+// the cores. Synchronous training (staleness 0) gets one thread, so that floating-point sums do not depend on the machine's number of
+// cores.
 func (p *slotPools) threadsPerSlot(s *tidemill.Spec) int {
 	if s.Train.Staleness == 0 {
 		return 1

@@ -161,7 +161,8 @@ func (a *app) benchLabelledLogs(ctx context.Context, cfg bench.QualityConfig) er
 				}
 				row = append(row, cell)
 			}
-			rows = append(rows, append(row, fmt.Sprint(r.Found), fmt.Sprint(r.FalseCases), fmt.Sprintf("%.1f", r.FalseAlertsPer1000)))
+			row = append(row, fmt.Sprint(r.IncidentsFound), fmt.Sprint(r.FalsePositiveCases), fmt.Sprintf("%.1f", r.FalseAlertsPer1000Rows))
+			rows = append(rows, row)
 		}
 		display.Table(w, "SET ROWS INCIDENTS BY-TAIL BY-PREDICTION COUNT-PER-KEY Z-SCORE FOUND FALSE PER-1000", rows)
 		fmt.Fprintln(w, "\nThe four rankings have their average precision over cases. FOUND counts the incidents with an alert,")
@@ -199,7 +200,9 @@ func (a *app) benchKerasModels(ctx context.Context, cfg bench.QualityConfig) err
 	return a.printResult(results, func(w io.Writer) {
 		var rows [][]string
 		for _, r := range results {
-			rows = append(rows, []string{r.Model, r.Output, fmt.Sprintf("%.4f", r.AUC), fmt.Sprintf("%.4f", r.KerasAUC), fmt.Sprint(r.KerasBatch)})
+			rows = append(rows, []string{
+				r.Model, r.Output, fmt.Sprintf("%.4f", r.TidemillAUC), fmt.Sprintf("%.4f", r.KerasAUC), fmt.Sprint(r.KerasBatchSize),
+			})
 		}
 		display.Table(w, "MODEL OUTPUT TIDEMILL KERAS KERAS-BATCH", rows)
 	})

@@ -7,8 +7,8 @@ package gate
 // then its versions are tested but none is announced as the champion, so serving replicas load one version instead of all.
 func (l *Line) awaitsLastVersion() bool { return l.cfg.FewVersions && !l.s.Caught }
 
-// postponeChampionRecord is called when a new champion is chosen but must not be announced until the job's last version exists. If the
-// winner is the job's newest version, it discards the losses that justified the choice, because later rows will make them out of date.
+// postponeChampionRecord takes the place of announcing a new champion until the job's last version exists. If the job's newest version is
+// the one chosen to serve, it discards the pending evidence for that choice, because later rows will make the evidence out of date.
 func (l *Line) postponeChampionRecord() {
 	if l.s.Serves == byNewest {
 		l.pending = nil
@@ -23,8 +23,8 @@ func (l *Line) reportAllTestedRows() {
 	}
 }
 
-// countUnscoredRows records how many rows the job has trained, including those that were not scored. The reported loss of the serving
-// model then covers the last third of all the job's rows, and not only a third of those after its first version.
+// countUnscoredRows records how many rows the job has trained, including rows that were not scored. The reported loss of the serving model
+// is a mean over the last third of the rows. Without this count, it would cover only a third of the rows after the job's first version.
 func (f *servedLossState) countUnscoredRows(trained int64) {
 	for _, w := range []*recentMeanLosses{&f.Fresh, &f.Delayed} {
 		w.Span = max(w.Span, float64(trained))

@@ -16,9 +16,8 @@ func (l *Line) noteTrainedStart(version int64) {
 	}
 }
 
-// awaitsTrainedStart gives the pretrained model that a job started from the first chance to serve. It reports whether the candidate a must
-// wait for that reason. The job's newest version waits while only the constant baseline serves and the pretrained model is not clearly
-// worse.
+// awaitsTrainedStart reports whether the candidate a must wait, so that the job's pretrained first version gets the first chance to serve.
+// Only the job's newest version waits. It does so while the constant baseline serves and the pretrained version is not clearly worse.
 func (l *Line) awaitsTrainedStart(a int) bool {
 	s := &l.s
 	waiting := s.Start != 0 && s.Kept == s.Start && s.Serves == byConstant
@@ -56,8 +55,9 @@ func (l *Line) serveTrainedStart(next int) {
 	l.addChampionRecord(KindTakeover, s.Start, s.Start, evidence.Detail)
 }
 
-// trainedStartEvidence returns the record that tells the user why the job's pretrained first version was chosen to serve: a passed check
-// with the compared losses. next says in which role the version won, as the job's newest or as the fallback.
+// trainedStartEvidence returns a check result that tells the user why the job's pretrained first version was chosen to serve. The result
+// has the status Passed, and holds the losses that were compared. next is byNewest if the version won as the job's newest version, and
+// byKept if it won as the fallback version.
 func (l *Line) trainedStartEvidence(next int) tidemill.Check {
 	s := &l.s
 	r, against := s.Stretch[next], "constant_loss"

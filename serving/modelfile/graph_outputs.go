@@ -9,11 +9,11 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// Outputs returns all outputs of a graph that has several, indexed by output name and then by row. If a value is not finite,
-// the row's values for that output are NaN. The rows are as for Replay. For any other model, the error wraps
-// tidemill.ErrInvalid.
+// Outputs returns all outputs of a model whose graph has several, indexed by output name and then by row. If an output has a value that is
+// not finite, all its values in that row are NaN. The rows are treated as consecutive events, as in [Model.Replay].
 //
-// A graph needs a program that is built with the tag tensorflow.
+// If the model is not a graph with several outputs, the error wraps [tidemill.ErrInvalid]. To run a graph, the program must be built with
+// the tag tensorflow.
 func (m *Model) Outputs(ctx context.Context, rows ...Row) (map[string][][]float64, error) {
 	var names []string
 	for _, f := range predict.GraphOutputFields(m.spec) {

@@ -21,7 +21,7 @@ type Join struct {
 	AggregateText string `json:"aggregate,omitempty"` // such as "SUM(amount) over 30d"; empty for a table
 	OnClause      string `json:"clause"`
 	JoinedEvents  int64  `json:"events"` // number of events that were joined
-	MatchedEvents int64  `json:"found"`  // number of those that found a row
+	MatchedEvents int64  `json:"found"`  // number of joined events that had a matching row
 }
 
 // addJoins adds to the page the joins that feed each model for which wanted returns true. It adds none if the stream processors (pipes)
@@ -60,7 +60,8 @@ func joinsBefore(topic string, pipes []wire.PipeStatus) (joins []Join) {
 		}
 		if l.Aggregate != nil {
 			j.AggregateText = describeAggregate(&l)
-			l.Name, l.Aggregate = l.Topic, nil // make the ON clause formatted below name the joined topic, not the aggregate's output column
+			// The ON clause must name the joined topic, not the aggregate's output column. So format it as for a table.
+			l.Name, l.Aggregate = l.Topic, nil
 		}
 		j.OnClause = sql.FormatJoinCondition(&l, "")
 		joins = append(joins, j)

@@ -11,35 +11,38 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// This file scores the initial backlog: the rows that were in the topic when a job was submitted. Each version is tested on
-// the first rows that follow it. If the job has a label delay, a sample of the rows up to the next version is also scored,
-// each row by a version that is one delay older. Both use the same pass over the topic, so that windowed aggregates are
-// restored and computed only once.
+// This file scores the initial backlog: the rows that were in the topic when a job was submitted. Each model version is tested on the first
+// rows that follow it.
+//
+// If the job's labels arrive late (a label delay), a sample of the rows up to the next version is scored as well. Each sampled row is
+// scored by a version that predates the row by the label delay. The test and the sample share one pass over the topic, so that windowed
+// aggregates are restored and computed only once.
 
-// sampleRows is the target size of the sample of rows that are scored among those that predate the job (the backlog). The first earlyShare
-// of the backlog is too old to count in the final reported loss, so it is sampled ten times more sparsely.
 const (
+	// sampleRows sets the sampling rate for the backlog. At this rate, a sample of the whole backlog would have about sampleRows rows.
 	sampleRows = 120_000
+	// earlyShare is the fraction of the backlog, from its start, that is too old to count in the final reported loss. This part is
+	// sampled at a tenth of the rate.
 	earlyShare = 0.55
 )
 
 // backlogSample says which of the rows between two consecutive model versions are scored to simulate late labels. Each such row is scored
 // by an older version, which has seen only the labels that would have arrived by then.
 type backlogSample struct {
-	startStreamPosition         int64            // stream position of the earlier of the two versions, as the sum of its partition offsets
+	earlierVersionPosition      int64            // stream position of the earlier of the two versions, as the sum of its partition offsets
 	offsetsBetweenModelVersions []tidemill.Range // the offsets of all rows between the two versions, by partition
 	rowsBetweenModelVersions    int64            // number of rows in offsetsBetweenModelVersions
 	// For each partition, the first part of its range in offsetsBetweenModelVersions; the sample is drawn from these rows.
 	sampledRanges              []tidemill.Range
 	samplingRate               float64 // share of the rows in sampledRanges that are scored
 	inverseSamplingProbability float64 // number of rows in offsetsBetweenModelVersions that each scored row represents
-	// versionIfNoneOldEnough is the model version that scores a row if no version predates the row by the full label delay. If it is 0,
+	// fallbackScoringVersion is the model version that scores a row if no version predates the row by the full label delay. If it is 0,
 	// such rows are left out.
-	versionIfNoneOldEnough int64
+	fallbackScoringVersion int64
 }
 
-// scoreInitialBacklog tests one model version, by, on rows that were trained after it and before the following version, next. It takes only
-// rows that were already in the topic when the job began.
+// scoreInitialBacklog tests a model version on rows that were trained between that version and the following one. The arguments by and next
+// are these two versions. Only rows that were already in the topic when the job began are used.
 func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next *gate.Offer) error {
 	if by.Cut == nil {
 		return nil
@@ -79,8 +82,8 @@ func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next 
 	return p.sendDelayedLossEvents(ctx, delayed)
 }
 
-// countUnscoredRows passes the number of trained rows, scored or not, to the meters of forecast errors and task metrics. They size their
-// window of recent rows from it, so that it matches the window of the serving model's reported loss.
+// countUnscoredRows passes the number of trained rows, scored or not, to the meters of forecast errors and task metrics. The meters use the
+// number to size their windows of recent rows. They then cover the same rows as the reported loss of the serving model.
 func (p *Driver) countUnscoredRows(trained int64) {
 	p.series.recent.CountUnscoredRows(trained)
 	// The task metrics keep a sample of limited size. Tell them to expect only three quarters of the rows that will be scored, so that the
@@ -101,12 +104,17 @@ func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []ti
 		end = min(end, stop.Rows())
 	}
 	all := float64(end - first)
-	// If no version predates a row by the full label delay, d.tenth scores the row instead. Advance d.tenth to the current version after
-	// about each tenth of the backlog. The threshold is 8 %, because versions are not made at exact tenths.
+	// d.tenth is the fallback version, which scores a row if no version predates the row by the full label delay. Advance it to the current
+	// version after about each tenth of the backlog. The threshold is 8 %, because versions are not made at exact tenths.
 	if d.tenth.Version == 0 || float64(by.Cut.Rows()-d.tenth.Cut.Rows()) >= 0.08*all {
 		d.tenth = by
 	}
-	s := &backlogSample{startStreamPosition: by.Cut.Rows(), offsetsBetweenModelVersions: whole, sampledRanges: slices.Clone(whole), versionIfNoneOldEnough: d.tenth.Version}
+	s := &backlogSample{
+		earlierVersionPosition:      by.Cut.Rows(),
+		offsetsBetweenModelVersions: whole,
+		sampledRanges:               slices.Clone(whole),
+		fallbackScoringVersion:      d.tenth.Version,
+	}
 	for _, r := range whole {
 		s.rowsBetweenModelVersions += r.Next - r.First
 	}
@@ -114,14 +122,14 @@ func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []ti
 		return nil
 	}
 	if served := p.line.Served(); served != nil && served.AtDelay && !delay.Forever {
-		s.versionIfNoneOldEnough = 0
+		s.fallbackScoringVersion = 0
 	}
 	near := p.shareNearCut(by, next, s.rowsBetweenModelVersions)
 	for i, r := range whole {
 		s.sampledRanges[i].Next = r.First + int64(math.Ceil(near*float64(r.Next-r.First)))
 	}
 	s.samplingRate = sampleRows / (near * all)
-	if float64(s.startStreamPosition-first) < earlyShare*all {
+	if float64(s.earlierVersionPosition-first) < earlyShare*all {
 		s.samplingRate /= 10
 	}
 	s.samplingRate = min(1, s.samplingRate)
@@ -129,8 +137,9 @@ func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []ti
 	return s
 }
 
-// shareNearCut returns the fraction of the rows between two versions to use for measuring the loss with late labels. Only rows soon after
-// the earlier version, by, are used, because a version would be too stale for the others. span is the number of rows between the two.
+// shareNearCut returns the fraction of the rows between the versions by and next to use for measuring the loss with late labels. Only rows
+// soon after the earlier version are used, because that version is too stale for later rows. span is the number of rows between the two
+// versions.
 func (p *Driver) shareNearCut(by gate.Serving, next *gate.Offer, span int64) float64 {
 	d, delay := &p.delayed, p.cfg.Gate.Delay
 	gap := float64(span)
@@ -143,8 +152,9 @@ func (p *Driver) shareNearCut(by gate.Serving, next *gate.Offer, span int64) flo
 	return float64(gate.Scored(delay, span, gap)) / float64(span)
 }
 
-// scanBacklog reads the topic once for two purposes. It passes the rows in the ranges tested to the function test, which takes ownership of
-// them. It also scores the rows of the sample s as if labels arrived late, and returns these losses.
+// scanBacklog reads the topic once for two purposes. First, it calls the function test with the rows whose offsets are listed in tested.
+// That function takes ownership of the rows. Second, it scores the rows of the sample s as if labels arrived late, and returns their
+// losses.
 func (p *Driver) scanBacklog(ctx context.Context, s *backlogSample, tested []tidemill.Range, test func(tidemill.Batch) error) ([]gate.Delayed, error) {
 	ranges := slices.Clone(tested)
 	for i := range ranges {
@@ -158,7 +168,7 @@ func (p *Driver) scanBacklog(ctx context.Context, s *backlogSample, tested []tid
 				return err
 			}
 		}
-		// Split the sampled rows where the tested rows end. The first part can then reuse the losses that test has just computed.
+		// Split the sampled rows where the tested rows end. The first part can then reuse the losses from the call of test above.
 		split := min(head.Next, near.Next)
 		for _, part := range []tidemill.Range{{First: near.First, Next: split}, {First: split, Next: near.Next}} {
 			if part.Empty() {
@@ -193,9 +203,9 @@ func (p *Driver) scoreBacklogSample(ctx context.Context, s *backlogSample, b tid
 	defer sample.Rows.Release()
 	r := s.offsetsBetweenModelVersions[b.Partition]
 	position := func(offset int64) int64 {
-		return s.startStreamPosition + int64(float64(offset-r.First)*float64(s.rowsBetweenModelVersions)/float64(r.Next-r.First))
+		return s.earlierVersionPosition + int64(float64(offset-r.First)*float64(s.rowsBetweenModelVersions)/float64(r.Next-r.First))
 	}
-	return p.scoreAtLabelDelay(ctx, sample, position, gate.Delayed{Stride: s.inverseSamplingProbability}, s.versionIfNoneOldEnough)
+	return p.scoreAtLabelDelay(ctx, sample, position, gate.Delayed{Stride: s.inverseSamplingProbability}, s.fallbackScoringVersion)
 }
 
 // batchLossesOfVersion caches a stored version's loss on each row of one batch. The zero value has no rows.

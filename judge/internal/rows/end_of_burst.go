@@ -11,7 +11,7 @@ import (
 // When rows arrive quickly, the judge scores only a sample of them. It still scores all of the last rows of a burst, because
 // they show the current state of the stream, and no more rows may follow.
 const (
-	// newestRows is the least number of rows at the end of a burst that are all scored.
+	// newestRows is the number of rows at the end of a burst that are scored without sampling. It is rounded up to whole batches.
 	newestRows = 1000
 	// newestWait is how long the newest rows are held back to see whether a burst has ended. It is the time that newestRows rows take to
 	// arrive at SampleAbove rows a second, the rate above which only a sample is scored.
@@ -23,7 +23,7 @@ const (
 // newestWait has passed. It is safe for concurrent use.
 type burstEndFinder struct {
 	mu                          sync.Mutex
-	scoreOnlySampleUntil        time.Time              // until this time, rows arrive too fast to score them all, and only a sample may be scored
+	samplingUntil               time.Time              // until this time, rows arrive so fast that only a sample may be scored
 	lastBurstOffsetsByPartition map[int]tidemill.Range // the offsets of the last rows of the latest burst
 }
 
@@ -66,13 +66,13 @@ func (f *burstEndFinder) forward(ctx context.Context, in <-chan tidemill.Batch, 
 func (f *burstEndFinder) setSamplingUntil(end time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.scoreOnlySampleUntil = end
+	f.samplingUntil = end
 }
 
 func (f *burstEndFinder) isSampling() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return time.Now().Before(f.scoreOnlySampleUntil)
+	return time.Now().Before(f.samplingUntil)
 }
 
 func (f *burstEndFinder) markAsNewest(batches []tidemill.Batch) {

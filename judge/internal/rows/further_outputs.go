@@ -13,7 +13,7 @@ import (
 // An OutputMeter measures the losses of a graph's additional outputs on recent rows. The results are only reported, and do not affect
 // which version serves. The zero value is ready to use.
 type OutputMeter struct {
-	lossesByOutput []*outputloss.Account // indexed like Spec.MoreLabels
+	lossesByOutput []*outputloss.Account // the recent losses of each additional output, indexed like Spec.MoreLabels
 }
 
 // Add computes the losses of the outputs of s on the labelled rows of b, and returns the updated metrics. last holds the
