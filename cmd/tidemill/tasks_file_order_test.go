@@ -29,10 +29,13 @@ func sortedByTime(rows []shopRow) []shopRow {
 	return slices.SortedStableFunc(slices.Values(rows), func(a, b shopRow) int { return a.time.Compare(b.time) })
 }
 
-// folderOf writes rows to two files in a new folder.
+// folderOf writes rows to two files in a new folder. Each file becomes a batch, and the first has a multiple of 16 rows. TensorFlow
+// computes the rows after a batch's last full vector with scalar code, which rounds differently.
 func folderOf(t *testing.T, rows []shopRow, format func([]shopRow) string) string {
+	const vectorLen = 16
 	dir := t.TempDir()
-	for i, part := range [][]shopRow{rows[:len(rows)/3], rows[len(rows)/3:]} {
+	split := len(rows) / 3 / vectorLen * vectorLen
+	for i, part := range [][]shopRow{rows[:split], rows[split:]} {
 		if err := os.WriteFile(filepath.Join(dir, fmt.Sprint(i, ".csv")), []byte(format(part)), 0o600); err != nil {
 			t.Fatal(err)
 		}
