@@ -23,7 +23,7 @@ func (t *Pipes) joinSource(ctx context.Context, rec *Record, from source.Topic, 
 			table := rec.Reads.Tables[d.Topic]
 			return tables.Config{
 				Definition: d, Stream: t.cfg.Source, Logger: t.log.With("pipe", rec.Name), CheckpointStore: t.cfg.Bucket, CheckpointOwner: rec.checkpointOwner(),
-				RequiredTopicIdentity: table.Identity, AlwaysVisibleBefore: table.Known, OldestEventToServe: events.floor,
+				RequiredTopicIdentity: table.Identity, InitialRowsEnd: table.Known, OldestEventToJoin: events.floor,
 			}
 		})
 	})
@@ -78,8 +78,8 @@ func (r *pipeRunner) openJoinedSource(ctx context.Context, q *compiledQuery, not
 	if err != nil {
 		return nil, nil, err
 	}
-	joined.OmitsEventsWithDroppedHistory = true
-	joined.FillsMissingTimes = len(q.models) > 0 && edition.PipeTimes.In(r.rec.Reads.Rules)
+	joined.SkipsEventsTooOldToJoin = true
+	joined.UsesNowForMissingTimes = len(q.models) > 0 && edition.PipeTimes.In(r.rec.Reads.Rules)
 	view := *joined
 	view.ReportLookupCounts = r.countLookups
 

@@ -104,7 +104,9 @@ func (f *modelTopicWindows) defaultEventTime(m *predict.Model) time.Time {
 	if !edition.PipeTimes.In(m.Spec().Rules) { // no time passes after the newest event
 		appended = now
 	}
-	return follow.DefaultTime(m.Spec(), now, func() follow.Event { return follow.NewestEvent(m.Spec(), m.Version(), f.follower.Pages, appended, now) })
+	return follow.DefaultTime(m.Spec(), now, func() follow.EventTimes {
+		return follow.NewestEvent(m.Spec(), m.Version(), f.follower.Pages, appended, now)
+	})
 }
 
 // withDefaultEventTime adds the job's time column to rows that lack it, unless the job computes it. The caller releases the result.

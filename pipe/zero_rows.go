@@ -164,7 +164,7 @@ func (z *zeroFillRunner) followTables(ctx context.Context) *tables.Set {
 		return lookup.Floor{Time: z.oldestJoinedTime.Load(), Arrival: math.MaxInt64}, nil
 	}
 	set := tables.NewSet(z.definition.Lookups, func(d lookup.Definition) tables.Config {
-		return tables.Config{Definition: d, Stream: z.t.cfg.Source, Logger: z.log, OldestEventToServe: floor}
+		return tables.Config{Definition: d, Stream: z.t.cfg.Source, Logger: z.log, OldestEventToJoin: floor}
 	})
 	z.filler.Tables = zerofill.Tables{Lookups: set.Lookups, Sync: func() ([]*lookup.Table, error) { return set.Sync(ctx) }}
 	return set

@@ -14,7 +14,7 @@ import (
 // This file gives follow.DefaultTime to the request rows that omit their event time.
 
 // newestEvent returns the newest event that the version or its windows have seen.
-func (v *version) newestEvent() follow.Event {
+func (v *version) newestEvent() follow.EventTimes {
 	var pages []*windowed.Pages
 	var appended time.Time
 	if f := v.windows; f != nil {

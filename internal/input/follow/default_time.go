@@ -11,15 +11,15 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// An Event holds the times of the newest event of a topic: when it happened, and when it was appended. The zero value means that no
+// EventTimes holds the times of the newest event of a topic: when it happened, and when it was appended. The zero value means that no
 // event is known.
-type Event struct{ Time, AppendTime time.Time }
+type EventTimes struct{ Time, AppendTime time.Time }
 
 // NewestEvent returns the times of the newest event that model version v has trained on, or that its windowed aggregates have counted.
 //
 // pages holds the state of the aggregates. An event time in pages is ignored if it is more than an hour after now. appended is the time at
 // which the last counted row was appended to the topic, or zero if that time is unknown.
-func NewestEvent(s *tidemill.Spec, v tidemill.Version, pages []*windowed.Pages, appended, now time.Time) Event {
+func NewestEvent(s *tidemill.Spec, v tidemill.Version, pages []*windowed.Pages, appended, now time.Time) EventTimes {
 	const clockSkew = time.Hour
 	var newest int64
 	for _, p := range pages {
@@ -31,15 +31,15 @@ func NewestEvent(s *tidemill.Spec, v tidemill.Version, pages []*windowed.Pages, 
 		newest = v.Watermark + s.Time.MaxOutOfOrder.Milliseconds()
 	}
 	if newest == 0 {
-		return Event{}
+		return EventTimes{}
 	}
-	return Event{Time: time.UnixMilli(newest), AppendTime: cmp.Or(appended, v.Created)}
+	return EventTimes{Time: time.UnixMilli(newest), AppendTime: cmp.Or(appended, v.Created)}
 }
 
 // DefaultTime returns the event time to assume for a request or row that has none. It is usually now. For a recommender, the clock instead
 // continues from the newest event: the result is that event's time plus the time since it was appended. This keeps the users' past events
 // within the windows of the aggregates even if the data is old.
-func DefaultTime(s *tidemill.Spec, now time.Time, newest func() Event) time.Time {
+func DefaultTime(s *tidemill.Spec, now time.Time, newest func() EventTimes) time.Time {
 	if !task.Catalogue.In(s) {
 		return now
 	}

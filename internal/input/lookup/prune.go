@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// MaxHistoryBytes is the memory that a table spends on rows that are not known to be needed. Beyond it, Prune drops the oldest quarter.
+// MaxHistoryBytes is the memory that a table may spend on old rows that no expected event needs. If the table's history is larger, Prune
+// drops the oldest such rows, down to three quarters of this size.
 const MaxHistoryBytes = 24 << 20
 
 // maxHistoryRows is the number of the smallest rows that fit into MaxHistoryBytes.

@@ -101,9 +101,9 @@ func compareRows(a, b row) int {
 // An Origin says where the rows of a batch were in their topic. The zero value is for rows that are added in order, and that every
 // event may see.
 type Origin struct {
-	// Stamps orders the rows of different partitions. It is nil if the topic has one partition.
 	Partition int
-	Stamps    []int64
+	// Stamps orders the rows of different partitions. It is nil if the topic has one partition.
+	Stamps []int64
 	// Arrivals holds the append time of each row, or math.MinInt64 for a row that every event may see. It may be nil.
 	Arrivals []int64
 	// Following is the number of rows that are known to follow the batch in the topic.

@@ -102,7 +102,7 @@ type history struct {
 // Stats describes a Table.
 type Stats struct {
 	Keys, Rows int64 // present numbers of keys and of rows
-	// Bytes estimates its memory. HistoryBytes is the part for rows other than each key's newest.
+	// Bytes estimates its memory. HistoryBytes is the part for all rows except the first of each key.
 	Bytes, HistoryBytes int64
 	// Oldest and Newest are the extremes of the times that were added. Oldest > Newest if there were none.
 	Oldest, Newest int64

@@ -65,7 +65,7 @@ func (c *Cache) Open(lookups []tidemill.Lookup) *Set {
 		}
 		cfg := Config{Definition: lookup.DefinitionOf(&lookups[i]), Stream: c.Stream, CheckpointStore: c.CheckpointStore, Logger: c.Logger}
 		if !c.KeepsAllHistory {
-			cfg.OldestEventToServe = FloorOfRequests
+			cfg.OldestEventToJoin = FloorOfRequests
 		}
 		key := definitionKey(cfg.Definition)
 		e := c.entriesByDefinition[key]

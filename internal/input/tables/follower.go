@@ -35,19 +35,19 @@ type Config struct {
 	// RequiredTopicIdentity is the unique id that the topic must have, so that reading fails if the topic was deleted and created again. If
 	// it is "", any topic of that name is accepted, and the table is rebuilt when the topic is replaced.
 	RequiredTopicIdentity string
-	// AlwaysVisibleBefore holds one offset for each partition of the table's topic. The rows before these offsets are the table's initial
+	// InitialRowsEnd holds one offset for each partition of the table's topic. The rows before these offsets are the table's initial
 	// contents, and may be joined with any event. A later row is joined only with events that arrived after that row. If the field is nil,
 	// arrival times are ignored for all rows.
-	AlwaysVisibleBefore tidemill.Cut
-	// OldestEventToServe returns lower bounds for the event time and the arrival time of the events that are still to be joined. The table
+	InitialRowsEnd tidemill.Cut
+	// OldestEventToJoin returns lower bounds for the event time and the arrival time of the events that are still to be joined. The table
 	// may drop rows that only earlier events need. If the function is nil, the table keeps all rows.
-	OldestEventToServe func(context.Context) (lookup.Floor, error)
+	OldestEventToJoin func(context.Context) (lookup.Floor, error)
 
 	availableMemory func() (bytes int64, known bool) // reports the free memory; nil means ram.AvailableForHeap
 }
 
 // FloorOfRequests returns the earliest event time and arrival time that live requests may still look up. Use it as
-// Config.OldestEventToServe, so that a table drops older history.
+// Config.OldestEventToJoin, so that a table drops older history.
 func FloorOfRequests(context.Context) (lookup.Floor, error) {
 	return lookup.Floor{Time: time.Now().UnixMilli(), Arrival: math.MaxInt64}, nil
 }
@@ -331,9 +331,9 @@ func (f *Follower) originOf(r source.Reader, b tidemill.Batch, partitions int) l
 			o.Stamps = append(o.Stamps, stamp.Time+int64(stamp.Index))
 		}
 	}
-	if f.cfg.AlwaysVisibleBefore != nil {
+	if f.cfg.InitialRowsEnd != nil {
 		o.Arrivals = source.Arrivals(r, b)
-		for i := 0; i < len(o.Arrivals) && f.cfg.AlwaysVisibleBefore.Covers(b.Partition, b.Offset(i)); i++ {
+		for i := 0; i < len(o.Arrivals) && f.cfg.InitialRowsEnd.Covers(b.Partition, b.Offset(i)); i++ {
 			o.Arrivals[i] = math.MinInt64
 		}
 	}
@@ -363,10 +363,10 @@ func (f *Follower) add(ctx context.Context, s *tableState, b tidemill.Batch, o l
 
 // prune drops the old row versions that no future event can be joined with, if they take too much memory. The caller holds s.tableWriteMu.
 func (f *Follower) prune(ctx context.Context, s *tableState) error {
-	if f.cfg.OldestEventToServe == nil || s.table.Stats().HistoryBytes <= lookup.MaxHistoryBytes {
+	if f.cfg.OldestEventToJoin == nil || s.table.Stats().HistoryBytes <= lookup.MaxHistoryBytes {
 		return nil
 	}
-	floor, err := f.cfg.OldestEventToServe(ctx)
+	floor, err := f.cfg.OldestEventToJoin(ctx)
 	if err == nil {
 		s.table.Prune(floor)
 	}

@@ -18,11 +18,11 @@ import (
 // to date after they have read a batch of events, so the batch is joined with every table row that arrived before it.
 type JoinedTopic struct {
 	source.Topic
-	// OmitsEventsWithDroppedHistory decides what happens to an old event that needs row versions which a table has already dropped from
+	// SkipsEventsTooOldToJoin decides what happens to an old event that needs row versions which a table has already dropped from
 	// memory. If it is true, readers skip the event and report it as a bad record. Otherwise the event's joined columns are null.
-	OmitsEventsWithDroppedHistory bool
-	// FillsMissingTimes makes an event that has no time join with the tables' current rows. Otherwise its joined columns are null.
-	FillsMissingTimes bool
+	SkipsEventsTooOldToJoin bool
+	// UsesNowForMissingTimes makes an event that has no time join with the tables' current rows. Otherwise its joined columns are null.
+	UsesNowForMissingTimes bool
 	// ReportLookupCounts is called after each batch, with counts for each look-up, such as how many events found a row. It may be nil.
 	ReportLookupCounts func([]lookup.Counts)
 
@@ -134,7 +134,7 @@ func (r *joinedReader) Next(ctx context.Context, most int) (tidemill.Batch, erro
 		r.joiner = lookup.NewJoiner(r.topic.lookups, b.Rows.Schema())
 	}
 	events := lookup.Events{Rows: b.Rows, Arrivals: source.Arrivals(r.Reader, b)}
-	if r.topic.FillsMissingTimes {
+	if r.topic.UsesNowForMissingTimes {
 		events.Now = time.Now()
 	}
 	joined, gaps, err := r.joiner.Join(tables, events)
@@ -142,7 +142,7 @@ func (r *joinedReader) Next(ctx context.Context, most int) (tidemill.Batch, erro
 		return tidemill.Batch{}, err
 	}
 	b.Rows, r.omittedEvents = joined, nil
-	if r.topic.OmitsEventsWithDroppedHistory && len(gaps) > 0 {
+	if r.topic.SkipsEventsTooOldToJoin && len(gaps) > 0 {
 		defer joined.Release()
 		r.omittedEvents = gaps
 		if b, err = r.omitGaps(b); err != nil {

@@ -209,7 +209,7 @@ func (k *Keeper) renew(ctx context.Context, u usedTable, last *lookup.Checkpoint
 	if err != nil {
 		return last, err
 	}
-	cfg := Config{Definition: u.Definition, Stream: k.Stream, CheckpointStore: k.CheckpointStore, OldestEventToServe: FloorOfRequests}
+	cfg := Config{Definition: u.Definition, Stream: k.Stream, CheckpointStore: k.CheckpointStore, OldestEventToJoin: FloorOfRequests}
 	if last == nil || last.Identity != info.Identity {
 		last = &lookup.CheckpointHeader{Position: lookup.Position{Identity: info.Identity, Cut: info.First}}
 		err := openCheckpoint(ctx, &cfg, topic, &info, func(r *lookup.CheckpointReader) error {

@@ -160,7 +160,7 @@ func TestStartFollowsTheKeys(t *testing.T) {
 	start := func(stream *countingStream, last, most int64) {
 		t.Helper()
 		stream.rows.Store(0)
-		f := follow(t, Config{Stream: stream, CheckpointStore: store, OldestEventToServe: FloorOfRequests})
+		f := follow(t, Config{Stream: stream, CheckpointStore: store, OldestEventToJoin: FloorOfRequests})
 		wantValue(t, f, last, keys, fmt.Sprint(last))
 		wantValue(t, f, last-100_000, keys, fmt.Sprint(last-100_000))
 		wantValue(t, f, 7, keys, "dropped")
@@ -227,11 +227,11 @@ func TestJoinedTopic(t *testing.T) {
 	lookups := []tidemill.Lookup{asOf}
 	joined := must(Join(t.Context(), stream, events, lookups, func() *Set {
 		return NewSet(lookups, func(d lookup.Definition) Config {
-			return Config{Definition: d, Stream: stream, AlwaysVisibleBefore: tidemill.Cut{rows}, OldestEventToServe: func(context.Context) (lookup.Floor, error) { return lookup.Floor{Time: rows}, nil }}
+			return Config{Definition: d, Stream: stream, InitialRowsEnd: tidemill.Cut{rows}, OldestEventToJoin: func(context.Context) (lookup.Floor, error) { return lookup.Floor{Time: rows}, nil }}
 		})
 	}))
 	defer joined.Close()
-	joined.OmitsEventsWithDroppedHistory = true
+	joined.SkipsEventsTooOldToJoin = true
 	r := must(joined.Reader(t.Context(), 0, 0))
 	defer r.Close()
 	b := must(r.Next(t.Context(), 10))

@@ -68,7 +68,7 @@ func NewForJob(s *tidemill.Spec) *State {
 	switch o := task.ObjectiveOf(s); {
 	case o.Loss == task.OutcomeLogLoss:
 		return New(likelihood)
-	case o.OwnBaseline != "":
+	case o.OwnBaselineName != "":
 		return New(ownBaseline)
 	}
 	state := New(Kind(s))

@@ -130,7 +130,7 @@ func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, 
 		p.judge.delay = e.spec.Label.Delay
 	}
 	if e.spec.Gate.Mode != tidemill.GateOff {
-		cfg := gate.Config{Model: e.spec.Model, Partitions: 1, Gate: e.spec.Gate, Delay: p.judge.delay, Regression: p.objective.Loss == task.SquaredError, OwnBaseline: p.objective.OwnBaseline}
+		cfg := gate.Config{Model: e.spec.Model, Partitions: 1, Gate: e.spec.Gate, Delay: p.judge.delay, Regression: p.objective.Loss == task.SquaredError, OwnBaseline: p.objective.OwnBaselineName}
 		p.judge.line, err = gate.NewLine(cfg, loss == engine.LossLogistic || loss == engine.LossSoftmax, nil)
 	}
 	return p, err

@@ -31,14 +31,14 @@ type Objective struct {
 	// the probability of the value that occurred, so every row with a value is scored as a positive example.
 	Outcome tidemill.LabelSpec
 	Loss    Loss
-	// OwnBaseline names the baseline that the job's model supplies. It is "" if the baseline is a constant.
-	OwnBaseline string
+	// OwnBaselineName names the baseline that the job's model supplies. It is "" if the baseline is a constant.
+	OwnBaselineName string
 }
 
 // ObjectiveOf returns the objective of a job.
 func ObjectiveOf(s *tidemill.Spec) Objective {
 	t := Of(s)
-	o := Objective{Outcome: s.Label, Loss: t.loss, OwnBaseline: OwnBaselineName(s)}
+	o := Objective{Outcome: s.Label, Loss: t.loss, OwnBaselineName: OwnBaselineName(s)}
 	if t.outcome != nil {
 		o.Outcome = tidemill.LabelSpec{Column: t.outcome(s)}
 	}
@@ -50,7 +50,7 @@ func ObjectiveOf(s *tidemill.Spec) Objective {
 func (o Objective) HasConstant() bool { return o.Loss != OutcomeLogLoss }
 
 // Baseline returns the name of the baseline, for messages.
-func (o Objective) Baseline() string { return cmp.Or(o.OwnBaseline, constantBaseline) }
+func (o Objective) Baseline() string { return cmp.Or(o.OwnBaselineName, constantBaseline) }
 
 // IsComparable reports whether losses that were measured under o and under other can be compared. It assumes that both were measured on the
 // same rows, with the same labels.

@@ -15,7 +15,7 @@ import (
 
 const second = 1_000_000
 
-// A Converter converts times for one zone. It is not safe for concurrent use. A nil Clock stands for UTC.
+// A Converter converts times for one zone. It is not safe for concurrent use. A nil Converter stands for UTC.
 type Converter struct {
 	location *time.Location
 	from, to int64 // range of Unix seconds in which offset is valid
@@ -34,7 +34,7 @@ func New(name string) (*Converter, error) {
 	return &Converter{location: place}, nil
 }
 
-// Again returns a new Clock for the same zone, for use by another goroutine.
+// Again returns a new Converter for the same zone, for use by another goroutine.
 func (c *Converter) Again() *Converter {
 	if c == nil {
 		return nil
