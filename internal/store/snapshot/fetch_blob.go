@@ -30,8 +30,8 @@ type fetchedBlob struct {
 	file *mapped.File
 }
 
-// holdsRows reports whether the blob holds rows or deleted ids of an embedding table. Readers must copy any bytes that they
-// keep from such a blob.
+// holdsRows reports whether the blob holds rows or deleted ids of an embedding table. Such a blob may be read into a reused buffer or a
+// mapped file, so its reader must copy any bytes that it keeps.
 func (b *Blob) holdsRows() bool { return b.Kind == KindTable || b.Kind == KindRemoved }
 
 // readVerifiedBlob reads a blob into the heap and verifies it with the faster of its checksums. If the blob is missing or
@@ -128,7 +128,7 @@ func forEachVerifiedBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, paus
 				switch {
 				case !info.holdsRows():
 					return inHeap(bytes)
-				// Too large for a reused buffer; only an embedding table that was not split into several blobs gets this large.
+				// The blob is too large for a reused buffer. This happens only if an embedding table was not split into several blobs.
 				case bytes > 2*layerFileBytes:
 					return inFileIfLarge(bytes)
 				case int64(len(buffer)) < bytes:

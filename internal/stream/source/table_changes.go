@@ -15,7 +15,7 @@ import (
 // tombstone.
 const OperationColumn = "_operation"
 
-// UnappliedDelete is the reason recorded for a delete that is skipped because it names no key, such as the truncation of a table.
+// UnappliedDelete labels the count of deletes that are skipped because they name no key. The truncation of a table is such a delete.
 const UnappliedDelete = "unapplied"
 
 // A CompactedTopic is a Topic that may remove tombstones from the middle of its log.

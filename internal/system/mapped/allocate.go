@@ -92,7 +92,8 @@ func Allocate(n int) ([]uint64, *File, error) {
 	return heapWords(n), nil, nil
 }
 
-// AllocateInHeap returns n words in the heap. If the memory has no space for them, the error wraps tidemill.ErrFull.
+// AllocateInHeap returns a zeroed array of n 64-bit words on the heap. If there is not enough free memory, the error wraps
+// tidemill.ErrFull.
 func AllocateInHeap(n int) ([]uint64, error) {
 	d, bytes := currentDirectory(), 8*int64(n)
 	if bytes >= d.MinBytes {

@@ -45,7 +45,7 @@ func (f *File) ExpectScatteredReads() {
 	}
 }
 
-func unmap(data []byte) { _ = unix.Munmap(data) } // it fails only for memory that is not mapped
+func unmap(data []byte) { _ = unix.Munmap(data) } // Munmap fails only for memory that is not mapped
 
 // FileSystemOf returns the kind of file system that holds a directory.
 func FileSystemOf(dir string) FileSystem {

@@ -26,7 +26,7 @@ type Offsets struct {
 
 type dayAndOffset struct{ unixDay, utcOffsetSeconds int64 }
 
-// maxOffsetDays bounds the memory of an Offsets.
+// maxOffsetDays is the maximum number of (day, offset) pairs that an Offsets keeps. It bounds the memory use.
 const maxOffsetDays = 100_000
 
 // Add records a Unix time and its offset, both in seconds.

@@ -109,11 +109,11 @@ func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Opt
 	return d.assumeYear(name, text, opts, g.stampOf)
 }
 
-// chooseDateOrder decides whether dates have the day, the month or the year first. It chooses the order that makes the most dates
-// valid. If several orders tie, it adds a warning and chooses the order with the least total time between consecutive lines.
+// chooseDateOrder decides whether dates have the day, the month or the year first. It chooses the order that makes the most dates valid.
+// If several orders tie, it adds a warning and chooses the order with the least total time between consecutive lines.
 //
-// If that also ties, and the dates look like 01/02/2024, it returns an error instead. The tie is harmless, and only a warning, if both
-// orders give the same first date, as for 01/01/2024, and text is the whole log.
+// For dates such as 01/02/2024, it returns an error if the total times are equal too and the choice could matter. The choice could
+// matter if the two orders give different first dates, or if text is only a part of the log.
 func (d *DetectedLayout) chooseDateOrder(name string, text []byte) error {
 	type dateOrderCandidate struct {
 		order                  Order

@@ -115,8 +115,12 @@ var (
 	// recognized only in capitals, because most of them are ordinary words in lower case, such as "detail".
 	levelNames        = strings.Fields("trace debug info information note notice warn warning err error severe crit critical alert emerg fatal panic")
 	capitalLevelNames = strings.Fields("LOG DETAIL HINT STATEMENT CONTEXT FINE FINER FINEST CONFIG VERBOSE TRC DBG INF WRN FTL")
-	// levelByPosition matches log levels that are recognized by their place in the line. It has one group for each of "PID TID D Tag" and
-	// "D/Tag" (Android), "app.ERROR:" (Monolog), "[INFO/Process]" (Celery) and "[System]" after a thread's number (MySQL).
+	// levelByPosition matches log levels that are recognized by their place in the line. It has one group for each of these formats:
+	//   - Android: the D in "PID TID D Tag"
+	//   - Android: the D in "D/Tag"
+	//   - Monolog: the ERROR in "app.ERROR:"
+	//   - Celery: the INFO in "[INFO/MainProcess]"
+	//   - MySQL: "[System]" after a thread's number
 	levelByPosition = regexp.MustCompile(`^(?:\d+ +\d+ ([VDIWEF]) |([VDIWEF]/)\w\w|\w+(\.[A-Z]{4,9}): |\[([A-Z]{4,8}/)\w+(?:Process|Worker)|\d+ \[(System)\])`)
 )
 
@@ -142,7 +146,7 @@ func cutLevel(text []byte) (level, message []byte) {
 		switch {
 		case isLevel && (word == strings.ToUpper(word) || endsField), isLevel && from == 0 && !inSentence:
 			return text[from:to], withoutField(text, from, to)
-		case isLevel && from == 0: // the level is also the message's first word, as in "error opening the file", so it stays there
+		case isLevel && from == 0: // the level begins a sentence, as in "error opening the file", so the message keeps the word
 			return text[from:to], text
 		case inSentence && word != "" && strings.Trim(word, "abcdefghijklmnopqrstuvwxyz") == "":
 			plainWords++

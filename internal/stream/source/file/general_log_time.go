@@ -201,7 +201,8 @@ func unixLogStamp(b []byte) (logTimestamp, bool) {
 }
 
 // findTime returns the first time in a line that is written in one of the given notations. If afterPrefix is false, the time must be at
-// the start of the line, or follow a "[" there. If afterPrefix is true, up to 120 bytes of other text may precede the time.
+// the start of the line, or follow a "[" there. If afterPrefix is true, up to 120 bytes of other text may precede the time. afterPrefix
+// is ignored for a line that matches exceptionLine.
 func findTime(line []byte, forms []*timeForm, afterPrefix bool) (timeMatch, bool) {
 	const maxPrefixBytes = 120
 	// Ignore empty and indented lines. One leading space does not count as indentation, because it may pad a log level.

@@ -27,8 +27,8 @@ func (d *DetectedLayout) detectJSONLog(name string, members []string) {
 	d.log = d.log || d.zeekJSON || hasMessage || strings.Contains(filepath.Base(name)+".", ".log.")
 }
 
-// logColumnType returns the special type that a column gets in a log, such as a number for durations like "5ms", or nil if it gets none. It
-// also returns nil if an existing topic or model has the column with another type.
+// logColumnType returns the type of a column whose values have a special meaning in logs. For example, durations such as "5ms" become
+// floats. It returns nil for an ordinary column, and for a column that has another type in an existing topic or model.
 func (d *DetectedLayout) logColumnType(name string, e *columnTypeEvidence, opts *Options) (t arrow.DataType) {
 	isNumber := e.typ != nil && (e.typ.ID() == arrow.INT64 || e.typ.ID() == arrow.FLOAT64)
 	switch {
@@ -48,10 +48,9 @@ func (d *DetectedLayout) logColumnType(name string, e *columnTypeEvidence, opts 
 }
 
 // baseUnitOf returns the unit, such as milliseconds or bytes, to which a log's column of type t is converted, or "" for no conversion.
-// A column of an existing topic or model keeps its unit.
-//
-// A column is not converted if the user has declared its type and all its values are written with the same unit. For example, the
-// values 5s and 7s are then not converted to milliseconds.
+// The unit is normally inferred from the values, with two exceptions:
+//   - If an existing topic or model has the column, the unit that is recorded there applies.
+//   - If the user has declared the column's type and all values have the same unit, as 5s and 7s do, they are not converted.
 func (d *DetectedLayout) baseUnitOf(name string, t arrow.DataType, e *columnTypeEvidence, opts *Options) baseUnit {
 	if f, exists := opts.Existing[name]; exists {
 		return baseUnit(rows.LogUnit(f))
@@ -75,8 +74,8 @@ func (o *Options) existsUnconverted(name string) bool {
 	return exists && rows.LogUnit(f) == ""
 }
 
-// AddExisting records the columns of the topic or model that will receive the rows, so that a log is read with matching types. It may
-// be called with several schemas. If they share a column, the first type is kept, but a later text type replaces it.
+// AddExisting records the columns of the topic or model that will receive the rows, so that a log is read with matching types. It may be
+// called with several schemas. If a column is already recorded, it is replaced only by a column of a text type.
 func (o *Options) AddExisting(schema *arrow.Schema) {
 	existing := make(map[string]arrow.Field, schema.NumFields())
 	maps.Copy(existing, o.Existing)

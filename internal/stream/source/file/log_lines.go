@@ -12,8 +12,8 @@ const maxJoinedBytes = 512 << 10
 
 // logLines reads the records of a log. A record is a line and its continuation lines, such as a traceback.
 //
-// When the same log is read again, the place to resume is found by the number and the hash of a record. The number and the hash depend
-// only on the first line of each record. They therefore stay valid if continuation lines are appended after the log was read.
+// A later run finds the place to resume by counting the records and comparing a running hash of them. Only the first line of each record
+// is counted and hashed. The count and the hash therefore stay valid if continuation lines are appended after the log was read.
 type logLines struct {
 	reader         *lineReader
 	isContinuation func(line []byte) bool // reports whether a line belongs to the one before; nil if each line is a record

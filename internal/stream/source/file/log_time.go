@@ -13,7 +13,7 @@ import (
 // A logTimestamp is the time of a line of a log.
 type logTimestamp struct {
 	time.Time
-	textWithYear []byte // the time as it is written to the output column; nil if the line states no year
+	textWithYear []byte // the time as text, for the row's time column; nil if the line states no year
 }
 
 // formatLogTime returns the text of a time. The location time.UTC stands for a time without a zone.
@@ -54,8 +54,10 @@ func cutSyslogTime(line []byte) (stamp logTimestamp, rest []byte, ok bool) {
 	return logTimestamp{Time: t}, rest, err == nil
 }
 
-// syslogStampOf returns the time of a syslog line, for inferring the year of a log. RFC 5424 and JSON lines always state their year, so
-// they are not parsed. For such a line, the result's Time is zero, and its textWithYear is not nil, which marks the year as known.
+// syslogStampOf returns the time of a syslog line, for inferring the year of a log.
+//
+// Lines in RFC 5424 format or in JSON always state their year, so their times are not parsed. The result for such a line only signals
+// that the year is known: textWithYear is not nil, and Time is zero.
 func syslogStampOf(line []byte) (logTimestamp, bool) {
 	_, line = cutPriority(line)
 	if bytes.HasPrefix(line, []byte(rfc5424Version)) || bytes.Contains(line, []byte(`"`+journalTime+`"`)) {
@@ -74,8 +76,8 @@ type yearTracker struct {
 	previousMonth time.Month // month of the previous line; 0 before the first line
 }
 
-// advance takes the time of the next line, and returns its year. If the month falls by more than six, a new year has begun. A December line
-// right after a January line is a late line of the old year.
+// advance takes the time of the next line, and returns its year. A new year begins when the month goes back by more than six, as from
+// December to January. A December line right after a January line is taken to be a late line of the old year.
 func (y *yearTracker) advance(s logTimestamp) int {
 	switch {
 	case s.textWithYear != nil:
@@ -108,8 +110,8 @@ type dayCounter struct {
 	previousHour       int // hour of the previous line
 }
 
-// advance takes the time of the next line, and returns the number of days since the first line. If the hour falls by more than 1,
-// a new day has begun.
+// advance takes the time of the next line, and returns the number of days since the first line. A new day begins when the hour of the
+// day goes back by more than one, as from 23:59 to 00:01. A step back from 03:00 to 02:59 stays in the same day.
 func (c *dayCounter) advance(s logTimestamp) int {
 	if c.previousHour-s.Hour() > 1 {
 		c.daysSinceFirstLine++
@@ -148,7 +150,7 @@ func firstYear(stamps iter.Seq[logTimestamp], lastWrite time.Time) int {
 	var (
 		years    = yearTracker{year: base}
 		latest   time.Time
-		leapYear int // provisional year of the first 29 February, or 0 if there is none; the shift must make it a leap year
+		leapYear int // provisional year of the first 29 February, or 0 if there is none; its real year must be a leap year
 	)
 	for s := range stamps {
 		if s.textWithYear != nil {
@@ -184,7 +186,8 @@ type regularFile struct {
 	modified time.Time
 }
 
-// newRegularFile returns the rest of the file that r reads, or nil if r does not read a regular file.
+// newRegularFile returns a regularFile whose content starts at the current offset of r. It returns nil if r does not read a regular
+// file.
 func newRegularFile(r io.Reader, info fs.FileInfo) *regularFile {
 	f, ok := r.(interface {
 		io.ReaderAt

@@ -20,8 +20,10 @@ import (
 
 // This file receives messages from a NATS server that runs in the same process. The NATS client library copies each message from its
 // read buffer into new memory, and has no option to avoid that copy. The readers of topics therefore share a second connection, which
-// bypasses the library and reads each payload straight into its final buffer. This file implements the part of the NATS client protocol
-// that pull requests need: https://docs.nats.io/reference/reference-protocols/nats-protocol.
+// bypasses the library and reads each payload straight into its final buffer.
+//
+// The file implements only the part of the NATS client protocol that is needed to pull messages from JetStream:
+// https://docs.nats.io/reference/reference-protocols/nats-protocol.
 
 const connectCommand = `CONNECT {"name":"tidemill readers","verbose":false,"protocol":1,"headers":true,"no_responders":true}` + "\r\n"
 

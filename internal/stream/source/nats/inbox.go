@@ -7,7 +7,8 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// An inbox sends a reader's pull requests and receives their replies.
+// An inbox sends the JetStream pull requests of one topic reader, and receives the replies. A pull request asks the NATS server for the
+// next batch of messages.
 type inbox interface {
 	request(subject string, data []byte) error
 	// next waits for a reply. The caller releases its payload.
