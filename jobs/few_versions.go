@@ -37,9 +37,9 @@ func fewGateCuts(s *tidemill.Spec, usual []int64, delay int64) (proofs []int64, 
 	needed := max(countTestRows(usual, jobrecord.DefaultProofRows), min(rows/10, maxTestRows))
 	following := max(needed, rows/3+delay) // number of rows that must follow the first version
 
-	// Delay.Forever means that the model will serve without learning further labels, so its versions may be further apart. The exception is
-	// a small file, where more than three quarters of the rows are needed to test the versions. Its versions stay a tenth of the rows
-	// apart.
+	// Versions are normally a tenth of the rows apart. They may be further apart if the model will serve without learning further labels
+	// (Delay.Forever). The wider spacing also requires that at most three quarters of the rows must follow the first version. A small file
+	// fails this condition, because nearly all of its rows are needed for testing.
 	if s.Label.Delay.Forever && 4*following <= 3*rows {
 		proofs = cutsAtMostAQuarterApart(begin, rows, following)
 	} else {

@@ -79,8 +79,8 @@ func matchColumn[T float64 | int64 | uint64](sent arrow.Array, values []T, isKno
 	return array.MakeFromData(data), nil
 }
 
-// matchCategory returns the known category that rounds to x. If there is none, it returns the shortest decimal that does. It fails if
-// x could be several categories. whole is true for a column of integers.
+// matchCategory returns the known category that rounds to x. If there is none, it returns the shortest decimal number that rounds to x. It
+// fails if x could be several categories. whole is true for a column of integers.
 func matchCategory(x float32, whole bool, isKnown func(float64) bool) (float64, error) {
 	switch size := math.Abs(float64(x)); {
 	case x == 0, whole && size < 1<<24:

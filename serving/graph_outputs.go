@@ -17,8 +17,8 @@ import (
 
 // This file serves the named outputs of models whose computation graph has more outputs than the main prediction.
 
-// graphOutput is a named output of a model's computation graph that clients can request. If a version without that graph becomes the
-// champion, it still offers the output, so that such requests keep working.
+// graphOutput is a named output of a model's computation graph that clients can request. A version without that graph may become the
+// champion. The new champion then still offers the output, so that requests for the output keep working.
 type graphOutput struct {
 	arrow.Field
 	source outputSource
@@ -54,8 +54,8 @@ func graphOutputsOf(spec, replaced *tidemill.Spec) (all []graphOutput) {
 	return all
 }
 
-// replacedSpec returns the spec of the model that v displaces, if v was imported or trained by a competing (challenger) job. That is the
-// spec of the newest version from the model's main training job. Otherwise, or if there is no such version, it returns nil.
+// replacedSpec returns the spec of the model that v displaces, which is the spec of the newest version from the model's main training job.
+// It returns nil if there is no such version. It also returns nil unless v was imported or was trained by a competing (challenger) job.
 func (s *Server) replacedSpec(ctx context.Context, model string, v tidemill.Version) (*tidemill.Spec, error) {
 	if !v.Outside() {
 		return nil, nil

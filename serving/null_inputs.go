@@ -28,8 +28,8 @@ func keepsNulls(ctx context.Context, c *Call) bool {
 // planNullInputs chooses the request columns whose nulls the server replaces with computed values, and the joins that are needed to compute
 // them. Only optional columns qualify: windowed aggregates and joined columns.
 //
-// place maps the model's columns to the request's inputs. The result partial holds the names of the chosen columns. The result given is the
-// same mapping as place, but with the chosen columns marked as not sent.
+// place maps the model's columns to the request's inputs. planNullInputs returns the names of the chosen columns (partial), and the same
+// mapping with these columns marked as not sent (given).
 func (v *version) planNullInputs(c *Call, batch arrow.RecordBatch, place []int) (partial []string, given []int) {
 	given = place
 	if c.keepsNulls || (v.windows == nil && v.lookups == nil) {
@@ -94,7 +94,8 @@ func addAndFillColumns(batch arrow.RecordBatch, partial []string, add func(arrow
 	return array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, batch.NumRows()), nil
 }
 
-// coalesce returns sent with the values of computed in place of its nulls. The caller releases the result.
+// coalesce merges two columns, as COALESCE does in SQL. Each row of the result has its value from the column sent, or from the column
+// computed if that value is null. The caller releases the result.
 func coalesce(sent, computed arrow.Array) (arrow.Array, error) {
 	// Convert computed to the request's type, which may be wider, such as int64 for int32.
 	if !arrow.TypeEqual(sent.DataType(), computed.DataType()) {

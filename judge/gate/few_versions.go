@@ -7,8 +7,9 @@ package gate
 // then its versions are tested but none is announced as the champion, so serving replicas load one version instead of all.
 func (l *Line) awaitsLastVersion() bool { return l.cfg.FewVersions && !l.s.Caught }
 
-// postponeChampionRecord takes the place of announcing a new champion until the job's last version exists. If the job's newest version is
-// the one chosen to serve, it discards the pending evidence for that choice, because later rows will make the evidence out of date.
+// postponeChampionRecord handles a new version while no champion may be announced, because the job's last version does not exist yet.
+// l.pending holds the test result that the announcement would cite. If the job's newest version has been chosen to serve,
+// postponeChampionRecord discards that result, because later rows will make it out of date.
 func (l *Line) postponeChampionRecord() {
 	if l.s.Serves == byNewest {
 		l.pending = nil
@@ -24,7 +25,8 @@ func (l *Line) reportAllTestedRows() {
 }
 
 // countUnscoredRows records how many rows the job has trained, including rows that were not scored. The reported loss of the serving model
-// is a mean over the last third of the rows. Without this count, it would cover only a third of the rows after the job's first version.
+// should be a mean over the last third of all the job's rows. Scoring begins only at the job's first version, so a third of the rows since
+// then would be too short a window.
 func (f *servedLossState) countUnscoredRows(trained int64) {
 	for _, w := range []*recentMeanLosses{&f.Fresh, &f.Delayed} {
 		w.Span = max(w.Span, float64(trained))

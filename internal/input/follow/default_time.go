@@ -50,11 +50,12 @@ func DefaultTime(s *tidemill.Spec, now time.Time, newest func() EventTimes) time
 	return e.Time.Add(max(time.Millisecond, now.Sub(e.AppendTime)))
 }
 
-// BeyondData checks whether a prediction at the time at comes so long after the newest row that windowed aggregates would be misleading. It
-// returns the gap from newest to at if the gap exceeds a limit. It returns 0 otherwise, and also if newest is zero.
+// BeyondData detects a prediction that comes so long after the newest row that windowed aggregates would be misleading. at is the time of
+// the prediction, and newest is the time of that row. BeyondData returns the gap between the two times if the gap exceeds a limit. It
+// returns 0 otherwise, and also if newest is zero.
 //
-// window is how far back the job's aggregates reach. It is clamped to between 1 and 30 days, and the label's delay is then added to give
-// the limit.
+// The limit is the sum of the label's delay and the argument window, which is the length of the job's longest window. A window shorter than
+// 1 day counts as 1 day, and a window longer than 30 days counts as 30 days.
 func BeyondData(s *tidemill.Spec, at, newest time.Time, window time.Duration) time.Duration {
 	const day = 24 * time.Hour
 	if gap := at.Sub(newest); !newest.IsZero() && gap > s.Label.Delay.Time+min(max(window, day), 30*day) {

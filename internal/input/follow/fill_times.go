@@ -17,9 +17,9 @@ func CanFillTimes(column arrow.DataType) bool {
 	return slices.Contains([]arrow.Type{arrow.INT64, arrow.FLOAT64, arrow.STRING, arrow.TIMESTAMP, arrow.DATE32, arrow.DATE64}, column.ID())
 }
 
-// EncodeTime returns t as a column of the given type stores it. The second result is the value for a string column, and the first result is
-// the value for any other column. For a float64 column, the first result holds the bits of the float. A timestamp column that holds local
-// times gets t in the job's time zone.
+// EncodeTime converts t to the value that a column of the given type stores. It returns a string for a string column, and an int64 for any
+// other column. For a float64 column, the int64 holds the bits of the float. A timestamp column that holds local times gets t in the job's
+// time zone.
 func EncodeTime(column arrow.DataType, times zone.Column, t time.Time) (int64, string) {
 	switch elem := column.(type) {
 	case *arrow.TimestampType:

@@ -190,7 +190,8 @@ func (f *File) fitFeatureToIDs(own *tidemill.FeatureSpec, in *Input, schema *arr
 	}
 	own.MultiHot.Max = cmp.Or(own.MultiHot.Max, positions)
 	own.MultiHot.Padding = cmp.Or(own.MultiHot.Padding, in.Padding)
-	if f.Manifest.Format == 1 && in.Kind == Present { // a file of format 1 does not record the id that pads short lists, which is 0 in Keras
+	// A graph file of format 1 does not record the id that pads short lists, so assume 0, as Keras does.
+	if f.Manifest.Format == 1 && in.Kind == Present {
 		own.MultiHot.Padding = cmp.Or(own.MultiHot.Padding, "0")
 	}
 }

@@ -30,8 +30,8 @@ type keyedRow struct {
 	rowIndexInFile int
 }
 
-// NewGraphStart computes the table key of each trained embedding row in f. to is the job's model, whose features convert a row's column
-// value to its key. The error wraps tidemill.ErrInvalid if the job would lose trained rows.
+// NewGraphStart computes the table key of each trained embedding row in f. The argument to is the job's model, whose features convert a
+// row's column value to its key. The error wraps tidemill.ErrInvalid if the job would lose trained rows.
 func NewGraphStart(f *graphfile.File, to *model.Model) (*GraphStart, error) {
 	binding, err := f.Fit(to.Spec, to.Plan.Shape())
 	if err != nil {

@@ -60,7 +60,7 @@ func joinsBefore(topic string, pipes []wire.PipeStatus) (joins []Join) {
 		}
 		if l.Aggregate != nil {
 			j.AggregateText = describeAggregate(&l)
-			// The ON clause must name the joined topic, not the aggregate's output column. So format it as for a table.
+			// Treat l as a table join, so that the ON clause below names the joined topic and not the aggregate's output column.
 			l.Name, l.Aggregate = l.Topic, nil
 		}
 		j.OnClause = sql.FormatJoinCondition(&l, "")

@@ -43,7 +43,7 @@ const (
 // cover the same rows, of which it keeps at most mostRows. It is not safe for concurrent use.
 type Account struct {
 	outputName       string
-	lossFunctionSpec tidemill.Spec // a spec with only the output's label, which selects the loss function
+	labelOnlySpec    tidemill.Spec // a job spec in which only the output's label is set; the label selects the loss function
 	baseline         *predict.ConstantBaseline
 	labelledRowsSeen int         // the number of added rows with a label and a positive weight
 	recentLosses     []rowLosses // one entry for each row that is kept, oldest first
@@ -54,8 +54,8 @@ type rowLosses struct{ weight, outputLoss, baselineLoss float32 }
 
 // NewAccount returns an empty Account for the output with the given label.
 func NewAccount(label *tidemill.OutputLabel) *Account {
-	a := &Account{outputName: label.Name, lossFunctionSpec: tidemill.Spec{Label: label.Label()}}
-	a.baseline = predict.NewBaselineFromValues(&a.lossFunctionSpec, make([]float32, max(1, len(label.Classes))), 0)
+	a := &Account{outputName: label.Name, labelOnlySpec: tidemill.Spec{Label: label.Label()}}
+	a.baseline = predict.NewBaselineFromValues(&a.labelOnlySpec, make([]float32, max(1, len(label.Classes))), 0)
 	return a
 }
 
@@ -63,7 +63,7 @@ func NewAccount(label *tidemill.OutputLabel) *Account {
 // is ignored. Empty weights mean that all weights are 1.
 func (a *Account) Add(predictions, labels, weights []float32) {
 	losses := make([]float32, len(labels))
-	engine.PredictionLosses(losses, &a.lossFunctionSpec, predictions, labels)
+	engine.PredictionLosses(losses, &a.labelOnlySpec, predictions, labels)
 	for i, y := range labels {
 		weight := float32(1)
 		if len(weights) > 0 {
@@ -84,10 +84,11 @@ func (a *Account) Add(predictions, labels, weights []float32) {
 
 func isFinite(x float32) bool { return x-x == 0 }
 
-// Metrics returns the recent loss of the output and of its baseline, for reporting. earlier holds the metrics of the previous report.
+// Metrics returns the recent loss of the output and of its baseline, for reporting. The argument earlier holds the metrics of the previous
+// report.
 //
-// An Account is empty after a restart, so Metrics returns the output's metrics from earlier until the Account has enough rows. Enough is
-// leastRows, or half the number of rows that the previous report covered, whichever is smaller.
+// An Account is empty after a restart, so Metrics repeats the output's previous metrics until the Account has enough rows. It needs
+// leastRows rows, or half as many rows as the previous report covered, whichever is fewer.
 func (a *Account) Metrics(earlier []tidemill.TaskMetric) []tidemill.TaskMetric {
 	earlier = slices.DeleteFunc(slices.Clone(earlier), func(m tidemill.TaskMetric) bool {
 		return !slices.Contains([]string{a.outputName + logLossSuffix, a.outputName + rmseSuffix, a.outputName + excessSuffix}, m.Name)
@@ -99,7 +100,7 @@ func (a *Account) Metrics(earlier []tidemill.TaskMetric) []tidemill.TaskMetric {
 	output, constant := meanLosses(a.recentLosses)
 	unit, suffix, natsPerLoss := numtext.LossUnit{}, logLossSuffix, 1.0
 	// natsPerLoss converts squared error to log loss, assuming Gaussian errors with the baseline's variance.
-	if a.lossFunctionSpec.Label.Type == tidemill.Regression {
+	if a.labelOnlySpec.Label.Type == tidemill.Regression {
 		unit, suffix, natsPerLoss = numtext.LossUnit{Regression: true}, rmseSuffix, 1/(2*constant)
 	}
 	out := []tidemill.TaskMetric{{

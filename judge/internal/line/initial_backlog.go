@@ -137,9 +137,9 @@ func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []ti
 	return s
 }
 
-// shareNearCut returns the fraction of the rows between the versions by and next to use for measuring the loss with late labels. Only rows
-// soon after the earlier version are used, because that version is too stale for later rows. span is the number of rows between the two
-// versions.
+// shareNearCut returns the fraction of the rows between two consecutive versions on which the loss with late labels is measured. Only rows
+// soon after the earlier version are used, because that version is too stale for later rows. The argument by is the earlier version, next
+// is the later version, and span is the number of rows between them.
 func (p *Driver) shareNearCut(by gate.Serving, next *gate.Offer, span int64) float64 {
 	d, delay := &p.delayed, p.cfg.Gate.Delay
 	gap := float64(span)
@@ -215,7 +215,7 @@ type batchLossesOfVersion struct {
 	losses  []float32
 }
 
-// lookUp returns a version's losses on the rows of b, or nil unless it has all of them.
+// lookUp returns the cached losses of a version on the rows of b. It returns nil if the cache lacks the loss of any of these rows.
 func (c *batchLossesOfVersion) lookUp(version int64, b tidemill.Batch) []float32 {
 	if version != c.version || b.Partition != c.batch.Partition {
 		return nil

@@ -16,7 +16,8 @@ import (
 // Rows are grouped into buckets by the number of steps from the newest label to the row, and each bucket has its own correction.
 //
 // A simple forecast is computed from a series' labels by a fixed rule (see package series). It is called "far" if it uses only labels that
-// are at least a horizon old, and "near" if it uses the newest labels. A series likewise has a far and a near scale.
+// are at least a horizon old, and "near" if it uses the newest labels. The scale of a series is the typical size of its
+// fluctuations (seriesRow.unit). A series likewise has a far and a near scale.
 
 // These constants are indexes into the slice that appendNearRow builds. The slice holds the values that are needed to correct the forecast
 // of one row.
@@ -25,8 +26,8 @@ import (
 // where base is the weighted average of the far simple forecasts, and scale is the series' near scale.
 const (
 	nearDistance  = iota // steps from the newest label to the row; 0 if the row gets no correction
-	nearFarUnit          // far scale / near scale; the model's output times this factor is a normalized forecast
-	nearLevel            // base / scale, with the label's offset added to base; a label of 0 is normalized to minus this value
+	nearFarUnit          // the factor that converts the model's output to a normalized forecast: the far scale over the near scale
+	nearLevel            // (base + label.offset) / scale; adding it to a normalized forecast gives that forecast's distance from 0
 	nearNoise            // the expected size of the row's error, relative to the near scale
 	nearLabel            // the row's label; 0 in a request, which has none
 	nearBaseline         // the forecast of the series' baseline, from the newest labels
