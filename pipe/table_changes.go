@@ -37,8 +37,9 @@ type tableCopySettings struct {
 	writesDeleteTimeColumn bool     // whether the output has a column for the time of each delete; false for pipes created before edition.DatedDeletes
 	hasTimeZone            bool     // whether a time zone is configured for the pipe's local times (time.zone)
 	selectedTableColumns   []string // the columns of the table's row that the SELECT list reads
-	// deletesRowsFailingWhere is true if a row that stops matching WHERE is deleted from the copy. It is false if WHERE tests only the kind
-	// of operation, or tests the values before an update, because such a condition selects changes and not rows.
+	// deletesRowsFailingWhere is true if a row that stops matching WHERE is deleted from the copy. It is false if WHERE tests none of the
+	// row's columns, for example only the kind of operation. It is also false if WHERE tests a value from before an update. Such conditions
+	// filter the change records, and do not say which rows belong in the copy.
 	deletesRowsFailingWhere bool
 }
 

@@ -80,7 +80,8 @@ type zeroFillRound struct {
 // a round, to a zerofill.Filler, and appends the output to the target topic.
 //
 // Each output row is appended once. A round is saved before it runs, with the number of rows written so far. The idempotency key of the
-// last append tells how many rows the pipe has written in all. A repeated round skips the difference.
+// last append holds the total number of rows written. The difference is the number of rows that an interrupted round has already written,
+// and a repetition of the round skips that many rows.
 type zeroFillRunner struct {
 	*pipeRunner
 	sourceTopic, targetTopic source.Topic
@@ -214,8 +215,8 @@ func (z *zeroFillRunner) scanTarget(ctx context.Context, first, next int64, visi
 	return nil
 }
 
-// recordRestoredRound saves and returns the range of the source to process again after a restore from a backup. The range starts where the
-// last saved one did, and extends to the current end of the source.
+// recordRestoredRound saves and returns the round that recovers from a restored backup. The round reads the source from the start of the
+// last saved round to the source's current end.
 func (z *zeroFillRunner) recordRestoredRound(ctx context.Context) (round zeroFillRound, err error) {
 	round = z.currentRound
 	round.Number++

@@ -81,9 +81,9 @@ func (t *Table) orderForTraining(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	// keepsTies is true if rows with equal times must stay in file order and not be shuffled. The order is kept if the user has named
-	// the time column. It is also kept if labels are delayed, because a later row may then correct an earlier one. A file that is
-	// sorted by its label is an exception to both rules.
+	// keepsTies is true if rows with equal times must stay in file order. It is never true for a file that is sorted by its label. Any
+	// other file keeps the order of such rows if the user has named the time column, or if labels are delayed. With delayed labels, a later
+	// row may correct an earlier one.
 	keepsTies := (stated || job.Label.Delay.Time > 0) && job.Time.Column != "" && unfit.By != t.cfg.Label
 	if keepsTies || unfit.By == "" || unfit.By == unfit.Time {
 		return t.SortByTime(ctx)

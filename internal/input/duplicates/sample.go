@@ -26,10 +26,10 @@ type sample struct {
 
 // distinctRow describes the occurrences of one row. All occurrences after the first are called copies.
 type distinctRow struct {
-	cellHashes           []uint64
-	occurrences          int
-	duplicatesTrainedOn  int    // number of occurrences after the first that the job trains on
-	firstPredecessorHash uint64 // hash of the row before the first occurrence
+	cellHashes             []uint64
+	occurrences            int
+	trainingDuplicateCount int    // number of occurrences after the first that the job trains on
+	firstPredecessorHash   uint64 // hash of the row before the first occurrence
 	// repeatsAfterSamePredecessor is true if the row has occurred again right after the same row that preceded its first occurrence. That suggests
 	// that a sequence of rows was sent twice.
 	repeatsAfterSamePredecessor bool
@@ -55,7 +55,7 @@ func (s *sample) add(rec arrow.RecordBatch, trains func(row int) bool) {
 			r.occurrences++
 			r.repeatsAfterSamePredecessor = r.repeatsAfterSamePredecessor || r.firstPredecessorHash == previous
 			if trains(i) {
-				r.duplicatesTrainedOn++
+				r.trainingDuplicateCount++
 			}
 			continue
 		}

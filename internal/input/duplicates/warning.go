@@ -20,7 +20,7 @@ const (
 // A duplicateStats holds the statistics of a sample that decide whether to warn about duplicate rows.
 type duplicateStats struct {
 	rowCount                         int                 // number of sampled rows, including duplicates
-	duplicatesTrainedOn              int                 // number of duplicate rows that the job trains on
+	trainingDuplicateCount           int                 // number of duplicate rows that the job trains on
 	rowsRepeatedAfterSamePredecessor int                 // number of distinct rows that occurred twice right after the same row, as when a batch is sent again
 	rowCountByOccurrences            [mostPasses + 2]int // element k is the number of distinct rows that occur k times
 	distinctValueCountByColumn       []int
@@ -30,7 +30,7 @@ func (s *sample) count() *duplicateStats {
 	t := &duplicateStats{}
 	for _, r := range s.rowsByHash {
 		t.rowCount += r.occurrences
-		t.duplicatesTrainedOn += r.duplicatesTrainedOn
+		t.trainingDuplicateCount += r.trainingDuplicateCount
 		if r.repeatsAfterSamePredecessor {
 			t.rowsRepeatedAfterSamePredecessor++
 		}
@@ -58,15 +58,15 @@ func (s *sample) countValues(t *duplicateStats) {
 func (s *sample) warning(share float64) string {
 	t, distinct := s.count(), len(s.rowsByHash)
 	copies, least := t.rowCount-distinct, max(leastCopies, int(share*float64(t.rowCount))/copiesShare)
-	if t.duplicatesTrainedOn < least {
+	if t.trainingDuplicateCount < least {
 		return ""
 	}
 	s.countValues(t)
 	id := s.likelyIDColumn(t)
 	mostlyDistinct := 4*distinct >= t.rowCount
 	resent := mostlyDistinct && (id != "" || 3*t.rowsRepeatedAfterSamePredecessor >= copies)
-	// Rows can also be equal by chance. If there is no direct evidence that rows were sent again, warn only if chance fails to explain at
-	// least a third of the duplicates. That fraction is lower if only part of the topic was checked.
+	// Rows can also be equal by chance. Without direct evidence that rows were sent again, warn only if at least a third of the duplicates
+	// are in excess of chance. That fraction is lower if only part of the topic was checked.
 	if !resent && t.copiesBeyondChance(distinct) < max(least, int(share*share*float64(copies))/3) {
 		return ""
 	}

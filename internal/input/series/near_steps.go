@@ -17,9 +17,9 @@ import (
 // edition.NearSteps (edition 6 and later) have near columns.
 
 const (
-	// Distance is the index of the distance within the series summary of the near columns, where it takes the place of IdleSteps. The
-	// distance is the number of time steps from the series' newest label to the row. In a training row it is negated: the model then learns
-	// from the near columns, but does not use them for its forecast of that row.
+	// Distance is a column index in a series summary, like [IdleSteps], which it replaces in the summary of the near columns. The column
+	// holds the number of time steps from the series' newest label to the row. A negative number marks a training row. The model learns
+	// from the near columns of such a row, but does not use them to forecast it.
 	Distance = IdleSteps
 	// maxDistance limits how many labels a forecast reads. A row that is more than this many time steps after its series' newest label is
 	// forecast only from labels that are at least one horizon old.
@@ -90,7 +90,8 @@ func (l *SimpleForecasts) ReportedDistances() (all []int64) {
 	return all
 }
 
-// HorizonSteps returns the horizon in steps: the usual distance from the newest label that a forecast may use to the forecast row.
+// HorizonSteps returns the forecast horizon as a number of time steps, rounded up. A forecast at the full horizon uses only labels that are
+// at least this many steps older than its row.
 func (l *SimpleForecasts) HorizonSteps() int64 { return (l.delay-1)/l.StepMillis() + 1 }
 
 // TrainingDistance returns how many steps ahead a labelled row is forecast in training, so that the model also learns to forecast less than

@@ -11,8 +11,8 @@ type writtenRows map[seriesTimeStep]*writtenTimeStep
 
 // writtenTimeStep records the rows that were written before a restart for one time step of one series.
 type writtenTimeStep struct {
-	rowCountByLabelFloatBits map[uint64]int // number of rows with each label; the key is math.Float64bits of the label
-	lastRow                  row            // the row that was written last; the Arrow batch that it points to may have been released
+	rowCountByLabel map[uint64]int // number of rows with each label; the key is math.Float64bits of the label
+	lastRow         row            // the row that was written last; the Arrow batch that it points to may have been released
 }
 
 // A seriesTimeStep identifies one time step of one series.
@@ -28,10 +28,10 @@ func (w writtenRows) has(id uint64, step int64) bool { return w[seriesTimeStep{i
 // each matches only once.
 func (w writtenRows) take(r row) bool {
 	written, label := w[seriesTimeStep{r.id, r.step}], math.Float64bits(r.label)
-	if written == nil || written.rowCountByLabelFloatBits[label] == 0 {
+	if written == nil || written.rowCountByLabel[label] == 0 {
 		return false
 	}
-	written.rowCountByLabelFloatBits[label]--
+	written.rowCountByLabel[label]--
 	return true
 }
 
@@ -44,9 +44,9 @@ func (f *Filler) BeginOverlap(written arrow.RecordBatch) error {
 	return f.each(written, func(r row) {
 		at := seriesTimeStep{r.id, r.step}
 		if f.overlap[at] == nil {
-			f.overlap[at] = &writtenTimeStep{rowCountByLabelFloatBits: map[uint64]int{}}
+			f.overlap[at] = &writtenTimeStep{rowCountByLabel: map[uint64]int{}}
 		}
-		f.overlap[at].rowCountByLabelFloatBits[math.Float64bits(r.label)]++
+		f.overlap[at].rowCountByLabel[math.Float64bits(r.label)]++
 		f.overlap[at].lastRow = r
 	})
 }
@@ -56,7 +56,8 @@ func (f *Filler) BeginOverlap(written arrow.RecordBatch) error {
 func (f *Filler) EndOverlap() error {
 	closed, last := f.Closed, f.lastStep()
 	for at := range f.overlap {
-		// A row after the newest step with a credible label (see lastStep) has a wrong time. It does not show that its step was complete.
+		// Skip the steps after last, the newest step with a label. A row that was written for such a step has a wrong time, far in the
+		// future, so it is no evidence that the step was complete.
 		if at.step <= last {
 			closed = max(closed, at.step)
 		}

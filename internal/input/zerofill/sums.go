@@ -58,8 +58,8 @@ func (f *Filler) addLateLine(line row) {
 
 func (f *Filler) keepsSumsOf(step int64) bool { return step > f.Closed-f.kept }
 
-// WriteLateLines writes a corrected sum for each series and time step that got more input rows after its sum was written. This also happens
-// whenever another step is completed.
+// WriteLateLines writes a corrected sum for each series and time step that got more input rows after its sum was written. The Filler also
+// writes these corrections by itself whenever it completes a time step.
 func (f *Filler) WriteLateLines() error {
 	f.correctSums()
 	return f.flush()

@@ -102,8 +102,8 @@ func frequentValues(sample []arrow.RecordBatch, c int) []string {
 	return texts[:min(len(texts), maxCategoryValues)]
 }
 
-// windows returns the lengths of the time windows to aggregate over, the longest first. A length is left out unless it covers over 10 %
-// more rows than the next shorter window. For a join that compares no times, the result is a single 0, which means all rows.
+// windows returns the lengths of the time windows to aggregate over, the longest first. It skips a window that adds at most 10 % to the
+// rows of the next shorter window in the result. For a join that compares no times, the result is a single 0, which means all rows.
 func (k *rowsByJoinKey) windows(link *tidemill.Lookup) []time.Duration {
 	if link.Time == "" {
 		return []time.Duration{0}

@@ -259,8 +259,8 @@ func (c *Chooser) addAggregates(ctx context.Context, t *tableSample, r candidate
 		if err := c.selectAggregates(ctx, t, choice, candidates); err != nil || len(choice.Lookups) > 0 {
 			return err
 		}
-		// No aggregate helped. Keep only the first default, the row count, so that the table stays part of the job and other commands still
-		// accept its file.
+		// No aggregate helped. Keep only the row count, which is the first of the default aggregates. The table then stays part of the job,
+		// and other commands still accept its file.
 		usual = usual[:1]
 	}
 	for _, l := range usual {

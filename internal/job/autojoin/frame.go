@@ -30,10 +30,10 @@ type hashedRows struct {
 	keyHashesByColumn  map[string][]uint64 // hashes of the possible key columns; lookup.NoKey stands for a missing value
 	timeMillisByColumn map[string][]int64  // the time columns, in milliseconds of local time; feature.NoTime stands for a missing value
 	rowHashes          []uint64            // a hash of all columns of a row other than its times
-	// columnsEqualToOne holds a bit mask for each row, in which bit c is set if column c holds the integer 1. columnsEqualToZero does
-	// the same for 0. Only the first 64 columns are covered. The masks help to detect a column that numbers the rows of each key from
-	// 0 or 1, such as an order's line numbers.
-	columnsEqualToOne, columnsEqualToZero []uint64
+	// columnMasksOfOnes holds a bit mask for each row, in which bit c is set if column c holds the integer 1. columnMasksOfZeros does the
+	// same for 0. Only the first 64 columns are covered. The masks help to detect a column that numbers the rows of each key from 0 or 1,
+	// such as an order's line numbers.
+	columnMasksOfOnes, columnMasksOfZeros []uint64
 }
 
 // readHashedRows reads up to maxHashedRows rows from the start of set. keys names the possible key columns, and times names the time
@@ -69,8 +69,8 @@ func readHashedRows(ctx context.Context, set rowset.Set, keys, times []string, c
 			}
 		}
 		f.rowHashes = append(f.rowHashes, contents...)
-		f.columnsEqualToOne = append(f.columnsEqualToOne, ones...)
-		f.columnsEqualToZero = append(f.columnsEqualToZero, zeros...)
+		f.columnMasksOfOnes = append(f.columnMasksOfOnes, ones...)
+		f.columnMasksOfZeros = append(f.columnMasksOfZeros, zeros...)
 		return nil
 	})
 }

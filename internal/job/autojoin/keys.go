@@ -109,8 +109,8 @@ func possibleKeys(named []joinKey, table, events *hashedRows) []joinKey {
 	return append([]joinKey{all}, singles...)
 }
 
-// repeatsTimes reports whether more than a few rows are duplicates of an earlier row, if only the given columns and all time columns
-// are compared.
+// repeatsTimes reports whether more than a few rows have the same key and the same times as an earlier row. columns names the columns of
+// the key.
 func (f *hashedRows) repeatsTimes(columns []string) bool {
 	var repeated conditionTally
 	for _, members := range f.groupBy(columns) {

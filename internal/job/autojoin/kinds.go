@@ -166,7 +166,7 @@ func (k *rowsByJoinKey) withoutTime(laterTimes []string) []candidateJoin {
 // hasLineNumbers reports whether a column numbers the rows within each key, as the line numbers of an order do. In such a
 // column, nearly every key has exactly one row with the first number, 0 or 1.
 func (k *rowsByJoinKey) hasLineNumbers() bool {
-	for _, marks := range [][]uint64{k.table.columnsEqualToOne, k.table.columnsEqualToZero} {
+	for _, marks := range [][]uint64{k.table.columnMasksOfOnes, k.table.columnMasksOfZeros} {
 		for c := range min(64, k.table.schema.NumFields()) {
 			var single, several conditionTally
 			for _, members := range k.tableRowsByKey {
@@ -231,9 +231,9 @@ func (k *rowsByJoinKey) withBothEnds(times []string) []candidateJoin {
 	return nil
 }
 
-// unlessUpdatedAt returns a list that holds only r. It first removes r's end-of-validity column if that column seems to be a time of
-// last update, such as updated_at. It assumes so if the newest row of most keys has equal start and end times, and the column's name
-// does not suggest an end.
+// unlessUpdatedAt returns r as the only candidate, without its end-of-validity column if that column really holds the time of the last
+// update, like updated_at. Such a column has two signs: it equals the start time in the newest row of most keys, and its name does not
+// suggest an end.
 func (k *rowsByJoinKey) unlessUpdatedAt(r candidateJoin) []candidateJoin {
 	var empty conditionTally
 	for _, members := range k.tableRowsByKey {
@@ -335,8 +335,8 @@ func (k *rowsByJoinKey) consecutive(column string) iter.Seq2[int32, int32] {
 	}
 }
 
-// variesWithinKeys reports whether the rows of a key differ in a time column, for more than a few of the keys that have
-// several rows.
+// variesWithinKeys reports whether rows with the same key have different times in the given column. That must hold for more than a few of
+// the keys that have several rows.
 func (k *rowsByJoinKey) variesWithinKeys(column string) bool {
 	times := k.table.timeMillisByColumn[column]
 	var varies conditionTally

@@ -2,19 +2,19 @@ package autojoin
 
 import "slices"
 
-// minResults is the least evidence that resultsFromEvents accepts: this many table rows must have an event with the same key in the
-// same period.
+// minResults is the minimum number of table rows that must have an event with the same key in the same period. With fewer such rows,
+// resultsFromEvents reports false.
 const minResults = 20
 
-// resultsFromEvents reports whether the events seem to cause the table's rows, as orders cause payments. Joining such rows would leak
-// the label.
+// resultsFromEvents reports whether the events seem to cause the table's rows, as orders cause payments. Joining such rows would leak the
+// label.
 //
-// Each row covers a period of length p, such as a day, that starts at its time in the given column. The function counts the rows that
-// have an event with the same key in that period. It repeats the count with the following period, to estimate how many rows would have
-// an event by chance.
+// Each row covers a period of length p, such as a day, that starts at its time in the given column. The function counts the rows that have
+// an event with the same key in that period. To estimate how many rows would have an event by chance, it counts again with each row moved
+// to the next period. The result is true if the first count is clearly higher than the second.
 //
-// If dense is true, a key has a row for nearly every period, even when nothing happened. If more than half of a key's rows then hold
-// the same values, such as a total of 0, those rows are not counted.
+// dense says that the table has a row for nearly every key and period, even if nothing happened. In a dense table, a row is not counted if
+// more than half of its key's rows hold the same values as it does, such as a total of 0.
 func (k *rowsByJoinKey) resultsFromEvents(column string, p period, dense bool) bool {
 	rowTimes, eventTimes := k.table.timeMillisByColumn[column], k.events.timeMillisByColumn[k.baseClause.At]
 	hasEvent := func(sorted []int64, start int64) bool {

@@ -114,9 +114,9 @@ func comparisons(l *tidemill.Lookup, alias, prefix string) (terms []string) {
 	if l.Time == "" {
 		return terms
 	}
-	// operator returns the comparison operator for the time offset d: whole if d is a whole number of seconds, and other if it is not.
-	// A Lookup does not store the operator. It encodes the difference between >= and >, or between < and <=, as one millisecond in the
-	// offset. For example, a > b is stored as a - 1ms >= b.
+	// A Lookup does not store whether a comparison of times is strict. It shifts the time offset by one millisecond instead.
+	// For example, a > b is stored as a - 1ms >= b. operator recovers the SQL operator from the offset d. It returns the argument
+	// whole if d is a whole number of seconds, and the argument other if d was shifted.
 	operator := func(d time.Duration, whole, other string) string {
 		if d%time.Second == 0 {
 			return " " + whole + " "
