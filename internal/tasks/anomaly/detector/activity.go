@@ -106,8 +106,8 @@ func millisBetween(a, b int64) int64 { return max(a-b, b-a) }
 
 // count adds an input row with event time t to the substream's counts.
 //
-// A row that is at most recentMillis late is counted at lastRowMillis, the time of the newest row. A row that is later than that moves
-// lastRowMillis back to t. Otherwise one timestamp far in the future would make all further rows look late.
+// If t is at most recentMillis before lastRowMillis, the row is counted as if its time were lastRowMillis. If t is even earlier,
+// lastRowMillis moves back to t. Otherwise one timestamp far in the future would make all further rows look late.
 func (a *activity) count(t int64) {
 	switch {
 	case a.recentRowCount == 0:

@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file checks whether a row is part of a burst, a sudden rise in the rate of rows. In a job with a key, only the rate of each key is
-// watched. In other jobs, the rates of each category value and of the whole stream are.
+// This file checks whether a row is part of a burst, a sudden rise in the rate of rows. With edition.UsualPeaks, a job with a key watches
+// only the rate of each key. A job without a key watches the rate of each category value and the rate of the whole stream.
 
 // docs/design/anomalies.md has the measurements behind these constants.
 const (
@@ -32,13 +32,14 @@ const (
 	maxRateTime = 1 << (2*timeBits - 1)
 )
 
-// anyRow is the index of the whole stream in every list that has one entry per watched column, such as substreamsOfRow.byColumn. The
-// entries of the key and of the categorical columns follow. The rate at this index excludes the rows that are attributed to a burst of a
-// key or of a category value.
+// anyRow is the index of the stream's entry in substreamsOfRow.byColumn and in similar lists. The next entry is for the key, if the job has
+// one. The remaining entries are for the categorical columns whose rates are watched.
+//
+// The stream's entry does not count the rows in a burst of a key or of a category value. In a job with edition.UsualPeaks and a key, it
+// counts only the rows whose key is missing.
 const anyRow = 0
 
-// keySubstream is the index of the row's key in substreamsOfRow.byColumn, the list of the substreams whose rates are watched, if the job
-// has a key.
+// keySubstream is the index of the key's entry in substreamsOfRow.byColumn. It applies only to a job with a key.
 const keySubstream = 1
 
 // burstState is the part of burst detection's learned state that all keys and category values share: the newest event times, and statistics
@@ -52,7 +53,8 @@ type burstState struct {
 	rateStatsByColumn         []columnRateStats
 }
 
-// clock returns the median of t and the last two event times. A single row with a wrong time therefore does not move it.
+// clock returns the current time of the whole stream, given a new row with event time t. The result is the median of t and the last two
+// event times, so a single wrong timestamp cannot make it jump.
 func (b *burstState) clock(t int64) int64 {
 	if b.rowsWithEventTime < 2 {
 		return t
@@ -94,8 +96,8 @@ type substreamOfRow struct {
 // substreamsOfRow holds the rate statistics of the groups to which the current row belongs: the whole stream, and its key or category
 // values.
 type substreamsOfRow struct {
-	wholeStream substreamOfRow
-	byColumn    []substreamOfRow // the rates of the stream, and of the row's key or of each of its category values
+	wholeStream substreamOfRow   // counts all rows, including those in bursts
+	byColumn    []substreamOfRow // the substreams that are checked for bursts; see anyRow for their order
 	// burstingSubstreamIndex is the index in byColumn of the most specific substream that is in a burst, or -1 if none is.
 	burstingSubstreamIndex int
 	// eventMillis is the row's event time. A row without an event time gets the last known time, or else a time computed from the number of
@@ -258,8 +260,9 @@ func (s *Stepper) assignIncident(i, largest int) incidentMembership {
 	}
 	member := r.byColumn[c].joinIncident(r.eventMillis, unusual)
 	member.substreamIndex = c
-	// Normally only a few rows of an incident are alerts. In a prediction request, every unusual row is an alert, because the client may
-	// not have seen the earlier alerts. So is every unusual row without an event time, because such rows may be unrelated.
+	// Normally only a few rows of an incident are alerts. In two cases, every unusual row is an alert. The first is a prediction request,
+	// whose client may not have seen the earlier alerts. The second is a row without an event time, which may be unrelated to the earlier
+	// rows.
 	isRequest := !s.stateChanged && s.ratesOfScoredRows == nil
 	if isRequest || !r.hasEventTime {
 		member.isAlert = unusual

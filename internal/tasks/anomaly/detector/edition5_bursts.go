@@ -11,16 +11,20 @@ import (
 // stream) is in a burst if it has many more recent rows than its own past and the current rate of the other rows predict.
 
 const (
-	// A rate is a burst only if ln(actual rows / expected rows) is both above leastBurst and rare. The log ratio is rare if at most N /
-	// ordinaryRuns + spareRuns of the N earlier busy periods reached it. spareRuns keeps the first few attacks from making further attacks
-	// look normal.
+	// A substream is in a burst only if its log ratio, ln(actual rows / expected rows), is above leastBurst and is also rare. A log ratio
+	// is rare if the number of earlier busy periods (stretches of frequent rows) that reached it is at most
+	//
+	//	(all earlier busy periods) / ordinaryRuns + spareRuns
+	//
+	// spareRuns keeps the first few attacks from making further attacks look normal.
 	ordinaryRuns, spareRuns, leastBurst = 100, 3, math.Ln2
 	// These constants turn the size of a burst into a score. If ln(actual rows / expected rows) exceeds its normal maximum by x, the score
 	// is max(gentleSlope × x, steepSlope × (x − steepFrom)). A small burst thus scores little, and a large burst much.
 	gentleSlope, steepSlope, steepFrom = 2, 14, 0.7
-	// A burst scores lower if similar bursts were common: its score is divided by up to 1 + commonDiscount. An earlier busy period is
-	// similar if its ln(actual rows / expected rows) came within nearExcess of the burst's, or exceeded it. The divisor is 1 +
-	// commonDiscount / 2 if N / commonRuns + spareRuns of the N earlier busy periods are similar.
+	// A burst scores lower if similar bursts were common. An earlier busy period is similar if its log ratio reached the burst's log ratio
+	// minus nearExcess. The burst's score is divided by a number between 1 and 1 + commonDiscount:
+	//
+	//	1 + commonDiscount × similar periods / (similar periods + spareRuns + all periods / commonRuns)
 	nearExcess, commonDiscount, commonRuns = 0.5, 1.5, 5000
 
 	// A long burst must not raise endless alerts, so after loudRows rows the score that it adds falls towards quietTerm.
@@ -28,9 +32,9 @@ const (
 
 	// A key or category value is expected to have at least typicalShare times as many recent rows as a typical value of its column.
 	typicalShare = 0.5
-	// The usual rate of a new key or category value is unknown, so it may send up to newSubstreamRows extra recent rows without being in a
-	// burst. The number of extra rows shrinks as the key or value gains history, and is halved at knownRows rows. Only columns that have
-	// had bursts allow extra rows.
+	// The usual rate of a new key or category value is unknown, so up to 1 + newSubstreamRows recent rows are accepted as normal for it.
+	// The allowance of newSubstreamRows shrinks as the key or value gains history, and is halved at knownRows earlier rows. The allowance
+	// is 0 in a column that has had no bursts.
 	newSubstreamRows, knownRows = 2, 10
 	// A new job has not yet seen how rates vary over the day and the week, so it multiplies expected row counts by youngFactor. For a key
 	// or a category value, the full factor applies on the job's first day. For the whole stream, it applies during the first week.
@@ -40,8 +44,8 @@ const (
 // columnRateStats holds the rate statistics that all values of one column share, such as all keys or all status codes.
 type columnRateStats struct {
 	byTimeScale [len(timeScales)]rateRatioStats
-	// distinctValueCount estimates the number of distinct values of the key or category. A burst is attributed to the column with the
-	// most, such as the address rather than the status code.
+	// distinctValueCount estimates the number of distinct values of the key or category. A burst is attributed to the column with the most
+	// distinct values, such as the address rather than the status code.
 	distinctValueCount float64
 }
 
@@ -78,7 +82,7 @@ func (p *rateRatioStats) allowedForNewSubstream(earlier float64) float64 {
 	return 1 + newSubstreamRows*others/(others+1)/(1+earlier/knownRows)
 }
 
-// namesBetter reports whether a burst should be attributed to column c rather than to the other, because c has had more distinct values.
+// namesBetter reports whether column c has had more distinct values than column other. If so, a burst in both columns is attributed to c.
 func (b *burstState) namesBetter(c, other int) bool {
 	return c != anyRow && (other == anyRow || b.rateStatsByColumn[c].distinctValueCount > b.rateStatsByColumn[other].distinctValueCount)
 }
@@ -118,9 +122,9 @@ type burst struct {
 // burstFinder finds the burst of one row at a time, in jobs before edition.UsualPeaks. It holds working copies of the row's
 // substreams. Only learn writes them back to the table, so a row that is only scored changes nothing.
 type burstFinder struct {
-	eventMillis        int64 // event time of the current row
-	wholeStream        substreamRates
-	substreamsByColumn []substreamRates // the rates of the whole stream, of the row's key and of its category values
+	eventMillis        int64            // event time of the current row
+	wholeStream        substreamRates   // counts all rows, including those in bursts
+	substreamsByColumn []substreamRates // the substreams that are checked for bursts; see anyRow for their order
 }
 
 // find returns the burst that the current row is in, or zero. It compares the recent rows of each loaded substream with their expected

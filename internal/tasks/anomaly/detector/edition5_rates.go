@@ -114,8 +114,8 @@ func (s *substreamRates) endDay(atOnce bool) {
 	}
 }
 
-// earlierRows returns the number of the substream's rows that came before its current activity at time scale k. It excludes the recent rows
-// and the current busy period, so that a long burst does not raise its own expected count.
+// earlierRows returns the substream's decayed count of rows, minus the rows that are recent at time scale k or are in the current busy
+// period. Leaving these rows out keeps a long burst from raising its own expected count.
 func (s *substreamRates) earlierRows(k int) float64 {
 	return max(s.decayedRowCount-max(s.byTimeScale[k].recentRowCount, s.byTimeScale[k].busyPeriodRowCount), 0)
 }

@@ -31,7 +31,7 @@ func (h *outlierDistanceHistogram) surprise(excess float64) float64 {
 	return kernel.Log((sum(h[:]) + 1) / (sum(h[binOfExcess(excess):]) + 1))
 }
 
-// level returns an upper quantile of the histogram: the log distance that share × N + spare of its N rows exceed.
+// level returns an upper quantile of the log distances. If the histogram holds N rows, then share × N + spare rows exceed the result.
 func (h *outlierDistanceHistogram) level(share, spare float64) float64 {
 	left := float64(share*sum(h[:])) + spare
 	for bin := excessBins - 1; bin >= 0; bin-- {

@@ -6,8 +6,8 @@ import (
 
 // This file lets a published version of a model find bursts among the rows that it scores, although it does not learn them.
 
-// followedSubstreams bounds the memory of a ratesOverlay, which keeps its table rows in two maps. Once the map newerTableRows holds this
-// many rows, it replaces olderTableRows, and an empty map takes its place.
+// followedSubstreams bounds the memory of a ratesOverlay. When the map newerTableRows holds this many table rows, the map olderTableRows is
+// dropped. The newer map then becomes the older map, and an empty newer map is started.
 const followedSubstreams = 1 << 16
 
 // ratesOverlay lets a read-only, published model detect bursts among the rows that it scores. It counts these rows in private copies of the
@@ -23,7 +23,8 @@ type ratesOverlay struct {
 	batchTableRows                 []float32 // the table rows of the current batch, one after another
 }
 
-// Follow implements predict.SequenceStepper.
+// Follow implements predict.SequenceStepper. After the call, Evaluate counts the rows that it scores and finds bursts among them. If
+// earlier is a compatible Stepper that already counts its rows, s continues with those counts.
 func (s *Stepper) Follow(earlier engine.Stepper) {
 	if !s.model.findsBursts() {
 		return

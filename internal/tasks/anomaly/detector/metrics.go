@@ -15,8 +15,10 @@ const (
 	// over about recordRows values.
 	momentRows, recordRows      = 500, 10_000
 	maxZScore, maxLearnedZScore = 30, 1000
-	// A value beyond the record high or low gets a bonus, so that a new spike outranks a recurring one. The bonus is recordWeight ×
-	// min(margin, maxRecord). The margin is the distance beyond the old record, relative to about that record's distance from the mean.
+	// A value beyond the record high or low gets a bonus, so that a new spike outranks a recurring one:
+	//
+	//	margin = distance beyond the record / (distance from the mean to the record + standard deviation)
+	//	bonus = recordWeight × min(margin, maxRecord)
 	recordWeight, maxRecord = 3, 0.3
 	// A value's deviation from the recent mean is about ln(1 + z-score). A deviation up to ordinaryDeviation is normal. Each further unit
 	// adds deviationWeight to the score, and deviationSlope to −ln of the tail probability.

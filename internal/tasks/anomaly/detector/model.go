@@ -15,7 +15,7 @@ import (
 // and "rates" follow.
 const (
 	binTable    = iota // counts the rows with each category value, and in each bin of each number
-	viewTable          // holds joint counts: for each random subset of features, of its first two, first three and all four values
+	viewTable          // counts combinations of values: for a feature subset (a, b, c, d), those of (a, b), (a, b, c) and (a, b, c, d)
 	keyTable           // counts the rows of each key, and how often the key had a value or bin that was new for it
 	keyBinTable        // counts the rows of each key with each category value, and in each bin of each number
 )
@@ -42,7 +42,7 @@ type featureInput struct {
 	// halfHourOfDayByID maps each id of the feature to a half hour of the day, from 0 to 47. It is nil unless the feature is the half hour
 	// of a timestamp.
 	halfHourOfDayByID   map[uint64]int
-	calendarCycleMillis int64 // for a part of the event time, the milliseconds after which it repeats; otherwise 0
+	calendarCycleMillis int64 // length of a calendar feature's cycle, such as a week for the weekday; 0 if it needs no warm-up
 	firstHistogramIndex int   // index in Model.histograms of the first of the feature's histograms, which are consecutive
 	histogramCount      int
 	missingValueID      uint64 // the id that a categorical feature has if its value is missing
@@ -141,8 +141,8 @@ func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, erro
 	return m, nil
 }
 
-// addTable appends a table and returns its index. Each example looks up ids rows of the table. Each table row holds a count, followed by
-// values further floats.
+// addTable appends a table and returns its index. ids is the number of table rows that each example looks up. values is the number of
+// floats that follow the count in each table row.
 func (m *Model) addTable(name string, ids, values int) (table int) {
 	if len(m.cumulativeIDCountByTable) > 0 {
 		ids += m.idsPerExample()

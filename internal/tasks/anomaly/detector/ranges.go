@@ -23,9 +23,12 @@ const (
 	minSample  = 8   // a sample with fewer values is too small to tell whether a number is out of range
 	sampleSpan = 256 // a sample is drawn from about this number of the newest values
 
-	// An outlier's distance is normally measured relative to the width of the sample's range. A constant sample has no width, so it gets
-	// the width d × min(flatWidth × p, 1). Here p is the share of the column's values that differed from a constant sample, and d is their
-	// typical difference.
+	// An outlier's distance is normally divided by the spread of the sample. A constant sample has no spread, so a substitute is used:
+	//
+	//	typical difference × min(flatWidth × share, 1)
+	//
+	// share is the fraction of comparisons with a constant sample in which the column's value differed from the constant. The typical
+	// difference is the geometric mean of those differences. The more rarely a column changes, the further out a change thus lies.
 	flatWidth = 50
 
 	// A number that lies only slightly outside the range of its earlier values adds no score. Its log distance from the range is slight if
@@ -34,9 +37,9 @@ const (
 	minUnit, maxUnit         = 0.2, 1
 	rangeWeight, rangeAbove  = 1.5, 5.25
 
-	// A lasting shift should score higher than a single spike. If the previous value was an outlier on the same side, carried times its log
-	// distance is therefore added to the log distance of the current outlier. Such a repeated outlier is counted with the weight
-	// repeatedWeight, instead of 1, in the histogram of distances.
+	// A lasting shift should score higher than a single spike. If two consecutive values are outliers on the same side, a fraction
+	// (carried) of the first log distance is therefore added to the second. In the histogram of distances, the second outlier has the
+	// weight repeatedWeight instead of 1.
 	carried, repeatedWeight = 0.6, 0.1
 
 	// listedValues is the number of distinct values that are remembered for each number, in order to notice a new value in a column

@@ -13,12 +13,12 @@ import (
 // The constants of the score; see docs/design/anomalies.md.
 const (
 	unseen = 0.05 // a category value or bin whose decayed count is below this counts as never seen
-	// viewTrust smooths conditional probabilities. The observed joint counts outweigh a value's marginal probability only if the condition
-	// holds in more than about this share of all rows.
+	// viewTrust smooths the estimate of a conditional probability P(b | a) towards P(b). The observed counts of (a, b) outweigh P(b) only
+	// if the value a occurs in more than about this share of all rows.
 	viewTrust   = 1.0 / 256
 	reachWeight = 1.0 / 8
-	// reachFloor smooths the odds (rows at or below a value) / (rows above it). This share of all rows is added to both counts, so that the
-	// odds stay finite.
+	// reachFloor smooths the score for distance from the median, which is computed from the odds (rows at or below a value) / (rows above
+	// it). This share of all rows is added to both counts, so that the odds stay finite.
 	reachFloor   = 1.0 / 256
 	minDeviation = 0.05
 	keyedShape   = 0.25 // in a job with a key, the weight of the standardized raw score (see exampleScratch.rawScoreByFeature)

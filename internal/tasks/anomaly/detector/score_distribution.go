@@ -10,8 +10,8 @@ const (
 )
 
 const (
-	// New scores are added to the histogram in blocks. A block has an eighth of the job's rows so far, but between minBlock and maxBlock
-	// scores.
+	// New scores are added to the histogram in blocks. The size of a block is one eighth of the number of rows that the job has seen,
+	// clamped to the range from minBlock to maxBlock.
 	minBlock, maxBlock = 128, 1024
 	// floodLimit keeps a flood of alerts from making high scores look normal, which would hide later anomalies. One update of the score
 	// histogram adds at most floodLimit times the expected number of high scores.

@@ -18,8 +18,8 @@ const (
 	blockRows = 64
 	// openingRows is the number of a job's first rows that are hashed, so that a replay can check that it starts where the job did.
 	openingRows = 16
-	// Only the first countedBurstRows rows of a strong burst have their values counted. More would make ordinary rows look unusual
-	// afterwards.
+	// Only the first countedBurstRows rows of a strong burst have their values counted. Counting the whole burst would make its values look
+	// common, and ordinary rows look unusual afterwards.
 	countedBurstRows = 32
 )
 

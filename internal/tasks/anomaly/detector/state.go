@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// firstRows is the number of a job's first rows whose scores mean nothing, and are left out of all statistics.
+// firstRows is the number of a job's first rows whose scores mean nothing, and are left out of the statistics of scores.
 const firstRows = 128
 
 // decayClock measures the time by which counts decay. It advances with the event time or with the number of rows, depending on

@@ -139,8 +139,8 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 		rates[0], rates[1+c] = allRows, noSubstream
 		switch {
 		case term == m.rateTerm() && keyed && m.usesPeakRateRules:
-			// In such a job, the entry of the whole stream counts only rows without a key, so this row does not use it. Repeat the id
-			// allRows, which is looked up anyway, to avoid creating another table row.
+			// With edition.UsualPeaks and a key, the entry at anyRow counts only rows whose key is missing. This row has a key, so the
+			// entry is unused. Fill it with the id allRows, which is looked up anyway, to avoid creating another table row.
 			rates[1+c] = allRows
 		case term == m.rateTerm():
 			rates[1+c] = otherRows
