@@ -31,9 +31,10 @@ func (t *Table) deleteTimes(batch arrow.RecordBatch) *array.Int64 {
 
 // orderAroundDeletes returns r with its time adjusted so that deletes take effect in the order in which they were written to the topic. The
 // times of deletes and of other rows come from different clocks, so they can contradict that order.
-//   - If r is a delete, it gets a time no earlier than the newest row of its key, so that it removes that row.
-//   - If r was written after a delete but its time is not later, r gets the time of the delete, so that it brings the key back. A copy of r
-//     with the original time is inserted into the table, for the events that happened before the delete.
+//
+// For example, a key gets a row with the time 10, then a delete with the time 8, then a row with the time 9. The delete's time is raised to
+// 10, so that it removes the first row. The last row's time is also raised to 10, so that it brings the key back. A copy of the last row
+// with its original time is inserted into the table, for the events that happened before the delete.
 //
 // r is compared with the key's newest row only if both come from the same partition. Element i of deleteTimes belongs to r, and is null
 // unless r is a delete. The caller holds mu.

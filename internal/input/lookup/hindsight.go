@@ -106,9 +106,9 @@ func (t *Table) HindsightColumns() (names []string) {
 		a.Release()
 	}
 
-	// Then find the other columns that are set when a row is replaced, such as a reason for the change. Such a column has one value in all
-	// current rows, and other values in many old rows. If the first test found a column, old rows are known to be updated, and any such
-	// value counts. Otherwise only null counts.
+	// Then find the other columns that are set when a row is replaced, such as a reason for the change. Such a column has the same value in
+	// all current rows, and different values in many old rows. If the first test found no column, nothing else shows that the table updates
+	// its old rows. The value in the current rows must then be null.
 	isUpdated := len(names) > 0
 	for _, name := range slices.Sorted(maps.Keys(others)) {
 		value, share := commonestValue(others[name], current)
@@ -120,9 +120,9 @@ func (t *Table) HindsightColumns() (names []string) {
 	return names
 }
 
-// MarkHindsight records which of a look-up's columns leak the future into training. columns names the table columns that are filled in
-// after the fact (see [Table.HindsightColumns]). Each element of l.Columns gets Hindsight set to whether it reads one of them. l.Columns is
-// cloned first, so other copies of the look-up do not change.
+// MarkHindsight records which of a look-up's columns leak the future into training. columns names the table columns that leak it (see
+// [Table.HindsightColumns]). MarkHindsight sets the field Hindsight in each element of l.Columns that reads one of those columns, and
+// clears it in the others. l.Columns is cloned first, so other copies of the look-up do not change.
 func MarkHindsight(l *tidemill.Lookup, columns []string) {
 	l.Columns = slices.Clone(l.Columns)
 	for i := range l.Columns {
@@ -147,8 +147,8 @@ func keyTexts(a arrow.Array) []string {
 }
 
 // markOfCurrentRows looks for a value that marks a row as current, such as true in is_current or null in valid_to. values holds one column
-// of the sample. mark is the column's most common value in the rows that were never replaced. ok is true if hardly any replaced row has
-// mark, and mark is null, a time, or a boolean such as true, 0 or "yes".
+// of the sample. mark is the column's most common value in the rows that were never replaced. ok is true if mark is common in those rows,
+// and hardly any replaced row has it. mark must also be null, a time, or a boolean such as true, 0 or "yes".
 func (s *historySample) markOfCurrentRows(values []string, isTime bool) (mark string, ok bool) {
 	unreplaced := s.soleVersionRowIndexes
 	if len(unreplaced) < minEvidence {

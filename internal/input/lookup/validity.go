@@ -64,8 +64,8 @@ func (t *Table) findValid(h *history, at, arrival int64) (_, missed row, _ outco
 	if begun == 0 {
 		return "", "", tooEarly
 	}
-	// ended is the last expired row that the loop has seen. It has replaced the older rows with the same start time, so the loop skips
-	// them.
+	// ended is the last expired row that the loop has seen. Older rows with the same start time are outdated versions of that row, so the
+	// loop skips them.
 	var ended row
 	for i := begun - 1; i >= 0 && (h.latestEnds == nil || h.latestEnds[i] > at); i-- {
 		switch r := h.rows[i]; {
@@ -85,8 +85,8 @@ func (t *Table) findValid(h *history, at, arrival int64) (_, missed row, _ outco
 	return "", missed, expired
 }
 
-// dropEndedRows frees the rows that had expired by f.Time, because no future event can be joined with them. Older versions of such a row,
-// which have the same start time, are dropped with it. Each key keeps its newest row.
+// dropEndedRows frees the rows that had expired by f.Time and arrived by f.Arrival, because no future event can be joined with them. Older
+// versions of such a row, which have the same start time, are dropped with it. Each key keeps its newest row.
 func (t *Table) dropEndedRows(f Floor) {
 	for _, h := range t.several {
 		var kept []row
@@ -102,7 +102,7 @@ func (t *Table) dropEndedRows(f Floor) {
 				t.count(r, -1, true)
 			}
 		}
-		// HistoryBytes does not count the first row of a key, so correct it if another row is now the first.
+		// HistoryBytes does not count the first row of a key, so the total needs a correction if another row is now the first.
 		t.stats.HistoryBytes += int64(len(h.rows[0]) - len(kept[0]))
 		h.rows, h.ordered = kept, len(kept)
 		h.indexEndsFrom(0)

@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
-// minRowsBetweenCheckpoints is the number of new rows that a topic must exceed before another checkpoint is written. Fewer rows can be read
-// again from the topic in a fraction of a second.
+// minRowsBetweenCheckpoints limits how often checkpoints are written: a topic must have gained more than this many rows since the last
+// checkpoint. Fewer rows can be read again from the topic in a fraction of a second.
 const minRowsBetweenCheckpoints = 200_000
 
 // isCheckpointDue reports whether a new checkpoint would shorten the loading of a table. since is the number of rows that the topic has
@@ -90,7 +90,7 @@ func (f *Follower) loadCheckpoint(ctx context.Context, topic source.Topic, info 
 	}
 	s := &tableState{table: t}
 	err = openCheckpoint(ctx, &f.cfg, topic, info, func(r *lookup.CheckpointReader) error {
-		s.readPosition, s.rowsReadAtCheckpoint = r.Position, r.Cut.Rows()
+		s.readPosition, s.rowsReadAtLastCheckpoint = r.Position, r.Cut.Rows()
 		return r.Fill(t, func() error { return f.checkMemory(s, memoryStep) })
 	})
 	if err != nil {
@@ -123,7 +123,7 @@ func (f *Follower) save(ctx context.Context, due func(since, rows int64) bool) (
 	f.mu.Unlock()
 	rows := s.table.Stats().Rows
 	var contents *lookup.Snapshot
-	if due(at.Cut.Rows()-s.rowsReadAtCheckpoint, rows) {
+	if due(at.Cut.Rows()-s.rowsReadAtLastCheckpoint, rows) {
 		contents = s.table.Snapshot(at)
 	}
 	s.tableWriteMu.Unlock()
@@ -146,7 +146,7 @@ func (f *Follower) save(ctx context.Context, due func(since, rows int64) bool) (
 	}
 	s.tableWriteMu.Lock()
 	defer s.tableWriteMu.Unlock()
-	s.rowsReadAtCheckpoint = at.Cut.Rows()
+	s.rowsReadAtLastCheckpoint = at.Cut.Rows()
 	return &lookup.CheckpointHeader{Position: at, Rows: rows}, nil
 }
 

@@ -59,8 +59,8 @@ const (
 	retryAfter   = time.Second
 	// retryWhenFull is the wait after a table did not fit into memory. It is long, because each attempt fills the memory again.
 	retryWhenFull = 30 * time.Second
-	// memoryStep is the number of bytes by which a table grows between checks of free memory. A check fails if fewer than 2*memoryStep
-	// bytes are free. A large table needs more (see MemoryLimit.checkAfter).
+	// memoryStep is the number of bytes by which a table grows between checks of free memory. A check fails if the free memory is less than
+	// 2*memoryStep, or less than half of the table's size.
 	memoryStep = 16 << 20
 )
 
@@ -99,13 +99,13 @@ type Follower struct {
 type tableState struct {
 	table *lookup.Table
 	// tableWriteMu is held while rows are added or dropped. Changes of readPosition also need Follower.mu.
-	tableWriteMu         sync.Mutex
-	readPosition         lookup.Position
-	rowsReadAtCheckpoint int64 // number of the topic's rows that had been read at the last checkpoint
-	memoryLimit          MemoryLimit
-	// partitionsWithUndatedLostRows holds the partitions in which retention deleted unread rows, and the event time of those rows has not
-	// been estimated yet. noteLostRows takes the time of the partition's next row as an upper bound, and removes the entry. The map is
-	// guarded by Follower.mu.
+	tableWriteMu             sync.Mutex
+	readPosition             lookup.Position
+	rowsReadAtLastCheckpoint int64 // number of the topic's rows that had been read at the last checkpoint
+	memoryLimit              MemoryLimit
+	// partitionsWithUndatedLostRows holds the partitions that have lost rows whose event time is still unknown. Retention deleted these
+	// rows before they were read. noteLostRows takes the time of the partition's next row as an upper bound, and removes the entry. The map
+	// is guarded by Follower.mu.
 	partitionsWithUndatedLostRows map[int]bool
 }
 
@@ -129,8 +129,8 @@ func (f *Follower) Stop() {
 	<-f.done
 }
 
-// Current returns the newest table that has reached the end of its topic, or nil if no table has yet. behind is true while an error keeps
-// the table from being updated.
+// Current returns the newest table that has reached the end of its topic, or nil if no table has yet. behind is true after reading has
+// failed or was stopped, until a table has caught up with the topic again.
 func (f *Follower) Current() (t *lookup.Table, behind bool) {
 	return f.currentTable.Load(), f.isStale.Load()
 }
@@ -322,8 +322,8 @@ func (f *Follower) readPartition(ctx context.Context, s *tableState, topic sourc
 	}
 }
 
-// originOf returns the partition of the rows in b, their arrival times, and the write stamps that order them among the rows of other
-// partitions. b must be the last batch that r returned.
+// originOf returns where and when the rows in b were written: their partition, their arrival times, and timestamps that order them among
+// the rows of other partitions. b must be the last batch that r returned.
 func (f *Follower) originOf(r source.Reader, b tidemill.Batch, partitions int) lookup.Origin {
 	o := lookup.Origin{Partition: b.Partition}
 	if stamper, ok := r.(source.WriteStampReader); ok && partitions > 1 {

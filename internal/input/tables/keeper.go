@@ -244,7 +244,7 @@ func (k *Keeper) renew(ctx context.Context, u usedTable, last *lookup.Checkpoint
 	}
 	for _, model := range u.modelNames {
 		// If the table holds aggregates, such as counts per key, let its topic drop the rows that the new checkpoint covers. Skip a model
-		// whose revision is 0, because it has been deleted in the meantime.
+		// that has been deleted in the meantime; tablesOf returns the revision 0 for it.
 		if _, revision, _ := k.tablesOf(ctx, model); revision != 0 && cfg.Query != nil {
 			err = errors.Join(err, Hold(ctx, k.Stream, model, u.Definition, now.Cut))
 		}

@@ -47,9 +47,9 @@ func (s *tableState) noteLostRows(b tidemill.Batch) {
 	}
 }
 
-// Lost returns an error if look-ups need rows that the current table lacks, and that can no longer be read from the topic. For a table of
-// aggregates, the error ends once the lost rows are older than the aggregate's window. For any other table it never ends, because a lost
-// row may have been the latest of its key.
+// Lost returns an error if look-ups need rows that the current table lacks, and that can no longer be read from the topic. A table of
+// windowed aggregates recovers once the lost rows are older than its window. Any other table never recovers, because a lost row may have
+// been the latest of its key.
 func (f *Follower) Lost() error {
 	at, t := f.lostRows.Load(), f.currentTable.Load()
 	if at == nil || t == nil {

@@ -10,9 +10,10 @@ import (
 
 // An example is one row of a batch: a user's history, and the item that came next.
 //
-// A visit is a set of one user's events that share a timestamp, such as the items of one shopping basket. In a job that has the capability
-// edition.NextVisits, an example's history omits the other events of its visit, because a request made before the visit could not include
-// them. Training adds a copy of the example whose history does include them, so that the model also learns to complete a basket.
+// Several events of a user may share a timestamp, such as the items of one shopping basket. They are called a visit. A request that is made
+// before a visit cannot know any of its items, so an example's history omits the other events of its visit. Training adds a copy of the
+// example whose history does include them, so that the model also learns to complete a basket. Jobs of older editions do neither (see
+// Model.historyOmitsSameTimeEvents).
 type example struct {
 	targetItemID uint64     // the item that came next; 0 if the row has no item
 	seenItems    []seenItem // the distinct items of the history, newest first
@@ -96,8 +97,9 @@ func (b *batch) read(m *Model, in *engine.Inputs, withHistories, trains bool) er
 	return nil
 }
 
-// countEventsOfVisit returns how many events of a history belong to the same visit as the row, like the items of one basket. times holds
-// the history's timestamps, newest first, and now is the row's timestamp. The function counts the leading timestamps that are >= now.
+// countEventsOfVisit returns how many events of a history happened together with the row's event, like the items of one shopping basket.
+// times holds the history's timestamps, newest first, and now is the row's timestamp. The function counts the leading timestamps that are
+// >= now.
 func countEventsOfVisit(times []int64, now int64) (n int) {
 	for now != engine.NoTime && n < len(times) && times[n] >= now {
 		n++

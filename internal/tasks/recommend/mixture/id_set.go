@@ -32,7 +32,7 @@ func (s *idSet) slot(id uint64) *int32 {
 // find returns the position of id in the order of insertion, or -1 if it is not in the set.
 func (s *idSet) find(id uint64) int { return int(*s.slot(id)) - 1 }
 
-// add inserts id if it is missing. It returns its position in the order of insertion, and whether it is new.
+// add inserts id if it is missing. It returns the position of id in the order of insertion, and whether id is new.
 func (s *idSet) add(id uint64) (number int, added bool) {
 	if 2*len(s.ids) >= len(s.hashSlots) {
 		ids := s.ids

@@ -22,19 +22,24 @@ const (
 	listsRead = 16
 )
 
-// The weight of a mixture component is proportional to a product of five learned multipliers. The first is a bias. Each of the other four
-// is selected by the bucket that one property of the component falls into:
+// These constants give the layout of the learned parameters that determine the mixture weights.
 //
-//	place   the position in the user's history of the item that the component is based on
+// The weight of a mixture component is proportional to the product of a bias and four multipliers, all of them learned. Each multiplier
+// belongs to one of the properties below. The values of a property are divided into buckets, and each bucket has its own multiplier. For
+// example, the model can learn that an item from a minute ago predicts better than an item from last month.
+//
+//	place   the position in the user's history of the item that the component is based on;
+//	        a component that predicts co-occurring items counts only distinct items for this position
 //	age     the time since that item's last event
 //	length  the length of the history, and its share of repeated items
-//	size    for repeatKind, how often the item is in the history; for the two list kinds, the component's totalCount
+//	size    for a component that repeats an item, how often the item is in the history;
+//	        for a component that predicts co-occurring items, the sum of their squared counts
 //
 // The popularity and uniform components are not based on an item. Their age is the time since the user's last event, and their place and
 // size are 0. The weight of a repeatKind component is also multiplied by the number of the item's events in the history.
 //
-// Each kind of component has its own block of multipliers, with the bias at offset 0. The first four constants are the offsets in a block
-// at which the multipliers of each property begin.
+// Each kind of component has its own block of parameters, with the bias at offset 0. The first four constants are the offsets in a block at
+// which the multipliers of each property begin.
 const (
 	placeFactors      = 1
 	ageFactors        = placeFactors + 11
@@ -82,7 +87,7 @@ type mixtureMember struct {
 	// again, or the items that co-occur with it. The popularity and uniform components do not use it.
 	seenItemIndex       int
 	weight              float64  // mixture weight; those of all components add up to 1
-	totalCount          float64  // sum of the counts of all items that this component covers, which normalizes them
+	totalCount          float64  // sum of this component's counts; an item's probability is its count divided by this sum
 	targetItemCount     float64  // this component's count for the item that came next
 	weightFactorIndexes [5]int16 // indexes in state.mixtureWeightFactors of the weight's five learned multipliers
 }
@@ -101,11 +106,11 @@ type mixture struct {
 // exampleTableRows locates the table rows that one example needs among those that were read for its batch.
 type exampleTableRows struct {
 	batchItemCounts []popularityCounts // the popularity counts of each distinct item of the batch
-	// itemCountIndexes holds the index in batchItemCounts of each distinct item of the history. The index of the target item, if there is
-	// one, comes last.
-	itemCountIndexes       []int32
-	cooccurrenceTableRows  []float32 // the batch's rows from the table of co-occurrence counts, one after another
-	cooccurrenceRowIndexes []int32   // the row number in cooccurrenceTableRows of each of the user's most recent distinct items
+	// indexesInBatchItemCounts has one index for each distinct item of the history. The index of the target item, if there is one, comes
+	// last.
+	indexesInBatchItemCounts []int32
+	cooccurrenceTableRows    []float32 // the batch's rows from the table of co-occurrence counts, one after another
+	cooccurrenceRowIndexes   []int32   // the row number in cooccurrenceTableRows of each of the user's most recent distinct items
 }
 
 // markSeen empties the mixture, and records the items of an example's history.
@@ -142,7 +147,7 @@ func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *ex
 		}
 		age := ageBucket(item.ageSeconds)
 		add(repeat, placeBucket(item.positionInHistory), age, placeBucket(item.eventCount-1))
-		for k, count := range &rows.batchItemCounts[rows.itemCountIndexes[d]] {
+		for k, count := range &rows.batchItemCounts[rows.indexesInBatchItemCounts[d]] {
 			unseen[k] -= count
 		}
 		if d >= listsRead {
@@ -159,7 +164,7 @@ func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *ex
 
 	var own popularityCounts
 	if e.targetItemID != 0 && x.seenItemIDs.find(e.targetItemID) < 0 {
-		own = rows.batchItemCounts[rows.itemCountIndexes[len(e.seenItems)]]
+		own = rows.batchItemCounts[rows.indexesInBatchItemCounts[len(e.seenItems)]]
 	}
 	for k, mass := range unseen {
 		// mass is the total popularity count of the items that are not in the history. If it is a tiny part of the total, it may be only

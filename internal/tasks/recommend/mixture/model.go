@@ -28,8 +28,8 @@ type Model struct {
 	maxHistoryLen   int           // number of a history's newest events that are used
 	nameTableRowLen int           // number of float32 values in a row of the table that stores the items' names
 	historyWindow   time.Duration // how far a history reaches back; 0 if the job sets no limit
-	// historyOmitsSameTimeEvents is true if the job has the capability edition.NextVisits. Events with the same timestamp are then left out
-	// of each other's histories.
+	// historyOmitsSameTimeEvents is true if events with the same timestamp, such as the items of one shopping basket, are left out of each
+	// other's histories. It is false for jobs that follow the rules from before edition.NextVisits.
 	historyOmitsSameTimeEvents bool
 }
 

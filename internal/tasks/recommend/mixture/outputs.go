@@ -77,8 +77,8 @@ func (s *Stepper) describe(item *recommendation) string {
 	case followsItem:
 		why = "follows " + string(s.batch.historyColumn.name(int(item.reasonItemIndex)))
 	}
-	if item.historyLimitText != "" {
-		why += "; may be a repeat, because the history was cut to " + item.historyLimitText
+	if item.historyLimitForWarning != "" {
+		why += "; may be a repeat, because the history was cut to " + item.historyLimitForWarning
 	}
 	return why
 }

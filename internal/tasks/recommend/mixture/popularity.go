@@ -66,8 +66,9 @@ type popularItem struct {
 	popularitySortKey float64 // log2 of the item's popularity, adjusted so that it stays constant while the count decays
 }
 
-// levelOf returns a sort key for an item's popularity that need not be updated as counts decay. The key is log2 of the count, plus the
-// number of half-lives (of the k-th length) that have passed in the rows trained so far.
+// levelOf returns a sort key for an item's popularity that need not be updated as counts decay. The key is log2(count) + rows/halfLife,
+// where rows is the number of rows trained so far, and halfLife is the k-th half-life. When a half-life passes, the first term falls by 1
+// and the second rises by 1.
 func levelOf(k int, count float64, rows int64) float64 {
 	return kernel.Log(count)/math.Ln2 + math.Ldexp(float64(rows), -halfLifeBits(k))
 }

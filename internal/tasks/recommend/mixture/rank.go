@@ -26,9 +26,10 @@ type recommendation struct {
 	// this recommendation by co-occurrence. The field is an index into the history column's values, and is set only if reason is
 	// followsItem.
 	reasonItemIndex int32
-	// historyLimitText is the limit that may have truncated the user's history, as text such as "256 events". It is set only if the request
-	// excludes seen items. The explanation then warns that this item may be a repeat, because older events were not checked.
-	historyLimitText string
+	// historyLimitForWarning is the text, such as "256 events", that completes the warning "may be a repeat, because the history was cut to
+	// ...". A request that excludes seen items gets this warning if older events may be missing from the user's history. The field is "" if
+	// there is no warning.
+	historyLimitForWarning string
 }
 
 // A reason tells why an item is recommended: which of popularity, repetition and co-occurrence adds most to its probability.
@@ -54,8 +55,8 @@ type scoreFromHistory struct {
 type ranker struct {
 	filters           filters
 	popularity        popularityScorer
-	candidateIDs      idSet              // the items that the user's history favours, followed by the popular items scored so far
-	scoresFromHistory []scoreFromHistory // one for each item that the history favours, in the order of candidateIDs
+	candidateIDs      idSet              // the history's items and those that co-occur with them, then the popular items scored so far
+	scoresFromHistory []scoreFromHistory // one for each history item and co-occurring item, in the order of candidateIDs
 	bestItems         []recommendation   // the best items so far; trim sorts them and drops the surplus
 	cutoffProbability float64            // an item with a lower probability cannot enter the answer; 0 until enough items have been found
 	tableRowBuffer    []float32
@@ -91,7 +92,7 @@ func (s *Stepper) rank(i int) []recommendation {
 		r.search(s)
 		if r.readNames(s) {
 			for k := range r.bestItems {
-				r.bestItems[k].historyLimitText = cutTo
+				r.bestItems[k].historyLimitForWarning = cutTo
 			}
 			s.recommendationsByRow[i] = append([]recommendation{}, r.bestItems...)
 			return s.recommendationsByRow[i]
@@ -99,11 +100,11 @@ func (s *Stepper) rank(i int) []recommendation {
 	}
 }
 
-// excludeWholeHistory excludes every item of row i's history from the row's recommendations. It does so only if the row asks for no repeats
-// and the job has the capability edition.NextVisits.
+// excludeWholeHistory adds every item of row i's history to the excluded ids, if the row asks for no repeats. It does nothing for jobs that
+// follow the rules from before edition.NextVisits.
 //
-// If it excludes the history and a limit may have dropped older events from that history, it returns the limit as text, such as "256
-// events". Otherwise it returns "".
+// A history is limited in length or in time, so the user may have had older items that are not excluded. In that case excludeWholeHistory
+// returns the limit as text, such as "256 events". Otherwise it returns "".
 func (s *Stepper) excludeWholeHistory(i int) (cutTo string) {
 	filters := &s.ranker.filters
 	if !filters.excludesSeenItems || !s.model.historyOmitsSameTimeEvents {

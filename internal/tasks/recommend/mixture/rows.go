@@ -9,16 +9,17 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// The layout of table rows. Time is measured in trained rows, and a tick is rowsPerTick trained rows.
+// These constants give the layout of table rows, which are slices of float32. Time is measured by the number of rows that the job has
+// trained on. A tick is a coarser unit of rowsPerTick trained rows.
 //
-// A row of any table begins with a header of headLen values, as engine.DecayingCountRule requires. The header holds a time in ticks and a
-// decaying count of the item's events, called the item's presence. A row is removed when its presence becomes too small. The presence is
-// the same in all three tables, so that an item's rows are removed together.
+// A row of any table begins with a header of headLen values, as engine.DecayingCountRule requires. The header holds the tick of the item's
+// last update, and a decaying count of the item's events. This count is called the item's presence. A row is removed when its presence
+// becomes too small. The presence is the same in all three tables, so that an item's rows are removed together.
 //
 // The values after the header depend on the table:
 //
-//	items  One value for the number of rows trained between the header's tick and the end of the item's last batch.
-//	       Then the popularity count for each half-life, as of the end of that batch.
+//	items  One value that makes the time of the last update exact: the number of trained rows modulo rowsPerTick.
+//	       Then the popularity count for each half-life, as of that update, which is the end of the item's last batch.
 //	lists  Entries of three values: two for an item's id, and one for its count. The most recently counted entry is first.
 //	       An entry with the id 0 ends a list that is not full.
 //	names  One value for the length of the name in bytes. Then the name, with three bytes in each value.
@@ -32,11 +33,12 @@ const (
 	wordBits = 24 // bits of an integer that one float32 can store exactly
 	wordMask = 1<<wordBits - 1
 
-	// rowsPerTick is the number of trained rows in one tick, the unit of time in the tables. An item's presence halves every
-	// engine.TicksPerHalving ticks. With this tick length, the half-life of the presence equals the longest half-life of popularity.
+	// rowsPerTick is the number of trained rows in one tick, the unit of time in the tables. An item is removed when a decaying count of
+	// its events becomes too small, and that count halves every engine.TicksPerHalving ticks. rowsPerTick is chosen so that this half-life
+	// equals the longest half-life of popularity.
 	rowsPerTick = 1 << longestBits / engine.TicksPerHalving
 	// presencePerEvent sets how long an item is remembered. Each event adds this much to a decaying count, and the item is removed when
-	// that falls below engine.Forgotten. After a single event, this takes two half-lives.
+	// the count falls below engine.Forgotten. After a single event, this takes two half-lives.
 	presencePerEvent = 4 * engine.Forgotten
 )
 

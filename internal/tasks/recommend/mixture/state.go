@@ -24,7 +24,7 @@ type state struct {
 	// rowsPerTick trained rows. Its sum is the size of the catalogue.
 	expiryHistogram [maxTicksToExpiry]uint32
 	// oldestEventMillis is the time of the earliest event that was trained on, in Unix milliseconds. It is engine.NoTime if no time has
-	// been recorded. Only jobs with the capability edition.NextVisits record it.
+	// been recorded. Jobs that follow the rules from before edition.NextVisits do not record it.
 	oldestEventMillis int64
 }
 
@@ -159,13 +159,14 @@ const (
 	datedFormat    = 3 // the complete state, followed by the time of the oldest event that was trained on
 )
 
-// forTraining is the value that Stepper.Frozen returns in training. When AppendPublicSince receives this value, it writes the short
-// encoding of the state. The short encoding has only the fields that training reads: the number of trained rows and the parameters of the
-// mixture weights.
+// forTraining marks a request for the short encoding of the state. That encoding has only the fields that training reads: the number of
+// trained rows and the parameters of the mixture weights. A Stepper that trains returns forTraining from its method Frozen, and the value
+// reaches state.AppendPublicSince as the argument known.
 const forTraining = 1
 
-// Frozen implements engine.PartlyFrozenState. That interface is meant for a state with frozen parts, which stop changing and need not be
-// sent again. This state has no frozen parts. It uses the interface only to send the short encoding to a Stepper that trains.
+// Frozen implements engine.PartlyFrozenState, which lets a state omit parts when it is sent to a worker. Other models omit the parts that
+// no longer change, such as vocabularies, and return a fingerprint of them here. This state has no such parts. It implements the interface
+// only to omit the fields that training does not read, and so returns a constant.
 func (s *state) Frozen() uint64 { return forTraining }
 
 // AppendPublicSince encodes the state for a worker. A worker that trains gets only the row count and the weights' parameters.

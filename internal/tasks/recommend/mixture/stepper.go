@@ -149,7 +149,7 @@ func (s *Stepper) score(i int) (p float64) {
 	e, baseline := &s.batch.examples[i], baselinePopularity(&s.totalPopularityCounts)
 	popular := baseline.uniformProbability
 	switch {
-	case e.targetItemID == 0 && s.tables == nil: // a row without an item has nothing to score in training
+	case e.targetItemID == 0 && s.tables == nil: // in training, a row without a target item is not scored
 	case e.targetItemID == 0:
 		if best := s.rank(i); len(best) > 0 {
 			p = best[0].probability
