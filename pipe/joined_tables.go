@@ -23,7 +23,7 @@ func (t *Pipes) joinSource(ctx context.Context, rec *Record, from source.Topic, 
 			table := rec.Reads.Tables[d.Topic]
 			return tables.Config{
 				Definition: d, Stream: t.cfg.Source, Logger: t.log.With("pipe", rec.Name), CheckpointStore: t.cfg.Bucket, CheckpointOwner: rec.checkpointOwner(),
-				RequiredTopicIdentity: table.Identity, InitialRowsEnd: table.Known, OldestEventToJoin: events.floor,
+				RequiredTopicIdentity: table.Identity, InitialRowsEndOffsets: table.Known, OldestEventToJoin: events.floor,
 			}
 		})
 	})

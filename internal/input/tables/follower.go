@@ -35,10 +35,10 @@ type Config struct {
 	// RequiredTopicIdentity is the unique id that the topic must have, so that reading fails if the topic was deleted and created again. If
 	// it is "", any topic of that name is accepted, and the table is rebuilt when the topic is replaced.
 	RequiredTopicIdentity string
-	// InitialRowsEnd holds one offset for each partition of the table's topic. The rows before these offsets are the table's initial
-	// contents, and may be joined with any event. A later row is joined only with events that arrived after that row. If the field is nil,
-	// arrival times are ignored for all rows.
-	InitialRowsEnd tidemill.Cut
+	// InitialRowsEndOffsets holds one offset for each partition of the table's topic. The rows before these offsets are the table's
+	// initial contents, and may be joined with any event. A later row is joined only with events that arrived after that row. If the
+	// field is nil, arrival times are ignored for all rows.
+	InitialRowsEndOffsets tidemill.Cut
 	// OldestEventToJoin returns lower bounds for the event time and the arrival time of the events that are still to be joined. The table
 	// may drop rows that only earlier events need. If the function is nil, the table keeps all rows.
 	OldestEventToJoin func(context.Context) (lookup.Floor, error)
@@ -331,9 +331,9 @@ func (f *Follower) originOf(r source.Reader, b tidemill.Batch, partitions int) l
 			o.Stamps = append(o.Stamps, stamp.Time+int64(stamp.Index))
 		}
 	}
-	if f.cfg.InitialRowsEnd != nil {
+	if f.cfg.InitialRowsEndOffsets != nil {
 		o.Arrivals = source.Arrivals(r, b)
-		for i := 0; i < len(o.Arrivals) && f.cfg.InitialRowsEnd.Covers(b.Partition, b.Offset(i)); i++ {
+		for i := 0; i < len(o.Arrivals) && f.cfg.InitialRowsEndOffsets.Covers(b.Partition, b.Offset(i)); i++ {
 			o.Arrivals[i] = math.MinInt64
 		}
 	}

@@ -227,7 +227,7 @@ func TestJoinedTopic(t *testing.T) {
 	lookups := []tidemill.Lookup{asOf}
 	joined := must(Join(t.Context(), stream, events, lookups, func() *Set {
 		return NewSet(lookups, func(d lookup.Definition) Config {
-			return Config{Definition: d, Stream: stream, InitialRowsEnd: tidemill.Cut{rows}, OldestEventToJoin: func(context.Context) (lookup.Floor, error) { return lookup.Floor{Time: rows}, nil }}
+			return Config{Definition: d, Stream: stream, InitialRowsEndOffsets: tidemill.Cut{rows}, OldestEventToJoin: func(context.Context) (lookup.Floor, error) { return lookup.Floor{Time: rows}, nil }}
 		})
 	}))
 	defer joined.Close()
