@@ -28,7 +28,7 @@ type sample struct {
 type distinctRow struct {
 	cellHashes             []uint64
 	occurrences            int
-	trainingDuplicateCount int    // number of occurrences after the first that the job trains on
+	trainingDuplicateCount int    // number of this row's copies that are used in training
 	firstPredecessorHash   uint64 // hash of the row before the first occurrence
 	// repeatsAfterSamePredecessor is true if the row has occurred again right after the same row that preceded its first occurrence. That suggests
 	// that a sequence of rows was sent twice.

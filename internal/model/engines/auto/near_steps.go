@@ -36,9 +36,11 @@ const (
 
 // These constants are indexes into the inputs of the linear regression in a recentLabelCorrection.
 const (
-	blendInput     = iota // the blend, which is the weighted average of the near simple forecasts
-	scoreInput            // the model's uncorrected forecast, rescaled to the unit of the other inputs
-	forecastInputs        // the first of the remaining inputs: the baseline's forecast and each near simple forecast, minus the blend
+	blendInput = iota // the blend, which is the weighted average of the near simple forecasts
+	scoreInput        // the model's uncorrected forecast, rescaled to the unit of the other inputs
+	// From forecastInputs on, there is one input for the baseline's forecast and one for each simple forecast from the newest labels.
+	// Each input is the difference between that forecast and the weighted average at blendInput.
+	forecastInputs
 )
 
 const (

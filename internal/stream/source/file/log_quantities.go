@@ -58,7 +58,7 @@ func quantityParser(want baseUnit, number parseFunc) parseFunc {
 
 // unitEvidence records whether the values of a column are durations or sizes.
 type unitEvidence struct {
-	unit                   baseUnit // unit of the first duration or size
+	unit                   baseUnit // unit of the column's first value that is a duration or a size
 	hasMissingOrMixedUnits bool     // whether some value has no unit, or durations and sizes are mixed; 0 and nulls do not count
 	hasUnambiguousUnit     bool     // whether some value is surely a duration or a size, unlike 500m (maybe metres) or 12b (maybe an id)
 }

@@ -232,7 +232,7 @@ func (s *Stepper) addSubstreamScore(i, c int, term float64) {
 	// A burst repeats the same values, so its rows look common and may have a negative score. Cancel that negative score, or only a part of
 	// it if term is below 1.
 	term += float64(min(term, 1) * max(-score, 0))
-	t := &terms[s.model.scoreComponentBySubstream[c]]
+	t := &terms[s.model.scoreIndexBySubstream[c]]
 	if term > t.Score {
 		t.Kind = Burst
 	}
@@ -253,7 +253,7 @@ func (s *Stepper) assignIncident(i, largest int) incidentMembership {
 		if s.hasKey(i) {
 			largest = s.model.keyTerm()
 		}
-		c = slices.Index(s.model.scoreComponentBySubstream, largest)
+		c = slices.Index(s.model.scoreIndexBySubstream, largest)
 	}
 	if c < 0 || r.byColumn[c].tableRowID == noSubstream {
 		c = anyRow

@@ -42,14 +42,14 @@ func (e *AlertExplainer) rowsToGroup() (all []incident.Row) {
 func (s *Stepper) causeOfIncident(i int) (id uint64, term int) {
 	m := s.model
 	if b := &s.burstByExample[i]; b.addedScore > 0 {
-		return s.exampleIDs(i, m.rateTableIndex)[1+b.substreamIndex], m.scoreComponentBySubstream[b.substreamIndex]
+		return s.exampleIDs(i, m.rateTableIndex)[1+b.substreamIndex], m.scoreIndexBySubstream[b.substreamIndex]
 	}
 	if key := s.keyID(i); key != 0 {
 		return key, m.keyTerm()
 	}
 	reason := s.result.Findings[i].Reason
 	term = reason / kindCount(m.spec)
-	if c := slices.Index(m.scoreComponentBySubstream, term); c >= 0 && s.exampleIDs(i, m.rateTableIndex)[1+c] != noSubstream {
+	if c := slices.Index(m.scoreIndexBySubstream, term); c >= 0 && s.exampleIDs(i, m.rateTableIndex)[1+c] != noSubstream {
 		return s.exampleIDs(i, m.rateTableIndex)[1+c], term
 	}
 	return tidemill.Mix(uint64(term) + 1), -1

@@ -32,7 +32,7 @@ func (s *Stepper) Follow(earlier engine.Stepper) {
 	e, _ := earlier.(*Stepper)
 	if e != nil && e.ratesOfScoredRows != nil &&
 		e.model.usesPeakRateRules == s.model.usesPeakRateRules &&
-		len(e.model.scoreComponentBySubstream) == len(s.model.scoreComponentBySubstream) {
+		len(e.model.scoreIndexBySubstream) == len(s.model.scoreIndexBySubstream) {
 		s.ratesOfScoredRows = e.ratesOfScoredRows
 		return
 	}

@@ -47,7 +47,7 @@ func (e *AlertExplainer) IncidentRows() (all []incident.Row) {
 			Incident: s.Incident(i), Opens: member.opensIncident, Message: e.message(i),
 		}
 		if member.isAlert {
-			r.Key = e.describeValue(s.model.scoreComponentBySubstream[member.substreamIndex], i)
+			r.Key = e.describeValue(s.model.scoreIndexBySubstream[member.substreamIndex], i)
 			r.Why = DescribeReasons(e.AppendReasonsJSON(nil, i), r.Key)
 		}
 		if member.isAlert || member.rowCount-member.rowCountAtLastAlert < linesPerAlert {

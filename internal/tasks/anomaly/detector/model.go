@@ -86,10 +86,10 @@ type Model struct {
 	// this group are set only for such jobs.
 	learnsRowByRow                  bool
 	rangeTableIndex, rateTableIndex int
-	// scoreComponentBySubstream has one entry for each of a row's watched substreams: the whole stream, the key, and categorical features.
+	// scoreIndexBySubstream has one entry for each of a row's watched substreams: the whole stream, the key, and categorical features.
 	// The entry is the index of the score component to which a burst of that substream is added. The list is empty in a job that has
 	// neither an event time nor edition.UsualPeaks.
-	scoreComponentBySubstream []int
+	scoreIndexBySubstream []int
 
 	// usesPeakRateRules is true if the job has edition.UsualPeaks: it finds bursts by comparing rates with their usual peaks, and keeps its
 	// open incidents in the table "rates". The other fields of this group are set only for such jobs.
@@ -135,7 +135,7 @@ func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, erro
 		m.addRangesAndRates()
 	}
 	if m.usesPeakRateRules {
-		m.treatsNumbersAsTimeSeries = s.Time.Column != "" && m.numericFeatureCount > 0 && len(m.scoreComponentBySubstream) == 1
+		m.treatsNumbersAsTimeSeries = s.Time.Column != "" && m.numericFeatureCount > 0 && len(m.scoreIndexBySubstream) == 1
 		m.chooseIncidentColumns()
 	}
 	return m, nil
@@ -167,16 +167,16 @@ func (m *Model) addRangesAndRates() {
 	}
 	if m.spec.Time.Column != "" || m.usesPeakRateRules {
 		onlyKey := m.usesPeakRateRules && m.hasKey()
-		m.scoreComponentBySubstream = []int{m.rateTerm()}
+		m.scoreIndexBySubstream = []int{m.rateTerm()}
 		if m.hasKey() {
-			m.scoreComponentBySubstream = append(m.scoreComponentBySubstream, m.keyTerm())
+			m.scoreIndexBySubstream = append(m.scoreIndexBySubstream, m.keyTerm())
 		}
 		for j, in := range m.features {
 			if in.isCategory() && !onlyKey {
-				m.scoreComponentBySubstream = append(m.scoreComponentBySubstream, j)
+				m.scoreIndexBySubstream = append(m.scoreIndexBySubstream, j)
 			}
 		}
-		rates = 1 + len(m.scoreComponentBySubstream)
+		rates = 1 + len(m.scoreIndexBySubstream)
 	}
 	m.rateTableIndex = m.addTable("rates", rates, rowLen-engine.FadingHead-1)
 }

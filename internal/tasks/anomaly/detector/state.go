@@ -96,9 +96,9 @@ func newState(m *Model) *state {
 		s.pendingStats.rawScoreSumByFeature, s.numericFeatures = make([]float64, len(m.features)), make([]numericFeatureStats, m.numericFeatureCount)
 	}
 	if m.usesPeakRateRules {
-		s.bursts.newSubstreamPeaksByColumn = make([]newSubstreamPeakRates, len(m.scoreComponentBySubstream))
+		s.bursts.newSubstreamPeaksByColumn = make([]newSubstreamPeakRates, len(m.scoreIndexBySubstream))
 	} else {
-		s.bursts.rateStatsByColumn = make([]columnRateStats, len(m.scoreComponentBySubstream))
+		s.bursts.rateStatsByColumn = make([]columnRateStats, len(m.scoreIndexBySubstream))
 	}
 	if m.treatsNumbersAsTimeSeries {
 		s.timeSeries = make([]timeSeriesStats, m.numericFeatureCount)

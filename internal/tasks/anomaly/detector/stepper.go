@@ -47,8 +47,8 @@ func newStepper(m *Model) *Stepper {
 	s.batchUpdate.rawScoreSumByFeature, s.batchUpdate.newValueCountByHistogram = make([]float64, len(m.features)), make([]uint32, len(m.histograms))
 	s.result.RowGrads = make([][]float32, len(m.cumulativeIDCountByTable))
 	s.pulledCountsByTable = make([][]float64, len(m.cumulativeIDCountByTable))
-	s.currentSubstreams.byColumn = make([]substreamOfRow, len(m.scoreComponentBySubstream))
-	s.burstFinder.substreamsByColumn = make([]substreamRates, len(m.scoreComponentBySubstream))
+	s.currentSubstreams.byColumn = make([]substreamOfRow, len(m.scoreIndexBySubstream))
+	s.burstFinder.substreamsByColumn = make([]substreamRates, len(m.scoreIndexBySubstream))
 	if m.learnsRowByRow {
 		s.savedStateBytes, _ = s.state.AppendBinary(nil) // encoding the state never fails
 	}
@@ -135,7 +135,7 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 	copy(ids[m.cumulativeIDCountByTable[m.rangeTableIndex-1]:m.cumulativeIDCountByTable[m.rangeTableIndex]], []uint64{allRows, key})
 	rates := ids[m.cumulativeIDCountByTable[m.rangeTableIndex]:]
 	keyed := m.hasKey() && !slices.Equal(fields[m.keyFieldIndexes[0]:], m.missingKeyIDs)
-	for c, term := range m.scoreComponentBySubstream {
+	for c, term := range m.scoreIndexBySubstream {
 		rates[0], rates[1+c] = allRows, noSubstream
 		switch {
 		case term == m.rateTerm() && keyed && m.usesPeakRateRules:

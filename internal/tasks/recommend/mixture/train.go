@@ -16,9 +16,9 @@ const (
 
 // trainingBuffers holds the sums that Step collects over one batch, and reuses for the next.
 type trainingBuffers struct {
-	gradient        [parameterCount]float64
-	stateUpdate     update
-	addedItemCounts []popularityCounts // popularity that the batch adds to each of its distinct items, decayed to the batch's end
+	gradient            [parameterCount]float64
+	stateUpdate         update
+	itemCountIncrements []popularityCounts // popularity that the batch adds to each of its distinct items, decayed to the batch's end
 }
 
 // Step implements engine.Stepper. It scores all examples first, and then adds their events to the popularity and co-occurrence counts.
@@ -90,11 +90,11 @@ func (s *Stepper) countItems() {
 	c, examples := &s.trainingBuffers, s.batch.examples[:s.itemIDsToFetch.N]
 	n := int64(len(examples))
 	c.stateUpdate.rowCount, c.stateUpdate.countedItems = n, c.stateUpdate.countedItems[:0]
-	c.addedItemCounts = engine.Sized(c.addedItemCounts, len(s.batchItemCounts))
-	clear(c.addedItemCounts)
+	c.itemCountIncrements = engine.Sized(c.itemCountIncrements, len(s.batchItemCounts))
+	clear(c.itemCountIncrements)
 	for i := range examples {
 		for k := 0; examples[i].targetItemID != 0 && k < halfLives; k++ {
-			c.addedItemCounts[s.rowIndexes(i, itemTable)[len(examples[i].seenItems)]][k] += fade(k, n-1-int64(i))
+			c.itemCountIncrements[s.rowIndexes(i, itemTable)[len(examples[i].seenItems)]][k] += fade(k, n-1-int64(i))
 		}
 	}
 
@@ -104,12 +104,12 @@ func (s *Stepper) countItems() {
 			continue
 		}
 		at := s.rowIndexes(i, itemTable)[len(e.seenItems)]
-		row, sum := s.newRow(i, itemTable, -1), c.addedItemCounts[at]
+		row, sum := s.newRow(i, itemTable, -1), c.itemCountIncrements[at]
 		// Skip the item if an earlier example has already updated its row, or if it has no row because the table is full.
 		if sum == (popularityCounts{}) || row[engine.FadingHead] < 0 {
 			continue
 		}
-		c.addedItemCounts[at] = popularityCounts{}
+		c.itemCountIncrements[at] = popularityCounts{}
 		counted := countedItem{ID: e.targetItemID, OldExpiryTick: -1}
 		if isPresent(row, s.state.trainedRows) {
 			counted.OldExpiryTick = lastTick(row)
