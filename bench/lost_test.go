@@ -28,7 +28,7 @@ func TestTheStreamsMachineIsLost(t *testing.T) {
 	dir := t.TempDir()
 	store, build := "file://"+filepath.ToSlash(t.TempDir()), []string{"build", "-o", filepath.Join(dir, "tidemill")}
 	if s3 := os.Getenv("TIDEMILL_TEST_S3"); s3 != "" { // ".ci/run stores" starts an S3 server
-		store, build = "s3://chaos?endpoint="+s3, append(build, "-tags", "cloud")
+		store, build = "s3://chaos?endpoint="+s3, append(build, "-tags", "cloud,disable_grpc_modules")
 	}
 	if out, err := exec.CommandContext(t.Context(), "go", append(build, "github.com/tidemill/tidemill/cmd/tidemill")...).CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
