@@ -94,10 +94,11 @@ const (
 	// RulesJoins: a job can join tables and recommend items. Each series has its own scale, alerts form incidents, and
 	// the default learning rates depend on the size of rounds and the number of features.
 	RulesJoins = 5
+	// RulesGraphs: a graph gets the defaults of the built-in models, reads lists by position, and may have several labels.
+	RulesGraphs = 6
 
-	// RulesNow is the newest edition, and the default for new jobs. A graph gets the defaults of the built-in models, reads
-	// lists by position, and may have several labels.
-	RulesNow = 6
+	// RulesNow is the newest edition, and the default for new jobs.
+	RulesNow = 7
 )
 
 // Remembers reports whether s has a windowed aggregate, that is, a column computed from other rows.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/engines/native"
 )
 
@@ -44,7 +45,7 @@ func sameAnswers(subcommand string, want, got []map[string]any) error {
 			w = maps.Clone(w)
 			delete(w, "trained_under")
 			tolerance = trainingTolerance
-			if !slices.Contains(native.Profiles(), profile) {
+			if !slices.Contains(model.CPUNumericProfiles(), profile) {
 				delete(w, "digest")
 			}
 		}

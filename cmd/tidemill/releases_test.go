@@ -13,11 +13,12 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/model/engines/tensorflow"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // releases has the commit of each release, indexed by the edition that it closed.
-var releases = []string{"003b3d8", "fa0ba31", "abc007f", "32a3f23", "0303431", "9552c59"}
+var releases = []string{"003b3d8", "fa0ba31", "abc007f", "32a3f23", "0303431", "9552c59", "d24762f"}
 
 func lastRelease() string { return releases[len(releases)-1] }
 
@@ -49,30 +50,53 @@ func TestEarlierReleases(t *testing.T) {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			files := unpackRelease(t, commit)
-			replayer := func(t *testing.T, dataDir string) *transcriptReplayer {
-				return &transcriptReplayer{t: t, commit: commit, unpacked: files, dataDir: filepath.Join(files, dataDir)}
-			}
 			if fileExists(filepath.Join(files, "models")) {
-				t.Run("exports", func(t *testing.T) { replayer(t, "unused").replay("exports.txt") })
-			}
-			t.Run("directory", func(t *testing.T) { continueRelease(t, replayer(t, "ref")) })
-			if backup := filepath.Join(files, "backup"); fileExists(backup) {
-				t.Run("backup", func(t *testing.T) {
-					r := replayer(t, "restored")
-					r.mustRun("restore", backup, "--data-dir", r.dataDir)
-					continueRelease(t, r)
+				t.Run("exports", func(t *testing.T) {
+					r := &transcriptReplayer{t: t, commit: commit, unpacked: files, dataDir: filepath.Join(files, "unused")}
+					r.replay("exports.txt")
 				})
 			}
+			continueDirectoryAndBackup(t, commit, files, ".", "node.txt")
+		})
+	}
+}
+
+// This program continues the Keras jobs of all releases that have stored one.
+func TestGraphsOfEarlierReleases(t *testing.T) {
+	if !tensorflow.Built {
+		t.Skip("it needs the engine tensorflow; run make test-tensorflow")
+	}
+	for _, commit := range releases {
+		if fileExists(releaseFile(commit, "graph.txt")) {
+			t.Run(commit, func(t *testing.T) {
+				continueDirectoryAndBackup(t, commit, unpackRelease(t, commit), "graph", "graph.txt")
+			})
+		}
+	}
+}
+
+// continueDirectoryAndBackup follows a transcript on the data directory in a folder of the unpacked files, and on the
+// restored backup if the folder has one.
+func continueDirectoryAndBackup(t *testing.T, commit, files, folder, transcript string) {
+	replayer := func(t *testing.T, dataDir string) *transcriptReplayer {
+		return &transcriptReplayer{t: t, commit: commit, unpacked: files, dataDir: filepath.Join(files, folder, dataDir)}
+	}
+	t.Run("directory", func(t *testing.T) { continueRelease(t, replayer(t, "ref"), transcript) })
+	if backup := filepath.Join(files, folder, "backup"); fileExists(backup) {
+		t.Run("backup", func(t *testing.T) {
+			r := replayer(t, "restored")
+			r.mustRun("restore", backup, "--data-dir", r.dataDir)
+			continueRelease(t, r, transcript)
 		})
 	}
 }
 
 // continueRelease runs a node on a release's data. Afterwards, each job must still have its snapshot format, and every
 // checksum must match.
-func continueRelease(t *testing.T, r *transcriptReplayer) {
+func continueRelease(t *testing.T, r *transcriptReplayer, transcript string) {
 	began := manifestFormats(t, r.dataDir)
 	r.startNode()
-	r.replay("node.txt")
+	r.replay(transcript)
 	r.stopNode()
 	now := manifestFormats(t, r.dataDir)
 	for job, format := range began {

@@ -82,7 +82,7 @@ func (c *mixedCluster) submitPipe() (rules int, notes string) {
 	if err := errors.Join(err, json.Unmarshal(e.Value, &rec), c.cfg.Pipes.Set(c.t.Context(), "copy", tidemill.JobCancelled, "")); err != nil {
 		c.t.Fatal(err)
 	}
-	if want := map[int]int{tidemill.RulesLanes: 2, tidemill.RulesRequests: 3, tidemill.RulesJoins: 3, tidemill.RulesNow: 3}[rec.Reads.Rules]; rec.Format != want {
+	if want := map[int]int{tidemill.RulesLanes: 2, tidemill.RulesRequests: 3, tidemill.RulesJoins: 3, tidemill.RulesGraphs: 3, tidemill.RulesNow: 3}[rec.Reads.Rules]; rec.Format != want {
 		c.t.Errorf("the record of a pipe of edition %d has format %d, want %d", rec.Reads.Rules, rec.Format, want)
 	}
 	return rec.Reads.Rules, notes
