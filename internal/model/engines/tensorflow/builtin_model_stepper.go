@@ -28,7 +28,7 @@ func newStepper(m *model) *stepper {
 	for k, t := range m.plan.Tensors {
 		s.res.DenseGrads[k] = make([]float32, t.Len())
 	}
-	s.run, s.err = newSession(m.graph, m.threads, m.feeds)
+	s.run = newSession(m.sessions, m.feeds)
 	return s
 }
 
@@ -41,7 +41,7 @@ func (s *stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup
 	if len(dst) != in.N*s.m.plan.Outputs {
 		panic("tensorflow: Predict needs a destination of N × Outputs values")
 	}
-	if in.N == 0 || s.run == nil {
+	if in.N == 0 {
 		return
 	}
 	s.forward(in, look, p)
@@ -104,7 +104,7 @@ func (s *stepper) begin(in *engine.Inputs, look []engine.Lookup, p *engine.Param
 	}
 	k := s.m.plan.Outputs
 	s.res.Predictions, s.res.Losses = engine.Sized(s.res.Predictions, in.N*k), engine.Sized(s.res.Losses, in.N)
-	if in.N == 0 || s.run == nil {
+	if in.N == 0 {
 		return false
 	}
 	s.forward(in, look, p)

@@ -23,12 +23,10 @@ const none = -1
 // model implements engine.Model for the architectures of engine.Plan. A feed is identified by its index in feeds. N is
 // the number of examples in the batch, and K the number of outputs.
 type model struct {
-	plan    *engine.Plan
-	profile string
-	threads int
-	level   kernel.Level
+	plan     *engine.Plan
+	sessions *sessionPool
+	level    kernel.Level
 
-	graph   *tf.Graph
 	feeds   []tf.Output
 	scale   int   // feed of each example's weight / N, [N, 1]
 	label   int   // feed of the labels, [N, K]; one-hot for softmax
@@ -50,7 +48,7 @@ type model struct {
 }
 
 // compile builds the graph for a spec.
-func compile(s *tidemill.Spec, shape engine.Shape, version string, o engine.Options) (engine.Model, error) {
+func compile(s *tidemill.Spec, shape engine.Shape, on target) (engine.Model, error) {
 	p, err := engine.NewPlan(s, shape)
 	if err != nil {
 		return nil, err
@@ -62,7 +60,7 @@ func compile(s *tidemill.Spec, shape engine.Shape, version string, o engine.Opti
 		return nil, tidemill.Invalid("the engine tensorflow does not support architecture %s", "use engine: native, or export a graph from Keras", p.Kind)
 	}
 	m := &model{
-		plan: p, profile: profile(version), threads: max(1, o.Threads), level: kernel.Best(),
+		plan: p, sessions: &sessionPool{target: on}, level: kernel.Best(),
 		dense: none, linear: none, sums: none, squares: none, input: none, total: none,
 	}
 	if err := (&builder{model: m, s: op.NewScope()}).build(); err != nil {
@@ -76,7 +74,7 @@ func (m *model) Tables() []tidemill.TableSpec   { return m.plan.Tables }
 func (m *model) Tensors() []tidemill.TensorSpec { return m.plan.Tensors }
 func (m *model) UsesField(t, f int) bool        { return m.plan.Uses[t][f] }
 func (m *model) Outputs() int                   { return m.plan.Outputs }
-func (m *model) Profile() string                { return m.profile }
+func (m *model) Profile() string                { return m.sessions.profile }
 
 func (m *model) NewStepper() engine.Stepper { return newStepper(m) }
 
@@ -159,7 +157,7 @@ func (b *builder) build() error {
 		b.step.fetches = append(b.step.fetches, op.Identity(b.next(), b.allSums))
 	}
 	graph, err := b.s.Finalize()
-	b.graph = graph
+	b.sessions.graph = graph
 	return err
 }
 
@@ -304,7 +302,7 @@ func (b *builder) losses(z tf.Output) tf.Output {
 		sign := op.Sub(b.next(), b.constant(1), op.Mul(b.next(), b.constant(2), y))
 		return op.Softplus(b.next(), op.Mul(b.next(), sign, z))
 	case engine.LossSoftmax:
-		loss, _ := op.SoftmaxCrossEntropyWithLogits(b.next(), z, y)
+		loss, _ := op.SoftmaxCrossEntropyWithLogits(b.next().WithDevice(cpuDevice), z, y) // see cpuOnly
 		return op.Reshape(b.next(), loss, op.Const(b.next(), []int32{-1, 1}))
 	case engine.LossHuber:
 		// The Huber loss is c·(a - ½c), with a = |r| and c = min(a, δ).

@@ -3,27 +3,13 @@
 package tensorflow
 
 import (
-	"os"
+	"slices"
 	"strings"
 
-	tf "github.com/tensorflow/tensorflow/tensorflow/go"
-	"github.com/tensorflow/tensorflow/tensorflow/go/op"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/tidemill/tidemill"
 )
-
-// device returns the device that this process computes on.
-func device() (string, error) {
-	switch d := os.Getenv(DeviceEnvironment); d {
-	case "", CPU:
-		return CPU, nil
-	case CUDA:
-		return d, nil
-	default:
-		return "", tidemill.Invalid("device %q", "use cpu or cuda", d)
-	}
-}
 
 // Field numbers of tensorflow.RunOptions, RunMetadata, GraphDef and NodeDef.
 const (
@@ -36,7 +22,7 @@ const (
 )
 
 // sayPlacement is a serialized RunOptions that makes a run report the device of each operation.
-var sayPlacement = protowire.AppendVarint(protowire.AppendTag(nil, optionsPartitionGraphs, protowire.VarintType), 1)
+var sayPlacement = appendVarint(nil, optionsPartitionGraphs, 1)
 
 // heavy lists the expensive operations, which must run on the requested device. Feeds, fetches and shape operations may
 // run elsewhere.
@@ -55,7 +41,7 @@ func checkPlacement(metadata []byte, want string) error {
 			}
 			for _, h := range heavy {
 				if strings.Contains(kind, h) && !strings.Contains(strings.ToUpper(at), "DEVICE:"+want) {
-					return tidemill.Invalid("TensorFlow computes %s (%q) on %s, and not on a %s", "omit --device, or name a library that supports this operation on the device in "+Environment, kind, name, at, want)
+					return tidemill.Invalid("TensorFlow computes %s (%q) on %s, and not on a %s", "omit --device, or give the model a layer and a type that TensorFlow supports on a GPU; if it is every operation, "+installGPUPackages, kind, name, at, want)
 				}
 			}
 			return nil
@@ -85,31 +71,48 @@ func each(message []byte, number protowire.Number, f func([]byte) error) error {
 	return nil
 }
 
-// checkCUDA returns an error unless TensorFlow finds a GPU and runs a test product on it.
-func checkCUDA() error {
-	s := op.NewScope()
-	x := op.Placeholder(s.SubScope("x"), tf.Float, op.PlaceholderShape(tf.MakeShape(2, 2)))
-	product := op.MatMul(s.SubScope("y"), x, x)
-	g, err := s.Finalize()
-	if err != nil {
-		return err
+// cpuOnly lists the operations that TensorFlow refuses to run on a GPU while its deterministic ops are on.
+var cpuOnly = []string{"SoftmaxCrossEntropyWithLogits", "SparseSoftmaxCrossEntropyWithLogits", "FusedBatchNormGradV3"}
+
+// cpuDevice is TensorFlow's name of the CPU.
+const cpuDevice = "/device:CPU:0"
+
+// placeOnCPU returns a copy of a serialized GraphDef in which the operations of cpuOnly run on the CPU.
+func placeOnCPU(graph []byte) ([]byte, error) {
+	placed := make([]byte, 0, len(graph))
+	for len(graph) > 0 {
+		number, kind, size := protowire.ConsumeField(graph)
+		if size < 0 {
+			return nil, protowire.ParseError(size)
+		}
+		field := graph[:size]
+		graph = graph[size:]
+		if number != graphNode || kind != protowire.BytesType {
+			placed = append(placed, field...)
+			continue
+		}
+		_, _, tagSize := protowire.ConsumeTag(field)
+		node, _ := protowire.ConsumeBytes(field[tagSize:])
+		var op string
+		err := each(node, nodeOp, func(v []byte) error {
+			op = string(v)
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		if slices.Contains(cpuOnly, op) {
+			node = appendMessage(slices.Clip(node), nodeDevice, []byte(cpuDevice))
+		}
+		placed = appendMessage(placed, graphNode, node)
 	}
-	run, err := newSession(g, 1, []tf.Output{x})
-	if err != nil {
-		return err
-	}
-	devices, err := run.s.ListDevices()
-	if err != nil {
-		return err
-	}
-	found := false
-	for _, d := range devices {
-		found = found || d.Type == "GPU"
-	}
-	if !found {
-		return tidemill.Invalid("TensorFlow finds no GPU for --device cuda: the library supports only the CPU, or the driver or the device is missing",
-			"omit --device, or install NVIDIA's driver and name the directory of a GPU wheel's libtensorflow_cc.so.2 in "+Environment)
-	}
-	fill(run, 0, float32s, []float32{1, 2, 3, 4}, 2, 2)
-	return run.run(&program{feeds: []int{0}, fetches: []tf.Output{product}}, [][]float32{make([]float32, 4)})
+	return placed, nil
+}
+
+func appendVarint(b []byte, field protowire.Number, v int64) []byte {
+	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), uint64(v))
+}
+
+func appendMessage(b []byte, field protowire.Number, m []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), m)
 }

@@ -3,9 +3,11 @@
 // (internal/model/graphfile). It needs cgo and the build tag tensorflow, which make tensorflow sets. Without the tag, the
 // package only reports that the engine is missing.
 //
-// A Model is one graph. Each Stepper has its own session, with as many threads as its worker slot. Table rows are
+// A Model is one graph. Each run borrows one of its sessions, which has as many threads as a worker slot. Table rows are
 // looked up outside the graph: the sums over each example's ids are fed, and their gradients are fetched and scattered
 // to the rows. Dense tensors are fed as well, so a graph holds no parameters and a session no state.
+//
+// Only gradients are computed on a GPU, and only if DeviceEnvironment says so.
 //
 // Invariant: with one thread, equal batches give equal bits on every machine with the same Profile, on any Stepper,
 // regardless of earlier batches.

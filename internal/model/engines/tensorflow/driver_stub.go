@@ -18,3 +18,6 @@ func Driver() engine.Driver {
 		Err:  tidemill.Invalid("this program was built without the engine tensorflow", "build one with `make tensorflow`, or install it with `TIDEMILL_PROGRAM=tensorflow pip install './python[keras]'`, or use engine: native"),
 	}
 }
+
+// CheckGPUs reports that this program lacks the engine.
+func CheckGPUs() GPUReport { return GPUReport{Err: Driver().Err} }

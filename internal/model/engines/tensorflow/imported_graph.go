@@ -22,11 +22,9 @@ type imported struct {
 	bind    *graphfile.Binding
 	tables  []tidemill.TableSpec
 	tensors []tidemill.TensorSpec
-	profile string
-	threads int
 	level   kernel.Level
 
-	graph         *tf.Graph
+	sessions      *sessionPool
 	feeds         []tf.Output
 	predict, step program
 	// smallStep replaces step for a batch that is normalized with the stored statistics. It fetches no contributions to
@@ -36,12 +34,12 @@ type imported struct {
 	keyed     bool   // true if a step needs the examples' keys
 }
 
-// compileGraph builds a model from the graph file in o, which must match the features of s.
-func compileGraph(s *tidemill.Spec, shape engine.Shape, version string, o engine.Options) (engine.Model, error) {
-	if len(o.Graph) == 0 {
+// compileGraph builds a model from a graph file, which must match the features of s.
+func compileGraph(s *tidemill.Spec, shape engine.Shape, file []byte, version string, on target) (engine.Model, error) {
+	if len(file) == 0 {
 		return nil, tidemill.Invalid("the job's graph file %q is missing", "submit the job with the file", s.Architecture.File)
 	}
-	f, err := graphfile.Decode(o.Graph, s.Architecture.File)
+	f, err := graphfile.Decode(file, s.Architecture.File)
 	if err != nil {
 		return nil, err
 	}
@@ -50,13 +48,19 @@ func compileGraph(s *tidemill.Spec, shape engine.Shape, version string, o engine
 		return nil, err
 	}
 	m := &imported{
-		spec: s, file: f, bind: b, tables: f.Tables(), tensors: f.Tensors(), profile: profile(version), threads: max(1, o.Threads), level: kernel.Best(),
-		graph: tf.NewGraph(),
+		spec: s, file: f, bind: b, tables: f.Tables(), tensors: f.Tensors(), level: kernel.Best(),
+		sessions: &sessionPool{target: on, graph: tf.NewGraph()},
 	}
 	for i := range m.tables {
 		m.tables[i].MaxRows = s.Train.MaxRows
 	}
-	if err := m.graph.Import(f.GraphDef, ""); err != nil {
+	graph := f.GraphDef
+	if on.device == CUDA {
+		if graph, err = placeOnCPU(graph); err != nil {
+			return nil, err
+		}
+	}
+	if err := m.sessions.graph.Import(graph, ""); err != nil {
 		return nil, tidemill.Invalid("graph file %s: TensorFlow %s rejects it: %v", "export it again with a TensorFlow of this version or an older one", s.Architecture.File, version, err)
 	}
 	return m, m.join()
@@ -130,7 +134,7 @@ func (m *imported) join() error {
 func (m *imported) find(name string, shape []int64) (tf.Output, error) {
 	node, at, _ := strings.Cut(name, ":")
 	k, err := strconv.Atoi(at)
-	op := m.graph.Operation(node)
+	op := m.sessions.graph.Operation(node)
 	if err != nil || op == nil || k < 0 || k >= op.NumOutputs() {
 		return tf.Output{}, tidemill.Invalid("the graph has no tensor %q", "export the model again", name)
 	}
@@ -153,7 +157,7 @@ func (m *imported) Tables() []tidemill.TableSpec   { return m.tables }
 func (m *imported) Tensors() []tidemill.TensorSpec { return m.tensors }
 func (m *imported) UsesField(t, f int) bool        { return m.bind.Uses[t][f] }
 func (m *imported) Outputs() int                   { return m.file.Manifest.Prediction.Width }
-func (m *imported) Profile() string                { return m.profile }
+func (m *imported) Profile() string                { return m.sessions.profile }
 
 // Begin implements engine.Exported.
 func (m *imported) Begin() [][]float32 { return m.file.Initial }
@@ -176,6 +180,6 @@ func (m *imported) NewStepper() engine.Stepper {
 	if slices.Contains(m.moving, true) {
 		s.res.Moving = m.moving
 	}
-	s.run, s.err = newSession(m.graph, m.threads, m.feeds)
+	s.run = newSession(m.sessions, m.feeds)
 	return s
 }

@@ -38,7 +38,7 @@ func (s *graphStepper) Predict(dst []float32, in *engine.Inputs, look []engine.L
 	for k, o := range s.m.file.Manifest.Outputs {
 		s.outputs[k] = engine.Sized(s.outputs[k], in.N*o.Width)
 	}
-	if in.N == 0 || s.run == nil {
+	if in.N == 0 {
 		return
 	}
 	s.feed(&s.m.predict, in, look, p)
@@ -73,12 +73,12 @@ func (s *graphStepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.P
 	if r.KeepsStatistics {
 		prog = &s.m.smallStep
 	}
-	if r.KeepsStatistics || in.N == 0 || s.run == nil {
+	if r.KeepsStatistics || in.N == 0 {
 		for k := range r.DenseGrads {
 			clear(r.DenseGrads[k])
 		}
 	}
-	if in.N == 0 || s.run == nil {
+	if in.N == 0 {
 		return r
 	}
 	s.feed(prog, in, look, p)

@@ -14,7 +14,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,7 +22,6 @@ import (
 	tf "github.com/tensorflow/tensorflow/tensorflow/go"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
 // Environment is the environment variable that names the directory of libtensorflow_cc.so.2. The default is the
@@ -33,14 +31,17 @@ const Environment = "LIBTENSORFLOW"
 // oldest is the first minor version of TensorFlow 2 with a compatible C API and tensor layout.
 const oldest = 4
 
-// load opens the library and returns its version. It runs once per process, because the library cannot be closed.
-var load = sync.OnceValues(func() (version string, err error) {
+// library describes the loaded TensorFlow library.
+type library struct{ dir, version string }
+
+// load opens the library. It runs once per process, because the library cannot be closed.
+var load = sync.OnceValues(func() (library, error) {
 	remedy := "install the Python package with its extra keras, or give the folder of libtensorflow_cc.so.2 with " + Environment +
 		", or build with `make tensorflow` on this machine"
 	program, _ := os.Executable()
 	dir := cmp.Or(os.Getenv(Environment), defaultLibraryDir(C.GoString(C.tm_tensorflow_dir()), program))
 	if dir == "" {
-		return "", tidemill.Invalid("TensorFlow is not installed beside this program", remedy)
+		return library{}, tidemill.Invalid("TensorFlow is not installed beside this program", remedy)
 	}
 	const room = 8 << 10
 	cdir, why := C.CString(dir), (*C.char)(C.calloc(1, room))
@@ -51,46 +52,35 @@ var load = sync.OnceValues(func() (version string, err error) {
 	case 1:
 		// Strip the directory from the loader's message, because it is specific to the machine and does not explain the
 		// fault.
-		return "", tidemill.Invalid("libtensorflow does not load: %s", remedy, strings.ReplaceAll(C.GoString(why), dir+string(filepath.Separator), ""))
+		return library{}, tidemill.Invalid("libtensorflow does not load: %s", remedy, strings.ReplaceAll(C.GoString(why), dir+string(filepath.Separator), ""))
 	default:
-		return "", tidemill.Invalid("libtensorflow lacks %s", remedy, C.GoString(why))
+		return library{}, tidemill.Invalid("libtensorflow lacks %s", remedy, C.GoString(why))
 	}
-	version = tf.Version()
-	if !supported(version) {
-		return "", tidemill.Invalid("libtensorflow is version %s, but the engine needs 2.%d or a later 2.x", remedy, version, oldest)
+	version := tf.Version()
+	if minorVersion(version) < oldest {
+		return library{}, tidemill.Invalid("libtensorflow is version %s, but the engine needs 2.%d or a later 2.x", remedy, version, oldest)
 	}
 	// The function handle reads C pointers out of the binding's structs. The binding's version is pinned. Check the
 	// layout anyway, so that another version fails here instead of causing a wild pointer.
 	for _, v := range []any{tf.Session{}, tf.Operation{}} {
 		if t := reflect.TypeOf(v); t.NumField() == 0 || t.Field(0).Name != "c" || t.Field(0).Type.Kind() != reflect.Pointer {
-			return "", tidemill.Invalid("the TensorFlow binding has an unexpected layout of %s", "build with the version in go.mod", t)
+			return library{}, tidemill.Invalid("the TensorFlow binding has an unexpected layout of %s", "build with the version in go.mod", t)
 		}
 	}
-	on, err := device()
-	if err == nil && on == CUDA {
-		err = checkCUDA()
-	}
-	return version, err
+	return library{dir, version}, nil
 })
 
-func supported(version string) bool {
+// minorVersion returns the minor version of TensorFlow 2, or -1 for any other version.
+func minorVersion(version string) int {
 	parts := strings.SplitN(version, ".", 3)
 	if len(parts) < 2 || parts[0] != "2" {
-		return false
+		return -1
 	}
 	minor, err := strconv.Atoi(parts[1])
-	return err == nil && minor >= oldest
-}
-
-// profile returns this engine's numeric profile. It includes the library's version, and the device if that is not the
-// CPU. It also includes the instruction level, because the library selects code by CPU, and this package sums rows with
-// its own kernels.
-func profile(version string) string {
-	parts := []string{Name, runtime.GOARCH, runtime.Version(), kernel.Best().String(), version}
-	if on, _ := device(); on != CPU {
-		parts = append(parts, on)
+	if err != nil {
+		return -1
 	}
-	return strings.Join(parts, "/")
+	return minor
 }
 
 // handle returns the C pointer that a Session or Operation of the binding holds.

@@ -9,20 +9,20 @@ import "C"
 import (
 	"fmt"
 	"runtime"
+	"strings"
 	"unsafe"
 
 	tf "github.com/tensorflow/tensorflow/tensorflow/go"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// session runs one graph for one goroutine. It calls the C API directly, because the binding's Session.Run wastes
+// session runs one graph for one goroutine, on the TensorFlow sessions of a pool. It calls the C API directly, because the binding's Session.Run wastes
 // memory in two ways. It passes feeds in map order, and TensorFlow caches every order that it sees. It also leaves
 // fetched tensors to the garbage collector, which does not know their size. A session reuses its feed tensors.
 type session struct {
-	graph  *tf.Graph // keeps the graph alive as long as the session
-	s      *tf.Session
-	c      *C.TF_Session
+	pool   *sessionPool
 	status *C.TF_Status
 	feeds  []C.TF_Output
 	fed    []*C.TF_Tensor // tensor of each feed; nil until it is first filled
@@ -52,31 +52,20 @@ func output(o tf.Output) C.TF_Output {
 	return C.TF_Output{oper: (*C.TF_Operation)(handle(o.Op)), index: C.int(o.Index)}
 }
 
-// newSession returns a session over g, whose feeds are numbered as in feeds.
-func newSession(g *tf.Graph, threads int, feeds []tf.Output) (*session, error) {
-	on, err := device()
-	if err != nil {
-		return nil, err
-	}
-	s, err := tf.NewSession(g, &tf.SessionOptions{Config: configure(threads, on)})
-	if err != nil {
-		return nil, fmt.Errorf("make a TensorFlow session: %w", err)
-	}
-	r := &session{
-		graph: g, s: s, c: (*C.TF_Session)(handle(s)), status: C.TF_NewStatus(),
-		fed: make([]*C.TF_Tensor, len(feeds)), dims: make([][]C.int64_t, len(feeds)),
-	}
+// newSession returns a session over the pool's graph, whose feeds are numbered as in feeds.
+func newSession(pool *sessionPool, feeds []tf.Output) *session {
+	r := &session{pool: pool, status: C.TF_NewStatus(), fed: make([]*C.TF_Tensor, len(feeds)), dims: make([][]C.int64_t, len(feeds))}
 	for _, f := range feeds {
 		r.feeds = append(r.feeds, output(f))
 	}
-	if on == CUDA {
+	if pool.device == CUDA {
 		r.prove = "GPU"
 	}
 	runtime.SetFinalizer(r, (*session).free)
-	return r, nil
+	return r
 }
 
-// free releases the C memory that the garbage collector does not manage. The binding closes the session itself.
+// free releases the C memory that the garbage collector does not manage.
 func (r *session) free() {
 	r.forget()
 	for _, t := range r.fed {
@@ -146,11 +135,15 @@ func (r *session) run(p *program, dst [][]float32) error {
 		options.data, options.length = C.CBytes(sayPlacement), C.size_t(len(sayPlacement))
 		defer C.free(options.data)
 	}
-	C.TF_SessionRun(r.c, options, first(r.at), first(r.tensors), C.int(len(r.at)),
+	s, err := r.pool.take()
+	if err != nil {
+		return err
+	}
+	C.TF_SessionRun((*C.TF_Session)(handle(s)), options, first(r.at), first(r.tensors), C.int(len(r.at)),
 		first(r.wanted), first(r.out), C.int(len(r.wanted)), nil, 0, metadata, r.status)
-	runtime.KeepAlive(r)
-	if C.TF_GetCode(r.status) != C.TF_OK {
-		return fmt.Errorf("TensorFlow: %s: %w", C.GoString(C.TF_Message(r.status)), tidemill.ErrInvalid)
+	r.pool.put(s)
+	if err := r.statusError(); err != nil {
+		return err
 	}
 	if r.prove != "" {
 		if err := checkPlacement(C.GoBytes(metadata.data, C.int(metadata.length)), r.prove); err != nil {
@@ -169,6 +162,23 @@ func (r *session) run(p *program, dst [][]float32) error {
 		copy(to, from)
 	}
 	return nil
+}
+
+// statusError returns the error of the last run, or nil.
+func (r *session) statusError() error {
+	defer runtime.KeepAlive(r)
+	code := C.TF_GetCode(r.status)
+	if code == C.TF_OK {
+		return nil
+	}
+	text := C.GoString(C.TF_Message(r.status))
+	switch {
+	case code == C.TF_RESOURCE_EXHAUSTED:
+		return fmt.Errorf("TensorFlow: %s: %w: %w", text, engine.ErrRoom, tidemill.ErrInvalid)
+	case strings.Contains(text, "JIT compilation failed"):
+		return tidemill.Invalid("TensorFlow cannot compile ops such as Sigmoid for the GPU without the compiler ptxas and its libdevice", installGPUPackages)
+	}
+	return fmt.Errorf("TensorFlow: %s: %w", text, tidemill.ErrInvalid)
 }
 
 // fetched returns the n values that the last run, of program p, fetched at index i. The session owns them, and they are

@@ -2,8 +2,6 @@
 
 package tensorflow
 
-import "google.golang.org/protobuf/encoding/protowire"
-
 // Field numbers of tensorflow.ConfigProto and of its nested messages.
 const (
 	configDeviceCount  = 1
@@ -11,7 +9,8 @@ const (
 	configIntraThreads = 2
 	configInterThreads = 5
 	configGPU          = 6
-	gpuGrows           = 4 // allocate GPU memory on demand, because worker slots and child processes share the device
+	gpuGrows           = 4 // allocate GPU memory on demand, because other processes may share the device
+	gpuVisible         = 5 // the GPUs on which TensorFlow opens a context
 	configPerSession   = 9 // give each session its own threads
 	configGraphOptions = 10
 	graphOptimizer     = 3
@@ -26,25 +25,21 @@ const (
 // graph optimization. The optimizers fuse operations depending on which tensors are fetched, so Predict and Step would
 // otherwise give different bits.
 func configure(threads int, on string) []byte {
-	varint := func(b []byte, field protowire.Number, v int64) []byte {
-		return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), uint64(v))
-	}
-	message := func(b []byte, field protowire.Number, m []byte) []byte {
-		return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), m)
-	}
-	inter := int64(threads)
+	b := appendVarint(nil, configIntraThreads, int64(threads))
 	if threads == 1 {
-		inter = inCallersThread
-	}
-	b := varint(nil, configIntraThreads, int64(threads))
-	b = varint(b, configInterThreads, inter)
-	b = varint(b, configPerSession, 1)
-	options := message(nil, graphOptimizer, varint(nil, optimizerLevel, optimizerLevelNone))
-	options = message(options, graphRewrite, varint(nil, rewriteDisable, 1))
-	if on == CUDA {
-		b = message(b, configGPU, varint(nil, gpuGrows, 1))
+		// A session with its own threads would ignore this value, and start a thread for each core of the host.
+		b = appendVarint(b, configInterThreads, inCallersThread)
 	} else {
-		b = message(b, configDeviceCount, message(nil, deviceKind, []byte("GPU")))
+		b = appendVarint(b, configInterThreads, int64(threads))
+		b = appendVarint(b, configPerSession, 1)
 	}
-	return message(b, configGraphOptions, options)
+	options := appendMessage(nil, graphOptimizer, appendVarint(nil, optimizerLevel, optimizerLevelNone))
+	options = appendMessage(options, graphRewrite, appendVarint(nil, rewriteDisable, 1))
+	if on == CUDA {
+		gpu := appendMessage(appendVarint(nil, gpuGrows, 1), gpuVisible, []byte("0"))
+		b = appendMessage(b, configGPU, gpu)
+	} else {
+		b = appendMessage(b, configDeviceCount, appendMessage(nil, deviceKind, []byte("GPU")))
+	}
+	return appendMessage(b, configGraphOptions, options)
 }

@@ -11,7 +11,7 @@ var symbols = []string{
 	"TF_CloseSession", "TF_DeleteBuffer", "TF_DeleteDeviceList", "TF_DeleteGraph", "TF_DeleteImportGraphDefOptions",
 	"TF_DeletePRunHandle", "TF_DeleteSession", "TF_DeleteSessionOptions", "TF_DeleteStatus", "TF_DeleteTensor",
 	"TF_DeviceListCount", "TF_DeviceListMemoryBytes", "TF_DeviceListName", "TF_DeviceListType", "TF_Dim",
-	"TF_FinishOperation", "TF_GetCode", "TF_GraphGetTensorNumDims", "TF_GraphGetTensorShape", "TF_GraphImportGraphDef",
+	"TF_FinishOperation", "TF_GetCode", "TF_GetRegisteredKernelsForOp", "TF_GraphGetTensorNumDims", "TF_GraphGetTensorShape", "TF_GraphImportGraphDef",
 	"TF_GraphNextOperation", "TF_GraphOperationByName", "TF_GraphToGraphDef", "TF_ImportGraphDefOptionsSetDefaultDevice",
 	"TF_ImportGraphDefOptionsSetPrefix", "TF_LoadSessionFromSavedModel", "TF_Message", "TF_NewBuffer", "TF_NewGraph",
 	"TF_NewImportGraphDefOptions", "TF_NewOperation", "TF_NewSession", "TF_NewSessionOptions", "TF_NewStatus", "TF_NumDims",
@@ -82,6 +82,9 @@ int tm_tensorflow_load(const char *dir, char *why, size_t room) {
 	setenv("TF_CPP_MIN_LOG_LEVEL", "2", 0);
 	/* Sessions have thread pools of their own, as large as their configuration says. */
 	setenv("TF_OVERRIDE_GLOBAL_THREADPOOL", "1", 0);
+	/* While a session compiles a graph, it makes a device without its configuration. That device would start a thread for
+	   each core of the host. */
+	setenv("TF_NUM_INTRAOP_THREADS", "1", 1);
 	if (open_in(dir, "libtensorflow_framework.so.2", why, room) == NULL)
 		return 1;
 	char first[1024];
