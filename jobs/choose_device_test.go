@@ -46,7 +46,7 @@ func TestAutoChoosesBySize(t *testing.T) {
 			t.Errorf("%s\nGPU %t, note %q; want %t, %q", c.yaml, gpu, note, c.gpu, c.note)
 		}
 		if !c.gpu {
-			why, _ := strings.CutPrefix(new(Service).describeGradientDevice(t.Context(), &tidemill.Assignment{Spec: *doc.Spec}), "on processors: ")
+			why, _ := strings.CutPrefix(new(Service).describeGradientDevice(t.Context(), &tidemill.Assignment{Spec: *doc.Spec}, nil), "on processors: ")
 			if why == "" || !strings.Contains(note, why) {
 				t.Errorf("%s\nthe status gives the reason %q, and submit %q", c.yaml, why, note)
 			}

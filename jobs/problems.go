@@ -74,6 +74,7 @@ func problemsOf(st *Status, f *problemListInputs) []wire.Problem {
 	}
 	if st.Pipe == nil {
 		l.addJudgeProblems()
+		l.addScorerProblems()
 		l.addChampionProblems()
 		l.addOutputProblems()
 	}
@@ -220,6 +221,14 @@ func (l *problemList) addJudgeProblems() {
 		why := m.Unloaded[l.st.Model]
 		l.add(wire.SeverityError, wire.ProblemReplica, "Load failed", prefixIfNotEmpty("replica "+m.ID+" cannot load the serving version: ", why),
 			errtext.LoadFailureRemedy(l.st.Model, why))
+	}
+}
+
+// addScorerProblems adds the nodes on which the model's scoring processes have recently crashed.
+func (l *problemList) addScorerProblems() {
+	for _, m := range l.members {
+		l.add(wire.SeverityWarning, wire.ProblemScorer, "Scorer crashed", prefixIfNotEmpty("the scoring process has crashed on node "+m.ID+"; ", m.Crashes[l.st.Model]),
+			"The node starts a new process. If it was killed or lacks memory, raise the node's --scorer-memory or its container's memory limit.")
 	}
 }
 

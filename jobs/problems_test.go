@@ -77,6 +77,9 @@ func TestProblems(t *testing.T) {
 		}},
 		{wire.ProblemUnserved, "no evidence", func(s *Status, f *problemListInputs) { s.Champion, f.champion, f.judging.Lacks = 0, nil, "no evidence" }},
 		{wire.ProblemUnserved, "finished", func(s *Status, f *problemListInputs) { s.Champion, f.champion, s.State = 0, nil, tidemill.JobFinished }},
+		{wire.ProblemScorer, "std::bad_alloc", func(_ *Status, f *problemListInputs) {
+			f.members = []wire.SessionLeaseValue{{Crashes: map[string]string{"m": "std::bad_alloc"}}, {Crashes: map[string]string{"n": "other"}}}
+		}},
 		{wire.ProblemReplica, "memory", func(_ *Status, f *problemListInputs) {
 			f.members = []wire.SessionLeaseValue{{Unloaded: map[string]string{"m": "no memory", "n": "other"}}}
 		}},

@@ -88,7 +88,7 @@ type Status struct {
 	Trouble string `json:"trouble,omitempty"`
 	// Choice describes how each column is used, if the job's features were inferred.
 	Choice *tidemill.Choice `json:"choice,omitempty"`
-	// Gradients describes whether gradients are computed on CPUs or GPUs. It is set if the job names a device.
+	// Gradients describes whether gradients are computed on CPUs or GPUs. It is set if the job names a device or uses TensorFlow.
 	Gradients string `json:"gradients,omitempty"`
 	// Notices are warnings that the newest rows differ from the job's expectations, or that the model is not learning.
 	Notices []wire.Notice `json:"notices,omitempty"`
@@ -289,7 +289,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		}
 	}
 	svc.fillBadRowStatus(ctx, &st, a, live)
-	st.Gradients = svc.describeGradientDevice(ctx, a)
+	st.Gradients = svc.describeGradientDevice(ctx, a, newest)
 	if live != nil {
 		st.Notices, st.Lag, st.Waits, st.Blocked = live.Notices, live.Lag, live.Waits, live.Blocked
 		f.failures = live.Failures

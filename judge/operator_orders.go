@@ -177,7 +177,8 @@ func (r *modelJudge) prepareUntestedVersion(ctx context.Context, version int64, 
 	if err := registry.ProtectFromRetirement(ctx, b, r.model, version, by, time.Now()); err != nil {
 		return nil, gate.Mechanics{}, err
 	}
-	return r.rows.PaddedVersionCut(&files.Version, &files.Spec), r.models.CheckAndAddVersion(files), nil
+	checks, err := r.models.CheckAndAddVersion(files)
+	return r.rows.PaddedVersionCut(&files.Version, &files.Spec), checks, err
 }
 
 // lastGoodChampion returns the most recent former champion that was not replaced as bad, and in which the

@@ -46,7 +46,10 @@ func (j *Judge) checkServable(ctx context.Context, model string, version int64) 
 	if err != nil {
 		return err
 	}
-	mech, m := models.LoadAndCheckVersion(files, j.cfg.Isolator)
+	mech, m, err := models.LoadAndCheckVersion(files, j.cfg.Isolator)
+	if err != nil {
+		return err
+	}
 	if m != nil {
 		m.Close()
 	}

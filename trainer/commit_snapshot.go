@@ -1,6 +1,7 @@
 package trainer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +70,7 @@ func (r *jobRunner) buildManifest(e *core.Effect) (*snapshot.Manifest, []snapsho
 		Job: r.job, Model: r.spec.Model, Lineage: a.Lineage, Number: e.Number, Generation: a.Generation, Ancestor: r.origin,
 		StreamTopic: r.spec.Stream.Topic, StreamIdentity: a.Identity, Origins: slices.Clone(a.Origins), Cut: e.Offsets.Clone(), Round: e.Round,
 		Lanes:    e.Cut[:len(a.Lanes)].Clone(),
-		SpecHash: compiled.Spec.Hash(), Spec: *compiled.Spec, Profile: core.ProfileOf(&a, compiled.Engine.Profile()), Schema: a.Schema,
+		SpecHash: compiled.Spec.Hash(), Spec: *compiled.Spec, Profile: core.ProfileOf(&a, cmp.Or(r.lastView.pool.gpuProfileOf(a.Partitions), compiled.Engine.Profile())), Schema: a.Schema,
 		Layout: compiled.Layout, Metrics: map[string]float64{}, Created: time.Now().UTC(),
 	}
 	for _, run := range e.Schedule {

@@ -9,8 +9,10 @@ import (
 	"sync"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/numerics"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/trainer/core"
@@ -150,6 +152,19 @@ type eligibleMembers struct {
 	links    []core.Link // pairs of members that cannot reach each other, and so caused members to be excluded from the pool
 }
 
+// gpuProfileOf returns the GPU profile of the first of the owners that has one, or "". p may be nil.
+func (p *eligibleMembers) gpuProfileOf(owners []tidemill.Owner) string {
+	if p == nil {
+		return ""
+	}
+	for _, o := range owners {
+		if at := slices.IndexFunc(p.profiles[o.Member], numerics.OnGPU); at >= 0 {
+			return p.profiles[o.Member][at]
+		}
+	}
+	return ""
+}
+
 // eligibleFor returns the members that can work for leader on a job with need n. The result is the same pointer until the members change.
 func (m *members) eligibleFor(leader string, n requiredCapabilities) *eligibleMembers {
 	m.mu.Lock()
@@ -176,6 +191,13 @@ func (m *members) eligibleFor(leader string, n requiredCapabilities) *eligibleMe
 	}
 	slices.Sort(p.ps)
 	p.ps, p.profiles = capableMembers(n, p.workers, p.ps, p.profiles)
+	if able, _ := engine.CapabilitiesOf(n.engine); able.OwnGPU {
+		for _, id := range p.ps { // these servers have the engine, which they need to read the job's graph
+			if edition.EngineGPUServers.In(m.rules[id]) {
+				p.profiles[id] = append(p.profiles[id], tidemill.Holding)
+			}
+		}
+	}
 	p.workers, p.ps, p.links = core.Within(leader, p.workers, p.ps, m.unreachablePeers())
 	if m.pools == nil {
 		m.pools = map[requiredCapabilities]*eligibleMembers{}

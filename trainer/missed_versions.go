@@ -8,7 +8,7 @@ import (
 )
 
 // This file lets a restarted trainer catch up on model versions that its predecessor crashed before making. Two kinds must not be skipped:
-// the first version of a job that starts from pretrained weights, and each planned version of a job that trains on a complete file.
+// the first version of a job that starts from pretrained weights, and each planned version of a job that trains on a complete file or has ended.
 
 // isTrainedGraph reports whether the snapshot m holds the imported weights of a graph file, before the job has trained any row.
 func isTrainedGraph(m *snapshot.Manifest) bool {
@@ -21,7 +21,8 @@ func (o *versionMaker) makeMissedVersions(ctx context.Context, m *snapshot.Manif
 	if first := m.GraphSnapshot(); o.offered == 0 && m.Spec.Architecture.Trained && first != 0 && first != m.Number {
 		return o.makeVersionIf(ctx, first, isTrainedGraph)
 	}
-	if o.fewVersions && m.Parent > o.offered && o.isNeededByGate(m) {
+	noneWillFollow := o.fewVersions || o.r.left.judge != nil
+	if noneWillFollow && m.Parent > o.offered && o.isNeededByGate(m) {
 		// Make the parent snapshot's version, which in turn makes any older missed ones.
 		return o.makeVersionIf(ctx, m.Parent, o.isNeededByGate)
 	}

@@ -88,6 +88,12 @@ func (o *versionMaker) enqueueSnapshot(m *snapshot.Manifest) {
 	trySignal(o.kick)
 }
 
+func (o *versionMaker) queueLength() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.queue)
+}
+
 // finish signals that no further snapshot will come.
 func (o *versionMaker) finish() {
 	o.mu.Lock()
@@ -285,7 +291,7 @@ func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) er
 	if files.Version.Parent, err = o.servingVersion(ctx); err != nil {
 		return err
 	}
-	if err := o.addProbeRows(files); err != nil {
+	if err := o.addProbeRows(ctx, m, files); err != nil {
 		return err
 	}
 	info, err := source.JobTopicInfo(ctx, o.r.t.cfg.Source, &o.r.asg, o.r.spec.Stream.Topic)

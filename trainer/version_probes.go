@@ -1,13 +1,17 @@
 package trainer
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
@@ -36,25 +40,40 @@ func (o *versionMaker) chooseProbes(ctx context.Context, m *snapshot.Manifest, c
 	return nil
 }
 
-// addProbeRows adds the job's probe rows to a version, along with the version's predictions for them.
-func (o *versionMaker) addProbeRows(files *snapshot.VersionFiles) error {
+// addProbeRows adds the job's probe rows to a version, along with the version's predictions for them. It waits while the
+// scoring process is not ready, because the gate publishes no version without probe rows. It gives up with the
+// scorer's error once later snapshots than m pile up.
+func (o *versionMaker) addProbeRows(ctx context.Context, m *snapshot.Manifest, files *snapshot.VersionFiles) error {
 	if o.probes == nil {
 		return nil
 	}
-	m, err := predict.LoadWithCrashIsolation(files, o.r.t.cfg.Isolator)
-	if err != nil {
-		return nil // the gate rejects a version that does not load
-	}
-	defer m.Close()
 	rows, err := predict.DecodeRows(o.probes)
 	if err != nil {
 		return err
 	}
 	defer rows.Release()
-	want, err := m.PredictProbes(rows)
-	if err != nil {
+	var givenUp error
+	err = o.r.retry(ctx, "predict a version's probe rows", func() error {
+		want, err := o.predictProbeRows(files, rows)
+		switch {
+		case err == nil:
+			files.Probes = snapshot.Probes{Rows: o.probes, Expected: want}
+		case !wire.IsTransient(err): // the gate rejects a version that does not load
+		case o.shouldSkipQueuedSnapshot(m) || o.queueLength() > mostQueued:
+			givenUp = err
+		default:
+			return err
+		}
 		return nil
+	})
+	return cmp.Or(err, givenUp)
+}
+
+func (o *versionMaker) predictProbeRows(files *snapshot.VersionFiles, rows arrow.RecordBatch) ([]float32, error) {
+	m, err := predict.LoadWithCrashIsolation(files, o.r.t.cfg.Isolator)
+	if err != nil {
+		return nil, err
 	}
-	files.Probes = snapshot.Probes{Rows: o.probes, Expected: want}
-	return nil
+	defer m.Close()
+	return m.PredictProbes(rows)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/rules/numerics"
 )
 
 // slotsPerGPU is the number of batches in flight on each GPU. While one batch is computed, the next is copied to the GPU
@@ -43,8 +44,7 @@ func (p *slotPools) forJob(s *tidemill.Spec, profile string) chan struct{} {
 		return p.gpuSlots
 	}
 	able, _ := engine.CapabilitiesOf(s.Engine)
-	ownGPU := strings.HasSuffix(profile, "/"+tidemill.DeviceCUDA)
-	if able.OwnThreads && (s.Train.Staleness != 0 || ownGPU) {
+	if able.OwnThreads && (s.Train.Staleness != 0 || numerics.OnEngineGPU(profile)) {
 		return p.multiCoreEngineSlots
 	}
 	return p.cpuSlots

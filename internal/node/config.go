@@ -292,6 +292,8 @@ type Info struct {
 	Stream string   `json:"stream,omitempty"` // URL of the stream
 	// Registry is the URL of the node's default schema registry.
 	Registry string `json:"registry,omitempty"`
+	// TensorFlowGPU is true if the node's worker computes the gradients of TensorFlow on a GPU.
+	TensorFlowGPU bool `json:"tensorflow_gpu,omitempty"`
 }
 
 const infoName = "node.json"

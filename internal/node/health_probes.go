@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"golang.org/x/sync/errgroup"
@@ -35,24 +36,26 @@ func (n *Node) serveHealthProbe(w http.ResponseWriter, r *http.Request) {
 // checkLiveness returns an error if the node should be restarted, because its embedded NATS server does not answer.
 func (n *Node) checkLiveness() error { return n.watchdog.Load().CheckStalled() }
 
-// replicaTroubles holds the reasons, by model, that a replica reports in its session lease.
-type replicaTroubles struct {
+// modelTroubles holds the reasons, by model, that a node reports in its session lease.
+type modelTroubles struct {
 	unloaded  map[string]string // why the serving version cannot be loaded
 	lacksRows map[string]string // why its windows or joined tables lack rows
+	crashes   map[string]string // why its scoring processes have crashed, also those of a trainer
 }
 
-func (t replicaTroubles) equal(other replicaTroubles) bool {
-	return maps.Equal(t.unloaded, other.unloaded) && maps.Equal(t.lacksRows, other.lacksRows)
+func (t modelTroubles) equal(other modelTroubles) bool {
+	return maps.Equal(t.unloaded, other.unloaded) && maps.Equal(t.lacksRows, other.lacksRows) && maps.Equal(t.crashes, other.crashes)
 }
 
-// replicaTroubles returns the troubles of as many models as fit into a lease.
-func (n *Node) replicaTroubles() replicaTroubles {
+// modelTroubles returns the troubles of as many models as fit into a lease.
+func (n *Node) modelTroubles() modelTroubles {
 	const mostModels = 20
-	if n.serving == nil {
-		return replicaTroubles{}
+	t := modelTroubles{crashes: n.scorerCrashes.describe(time.Now())}
+	if n.serving != nil {
+		t.unloaded = n.serving.Troubles()
+		t.lacksRows = n.serving.MissingRows()
 	}
-	t := replicaTroubles{unloaded: n.serving.Troubles(), lacksRows: n.serving.MissingRows()}
-	for _, all := range []map[string]string{t.unloaded, t.lacksRows} {
+	for _, all := range []map[string]string{t.unloaded, t.lacksRows, t.crashes} {
 		for _, model := range slices.Sorted(maps.Keys(all))[min(len(all), mostModels):] {
 			delete(all, model)
 		}

@@ -33,6 +33,7 @@ import (
 	"github.com/tidemill/tidemill/internal/net/lease/natskv"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/quality/history"
+	"github.com/tidemill/tidemill/internal/rules/numerics"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
 	"github.com/tidemill/tidemill/internal/store/snapshot/remoteblob"
@@ -106,8 +107,9 @@ type Node struct {
 	leaver        string                            // member id under which this process has announced that it is leaving
 	gossipMu      sync.Mutex                        // held while this node's gossip metadata is updated
 
+	scorerCrashes scorerCrashes
 	// leasedTroubles holds the troubles that the session lease reports. It is nil after a failed update of the lease.
-	leasedTroubles atomic.Pointer[replicaTroubles]
+	leasedTroubles atomic.Pointer[modelTroubles]
 
 	mu    sync.Mutex
 	conns map[peerConnKey]*grpc.ClientConn // shared connections to other nodes; nil after closeConns
@@ -209,6 +211,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	}
 	down.add(func() { rpcLis.Close() })
 	n.info = Info{ID: n.cfg.ID, PID: os.Getpid(), Roles: n.cfg.Roles, RPC: n.cfg.advertisedAddress(rpcLis.Addr()), Registry: n.cfg.Registry}
+	n.info.TensorFlowGPU = n.cfg.hasRole(RoleWorker) && slices.ContainsFunc(n.cfg.Profiles, numerics.OnEngineGPU)
 	if n.cfg.AdvertiseRPC != "" {
 		n.info.RPC = n.cfg.AdvertiseRPC
 	}
@@ -507,9 +510,9 @@ func (n *Node) updateSessionLease(s *lease.Session, m tidemill.Member, leaves bo
 // sessionLeaseValue returns the description of this process that its session lease stores.
 func (n *Node) sessionLeaseValue(m tidemill.Member, leaving bool) ([]byte, error) {
 	unreached, _ := n.reach.unreachedMembers()
-	troubles := n.replicaTroubles()
+	troubles := n.modelTroubles()
 	n.leasedTroubles.Store(&troubles)
-	return json.Marshal(wire.SessionLeaseValue{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Cores: n.cfg.workerCores(), Unloaded: troubles.unloaded, LacksRows: troubles.lacksRows, Session: wire.Session{
+	return json.Marshal(wire.SessionLeaseValue{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Cores: n.cfg.workerCores(), Unloaded: troubles.unloaded, LacksRows: troubles.lacksRows, Crashes: troubles.crashes, Session: wire.Session{
 		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.placementWeight(), Profiles: n.numericProfiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
 		Version: n.cfg.Version, Rules: tidemill.RulesNow,
 	}})

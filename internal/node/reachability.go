@@ -151,7 +151,7 @@ func (n *Node) watchReachability(ctx context.Context, s *lease.Session, m tidemi
 			forJobs = peerAddressesForJobs(m, assignments)
 		case <-tick.C:
 			update(n.peersMemberMustReach(ctx, m, forJobs))
-			if leased := n.leasedTroubles.Load(); leased == nil || !leased.equal(n.replicaTroubles()) {
+			if leased := n.leasedTroubles.Load(); leased == nil || !leased.equal(n.modelTroubles()) {
 				_ = n.updateSessionLease(s, m, false) // the next tick tries again
 			}
 		}

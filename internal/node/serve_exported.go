@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/tables"
+	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/exported"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/serving"
@@ -33,6 +35,10 @@ func newStandaloneNode(ctx context.Context, cfg Config, f *exported.File, joined
 	s, unload, err := serving.NewStandalone(ctx, serving.Config{
 		Store: f.Store, Lookups: joined, MayRead: n.mayReadTopic, Isolator: n.isolators.serving, Version: cfg.Version, May: n.modelAuthorizer(), Logger: n.log, Metrics: n.registry,
 	}, f.Version.Model, f.Version.Number)
+	if errors.Is(err, tidemill.ErrNotReady) { // no later attempt will find an engine that this program lacks
+		_, missing := model.Driver(&f.Spec)
+		err = cmp.Or(missing, err)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/numerics"
 )
 
 // This file is the part of Core that pins a job's numeric profile. At staleness 0 all members of a job must compute
@@ -27,7 +28,7 @@ func (r *liveMembers) supportsProfile(member, profile string) bool {
 // canHoldParameters reports whether a parameter server can hold the parameters of a job with the given numeric profile. With a GPU
 // profile, the server need not compute with that profile itself.
 func (r *liveMembers) canHoldParameters(ps, profile string) bool {
-	return r.supportsProfile(ps, profile) || strings.HasPrefix(profile, tidemill.OnGPUs) && slices.Contains(r.profiles[ps], tidemill.Holding)
+	return r.supportsProfile(ps, profile) || (numerics.OnGPU(profile) && slices.Contains(r.profiles[ps], tidemill.Holding))
 }
 
 // setEligibleMembers sets c.workerSlots and c.eligibleServers to the live members that suit the job's profile.
@@ -42,7 +43,7 @@ func (c *Core) setEligibleMembers() {
 }
 
 // pinProfile chooses the profile of a new generation. It keeps the previous profile if some worker and some parameter server
-// offer it. Otherwise it takes the fastest of the profiles that most workers offer.
+// offer it. Otherwise it takes the fastest of the profiles that most workers offer, and a GPU's in a tie.
 func (c *Core) pinProfile() {
 	if c.cfg.Staleness != 0 {
 		c.assignment.Profile = ""
@@ -85,6 +86,12 @@ func (c *Core) bestProfile() string {
 		}
 		if x.rank != y.rank {
 			return x.rank - y.rank
+		}
+		switch onA, onB := numerics.OnGPU(a), numerics.OnGPU(b); {
+		case onA && !onB:
+			return -1
+		case onB && !onA:
+			return 1
 		}
 		return strings.Compare(a, b)
 	})

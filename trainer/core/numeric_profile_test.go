@@ -120,3 +120,24 @@ func TestProfileIsFreeWithStaleness(t *testing.T) {
 	p.members(map[string][]string{"a": {fast}, "b": {slow}, "c": {next}})
 	p.check("staleness 2", "", "a", "b", "c")
 }
+
+// Workers whose engine computes on a GPU train with a parameter server that has none, unless more workers have none.
+func TestProfileOfAnEnginesGPU(t *testing.T) {
+	const cpu, gpu = "tensorflow/x/2.22.1", "tensorflow/x/2.22.1/T4/12080/cuda"
+	offers := map[string][]string{"head": {cpu, tidemill.Holding}, "plain": {cpu}, "gpu": {gpu}}
+	for _, c := range []struct {
+		workers map[string]int
+		want    string
+	}{
+		{map[string]int{"gpu": 1}, gpu},
+		{map[string]int{"gpu": 1, "head": 1}, gpu},
+		{map[string]int{"gpu": 1, "head": 1, "plain": 1}, cpu},
+	} {
+		p := newProfileCore(t, 0)
+		p.step(&Event{Kind: Members, Workers: c.workers, PS: []string{"head"}, Profiles: offers})
+		a := p.Assignment()
+		if onGPU := a.Partitions[0].Member == "gpu"; a.Profile != c.want || onGPU != (c.want == gpu) || a.Shards[0].Member != "head" {
+			t.Errorf("workers %v: profile %q, partitions on %v, shards on %v", c.workers, a.Profile, a.Partitions, a.Shards)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/model/engines/tensorflow"
 )
 
 // checkEngines reports which compute engines this program has, and whether they load. A missing engine is not a fault,
@@ -25,6 +26,7 @@ func (e *checker) checkEngines() {
 		}
 		switch {
 		case len(faults) > 0 && len(faults) >= len(d.Devices): // add nothing, because every device has a warning already
+		case d.Err != nil && d.Name == tensorflow.Name && tensorflow.Built && tensorflow.WantsGPU(): // checkTensorFlowGPUs reports the error
 		case errors.As(d.Err, &in):
 			e.addFinding(check, OK, "not available, and needed only by jobs that request it: %s", "", in.What)
 		case d.Err != nil:

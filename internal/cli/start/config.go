@@ -2,6 +2,7 @@ package start
 
 import (
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"slices"
@@ -43,7 +44,7 @@ func (f *Options) Config() (node.Config, error) {
 	if c.Slots < 0 {
 		return c, tidemill.Invalid("--slots %d is negative", "give 1 or more", c.Slots)
 	}
-	if err := f.setDeviceEnv(); err != nil {
+	if err := f.setDeviceEnv(log); err != nil {
 		return c, err
 	}
 	if exe, err := os.Executable(); err == nil {
@@ -75,22 +76,28 @@ func (f *Options) Config() (node.Config, error) {
 	return c, err
 }
 
-// setDeviceEnv passes f.Device to the engines of this process and its subprocesses through the environment. It fails if a GPU
-// is required and none is usable.
-func (f *Options) setDeviceEnv() error {
-	if f.Device == "" {
-		return nil
+// setDeviceEnv passes f.Device to the engines of this process through the environment. It fails if a GPU is required and none
+// is usable.
+func (f *Options) setDeviceEnv(log *slog.Logger) error {
+	if f.Device != "" {
+		if !slices.Contains(tensorflow.Devices(), f.Device) {
+			return tidemill.Invalid("unknown --device %q", "use "+strings.Join(tensorflow.Devices(), " or "), f.Device)
+		}
+		if err := os.Setenv(tensorflow.DeviceEnvironment, f.Device); err != nil {
+			return err
+		}
 	}
-	if !slices.Contains(tensorflow.Devices(), f.Device) {
-		return tidemill.Invalid("unknown --device %q", "use "+strings.Join(tensorflow.Devices(), " or "), f.Device)
+	switch {
+	case tensorflow.Built && tensorflow.WantsGPU():
+		gpus := tensorflow.CheckGPUs()
+		if gpus.Compiler != nil {
+			log.Warn("most Keras jobs will fail on this node", "err", gpus.Compiler)
+		}
+		return gpus.Err
+	case f.Device == tensorflow.CUDA:
+		return cuda.Driver().Err
 	}
-	if err := os.Setenv(tensorflow.DeviceEnvironment, f.Device); err != nil || f.Device == tensorflow.CPU {
-		return err
-	}
-	if tensorflow.Built {
-		return tensorflow.Driver().Err
-	}
-	return cuda.Driver().Err
+	return nil
 }
 
 // resolveAddresses applies --listen to every address without its own flag, and adds the host to addresses that have only a port.

@@ -2,6 +2,7 @@ package start
 
 import (
 	"context"
+	"fmt"
 	"os"
 
 	"github.com/tidemill/tidemill"
@@ -19,8 +20,8 @@ const TrialCommand = "graph-trial"
 // compileModel compiles a model with the engine that its spec names.
 func compileModel(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
 	d, err := model.Driver(s)
-	if err != nil {
-		return nil, err
+	if err != nil { // the fault lies with this process, and not with the model
+		return nil, fmt.Errorf("%v: %w", err, tidemill.ErrNotReady)
 	}
 	return d.Compile(s, shape, o)
 }
@@ -44,7 +45,7 @@ func RunScorerSubprocess(lanes int, memory int64) error {
 	if err != nil {
 		return tidemill.Invalid("%v", "a node starts this command by itself", err)
 	}
-	if err := scorer.Limit(memory); err != nil {
+	if err := scorer.Limit(memory, lanes); err != nil {
 		return err
 	}
 	return scorer.ServeParentRequests(conns, compileModel)

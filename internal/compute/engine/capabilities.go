@@ -23,6 +23,8 @@ type Capabilities struct {
 	Isolated bool
 	// OwnThreads is true if the engine computes on threads of its own (Options.Threads), instead of borrowing idle cores.
 	OwnThreads bool
+	// OwnGPU is true if the engine computes gradients on a GPU by itself, on the nodes that DeviceEnvironment tells to.
+	OwnGPU bool
 	// Accelerated lists the architectures whose gradients a GPU can compute instead of this engine
 	// (tidemill.Spec.Device).
 	Accelerated []string
@@ -38,7 +40,7 @@ var engineCapabilities = []Capabilities{
 		Kinds: append(slices.Clone(planned), tidemill.Auto), Accelerated: planned,
 	},
 	{
-		Name: "tensorflow", Isolated: true, OwnThreads: true, Precisions: []string{tidemill.Float32},
+		Name: "tensorflow", Isolated: true, OwnThreads: true, OwnGPU: true, Precisions: []string{tidemill.Float32},
 		Kinds: []string{tidemill.Linear, tidemill.Logistic, tidemill.Softmax, tidemill.FM, tidemill.MLP, tidemill.WideDeep, tidemill.DeepFM, tidemill.DCN, tidemill.Graph},
 	},
 }

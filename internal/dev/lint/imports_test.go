@@ -182,7 +182,8 @@ var pure = []struct {
 	{"internal/quality/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", ".", "internal/text/numtext"}},
 	// Each role keeps its protocol state in a state machine, its core package, which only Step changes. The fields are
 	// unexported, so other packages cannot modify that state.
-	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/stream/order", "internal/store/wire"}},
+	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/stream/order", "internal/store/wire", "internal/rules/numerics"}},
+	{"internal/rules/numerics", []string{"strings", "."}},
 	{"internal/stream/order", []string{"cmp", "encoding/binary", "fmt", "iter", "math", "slices", ".", "internal/rules/edition"}},
 	{"internal/rules/edition", []string{"fmt", "."}},
 	{"worker/core", []string{"errors", "fmt", "slices", ".", "internal/store/wire"}},

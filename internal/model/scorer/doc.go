@@ -6,9 +6,9 @@
 // A Host makes engine.Models that forward to children. All versions of a job, and their live
 // updates, share one child. It receives its model once, and each set of dense tensors once, and
 // frees a set when its Model is closed. Each request is one message and one response on a lane, a
-// socket pair private to the two processes. A child that exits, sends an invalid response or times
-// out is replaced, and the new child retries the request once. A second failure fails that request
-// alone, with tidemill.ErrNotReady.
+// socket pair private to the two processes. A child that exits, sends an invalid response, times out
+// or runs out of memory is replaced, and the new child retries the request once. A second failure
+// fails that request alone, with tidemill.ErrNotReady, which says nothing about the model.
 //
 // A child has its own process group and a memory limit. It exits when its lanes close, and
 // therefore with its parent.

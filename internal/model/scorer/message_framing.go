@@ -26,6 +26,7 @@ const (
 	answerOK byte = iota + 1
 	answerInvalid
 	answerFailed
+	answerUnusable // the fault lies with the child, which lacks memory or its engine
 )
 
 // Limits on a message. They are far above any real batch, but low enough to reject most garbage that is misread as a
@@ -252,7 +253,10 @@ func (q *batchRequest) read(r *reader, tables []tidemill.TableSpec, labels bool)
 // writeError writes the answer for a failed request.
 func writeError(w *writer, err error) {
 	kind := answerFailed
-	if errors.Is(err, tidemill.ErrInvalid) {
+	switch {
+	case errors.Is(err, tidemill.ErrNotReady), errors.Is(err, engine.ErrRoom):
+		kind = answerUnusable
+	case errors.Is(err, tidemill.ErrInvalid):
 		kind = answerInvalid
 	}
 	text := err.Error()
@@ -270,7 +274,7 @@ func (r *reader) readReplyStatus() (broken bool, err error) {
 	switch kind {
 	case answerOK:
 		return false, nil
-	case answerInvalid, answerFailed:
+	case answerInvalid, answerFailed, answerUnusable:
 		text := string(r.readOwnedBytes("text", maxText))
 		if r.err != nil {
 			return true, r.err
@@ -278,7 +282,7 @@ func (r *reader) readReplyStatus() (broken bool, err error) {
 		if kind == answerInvalid {
 			return false, remoteError{text, tidemill.ErrInvalid}
 		}
-		return false, remoteError{text, nil}
+		return kind == answerUnusable, remoteError{text, nil}
 	}
 	return true, fmt.Errorf("%w: answer of kind %d", errFrame, kind)
 }

@@ -10,7 +10,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -53,7 +52,8 @@ func TryGraph(ctx context.Context, program string, args []string, spec *tidemill
 	}
 	cmd := proc.Command(program, args...)
 	cmd.Stdin = io.MultiReader(bytes.NewReader(binary.LittleEndian.AppendUint32(nil, uint32(len(head)))), bytes.NewReader(head), bytes.NewReader(graph))
-	out, problems := &cappedChildOutput{}, &cappedChildOutput{}
+	cmd.Env = childEnvironment()
+	out, problems := &cappedChildOutput{}, &crashOutput{}
 	cmd.Stdout, cmd.Stderr = out, problems
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("try the graph: start a process for it: %w: %w", err, tidemill.ErrUnavailable)
@@ -71,10 +71,10 @@ func TryGraph(ctx context.Context, program string, args []string, spec *tidemill
 		return &tidemill.InputError{What: a.What, Remedy: a.Remedy}
 	}
 	if spec == nil {
-		return tidemill.Invalid("the model file ended the process that tried it (%v): %s", "export it again, or a smaller model", failed, problems.why())
+		return tidemill.Invalid("the model file ended the process that tried it (%v): %s", "export it again, or a smaller model", failed, problems.reason())
 	}
 	return tidemill.Invalid("the graph ended the process that tried it (%v): %s", "export the model again with tidemill.keras.export; if that does not help, remove the layer that the message names",
-		failed, problems.why())
+		failed, problems.reason())
 }
 
 // cappedChildOutput keeps the first maxChildOutput bytes written to it.
@@ -83,22 +83,6 @@ type cappedChildOutput struct{ bytes.Buffer }
 func (w *cappedChildOutput) Write(p []byte) (int, error) {
 	w.Buffer.Write(p[:min(len(p), max(0, maxChildOutput-w.Len()))])
 	return len(p), nil
-}
-
-// why extracts the likely cause of a crash from the child's output: TensorFlow's "Check failed" message if there is
-// one, and otherwise the last line.
-func (w *cappedChildOutput) why() string {
-	last := "it printed nothing"
-	for line := range strings.Lines(w.String()) {
-		if line = strings.TrimSpace(line); line == "" {
-			continue
-		}
-		if at := strings.Index(line, "Check failed: "); at >= 0 {
-			return line[at:min(len(line), at+300)]
-		}
-		last = line[:min(len(line), 300)]
-	}
-	return last
 }
 
 // ServeModelTestRun runs in a trial child. It reads one request from in, runs the trial, and writes the result to out.

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"os"
@@ -51,13 +52,16 @@ func beChild(how string, args []string) int {
 	}
 	lanes, err := Lanes(flag("--lanes"))
 	if err == nil {
-		err = Limit(int64(flag("--memory")))
+		err = Limit(int64(flag("--memory")), len(lanes))
 	}
 	if err == nil {
 		err = ServeParentRequests(lanes, func(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
 			if how == "dies" {
 				_, _ = os.Stderr.WriteString("the library is not well\n")
 				os.Exit(7)
+			}
+			if how == "lacks its engine" {
+				return nil, fmt.Errorf("the library does not load: %w", tidemill.ErrNotReady)
 			}
 			if how == "stands in" {
 				return predicttest.StandIn{}.Compile(s, shape, o)
@@ -114,6 +118,13 @@ func (s oddStepper) Predict(dst []float32, in *engine.Inputs, look []engine.Look
 		}
 	}
 	s.Stepper.Predict(dst, in, look, p)
+}
+
+func (s oddStepper) Err() error {
+	if s.how == "lacks room" {
+		return fmt.Errorf("%w: %w", engine.ErrRoom, tidemill.ErrInvalid)
+	}
+	return s.Stepper.Err()
 }
 
 func host(t *testing.T, how string, change func(*Config)) *Host {
@@ -265,7 +276,7 @@ func TestChildrenThatFailAreReplaced(t *testing.T) {
 			}
 			var restarts atomic.Int64
 			h := host(t, how, func(c *Config) {
-				c.Restarted = func(string) { restarts.Add(1) }
+				c.Failed = func(string, string) { restarts.Add(1) }
 				if how == "hangs" {
 					c.Timeout = time.Second
 				}
@@ -292,9 +303,31 @@ func TestChildrenThatFailAreReplaced(t *testing.T) {
 	}
 }
 
+// A child that lacks its engine or memory, or is killed while idle, is reported with the reason. The model is not blamed.
+func TestFailuresOfAChildAreReported(t *testing.T) {
+	for how, want := range map[string]string{"lacks its engine": "does not load", "lacks room": "more memory", "serves": "signal: killed"} {
+		reasons := make(chan string, 8)
+		h := host(t, how, func(c *Config) { c.Failed = func(_, reason string) { reasons <- reason } })
+		spec, shape := deepFM()
+		m, err := h.Compile(spec, shape, engine.Options{})
+		if err == nil {
+			_, err = predict(m, newProblem(m, shape, 1, 3))
+		}
+		if how == "serves" && err == nil {
+			p, _, _ := m.(*Model).supervisor.process()
+			_ = p.cmd.Process.Kill()
+		} else if !errors.Is(err, tidemill.ErrNotReady) || errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), want) {
+			t.Fatalf("%s: error %v", how, err)
+		}
+		if reason := <-reasons; !strings.Contains(reason, want) {
+			t.Errorf("%s: the reason is %q, without %q", how, reason, want)
+		}
+	}
+}
+
 func TestAPanicIsThatRequests(t *testing.T) {
 	var restarts atomic.Int64
-	there, here, shape := pairOf(t, host(t, "panics", func(c *Config) { c.Restarted = func(string) { restarts.Add(1) } }))
+	there, here, shape := pairOf(t, host(t, "panics", func(c *Config) { c.Failed = func(string, string) { restarts.Add(1) } }))
 	if _, err := predict(there, newProblem(here, shape, 2, trigger)); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "of no use") {
 		t.Fatal(err)
 	}

@@ -22,12 +22,12 @@ const firstLane = 3
 
 // process is one running child process.
 type process struct {
-	cmd   *exec.Cmd
-	lanes chan *lane // idle sockets to the child
-	all   []*lane
-	ended chan struct{} // closed when the process has exited
-	state string        // exit status; valid once the process has exited and its channel is closed
-	last  *stderrTail
+	cmd    *exec.Cmd
+	lanes  chan *lane // idle sockets to the child
+	all    []*lane
+	ended  chan struct{} // closed when the process has exited
+	state  string        // exit status; valid once the process has exited and its channel is closed
+	stderr crashOutput
 
 	mu   sync.Mutex // guards the field sent
 	sent map[uint64]bool
@@ -45,10 +45,10 @@ func start(command []string, env []string, n int, memory int64, log *slog.Logger
 	args := append(command[1:len(command):len(command)], "--lanes", strconv.Itoa(n), "--memory", strconv.FormatInt(memory, 10))
 	p := &process{
 		cmd: exec.Command(command[0], args...), lanes: make(chan *lane, n), ended: make(chan struct{}),
-		sent: map[uint64]bool{}, last: &stderrTail{log: log},
+		sent: map[uint64]bool{},
 	}
-	p.cmd.Env = append(os.Environ(), env...)
-	p.cmd.Stderr = p.last
+	p.cmd.Env = append(childEnvironment(), env...)
+	p.cmd.Stderr = io.MultiWriter(&p.stderr, debugLog{log})
 	// Give the child its own process group, so that signals to the parent's group, such as a terminal interrupt, do not
 	// reach it.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -118,8 +118,12 @@ func (p *process) hangUp() {
 
 // kill kills the child's process group, and waits until the child has exited.
 func (p *process) kill() {
-	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
-	<-p.ended
+	select {
+	case <-p.ended: // its id may belong to another process by now
+	default:
+		_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
+		<-p.ended
+	}
 }
 
 // close closes the sockets to the child, which makes it exit. It kills a child that is still running after two seconds.
@@ -132,38 +136,18 @@ func (p *process) close() {
 	}
 }
 
-// why waits for the process to exit, and returns its exit status followed by the end of its standard error.
+// why waits for the process to exit, and returns its exit status and the reason that it printed.
 func (p *process) why() string {
 	<-p.ended
-	if t := p.last.text(); t != "" {
-		return p.state + "; its last output: " + t
-	}
-	return p.state
+	return p.state + ": " + p.stderr.reason()
 }
 
-// stderrTail logs a child's standard error, and keeps the last tailLen bytes of it.
-type stderrTail struct {
-	log *slog.Logger
+// debugLog logs a child's standard error.
+type debugLog struct{ log *slog.Logger }
 
-	mu  sync.Mutex
-	end []byte
-}
-
-const tailLen = 2 << 10
-
-func (t *stderrTail) Write(b []byte) (int, error) {
-	t.mu.Lock()
-	t.end = append(t.end, b[max(0, len(b)-tailLen):]...)
-	t.end = t.end[max(0, len(t.end)-tailLen):]
-	t.mu.Unlock()
-	t.log.Debug("output of a scoring process", "text", string(b[:min(len(b), tailLen)]))
+func (l debugLog) Write(b []byte) (int, error) {
+	l.log.Debug("output of a scoring process", "text", string(b))
 	return len(b), nil
-}
-
-func (t *stderrTail) text() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return string(t.end)
 }
 
 // Lanes returns the n sockets to the parent that this process inherited when it was started as a child.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"os"
 	"runtime"
 	"slices"
 	"sync"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // Config holds the settings of a Host.
@@ -26,16 +28,21 @@ type Config struct {
 	Env []string
 	// Lanes is the number of requests that a child handles at a time; 0 means one per processor.
 	Lanes int
-	// Memory limits a child's memory, in bytes. 0 means 4 GiB, and a negative value means no limit.
+	// Memory limits a child's memory, in bytes, apart from its threads' stacks. 0 means 4 GiB, and a negative value means no limit.
 	Memory int64
 	// Timeout is how long a request may take before its child is replaced; 0 means 30 s. Starting a child and building
 	// its model may take ten times as long.
 	Timeout time.Duration
 	// Linger is how long a child keeps running after its last model is closed; 0 means a minute.
 	Linger time.Duration
-	// Restarted is called with the model's name when a child has ended unexpectedly.
-	Restarted func(model string)
-	Logger    *slog.Logger // destination of log records; nil discards them
+	// Failed is called with the model's name and the reason when a child has ended unexpectedly, or had to be replaced.
+	Failed func(model, reason string)
+	Logger *slog.Logger // destination of log records; nil discards them
+}
+
+// childEnvironment returns the environment of a child. A child computes no gradients for a job, so it leaves GPUs alone.
+func childEnvironment() []string {
+	return append(os.Environ(), engine.DeviceEnvironment+"="+tidemill.DeviceCPU)
 }
 
 // A Host creates models that compute in child processes. Models with the same spec and graph share a child. A Host is safe
@@ -64,8 +71,8 @@ func NewHost(cfg Config) *Host {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if cfg.Restarted == nil {
-		cfg.Restarted = func(string) {}
+	if cfg.Failed == nil {
+		cfg.Failed = func(string, string) {}
 	}
 	return &Host{cfg: cfg, shared: map[[sha256.Size]byte]*supervisor{}, all: map[*supervisor]struct{}{}}
 }
@@ -148,13 +155,14 @@ type supervisor struct {
 	done   chan struct{} // closed when the supervisor shuts down
 	ending sync.Once
 
-	mu        sync.Mutex // guards the fields below; held while a child is being started
-	p         *process
-	info      modelInfo
-	closed    bool
-	fails     int       // number of consecutive children that ended before stableAfter
-	began     time.Time // time when the current child started
-	nextStart time.Time // earliest time at which the next child may be started
+	mu          sync.Mutex // guards the fields below; held while a child is being started
+	p           *process
+	info        modelInfo
+	closed      bool
+	fails       int       // number of consecutive children that ended before stableAfter
+	lastFailure string    // the reason why the last child failed
+	began       time.Time // time when the current child started
+	nextStart   time.Time // earliest time at which the next child may be started
 }
 
 // addReference counts one more model that uses the child. The caller must hold a reference already.
@@ -219,7 +227,7 @@ func (w *supervisor) process() (*process, modelInfo, error) {
 	if w.p != nil {
 		select {
 		case <-w.p.ended:
-			w.recordChildExit(w.p)
+			w.discardChild(w.p, nil)
 		default:
 			return w.p, w.info, nil
 		}
@@ -234,12 +242,12 @@ func (w *supervisor) process() (*process, modelInfo, error) {
 		left = 0
 	}
 	if left > 0 {
-		return nil, w.info, fmt.Errorf("the scoring process of model %s failed %d times in a row, and is started again in %v: %w", w.model, w.fails, left.Round(time.Millisecond), tidemill.ErrNotReady)
+		return nil, w.info, fmt.Errorf("the scoring process of model %s failed %d times in a row (%s), and will be started again: %w", w.model, w.fails, w.lastFailure, tidemill.ErrNotReady)
 	}
 	c := &w.h.cfg
 	p, err := start(c.Command, c.Env, c.Lanes, c.Memory, c.Logger)
 	if err != nil {
-		w.recordFailure()
+		w.recordFailure(err.Error())
 		return nil, w.info, fmt.Errorf("%w: %w", err, tidemill.ErrNotReady)
 	}
 	l := <-p.lanes
@@ -247,13 +255,17 @@ func (w *supervisor) process() (*process, modelInfo, error) {
 	if err != nil {
 		p.kill()
 		if broken {
-			w.recordFailure()
-			err = fmt.Errorf("the scoring process of model %s ended while it loaded the model (%s): %w", w.model, p.why(), tidemill.ErrNotReady)
+			w.recordFailure(failureReason(p, err))
+			err = fmt.Errorf("the scoring process of model %s cannot load the model (%s): %w", w.model, w.lastFailure, tidemill.ErrNotReady)
 		}
 		return nil, w.info, err
 	}
 	p.lanes <- l
 	w.p, w.info, w.began = p, f, time.Now()
+	go func() { // report the end of an idle child without waiting for the next request
+		<-p.ended
+		w.killChild(p, nil)
+	}()
 	return p, f, nil
 }
 
@@ -281,32 +293,44 @@ func (w *supervisor) sendModel(l *lane) (f modelInfo, broken bool, err error) {
 	return f, false, nil
 }
 
-// killChild kills a child that can no longer be used, so that the next request starts a new one.
-func (w *supervisor) killChild(p *process, why error) {
+// killChild kills a child that can no longer be used, so that the next request starts a new one. err is the error of the
+// request that noticed it, if any.
+func (w *supervisor) killChild(p *process, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.p != p {
-		return // another request has already replaced this child
+	if w.p == p { // otherwise the child has been replaced or closed already
+		w.discardChild(p, err)
 	}
-	p.kill()
-	w.recordChildExit(p)
-	w.h.cfg.Logger.Error("a scoring process is replaced", "model", w.model, "err", why, "ended", p.why())
 }
 
-// recordChildExit records that a child process has ended unexpectedly, and counts that as a failure. The caller must hold w.mu.
-func (w *supervisor) recordChildExit(p *process) {
+// discardChild ends the current child, and counts that as a failure. The caller must hold w.mu.
+func (w *supervisor) discardChild(p *process, err error) {
+	p.kill()
 	if time.Since(w.began) > stableAfter {
 		w.fails = 0
 	}
 	w.p = nil
-	p.hangUp()
-	w.recordFailure()
-	w.h.cfg.Restarted(w.model)
+	w.recordFailure(failureReason(p, err))
 }
 
-// recordFailure counts a failure and sets the back-off before the next start. The first three failures cause no back-off. The
+// failureReason says why a child that has ended could not be used. err is the error of its last request, or nil.
+func failureReason(p *process, err error) string {
+	_, reported := errors.AsType[remoteError](err)
+	switch {
+	case reported, errors.Is(err, errFrame):
+		return errtext.StripErrorKinds(err.Error())
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return "it did not answer in time"
+	}
+	return p.why()
+}
+
+// recordFailure reports a failure and sets the back-off before the next start. The first three failures cause no back-off. The
 // caller must hold w.mu.
-func (w *supervisor) recordFailure() {
+func (w *supervisor) recordFailure(reason string) {
+	w.h.cfg.Logger.Error("a scoring process has failed", "model", w.model, "reason", reason)
+	w.h.cfg.Failed(w.model, reason)
+	w.lastFailure = reason
 	w.fails++
 	if w.fails > 3 {
 		w.nextStart = time.Now().Add(min(10*time.Second, 50*time.Millisecond<<min(w.fails-3, 8)))
@@ -315,7 +339,7 @@ func (w *supervisor) recordFailure() {
 
 // callChildWithRetry runs f on a lane of the child. If the child is lost during the call, it retries once on a new child.
 func (w *supervisor) callChildWithRetry(set uint64, dense [][]float32, f func(l *lane) (broken bool, err error)) error {
-	var lost error
+	var lost string
 	for range 2 {
 		p, _, err := w.process()
 		if err != nil {
@@ -326,9 +350,9 @@ func (w *supervisor) callChildWithRetry(set uint64, dense [][]float32, f func(l 
 			return err
 		}
 		w.killChild(p, err)
-		lost = err
+		lost = failureReason(p, err)
 	}
-	return fmt.Errorf("the scoring process of model %s was lost twice while it computed this request (%v): %w", w.model, lost, tidemill.ErrNotReady)
+	return fmt.Errorf("the scoring process of model %s was lost twice while it computed this request (%s): %w", w.model, lost, tidemill.ErrNotReady)
 }
 
 func (w *supervisor) callChildOnce(p *process, set uint64, dense [][]float32, f func(l *lane) (broken bool, err error)) (broken bool, err error) {

@@ -224,9 +224,9 @@ func truncateErrorText(s string) string {
 
 var (
 	// ipv4 matches dotted quads with an optional port. ipv6 matches any text with colons that may be an address; netip
-	// then checks each match, so that times of day are not redacted.
+	// then checks each match, so that times of day are not redacted. The first alternative takes a name such as std::bad_alloc whole.
 	ipv4 = regexp.MustCompile(`\b\d{1,3}(?:\.\d{1,3}){3}(?::\d{1,5})?\b`)
-	ipv6 = regexp.MustCompile(`\[?[0-9A-Fa-f]*:[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*(?:%[0-9A-Za-z_.-]+)?(?:\]:\d{1,5}|\])?`)
+	ipv6 = regexp.MustCompile(`\w*[G-Zg-z_]\w*(?:::\w*[G-Zg-z_]\w*)+|\[?[0-9A-Fa-f]*:[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*(?:%[0-9A-Za-z_.-]+)?(?:\]:\d{1,5}|\])?`)
 )
 
 const hidden = "(address)"

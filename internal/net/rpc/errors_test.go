@@ -107,6 +107,7 @@ func TestRedact(t *testing.T) {
 		"from fe80::1%eth0 and 2001:db8::ff:1":                         "from (address) and (address)",
 		"at 12:34:56 the gate held 1.5 of 3":                           "at 12:34:56 the gate held 1.5 of 3",
 		"spec.yaml:12:3: unknown key":                                  "spec.yaml:12:3: unknown key",
+		"std::bad_alloc in tsl::Env::Default":                          "std::bad_alloc in tsl::Env::Default",
 		"999.1.1.1 is no address":                                      "999.1.1.1 is no address",
 		"shard 3: epoch 1795366051597428 is older: lookup of a: fine":  "shard 3: epoch 1795366051597428 is older: lookup of a: fine",
 		"peer ::1: gone, [2001:db8::1]: gone":                          "peer (address): gone, (address): gone",

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/rules/numerics"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/order"
@@ -126,7 +127,11 @@ func (r *Result) rebuildVersion(ctx context.Context, cfg *Config, v tidemill.Ver
 	}
 	r.Here = model.Profiles()
 	if !slices.Contains(r.Here, last.Profile) {
-		return notRebuildablef("the numeric profile differs: the version was trained with %s, and this process offers %s; rebuild where that profile is offered", last.Profile, strings.Join(r.Here, ", "))
+		remedy := "rebuild where that profile is offered"
+		if numerics.OnEngineGPU(last.Profile) {
+			remedy = "rebuild on a machine with that GPU, and set " + engine.DeviceEnvironment + "=" + tidemill.DeviceCUDA
+		}
+		return notRebuildablef("the numeric profile differs: the version was trained with %s, and this process offers %s; %s", last.Profile, strings.Join(r.Here, ", "), remedy)
 	}
 	if _, err := model.CompileFromStore(ctx, cfg.Store, &last.Spec, schema, engine.Options{Profile: last.Profile}); err != nil {
 		return err

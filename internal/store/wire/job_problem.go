@@ -39,6 +39,7 @@ const (
 	ProblemOutput   = "output"   // a further output of a graph does worse than its constant
 	ProblemUnserved = "unserved" // no version serves
 	ProblemReplica  = "replica"  // a replica cannot load the serving version
+	ProblemScorer   = "scorer"   // a scoring process has crashed
 	ProblemReleases = "releases" // the nodes run different releases
 	ProblemUnknown  = "unknown"  // the status cannot be read
 

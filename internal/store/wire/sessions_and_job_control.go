@@ -53,6 +53,8 @@ type SessionLeaseValue struct {
 	Unloaded map[string]string `json:"unloaded,omitempty"`
 	// LacksRows has the reason for each model whose windows or joined tables lack rows in a replica.
 	LacksRows map[string]string `json:"lacks_rows,omitempty"`
+	// Crashes describes the last crash for each model whose scoring processes have recently crashed on the node.
+	Crashes map[string]string `json:"crashes,omitempty"`
 }
 
 // WorkerCores returns the number of lanes that the process can compute at once. An older release has a core for each slot.
@@ -148,6 +150,7 @@ type SnapshotSummary struct {
 	Cut       tidemill.Cut
 	Examples  int64
 	Digest    string
+	Profile   string
 	Bad       int64
 	BadCounts map[string]int64
 	Created   time.Time
@@ -156,7 +159,7 @@ type SnapshotSummary struct {
 // SummarizeManifest returns the summary of a manifest.
 func SummarizeManifest(m *snapshot.Manifest) *SnapshotSummary {
 	return &SnapshotSummary{
-		Lineage: m.Lineage, Number: m.Number, Cut: m.Cut, Examples: m.Examples, Digest: m.Digest.String(),
+		Lineage: m.Lineage, Number: m.Number, Cut: m.Cut, Examples: m.Examples, Digest: m.Digest.String(), Profile: m.Profile,
 		Bad: m.Bad(), BadCounts: m.BadCounts, Created: m.Created,
 	}
 }

@@ -48,7 +48,10 @@ func (p *Driver) findFallbackChampion(ctx context.Context, rec tidemill.Champion
 			return err
 		}
 		cache.Retain(p.book) // free the version that was tried before
-		checks := cache.CheckAndAddVersion(files)
+		checks, err := cache.CheckAndAddVersion(files)
+		if err != nil {
+			return err
+		}
 		s := cache.Scorer(was.Version)
 		if s == nil {
 			continue

@@ -93,7 +93,11 @@ func (p *Driver) Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool
 			return err
 		}
 	}
-	n, checks := v.Version.Number, p.cfg.Models.CheckAndAddVersion(v)
+	checks, err := p.cfg.Models.CheckAndAddVersion(v)
+	if err != nil {
+		return err
+	}
+	n := v.Version.Number
 	cut, err := p.rows.VersionCutCappedAtEnd(ctx, v)
 	if err == nil && !v.Version.Outside() {
 		if err := p.rows.AdvanceCurrentEventTime(ctx, &v.Version, cut); err != nil && ctx.Err() == nil {

@@ -128,7 +128,9 @@ func (p *Driver) loadFollowedVersion(ctx context.Context, n int64) (followedVers
 		return f, nil
 	}
 	if p.models.Scorer(n) == nil {
-		if err := p.models.Load(files); err != nil {
+		if err := p.models.Load(files); wire.IsTransient(err) {
+			return f, err
+		} else if err != nil {
 			p.cfg.Logger.Warn("a followed version cannot be loaded", "version", n, "err", err)
 			return f, nil
 		}

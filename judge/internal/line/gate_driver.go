@@ -211,7 +211,10 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 // loadCandidateForGate loads and checks a version, and describes it for the gate.
 func (p *Driver) loadCandidateForGate(ctx context.Context, files *snapshot.VersionFiles) (e gate.Offer, err error) {
 	v := &files.Version
-	e.Version, e.Mechanics = v.Number, p.models.CheckAndAddVersion(files)
+	e.Version = v.Number
+	if e.Mechanics, err = p.models.CheckAndAddVersion(files); err != nil {
+		return e, err
+	}
 	if e.Cut, err = p.rows.VersionCutCappedAtEnd(ctx, files); err != nil {
 		return e, err
 	}

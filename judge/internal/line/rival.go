@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/internal/rows"
@@ -116,7 +117,9 @@ func (p *Driver) loadNextRivalVersion(ctx context.Context, rv *rival) error {
 		return err
 	}
 	m, err := p.models.Open(files)
-	if err != nil {
+	if wire.IsTransient(err) {
+		return err
+	} else if err != nil {
 		p.cfg.Logger.Warn("a rival's version cannot be loaded", "rival", rv.name, "version", rv.next, "err", err)
 		return nil
 	}

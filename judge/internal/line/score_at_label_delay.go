@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
@@ -66,14 +65,12 @@ func (p *Driver) scorerForLabelDelay(ctx context.Context, version int64) (*predi
 		return s, nil
 	}
 	p.freeModels()
-	files, err := p.models.Read(ctx, version)
-	if err == nil {
-		err = p.models.Load(files)
-	} else if !retry.IsDataLoss(err) {
+	damage, err := p.models.ReadAndLoad(ctx, version)
+	if err != nil {
 		return nil, err
 	}
-	if err != nil {
-		p.cfg.Logger.Warn("a version cannot be read, so some rows are not scored at the label delay", "version", version, "err", err)
+	if damage != nil {
+		p.cfg.Logger.Warn("a version cannot be read, so some rows are not scored at the label delay", "version", version, "err", damage)
 		d.lost = append(d.lost[max(0, len(d.lost)-gate.MaxMarks):], version)
 	}
 	return p.models.Scorer(version), nil

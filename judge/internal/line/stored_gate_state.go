@@ -47,14 +47,12 @@ func New(ctx context.Context, cfg Config) (*Driver, error) {
 		if n == lostVersion || p.models.Scorer(n) != nil {
 			continue
 		}
-		files, err := p.models.Read(ctx, n)
-		if err == nil {
-			err = p.models.Load(files)
-		} else if !retry.IsDataLoss(err) {
+		damage, err := p.models.ReadAndLoad(ctx, n)
+		if err != nil {
 			return nil, err
 		}
-		if err != nil {
-			cfg.Logger.Warn("a version of the line cannot be read", "version", n, "err", err)
+		if damage != nil {
+			cfg.Logger.Warn("a version of the line cannot be read", "version", n, "err", damage)
 		}
 	}
 	for i := range p.heads {

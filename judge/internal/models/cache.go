@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/judge/gate"
 )
@@ -62,13 +63,28 @@ func (c *Cache) Load(files *snapshot.VersionFiles) error {
 	return err
 }
 
-// CheckAndAddVersion checks a version, and caches it if it loads.
-func (c *Cache) CheckAndAddVersion(files *snapshot.VersionFiles) gate.Mechanics {
-	checks, m := LoadAndCheckVersion(files, c.isolator)
+// ReadAndLoad reads a version and caches it without checking it. damage is set if the version is gone or will never load. err is
+// set if a later attempt may succeed.
+func (c *Cache) ReadAndLoad(ctx context.Context, version int64) (damage, err error) {
+	files, err := c.Read(ctx, version)
+	if retry.IsDataLoss(err) {
+		return err, nil
+	} else if err != nil {
+		return nil, err
+	}
+	if err = c.Load(files); wire.IsTransient(err) {
+		return nil, err
+	}
+	return err, nil
+}
+
+// CheckAndAddVersion checks a version, and caches it if it loads. Its error is that of LoadAndCheckVersion.
+func (c *Cache) CheckAndAddVersion(files *snapshot.VersionFiles) (gate.Mechanics, error) {
+	checks, m, err := LoadAndCheckVersion(files, c.isolator)
 	if m != nil {
 		c.put(files.Version.Number, m)
 	}
-	return checks
+	return checks, err
 }
 
 func (c *Cache) put(version int64, m *predict.Model) {
@@ -108,24 +124,28 @@ func (c *Cache) Clear() {
 }
 
 // LoadAndCheckVersion loads a version as serving does, and makes the checks that need no rows. The model is nil if the version does not load;
-// otherwise the caller closes it.
-func LoadAndCheckVersion(files *snapshot.VersionFiles, isolator engine.Isolator) (gate.Mechanics, *predict.Model) {
+// otherwise the caller closes it. An error means that the checks could not be made, as when the scoring process is not ready. It says nothing
+// about the version, and the caller tries again later.
+func LoadAndCheckVersion(files *snapshot.VersionFiles, isolator engine.Isolator) (gate.Mechanics, *predict.Model, error) {
 	checks := gate.Mechanics{Integrity: gate.FindingOf(nil)}
 	m, err := predict.LoadWithCrashIsolation(files, isolator)
 	if err == nil {
 		if err = m.WarmUp(); err != nil {
 			m.Close()
+			m = nil
 		}
 	}
+	if m != nil {
+		checks.Finite = gate.FindingOf(m.CheckFinite())
+		checks.ParityTolerance = predict.ProbeTolerance(m.Spec())
+		checks.ParityRows, checks.ParityDiff, err = m.CheckProbeRows()
+	}
+	if wire.IsTransient(err) {
+		if m != nil {
+			m.Close()
+		}
+		return gate.Mechanics{}, nil, err
+	}
 	checks.Loads = gate.FindingOf(err)
-	if err != nil {
-		return checks, nil
-	}
-	checks.Finite = gate.FindingOf(m.CheckFinite())
-	rows, diff, err := m.CheckProbeRows()
-	checks.ParityRows, checks.ParityDiff, checks.ParityTolerance = rows, diff, predict.ProbeTolerance(m.Spec())
-	if err != nil {
-		checks.Loads = gate.FindingOf(err)
-	}
-	return checks, m
+	return checks, m, nil
 }
