@@ -555,3 +555,48 @@ def test_rows_begin_as_on_the_server() -> None:
     got = {k: first_row({"kind": k, "scale": 0.05}, 3, 7, "users", row) for k in ("uniform", "normal")}
     assert np.allclose(got["uniform"], [-0.027977724, -0.032986727, 0.03427313], rtol=1e-6)
     assert np.allclose(got["normal"], [-0.028594373, -0.08733299, -0.028953988], rtol=1e-5)
+
+
+def under_policy(policy: str, fixed_cast: bool = False) -> Any:
+    """Returns a deep model whose rare label makes most gradients small."""
+    before = keras.config.dtype_policy()
+    keras.config.set_dtype_policy(policy)
+    keras.utils.set_random_seed(1)
+    try:
+        user = keras.Input((), name="user", dtype="int32")
+        x = L.Embedding(300, 16, name="users")(user)
+        if fixed_cast:
+            x = keras.ops.cast(x, "float16")
+        x = keras.Sequential([L.Dense(32, activation="relu", name="a"), L.LayerNormalization(name="b")], name="inner")(x)
+        x = L.Dense(1, bias_initializer=keras.initializers.Constant(-4.6), name="c")(x)
+        return compiled(user, L.Activation("sigmoid", dtype="float32")(x))
+    finally:
+        keras.config.set_dtype_policy(before)
+
+
+def test_mixed_precision_has_the_gradients_of_float32(tmp_path: pathlib.Path) -> None:
+    rows = 8192
+    rng = np.random.default_rng(0)
+    fed = {"rows": rng.uniform(-0.05, 0.05, (rows, 16)), "label": rng.random(rows) < 0.01, "weight": np.ones(rows)}
+    gradients = {}
+    for policy in ("float32", "mixed_float16", "mixed_bfloat16"):
+        model = under_policy(policy)
+        found = export(model, tmp_path / "m.graph", trained=False, verbose=False)
+        manifest, parts = unpack((tmp_path / "m.graph").read_bytes())
+        assert any("float16" in note for note in found.notes) == (policy != "float32")
+        assert model.get_layer("inner").layers[0].dtype_policy.name == policy
+        weights = {v.path: v.numpy() for v in model.weights}
+        feeds = {i["tensor"]: fed[i["kind"]] for i in manifest["inputs"]}
+        feeds |= {p["tensor"]: weights[p["name"]] for p in manifest["parameters"]}
+        with tf.Graph().as_default() as graph:
+            tf.import_graph_def(tf.compat.v1.GraphDef.FromString(parts["graph.pb"]), name="")
+        wanted = next(i["gradient"] for i in manifest["inputs"] if i["kind"] == "rows")
+        gradients[policy] = tf.compat.v1.Session(graph=graph).run(wanted, feeds)
+    assert np.count_nonzero(gradients["float32"]) > 0.99 * rows * 16
+    np.testing.assert_array_equal(gradients["mixed_float16"], gradients["float32"])
+    np.testing.assert_array_equal(gradients["mixed_bfloat16"], gradients["float32"])
+
+
+def test_mixed_float16_with_a_fixed_cast_is_refused(tmp_path: pathlib.Path) -> None:
+    with pytest.raises(tidemill.InvalidError, match="casts to float16 by itself.*remove the cast"):
+        export(under_policy("mixed_float16", fixed_cast=True), tmp_path / "m.graph", trained=False)

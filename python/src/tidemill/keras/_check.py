@@ -122,7 +122,7 @@ def by_graph(reference: Reference, graph: Graph, batch: Batch) -> Tensors:
     feeds = {tensor: fed_value(reference, batch, key) for key, tensor in graph.feeds.items()}
     with tf.Graph().as_default() as g:
         tf.import_graph_def(tf.compat.v1.GraphDef.FromString(graph.definition), name="")
-        with tf.compat.v1.Session(graph=g) as session:
+        with tf.compat.v1.Session(graph=g, config=tf.compat.v1.ConfigProto(device_count={"GPU": 0})) as session:
             fetched = dict(zip(graph.fetches, session.run(list(graph.fetches.values()), feeds), strict=True))
     found: Tensors = {f"output {o.name!r}": fetched["prediction", o] for o in made.outputs}
     found["the loss"] = fetched["loss", None]

@@ -19,6 +19,7 @@ from ._lookups import find_lookups
 from ._manifest import describe, optional
 from ._model import Features, Reading, array, read, refuse
 from ._outputs import Choice, read_outputs
+from ._precision import in_float32, refuse_float16
 from ._probe import Probe, add_padding_rows
 from ._tables import Values, attach_values, check_tables, stored_count, stored_rows
 from ._trace import trace
@@ -131,17 +132,21 @@ def export(
     add_padding_rows(made)
     parameter_data = parameter_bytes(made)
 
-    graph = trace(made)
-    manifest = {
-        "name": model.name,
-        "made": {"tidemill": __version__, "keras": keras.__version__, "tensorflow": tf.__version__},
-        **describe(made, graph),
-    }
-    probe = Probe(made)
-    probe.check_predictions()
-    manifest |= optional(compares_rows=probe.compares_rows(), trained=bool(trained))
-    empty_lists = probe.takes_empty_lists()
-    manifest["check"] = check(made, graph, rows, seed, empty_lists, row_by_row=_file.format_of(manifest) == 1)
+    # A GPU would round products to TF32, which exceeds the tolerances of the checks.
+    with tf.device("/CPU:0"), in_float32(made) as mixed:
+        graph = trace(made)
+        if mixed:
+            refuse_float16(graph)
+        manifest = {
+            "name": model.name,
+            "made": {"tidemill": __version__, "keras": keras.__version__, "tensorflow": tf.__version__},
+            **describe(made, graph),
+        }
+        probe = Probe(made)
+        probe.check_predictions()
+        manifest |= optional(compares_rows=probe.compares_rows(), trained=bool(trained))
+        empty_lists = probe.takes_empty_lists()
+        manifest["check"] = check(made, graph, rows, seed, empty_lists, row_by_row=_file.format_of(manifest) == 1)
     add_notes(made, empty_lists)
 
     parts = {"graph.pb": graph.definition, "parameters.bin": parameter_data, "rows.bin": row_data}
