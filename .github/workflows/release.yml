@@ -38,8 +38,44 @@ jobs:
           name: dist
           path: dist
 
-  publish:
+  # The images are pushed if the repository has the variable IMAGE_REPOSITORY, and the secrets REGISTRY_USER and REGISTRY_PASSWORD.
+  images:
     needs: build
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    env:
+      IMAGE: ${{ vars.IMAGE_REPOSITORY || 'tidemill' }}:${{ github.ref_name }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Make room for NVIDIA's libraries
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      - name: Build the images
+        run: |
+          docker build -f deploy/Dockerfile --build-arg VERSION="$GITHUB_REF_NAME" -t "$IMAGE" .
+          for target in keras keras-cuda; do
+            docker build -f deploy/Dockerfile --build-arg VERSION="$GITHUB_REF_NAME" -t "$IMAGE-$target" --target "$target" .
+          done
+      - name: Run the first example of the Keras page in both Keras images
+        run: |
+          awk '/^```python/ { inside = 1; next } inside && /^```/ { exit } inside' docs/guide/keras.md >"$RUNNER_TEMP/example.py"
+          for target in keras keras-cuda; do
+            docker run -i --read-only --tmpfs /tmp -w /tmp -v "$PWD/examples:/tmp/examples:ro" --entrypoint python "$IMAGE-$target" <"$RUNNER_TEMP/example.py"
+          done
+      - name: Push the images
+        if: vars.IMAGE_REPOSITORY
+        run: |
+          docker login "${IMAGE%%/*}" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_PASSWORD"
+          for variant in "" -keras -keras-cuda; do
+            docker push "$IMAGE$variant"
+          done
+        env:
+          REGISTRY_USER: ${{ secrets.REGISTRY_USER }}
+          REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
+
+  publish:
+    needs: [build, images]
     runs-on: ubuntu-latest
     permissions:
       contents: write

@@ -366,6 +366,40 @@ func TestImage(t *testing.T) {
 	}
 }
 
+// One value selects images that the Dockerfile has, and gives each worker a GPU.
+func TestKeras(t *testing.T) {
+	dockerfile, err := os.ReadFile("../Dockerfile")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, target := range []string{"keras", "keras-cuda"} {
+		if !bytes.Contains(dockerfile, []byte(" AS "+target+"\n")) {
+			t.Errorf("the Dockerfile has no target %s", target)
+		}
+	}
+	for _, c := range []struct {
+		values, workers, others string
+		gpus                    int64 // each worker's limit of nvidia.com/gpu
+	}{
+		{`{keras: cpu}`, "tidemill:devel-keras", "tidemill:devel-keras", 0},
+		{`{keras: cuda, image: {tag: v1}}`, "tidemill:v1-keras-cuda", "tidemill:v1-keras", 1},
+		{`{keras: cuda, image: {tag: "v1@` + digest + `"}}`, "tidemill:v1-keras-cuda@" + digest, "tidemill:v1-keras@" + digest, 1},
+		{`{keras: cuda, nodes: {worker: {resources: {limits: {nvidia.com/mig-1g.5gb: 1}}}}}`, "tidemill:devel-keras-cuda", "tidemill:devel-keras", 0},
+	} {
+		for _, set := range decode(t, parse(t, c.values)).sets {
+			node := set.Spec.Template.Spec.Containers[0]
+			image, gpus := c.others, int64(0)
+			if slices.Contains(node.Args, "--role=worker") {
+				image, gpus = c.workers, c.gpus
+			}
+			limit := node.Resources.Limits["nvidia.com/gpu"]
+			if node.Image != image || limit.Value() != gpus || slices.Contains(node.Args, "--device=cuda") != strings.Contains(image, "-cuda") {
+				t.Errorf("%s: %s has the image %s, %d GPUs and the arguments %v", c.values, set.Name, node.Image, limit.Value(), node.Args)
+			}
+		}
+	}
+}
+
 // Every name that Helm accepts for a release gives valid objects, and so do names of nodes and secrets that YAML would read as
 // numbers or booleans.
 func TestNames(t *testing.T) {
@@ -501,6 +535,7 @@ func TestRefused(t *testing.T) {
 		"nodes.worker: additional":  `{nodes: {worker: {replica: 3}}}`,
 		"nats.url":                  `{nats: {url: "HOST:4222"}}`,
 		"nodes.serving.roles.0":     `{nodes: {serving: {roles: [server]}}}`,
+		"keras":                     `{keras: gpu}`,
 		"image.digest":              `{image: {digest: abc}}`,
 		"both have a digest":        `{image: {tag: "v1@` + digest + `", digest: "` + digest + `"}}`,
 		"env.0.value":               `{env: [{name: A, value: 1}]}`,

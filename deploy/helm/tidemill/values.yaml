@@ -5,6 +5,10 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
+# Where Keras jobs train: "cpu", "cuda", or "" if the cluster runs none. Both values select the images whose tags end in -keras.
+# With "cuda", each worker gets the image -keras-cuda and one GPU.
+keras: ""
+
 # More environment variables for all nodes, as in a pod: [{name: GOMEMLIMIT, value: 2GiB}]. An entry of "nodes" may have its own "env".
 env: []
 

@@ -19,10 +19,16 @@ app.kubernetes.io/name: {{ include "tidemill.name" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
+{{- /* The image of a node. The arguments are the root, and whether the node trains Keras jobs on a GPU. */ -}}
 {{- define "tidemill.image" -}}
-{{- $image := .Values.image -}}
+{{- $root := first . -}}
+{{- $image := $root.Values.image -}}
+{{- $variant := ternary "-keras-cuda" (ternary "" "-keras" (empty $root.Values.keras)) (last .) -}}
 {{- $image.repository -}}
-{{- if or $image.tag (not $image.digest) }}:{{ $image.tag | default .Chart.AppVersion }}{{ end -}}
+{{- if or $image.tag (not $image.digest) -}}
+{{- $parts := $image.tag | default $root.Chart.AppVersion | splitList "@" -}}
+:{{ prepend (rest $parts) (print (first $parts) $variant) | join "@" -}}
+{{- end -}}
 {{- with $image.digest }}@{{ . }}{{ end -}}
 {{- end -}}
 

@@ -16,6 +16,11 @@
 {{- if and $scratch.size (not $scratch.class) }}
 {{- $resources = merge (deepCopy $resources) (dict "requests" (dict "ephemeral-storage" $scratch.size)) }}
 {{- end }}
+{{- $kerasGPU := and (eq ($.Values.keras | default "") "cuda") (has "worker" $node.roles) }}
+{{- /* A worker may ask for its GPU by another name, such as that of a MIG instance. */}}
+{{- if and $kerasGPU (not (contains "nvidia.com/" (toJson $resources))) }}
+{{- $resources = merge (deepCopy $resources) (dict "limits" (dict "nvidia.com/gpu" 1)) }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -78,7 +83,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: tidemill
-          image: {{ include "tidemill.image" $ | quote }}
+          image: {{ include "tidemill.image" (list $ $kerasGPU) | quote }}
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
           args:
             - start
@@ -129,6 +134,9 @@ spec:
             {{- end }}
             {{- with $scratch.size }}
             - --max-disk={{ . }}B
+            {{- end }}
+            {{- if $kerasGPU }}
+            - --device=cuda
             {{- end }}
             {{- range $node.args }}
             - {{ . | quote }}
