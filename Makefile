@@ -45,14 +45,15 @@ test-tensorflow: ## the tests of the engine tensorflow
 	$(TENSORFLOW) && go vet -tags tensorflow ./internal/model/engines/tensorflow ./internal/dev/e2e/training ./cmd/tidemill \
 		&& go test -tags tensorflow ./internal/model/engines/tensorflow/... ./internal/model ./internal/model/scorer \
 		&& go test -tags tensorflow -run TensorFlow ./internal/dev/e2e/training \
-		&& TIDEMILL_TEST_SLOW=1 go test -tags tensorflow -run 'TestEveryTaskAtEveryEntrance/graph' ./cmd/tidemill
+		&& TIDEMILL_TEST_SLOW=1 go test -tags tensorflow -run 'TestEveryTaskAtEveryEntrance/graph' ./cmd/tidemill \
+		&& TIDEMILL_TEST_SLOW=1 go test -tags tensorflow -run TestGraphsOfEarlierReleases ./cmd/tidemill
 
 kernels: ## recompile the GPU kernels and the bridge after a change to internal/model/engines/cuda; needs Python with pip
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" \
 		&& "$$dir/bin/pip" install --quiet -r internal/model/engines/cuda/kernels/requirements.txt \
 		&& bash internal/model/engines/cuda/kernels/build.sh "$$dir/bin/python" && bash internal/model/engines/cuda/driver/bridge/build.sh "$$dir/bin/python"
 
-cuda-check: ## run the tests, sanitizer and benchmarks on this machine's NVIDIA GPU, and write cuda-check.json
+cuda-check: ## run the tests, sanitizer, benchmarks and a Keras job on this machine's NVIDIA GPU, and write cuda-check.json
 	go run ./internal/model/engines/cuda/check
 
 cuda-check-bundle: ## dist/cuda-check: cuda-check as a folder for a machine that has a GPU but no Go; start it with run.sh
@@ -69,7 +70,7 @@ test: ## all tests, or those of PKG=./ps
 FULL_SECONDS ?= 1800
 FULL_RATE ?=
 
-FULL := full-go full-cores full-more full-python full-schedules full-mutants full-mapped full-duckdb full-debezium full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk full-soak full-speed
+FULL := full-go full-cores full-more full-python full-oldest-keras full-schedules full-mutants full-mapped full-duckdb full-debezium full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk full-soak full-speed
 
 .PHONY: $(FULL)
 
@@ -92,6 +93,13 @@ full-more: ## the steps that do not fit into .ci/run, at full size
 
 full-python: ## the Python tests with new seeds, among them random SQL statements compared with DuckDB
 	TIDEMILL_TEST_LONG=1 bash .ci/run python
+
+full-oldest-keras: ## the tests of the Keras export and its jobs, with the oldest Keras and TensorFlow that the package allows
+	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" \
+		&& TIDEMILL_PROGRAM=tensorflow "$$dir/bin/pip" install --quiet './python[keras,pandas,dev]' \
+			$$(grep '^keras = ' python/pyproject.toml | grep -oE '[a-z]+>=[0-9.]+' | sed 's/>=/==/') \
+		&& cd python && TIDEMILL_BINARY="$$dir/bin/tidemill" TIDEMILL_REQUIRE=1 TIDEMILL_REQUIRE_TENSORFLOW=1 \
+			"$$dir/bin/pytest" -q -p no:cacheprovider tests/test_keras*.py
 
 full-schedules: ## the gate under 1,000 simulated schedules of faults
 	go test -count=1 -timeout 2h -run TestGateUnderFaults ./internal/dev/sim/roles -schedules 1000

@@ -1,6 +1,6 @@
 // Check runs the checks that need a real NVIDIA GPU: the engine's tests on the device, the same tests under NVIDIA's
-// compute-sanitizer, a speed measurement, and a click-prediction job compared with the same job on the CPU. It writes
-// one JSON file that can be attached to a bug report.
+// compute-sanitizer, a speed measurement, and a click-prediction job and a Keras job, each compared with the same job on the CPU.
+// It writes one JSON file that can be attached to a bug report.
 //
 //	go run ./internal/model/engines/cuda/check [-out cuda-check.json] [-rows 1000000]
 //
@@ -124,6 +124,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	})
 	do("clicks", func() error { return compareDeepFMAUC(ctx, res, dir, *rows) })
+	do("keras", func() error { return runKerasJobs(ctx, dir) })
 	b, err := json.MarshalIndent(res, "", "  ")
 	if err != nil {
 		return err
@@ -156,6 +157,30 @@ func compareDeepFMAUC(ctx context.Context, res *outputReport, dir string, rows i
 	const most = 0.001
 	if a, b := res.Jobs[0].AUC, res.Jobs[1].AUC; a-b > most || b-a > most {
 		return fmt.Errorf("the AUC is %.4f on the GPU, but %.4f on the CPU", a, b)
+	}
+	return nil
+}
+
+// runKerasJobs installs the Python package with its extra for GPUs into dir, which downloads 3 GB, and runs the tests of Keras jobs
+// with its program.
+func runKerasJobs(ctx context.Context, dir string) error {
+	sources, err := filepath.Abs("python")
+	if err != nil {
+		return err
+	}
+	if _, err := os.Stat(filepath.Join(sources, "pyproject.toml")); err != nil {
+		return skipError("it needs a clone, Go, a C compiler and Python")
+	}
+	bin := filepath.Join(dir, "venv", "bin")
+	for _, command := range [][]string{
+		{"python3", "-m", "venv", filepath.Dir(bin)},
+		{"env", "TIDEMILL_PROGRAM=tensorflow", filepath.Join(bin, "pip"), "install", "--quiet", sources + "[keras-cuda]"},
+		{"env", "TIDEMILL_TEST_TENSORFLOW=" + filepath.Join(bin, "tidemill"), "TIDEMILL_TEST_GPU=real",
+			"go", "test", "-count=1", "-timeout=30m", "-run", "^TestGPU", "github.com/tidemill/tidemill/internal/dev/e2e/machines"},
+	} {
+		if err := runWithRealGPU(ctx, command[0], command[1:]...); err != nil {
+			return err
+		}
 	}
 	return nil
 }
