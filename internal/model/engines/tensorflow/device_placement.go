@@ -41,7 +41,7 @@ func checkPlacement(metadata []byte, want string) error {
 			}
 			for _, h := range heavy {
 				if strings.Contains(kind, h) && !strings.Contains(strings.ToUpper(at), "DEVICE:"+want) {
-					return tidemill.Invalid("TensorFlow computes %s (%q) on %s, and not on a %s", "omit --device, or give the model a layer and a type that TensorFlow supports on a GPU; if it is every operation, "+installGPUPackages, kind, name, at, want)
+					return tidemill.Invalid("TensorFlow computes %s (%q) on %s, and not on a %s", "omit --device, or replace the layer with one that TensorFlow supports on a GPU", kind, name, at, want)
 				}
 			}
 			return nil

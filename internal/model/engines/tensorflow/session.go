@@ -18,9 +18,10 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// session runs one graph for one goroutine, on the TensorFlow sessions of a pool. It calls the C API directly, because the binding's Session.Run wastes
-// memory in two ways. It passes feeds in map order, and TensorFlow caches every order that it sees. It also leaves
-// fetched tensors to the garbage collector, which does not know their size. A session reuses its feed tensors.
+// session runs one graph for one goroutine, on the TensorFlow sessions of a pool. It calls the C API directly, because
+// the binding's Session.Run wastes memory in two ways. It passes feeds in map order, and TensorFlow caches every order
+// that it sees. It also leaves fetched tensors to the garbage collector, which does not know their size. A session
+// reuses its feed tensors.
 type session struct {
 	pool   *sessionPool
 	status *C.TF_Status
