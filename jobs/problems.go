@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/route"
 	"github.com/tidemill/tidemill/internal/quality/columnstats"
 	"github.com/tidemill/tidemill/internal/quality/outputloss"
 	"github.com/tidemill/tidemill/internal/rules/edition"
@@ -36,6 +37,8 @@ type problemListInputs struct {
 	unreadable bool
 	// followsTopics is true if replicas compute inputs of the model from topics.
 	followsTopics bool
+	// inKafka is true if the job's topic is in Kafka.
+	inKafka bool
 }
 
 // sharedStatusInputs has the facts that all jobs share.
@@ -69,6 +72,7 @@ type problemList struct {
 func problemsOf(st *Status, f *problemListInputs) []wire.Problem {
 	l := &problemList{st: st, problemListInputs: f}
 	l.addStateProblems()
+	l.addTopicProblem()
 	if !tidemill.JobOver(st.State) {
 		l.addTrainingProblems()
 	}
@@ -127,6 +131,7 @@ func (l *problemList) addStateProblems() {
 	case st.Pipe == nil:
 		l.add(wire.SeverityError, wire.ProblemDamaged, "Damaged data", prefixIfNotEmpty("part of the job's data cannot be read: ", st.Trouble),
 			"To find the intact snapshots: tidemill inspect DATA-DIR --verify")
+	case l.ownPipe() != nil && l.ownPipe().Outage != "": // addTopicProblem reports it
 	case st.State != tidemill.JobFailed && st.State != tidemill.JobPaused:
 		l.add(wire.SeverityError, wire.ProblemRetries, "Stalled", prefixIfNotEmpty("the pipe is stalled: ", st.Trouble), "The pipe keeps trying.")
 	}
@@ -162,11 +167,7 @@ func (l *problemList) addTrainingProblems() {
 	for _, b := range st.Blocked {
 		l.add(wire.SeverityWarning, wire.ProblemBlocked, "Network", b.String(), "")
 	}
-	if l.topic != nil {
-		l.add(wire.SeverityError, wire.ProblemTopic, "Topic unreadable", prefixIfNotEmpty("topic "+st.Topic+" cannot be read: ", l.topic.Error()),
-			"Check the node or the brokers that hold it.")
-	}
-	for _, p := range stoppedUpstreamPipes(st.Topic, l.pipes) {
+	for _, p := range l.stoppedUpstreamPipes() {
 		state := p.State
 		if state == tidemill.JobRunning {
 			state = "stalled"
@@ -186,27 +187,38 @@ func (l *problemList) addTrainingProblems() {
 	l.add(wire.SeverityNotice, wire.ProblemReleases, "Mixed releases", l.mixed, "Finish the upgrade: restart the older nodes with the newer program.")
 }
 
-// stoppedUpstreamPipes returns the pipes that should fill a topic, directly or through other pipes, and do not. A cancelled pipe
-// counts only if no other pipe fills its topic.
-func stoppedUpstreamPipes(topic string, pipes []wire.PipeStatus) (stopped []*wire.PipeStatus) {
-	for topics, i := []string{topic}, 0; i < len(topics); i++ {
-		filled := slices.ContainsFunc(pipes, func(p wire.PipeStatus) bool { return p.Into == topics[i] && p.State != tidemill.JobCancelled })
-		for k := range pipes {
-			p := &pipes[k]
-			switch {
-			case p.Into != topics[i], p.State == tidemill.JobFinished, p.State == tidemill.JobCancelled && filled:
-				continue
-			case p.State == tidemill.JobPaused, tidemill.JobOver(p.State), p.Trouble != "":
-				stopped = append(stopped, p)
-			}
-			for _, source := range []string{p.Topic, p.Labels} {
-				if source != "" && !slices.Contains(topics, source) {
-					topics = append(topics, source)
-				}
-			}
-		}
+// addTopicProblem adds the reason why the job, its judge or the pipe cannot read a topic.
+func (l *problemList) addTopicProblem() {
+	what := ""
+	if p := l.ownPipe(); p != nil {
+		what = p.Outage
 	}
-	return stopped
+	if l.topic != nil {
+		what = prefixIfNotEmpty("topic "+l.st.Topic+" cannot be read: ", l.topic.Error())
+	}
+	l.add(wire.SeverityError, wire.ProblemTopic, "Topic unreadable", what, "Check the node or the brokers that hold it.")
+}
+
+// ownPipe returns the pipe whose problems are listed, or nil for a job.
+func (l *problemList) ownPipe() *wire.PipeStatus {
+	if at := slices.IndexFunc(l.pipes, func(p wire.PipeStatus) bool { return p.Name == l.st.Job }); at >= 0 && l.st.Pipe != nil {
+		return &l.pipes[at]
+	}
+	return nil
+}
+
+// stoppedUpstreamPipes returns the other pipes that should fill a topic that the job or pipe reads, and do not.
+func (l *problemList) stoppedUpstreamPipes() []*wire.PipeStatus {
+	var topics []string
+	if p := l.ownPipe(); p != nil {
+		topics = p.Inputs()
+	} else if !l.inKafka {
+		topics = []string{l.st.Topic}
+	}
+	return slices.DeleteFunc(route.UpstreamPipes(topics, l.pipes), func(p *wire.PipeStatus) bool {
+		stopped := p.State == tidemill.JobPaused || tidemill.JobOver(p.State) || p.Trouble != ""
+		return !stopped || p == l.ownPipe()
+	})
 }
 
 func (l *problemList) addJudgeProblems() {
@@ -234,8 +246,8 @@ func (l *problemList) addScorerProblems() {
 
 // addMissingRowProblems adds the replicas and pipes that compute inputs from fewer rows than they should.
 func (l *problemList) addMissingRowProblems() {
-	const remedy = "If the topic cannot be read, check the stream and the node's rights. If it has lost rows, restore a backup " +
-		"that has them, or produce all rows into a new topic and submit the job with that one."
+	const remedy = "If the topic cannot be read, check the stream or the brokers, and the node's rights. If it has lost rows, " +
+		"restore a backup that has them, or produce all rows into a new topic and submit the job with that one."
 	for _, m := range l.members {
 		what := prefixIfNotEmpty("the answers of replica "+m.ID+" are stale: ", m.LacksRows[l.st.Model])
 		l.add(wire.SeverityWarning, wire.ProblemMissingRows, "Rows missing", what, remedy)
@@ -256,6 +268,10 @@ func (l *problemList) addMissingRowProblems() {
 		if n := p.Skipped[tidemill.BadDecode]; n > 0 {
 			l.add(wire.SeverityNotice, wire.ProblemBadRows, "Bad rows", fmt.Sprintf("pipe %s could not read %d records of topic %s", p.Name, n, p.Topic),
 				"For the reasons: tidemill topic "+deadletter.TopicName(p.Name)+" --tail 10")
+		}
+		if n := p.Odd[wire.UnreadableLabels]; n > 0 {
+			l.add(wire.SeverityWarning, wire.ProblemBadRows, "Bad labels", fmt.Sprintf("pipe %s could not read %d records of topic %s, so rows may lack their labels", p.Name, n, p.Labels),
+				"To get the reasons as dead letters, copy that topic with a pipe.")
 		}
 		if p.Zeros != nil && p.Zeros.LateLines > 0 {
 			l.add(wire.SeverityNotice, wire.ProblemLateRows, "Late rows", fmt.Sprintf("pipe %s has corrected sums for rows of topic %s that came after their step was complete: %d so far", p.Name, p.Topic, p.Zeros.LateLines),

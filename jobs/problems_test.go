@@ -38,6 +38,20 @@ func TestProblems(t *testing.T) {
 		{"", "", func(_ *Status, f *problemListInputs) {
 			f.pipes = []wire.PipeStatus{pipe("old", "a", "t", tidemill.JobCancelled), pipe("new", "a", "t", tidemill.JobRunning)}
 		}},
+		{wire.ProblemTopic, "no broker", func(s *Status, f *problemListInputs) { // the copy of a topic in Kafka has that topic's name
+			s.Pipe, s.Trouble = &PipeStatus{}, "no broker"
+			f.pipes = []wire.PipeStatus{{
+				Name: s.Job, Topic: "t", Into: "t", State: tidemill.JobRunning, Trouble: s.Trouble, Outage: s.Trouble,
+				Step: tidemill.PipeStep{Kafka: &tidemill.KafkaSpec{}},
+			}}
+		}},
+		{wire.ProblemPipe, "pipe copy", func(_ *Status, f *problemListInputs) {
+			f.pipes = []wire.PipeStatus{pipe("copy", "a", "table", tidemill.JobRunning), pipe("join", "b", "t", tidemill.JobRunning)}
+			f.pipes[0].Trouble, f.pipes[1].Joins = "no broker", []wire.JoinStatus{{Topic: "table"}}
+		}},
+		{"", "", func(_ *Status, f *problemListInputs) {
+			f.inKafka, f.pipes = true, []wire.PipeStatus{pipe("namesake", "a", "t", tidemill.JobPaused)}
+		}},
 		{wire.ProblemUnserved, "model d was deleted", func(s *Status, f *problemListInputs) {
 			s.Pipe, s.Trouble, f.deleted = &PipeStatus{}, "it cannot score", map[string]bool{"d": true}
 			f.pipes = []wire.PipeStatus{{Name: s.Job, State: tidemill.JobRunning, Models: []string{"c", "d"}}}

@@ -220,6 +220,7 @@ func (svc *Service) readSharedStatusInputs(ctx context.Context, judges error) sh
 func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judging *wire.JudgeStatus, around sharedStatusInputs, quick bool) (Status, error) {
 	job, f := a.Job, &problemListInputs{sharedStatusInputs: around}
 	f.followsTopics = a.Spec.Remembers() || len(a.Spec.Stream.Lookups) > 0
+	f.inKafka = a.Spec.Stream.Kafka != nil
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
 		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice, Rules: new(a.Spec.Rules),
@@ -287,6 +288,9 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		if now, err := svc.readJobRecord(ctx, job); err == nil && now.State != a.State {
 			return svc.Status(ctx, job) // the job has ended in the meantime, so the snapshot read above may not be its last
 		}
+	}
+	if isRead := !tidemill.JobOver(a.State) || judging != nil; isRead && f.inKafka { // the judge may outlast the job
+		f.topic = cmp.Or(f.topics.check(ctx, a), f.topic)
 	}
 	svc.fillBadRowStatus(ctx, &st, a, live)
 	st.Gradients = svc.describeGradientDevice(ctx, a, newest)

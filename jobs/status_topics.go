@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
@@ -27,4 +28,12 @@ func (t *topicInfos) get(ctx context.Context, a *tidemill.Assignment, name strin
 		return source.JobTopicInfo(ctx, t.stream, a, name)
 	}))
 	return read.(func() (source.Info, error))()
+}
+
+// check returns the reason why a job's topic cannot be read, or nil.
+func (t *topicInfos) check(ctx context.Context, a *tidemill.Assignment) error {
+	ctx, cancel := context.WithTimeout(ctx, source.BehindWait)
+	defer cancel()
+	info, err := t.get(ctx, a, a.Spec.Stream.Topic)
+	return cmp.Or(err, info.ReadFailure)
 }

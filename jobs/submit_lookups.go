@@ -188,12 +188,7 @@ func (svc *Service) awaitTables(ctx context.Context, statement []byte, file stri
 
 // awaitPipeAtEnd waits until a pipe has read the rows that its source holds now, or no longer runs.
 func (svc *Service) awaitPipeAtEnd(ctx context.Context, p *wire.PipeStatus) (now wire.PipeStatus, err error) {
-	topic, err := source.OpenSpecTopic(ctx, svc.cfg.Source, &tidemill.StreamSpec{Topic: p.Topic, Kafka: p.Step.Kafka})
-	if err != nil {
-		return now, err
-	}
-	defer topic.Close()
-	info, err := topic.Info(ctx)
+	info, err := source.SpecTopicInfo(ctx, svc.cfg.Source, &tidemill.StreamSpec{Topic: p.Topic, Kafka: p.Step.Kafka})
 	if err != nil {
 		return now, err
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -11,6 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // checkLabelJoin validates the label topic and the join, and adds a note on the disk space that waiting rows need.
@@ -18,9 +22,16 @@ func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) er
 	wrong := func(remedy, what string, args ...any) error {
 		return s.stmt.ErrorAtDelayedLabel(l, fmt.Sprintf(what, args...), remedy)
 	}
+	out := &Labels{Topic: l.Topic, Within: l.Within, Silence: s.stmt.Silence, Where: l.Query.Where, Function: string(l.Query.Function), Value: l.Query.Value}
 	topic, err := s.pipes.cfg.Source.Open(ctx, l.Topic)
+	if errors.Is(err, tidemill.ErrNotFound) && s.givenKafka != nil {
+		if out.Kafka, err = s.kafkaSpecOfLabels(ctx, l); err != nil {
+			return err
+		}
+		topic, err = source.OpenSpecTopic(ctx, s.pipes.cfg.Source, out.stream())
+	}
 	if errors.Is(err, tidemill.ErrNotFound) {
-		return wrong("produce the labels into a topic first", "%v", err)
+		return wrong("produce the labels into a topic first"+s.orCopyLabels(l), "%v", err)
 	}
 	if err != nil {
 		return err
@@ -30,7 +41,7 @@ func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) er
 	if err != nil {
 		return err
 	}
-	out := &Labels{Topic: info.Name, Identity: info.Identity, Within: l.Within, Silence: s.stmt.Silence, Where: l.Query.Where, Function: string(l.Query.Function), Value: l.Query.Value}
+	out.Topic, out.Identity = info.Name, info.Identity
 	out.After, out.Open, out.Negate = l.After, l.Open, l.Query.Negate
 	if note := l.SelfMatchWarning(s.info.Name); note != "" {
 		s.notes = append(s.notes, note)
@@ -58,11 +69,11 @@ func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) er
 		*c.to = f.Name
 		types[i], _ = expr.TypeOf(f.Type)
 		if i >= 2 && types[i] != expr.Timestamp {
-			return wrong("name the column with the time", "column %q of topic %s is not a timestamp", f.Name, c.topic)
+			return wrong("name the column with the time"+s.orCopyLabels(l), "column %q of topic %s is not a timestamp", f.Name, c.topic)
 		}
 	}
 	if types[0] != types[1] {
-		return wrong("produce both as one type", "%s.%s is %s and %s.%s is %s: no label would be found", l.Topic, out.Key, types[0], s.info.Name, out.RowKey, types[1])
+		return wrong("produce both as one type"+s.orCopyLabels(l), "%s.%s is %s and %s.%s is %s: no label would be found", l.Topic, out.Key, types[0], s.info.Name, out.RowKey, types[1])
 	}
 	s.rec.Reads.Labels = out
 	if s.rec.Reads.End != nil {
@@ -74,4 +85,36 @@ func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) er
 	}
 	s.notes = append(s.notes, note)
 	return nil
+}
+
+// kafkaSpecOfLabels describes a label topic that is in the same Kafka cluster as the pipe's source.
+func (s *submission) kafkaSpecOfLabels(ctx context.Context, l *sql.DelayedLabel) (*tidemill.KafkaSpec, error) {
+	if s.oldest.LacksCapability(edition.KafkaLabels) {
+		what := fmt.Sprintf("the cluster has no topic %s, and the older programs on %s cannot read labels from Kafka", l.Topic, strings.Join(s.oldest.Members, ", "))
+		return nil, s.stmt.ErrorAtDelayedLabel(l, what, "upgrade these nodes first"+s.orCopyLabels(l))
+	}
+	job := tidemill.Spec{Stream: tidemill.StreamSpec{Topic: l.Topic, Kafka: new(*s.givenKafka)}, Time: tidemill.TimeSpec{Column: l.Time, Zone: s.spec.Time.Zone}, Rules: s.spec.Rules}
+	if l.Topic != s.spec.Stream.Topic {
+		job.Stream.Kafka = source.KafkaSpecOfOtherTopic(s.givenKafka)
+	}
+	job.Stream.Kafka.Group = "" // the group's offsets are those of the source
+	columns := slices.Concat([]string{l.Key, l.Time}, expr.ReferencedColumns(l.Query.Where), expr.ReferencedColumns(l.Query.Value))
+	k, _, err := source.CompletePipeKafkaSpec(ctx, s.pipes.cfg.Source, &job, columns, false)
+	if in, ok := errors.AsType[*tidemill.InputError](err); ok { // its remedy names settings that apply only to the source
+		what := fmt.Sprintf("the labels in Kafka's topic %s cannot be read with the settings of topic %s: %s", l.Topic, s.spec.Stream.Topic, in.What)
+		return nil, s.stmt.ErrorAtDelayedLabel(l, what, "produce a label in the same format first"+s.orCopyLabels(l))
+	}
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return nil, s.stmt.ErrorAtDelayedLabel(l, fmt.Sprintf("neither the cluster nor Kafka has the labels: %v", err), "produce the labels into a topic first")
+	}
+	s.notes = append(s.notes, fmt.Sprintf("the labels are read from topic %s in Kafka, because the cluster has no topic of that name", l.Topic))
+	return k, err
+}
+
+// orCopyLabels returns the end of a remedy for a pipe whose labels may be in Kafka, and "" for any other pipe.
+func (s *submission) orCopyLabels(l *sql.DelayedLabel) string {
+	if s.givenKafka == nil {
+		return ""
+	}
+	return fmt.Sprintf("; or copy the labels from Kafka with a pipe that has their own settings: INSERT INTO %[1]s WITH (stream.kafka = …) SELECT … FROM %[1]s", expr.QuoteIdentifier(l.Topic))
 }

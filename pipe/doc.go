@@ -12,6 +12,8 @@
 //	submit.go               checks a statement against its topics and creates a Record
 //	pipe_record.go          the cluster's record of a pipe
 //	pipe_runner.go          runs one pipe
+//	watch_statuses.go       follows the status of all pipes
+//	kafka_outages.go        reports outages of Kafka, and waits for the pipes that they hold up
 //	lane.go                 one partition: read, transform, append
 //	compiled_query.go       the transformation of rows
 //	windowed_aggregates.go  windowed aggregates as of the lane's position in the log
@@ -26,6 +28,7 @@
 //	joined_tables.go        the source with the columns of its tables
 //	waiting_events.go       how much history the tables must keep
 //	tombstones.go           prepares the copy of a table in Kafka
+//	key_columns.go          finds the columns that repeat the key of its records
 //	table_changes.go        the deletes of such a copy
 //	copied_keys.go          the keys that its WHERE has let through
 //	missed_tombstones.go    notices tombstones that may have expired unread

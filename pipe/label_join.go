@@ -17,8 +17,10 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -35,22 +37,30 @@ type labelJoiner struct {
 	offsets []int64      // the pipe's start offsets in the source topic
 	bounded bool
 	zone    *zone.Converter // zone of local times in both topics; nil means UTC
+	// awaitUpstream calls pipeRunner.awaitUpstreamPipes for the label topic. It may be nil.
+	awaitUpstream func(context.Context) (fromKafka bool, err error)
 
 	// These fields belong to the goroutine that calls run.
 	next   tidemill.Cut // the offsets of the next labels to read
 	begun  map[int]bool // source partitions for which the join has received the times of the first rows
 	reader *join.Reader
 	schema *arrow.Schema // the label topic's schema when the join reader was built
+	failed bool          // whether the last attempt to read the labels has failed
 
 	mu      sync.Mutex
 	join    *join.Join
 	seen    tidemill.Cut  // end of the source topic just before the labels were last read; later rows wait for the next poll
 	blocked map[int]bool  // source partitions whose rows are waiting for labels
 	changed chan struct{} // closed and replaced after each poll, to wake the waiting lanes
+	// unreadable counts the records of the label topic that this process could not decode.
+	unreadable int64
 }
 
 const (
 	settleEvery = time.Second
+	// producersReconnectWithin is how long the join waits after an outage of Kafka, for the labels that producers have buffered. It is
+	// librdkafka's default for reconnect.backoff.max.ms.
+	producersReconnectWithin = 10 * time.Second
 	// historyRows is the number of earlier labels that a new process reads to estimate the rate of the label topic. The
 	// topic has to retain only retainedRows of them in each partition.
 	historyRows, retainedRows = 1 << 18, 256
@@ -145,6 +155,7 @@ func (s *labelJoiner) run(ctx context.Context, cut tidemill.Cut) error {
 	defer tick.Stop()
 	for {
 		err := s.readNewLabels(ctx, cut)
+		s.failed = err != nil
 		switch {
 		case err == nil && s.bounded:
 			tick.Stop()
@@ -181,7 +192,7 @@ func (s *labelJoiner) readNewLabels(ctx context.Context, cut tidemill.Cut) (err 
 			}
 		}
 	}
-	labels, err := s.topic.Info(ctx)
+	labels, err := s.awaitLabelTopicEnd(ctx)
 	if err != nil {
 		return err
 	}
@@ -205,6 +216,23 @@ func (s *labelJoiner) readNewLabels(ctx context.Context, cut tidemill.Cut) (err 
 	close(s.changed)
 	s.changed = make(chan struct{})
 	return nil
+}
+
+// awaitLabelTopicEnd describes the label topic once it has all labels that have been sent so far.
+func (s *labelJoiner) awaitLabelTopicEnd(ctx context.Context) (_ source.Info, err error) {
+	fromKafka := false
+	if s.awaitUpstream != nil {
+		if fromKafka, err = s.awaitUpstream(ctx); err != nil {
+			return source.Info{}, err
+		}
+	}
+	info, err := s.topic.Info(ctx)
+	if err != nil || !fromKafka || !s.failed {
+		return info, err
+	}
+	s.failed = false
+	retry.Sleep(ctx, producersReconnectWithin)
+	return s.awaitLabelTopicEnd(ctx)
 }
 
 // readFirstAndLastTimes passes the times of a partition's first and last rows to the join.
@@ -256,6 +284,7 @@ func (s *labelJoiner) addLabelBatch(p int, b tidemill.Batch) error {
 	defer s.mu.Unlock()
 	s.join.AddLabels(p, labels, time.Now().UnixMilli())
 	s.next[p] = b.Range.Next
+	s.unreadable += countOmittedRecords(b.Bad)[tidemill.BadDecode]
 	return nil
 }
 
@@ -388,7 +417,7 @@ func (s *labelJoiner) unusedLabelCounts() map[string]int64 {
 	if s.join.Labels.Own {
 		return out
 	}
-	for why, n := range map[string]int64{"early": odd.Early, "outside": odd.Outside, "late": odd.Late, "lone": odd.Lone} {
+	for why, n := range map[string]int64{"early": odd.Early, "outside": odd.Outside, "late": odd.Late, "lone": odd.Lone, wire.UnreadableLabels: s.unreadable} {
 		if n > 0 {
 			out[why] = n
 		}

@@ -41,6 +41,7 @@ type lane struct {
 	rest        []tidemill.Batch           // rows that follow the held batch and whose labels or scores were not ready; the last come first
 	scorers     map[string]*countingScorer // by model
 	joiner      *labelJoiner               // label join; nil if the pipe has no delayed labels
+	keySearch   *keyColumnSearch           // nil unless the pipe copies a table and knows no key columns
 	parts       []arrow.RecordBatch        // parts of the chunk that is being appended
 	versions    map[string]int64           // version that scored the current chunk, by model
 	notNumbers  map[string]int64           // non-numeric results in the current chunk, by column; nil once reported
@@ -171,6 +172,9 @@ func (l *lane) readAndTransform(ctx context.Context) (core.Event, error) {
 			b = part
 		}
 		l.held = &b
+	}
+	if err := l.keySearch.check(ctx, l.held.Rows); err != nil {
+		return core.Event{}, err
 	}
 	if l.labels.verdicts == nil { // the verdicts are already set if this step is a retry
 		if err := l.awaitScores(ctx); err != nil {

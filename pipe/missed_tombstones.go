@@ -23,7 +23,7 @@ type tombstoneExpiryCheck struct {
 //
 // The argument through is the time that the previous check returned, cut holds the pipe's offsets, and ends holds the topic's end offsets.
 func (w *tombstoneExpiryCheck) step(now, through time.Time, cut, ends tidemill.Cut, retention time.Duration) (_ time.Time, missed bool) {
-	reached := func(c tidemill.Cut) bool { return cut.Max(c).Rows() == cut.Rows() }
+	reached := func(c tidemill.Cut) bool { return hasReached(cut, c) }
 	unread, changed := now.Sub(through), !reached(ends)
 	if w.topicEndOffsets != nil {
 		// Checks run only at intervals of growEvery, so they overestimate the lag. Subtract a margin for that error.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"gocloud.dev/blob"
@@ -57,6 +58,8 @@ type Pipes struct {
 	log       *slog.Logger
 	champions *championCache
 
+	statuses atomic.Pointer[[]wire.PipeStatus] // all pipes, as Run has last seen them; nil before that
+
 	notes sync.WaitGroup
 	// These fields belong to the goroutine that calls Run.
 	pipes          map[string]*pipeState
@@ -102,6 +105,8 @@ func (t *Pipes) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	watchEnded := make(chan error, 1)
+	runs.Go(func() { watchEnded <- t.WatchStatuses(ctx, func(all []wire.PipeStatus) { t.statuses.Store(&all) }) })
 	t.pendingWatches = 3
 	recheck := time.NewTicker(growEvery)
 	defer recheck.Stop()
@@ -110,6 +115,11 @@ func (t *Pipes) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
+		case err := <-watchEnded:
+			if ctx.Err() != nil {
+				return nil
+			}
+			return err
 		case e, ok := <-records:
 			if !ok {
 				return nil
@@ -326,6 +336,11 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	st.Step, st.Unknown = rec.describeComputedColumns()
 	st.Qualifies, st.Joins = rec.Qualify != "", rec.joinStatus()
 	st.MissedTombstones = rec.MissedTombstones
+	for _, s := range rec.Reads.ModelTopics {
+		if s.Kafka == nil {
+			st.ModelTopics = append(st.ModelTopics, s.Topic)
+		}
+	}
 	if z := rec.Zeros; z != nil {
 		p := &z.Round.Progress
 		st.Zeros = &wire.ZeroRowsStatus{Ready: z.Ready, Disorder: p.CheckOrder("topic " + st.Topic), Incomplete: p.Incomplete}
@@ -337,7 +352,7 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 		}
 	}
 	if l := rec.Reads.Labels; l != nil {
-		st.Labels, st.Within = l.Topic, l.Within
+		st.Labels, st.Within, st.LabelsInKafka = l.Topic, l.Within, l.Kafka != nil
 		if i := slices.IndexFunc(rec.Select, func(it Item) bool { return it.Column == l.RowTime }); i >= 0 {
 			st.TimeColumn = rec.Select[i].Name
 		}
@@ -348,7 +363,7 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 		st.Member, st.Trouble, st.Versions, st.Lag = s.Member.ID, s.Trouble, s.Versions, s.Lag
 		st.Waiting, st.Odd, st.NotNumbers = s.Waiting, s.Odd, mergeCountsByMax(st.NotNumbers, s.NotNumbers)
 		st.LeftOut, st.Joins = mergeCountsByMax(st.LeftOut, s.LeftOut), furtherJoinStatus(s.Joins, st.Joins)
-		st.LacksRows = s.LacksRows
+		st.LacksRows, st.Outage = s.LacksRows, s.Outage
 	}
 	addCounts(st.LeftOut, rec.Remainder)
 	st.LeftOut, st.Skipped = wire.SplitOmittedRows(st.LeftOut)
@@ -392,7 +407,7 @@ func (t *Pipes) releaseRetention(ctx context.Context, rec *Record) {
 		err = source.Release(ctx, topic, rec.Name, rec.Reads.Identity, rec.Cut)
 		topic.Close()
 	}
-	if l := rec.Reads.Labels; l != nil && (err == nil || errors.Is(err, tidemill.ErrNotFound)) {
+	if l := rec.Reads.Labels; l != nil && l.Kafka == nil && (err == nil || errors.Is(err, tidemill.ErrNotFound)) {
 		if topic, err = t.cfg.Source.Open(ctx, l.Topic); err == nil {
 			err = topic.Retain(ctx, rec.Name, nil)
 			topic.Close()

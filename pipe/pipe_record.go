@@ -17,7 +17,10 @@ import (
 )
 
 // Format is the newest format of records; see docs/format/pipe.md.
-const Format = 6
+const Format = 7
+
+// tableKindsFormat is the format of a pipe that needs edition.TableKinds or edition.DatedDeletes.
+const tableKindsFormat = 6
 
 // tableJoinsFormat is the format of a pipe that needs edition.TableJoins.
 const tableJoinsFormat = 5
@@ -28,8 +31,11 @@ const zeroRowsFormat = 4
 // recordFormatVersion returns the oldest format that can hold a new record for a statement, so that earlier programs can run the pipe if
 // they know its edition.
 func recordFormatVersion(r *Reads) int {
-	if r.datesDeletes() || slices.ContainsFunc(r.Lookups, lookup.NeedsTableKinds) {
+	if r.Labels != nil && r.Labels.Kafka != nil {
 		return Format
+	}
+	if r.datesDeletes() || slices.ContainsFunc(r.Lookups, lookup.NeedsTableKinds) {
+		return tableKindsFormat
 	}
 	if r.needsTableJoins() {
 		return tableJoinsFormat
@@ -46,7 +52,7 @@ func (r *Reads) topics() []string {
 	if r.Stream.Kafka == nil {
 		names = append(names, r.Stream.Topic)
 	}
-	if r.Labels != nil {
+	if r.Labels != nil && r.Labels.Kafka == nil {
 		names = append(names, r.Labels.Topic)
 	}
 	return names
@@ -121,6 +127,8 @@ type Reads struct {
 	// Lookups lists the statement's joins, and then those of its models. Their columns are part of Schema. Tables describes their topics.
 	Lookups []tidemill.Lookup      `json:"lookups,omitempty"`
 	Tables  map[string]JoinedTable `json:"tables,omitempty"`
+	// ModelTopics lists the topics, other than the source, from which the pipe's models read their series or histories.
+	ModelTopics []tidemill.StreamSpec `json:"model_topics,omitempty"`
 	// Rules is the edition of the rules for computing windows, like a job's Spec.Rules. It is 0 for pipes whose first
 	// record had format 1.
 	Rules int `json:"rules,omitempty"`
@@ -163,6 +171,14 @@ type Labels struct {
 	Value    string   `json:"value,omitempty"`   // an expression over the label's columns
 	Default  *float64 `json:"default,omitempty"` // value that replaces a null result
 	Negate   bool     `json:"negate,omitempty"`  // whether the result is that no label exists
+
+	// Kafka describes the label topic if that is in Kafka. It is nil for a topic of the cluster's stream.
+	Kafka *tidemill.KafkaSpec `json:"kafka,omitempty"`
+}
+
+// stream returns the place of the label topic.
+func (l *Labels) stream() *tidemill.StreamSpec {
+	return &tidemill.StreamSpec{Topic: l.Topic, Kafka: l.Kafka}
 }
 
 // labelJoinQuery returns the query of the pipe's label join.

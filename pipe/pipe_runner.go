@@ -38,7 +38,7 @@ const (
 	maxBackoff        = 5 * time.Second  // longest back-off between two attempts
 )
 
-// errGone means that this process must stop running the pipe.
+// errGone means that this process must stop running the pipe from the record that it has.
 var errGone = fmt.Errorf("the pipe has ended, or was submitted again: %w", tidemill.ErrConflict)
 
 // pipeRunner is the state of a pipe while this process holds its lease.
@@ -47,6 +47,8 @@ type pipeRunner struct {
 	rec   *Record
 	log   *slog.Logger
 	lease *lease.Session
+
+	publishing sync.Mutex // held by publishStatus, so that an older status does not replace a newer one
 
 	mu           sync.Mutex
 	cut          tidemill.Cut // read position in each source partition
@@ -58,8 +60,9 @@ type pipeRunner struct {
 	remainder    map[string]int64 // number of rows left unread at the ends of the partitions, by reason
 	ids          *windowed.Plan   // plan that detects repeats; nil if the pipe keeps repeats
 	versions     map[string]int64
-	trouble      map[int]string // current error of each partition; the key -1 is for the whole pipe
-	widest       *windowed.Plan // plan with the longest window; nil if there are no windowed aggregates
+	trouble      map[int]string    // current error of each partition; the key -1 is for the whole pipe
+	outages      map[string]string // why the pipe lacks rows of a topic in Kafka, by topic
+	widest       *windowed.Plan    // plan with the longest window; nil if there are no windowed aggregates
 	published    wire.PipeLeaseValue
 	joiner       *labelJoiner      // label join; nil if the pipe has no delayed labels
 	tables       *tables.Set       // nil if the pipe has no look-ups
@@ -93,6 +96,13 @@ func (r *pipeRunner) runWhileLeased(ctx context.Context) {
 		defer r.t.champions.releaseModel(m)
 	}
 	defer r.releaseRetentionIfEnded(ctx)
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	for _, topic := range r.rec.Reads.kafkaTopics() {
+		probes.Go(func() { r.reportOutages(ctx, topic) })
+	}
 	for wait := (retry.Backoff{First: 100 * time.Millisecond, Most: maxBackoff}); ctx.Err() == nil; wait.Wait(ctx) {
 		began := time.Now()
 		state, err := r.main(ctx)
@@ -217,7 +227,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	running := 0
 	var later *labelJoiner
 	if l := r.rec.Reads.Labels; l != nil {
-		labels, err := r.t.cfg.Source.Open(ctx, l.Topic)
+		labels, err := source.OpenSpecTopic(ctx, r.t.cfg.Source, l.stream())
 		if err != nil {
 			return stateAfterError(err), err
 		}
@@ -228,6 +238,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 			return tidemill.JobFailed, err
 		}
 		later = newLabelJoiner(noted, from, labels, r.log)
+		later.awaitUpstream = func(ctx context.Context) (bool, error) { return r.awaitUpstreamPipes(ctx, l.stream()) }
 		lanes.Go(func() {
 			err := later.run(ctx, noted.Cut)
 			select {
@@ -243,11 +254,11 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 			}
 		})
 	}
-	copied := newCopiedKeys(&r.rec.Reads)
+	copied, keySearch := newCopiedKeys(&r.rec.Reads), r.newKeyColumnSearch()
 	begin := func(p int) {
 		running++
 		l := &lane{q: q, p: p, from: counted, into: into, stream: r.t.cfg.Source, transformer: newTransformer(q, p, info.Partitions, from, r.t.champions, snapshots), joiner: later, scorers: scorers, moved: r.recordProgress}
-		l.transformer.copied = copied
+		l.transformer.copied, l.keySearch = copied, keySearch
 		at, end := int64(0), int64(-1)
 		if p < len(noted.Cut) {
 			at = noted.Cut[p]
@@ -348,6 +359,10 @@ func (r *pipeRunner) processPartition(ctx context.Context, l *lane, first, noted
 	for {
 		over := false
 		var err error
+		stopClearing := func() bool { return false }
+		if troubled && r.rec.Reads.Stream.Kafka != nil { // an attempt that succeeds after an outage may wait long for a row or a label
+			stopClearing = time.AfterFunc(maxBackoff, func() { r.setPartitionError(l.p, nil) }).Stop
+		}
 		if !began {
 			var gone int64
 			if gone, err = l.findResumeOffset(ctx, first, noted, end); err == nil {
@@ -357,6 +372,7 @@ func (r *pipeRunner) processPartition(ctx context.Context, l *lane, first, noted
 		} else {
 			over, err = l.runNextEffect(ctx)
 		}
+		stopClearing()
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -371,7 +387,7 @@ func (r *pipeRunner) processPartition(ctx context.Context, l *lane, first, noted
 				return nil
 			}
 			continue
-		case stateAfterError(err) != "":
+		case stateAfterError(err) != "", errors.Is(err, errGone):
 			return fmt.Errorf("partition %d: %w", l.p, err)
 		}
 		troubled = true
@@ -446,6 +462,8 @@ func (r *pipeRunner) recordProgress(l *lane, read, written int64) {
 
 // publishStatus writes the pipe's status to its lease, if the status has changed.
 func (r *pipeRunner) publishStatus() {
+	r.publishing.Lock()
+	defer r.publishing.Unlock()
 	r.mu.Lock()
 	s := wire.PipeLeaseValue{Member: r.t.cfg.Member, Lineage: r.rec.Lineage, Cut: r.cut.Clone(), Lag: r.lag(time.Now()), Written: r.written, NotNumbers: maps.Clone(r.notNumbers), LeftOut: maps.Clone(r.leftOut), Versions: r.versions}
 	s.Joins = r.currentJoinStatus()
@@ -454,6 +472,10 @@ func (r *pipeRunner) publishStatus() {
 	}
 	if all := slices.Sorted(maps.Keys(r.trouble)); len(all) > 0 {
 		s.Trouble = r.trouble[all[0]]
+	}
+	if all := slices.Sorted(maps.Keys(r.outages)); len(all) > 0 {
+		s.Outage = r.outages[all[0]]
+		s.Trouble = s.Outage
 	}
 	if r.joiner != nil {
 		s.Trouble, s.Odd = cmp.Or(s.Trouble, r.joiner.silenceWarning()), r.joiner.unusedLabelCounts()

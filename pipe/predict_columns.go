@@ -129,6 +129,9 @@ func (s *submission) readModelSpecs(ctx context.Context) (columns []string, err 
 			return nil, err
 		}
 		s.models[it.Model] = m
+		if readsModelTopic(m, &s.spec.Stream) {
+			s.rec.Reads.ModelTopics = append(s.rec.Reads.ModelTopics, tidemill.StreamSpec{Topic: m.Stream.Topic, Kafka: m.Stream.Kafka})
+		}
 		read := requiredColumns(m, nil)
 		if specWithInputWindowsOnly(m, &s.spec.Stream).Remembers() { // windows also read the label, the filter and the ids of rows
 			read = append(read, used.Columns(m)...)

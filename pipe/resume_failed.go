@@ -30,12 +30,12 @@ func (t *Pipes) prepareResume(ctx context.Context, rec *Record) error {
 	if err := (&submission{pipes: t, stmt: stmt, rec: rec}).checkCycle(ctx); err != nil {
 		return err
 	}
-	others := map[string]string{rec.Fills.Topic: rec.Fills.Identity}
+	others := map[*tidemill.StreamSpec]string{{Topic: rec.Fills.Topic}: rec.Fills.Identity}
 	if l := rec.Reads.Labels; l != nil {
-		others[l.Topic] = l.Identity
+		others[l.stream()] = l.Identity
 	}
 	for name, table := range rec.Reads.Tables {
-		others[name] = table.Identity
+		others[&tidemill.StreamSpec{Topic: name}] = table.Identity
 	}
 	check := func(topic source.Topic, identity string) error {
 		info, err := topic.Info(ctx)
@@ -44,8 +44,8 @@ func (t *Pipes) prepareResume(ctx context.Context, rec *Record) error {
 		}
 		return checkTopicIdentity(&info, identity)
 	}
-	for name, identity := range others {
-		topic, err := t.cfg.Source.Open(ctx, name)
+	for spec, identity := range others {
+		topic, err := source.OpenSpecTopic(ctx, t.cfg.Source, spec)
 		if err != nil {
 			return err
 		}

@@ -41,6 +41,8 @@ type submission struct {
 	begin  atomic.Pointer[tidemill.Cut] // the offsets at which the pipe starts, once they are known
 	hidden []string                     // columns of the source that * does not select
 
+	givenKafka *tidemill.KafkaSpec // stream.kafka as the statement has it; nil if the source is not in Kafka
+
 	createdTarget bool // whether this submission created the target topic
 	retainedRows  bool // whether this submission may have retained rows in the topics that the pipe reads
 
@@ -164,7 +166,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 		return err
 	}
 	if l := s.rec.Reads.Labels; l != nil {
-		topic, err := s.pipes.cfg.Source.Open(ctx, l.Topic)
+		topic, err := source.OpenSpecTopic(ctx, s.pipes.cfg.Source, l.stream())
 		if err != nil {
 			return err
 		}
@@ -188,6 +190,9 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 
 // completeKafkaSpec chooses the columns of a source in Kafka. selected and all are as for source.CompletePipeKafkaSpec.
 func (s *submission) completeKafkaSpec(ctx context.Context, selected []string, all bool) error {
+	if k := s.spec.Stream.Kafka; k != nil {
+		s.givenKafka = new(*k)
+	}
 	copiesTable := s.copiesKafkaTable()
 	if copiesTable {
 		k := s.spec.Stream.Kafka

@@ -89,7 +89,7 @@ func (t *Pipes) createZeroRows(ctx context.Context, name string, o *wire.PipeOrd
 	}
 	def, format, rows := zerofill.DefinitionOf(job), zeroRowsFormat, "the rows"
 	if def.Sum || len(def.Lookups) > 0 {
-		format = Format
+		format = tableKindsFormat
 	}
 	if def.Sum {
 		rows = "the sums of the rows"

@@ -1,12 +1,9 @@
 package pipe
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"slices"
-
-	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/lookup"
@@ -16,9 +13,6 @@ import (
 )
 
 // A pipe that reads Kafka and writes a column __deleted copies a table. This file prepares its source at submit.
-
-// keySampleRows is the number of records in which the columns that repeat the record's key are found.
-const keySampleRows = 1000
 
 // copiesKafkaTable reports whether the pipe copies a table from Kafka.
 func (s *submission) copiesKafkaTable() bool {
@@ -31,22 +25,8 @@ func (s *submission) copiesKafkaTable() bool {
 
 // readTombstones makes the source of a pipe that copies a table return tombstones as rows. k must have the column of the records' keys.
 func (s *submission) readTombstones(ctx context.Context, k *tidemill.KafkaSpec) error {
-	topic, err := source.OpenSpecTopic(ctx, s.pipes.cfg.Source, &s.spec.Stream)
-	if err != nil {
-		return err
-	}
-	defer topic.Close()
-	info, err := topic.Info(ctx)
-	if err != nil {
-		return err
-	}
-	equal, compared := map[string]int{}, 0
-	err = source.SampleRows(ctx, topic, info, keySampleRows, func(_ int, batch arrow.RecordBatch) { compared += countKeyCopies(batch, equal) })
-	for _, c := range k.Schema {
-		if !c.Metadata && compared > 0 && equal[c.Name] == compared {
-			k.KeyColumns = append(k.KeyColumns, c.Name)
-		}
-	}
+	var err error
+	k.KeyColumns, _, err = findKeyColumns(ctx, s.pipes.cfg.Source, &s.spec.Stream)
 	addHidden := func(c tidemill.ColumnSpec) {
 		if !slices.ContainsFunc(k.Schema, func(o tidemill.ColumnSpec) bool { return o.Name == c.Name }) {
 			k.Schema, s.hidden = append(k.Schema, c), append(s.hidden, c.Name)
@@ -71,22 +51,4 @@ func (s *submission) readTombstones(ctx context.Context, k *tidemill.KafkaSpec) 
 func (r *Reads) datesDeletes() bool {
 	k := r.Stream.Kafka
 	return k != nil && slices.ContainsFunc(k.Schema, func(c tidemill.ColumnSpec) bool { return c.Metadata && c.Name == source.OperationColumn })
-}
-
-// countKeyCopies counts, for each column, the rows in which it equals the record's key. It returns the number of rows with a key.
-func countKeyCopies(batch arrow.RecordBatch, equal map[string]int) (keyed int) {
-	at := batch.Schema().FieldIndices(tidemill.KeyColumn)
-	for i := 0; len(at) > 0 && i < int(batch.NumRows()); i++ {
-		key := lookup.AppendKeyText(nil, batch.Column(at[0]), i)
-		if len(key) == 0 {
-			continue
-		}
-		keyed++
-		for c, column := range batch.Columns() {
-			if bytes.Equal(key, lookup.AppendKeyText(nil, column, i)) {
-				equal[batch.ColumnName(c)]++
-			}
-		}
-	}
-	return keyed
 }

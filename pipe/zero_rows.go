@@ -140,6 +140,12 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroFillState, fr
 		if arrived {
 			retry.Sleep(ctx, settleTime)
 		}
+		mayPause := !arrived && z.filler.CanPause(time.Now().UnixMilli())
+		if mayPause { // a source that only looks idle must not get rows of 0
+			if _, err := z.awaitUpstreamPipes(ctx, &z.rec.Reads.Stream); err != nil {
+				return err
+			}
+		}
 		to, err := z.sourceEnd(ctx)
 		if err != nil {
 			return err
@@ -148,7 +154,7 @@ func (r *pipeRunner) writeZeroRows(ctx context.Context, noted *zeroFillState, fr
 		// isRecorded reports whether the saved count of late rows is up to date. If it is not, the state must be saved even though the
 		// source is idle, because the pipe's status shows the saved count.
 		isRecorded := z.filler.Late == z.currentRound.Progress.Late
-		if idle && (arrived || (isRecorded && !z.filler.CanPause(time.Now().UnixMilli()))) {
+		if idle && (arrived || (isRecorded && !mayPause)) {
 			continue
 		}
 		if err := z.nextRound(ctx, zeroFillRound{To: to, Pause: idle}); err != nil {

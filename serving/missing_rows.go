@@ -1,6 +1,7 @@
 package serving
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -33,7 +34,23 @@ func (s *Server) missingRows(v *version, looksUp bool) error {
 	if v.windows.isIncomplete() {
 		return errWindowsIncomplete
 	}
-	return nil
+	return s.missingUpstreamRows(v, readsTables)
+}
+
+// missingUpstreamRows returns an error if a topic that a version reads to its end lacks rows itself.
+func (s *Server) missingUpstreamRows(v *version, readsTables bool) (err error) {
+	if s.cfg.TopicLacksRows == nil {
+		return nil
+	}
+	for part := v.windows; part != nil; part = part.labels {
+		for _, topic := range part.topics {
+			err = cmp.Or(err, s.cfg.TopicLacksRows(topic))
+		}
+	}
+	for i := 0; readsTables && i < len(v.lookups.all); i++ {
+		err = cmp.Or(err, s.cfg.TopicLacksRows(v.lookups.all[i].Topic))
+	}
+	return err
 }
 
 // MissingRows returns a reason for each model whose champion's windowed aggregates or joined tables lack rows.

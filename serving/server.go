@@ -34,6 +34,9 @@ type Config struct {
 	Liveness func() error
 	// SourceConnected reports whether Source can be reached. It is called for each request that depends on a topic. It may be nil.
 	SourceConnected func() bool
+	// TopicLacksRows returns an error if rows that should be in a topic of Source do not reach it. It is called like SourceConnected.
+	// It may be nil.
+	TopicLacksRows func(topic string) error
 	// Store holds the models. Required.
 	Store *blob.Bucket
 	// Source provides the topics, for windowed aggregates and for the background of contributions. If it is nil,

@@ -31,6 +31,8 @@ type windowState struct {
 	spec *tidemill.Spec
 	job  string
 	part follow.Part
+	// topics holds the result of part.StreamTopics.
+	topics []string
 
 	log    *slog.Logger
 	store  *blob.Bucket
@@ -50,7 +52,7 @@ type windowState struct {
 
 	// Requests read the following fields.
 	through      atomic.Int64                    // append time of the newest included row, in Unix milliseconds; 0 if none
-	disconnected atomic.Bool                     // the topic cannot be read at present
+	disconnected atomic.Bool                     // reading has failed, and the state has not caught up since
 	incomplete   atomic.Bool                     // the windows reach back to rows that the topic dropped before they were read
 	opened       atomic.Pointer[follow.JobTopic] // the topic while it is being read
 	next         atomic.Pointer[tidemill.Cut]    // position up to which the topic has been read; set before opened
@@ -139,7 +141,7 @@ func (s *Server) newWindowState(name string, p *predict.Model, spec *tidemill.Sp
 	var f *windowState
 	for _, part := range slices.Backward(parts) {
 		f = &windowState{
-			spec: spec, job: p.Version().Job, part: part, labels: f, log: s.log.With("model", name), store: s.cfg.Store, src: s.cfg.Source, tables: s.cfg.Lookups,
+			spec: spec, job: p.Version().Job, part: part, topics: part.StreamTopics(), labels: f, log: s.log.With("model", name), store: s.cfg.Store, src: s.cfg.Source, tables: s.cfg.Lookups,
 			ready: make(chan struct{}), grown: make(chan struct{}, 1),
 		}
 		f.lookers.New = func() any { return &windowed.Looker{Request: true} }
@@ -270,11 +272,11 @@ func (f *windowState) consumeRows(ctx context.Context) error {
 	defer stop(nil)
 	watching.Go(func() { stop(f.watchPartitions(ctx, l)) })
 
-	f.disconnected.Store(false)
 	noteProgress := func() {
 		next := f.follower.Next.Clone()
 		f.next.Store(&next)
 		if next.Max(l.Info.Next).Rows() == next.Rows() {
+			f.disconnected.Store(false)
 			f.markCaughtUp()
 		}
 	}
@@ -298,17 +300,29 @@ func (f *windowState) consumeRows(ctx context.Context) error {
 }
 
 // watchPartitions returns errGrown once the topic has partitions that l lacks. Meanwhile it notices when the windows have passed a gap.
+// It returns another error if the topic cannot be read.
 func (f *windowState) watchPartitions(ctx context.Context, l *follow.JobTopic) error {
 	recheck := time.NewTicker(time.Minute)
 	defer recheck.Stop()
+	var probes <-chan time.Time
+	describe := l.Topic.Info
+	if l.InKafka() {
+		describe = func(ctx context.Context) (source.Info, error) { return source.Probe(ctx, l.Topic.Info) }
+		probes = time.Tick(source.ProbeEvery)
+	}
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
+		case <-probes:
+			if _, err := describe(ctx); err != nil {
+				return err
+			}
+			continue
 		case <-recheck.C:
 		case <-f.grown:
 		}
-		now, err := l.Topic.Info(ctx)
+		now, err := describe(ctx)
 		if err != nil {
 			return err
 		}

@@ -84,6 +84,7 @@ func showPipe(row func(name, format string, args ...any), st jobs.Status) {
 	for _, why := range slices.Sorted(maps.Keys(st.Pipe.OddLabels)) {
 		row("odd labels", "%s %s", display.Count(st.Pipe.OddLabels[why]), map[string]string{
 			"early": "arrived before their row", "outside": "arrived after the join's interval", "late": "arrived after their row was written", "lone": "have no row",
+			wire.UnreadableLabels: "cannot be read",
 		}[why])
 	}
 	for _, column := range slices.Sorted(maps.Keys(st.Pipe.NotNumbers)) {

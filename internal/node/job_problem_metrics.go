@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -41,7 +43,11 @@ func (s *jobStatusCache) get(read func(context.Context) ([]jobs.Status, error)) 
 			defer cancel()
 			began := time.Now()
 			all, err := read(ctx)
-			s.last.Store(&cachedJobStatuses{all, err, time.Now(), time.Since(began)})
+			took := time.Since(began)
+			if slices.ContainsFunc(all, hasUnreadableTopic) { // waiting for brokers is no work, and an outage must show soon
+				took -= source.BehindWait
+			}
+			s.last.Store(&cachedJobStatuses{all, err, time.Now(), took})
 			return struct{}{}, nil
 		})
 		select {
@@ -53,6 +59,10 @@ func (s *jobStatusCache) get(read func(context.Context) ([]jobs.Status, error)) 
 		return last.all, last.err
 	}
 	return nil, context.DeadlineExceeded
+}
+
+func hasUnreadableTopic(st jobs.Status) bool {
+	return slices.ContainsFunc(st.Problems, func(p wire.Problem) bool { return p.Kind == wire.ProblemTopic })
 }
 
 // collectProblems reports the problems of all jobs, their need for workers, and how the inputs of requests differ from training's inputs.

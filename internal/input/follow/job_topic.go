@@ -59,12 +59,9 @@ func OpenEventTopic(ctx context.Context, stream source.Stream, cache *tables.Cac
 		return Open(ctx, stream, s)
 	}
 	pipes := s.Stream.Pipes
-	if len(pipes) == 0 {
-		return openJobTopic(ctx, stream, s, &tidemill.StreamSpec{Topic: s.Stream.Follow, Kafka: s.Stream.Kafka}, false)
-	}
-	l, err := openJobTopic(ctx, stream, s, &tidemill.StreamSpec{Topic: pipes[0].Topic, Kafka: pipes[0].Kafka}, false)
-	if err != nil {
-		return nil, err
+	l, err := openJobTopic(ctx, stream, s, eventTopic(s), false)
+	if err != nil || len(pipes) == 0 {
+		return l, err
 	}
 	if err = l.joinTables(ctx, stream, cache, pipes[0].Lookups); err == nil {
 		l.route, err = route.Compile(pipes, l.Info.Schema)
@@ -74,6 +71,14 @@ func OpenEventTopic(ctx context.Context, stream source.Stream, cache *tables.Cac
 		return nil, err
 	}
 	return l, nil
+}
+
+// eventTopic returns the place of the topic that OpenEventTopic opens, if HasSeparateEventTopic is true.
+func eventTopic(s *tidemill.Spec) *tidemill.StreamSpec {
+	if pipes := s.Stream.Pipes; len(pipes) > 0 {
+		return &tidemill.StreamSpec{Topic: pipes[0].Topic, Kafka: pipes[0].Kafka}
+	}
+	return &tidemill.StreamSpec{Topic: s.Stream.Follow, Kafka: s.Stream.Kafka}
 }
 
 // joinTables gives the topic's rows the columns of look-ups.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -32,6 +33,21 @@ func SplitWindowPlanByTopic(s *tidemill.Spec, plan *windowed.Plan) ([]Part, erro
 		return []Part{{overLabel, true, s}}, nil
 	}
 	return []Part{{others, false, s}, {overLabel, true, s}}, nil
+}
+
+// StreamTopics returns the topics of the cluster's stream that the part reads. Topics in Kafka are left out.
+func (p Part) StreamTopics() (topics []string) {
+	from := &p.spec.Stream
+	if !p.Own {
+		from = eventTopic(p.spec)
+	}
+	if from.Kafka == nil {
+		topics = append(topics, from.Topic)
+	}
+	if pipes := p.spec.Stream.Pipes; !p.Own && len(pipes) > 0 {
+		topics = append(topics, lookup.Topics(pipes[0].Lookups)...)
+	}
+	return topics
 }
 
 // Open opens the part's topic. cache is as for OpenEventTopic. The caller closes JobTopic.Topic.

@@ -8,4 +8,6 @@
 // other producers.
 //
 // [FindLookups] traces the columns that pipes have joined from tables, so that replicas can look them up for requests.
+//
+// [UpstreamPipes] lists all pipes on which a topic depends, and [TopicsLackingRows] the topics that an outage of Kafka affects.
 package route

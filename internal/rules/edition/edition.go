@@ -130,6 +130,7 @@ const (
 
 	ReportedLoads     Capability = 4 // a replica reports the versions that it cannot load
 	ArchivedSnapshots Capability = 5 // held snapshots that have left their job's chain are read
+	KafkaLabels       Capability = 7 // pipe records whose label topic is in Kafka (format 7)
 	EngineGPUServers  Capability = 7 // a parameter server without a GPU holds a job whose gradients TensorFlow computes on GPUs
 )
 

@@ -32,7 +32,7 @@ type PipeLeaseValue struct {
 	// Versions maps each model that the pipe calls to the version in use; 0 means the constant baseline.
 	Versions map[string]int64 `json:"versions,omitempty"`
 	// Waiting counts the rows whose labels may still arrive. Odd counts the labels that had no effect, by reason:
-	// "early", "outside" the row's time window, "late" after the row was finalized, or "lone" without a row.
+	// "early", "outside" the row's time window, "late" after the row was finalized, "lone" without a row, or "unreadable".
 	Waiting int64            `json:"waiting,omitempty"`
 	Odd     map[string]int64 `json:"odd,omitempty"`
 	// NotNumbers counts, for each column, the values that are missing because the computed result was not a number or
@@ -44,6 +44,8 @@ type PipeLeaseValue struct {
 	Joins []JoinStatus `json:"joins,omitempty"`
 	// LacksRows describes the rows that a joined table has lost, or is empty.
 	LacksRows string `json:"lacks_rows,omitempty"`
+	// Outage says why the pipe lacks rows of a topic in Kafka, or is empty. Trouble repeats it, for earlier releases.
+	Outage string `json:"outage,omitempty"`
 	// Trouble describes why the pipe is currently stalled, or is empty.
 	Trouble string `json:"trouble,omitempty"`
 }
@@ -74,6 +76,9 @@ const HistoryDropped = "history"
 
 // TooLateToSum is the reason why a line is left out if the pipe no longer has the sum of its step.
 const TooLateToSum = "unsummed"
+
+// UnreadableLabels is the key of PipeLeaseValue.Odd for the records of the label topic that cannot be decoded.
+const UnreadableLabels = "unreadable"
 
 // SourceDropped is the reason for the rows that a pipe's source dropped before they were read.
 const SourceDropped = "dropped"
@@ -187,4 +192,25 @@ type PipeStatus struct {
 	MissedTombstones string
 	// Zeros is set if the pipe adds the rows of 0 for series.missing.
 	Zeros *ZeroRowsStatus
+	// Outage is as in PipeLeaseValue.
+	Outage string
+	// LabelsInKafka is true if the topic Labels is in Kafka.
+	LabelsInKafka bool
+	// ModelTopics lists the topics of the cluster's stream from which the pipe's models read their series or histories.
+	ModelTopics []string
+}
+
+// Inputs returns the topics of the cluster's stream that the pipe reads.
+func (p *PipeStatus) Inputs() []string {
+	topics := slices.Clone(p.ModelTopics)
+	if p.Step.Kafka == nil {
+		topics = append(topics, p.Topic)
+	}
+	if p.Labels != "" && !p.LabelsInKafka {
+		topics = append(topics, p.Labels)
+	}
+	for i := range p.Joins {
+		topics = append(topics, p.Joins[i].Topic)
+	}
+	return topics
 }

@@ -7,13 +7,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// behindWait is the timeout for fetching the topics' end offsets in UntrainedRowCounts.
-const behindWait = 2 * time.Second
+// BehindWait is the timeout for fetching the topics' end offsets for a job's status.
+const BehindWait = 2 * time.Second
 
 // UntrainedRowCounts returns the number of rows after cut in each of a job's partitions, which is the job's training backlog. It
 // calls info to get each topic's end offsets, and returns nil if that fails.
 func UntrainedRowCounts(ctx context.Context, a *tidemill.Assignment, cut tidemill.Cut, info func(ctx context.Context, topic string) (Info, error)) []int64 {
-	ctx, cancel := context.WithTimeout(ctx, behindWait)
+	ctx, cancel := context.WithTimeout(ctx, BehindWait)
 	defer cancel()
 	ends := map[string]tidemill.Cut{}
 	out := make([]int64, len(cut))
@@ -40,13 +40,15 @@ func UntrainedRowCounts(ctx context.Context, a *tidemill.Assignment, cut tidemil
 
 // JobTopicInfo returns the Info of one of the topics that a job reads.
 func JobTopicInfo(ctx context.Context, s Stream, a *tidemill.Assignment, name string) (Info, error) {
-	var topic Topic
-	var err error
 	if name == a.Spec.Stream.Topic {
-		topic, err = OpenSpecTopic(ctx, s, &a.Spec.Stream)
-	} else {
-		topic, err = s.Open(ctx, name)
+		return SpecTopicInfo(ctx, s, &a.Spec.Stream)
 	}
+	return SpecTopicInfo(ctx, s, &tidemill.StreamSpec{Topic: name})
+}
+
+// SpecTopicInfo returns the Info of the topic that OpenSpecTopic opens.
+func SpecTopicInfo(ctx context.Context, s Stream, spec *tidemill.StreamSpec) (Info, error) {
+	topic, err := OpenSpecTopic(ctx, s, spec)
 	if err != nil {
 		return Info{}, err
 	}

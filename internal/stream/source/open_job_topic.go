@@ -64,6 +64,15 @@ func CompletePipeKafkaSpec(ctx context.Context, s Stream, pipe *tidemill.Spec, s
 	return CompleteJobKafkaSpec(ctx, s, &job)
 }
 
+// KafkaSpecOfOtherTopic returns the settings of k that also apply to other topics: the brokers, the credentials, the format and the
+// registry. It leaves out those that describe the records of one topic.
+func KafkaSpecOfOtherTopic(k *tidemill.KafkaSpec) *tidemill.KafkaSpec {
+	return &tidemill.KafkaSpec{
+		Brokers: k.Brokers, TLS: k.TLS, SASL: k.SASL, Format: k.Format, Confluent: k.Confluent, Compacted: k.Compacted,
+		Registry: k.Registry, RegistryUser: k.RegistryUser, RegistryPasswordFile: k.RegistryPasswordFile,
+	}
+}
+
 // OpenJobTopic opens one of a job's topics by name. The topic of the spec may be external. Any other topic, such as the
 // dead-letter topic, is opened in s.
 func OpenJobTopic(ctx context.Context, s Stream, spec *tidemill.StreamSpec, topic string) (Topic, error) {

@@ -40,6 +40,8 @@ type Info struct {
 	Schema   *arrow.Schema
 	// First and Next give the range of stored offsets in each partition: [First, Next).
 	First, Next tidemill.Cut
+	// ReadFailure is the error that a reader of the topic in this process is retrying, or nil. Only Kafka's readers set it.
+	ReadFailure error `json:"-"`
 }
 
 // Topic is an open topic. It is safe for concurrent use.

@@ -1,7 +1,9 @@
 package streams
 
 import (
+	"encoding/binary"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -180,6 +182,40 @@ func TestLostDeletesAreReported(t *testing.T) {
 	for _, want := range []string{"could not apply 2 of the deletes", "keeps tombstones for 1ms"} {
 		if !strings.Contains(problems, want) {
 			t.Errorf("%s lacks %q", problems, want)
+		}
+	}
+}
+
+// The pipe starts before the table's first record, so submit cannot see which column repeats the key.
+func TestTombstonesOfTopicThatWasEmpty(t *testing.T) {
+	t.Parallel()
+	for name, key := range map[string]func(id int) string{
+		"text":   strconv.Itoa,
+		"binary": func(id int) string { return string(binary.BigEndian.AppendUint64(nil, uint64(id))) },
+	} {
+		for _, paused := range []bool{false, true} { // a paused pipe gets the first rows and the tombstone together
+			t.Run(fmt.Sprint(name, paused), func(t *testing.T) {
+				t.Parallel()
+				c := newChangeStream(t, time.Hour)
+				const form = `INSERT INTO copied WITH (stream.kafka = '{brokers: [%q], format: json, compacted: true, ` +
+					`schema: [{name: id, type: int64}, {name: tier, type: text}, {name: updated, type: timestamp}]}')
+					SELECT id AS k, tier, updated AS t, false AS __deleted FROM customers`
+				mustSubmitPipe(t, c.System, fmt.Sprintf(form, c.broker))
+				if paused {
+					c.Command("copied", jobs.VerbPause, nil)
+				}
+				for id := 1; id <= 3; id++ {
+					c.put(key(id), customer(id, "a", "eu", 1), march(1))
+				}
+				c.put(key(2), "", march(3))
+				if paused {
+					c.Command("copied", jobs.VerbResume, nil)
+				}
+				c.checkTiers("copied", "a a a a - a a - a")
+				if st := c.Status("copied"); len(st.Problems) > 0 || len(c.Rows("copied", "k")) != 4 {
+					t.Errorf("the copy has the problems %v and the keys %v", st.Problems, c.Rows("copied", "k"))
+				}
+			})
 		}
 	}
 }

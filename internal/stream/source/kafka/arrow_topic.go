@@ -281,6 +281,7 @@ func (t *arrowTopic) Info(ctx context.Context) (source.Info, error) {
 	if err := g.Wait(); err != nil {
 		return source.Info{}, err
 	}
+	in.ReadFailure = t.s.readFailure(t.name)
 	return in, nil
 }
 

@@ -65,6 +65,7 @@ func (t *plainRecordTopic) Info(ctx context.Context) (source.Info, error) {
 		return source.Info{}, err
 	}
 	in.First, in.Next = first, tidemill.Cut(first).Max(next)
+	in.ReadFailure = t.s.readFailure(t.name)
 	return in, nil
 }
 

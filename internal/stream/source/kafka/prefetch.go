@@ -24,6 +24,8 @@ type prefetcher struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the goroutine has ended
 
+	failures *sync.Map // Stream.failures
+
 	// decode converts the records in [from, got.next) to batches, in order. Only the fetching goroutine calls it.
 	decode func(ctx context.Context, got fetchResult, from int64) ([]decodedBatch, error)
 	// free releases the state of decode. It is called when the goroutine ends.
@@ -53,7 +55,7 @@ type decodedBatch struct {
 func (s *Stream) newPrefetcher(topic string, id topicID, p int, holes bool, at, end int64) *prefetcher {
 	s.polls.addReaderCount(1)
 	return &prefetcher{
-		name: fmt.Sprintf("topic %q partition %d", topic, p), cfg: &s.cfg, at: at, end: end,
+		name: fmt.Sprintf("topic %q partition %d", topic, p), cfg: &s.cfg, failures: &s.failures, at: at, end: end,
 		fetch: newFetcher(s.c, topic, id, p, holes), done: make(chan struct{}),
 		polls: s.polls, sub: &fetchSubscription{topic: topic, id: id, p: int32(p), wake: make(chan struct{}, 1)},
 		wake: make(chan struct{}, 1), consumed: make(chan struct{}, 1),
@@ -78,6 +80,7 @@ func notifyNonBlocking(ch chan struct{}) {
 func (a *prefetcher) run(ctx context.Context) {
 	defer close(a.done)
 	defer a.free()
+	defer a.failures.Delete(a)
 	wait, refused := retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}, 0 // the variable refused counts consecutive failures
 	for {
 		err := a.fetchAndQueue(ctx)
@@ -85,6 +88,9 @@ func (a *prefetcher) run(ctx context.Context) {
 			return
 		}
 		if err == nil {
+			if refused > 0 {
+				a.failures.Delete(a)
+			}
 			refused = 0
 			wait.Reset()
 			continue
@@ -97,6 +103,7 @@ func (a *prefetcher) run(ctx context.Context) {
 			notifyNonBlocking(a.wake)
 			return
 		}
+		a.failures.Store(a, err)
 		a.cfg.Logger.Debug("reader starts over", "of", a.name, "offset", a.at, "err", err)
 		if !wait.Wait(ctx) {
 			return

@@ -23,6 +23,8 @@ type Stream struct {
 	c      *client
 	polls  *sharedFetcher // fetch requests shared by all readers
 	plain  *recordFormat  // decoding settings for plain records; nil for format arrow
+	// failures maps each *prefetcher whose last attempt has failed to that error.
+	failures sync.Map
 
 	mu     sync.Mutex
 	topics map[string]*arrowTopic // guarded by mu; open topic handles, shared so that appends to a partition are serialized
@@ -78,6 +80,17 @@ func (s *Stream) checkOpen() error {
 		return fmt.Errorf("the stream is closed: %w", tidemill.ErrUnavailable)
 	}
 	return nil
+}
+
+// readFailure returns an error that a reader of the topic is retrying, or nil. Such an error may concern the schema registry, or
+// fetches alone, so that other requests succeed.
+func (s *Stream) readFailure(topic string) (err error) {
+	for key, failure := range s.failures.Range {
+		if a, ok := key.(*prefetcher); ok && a.fetch.topic == topic {
+			err, _ = failure.(error)
+		}
+	}
+	return err
 }
 
 // checkName validates a topic name. For format arrow, the name must be short enough to take indexSuffix.

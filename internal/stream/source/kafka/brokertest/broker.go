@@ -1,5 +1,6 @@
 // Package brokertest runs a real Kafka broker for a test, from jars that Maven fetches by
-// ../testdata/broker/pom.xml (see the step kafka of .ci/run). It needs Java.
+// ../testdata/broker/pom.xml (see the step kafka of .ci/run). It needs Java. A FaultyCluster is a stand-in that needs
+// none, for tests of outages.
 package brokertest
 
 import (
