@@ -306,6 +306,9 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			return st, err
 		}
 	}
+	if f.topic != nil {
+		svc.inputs.Postpone(a)
+	}
 	inputs := svc.checkInputSkew(ctx, a, judging, quick)
 	st.Windows, st.Notices = inputs.Windows, append(withDriftNotices(st.Notices, drift), inputs.Notices...)
 	if st.State == tidemill.JobRunning && st.Examples == 0 && len(st.Bad.Counts) > 0 {

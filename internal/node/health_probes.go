@@ -12,9 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/route"
-	"github.com/tidemill/tidemill/internal/store/wire"
-	"github.com/tidemill/tidemill/pipe"
 )
 
 // serveHealthProbe answers probes on a node without role serving, at the same paths that serving uses. The node is
@@ -83,17 +80,6 @@ func watchConnection(ctx context.Context, g *errgroup.Group, nc *nats.Conn) func
 		}
 	})
 	return connected.Load
-}
-
-// watchUpstreamPipes returns a function that says why a topic of the stream lacks rows that pipes bring from Kafka. It never waits.
-func (n *Node) watchUpstreamPipes(ctx context.Context, g *errgroup.Group) func(topic string) error {
-	var reasons atomic.Pointer[map[string]error]
-	reasons.Store(new(map[string]error))
-	pipes := pipe.New(pipe.Config{Records: n.records, Sessions: n.sessions})
-	g.Go(func() error {
-		return pipes.WatchStatuses(ctx, func(all []wire.PipeStatus) { reasons.Store(new(route.TopicsLackingRows(all))) })
-	})
-	return func(topic string) error { return (*reasons.Load())[topic] }
 }
 
 // replicasInGossip returns the serving nodes that are alive, whether or not they reach the stream.

@@ -33,21 +33,22 @@ type cachedJobStatuses struct {
 	err  error
 	at   time.Time
 	took time.Duration
+	key  string
 }
 
-// get returns recent statuses.
-func (s *jobStatusCache) get(read func(context.Context) ([]jobs.Status, error)) ([]jobs.Status, error) {
-	if last := s.last.Load(); last == nil || last.took < quickStatuses || time.Since(last.at) > min(9*last.took, statusesLast/4) {
+// get returns recent statuses. It does not reuse those that were read with another key.
+func (s *jobStatusCache) get(key string, read func(context.Context) ([]jobs.Status, error)) ([]jobs.Status, error) {
+	if last := s.last.Load(); last == nil || last.key != key || last.took < quickStatuses || time.Since(last.at) > min(9*last.took, statusesLast/4) {
 		done := s.flight.DoChan("", func() (any, error) {
 			ctx, cancel := context.WithTimeout(context.Background(), statusesLast/2)
 			defer cancel()
 			began := time.Now()
 			all, err := read(ctx)
 			took := time.Since(began)
-			if slices.ContainsFunc(all, hasUnreadableTopic) { // waiting for brokers is no work, and an outage must show soon
+			if slices.ContainsFunc(all, hasUnreadableTopic) { // waiting for brokers is no work
 				took -= source.BehindWait
 			}
-			s.last.Store(&cachedJobStatuses{all, err, time.Now(), took})
+			s.last.Store(&cachedJobStatuses{all, err, time.Now(), took, key})
 			return struct{}{}, nil
 		})
 		select {
@@ -79,7 +80,7 @@ func (k alertingMetricsCollector) collectProblems(c chan<- prometheus.Metric) {
 	if svc == nil || !svc.Leads() {
 		return
 	}
-	all, err := k.n.statuses.get(svc.Statuses)
+	all, err := k.n.statuses.get(k.n.lackingRows.key(), svc.Statuses)
 	if err != nil {
 		gauge(problem, 1, "", wire.ProblemUnknown, wire.SeverityError)
 	}

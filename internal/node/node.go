@@ -49,6 +49,7 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/jobs/api"
 	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/pipe"
 	"github.com/tidemill/tidemill/ps"
 	"github.com/tidemill/tidemill/serving"
 	"github.com/tidemill/tidemill/trainer"
@@ -100,6 +101,7 @@ type Node struct {
 	reach         reachabilityTracker
 	isolators     scorerLaunchers
 	statuses      jobStatusCache
+	lackingRows   topicsLackingRows
 	lookups       *tables.Cache                     // joined tables, shared by this node's roles
 	tables        snapshot.Cache                    // cache of large parameter tables, shared by this node's roles
 	psMemory      atomic.Pointer[wire.ServerMemory] // the parameter server's memory, as reported in the session lease
@@ -456,6 +458,11 @@ func (n *Node) startServingAndHTTP(sctx, ctx context.Context, nc *nats.Conn, g, 
 	if err := n.loadAccessRules(); err != nil {
 		return err
 	}
+	if n.cfg.hasRole(RoleServing) || n.cfg.hasRole(RoleTrainer) {
+		g.Go(func() error {
+			return n.lackingRows.watch(ctx, pipe.New(pipe.Config{Records: n.records, Sessions: n.sessions}))
+		})
+	}
 	var models http.Handler
 	if n.cfg.hasRole(RoleServing) {
 		events := n.cfg.Serving
@@ -470,7 +477,7 @@ func (n *Node) startServingAndHTTP(sctx, ctx context.Context, nc *nats.Conn, g, 
 		s, err := serving.New(serving.Config{
 			Liveness: n.checkLiveness, Store: n.bucket, Source: n.source, SourceConnected: watchConnection(ctx, g, nc), Lookups: n.lookups, WithPipes: n.specWithUpstreamPipes, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
 			Logger: n.log, Metrics: n.registry, Events: events, Sample: n.cfg.RequestShare, May: n.modelAuthorizer(), MayRead: n.mayReadTopic, QueueTimeout: n.cfg.QueueTimeout, MaxStaleness: n.cfg.MaxStaleness, RefuseStale: n.cfg.RefuseStale,
-			TopicLacksRows: n.watchUpstreamPipes(ctx, g),
+			TopicLacksRows: n.lackingRows.reason,
 		})
 		if err != nil {
 			return err

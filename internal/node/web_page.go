@@ -23,6 +23,7 @@ func (n *Node) newWebPage() *page.Page {
 			return jobrecord.ReadJudgeLeaseState(ctx, n.sessions, model)
 		},
 		Pipes:     n.listPipes,
+		OutageKey: n.lackingRows.key,
 		Incidents: n.incidentsOfJob,
 		Topics: func(ctx context.Context) ([]diskspace.TopicUsage, error) {
 			parts, err := n.topics.Use(ctx, 0)

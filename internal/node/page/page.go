@@ -42,6 +42,8 @@ type Config struct {
 	Topics func(ctx context.Context) ([]diskspace.TopicUsage, error)
 	// Pipes returns the status of all pipes. It may be nil.
 	Pipes func(ctx context.Context) ([]wire.PipeStatus, error)
+	// OutageKey returns a text that changes when a pipe loses or regains Kafka. It may be nil.
+	OutageKey func() string
 	// Sees returns the parts of /page/state that the sender of a request may see.
 	Sees func(*http.Request) ViewerRights
 }

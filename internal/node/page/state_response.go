@@ -366,7 +366,11 @@ func (p *Page) memberWorkloads(all []wire.Session, jobs []jobs.Status) []Member 
 
 // jobStatuses returns the status of all jobs and pipes. The caller must not modify the list.
 func (p *Page) jobStatuses(ctx context.Context) ([]jobs.Status, error) {
-	return p.jobs.get("", stateTTL, func() ([]jobs.Status, error) {
+	key := ""
+	if p.cfg.OutageKey != nil {
+		key = p.cfg.OutageKey()
+	}
+	return p.jobs.get(key, stateTTL, func() ([]jobs.Status, error) {
 		return queryLeader[[]jobs.Status](ctx, p.cfg.Command, jobs.VerbJobs, nil)
 	})
 }

@@ -180,6 +180,14 @@ func windowMismatchNotice(s *tidemill.Spec, c *wire.WindowParityCheck, leftOut s
 	}
 }
 
+// Postpone keeps the next call of Check from reading a job's topic. It is for a topic that is known not to answer.
+func (m *Monitor) Postpone(a *tidemill.Assignment) {
+	if w := m.jobState(a); w.running.TryLock() {
+		w.next = time.Now().Add(minPause)
+		w.running.Unlock()
+	}
+}
+
 // runChecksIfDue runs the checks of a job if they are due, and reports whether they were.
 func (m *Monitor) runChecksIfDue(ctx context.Context, w *monitoredJob, a *tidemill.Assignment, needsPresence bool) bool {
 	if !w.running.TryLock() {
