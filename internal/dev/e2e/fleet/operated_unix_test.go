@@ -28,7 +28,7 @@ const (
 )
 
 // Every task works on separate roles with certificates and a token. A cluster that is restored from a backup under load ends with the
-// counts and the answers of the original cluster. A replica reports missing rows.
+// counts and the answers of the original cluster. A replica reports missing rows, and so does each reader of Kafka.
 func TestAllTasksAsOperated(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it runs two clusters, and waits for a checkpoint")
 	original := newOperatedCluster(t)
@@ -48,6 +48,7 @@ func TestAllTasksAsOperated(t *testing.T) {
 	folders := original.storeFolders()
 	original.checkPipesAccountForRecords()
 	original.checkEndOfBurstIsJudged()
+	original.checkOutageOfKafka()
 	original.checkCutOffReplicaIsReported()
 	original.nodes["stream"].Kill()
 	killed := time.Now()

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/kafka/brokertest"
+	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -126,15 +127,15 @@ func TestNoNegativeLabelsWhileKafkaIsAway(t *testing.T) {
 	checkChargedBack(t, s, "direct", 100, "3")
 
 	c.Set(brokertest.Killed)
-	time.Sleep(time.Second)
+	retry.Sleep(s.Ctx, time.Second)
 	s.Add("payments", paymentsCSV(200, 400))
 	s.Until("the problems", func() bool {
 		return hasProblem(s, "direct", wire.ProblemTopic) && hasProblem(s, "labelled", wire.ProblemPipe)
 	})
-	time.Sleep(6 * time.Second) // until requests have failed
+	retry.Sleep(s.Ctx, 6 * time.Second) // until requests have failed
 	c.Set(brokertest.Healthy)
 	c.Put("payments", paymentsJSON(200, 400)...)
-	time.Sleep(4 * time.Second)
+	retry.Sleep(s.Ctx, 4 * time.Second)
 	c.Put("chargebacks", chargebackJSON(210))
 	for _, pipe := range []string{"labelled", "direct"} {
 		checkChargedBack(t, s, pipe, 300, "3", "210")
@@ -157,4 +158,36 @@ func TestOutageEndsOnQuietTopic(t *testing.T) {
 	s.Until("the problem", func() bool { return hasProblem(s, "payments", wire.ProblemTopic) })
 	c.Set(brokertest.Healthy)
 	s.Until("the end of the problem", func() bool { return len(s.Status("payments").Problems) == 0 })
+}
+
+// A series whose row is still in Kafka gets no row of 0.
+func TestNoZerosWhileRowsAreInKafka(t *testing.T) {
+	testrun.SkipUnlessSlow(t, "it waits until the source counts as idle")
+	t.Parallel()
+	c := brokertest.StartFaultyCluster(t, "sales")
+	s := e2e.Start(t, t.TempDir(), node.Config{})
+	put := func(day int, shop string) {
+		c.Put("sales", fmt.Sprintf(`{"ts": %q, "shop": %q, "sold": 5}`, march(day).Format(time.RFC3339), shop))
+	}
+	for day := 1; day <= 20; day++ {
+		put(day, "a")
+		put(day, "b")
+	}
+	mustSubmitPipe(t, s, "INSERT INTO sales "+kafkaOption(c, "")+"SELECT ts, shop, sold FROM sales")
+	s.Until("the copy", func() bool { return s.Status("sales").Examples == 40 })
+	mustSubmitPipe(t, s, `CREATE MODEL m WITH (label.delay = '1d', time.column = 'ts', series.by = '[shop]', series.step = '1d', series.missing = 'zero')
+		AS SELECT shop, sold AS label FROM sales`)
+	filled := s.Status("m").Topic
+	s.Until("the history", func() bool { return len(s.Rows(filled, "sold")) == 40 })
+
+	s.Command("sales", jobs.VerbPause, nil)
+	retry.Sleep(s.Ctx, time.Second)
+	put(21, "b")
+	s.Add("sales", "ts,shop,sold\n"+march(21).Format(time.RFC3339)+",a,5\n")
+	retry.Sleep(s.Ctx, 8 * time.Second)
+	s.Command("sales", jobs.VerbResume, nil)
+	s.Until("the last day", func() bool { return len(s.Rows(filled, "sold")) >= 42 })
+	if sold := s.Rows(filled, "sold"); slices.Contains(sold, "0") {
+		t.Errorf("got %v", sold)
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -18,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/stream/source/kafka"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // registered holds successive schemas of one subject. They add a field, reorder two fields and reference a shared type,
@@ -127,6 +129,50 @@ func TestRegistry(t *testing.T) {
 	defer denied.Close()
 	_, err = denied.Next(within(t), 1)
 	says(t, err, tidemill.ErrDenied, "registry returned 401")
+}
+
+// While a reader waits for the registry, the brokers answer, so only Info.ReadFailure shows that rows are missing.
+func TestInfoReportsRegistryOutage(t *testing.T) {
+	var back atomic.Bool
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !back.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(registered[r.URL.Path])
+	}))
+	defer srv.Close()
+	c := cluster(t)
+	if err := c.CreateTopic("t", 1, nil); err != nil {
+		t.Fatal(err)
+	}
+	record := &kgo.Record{Topic: "t", Value: slices.Concat([]byte{0, 0, 0, 0, 1}, zigzag(nil, 10), zigzag(nil, 0))}
+	if err := producer(t, c.ListenAddrs()).ProduceSync(within(t), record).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	spec := plainSpec(c.ListenAddrs(), tidemill.KafkaJSON) // reuse the columns of the JSON spec
+	spec.Format, spec.Registry = tidemill.KafkaAvro, srv.URL
+	top, err := stream(t, kafka.Config{Spec: spec}).Open(within(t), "t")
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := top.Reader(within(t), 0, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	for _, isBack := range []bool{false, true} {
+		back.Store(isBack)
+		for ctx := within(t); ; retry.Sleep(ctx, 10*time.Millisecond) {
+			info, err := top.Info(ctx)
+			if err != nil {
+				t.Fatalf("the registry answers: %t: %v", isBack, err)
+			}
+			if (info.ReadFailure == nil) == isBack {
+				break
+			}
+		}
+	}
 }
 
 // The reader copes with lagging registry replicas, types that are referenced by several paths, and schemas identified

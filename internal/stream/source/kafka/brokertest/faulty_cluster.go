@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // A Fault is a way in which a FaultyCluster fails.
@@ -81,8 +83,8 @@ type faultyConn struct {
 
 func (c faultyConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	for Fault(c.cluster.fault.Load()) == Frozen {
-		time.Sleep(10 * time.Millisecond)
+	for ctx := c.cluster.t.Context(); Fault(c.cluster.fault.Load()) == Frozen && ctx.Err() == nil; {
+		retry.Sleep(ctx, 10*time.Millisecond)
 	}
 	if Fault(c.cluster.fault.Load()) == Killed {
 		_ = c.Close()
