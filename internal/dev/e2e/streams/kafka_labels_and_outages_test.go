@@ -132,10 +132,10 @@ func TestNoNegativeLabelsWhileKafkaIsAway(t *testing.T) {
 	s.Until("the problems", func() bool {
 		return hasProblem(s, "direct", wire.ProblemTopic) && hasProblem(s, "labelled", wire.ProblemPipe)
 	})
-	retry.Sleep(s.Ctx, 6 * time.Second) // until requests have failed
+	retry.Sleep(s.Ctx, 6*time.Second) // until requests have failed
 	c.Set(brokertest.Healthy)
 	c.Put("payments", paymentsJSON(200, 400)...)
-	retry.Sleep(s.Ctx, 4 * time.Second)
+	retry.Sleep(s.Ctx, 4*time.Second)
 	c.Put("chargebacks", chargebackJSON(210))
 	for _, pipe := range []string{"labelled", "direct"} {
 		checkChargedBack(t, s, pipe, 300, "3", "210")
@@ -184,7 +184,7 @@ func TestNoZerosWhileRowsAreInKafka(t *testing.T) {
 	retry.Sleep(s.Ctx, time.Second)
 	put(21, "b")
 	s.Add("sales", "ts,shop,sold\n"+march(21).Format(time.RFC3339)+",a,5\n")
-	retry.Sleep(s.Ctx, 8 * time.Second)
+	retry.Sleep(s.Ctx, 8*time.Second)
 	s.Command("sales", jobs.VerbResume, nil)
 	s.Until("the last day", func() bool { return len(s.Rows(filled, "sold")) >= 42 })
 	if sold := s.Rows(filled, "sold"); slices.Contains(sold, "0") {
