@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -71,7 +72,7 @@ func (d *Description) Listed() []Field {
 	return all
 }
 
-// Field describes one tensor of a Description. -1 in its shape means any size.
+// Field describes one tensor of a Description. -1 in its shape means any size. The caller must not modify the shape.
 type Field struct {
 	Name, Datatype string
 	Shape          []int64
@@ -112,6 +113,21 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 	d.Forecast = task.Horizon.In(v.model.Spec())
 	d.Likelihood = task.ObjectiveOf(v.model.Spec()).Loss == task.OutcomeLogLoss
 	d.Held = strings.HasPrefix(version, holdPrefix)
+	v.fields.once.Do(func() { v.fields.describe(v) })
+	d.Inputs = slices.Clone(v.fields.inputs)
+	d.Optional = slices.Clone(v.fields.optional)
+	d.Output = v.fields.output
+	return d, nil
+}
+
+// describedFields holds the inputs and the output of a version. They are computed once, because every REST request consults them.
+type describedFields struct {
+	once             sync.Once
+	inputs, optional []Field
+	output           Field
+}
+
+func (d *describedFields) describe(v *version) {
 	logUnit := func(column string) string {
 		f, _ := colname.Field(v.model.Schema(), column)
 		return rows.LogUnit(f)
@@ -120,17 +136,16 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow, Joined: c.joined, LogUnit: logUnit(c.name)}
 		if c.optional() {
 			// not listed as an input, because clients send every listed input and few clients have these columns
-			d.Optional = append(d.Optional, f)
+			d.optional = append(d.optional, f)
 			continue
 		}
-		d.Inputs = append(d.Inputs, f)
+		d.inputs = append(d.inputs, f)
 	}
-	d.Output = Field{Name: OutputName, Datatype: outputDatatype(v.model.Spec().Label.Offset), Shape: []int64{-1}}
-	d.Output.LogUnit = logUnit(v.model.Spec().Label.Column)
+	d.output = Field{Name: OutputName, Datatype: outputDatatype(v.model.Spec().Label.Offset), Shape: []int64{-1}}
+	d.output.LogUnit = logUnit(v.model.Spec().Label.Column)
 	if n := v.model.Outputs(); n > 1 {
-		d.Output.Shape = append(d.Output.Shape, int64(n))
+		d.output.Shape = append(d.output.Shape, int64(n))
 	}
-	return d, nil
 }
 
 // ModelReady reports whether a version of a model is loaded and the server accepts traffic. It returns ErrNotFound if

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"strconv"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -13,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/skew"
+	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
 // requestBuffers holds the reusable buffers for one request at a time to a version.
@@ -38,8 +40,8 @@ func (h *requestBuffers) batchFor(v *version, rows int) *reusableBatch {
 }
 
 // reusableBatch is a reusable batch that each request with the same number of rows overwrites. For a row with many columns,
-// allocating a batch takes longer than the prediction. A form handles only the common case: binary tensors of the
-// columns' own types without missing values. version.decodeInputs handles all other requests.
+// allocating a batch takes longer than the prediction. A form handles only the common case: binary or flat JSON tensors
+// of the columns' own types without missing values. version.decodeInputs handles all other requests.
 type reusableBatch struct {
 	rows   int
 	cells  []columnBuffers
@@ -47,6 +49,7 @@ type reusableBatch struct {
 	schema *arrow.Schema
 	batch  arrow.RecordBatch // cached batch of the arrays; nil after an array was replaced
 	anew   bool              // each request needs a new batch, because computed columns are cached with their batch
+	parsed []byte            // the binary form of the JSON tensor that was read last
 }
 
 // columnBuffers holds the buffers of one column of a reusable request batch (type form).
@@ -95,22 +98,23 @@ func (f *reusableBatch) reallocColumn(i, size int) {
 // inputs, as version.matchInputsToColumns returns it. fill returns nil if the request is unusual or invalid; version.decodeInputs must
 // then handle it.
 func (f *reusableBatch) fill(inputs []Input, place []int) arrow.RecordBatch {
+	if slices.Contains(place, 0) { // omitted columns are rare, so leave them to the general path, version.decodeInputs
+		return nil
+	}
 	for i, p := range place {
-		if p == 0 { // omitted columns are rare, so leave them to the general path, version.decodeInputs
-			return nil
-		}
-		in, c := &inputs[p-1], &f.cells[i]
-		if in.Raw == nil || in.Shape[0] != int64(f.rows) || in.Nulls != "" || c.column.list || in.Datatype != c.column.datatype || len(in.Shape) == 2 && in.Shape[1] != 1 {
+		c := &f.cells[i]
+		raw := f.binaryElements(&inputs[p-1], c.column)
+		if raw == nil {
 			return nil
 		}
 		if c.offsets != nil {
-			if need := len(in.Raw) - 4*f.rows; need > len(c.values) {
+			if need := len(raw) - 4*f.rows; need > len(c.values) {
 				f.reallocColumn(i, 2*need)
 			}
-			if !c.copyStrings(in.Raw) {
+			if !c.copyStrings(raw) {
 				return nil
 			}
-		} else if !c.copyNumbers(in.Raw, f.rows) {
+		} else if !c.copyNumbers(raw, f.rows) {
 			return nil
 		}
 	}
@@ -118,6 +122,67 @@ func (f *reusableBatch) fill(inputs []Input, place []int) arrow.RecordBatch {
 		f.batch = array.NewRecordBatch(f.schema, f.arrays, int64(f.rows))
 	}
 	return f.batch
+}
+
+// binaryElements returns the elements of an input as in Input.Raw, or nil if the input is unusual. The result is valid until the next
+// call.
+func (f *reusableBatch) binaryElements(in *Input, c *inputColumn) []byte {
+	onePerRow := in.Shape[0] == int64(f.rows) && (len(in.Shape) == 1 || in.Shape[1] == 1)
+	ownType := in.Datatype == c.datatype || (in.Datatype == "" && in.JSON != nil)
+	if !onePerRow || !ownType || in.Nulls != "" || c.list {
+		return nil
+	}
+	if in.JSON == nil {
+		return in.Raw
+	}
+	r := jsonread.New(in.JSON)
+	f.parsed = f.parsed[:0]
+	err := r.Array(func(i int) (err error) {
+		if i == f.rows {
+			return errOtherKind
+		}
+		f.parsed, err = appendBinaryElement(f.parsed, &r, c.datatype)
+		return err
+	})
+	if err != nil || r.End() != nil {
+		return nil
+	}
+	return f.parsed
+}
+
+// appendBinaryElement reads a JSON value of the given datatype, and appends its binary form. It fails for any other value, even for one
+// that decodeJSONElements converts.
+func appendBinaryElement(raw []byte, r *jsonread.Reader, datatype string) ([]byte, error) {
+	switch datatype {
+	case "BYTES":
+		start := len(raw) + 4
+		raw, err := r.AppendText(append(raw, 0, 0, 0, 0))
+		binary.LittleEndian.PutUint32(raw[start-4:], uint32(len(raw)-start))
+		return raw, err
+	case "BOOL":
+		x, err := r.Bool()
+		if x {
+			return append(raw, 1), err
+		}
+		return append(raw, 0), err
+	case "INT64":
+		x, err := r.Int()
+		return binary.LittleEndian.AppendUint64(raw, uint64(x)), err
+	}
+	text, _, err := r.Number()
+	if err != nil {
+		return raw, err
+	}
+	switch datatype {
+	case "UINT64":
+		x, err := strconv.ParseUint(string(text), 10, 64)
+		return binary.LittleEndian.AppendUint64(raw, x), err
+	case "FP32":
+		x, err := strconv.ParseFloat(string(text), 32)
+		return binary.LittleEndian.AppendUint32(raw, math.Float32bits(float32(x))), err
+	}
+	x, err := strconv.ParseFloat(string(text), 64)
+	return binary.LittleEndian.AppendUint64(raw, math.Float64bits(x)), err
 }
 
 // copyStrings copies the length-prefixed strings of a BYTES tensor into the column. It returns false if the bytes are

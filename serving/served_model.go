@@ -85,6 +85,7 @@ type version struct {
 	computes   bool
 	workspaces sync.Pool // pool of *workspace
 	counters   columnPresenceCounters
+	fields     describedFields
 
 	// constant holds the constant baseline's prediction for each output, if the baseline answers. It is nil if the
 	// model answers.

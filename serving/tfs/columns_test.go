@@ -12,7 +12,7 @@ import (
 
 // The lists of a column reach the server unchanged, whatever their lengths.
 func TestListsKeepTheirLengths(t *testing.T) {
-	d := &serving.Description{Inputs: []serving.Field{{Name: "tags", Shape: []int64{-1, -1}}, {Name: "n", Shape: []int64{-1}}}}
+	d := &serving.Description{MaxRows: 10, Inputs: []serving.Field{{Name: "tags", Shape: []int64{-1, -1}}, {Name: "n", Shape: []int64{-1}}}}
 	for _, c := range []struct {
 		body, want string
 		shape      []int64
@@ -22,7 +22,7 @@ func TestListsKeepTheirLengths(t *testing.T) {
 		{`{"instances":[{"n":1}]}`, `[null]`, []int64{1, 0}},
 		{`{"inputs":{"tags":[["a"],null,["b","c"]]}}`, `[["a"],null,["b","c"]]`, []int64{3, 2}},
 	} {
-		b, err := parseRequestBody([]byte(c.body), 10)
+		b, err := parseRequestBody([]byte(c.body), d)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,5 +5,5 @@
 // prediction. Classify and Regress take examples whose features are columns.
 //
 // rest.go and grpc.go handle the two transports, and request_checks.go has the code that they share. tensor.go and rest_json.go read
-// the elements.
+// the elements, and rest_rows.go turns rows into columns.
 package tfs

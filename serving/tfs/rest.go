@@ -95,7 +95,7 @@ func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Reques
 		return nil, err
 	}
 	defer func() { read(err == nil) }()
-	b, err := parseRequestBody(data, d.MaxRows)
+	b, err := parseRequestBody(data, d)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Reques
 	} else {
 		grown := c.s.Growth()
 		defer grown.Release()
-		inputs, err = b.exampleInputs(d, grown.Add)
+		inputs, err = b.exampleInputs(grown.Add)
 	}
 	if err != nil {
 		return nil, err

@@ -4,16 +4,15 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"maps"
+	"math"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 	"github.com/tidemill/tidemill/serving"
 )
@@ -25,29 +24,30 @@ const maxWidth = 1 << 16
 // keys, and strings are UTF-8.
 type restRequestBody struct {
 	signature string
-	instances []json.RawMessage // one element per row: an object of values, or a single value
-	inputs    json.RawMessage   // an object of columns, or a single column
-	examples  []json.RawMessage // one object per row
-	context   json.RawMessage   // an object of values that all examples share
-	quantiles json.RawMessage   // levels of the quantiles to return
-	stale     bool              // whether rows beyond a forecast's horizon are answered
-	rows      int               // maximum number of rows in a request
+	instances *columnCollector // the rows, each an object of values or a single value; nil if the key is absent
+	inputs    json.RawMessage  // an object of columns, or a single column
+	examples  *columnCollector // the rows, each an object of values; nil if the key is absent
+	context   json.RawMessage  // an object of values that all examples share
+	quantiles json.RawMessage  // levels of the quantiles to return
+	stale     bool             // whether rows beyond a forecast's horizon are answered
 }
 
-// parseRequestBody parses a request body. It stops with an error after the given maximum number of rows.
-func parseRequestBody(data []byte, rows int) (*restRequestBody, error) {
-	b := &restRequestBody{rows: rows}
+// parseRequestBody parses the body of a request to the described version. It fails only if the JSON is malformed or has too many rows.
+func parseRequestBody(data []byte, d *serving.Description) (*restRequestBody, error) {
+	b := new(restRequestBody)
 	r := jsonread.New(data)
 	err := r.Object(func(key string) (err error) {
 		switch key {
 		case "signature_name":
 			b.signature, err = r.Text()
 		case "instances":
-			b.instances, err = readArrayElements(&r, rows)
+			b.instances = newColumnCollector(d)
+			err = b.instances.readRows(&r, len(data), b.instances.readInstance)
 		case "inputs":
 			b.inputs, err = r.Skip()
 		case "examples":
-			b.examples, err = readArrayElements(&r, rows)
+			b.examples = newColumnCollector(d)
+			err = b.examples.readRows(&r, len(data), b.examples.readExample)
 		case "quantiles", predict.StaleOutput:
 			err = b.readOutputOptions(&r, key)
 		case "context":
@@ -70,8 +70,9 @@ func errTooManyRows(rows int) error {
 	return tidemill.Invalid("more than %d rows", "send smaller batches, or raise serve.max_batch of the job", rows)
 }
 
-// readArrayElements returns the JSON text of each element of an array. It fails if their number exceeds the given maximum.
-func readArrayElements(r *jsonread.Reader, most int) ([]json.RawMessage, error) {
+// parseArrayElements returns the JSON text of each element of an array. It fails if their number exceeds the given maximum.
+func parseArrayElements(text []byte, most int) ([]json.RawMessage, error) {
+	r := jsonread.New(text)
 	all := []json.RawMessage{}
 	err := r.Array(func(i int) error {
 		if i >= most {
@@ -82,137 +83,6 @@ func readArrayElements(r *jsonread.Reader, most int) ([]json.RawMessage, error) 
 		return err
 	})
 	return all, err
-}
-
-// columnCollector collects row values by column. It stores values only for the model's columns, and just the names of other
-// columns, so that a small request cannot take much memory.
-type columnCollector struct {
-	d         *serving.Description
-	rows      int
-	at        map[string]int // column index, by each spelling of its name seen so far
-	respelled bool           // some name was spelled differently from its column
-	names     []string
-	lacks     []bool              // whether the column may be filled with nulls if all rows lack it, indexed by column
-	lists     []bool              // whether the column holds lists, indexed by column
-	values    [][]json.RawMessage // values indexed by column and row; nil for a column without values
-	given     []int               // number of rows with a value, for each name after the model's columns
-}
-
-func newColumnCollector(d *serving.Description, rows int) *columnCollector {
-	takes := d.Takes()
-	g := &columnCollector{d: d, rows: rows, at: make(map[string]int, len(takes))}
-	for i, f := range takes {
-		g.at[f.Name] = i
-		g.names = append(g.names, f.Name)
-		g.lacks = append(g.lacks, i < len(d.Inputs) && len(f.Shape) > 0 && !d.Forecast)
-		g.lists = append(g.lists, len(f.Shape) > 1)
-	}
-	g.values = make([][]json.RawMessage, len(g.names))
-	return g
-}
-
-// maxNames is the maximum number of column names in a request.
-const maxNames = 4096
-
-func errTooManyColumns() error {
-	return tidemill.Invalid("the request has more than %d columns", "send only the model's columns", maxNames)
-}
-
-// columnIndex returns the index of the column that a name refers to.
-func (g *columnCollector) columnIndex(name string) (at int, ok bool) {
-	if at, ok = g.at[name]; !ok {
-		if at, ok = g.at[g.d.Column(name)]; ok && len(g.at) < maxNames {
-			g.at[name] = at
-		}
-		g.respelled = g.respelled || ok
-	}
-	return at, ok
-}
-
-// setCell stores the value of the named column in a row.
-func (g *columnCollector) setCell(row int, name string, v json.RawMessage) error {
-	at, ok := g.columnIndex(name)
-	switch {
-	case !ok && len(g.names) >= maxNames:
-		return errTooManyColumns()
-	case !ok:
-		at = len(g.names)
-		g.at[name] = at
-		g.names, g.given = append(g.names, name), append(g.given, 0)
-		fallthrough
-	case at >= len(g.values):
-		if !isJSONEmpty(v) {
-			g.given[at-len(g.values)]++
-		}
-		return nil
-	case g.values[at] == nil:
-		g.values[at] = make([]json.RawMessage, g.rows)
-	case g.respelled && g.values[at][row] != nil:
-		return tidemill.Invalid("row %d has column %s twice", "give it once", row, strconv.Quote(truncateForError(g.names[at])))
-	}
-	g.values[at][row] = v
-	return nil
-}
-
-// addRowObject stores the values of a row. Members of nested objects become columns such as user.plan, as they do in topics,
-// so an event can be sent unchanged as a request.
-func (g *columnCollector) addRowObject(row int, text []byte) error {
-	return g.addObjectMembers(row, "", text, 0)
-}
-
-// maxDepth is the maximum nesting depth of objects in a row, the same as for input files.
-const maxDepth = 32
-
-func (g *columnCollector) addObjectMembers(row int, within string, text []byte, depth int) error {
-	r := jsonread.New(text)
-	return r.Object(func(key string) error {
-		v, err := r.Skip()
-		if err != nil {
-			return err
-		}
-		name := within + key
-		if _, own := g.at[name]; own || !isJSONObject(v) || isBase64(v) {
-			return g.setCell(row, name, v)
-		}
-		if depth == maxDepth {
-			return tidemill.Invalid("objects are nested more than %d deep", "send the columns of the model", maxDepth)
-		}
-		return g.addObjectMembers(row, name+".", v, depth+1)
-	})
-}
-
-// inputs returns one input for each column name. A value that a row lacks is missing, whether or not other rows have
-// it; only a forecast refuses such a row. Package serving rejects a request that has none of the model's columns.
-func (g *columnCollector) inputs() ([]serving.Input, error) {
-	var inputs []serving.Input
-	some := slices.ContainsFunc(g.values, func(v []json.RawMessage) bool { return v != nil })
-	for at, name := range g.names {
-		if at >= len(g.values) {
-			// pass on the unknown name: package serving ignores it, or suggests the intended column
-			inputs = append(inputs, serving.Input{Name: name, Missing: g.rows - g.given[at-len(g.values)]})
-			continue
-		}
-		if g.values[at] == nil {
-			if !some || !g.lacks[at] {
-				continue
-			}
-			g.values[at] = make([]json.RawMessage, g.rows)
-		}
-		for i, v := range g.values[at] {
-			if v == nil && g.d.Forecast && at < len(g.d.Inputs) {
-				return nil, tidemill.Invalid("row %d omits %s", task.OmittedInputAdvice, i, strconv.Quote(name))
-			}
-			if v == nil {
-				g.values[at][i] = json.RawMessage("null")
-			}
-		}
-		in, err := buildInput(name, g.values[at], g.lists[at])
-		if err != nil {
-			return nil, err
-		}
-		inputs = append(inputs, in)
-	}
-	return inputs, nil
 }
 
 // readObject reads a JSON object with at most maxNames members.
@@ -228,11 +98,6 @@ func readObject(text []byte) (map[string]json.RawMessage, error) {
 	})
 }
 
-func parseArrayElements(text []byte, most int) ([]json.RawMessage, error) {
-	r := jsonread.New(text)
-	return readArrayElements(&r, most)
-}
-
 // predictInputs returns the inputs of a predict request, and reports whether the request uses the row format.
 func (b *restRequestBody) predictInputs(d *serving.Description) (inputs []serving.Input, rows bool, err error) {
 	switch {
@@ -241,41 +106,20 @@ func (b *restRequestBody) predictInputs(d *serving.Description) (inputs []servin
 	case b.inputs != nil:
 		inputs, err = b.columnarInputs(d)
 		return inputs, false, err
-	case len(b.instances) == 0:
+	case b.instances == nil || b.instances.rows == 0:
 		return nil, false, tidemill.Invalid("the request has no instances", `send {"instances": [{"COLUMN": VALUE, …}, …]}`)
 	}
-	g := newColumnCollector(d, len(b.instances))
-	for i, row := range b.instances {
-		if isJSONObject(row) && !isBase64(row) {
-			if err := g.addRowObject(i, row); err != nil {
-				return nil, true, err
-			}
-			continue
-		}
-		name, err := soleInputName(d)
-		if err == nil {
-			err = g.setCell(i, name, row)
-		}
-		if err != nil {
-			return nil, true, err
-		}
-	}
-	inputs, err = g.inputs()
+	inputs, err = b.instances.inputs()
 	return inputs, true, err
 }
 
 // exampleInputs returns the inputs of a classify or regress request.
-func (b *restRequestBody) exampleInputs(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
-	if len(b.examples) == 0 {
+func (b *restRequestBody) exampleInputs(grow func(int64) error) ([]serving.Input, error) {
+	g := b.examples
+	if g == nil || g.rows == 0 {
 		return nil, tidemill.Invalid("the request has no examples", `send {"examples": [{"COLUMN": VALUE, …}, …]}`)
 	}
-	g := newColumnCollector(d, len(b.examples))
-	for i, e := range b.examples {
-		if err := g.addRowObject(i, e); err != nil {
-			return nil, err
-		}
-	}
-	if b.context != nil {
+	if b.context != nil && g.err == nil {
 		shared, err := readObject(b.context)
 		if err != nil {
 			return nil, err
@@ -285,28 +129,6 @@ func (b *restRequestBody) exampleInputs(d *serving.Description, grow func(int64)
 		}
 	}
 	return g.inputs()
-}
-
-// addContextToRows adds the values of a request's "context" object to every row. No row may have its own value for these columns.
-// The callback grow is called with the additional size.
-func (g *columnCollector) addContextToRows(context map[string]json.RawMessage, grow func(int64) error) error {
-	for _, name := range slices.Sorted(maps.Keys(context)) {
-		at, ok := g.columnIndex(name)
-		if ok && (at >= len(g.values) || slices.ContainsFunc(g.values[at], func(v json.RawMessage) bool { return v != nil })) {
-			return tidemill.Invalid("an example has %s, and the context too", "give it once", strconv.Quote(truncateForError(name)))
-		}
-		if ok {
-			if err := grow(int64(g.rows) * int64(len(context[name]))); err != nil {
-				return fmt.Errorf("the context: %w", err)
-			}
-		}
-		for i := range g.rows {
-			if err := g.setCell(i, name, context[name]); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 // columnarInputs returns the inputs of a request in the columnar format.
@@ -324,12 +146,12 @@ func (b *restRequestBody) columnarInputs(d *serving.Description) ([]serving.Inpu
 		}
 		named[name] = b.inputs
 	}
-	inputs, g := make([]serving.Input, 0, len(named)), newColumnCollector(d, 0)
+	inputs, g := make([]serving.Input, 0, len(named)), newColumnCollector(d)
 	for name, text := range named {
 		if !isJSONArray(text) {
 			return nil, tidemill.Invalid("input %s is not an array", "send a value for each row", strconv.Quote(truncateForError(name)))
 		}
-		values, err := parseArrayElements(text, b.rows)
+		values, err := parseArrayElements(text, d.MaxRows)
 		if err != nil {
 			return nil, fmt.Errorf("input %s: %w", strconv.Quote(truncateForError(name)), err)
 		}
@@ -339,7 +161,7 @@ func (b *restRequestBody) columnarInputs(d *serving.Description) ([]serving.Inpu
 			inputs = append(inputs, serving.Input{Name: name, Missing: len(values) - len(slices.DeleteFunc(values, isJSONEmpty))})
 			continue
 		}
-		in, err := buildInput(name, values, g.lists[at])
+		in, err := buildInput(name, values, g.columns[at].list)
 		if err != nil {
 			return nil, err
 		}
@@ -461,21 +283,6 @@ func isJSONEmpty(v json.RawMessage) bool {
 	return isJSONNull(v) || string(v) == `""` || string(v) == "[]"
 }
 
-// isBase64 reports whether an object encodes bytes, that is, whether "b64" is its only key.
-func isBase64(v []byte) bool {
-	keys, coded := 0, false
-	r := jsonread.New(v)
-	err := r.Object(func(key string) error {
-		if keys++; keys > 1 {
-			return errors.New("a row") // stop early: an object with a second key is a row
-		}
-		coded = key == "b64"
-		_, err := r.Skip()
-		return err
-	})
-	return err == nil && coded
-}
-
 // encodePredictions encodes an answer as a JSON array with one value per row.
 func encodePredictions(a *serving.Answer) json.RawMessage {
 	b := []byte{'['}
@@ -506,6 +313,9 @@ func encodePredictions(a *serving.Answer) json.RawMessage {
 
 // appendNumber appends the shortest text that parses back to x, which must be finite.
 func appendNumber[T float32 | float64](b []byte, x T) []byte {
+	if size := math.Abs(float64(x)); size > 1e-5 && size < 1e20 { // encoding/json writes these without an exponent too
+		return strconv.AppendFloat(b, float64(x), 'f', -1, reflect.TypeFor[T]().Bits())
+	}
 	text, err := json.Marshal(x)
 	if err != nil {
 		panic(fmt.Sprintf("a prediction is not finite: %v", x))

@@ -19,7 +19,8 @@ func inputsFromExamples(d *serving.Description, rows []map[string]any, context m
 	for _, f := range d.Takes() {
 		lists[f.Name] = len(f.Shape) > 1
 	}
-	g := newColumnCollector(d, len(rows))
+	g := newColumnCollector(d)
+	g.rows = len(rows)
 	for i, row := range rows {
 		for name, v := range row {
 			text, err := featureToJSON(name, v, lists[d.Column(name)])
@@ -27,7 +28,7 @@ func inputsFromExamples(d *serving.Description, rows []map[string]any, context m
 				err = grow(int64(len(text)))
 			}
 			if err == nil {
-				err = g.setCell(i, name, text)
+				err = g.setCell(i, []byte(name), text)
 			}
 			if err != nil {
 				return nil, fmt.Errorf("example %d: %w", i, err)

@@ -435,12 +435,12 @@ func TestShortTensors(t *testing.T) {
 func anything(int64) error { return nil }
 
 func FuzzPredicted(f *testing.F) {
-	d := &serving.Description{Model: "m", Inputs: []serving.Field{{Name: "a", Datatype: "FP64", Shape: []int64{-1}}}}
+	d := &serving.Description{Model: "m", MaxRows: 1024, Inputs: []serving.Field{{Name: "a", Datatype: "FP64", Shape: []int64{-1}}}}
 	for _, seed := range []string{`{"instances":[1,[2],{"a":3}]}`, `{"inputs":{"a":[[1],[2]]}}`, `{"inputs":[1,null]}`, `{"instances":[{"a":{"b64":"AA=="}}]}`, `{"instances":[null,{}]}`} {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		b, err := parseRequestBody(data, 1024)
+		b, err := parseRequestBody(data, d)
 		if err != nil {
 			return
 		}

@@ -27,7 +27,7 @@ type Reader struct {
 	data  []byte
 	pos   int
 	depth int
-	keys  int // number of keys currently stored in maps to detect duplicates
+	keys  int // number of keys of the open objects that count towards maxKeys
 }
 
 // New returns a Reader that reads from data. It does not copy data.
@@ -68,71 +68,6 @@ func (r *Reader) enterNesting() error {
 	return nil
 }
 
-// Object reads an object and calls field for each key. field must consume the key's value.
-func (r *Reader) Object(field func(key string) error) error {
-	if r.Next() != '{' {
-		return r.ErrorAtOffset("an object is expected")
-	}
-	if err := r.enterNesting(); err != nil {
-		return err
-	}
-	var few [8]string
-	keys := few[:0]
-	var many map[string]bool
-	for first := true; ; first = false {
-		c := r.Next()
-		if c == '}' && first {
-			break
-		}
-		if !first {
-			if c == '}' {
-				break
-			}
-			if c != ',' {
-				return r.ErrorAtOffset("a comma or } is expected")
-			}
-			r.pos++
-		}
-		if r.Next() != '"' {
-			return r.ErrorAtOffset("a key is expected")
-		}
-		key, err := r.Text()
-		if err != nil {
-			return err
-		}
-		twice := many[key]
-		for _, k := range keys {
-			twice = twice || k == key
-		}
-		if twice {
-			return r.ErrorAtOffset("key " + strconv.Quote(TruncateForMessage(key)) + " is given twice")
-		}
-		if len(keys) < len(few) {
-			keys = append(keys, key)
-		} else {
-			if many == nil {
-				many = map[string]bool{}
-			}
-			if r.keys == maxKeys {
-				return r.ErrorAtOffset("more than " + strconv.Itoa(maxKeys) + " keys")
-			}
-			many[key] = true
-			r.keys++
-		}
-		if r.Next() != ':' {
-			return r.ErrorAtOffset("a colon is expected")
-		}
-		r.pos++
-		if err := field(key); err != nil {
-			return err
-		}
-	}
-	r.pos++
-	r.depth--
-	r.keys -= len(many)
-	return nil
-}
-
 // Array reads an array and calls the function element for each element. That function must consume the element. It may
 // also consume the elements that follow, as AppendConsecutiveInts does; the index i does not count those.
 func (r *Reader) Array(element func(i int) error) error {
@@ -169,6 +104,18 @@ func (r *Reader) Array(element func(i int) error) error {
 func (r *Reader) Text() (string, error) {
 	b, err := r.AppendText(nil)
 	return string(b), err
+}
+
+// plainText reads the string whose opening quote is next, and returns its contents without a copy. If the string has an escape or is
+// not ASCII, plainText consumes nothing and returns false.
+func (r *Reader) plainText() ([]byte, bool) {
+	start := r.pos + 1
+	end := endOfUnescapedASCII(r.data, start)
+	if end == len(r.data) || r.data[end] != '"' {
+		return nil, false
+	}
+	r.pos = end + 1
+	return r.data[start:end:end], true
 }
 
 // AppendText appends the contents of a string to dst.
@@ -340,6 +287,12 @@ func (r *Reader) Bool() (bool, error) {
 
 // Int reads a 64-bit integer. It also accepts forms such as 3.0 and 1e3.
 func (r *Reader) Int() (int64, error) {
+	if r.Next() != 0 {
+		if x, end := parseFewDigitInt(r.data, r.pos); end >= 0 {
+			r.pos = end
+			return x, nil
+		}
+	}
 	text, whole, err := r.Number()
 	if err != nil {
 		return 0, err
@@ -364,7 +317,7 @@ func (r *Reader) Skip() ([]byte, error) {
 	var err error
 	switch {
 	case c == '{':
-		err = r.Object(func(string) error { _, err := r.Skip(); return err })
+		err = r.Members(func([]byte) error { _, err := r.Skip(); return err })
 	case c == '[':
 		err = r.Array(func(int) error {
 			_, err := r.Skip()
@@ -374,8 +327,10 @@ func (r *Reader) Skip() ([]byte, error) {
 			return err
 		})
 	case c == '"':
-		var few [64]byte // most strings need no allocation
-		_, err = r.AppendText(few[:0])
+		if _, plain := r.plainText(); !plain {
+			var few [64]byte // most strings need no allocation
+			_, err = r.AppendText(few[:0])
+		}
 	case c == '-' || c >= '0' && c <= '9':
 		_, _, err = r.Number()
 	case r.ConsumeLiteral("true"), r.ConsumeLiteral("false"), r.ConsumeLiteral("null"), r.ConsumeLiteral("NaN"):

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"unicode/utf8"
 
@@ -30,4 +32,23 @@ func FuzzSkip(f *testing.F) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// A key is refused if and only if its object has it already, at any distance and in any spelling.
+func TestDuplicateKeys(t *testing.T) {
+	for _, size := range []int{1, 8, 63, 64, 65, 66, 200} {
+		var members strings.Builder
+		for i := range size {
+			fmt.Fprintf(&members, `"k%d":{"k%[1]d":0},`, i)
+		}
+		for i := range size + 1 {
+			for _, k := range []string{"k", `\u006b`} {
+				r := New(fmt.Appendf(nil, `{%s"%s%d":1}`, &members, k, i))
+				_, err := r.Skip()
+				if twice := err != nil && strings.Contains(err.Error(), "given twice"); twice != (i < size) || (!twice && (err != nil || r.keys != 0)) {
+					t.Fatalf("key %d after %d keys: %v, with %d keys counted", i, size, err, r.keys)
+				}
+			}
+		}
+	}
 }

@@ -1,0 +1,318 @@
+package tfs
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/text/jsonread"
+	"github.com/tidemill/tidemill/serving"
+)
+
+// columnCollector turns the rows of a request into columns, in the same pass that validates the JSON. It copies each value to the JSON
+// array of its column, which package serving decodes. It stores values only for the model's columns, and just the names of other
+// columns, so that a small request cannot take much memory.
+type columnCollector struct {
+	d         *serving.Description
+	rows      int
+	columns   []collectedColumn // the model's columns, and then the other names in the request
+	known     int               // number of the model's columns
+	at        map[string]int    // index into columns, by each spelling of a name seen so far; see the method lookUp
+	next      int               // index of the column that the next key most likely names
+	respelled bool              // some name was spelled differently from its column
+
+	// err is the first problem with a row's content. Reading continues after it, because malformed JSON is reported first.
+	err error
+}
+
+// collectedColumn holds the values that the rows of a request have for one name.
+type collectedColumn struct {
+	name     string
+	list     bool   // the column holds lists
+	fillable bool   // the column is filled with nulls if all rows lack it
+	nested   bool   // some value is an array or an object
+	text     []byte // the JSON array of the values so far, without its closing bracket
+	rows     int    // number of values in text; for a name that is not the model's, the number of rows with a value
+	last     int    // length of text without its last value
+	omitted  int    // 1 plus the first row that lacks the column; 0 if there is none
+}
+
+func newColumnCollector(d *serving.Description) *columnCollector {
+	g := &columnCollector{d: d, known: len(d.Inputs) + len(d.Optional)}
+	g.columns = make([]collectedColumn, 0, g.known)
+	for _, f := range d.Inputs {
+		g.columns = append(g.columns, collectedColumn{name: f.Name, list: len(f.Shape) > 1, fillable: len(f.Shape) > 0 && !d.Forecast})
+	}
+	for _, f := range d.Optional {
+		g.columns = append(g.columns, collectedColumn{name: f.Name, list: len(f.Shape) > 1})
+	}
+	return g
+}
+
+// maxNames is the maximum number of column names in a request.
+const maxNames = 4096
+
+func errTooManyColumns() error {
+	return tidemill.Invalid("the request has more than %d columns", "send only the model's columns", maxNames)
+}
+
+// readRows reads an array of rows with the function readRow, in a body of the given size in bytes.
+func (g *columnCollector) readRows(r *jsonread.Reader, size int, readRow func(*jsonread.Reader) error) error {
+	// The columns start with equal shares of one allocation. A column that needs more grows by itself.
+	memory := make([]byte, min(size, 1<<20))
+	share := len(memory) / max(g.known, 1)
+	for i := range g.known {
+		g.columns[i].text = memory[i*share : i*share : (i+1)*share]
+	}
+	return r.Array(func(i int) error {
+		if i >= g.d.MaxRows {
+			return errTooManyRows(g.d.MaxRows)
+		}
+		g.rows = i + 1
+		g.next = 0
+		return readRow(r)
+	})
+}
+
+// reject records a problem with a row, unless there is an earlier one.
+func (g *columnCollector) reject(err error) {
+	if g.err == nil {
+		g.err = err
+	}
+}
+
+// readInstance reads a row of a predict request: an object of values, or the value of the model's only input.
+func (g *columnCollector) readInstance(r *jsonread.Reader) error {
+	if r.Next() == '{' && !startsBase64(*r) {
+		return g.readMembers(r, "", 0)
+	}
+	name, err := soleInputName(g.d)
+	if err != nil {
+		g.reject(err)
+	}
+	return g.readCell(r, []byte(name))
+}
+
+// readExample reads a row of a classify or regress request, which must be an object.
+func (g *columnCollector) readExample(r *jsonread.Reader) error {
+	if r.Next() == '{' {
+		return g.readMembers(r, "", 0)
+	}
+	text, err := r.Skip()
+	row := jsonread.New(text)
+	g.reject(row.ErrorAtOffset("an object is expected"))
+	return err
+}
+
+// maxDepth is the maximum nesting depth of objects in a row, the same as for input files.
+const maxDepth = 32
+
+// readMembers reads an object in the current row. Members of nested objects become columns such as user.plan, as they do in topics, so
+// an event can be sent unchanged as a request.
+func (g *columnCollector) readMembers(r *jsonread.Reader, prefix string, depth int) error {
+	return r.Members(func(name []byte) error {
+		if g.err != nil {
+			_, err := r.Skip()
+			return err
+		}
+		if prefix != "" {
+			name = append([]byte(prefix), name...)
+		}
+		if r.Next() != '{' {
+			return g.readCell(r, name)
+		}
+		if _, own := g.lookUp(string(name)); own || startsBase64(*r) {
+			return g.readCell(r, name)
+		}
+		if depth == maxDepth {
+			g.reject(tidemill.Invalid("objects are nested more than %d deep", "send the columns of the model", maxDepth))
+		}
+		return g.readMembers(r, string(name)+".", depth+1)
+	})
+}
+
+// startsBase64 reports whether the object that r is about to read encodes bytes, that is, whether "b64" is its only key. It takes a copy
+// of the reader, and stops at the first other key.
+func startsBase64(r jsonread.Reader) bool {
+	coded := false
+	err := r.Members(func(key []byte) error {
+		if coded = string(key) == "b64"; !coded {
+			return errOtherKey
+		}
+		_, err := r.Skip()
+		return err
+	})
+	return err == nil && coded
+}
+
+var errOtherKey = errors.New("a key other than b64")
+
+// readCell reads the value of the named column in the current row.
+func (g *columnCollector) readCell(r *jsonread.Reader, name []byte) error {
+	v, err := r.Skip()
+	if err == nil && g.err == nil {
+		g.err = g.setCell(g.rows-1, name, v)
+	}
+	return err
+}
+
+// lookUp returns the index of the column with exactly this name, or with a spelling seen before. It builds the map on first use, because
+// rows that list the model's columns in their order do not need it.
+func (g *columnCollector) lookUp(name string) (at int, ok bool) {
+	if g.at == nil {
+		g.at = make(map[string]int, g.known)
+		for i := range g.known {
+			g.at[g.columns[i].name] = i
+		}
+	}
+	at, ok = g.at[name]
+	return at, ok
+}
+
+// columnIndex returns the index of the column that a name refers to.
+func (g *columnCollector) columnIndex(name string) (at int, ok bool) {
+	if at, ok = g.lookUp(name); !ok {
+		if at, ok = g.at[g.d.Column(name)]; ok && len(g.at) < maxNames {
+			g.at[name] = at
+		}
+		g.respelled = g.respelled || ok
+	}
+	return at, ok
+}
+
+// findOrAddColumn returns the index of the column that a name refers to. It adds a name that is not the model's.
+func (g *columnCollector) findOrAddColumn(name []byte) (int, error) {
+	if g.next < len(g.columns) && g.columns[g.next].name == string(name) {
+		return g.next, nil
+	}
+	if at, ok := g.at[string(name)]; ok { // unlike the call below, this does not copy the name
+		return at, nil
+	}
+	if at, ok := g.columnIndex(string(name)); ok {
+		return at, nil
+	}
+	if len(g.columns) >= maxNames {
+		return 0, errTooManyColumns()
+	}
+	g.at[string(name)] = len(g.columns)
+	g.columns = append(g.columns, collectedColumn{name: string(name)})
+	return len(g.columns) - 1, nil
+}
+
+// setCell stores the value of the named column in a row. The column must have no value in a later row.
+func (g *columnCollector) setCell(row int, name, v []byte) error {
+	at, err := g.findOrAddColumn(name)
+	if err != nil {
+		return err
+	}
+	g.next = at + 1
+	c := &g.columns[at]
+	switch {
+	case at >= g.known:
+		if !isJSONEmpty(v) {
+			c.rows++
+		}
+		return nil
+	case c.rows > row && g.respelled:
+		return tidemill.Invalid("row %d has column %s twice", "give it once", row, strconv.Quote(truncateForError(c.name)))
+	case c.rows > row: // the row has both a.b and a member b of a; the later one counts
+		c.text = c.text[:c.last]
+		c.rows--
+	}
+	c.padTo(row)
+	c.add(v)
+	return nil
+}
+
+// add appends the value of the next row.
+func (c *collectedColumn) add(v []byte) {
+	before := byte(',')
+	if c.rows == 0 {
+		before = '['
+	}
+	c.last = len(c.text)
+	c.text = append(append(c.text, before), v...)
+	c.nested = c.nested || v[0] == '[' || v[0] == '{'
+	c.rows++
+}
+
+// padTo adds nulls until the column has n rows.
+func (c *collectedColumn) padTo(n int) {
+	for c.rows < n {
+		if c.omitted == 0 {
+			c.omitted = c.rows + 1
+		}
+		c.add([]byte("null"))
+	}
+}
+
+// addContextToRows adds the values of a request's "context" object to every row. No row may have its own value for these columns.
+// The callback grow is called with the additional size.
+func (g *columnCollector) addContextToRows(context map[string]json.RawMessage, grow func(int64) error) error {
+	for _, name := range slices.Sorted(maps.Keys(context)) {
+		at, ok := g.columnIndex(name)
+		if ok && (at >= g.known || g.columns[at].rows > 0) {
+			return tidemill.Invalid("an example has %s, and the context too", "give it once", strconv.Quote(truncateForError(name)))
+		}
+		if ok {
+			if err := grow(int64(g.rows) * int64(len(context[name]))); err != nil {
+				return fmt.Errorf("the context: %w", err)
+			}
+		}
+		for i := range g.rows {
+			if err := g.setCell(i, []byte(name), context[name]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// inputs returns one input for each column name. A value that a row lacks is missing, whether or not other rows have
+// it; only a forecast refuses such a row. Package serving rejects a request that has none of the model's columns.
+func (g *columnCollector) inputs() ([]serving.Input, error) {
+	if g.err != nil {
+		return nil, g.err
+	}
+	inputs := make([]serving.Input, 0, len(g.columns))
+	shape := []int64{int64(g.rows)}
+	some := slices.ContainsFunc(g.columns[:g.known], func(c collectedColumn) bool { return c.rows > 0 })
+	for at := range g.known {
+		c := &g.columns[at]
+		if c.rows == 0 && !(some && c.fillable) {
+			continue
+		}
+		c.padTo(g.rows)
+		if c.omitted > 0 && g.d.Forecast && at < len(g.d.Inputs) {
+			return nil, tidemill.Invalid("row %d omits %s", task.OmittedInputAdvice, c.omitted-1, strconv.Quote(c.name))
+		}
+		in, err := c.input(shape)
+		if err != nil {
+			return nil, err
+		}
+		inputs = append(inputs, in)
+	}
+	for _, c := range g.columns[g.known:] {
+		// pass on the unknown name: package serving ignores it, or suggests the intended column
+		inputs = append(inputs, serving.Input{Name: c.name, Missing: g.rows - c.rows})
+	}
+	return inputs, nil
+}
+
+// input returns the complete column as an input. shape is the shape of a column with one value per row.
+func (c *collectedColumn) input(shape []int64) (serving.Input, error) {
+	text := append(c.text, ']')
+	if !c.list && !c.nested {
+		return serving.Input{Name: c.name, Shape: shape, JSON: text}, nil
+	}
+	values, err := parseArrayElements(text, c.rows)
+	if err != nil {
+		return serving.Input{}, err
+	}
+	return buildInput(c.name, values, c.list)
+}
