@@ -36,10 +36,14 @@ func (n *Node) runServing(ctx context.Context, s *serving.Server) error {
 	return <-done
 }
 
+// predictionHandlers is the number of goroutines that are kept for gRPC predictions. A new goroutine has to grow its stack first.
+const predictionHandlers = 64
+
 // predictionServer returns a gRPC server with the prediction protocols.
 func (n *Node) predictionServer() (_ *grpc.Server, err error) {
 	s := n.serving
 	cfg := rpc.ServerConfig{Logger: n.log, Authorize: n.predictionRPCAuthorizer(s), Admit: n.rpcAdmissionCheck(s), Done: n.auditGRPCCall, MaxAge: n.cfg.MaxConnectionAge}
+	cfg.Handlers = predictionHandlers
 	if n.cfg.Security.TLS() {
 		if cfg.Credentials, err = n.cfg.Security.ServerCredentials(rpc.AcceptClientCerts); err != nil {
 			return nil, err

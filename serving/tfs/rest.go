@@ -2,6 +2,7 @@ package tfs
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"strconv"
 	"strings"
@@ -99,6 +100,7 @@ func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Reques
 	if err != nil {
 		return nil, err
 	}
+	defer b.release()
 	if err := checkSignature(b.signature); err != nil {
 		return nil, err
 	}
@@ -149,7 +151,9 @@ func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Reques
 		all, err := predictionsAndNamedOutputs(a, false)
 		return map[string]any{"outputs": all}, err
 	case rows:
-		return map[string]any{"predictions": encodePredictions(a)}, nil
+		return struct { // the usual answer; a struct is encoded faster than a map
+			Predictions json.RawMessage `json:"predictions"`
+		}{encodePredictions(a)}, nil
 	}
 	return map[string]any{"outputs": encodePredictions(a)}, nil
 }

@@ -66,6 +66,12 @@ func parseRequestBody(data []byte, d *serving.Description) (*restRequestBody, er
 	return b, nil
 }
 
+// release frees the memory of the body's rows for other requests. The inputs that were made from them become invalid.
+func (b *restRequestBody) release() {
+	b.instances.release()
+	b.examples.release()
+}
+
 func errTooManyRows(rows int) error {
 	return tidemill.Invalid("more than %d rows", "send smaller batches, or raise serve.max_batch of the job", rows)
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -28,6 +29,24 @@ type columnCollector struct {
 
 	// err is the first problem with a row's content. Reading continues after it, because malformed JSON is reported first.
 	err error
+
+	// These buffers are reused by later requests; see the method release.
+	memory []byte // the first bytes of each column's text
+	result []serving.Input
+}
+
+// collectors holds released collectors. For a request with one wide row, allocating a collector costs more than reading the row.
+var collectors = sync.Pool{New: func() any { return new(columnCollector) }}
+
+// release lets another request reuse g, which may be nil. The inputs that g has returned become invalid.
+func (g *columnCollector) release() {
+	if g == nil {
+		return
+	}
+	clear(g.columns)
+	clear(g.result)
+	*g = columnCollector{columns: g.columns[:0], memory: g.memory, result: g.result[:0]}
+	collectors.Put(g)
 }
 
 // collectedColumn holds the values that the rows of a request have for one name.
@@ -43,8 +62,10 @@ type collectedColumn struct {
 }
 
 func newColumnCollector(d *serving.Description) *columnCollector {
-	g := &columnCollector{d: d, known: len(d.Inputs) + len(d.Optional)}
-	g.columns = make([]collectedColumn, 0, g.known)
+	g := collectors.Get().(*columnCollector)
+	g.d = d
+	g.known = len(d.Inputs) + len(d.Optional)
+	g.columns = slices.Grow(g.columns, g.known)
 	for _, f := range d.Inputs {
 		g.columns = append(g.columns, collectedColumn{name: f.Name, list: len(f.Shape) > 1, fillable: len(f.Shape) > 0 && !d.Forecast})
 	}
@@ -64,10 +85,10 @@ func errTooManyColumns() error {
 // readRows reads an array of rows with the function readRow, in a body of the given size in bytes.
 func (g *columnCollector) readRows(r *jsonread.Reader, size int, readRow func(*jsonread.Reader) error) error {
 	// The columns start with equal shares of one allocation. A column that needs more grows by itself.
-	memory := make([]byte, min(size, 1<<20))
-	share := len(memory) / max(g.known, 1)
+	g.memory = slices.Grow(g.memory, min(size, 1<<20))
+	share := cap(g.memory) / max(g.known, 1)
 	for i := range g.known {
-		g.columns[i].text = memory[i*share : i*share : (i+1)*share]
+		g.columns[i].text = g.memory[i*share : i*share : (i+1)*share]
 	}
 	return r.Array(func(i int) error {
 		if i >= g.d.MaxRows {
@@ -279,7 +300,7 @@ func (g *columnCollector) inputs() ([]serving.Input, error) {
 	if g.err != nil {
 		return nil, g.err
 	}
-	inputs := make([]serving.Input, 0, len(g.columns))
+	g.result = slices.Grow(g.result, len(g.columns))
 	shape := []int64{int64(g.rows)}
 	some := slices.ContainsFunc(g.columns[:g.known], func(c collectedColumn) bool { return c.rows > 0 })
 	for at := range g.known {
@@ -295,13 +316,13 @@ func (g *columnCollector) inputs() ([]serving.Input, error) {
 		if err != nil {
 			return nil, err
 		}
-		inputs = append(inputs, in)
+		g.result = append(g.result, in)
 	}
 	for _, c := range g.columns[g.known:] {
 		// pass on the unknown name: package serving ignores it, or suggests the intended column
-		inputs = append(inputs, serving.Input{Name: c.name, Missing: g.rows - c.rows})
+		g.result = append(g.result, serving.Input{Name: c.name, Missing: g.rows - c.rows})
 	}
-	return inputs, nil
+	return g.result, nil
 }
 
 // input returns the complete column as an input. shape is the shape of a column with one value per row.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -18,12 +19,22 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// readInputs returns the inputs of a request, as its handler reads them.
+// readInputs returns the inputs of a request, as its handler reads them. They stay valid.
 func readInputs(data []byte, d *serving.Description, verb string) ([]serving.Input, error) {
 	b, err := parseRequestBody(data, d)
 	if err != nil {
 		return nil, err
 	}
+	defer b.release() // so that the next request gets used buffers
+	inputs, err := inputsForVerb(b, d, verb)
+	inputs = slices.Clone(inputs)
+	for i := range inputs {
+		inputs[i].JSON = bytes.Clone(inputs[i].JSON)
+	}
+	return inputs, err
+}
+
+func inputsForVerb(b *restRequestBody, d *serving.Description, verb string) ([]serving.Input, error) {
 	if verb != "predict" {
 		return b.exampleInputs(anything)
 	}
@@ -174,14 +185,21 @@ func wideRequest(rows int) (*serving.Description, []byte) {
 	return d, []byte(`{"instances": [` + strings.Repeat(row+", ", rows-1) + row + "]}")
 }
 
+func readAndRelease(tb testing.TB, body []byte, d *serving.Description) {
+	b, err := parseRequestBody(body, d)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	defer b.release()
+	if _, _, err := b.predictInputs(d); err != nil {
+		tb.Fatal(err)
+	}
+}
+
 // The number of allocations does not grow with the number of rows or columns.
 func TestRowsAllocateLittle(t *testing.T) {
 	d, body := wideRequest(100)
-	allocations := testing.AllocsPerRun(10, func() {
-		if _, err := readInputs(body, d, "predict"); err != nil {
-			t.Fatal(err)
-		}
-	})
+	allocations := testing.AllocsPerRun(10, func() { readAndRelease(t, body, d) })
 	if allocations > 20 {
 		t.Errorf("%v allocations for 3,900 values", allocations)
 	}
@@ -193,9 +211,7 @@ func BenchmarkReadRows(b *testing.B) {
 		b.Run(fmt.Sprint("rows=", rows), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := readInputs(body, d, "predict"); err != nil {
-					b.Fatal(err)
-				}
+				readAndRelease(b, body, d)
 			}
 		})
 	}

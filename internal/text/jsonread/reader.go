@@ -41,12 +41,11 @@ func (r *Reader) ErrorAtOffset(what string) error {
 // Next skips white space and returns the next byte without consuming it. It returns 0 at the end of the input.
 func (r *Reader) Next() byte {
 	for r.pos < len(r.data) {
-		switch c := r.data[r.pos]; c {
-		case ' ', '\t', '\n', '\r':
-			r.pos++
-		default:
+		c := r.data[r.pos]
+		if c > ' ' || (c != ' ' && c != '\n' && c != '\t' && c != '\r') {
 			return c
 		}
+		r.pos++
 	}
 	return 0
 }
