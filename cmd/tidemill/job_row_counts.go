@@ -72,7 +72,7 @@ func showPipe(row func(name, format string, args ...any), st jobs.Status) {
 		showJoin(row, &st.Pipe.Joins[i])
 	}
 	if n := st.Pipe.Waiting; n > 0 {
-		row("waiting", "%s rows, whose labels may still arrive", display.Count(n))
+		row("waiting", "%s rows, whose labels may still arrive, or that wait for later labels to rule out an outage", display.Count(n))
 	}
 	if n := st.Bad.Counts[tidemill.Excluded]; n > 0 {
 		row("skipped", "%s rows that the statement's conditions exclude", display.Count(n))

@@ -199,3 +199,23 @@ func TestOddLabels(t *testing.T) {
 		t.Errorf("%+v, %d keys are left", s.UnusedLabelCounts(), len(s.byKey))
 	}
 }
+
+// With frequent labels, a row is written one to two ticks after its window, as docs/guide/labels.md says.
+func TestWaitBeyondTheWindow(t *testing.T) {
+	const end = 9*day + 7*minute
+	var labels []int64
+	for at := int64(0); at <= end; at += 20 * second {
+		labels = append(labels, at)
+	}
+	for _, c := range []struct{ within, silence, tick int64 }{
+		{day, 0, 150 * second},
+		{7 * day, 0, 1050 * second},
+		{7 * day, 60 * minute, 150 * second},
+	} {
+		j := loaded(Config{Window: Window{Within: c.within}, Silence: c.silence}, labels, end)
+		early, due := j.VerdictForEventTime(monday+end-c.within-c.tick), j.VerdictForEventTime(monday+end-c.within-2*c.tick-20*second)
+		if early != Wait || due != Write {
+			t.Errorf("%+v: the verdict is %v after one tick, and %v after two", c, early, due)
+		}
+	}
+}

@@ -6,7 +6,7 @@ import (
 	"sort"
 )
 
-// The constants below define outages. docs/guide/sql.md documents them, and must be updated when they change.
+// The constants below define outages. docs/design/pipes.md and docs/guide/labels.md document them, and must be updated when they change.
 const (
 	// A gap up to a 24th of the window, or up to 10 seconds, is never an outage.
 	shortestShare, shortestGap = 24, 10 * second
