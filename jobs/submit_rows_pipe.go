@@ -120,13 +120,18 @@ func (svc *Service) keepPipeForWindows(ctx context.Context, s *tidemill.Spec) st
 		return ""
 	}
 	p, err := svc.pipeStatus(ctx, s.Stream.Topic)
-	if err != nil || p.State != tidemill.JobFinished || p.Labels != "" || len(p.Joins) == 0 || !strings.HasSuffix(strings.TrimRight(p.Name, "-0123456789"), sql.LabelJoinName("")) {
+	if err != nil || p.State != tidemill.JobFinished || p.Labels != "" || len(p.Joins) == 0 || !isPipeOfStatement(p.Name) {
 		return ""
 	}
 	if _, _, err := svc.startPipe(ctx, &wire.PipeOrder{SQL: []byte(p.SQL), File: "pipe " + p.Name}); err != nil {
 		return fmt.Sprintf("pipe %s has ended, so the model's windows will not include new rows of topic %s: %v", p.Name, p.Topic, err)
 	}
 	return fmt.Sprintf("pipe %s keeps running, so that the model's windows include new rows of topic %s", p.Name, p.Topic)
+}
+
+// isPipeOfStatement reports whether a pipe's name is one that submit gives to the joins of a CREATE MODEL statement.
+func isPipeOfStatement(name string) bool {
+	return strings.HasSuffix(strings.TrimRight(name, "-0123456789"), sql.LabelJoinName(""))
 }
 
 // validateJobBeforePipeStarts validates the job before its pipe starts, and reports whether the pipe's topic exists. If it does

@@ -79,12 +79,20 @@ func (svc *Service) notesOnZeroRowsPipe(ctx context.Context, job *tidemill.Spec,
 	if joining := svc.keepPipeForWindows(ctx, job); joining != "" {
 		notes = []string{note, joining}
 	} else {
-		notes = []string{note + "; keep appending to " + pipe.Topic}
+		notes = []string{note + "; keep appending to " + svc.topicOfUser(ctx, pipe.Topic)}
 	}
 	if pipe.Zeros.Incomplete {
 		notes = append(notes, zerofill.IncompleteNote)
 	}
 	return notes
+}
+
+// topicOfUser returns the topic from which a statement's own pipe fills the given topic, or the given topic if there is no such pipe.
+func (svc *Service) topicOfUser(ctx context.Context, topic string) string {
+	if p, err := svc.pipeStatus(ctx, topic); err == nil && isPipeOfStatement(p.Name) {
+		return p.Topic
+	}
+	return topic
 }
 
 // checkReadsWholeTopic refuses the settings of the stream that would mean something else in the pipe's topic.
