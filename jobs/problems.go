@@ -231,6 +231,10 @@ func (l *problemList) addJudgeProblems() {
 			continue
 		}
 		why := m.Unloaded[l.st.Model]
+		if errtext.ReportsUnreadStore(why) {
+			l.add(wire.SeverityError, wire.ProblemReplica, "No store", "replica "+m.ID+" "+why, errtext.UnreadStoreRemedy)
+			continue
+		}
 		l.add(wire.SeverityError, wire.ProblemReplica, "Load failed", prefixIfNotEmpty("replica "+m.ID+" cannot load the serving version: ", why),
 			errtext.LoadFailureRemedy(l.st.Model, why))
 	}

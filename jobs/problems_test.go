@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -96,6 +97,10 @@ func TestProblems(t *testing.T) {
 		}},
 		{wire.ProblemReplica, "memory", func(_ *Status, f *problemListInputs) {
 			f.members = []wire.SessionLeaseValue{{Unloaded: map[string]string{"m": "no memory", "n": "other"}}}
+		}},
+		{wire.ProblemReplica, "replica r keeps serving, but", func(_ *Status, f *problemListInputs) {
+			f.members = []wire.SessionLeaseValue{{Unloaded: map[string]string{"m": errtext.UnreadStore + ": timed out"}}}
+			f.members[0].ID = "r"
 		}},
 		{wire.ProblemReplica, "replica old runs an older program, which cannot", func(s *Status, f *problemListInputs) {
 			s.Rules = new(tidemill.RulesNow)

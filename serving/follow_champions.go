@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/system/mapped"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // maxBackoff is the longest wait before a version that failed to load is tried again.
@@ -128,7 +129,11 @@ func (s *Server) followChampions(ctx context.Context, m *servedModel) {
 		if err != nil && ctx.Err() == nil {
 			// Only one record is tried at a time, so the same text means the same problem. Log it once.
 			if text := err.Error(); text != complain {
-				s.log.Error("the champion cannot be served; the previous version keeps serving", "model", m.name, "error", err)
+				if errtext.ReportsUnreadStore(text) {
+					s.log.Error("the object store does not answer", "model", m.name, "error", err)
+				} else {
+					s.log.Error("the champion cannot be served; the previous version keeps serving", "model", m.name, "error", err)
+				}
 				complain = text
 				reason := status.Convert(rpc.ToStatus(err)).Message()
 				m.loadError.Store(&reason)
@@ -168,6 +173,9 @@ func (s *Server) idlePollInterval() time.Duration {
 // holds one of the slots that limit concurrent loads.
 func (s *Server) serveLatestChampion(ctx context.Context, m *servedModel, chain *snapshot.Chain, core *Core, placed bool) error {
 	_, rec, damage := registry.LastChampionRecord(ctx, chain)
+	if errors.Is(damage, tidemill.ErrUnavailable) && m.champion.Load() != nil {
+		return fmt.Errorf("%s: %w", errtext.UnreadStore, damage)
+	}
 	if err := s.checkChampionLogUnchanged(ctx, m, rec); err != nil {
 		return err
 	}

@@ -41,3 +41,23 @@ func TestReplicaStartsDuringOutage(t *testing.T) {
 		w.answers("", "2")
 	})
 }
+
+// A replica that has its champion does not report an outage of the store as a failure to load it.
+func TestOutageWhileServing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, faults := storetest.WithFaults(t, memblob.OpenBucket(nil))
+		w := start(t, Config{Models: []string{"m"}, Store: store, Poll: 100 * time.Millisecond})
+		w.publish("m", 1)
+		faults.BreakDownloads(0, io.ErrUnexpectedEOF)
+		retry.Sleep(t.Context(), 2*time.Minute)
+		if why := w.server.Trouble("m"); !errtext.ReportsUnreadStore(why) {
+			t.Errorf("during the outage: %q", why)
+		}
+		w.answers("", "1")
+		faults.Download.Store(nil)
+		retry.Sleep(t.Context(), time.Minute)
+		if why := w.server.Trouble("m"); why != "" {
+			t.Errorf("after the outage: %s", why)
+		}
+	})
+}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -19,6 +20,7 @@ import (
 func newCertsCommand(a *app) *cobra.Command {
 	cfg := rpc.CertConfig{}
 	var days int
+	var renew bool
 	cmd := &cobra.Command{
 		Use:   "certs",
 		Short: "Create a development CA and certificates for a cluster's nodes and users",
@@ -34,18 +36,30 @@ With --name and --right, it creates a certificate for a producer or a team, limi
 jobs and models that the rights name. A right is VERB:NAME, and * in NAME matches any text.
 
 Pass NAME.pem to --tls-cert, NAME-key.pem to --tls-key and ca.pem to --tls-ca. Key files are
-readable only by their owner. Existing files are never overwritten. Keep ca-key.pem off the nodes:
-this key can sign a certificate for any role.`,
+readable only by their owner. Keep ca-key.pem off the nodes: this key can sign a certificate for
+any role. Without --renew, existing files are never overwritten.
+
+With --renew, the command extends the directory's certificates under the same authority, or those
+that --name or --role selects. Their keys, roles and rights stay, and --host adds hosts. Copy the
+listed certificates to the nodes in any order: old and new ones trust each other, and running nodes
+reload them. If the authority would expire before them, it is renewed too; then also copy ca.pem.`,
 		Example: `  tidemill certs --dir certs --host 10.0.0.5 --host ps1.example
   tidemill certs --dir certs --role worker --name worker7 --host 10.0.0.7
-  tidemill certs --dir certs --name shop --right 'produce:shop-*,train:shop-*,manage:shop-*'`,
+  tidemill certs --dir certs --name shop --right 'produce:shop-*,train:shop-*,manage:shop-*'
+  tidemill certs --dir certs --renew`,
 		Args: argCountValidator(0, 0),
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			if days < 1 || days > 36500 {
 				return tidemill.Invalid("--days %d is out of range", "give a number from 1 to 36500", days)
 			}
-			cfg.Life = time.Duration(days) * 24 * time.Hour
-			made, err := rpc.MakeCerts(cfg)
+			if !renew || cmd.Flags().Changed("days") {
+				cfg.Life = time.Duration(days) * 24 * time.Hour
+			}
+			issue := rpc.MakeCerts
+			if renew {
+				issue = rpc.RenewCerts
+			}
+			made, err := issue(cfg)
 			if errors.Is(err, tidemill.ErrExists) {
 				return start.InvalidSettingError{Err: err}
 			}
@@ -56,6 +70,9 @@ this key can sign a certificate for any role.`,
 				return printJSONLines(a, made)
 			}
 			showCerts(a.textWriter(), made)
+			if renew {
+				fmt.Fprintln(a.textWriter(), "\nCopy the files of the first column to the nodes and users that have them. The keys are unchanged.")
+			}
 			return nil
 		},
 	}
@@ -65,7 +82,8 @@ this key can sign a certificate for any role.`,
 	fl.StringSliceVar(&cfg.Rights, "right", nil, "rights of the certificate, each VERB:NAME; the verbs are "+strings.Join(rights.AllVerbs(), ", "))
 	fl.StringVar(&cfg.Name, "name", "", "file name of a single certificate for all the roles given")
 	fl.StringSliceVar(&cfg.Hosts, "host", nil, "host names and IP addresses of the nodes, in addition to localhost, 127.0.0.1 and ::1")
-	fl.IntVar(&days, "days", 365, "how long the certificates are valid")
+	fl.IntVar(&days, "days", 365, "how long the certificates are valid; with --renew, a longer former lifetime is the default")
+	fl.BoolVar(&renew, "renew", false, "extend the directory's certificates under the same authority")
 	_ = cmd.MarkFlagDirname("dir")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(rpc.Roles(), cobra.ShellCompDirectiveNoFileComp))
 	return cmd

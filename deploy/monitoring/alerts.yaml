@@ -155,4 +155,4 @@ groups:
         expr: tidemill_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "The certificate of node {{ $labels.instance }} expires within two weeks: replace its files, running nodes take the new ones."}
+        annotations: {summary: "The certificate of node {{ $labels.instance }} expires within two weeks: renew it with tidemill certs --renew and copy the files, running nodes take the new ones."}

@@ -95,10 +95,8 @@ func (k alertingMetricsCollector) Collect(c chan<- prometheus.Metric) {
 	ids, _ := k.n.reach.unreachedMembers()
 	c <- prometheus.MustNewConstMetric(unreached, prometheus.GaugeValue, float64(len(ids)))
 	expires := math.Inf(1)
-	if k.n.cfg.Security.TLS() {
-		if own, ok, err := k.n.cfg.Security.ReadOwnCert(); err == nil && ok {
-			expires = float64(own.Expires.Unix())
-		}
+	if end, ok := k.n.certificateExpiry(); ok {
+		expires = float64(end.Unix())
 	}
 	c <- prometheus.MustNewConstMetric(certExpiry, prometheus.GaugeValue, expires)
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // checkOwnCertificate refuses to start with a certificate that the other nodes would refuse.
@@ -19,12 +21,21 @@ func (n *Node) checkOwnCertificate() error {
 	if n.cfg.hasRole(RoleStream) && n.cfg.StreamURL == "" {
 		addrs = append(addrs, n.cfg.AdvertiseStream)
 	}
-	now := time.Now()
-	if err := n.cfg.Security.CheckOwnCert(now, rpc.AdvertisedHosts(addrs...), n.cfg.Roles); err != nil {
-		return err
-	}
-	if own, ok, err := n.cfg.Security.ReadOwnCert(); err == nil && ok && own.Expires.Sub(now) < rpc.Soon {
-		n.log.Warn("the certificate expires soon; replace its files, no restart is needed", "on", own.Expires)
+	return n.cfg.Security.CheckOwnCert(time.Now(), rpc.AdvertisedHosts(addrs...), n.cfg.Roles)
+}
+
+// certificateExpiry returns the time at which the node's certificate expires, and false if it has none.
+func (n *Node) certificateExpiry() (time.Time, bool) {
+	own, ok, err := n.cfg.Security.ReadOwnCert()
+	return own.Expires, ok && err == nil
+}
+
+// warnOfCertificateExpiry logs a warning once a day while the node's certificate expires soon, until ctx ends.
+func (n *Node) warnOfCertificateExpiry(ctx context.Context) error {
+	for ; ctx.Err() == nil; retry.Sleep(ctx, 24*time.Hour) {
+		if end, ok := n.certificateExpiry(); ok && time.Until(end) < rpc.Soon {
+			n.log.Warn("the certificate expires soon; "+rpc.RenewalAdvice, "on", end)
+		}
 	}
 	return nil
 }

@@ -255,6 +255,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	g.Go(func() error { return n.followLeaseTTLChanges(gctx) })
 	g.Go(func() error { return n.runSessions(gctx) })
 	g.Go(func() error { return n.watchForLostVolume(gctx) })
+	g.Go(func() error { return n.warnOfCertificateExpiry(gctx) })
 	if n.broker != nil {
 		g.Go(func() error { return n.broker.AwaitFailure(gctx) })
 		g.Go(func() error { return n.watchForOtherStreamHost(gctx) })

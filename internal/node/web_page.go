@@ -19,6 +19,12 @@ func (n *Node) newWebPage() *page.Page {
 	return page.New(page.Config{
 		Node: page.NodeInfo{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Command: trainerProxy{n}, History: qualityServiceProxy{n}, Serving: n.serving,
 		Store: n.bucket, Stream: n.source,
+		TrainerRefuses: n.checkMayForwardCommands() != nil,
+		Leader: func(ctx context.Context) error {
+			_, err := jobrecord.Leader(ctx, n.sessions)
+			return err
+		},
+		Expiry: n.certificateExpiry,
 		Judging: func(ctx context.Context, model string) (*wire.JudgeStatus, error) {
 			return jobrecord.ReadJudgeLeaseState(ctx, n.sessions, model)
 		},

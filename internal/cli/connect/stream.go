@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/broker"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
@@ -70,7 +72,7 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 		return nil, fmt.Errorf("%w; see --stream-user and the other NATS flags", err)
 	}
 	if err != nil && ctx.Err() == nil {
-		return nil, fmt.Errorf("no stream answers at %s; start a node with `tidemill start`, or name one with --stream-url or --data-dir: %w", url, err)
+		return nil, explainUnreachableStream(err, url)
 	}
 	if err == nil && own {
 		if err = node.CheckStreamBelongsToCluster(dctx, nc, DataDir(p.DataDir)); err != nil {
@@ -79,6 +81,17 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 		}
 	}
 	return nc, err
+}
+
+// explainUnreachableStream adds the address and a remedy to a failure to connect to the stream.
+func explainUnreachableStream(err error, url string) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "read" && op.Timeout() {
+		return errUnresponsive("stream", url)
+	}
+	if why := rpc.ExplainTLSError(err); why != err {
+		return errHandshake("stream", url, why.Error())
+	}
+	return fmt.Errorf("no stream answers at %s; start a node with `tidemill start`, or name one with --stream-url or --data-dir: %w", url, err)
 }
 
 // fullWait is how long an append waits for space in a full stream while a job still needs the stored rows. It spans a few

@@ -139,14 +139,27 @@ func ExplainUnreachable(ctx context.Context, err error, who, addr, flag string) 
 		return err
 	}
 	_, why, dialled := strings.Cut(wire.Message, "connection error: desc = ")
-	if !dialled {
+	unresponsive := rpc.IsUnresponsive(err)
+	if !dialled && !unresponsive {
 		return err
 	}
-	why = strings.Trim(why, `"`)
-	why = why[strings.LastIndex(why, "transport: ")+len("transport: "):]
-	if strings.HasPrefix(why, "Error while dialing") {
+	why = strings.TrimPrefix(strings.Trim(why, `"`), "transport: ")
+	switch {
+	case wire.Answered:
+		return fmt.Errorf("the %s at %s gets no answer from a node that it needs: %v; try again, and see its log: %w", who, addr, err, tidemill.ErrUnavailable)
+	case unresponsive:
+		return errUnresponsive(who, addr)
+	case strings.HasPrefix(why, "Error while dialing"):
 		return fmt.Errorf("no %s answers at %s; start one with `tidemill start`, or name one with %s or --data-dir: %w", who, addr, flag, tidemill.ErrUnavailable)
 	}
+	return errHandshake(who, addr, why)
+}
+
+func errUnresponsive(who, addr string) error {
+	return fmt.Errorf("the %s at %s accepts connections, but does not answer in time; %s: %w", who, addr, rpc.UnresponsiveAdvice, tidemill.ErrUnavailable)
+}
+
+func errHandshake(who, addr, why string) error {
 	return fmt.Errorf("cannot connect to the %s at %s: %s; check --tls-cert, --tls-key and --tls-ca: %w", who, addr, why, tidemill.ErrUnavailable)
 }
 

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/text/timetext"
@@ -53,8 +54,14 @@ func (e *checker) checkCluster(ctx context.Context) {
 		e.addFinding("node", OK, "answers", "")
 		e.addFinding("leader", Fail, "no trainer leads: %v", "wait a few seconds; if that does not help, start a node with role trainer", err)
 		return
+	case errors.Is(err, tidemill.ErrDenied) && e.isAdmin():
+		e.addFinding("node", Warn, "it answers, but with certificates only a node with role trainer shows the cluster", "give --server of such a node")
+		return
 	case errors.Is(err, tidemill.ErrDenied):
 		e.addFinding("node", Warn, "it answers, but shows the cluster only to certificates with the role admin", "give such a certificate with --tls-cert and --tls-key")
+		return
+	case rpc.IsUnresponsive(err) && conn.GetState() != connectivity.Ready:
+		e.addFinding("node", Fail, "it accepts connections, but does not answer in time", rpc.UnresponsiveAdvice)
 		return
 	case conn.GetState() != connectivity.Ready:
 		e.addFinding("node", Fail, "no answer: %v", "check that it runs, its address (--server) and the certificates (--tls-ca)", err)
@@ -211,10 +218,23 @@ func (e *checker) checkClock(ctx context.Context) {
 		return
 	}
 	resp.Body.Close()
-	// The header has a resolution of one second.
-	if at, err := http.ParseTime(resp.Header.Get("Date")); err == nil && now.Sub(at).Abs() > skew+time.Second {
-		e.addFinding("clock", Warn, "differs from the node's clock by %v", "synchronize the clocks with NTP", now.Sub(at).Round(time.Second))
+	e.checkNodeCertificate(resp.TLS)
+	at, err := http.ParseTime(resp.Header.Get("Date"))
+	if off := clockOffset(now, e.cfg.Now(), at); err == nil && off.Abs() > skew+time.Second { // the header has a resolution of one second
+		e.addFinding("clock", Warn, "differs from the node's clock by %v", "synchronize the clocks with NTP", off.Round(time.Second))
 		return
 	}
 	e.addFinding("clock", OK, "%s, in agreement with the node", "", timetext.Format(now))
+}
+
+// clockOffset returns the least time by which this machine's clock is ahead of a node's. The node has read the time at between the
+// moments when a request was sent and its answer was received, so a slow answer is no offset.
+func clockOffset(sent, received, at time.Time) time.Duration {
+	switch {
+	case at.Before(sent):
+		return sent.Sub(at)
+	case at.After(received):
+		return received.Sub(at)
+	}
+	return 0
 }

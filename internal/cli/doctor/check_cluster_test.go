@@ -3,9 +3,13 @@ package doctor
 import (
 	"context"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/test/bufconn"
@@ -40,4 +44,23 @@ func TestSlowListOfJobs(t *testing.T) {
 			t.Errorf("a stopped node: %+v", got)
 		}
 	})
+}
+
+// The time that a node takes to answer is no difference between the clocks.
+func TestClockOfASlowNode(t *testing.T) {
+	for nodeAhead, want := range map[time.Duration]Status{0: OK, time.Minute: Warn, -time.Minute: Warn} {
+		var elapsed atomic.Int64
+		now := func() time.Time { return builtIn.Add(time.Duration(elapsed.Load())) }
+		slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			elapsed.Add(int64(7 * time.Second))
+			w.Header().Set("Date", now().Add(nodeAhead).Format(http.TimeFormat))
+		}))
+		e := &checker{cfg: Config{Now: now}, running: true}
+		e.info.HTTP = slow.Listener.Addr().String()
+		e.checkClock(t.Context())
+		slow.Close()
+		if len(e.found) != 1 || e.found[0].Status != want {
+			t.Errorf("with the node's clock %v ahead: %+v", nodeAhead, e.found)
+		}
+	}
 }

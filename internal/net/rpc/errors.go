@@ -107,6 +107,8 @@ type Error struct {
 	Code    codes.Code
 	Message string
 	Again   time.Duration // retry delay that the server requested; 0 if it requested none
+	// Answered is true if the server has sent the error. A failed connection that it describes is then one of the server's own.
+	Answered bool
 }
 
 func (e *Error) Error() string { return e.Message }
@@ -158,12 +160,16 @@ func FromStatus(err error) error {
 		if !ok || info.GetDomain() != domain {
 			continue
 		}
+		e.Answered = true
 		for _, k := range kinds {
 			// Ignore a reason that does not match the code, because ToStatus did not write it.
 			if k.reason == info.GetReason() && k.code == st.Code() {
 				e.Kind = k.kind
 			}
 		}
+	}
+	if e.Code == codes.Unavailable && !e.Answered && reportsSilence(e.Message) {
+		e.Message = unresponsive // gRPC's own text would suggest a fault of the certificates
 	}
 	return e
 }

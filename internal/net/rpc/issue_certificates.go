@@ -70,7 +70,7 @@ type CertConfig struct {
 	Now func() time.Time
 }
 
-// Certificate describes a certificate that MakeCerts created. Its files are in CertConfig.Dir.
+// Certificate describes a certificate that MakeCerts created or RenewCerts renewed. Its files are in CertConfig.Dir.
 type Certificate struct {
 	Name    string    `json:"name"`
 	Cert    string    `json:"cert"` // name of the certificate file; the field Key names the private key's file
@@ -85,6 +85,8 @@ const (
 	year     = 365 * 24 * time.Hour
 	caLife   = 10 * year
 	backdate = time.Hour // certificates are backdated, because other machines' clocks may be behind
+
+	caNamePrefix = "Tidemill development CA "
 )
 
 // MakeCerts creates certificates that are signed by a private certificate authority. If the directory has no authority,
@@ -134,11 +136,11 @@ func MakeCerts(cfg CertConfig) ([]Certificate, error) {
 
 // certsToIssue validates the configuration and lists the certificates to create.
 func (cfg CertConfig) certsToIssue() ([]Certificate, error) {
+	if err := checkHosts(cfg.Hosts); err != nil {
+		return nil, err
+	}
 	hosts := []string{"localhost", "127.0.0.1", "::1"}
 	for _, h := range cfg.Hosts {
-		if h == "" || strings.ContainsAny(h, " /") || net.ParseIP(h) == nil && strings.Contains(h, ":") {
-			return nil, tidemill.Invalid("%.80q is not a host", "give names or IP addresses, without ports", h)
-		}
 		if !slices.Contains(hosts, h) {
 			hosts = append(hosts, h)
 		}
@@ -191,6 +193,15 @@ func (cfg CertConfig) certsToIssue() ([]Certificate, error) {
 	return []Certificate{one(cfg.Name, roles)}, nil
 }
 
+func checkHosts(hosts []string) error {
+	for _, h := range hosts {
+		if h == "" || strings.ContainsAny(h, " /") || net.ParseIP(h) == nil && strings.Contains(h, ":") {
+			return tidemill.Invalid("%.80q is not a host", "give names or IP addresses, without ports", h)
+		}
+	}
+	return nil
+}
+
 func checkRoleName(r string) error {
 	if slices.Contains(Roles(), r) {
 		return nil
@@ -211,7 +222,7 @@ func makeCA(cfg CertConfig) (*x509.Certificate, crypto.Signer, error) {
 	}
 	now, number := cfg.Now(), newSerialNumber()
 	t := &x509.Certificate{
-		SerialNumber: number, Subject: pkix.Name{CommonName: "Tidemill development CA " + hex.EncodeToString(number.Bytes()[:4])},
+		SerialNumber: number, Subject: pkix.Name{CommonName: caNamePrefix + hex.EncodeToString(number.Bytes()[:4])},
 		NotBefore: now.Add(-backdate), NotAfter: now.Add(max(caLife, cfg.Life)),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
@@ -251,7 +262,7 @@ func loadCA(dir string) (*x509.Certificate, crypto.Signer, error) {
 func (cfg CertConfig) issue(c Certificate, ca *x509.Certificate, caKey crypto.Signer) (time.Time, error) {
 	now := cfg.Now()
 	if now.After(ca.NotAfter) {
-		return time.Time{}, tidemill.Invalid("the authority in ca.pem expired on %s", "use another directory for a new one", formatTime(ca.NotAfter))
+		return time.Time{}, tidemill.Invalid("the authority in ca.pem expired on %s", "renew it and its certificates with --renew", formatTime(ca.NotAfter))
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -281,15 +292,21 @@ func (cfg CertConfig) issue(c Certificate, ca *x509.Certificate, caKey crypto.Si
 	if slices.ContainsFunc(c.Roles, func(r string) bool { return slices.Contains(AllNodeRoles(), r) }) {
 		t.ExtKeyUsage = append(t.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
-	for _, h := range c.Hosts {
-		if ip := net.ParseIP(h); ip != nil {
-			t.IPAddresses = append(t.IPAddresses, ip)
-		} else {
-			t.DNSNames = append(t.DNSNames, h)
-		}
-	}
+	addHosts(t, c.Hosts)
 	_, err = signAndWriteCert(cfg.Dir, c.Name, t, ca, key, caKey)
 	return t.NotAfter.Truncate(time.Second), err
+}
+
+// addHosts adds the names and IP addresses that a certificate does not have yet.
+func addHosts(t *x509.Certificate, hosts []string) {
+	for _, h := range hosts {
+		switch ip := net.ParseIP(h); {
+		case ip == nil && !slices.Contains(t.DNSNames, h):
+			t.DNSNames = append(t.DNSNames, h)
+		case ip != nil && !slices.ContainsFunc(t.IPAddresses, ip.Equal):
+			t.IPAddresses = append(t.IPAddresses, ip)
+		}
+	}
 }
 
 func newSerialNumber() *big.Int {
@@ -333,7 +350,7 @@ func createPEMFile(path, kind string, der []byte, mode os.FileMode) error {
 }
 
 func errFileExists(name string) error {
-	return fmt.Errorf("%s is already there and is not overwritten; use another directory or name: %w", name, tidemill.ErrExists)
+	return fmt.Errorf("%s is already there and is not overwritten; use another name, or give --renew to extend the certificates under the same authority: %w", name, tidemill.ErrExists)
 }
 
 func formatTime(t time.Time) string { return timetext.Format(t) }

@@ -17,13 +17,16 @@ import (
 // Soon is the remaining lifetime below which a certificate causes an expiry warning.
 const Soon = 14 * 24 * time.Hour
 
+// RenewalAdvice is the remedy for a certificate that has expired or expires soon.
+const RenewalAdvice = "run `tidemill certs --renew` with the --dir that holds ca-key.pem, and copy the files that it lists; running nodes reload them"
+
 // CertInfo describes the roles, rights, hosts and expiry of a process's own certificate.
 type CertInfo struct {
 	Roles   []string
 	Rights  rights.Set
 	Hosts   []string
-	Expires time.Time
-	Raw     []byte // the certificate in DER encoding
+	Expires time.Time // when the certificate expires, or its authority in the CA file if that is sooner
+	Raw     []byte    // the certificate in DER encoding
 }
 
 // ReadOwnCert reads this process's certificate. It returns false if none is configured.
@@ -36,11 +39,38 @@ func (s TransportSecurity) ReadOwnCert() (CertInfo, bool, error) {
 		return CertInfo{}, false, err
 	}
 	leaf := m.cert.Leaf
-	hosts := slices.Clone(leaf.DNSNames)
-	for _, ip := range leaf.IPAddresses {
+	return CertInfo{Roles: certRoles(leaf), Rights: rights.FromURIs(leaf.URIs), Hosts: namesAndAddresses(leaf), Expires: m.expiry(), Raw: leaf.Raw}, true, nil
+}
+
+func namesAndAddresses(c *x509.Certificate) []string {
+	hosts := slices.Clone(c.DNSNames)
+	for _, ip := range c.IPAddresses {
 		hosts = append(hosts, ip.String())
 	}
-	return CertInfo{Roles: certRoles(leaf), Rights: rights.FromURIs(leaf.URIs), Hosts: hosts, Expires: leaf.NotAfter, Raw: leaf.Raw}, true, nil
+	return hosts
+}
+
+// verify returns the chains that lead from the certificate to a trusted authority at the given time.
+func (m *loadedCerts) verify(at time.Time) ([][]*x509.Certificate, error) {
+	between := x509.NewCertPool()
+	for _, der := range m.cert.Certificate[1:] {
+		if c, err := x509.ParseCertificate(der); err == nil {
+			between.AddCert(c)
+		}
+	}
+	return m.cert.Leaf.Verify(x509.VerifyOptions{
+		Roots: m.pool, Intermediates: between, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	})
+}
+
+// expiry returns the time at which the certificate, or one that it depends on, expires or has expired.
+func (m *loadedCerts) expiry() time.Time {
+	if m.pool != nil {
+		if chains, err := m.verify(m.cert.Leaf.NotBefore); err == nil {
+			return PeerExpiry(tls.ConnectionState{VerifiedChains: chains})
+		}
+	}
+	return m.cert.Leaf.NotAfter
 }
 
 // CheckOwnCert reads the files and returns an error if peers would refuse the certificate at time now. That is the case if
@@ -59,17 +89,11 @@ func (s TransportSecurity) CheckOwnCert(now time.Time, hosts, roles []string) er
 	}
 	leaf := m.cert.Leaf
 	if m.pool != nil {
-		between := x509.NewCertPool()
-		for _, der := range m.cert.Certificate[1:] {
-			if c, err := x509.ParseCertificate(der); err == nil {
-				between.AddCert(c)
-			}
-		}
-		_, err := leaf.Verify(x509.VerifyOptions{
-			Roots: m.pool, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
-		})
+		_, err := m.verify(now)
 		if unknown := (x509.UnknownAuthorityError{}); errors.As(err, &unknown) {
 			return tidemill.Invalid("the certificate of --tls-cert was not signed by an authority of --tls-ca", "give the authority that signed it, beside those of the other nodes")
+		} else if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && now.After(invalid.Cert.NotAfter) {
+			return tidemill.Invalid("the authority of --tls-ca expired on %s", RenewalAdvice, formatTime(invalid.Cert.NotAfter))
 		} else if err != nil {
 			return tidemill.Invalid("the certificate of --tls-cert cannot be verified with the authorities of --tls-ca: %s", "make a new one, or a new authority", err)
 		}
@@ -78,7 +102,7 @@ func (s TransportSecurity) CheckOwnCert(now time.Time, hosts, roles []string) er
 		if err := leaf.VerifyHostname(h); err != nil {
 			own, _, _ := s.ReadOwnCert()
 			return tidemill.Invalid("others would dial this node as %s, and the certificate of --tls-cert is for %s",
-				"make one with: tidemill certs --host "+h+", or --advertise a host that it names", h, joinHostsOrNone(own.Hosts))
+				"add the host with: tidemill certs --renew --host "+h+", or --advertise a host that it names", h, joinHostsOrNone(own.Hosts))
 		}
 	}
 	have := certRoles(leaf)
@@ -105,7 +129,7 @@ func (m *loadedCerts) checkValidity(now time.Time) error {
 	}
 	switch leaf := m.cert.Leaf; {
 	case now.After(leaf.NotAfter):
-		return tidemill.Invalid("the certificate of --tls-cert expired on %s", "replace it: the files are read again when they change", formatTime(leaf.NotAfter))
+		return tidemill.Invalid("the certificate of --tls-cert expired on %s", RenewalAdvice, formatTime(leaf.NotAfter))
 	case now.Before(leaf.NotBefore):
 		return tidemill.Invalid("the certificate of --tls-cert is not valid before %s, and this machine's clock says %s", "check the clock, or make a new one", formatTime(leaf.NotBefore), formatTime(now))
 	}
@@ -148,7 +172,7 @@ func explainHandshakeError(err error) string {
 		if c := invalid.Cert; c != nil && !time.Now().After(c.NotAfter) {
 			return fmt.Sprintf("the other side's certificate is not valid before %s; check both clocks", formatTime(c.NotBefore))
 		} else if c != nil {
-			return fmt.Sprintf("the other side's certificate expired on %s", formatTime(c.NotAfter))
+			return fmt.Sprintf("the other side's certificate expired on %s; `tidemill certs --renew` renews it", formatTime(c.NotAfter))
 		}
 		return "the other side's certificate has expired or is not valid yet"
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
@@ -162,7 +186,7 @@ func explainHandshakeError(err error) string {
 	case errors.As(err, &alert) && alert.Op == "remote error": // crypto/tls does not export its alert type, so match the text
 		switch alert.Err.Error() {
 		case "tls: expired certificate":
-			return "the other side says that the certificate shown to it has expired or is not valid yet"
+			return "the other side says that the certificate shown to it has expired or is not valid yet; `tidemill certs --renew` renews it"
 		case "tls: unknown certificate authority":
 			return "the other side does not trust the authority of the certificate shown to it"
 		case "tls: certificate required":

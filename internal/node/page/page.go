@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"sync"
+	"time"
 
 	"gocloud.dev/blob"
 	"google.golang.org/grpc/status"
@@ -27,6 +28,12 @@ type Config struct {
 	Node NodeInfo
 	// Command sends commands to the leading trainer.
 	Command link.Commander
+	// TrainerRefuses is set if this node's certificate does not allow it to ask the trainer. The page then has no jobs.
+	TrainerRefuses bool
+	// Leader returns an error unless a trainer holds the leader's lease: tidemill.ErrNotReady if none does. It may be nil.
+	Leader func(context.Context) error
+	// Expiry returns the time at which the node's certificate expires, and false if it has none. It may be nil.
+	Expiry func() (time.Time, bool)
 	// History provides the data of the charts, and the jobs and versions that compete to serve each model.
 	History history.Service
 	// Serving is this node's prediction server, or nil if the node does not serve.
@@ -71,6 +78,7 @@ type Page struct {
 	cfg Config
 
 	jobs        cache[[]jobs.Status]
+	leader      cache[struct{}]
 	sessions    cache[[]wire.Session]
 	contenders  cache[[]wire.Contender]
 	topics      cache[[]diskspace.TopicUsage]
@@ -96,19 +104,27 @@ func (p *Page) Routes() map[string]http.HandlerFunc {
 		"/{$}":                       serveIndex,
 		"/page/":                     serveAsset,
 		"/page/state":                p.serveState,
-		"/page/versions/{model...}":  p.serveVersions,
-		"/page/charts/{model...}":    p.serveQualityCharts,
+		"/page/versions/{model...}":  p.needsTrainer(p.serveVersions),
+		"/page/charts/{model...}":    p.needsTrainer(p.serveQualityCharts),
 		"/page/drift/{model...}":     p.serveDrift,
-		"/page/curves/{model...}":    p.serveEvaluationCurves,
+		"/page/curves/{model...}":    p.needsTrainer(p.serveEvaluationCurves),
 		"/page/series/{model...}":    p.serveSeries,
-		"/page/matters/{model...}":   p.serveImportance,
-		"/page/settings/{model...}":  p.serveJobYAML,
-		"/page/incidents/{model...}": p.serveIncidents,
+		"/page/matters/{model...}":   p.needsTrainer(p.serveImportance),
+		"/page/settings/{model...}":  p.needsTrainer(p.serveJobYAML),
+		"/page/incidents/{model...}": p.needsTrainer(p.serveIncidents),
 	}
 	for pattern, h := range routes {
 		routes[pattern] = readOnlyHandler(h)
 	}
 	return routes
+}
+
+// needsTrainer returns the handler of a route whose data come from the trainer, or a refusal if this node may not ask for them.
+func (p *Page) needsTrainer(next http.HandlerFunc) http.HandlerFunc {
+	if !p.cfg.TrainerRefuses {
+		return next
+	}
+	return func(w http.ResponseWriter, _ *http.Request) { writeError(w, http.StatusForbidden, onlyOnTrainers) }
 }
 
 // readOnlyHandler sets the headers that all responses have, and refuses methods other than GET and HEAD.

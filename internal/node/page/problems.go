@@ -1,14 +1,21 @@
 package page
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/quality/columnstats"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/internal/text/timetext"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -24,12 +31,31 @@ type Problem struct {
 	Drift bool `json:"drift,omitempty"`
 }
 
-func unreachableProblem(err error) Problem {
-	return Problem{
-		Title: "No trainer",
-		What:  "The trainer does not answer: " + errorText(err),
-		Do:    "Loaded versions keep serving. Check that a node with role trainer is running, and read its log.",
+// trainerProblems returns the reason why the trainer cannot be asked, if there is one. listErr is the error of the list of jobs, and
+// leaderErr that of the leader's lease.
+func trainerProblems(listErr, leaderErr error) []Problem {
+	const serving = "Loaded versions keep serving. "
+	switch {
+	case listErr == nil && leaderErr == nil:
+		return nil
+	case leaderErr != nil && !errors.Is(leaderErr, tidemill.ErrNotReady):
+		return []Problem{{Title: "No stream", What: "The stream does not answer, so the state of the jobs is unknown.",
+			Do: serving + "Check that the node with role stream, or the servers that --stream names, are running."}}
+	case leaderErr == nil && errors.Is(listErr, context.DeadlineExceeded):
+		return []Problem{{Title: "No job list", What: "A trainer leads, but has not listed the jobs in time.",
+			Do: serving + "Check the object store, and the load and the log of the leading trainer."}}
 	}
+	return []Problem{{Title: "No trainer", What: "The trainer does not answer: " + errorText(cmp.Or(leaderErr, listErr)),
+		Do: serving + "Check that a node with role trainer is running, and read its log."}}
+}
+
+// certificateProblems returns a problem if the node has a certificate, and that expires soon.
+func certificateProblems(expiry time.Time, has bool) []Problem {
+	if !has || time.Until(expiry) >= rpc.Soon {
+		return nil
+	}
+	what := "This node's certificate is valid only until " + timetext.Format(expiry) + "."
+	return []Problem{{Title: "Certificate", What: what, Do: capitalize(rpc.RenewalAdvice) + ".", Minor: true}}
 }
 
 // jobProblems returns the problems of a job or pipe. model is the name under which the page lists it.
@@ -53,7 +79,10 @@ func capitalize(s string) string {
 // servingProblems returns the problems with a model's requests on this node. loadError is the reason why its champion cannot be loaded, or "".
 func servingProblems(m *Model, loadError string) []Problem {
 	var out []Problem
-	if loadError != "" {
+	switch {
+	case errtext.ReportsUnreadStore(loadError):
+		out = append(out, Problem{Model: m.Name, Title: "No store", What: "This node " + loadError, Do: errtext.UnreadStoreRemedy})
+	case loadError != "":
 		out = append(out, Problem{Model: m.Name, Title: "Load failed", What: "This node cannot load the champion: " + loadError, Do: errtext.LoadFailureRemedy(m.Name, loadError)})
 	}
 	t := m.Traffic

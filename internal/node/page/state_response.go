@@ -123,7 +123,11 @@ type Member struct {
 	Leaving bool     `json:"leaving,omitempty"`
 }
 
-const notForClients = "jobs, versions and members are shown only to clients with an admin certificate"
+// The values of State.Limits.
+const (
+	notForClients  = "jobs, versions and members are shown only to clients with an admin certificate"
+	onlyOnTrainers = "with certificates, jobs, their problems, versions and members are shown only on the page of a node with role trainer"
+)
 
 // stateTTL is how long the trainer's lists of jobs, members and contenders are cached.
 const stateTTL = time.Second
@@ -140,20 +144,23 @@ func (p *Page) serveState(w http.ResponseWriter, r *http.Request) {
 func (p *Page) buildState(ctx context.Context, rights ViewerRights, wantsForm func(model string) bool) *State {
 	st := &State{Node: p.cfg.Node, Wrong: []Problem{}, Models: []Model{}, Members: []Member{}}
 	var all []jobs.Status
-	if rights.Jobs {
+	listed := false // whether the trainer has answered; if not, further requests would only delay the page
+	switch {
+	case !rights.Jobs:
+		st.Limits = notForClients
+	case p.cfg.TrainerRefuses:
+		st.Limits = onlyOnTrainers
+		st.Wrong = append(st.Wrong, trainerProblems(nil, p.checkLeader(ctx))...)
+	default:
 		var err error
 		all, err = p.jobStatuses(ctx)
-		if err != nil {
-			st.Wrong = append(st.Wrong, unreachableProblem(err))
+		if listed = err == nil; !listed {
+			st.Wrong = append(st.Wrong, trainerProblems(err, p.checkLeader(ctx))...)
 		}
 		all = slices.DeleteFunc(slices.Clone(all), func(j jobs.Status) bool { return rights.isOutOfScope(modelFromJobStatus(&j).Name) })
-		if members, err := p.sessions.get("", stateTTL, func() ([]wire.Session, error) {
-			return queryLeader[[]wire.Session](ctx, p.cfg.Command, jobs.VerbMembers, nil)
-		}); err == nil {
-			st.Members = p.memberWorkloads(members, all)
-		}
-	} else {
-		st.Limits = notForClients
+	}
+	if rights.Jobs && p.cfg.Expiry != nil {
+		st.Wrong = append(st.Wrong, certificateProblems(p.cfg.Expiry())...)
 	}
 	shown := map[string]bool{}
 	for i := range all {
@@ -166,8 +173,11 @@ func (p *Page) buildState(ctx context.Context, rights ViewerRights, wantsForm fu
 		st.Models = append(st.Models, m)
 		st.Wrong = append(st.Wrong, jobProblems(&all[i], m.Name)...)
 	}
-	if rights.Jobs {
+	if listed {
+		p.addMembers(ctx, st, all)
 		p.addContenders(ctx, st, rights)
+	}
+	if rights.Jobs && !p.cfg.TrainerRefuses {
 		p.addTopics(ctx, st, rights)
 		p.addJoins(ctx, st, rights, wantsForm)
 	}
@@ -188,6 +198,32 @@ func (p *Page) buildState(ctx context.Context, rights ViewerRights, wantsForm fu
 		st.Wrong = append(st.Wrong, servingProblems(m, loadError)...)
 	}
 	return st
+}
+
+// leaderTimeout bounds how long the page waits for the stream to return the leader's lease.
+const leaderTimeout = 3 * time.Second
+
+// checkLeader returns the result of Config.Leader.
+func (p *Page) checkLeader(ctx context.Context) error {
+	if p.cfg.Leader == nil {
+		return nil
+	}
+	_, err := p.leader.get("", stateTTL, func() (struct{}, error) {
+		ctx, cancel := detachContext(ctx, leaderTimeout)
+		defer cancel()
+		return struct{}{}, p.cfg.Leader(ctx)
+	})
+	return err
+}
+
+// addMembers adds the processes of the cluster, with their work on the given jobs.
+func (p *Page) addMembers(ctx context.Context, st *State, all []jobs.Status) {
+	members, err := p.sessions.get("", stateTTL, func() ([]wire.Session, error) {
+		return queryLeader[[]wire.Session](ctx, p.cfg.Command, jobs.VerbMembers, nil)
+	})
+	if err == nil {
+		st.Members = p.memberWorkloads(members, all)
+	}
 }
 
 // findOrAddModel returns the entry with the given name. It adds an entry if there is none, as for a model without a job.

@@ -38,7 +38,7 @@ const (
 	ProblemWorse    = "worse"    // the serving version does worse than the baseline
 	ProblemOutput   = "output"   // a further output of a graph does worse than its constant
 	ProblemUnserved = "unserved" // no version serves
-	ProblemReplica  = "replica"  // a replica cannot load the serving version
+	ProblemReplica  = "replica"  // a replica cannot load the serving version, or cannot look for a newer one
 	ProblemScorer   = "scorer"   // a scoring process has crashed
 	ProblemReleases = "releases" // the nodes run different releases
 	ProblemUnknown  = "unknown"  // the status cannot be read

@@ -101,3 +101,13 @@ func LoadFailureRemedy(model, reason string) string {
 	}
 	return "The previous version, if any, keeps serving, and the replica keeps trying."
 }
+
+// UnreadStore begins the report of a replica that serves a model, and cannot ask the object store whether the model has a newer version.
+// Replicas report it in place of a failure to load a version. UnreadStoreRemedy is the advice for it.
+const (
+	UnreadStore       = "keeps serving, but cannot look for newer versions in the object store"
+	UnreadStoreRemedy = "Check that the object store runs, and that the replica can reach it. The replica keeps trying."
+)
+
+// ReportsUnreadStore reports whether a replica's report begins with UnreadStore.
+func ReportsUnreadStore(reason string) bool { return strings.HasPrefix(reason, UnreadStore) }

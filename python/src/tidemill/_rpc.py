@@ -131,9 +131,23 @@ def kind_of(details: bytes) -> str:
     return ""
 
 
+def unresponsive(who: str, address: str) -> UnavailableError:
+    """Returns the error for a process that accepts connections and stays silent."""
+    return UnavailableError(
+        f"the {who} at {address} does not answer in time; check whether its process is suspended or its machine is overloaded"
+    )
+
+
 def unreachable(text: str, who: str, address: str) -> UnavailableError:
     """Returns the error for a connection that could not be established, with a remedy."""
     low = text.lower()
+    silent = ("before receiving settings", "handshake timed out", "handshaker shutdown", "read failed (endpoint closing)")
+    if any(w in low for w in silent):
+        e = unresponsive(who, address)
+        e.absent = True
+        return e
+    if "ping timeout" in low or "keepalive" in low:
+        return unresponsive(who, address)
     absent = ("refused", "no route", "unreachable", "dns", "resol", "not known", "timed out", "deadline")
     if any(w in low for w in absent):
         e = UnavailableError(f"no {who} answers at {address}; start one with `tidemill start`, or connect to another address")

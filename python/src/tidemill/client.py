@@ -858,6 +858,8 @@ async def dial(url: str, tls: TLS, access: dict[str, str]) -> Any:
                 "the stream rejected this certificate or these credentials; a node's embedded stream requires the role "
                 f"admin, and its log has details: {text}"
             ) from e
+        if text == "TimeoutError":  # no attempt has failed for another reason
+            raise _rpc.unresponsive("stream", url) from e
         if tls or any(w in low for w in ("tls", "ssl", "certificate", "secure", "eof")):
             raise UnavailableError(f"cannot connect to the stream at {url}: {text}; check tls_ca, tls_cert and tls_key") from e
         raise UnavailableError(

@@ -3,6 +3,7 @@ package fleet
 import (
 	"crypto/rand"
 	"encoding/hex"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -78,6 +79,7 @@ func testCertificates(t *testing.T) {
 		t.Errorf("digest %s of %d examples; one process in plain text: %s of %d", st.Digest, st.Examples, want.Digest, want.Examples)
 	}
 	f.refusals()
+	f.checkPageOfReplica()
 	f.names = slices.DeleteFunc(f.names, func(n string) bool { return n == "worker1" })
 	f.stop()
 }
@@ -106,6 +108,20 @@ func (f *fleet) refusals() {
 	}
 	if err := f.runJSON(nil, with("client", "predict", "power", "--row", "period=1", "--serving", serving.Info().GRPC)...); err != nil && strings.Contains(err.Error(), "denied") {
 		f.t.Errorf("a client may not predict: %v", err)
+	}
+}
+
+// checkPageOfReplica checks that a replica, which may not ask the trainer, does not report it as down.
+func (f *fleet) checkPageOfReplica() {
+	f.t.Helper()
+	resp, err := f.httpsClient("admin").Get("https://" + f.nodes["serving"].Info().HTTP + "/page/state")
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	state, err := io.ReadAll(resp.Body)
+	if err != nil || strings.Contains(string(state), "No trainer") || !strings.Contains(string(state), "page of a node with role trainer") {
+		f.t.Errorf("the replica's page: %s, %v", state, err)
 	}
 }
 

@@ -52,7 +52,7 @@ function showOverview(state) {
   if ($("sort").value !== sort.column) $("sort").value = sort.column;
   $("models").hidden = rows.length === 0;
   $("filters").hidden = all.length === 0;
-  $("no-models").hidden = all.length > 0;
+  $("no-models").hidden = all.length > 0 || Boolean(state.limits) || state.wrong.some((a) => !a.model && !a.minor);
   $("no-match").hidden = all.length === 0 || rows.length > 0;
   $("limits").hidden = !state.limits;
   setText($("limits"), state.limits ? `Only the models that this node serves are listed: ${state.limits}.` : "");
