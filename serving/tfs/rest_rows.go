@@ -33,6 +33,7 @@ type columnCollector struct {
 	// These buffers are reused by later requests; see the method release.
 	memory []byte // the first bytes of each column's text
 	result []serving.Input
+	layout jsonread.Layout // the keys of the previous row
 }
 
 // collectors holds released collectors. For a request with one wide row, allocating a collector costs more than reading the row.
@@ -40,12 +41,13 @@ var collectors = sync.Pool{New: func() any { return new(columnCollector) }}
 
 // release lets another request reuse g, which may be nil. The inputs that g has returned become invalid.
 func (g *columnCollector) release() {
-	if g == nil {
+	if g == nil || cap(g.layout) > maxNames { // the buffers of an unusual request are not kept
 		return
 	}
 	clear(g.columns)
 	clear(g.result)
-	*g = columnCollector{columns: g.columns[:0], memory: g.memory, result: g.result[:0]}
+	clear(g.layout[:cap(g.layout)])
+	*g = columnCollector{columns: g.columns[:0], memory: g.memory, result: g.result[:0], layout: g.layout[:0]}
 	collectors.Put(g)
 }
 
@@ -136,7 +138,11 @@ const maxDepth = 32
 // readMembers reads an object in the current row. Members of nested objects become columns such as user.plan, as they do in topics, so
 // an event can be sent unchanged as a request.
 func (g *columnCollector) readMembers(r *jsonread.Reader, prefix string, depth int) error {
-	return r.Members(func(name []byte) error {
+	var previous *jsonread.Layout
+	if depth == 0 {
+		previous = &g.layout
+	}
+	return r.MembersLike(previous, func(name []byte) error {
 		if g.err != nil {
 			_, err := r.Skip()
 			return err

@@ -99,9 +99,12 @@ func drawValue(t *rapid.T, depth int) string {
 func drawBody(t *rapid.T, key string) []byte {
 	var rows []string
 	for range rapid.SampledFrom([]int{1, 2, 2, 3, 3, 4, 0, 5}).Draw(t, "rows") {
-		if rapid.IntRange(0, 15).Draw(t, "unnamed") == 15 {
+		switch kind := rapid.IntRange(0, 15).Draw(t, "kind"); {
+		case kind == 15:
 			rows = append(rows, drawValue(t, 0))
-		} else {
+		case kind > 8 && len(rows) > 0:
+			rows = append(rows, rows[len(rows)-1])
+		default:
 			rows = append(rows, drawObject(t, 0))
 		}
 	}

@@ -16,15 +16,59 @@ func (r *Reader) Object(field func(key string) error) error {
 }
 
 // Members is like Object, but allocates nothing for an object of usual size. field must not modify the key.
-func (r *Reader) Members(field func(key []byte) error) error {
+func (r *Reader) Members(field func(key []byte) error) error { return r.MembersLike(nil, field) }
+
+// Layout holds the keys of the object that was read last, in their order. It refers to the Reader's data.
+type Layout []writtenKey
+
+type writtenKey struct {
+	text []byte // the input from the end of the previous value, or from the opening brace, to the end of the colon
+	key  []byte
+}
+
+// MembersLike is like Members, for one of the objects in an array. As long as the object repeats the keys of the previous one, each key
+// takes one comparison, because it is already known to be valid and distinct. MembersLike updates previous, which may be nil.
+func (r *Reader) MembersLike(previous *Layout, field func(key []byte) error) error {
 	if r.Next() != '{' {
 		return r.ErrorAtOffset("an object is expected")
 	}
 	if err := r.enterNesting(); err != nil {
 		return err
 	}
+	outerKeys, repeated := r.keys, 0
+	for ; previous != nil && repeated < len(*previous); repeated++ {
+		k := &(*previous)[repeated]
+		if !bytes.HasPrefix(r.data[r.pos:], k.text) {
+			break
+		}
+		r.pos += len(k.text)
+		r.keys = outerKeys + max(0, repeated+1-uncountedKeys)
+		if err := field(k.key); err != nil {
+			return err
+		}
+	}
+	if start := r.pos; r.Next() != '}' {
+		r.pos = start
+		if err := r.remainingMembers(previous, repeated, field); err != nil {
+			return err
+		}
+	}
+	r.pos++
+	r.depth--
+	r.keys = outerKeys
+	return nil
+}
+
+// remainingMembers reads an object up to its closing brace, after the given number of keys that it shares with layout.
+func (r *Reader) remainingMembers(layout *Layout, shared int, field func(key []byte) error) error {
 	var seen keySet
-	for r.Next() != '}' {
+	if layout != nil {
+		*layout = (*layout)[:shared]
+		for _, k := range *layout {
+			seen.add(k.key)
+		}
+	}
+	for start := r.pos; r.Next() != '}'; start = r.pos {
 		if seen.n > 0 {
 			if r.Next() != ',' {
 				return r.ErrorAtOffset("a comma or } is expected")
@@ -35,13 +79,13 @@ func (r *Reader) Members(field func(key []byte) error) error {
 		if err != nil {
 			return err
 		}
+		if layout != nil {
+			*layout = append(*layout, writtenKey{r.data[start:r.pos], key})
+		}
 		if err := field(key); err != nil {
 			return err
 		}
 	}
-	r.pos++
-	r.depth--
-	r.keys -= max(0, seen.n-uncountedKeys)
 	return nil
 }
 

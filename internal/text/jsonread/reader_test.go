@@ -52,3 +52,34 @@ func TestDuplicateKeys(t *testing.T) {
 		}
 	}
 }
+
+// readObjects returns the keys and values of an array of objects, with the counted keys at each, and the error.
+func readObjects(text []byte, previous *Layout) string {
+	var out strings.Builder
+	r := New(text)
+	err := r.Array(func(int) error {
+		return r.MembersLike(previous, func(key []byte) error {
+			v, err := r.Skip()
+			fmt.Fprintf(&out, "%q %s %d\n", key, v, r.keys)
+			return err
+		})
+	})
+	return fmt.Sprint(out.String(), err)
+}
+
+// Knowing the previous object's keys changes neither the members nor the errors.
+func FuzzMembersLike(f *testing.F) {
+	const wide = `{"a":1,"b":1,"c":1,"d":1,"e":1,"f":1,"g":1,"h":1,"i":1,"j":{"k":1}`
+	for _, s := range []string{
+		`[{"a":1,"b":2},{"a":1,"b":2},{"a":1},{},{"a":1,"b":2,"c":3},{"b":1,"a":2}]`, `[{"a":1,"b":2},{"a":1,"b":2,"a":3}]`,
+		`[{"a":1,"b":2},{"a":1,"a":2}]`, `[{"a":1,"b":2},{"b":1,"b":2}]`, `[{ "\u0061" : 1 , "b":2 },{ "\u0061" : 1 , "a":2 }]`,
+		`[{"a":1,"b":2},{"a":1,}]`, `[{"a":1,"b":2},{,"b":2}]`, `[{"a":1,"b":2},{"a":1`, `[{"a":1},{"a":}]`, "[" + wide + "}," + wide + `,"l":1}]`,
+	} {
+		f.Add([]byte(s))
+	}
+	f.Fuzz(func(t *testing.T, text []byte) {
+		if got, want := readObjects(text, new(Layout)), readObjects(text, nil); got != want {
+			t.Errorf("%s\nwant %s", got, want)
+		}
+	})
+}
