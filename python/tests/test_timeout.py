@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import signal
+import socket
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -47,3 +48,10 @@ def test_calls_to_a_hung_node_end(binary: Path) -> None:
 def test_bad_timeouts(client: tidemill.Client, timeout: Any) -> None:
     with pytest.raises(tidemill.InvalidError, match="number of seconds"):
         client.topics(timeout=timeout)
+
+
+def test_a_silent_port_is_not_called_absent() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        address = f"127.0.0.1:{silent.getsockname()[1]}"
+        with tidemill.connect(address) as c, pytest.raises(tidemill.UnavailableError, match="does not answer in time"):
+            c.jobs()
