@@ -135,7 +135,8 @@ func TestRenewExpiredCertificates(t *testing.T) {
 		if (time.Until(got.Expires)-life).Abs() > time.Minute || !bytes.Equal(before[got.Key], filesIn(t, dir)[got.Key]) {
 			t.Errorf("%+v has another key, or is not valid for %v", got, life)
 		}
-		if got.Expires = made[i].Expires; !reflect.DeepEqual(got, made[i]) {
+		got.Expires = made[i].Expires
+		if !reflect.DeepEqual(got, made[i]) {
 			t.Errorf("%+v was %+v", got, made[i])
 		}
 	}

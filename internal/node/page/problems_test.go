@@ -60,7 +60,8 @@ func TestCertificateThatExpiresSoon(t *testing.T) {
 	for days, want := range map[int]string{13: "Certificate", 15: ""} {
 		var st State
 		expiry := func() (time.Time, bool) { return time.Now().AddDate(0, 0, days), true }
-		if get(t, New(Config{Sees: seesAll, TrainerRefuses: true, Expiry: expiry}), "/page/state", &st); titles(st.Wrong) != want {
+		get(t, New(Config{Sees: seesAll, TrainerRefuses: true, Expiry: expiry}), "/page/state", &st)
+		if titles(st.Wrong) != want {
 			t.Errorf("in %d days: %+v", days, st.Wrong)
 		}
 	}

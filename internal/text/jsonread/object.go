@@ -47,7 +47,8 @@ func (r *Reader) MembersLike(previous *Layout, field func(key []byte) error) err
 			return err
 		}
 	}
-	if start := r.pos; r.Next() != '}' {
+	start := r.pos
+	if r.Next() != '}' {
 		r.pos = start
 		if err := r.remainingMembers(previous, repeated, field); err != nil {
 			return err
