@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/system/ram"
 )
 
 func newStartCommand(a *app) *cobra.Command {
@@ -43,6 +44,7 @@ or --insecure.`,
 				return tidemill.Invalid("--lease 0 is out of range", "give whole seconds from 2s to 10m")
 			}
 			a.applyNodeOptionDefaults(cmd, &f)
+			defer ram.SampleAllocations()()
 			return start.Run(cmd.Context(), f, func(info node.Info) {
 				if err := a.printResult(info, func(w io.Writer) { printNodeInfo(w, info) }); err != nil {
 					a.notef("the addresses could not be printed: %v", err)

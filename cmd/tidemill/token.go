@@ -43,7 +43,7 @@ to all clients. For example, this rule admits the health checks of load balancer
 	fl.StringVar(&file, "access", "access.jsonl", "access file to add the rule to, created if missing")
 	fl.StringSliceVar(&rule.Models, "models", nil, "models that the token may access; patterns such as shop-* work (default all)")
 	fl.StringSliceVar(&rule.Topics, "topics", nil, "topics that the token may append to or read, with --may produce or read; patterns such as shop-* work")
-	fl.StringSliceVar(&rule.May, "may", []string{"predict", "describe", "probe"}, "permissions: probe, describe, predict, watch (metrics and the web page), produce (append to --topics), or read (see values that models look up in --topics)")
+	fl.StringSliceVar(&rule.May, "may", []string{"predict", "describe", "probe"}, "permissions: probe, describe, predict, watch (metrics and the web page), produce (append to --topics), read (see values that models look up in --topics), or profile (/debug/pprof)")
 	_ = cmd.MarkFlagFilename("access")
 	return cmd
 }

@@ -37,7 +37,7 @@ func TestAccessByToken(t *testing.T) {
 	rules := `{"name": "shop", "token": "` + shopKept + `", "models": ["m"], "may": ["predict", "describe"]}
 {"name": "asks", "token": "` + asksKept + `", "models": ["m"], "may": ["predict"]}
 {"name": "ops", "token": "` + opsKept + `", "may": ["watch"]}
-{"name": "all of m", "token": "` + allKept + `", "models": ["m"], "topics": ["m"], "may": ["probe", "describe", "predict", "watch", "produce"]}
+{"name": "all of m", "token": "` + allKept + `", "models": ["m"], "topics": ["m"], "may": ["probe", "describe", "predict", "watch", "produce", "profile"]}
 {"name": "probes", "models": ["m"], "may": ["probe"]}
 `
 	if err := os.WriteFile(file, []byte(rules), 0o600); err != nil {

@@ -163,6 +163,8 @@ var callTable = map[string]callPolicy{
 
 	routeKey + appendRoute: {effect: appends, verb: "produce", roles: admins}, // mayAppend authorizes this route
 
+	routeKey + profileRoute: {effect: readOnly, roles: admins}, // mayProfile authorizes this route
+
 	// With an access file, a route that is not public requires the "watch" right instead of a role. If the route has a
 	// {model}, the right must cover that model.
 	routeKey + healthRoute:                  {effect: readOnly, roles: []string{rpc.Anyone}},

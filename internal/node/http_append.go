@@ -59,7 +59,6 @@ func (n *Node) serveAppend(w http.ResponseWriter, r *http.Request) {
 // identify its callers accepts only programs on its own machine.
 func (n *Node) mayAppend(r *http.Request, roles []string) error {
 	topic := r.PathValue("topic")
-	var reason string
 	switch {
 	case n.access != nil:
 		return n.access.Check(r.Context(), rights.Produce, topic)
@@ -69,16 +68,24 @@ func (n *Node) mayAppend(r *http.Request, roles []string) error {
 			return s.Check(rights.Produce, topic)
 		}
 		return err
-	case !n.loopback:
-		reason = "this node's HTTP port is open to other machines"
-	case r.Header.Get("Origin") != "":
-		reason = "this request comes from a web page"
-	case !isLoopbackName(r.Host) || slices.ContainsFunc(proxyHeaders, func(h string) bool { return r.Header.Get(h) != "" }):
-		reason = "this request came through a proxy, or under a name other than localhost"
-	default:
-		return nil
 	}
-	return fmt.Errorf("appending needs a token, because %s; make one with `tidemill token NAME --may produce --topics TOPIC` and start the node with --access: %w", reason, tidemill.ErrDenied)
+	if reason := n.whyNotLocal(r); reason != "" {
+		return fmt.Errorf("appending needs a token, because %s; make one with `tidemill token NAME --may produce --topics TOPIC` and start the node with --access: %w", reason, tidemill.ErrDenied)
+	}
+	return nil
+}
+
+// whyNotLocal returns the reason why a request may come from outside this machine, or "" if a local program sent it.
+func (n *Node) whyNotLocal(r *http.Request) string {
+	switch {
+	case !n.loopback:
+		return "this node's HTTP port is open to other machines"
+	case r.Header.Get("Origin") != "":
+		return "this request comes from a web page"
+	case !isLoopbackName(r.Host) || slices.ContainsFunc(proxyHeaders, func(h string) bool { return r.Header.Get(h) != "" }):
+		return "this request came through a proxy, or under a name other than localhost"
+	}
+	return ""
 }
 
 // proxyHeaders are the headers that reverse proxies add to a request.

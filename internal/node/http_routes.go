@@ -20,6 +20,7 @@ const (
 	metricsRoute = "/metrics"
 	healthRoute  = "GET /v2/health/{which}"
 	appendRoute  = "/v1/topics/{topic}/rows"
+	profileRoute = "/debug/pprof/"
 )
 
 // routes returns the node's own HTTP handlers, keyed by their http.ServeMux patterns.
@@ -27,6 +28,7 @@ func (n *Node) routes() map[string]http.HandlerFunc {
 	all := n.newWebPage().Routes()
 	all[metricsRoute] = n.serveMetrics
 	all[appendRoute] = n.serveAppend
+	all[profileRoute] = n.serveProfile
 	if !n.cfg.hasRole(RoleServing) {
 		all[healthRoute] = n.serveHealthProbe
 	}
@@ -77,6 +79,8 @@ func (n *Node) authorizeHTTPRequest(r *http.Request, pattern string) error {
 		return nil
 	case e.effect == appends:
 		return n.mayAppend(r, e.roles)
+	case pattern == profileRoute:
+		return n.mayProfile(r, e.roles)
 	case n.access != nil:
 		return n.access.Check(r.Context(), access.Watch, r.PathValue("model"))
 	case n.cfg.OpenPredictions && slices.Equal(e.roles, visitors):

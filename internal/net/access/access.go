@@ -43,8 +43,13 @@ const Produce = rights.Produce
 // Read is the verb for seeing the values that a model looks up in the topics that a rule names.
 const Read = "read"
 
+// Profile is the verb for fetching Go's profiles of the node's process.
+const Profile = "profile"
+
 // AllPermissions returns all verbs that a rule can allow.
-func AllPermissions() []string { return []string{"probe", "describe", "predict", Watch, Produce, Read} }
+func AllPermissions() []string {
+	return []string{"probe", "describe", "predict", Watch, Produce, Read, Profile}
+}
 
 // A Rule allows verbs to the callers that present its token or its certificate. A rule with neither applies to all
 // callers.
@@ -96,6 +101,9 @@ func (r *Rule) validate() error {
 	}
 	if (slices.Contains(r.May, Produce) || slices.Contains(r.May, Read)) != (len(r.Topics) > 0) {
 		return tidemill.Invalid("rule %.80q needs both the permission produce or read and its topics, or neither", "give --may produce or --may read together with --topics NAME, or --topics '*' for all", r.Name)
+	}
+	if slices.Contains(r.May, Profile) && r.Token == "" && r.Certificate == "" {
+		return tidemill.Invalid("rule %.80q opens profiles to all clients", "give the permission profile to a token or a certificate: tidemill token NAME --may profile", r.Name)
 	}
 	if len(r.May) == 0 {
 		return tidemill.Invalid("rule %.80q allows nothing", "list its permissions in the field may", r.Name)
