@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -38,8 +39,8 @@ type garbageCollector struct {
 	files      *registry.FileListCache
 	collector  *snapshot.GarbageCollector
 	trouble    string          // the warning of the collector's last run, so that it is logged only once
-	parents    map[int64]int64 // cache of each snapshot's parent
-	snapshotOf map[int64]int64 // cache of each version's snapshot; 0 for a version of another job
+	parents    map[int64]int64 // cache of the parent of each snapshot in use
+	snapshotOf map[int64]int64 // cache of the snapshot of each version that may serve; 0 for a version of another job
 }
 
 func newGarbageCollector(r *jobRunner) (*garbageCollector, error) {
@@ -168,6 +169,7 @@ func (k *garbageCollector) neededSnapshots(ctx context.Context) (map[int64]bool,
 	if err != nil {
 		return nil, err
 	}
+	maps.DeleteFunc(k.parents, func(n, _ int64) bool { return !slices.Contains(tested, n) })
 	for _, n := range tested {
 		out[n] = true
 		parent, ok := k.parents[n]
@@ -196,6 +198,7 @@ func (k *garbageCollector) snapshotsInUse(ctx context.Context) ([]int64, error) 
 	if err != nil {
 		return nil, err
 	}
+	maps.DeleteFunc(k.snapshotOf, func(n, _ int64) bool { return !slices.Contains(versions, n) })
 	var out []int64
 	for _, n := range versions {
 		of, known := k.snapshotOf[n]

@@ -3,6 +3,7 @@ package trainer
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -157,5 +158,33 @@ func TestVersionsAreRetainedBySize(t *testing.T) {
 		if kept := slices.DeleteFunc(versions, func(v registry.VersionRetentionState) bool { return v.Gone }); len(kept) != c.want {
 			t.Errorf("edition %d, keep %d: %d versions have their files, want %d", c.rules, c.keep, len(kept), c.want)
 		}
+	}
+}
+
+// The collector's caches hold only the versions that may serve and their snapshots, however many a job has made.
+func TestCollectorForgetsOldVersions(t *testing.T) {
+	b := memblob.OpenBucket(nil)
+	defer b.Close()
+	champions, err := registry.ChampionChain(b, "m")
+	must(t, err)
+	chain, err := snapshot.ManifestChain(b, "m")
+	must(t, err)
+	k, err := newGarbageCollector(&jobRunner{t: &Trainer{cfg: Config{Bucket: b}}, job: "m", chain: chain, spec: tidemill.Spec{Model: "m"}})
+	must(t, err)
+	files := predicttest.RandomVersionFiles(t, "m", 1)
+	const anchor = 2
+	for n := int64(anchor); n <= 30; n++ {
+		files.Version.Number, files.Version.Job, files.Version.Snapshot = n, "m", 10*n
+		must(t, snapshot.WriteVersion(t.Context(), b, files))
+		must(t, registry.AppendChampion(t.Context(), champions, tidemill.Champion{Model: "m", Seq: n - 1, Version: n, Anchor: anchor, Kind: "gate"}))
+		k.parents[10*n] = 10*n - 1 // as if the manifest had been read
+		needed, err := k.neededSnapshots(t.Context())
+		must(t, err)
+		if want := map[int64]bool{10 * anchor: true, 10*anchor - 1: true, 10 * n: true, 10*n - 1: true}; !maps.Equal(needed, want) {
+			t.Fatalf("version %d serves: the snapshots %v are needed, want %v", n, needed, want)
+		}
+	}
+	if len(k.snapshotOf) != 2 || len(k.parents) != 2 {
+		t.Errorf("the caches hold %d versions and %d snapshots, want 2 each", len(k.snapshotOf), len(k.parents))
 	}
 }

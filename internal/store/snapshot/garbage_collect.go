@@ -371,6 +371,9 @@ func (c *GarbageCollector) summarizeChainRecords(ctx context.Context) ([]ChainRe
 	if err != nil {
 		return nil, err
 	}
+	if len(numbers) > 0 { // another collector may have deleted the oldest records
+		maps.DeleteFunc(c.seen, func(n int64, _ ChainRecord) bool { return n < numbers[0] })
+	}
 	out := make([]ChainRecord, 0, len(numbers))
 	for _, n := range numbers {
 		r, ok := c.seen[n]
@@ -386,12 +389,27 @@ func (c *GarbageCollector) summarizeChainRecords(ctx context.Context) ([]ChainRe
 				return nil, err
 			default:
 				r = ChainRecord{Number: n, Fence: m.Fence != nil, Blobs: m.BlobNames(), Sizes: m.blobSizes()}
+				shareNames(r.Blobs, c.seen[n-1].Blobs)
 				c.seen[n] = r
 			}
 		}
 		out = append(out, r)
 	}
 	return out, nil
+}
+
+// shareNames replaces each of names by the equal string in earlier, so that both use the same memory. A snapshot lists most
+// files of its predecessor again, and a collector caches up to ArchiveAfter such lists.
+func shareNames(names, earlier []string) {
+	known := make(map[string]string, len(earlier))
+	for _, name := range earlier {
+		known[name] = name
+	}
+	for i, name := range names {
+		if same, ok := known[name]; ok {
+			names[i] = same
+		}
+	}
 }
 
 func (c *GarbageCollector) deleteBlob(ctx context.Context, name string) error {

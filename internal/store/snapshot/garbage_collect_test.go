@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"unsafe"
 
 	"gocloud.dev/blob"
 	"gocloud.dev/blob/memblob"
@@ -484,4 +485,39 @@ func FuzzDecodeCollection(f *testing.F) {
 			t.Fatal("the first record that stays was taken")
 		}
 	})
+}
+
+// A collector caches only the records that exist, also if another collector has deleted the others.
+func TestCollectorForgetsDeletedRecords(t *testing.T) {
+	g := newCollectedJob(t)
+	other, err := NewGarbageCollector(g.b, "job", "other")
+	must(t, err)
+	for n := int64(1); n <= 20; n++ {
+		g.commitUpTo(n)
+		_, err := other.Run(ctx, 2, nil, time.Unix(1, 0))
+		must(t, err)
+	}
+	if len(g.c.seen) != 2 || len(other.seen) != 2 {
+		t.Errorf("the collectors cache %d and %d records, want 2", len(g.c.seen), len(other.seen))
+	}
+}
+
+// A collector holds a file's name once, however many snapshots list the file.
+func TestCollectorSharesNames(t *testing.T) {
+	g := newCollectedJob(t)
+	g.commitUpTo(1)
+	for n := int64(2); n <= 5; n++ {
+		must(t, CommitManifest(ctx, g.chain, g.state.manifest(n, g.last.Parts)))
+	}
+	records, err := g.c.summarizeChainRecords(ctx)
+	must(t, err)
+	copies := map[*byte]bool{}
+	for _, r := range records {
+		for _, name := range r.Blobs {
+			copies[unsafe.StringData(name)] = true
+		}
+	}
+	if want := len(g.last.BlobNames()); len(records) != 5 || len(copies) != want {
+		t.Errorf("%d records hold %d strings for %d files", len(records), len(copies), want)
+	}
 }
