@@ -56,7 +56,7 @@ func appendEvent(ctx context.Context, b *blob.Bucket, job string, e Event) error
 			continue // another writer took this event number first
 		}
 		if old := last + 1 - keptEvents; err == nil && old > 0 {
-			err = b.Delete(ctx, chain.Name(old))
+			err = chain.DeleteUpTo(ctx, old)
 		}
 		return err
 	}

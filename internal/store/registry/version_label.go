@@ -113,7 +113,7 @@ func SetVersionLabel(ctx context.Context, b *blob.Bucket, change Labels) (Labels
 		_, _, err := appendVersionLabel(ctx, c, change)
 		return Labels{}, errors.Join(gone, err)
 	}
-	return now, deleteRecordsUpTo(ctx, b, c, now.Seq-keptLabels)
+	return now, c.DeleteUpTo(ctx, now.Seq-keptLabels)
 }
 
 // appendVersionLabel appends a record with the change, retrying on conflicts. It returns the new record and the version that

@@ -158,7 +158,7 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 		if err := forEachVersion(ctx, old[:perRecord], deleteRecords); err != nil {
 			return err
 		}
-		if err := deleteRecordsUpTo(ctx, b, c, last-keptRecords); err != nil {
+		if err := c.DeleteUpTo(ctx, last-keptRecords); err != nil {
 			return err
 		}
 		if err := deleteOldChampionRecords(ctx, b, model, old[perRecord-1]); err != nil {
@@ -233,23 +233,6 @@ func deleteBlobsUnder(ctx context.Context, b *blob.Bucket, prefix string, except
 	return nil
 }
 
-// deleteRecordsUpTo deletes the records of a chain up to number n, oldest first. It never deletes the last record.
-func deleteRecordsUpTo(ctx context.Context, b *blob.Bucket, c *snapshot.Chain, n int64) error {
-	numbers, err := c.List(ctx, 0)
-	if err != nil {
-		return err
-	}
-	for _, have := range numbers[:max(0, len(numbers)-1)] {
-		if have > n {
-			break
-		}
-		if err := deleteBlob(ctx, b, c.Name(have)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // deleteOldChampionRecords deletes old champion records that name deleted versions, which are those numbered up to version.
 func deleteOldChampionRecords(ctx context.Context, b *blob.Bucket, model string, version int64) error {
 	c, err := ChampionChain(b, model)
@@ -270,12 +253,15 @@ func deleteOldChampionRecords(ctx context.Context, b *blob.Bucket, model string,
 			break
 		}
 		rec, err := ReadChampion(ctx, c, n)
+		if errors.Is(err, tidemill.ErrCorrupt) { // a damaged record goes with the next intact one
+			continue
+		}
 		if err != nil || rec.Version > version {
 			break
 		}
 		end = n
 	}
-	return deleteRecordsUpTo(ctx, b, c, end)
+	return c.DeleteUpTo(ctx, end)
 }
 
 // deletedWhy is the reason in a deleted model's last champion record, which is a fence with no champion before it.

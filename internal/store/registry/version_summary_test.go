@@ -153,3 +153,20 @@ func TestCompactLooksLikeNoDamage(t *testing.T) {
 		})
 	}
 }
+
+// Old champion records are deleted, also if one of them is damaged.
+func TestOldChampionRecordsGo(t *testing.T) {
+	b := memblob.OpenBucket(nil)
+	defer b.Close()
+	champs, err := ChampionChain(b, "model")
+	must(t, err)
+	const made = keptChampionRecords + 50
+	for n := int64(1); n <= made; n++ {
+		must(t, AppendChampion(ctx, champs, tidemill.Champion{Model: "model", Seq: n, Version: n, Kind: "gate"}))
+	}
+	must(t, b.WriteAll(ctx, champs.Name(3), []byte("damaged"), nil))
+	must(t, deleteOldChampionRecords(ctx, b, "model", made-wholeRecords))
+	if n := blobs(t, b, "models/model/champion/"); n != keptChampionRecords {
+		t.Errorf("%d champion records are left, want %d", n, keptChampionRecords)
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"gocloud.dev/blob"
+	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot/download"
@@ -192,6 +193,24 @@ func (c *Chain) List(ctx context.Context, from int64) ([]int64, error) {
 		}
 		gap = missing
 	}
+}
+
+// DeleteUpTo deletes the records up to number n. It deletes the oldest first, so that an interruption leaves no gap, and
+// never deletes the last record.
+func (c *Chain) DeleteUpTo(ctx context.Context, n int64) error {
+	numbers, err := c.List(ctx, 0)
+	if err != nil {
+		return err
+	}
+	for _, have := range numbers[:max(0, len(numbers)-1)] {
+		if have > n {
+			break
+		}
+		if err := c.bucket.Delete(ctx, c.Name(have)); err != nil && gcerrors.Code(err) != gcerrors.NotFound {
+			return WrapStoreError("delete", c.Name(have), err)
+		}
+	}
+	return nil
 }
 
 // recordNumbers returns the numbers of all records, ascending, whether or not some are missing.
