@@ -335,6 +335,9 @@ func (h *transformer) restoreWindowsAt(ctx context.Context, m *windowState, of, 
 	}
 	if m.pages == nil || m.next < first {
 		m.pages = plan.Pages()
+		if of != "" { // a scoring model's pages expire as they do in its replicas, and as those from a snapshot do
+			m.pages = plan.FollowerPages()
+		}
 		if m.next, err = follow.NewJobTopic(h.topic, source.Info{}, h.q.spec).WindowBackfillOffset(ctx, plan, h.p, first, offset); err != nil {
 			return nil, err
 		}

@@ -1,0 +1,44 @@
+package pipe
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+)
+
+// A pipe that scores a slow topic drops the expired pages of the model's windows, also if it did not start from a snapshot.
+func TestScoringWindowsExpire(t *testing.T) {
+	const rows = 40_000 // each has a key of its own, and so a page
+	w := newWorld(t)
+	log := make([]stamped, rows)
+	for i := range log {
+		log[i] = stamped{id: int64(i), ts: 1_600_000_000_000 + int64(i)*minute}
+	}
+	topic := w.put("events", 1, 0, log...)
+	info, err := topic.Info(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	spec := &tidemill.Spec{Rules: tidemill.RulesNow, Columns: []tidemill.MemorySpec{{Name: "n", Count: "*", By: []string{"id"}, Within: time.Hour}}}
+	spec.Time.Column = "ts"
+	plan, err := windowed.Compile(spec, info.Schema, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := &transformer{q: &compiledQuery{spec: spec}, topic: topic, first: func(context.Context) (int64, error) { return 0, nil }}
+	m, err := h.restoreWindowsAt(t.Context(), &windowState{plan: plan, without: excludeNoRows}, "model", "", 0)
+	if err == nil {
+		err = m.addRowsUpToOffset(t.Context(), topic, 0, rows)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	pages := 0
+	m.pages.Export(0, func(int, uint64, []float32) { pages++ })
+	if pages == 0 || pages > 3*4096+100 {
+		t.Errorf("%d pages remain of %d, want those of at most three runs of 4,096 rows", pages, rows)
+	}
+}
