@@ -64,7 +64,7 @@ func TestSampleAllocationsIsBounded(t *testing.T) {
 		defer SampleAllocations()()
 		path := 0
 		for range 2 {
-			time.Sleep(2 * checkRecordsEvery)
+			<-time.After(2 * checkRecordsEvery)
 			synctest.Wait()
 			if ResumeAllocationProfile() {
 				t.Fatal("the sampling stopped within its allowance")
@@ -75,7 +75,7 @@ func TestSampleAllocationsIsBounded(t *testing.T) {
 			for limit := recordBytes() + recordAllowance; recordBytes() <= limit; path++ {
 				allocateAlongPath(path, 20)
 			}
-			time.Sleep(checkRecordsEvery)
+			<-time.After(checkRecordsEvery)
 			synctest.Wait()
 			if !ResumeAllocationProfile() {
 				t.Fatal("the sampling continues beyond its allowance")
