@@ -75,6 +75,7 @@ func problemsOf(st *Status, f *problemListInputs) []wire.Problem {
 	l.addTopicProblem()
 	if !tidemill.JobOver(st.State) {
 		l.addTrainingProblems()
+		l.addStreamSpaceProblems()
 	}
 	if st.Pipe == nil {
 		l.addJudgeProblems()
@@ -185,6 +186,17 @@ func (l *problemList) addTrainingProblems() {
 			"To see what limits the rate: tidemill job "+st.Job)
 	}
 	l.add(wire.SeverityNotice, wire.ProblemReleases, "Mixed releases", l.mixed, "Finish the upgrade: restart the older nodes with the newer program.")
+}
+
+// addStreamSpaceProblems adds the warning that the stream is full, or will be. That stops the producers of every topic.
+func (l *problemList) addStreamSpaceProblems() {
+	for _, m := range l.members {
+		title := "Stream filling"
+		if m.Stream.Full {
+			title = "Stream full"
+		}
+		l.add(wire.SeverityWarning, wire.ProblemSpace, title, m.Stream.What, "To keep accepting rows, "+m.Stream.Remedy+".")
+	}
 }
 
 // addTopicProblem adds the reason why the job, its judge or the pipe cannot read a topic.

@@ -92,6 +92,9 @@ func TestProblems(t *testing.T) {
 		}},
 		{wire.ProblemUnserved, "no evidence", func(s *Status, f *problemListInputs) { s.Champion, f.champion, f.judging.Lacks = 0, nil, "no evidence" }},
 		{wire.ProblemUnserved, "finished", func(s *Status, f *problemListInputs) { s.Champion, f.champion, s.State = 0, nil, tidemill.JobFinished }},
+		{wire.ProblemSpace, "full in about", func(_ *Status, f *problemListInputs) {
+			f.members = []wire.SessionLeaseValue{{}, {Stream: wire.StreamWarning{What: "the stream will be full in about 3 days", Remedy: "add space"}}}
+		}},
 		{wire.ProblemScorer, "std::bad_alloc", func(_ *Status, f *problemListInputs) {
 			f.members = []wire.SessionLeaseValue{{Crashes: map[string]string{"m": "std::bad_alloc"}}, {Crashes: map[string]string{"n": "other"}}}
 		}},

@@ -14,6 +14,7 @@
 //	pipe_runner.go          runs one pipe
 //	watch_statuses.go       follows the status of all pipes
 //	kafka_outages.go        reports outages of Kafka, and waits for the pipes that they hold up
+//	retain_rows.go          its checkpoints, and the rows that the stream keeps for it
 //	lane.go                 one partition: read, transform, append
 //	compiled_query.go       the transformation of rows
 //	windowed_aggregates.go  windowed aggregates as of the lane's position in the log
@@ -23,6 +24,7 @@
 //	dead_letters.go         stores the records that cannot be read
 //	dedup.go                drops rows whose id has come before
 //	label_join.go           delayed labels from another topic
+//	needed_labels.go        the labels that the waiting rows still need
 //	label_wait_estimate.go  the disk space used while waiting for labels
 //	check_joins.go          checks the joins with tables at submit
 //	joined_tables.go        the source with the columns of its tables

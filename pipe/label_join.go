@@ -49,8 +49,9 @@ type labelJoiner struct {
 
 	mu      sync.Mutex
 	join    *join.Join
-	seen    tidemill.Cut  // end of the source topic just before the labels were last read; later rows wait for the next poll
-	blocked map[int]bool  // source partitions whose rows are waiting for labels
+	seen    tidemill.Cut // end of the source topic just before the labels were last read; later rows wait for the next poll
+	blocked map[int]bool // source partitions whose rows are waiting for labels
+	ages    labelAges
 	changed chan struct{} // closed and replaced after each poll, to wake the waiting lanes
 	// unreadable counts the records of the label topic that this process could not decode.
 	unreadable int64
@@ -61,6 +62,8 @@ const (
 	// producersReconnectWithin is how long the join waits after an outage of Kafka, for the labels that producers have buffered. It is
 	// librdkafka's default for reconnect.backoff.max.ms.
 	producersReconnectWithin = 10 * time.Second
+	// labelClockSkew is how far the clock of a label's producer may be ahead.
+	labelClockSkew = time.Hour
 	// historyRows is the number of earlier labels that a new process reads to estimate the rate of the label topic. The
 	// topic has to retain only retainedRows of them in each partition.
 	historyRows, retainedRows = 1 << 18, 256
@@ -109,44 +112,6 @@ func (s *labelJoiner) eventTimes(ctx context.Context, p int, from, end int64) (a
 		all = append(all, times...)
 	}
 	return all, nil
-}
-
-// labelTopicStartOffsets returns the offsets at which to start reading the label topic, so that all source rows from the given
-// offsets on find their labels. It then moves each result back by a number of labels that the callback chooses.
-func (s *labelJoiner) labelTopicStartOffsets(ctx context.Context, cut tidemill.Cut, earlier func(partitions int) int64) (tidemill.Cut, error) {
-	oldest := time.Now().UnixMilli() - s.l.Within.Milliseconds() // rows that have not arrived yet may have times in the past
-	info, err := s.from.Info(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for p, at := range info.First {
-		if p < len(cut) {
-			at = max(at, cut[p])
-		}
-		times, err := s.eventTimes(ctx, p, at, min(info.Next[p], at+retainedRows))
-		if err != nil {
-			return nil, err
-		}
-		for _, t := range times {
-			if t != join.NoTime {
-				oldest = min(oldest, max(t, 0))
-			}
-		}
-	}
-	labels, err := s.topic.Info(ctx)
-	if err != nil {
-		return nil, err
-	}
-	// A label is appended after its event time, unless its producer's clock is ahead.
-	at := time.UnixMilli(max(0, oldest-2*s.slack-time.Hour.Milliseconds()))
-	from := make(tidemill.Cut, labels.Partitions)
-	for p := range from {
-		if from[p], err = s.topic.OffsetAt(ctx, p, at); err != nil {
-			return nil, err
-		}
-		from[p] -= earlier(labels.Partitions)
-	}
-	return from.Max(labels.First), nil
 }
 
 // run polls the label topic until ctx ends or a permanent error occurs. A pipe with an end reads the labels only once.
@@ -284,6 +249,7 @@ func (s *labelJoiner) addLabelBatch(p int, b tidemill.Batch) error {
 	defer s.mu.Unlock()
 	s.join.AddLabels(p, labels, time.Now().UnixMilli())
 	s.next[p] = b.Range.Next
+	s.ages.add(p, b.Range.Next, times, s.l.Within.Milliseconds()/labelMarks)
 	s.unreadable += countOmittedRecords(b.Bad)[tidemill.BadDecode]
 	return nil
 }
@@ -393,20 +359,18 @@ func (s *labelJoiner) timeOfFirstRows() *int64 {
 	return nil
 }
 
+// eventClock returns the current event time of the join, or 0 if it is unknown.
+func (s *labelJoiner) eventClock() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(0, s.join.Clock())
+}
+
 // isWaitingForLabels reports whether the rows of partition p are waiting for their labels.
 func (s *labelJoiner) isWaitingForLabels(p int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.blocked[p]
-}
-
-// retainLabelsForResume makes the label topic keep the labels that a process would need to resume at cut.
-func (s *labelJoiner) retainLabelsForResume(ctx context.Context, cut tidemill.Cut) error {
-	from, err := s.labelTopicStartOffsets(ctx, cut, func(int) int64 { return retainedRows })
-	if err != nil {
-		return err
-	}
-	return s.topic.Retain(ctx, s.name, from)
 }
 
 // unusedLabelCounts counts the labels that no row has used, by reason.

@@ -11,7 +11,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/pipe/core"
@@ -48,8 +50,9 @@ type lane struct {
 	leftOut     map[string]int64           // unwritten rows of the current chunk, by reason; nil once reported
 	// remainder describes the last rows of the partition that stay unread because their labels are not known when the
 	// pipe reaches its end offset. It is nil until a row cannot be written.
-	remainder *tailTooRecentToLabel
-	appended  time.Time // time at which the newest row read was appended to the source
+	remainder   *tailTooRecentToLabel
+	appended    time.Time // time at which the newest row read was appended to the source
+	eventMillis int64     // event time of that row, if the pipe has windows in event time; otherwise 0
 
 	// moved is called with the numbers of source rows processed and target rows written. It may be nil.
 	moved func(l *lane, read, written int64)
@@ -201,10 +204,22 @@ func (l *lane) readAndTransform(ctx context.Context) (core.Event, error) {
 			return core.Event{}, err
 		}
 	}
+	l.noteEventTime(l.held.Rows)
 	l.held.Rows.Release()
 	l.labels = joinResult{}
 	l.held, l.versions, l.notNumbers, l.leftOut, l.appended = nil, m.versions, m.notNumbers, m.leftOut, l.held.Appended
 	return ev, nil
+}
+
+// noteEventTime sets l.eventMillis from the last row of rec.
+func (l *lane) noteEventTime(rec arrow.RecordBatch) {
+	plan, n := cmp.Or(l.transformer.longestWindowPlan(), l.q.ids), rec.NumRows()
+	if plan == nil || !plan.Timed() || n == 0 || !rec.Schema().HasField(plan.Clock().Column()) {
+		return
+	}
+	last := rec.NewSlice(n-1, n)
+	defer last.Release()
+	l.eventMillis = max(0, feature.NamedColumnToUnixMillis(last, plan.Clock().Column(), nil)[0])
 }
 
 // awaitLabels blocks until the join has decided the first rows of l.held, and moves the undecided rows to l.rest.
@@ -285,6 +300,9 @@ func (l *lane) append(ctx context.Context) (core.Event, error) {
 	rest := part.NewSlice(int64(do.Skip), part.NumRows())
 	defer rest.Release()
 	key := source.Key{Prefix: l.q.rec.appendKeyPrefix(l.p), After: do.After, Number: do.Next}
+	if target, ok := l.into.(source.Compactor); ok && rest.NumRows() == 1 && edition.CompactOutput.In(l.q.rec.Reads.Rules) {
+		target.UseCompactMessages(ctx)
+	}
 	_, err := l.into.Append(ctx, do.Target, rest, key.String())
 	if errors.Is(err, tidemill.ErrInvalid) && !rows.Same(rest.Schema(), l.q.schema) { // an integer column may have been widened to decimals
 		if err = l.widenTargetColumns(ctx, rest.Schema()); err == nil {

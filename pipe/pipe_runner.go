@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/net/lease"
@@ -63,6 +62,7 @@ type pipeRunner struct {
 	trouble      map[int]string    // current error of each partition; the key -1 is for the whole pipe
 	outages      map[string]string // why the pipe lacks rows of a topic in Kafka, by topic
 	widest       *windowed.Plan    // plan with the longest window; nil if there are no windowed aggregates
+	eventMillis  int64             // event time of the last row that a plan has read; 0 if unknown
 	published    wire.PipeLeaseValue
 	joiner       *labelJoiner      // label join; nil if the pipe has no delayed labels
 	tables       *tables.Set       // nil if the pipe has no look-ups
@@ -453,7 +453,7 @@ func (r *pipeRunner) recordProgress(l *lane, read, written int64) {
 	if l.versions != nil {
 		r.versions = l.versions
 	}
-	r.widest = l.transformer.longestWindowPlan()
+	r.widest, r.eventMillis = l.transformer.longestWindowPlan(), cmp.Or(l.eventMillis, r.eventMillis)
 	r.mu.Unlock()
 	if f := r.t.cfg.Events.Moved; f != nil {
 		f(r.rec.Name, read, written)
@@ -466,7 +466,7 @@ func (r *pipeRunner) publishStatus() {
 	defer r.publishing.Unlock()
 	r.mu.Lock()
 	s := wire.PipeLeaseValue{Member: r.t.cfg.Member, Lineage: r.rec.Lineage, Cut: r.cut.Clone(), Lag: r.lag(time.Now()), Written: r.written, NotNumbers: maps.Clone(r.notNumbers), LeftOut: maps.Clone(r.leftOut), Versions: r.versions}
-	s.Joins = r.currentJoinStatus()
+	s.Joins, s.Space = r.currentJoinStatus(), r.spaceUse()
 	if err := r.tables.Lost(); err != nil {
 		s.LacksRows = err.Error()
 	}
@@ -571,72 +571,4 @@ func mergeCountsByMax(a, b map[string]int64) map[string]int64 {
 		}
 	}
 	return out
-}
-
-// checkpointer periodically saves a pipe's progress, and lets the source drop the rows that the pipe no longer needs.
-type checkpointer struct {
-	r            *pipeRunner
-	from         source.Topic
-	noted, kept  tidemill.Cut
-	noteAt, keep time.Time
-}
-
-// runIfDue writes a checkpoint and updates the retained rows, if these are due.
-func (k *checkpointer) runIfDue(ctx context.Context) error {
-	r := k.r
-	r.mu.Lock()
-	cut := r.cut.Clone()
-	plans := slices.DeleteFunc([]*windowed.Plan{r.widest, r.ids}, func(p *windowed.Plan) bool { return p == nil })
-	r.mu.Unlock()
-	if time.Since(k.noteAt) < checkpointEvery || slices.Equal(cut, k.noted) {
-		return nil
-	}
-	k.noteAt = time.Now()
-	if err := r.checkpoint(ctx, "", ""); err != nil {
-		if errors.Is(err, errGone) || errors.Is(err, tidemill.ErrNotFound) {
-			return errGone
-		}
-		r.log.Warn("could not save the pipe's position", "err", err)
-		return nil
-	}
-	k.noted = cut
-	// update retention only once a minute, because finding a window's start reads rows
-	if (len(plans) > 0 || r.joiner != nil) && time.Since(k.keep) < time.Minute {
-		return nil
-	}
-	k.keep = time.Now()
-	needed, err := r.oldestNeededOffsets(ctx, k.from, cut, plans)
-	if err == nil && !slices.Equal(needed, k.kept) {
-		err = k.from.Retain(ctx, r.rec.Name, needed)
-	}
-	if err == nil && r.joiner != nil {
-		err = r.joiner.retainLabelsForResume(ctx, cut)
-	}
-	if err != nil {
-		r.log.Warn("could not update the rows that the stream retains for the pipe", "err", err)
-		return nil
-	}
-	k.kept = needed
-	return nil
-}
-
-// oldestNeededOffsets returns the oldest offsets that the pipe would read to rebuild its windowed aggregates if it restarted at cut.
-// The window lengths of the plans add up: each window extends back from the start of the previous one.
-func (r *pipeRunner) oldestNeededOffsets(ctx context.Context, from source.Topic, cut tidemill.Cut, plans []*windowed.Plan) (tidemill.Cut, error) {
-	if len(plans) == 0 {
-		return cut, nil
-	}
-	info, err := from.Info(ctx)
-	if err != nil {
-		return nil, err
-	}
-	cut = cut.Clone()
-	for p := range min(len(cut), len(info.First)) {
-		for _, plan := range plans {
-			if cut[p], err = follow.NewJobTopic(from, info, r.rec.Reads.equivalentJobSpec()).WindowBackfillOffset(ctx, plan, p, info.First[p], cut[p]); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return cut, nil
 }

@@ -50,6 +50,7 @@ func (o *versionMaker) updateRetention(ctx context.Context) {
 	own := o.r.spec.Stream.Topic
 	all := o.all.Clone()
 	o.r.dead.capCutAtPendingBadRows(all)
+	o.unchanged = o.unchanged && slices.Equal(all, o.all) // the same holds while bad rows await their dead letters
 	for topic := range o.r.inputTopics() {
 		cut := all.OfTopic(topic, own, o.r.partitionSources())
 		if topic == own {

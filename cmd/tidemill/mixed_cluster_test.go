@@ -1,19 +1,27 @@
 package main
 
 import (
+	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
 	"math/rand/v2"
 	"net/http"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill/internal/dev/launch"
 	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 const mixedJob = `model: %s
@@ -83,6 +91,89 @@ func TestMixedCluster(t *testing.T) {
 		answer.Body.Close()
 		if err != nil || !regexp.MustCompile(`tidemill_worker_rows_total\{.*"mixed".*\} [1-9]`).Match(metrics) {
 			t.Errorf("node %s has trained no rows of the mixed job: %v", n.Info().ID, err)
+		}
+	}
+}
+
+// Single events are stored once through nodes of both programs, and through a restart of the stream. The topic becomes compact only
+// after the last node was upgraded, and the release then refuses it.
+func TestSingleEventsInAMixedCluster(t *testing.T) {
+	testrun.SkipUnlessLong(t, "it builds an earlier release from the git history")
+	const withoutCompact = "d24762f"
+	old := releaseProgram(t, withoutCompact)
+	s := &site{t: t, dir: t.TempDir(), program: old}
+	start := func(program, dir string, flags ...string) *launch.ChildNode {
+		n := launchtest.StartChild(t, launch.Command{Program: program, DataDir: dir, Name: dir, Flags: flags})
+		launchtest.WaitReady(t, n)
+		return n
+	}
+	stream := start("tidemill", s.data(), "--role", "stream,trainer")
+	at := stream.Info()
+	replica := func(program string) *launch.ChildNode {
+		return start(program, filepath.Join(s.dir, "replica"), "--role", "serving", "--join", at.Gossip)
+	}
+	other := replica(old)
+	send := func(from, to int) {
+		var g errgroup.Group
+		g.SetLimit(16)
+		for i := 2 * from; i < 2*to; i++ {
+			g.Go(func() error { return postEvent(t.Context(), []*launch.ChildNode{stream, other}[i%2].Info().HTTP, i/2) })
+		}
+		if err := g.Wait(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	countRows := func(program string) (int, error) {
+		out, err := exec.CommandContext(t.Context(), program, "topic", "t", "--json", "--head", "100000", "--data-dir", s.data()).CombinedOutput()
+		if err != nil {
+			err = fmt.Errorf("%w: %s", err, out)
+		}
+		return bytes.Count(out, []byte("\n")), err
+	}
+	send(0, 200)
+	stream.Kill()
+	stream = start("tidemill", s.data(), "--role", "stream,trainer", "--gossip", at.Gossip, "--stream-listen", strings.TrimPrefix(at.Stream, "nats://"))
+	send(100, 400)
+	if n, err := countRows(old); n != 400 || err != nil {
+		t.Fatalf("the release reads %d rows: %v", n, err)
+	}
+
+	other.Kill()
+	other = replica("tidemill")
+	sent := 400
+	for _, err := countRows(old); err == nil || !strings.Contains(err.Error(), "need a newer release"); _, err = countRows(old) {
+		if sent > 20_000 {
+			t.Fatalf("the release does not refuse the topic: %v", err)
+		}
+		send(sent-10, sent+10)
+		sent += 10
+	}
+	send(0, sent+200)
+	if n, err := countRows("tidemill"); n != sent+200 || err != nil {
+		t.Errorf("the topic has %d rows of %d: %v", n, sent+200, err)
+	}
+}
+
+// postEvent sends an event to topic t until the node at addr acknowledges it.
+func postEvent(ctx context.Context, addr string, id int) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for {
+		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+"/v1/topics/t/rows", strings.NewReader(fmt.Sprintf(`{"id":%d}`, id)))
+		if err != nil {
+			return err
+		}
+		req.Header.Set("Idempotency-Key", fmt.Sprint(id))
+		resp, err := http.DefaultClient.Do(req)
+		if err == nil {
+			resp.Body.Close()
+			if resp.StatusCode == http.StatusOK {
+				return nil
+			}
+			err = errors.New(resp.Status)
+		}
+		if !retry.Sleep(ctx, 50*time.Millisecond) {
+			return fmt.Errorf("event %d: %w", id, err)
 		}
 	}
 }

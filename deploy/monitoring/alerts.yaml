@@ -19,6 +19,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The stream is filling with rows that jobs need or none has read: tidemill doctor says which topic."}
+      - alert: TidemillStreamWillFill
+        expr: tidemill_stream_full_in_seconds
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "At the present rate, topic {{ $labels.topic }} fills the stream in {{ $value | humanizeDuration }}: tidemill doctor says what to set."}
       - alert: TidemillStreamFull
         expr: tidemill_stream_stored_bytes > 0.97 * tidemill_stream_bound_bytes
         for: 1m

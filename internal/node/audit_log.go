@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"net"
 	"net/http"
 	"strings"
 	"time"
@@ -86,6 +87,10 @@ func (n *Node) writeAuditRecord(ctx context.Context, r *auditRecord) {
 		outcome = "refused: " + r.err.Error()
 	} else if r.err != nil {
 		outcome = r.err.Error()
+	}
+	if r.err == nil && r.topic != "" && ctx.Value(throttleAllKey{}) != nil { // an append, of which there may be thousands a second
+		host, _, _ := net.SplitHostPort(r.from)
+		ctx = throttleAs(ctx, strings.Join(append([]string{r.verb, r.topic, r.name, host, token}, certificate...), "\n"))
 	}
 	n.log.InfoContext(ctx, "audit: a command", "verb", clipAuditField(r.verb), "job", clipAuditField(r.job), "model", clipAuditField(r.model), "topic", clipAuditField(r.topic),
 		"version", clipAuditField(r.version), "name", clipAuditField(r.name), "by", clipAuditField(r.by), "why", clipAuditField(r.why),

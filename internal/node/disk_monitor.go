@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
@@ -38,6 +36,15 @@ type diskMonitor struct {
 	expired     time.Time
 	settled     time.Time // last time at which Stream.Settle found no unused reservation to release
 	lastError   string    // last error that was logged
+
+	outlook        streamOutlook
+	shared         time.Time // time of the last call of shareSpace, which lists all partitions
+	jam            diskspace.Jam
+	forecaster     diskspace.Forecaster
+	sampled        time.Time        // time of the forecaster's last sample
+	sampledParts   []diskspace.Part // the partitions at that time
+	forecastLogged time.Time
+	bound          int64 // the last diskspace.Plan.Bound
 }
 
 // run checks the disk and applies retention until ctx ends.
@@ -51,9 +58,33 @@ func (s *diskMonitor) run(ctx context.Context) error {
 			s.expired = time.Now()
 			s.logErrorIfChanged(ctx, s.n.topics.DropExpiredRows(ctx, time.Now()))
 		}
-		retry.Sleep(ctx, wait)
+		s.publishOutlook(ctx)
+		retry.Sleep(ctx, min(wait, max(diskspace.SampleEvery-time.Since(s.sampled), fastCheckEvery)))
 	}
 	return nil
+}
+
+// publishOutlook updates the forecast if that is due, and passes the outlook to the node's lease and metrics.
+func (s *diskMonitor) publishOutlook(ctx context.Context) {
+	due := time.Since(s.sampled) >= diskspace.SampleEvery
+	if due {
+		s.sampled = time.Now()
+	}
+	if !s.n.managesRetention() {
+		s.n.outlook.Store(nil)
+		return
+	}
+	var err error
+	if due && s.n.broker == nil {
+		s.bound, err = s.shareExternalSpace(ctx)
+	}
+	if due && err == nil && s.bound > 0 {
+		err = s.updateForecast(ctx, s.bound)
+	}
+	if err != nil {
+		s.n.log.Debug("the use of the stream could not be sampled", "err", err)
+	}
+	s.n.outlook.Store(new(s.outlook))
 }
 
 // managesRetention reports whether this node applies the retention of topics and reports their sizes. That is the node
@@ -79,7 +110,11 @@ func (n *Node) measureStreamDisk() (diskspace.DiskMeasurement, error) {
 	use, err := n.broker.Use()
 	n.streamBytes.Store(use.Stored)
 	free, total, _ := n.disk.Disk(use.Stored)
-	return diskspace.DiskMeasurement{Limit: n.broker.StorageLimit(), Stored: use.Stored, Reserved: use.Reserved, Free: free, Total: total}, err
+	st := diskspace.DiskMeasurement{Limit: n.broker.StorageLimit(), Stored: use.Stored, Reserved: use.Reserved, Free: free, Total: total}
+	if o := n.outlook.Load(); o != nil {
+		st.Spare = o.spare
+	}
+	return st, err
 }
 
 // spareDiskBytes returns the disk space that further mapped files may take. They leave the headroom to snapshots and versions.
@@ -113,6 +148,7 @@ func (s *diskMonitor) check(ctx context.Context) time.Duration {
 		return slowCheckEvery
 	}
 	plan := diskspace.PlanRetention(st)
+	s.bound = plan.Bound
 	if err := s.n.broker.SetStorageLimit(plan.Bound); err != nil {
 		s.logErrorIfChanged(ctx, err)
 	}
@@ -121,14 +157,13 @@ func (s *diskMonitor) check(ctx context.Context) time.Duration {
 		freed, err = s.n.topics.DropRowsToFreeSpace(ctx, plan.Drop, false)
 		s.logErrorIfChanged(ctx, err)
 	}
-	if plan.Settle > 0 && time.Since(s.settled) > expireEvery {
-		more, err := s.n.topics.ReleaseReservedBytes(ctx, plan.Settle)
+	switch {
+	case max(st.Stored, st.Reserved) <= plan.Bound/2: // every partition can reserve what it needs
+		s.outlook.spare, s.jam = 0, diskspace.Jam{}
+	case plan.Level > diskspace.Roomy, s.isSettleDue(plan, freed), time.Since(s.shared) >= diskspace.SampleEvery:
+		s.shared = time.Now()
+		s.outlook.spare, err = s.shareSpace(ctx, st, plan, freed)
 		s.logErrorIfChanged(ctx, err)
-		if !more {
-			s.settled = time.Now()
-		} else if err := s.n.broker.SetStorageLimit(plan.Bound); err != nil { // Apply the stream's size limit now. Otherwise the released space would be reserved again before the next check.
-			s.logErrorIfChanged(ctx, err)
-		}
 	}
 	s.logFullStreamChange(ctx, st, plan, freed)
 	if plan.Level == diskspace.Roomy {
@@ -155,9 +190,15 @@ func (s *diskMonitor) logFullStreamChange(ctx context.Context, st diskspace.Disk
 	now := time.Now()
 	due := s.isLogDue(level, now)
 	args := []any{"stored", formatMiB(st.Stored), "most", formatMiB(plan.Bound), "disk_free", formatMiB(st.Free)}
+	if level < diskspace.Full {
+		s.outlook.full = nil
+	}
 	if level > diskspace.Roomy && (due || now.Sub(s.searchedAt) >= findLargestEvery) {
 		s.searchedAt = now
 		t := s.largestUndroppableTopic(ctx)
+		if level == diskspace.Full && freed == 0 {
+			s.outlook.full = fullStreamWarning(&t)
+		}
 		// a newly identified job is always reported, even if the stream was recently full
 		if due = due || t.Job != "" && t.Job != s.reportedJob; due {
 			s.reportedJob = t.Job
@@ -215,12 +256,14 @@ func (s *diskMonitor) addJobEvent(ctx context.Context, t *diskspace.TopicUsage) 
 	}
 }
 
+const moreRoomAdvice = "give the stream more room (--max-store, --max-disk, a larger disk)"
+
 // fullStreamLogAttrs returns log attributes that name the topic which fills the stream, and the remedy.
 func fullStreamLogAttrs(t *diskspace.TopicUsage) []any {
 	if t.Topic == "" {
-		return []any{"remedy", "give the stream more room (--max-store, --max-disk, a larger disk)"}
+		return []any{"remedy", moreRoomAdvice}
 	}
-	return []any{"topic", t.Topic, "takes", formatMiB(t.Bytes), "stay", formatMiB(t.Stay), "since", t.Why(), "remedy", t.AdviceToFreeSpace() + ", or give the stream more room (--max-store, --max-disk, a larger disk)"}
+	return []any{"topic", t.Topic, "takes", formatMiB(t.Bytes), "stay", formatMiB(t.Stay), "since", t.Why(), "remedy", t.AdviceToFreeSpace() + ", or " + moreRoomAdvice}
 }
 
 func formatMiB(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20)) }
@@ -261,87 +304,4 @@ func (n *Node) dropUnneededRowsAtStart(ctx context.Context, cfg broker.Config) (
 	freed, err := s.DropRowsToFreeSpace(ctx, 2*diskspace.HeadroomBytes(total, free)-free, true)
 	n.log.Warn("the disk was nearly full; rows that no job needs were dropped", "dropped", formatMiB(freed), "disk_free", formatMiB(free))
 	return err
-}
-
-// diskCollector measures the stream's disk usage on each scrape.
-type diskCollector struct{ n *Node }
-
-var (
-	streamStored  = prometheus.NewDesc("tidemill_stream_stored_bytes", "Bytes that the stream holds; with external NATS, those of the account, summed over replicas.", nil, nil)
-	streamBound   = prometheus.NewDesc("tidemill_stream_bound_bytes", "Bytes that the stream may hold: --max-store, or less if the disk is smaller. With external NATS, the limit of the account, or else --max-store for each replica; absent if there is neither.", nil, nil)
-	topicStays    = prometheus.NewDesc("tidemill_topic_stay_bytes", "Approximate bytes of a topic that cannot be dropped to free space, because a job still needs them for training or evaluation, or, without a job label, because no job has read them. Topics that take less than a hundredth of the stream are left out.", []string{"topic", "job"}, nil)
-	topicStored   = prometheus.NewDesc("tidemill_topic_stored_bytes", "Bytes that the stream holds of a topic.", []string{"topic"}, nil)
-	diskFreeDesc  = prometheus.NewDesc("tidemill_disk_free_bytes", "Bytes free on the disk of the data directory.", nil, nil)
-	diskTotalDesc = prometheus.NewDesc("tidemill_disk_total_bytes", "Size in bytes of the disk of the data directory.", nil, nil)
-)
-
-// Describe implements prometheus.Collector.
-func (diskCollector) Describe(c chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{streamStored, streamBound, topicStored, topicStays, diskFreeDesc, diskTotalDesc} {
-		c <- d
-	}
-}
-
-// Collect implements prometheus.Collector.
-func (r diskCollector) Collect(c chan<- prometheus.Metric) {
-	gauge := func(d *prometheus.Desc, v int64, labels ...string) {
-		c <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v), labels...)
-	}
-	disk := func(free, total int64, ok bool) {
-		if ok {
-			gauge(diskFreeDesc, max(0, free))
-			gauge(diskTotalDesc, total)
-		}
-	}
-	select {
-	case <-r.n.ready:
-	default:
-		disk(diskspace.Disk(r.n.cfg.DataDir))
-		return // the node is not ready, so the fields that the other metrics need may not be set yet
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	var stored, bound int64
-	if r.n.broker != nil {
-		st, err := r.n.measureStreamDisk()
-		if err != nil {
-			return
-		}
-		disk(st.Free, st.Total, st.Total > 0)
-		stored, bound = st.Stored, diskspace.PlanRetention(st).Bound
-	} else {
-		disk(r.n.disk.Disk(0))
-		if r.n.cfg.StreamURL == "" {
-			return // the node that hosts the stream reports its size
-		}
-		var err error
-		if stored, bound, err = r.n.topics.Fill(ctx, r.n.cfg.MaxStore); err != nil {
-			return
-		}
-	}
-	gauge(streamStored, stored)
-	if r.n.broker != nil || bound > 0 {
-		gauge(streamBound, bound)
-	}
-	if !r.n.managesRetention() {
-		return
-	}
-	parts, err := r.n.topics.PartitionUsage(ctx)
-	if err != nil {
-		return
-	}
-	topics := map[string]int64{}
-	for _, p := range parts {
-		topics[p.Topic] += p.Bytes
-	}
-	for name, bytes := range topics {
-		gauge(topicStored, bytes, name)
-	}
-	large, err := r.n.topics.Use(ctx, max(1, stored/100))
-	if err != nil {
-		return
-	}
-	for _, t := range diskspace.UsageByTopic(large) {
-		gauge(topicStays, t.Stay, t.Topic, t.Job)
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // serveHealthProbe answers probes on a node without role serving, at the same paths that serving uses. The node is
@@ -38,19 +39,20 @@ func (n *Node) checkLiveness() error { return n.watchdog.Load().CheckStalled() }
 
 // modelTroubles holds the reasons, by model, that a node reports in its session lease.
 type modelTroubles struct {
-	unloaded  map[string]string // why the serving version cannot be loaded
-	lacksRows map[string]string // why its windows or joined tables lack rows
-	crashes   map[string]string // why its scoring processes have crashed, also those of a trainer
+	unloaded  map[string]string  // why the serving version cannot be loaded
+	lacksRows map[string]string  // why its windows or joined tables lack rows
+	crashes   map[string]string  // why its scoring processes have crashed, also those of a trainer
+	stream    wire.StreamWarning // concerns all models
 }
 
 func (t modelTroubles) equal(other modelTroubles) bool {
-	return maps.Equal(t.unloaded, other.unloaded) && maps.Equal(t.lacksRows, other.lacksRows) && maps.Equal(t.crashes, other.crashes)
+	return maps.Equal(t.unloaded, other.unloaded) && maps.Equal(t.lacksRows, other.lacksRows) && maps.Equal(t.crashes, other.crashes) && t.stream == other.stream
 }
 
 // modelTroubles returns the troubles of as many models as fit into a lease.
 func (n *Node) modelTroubles() modelTroubles {
 	const mostModels = 20
-	t := modelTroubles{crashes: n.scorerCrashes.describe(time.Now())}
+	t := modelTroubles{crashes: n.scorerCrashes.describe(time.Now()), stream: n.outlook.Load().warning()}
 	if n.serving != nil {
 		t.unloaded = n.serving.Troubles()
 		t.lacksRows = n.serving.MissingRows()

@@ -31,6 +31,12 @@ func throttleAllLevels(ctx context.Context) context.Context {
 	return context.WithValue(ctx, throttleAllKey{}, true)
 }
 
+// throttleAs is like throttleAllLevels, for records that are repeats if they have the same identity. That is much cheaper than
+// comparing their texts.
+func throttleAs(ctx context.Context, identity string) context.Context {
+	return context.WithValue(ctx, throttleAllKey{}, identity)
+}
+
 type throttledLog struct {
 	next   slog.Handler
 	recent *recentMessages // recent messages, shared by all handlers derived from one call of throttleLog
@@ -59,13 +65,11 @@ func (h *throttledLog) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level < slog.LevelWarn && ctx.Value(throttleAllKey{}) == nil {
 		return h.next.Handle(ctx, r)
 	}
-	var text strings.Builder
-	fmt.Fprint(&text, r.Level, h.with, r.Message)
-	r.Attrs(func(a slog.Attr) bool {
-		fmt.Fprint(&text, " ", a)
-		return true
-	})
-	more, quiet := h.recent.recordOccurrence(varies.ReplaceAllString(text.String(), ""), r.Time)
+	identity, given := ctx.Value(throttleAllKey{}).(string)
+	if !given {
+		identity = h.textWithoutVaryingParts(r)
+	}
+	more, quiet := h.recent.recordOccurrence(identity, r.Time)
 	if quiet {
 		return nil
 	}
@@ -74,6 +78,16 @@ func (h *throttledLog) Handle(ctx context.Context, r slog.Record) error {
 		r.AddAttrs(slog.Int("repeated", more))
 	}
 	return h.next.Handle(ctx, r)
+}
+
+func (h *throttledLog) textWithoutVaryingParts(r slog.Record) string {
+	var text strings.Builder
+	fmt.Fprint(&text, r.Level, h.with, r.Message)
+	r.Attrs(func(a slog.Attr) bool {
+		fmt.Fprint(&text, " ", a)
+		return true
+	})
+	return varies.ReplaceAllString(text.String(), "")
 }
 
 // recentMessages tracks recently logged messages.

@@ -109,6 +109,9 @@ type Node struct {
 	leaver        string                            // member id under which this process has announced that it is leaving
 	gossipMu      sync.Mutex                        // held while this node's gossip metadata is updated
 
+	compact compactPolicy
+	outlook atomic.Pointer[streamOutlook] // the diskMonitor's latest outlook; nil if this node does not watch the stream's space
+
 	scorerCrashes scorerCrashes
 	// leasedTroubles holds the troubles that the session lease reports. It is nil after a failed update of the lease.
 	leasedTroubles atomic.Pointer[modelTroubles]
@@ -136,6 +139,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n := &Node{cfg: cfg, ready: make(chan struct{}), conns: map[peerConnKey]*grpc.ClientConn{}, registry: prometheus.NewRegistry(), disk: diskspace.NewQuota(cfg.DataDir, cfg.MaxDisk), devices: gpuAvailability{failed: make(chan struct{}, 1)}}
 	n.leaseTime.embedded = cfg.hostsEmbeddedStream()
+	n.compact.n = n
 	n.metrics = newMetrics(n.registry, n)
 	return n, nil
 }
@@ -235,6 +239,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 		return err
 	}
 
+	n.compact.start(nc)
 	n.createScorerLaunchers(&down)
 	down.add(n.startRefusalRecorder(ctx))
 
@@ -262,6 +267,9 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	} else if n.cfg.StreamURL == "" && n.cluster != nil {
 		g.Go(func() error { return n.followStreamHostChanges(gctx) })
 		g.Go(func() error { return n.contactHostWhileStreamDown(gctx, nc) })
+	}
+	if n.cfg.hasRole(RoleStream) || n.cfg.hasRole(RoleTrainer) {
+		g.Go(func() error { return n.compact.run(gctx) })
 	}
 	if n.broker != nil || n.cfg.StreamURL != "" {
 		s := &diskMonitor{n: n, reserve: diskspace.NewEmergencyReserve(n.cfg.DataDir, n.cfg.MaxDisk)}
@@ -521,7 +529,7 @@ func (n *Node) sessionLeaseValue(m tidemill.Member, leaving bool) ([]byte, error
 	unreached, _ := n.reach.unreachedMembers()
 	troubles := n.modelTroubles()
 	n.leasedTroubles.Store(&troubles)
-	return json.Marshal(wire.SessionLeaseValue{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Cores: n.cfg.workerCores(), Unloaded: troubles.unloaded, LacksRows: troubles.lacksRows, Crashes: troubles.crashes, Session: wire.Session{
+	return json.Marshal(wire.SessionLeaseValue{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Cores: n.cfg.workerCores(), Unloaded: troubles.unloaded, LacksRows: troubles.lacksRows, Crashes: troubles.crashes, Stream: troubles.stream, Session: wire.Session{
 		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.placementWeight(), Profiles: n.numericProfiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
 		Version: n.cfg.Version, Rules: tidemill.RulesNow,
 	}})

@@ -45,7 +45,7 @@ func (n *Node) openStream(ctx context.Context, down *closers) (*nats.Conn, error
 		return nil, err
 	}
 	down.add(nc.Close)
-	stream, err := natsource.New(nc, natsource.Config{Logger: n.log, Replicas: n.cfg.StreamReplicas})
+	stream, err := natsource.New(nc, natsource.Config{Logger: n.log, Replicas: n.cfg.StreamReplicas, AllReadCompact: n.compact.allNodesRead})
 	if err != nil {
 		return nil, err
 	}

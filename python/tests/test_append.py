@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 import numpy as np
 import pyarrow as pa
 import pytest
-from conftest import clicks
+from conftest import clicks, direct
 from test_produce import read
 
 import tidemill
@@ -27,6 +27,13 @@ def test_equal_events_count_each(client: tidemill.Client, topic: str) -> None:
     assert client.append(topic, events).rows == 3
     assert client.append(topic, Click("u1", 1)).next == [7]
     assert read(client, topic)[0].to_pylist() == [*events, *events, events[0]]
+
+
+def test_a_direct_producer_continues_after_compact_messages(node: tidemill.LocalNode, topic: str) -> None:
+    with direct(node) as other:
+        for n, sender in enumerate([node.client, other, node.client, node.client, other]):
+            assert sender.append(topic, {"n": n}).next == [n + 1]
+    assert node.client.read(topic)["n"].to_pylist() == [0, 1, 2, 3, 4]
 
 
 def test_iterators_are_appended_as_they_come(client: tidemill.Client, topic: str) -> None:

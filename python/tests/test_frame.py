@@ -42,3 +42,10 @@ def test_keys_end_in_a_number(key: str) -> None:
 
 def test_names_are_quoted_as_in_fingerprints() -> None:
     assert quote('a"\\\n\x00\x7fé\u00a0\u2028😀') == r'"a\"\\\n\x00\x7fé\u00a0\u2028😀"'
+
+
+def test_the_header_of_a_compact_message_is_read() -> None:
+    data = bytes.fromhex("54028b8a4102ac02010200000000000000030000000a02696e07010a")  # as the Go package frame writes it
+    assert parse(data) == Frame(300, 1, 2, 3, "in/7", data)
+    with pytest.raises(tidemill.CorruptError):
+        parse(data[:-1])

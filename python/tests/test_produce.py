@@ -10,9 +10,11 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from compact_rows import decode_compact
 from conftest import clicks, direct
 
 import tidemill
+from tidemill._stream.frame import COMPACT_MAGIC
 from tidemill._stream.produce import encoded
 from tidemill._stream.schema import align, decode, fingerprint
 from tidemill._stream.topic import Stream, Topic, TransientError
@@ -33,9 +35,12 @@ def read(client: tidemill.Client, name: str) -> list[pa.Table]:
         seq, parts, offset = 1, [t.schema.empty_table()], 0
         while (m := client._loop.run(t.stored(p, {"seq": seq, "next_by_subj": t.subject(p, "*")}))) is not None:
             assert m.frame.first == offset
-            written = next(s for s in t.record.schemas if int(s["fingerprint"], 16) == m.frame.fingerprint)
+            written = next(s for s in t.record.schemas if s["fingerprint"] == f"{m.frame.fingerprint:016x}")
             own = decode(base64.b64decode(written["schema"]))
-            batch = pa.ipc.read_record_batch(pa.ipc.read_message(pa.py_buffer(m.frame.body)), own)
+            if m.frame.body.startswith(COMPACT_MAGIC):
+                batch = decode_compact(m.frame.body, own)
+            else:
+                batch = pa.ipc.read_record_batch(pa.ipc.read_message(pa.py_buffer(m.frame.body)), own)
             assert batch.num_rows == m.frame.rows
             parts.append(align(pa.Table.from_batches([batch]), t.schema, name))
             seq, offset = m.seq + 1, m.frame.next

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 	"github.com/tidemill/tidemill/internal/system/process"
@@ -42,12 +43,32 @@ func (e *checker) checkTopicSpace(ctx context.Context) {
 		largestTopic = fmt.Sprintf("; topic %s keeps %.1f MiB, since %s", largest.Topic, mib(largest.Stay), largest.Why())
 		remedy = largest.AdviceToFreeSpace() + ", or " + remedy
 	}
-	switch diskspace.PlanRetention(diskspace.DiskMeasurement{Limit: bound, Stored: stored}).Level {
-	case diskspace.Full:
+	level := diskspace.PlanRetention(diskspace.DiskMeasurement{Limit: bound, Stored: stored}).Level
+	forecast, fills := forecastFromMetrics(m)
+	switch {
+	case level == diskspace.Full:
 		e.addFinding("stream", Fail, detail+", and new rows are refused%s", remedy, mib(stored), mib(bound), largestTopic)
-	case diskspace.Tight:
+	case fills:
+		e.addFinding("stream", Warn, detail+", and topic %s will fill the rest in about %s", forecast.Remedy(), mib(stored), mib(bound), forecast.Usage.Topic, diskspace.RoughDuration(forecast.FullIn))
+	case level == diskspace.Tight:
 		e.addFinding("stream", Warn, detail+"%s", remedy, mib(stored), mib(bound), largestTopic)
 	default:
 		e.addFinding("stream", OK, detail, "", mib(stored), mib(bound))
 	}
+}
+
+// forecastFromMetrics returns the node's forecast of when the stream will be full, if it has one.
+func forecastFromMetrics(m process.Metrics) (f diskspace.Forecast, ok bool) {
+	for _, s := range m {
+		if s.Name == "tidemill_stream_full_in_seconds" {
+			f.FullIn, f.Usage.Topic, ok = time.Duration(s.Value)*time.Second, s.Label("topic"), true
+		}
+	}
+	for _, s := range m {
+		if s.Name == "tidemill_topic_stay_bytes" && s.Label("topic") == f.Usage.Topic {
+			f.Usage.Job = s.Label("job")
+		}
+	}
+	f.Needed = int64(m.Sum("tidemill_stream_needed_bytes"))
+	return f, ok
 }

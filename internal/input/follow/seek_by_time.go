@@ -3,6 +3,7 @@ package follow
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
@@ -13,37 +14,74 @@ import (
 // clockRows is the number of rows whose median event time estimates the time at a position in the log.
 const clockRows = 255
 
+// BackfillSpan returns how far back in event time rows are needed for a window. Both future rows and the rows in their windows may
+// be late, so the allowed lateness counts twice. A window can also extend up to one tile beyond its length.
+func BackfillSpan(window, lateness time.Duration) time.Duration {
+	return 2*lateness + time.Duration(window.Milliseconds()*5/4)*time.Millisecond
+}
+
 // WindowBackfillOffset returns the position from which partition p must be read so that the rows from the given offset on have complete
 // windows. The result is not below the argument first. The search uses event times, because rows from files may have
 // been appended at any time.
 func (l *JobTopic) WindowBackfillOffset(ctx context.Context, plan *windowed.Plan, p int, first, offset int64) (int64, error) {
+	s, err := l.searchBackfill(ctx, plan, p, first, offset)
+	return s.from, err
+}
+
+// OldestNeededOffset is like WindowBackfillOffset, whose result may be twice as far back as the windows reach. It reads more rows to
+// come within a sixteenth of that distance.
+func (l *JobTopic) OldestNeededOffset(ctx context.Context, plan *windowed.Plan, p int, first, offset int64) (int64, error) {
+	s, err := l.searchBackfill(ctx, plan, p, first, offset)
+	for err == nil && s.tooLate-s.from > max(clockRows, (offset-s.from)/16) {
+		middle := s.from + (s.tooLate-s.from)/2
+		var early bool
+		if early, err = s.isEarlyEnough(middle); early {
+			s.from = middle
+		} else {
+			s.tooLate = middle
+		}
+	}
+	return s.from, err
+}
+
+// backfillSearch is the state of a search for the first row that windows need.
+type backfillSearch struct {
+	from    int64 // offset from which on the rows are enough
+	tooLate int64 // offset from which on they are not; at most from if the search cannot be refined
+	// isEarlyEnough reports whether the rows at an offset are older than the windows.
+	isEarlyEnough func(from int64) (bool, error)
+}
+
+// searchBackfill goes back from offset by doubling distances, until the rows are older than the windows.
+func (l *JobTopic) searchBackfill(ctx context.Context, plan *windowed.Plan, p int, first, offset int64) (backfillSearch, error) {
 	if offset <= first {
-		return offset, nil
+		return backfillSearch{from: offset}, nil
 	}
 	if !plan.Timed() {
-		return max(first, offset-plan.RowsBack()), nil
+		return backfillSearch{from: max(first, offset-plan.RowsBack())}, nil
 	}
 	clock := l.EventTimeReader(plan)
 	now, known, err := l.MedianEventTimeAt(ctx, clock, p, max(first, offset-clockRows), offset)
 	if err != nil || !known {
-		return first, err
+		return backfillSearch{from: first}, err
 	}
-	// Both future rows and the rows in their windows may be late, so the allowed lateness counts twice. A window can
-	// also extend up to one tile beyond its length.
-	least := now - 2*l.spec.Time.MaxOutOfOrder.Milliseconds() - (plan.Longest()+l.UpstreamPipeLookback()).Milliseconds()*5/4
-	for back := max(4*clockRows, plan.RowsBack()); ; back *= 2 {
-		from := max(first, offset-back)
-		if from == first {
-			return first, nil
-		}
+	least := now - BackfillSpan(plan.Longest()+l.UpstreamPipeLookback(), l.spec.Time.MaxOutOfOrder).Milliseconds()
+	s := backfillSearch{from: first, isEarlyEnough: func(from int64) (bool, error) {
 		then, known, err := l.MedianEventTimeAt(ctx, clock, p, from, offset)
+		return known && then < least, err
+	}}
+	for back := max(4*clockRows, plan.RowsBack()); offset-back > first; back *= 2 {
+		early, err := s.isEarlyEnough(offset - back)
 		if err != nil {
-			return first, err
+			return s, err
 		}
-		if known && then < least {
-			return from, nil
+		if early {
+			s.from = offset - back
+			break
 		}
+		s.tooLate = offset - back
 	}
+	return s, nil
 }
 
 // Seek returns a cut shortly before the rows whose event time is at least ms, in Unix milliseconds. It assumes that

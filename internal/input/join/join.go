@@ -104,6 +104,9 @@ func (j *Join) Begin(t int64) { j.origin = min(j.origin, clampTime(t)) }
 // EarliestBeginTime returns the earliest time given to Begin; ok is false if there was none.
 func (j *Join) EarliestBeginTime() (t int64, ok bool) { return j.origin, j.origin < farthest }
 
+// Clock returns the current event time. It is negative while that is unknown.
+func (j *Join) Clock() int64 { return j.clock }
+
 // AddLatestEventTimes adds the times of a partition's last events: at least ClockRows of them, if that many exist. Call it for
 // every partition, even an empty one, and again whenever a partition has grown.
 func (j *Join) AddLatestEventTimes(p int, times []int64) { j.ensureEventPartition(p).added = times }

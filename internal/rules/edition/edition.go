@@ -115,6 +115,9 @@ const (
 	NearSteps   Capability = 6 // a forecast uses the newest labels of its series, and a quantile is 0 where 0 is that likely
 	SummedLines Capability = 6 // series.sum; tables are joined again after the rows of 0 have been added
 	NextVisits  Capability = 6 // a recommender scores an event without the other events of its time, and says if a history is cut
+
+	CompactOutput Capability = 7 // a pipe stores its small appends in compact stream messages
+	ScoredExpiry  Capability = 7 // the windows of a model that a pipe scores with expire as promptly as in a replica
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not
@@ -132,6 +135,7 @@ const (
 	ArchivedSnapshots Capability = 5 // held snapshots that have left their job's chain are read
 	KafkaLabels       Capability = 7 // pipe records whose label topic is in Kafka (format 7)
 	EngineGPUServers  Capability = 7 // a parameter server without a GPU holds a job whose gradients TensorFlow computes on GPUs
+	CompactReaders    Capability = 7 // compact stream messages (format 2) are read
 )
 
 // In reports whether an edition has the capability.

@@ -41,6 +41,7 @@ const (
 	ProblemReplica  = "replica"  // a replica cannot load the serving version, or cannot look for a newer one
 	ProblemScorer   = "scorer"   // a scoring process has crashed
 	ProblemReleases = "releases" // the nodes run different releases
+	ProblemSpace    = "space"    // the stream is full, or will be
 	ProblemUnknown  = "unknown"  // the status cannot be read
 
 	ProblemPlaceholders = "placeholders" // change records lack unchanged values

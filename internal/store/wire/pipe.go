@@ -48,6 +48,22 @@ type PipeLeaseValue struct {
 	Outage string `json:"outage,omitempty"`
 	// Trouble describes why the pipe is currently stalled, or is empty.
 	Trouble string `json:"trouble,omitempty"`
+	// Space describes how the pipe uses the stream's space.
+	Space PipeSpace `json:"space,omitzero"`
+}
+
+// PipeSpace describes which topics of the cluster's stream a pipe uses, and how long it keeps their rows.
+type PipeSpace struct {
+	Source string `json:"source,omitempty"` // "" if the source is in Kafka
+	Labels string `json:"labels,omitempty"` // "" if the pipe joins no labels from the stream
+	Target string `json:"target"`
+	// Waits is true if the pipe releases rows only after later rows have arrived. It then keeps a row for about HoldMillis of
+	// event time, if that is not 0.
+	Waits           bool  `json:"waits,omitempty"`
+	HoldMillis      int64 `json:"hold_millis,omitempty"`
+	LabelHoldMillis int64 `json:"label_hold_millis,omitempty"` // how long it keeps a label
+	// EventMillis is the newest event time that such a pipe has seen, or 0.
+	EventMillis int64 `json:"event_millis,omitempty"`
 }
 
 // JoinStatus describes one look-up of a pipe. Its counts are approximate, like PipeLeaseValue.Written.

@@ -55,6 +55,15 @@ type SessionLeaseValue struct {
 	LacksRows map[string]string `json:"lacks_rows,omitempty"`
 	// Crashes describes the last crash for each model whose scoring processes have recently crashed on the node.
 	Crashes map[string]string `json:"crashes,omitempty"`
+	// Stream is set by the node that watches the stream's space.
+	Stream StreamWarning `json:"stream,omitzero"`
+}
+
+// StreamWarning says that the stream is full, or when it will be. The zero value is no warning.
+type StreamWarning struct {
+	Full   bool   `json:"full,omitempty"`
+	What   string `json:"what"`
+	Remedy string `json:"remedy"`
 }
 
 // WorkerCores returns the number of lanes that the process can compute at once. An older release has a core for each slot.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -98,9 +99,13 @@ func numberRowsInInputOrder(byPart [][]int, n int64) []int32 {
 // run appends the rows byPart[p] to each partition p. After an error it lets the appends in flight finish, so that the
 // Result counts them.
 func (w *chunkWriter) run(ctx context.Context, byPart [][]int) error {
-	longest := 0
+	longest, all := 0, 0
 	for _, idx := range byPart {
-		longest = max(longest, len(idx))
+		longest, all = max(longest, len(idx)), all+len(idx)
+	}
+	if longest == all { // one partition gets all rows, so a goroutine would only add to the cost
+		p := slices.IndexFunc(byPart, func(idx []int) bool { return len(idx) > 0 })
+		return w.appendToPartition(ctx, p, byPart[p])
 	}
 	// Size also makes Arrow cache the columns' null counts, which the goroutines would otherwise race to do.
 	rowBytes := rows.Size(w.c.Rows)/int(w.c.Rows.NumRows()) + 1
@@ -108,22 +113,24 @@ func (w *chunkWriter) run(ctx context.Context, byPart [][]int) error {
 	var g errgroup.Group
 	g.SetLimit(max(1, min(maxAppendsInFlight, maxBytesInFlight/appendBytes)))
 	for p, idx := range byPart {
-		if len(idx) == 0 {
-			continue
+		if len(idx) > 0 {
+			g.Go(func() error { return w.appendToPartition(ctx, p, idx) })
 		}
-		g.Go(func() error {
-			for len(idx) > 0 && !w.failed.Load() {
-				n := min(len(idx), w.batch)
-				if err := w.appendInPieces(ctx, p, idx[:n]); err != nil {
-					w.failed.Store(true)
-					return err
-				}
-				idx = idx[n:]
-			}
-			return nil
-		})
 	}
 	return g.Wait()
+}
+
+// appendToPartition adds the rows idx of the chunk to partition p, until an append to any partition fails.
+func (w *chunkWriter) appendToPartition(ctx context.Context, p int, idx []int) error {
+	for len(idx) > 0 && !w.failed.Load() {
+		n := min(len(idx), w.batch)
+		if err := w.appendInPieces(ctx, p, idx[:n]); err != nil {
+			w.failed.Store(true)
+			return err
+		}
+		idx = idx[n:]
+	}
+	return nil
 }
 
 // appendInPieces adds the rows idx of the chunk to partition p, in pieces of at most Config.BatchBytes.
@@ -173,7 +180,7 @@ func (w *chunkWriter) appendIdempotently(ctx context.Context, p int, piece arrow
 			return nil
 		}
 		key.After = at.number
-		rest := piece.NewSlice(int64(there), int64(len(idx)))
+		rest := rows.Slice(piece, int64(there), int64(len(idx)))
 		err := w.appendAndCountRows(ctx, p, rest, idx[there:], key.String())
 		rest.Release()
 		if err == nil {
@@ -208,6 +215,9 @@ func (w *chunkWriter) noteConcurrentAppend(p int, m progressMark) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.r.at[p], w.r.from[p] = m, m
+	if w.r.checkMark != nil {
+		return w.r.checkMark(m)
+	}
 	return w.r.verifyRowChecksums(w.c)
 }
 

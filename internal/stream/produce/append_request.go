@@ -62,7 +62,10 @@ func Append(ctx context.Context, stream source.Stream, cfg Config, req Request) 
 			return res, err
 		}
 	}
-	r := &runner{cfg: cfg, stream: stream, res: &res.Result, in: &input{name: "body"}, events: req.Key == "", sums: true}
+	if done, err := appendUsualRequest(ctx, stream, cfg, &req, &res); done {
+		return res, err
+	}
+	r := newRequestRunner(stream, cfg, &req, &res)
 	defer r.closeTopic()
 	if err := r.openTopicIfExists(ctx); err != nil {
 		return res, err
@@ -83,11 +86,19 @@ func Append(ctx context.Context, stream source.Stream, cfg Config, req Request) 
 	return res, err
 }
 
+func newRequestRunner(stream source.Stream, cfg Config, req *Request, res *RequestResult) *runner {
+	return &runner{cfg: cfg, stream: stream, res: &res.Result, in: &input{name: "body"}, events: req.Key == "", sums: true}
+}
+
 // appendRequest decodes, checks and appends the rows of req.
 func (r *runner) appendRequest(ctx context.Context, req *Request, res *RequestResult) error {
 	d := &decodedRequest{req: req}
 	defer d.release()
-	if err := r.decodeRequest(ctx, req, d); err != nil {
+	err := r.decodeRequest(ctx, req, d)
+	if r.recent && (err != nil || !d.fitsUnchangedTopic(r.info.Schema)) {
+		return errNeedsCurrentTopic
+	}
+	if err != nil {
 		return err
 	}
 	res.LeftOut = d.leftOut
@@ -159,13 +170,23 @@ func (r *runner) findStoredRequestRows(ctx context.Context, key string, sum uint
 		return rand.Int64N(int64(len(r.from))), nil
 	}
 	hash := xxh3.HashString128(key)
-	if _, err := r.findStoredProgress(ctx, fmt.Sprintf("%s%016x%016x", source.RequestPrefix, hash.Hi, hash.Lo)); err != nil {
+	begun, err := r.findStoredProgress(ctx, fmt.Sprintf("%s%016x%016x", source.RequestPrefix, hash.Hi, hash.Lo))
+	if err != nil {
 		return 0, err
 	}
-	for _, m := range r.from {
+	if begun && r.recent { // the key may be from a topic that has just been deleted
+		return 0, errNeedsCurrentTopic
+	}
+	r.checkMark = func(m progressMark) error {
 		if m.row > 0 && (uint64(m.number)^sum)&(1<<sumBits-1) != 0 {
-			return 0, fmt.Errorf("the idempotency key %.80q was used for a different request to topic %q; give each request its own key, and repeat a request unchanged: %w",
+			return fmt.Errorf("the idempotency key %.80q was used for a different request to topic %q; give each request its own key, and repeat a request unchanged: %w",
 				key, r.cfg.Topic, tidemill.ErrExists)
+		}
+		return nil
+	}
+	for _, m := range r.from {
+		if err := r.checkMark(m); err != nil {
+			return 0, err
 		}
 	}
 	r.at = slices.Clone(r.from)
@@ -343,6 +364,10 @@ func (r *runner) convertToTopicSchema(d *decodedRequest, read *arrow.Schema) err
 	if _, err := newPartitioner(read, 1, r.cfg.KeyColumn); err != nil {
 		return err
 	}
+	if r.topic != nil && rows.Same(read, r.info.Schema) && d.hasOnlyNullableColumnsOf(read) {
+		d.schema = r.info.Schema
+		return d.removeOversizedRows(r.in.name)
+	}
 	var fields []arrow.Field
 	if r.topic != nil {
 		fields = r.info.Schema.Fields()
@@ -382,6 +407,16 @@ func (r *runner) convertToTopicSchema(d *decodedRequest, read *arrow.Schema) err
 		}
 	}
 	return d.removeOversizedRows(r.in.name)
+}
+
+// hasOnlyNullableColumnsOf reports whether all chunks have the given schema, and that schema accepts any row.
+func (d *decodedRequest) hasOnlyNullableColumnsOf(schema *arrow.Schema) bool {
+	for i := range schema.NumFields() {
+		if !schema.Field(i).Nullable {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(d.chunks, func(c file.Chunk) bool { return !rows.Same(c.Rows.Schema(), schema) })
 }
 
 // removeOversizedRows treats the rows that are too large for any append as malformed.

@@ -26,6 +26,9 @@ func (e *cannotWidenError) Unwrap() error { return e.error }
 // checkIntsFitInFloats returns an error if the topic's column holds integers beyond 2⁵³, such as ids, which would lose digits as
 // floats.
 func (r *runner) checkIntsFitInFloats(ctx context.Context, column string) error {
+	if r.recent {
+		return errNeedsCurrentTopic
+	}
 	var lost error
 	err := source.SampleRows(ctx, r.topic, r.info, widenSampleRows, func(_ int, rec arrow.RecordBatch) {
 		lost = cmp.Or(lost, r.checkBatchFitsInFloats(rec, column))

@@ -49,6 +49,10 @@ type runner struct {
 	res    *Result
 	began  time.Time
 	events bool // true if the input has no identity, so that its rows are appended without keys
+	// recent is true if the topic is from source.RequestOpener, so that info has no offsets and may be out of date.
+	recent bool
+	// checkMark returns an error if a mark that another run has stored is not from the same input. It may be nil.
+	checkMark func(progressMark) error
 
 	in        *input
 	knownRows int64          // number of rows of this and later files that the topic already holds, according to Config.There
@@ -202,6 +206,9 @@ func (r *runner) ensureTopic(ctx context.Context, schema *arrow.Schema) error {
 		if err := r.refreshTopicInfo(ctx); err != nil {
 			return err
 		}
+	}
+	if schema == r.info.Schema {
+		return nil
 	}
 	// Another producer may add columns at the same time. In that case, reread the schema and retry.
 	const tries = 5

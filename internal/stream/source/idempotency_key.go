@@ -11,11 +11,6 @@ import (
 // MaxKeyLength is the maximum length of an append key, in bytes.
 const MaxKeyLength = 1024
 
-// RequestPrefix marks key prefixes that belong to a single request. The number of such prefixes is unbounded, so a
-// driver may forget one after many later appends to the partition. A driver need only remember the last key of such a
-// prefix, and may refuse an earlier key.
-const RequestPrefix = "tidemill-request:"
-
 // SplitAppendKey splits an append key at its last '/' into a prefix and a sequence number. The number must be decimal,
 // without sign or leading zeros.
 func SplitAppendKey(key string) (prefix string, n int64, err error) {

@@ -18,6 +18,7 @@ type DiskMeasurement struct {
 	Limit    int64 // total space that topics may use (--max-store)
 	Stored   int64 // space used by topics and records
 	Reserved int64 // space reserved by topics, whether or not it is filled
+	Spare    int64 // unused space that is kept for pipes; see Reservations.Spare
 	Free     int64 // free space on the disk
 	Total    int64 // size of the disk; 0 if unknown, in which case only Limit applies
 }
@@ -65,7 +66,7 @@ func PlanRetention(s DiskMeasurement) Plan {
 		p.Bound = max(0, min(p.Bound, available-HeadroomBytes(s.Total, available)))
 	}
 	switch {
-	case s.Stored >= p.Bound/100*fullAt:
+	case s.Stored >= (p.Bound-s.Spare)/100*fullAt:
 		p.Level = Full
 	case s.Stored > p.Bound/100*tightAt:
 		p.Level = Tight

@@ -19,6 +19,14 @@ type Claims struct {
 	Read int64
 	// Yields is set if the operator allows unread rows to be deleted (source.Keep.Room).
 	Yields bool
+	// Keep limits the rows that no job has read. It is set only if no live job reads the partition.
+	Keep KeepLimits
+}
+
+// KeepLimits are the limits of a topic's retention policy, as in source.Keep.
+type KeepLimits struct {
+	Age   time.Duration
+	Bytes int64
 }
 
 // Floor returns the offset below which rows may be deleted when space is needed. Rows that a live job has yet to train
@@ -39,6 +47,8 @@ type Part struct {
 	Partition      int
 	Bytes          int64 // bytes stored
 	Reserved       int64 // bytes reserved; at least Bytes
+	Messages       int64 // number of messages stored
+	Appended       int64 // number of messages ever appended
 	Oldest, Newest time.Time
 	// First and Next give the approximate range of stored offsets, [First, Next). Next is 0 if it is unknown.
 	First, Next int64
@@ -125,6 +135,8 @@ type TopicUsage struct {
 	// live job that needs the retained rows; empty if the rows are retained because no job has read them
 	Job    string    `json:"job,omitempty"`
 	Oldest time.Time `json:"oldest,omitzero"`
+
+	keep KeepLimits
 }
 
 // UsageByTopic sums parts by topic. The result is sorted by undeletable bytes, largest first.
@@ -137,7 +149,7 @@ func UsageByTopic(parts []Part) []TopicUsage {
 		if !known {
 			i = len(out)
 			at[p.Topic] = i
-			out = append(out, TopicUsage{Topic: p.Topic})
+			out = append(out, TopicUsage{Topic: p.Topic, keep: p.Keep})
 		}
 		t := &out[i]
 		t.Partitions++

@@ -1,6 +1,6 @@
 // Package frame encodes the messages that the nats and kafka drivers store. A frame holds the rows of one append as an
 // Arrow record batch. It also holds the offset of the first row, so that offsets count rows even though the broker
-// counts messages.
+// counts messages. The nats driver also stores compact frames, for small appends.
 //
 // The format is described in docs/format/stream-message.md.
 package frame
@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // Frame is a parsed message of a partition. Its rows remain encoded in Body.
@@ -23,8 +24,10 @@ type Frame struct {
 	Rows        int64  // number of rows, from 1 to 2^32-1
 	Fingerprint uint64 // fingerprint of the schema that Body is encoded with
 	Mark        uint64 // random number that lets an append recognize its own message
-	Key         string // append key as PREFIX/NUMBER; "" if there is none
-	Body        []byte // one encapsulated Arrow record batch message
+	Key         string // append key as PREFIX/NUMBER; "" if there is none, and for the requests in a compact frame
+	Body        []byte // one encapsulated Arrow record batch message, or the rows of a compact frame
+	// Appends lists the appends whose rows a compact frame holds, in order. Parse leaves it nil for other frames.
+	Appends []Append
 	// Owner is the buffer that the frame was parsed from, if references to it are counted. Decoded rows keep one.
 	Owner *memory.Buffer
 }
@@ -64,7 +67,7 @@ func checksum(b []byte) uint64 {
 	return xxh3.HashSeed(b[16:], binary.LittleEndian.Uint64(b))
 }
 
-// Parse decodes a frame written by New and SetOffsetAndChecksum. The result shares memory with b. Any other input returns
+// Parse decodes a frame written by New and SetOffsetAndChecksum, or by NewCompact. The result shares memory with b. Any other input returns
 // tidemill.ErrCorrupt.
 func Parse(b []byte) (Frame, error) {
 	f, err := parse(b)
@@ -75,6 +78,9 @@ func Parse(b []byte) (Frame, error) {
 }
 
 func parse(b []byte) (f Frame, err error) {
+	if isCompact(b) {
+		return parseCompact(b)
+	}
 	if len(b) < headerSize {
 		return f, fmt.Errorf("has %d bytes, fewer than its header", len(b))
 	}
@@ -112,6 +118,10 @@ func parse(b []byte) (f Frame, err error) {
 // header is implausible. The range may itself be damaged, so callers should prefer the first offset of the next frame,
 // if there is one.
 func OffsetsOfCorruptFrame(b []byte) (first, next int64, ok bool) {
+	if isCompact(b) {
+		first, n, ok := readCompactOffsets(&rows.CompactReader{Rest: b[checksumEnd:]})
+		return first, first + n, ok
+	}
 	if len(b) < headerSize || b[0] != magic || b[1] != version {
 		return 0, 0, false
 	}

@@ -37,6 +37,9 @@ func (d TopicDecoder) Rows(ctx context.Context, f Frame) (arrow.RecordBatch, err
 		dec = rows.NewDecoder(schema, d.mem)
 		d.byFingerprint[f.Fingerprint] = dec
 	}
+	if f.Appends != nil {
+		return rows.DecodeCompact(f.Body, dec.Schema(), f.Rows)
+	}
 	rec, err := dec.DecodeShared(f.Body, f.Owner)
 	if err == nil && rec.NumRows() != f.Rows {
 		rec.Release()

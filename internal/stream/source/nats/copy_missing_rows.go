@@ -32,18 +32,18 @@ type PartitionDiff struct {
 // them.
 func (s *Stream) RowsMissingFrom(ctx context.Context, other *Stream) ([]PartitionDiff, error) {
 	var all []PartitionDiff
-	err := s.forEachMissingMessage(ctx, other, func(p *partition, _ *topic, m storedMessage) error {
+	err := s.forEachMissingAppend(ctx, other, func(p *partition, _ *topic, m storedMessage, missing storedAppend) error {
 		if n := len(all); n == 0 || all[n-1].Topic != p.t.name || all[n-1].Partition != p.p {
 			all = append(all, PartitionDiff{Topic: p.t.name, Partition: p.p, From: m.time})
 		}
 		a := &all[len(all)-1]
-		a.Rows, a.To = a.Rows+m.Rows, m.time
-		if n := len(a.Offsets); n > 0 && a.Offsets[n-1].Next == m.First {
-			a.Offsets[n-1].Next = m.Next()
+		a.Rows, a.To = a.Rows+missing.rows.Next-missing.rows.First, m.time
+		if n := len(a.Offsets); n > 0 && a.Offsets[n-1].Next == missing.rows.First {
+			a.Offsets[n-1].Next = missing.rows.Next
 		} else {
-			a.Offsets = append(a.Offsets, tidemill.Range{First: m.First, Next: m.Next()})
+			a.Offsets = append(a.Offsets, missing.rows)
 		}
-		if id, _, err := source.SplitAppendKey(m.Key); err == nil && !slices.Contains(a.Inputs, id) && len(a.Inputs) < 20 {
+		if id := missing.key.Prefix; missing.key.Number >= 0 && !slices.Contains(a.Inputs, id) && len(a.Inputs) < 20 {
 			a.Inputs = append(a.Inputs, id)
 		}
 		return nil
@@ -60,16 +60,18 @@ func (s *Stream) CopyMissingRows(ctx context.Context, other *Stream) (n int64, e
 			d.Release()
 		}
 	}()
-	err = s.forEachMissingMessage(ctx, other, func(p *partition, to *topic, m storedMessage) error {
+	err = s.forEachMissingAppend(ctx, other, func(p *partition, to *topic, m storedMessage, missing storedAppend) error {
 		d, ok := decoders[p.t.name]
 		if !ok {
 			d = frame.NewTopicDecoder(p.t.schemaByFingerprint, s.cfg.Mem)
 			decoders[p.t.name] = d
 		}
-		rs, err := d.Rows(ctx, m.Frame)
+		all, err := d.Rows(ctx, m.Frame)
 		if err != nil {
 			return err
 		}
+		defer all.Release()
+		rs := all.NewSlice(missing.rows.First-m.First, missing.rows.Next-m.First)
 		defer rs.Release()
 		if to == nil {
 			made, err := other.Create(ctx, p.t.name, len(p.t.partitions()), p.t.schema())
@@ -85,31 +87,31 @@ func (s *Stream) CopyMissingRows(ctx context.Context, other *Stream) (n int64, e
 		if err != nil {
 			return err
 		}
-		n += m.Rows
-		_, err = source.AppendWithWriteHeader(ctx, to, p.p, rs, m.appendKeyForCopy(p), source.DecodeWriteHeader(m.write, m.Rows))
+		n += rs.NumRows()
+		_, err = source.AppendWithWriteHeader(ctx, to, p.p, rs, missing.keyForCopy(p), source.DecodeWriteHeader(missing.write, rs.NumRows()))
 		return err
 	})
 	return n, err
 }
 
-// appendKeyForCopy returns the append key for copying the message to another stream. It is the message's own key, or a key
-// derived from its position if it has none.
-func (m storedMessage) appendKeyForCopy(p *partition) string {
-	if m.Key != "" {
-		return m.Key
+// keyForCopy returns the append key for copying the rows to another stream. It is their own key, or a key derived from their
+// position if they have none.
+func (a storedAppend) keyForCopy(p *partition) string {
+	if a.key.Number >= 0 {
+		return a.key.StoredString()
 	}
-	return source.FormatAppendKey(fmt.Sprintf("copy:%s/%d", p.t.identity, p.p), m.First+1)
+	return source.FormatAppendKey(fmt.Sprintf("copy:%s/%d", p.t.identity, p.p), a.rows.First+1)
 }
 
-// forEachMissingMessage calls f, in order, with each message that the other stream lacks. It also passes that stream's topic of the
-// same name, or nil if there is none.
-func (s *Stream) forEachMissingMessage(ctx context.Context, other *Stream, f func(p *partition, to *topic, m storedMessage) error) error {
+// forEachMissingAppend calls f, in order, with each append that the other stream lacks, and its message. It also passes that
+// stream's topic of the same name, or nil if there is none.
+func (s *Stream) forEachMissingAppend(ctx context.Context, other *Stream, f func(p *partition, to *topic, m storedMessage, missing storedAppend) error) error {
 	names, err := s.Topics(ctx)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		if strings.HasSuffix(name, ".dead") || strings.Contains(name, ".replay-") {
+		if strings.HasSuffix(name, deadLetterSuffix) || strings.Contains(name, ".replay-") {
 			continue
 		}
 		opened, err := s.Open(ctx, name)
@@ -130,7 +132,7 @@ func (s *Stream) forEachMissingMessage(ctx context.Context, other *Stream, f fun
 			if to != nil && i < len(to.partitions()) {
 				q = to.partitions()[i]
 			}
-			if err := p.forEachMissingMessage(ctx, q, func(m storedMessage) error { return f(p, to, m) }); err != nil {
+			if err := p.forEachMissingAppend(ctx, q, func(m storedMessage, a storedAppend) error { return f(p, to, m, a) }); err != nil {
 				return err
 			}
 		}
@@ -138,9 +140,9 @@ func (s *Stream) forEachMissingMessage(ctx context.Context, other *Stream, f fun
 	return nil
 }
 
-// forEachMissingMessage calls f with each message of p that q lacks. q is the same partition in the other stream, or nil if it does not
+// forEachMissingAppend calls f with each append of p that q lacks. q is the same partition in the other stream, or nil if it does not
 // exist.
-func (p *partition) forEachMissingMessage(ctx context.Context, q *partition, f func(storedMessage) error) error {
+func (p *partition) forEachMissingAppend(ctx context.Context, q *partition, f func(storedMessage, storedAppend) error) error {
 	st, err := p.fetchStreamState(ctx)
 	if err != nil {
 		return err
@@ -166,12 +168,12 @@ func (p *partition) forEachMissingMessage(ctx context.Context, q *partition, f f
 		if strings.HasPrefix(m.Key, "pipe:") {
 			continue
 		}
-		has, err := q.hasAppendKey(ctx, m.appendKeyForCopy(p))
-		if err != nil {
-			return err
-		}
-		if !has {
-			if err := f(m); err != nil {
+		for a := range m.appends() {
+			has, err := q.hasAppendKey(ctx, a.keyForCopy(p))
+			if err == nil && !has {
+				err = f(m, a)
+			}
+			if err != nil {
 				return err
 			}
 		}

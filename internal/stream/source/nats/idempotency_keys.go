@@ -40,6 +40,15 @@ func (p *partition) cacheLastAppendKey(prefix string, k lastKeyedAppend) {
 // lastAppendKey returns the last append key with a prefix, as of the cached end of the log. The caller holds the partition's
 // append lock, p.turn.
 func (p *partition) lastAppendKey(ctx context.Context, prefix string) (lastKeyedAppend, error) {
+	if source.IsRequestPrefix(prefix) {
+		if x, next := p.requestKeyIndex(); next <= p.tail.seq {
+			if err := p.updateRequestKeyIndex(ctx); err != nil {
+				return lastKeyedAppend{}, err
+			}
+			p.skipIndexTo(x, p.tail.seq+1) // the last messages may have been deleted
+		}
+		return p.indexedRequestKey(prefix), nil
+	}
 	if k, ok := p.keys[prefix]; ok {
 		return k, nil
 	}
@@ -53,7 +62,7 @@ func (p *partition) lastAppendKey(ctx context.Context, prefix string) (lastKeyed
 
 // readLastAppendKey reads a prefix's last key from the log, or from the bucket if all its messages were purged.
 func (p *partition) readLastAppendKey(ctx context.Context, prefix string) (lastKeyedAppend, error) {
-	if isRequestKeyPrefix(prefix) {
+	if source.IsRequestPrefix(prefix) {
 		return p.readLastRequestAppendKey(ctx, prefix)
 	}
 	token := subjectTokenForKeyPrefix(prefix)
@@ -151,7 +160,7 @@ func (p *partition) offsetsForAppendKey(ctx context.Context, last lastKeyedAppen
 	if key.Number == last.number {
 		return last.rows, nil
 	}
-	if isRequestKeyPrefix(key.Prefix) { // the keys of different requests share a subject, so the binary search below does not apply
+	if source.IsRequestPrefix(key.Prefix) { // the keys of different requests share a subject, so the binary search below does not apply
 		return tidemill.Range{}, key.OutOfOrderError(p.t.name, p.p, last.number)
 	}
 	// Key numbers increase with sequences, so binary-search the prefix's messages for the first number at or above the

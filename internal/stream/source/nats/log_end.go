@@ -24,10 +24,10 @@ type logEndRecord struct {
 
 const (
 	// noteEvery is the interval at which a partition's end is written to the bucket while rows are being appended.
-	noteEvery = 100 * time.Millisecond
+	noteEvery = 250 * time.Millisecond
 	// noteWait is how long to wait for the end of an emptied log to appear in the bucket. Its producer may be about to
 	// write it.
-	noteWait = 5 * noteEvery
+	noteWait = 3 * noteEvery
 	// maxMessageRows is an upper bound on the rows in one message, because a row takes at least one bit.
 	maxMessageRows = 8 * MaxAppendBytes
 )
@@ -58,7 +58,7 @@ func (p *partition) scheduleLogEndSave(link uint64, at logEndRecord, prefix stri
 		return
 	}
 	p.pending.end = at
-	if k.number >= 0 && !isRequestKeyPrefix(prefix) {
+	if k.number >= 0 {
 		if p.pending.keys == nil {
 			p.pending.keys = map[string]lastKeyedAppend{}
 		}
@@ -176,7 +176,7 @@ func (p *partition) newestKnownLogEnd(ctx context.Context, last uint64) (logEndR
 		if best.Seq == last || time.Now().After(until) {
 			break
 		}
-		if !retry.Sleep(ctx, noteEvery/5) {
+		if !retry.Sleep(ctx, noteEvery/10) {
 			return logEndRecord{}, wrapError(ctx.Err(), "read the end offset of %v", p)
 		}
 	}

@@ -90,6 +90,12 @@ func TestConformance(t *testing.T) {
 		Reopen: reopen,
 		Full:   open(broker.Config{}, nats.Config{MaxPartitionBytes: 1 << 20}),
 	})
+	t.Run("Compact", func(t *testing.T) {
+		sourcetest.Run(t, open(broker.Config{Unsynced: true}, compact), sourcetest.Options{
+			Reopen: reopen,
+			Full:   open(broker.Config{Unsynced: true}, nats.Config{MaxPartitionBytes: 1 << 20, AllReadCompact: always}),
+		})
+	})
 	// Partitions without their own limit grow until they reach the store's limit.
 	t.Run("Growing", func(t *testing.T) {
 		sourcetest.RunFullStreamTests(t, open(broker.Config{MaxStore: 6 << 20}, nats.Config{}))

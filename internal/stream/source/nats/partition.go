@@ -1,9 +1,11 @@
 package nats
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 	"sync"
@@ -26,6 +28,7 @@ type partition struct {
 	st          jetstream.Stream
 	turn        chan struct{} // append lock; holds one token, which a goroutine takes before it appends
 	highestNext atomic.Int64  // highest end offset of the log that this process has seen
+	indexReads  *sharedRead   // reads that update the index of request keys
 
 	// The following fields are guarded by the append lock, the channel turn.
 	tail    *logEndPosition
@@ -39,8 +42,8 @@ type partition struct {
 	cached    cachedPartitionBounds      // guarded by mu; the partition's bounds when they were last read
 	known     logEndRecord               // guarded by mu; newest end of the log that this process has seen
 	pending   unsavedLogEndAndAppendKeys // guarded by mu; the end and the keys that have yet to be written to the bucket
-
-	requests map[string]*requestKeyIndex // guarded by mu; indexes of request keys, by subject token
+	requests  *requestKeyIndex           // guarded by mu; the keys of recent requests
+	queue     []queuedCall               // guarded by mu; the appends that wait for the append lock, oldest first
 }
 
 // cachedPartitionBounds holds a partition's bounds together with the stream state for which they are valid.
@@ -62,7 +65,7 @@ type logEndPosition struct {
 }
 
 func newPartition(t *topic, p int, st jetstream.Stream) *partition {
-	part := &partition{t: t, p: p, st: st, turn: make(chan struct{}, 1), cacheLink: t.s.connectionGeneration()}
+	part := &partition{t: t, p: p, st: st, turn: make(chan struct{}, 1), indexReads: newSharedRead(), cacheLink: t.s.connectionGeneration(), requests: &requestKeyIndex{}}
 	part.turn <- struct{}{}
 	return part
 }
@@ -79,7 +82,7 @@ func (p *partition) dropStaleCache() (link uint64) {
 	if link = p.t.s.connectionGeneration(); link != p.cacheLink {
 		p.cacheLink, p.firstSeq, p.cached, p.known = link, 0, cachedPartitionBounds{}, logEndRecord{}
 		p.pending = unsavedLogEndAndAppendKeys{writing: p.pending.writing}
-		p.requests = nil
+		p.requests = &requestKeyIndex{}
 		p.highestNext.Store(0)
 	}
 	return link
@@ -103,6 +106,31 @@ type storedMessage struct {
 	seq   uint64
 	time  time.Time
 	write string // value of source.WriteHeader, or "" if it has none
+}
+
+// storedAppend is one of the appends whose rows a message holds.
+type storedAppend struct {
+	rows  tidemill.Range
+	key   source.Key
+	write string // value of source.WriteHeader, or "" if it has none
+}
+
+// appends returns the appends of a message, in order.
+func (m storedMessage) appends() iter.Seq[storedAppend] {
+	return func(yield func(storedAppend) bool) {
+		all := m.Appends
+		if all == nil {
+			key, _ := source.ParseAppendKey(m.Key) // frame.Parse has checked the key
+			all = []frame.Append{{Rows: m.Rows, Key: key, Write: m.write}}
+		}
+		first := m.First
+		for _, a := range all {
+			if !yield(storedAppend{tidemill.Range{First: first, Next: first + a.Rows}, a.Key, a.Write}) {
+				return
+			}
+			first += a.Rows
+		}
+	}
 }
 
 // parseMessage decodes a stored message. If the error is tidemill.ErrCorrupt, the result still has the sequence, and the
@@ -183,7 +211,7 @@ func (p *partition) getMessageWithRetry(ctx context.Context, fetch func(context.
 	var m *jetstream.RawStreamMsg
 	err = p.t.s.retryUntilDone(ctx, func(ctx context.Context) (err error) {
 		m, err = fetch(ctx)
-		return err
+		return cmp.Or(p.t.deletedErrorIfUnanswered(ctx, err), err)
 	})
 	done()
 	switch {

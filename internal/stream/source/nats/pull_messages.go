@@ -68,7 +68,8 @@ func (r *reader) pull(ctx context.Context) error {
 	if err != nil {
 		return wrapError(err, "read %v", r.p)
 	}
-	defer r.unsubscribe(ctx, in, name)
+	defer r.p.deleteConsumer(ctx, name)
+	defer in.close()
 
 	// A lost connection drops the request and perhaps the consumer. Watch for that instead of waiting for a missed
 	// heartbeat.
@@ -218,18 +219,16 @@ func (r *reader) waitForBufferSpace(ctx context.Context) error {
 	}
 }
 
-// unsubscribe ends the subscription and, if the server is connected, deletes the consumer. Otherwise the server deletes
-// the consumer after it has been idle.
-func (r *reader) unsubscribe(ctx context.Context, in inbox, consumer string) {
-	in.close()
-	s := r.p.t.s
+// deleteConsumer deletes a consumer if the server is connected. Otherwise the server deletes the consumer after it has been idle.
+func (p *partition) deleteConsumer(ctx context.Context, consumer string) {
+	s := p.t.s
 	if !s.nc.IsConnected() {
 		return
 	}
 	// Use a fresh timeout: the reader usually stops because ctx has ended.
 	actx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	if err := s.js.DeleteConsumer(actx, streamName(r.p.t.name, r.p.p), consumer); err != nil {
-		s.cfg.Logger.Debug("consumer left to expire", "partition", r.p.String(), "err", err)
+	if err := s.js.DeleteConsumer(actx, streamName(p.t.name, p.p), consumer); err != nil {
+		s.cfg.Logger.Debug("consumer left to expire", "partition", p.String(), "err", err)
 	}
 }

@@ -68,7 +68,7 @@ func TestRelieve(t *testing.T) {
 		t.Fatalf("held [%d,%d) where half of %d had been read: %v", in.First[0], in.Next[0], next, err)
 	}
 	// The space that the topic had reserved is now available to other topics.
-	if _, err := s.ReleaseReservedBytes(t.Context(), 1<<40); err != nil {
+	if _, err := s.ReleaseReservedBytes(t.Context(), 1<<40, func(string) int64 { return 0 }); err != nil {
 		t.Fatal(err)
 	}
 	other, err := s.Create(t.Context(), "new", 1, ids(0).Schema())
@@ -246,7 +246,7 @@ func TestSettleBelowABound(t *testing.T) {
 		if err := b.SetStorageLimit(bound); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.ReleaseReservedBytes(t.Context(), reserved()-bound); err != nil {
+		if _, err := s.ReleaseReservedBytes(t.Context(), reserved()-bound, func(string) int64 { return 0 }); err != nil {
 			t.Fatal(err)
 		}
 	}

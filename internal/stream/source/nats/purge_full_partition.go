@@ -135,6 +135,11 @@ func (p *partition) growReservation(ctx context.Context) (bool, error) {
 	if p.t.s.cfg.MaxPartitionBytes != 0 {
 		return false, nil
 	}
+	unlock, err := p.t.s.lockReservations(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer unlock()
 	info, err := p.fetchStreamInfo(ctx)
 	if err != nil {
 		return false, wrapError(err, "measure %v", p)
@@ -233,7 +238,7 @@ func (p *partition) messagesWithLastAppendKeys(ctx context.Context, keep uint64)
 	var out []storedMessage
 	for subj := range info.State.Subjects {
 		token := subj[strings.LastIndexByte(subj, '.')+1:]
-		if token == noPrefix || strings.HasPrefix(token, requestToken) {
+		if token == noPrefix || isRequestSubject(subj) {
 			continue
 		}
 		m, err := p.lastMessage(ctx, token)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -276,9 +277,15 @@ func (r *reader) handleMessage(ctx context.Context, seq uint64, at time.Time, wr
 	return r.decodeAndQueue(ctx, storedMessage{Frame: f, seq: seq, time: at, write: write})
 }
 
+// arrayOverhead is the approximate memory of an array without values, in bytes.
+const arrayOverhead = 256
+
 // decodeAndQueue decodes and queues a valid message that starts at or before r.expect.
 func (r *reader) decodeAndQueue(ctx context.Context, m storedMessage) error {
 	size := len(m.write) + len(m.Body)
+	if m.Appends != nil { // the arrays of a few rows take much more memory than their compact message
+		size += arrayOverhead * r.p.t.schema().NumFields()
+	}
 	if r.meanMessageBytes == 0 {
 		r.meanMessageBytes = size
 	}
@@ -296,7 +303,13 @@ func (r *reader) decodeAndQueue(ctx context.Context, m storedMessage) error {
 		r.nextSeq = m.seq
 		return err
 	}
-	r.queueRows(rows.RowsOfOneAppend{First: m.First, Rows: rec, Appended: m.time, Write: m.write}, size)
+	piece := rows.RowsOfOneAppend{First: m.First, Rows: rec, Appended: m.time, Write: m.write}
+	if slices.ContainsFunc(m.Appends, func(a frame.Append) bool { return a.Write != "" }) {
+		for _, a := range m.Appends {
+			piece.Parts = append(piece.Parts, rows.PartOfMessage{Rows: a.Rows, Write: a.Write})
+		}
+	}
+	r.queueRows(piece, size)
 	return nil
 }
 

@@ -3,6 +3,7 @@ package nats_test
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -77,5 +78,42 @@ func TestRequestKeys(t *testing.T) {
 	}
 	if info, err := bucket.Info(t.Context(), jetstream.WithSubjectFilter("$KV."+nats.TopicsBucket+".k.>")); err != nil || len(info.State.Subjects) > 0 {
 		t.Errorf("the bucket has keys of requests: %+v, %v", info, err)
+	}
+}
+
+// A process that loads the keys while another one appends on new subjects misses none.
+func TestKeysAreLoadedDuringAppends(t *testing.T) {
+	b := start(t, broker.Config{Unsynced: true})
+	writer := make1(t, stream(t, connect(t, b), nats.Config{}))
+	const requests = 600
+	prefix := func(i int) string { return fmt.Sprint(source.RequestPrefix, i) }
+	var appended atomic.Int64
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		for i := 0; i < requests && err == nil; i++ {
+			_, err = writer.Append(t.Context(), 0, ids(int64(i)), prefix(i)+"/1")
+			appended.Add(1)
+		}
+		appended.Store(requests)
+		done <- err
+	}()
+	var loaders []source.Topic
+	for appended.Load() < requests && len(loaders) < 8 {
+		top := make1(t, stream(t, connect(t, b), nats.Config{}))
+		if _, err := top.LastKey(t.Context(), 0, prefix(0)); err != nil {
+			t.Fatal(err)
+		}
+		loaders = append(loaders, top)
+	}
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	for _, top := range loaders {
+		for i := range requests {
+			if key, err := top.LastKey(t.Context(), 0, prefix(i)); key == "" || err != nil {
+				t.Fatalf("request %d is not found: %v", i, err)
+			}
+		}
 	}
 }

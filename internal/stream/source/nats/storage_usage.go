@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
@@ -31,6 +33,7 @@ func (s *Stream) PartitionUsage(ctx context.Context) ([]diskspace.Part, error) {
 		st := &info.State
 		out = append(out, diskspace.Part{
 			Topic: topic, Partition: p, Bytes: int64(st.Bytes), Reserved: max(info.Config.MaxBytes, int64(st.Bytes)), Oldest: st.FirstTime, Newest: st.LastTime,
+			Messages: int64(st.Msgs), Appended: int64(st.LastSeq),
 		})
 	}
 	return out, wrapError(list.Err(), "list the partitions")
@@ -43,19 +46,38 @@ func (s *Stream) Use(ctx context.Context, least int64) ([]diskspace.Part, error)
 	if err != nil {
 		return nil, err
 	}
-	topics := map[string][]*diskspace.Part{}
 	sizes := map[string]int64{}
-	for i := range parts {
-		p := &parts[i]
-		topics[p.Topic] = append(topics[p.Topic], p)
+	for _, p := range parts {
 		sizes[p.Topic] += p.Bytes
 	}
+	parts = slices.DeleteFunc(parts, func(p diskspace.Part) bool { return sizes[p.Topic] < least })
+	return parts, s.fillClaimsOfTopics(ctx, parts)
+}
+
+// UseUnlessIdle is like Use for all topics. If no rows were appended or dropped since an earlier result, it saves the requests and
+// returns that result.
+func (s *Stream) UseUnlessIdle(ctx context.Context, earlier []diskspace.Part) ([]diskspace.Part, error) {
+	parts, err := s.PartitionUsage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if slices.EqualFunc(parts, earlier, func(a, b diskspace.Part) bool {
+		return a.Topic == b.Topic && a.Appended == b.Appended && a.Bytes == b.Bytes
+	}) {
+		return earlier, nil
+	}
+	return parts, s.fillClaimsOfTopics(ctx, parts)
+}
+
+// fillClaimsOfTopics calls fillRetentionClaims for each topic in parts.
+func (s *Stream) fillClaimsOfTopics(ctx context.Context, parts []diskspace.Part) error {
+	topics := map[string][]*diskspace.Part{}
+	for i := range parts {
+		topics[parts[i].Topic] = append(topics[parts[i].Topic], &parts[i])
+	}
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(8)
+	g.SetLimit(maxParallelRequests)
 	for name, of := range topics {
-		if sizes[name] < least {
-			continue
-		}
 		g.Go(func() error {
 			err := s.fillRetentionClaims(gctx, name, of)
 			if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, jetstream.ErrKeyNotFound) {
@@ -64,16 +86,7 @@ func (s *Stream) Use(ctx context.Context, least int64) ([]diskspace.Part, error)
 			return err
 		})
 	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	out := parts[:0]
-	for _, p := range parts {
-		if sizes[p.Topic] >= least {
-			out = append(out, p)
-		}
-	}
-	return out, nil
+	return g.Wait()
 }
 
 // fillRetentionClaims sets the retention claims and the offset range of each of a topic's partitions.
@@ -107,8 +120,7 @@ func (s *Stream) fillRetentionClaims(ctx context.Context, name string, parts []*
 type retentionHolders struct {
 	holders map[string]tidemill.Cut // each holder's cut, by job name
 	done    tidemill.Cut            // furthest cut that former holders reached; set only if there are no holders
-	// whether the operator allows unread rows to be deleted (diskspace.Claims.Yields); set only if there are no holders
-	yields bool
+	keep    source.Keep             // the topic's retention policy; set only if there are no holders
 }
 
 func (s *Stream) readRetentionHolders(ctx context.Context, name, identity string) (retentionHolders, error) {
@@ -131,14 +143,13 @@ func (s *Stream) readRetentionHolders(ctx context.Context, name, identity string
 	if r.done, _, err = s.formerRetentionHoldersCut(ctx, name, identity); err != nil {
 		return r, err
 	}
-	k, err := s.readRetentionPolicy(ctx, name, identity)
-	r.yields = k.Room
+	r.keep, err = s.readRetentionPolicy(ctx, name, identity)
 	return r, err
 }
 
 // retentionClaims returns the constraints that retention holders and the retention policy put on dropping rows of partition p.
 func (r retentionHolders) retentionClaims(p int) diskspace.Claims {
-	c := diskspace.Claims{Yields: r.yields}
+	c := diskspace.Claims{Yields: r.keep.Room, Keep: diskspace.KeepLimits{Age: r.keep.Age, Bytes: r.keep.Bytes}}
 	if p < len(r.done) {
 		c.Read = r.done[p]
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // Stream implements source.Stream on JetStream.
@@ -36,7 +37,8 @@ type Stream struct {
 	reading atomic.Int64   // number of open readers
 	loads   logReadSemaphore
 
-	reclaims singleflight.Group // lets partitions that run out of space at the same time share one attempt to reclaim unused reservations
+	reclaims  singleflight.Group // lets partitions that run out of space at the same time share one attempt to reclaim unused reservations
+	reserving chan struct{}      // lock for raising reservations; capacity 1
 
 	mu        sync.Mutex
 	kv        jetstream.KeyValue  // guarded by mu; the topics bucket, or nil until it is first used
@@ -49,6 +51,7 @@ type Stream struct {
 var (
 	_ source.Stream              = (*Stream)(nil)
 	_ source.StreamWithRetention = (*Stream)(nil)
+	_ source.RequestOpener       = (*Stream)(nil)
 )
 
 // New returns a Stream that uses nc. The caller still owns the connection. New does no I/O.
@@ -60,7 +63,7 @@ func New(nc *nats.Conn, cfg Config) (*Stream, error) {
 	if err != nil {
 		return nil, wrapError(err, "use JetStream")
 	}
-	s := &Stream{cfg: cfg, nc: nc, js: js, closing: make(chan struct{}), loads: make(logReadSemaphore, maxLoads), topics: make(map[string]*topic)}
+	s := &Stream{cfg: cfg, nc: nc, js: js, closing: make(chan struct{}), reserving: make(chan struct{}, 1), loads: make(logReadSemaphore, maxLoads), topics: make(map[string]*topic)}
 	if server := nc.Opts.InProcessServer; server != nil {
 		s.inProcess = &inProcessDialer{server: server, writeTimeout: cfg.AttemptTimeout}
 	}
@@ -143,7 +146,7 @@ func (s *Stream) finishTopicCreation(ctx context.Context, name string, r topicRe
 	if r.State == stateReady {
 		return r, nil
 	}
-	reserve := s.initialReservationBytes(ctx, int64(max(1, r.Partitions)))
+	reserve := s.initialReservationBytes(ctx, name, int64(max(1, r.Partitions)))
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxParallelRequests)
 	for p := range r.Partitions {
@@ -151,6 +154,9 @@ func (s *Stream) finishTopicCreation(ctx context.Context, name string, r topicRe
 	}
 	if err := g.Wait(); err != nil {
 		return r, err
+	}
+	if r.State == stateGrowing && r.isCompact() && !retry.Sleep(ctx, recordTrustedFor) {
+		return r, ctx.Err()
 	}
 	r.State = stateReady
 	_, err := s.storeTopicRecord(ctx, name, r, rev)
@@ -232,7 +238,7 @@ func (s *Stream) sharedTopicHandle(ctx context.Context, name string, r topicReco
 	s.mu.Lock()
 	t := s.topics[name]
 	if t == nil || t.identity != r.Identity {
-		t = &topic{s: s, name: name, identity: r.Identity, turn: make(chan struct{}, 1)}
+		t = &topic{s: s, name: name, identity: r.Identity, turn: make(chan struct{}, 1), recordReads: newSharedRead(), indexReads: newSharedRead()}
 		t.turn <- struct{}{}
 		s.topics[name] = t
 	}

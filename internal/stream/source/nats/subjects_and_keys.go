@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/zeebo/xxh3"
+
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // Parts of stream names and subjects. Dots in a topic name would split a subject and are not allowed in stream names.
@@ -23,6 +25,9 @@ const (
 	TopicsBucket = "TIDEMILL_TOPICS"
 	Subjects     = subjectPrefix + ".>"
 )
+
+// deadLetterSuffix ends the name of a job's dead-letter topic.
+const deadLetterSuffix = ".dead"
 
 // Metadata keys of a partition's JetStream stream.
 const (
@@ -48,7 +53,7 @@ func partitionSubject(topic, identity string, p int, token string) string {
 // subjectTokenForKeyPrefix returns the subject token for a key prefix. The token has only 11 characters, because it is stored with
 // each message.
 func subjectTokenForKeyPrefix(prefix string) string {
-	if isRequestKeyPrefix(prefix) {
+	if source.IsRequestPrefix(prefix) {
 		return requestSubjectToken(prefix)
 	}
 	var b [8]byte

@@ -7,9 +7,11 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
@@ -25,6 +27,10 @@ type topic struct {
 	name     string
 	identity string
 	turn     chan struct{} // lock for opening partitions; holds one token while unlocked
+
+	seen        atomic.Pointer[seenRecord] // result of the last refresh; nil before the first
+	recordReads *sharedRead                // refreshes for requests
+	indexReads  *sharedRead                // updates of all partitions' indexes of request keys
 
 	mu      sync.Mutex
 	parts   []*partition             // guarded by mu; open partitions, which are only ever added to
@@ -190,6 +196,7 @@ func (t *topic) schemaByFingerprint(ctx context.Context, print uint64) (*arrow.S
 
 // refresh reloads the topic's record and picks up new schemas and partitions.
 func (t *topic) refresh(ctx context.Context) error {
+	seen := seenRecord{at: time.Now(), link: t.s.connectionGeneration()}
 	r, _, err := t.readTopicRecord(ctx)
 	if err != nil {
 		return err
@@ -199,7 +206,12 @@ func (t *topic) refresh(ctx context.Context) error {
 		return fmt.Errorf("topic %q: %w", t.name, err)
 	}
 	t.updateSchemas(byPrint, current)
-	return t.openNewPartitions(ctx, r)
+	if err := t.openNewPartitions(ctx, r); err != nil {
+		return err
+	}
+	seen.compact, seen.ready = r.isCompact(), r.State == stateReady
+	t.seen.Store(&seen)
+	return nil
 }
 
 // readTopicRecord reads the topic's record. It returns tidemill.ErrNotFound if the topic was deleted or recreated.
@@ -221,6 +233,18 @@ func (t *topic) readTopicRecord(ctx context.Context) (topicRecord, uint64, error
 
 func (t *topic) deletedError() error {
 	return fmt.Errorf("topic %q was deleted: %w", t.name, tidemill.ErrNotFound)
+}
+
+// deletedErrorIfUnanswered returns the error for a deleted topic if that is why a request to one of its partitions has failed, and
+// otherwise nil. Nothing listens on the subjects of a deleted partition, but the same holds while the server starts.
+func (t *topic) deletedErrorIfUnanswered(ctx context.Context, failure error) error {
+	if !errors.Is(failure, nats.ErrNoResponders) && !errors.Is(failure, jetstream.ErrNoStreamResponse) {
+		return nil
+	}
+	if _, _, err := t.readTopicRecord(ctx); errors.Is(err, tidemill.ErrNotFound) {
+		return err
+	}
+	return nil
 }
 
 // Info implements source.Topic.

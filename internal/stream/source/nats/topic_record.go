@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -40,6 +41,19 @@ const (
 	stateDeleting = "deleting"
 )
 
+// compactMarker takes the place of a fingerprint in the first entry of a compact topic's schemas. Earlier releases would take
+// compact messages for foreign ones, skip their rows and reuse their offsets. The entry makes them refuse the topic
+// instead, with this text in their error.
+const compactMarker = "(the topic is intact, but has messages of format 2, which need a newer release)"
+
+func (r topicRecord) isCompact() bool {
+	return len(r.Schemas) > 0 && r.Schemas[0].Fingerprint == compactMarker
+}
+
+func (r *topicRecord) makeCompact() {
+	r.Schemas = slices.Insert(r.Schemas, 0, schemaVersion{Fingerprint: compactMarker, Schema: r.Schemas[0].Schema})
+}
+
 func newSchemaVersion(s *arrow.Schema) (schemaVersion, error) {
 	b, err := rows.EncodeSchema(s)
 	return schemaVersion{Fingerprint: fmt.Sprintf("%016x", rows.SchemaFingerprint(s)), Schema: b}, err
@@ -49,6 +63,9 @@ func newSchemaVersion(s *arrow.Schema) (schemaVersion, error) {
 func (r topicRecord) schemas() (byPrint map[uint64]*arrow.Schema, current *arrow.Schema, err error) {
 	byPrint = make(map[uint64]*arrow.Schema, len(r.Schemas))
 	for _, e := range r.Schemas {
+		if e.Fingerprint == compactMarker {
+			continue
+		}
 		s, err := rows.DecodeSchema(e.Schema)
 		if err != nil {
 			return nil, nil, err

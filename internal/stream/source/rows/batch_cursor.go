@@ -19,6 +19,14 @@ type RowsOfOneAppend struct {
 	Why      string            // reason why the rows were lost, as one clause
 	Appended time.Time
 	Write    string // value of the message's source.WriteHeader, or "" if it has none
+	// Parts replaces Write if the message holds several appends that have a source.Write. It covers all rows, in order.
+	Parts []PartOfMessage
+}
+
+// PartOfMessage describes one of the appends that share a message.
+type PartOfMessage struct {
+	Rows  int64
+	Write string // as in RowsOfOneAppend
 }
 
 // Next is the offset after the piece.

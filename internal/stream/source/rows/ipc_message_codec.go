@@ -50,6 +50,9 @@ func NewDecoder(schema *arrow.Schema, mem memory.Allocator) *Decoder {
 	return &Decoder{schema: schema, mem: mem}
 }
 
+// Schema returns the schema of the decoder's messages.
+func (d *Decoder) Schema() *arrow.Schema { return d.schema }
+
 // Decode returns the rows of one message. The result may share msg, which must not change
 // afterwards; the caller releases it. Bytes that are not such a message, or do not fit the
 // schema, are tidemill.ErrCorrupt.

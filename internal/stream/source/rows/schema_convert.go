@@ -61,7 +61,8 @@ func (f *SchemaConverter) Fit(rows arrow.RecordBatch) (arrow.RecordBatch, error)
 	if err != nil {
 		return nil, err
 	}
-	for i, t := range f.target.Fields() {
+	for i := range f.target.NumFields() {
+		t := f.target.Field(i)
 		if t.Nullable {
 			continue
 		}

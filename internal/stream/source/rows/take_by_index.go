@@ -9,7 +9,7 @@ import (
 // indices are consecutive, the result is a slice of rows instead of a copy. The caller releases the result.
 func TakeByIndex(rows arrow.RecordBatch, idx []int, mem memory.Allocator) (arrow.RecordBatch, error) {
 	if len(idx) > 0 && idx[len(idx)-1]-idx[0] == len(idx)-1 && areConsecutive(idx) {
-		return rows.NewSlice(int64(idx[0]), int64(idx[0]+len(idx))), nil
+		return Slice(rows, int64(idx[0]), int64(idx[0]+len(idx))), nil
 	}
 	refs := make([]RowRef, len(idx))
 	for k, i := range idx {
@@ -34,4 +34,12 @@ func areConsecutive(idx []int) bool {
 		}
 	}
 	return true
+}
+
+// Slice returns the rows [from, to) of rec. It allocates nothing if these are all rows. The caller releases both.
+func Slice(rec arrow.RecordBatch, from, to int64) arrow.RecordBatch {
+	if from == 0 && to == rec.NumRows() {
+		return Retained(rec)
+	}
+	return rec.NewSlice(from, to)
 }

@@ -32,8 +32,18 @@ func (s *writeStampTracker) reset() {
 
 // add records that the batch continues with the n rows of p from offset pos on.
 func (s *writeStampTracker) add(p RowsOfOneAppend, pos, n int64) {
-	from := pos - p.First
-	s.spans = append(s.spans, rangeWithinAppend{first: p.First, next: p.Next(), from: from, to: from + n, appended: p.Appended, write: p.Write})
+	parts := p.Parts
+	if parts == nil {
+		parts = []PartOfMessage{{Rows: p.Next() - p.First, Write: p.Write}}
+	}
+	first := p.First
+	for _, part := range parts {
+		from, to := max(0, pos-first), min(part.Rows, pos+n-first)
+		if from < to {
+			s.spans = append(s.spans, rangeWithinAppend{first: first, next: first + part.Rows, from: from, to: to, appended: p.Appended, write: part.Write})
+		}
+		first += part.Rows
+	}
 }
 
 // AppendStamps appends one stamp for each row of the batch that Next returned last.

@@ -11,6 +11,8 @@ from ..errors import CorruptError
 
 HEADER = struct.Struct("<2sHIQqQQ")
 MAGIC = b"T\x01"
+COMPACT_MAGIC = b"T\x02"
+HAS_OTHER_KEY = 2  # flag of an append in a compact message whose key is not that of a request
 MAX_KEY = 1024  # longest append key, in bytes
 
 
@@ -47,7 +49,9 @@ def checksum(seed: bytes, rest: bytes) -> int:
 
 
 def parse(data: bytes) -> Frame:
-    """Decodes a message that `seal` encoded. Raises CorruptError for any other data."""
+    """Decodes a message that `seal` encoded. Raises CorruptError for any other data, except for a compact message."""
+    if data.startswith(COMPACT_MAGIC):
+        return parse_compact(data)
     if len(data) < HEADER.size:
         raise CorruptError(f"corrupt: message has {len(data)} bytes, fewer than its header")
     magic, k, rows, check, first, fingerprint, mark = HEADER.unpack_from(data)
@@ -67,6 +71,34 @@ def parse(data: bytes) -> Frame:
     if key:
         parse_key(key)
     return Frame(first, rows, fingerprint, mark, key, data[end:])
+
+
+def parse_compact(data: bytes) -> Frame:
+    """Decodes the header of a compact message, which is all that a producer needs. Its body is the whole message."""
+    if xxhash.xxh3_64_intdigest(data[6:]) & 0xFFFFFFFF != int.from_bytes(data[2:6], "little"):
+        raise CorruptError("corrupt: message does not match its checksum")
+    try:
+        first, at = uvarint(data, 6)
+        rows, at = uvarint(data, at)
+        fingerprint, mark = struct.unpack_from("<QI", data, at)
+        flags, at = uvarint(data, at + 12)
+        key = ""
+        if flags & HAS_OTHER_KEY:
+            size, at = uvarint(data, at)
+            key = f"{data[at : at + size].decode()}/{uvarint(data, at + size)[0]}"
+    except (IndexError, struct.error, UnicodeDecodeError) as e:
+        raise CorruptError("corrupt: message has a malformed header") from e
+    return Frame(first, rows, fingerprint, mark, key, data)
+
+
+def uvarint(data: bytes, at: int) -> tuple[int, int]:
+    """Returns the unsigned varint at a position, and the position after it."""
+    value = shift = 0
+    while data[at] & 0x80:
+        value |= (data[at] & 0x7F) << shift
+        at += 1
+        shift += 7
+    return value | data[at] << shift, at + 1
 
 
 def parse_key(key: str) -> tuple[str, int]:
