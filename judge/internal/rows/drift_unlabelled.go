@@ -3,6 +3,8 @@ package rows
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io"
 	"slices"
 	"sync"
 	"time"
@@ -64,6 +66,12 @@ func (r *Reader) startUnlabelledDriftMonitor(ctx context.Context, readers *sync.
 	})
 }
 
+// Pauses between two reads of the unlabelled events. A reader that waited for each event would cost as much as a replica's.
+const (
+	leastEventPause = time.Second
+	mostEventPause  = 4 * time.Second // for a topic without new rows
+)
+
 // monitorUnlabelledTopicDrift monitors a topic from the monitor's position until reading fails. It runs concurrently with the Reader's
 // own goroutine.
 func (r *Reader) monitorUnlabelledTopicDrift(ctx context.Context, stream *tidemill.StreamSpec, plan *feature.Plan, columns []string) error {
@@ -73,16 +81,37 @@ func (r *Reader) monitorUnlabelledTopicDrift(ctx context.Context, stream *tidemi
 	}
 	defer topic.Close()
 	d := &r.drift
-	d.eventsSeen = resumeCut(d.eventsSeen, &info)
-	reader, err := merged.NewReader(ctx, topic, info, merged.ConfigToReproduceOrder(&tidemill.Spec{}, info.Schema, d.eventsSeen.Clone(), nil))
+	var sampler sampler
+	for pause := leastEventPause; ; pause = min(2*pause, mostEventPause) {
+		if d.eventsSeen = resumeCut(d.eventsSeen, &info); !slices.Equal(d.eventsSeen, info.Next) {
+			pause = leastEventPause
+			if err := r.monitorEventsToEnd(ctx, topic, info, plan, columns, &sampler); err != nil {
+				return err
+			}
+		}
+		if !retry.Sleep(ctx, pause) {
+			return ctx.Err()
+		}
+		if info, err = topic.Info(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// monitorEventsToEnd passes the events from the monitor's position up to info.Next to the drift detector.
+func (r *Reader) monitorEventsToEnd(ctx context.Context, topic source.Topic, info source.Info, plan *feature.Plan, columns []string, sampler *sampler) error {
+	d := &r.drift
+	reader, err := merged.NewReader(ctx, topic, info, merged.ConfigToReproduceOrder(&tidemill.Spec{}, info.Schema, d.eventsSeen.Clone(), info.Next))
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
 	columns = slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return !info.Schema.HasField(name) })
-	var sampler sampler
 	for {
 		all, _, err := reader.Next(ctx, mergedRows)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
 		if err != nil {
 			return err
 		}
