@@ -132,6 +132,8 @@ type chaosRun struct {
 	// companions are further jobs that run alongside the job that counts rows. A run that measures performance has
 	// none.
 	companions []extraChaosJob
+	// singleEvents is the producer of the topic eventsTopic. It is nil in a run that measures performance.
+	singleEvents *singleEventProducer
 	// replaced holds the champion records that the object store had before each restore from a backup. Only the
 	// goroutine that injects faults may access it.
 	replaced []tidemill.Champion
@@ -289,14 +291,11 @@ func (c *chaosRun) run(ctx context.Context, r *rand.Rand) error {
 	if err := writeCountingJobCSV(c.file, c.rows, r); err != nil {
 		return fmt.Errorf("the rows cannot be written: %w", err)
 	}
-	up, cancel := context.WithTimeout(ctx, c.cfg.Patient)
-	err := c.startCluster(up)
-	cancel()
-	if err != nil {
-		return fmt.Errorf("the cluster did not come up: %w", err)
-	}
 	all, end := context.WithCancel(ctx)
 	defer end()
+	if err := c.startCluster(all); err != nil {
+		return fmt.Errorf("the cluster did not come up: %w", err)
+	}
 	prog, err := trackProgress(all, c.fleet, countsJob, 200*time.Millisecond)
 	if err != nil {
 		return err
@@ -313,7 +312,7 @@ func (c *chaosRun) run(ctx context.Context, r *rand.Rand) error {
 	}
 	defer load.close()
 	c.load = load
-	up, cancel = context.WithTimeout(ctx, c.cfg.Patient)
+	up, cancel := context.WithTimeout(ctx, c.cfg.Patient)
 	err = load.awaitReplicas(up)
 	cancel()
 	if err != nil {
@@ -350,8 +349,10 @@ func (c *chaosRun) run(ctx context.Context, r *rand.Rand) error {
 	return c.verifySnapshots(ctx, &a, versions)
 }
 
-// startCluster starts all nodes, the producer and the jobs.
-func (c *chaosRun) startCluster(ctx context.Context) error {
+// startCluster starts all nodes, the producers and the jobs. The producer of single events stops when run ends.
+func (c *chaosRun) startCluster(run context.Context) error {
+	ctx, cancel := context.WithTimeout(run, c.cfg.Patient)
+	defer cancel()
 	if err := c.fleet.launchAndAwaitReady(ctx, c.fleet.nodes[0]); err != nil {
 		return err
 	}
@@ -360,6 +361,11 @@ func (c *chaosRun) startCluster(ctx context.Context) error {
 	}
 	if err := c.startProducer(); err != nil {
 		return err
+	}
+	if c.cfg.steady == nil {
+		if err := c.startSingleEvents(run); err != nil {
+			return err
+		}
 	}
 	for i, text := range c.jobs {
 		if err := c.submitJob(ctx, filepath.Join(c.cfg.Dir, fmt.Sprintf("job%d.yaml", i+1)), text); err != nil {
@@ -494,7 +500,10 @@ func (c *chaosRun) clearFaultsAndFinishProducing(ctx context.Context) error {
 	c.mu.Lock()
 	c.ending = true
 	c.mu.Unlock()
-	return c.runProducerToEnd(ctx)
+	if err := c.runProducerToEnd(ctx); err != nil || c.singleEvents == nil {
+		return err
+	}
+	return c.singleEvents.finish(ctx)
 }
 
 // endJob finishes the job, which has trained all rows, and checks its example count.
@@ -605,6 +614,11 @@ func (c *chaosRun) verifySnapshots(ctx context.Context, a *tidemill.Assignment, 
 	if err == nil && len(c.companions) > 0 {
 		if _, err = indexAppendedRows(ctx, c.fleet.streamURL(), copiedTopic, m, int64(c.rows)); err != nil {
 			err = fmt.Errorf("the pipe's topic: %w", err)
+		}
+	}
+	if err == nil && c.singleEvents != nil {
+		if _, err = indexAppendedRows(ctx, c.fleet.streamURL(), eventsTopic, m, int64(c.eventCount())); err != nil {
+			err = fmt.Errorf("the topic of single events: %w", err)
 		}
 	}
 	if err != nil {

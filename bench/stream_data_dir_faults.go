@@ -172,6 +172,9 @@ func (c *chaosRun) backUp(ctx context.Context) (t backup.TakeResult, err error) 
 func (c *chaosRun) restoreStream(ctx context.Context, moved bool, prog *progressTracker) (snapshots int, err error) {
 	f := c.fleet
 	defer c.load.allowFailures()()
+	if c.singleEvents != nil {
+		c.singleEvents.mayLose.Store(true)
+	}
 	f.nodes[0].kill()
 	lost, published, err := readStoppedClusterStore(ctx, f.storeDir(), c.queries.model)
 	if err != nil {

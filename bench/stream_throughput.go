@@ -38,7 +38,7 @@ type StreamConfig struct {
 }
 
 // Stream measures the speed of these operations on rows:
-//   - appending them to the durable embedded stream, directly and over HTTP, with a flush after each append
+//   - appending them to the durable embedded stream, directly, over HTTP and one by one, with a flush after each append
 //   - reading them from the stream into Arrow batches
 //   - parsing them from CSV and Arrow files
 //   - transforming them into a model's inputs, if the source is clicks
@@ -86,7 +86,10 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 					return err
 				}
 			}
-			return measureHTTPAppends(ctx, r, n, &cfg, logf)
+			if err := measureHTTPAppends(ctx, r, n, &cfg, logf); err != nil {
+				return err
+			}
+			return measureSingleEvents(ctx, r, n, &cfg, logf)
 		})
 		if err == nil {
 			err = os.RemoveAll(dir)

@@ -29,7 +29,8 @@ func newBenchStreamCommand(a *app) *cobra.Command {
 		Short: "Measure the throughput of the embedded stream and of reading files",
 		Long: `Append rows to the durable embedded stream, read them back into Arrow batches, read them from CSV
 and Arrow files, and convert them to model inputs. Each append is flushed to disk. The cases
-op=http post JSON lines and CSV from two clients, in requests of 1,000 rows with idempotency keys.` + suiteOutput,
+op=http post JSON lines and CSV from two clients, in requests of 1,000 rows with idempotency keys.
+The cases op=events post up to 20,000 rows, each in a request of its own.` + suiteOutput,
 		Example: `  tidemill bench stream
   tidemill bench stream --data events.parquet --batch 1,512,2048
   tidemill bench stream --generator ratings --rows 1000000 --json`,
