@@ -469,7 +469,7 @@ func (n *Node) startServingAndHTTP(sctx, ctx context.Context, nc *nats.Conn, g, 
 	}
 	if n.cfg.hasRole(RoleServing) || n.cfg.hasRole(RoleTrainer) {
 		g.Go(func() error {
-			return n.lackingRows.watch(ctx, pipe.New(pipe.Config{Records: n.records, Sessions: n.sessions}))
+			return n.lackingRows.watch(ctx, pipe.New(pipe.Config{Records: n.records, Sessions: n.sessions}), n.log)
 		})
 	}
 	var models http.Handler

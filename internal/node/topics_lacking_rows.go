@@ -2,13 +2,16 @@ package node
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/tidemill/tidemill/internal/input/route"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/pipe"
 )
 
@@ -17,9 +20,15 @@ type topicsLackingRows struct {
 	reasons atomic.Pointer[map[string]error]
 }
 
-// watch follows the pipes until ctx ends.
-func (t *topicsLackingRows) watch(ctx context.Context, pipes *pipe.Pipes) error {
-	return pipes.WatchStatuses(ctx, func(all []wire.PipeStatus) { t.reasons.Store(new(route.TopicsLackingRows(all))) })
+// watch follows the pipes until ctx ends. It starts again if the stream does not answer.
+func (t *topicsLackingRows) watch(ctx context.Context, pipes *pipe.Pipes, log *slog.Logger) error {
+	for more := true; more; more = retry.Sleep(ctx, time.Second) {
+		err := pipes.WatchStatuses(ctx, func(all []wire.PipeStatus) { t.reasons.Store(new(route.TopicsLackingRows(all))) })
+		if err != nil && ctx.Err() == nil {
+			log.Warn("the status of pipes cannot be followed; retrying", "err", err)
+		}
+	}
+	return nil
 }
 
 func (t *topicsLackingRows) load() map[string]error {
