@@ -124,7 +124,9 @@ func (p *Page) needsTrainer(next http.HandlerFunc) http.HandlerFunc {
 	if !p.cfg.TrainerRefuses {
 		return next
 	}
-	return func(w http.ResponseWriter, _ *http.Request) { writeError(w, http.StatusForbidden, onlyOnTrainers) }
+	return func(w http.ResponseWriter, _ *http.Request) {
+		writeError(w, http.StatusServiceUnavailable, onlyOnTrainers)
+	}
 }
 
 // readOnlyHandler sets the headers that all responses have, and refuses methods other than GET and HEAD.

@@ -50,7 +50,7 @@ func TestThePartThatFailed(t *testing.T) {
 func TestRoutesOfANodeThatMayNotAskTheTrainer(t *testing.T) {
 	p := New(Config{Sees: seesAll, TrainerRefuses: true})
 	for _, route := range []string{"versions", "charts", "curves", "matters", "settings", "incidents"} {
-		if code, body := get(t, p, "/page/"+route+"/clicks", nil); code != http.StatusForbidden || !strings.Contains(body, "page of a node with role trainer") {
+		if code, body := get(t, p, "/page/"+route+"/clicks", nil); code != http.StatusServiceUnavailable || !strings.Contains(body, "page of a node with role trainer") {
 			t.Errorf("%s: %d %s", route, code, body)
 		}
 	}
