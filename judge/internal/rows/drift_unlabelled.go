@@ -66,10 +66,11 @@ func (r *Reader) startUnlabelledDriftMonitor(ctx context.Context, readers *sync.
 	})
 }
 
-// Pauses between two reads of the unlabelled events. A reader that waited for each event would cost as much as a replica's.
+// The unlabelled events are read at intervals, because a reader that waited for each one would cost as much as a replica's.
 const (
-	leastEventPause = time.Second
-	mostEventPause  = 4 * time.Second // for a topic without new rows
+	eventPause     = 750 * time.Millisecond
+	idleEventPause = 4 * time.Second // for a topic that has had no new rows for eventsIdleFor
+	eventsIdleFor  = 10 * time.Second
 )
 
 // monitorUnlabelledTopicDrift monitors a topic from the monitor's position until reading fails. It runs concurrently with the Reader's
@@ -82,12 +83,16 @@ func (r *Reader) monitorUnlabelledTopicDrift(ctx context.Context, stream *tidemi
 	defer topic.Close()
 	d := &r.drift
 	var sampler sampler
-	for pause := leastEventPause; ; pause = min(2*pause, mostEventPause) {
+	for lastRows := time.Now(); ; {
 		if d.eventsSeen = resumeCut(d.eventsSeen, &info); !slices.Equal(d.eventsSeen, info.Next) {
-			pause = leastEventPause
+			lastRows = time.Now()
 			if err := r.monitorEventsToEnd(ctx, topic, info, plan, columns, &sampler); err != nil {
 				return err
 			}
+		}
+		pause := eventPause
+		if time.Since(lastRows) > eventsIdleFor {
+			pause = idleEventPause
 		}
 		if !retry.Sleep(ctx, pause) {
 			return ctx.Err()
