@@ -49,7 +49,7 @@ type usageSample struct {
 }
 
 type topicSample struct {
-	appended    int64 // bytes appended since the first sample
+	appended    int64 // bytes appended so far; only the difference between two samples has a meaning
 	stay        int64 // bytes that cannot be deleted
 	eventMillis int64
 }
@@ -119,9 +119,7 @@ func (f *Forecaster) addSample(now time.Time, parts []Part, usage []TopicUsage, 
 	seen := map[partID]Part{}
 	for _, p := range parts {
 		id, t := partID{p.Topic, p.Partition}, topics[p.Topic]
-		if was, ok := f.parts[id]; ok {
-			t.appended += p.bytesAppendedSince(was)
-		}
+		t.appended += p.bytesAppendedSince(f.parts[id])
 		seen[id], topics[p.Topic] = p, t
 	}
 	f.parts = seen
@@ -179,28 +177,29 @@ type rates struct {
 
 // leastRates returns the lowest rates of a topic in the last rateIntervals intervals. ok is false if the samples do not reach so far.
 func (f *Forecaster) leastRates(topic string, span time.Duration) (least rates, ok bool) {
-	least = rates{math.Inf(1), math.Inf(1), math.Inf(1)}
+	least = rates{appended: math.Inf(1), stay: math.Inf(1)}
 	end := f.samples[len(f.samples)-1]
+	var elapsed, eventElapsed float64
 	for range rateIntervals {
 		i := sort.Search(len(f.samples), func(i int) bool { return end.at.Sub(f.samples[i].at) < span }) - 1
 		if i < 0 {
 			return rates{}, false
 		}
 		begin := f.samples[i]
-		a, known := begin.topics[topic]
-		if !known {
-			return rates{}, false
-		}
-		b, seconds := end.topics[topic], end.at.Sub(begin.at).Seconds()
+		a, b := begin.topics[topic], end.topics[topic] // a topic that did not exist yet was empty
+		seconds := end.at.Sub(begin.at).Seconds()
 		eventSeconds := seconds
 		if a.eventMillis != 0 {
-			eventSeconds = max(seconds, float64(b.eventMillis-a.eventMillis)/1000)
+			eventSeconds = float64(b.eventMillis-a.eventMillis) / 1000
 		}
+		elapsed += seconds
+		eventElapsed += eventSeconds
 		least.appended = min(least.appended, float64(b.appended-a.appended)/seconds)
 		least.stay = min(least.stay, float64(max(0, b.stay-a.stay))/seconds)
-		least.perEventSecond = min(least.perEventSecond, float64(b.appended-a.appended)/eventSeconds)
 		end = begin
 	}
+	// Pipes report their event time with a varying lag, so its speed is taken over all intervals.
+	least.perEventSecond = least.appended * elapsed / max(elapsed, eventElapsed)
 	return least, true
 }
 

@@ -63,6 +63,25 @@ func TestForecast(t *testing.T) {
 	}
 }
 
+// The advice covers a topic that was created between two samples, and does not follow the lag with which a pipe reports its event time.
+func TestFirstAdviceIsComplete(t *testing.T) {
+	const week, perSecond = 7 * 24 * time.Hour, 1000
+	var f Forecaster
+	var got Forecast
+	for i, eventSeconds := range []int64{100, 105, 108, 115} {
+		s := int64(5 * i)
+		hold := Hold{Pipe: "p", For: week, EventMillis: 1000 * eventSeconds}
+		parts := []Part{{Topic: "events", Bytes: perSecond * s, Messages: s, Appended: s}}
+		if i > 0 {
+			parts = append(parts, Part{Topic: "labels", Bytes: perSecond * s, Messages: s, Appended: s})
+		}
+		got, _ = f.Step(time.Unix(s, 0), parts, map[string]Hold{"events": hold, "labels": hold}, 1<<20)
+	}
+	if want := int64(2 * perSecond * week.Seconds() * 100 / easeTo); got.Needed != want {
+		t.Errorf("needed %d bytes, want %d", got.Needed, want)
+	}
+}
+
 func TestForecasterForgetsOldSamples(t *testing.T) {
 	var f Forecaster
 	for s := int64(0); s < 3*3600; s += 5 {

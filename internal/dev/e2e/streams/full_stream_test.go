@@ -156,11 +156,10 @@ func TestFillingStreamIsAnnounced(t *testing.T) {
 	s := &shop{System: e2e.Start(t, dir, node.Config{MaxStore: smallStore, HTTP: "127.0.0.1:0"})}
 	s.send(time.Now(), 300, 1)
 	s.submit("CREATE MODEL m AS SELECT total, " + labelJoin("'7' DAY") + " AS label FROM carts")
-	var last time.Time
-	trickle := func() {
-		if time.Since(last) > 200*time.Millisecond {
-			last = time.Now()
-			s.send(last, 3, 1)
+	due := time.Now()
+	trickle := func() { // the rate does not depend on how often trickle is called
+		for ; time.Since(due) > 0; due = due.Add(200 * time.Millisecond) {
+			s.send(due, 3, 1)
 		}
 	}
 	s.Until("the job warns", func() bool {
@@ -186,6 +185,7 @@ func TestFillingStreamIsAnnounced(t *testing.T) {
 	s.Stop()
 	s.System = e2e.Start(t, dir, node.Config{MaxStore: mebibytes << 20})
 	began := time.Now()
+	due = began
 	s.Until("the rate has been measured again", func() bool {
 		trickle()
 		return time.Since(began) > 25*time.Second
