@@ -48,6 +48,10 @@ type pendingImport struct {
 	joins  []expr.Join
 	notes  []string
 
+	topic *arrow.Schema
+	// job is set if the file reads columns that only this job has. The sample then holds rows of the job's table of features.
+	job *tidemill.Spec
+
 	outputs                        []int // index of the file's class or output, for each output of the version
 	assumedLogits, assumedPositive bool  // assumptions about the file that must be verified on the sample
 }
@@ -56,14 +60,14 @@ func (c *pendingImport) addUserNote(format string, args ...any) {
 	c.notes = append(c.notes, fmt.Sprintf(format, args...))
 }
 
-// newPendingImport matches the inputs of a loaded model file to the topic's columns, and adds the file to s. The caller
-// must release the candidate's sample.
-func (svc *Service) newPendingImport(ctx context.Context, o *Import, s *tidemill.Spec, topic source.Topic, info source.Info) (*pendingImport, error) {
+// newPendingImport matches the inputs of a loaded model file to the columns of the topic or of the job base, and adds the file to s.
+// The caller must release the candidate's sample.
+func (svc *Service) newPendingImport(ctx context.Context, o *Import, s, base *tidemill.Spec, topic source.Topic, info source.Info) (*pendingImport, error) {
 	oldest, err := jobrecord.FindOldestRelease(ctx, svc.cfg.Sessions)
 	if err != nil {
 		return nil, err
 	}
-	c := &pendingImport{svc: svc, o: o, spec: s}
+	c := &pendingImport{svc: svc, o: o, spec: s, topic: info.Schema}
 	switch facts := o.ImportSpec; {
 	case facts.Missing != nil && (math.IsNaN(*facts.Missing) || math.IsInf(*facts.Missing, 0)):
 		return nil, importError(o, "leave --missing out", "the marker for missing values is not a finite number")
@@ -79,19 +83,35 @@ func (svc *Service) newPendingImport(ctx context.Context, o *Import, s *tidemill
 	if c.sample, err = sampleRowsAcrossTopic(ctx, topic, info, int64(min(importRows, importCells/max(1, info.Schema.NumFields())))); err != nil {
 		return nil, err
 	}
-	if s.Import != nil && s.Import.Categorical == nil {
+	err = c.matchInputs()
+	if err != nil && len(base.Columns) > 0 && !oldest.LacksCapability(edition.WindowExpressions) {
+		err = c.matchInputsToFeatures(base, err)
+	} else if err == nil {
+		c.noteReplacedColumns(base)
+	}
+	if err != nil {
+		c.sample.Release()
+		return nil, locateErrorInFile(err, o.File)
+	}
+	return c, nil
+}
+
+// matchInputs matches the file's inputs to the columns of the sample.
+func (c *pendingImport) matchInputs() (err error) {
+	s, o := c.spec, c.o
+	if s.Import != nil && o.Categorical == nil {
+		s.Import.Categorical = nil
 		s.Import.Categorical = expr.InferCategoricalColumns(s, c.sample, o.File, o.Columns)
 	}
 	if c.joins, err = expr.MatchModelInputs(s, c.sample, o.File, o.Columns); err != nil {
-		c.sample.Release()
-		return nil, locateErrorInFile(err, o.File)
+		return err
 	}
 	for i := range c.joins {
 		if j := &c.joins[i]; c.file.Numbered && j.Input != j.Column {
 			j.Input = ""
 		}
 	}
-	return c, nil
+	return nil
 }
 
 // sampleRowsAcrossTopic returns up to n rows from several places of a topic. The caller releases them.
@@ -166,7 +186,13 @@ func (c *pendingImport) compile(ctx context.Context) (*model.Model, error) {
 		m.Close()
 		return nil, err
 	}
-	return m, nil
+	if c.job == nil {
+		return m, nil
+	}
+	m.Close()
+	c.addColumnsOfJob()
+	m, err = model.CompileFromStore(ctx, c.svc.cfg.Bucket, s, c.topic, engine.Options{})
+	return m, locateErrorInFile(err, c.o.File)
 }
 
 // checkCategoryValues adds a note about values that match none of the model's categories. It returns an error if no value of a

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 )
@@ -104,6 +105,13 @@ func (j *pendingJob) checkEditionSupported(context.Context) error {
 	}
 	if key := findRankingKeyInSpec(j.doc.Spec); key != "" && j.oldest.LacksCapability(edition.RankingKeys) {
 		return j.errUnsupportedSpecKey(key)
+	}
+	if j.oldest.LacksCapability(edition.WindowExpressions) && windowed.HasDerivedInputs(j.doc.Spec, j.info.Schema) {
+		return &tidemill.InputError{
+			Place:  j.doc.Place("columns"),
+			What:   fmt.Sprintf("an expression reads another column of the job, which the older programs on %s cannot compute", strings.Join(j.oldest.Members, ", ")),
+			Remedy: "upgrade these nodes first",
+		}
 	}
 	if rules := j.doc.Spec.Rules; !j.oldest.KnowsEdition(rules) {
 		return &tidemill.InputError{

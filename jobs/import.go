@@ -98,10 +98,11 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if out, handled, err := svc.importExported(ctx, o); handled {
 		return out, err
 	}
-	s, notes, err := svc.resolveImportSpec(ctx, o)
+	base, notes, err := svc.resolveImportBase(ctx, o)
 	if err != nil {
 		return out, err
 	}
+	s := newImportSpecForSameLabel(o.Model, base)
 	out.Notes = notes
 	data, err := svc.loadUploadedModelFile(ctx, o.Sum, tidemill.Place{File: o.File})
 	if err != nil {
@@ -119,7 +120,7 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if err := svc.setImportLookups(ctx, s, info.Schema); err != nil {
 		return out, err
 	}
-	c, err := svc.newPendingImport(ctx, o, s, topic, info)
+	c, err := svc.newPendingImport(ctx, o, s, base, topic, info)
 	if err != nil {
 		return out, err
 	}
@@ -214,10 +215,11 @@ func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string)
 	if data, _ := snapshot.ReadGraphFile(ctx, svc.cfg.Bucket, o.Sum); modelkind.Of(data) == modelkind.Exported { // loadUploadedModelFile reports a read error
 		return out, errOptionsNeedForeignModel(o)
 	}
-	s, _, err := svc.resolveImportSpec(ctx, o)
+	base, _, err := svc.resolveImportBase(ctx, o)
 	if err != nil {
 		return out, err
 	}
+	s := newImportSpecForSameLabel(o.Model, base)
 	if _, err := svc.loadUploadedModelFile(ctx, o.Sum, tidemill.Place{File: o.File}); err != nil {
 		return out, err
 	}
@@ -230,7 +232,7 @@ func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string)
 	if err != nil {
 		return out, err
 	}
-	c, err := svc.newPendingImport(ctx, o, s, topic, info)
+	c, err := svc.newPendingImport(ctx, o, s, base, topic, info)
 	if err != nil {
 		return out, err
 	}
@@ -244,11 +246,9 @@ func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string)
 	return out, err
 }
 
-// resolveImportSpec returns the spec of an imported version, without its columns. The version predicts the same label as the
-// model's other versions, or o.Label for a new model.
-func (svc *Service) resolveImportSpec(ctx context.Context, o *Import) (*tidemill.Spec, []string, error) {
-	var base *tidemill.Spec
-	var notes []string
+// resolveImportBase returns the spec whose label an imported version predicts: that of the model's other versions, or one with
+// o.Label for a new model.
+func (svc *Service) resolveImportBase(ctx context.Context, o *Import) (*tidemill.Spec, []string, error) {
 	was, err := svc.newestTrainedSpec(ctx, o.Model)
 	switch {
 	case err != nil:
@@ -258,23 +258,25 @@ func (svc *Service) resolveImportSpec(ctx context.Context, o *Import) (*tidemill
 	case was != nil && !task.Imports.In(was):
 		return nil, nil, task.Imports.Check(was, "model "+o.Model)
 	case o.Topic == "" && o.Label == "":
-		base = was
+		return was, nil, nil
 	case was != nil:
 		return nil, nil, tidemill.Invalid("model %q has versions, which predict column %s of topic %s", "leave --topic and --label out, or choose another name", o.Model, was.Label.Column, was.Stream.Topic)
-	default:
-		if base, notes, err = svc.inferImportLabel(ctx, o); err != nil {
-			return nil, nil, err
-		}
 	}
-	return newImportSpecForSameLabel(o.Model, base), notes, nil
+	return svc.inferImportLabel(ctx, o)
 }
 
-// newImportSpecForSameLabel returns the spec of an imported version that predicts the label of base. The spec has no columns yet.
+// newImportSpecForSameLabel returns the spec of an imported version that predicts the label of base. Its only columns are those that
+// base computes for its label, time or weight.
 func newImportSpecForSameLabel(name string, base *tidemill.Spec) *tidemill.Spec {
 	rate := tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 0.01} // placeholder: an imported model is never trained
 	s := &tidemill.Spec{
 		Model: name, Stream: base.Stream, Label: base.Label, Gate: base.Gate, Serve: base.Serve, Time: base.Time, Weight: base.Weight, Shards: max(1, base.Shards),
 		Optimizer: tidemill.OptimizerSpec{Sparse: rate, Dense: rate},
+	}
+	for _, c := range base.Columns {
+		if c.Expr != "" && (c.Name == s.Label.Column || c.Name == s.Time.Column || c.Name == s.Weight) {
+			s.Columns = append(s.Columns, c)
+		}
 	}
 	s.Train.Batch = max(1, base.Train.Batch)
 	s.Label.MaxClasses = 0 // an imported model does not learn
@@ -361,7 +363,12 @@ func identityParamsForImport(m *model.Model) (*snapshot.VersionFiles, error) {
 		return nil, err
 	}
 	v := &snapshot.VersionFiles{Spec: *s, SchemaIPC: schema}
-	for _, t := range m.Layout.Tables {
+	if m.Learns() {
+		if v.Transforms, err = m.NewLearned().AppendBinary(nil); err != nil {
+			return nil, err
+		}
+	}
+	for _, t := range m.Layout.Tables[:len(m.Engine.Tables())] { // the other tables hold the pages of windows
 		v.Tables = append(v.Tables, snapshot.Frozen{TableSpec: t.TableSpec})
 	}
 	for _, t := range m.Layout.Tensors {

@@ -88,13 +88,7 @@ func (o *Offline) Import(ctx context.Context, i *Import, base *tidemill.Spec) (v
 	if _, err := o.svc.loadUploadedModelFile(ctx, i.Sum, tidemill.Place{File: i.File}); err != nil {
 		return nil, nil, err
 	}
-	s := newImportSpecForSameLabel(i.Model, base)
-	for _, c := range base.Columns { // the job may compute its label, time or weight
-		if c.Expr != "" && (c.Name == s.Label.Column || c.Name == s.Time.Column || c.Name == s.Weight) {
-			s.Columns = append(s.Columns, c)
-		}
-	}
-	c, err := o.svc.newPendingImport(ctx, i, s, o.topic, info)
+	c, err := o.svc.newPendingImport(ctx, i, newImportSpecForSameLabel(i.Model, base), base, o.topic, info)
 	if err != nil {
 		return nil, nil, err
 	}

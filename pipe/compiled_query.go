@@ -51,7 +51,7 @@ func compileQuery(rec *Record) (*compiledQuery, error) {
 	if q.schema, err = rows.DecodeSchema(rec.Fills.Schema); err != nil {
 		return nil, err
 	}
-	if q.computed, err = expr.CompileSpec(q.spec, topic); err != nil {
+	if q.computed, err = expr.CompileSpec(q.spec, windowed.ExtendSchema(q.spec, topic)); err != nil {
 		return nil, err
 	}
 	if q.qualify, err = expr.CompileSpec(rec.qualifySpec(), qualifySchema(rec.selectedForQualify(q.schema, topic), topic)); err != nil {
@@ -364,7 +364,16 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 		return nil, nil, err
 	}
 	defer few.Release()
-	computed, odd, err := h.where.Made(few)
+	aggregates := make([]arrow.Array, len(remembered))
+	for i := range remembered {
+		if aggregates[i], err = valuesAtIndices(own[i], kept); err != nil {
+			return nil, nil, err
+		}
+		defer aggregates[i].Release()
+	}
+	inputs := rows.WithColumns(few, remembered, aggregates)
+	defer inputs.Release()
+	computed, odd, err := h.where.Made(inputs)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -423,10 +432,7 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 			a = few.Column(at[0])
 		default:
 			if at := slices.Index(remembered, it.Name); at >= 0 {
-				if a, err = valuesAtIndices(own[at], kept); err != nil {
-					return nil, nil, err
-				}
-				held = append(held, a)
+				a = aggregates[at]
 			} else {
 				a = computed[slices.Index(h.q.computed.Names(), it.Name)]
 			}

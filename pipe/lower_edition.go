@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
@@ -49,6 +50,8 @@ func (s *submission) noteLoweredEdition() error {
 	case !edition.LogFunctions.In(rules) && expr.CallsLogFunction(s.rec.SQL): // the expressions were checked before the pipe got this edition
 		return s.stmt.ErrorAt(sql.AtName, fmt.Sprintf("regular expressions and LOG_TEMPLATE need rules: %d, and the pipe continues one with rules: %d", edition.LogFunctions.Since(), rules),
 			"give the pipe another name, or fill a new topic")
+	case s.oldest.LacksCapability(edition.WindowExpressions) && windowed.HasDerivedInputs(s.spec, s.info.Schema):
+		return s.stmt.ErrorAt(sql.AtName, "an expression reads a window, which the older programs on "+older+" cannot compute", "upgrade these nodes first")
 	case s.rec.Reads.needsTableJoins() && !edition.TableJoins.In(rules):
 		return lacks(sql.AtName, "joins, NOT EXISTS and intervals that omit the row's time need", edition.TableJoins)
 	case slices.ContainsFunc(s.rec.Reads.Lookups, lookup.NeedsTableKinds) && !edition.TableKinds.In(rules):

@@ -36,7 +36,7 @@ func (h *transformer) withSelectedInputs(model string, batch arrow.RecordBatch, 
 		} else {
 			continue
 		}
-		wider := withColumn(batch, f.Name, column)
+		wider := rows.WithColumns(batch, []string{f.Name}, []arrow.Array{column})
 		batch.Release()
 		batch = wider
 	}
@@ -54,10 +54,9 @@ func (s *submission) checkOptionalInputs(selected *arrow.Schema) error {
 			if !inSource {
 				got, _ = selected.FieldsByName(want.Name)
 			}
-			isWindow := func(m tidemill.MemorySpec) bool { return m.Name == want.Name && m.Expr == "" }
 			switch {
 			case len(got) == 0:
-			case !inSource && slices.ContainsFunc(s.spec.Columns, isWindow):
+			case !inSource && windowed.IsAggregate(s.spec, want.Name):
 				return s.stmt.ErrorAtSelectItem(i, fmt.Sprintf("model %s cannot take its input %q from a window of the same statement", it.Model, want.Name), "compute the window in an earlier pipe")
 			case !fitsInput(got[0].Type, want):
 				what := fmt.Sprintf("column %q is %s, and model %s takes %s", want.Name, rows.TypeName(got[0].Type), it.Model, rows.TypeName(want.Type))

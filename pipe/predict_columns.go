@@ -234,8 +234,9 @@ func (s *submission) checkModelInputs(ctx context.Context, i int, name string) e
 
 // requiredColumns returns the topic columns from which a job's inputs are computed. topic may be nil.
 func requiredColumns(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
-	columns := windowed.Columns(s)
-	column := func(name string) {
+	columns, scores := windowed.Columns(s), expr.FileHashesByColumn(s)
+	var column func(name string)
+	column = func(name string) {
 		at := slices.IndexFunc(columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
 		if at < 0 {
 			names = append(names, name)
@@ -245,7 +246,14 @@ func requiredColumns(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 		if m.Expr == "" && windowed.DependsOnLabel(s, m) { // in a topic without labels, earlier labels are missing
 			names = append(names, windowed.KeyColumns(s, m.By, topic)...)
 		} else {
-			names = append(append(names, expr.ReferencedColumns(m.Expr)...), windowed.InputColumns(s, m, topic)...)
+			names = append(names, windowed.InputColumns(s, m, topic)...)
+		}
+		for _, input := range expr.ReferencedColumns(m.Expr) {
+			if input != name && (windowed.IsAggregate(s, input) || scores[name] != nil && topic != nil && !topic.HasField(input)) {
+				column(input)
+			} else {
+				names = append(names, input)
+			}
 		}
 		if m.Expr == "" && windowed.NeedsEventTime(s) {
 			names = append(names, s.Time.Column)

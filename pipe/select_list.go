@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/sql"
@@ -21,7 +22,7 @@ import (
 // resolveColumns resolves the SELECT list into the target's columns, and returns their schema.
 func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) {
 	topic := s.info.Schema
-	computed, remembered := expr.CompileSkippingInvalid(s.spec, topic).Schema(topic), windowed.ExtendSchema(s.spec, topic)
+	derived := feature.SchemaWithComputedColumns(s.spec, windowed.ExtendSchema(s.spec, topic))
 	own := func(name string) bool {
 		return slices.ContainsFunc(s.stmt.Items, func(it sql.PipeSelectItem) bool { return it.Column != "*" && it.Name == name })
 	}
@@ -64,10 +65,6 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 		case it.Model != "":
 			err = s.addPredictColumns(ctx, i, add)
 		default:
-			derived := remembered
-			if slices.ContainsFunc(s.spec.Columns, func(m tidemill.MemorySpec) bool { return m.Name == it.Name && m.Expr != "" }) {
-				derived = computed
-			}
 			err = add(i, Item{Name: it.Name}, derived.Field(derived.FieldIndices(it.Name)[0]).Type)
 		}
 		if err != nil {
@@ -92,7 +89,7 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 func (s *submission) starSelects(it *sql.PipeSelectItem, column string) bool {
 	l := lookup.Giving(s.rec.Reads.Lookups, column)
 	switch {
-	case slices.Contains(s.hidden, column):
+	case slices.Contains(s.hidden, column), slices.Contains(s.stmt.Operands, column):
 		return false
 	case it.Table == sql.OwnColumns:
 		return l == nil

@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // A pipe may ask a model about the rows of another topic than the model's, such as a plan for next week, or the visits of
@@ -110,43 +111,37 @@ func (f *modelTopicWindows) defaultEventTime(m *predict.Model) time.Time {
 }
 
 // withDefaultEventTime adds the job's time column to rows that lack it, unless the job computes it. The caller releases the result.
-func withDefaultEventTime(s *tidemill.Spec, rows arrow.RecordBatch, at time.Time) arrow.RecordBatch {
-	if !task.Catalogue.In(s) || rows.Schema().HasField(s.Time.Column) || computesColumn(s, s.Time.Column) {
-		rows.Retain()
-		return rows
+func withDefaultEventTime(s *tidemill.Spec, batch arrow.RecordBatch, at time.Time) arrow.RecordBatch {
+	if !task.Catalogue.In(s) || batch.Schema().HasField(s.Time.Column) || computesColumn(s, s.Time.Column) {
+		batch.Retain()
+		return batch
 	}
 	b := array.NewStringBuilder(memory.DefaultAllocator)
 	defer b.Release()
-	b.AppendValues(slices.Repeat([]string{at.UTC().Format(time.RFC3339Nano)}, int(rows.NumRows())), nil)
+	b.AppendValues(slices.Repeat([]string{at.UTC().Format(time.RFC3339Nano)}, int(batch.NumRows())), nil)
 	times := b.NewArray()
 	defer times.Release()
-	return withColumn(rows, s.Time.Column, times)
+	return rows.WithColumns(batch, []string{s.Time.Column}, []arrow.Array{times})
 }
 
 // fillEventTimes replaces the nulls in the column of a model's event time, as a replica does. The caller releases the result.
-func fillEventTimes(m *predict.Model, rows arrow.RecordBatch, at time.Time) arrow.RecordBatch {
-	columns := slices.Clone(rows.Columns())
+func fillEventTimes(m *predict.Model, batch arrow.RecordBatch, at time.Time) arrow.RecordBatch {
+	columns := slices.Clone(batch.Columns())
 	if c := m.RequestTimeColumn(); c != nil && edition.PipeTimes.In(m.Spec().Rules) {
-		for _, i := range rows.Schema().FieldIndices(c.Name) {
-			if f := rows.Schema().Field(i); follow.CanFillTimes(f.Type) {
+		for _, i := range batch.Schema().FieldIndices(c.Name) {
+			if f := batch.Schema().Field(i); follow.CanFillTimes(f.Type) {
 				columns[i].Retain()
 				columns[i] = follow.FillTimes(columns[i], feature.TimeConversionForColumn(m.Spec(), f), at)
 				defer columns[i].Release()
 			}
 		}
 	}
-	return array.NewRecordBatch(rows.Schema(), columns, rows.NumRows())
+	return array.NewRecordBatch(batch.Schema(), columns, batch.NumRows())
 }
 
 // computesColumn reports whether a job defines the named column.
 func computesColumn(s *tidemill.Spec, name string) bool {
 	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
-}
-
-// withColumn returns rows with one more column. The caller releases the result, and still owns the arguments.
-func withColumn(rows arrow.RecordBatch, name string, column arrow.Array) arrow.RecordBatch {
-	fields := append(rows.Schema().Fields(), arrow.Field{Name: name, Type: column.DataType(), Nullable: true})
-	return array.NewRecordBatch(arrow.NewSchema(fields, nil), append(slices.Clone(rows.Columns()), column), rows.NumRows())
 }
 
 func (f *modelTopicWindows) catchUp(ctx context.Context, l *follow.JobTopic, m *predict.Model, key string, start follow.Start) (err error) {

@@ -11,7 +11,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
@@ -88,7 +87,12 @@ func newVersionLookups(v *version, set *tables.Set) *versionLookups {
 	}
 	s := v.model.Spec()
 	for _, m := range windowed.Columns(s) {
-		if topics := reveals(slices.Concat(expr.ReferencedColumns(m.Expr), m.Inputs, windowed.InputColumns(s, &m, nil))); len(topics) > 0 {
+		if topics := reveals(windowed.InputColumns(s, &m, nil)); len(topics) > 0 {
+			j.topics[m.Name] = append(j.topics[m.Name], topics...)
+		}
+	}
+	for _, m := range s.Columns { // an expression may read any of the windows
+		if topics := reveals(v.model.Features().Sources(m.Name)); m.Expr != "" && len(topics) > 0 {
 			j.topics[m.Name] = append(j.topics[m.Name], topics...)
 		}
 	}

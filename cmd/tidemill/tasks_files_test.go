@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -88,17 +90,27 @@ end of trees
 `
 
 // The file becomes a version of the task's model. No rows arrive by which it could take over, so requests and pipes
-// still get the answers of the champion.
+// still get the answers of the champion. The file reads a column of the table of features, and requests have only the raw columns.
 func checkForeignImport(c *taskCell) {
-	args := []string{"import", c.name, tempTextFile(c.T, "model.txt", fmt.Sprintf(priceTree, c.objective))}
+	column, threshold := "price", 5.0
+	if c.hasRatio() {
+		column, threshold = ratioColumn, 1
+	}
+	tree := strings.NewReplacer("=price", "="+column, "threshold=5", fmt.Sprint("threshold=", threshold)).Replace(priceTree)
+	args := []string{"import", c.name, tempTextFile(c.T, "model.txt", fmt.Sprintf(tree, c.objective))}
 	if c.refuses(task.Imports, args...) {
 		return
 	}
 	version := fmt.Sprint(c.name, "@", c.cluster.results(c.T, args...)[0]["version"])
 	got := c.cluster.results(c.T, "predict", version, "--file", c.requestsFile, "--stale")
-	for i, r := range c.requests() {
+	table := c.featureTable(c.completeJob("--yaml", c.name))
+	for i, row := range table[1+historyRows:] {
+		value, err := strconv.ParseFloat(row[slices.Index(table[0], column)], 64)
+		if err != nil {
+			c.Fatal(err)
+		}
 		leaf := 1.0
-		if r.price > 5 {
+		if value > threshold {
 			leaf = 2
 		}
 		c.wantNumber("the file's prediction", got[i]["prediction"], c.inverseLink(leaf))

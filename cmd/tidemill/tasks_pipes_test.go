@@ -98,7 +98,7 @@ func checkKafkaTimestamps(c *taskCell) {
 		c.awaitJoinPipe(c.T, model, kafkaWithClause(broker), "_timestamp", historyRows)
 		job = c.job(model, model)
 	}
-	c.cluster.submit(c.T, "job.yaml", strings.Replace(job, ",ts]", "]", 1)+"time: {column: _timestamp}\n")
+	c.cluster.submit(c.T, "job.yaml", strings.NewReplacer(",ts]", "]", "time: {column: ts}", "").Replace(job)+"time: {column: _timestamp}\n")
 	requests := strings.Replace(shopCSV(c.requests()), ",ts,", ",_timestamp,", 1)
 	served := c.trainedAnswers(model, tempTextFile(c.T, "requests.csv", requests))
 	c.wantRight(served)

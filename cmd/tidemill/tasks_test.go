@@ -93,7 +93,8 @@ func TestTasksAndEntrancesAreComplete(t *testing.T) {
 }
 
 // Every task gives the served answers at every entrance, or the refusal of the table of tasks. So does a model with a joined
-// table: a classifier, and in the long tier one of each task. So does a Keras model, if the program has its engine.
+// table: a classifier, and in the long tier one of each task. So does a model with an expression over a window, and a Keras model
+// if the program has its engine.
 func TestEveryTaskAtEveryEntrance(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it trains about ten jobs for each task")
 	cluster := startTaskCluster(t, t.TempDir())
@@ -102,6 +103,9 @@ func TestEveryTaskAtEveryEntrance(t *testing.T) {
 		models = append(models, submitTaskModel(t, cluster, tk, false))
 		if tk == task.Classify || testrun.IsLongTier() {
 			models = append(models, submitTaskModel(t, cluster, tk, true))
+		}
+		if tk == task.Classify || (tk == task.Regress && testrun.IsLongTier()) {
+			models = append(models, submitModelWithRatio(t, cluster, tk))
 		}
 	}
 	if tensorflow.Built {
@@ -115,7 +119,7 @@ func TestEveryTaskAtEveryEntrance(t *testing.T) {
 
 	for _, m := range models {
 		for _, e := range allEntrances() {
-			if m.graphFile != "" && e.name == "learn" { // learn chooses its own model
+			if (m.graphFile != "" || m.hasRatio()) && e.name == "learn" { // learn chooses its own model
 				continue
 			}
 			t.Run(m.name+"/"+e.name, func(t *testing.T) {

@@ -63,7 +63,7 @@ func checkRival(c *taskCell) {
 	model, rival := c.name+"_weak", c.name+"_strong"
 	c.produce(c.T, model, c.rows(0, historyRows))
 	weak := c.job(model, model)
-	if c.graphFile != "" { // a graph cannot do without one of its inputs
+	if c.graphFile != "" || c.hasRatio() { // a graph cannot do without one of its inputs, and the ratio reads the price
 		weak = taskFixtures()[c.task].job(model, model)
 	}
 	c.cluster.submit(c.T, "job.yaml", strings.Replace(weak, "ignore: [", "ignore: [price,", 1))

@@ -86,9 +86,7 @@ func (t *tableWriter) add(p *partition, before int64, pages *windowed.Pages, row
 	}
 	trained := feature.DropRows(aggregated, skipped)
 	defer trained.Release()
-	own := feature.DropRows(timed, skipped)
-	defer own.Release()
-	columns, none, err := t.maker.Made(own)
+	columns, none, err := t.maker.Made(trained)
 	if err != nil {
 		return err
 	}

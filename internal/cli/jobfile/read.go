@@ -85,7 +85,7 @@ func Columns(s *tidemill.Spec) []string {
 	}
 	read = append(read, expr.ReferencedColumns(s.Where)...)
 	for _, n := range read {
-		delete(made, n)
+		made[n] = windowed.IsAggregate(s, n)
 	}
 	names = append(names, read...)
 	out := names[:0]

@@ -1,6 +1,7 @@
 package expr
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -30,6 +31,8 @@ type Columns struct {
 	// shared caches the computed columns of recent batches for all of the job's Makers. It is set only if an expression
 	// is slow; if it is nil, each Maker computes its own results.
 	shared *columnCache
+	// derived is true if an expression reads a windowed aggregate, or gives a computed column to a model file.
+	derived bool
 }
 
 type computedColumn struct {
@@ -67,7 +70,8 @@ func CompileSkippingInvalid(s *tidemill.Spec, schema *arrow.Schema) *Columns {
 	return c
 }
 
-// CompileSpec compiles the expressions of s for a topic's schema. It returns nil if s has no expressions.
+// CompileSpec compiles the expressions of s. schema holds the topic's columns, and the windowed aggregates that the expressions read. It
+// returns nil if s has no expressions.
 func CompileSpec(s *tidemill.Spec, schema *arrow.Schema) (*Columns, error) {
 	c, problems := compileSpecExpressions(s, schema, true)
 	if len(problems) == 0 {
@@ -90,25 +94,27 @@ func compileSpecExpressions(s *tidemill.Spec, schema *arrow.Schema, report bool)
 	add := func(path, remedy, what string, args ...any) {
 		problems = append(problems, Problem{Path: path, What: fmt.Sprintf(what, args...), Remedy: remedy})
 	}
-	schema = schemaWithoutAggregates(s, schema)
+	topic := schemaWithoutAggregates(s, schema)
 	named := make(map[string]int, len(s.Columns)) // index of the first column with each name
 	for i := range slices.Backward(s.Columns) {
 		named[s.Columns[i].Name] = i
 	}
 	scored := modelFilesOf(s)
+	beforeWindows := append(s.LabelColumns(), s.Time.Column, s.Weight, "") // "" stands for the filter
 	program := func(path, name, text string, f *modelFiles) *Program {
+		inputs := schema
+		if slices.Contains(beforeWindows, name) {
+			inputs = topic
+		}
 		n, err := Parse(text, s.Stream.Topic)
 		var p *Program
-		if err == nil && schema != nil {
-			p, err = compileWithFiles(n, schema, s.Rules, f, report)
+		if err == nil && inputs != nil {
+			p, err = compileWithFiles(n, inputs, s.Rules, f, report)
 		}
 		if e := (*Error)(nil); report && errors.As(err, &e) {
 			remedy := e.Remedy
 			if n != nil && strings.HasPrefix(e.What, "there is no column") {
-				names := n.Columns()
-				if at := slices.IndexFunc(names, func(name string) bool { _, own := named[name]; return own }); at >= 0 {
-					remedy = fmt.Sprintf("%s is computed by this job, and an expression can read only the topic's own columns", names[at])
-				}
+				remedy = cmp.Or(adviceForDerivedInput(s, named, n, inputs), remedy)
 			}
 			line, column := LineAndColumn(text, e.At)
 			problems = append(problems, Problem{path, line, column, e.What, remedy, name})
@@ -133,10 +139,11 @@ func compileSpecExpressions(s *tidemill.Spec, schema *arrow.Schema, report bool)
 			add(path+".name", "give one of them another name", "column %q is already defined, as columns[%d]", m.Name, first)
 		}
 		if len(m.Measures()) > 0 || len(m.By) > 0 || m.Within != 0 || m.Tile != 0 || m.Period != 0 || m.Rows != 0 || m.N != 0 || m.MaxBytes != 0 {
-			add(path+".expr", "keep one of them, and give the other a column of its own", "an expression reads only its own row, so it cannot have count, sum, mean, by, within or tile")
+			add(path+".expr", "keep one of them, and give the other a column of its own", "an expression cannot have count, sum, mean, by, within or tile, but it can read a column that has them")
 		}
 		if p := program(path+".expr", m.Name, m.Expr, scored); p != nil {
 			c.add(computedColumn{m.Name, p})
+			c.derived = c.derived || p.inlines || slices.ContainsFunc(p.columns, func(name string) bool { return !topic.HasField(name) })
 			if p.slow && c.shared == nil {
 				c.shared = &columnCache{}
 			}
@@ -152,6 +159,25 @@ func compileSpecExpressions(s *tidemill.Spec, schema *arrow.Schema, report bool)
 	}
 	return &c, problems
 }
+
+// adviceForDerivedInput returns a remedy if n reads a column of the job that is not among its inputs, and otherwise "". named holds the
+// index of each of the job's columns.
+func adviceForDerivedInput(s *tidemill.Spec, named map[string]int, n *Node, inputs *arrow.Schema) string {
+	for _, name := range n.Columns() {
+		at, own := named[name]
+		switch {
+		case !own || inputs.HasField(name):
+		case s.Columns[at].Expr != "":
+			return fmt.Sprintf("%s is computed by this job: write (%s) in its place", name, s.Columns[at].Expr)
+		default:
+			return name + " is a window, which the label, the time, the weight and the condition cannot read; compute it in a pipe"
+		}
+	}
+	return ""
+}
+
+// ReadsDerivedColumns reports whether an expression reads a windowed aggregate, or gives a computed column to a model file.
+func (c *Columns) ReadsDerivedColumns() bool { return c != nil && c.derived }
 
 // schemaWithoutAggregates returns schema without the job's windowed aggregates.
 func schemaWithoutAggregates(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
@@ -205,8 +231,8 @@ func (c *Columns) Names() []string {
 	return names
 }
 
-// Reads returns the topic's columns from which the named column is computed. It also reports whether the job computes
-// that column at all.
+// Reads returns the topic's columns and the windowed aggregates from which the named column is computed. It also reports whether the job
+// computes that column at all.
 func (c *Columns) Reads(name string) (columns []string, made bool) {
 	if c == nil {
 		return nil, false
@@ -298,6 +324,22 @@ func (m *Maker) Made(rows arrow.RecordBatch) (columns []arrow.Array, none []int,
 		columns, none = append(columns, col), append(none, odd)
 	}
 	return columns, none, nil
+}
+
+// CountInvalid returns the counts of Made that are not 0, by column. It omits the columns that cannot be computed from rows.
+func (m *Maker) CountInvalid(rows arrow.RecordBatch) map[string]int {
+	counts := map[string]int{}
+	for i, e := range m.evals {
+		col, invalid, err := e.Column(rows)
+		if err != nil {
+			continue
+		}
+		col.Release()
+		if invalid > 0 {
+			counts[m.c.computed[i].name] = invalid
+		}
+	}
+	return counts
 }
 
 // One evaluates the named column, which must be one that the job computes.

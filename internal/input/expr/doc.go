@@ -8,5 +8,6 @@
 // An invalid result is null. Examples are 1/0, ln(-1), an integer overflow, and a cast of text that cannot be parsed. A
 // Program counts these values.
 //
-// Columns holds all compiled expressions of one job, including its filter.
+// Columns holds all compiled expressions of one job, including its filter. To an expression, a windowed aggregate is one more
+// column of the row, so callers add the aggregates first.
 package expr

@@ -351,10 +351,11 @@ func TestColumns(t *testing.T) {
 		want   string
 	}{
 		{func(s *tidemill.Spec) { s.Where = "i" }, "where:0:0: the condition is a whole number"},
-		{func(s *tidemill.Spec) { s.Columns[1].Expr = "seen + 1" }, "columns[1].expr:1:1: there is no column \"seen\" (seen is computed by this job"},
+		{func(s *tidemill.Spec) { s.Where = "seen > 1" }, "where:1:1: there is no column \"seen\" (seen is a window, which"},
+		{func(s *tidemill.Spec) { s.Columns[0].Expr = "n + 1" }, "columns[0].expr:1:1: there is no column \"n\" (n is computed by this job: write ("},
 		{func(s *tidemill.Spec) { s.Columns[1].Expr = "1 +\n y y" }, "columns[1].expr:2:4: y follows a value"},
 		{func(s *tidemill.Spec) { s.Columns[1].Name = "x" }, "already defined, as columns[0]"},
-		{func(s *tidemill.Spec) { s.Columns[0].Within = time.Hour }, "an expression reads only its own row"},
+		{func(s *tidemill.Spec) { s.Columns[0].Within = time.Hour }, "an expression cannot have count"},
 		{func(s *tidemill.Spec) { s.Columns[0].Name = "" }, "has no name"},
 	} {
 		c := *s

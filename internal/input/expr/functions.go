@@ -106,7 +106,7 @@ func failUnknownFunction(t Token, up string) {
 	remedy, over := aggregates[up]
 	switch {
 	case over && remedy == "":
-		fail(t.At, "give it a column of its own, over a window", "%s aggregates over rows, but an expression reads only its own row", up)
+		fail(t.At, "give it a column of its own, over a window", "%s aggregates over rows, which is not possible here", up)
 	case over:
 		fail(t.At, remedy, "there is no %s", up)
 	case up == "NOW" || up == "RANDOM" || up == "RAND" || up == "UUID" || up == "GETDATE" || withoutCall[up] != "":

@@ -24,6 +24,9 @@ type Parser struct {
 	nodes  int
 	// Tables lists the names that may qualify a column, as in payments.ts.
 	Tables []string
+	// Operand, if set, is offered each operand first. It returns the node for the tokens that it has consumed, or nil if it has
+	// consumed none.
+	Operand func() *Node
 }
 
 // NewParser returns a Parser of text.
@@ -158,7 +161,7 @@ func (p *Parser) failUnexpectedToken(t Token) {
 	case t.Kind == Word && up == "AS":
 		fail(t.At, "leave it out: the column has its name already", "AS has no meaning here")
 	case t.Kind == Word && (up == "OVER" || up == "FILTER"):
-		fail(t.At, "give it a column of its own, with no other operators: SUM(amount) OVER d AS card_1d", "%s has no meaning inside an expression", up)
+		fail(t.At, "write it right after an aggregate in the SELECT list: SUM(amount) OVER d", "%s has no meaning inside an expression", up)
 	case t.Kind == Word || t.Kind == Name || t.Kind == Number || t.Kind == Text:
 		fail(t.At, "put an operator between them, or leave it out", "%s follows a value", t)
 	}
@@ -334,6 +337,11 @@ func (p *Parser) parseArgs(end string) []*Node {
 
 // parseOperand parses an operand: a literal, a column, a call, a unary operation or an expression in parentheses.
 func (p *Parser) parseOperand() *Node {
+	if p.Operand != nil {
+		if n := p.Operand(); n != nil {
+			return n
+		}
+	}
 	t := p.Next()
 	switch t.Kind {
 	case Number:

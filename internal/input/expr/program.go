@@ -16,6 +16,7 @@ type Program struct {
 	files    *modelFiles
 	rules    int  // edition of the job or pipe
 	slow     bool // true if the program evaluates a model with SCORE, a pattern or a template
+	inlines  bool // true if SCORE reads a computed column, whose expression is then part of the program
 }
 
 // recompileForWidenedInts recompiles the program for a schema in which some integer columns have been widened to floats. It returns nil

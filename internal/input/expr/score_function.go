@@ -17,6 +17,9 @@ import (
 
 // SCORE('model.txt') is the prediction for the row by a model that another library trained: the log-odds of a class, or
 // a number. The model's inputs are the topic's columns with the same names, or the arguments that follow the file name.
+//
+// A model that reads a column which only the job has was trained on the job's table of features. In that table a computed column
+// replaces the topic's column of the same name, so it does for such a model.
 
 // modelFiles holds the model files and settings that SCORE can use.
 type modelFiles struct {
@@ -25,6 +28,9 @@ type modelFiles struct {
 	label  []string          // the label's positive values
 	former bool              // true to interpret model files as earlier releases did, for jobs and imports that they created
 	facts  tidemill.ImportSpec
+	job    *tidemill.Spec // the job whose windowed aggregates and computed columns a model may read
+	// columns returns the result of ColumnsForModelFiles for the job.
+	columns func() []tidemill.MemorySpec
 	// set while an import is checked; SCORE then describes each input here, and errors refer to the import command's
 	// flags
 	joins  *[]Join
@@ -32,7 +38,8 @@ type modelFiles struct {
 }
 
 func modelFilesOf(s *tidemill.Spec) *modelFiles {
-	f := &modelFiles{sums: s.Files, except: []string{s.Label.Column, s.Weight, s.Time.Column}, label: s.Label.Positive, former: !edition.ModelFileRules.In(s.Rules)}
+	f := &modelFiles{job: s, sums: s.Files, except: []string{s.Label.Column, s.Weight, s.Time.Column}, label: s.Label.Positive, former: !edition.ModelFileRules.In(s.Rules)}
+	f.columns = sync.OnceValue(func() []tidemill.MemorySpec { return ColumnsForModelFiles(s) })
 	if s.Import != nil {
 		f.former, f.facts = false, *s.Import
 	}
@@ -153,9 +160,7 @@ func (b *programBuilder) compileScore(n *Node) typedRegister {
 		if len(args) != len(m.Inputs) {
 			fail(args[0].At, "name its columns in their order: "+formatInputNames(m), "the model reads %d columns, not %d", len(m.Inputs), len(args))
 		}
-		for _, a := range args {
-			values = append(values, b.compile(a))
-		}
+		values = b.compileModelInputs(args)
 	} else {
 		values = b.findInputColumns(n, m)
 	}
@@ -214,19 +219,20 @@ func formatInputNames(m *trained.Model) string {
 // findInputColumns finds the columns for a model's inputs by name. If the file has no names, it uses all numeric columns of the
 // topic, provided that their number matches.
 func (b *programBuilder) findInputColumns(n *Node, m *trained.Model) []typedRegister {
-	fields, numbers := []string(nil), []string(nil)
-	for _, f := range b.schema.Fields() {
+	var numbers []string
+	offered := b.offeredColumns()
+	fields := slices.DeleteFunc(slices.Concat(offered...), func(name string) bool { return slices.Contains(b.files.except, name) })
+	for _, f := range schemaWithoutAggregates(b.files.job, b.schema).Fields() {
 		if slices.Contains(b.files.except, f.Name) {
 			continue
 		}
-		fields = append(fields, f.Name)
 		if typ, ok := TypeOf(f.Type); ok && typ.isNumeric() {
 			numbers = append(numbers, f.Name)
 		}
 	}
 	named := func(in trained.Input) bool { return in.Name != "" }
-	madeUp := m.Numbered && slices.ContainsFunc(m.Inputs, func(in trained.Input) bool { return !b.hasColumn(in.Name) })
-	if madeUp || !slices.ContainsFunc(m.Inputs, named) || len(m.Inputs) == 1 && !b.hasColumn(m.Inputs[0].Name) {
+	madeUp := m.Numbered && slices.ContainsFunc(m.Inputs, func(in trained.Input) bool { return matchColumnName(offered, in.Name) == "" })
+	if madeUp || !slices.ContainsFunc(m.Inputs, named) || len(m.Inputs) == 1 && matchColumnName(offered, m.Inputs[0].Name) == "" {
 		if len(numbers) != len(m.Inputs) {
 			fail(n.At, b.files.importOrScoreAdvice(fmt.Sprintf("name them in their order: SCORE(%s, %s, …)", n.Args[0], QuoteIdentifier(columnNameForHint(numbers))), "name them in their order with --columns"),
 				"the file names no columns, and reads %d numbers where the topic has %d: %s", len(m.Inputs), len(numbers), formatNameList(numbers))
@@ -235,7 +241,7 @@ func (b *programBuilder) findInputColumns(n *Node, m *trained.Model) []typedRegi
 	}
 	var names, missing []string
 	for _, in := range m.Inputs {
-		name := b.matchColumnName(in.Name)
+		name := matchColumnName(offered, in.Name)
 		if name == "" {
 			missing = append(missing, in.Name)
 		}
@@ -265,35 +271,6 @@ func columnNameForHint(names []string) string {
 		return "amount"
 	}
 	return names[0]
-}
-
-func (b *programBuilder) compileColumns(n *Node, names []string) []typedRegister {
-	out := make([]typedRegister, len(names))
-	for i, name := range names {
-		out[i] = b.compileColumn(&Node{Op: OpColumn, Name: name, At: n.At})
-	}
-	return out
-}
-
-func (b *programBuilder) hasColumn(name string) bool { return b.matchColumnName(name) != "" }
-
-// matchColumnName returns the topic's column that a library calls name, or "" if there is none. LightGBM writes spaces as
-// underscores, and the letter case may differ.
-func (b *programBuilder) matchColumnName(name string) string {
-	if b.schema.HasField(name) {
-		return name
-	}
-	for _, same := range []func(string) bool{
-		func(s string) bool { return strings.ReplaceAll(s, " ", "_") == name },
-		func(s string) bool { return strings.EqualFold(strings.ReplaceAll(s, " ", "_"), name) },
-	} {
-		for i := range b.schema.NumFields() {
-			if f := b.schema.Field(i); same(f.Name) {
-				return f.Name
-			}
-		}
-	}
-	return ""
 }
 
 // scoreOutputIndex returns the index of the model output that SCORE returns.

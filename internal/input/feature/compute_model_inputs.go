@@ -336,7 +336,7 @@ func (p *Plan) fillDenseColumn(w *Workspace, in *engine.Inputs, rows arrow.Recor
 func (p *Plan) PassesRows() bool { return p.item != nil }
 
 // LateNumbers returns the indexes of the dense numbers that read the given columns, in ascending order. ok is false if
-// any other input also reads one of those columns. All inputs must then wait for the columns.
+// an expression or any other input also reads one of those columns. All inputs must then wait for the columns.
 func (p *Plan) LateNumbers(columns []string) (late []int, ok bool) {
 	of := func(col int) bool { return col >= 0 && slices.Contains(columns, p.columns[col].Name) }
 	for j := range p.dense {
@@ -344,6 +344,7 @@ func (p *Plan) LateNumbers(columns []string) (late []int, ok bool) {
 			late = append(late, j)
 		}
 	}
-	other := of(p.label.col) || of(p.weight) || of(p.time) || slices.ContainsFunc(p.fields, func(f sparseField) bool { return of(f.col) })
+	computed := slices.ContainsFunc(p.computed.Inputs(), func(name string) bool { return slices.Contains(columns, name) })
+	other := computed || of(p.label.col) || of(p.weight) || of(p.time) || slices.ContainsFunc(p.fields, func(f sparseField) bool { return of(f.col) })
 	return late, !other
 }

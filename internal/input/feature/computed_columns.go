@@ -196,7 +196,7 @@ func (p *Plan) Excluded(rows arrow.RecordBatch) []BadRow {
 }
 
 // NotNumbers counts, per computed column, the values in rows that are missing because the result was not a number or
-// the input could not be parsed. It ignores rows that do not satisfy the job's condition.
+// the input could not be parsed. It ignores rows that do not satisfy the job's condition, and columns whose inputs rows lacks.
 func (p *Plan) NotNumbers(rows arrow.RecordBatch) map[string]int {
 	if len(p.computed.Names()) == 0 {
 		return nil
@@ -205,16 +205,5 @@ func (p *Plan) NotNumbers(rows arrow.RecordBatch) map[string]int {
 	defer p.pool.Put(w)
 	kept := DropRows(rows, w.appendExcludedRows(nil, rows))
 	defer kept.Release()
-	columns, none, err := w.maker.Made(kept)
-	if err != nil {
-		return nil // the error is ignored here, because training on these rows reports it
-	}
-	out := map[string]int{}
-	for i, name := range p.computed.Names() {
-		columns[i].Release()
-		if none[i] > 0 {
-			out[name] = none[i]
-		}
-	}
-	return out
+	return w.maker.CountInvalid(kept)
 }

@@ -110,8 +110,14 @@ func Definitions(s *tidemill.Spec, schema *arrow.Schema) ([]Definition, error) {
 		if e := madeOf[f.Column]; e != "" {
 			sense.Means = append(sense.Means, "made of "+e)
 		}
-		if m := windows[f.Column]; m != nil {
-			sense.Window = describeWindow(m)
+		var read []string
+		for _, name := range p.Sources(f.Column) {
+			if m := windows[name]; m != nil {
+				read = append(read, describeWindow(m))
+			}
+		}
+		if read != nil {
+			sense.Window = strings.Join(read, ", and ")
 		} else if i >= len(s.Features) && task.SimpleForecasts.In(s) {
 			sense.Window = fmt.Sprintf("forecast by %s in steps of %s", strings.Join(s.Series.By, " and "), s.Series.Step)
 		}

@@ -59,7 +59,7 @@ func jobSpecForPipe(p *tidemill.PipeStep) *tidemill.Spec {
 
 func (r *CompiledPipeline) compileAndAddPipe(p *tidemill.PipeStep) (err error) {
 	st, s, all := compiledPipe{PipeStep: p}, jobSpecForPipe(p), r.schema
-	if st.computed, err = expr.CompileSpec(s, all); err != nil {
+	if st.computed, err = expr.CompileSpec(s, windowed.ExtendSchema(s, all)); err != nil {
 		return err
 	}
 	if p.Dedup.Column != "" {
@@ -200,13 +200,15 @@ func (s *compiledPipe) apply(st *pipeRunState, b *partitionedRows) error {
 	add := func(name string, a arrow.Array) {
 		columns, fields = append(columns, a), append(fields, arrow.Field{Name: name, Type: a.DataType(), Nullable: true})
 	}
+	var aggregates []string
 	if s.windows != nil {
+		aggregates = s.windows.Made()
 		b.dropRows(s.windows.Check(b.rows))
 		made, err := s.windows.Columns(st.windows, b.rows)
 		if err != nil {
 			return err
 		}
-		for i, name := range s.windows.Made() {
+		for i, name := range aggregates {
 			add(name, made[i])
 		}
 	}
@@ -215,7 +217,9 @@ func (s *compiledPipe) apply(st *pipeRunState, b *partitionedRows) error {
 		a.Retain()
 		add(s.names[i], a)
 	}
-	made, _, err := st.maker.Made(b.rows)
+	inputs := rows.WithColumns(b.rows, aggregates, columns[:len(aggregates)])
+	defer inputs.Release()
+	made, _, err := st.maker.Made(inputs)
 	if err != nil {
 		return err
 	}

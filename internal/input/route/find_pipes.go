@@ -194,8 +194,9 @@ func pruneToNeededColumns(p *wire.PipeStatus, needed []string) (step tidemill.Pi
 	if all.Dedup.Column != "" {
 		reads = append(reads, all.Dedup.Column, all.Time.Column)
 	}
-	for _, name := range needed {
-		name, _ = outputs.Find(name)
+	pipe := jobSpecForPipe(all)
+	for needed = slices.Clone(needed); len(needed) > 0; needed = needed[1:] {
+		name, _ := outputs.Find(needed[0])
 		named := func(m tidemill.MemorySpec) bool { return m.Name == name }
 		switch at := slices.IndexFunc(all.Columns, named); {
 		case slices.Contains(p.Unknown, name):
@@ -209,7 +210,14 @@ func pruneToNeededColumns(p *wire.PipeStatus, needed []string) (step tidemill.Pi
 		case !slices.ContainsFunc(step.Columns, named):
 			m := &all.Columns[at]
 			step.Columns = append(step.Columns, *m)
-			reads = slices.Concat(reads, expr.ReferencedColumns(m.Expr), windowed.InputColumns(&tidemill.Spec{Stream: tidemill.StreamSpec{Topic: all.Topic}, Columns: all.Columns, Rules: all.Rules}, m, nil))
+			reads = append(reads, windowed.InputColumns(pipe, m, nil)...)
+			for _, input := range expr.ReferencedColumns(m.Expr) {
+				if windowed.IsAggregate(pipe, input) {
+					needed = append(needed, input)
+				} else {
+					reads = append(reads, input)
+				}
+			}
 			if m.Expr == "" {
 				reads = append(reads, all.Time.Column)
 			}

@@ -120,7 +120,7 @@ const maxConditions = 64
 
 // newTopicSample returns an empty sample, or nil if the job's columns do not fit the schema.
 func newTopicSample(s *tidemill.Spec, schema *arrow.Schema) *topicSample {
-	all, err := expr.CompileSpec(s, schema)
+	all, err := expr.CompileSpec(s, windowed.ExtendSchema(s, schema))
 	if err != nil || !all.Schema(schema).HasField(s.Label.Column) {
 		return nil
 	}

@@ -2,6 +2,7 @@ package windowed
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -66,4 +67,14 @@ func argumentType(of, topic string, schema *arrow.Schema) arrow.DataType {
 		return schema.Field(at[0]).Type
 	}
 	return nil
+}
+
+// IsAggregate reports whether s defines the named column as a windowed aggregate.
+func IsAggregate(s *tidemill.Spec, name string) bool {
+	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name && m.Expr == "" })
+}
+
+// HasDerivedInputs reports whether the expressions of s need edition.WindowExpressions on a topic with the given schema.
+func HasDerivedInputs(s *tidemill.Spec, topic *arrow.Schema) bool {
+	return expr.CompileSkippingInvalid(s, ExtendSchema(s, topic)).ReadsDerivedColumns()
 }

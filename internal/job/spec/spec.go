@@ -261,6 +261,7 @@ func indexInRawYAML(raw string, n int) int {
 // Columns compiles the job's computed columns for a topic's schema. The error is like that of Parse.
 func (d *Document) Columns(schema *arrow.Schema) (*expr.Columns, error) {
 	var errs []*tidemill.InputError
+	schema = windowed.ExtendSchema(d.Spec, schema)
 	for _, p := range expr.Problems(d.Spec, schema) {
 		errs = append(errs, d.toInputError(problem{Path: p.Path, What: p.What, Remedy: p.Remedy, Line: p.Line, Column: p.Column}))
 	}

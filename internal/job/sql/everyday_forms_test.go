@@ -26,7 +26,7 @@ func TestSpellingsOfTimeSincePreviousRow(t *testing.T) {
 
 func TestAdviceOnTimeSincePreviousRow(t *testing.T) {
 	for column, want := range map[string]string{
-		"o.ts - LAG(o.ts) OVER w": "write EXTRACT(EPOCH", "EXTRACT(EPOCH FROM o.ts - LAG(o.ts) OVER w) / 60": "keep it in seconds",
+		"o.ts - LAG(o.ts) OVER w": "write EXTRACT(EPOCH", "(o.ts - LAG(o.ts) OVER w) / 60": "write EXTRACT(EPOCH",
 	} {
 		_, err := TranslatePipe([]byte("INSERT INTO gaps SELECT "+column+" AS gap FROM orders o WINDOW w AS (ORDER BY ts)"), "p.sql")
 		if err == nil || !strings.Contains(err.Error(), want) {

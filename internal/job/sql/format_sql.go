@@ -180,10 +180,20 @@ func (w *statementBuilder) buildSelectList() (options []formattedWithOption) {
 // addSelectItem appends a computed column or windowed aggregate to the SELECT list.
 func (w *statementBuilder) addSelectItem(m *tidemill.MemorySpec) {
 	w.made[m.Name] = true
-	name := " AS " + expr.QuoteIdentifier(m.Name)
+	w.list = append(w.list, w.formatColumn(m)+" AS "+expr.QuoteIdentifier(m.Name))
+}
+
+// formatColumn returns the SQL of a computed column with its operands, or of a windowed aggregate.
+func (w *statementBuilder) formatColumn(m *tidemill.MemorySpec) string {
 	if m.Expr != "" {
-		w.list = append(w.list, canonicalExpression(m.Expr, w.s.Stream.Topic)+name)
-		return
+		text := canonicalExpression(m.Expr, w.s.Stream.Topic)
+		for _, name := range expr.ReferencedColumns(m.Expr) {
+			if operand := w.columns[name]; operand != nil && operand.Expr == "" && strings.HasPrefix(name, m.Name+windowInfix) && !w.isFeature(name) {
+				w.made[name] = true
+				text = strings.Replace(text, expr.QuoteIdentifier(name), w.formatColumn(operand), 1)
+			}
+		}
+		return text
 	}
 	w.order = w.s.Time.Column
 	of := func(text string) string {
@@ -228,13 +238,17 @@ func (w *statementBuilder) addSelectItem(m *tidemill.MemorySpec) {
 	if x.Kind == tidemill.MeasureRecent {
 		item = fmt.Sprintf("MAX_BY(%s, %s, %d) OVER w%d", what, expr.QuoteIdentifier(w.order), m.N, at+1)
 	}
-	w.list = append(w.list, item+name)
 	if m.MaxBytes > 0 {
 		w.options = append(w.options, formattedWithOption{[]string{"columns", m.Name, "max_bytes"}, fmt.Sprint(m.MaxBytes)})
 	}
 	if m.Tile > 0 {
 		w.options = append(w.options, formattedWithOption{[]string{"columns", m.Name, "tile"}, expr.QuoteText(m.Tile.String())})
 	}
+	return item
+}
+
+func (w *statementBuilder) isFeature(column string) bool {
+	return slices.ContainsFunc(w.s.Features, func(f tidemill.FeatureSpec) bool { return f.Column == column })
 }
 
 // functions maps the keys of a job file to window functions.

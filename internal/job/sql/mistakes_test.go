@@ -86,7 +86,7 @@ var mistakes = []struct{ text, want string }{
 	{"SELECT SUM(¦SUM(amount)) OVER (" + window + ") AS n", "a column of its own"},
 	{"SELECT SUM(amount) ¦FILTER (WHERE amount > 1) OVER (" + window + ") AS n", "filter the whole job by WHERE"},
 	{"SELECT ¦ROW_NUMBER() OVER (" + window + ") AS n", "write COUNT(*) OVER a window"},
-	{"SELECT 1 + ¦COUNT(*) OVER (" + window + ") AS n", "a column of its own"},
+	{"SELECT 1 + COUNT(*) OVER (" + window + ") AS n, x + 1 AS ¦n_window_1", "another name"},
 	{"SELECT SUM(¦merchant) OVER (" + window + ") AS n", "name a column of numbers"},
 	{"SELECT SUM(amount) OVER (PARTITION BY ¦fraud ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW) AS n", "it would leak the label"},
 	{"SELECT SUM(¦*) OVER (" + window + ") AS n", "write COUNT(*)"},

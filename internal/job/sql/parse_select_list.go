@@ -22,7 +22,8 @@ func (r *parser) parseExpression() exprWithByteRange {
 func (r *parser) parseSelectItem(s *statement) {
 	t := r.Peek()
 	var it selectItem
-	switch remedy, over := expr.IsAggregate(t.Text); {
+	var operands []*expr.Node
+	switch {
 	case r.Is("*") && s.into:
 		r.Next()
 		it.all = true
@@ -35,24 +36,15 @@ func (r *parser) parseSelectItem(s *statement) {
 		it.model, it.quantile, it.output = r.parsePredictCall()
 	case r.Is("PREDICT", "("):
 		r.Fail(t.At, "leave it out; a topic is scored by INSERT INTO scored SELECT *, PREDICT(fraud) AS risk FROM payments", "a model does not learn from predictions")
-	case r.atSubquery():
-		r.parseSubqueryItem(&it)
-		it.to = r.Peek().At
-	case r.subtractsLag(0):
-		r.Fail(t.At, sinceForm+", or give LAG a column of its own", "LAG cannot be part of an expression")
-	case r.Is("EXTRACT", "(", "EPOCH", "FROM") && r.subtractsLag(4):
-		it = r.parseTimeSincePreviousRow(s)
-	case t.Kind == expr.Word && over && r.PeekAt(1).Text == "(" && remedy != "":
-		r.Fail(t.At, remedy, "there is no %s", strings.ToUpper(t.Text))
-	case t.Kind == expr.Word && over && r.PeekAt(1).Text == "(":
-		it = r.aggregate(s)
 	default:
-		it.exprWithByteRange = r.parseExpression()
+		it, operands = r.parseItemWithOperands(s)
 		if r.Is("OVER") {
 			r.Fail(r.Peek().At, "use COUNT, SUM or AVG", "%s is not computed over a window", strings.TrimSpace(r.text[t.At:it.to]))
 		}
 	}
-	it.at = t.At
+	if it.late == nil && it.earlier == nil { // the text of a subquery is copied, without the brackets around it
+		it.at = t.At
+	}
 	if it.all {
 		if r.Is("AS") || r.Is("EXCLUDE") || r.Is("REPLACE") {
 			r.Fail(r.Peek().At, "name the columns; a computed column replaces the topic's column of the same name", "there is no * %s", strings.ToUpper(r.Peek().Text))
@@ -66,6 +58,13 @@ func (r *parser) parseSelectItem(s *statement) {
 		return
 	}
 	it.name = r.aliasClause(&it, t)
+	r.nameOperands(s, it.name, operands)
+	r.declareItem(s, &it)
+	s.items = append(s.items, it)
+}
+
+// declareItem records the name of an item, which must be new.
+func (r *parser) declareItem(s *statement, it *selectItem) {
 	if s.names[it.name.text] {
 		r.Fail(it.name.at, "give one of them another name", "column %s is already defined", expr.QuoteIdentifier(it.name.text))
 	}
@@ -74,7 +73,6 @@ func (r *parser) parseSelectItem(s *statement) {
 		it.node, it.from = &expr.Node{Op: expr.OpColumn, Name: it.name.text}, it.at
 	}
 	s.names[it.name.text] = true
-	s.items = append(s.items, it)
 }
 
 // parsePredictCall parses a call such as PREDICT(fraud), PREDICT(sales, 0.9) or PREDICT(clicks, 'bought'). It returns the
@@ -244,9 +242,6 @@ func (r *parser) parseTimeSincePreviousRow(s *statement) selectItem {
 	r.parseOverClause(s, fn, &it)
 	for range open {
 		r.Expect(")", sinceForm)
-	}
-	if r.Is("/") || r.Is("*") {
-		r.Fail(r.Peek().At, "keep it in seconds", "the time since the row before cannot be part of an expression")
 	}
 	return it
 }

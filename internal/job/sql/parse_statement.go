@@ -56,6 +56,7 @@ type selectItem struct {
 	ignoreNulls       bool              // whether the aggregate has IGNORE NULLS
 	n                 identifier        // number of values in a history
 	newest            identifier        // the column that orders a history's values
+	operand           bool              // whether the item is only part of a later item's expression
 	all               bool              // whether the item is *, or the * of one topic
 	table             string            // for an item such as c.*, the name before the dot
 	model             identifier        // name of the model, for a PREDICT item

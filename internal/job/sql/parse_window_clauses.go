@@ -217,6 +217,9 @@ func (r *parser) resolveWindows(s *statement) {
 		if it.over == nil {
 			continue
 		}
+		if it.operand && it.fn == "LAG" && it.of.text == it.over.order.text {
+			r.Fail(it.at, sinceForm, "the time of the row before cannot be part of an expression")
+		}
 		if it.over.open > 0 && it.fn != "LAG" && it.fn != since {
 			r.Fail(it.over.open-1, "add RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW", "this window has no bound")
 		}

@@ -44,7 +44,27 @@ type subquery struct {
 
 // atSubquery reports whether the next tokens begin a subquery.
 func (r *parser) atSubquery() bool {
-	return r.atTimeSinceSubquery() || r.Is("EXISTS", "(") || r.Is("NOT", "EXISTS", "(") || (r.Is("(", "SELECT") || r.Is("COALESCE", "(", "(", "SELECT")) && r.nextParensHaveWhere()
+	hasValue := r.Is("(", "SELECT") || r.atSubqueryWithDefault()
+	return r.atTimeSinceSubquery() || r.Is("EXISTS", "(") || r.Is("NOT", "EXISTS", "(") || (hasValue && r.nextParensHaveWhere())
+}
+
+// atSubqueryWithDefault reports whether the next tokens are COALESCE((SELECT …), number). Any other COALESCE is an expression.
+func (r *parser) atSubqueryWithDefault() bool {
+	if !r.Is("COALESCE", "(", "(", "SELECT") {
+		return false
+	}
+	i := 3
+	for open := 1; open > 0 && r.PeekAt(i).Kind != expr.End; i++ {
+		if isKeywordOrSymbol(r.PeekAt(i), "(") {
+			open++
+		} else if isKeywordOrSymbol(r.PeekAt(i), ")") {
+			open--
+		}
+	}
+	if isKeywordOrSymbol(r.PeekAt(i+1), "-") {
+		i++
+	}
+	return r.PeekAt(i+1).Kind == expr.Number && isKeywordOrSymbol(r.PeekAt(i+2), ")")
 }
 
 // nextParensHaveWhere reports whether the next parentheses contain a WHERE. Subqueries without one are rejected by the expression
@@ -130,7 +150,7 @@ func (r *parser) parseSubqueryWithDefault() *subquery {
 	}
 	t := r.Next()
 	v, err := strconv.ParseFloat(sign+strings.ReplaceAll(t.Text, "_", ""), 64)
-	if t.Kind != expr.Number || err != nil {
+	if err != nil {
 		r.Fail(t.At, "write a number, such as 0", "%s cannot be the value for a row that nothing matches", t)
 	}
 	r.Expect(")", "write "+valueForm)

@@ -28,6 +28,8 @@ type Pipe struct {
 	Silence    time.Duration // a longer gap between labels counts as an outage of the label topic, which holds rows back; 0 if not specified
 	Items      []PipeSelectItem
 	Joins      []Join // the joined tables, followed by the aggregates over other topics
+	// Operands names the windowed aggregates and subqueries inside expressions. They are not among the output's columns.
+	Operands []string
 	// Qualify is a condition on the columns of the SELECT list and of the input; "" if there is none.
 	Qualify string
 
@@ -134,7 +136,11 @@ func (r *parser) buildPipeYAMLTree(s *statement, p *Pipe) *yamlNode {
 		default:
 			r.addSelectItem(s, it, columns, &yamlNode{}, &yamlNode{})
 		}
-		p.Items = append(p.Items, item)
+		if it.operand {
+			p.Operands = append(p.Operands, item.Name)
+		} else {
+			p.Items = append(p.Items, item)
+		}
 	}
 	for _, it := range s.items {
 		if it.over != nil {

@@ -151,7 +151,7 @@ var fillers = []struct{ text, want string }{
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE c.a = 1 ¦OR c.a = 2) AS label FROM payments", "in brackets"},
 	{"INSERT INTO large SELECT (SELECT SUM(c.amount - ¦p.amount) FROM chargebacks c WHERE c.a = p.a) AS label FROM payments p", "only columns of the subquery's topic"},
 	{"INSERT INTO large SELECT (SELECT c.x FROM l c WHERE c.a = p.a AND c.ts BETWEEN p.ts AND p.ts + INTERVAL '7' DAY ORDER BY ¦c.x LIMIT 1) AS label FROM p", "only by their time"},
-	{"INSERT INTO large SELECT COALESCE((SELECT c.x FROM l c WHERE c.a = p.a AND c.ts BETWEEN p.ts AND p.ts + INTERVAL '7' DAY), ¦x) AS label FROM p", "write a number"},
+	{"INSERT INTO large SELECT COALESCE(¦(SELECT c.x FROM l c WHERE c.a = p.a AND c.ts BETWEEN p.ts AND p.ts + INTERVAL '7' DAY), x) AS label FROM p", "a column of its own"},
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE c.a = payments.a AND c.ts > payments.ts AND ¦c.ts >= payments.ts) AS label FROM payments", "keep one of them"},
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE c.a = payments.a AND ¦c.ts BETWEEN payments.ts AND payments.ts) AS label FROM payments", "add + INTERVAL '7' DAY"},
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment ¦<> payments.id) AS label FROM payments", "EXISTS (SELECT 1 FROM chargebacks c"},

@@ -272,6 +272,9 @@ func (r *parser) addSelectItem(s *statement, it *selectItem, columns, features, 
 		label.add("column", spec.Quote(it.name.text), it.name.at)
 		return
 	}
+	if it.operand {
+		return
+	}
 	f := features.add("", "", it.at)
 	if !plain {
 		f.add("column", spec.Quote(it.name.text), it.at)

@@ -167,7 +167,7 @@ func addWindowFeatures(c *autospec.Chooser, s *tidemill.Spec, schema *arrow.Sche
 		c.Record(name, tidemill.AsCount, fmt.Sprintf("rows with the same %s within %s", autospec.JoinWithAnd(by), windowed.Span(burstWindow)))
 	}
 	for _, m := range s.Columns {
-		if m.Expr == "" && m.Recent == "" && !schema.HasField(m.Name) {
+		if m.Recent == "" && !schema.HasField(m.Name) {
 			c.Add(autospec.Use{Column: m.Name, As: tidemill.AsNumber})
 		}
 	}

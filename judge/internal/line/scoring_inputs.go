@@ -72,7 +72,7 @@ func (p *Driver) rivalsWithWindows() []*predict.Model {
 	return slices.DeleteFunc(out, func(m *predict.Model) bool { return m.WindowPlan() == nil })
 }
 
-// importsWithOwnWindows returns the scored imports that have windows which the model's own job lacks. Only exported models have windows.
+// importsWithOwnWindows returns the scored imports that have windows which the model's own job lacks.
 func (p *Driver) importsWithOwnWindows() []*predict.Scorer {
 	versions := append(slices.Clone(p.quality.imports), p.line.Anchor().Version)
 	for _, c := range p.line.Challengers() {

@@ -2,8 +2,10 @@ package rows
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/zeebo/xxh3"
 
 	"github.com/tidemill/tidemill"
@@ -218,4 +220,17 @@ func mapTopicColumnsToSchema(topic, schema *arrow.Schema) ([]int, error) {
 		}
 	}
 	return idx, nil
+}
+
+// WithColumns returns rec with further columns. The caller releases the result, and still owns the arguments.
+func WithColumns(rec arrow.RecordBatch, names []string, columns []arrow.Array) arrow.RecordBatch {
+	if len(names) == 0 {
+		rec.Retain()
+		return rec
+	}
+	fields := rec.Schema().Fields()
+	for i, name := range names {
+		fields = append(fields, arrow.Field{Name: name, Type: columns[i].DataType(), Nullable: true})
+	}
+	return array.NewRecordBatch(arrow.NewSchema(fields, nil), slices.Concat(rec.Columns(), columns), rec.NumRows())
 }
