@@ -41,8 +41,8 @@ type labelJoiner struct {
 	awaitUpstream func(context.Context) (fromKafka bool, err error)
 
 	// These fields belong to the goroutine that calls run.
-	next   tidemill.Cut // the offsets of the next labels to read
-	begun  map[int]bool // source partitions for which the join has received the times of the first rows
+	next   tidemill.Cut           // the offsets of the next labels to read
+	times  map[int]partitionTimes // the times that the join has received, by source partition
 	reader *join.Reader
 	schema *arrow.Schema // the label topic's schema when the join reader was built
 	failed bool          // whether the last attempt to read the labels has failed
@@ -53,8 +53,8 @@ type labelJoiner struct {
 	blocked map[int]bool // source partitions whose rows are waiting for labels
 	ages    labelAges
 	changed chan struct{} // closed and replaced after each poll, to wake the waiting lanes
-	// unreadable counts the records of the label topic that this process could not decode.
-	unreadable int64
+	// unreadable counts the records of the label topic that this process could not decode, and untimed the labels without a time.
+	unreadable, untimed int64
 }
 
 const (
@@ -76,7 +76,7 @@ func newLabelJoiner(rec *Record, from, topic source.Topic, log *slog.Logger) *la
 	}
 	s := &labelJoiner{
 		l: l, query: rec.Reads.labelJoinQuery(), name: rec.Name, log: log, slack: rec.Reads.Time.MaxOutOfOrder.Milliseconds(), from: from, topic: topic,
-		offsets: rec.Reads.Stream.Offsets, bounded: rec.Reads.End != nil, begun: map[int]bool{}, blocked: map[int]bool{}, changed: make(chan struct{}),
+		offsets: rec.Reads.Stream.Offsets, bounded: rec.Reads.End != nil, times: map[int]partitionTimes{}, blocked: map[int]bool{}, changed: make(chan struct{}),
 	}
 	if edition.LocalTimes.In(rec.Reads.Rules) {
 		s.zone, _ = zone.New(rec.Reads.Time.Zone) // submit has checked the zone
@@ -97,21 +97,6 @@ func (s *labelJoiner) keysAndTimes(rows arrow.RecordBatch, key, time string) (ar
 		}
 	}
 	return rows.Column(rows.Schema().FieldIndices(key)[0]), feature.NamedColumnToUnixMillis(rows, time, s.zone), nil
-}
-
-// eventTimes returns the event times of the source rows of partition p in [from, end).
-func (s *labelJoiner) eventTimes(ctx context.Context, p int, from, end int64) (all []int64, err error) {
-	for b, err := range source.Scan(ctx, s.from, p, tidemill.Range{First: from, Next: end}, chunkRows) {
-		if err != nil {
-			return nil, err
-		}
-		_, times, err := s.keysAndTimes(b.Rows, s.l.RowTime, s.l.RowTime)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, times...)
-	}
-	return all, nil
 }
 
 // run polls the label topic until ctx ends or a permanent error occurs. A pipe with an end reads the labels only once.
@@ -200,35 +185,6 @@ func (s *labelJoiner) awaitLabelTopicEnd(ctx context.Context) (_ source.Info, er
 	return s.awaitLabelTopicEnd(ctx)
 }
 
-// readFirstAndLastTimes passes the times of a partition's first and last rows to the join.
-func (s *labelJoiner) readFirstAndLastTimes(ctx context.Context, p int, first, end int64) error {
-	n := int64(join.ClockRows)
-	if s.bounded {
-		n = chunkRows // the row with the latest time need not be among the very last rows
-	}
-	tail, err := s.eventTimes(ctx, p, max(first, end-n), end)
-	if err != nil {
-		return err
-	}
-	var head []int64
-	if !s.begun[p] {
-		if p < len(s.offsets) {
-			first = max(first, s.offsets[p])
-		}
-		if head, err = s.eventTimes(ctx, p, first, min(end, first+join.ClockRows)); err != nil {
-			return err
-		}
-		s.begun[p] = end >= first+join.ClockRows
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.join.AddLatestEventTimes(p, tail)
-	if t, n := join.MedianTime(head); n > 2 {
-		s.join.Begin(t)
-	}
-	return nil
-}
-
 // addLabelBatch passes a batch from partition p of the label topic to the join.
 func (s *labelJoiner) addLabelBatch(p int, b tidemill.Batch) error {
 	key, times, err := s.keysAndTimes(b.Rows, s.l.Key, s.l.Time)
@@ -251,6 +207,7 @@ func (s *labelJoiner) addLabelBatch(p int, b tidemill.Batch) error {
 	s.next[p] = b.Range.Next
 	s.ages.add(p, b.Range.Next, times, s.l.Within.Milliseconds()/labelMarks)
 	s.unreadable += countOmittedRecords(b.Bad)[tidemill.BadDecode]
+	s.untimed += int64(len(times) - len(labels))
 	return nil
 }
 
@@ -381,7 +338,7 @@ func (s *labelJoiner) unusedLabelCounts() map[string]int64 {
 	if s.join.Labels.Own {
 		return out
 	}
-	for why, n := range map[string]int64{"early": odd.Early, "outside": odd.Outside, "late": odd.Late, "lone": odd.Lone, wire.UnreadableLabels: s.unreadable} {
+	for why, n := range map[string]int64{"early": odd.Early, "outside": odd.Outside, "late": odd.Late, "lone": odd.Lone, wire.UnreadableLabels: s.unreadable, wire.UntimedLabels: s.untimed} {
 		if n > 0 {
 			out[why] = n
 		}

@@ -40,15 +40,16 @@ func (s *labelJoiner) estimateDataAwaitingLabels(ctx context.Context, parts []di
 		if end-first <= join.ClockRows {
 			continue
 		}
-		now, err := s.medianEventTime(ctx, p, end-join.ClockRows, end)
+		last, err := s.lastTimes(ctx, p, first, end, join.ClockRows)
 		if err != nil {
 			return labelWaitEstimate{}, err
 		}
+		now, _ := join.MedianTime(last)
 		// Binary search for the first row that still waits for its labels, in the range [from, behind).
 		from, behind := first, end
 		for behind-from > join.ClockRows {
 			mid := from + (behind-from)/2
-			then, err := s.medianEventTime(ctx, p, mid, min(end, mid+join.ClockRows))
+			then, err := s.medianEventTime(ctx, p, mid, end)
 			if err != nil {
 				return labelWaitEstimate{}, err
 			}
@@ -58,7 +59,7 @@ func (s *labelJoiner) estimateDataAwaitingLabels(ctx context.Context, parts []di
 				behind = mid
 			}
 		}
-		oldest, err := s.medianEventTime(ctx, p, from, min(end, from+join.ClockRows))
+		oldest, err := s.medianEventTime(ctx, p, from, end)
 		if err != nil {
 			return labelWaitEstimate{}, err
 		}
@@ -77,9 +78,9 @@ func (s *labelJoiner) estimateDataAwaitingLabels(ctx context.Context, parts []di
 	return labelWaitEstimate{all.rows * share, all.bytes * share}, nil
 }
 
-// medianEventTime returns the median time of the rows of partition p in [from, end), or 0 if none has a time.
+// medianEventTime returns the median of the first times of partition p in [from, end), or 0 if no row has a time.
 func (s *labelJoiner) medianEventTime(ctx context.Context, p int, from, end int64) (int64, error) {
-	times, err := s.eventTimes(ctx, p, from, end)
+	times, err := s.firstTimes(ctx, p, from, end, join.ClockRows)
 	t, _ := join.MedianTime(times)
 	return t, err
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/join"
 )
 
 // This file finds the labels that the waiting rows of a label join still need.
@@ -54,7 +53,7 @@ func (a labelAges) olderThan(p int, t int64) int64 {
 	return a[p][0].offset
 }
 
-// oldestWaitingTime returns the earliest time among the first source rows from cut on, or math.MaxInt64 if none has a time.
+// oldestWaitingTime returns the earliest among the first times of the source rows from cut on, or math.MaxInt64 if no row has a time.
 func (s *labelJoiner) oldestWaitingTime(ctx context.Context, cut tidemill.Cut) (int64, error) {
 	info, err := s.from.Info(ctx)
 	if err != nil {
@@ -65,14 +64,12 @@ func (s *labelJoiner) oldestWaitingTime(ctx context.Context, cut tidemill.Cut) (
 		if p < len(cut) {
 			at = max(at, cut[p])
 		}
-		times, err := s.eventTimes(ctx, p, at, min(info.Next[p], at+retainedRows))
+		times, err := s.firstTimes(ctx, p, at, info.Next[p], retainedRows)
 		if err != nil {
 			return 0, err
 		}
 		for _, t := range times {
-			if t != join.NoTime {
-				oldest = min(oldest, max(t, 0))
-			}
+			oldest = min(oldest, max(t, 0))
 		}
 	}
 	return oldest, nil

@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
@@ -43,7 +44,7 @@ func (w *world) put(name string, partitions, p int, rows ...stamped) source.Topi
 	defer b.Release()
 	for _, r := range rows {
 		b.Field(0).(*array.Int64Builder).AppendValues([]int64{r.id}, []bool{r.id >= 0})
-		b.Field(1).(*array.TimestampBuilder).Append(arrow.Timestamp(r.ts))
+		b.Field(1).(*array.TimestampBuilder).AppendValues([]arrow.Timestamp{arrow.Timestamp(r.ts)}, []bool{r.ts != join.NoTime})
 		b.Field(2).(*array.Int64Builder).Append(r.v)
 	}
 	if _, err := topic.Append(w.Context(), p, b.NewRecordBatch(), ""); err != nil {

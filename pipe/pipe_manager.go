@@ -331,7 +331,7 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	st := wire.PipeStatus{
 		Name: rec.Name, Topic: rec.Reads.Stream.Topic, Into: rec.Fills.Topic, State: rec.State, Reason: rec.Reason, SQL: rec.SQL,
 		Cut: rec.Cut, Written: rec.Written, NotNumbers: rec.NotNumbers, Submitted: rec.Submitted, Settles: rec.Reads.Labels != nil && rec.Reads.Where == "" && rec.Qualify == "" && rec.Reads.Stream.Kafka == nil && rec.Reads.Dedup == nil,
-		LeftOut: mergeCountsByMax(rec.LeftOut, nil), Models: scoringModelNames(rec),
+		LeftOut: mergeCountsByMax(rec.LeftOut, nil), Odd: rec.Odd, Models: scoringModelNames(rec),
 	}
 	st.Step, st.Unknown = rec.describeComputedColumns()
 	st.Qualifies, st.Joins = rec.Qualify != "", rec.joinStatus()

@@ -99,6 +99,8 @@ type Record struct {
 	// Remainder counts the rows after Cut that a finished pipe with an end could not label. It uses the same reasons as
 	// LeftOut.
 	Remainder map[string]int64 `json:"remainder,omitempty"`
+	// Odd counts the labels that had no effect in a finished pipe; see wire.PipeLeaseValue.Odd.
+	Odd map[string]int64 `json:"odd,omitempty"`
 	// FirstTime is the event time of the first rows of a pipe with Reads.Labels, in Unix milliseconds; nil if unknown.
 	FirstTime *int64 `json:"first_time,omitempty"`
 	// Joined holds the status of each look-up in Reads.Lookups at Cut.

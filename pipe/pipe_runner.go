@@ -524,6 +524,10 @@ func (r *pipeRunner) checkpoint(ctx context.Context, state, reason string) error
 	leftOut, remainder, later := maps.Clone(r.leftOut), maps.Clone(r.remainder), r.joiner
 	joined := r.currentJoinStatus()
 	r.mu.Unlock()
+	var odd map[string]int64
+	if later != nil {
+		odd = later.unusedLabelCounts()
+	}
 	was := ""
 	err := r.t.updateRecord(ctx, r.rec.Name, func(rec *Record) error {
 		if rec.Lineage != r.rec.Lineage {
@@ -538,7 +542,7 @@ func (r *pipeRunner) checkpoint(ctx context.Context, state, reason string) error
 		if state != "" && !tidemill.JobOver(was) {
 			rec.State, rec.Reason = state, reason
 			if state == tidemill.JobFinished {
-				rec.Remainder = remainder
+				rec.Remainder, rec.Odd = remainder, odd
 			}
 		}
 		return nil

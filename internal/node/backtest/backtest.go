@@ -197,6 +197,9 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	if r.delay.Time > 0 || cfg.Period.Time > 0 || cfg.From.isTime() || cfg.Until.isTime() {
 		use = timeNeeded
 	}
+	if r.join != nil {
+		use = timeOfJoin
+	}
 	progress := func(rows int64) { cfg.Progress(rows, 0) }
 	if r.history, err = readPastRows(ctx, cfg.Rows, r.eventTimeSpec(), use, progress); err != nil {
 		return err
@@ -211,6 +214,8 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 		return tidemill.Invalid("%s has no rows", "name a file or topic with labelled rows", cfg.Rows.Name)
 	case h.timeColumn() == "" && r.delay.Time > 0:
 		return h.noTimeColumnError(fmt.Sprintf("labels arrive %s late", r.delay), "give --delay in rows, such as 50 rows")
+	case h.undated > 0 && r.join != nil:
+		r.note("%d rows have no readable time in column %q; the label join leaves them out", h.undated, h.timeColumn())
 	case h.undated > 0:
 		r.note("%d rows have no readable time in column %q; each is replayed after the row that was written before it", h.undated, h.timeColumn())
 	}
@@ -220,8 +225,11 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	if r.join.warning != "" {
 		r.note("%s", r.join.warning)
 	}
-	if r.labels, err = readPastRows(ctx, cfg.Labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: r.join.time, Zone: h.clock.Time.Zone}}, timeNeeded, progress); err != nil {
+	if r.labels, err = readPastRows(ctx, cfg.Labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: r.join.time, Zone: h.clock.Time.Zone}}, timeOfJoin, progress); err != nil {
 		return err
+	}
+	if n := r.labels.undated; n > 0 {
+		r.note("%d labels have no readable time in column %q; the label join ignores them", n, r.labels.timeColumn())
 	}
 	if r.labels.Rows() == 0 {
 		return tidemill.Invalid("%s has no rows, so every label would be false", "name the labels in --labels", cfg.Labels.Name)

@@ -242,6 +242,22 @@ func TestLabelJoin(t *testing.T) {
 	if want := run(t, cfg); got.Delay != "2h" || got.All.Rows != 2880 || got.All.Constant != want.All.Constant || got.All.Contenders[0].Loss != want.All.Contenders[0].Loss {
 		t.Errorf("delay %s: %+v, want %+v", got.Delay, got.All, want.All)
 	}
+
+	// Rows and labels without a time are left out, as by a pipe.
+	text, err := os.ReadFile(csvOf(t, rows))
+	check(t, err)
+	header, timed, _ := strings.Cut(string(text), "\n")
+	untimed := strings.Repeat(",7,c1,0.5,1\n", chunkRows+10)
+	cfg = config(t, fileOf(t, writeFile(t, header+"\n"+untimed+timed+untimed)), "25%", "", statement)
+	cfg.Labels = fileOf(t, writeFile(t, labels+",3799,fraud\n,3798,fraud\n"))
+	with := run(t, cfg)
+	notes := strings.Join(with.Notes, "\n")
+	if with.All.Rows != got.All.Rows || with.All.Contenders[0].Loss != got.All.Contenders[0].Loss {
+		t.Errorf("with rows that have no time: %+v, want %+v", with.All, got.All)
+	}
+	if !strings.Contains(notes, "4116 rows have no readable time") || !strings.Contains(notes, "2 labels have no readable time") {
+		t.Errorf("the notes lack the counts: %s", notes)
+	}
 }
 
 // For a weighted regression, the losses of the baselines match their definitions.

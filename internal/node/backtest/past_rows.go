@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
@@ -30,6 +32,7 @@ const (
 	timeOptional  timeUse = iota // sort by the time, if a column is known to hold it
 	timeNeeded                   // also take a lone timestamp column for the time, whatever its order
 	timeOfArrival                // keep the order, and give each row the newest time so far
+	timeOfJoin                   // like timeNeeded, but leave out the rows without a time, as a label join does
 )
 
 // A pastRows is the rows of a file or topic in time order. The rank of a row is the number of rows before it. Without a time column the rows
@@ -38,7 +41,7 @@ type pastRows struct {
 	*rowset.Sorter
 	source   rowset.Set
 	clock    tidemill.Spec // partial spec: Time names the time column, and Columns holds its expression if a job computes it
-	undated  int64         // number of rows without a readable time; each gets the time of the row written before it
+	undated  int64         // number of rows without a readable time; each gets the time of the row written before it, except with timeOfJoin
 	lateness rowset.Lateness
 	moved    bool          // whether sorting has changed the order of the rows
 	appended AppendCounter // nil for a file
@@ -59,7 +62,7 @@ func readPastRows(ctx context.Context, src rowset.Set, clock tidemill.Spec, use 
 	)
 	err = src.InBatchesOf(chunkRows).Scan(ctx, func(rec arrow.RecordBatch) (err error) {
 		if h.Schema() == nil || !rows.Same(h.Schema(), rec.Schema()) {
-			if reader, err = h.eventTimeReader(rec, use == timeNeeded); err != nil {
+			if reader, err = h.eventTimeReader(rec, use == timeNeeded || use == timeOfJoin); err != nil {
 				return err
 			}
 		}
@@ -71,6 +74,15 @@ func readPastRows(ctx context.Context, src rowset.Set, clock tidemill.Spec, use 
 		} else {
 			times = reader.Times(times, rec)
 			h.lateness.Add(times)
+			if use == timeOfJoin && slices.Contains(times, feature.NoTime) {
+				if rec, times, err = h.dropUndated(rec, times); err != nil {
+					return err
+				}
+				defer rec.Release()
+				if len(times) == 0 {
+					return nil
+				}
+			}
 			h.undated += rowset.FillTimes(times, last)
 			if len(times) == 0 || times[0] == feature.NoTime {
 				return tidemill.Invalid("column %q of %s has no readable time in its first %d rows", "name the column with the event time in --time", h.timeColumn(), src.Name, rec.NumRows())
@@ -86,14 +98,32 @@ func readPastRows(ctx context.Context, src rowset.Set, clock tidemill.Spec, use 
 		progress(h.Rows())
 		return h.Add(rec, times)
 	})
-	if err == nil && h.Rows() > 0 {
+	switch {
+	case err != nil:
+	case h.Rows() > 0:
 		err = h.Flush()
+	case h.undated > 0:
+		err = tidemill.Invalid("column %q of %s has no readable time", "the label join needs the time of each row and label", h.timeColumn(), src.Name)
 	}
 	if err != nil {
 		h.Close()
 		return nil, err
 	}
 	return h, nil
+}
+
+// dropUndated returns the rows of rec that have a time, with their times, and counts the others. The caller releases the rows.
+func (h *pastRows) dropUndated(rec arrow.RecordBatch, times []int64) (arrow.RecordBatch, []int64, error) {
+	var dated []int
+	for i, t := range times {
+		if t != feature.NoTime {
+			times[len(dated)] = t
+			dated = append(dated, i)
+		}
+	}
+	h.undated += int64(len(times) - len(dated))
+	rec, err := rows.TakeByIndex(rec, dated, memory.DefaultAllocator)
+	return rec, times[:len(dated)], err
 }
 
 // timeColumn returns the name of the time column, or "".

@@ -32,7 +32,7 @@ type PipeLeaseValue struct {
 	// Versions maps each model that the pipe calls to the version in use; 0 means the constant baseline.
 	Versions map[string]int64 `json:"versions,omitempty"`
 	// Waiting counts the rows whose labels may still arrive. Odd counts the labels that had no effect, by reason:
-	// "early", "outside" the row's time window, "late" after the row was finalized, "lone" without a row, or "unreadable".
+	// "early", "outside" the row's time window, "late" after the row was finalized, "lone" without a row, "untimed" or "unreadable".
 	Waiting int64            `json:"waiting,omitempty"`
 	Odd     map[string]int64 `json:"odd,omitempty"`
 	// NotNumbers counts, for each column, the values that are missing because the computed result was not a number or
@@ -95,6 +95,9 @@ const TooLateToSum = "unsummed"
 
 // UnreadableLabels is the key of PipeLeaseValue.Odd for the records of the label topic that cannot be decoded.
 const UnreadableLabels = "unreadable"
+
+// UntimedLabels is the key of PipeLeaseValue.Odd for the labels without a time.
+const UntimedLabels = "untimed"
 
 // SourceDropped is the reason for the rows that a pipe's source dropped before they were read.
 const SourceDropped = "dropped"
