@@ -45,7 +45,7 @@ type PipeStatus struct {
 	// Versions maps each model to the version that currently scores the rows. 0 means the constant baseline.
 	Versions map[string]int64 `json:"versions,omitempty"`
 	// Waiting counts the rows whose labels may still arrive. OddLabels counts the labels that had no effect, by reason:
-	// "early", "outside" their row's interval, "late" (after the row was settled), "lone" (without a row), or "unreadable".
+	// "early", "outside" their row's interval, "late" (after the row was settled), "lone" (without a row), "untimed" or "unreadable".
 	Waiting   int64            `json:"waiting,omitempty"`
 	OddLabels map[string]int64 `json:"odd_labels,omitempty"`
 	// NotNumbers is the approximate number of values per column that are missing because the computed result was not a

@@ -84,6 +84,7 @@ func problemsOf(st *Status, f *problemListInputs) []wire.Problem {
 		l.addOutputProblems()
 	}
 	l.addMissingRowProblems()
+	l.addLabelJoinProblems()
 	l.addNoticeProblems()
 	order := []string{wire.SeverityError, wire.SeverityWarning, wire.SeverityNotice}
 	slices.SortStableFunc(l.all, func(a, b wire.Problem) int { return slices.Index(order, a.Severity) - slices.Index(order, b.Severity) })

@@ -112,6 +112,8 @@ type Status struct {
 	Regression bool `json:"regression,omitempty"`
 	// Pipe is set if the job is a pipe, which has no model and fills a topic. Examples is then the number of rows read.
 	Pipe *PipeStatus `json:"pipe,omitempty"`
+	// LabelJoins lists the pipes that add the labels to the job's rows, directly or through further pipes.
+	LabelJoins []LabelJoinStatus `json:"label_joins,omitempty"`
 	// Validation is the state of progressive validation, for callers in this process.
 	Validation *progress.State `json:"-"`
 }
@@ -225,6 +227,9 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
 		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice, Rules: new(a.Spec.Rules),
 		Regression: progress.Kind(&a.Spec) == tidemill.Regression,
+	}
+	if !f.inKafka {
+		st.LabelJoins = labelJoinsOf(st.Topic, around.pipes)
 	}
 	st.Judging = tidemill.JobOver(a.State) && svc.Busy(a.Job)
 	live, unknown := svc.cfg.Leader.Live(a.Job)

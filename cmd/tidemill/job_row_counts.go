@@ -71,22 +71,11 @@ func showPipe(row func(name, format string, args ...any), st jobs.Status) {
 	for i := range st.Pipe.Joins {
 		showJoin(row, &st.Pipe.Joins[i])
 	}
-	if n := st.Pipe.Waiting; n > 0 {
-		row("waiting", "%s rows, whose labels may still arrive, or that wait for later labels to rule out an outage", display.Count(n))
-	}
 	if n := st.Bad.Counts[tidemill.Excluded]; n > 0 {
 		row("skipped", "%s rows that the statement's conditions exclude", display.Count(n))
 	}
 	showBadRowCounts(row, st)
-	for _, text := range wire.DescribeOmittedRows(st.Pipe.LeftOut) {
-		row("left out", "%s", text)
-	}
-	for _, why := range slices.Sorted(maps.Keys(st.Pipe.OddLabels)) {
-		row("odd labels", "%s %s", display.Count(st.Pipe.OddLabels[why]), map[string]string{
-			"early": "arrived before their row", "outside": "arrived after the join's interval", "late": "arrived after their row was written", "lone": "have no row",
-			wire.UnreadableLabels: "cannot be read",
-		}[why])
-	}
+	showWaitingAndLeftOut(row, st.Pipe.Waiting, st.Pipe.LeftOut, st.Pipe.OddLabels)
 	for _, column := range slices.Sorted(maps.Keys(st.Pipe.NotNumbers)) {
 		row("missing", "%s values of %s, because the computed value is not a number", display.Count(st.Pipe.NotNumbers[column]), expr.QuoteIdentifier(column))
 	}
@@ -99,5 +88,29 @@ func showPipe(row func(name, format string, args ...any), st jobs.Status) {
 	}
 	if len(st.Partitions) > 0 {
 		row("runs", "on %s", st.Partitions[0])
+	}
+}
+
+// showLabelJoins prints the counts of the label joins that feed a job.
+func showLabelJoins(row func(name, format string, args ...any), joins []jobs.LabelJoinStatus) {
+	for _, j := range joins {
+		row("label join", "pipe %s is %s; it has written %s rows of topic %s with labels from %s", j.Pipe, j.State, display.Count(j.Written), j.Topic, j.Labels)
+		showWaitingAndLeftOut(row, j.Waiting, j.LeftOut, j.OddLabels)
+	}
+}
+
+// showWaitingAndLeftOut prints the rows that a pipe has not written, and the labels that had no effect.
+func showWaitingAndLeftOut(row func(name, format string, args ...any), waiting int64, leftOut, oddLabels map[string]int64) {
+	if waiting > 0 {
+		row("waiting", "%s rows, whose labels may still arrive, or that wait for later labels to rule out an outage", display.Count(waiting))
+	}
+	for _, text := range wire.DescribeOmittedRows(leftOut) {
+		row("left out", "%s", text)
+	}
+	for _, why := range slices.Sorted(maps.Keys(oddLabels)) {
+		row("odd labels", "%s %s", display.Count(oddLabels[why]), map[string]string{
+			"early": "arrived before their row", "outside": "arrived after the join's interval", "late": "arrived after their row was written", "lone": "have no row",
+			wire.UntimedLabels: "have no time", wire.UnreadableLabels: "cannot be read",
+		}[why])
 	}
 }

@@ -48,6 +48,7 @@ func showJob(w io.Writer, st jobs.Status) {
 		row("windows", "%s", st.Windows)
 	}
 	row("topic", "%s, partitions: %d", st.Topic, max(len(st.Cut), len(st.Partitions))) // st.Cut is empty before the first snapshot
+	showLabelJoins(row, st.LabelJoins)
 	if rows, seconds := totalLag(st.Lag); rows > 0 {
 		row("behind", "%s rows; the oldest has waited %.0f s", display.Count(rows), seconds)
 	}

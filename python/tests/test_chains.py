@@ -151,6 +151,8 @@ def check(r: random.Random, chain: Chain, binary: Path, data: Path) -> int:
 
     def play(client: tidemill.Client, some: list[dict[str, Any]]) -> None:
         client.job(f"{chain.name}_m").wait(champion=1, timeout=60)
+        (join,) = client.job(f"{chain.name}_m").status().label_joins
+        assert (join.labels, join.state) == (f"{chain.name}_labels", "running")
         seen = None
         for event in some:
             if (row := want.get(event["id"])) is not None and event["id"] not in asked:

@@ -3446,16 +3446,17 @@ type Job struct {
 	Notices          []*Notice        `protobuf:"bytes,34,rep,name=notices,proto3" json:"notices,omitempty"`
 	// pipe is set if the job has no model and fills a topic. The field examples then counts the rows read.
 	Pipe          *Pipe        `protobuf:"bytes,35,opt,name=pipe,proto3" json:"pipe,omitempty"`
-	Blocked       []*Blocked   `protobuf:"bytes,36,rep,name=blocked,proto3" json:"blocked,omitempty"`        // pairs of nodes that cannot connect, and so do not share the job's work
-	Waits         string       `protobuf:"bytes,37,opt,name=waits,proto3" json:"waits,omitempty"`            // describes why the job is stalled; empty if it is not
-	Lanes         []string     `protobuf:"bytes,38,rep,name=lanes,proto3" json:"lanes,omitempty"`            // name of the worker for each lane; empty if each partition is trained separately
-	Served        *ServedLoss  `protobuf:"bytes,39,opt,name=served,proto3" json:"served,omitempty"`          // the model's serving loss; absent until the gate has scored rows
-	Windows       *WindowCheck `protobuf:"bytes,40,opt,name=windows,proto3" json:"windows,omitempty"`        // absent if no windowed aggregates were compared
-	Bounds        []*Bound     `protobuf:"bytes,41,rep,name=bounds,proto3" json:"bounds,omitempty"`          // what limits the rate of a running job
-	Problems      []*Problem   `protobuf:"bytes,42,rep,name=problems,proto3" json:"problems,omitempty"`      // the most severe first
-	Rules         *int64       `protobuf:"varint,43,opt,name=rules,proto3,oneof" json:"rules,omitempty"`     // the job's edition of the rules; absent for a pipe
-	Regression    bool         `protobuf:"varint,44,opt,name=regression,proto3" json:"regression,omitempty"` // true if the losses are half the squared error
-	Alerts        *Alerts      `protobuf:"bytes,45,opt,name=alerts,proto3" json:"alerts,omitempty"`          // set for a job without a label
+	Blocked       []*Blocked   `protobuf:"bytes,36,rep,name=blocked,proto3" json:"blocked,omitempty"`                         // pairs of nodes that cannot connect, and so do not share the job's work
+	Waits         string       `protobuf:"bytes,37,opt,name=waits,proto3" json:"waits,omitempty"`                             // describes why the job is stalled; empty if it is not
+	Lanes         []string     `protobuf:"bytes,38,rep,name=lanes,proto3" json:"lanes,omitempty"`                             // name of the worker for each lane; empty if each partition is trained separately
+	Served        *ServedLoss  `protobuf:"bytes,39,opt,name=served,proto3" json:"served,omitempty"`                           // the model's serving loss; absent until the gate has scored rows
+	Windows       *WindowCheck `protobuf:"bytes,40,opt,name=windows,proto3" json:"windows,omitempty"`                         // absent if no windowed aggregates were compared
+	Bounds        []*Bound     `protobuf:"bytes,41,rep,name=bounds,proto3" json:"bounds,omitempty"`                           // what limits the rate of a running job
+	Problems      []*Problem   `protobuf:"bytes,42,rep,name=problems,proto3" json:"problems,omitempty"`                       // the most severe first
+	Rules         *int64       `protobuf:"varint,43,opt,name=rules,proto3,oneof" json:"rules,omitempty"`                      // the job's edition of the rules; absent for a pipe
+	Regression    bool         `protobuf:"varint,44,opt,name=regression,proto3" json:"regression,omitempty"`                  // true if the losses are half the squared error
+	Alerts        *Alerts      `protobuf:"bytes,45,opt,name=alerts,proto3" json:"alerts,omitempty"`                           // set for a job without a label
+	LabelJoins    []*LabelJoin `protobuf:"bytes,46,rep,name=label_joins,json=labelJoins,proto3" json:"label_joins,omitempty"` // the pipes that add the labels to the job's rows, directly or through further pipes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3805,6 +3806,114 @@ func (x *Job) GetAlerts() *Alerts {
 	return nil
 }
 
+func (x *Job) GetLabelJoins() []*LabelJoin {
+	if x != nil {
+		return x.LabelJoins
+	}
+	return nil
+}
+
+// LabelJoin describes a pipe that adds the labels to a job's rows. The counts are those of Pipe.
+type LabelJoin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pipe          string                 `protobuf:"bytes,1,opt,name=pipe,proto3" json:"pipe,omitempty"` // name of the pipe
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	Topic         string                 `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`   // topic with the unlabelled rows
+	Labels        string                 `protobuf:"bytes,4,opt,name=labels,proto3" json:"labels,omitempty"` // topic with the labels
+	Written       int64                  `protobuf:"varint,5,opt,name=written,proto3" json:"written,omitempty"`
+	Waiting       int64                  `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	LeftOut       map[string]int64       `protobuf:"bytes,7,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	OddLabels     map[string]int64       `protobuf:"bytes,8,rep,name=odd_labels,json=oddLabels,proto3" json:"odd_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LabelJoin) Reset() {
+	*x = LabelJoin{}
+	mi := &file_trainer_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LabelJoin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LabelJoin) ProtoMessage() {}
+
+func (x *LabelJoin) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LabelJoin.ProtoReflect.Descriptor instead.
+func (*LabelJoin) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *LabelJoin) GetPipe() string {
+	if x != nil {
+		return x.Pipe
+	}
+	return ""
+}
+
+func (x *LabelJoin) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *LabelJoin) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *LabelJoin) GetLabels() string {
+	if x != nil {
+		return x.Labels
+	}
+	return ""
+}
+
+func (x *LabelJoin) GetWritten() int64 {
+	if x != nil {
+		return x.Written
+	}
+	return 0
+}
+
+func (x *LabelJoin) GetWaiting() int64 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
+}
+
+func (x *LabelJoin) GetLeftOut() map[string]int64 {
+	if x != nil {
+		return x.LeftOut
+	}
+	return nil
+}
+
+func (x *LabelJoin) GetOddLabels() map[string]int64 {
+	if x != nil {
+		return x.OddLabels
+	}
+	return nil
+}
+
 // Alerts is the rate of alerts of a job without a label.
 type Alerts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3821,7 +3930,7 @@ type Alerts struct {
 
 func (x *Alerts) Reset() {
 	*x = Alerts{}
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3833,7 +3942,7 @@ func (x *Alerts) String() string {
 func (*Alerts) ProtoMessage() {}
 
 func (x *Alerts) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3846,7 +3955,7 @@ func (x *Alerts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alerts.ProtoReflect.Descriptor instead.
 func (*Alerts) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{48}
+	return file_trainer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Alerts) GetAlerts() int64 {
@@ -3907,7 +4016,7 @@ type IncidentList struct {
 
 func (x *IncidentList) Reset() {
 	*x = IncidentList{}
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3919,7 +4028,7 @@ func (x *IncidentList) String() string {
 func (*IncidentList) ProtoMessage() {}
 
 func (x *IncidentList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3932,7 +4041,7 @@ func (x *IncidentList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentList.ProtoReflect.Descriptor instead.
 func (*IncidentList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{49}
+	return file_trainer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *IncidentList) GetIncidents() []*Incident {
@@ -3967,7 +4076,7 @@ type Incident struct {
 
 func (x *Incident) Reset() {
 	*x = Incident{}
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3979,7 +4088,7 @@ func (x *Incident) String() string {
 func (*Incident) ProtoMessage() {}
 
 func (x *Incident) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3992,7 +4101,7 @@ func (x *Incident) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Incident.ProtoReflect.Descriptor instead.
 func (*Incident) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{50}
+	return file_trainer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Incident) GetKey() string {
@@ -4111,7 +4220,7 @@ type IncidentMessage struct {
 
 func (x *IncidentMessage) Reset() {
 	*x = IncidentMessage{}
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4123,7 +4232,7 @@ func (x *IncidentMessage) String() string {
 func (*IncidentMessage) ProtoMessage() {}
 
 func (x *IncidentMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4136,7 +4245,7 @@ func (x *IncidentMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentMessage.ProtoReflect.Descriptor instead.
 func (*IncidentMessage) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{51}
+	return file_trainer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *IncidentMessage) GetText() string {
@@ -4165,7 +4274,7 @@ type AlertReason struct {
 
 func (x *AlertReason) Reset() {
 	*x = AlertReason{}
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4177,7 +4286,7 @@ func (x *AlertReason) String() string {
 func (*AlertReason) ProtoMessage() {}
 
 func (x *AlertReason) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4190,7 +4299,7 @@ func (x *AlertReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertReason.ProtoReflect.Descriptor instead.
 func (*AlertReason) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{52}
+	return file_trainer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AlertReason) GetColumn() string {
@@ -4236,7 +4345,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4248,7 +4357,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4261,7 +4370,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{53}
+	return file_trainer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Problem) GetKind() string {
@@ -4310,7 +4419,7 @@ type Bound struct {
 
 func (x *Bound) Reset() {
 	*x = Bound{}
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4322,7 +4431,7 @@ func (x *Bound) String() string {
 func (*Bound) ProtoMessage() {}
 
 func (x *Bound) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4335,7 +4444,7 @@ func (x *Bound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bound.ProtoReflect.Descriptor instead.
 func (*Bound) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{54}
+	return file_trainer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Bound) GetKind() string {
@@ -4365,7 +4474,7 @@ type WindowCheck struct {
 
 func (x *WindowCheck) Reset() {
 	*x = WindowCheck{}
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4377,7 +4486,7 @@ func (x *WindowCheck) String() string {
 func (*WindowCheck) ProtoMessage() {}
 
 func (x *WindowCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4390,7 +4499,7 @@ func (x *WindowCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowCheck.ProtoReflect.Descriptor instead.
 func (*WindowCheck) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{55}
+	return file_trainer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *WindowCheck) GetRows() int64 {
@@ -4437,7 +4546,7 @@ type ServedLoss struct {
 
 func (x *ServedLoss) Reset() {
 	*x = ServedLoss{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4449,7 +4558,7 @@ func (x *ServedLoss) String() string {
 func (*ServedLoss) ProtoMessage() {}
 
 func (x *ServedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4462,7 +4571,7 @@ func (x *ServedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedLoss.ProtoReflect.Descriptor instead.
 func (*ServedLoss) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ServedLoss) GetLoss() float64 {
@@ -4553,7 +4662,7 @@ type TaskMetrics struct {
 
 func (x *TaskMetrics) Reset() {
 	*x = TaskMetrics{}
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4565,7 +4674,7 @@ func (x *TaskMetrics) String() string {
 func (*TaskMetrics) ProtoMessage() {}
 
 func (x *TaskMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4578,7 +4687,7 @@ func (x *TaskMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskMetrics.ProtoReflect.Descriptor instead.
 func (*TaskMetrics) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{57}
+	return file_trainer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TaskMetrics) GetBaseline() string {
@@ -4609,7 +4718,7 @@ type TaskMetric struct {
 
 func (x *TaskMetric) Reset() {
 	*x = TaskMetric{}
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4621,7 +4730,7 @@ func (x *TaskMetric) String() string {
 func (*TaskMetric) ProtoMessage() {}
 
 func (x *TaskMetric) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4634,7 +4743,7 @@ func (x *TaskMetric) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskMetric.ProtoReflect.Descriptor instead.
 func (*TaskMetric) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{58}
+	return file_trainer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TaskMetric) GetName() string {
@@ -4689,7 +4798,7 @@ type SeriesErrors struct {
 
 func (x *SeriesErrors) Reset() {
 	*x = SeriesErrors{}
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4701,7 +4810,7 @@ func (x *SeriesErrors) String() string {
 func (*SeriesErrors) ProtoMessage() {}
 
 func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4714,7 +4823,7 @@ func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesErrors.ProtoReflect.Descriptor instead.
 func (*SeriesErrors) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{59}
+	return file_trainer_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SeriesErrors) GetRows() int64 {
@@ -4779,7 +4888,7 @@ type SeriesError struct {
 
 func (x *SeriesError) Reset() {
 	*x = SeriesError{}
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4791,7 +4900,7 @@ func (x *SeriesError) String() string {
 func (*SeriesError) ProtoMessage() {}
 
 func (x *SeriesError) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4804,7 +4913,7 @@ func (x *SeriesError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesError.ProtoReflect.Descriptor instead.
 func (*SeriesError) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{60}
+	return file_trainer_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SeriesError) GetKey() string {
@@ -4848,7 +4957,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4860,7 +4969,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4873,7 +4982,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{61}
+	return file_trainer_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -4911,7 +5020,7 @@ type Pipe struct {
 	Written  int64                  `protobuf:"varint,2,opt,name=written,proto3" json:"written,omitempty"`                                                                             // approximate number of rows written to the target topic
 	Versions map[string]int64       `protobuf:"bytes,3,rep,name=versions,proto3" json:"versions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // version in use for each model that the pipe calls; 0 means the constant baseline
 	Waiting  int64                  `protobuf:"varint,4,opt,name=waiting,proto3" json:"waiting,omitempty"`                                                                             // number of rows whose labels may still arrive
-	// odd_labels counts the labels that had no effect, by reason: early, outside, late or lone.
+	// odd_labels counts the labels that had no effect, by reason: early, outside, late, lone, untimed or unreadable.
 	OddLabels map[string]int64 `protobuf:"bytes,5,rep,name=odd_labels,json=oddLabels,proto3" json:"odd_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	Labels    string           `protobuf:"bytes,6,opt,name=labels,proto3" json:"labels,omitempty"` // topic in which the rows' labels arrive later
 	// not_numbers is the approximate number of values per column that are missing because the computed result was not a
@@ -4927,7 +5036,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4939,7 +5048,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4952,7 +5061,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{62}
+	return file_trainer_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Pipe) GetInto() string {
@@ -5039,7 +5148,7 @@ type PipeJoin struct {
 
 func (x *PipeJoin) Reset() {
 	*x = PipeJoin{}
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5051,7 +5160,7 @@ func (x *PipeJoin) String() string {
 func (*PipeJoin) ProtoMessage() {}
 
 func (x *PipeJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5064,7 +5173,7 @@ func (x *PipeJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipeJoin.ProtoReflect.Descriptor instead.
 func (*PipeJoin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{63}
+	return file_trainer_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PipeJoin) GetName() string {
@@ -5164,7 +5273,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5176,7 +5285,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5189,7 +5298,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{64}
+	return file_trainer_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -5235,7 +5344,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5247,7 +5356,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5260,7 +5369,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{65}
+	return file_trainer_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -5329,7 +5438,7 @@ type Validation struct {
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[66]
+	mi := &file_trainer_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5341,7 +5450,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[66]
+	mi := &file_trainer_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5354,7 +5463,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{66}
+	return file_trainer_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -5423,7 +5532,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[67]
+	mi := &file_trainer_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5435,7 +5544,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[67]
+	mi := &file_trainer_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5448,7 +5557,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{67}
+	return file_trainer_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -5480,7 +5589,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[68]
+	mi := &file_trainer_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5492,7 +5601,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[68]
+	mi := &file_trainer_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5505,7 +5614,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{68}
+	return file_trainer_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Origin) GetTopic() string {
@@ -5562,7 +5671,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[69]
+	mi := &file_trainer_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5574,7 +5683,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[69]
+	mi := &file_trainer_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5587,7 +5696,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{69}
+	return file_trainer_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -5632,7 +5741,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[70]
+	mi := &file_trainer_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5644,7 +5753,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[70]
+	mi := &file_trainer_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5657,7 +5766,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{70}
+	return file_trainer_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -5715,7 +5824,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[71]
+	mi := &file_trainer_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5727,7 +5836,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[71]
+	mi := &file_trainer_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5740,7 +5849,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{71}
+	return file_trainer_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -5783,7 +5892,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[72]
+	mi := &file_trainer_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5795,7 +5904,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[72]
+	mi := &file_trainer_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5808,7 +5917,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{72}
+	return file_trainer_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -5851,7 +5960,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[73]
+	mi := &file_trainer_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5863,7 +5972,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[73]
+	mi := &file_trainer_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5876,7 +5985,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{73}
+	return file_trainer_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Notice) GetKind() string {
@@ -6195,7 +6304,7 @@ const file_trainer_proto_rawDesc = "" +
 	" \x01(\x03R\x05rules\"/\n" +
 	"\tProtocols\x12\x10\n" +
 	"\x03min\x18\x01 \x01(\x03R\x03min\x12\x10\n" +
-	"\x03max\x18\x02 \x01(\x03R\x03max\"\xf8\r\n" +
+	"\x03max\x18\x02 \x01(\x03R\x03max\"\xb9\x0e\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05model\x18\x02 \x01(\tR\x05model\x12\x14\n" +
@@ -6251,11 +6360,29 @@ const file_trainer_proto_rawDesc = "" +
 	"\n" +
 	"regression\x18, \x01(\bR\n" +
 	"regression\x123\n" +
-	"\x06alerts\x18- \x01(\v2\x1b.tidemill.trainer.v1.AlertsR\x06alerts\x1a9\n" +
+	"\x06alerts\x18- \x01(\v2\x1b.tidemill.trainer.v1.AlertsR\x06alerts\x12?\n" +
+	"\vlabel_joins\x18. \x03(\v2\x1e.tidemill.trainer.v1.LabelJoinR\n" +
+	"labelJoins\x1a9\n" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\b\n" +
-	"\x06_rules\"\xe0\x01\n" +
+	"\x06_rules\"\xa7\x03\n" +
+	"\tLabelJoin\x12\x12\n" +
+	"\x04pipe\x18\x01 \x01(\tR\x04pipe\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12\x14\n" +
+	"\x05topic\x18\x03 \x01(\tR\x05topic\x12\x16\n" +
+	"\x06labels\x18\x04 \x01(\tR\x06labels\x12\x18\n" +
+	"\awritten\x18\x05 \x01(\x03R\awritten\x12\x18\n" +
+	"\awaiting\x18\x06 \x01(\x03R\awaiting\x12F\n" +
+	"\bleft_out\x18\a \x03(\v2+.tidemill.trainer.v1.LabelJoin.LeftOutEntryR\aleftOut\x12L\n" +
+	"\n" +
+	"odd_labels\x18\b \x03(\v2-.tidemill.trainer.v1.LabelJoin.OddLabelsEntryR\toddLabels\x1a:\n" +
+	"\fLeftOutEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a<\n" +
+	"\x0eOddLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xe0\x01\n" +
 	"\x06Alerts\x12\x16\n" +
 	"\x06alerts\x18\x01 \x01(\x03R\x06alerts\x12\x12\n" +
 	"\x04rows\x18\x02 \x01(\x03R\x04rows\x12\x16\n" +
@@ -6494,7 +6621,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -6544,40 +6671,43 @@ var file_trainer_proto_goTypes = []any{
 	(*Member)(nil),          // 45: tidemill.trainer.v1.Member
 	(*Protocols)(nil),       // 46: tidemill.trainer.v1.Protocols
 	(*Job)(nil),             // 47: tidemill.trainer.v1.Job
-	(*Alerts)(nil),          // 48: tidemill.trainer.v1.Alerts
-	(*IncidentList)(nil),    // 49: tidemill.trainer.v1.IncidentList
-	(*Incident)(nil),        // 50: tidemill.trainer.v1.Incident
-	(*IncidentMessage)(nil), // 51: tidemill.trainer.v1.IncidentMessage
-	(*AlertReason)(nil),     // 52: tidemill.trainer.v1.AlertReason
-	(*Problem)(nil),         // 53: tidemill.trainer.v1.Problem
-	(*Bound)(nil),           // 54: tidemill.trainer.v1.Bound
-	(*WindowCheck)(nil),     // 55: tidemill.trainer.v1.WindowCheck
-	(*ServedLoss)(nil),      // 56: tidemill.trainer.v1.ServedLoss
-	(*TaskMetrics)(nil),     // 57: tidemill.trainer.v1.TaskMetrics
-	(*TaskMetric)(nil),      // 58: tidemill.trainer.v1.TaskMetric
-	(*SeriesErrors)(nil),    // 59: tidemill.trainer.v1.SeriesErrors
-	(*SeriesError)(nil),     // 60: tidemill.trainer.v1.SeriesError
-	(*Blocked)(nil),         // 61: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 62: tidemill.trainer.v1.Pipe
-	(*PipeJoin)(nil),        // 63: tidemill.trainer.v1.PipeJoin
-	(*Reign)(nil),           // 64: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 65: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 66: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 67: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 68: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 69: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 70: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 71: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 72: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 73: tidemill.trainer.v1.Notice
-	nil,                     // 74: tidemill.trainer.v1.CommandRequest.ArgsEntry
-	nil,                     // 75: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 76: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 77: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 78: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 79: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 80: tidemill.trainer.v1.Pipe.LeftOutEntry
-	nil,                     // 81: tidemill.trainer.v1.Bad.CountsEntry
+	(*LabelJoin)(nil),       // 48: tidemill.trainer.v1.LabelJoin
+	(*Alerts)(nil),          // 49: tidemill.trainer.v1.Alerts
+	(*IncidentList)(nil),    // 50: tidemill.trainer.v1.IncidentList
+	(*Incident)(nil),        // 51: tidemill.trainer.v1.Incident
+	(*IncidentMessage)(nil), // 52: tidemill.trainer.v1.IncidentMessage
+	(*AlertReason)(nil),     // 53: tidemill.trainer.v1.AlertReason
+	(*Problem)(nil),         // 54: tidemill.trainer.v1.Problem
+	(*Bound)(nil),           // 55: tidemill.trainer.v1.Bound
+	(*WindowCheck)(nil),     // 56: tidemill.trainer.v1.WindowCheck
+	(*ServedLoss)(nil),      // 57: tidemill.trainer.v1.ServedLoss
+	(*TaskMetrics)(nil),     // 58: tidemill.trainer.v1.TaskMetrics
+	(*TaskMetric)(nil),      // 59: tidemill.trainer.v1.TaskMetric
+	(*SeriesErrors)(nil),    // 60: tidemill.trainer.v1.SeriesErrors
+	(*SeriesError)(nil),     // 61: tidemill.trainer.v1.SeriesError
+	(*Blocked)(nil),         // 62: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 63: tidemill.trainer.v1.Pipe
+	(*PipeJoin)(nil),        // 64: tidemill.trainer.v1.PipeJoin
+	(*Reign)(nil),           // 65: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 66: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 67: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 68: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 69: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 70: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 71: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 72: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 73: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 74: tidemill.trainer.v1.Notice
+	nil,                     // 75: tidemill.trainer.v1.CommandRequest.ArgsEntry
+	nil,                     // 76: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 77: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 78: tidemill.trainer.v1.LabelJoin.LeftOutEntry
+	nil,                     // 79: tidemill.trainer.v1.LabelJoin.OddLabelsEntry
+	nil,                     // 80: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 81: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 82: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 83: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 84: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -6588,9 +6718,9 @@ var file_trainer_proto_depIdxs = []int32{
 	6,  // 5: tidemill.trainer.v1.Parcel.skipped:type_name -> tidemill.trainer.v1.SkippedRecord
 	8,  // 6: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
 	9,  // 7: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
-	74, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
+	75, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
 	47, // 9: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	75, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	76, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
 	19, // 11: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
 	19, // 12: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
 	47, // 13: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
@@ -6605,87 +6735,90 @@ var file_trainer_proto_depIdxs = []int32{
 	42, // 22: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
 	45, // 23: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
 	46, // 24: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	64, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	65, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	66, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	66, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	67, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	68, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	76, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	69, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	70, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	71, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	73, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	62, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	61, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
-	56, // 38: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
-	55, // 39: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
-	54, // 40: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
-	53, // 41: tidemill.trainer.v1.Job.problems:type_name -> tidemill.trainer.v1.Problem
-	48, // 42: tidemill.trainer.v1.Job.alerts:type_name -> tidemill.trainer.v1.Alerts
-	52, // 43: tidemill.trainer.v1.Alerts.reasons:type_name -> tidemill.trainer.v1.AlertReason
-	50, // 44: tidemill.trainer.v1.IncidentList.incidents:type_name -> tidemill.trainer.v1.Incident
-	51, // 45: tidemill.trainer.v1.Incident.messages:type_name -> tidemill.trainer.v1.IncidentMessage
-	59, // 46: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
-	57, // 47: tidemill.trainer.v1.ServedLoss.metrics:type_name -> tidemill.trainer.v1.TaskMetrics
-	58, // 48: tidemill.trainer.v1.TaskMetrics.values:type_name -> tidemill.trainer.v1.TaskMetric
-	60, // 49: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
-	77, // 50: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	78, // 51: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	79, // 52: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	80, // 53: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
-	63, // 54: tidemill.trainer.v1.Pipe.joins:type_name -> tidemill.trainer.v1.PipeJoin
-	81, // 55: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	72, // 56: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 57: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	10, // 58: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
-	15, // 59: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	25, // 60: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	27, // 61: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	13, // 62: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	12, // 63: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 64: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 65: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 66: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 67: tidemill.trainer.v1.Jobs.Incidents:input_type -> tidemill.trainer.v1.JobRequest
-	32, // 68: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	33, // 69: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	34, // 70: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	35, // 71: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	37, // 72: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	39, // 73: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	12, // 74: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	39, // 75: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	16, // 76: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	16, // 77: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
-	43, // 78: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 79: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	11, // 80: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
-	20, // 81: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	26, // 82: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	28, // 83: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	14, // 84: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	47, // 85: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	47, // 86: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	29, // 87: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	30, // 88: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	49, // 89: tidemill.trainer.v1.Jobs.Incidents:output_type -> tidemill.trainer.v1.IncidentList
-	47, // 90: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	47, // 91: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	47, // 92: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	36, // 93: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	38, // 94: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	40, // 95: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	41, // 96: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	42, // 97: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	18, // 98: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	17, // 99: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
-	44, // 100: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	79, // [79:101] is the sub-list for method output_type
-	57, // [57:79] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	65, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	66, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	67, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	67, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	68, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	69, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	77, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	70, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	71, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	72, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	74, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	63, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	62, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	57, // 38: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
+	56, // 39: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
+	55, // 40: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
+	54, // 41: tidemill.trainer.v1.Job.problems:type_name -> tidemill.trainer.v1.Problem
+	49, // 42: tidemill.trainer.v1.Job.alerts:type_name -> tidemill.trainer.v1.Alerts
+	48, // 43: tidemill.trainer.v1.Job.label_joins:type_name -> tidemill.trainer.v1.LabelJoin
+	78, // 44: tidemill.trainer.v1.LabelJoin.left_out:type_name -> tidemill.trainer.v1.LabelJoin.LeftOutEntry
+	79, // 45: tidemill.trainer.v1.LabelJoin.odd_labels:type_name -> tidemill.trainer.v1.LabelJoin.OddLabelsEntry
+	53, // 46: tidemill.trainer.v1.Alerts.reasons:type_name -> tidemill.trainer.v1.AlertReason
+	51, // 47: tidemill.trainer.v1.IncidentList.incidents:type_name -> tidemill.trainer.v1.Incident
+	52, // 48: tidemill.trainer.v1.Incident.messages:type_name -> tidemill.trainer.v1.IncidentMessage
+	60, // 49: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
+	58, // 50: tidemill.trainer.v1.ServedLoss.metrics:type_name -> tidemill.trainer.v1.TaskMetrics
+	59, // 51: tidemill.trainer.v1.TaskMetrics.values:type_name -> tidemill.trainer.v1.TaskMetric
+	61, // 52: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
+	80, // 53: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	81, // 54: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	82, // 55: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	83, // 56: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	64, // 57: tidemill.trainer.v1.Pipe.joins:type_name -> tidemill.trainer.v1.PipeJoin
+	84, // 58: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	73, // 59: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 60: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	10, // 61: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
+	15, // 62: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	25, // 63: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	27, // 64: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	13, // 65: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	12, // 66: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 67: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 68: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 69: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 70: tidemill.trainer.v1.Jobs.Incidents:input_type -> tidemill.trainer.v1.JobRequest
+	32, // 71: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	33, // 72: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	34, // 73: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	35, // 74: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	37, // 75: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	39, // 76: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	12, // 77: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	39, // 78: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	16, // 79: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	16, // 80: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
+	43, // 81: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 82: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	11, // 83: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
+	20, // 84: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	26, // 85: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	28, // 86: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	14, // 87: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	47, // 88: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	47, // 89: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	29, // 90: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	30, // 91: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	50, // 92: tidemill.trainer.v1.Jobs.Incidents:output_type -> tidemill.trainer.v1.IncidentList
+	47, // 93: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	47, // 94: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	47, // 95: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	36, // 96: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	38, // 97: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	40, // 98: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	41, // 99: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	42, // 100: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	18, // 101: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	17, // 102: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
+	44, // 103: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	82, // [82:104] is the sub-list for method output_type
+	60, // [60:82] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -6699,15 +6832,15 @@ func file_trainer_proto_init() {
 	}
 	file_trainer_proto_msgTypes[16].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[47].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[69].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[70].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[71].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   82,
+			NumMessages:   85,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

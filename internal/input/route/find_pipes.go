@@ -97,6 +97,22 @@ func LabelJoinDelay(topic string, pipes []wire.PipeStatus) (delay time.Duration)
 	return delay
 }
 
+// LabelJoinsBefore returns the label joins that fill a topic of the cluster's stream, directly or through other pipes.
+func LabelJoinsBefore(topic string, pipes []wire.PipeStatus) (joins []*wire.PipeStatus) {
+	topics := []string{topic}
+	for i := 0; i < len(topics); i++ {
+		for _, p := range pipesWritingTo(topics[i], pipes) {
+			if p.Labels != "" {
+				joins = append(joins, p)
+			}
+			if p.Step.Kafka == nil && !slices.Contains(topics, p.Topic) {
+				topics = append(topics, p.Topic)
+			}
+		}
+	}
+	return joins
+}
+
 // windowInputColumns returns the columns of the topic that replicas read from events, to compute the job's windows other than
 // those over the label. It returns nil if there are no such windows.
 func windowInputColumns(s *tidemill.Spec, schema *arrow.Schema) []string {

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Join describes a table that a model joins, or an aggregate over another topic.
@@ -22,6 +23,12 @@ type Join struct {
 	OnClause      string `json:"clause"`
 	JoinedEvents  int64  `json:"events"` // number of events that were joined
 	MatchedEvents int64  `json:"found"`  // number of joined events that had a matching row
+}
+
+// LabelJoin describes a pipe that adds the labels to a model's rows.
+type LabelJoin struct {
+	jobs.LabelJoinStatus
+	Reasons []string `json:"reasons,omitempty"` // a phrase for each count of LeftOut
 }
 
 // addJoins adds to the page the joins that feed each model for which wanted returns true. It adds none if the stream processors (pipes)

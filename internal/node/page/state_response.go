@@ -77,6 +77,8 @@ type Model struct {
 	Contenders []wire.Contender `json:"contenders,omitempty"`
 	// Joins lists the joined tables and aggregates. Like Try, it is left out of the overview.
 	Joins []Join `json:"joins,omitempty"`
+	// LabelJoins lists the pipes that add the labels to the job's rows.
+	LabelJoins []LabelJoin `json:"label_joins,omitempty"`
 }
 
 // PipeOutput describes the output of a pipe.
@@ -330,6 +332,9 @@ func modelFromJobStatus(j *jobs.Status) Model {
 		m.Serves = fmt.Sprintf("version %d, provisionally", j.Champion)
 	case j.Champion > 0:
 		m.Serves = fmt.Sprintf("version %d", j.Champion)
+	}
+	for _, l := range j.LabelJoins {
+		m.LabelJoins = append(m.LabelJoins, LabelJoin{l, wire.DescribeOmittedRows(l.LeftOut)})
 	}
 	if j.Judging {
 		m.State += ", its last versions are being judged"

@@ -47,5 +47,6 @@ const (
 	ProblemPlaceholders = "placeholders" // change records lack unchanged values
 	ProblemMissingRows  = "missing_rows" // the windows or joined tables of a replica or a pipe lack rows
 	ProblemBadRows      = "bad_rows"     // a pipe has met records that it cannot read
+	ProblemLeftOut      = "left_out"     // a label join has left out many rows
 	ProblemLateRows     = "late_rows"    // rows came after the sum of their step was written
 )

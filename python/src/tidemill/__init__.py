@@ -35,7 +35,7 @@ from .errors import (
 )
 from .evaluated import ColumnImportance, Evaluation, Importance, Threshold
 from .exported import ExportedModel, load
-from .job import Alerts, Job, JobStatus, Report
+from .job import Alerts, Job, JobStatus, LabelJoin, Report
 from .learned import Learned
 from .local import LocalNode, learn, local
 from .models import Champion, Check, Contender, Decision, Explanation, Quality, ServedLoss, Version
@@ -79,6 +79,7 @@ __all__ = [
     "JobSpec",
     "JobStatus",
     "Label",
+    "LabelJoin",
     "Learned",
     "LocalNode",
     "Memory",

@@ -59,7 +59,31 @@ class Alerts:
         return f"{self.alerts:,} in {self.rows:,} rows, budget 1 in {self.budget:,}"
 
 
-KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw", "served", "problems", "alerts")  # JobStatus.of converts these
+@dataclass(frozen=True)
+class LabelJoin:
+    """A pipe that adds the labels to a job's rows. Its counts are approximate."""
+
+    pipe: str
+    state: str
+    topic: str
+    """The topic with the unlabelled rows."""
+    labels: str
+    """The topic with the labels."""
+    written: int = 0
+    waiting: int = 0
+    """The number of rows whose labels may still arrive."""
+    left_out: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """The number of rows that were not written, by reason, such as `outage` or `untimed`."""
+    odd_labels: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """The number of labels that had no effect, by reason, such as `late` or `untimed`."""
+
+    @classmethod
+    def of(cls, o: Mapping[str, Any]) -> LabelJoin:
+        return cls(**{k: o[k] for k in cls.__dataclass_fields__ if k in o})
+
+
+# JobStatus.of converts these fields.
+KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw", "served", "problems", "alerts", "label_joins")
 
 
 @dataclass(frozen=True)
@@ -108,6 +132,8 @@ class JobStatus:
     """What keeps the job from training, or its model from being judged or updated, the most severe first."""
     alerts: Alerts | None = field(default=None, kw_only=True)
     """Takes the place of `served` in a job without a label, whose `progress` and `recent` have the rate of alerts as `loss`."""
+    label_joins: tuple[LabelJoin, ...] = field(default=(), kw_only=True)
+    """The pipes that add the labels to the job's rows, directly or through further pipes."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any]) -> JobStatus:
@@ -123,6 +149,7 @@ class JobStatus:
             served=ServedLoss.of(o.get("served")),
             problems=tuple(p["what"] for p in o.get("problems") or ()),
             alerts=Alerts.of(o.get("alerts")),
+            label_joins=tuple(LabelJoin.of(j) for j in o.get("label_joins") or ()),
         )
 
     @property

@@ -20,6 +20,7 @@ from ._status import SUBMITTED as SUBMITTED
 from ._status import VALIDATING as VALIDATING
 from ._status import Alerts as Alerts
 from ._status import JobStatus as JobStatus
+from ._status import LabelJoin as LabelJoin
 from ._status import Report as Report
 from .errors import DeniedError, InvalidError, JobFailedError, NotFoundError
 from .models import ServedLoss as ServedLoss

@@ -57,6 +57,7 @@ function showModelPage(page, m, state) {
   showTaskMetrics(part(".task-metrics"), metrics);
   syncChildren(part(".waits"), m.waits ?? [], (s, i) => i, () => element("li"), (li, s) => setText(li, `Gate: ${s}`));
   showWorstSeries(part(".worst-series"), m.served?.series?.worst ?? []);
+  showLabelJoins(part(".label-joins"), m.label_joins ?? []);
   showJoins(part(".joins"), m.joins ?? []);
   showContenders(part(".contenders"), m.contenders ?? []);
   part(".try").hidden = !m.try;
@@ -162,6 +163,15 @@ function showWorstSeries(section, worst) {
   section.hidden = worst.length === 0;
   syncRows(section.querySelector("table"), worst, (s, i) => i, (cells, s) => {
     [s.key, whole(s.rows), formatScaledError(s.scaled_error), formatScaledError(s.baseline_scaled_error)].forEach((text, i) => setText(cells[i], text));
+  });
+}
+
+// showLabelJoins fills the table of the pipes that add the labels to a model's rows.
+function showLabelJoins(section, joins) {
+  section.hidden = joins.length === 0;
+  syncRows(section.querySelector("table"), joins, (j) => j.pipe, (cells, j) => {
+    const leftOut = j.reasons?.join("; ") ?? "None";
+    [`${j.pipe} (${j.state})`, j.labels, whole(j.written), whole(j.waiting), leftOut].forEach((text, i) => setText(cells[i], text));
   });
 }
 

@@ -1,0 +1,75 @@
+package jobs
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/input/route"
+	"github.com/tidemill/tidemill/internal/store/wire"
+)
+
+// LabelJoinStatus describes a pipe that adds the labels to a job's rows. The counts are those of PipeStatus.
+type LabelJoinStatus struct {
+	Pipe      string           `json:"pipe"` // name of the pipe
+	State     string           `json:"state"`
+	Topic     string           `json:"topic"`  // topic with the unlabelled rows
+	Labels    string           `json:"labels"` // topic with the labels
+	Written   int64            `json:"written"`
+	Waiting   int64            `json:"waiting"`
+	LeftOut   map[string]int64 `json:"left_out,omitempty"`
+	OddLabels map[string]int64 `json:"odd_labels,omitempty"`
+}
+
+// labelJoinsOf returns the label joins that a topic's rows have passed through.
+func labelJoinsOf(topic string, pipes []wire.PipeStatus) (joins []LabelJoinStatus) {
+	for _, p := range route.LabelJoinsBefore(topic, pipes) {
+		joins = append(joins, labelJoinStatusOf(p))
+	}
+	return joins
+}
+
+func labelJoinStatusOf(p *wire.PipeStatus) LabelJoinStatus {
+	return LabelJoinStatus{
+		Pipe: p.Name, State: p.State, Topic: p.Topic, Labels: p.Labels,
+		Written: p.Written, Waiting: p.Waiting, LeftOut: p.LeftOut, OddLabels: p.Odd,
+	}
+}
+
+// The percentages of its rows from which a label join that leaves rows out gets a notice, and a warning.
+const leftOutNotice, leftOutWarning = 1, 10
+
+// addLabelJoinProblems adds the rows and labels that were lost in the job's label joins, or in the pipe itself.
+func (l *problemList) addLabelJoinProblems() {
+	joins := l.st.LabelJoins
+	if p := l.ownPipe(); p != nil && p.Labels != "" {
+		joins = []LabelJoinStatus{labelJoinStatusOf(p)}
+	}
+	for _, j := range joins {
+		if n := j.OddLabels[wire.UntimedLabels]; n > 0 {
+			l.add(wire.SeverityWarning, wire.ProblemBadRows, "Bad labels",
+				fmt.Sprintf("pipe %s ignores the labels in topic %s that have no time, so rows may lack their labels: %d so far", j.Pipe, j.Labels, n),
+				"Check that the topic's producer sends a time with each label.")
+		}
+		lost := maps.Clone(j.LeftOut)
+		delete(lost, join.Young.String()) // the pipe labels these rows if it is submitted again
+		delete(lost, tidemill.Repeated)
+		var n int64
+		for _, rows := range lost {
+			n += rows
+		}
+		percent := 100 * n / max(1, n+j.Written)
+		if percent < leftOutNotice {
+			continue
+		}
+		severity := wire.SeverityNotice
+		if percent >= leftOutWarning {
+			severity = wire.SeverityWarning
+		}
+		l.add(severity, wire.ProblemLeftOut, "Rows left out",
+			fmt.Sprintf("the label join %s has left out %d %% of its rows: %s", j.Pipe, percent, strings.Join(wire.DescribeOmittedRows(lost), "; ")),
+			"No model trains on these rows. To include them, remove the cause, and submit the join again into a new topic.")
+	}
+}
