@@ -58,6 +58,13 @@ func (o *Offline) Complete(ctx context.Context, s *Submission) (*tidemill.Spec, 
 	j := &pendingJob{svc: o.svc, doc: doc, topic: o.topic, offline: true}
 	if rows != nil {
 		j.join = labelJoinDelay(rows.Name, rows.Within, rows.Time)
+		pipe, err := rows.Pipe()
+		if err != nil {
+			return nil, nil, err
+		}
+		for i := range pipe.Joins {
+			j.offlineJoins = append(j.offlineJoins, pipe.Joins[i].Lookup)
+		}
 	}
 	if err := j.validate(ctx); err != nil {
 		return nil, nil, located(err)

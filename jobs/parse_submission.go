@@ -108,13 +108,16 @@ func (svc *Service) Spec(ctx context.Context, job string) (string, error) {
 // rows describes the job's pipe if it joins labels or tables. Otherwise it is nil.
 func parseJobFile(text []byte, file string) (doc *spec.Document, rows *sql.Rows, located func(error) error, err error) {
 	located = func(err error) error { return err }
-	if sql.LooksLikeStatement(text) { // check the content, not the file name, because a client may have translated the SQL already
+	isStatement := sql.LooksLikeStatement(text) // check the content, not the file name, because a client may have translated the SQL already
+	if isStatement {
 		t, err := sql.Translate(text, file)
 		if err != nil {
 			return nil, nil, nil, err
 		}
 		text, rows, located = t.YAML, t.Rows(), t.RemapErrorPositions
 	}
-	doc, err = spec.Parse(text, file)
+	if doc, err = spec.Parse(text, file); err == nil {
+		doc.IsStatement = isStatement
+	}
 	return doc, rows, located, located(err)
 }

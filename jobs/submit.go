@@ -115,6 +115,7 @@ func (j *pendingJob) validate(ctx context.Context) error {
 		j.inheritOriginLabel,
 		j.setImpliedLabelDelay,
 		j.inferLabelUpdates,
+		j.inferIntegerIDs,
 		j.chooseFeatures,
 		j.reportOrDropLabelUpdates,
 		j.setWindowSourceBeforeJoin,
@@ -201,7 +202,8 @@ type pendingJob struct {
 
 	fewVersions bool // see Submission.FewVersions
 
-	offline bool // whether the job is only completed; the caller then adds any rows of 0 itself
+	offline      bool              // whether the job is only completed; the caller then adds any rows of 0 itself
+	offlineJoins []tidemill.Lookup // the joins in an offline job's statement, which the caller performs
 
 	topic source.Topic // the job's topic; openTopic opens it unless it is already set
 	info  source.Info

@@ -71,8 +71,8 @@ func PrepareSubmission(o SubmitOptions) (*Submission, error) {
 		return nil, located(err)
 	}
 	s.graphName = doc.Spec.Architecture.File
-	// A statement with a join is sent as SQL, because the node derives a pipe from it.
-	if !sql.Is(file, text) || !sql.HasRowsPipe(text, file) {
+	// A statement is sent as SQL, because the node derives the pipe of its joins, and finds its integer ids.
+	if !sql.LooksLikeStatement(text) {
 		s.Job.YAML, s.located = yaml, located
 	}
 	return s, nil

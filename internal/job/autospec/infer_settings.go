@@ -282,7 +282,7 @@ func (c *settingsChooser) inferNumericColumnUse(name string, col *column, f colu
 	case f.isRowNumber(name, c.rows):
 		c.recordColumnUseAndReason(name, tidemill.AsLeftOut, "a row number")
 		return
-	case f.wide && f.distinct < f.n:
+	case f.holdsLongIDs():
 		c.addFeatureSourceColumn(featureSourceColumn{name: name, as: tidemill.AsCategory}, fmt.Sprintf("integer ids of up to %d digits, %d distinct values in %d rows", len(numtext.Fixed(max(f.high, -f.low), 0)), f.distinct, f.n))
 		return
 	}

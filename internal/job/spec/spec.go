@@ -18,8 +18,11 @@ import (
 
 // Document is a spec together with the file position of each of its parts.
 type Document struct {
-	Spec    *tidemill.Spec // the checked spec, with all defaults filled in
-	File    string
+	Spec *tidemill.Spec // the checked spec, with all defaults filled in
+	File string
+	// IsStatement is true if the file was translated from SQL.
+	IsStatement bool
+
 	places  map[string]tidemill.Place
 	texts   map[string]string // source text of one-line expressions, including their quotes, keyed by path
 	written *tidemill.Spec    // the spec as written in the file, without defaults

@@ -20,7 +20,7 @@ func (d *Document) Moments(schema *arrow.Schema) []string {
 	schema = feature.SchemaWithComputedColumns(d.Spec, schema)
 	for i := range d.Spec.Features {
 		f := &d.Spec.Features[i]
-		if at := schema.FieldIndices(f.Column); len(at) != 1 || !isTimeType(schema.Field(at[0]).Type) || !hasNoTransform(f) {
+		if at := schema.FieldIndices(f.Column); len(at) != 1 || !isTimeType(schema.Field(at[0]).Type) || !HasNoTransform(f) {
 			continue
 		}
 		f.Part = "weekday"
@@ -36,7 +36,7 @@ func isTimeType(t arrow.DataType) bool {
 	return t.ID() == arrow.TIMESTAMP || t.ID() == arrow.DATE32 || t.ID() == arrow.DATE64
 }
 
-// hasNoTransform reports whether a feature uses its column without any transform.
-func hasNoTransform(f *tidemill.FeatureSpec) bool {
+// HasNoTransform reports whether a feature uses its column without any transform.
+func HasNoTransform(f *tidemill.FeatureSpec) bool {
 	return !feature.HasFixedTransforms(f) && f.Standardize == nil && f.Bucketize == nil && f.Hash == nil && f.Vocabulary == nil && f.Part == "" && f.MultiHot == nil && !f.Raw && f.Length == 0
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -94,8 +95,11 @@ func jobSemanticHash(s *tidemill.Spec) string {
 }
 
 // hasDefaultStandardize reports whether a feature's standardize setting only repeats the default for numbers. It returns false for
-// the time column, where the setting marks the time as a number.
+// the time column and for ids, where the setting marks them as numbers.
 func hasDefaultStandardize(s *tidemill.Spec, f *tidemill.FeatureSpec) bool {
+	if edition.IntegerIDs.In(s.Rules) && autospec.WhyID(s, f, nil) != "" {
+		return false
+	}
 	return edition.BaselineStart.In(s.Rules) && f.Standardize != nil && f.Bucketize == nil && f.Column != s.Time.Column
 }
 

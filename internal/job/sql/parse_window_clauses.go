@@ -125,7 +125,8 @@ func (r *parser) parseWindowFrameEnd(w *window) {
 		r.Fail(t.At, "write AND CURRENT ROW", "a window cannot include future rows")
 	}
 	if w.period != w.within {
-		r.Fail(t.At, "write AND CURRENT ROW, or the same interval twice for the value of that time. For one hour of each week, add EXTRACT(DOW FROM ts), EXTRACT(HOUR FROM ts) to PARTITION BY",
+		r.Fail(t.At, "write AND CURRENT ROW: a window over the label leaves out the labels that are newer than the label delay by itself. "+
+			"For the value of one earlier time, write the same interval twice",
 			"a window must end at the current row, or where it begins")
 	}
 }

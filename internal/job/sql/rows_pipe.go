@@ -50,12 +50,6 @@ func (t *Translation) Rows() *Rows {
 	return t.rows
 }
 
-// HasRowsPipe reports whether a statement defines a model whose rows a pipe must join with labels or tables.
-func HasRowsPipe(data []byte, file string) bool {
-	t, err := Translate(data, file)
-	return err == nil && t.rows != nil
-}
-
 // findDelayedLabelItem returns the item of the SELECT list that is a delayed label, or nil if there is none.
 func (r *parser) findDelayedLabelItem(s *statement) *selectItem {
 	if i := slices.IndexFunc(s.items, func(it selectItem) bool { return it.late != nil }); i >= 0 {

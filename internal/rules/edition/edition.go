@@ -118,6 +118,10 @@ const (
 
 	CompactOutput Capability = 7 // a pipe stores its small appends in compact stream messages
 	ScoredExpiry  Capability = 7 // the windows of a model that a pipe scores with expire as promptly as in a replica
+
+	LastingPairs   Capability = 7 // with a label delay, architecture auto makes no pairs with a column whose values do not return
+	LateLabelTrial Capability = 7 // feature inference tries windows per key in a trial that is scored one label delay later
+	IntegerIDs     Capability = 7 // a statement reads an integer column that is a key or an id as a category
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not
