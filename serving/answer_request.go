@@ -58,7 +58,7 @@ func (v *version) answerRequest(ctx context.Context, model string, client any, c
 			return nil, err
 		}
 	}
-	a.Made, a.BeyondData = c.made, c.beyondData
+	a.Made, a.BeyondData, a.Past = c.made, c.beyondData, c.past
 	if v.windows != nil {
 		a.MemoryThrough = v.windows.newestAppendTime()
 	}
@@ -108,6 +108,7 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 		h.values = c.tally.addToCounters(v, c, batch, place, h.values)
 	}
 	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.WindowPlan().HasForecasts()) && !v.suppliesAllAggregates(given) {
+		c.past = v.explainsPastRows(c, batch, place)
 		partial = slices.DeleteFunc(partial, func(name string) bool { return v.columns[v.columnIndex(name)].joined })
 		batch, err = addAndFillColumns(batch, partial, func(in arrow.RecordBatch) (out arrow.RecordBatch, err error) {
 			out, c.stale, err = v.windows.addAggregates(in, now, v.model.Version().Watermark)

@@ -79,7 +79,7 @@ of all rows (70%). See docs/guide/backtest.md.`,
 	fl.Int64Var(&f.step, "step", 0, "labels between two updates of the served model (default: the most that barely changes the loss)")
 	fl.StringVar(&f.html, "html", "", "also write the tables and charts to this file")
 	fl.StringVar(&in.Rows, "rows", "", "file or topic with the rows, instead of the last argument")
-	fl.StringVar(&in.Labels, "labels", "", "file or topic with the labels of a label join (default: the topic in the statement)")
+	addLabelsFlag(cmd, &in.Labels)
 	addJoinFlag(cmd, &in.Join, joinTopicHelp)
 	fl.StringVar(&in.Format, "format", "", formatHelp)
 	fl.StringVar(&in.Import.Label, "label", "", "column that model files predict, if no JOB is a job")

@@ -31,9 +31,10 @@ func (f *evaluateFlags) add(cmd *cobra.Command) {
 	addJoinFlag(cmd, &f.rows.Join, joinTopicHelp)
 	fl.StringVar(&f.rows.Format, "format", "", formatHelp)
 	fl.StringVar(&f.Label, "label", "", "column that holds the label (default: the job's)")
+	addLabelsFlag(cmd, &f.rows.Labels)
 	fl.StringVar(&f.By, "by", "", "also report the metrics for each value of this column, and how well each value's rows are ranked")
 	fl.IntVar(&f.Bins, "bins", 0, "number of bins for numbers and times in --by; 0 lists each value (default: 10 if there are more than 31 values that are no ids)")
-	fl.BoolVar(&f.All, "all", false, "for a topic, include the rows that the version was trained on")
+	fl.BoolVar(&f.All, "all", false, "include the rows that the version was trained on, and those within the label delay after them")
 	fl.Float64SliceVar(&f.precision, "precision", nil, "find the threshold with the highest recall at this precision, such as 0.9")
 	fl.Float64SliceVar(&f.recall, "recall", nil, "find the highest threshold with this recall, such as 0.8")
 	fl.Float64SliceVar(&f.share, "share", nil, "find the lowest threshold that flags at most this share of the rows, such as 0.01")
@@ -70,7 +71,7 @@ func (f *evaluateFlags) check(cmd *cobra.Command) error {
 func newEvaluateCommand(a *app) *cobra.Command {
 	var f evaluateFlags
 	cmd := &cobra.Command{
-		Use:   "evaluate MODEL[@V] FILE|TOPIC",
+		Use:   "evaluate MODEL[@V] [FILE|TOPIC]",
 		Short: "Measure a model's predictions on labelled rows",
 		Long: `Replay labelled rows in order, have a serving node predict them, and print quality metrics: log loss,
 AUC, average precision, precision and recall by threshold, or the errors of a regression. --json adds
@@ -83,7 +84,13 @@ a file that tidemill export wrote; no node is needed then, and the rows must be 
 Rows that the job's where condition excludes are left out. For the job's topic, only rows that the
 version was not trained on count, unless --all is given. For a file all other rows count, because the
 command cannot tell which of them were used in training. Windowed aggregates are computed along the
-rows, starting from the topic's rows before them. A row that is in both counts once.
+rows, starting from the topic's rows before them. A row that is in both counts once. Without FILE
+or TOPIC, the job's topic is read.
+
+A job with a label delay is measured at that delay: rows are left out until one delay after the
+version's newest label, unless --all is given. If no row remains and V is not given, an older version
+is measured, and named. If the job takes its label from another topic, rows that lack the label get
+it from that topic or from --labels.
 
 A model without a label is measured by its alerts at several budgets, and their commonest reasons.
 --label names a column in which 0 marks a usual row; it adds AUC, precision and recall.
@@ -103,9 +110,10 @@ minute for 1,000.`,
   tidemill evaluate churn last-month.csv --by country
   tidemill evaluate churn last-month.csv --importance
   tidemill evaluate fraud last-week.csv --precision 0.9 --share 0.001 --by amount
+  tidemill evaluate fraud payments.csv --labels chargebacks.csv --share 0.01
   tidemill evaluate clicks last-week.csv --output bought
   tidemill evaluate churn@7 customers --json`,
-		Args: argCountValidator(2, 2, "MODEL[@V]", "FILE|TOPIC"),
+		Args: argCountValidator(1, 2, "MODEL[@V]", "FILE|TOPIC"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if _, _, err := parse.ModelVersionRef(given[0]); err != nil && !exported.ArgumentNamesFile(given[0]) {
 				return err
@@ -113,7 +121,10 @@ minute for 1,000.`,
 			if err := f.check(cmd); err != nil {
 				return err
 			}
-			f.rows.Model, f.rows.Path, f.rows.Stdin, f.rows.Console = given[0], given[1], a.in, a.console()
+			if len(given) > 1 {
+				f.rows.Path = given[1]
+			}
+			f.rows.Model, f.rows.Stdin, f.rows.Console = given[0], a.in, a.console()
 			e, err := predict.Evaluate(cmd.Context(), f.rows, f.Options)
 			if err != nil {
 				return err

@@ -33,6 +33,10 @@ predict. For each row, the first part shows the columns that the model computed 
 number of payments in the last hour), the time up to which windowed aggregates are current, and the
 prediction.
 
+A row that is no newer than the topic's newest event is a past event. It is found in the topic by its
+time and its other columns, and gets the aggregates and joined columns that it had there. The command
+fails if the topic no longer holds the rows that these need.
+
 The second part shows each column's contribution to the prediction (Shapley values). The base value
 is the mean output on a sample of the topic's recent rows. The base value and the contributions add
 up to the log-odds of the named class, or to the predicted number. A third part shows the words of
@@ -77,6 +81,7 @@ a text that change the prediction the most.`,
 		},
 	}
 	addTargetNodeFlags(cmd, &r.Target)
+	addStreamFlags(cmd, &r.Target, &r.StreamURL)
 	addPredictRequestFlags(cmd, &r)
 	cmd.ValidArgsFunction = jobNameCompleter(&r.Target)
 	return cmd

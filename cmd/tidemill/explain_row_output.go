@@ -43,6 +43,9 @@ func (a *app) printExplainedRow(e *predict.Explanation) error {
 		}
 		lines = append(lines, []string{"windowed aggregates", upTo})
 	}
+	if e.Past {
+		lines = append(lines, []string{"computed columns", "are those that the event had at its time"})
+	}
 	display.PrintTable(a.out, nil, lines)
 	showColumnContributions(a.out, s)
 	showWordContributions(a.out, s.Words)

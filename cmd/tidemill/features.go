@@ -35,11 +35,15 @@ Without TOPIC or FILE, the job's own topic is read. A name with a file extension
 taken as a file, as is a quoted pattern, or a folder with a slash. The windows of a file that is not
 in time order are computed by time. The table keeps the file's order, unless it gets rows of 0.
 
+If the statement takes its label from another topic, rows that lack the label get it from that topic
+or from --labels. It is null if the data ends before the row's interval does.
+
 The extension of --output selects Parquet, Arrow or CSV. If the input already has a column with the
 name of a count, sum or mean, that column is kept. An expression replaces an input column of the
 same name.`,
 		Example: `  tidemill features fraud.yaml payments --output payments.parquet
-  tidemill features fraud.yaml payments.csv --output table.csv`,
+  tidemill features fraud.yaml payments.csv --output table.csv
+  tidemill features fraud.sql payments.csv --labels chargebacks.csv --output table.csv`,
 		Args: argCountValidator(1, 2, "JOB.yaml"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if o.Output == "" {
@@ -60,6 +64,7 @@ same name.`,
 	fl := cmd.Flags()
 	fl.StringVar(&o.Output, "output", "", "table to write: a name that ends in .parquet, .arrow or .csv")
 	addJoinFlag(cmd, &o.Join, joinTopicHelp)
+	addLabelsFlag(cmd, &o.Labels)
 	addStreamClientFlags(cmd, &o.Target, &o.StreamURL)
 	fl.StringVar(&format, "format", "", "format of FILE: "+formatHelp)
 	addTextLayoutFlags(cmd, &o.Read)

@@ -76,6 +76,7 @@ item's probability. In csv, a list is written in JSON, or as its only element.`,
 	addTextLayoutFlags(cmd, &r.Read)
 	cmd.Flags().StringVar(&output, "output", "", "write the rows with their predictions to this table instead: .csv, .parquet or .arrow")
 	cmd.Flags().BoolVar(&r.Replay, "replay", false, "compute windowed aggregates along the rows, so that each row counts the earlier ones")
+	addLabelsFlag(cmd, &r.Labels)
 	cmd.Flags().IntVar(&next, "next", 0, "forecast this many next steps of each live series; --file then has the planned columns")
 	addQuantilesFlag(cmd, &r.Quantiles, "for a regression, also return these quantiles of the label, such as 0.1,0.9")
 	cmd.Flags().BoolVar(&r.Stale, "stale", false, "answer rows beyond a forecast's horizon, and mark them as stale")
@@ -88,6 +89,11 @@ item's probability. In csv, a list is written in JSON, or as its only element.`,
 func addQuantilesFlag(cmd *cobra.Command, levels *[]float64, usage string) {
 	cmd.Flags().Float64SliceVar(levels, "quantiles", nil, usage)
 	cmd.Flags().Lookup("quantiles").DefValue = "" // otherwise the help would show [] as the default
+}
+
+// addLabelsFlag adds the flag that names the labels of a label join.
+func addLabelsFlag(cmd *cobra.Command, labels *string) {
+	cmd.Flags().StringVar(labels, "labels", "", "file or topic with the labels of a label join (default: the topic in the statement)")
 }
 
 // addPredictRequestFlags adds the flags that select a serving node and the rows to send to it.

@@ -124,16 +124,8 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 	default:
 		cfg.Rows, cfg.Appended, err = in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: rows})
 	}
-	switch {
-	case err != nil || joined == nil:
-	case in.Labels != "":
-		cfg.Labels, err = in.readLabels(ctx)
-	case joined.Join.Labels == joined.Join.Rows:
-		cfg.Labels = cfg.Rows
-	default:
-		if cfg.Labels, _, err = in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: joined.Join.Labels}); err != nil {
-			err = fmt.Errorf("the labels of %s (--labels names a file with them): %w", joined.Name, err)
-		}
+	if err == nil && joined != nil {
+		cfg.Labels, err = in.labelsOf(ctx, joined.Name, joined.Join, cfg.Rows)
 	}
 	if err != nil {
 		return err
@@ -225,6 +217,34 @@ func (in *resolver) readEvents(ctx context.Context, name string, first *backtest
 		cfg.InferredTime = job
 	}
 	return nil
+}
+
+// JoinLabels prepares the labels that a join gives events, outside a backtest. Of the options it needs those that find the labels. zone is
+// the job's time.zone.
+func JoinLabels(ctx context.Context, o Options, j *backtest.Join, events rowset.Set, zone string) (*backtest.Labeller, error) {
+	in := &resolver{Options: o}
+	in.Read.Format = "" // --format describes the events
+	defer in.close()
+	labels, err := in.labelsOf(ctx, events.Name, j, events)
+	if err != nil {
+		return nil, err
+	}
+	return j.NewLabeller(ctx, events, labels, zone)
+}
+
+// labelsOf returns the rows from which a join takes the labels of events. name is that of their owner in messages.
+func (in *resolver) labelsOf(ctx context.Context, name string, j *backtest.Join, events rowset.Set) (rowset.Set, error) {
+	switch {
+	case in.Labels != "":
+		return in.readLabels(ctx)
+	case j.Labels == j.Rows:
+		return events, nil
+	}
+	labels, _, err := in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: j.Labels})
+	if err != nil {
+		err = fmt.Errorf("the labels of %s (--labels names a file with them): %w", name, err)
+	}
+	return labels, err
 }
 
 // readLabels returns the rows of the file or topic in --labels.

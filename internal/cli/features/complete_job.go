@@ -77,7 +77,7 @@ func submitOffline(ctx context.Context, doc *spec.Document, text []byte, l *jobI
 		}
 	}
 	topic := l.topic
-	if topic == nil || l.join != nil {
+	if topic == nil || l.join != nil || l.labeller != nil {
 		stream := mem.New(mem.Config{})
 		defer stream.Close()
 		if topic, err = copyFirstRows(ctx, stream, l); err != nil {

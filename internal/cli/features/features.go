@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -31,9 +30,10 @@ type Options struct {
 	Job   string // path of the job file, or "-" for Stdin
 	Stdin io.Reader
 	// Input names a file or a topic. If it is empty, the job's own topic is read.
-	Input string
-	Read  file.Options // settings for reading Input if that is a file
-	Join  []string     // values of --join
+	Input  string
+	Read   file.Options // settings for reading Input if that is a file
+	Join   []string     // values of --join
+	Labels string       // file or topic with the labels of a label join; "" means the topic in the statement
 	// Output is the path of the table. Its extension selects the format.
 	Output     string
 	NewParquet input.NewParquetWriterFunc
@@ -99,18 +99,8 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if t, err := sql.Translate(text, o.Job); err == nil {
 		statement = t.Rows()
 	}
-	if statement != nil && statement.Label == "" && o.Input == "" { // the pipe's topic exists only once the statement is submitted
-		if events, err := statement.EventInputSpec(); err == nil && events.Stream.Kafka == nil {
-			o.Input = statement.Topic
-		}
-	}
-	var l *jobInput
-	if _, err := file.FormatFromExtension(o.Input); err == nil || o.Read.Format != "" || strings.ContainsAny(o.Input, `/\*`) || file.IsLog(o.Input) {
-		l, err = openFileRows(ctx, &o, doc)
-		if err != nil {
-			return nil, err
-		}
-	} else if l, err = openTopicRows(ctx, o.Console, &o.Target, o.StreamURL, o.Input, doc); err != nil {
+	l, err := openInput(ctx, &o, statement, doc)
+	if err != nil {
 		return nil, err
 	}
 	defer l.close()
@@ -122,6 +112,12 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if join != nil {
 		joined = colname.ListFromSchema(join.Schema)[l.Schema.NumFields():]
 		l.join, l.Set = join, join.Rows(l.Set)
+	}
+	if err := joinLabels(ctx, &o, statement, doc, l); err != nil {
+		return nil, err
+	}
+	if l.labeller != nil {
+		joined = append(joined, statement.Label)
 	}
 	inferred, err := completeJob(ctx, doc, data, l)
 	if err != nil {

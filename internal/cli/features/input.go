@@ -3,7 +3,9 @@ package features
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -20,8 +22,11 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/node/backtest"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
 // jobInput is the file or the topic that "tidemill features" reads. Its rows can be scanned repeatedly, either all together or by
@@ -30,10 +35,11 @@ type jobInput struct {
 	// The embedded Set scans all rows of the input, one partition after another.
 	rowset.Set
 	partitions []partition
-	topic      source.Topic    // the topic that is read; nil if the input is a file
-	topicInfo  source.Info     // the topic's schema and offsets when it was opened
-	join       *joinfiles.Join // adds the columns of joined tables; nil if the job joins no table
-	userNotes  []string        // notes for the user on how the file was read and sorted
+	topic      source.Topic       // the topic that is read; nil if the input is a file
+	topicInfo  source.Info        // the topic's schema and offsets when it was opened
+	join       *joinfiles.Join    // adds the columns of joined tables; nil if the job joins no table
+	labeller   *backtest.Labeller // adds the label of a label join; nil if the rows need none
+	userNotes  []string           // notes for the user on how the file was read and sorted
 	close      func()
 }
 
@@ -47,6 +53,35 @@ type partition struct {
 	// describeRowPosition returns the position of a row for use in messages. row is its index in the current batch of a scan, and
 	// before is the number of rows in the earlier batches.
 	describeRowPosition func(before, row int64) string
+}
+
+// openInput opens the file or topic in o.Input. statement is nil unless the job is a statement with a pipe. By default such a job reads
+// the pipe's input. One with a label join reads the pipe's own topic instead, once the statement has been submitted.
+func openInput(ctx context.Context, o *Options, statement *sql.Rows, doc *spec.Document) (*jobInput, error) {
+	if _, err := file.FormatFromExtension(o.Input); err == nil || o.Read.Format != "" || strings.ContainsAny(o.Input, `/\*`) || file.IsLog(o.Input) {
+		return openFileRows(ctx, o, doc)
+	}
+	name := o.Input
+	if statement != nil && name == "" {
+		if events, err := statement.EventInputSpec(); err == nil && events.Stream.Kafka == nil {
+			name = statement.Topic
+		}
+		if statement.Label != "" && o.Labels == "" {
+			if l, err := openTopicRows(ctx, o.Console, &o.Target, o.StreamURL, "", doc); !errors.Is(err, tidemill.ErrNotFound) {
+				return l, err
+			}
+		}
+	}
+	return openTopicRows(ctx, o.Console, &o.Target, o.StreamURL, name, doc)
+}
+
+// withJoins returns rows of the input with the columns of joined tables, and with the joined label.
+func (l *jobInput) withJoins(rows rowset.Set) rowset.Set {
+	rows = l.join.Rows(rows)
+	if l.labeller == nil {
+		return rows
+	}
+	return rows.Map(l.labeller.Schema, l.labeller.Apply)
 }
 
 // openFileRows reads o.Input as one partition, in the order in which a job reads it.
@@ -177,7 +212,7 @@ func (l *jobInput) preparePartitions(s *tidemill.Spec) error {
 		l.partitions = []partition{l.mergedPartitions(*s)}
 	}
 	for p := range l.partitions {
-		l.partitions[p].Set = l.join.Rows(l.partitions[p].Set)
+		l.partitions[p].Set = l.withJoins(l.partitions[p].Set)
 	}
 	if !zerofill.Wanted(s) {
 		return nil
@@ -204,11 +239,10 @@ func (l *jobInput) sampler(ctx context.Context, spread bool) updates.SampleFunc 
 		}
 		var readErr, joinErr error
 		join := func(rows arrow.RecordBatch) {
-			joined, err := l.join.Apply(rows)
-			if err == nil {
+			err := l.withJoins(rowset.OfBatch(l.Name, rows)).Scan(ctx, func(joined arrow.RecordBatch) error {
 				give(joined)
-				joined.Release()
-			}
+				return nil
+			})
 			joinErr = cmp.Or(joinErr, err)
 		}
 		if spread {

@@ -2,11 +2,16 @@ package features
 
 import (
 	"context"
+	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/backtestinput"
 	"github.com/tidemill/tidemill/internal/cli/joinfiles"
 	"github.com/tidemill/tidemill/internal/input/rowset"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/node/backtest"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
@@ -41,4 +46,37 @@ func readJoins(ctx context.Context, o *Options, statement *sql.Rows, job *tidemi
 		err = files.Check(ctx, j, events)
 	}
 	return j, files.Notes, err
+}
+
+// joinLabels gives the rows the label of the statement's label join, unless they have it and o.Labels is empty. If the label topic cannot be
+// read and no window needs the label, it only adds a note.
+func joinLabels(ctx context.Context, o *Options, statement *sql.Rows, doc *spec.Document, l *jobInput) error {
+	if statement == nil || statement.Label == "" {
+		if o.Labels != "" {
+			return tidemill.Invalid("--labels is for a statement with a label join, and %s is none", "leave it out", o.Job)
+		}
+		return nil
+	}
+	if !doc.Says("label.delay") { // as at a submit
+		doc.Change(func(s *tidemill.Spec) { s.Label.Delay = tidemill.Delay{Time: statement.Within} })
+	}
+	if o.Labels == "" && l.Schema.HasField(statement.Label) {
+		return nil
+	}
+	pipe, err := statement.Pipe()
+	if err != nil {
+		return err
+	}
+	s, from := doc.Spec, backtestinput.Options{Labels: o.Labels, Read: o.Read, Target: o.Target, StreamURL: o.StreamURL, Console: o.Console}
+	labeller, err := backtestinput.JoinLabels(ctx, from, backtest.JoinOfPipe(pipe, statement.Topic, s.Rules), l.Set, s.Time.Zone)
+	switch {
+	case err == nil:
+		l.labeller, l.Set = labeller, l.Map(labeller.Schema, labeller.Apply)
+		l.userNotes = append(l.userNotes, labeller.Notes...)
+	case o.Labels == "" && !slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return windowed.DependsOnLabel(s, &m) }):
+		l.userNotes = append(l.userNotes, "the table lacks the label: "+err.Error())
+	default:
+		return err
+	}
+	return nil
 }

@@ -26,11 +26,15 @@ type Explanation struct {
 	// Columns holds the values of the computed columns, in the job's order.
 	Columns json.RawMessage `json:"columns"`
 	// MemoryThrough is the append time of the newest row that the windowed aggregates include. It is null if the model has
-	// none.
+	// none, and for a past event.
 	MemoryThrough *time.Time `json:"memory_through"`
 	// Stale is true if the windowed aggregates are no longer updated, or the version is older than the node's
 	// --max-staleness.
-	Stale      bool `json:"stale,omitempty"`
+	Stale bool `json:"stale,omitempty"`
+	// Past is true if the row is a past event, and Columns holds the values that it had then. Inexact is true if it may be one, and these
+	// values could not be read.
+	Past       bool `json:"past,omitempty"`
+	Inexact    bool `json:"inexact,omitempty"`
 	Prediction any  `json:"prediction"` // a probability, a number, or one probability per class
 	// Contributions holds the contribution of each column, the largest first. Together with the base value they add up to
 	// the score. The score is the log-odds of a binary model, each class's score relative to the mean over classes, or the
@@ -55,6 +59,8 @@ type Contribution struct {
 	Value  any    `json:"contribution"` // the contribution: one number, or a list with one number per class
 }
 
+var errNotInTopic = errors.New("they are not among the topic's rows")
+
 // explainedRows is the number of rows per request for contributions. It is small because each row takes as long as
 // thousands of predictions.
 const explainedRows = 16
@@ -68,17 +74,22 @@ func Explain(ctx context.Context, o Options, each func(*Explanation) error) erro
 	}
 	defer q.close()
 	q.explains = true
-	var explain func([]string, file.Chunk) error
-	return q.forEachInputChunk(ctx, func(columns []string, c file.Chunk) error {
-		if explain == nil { // The explainer is created here, because the version's signature is not known before the first chunk.
-			explain = q.newExplainFunc(ctx, each)
+	p := pastExplainer{modelSession: q}
+	err = q.forEachInputChunk(ctx, func(_ []string, c file.Chunk) error {
+		if p.explain == nil { // The explainer is created here, because the version's signature is not known before the first chunk.
+			p.explain = q.newExplainFunc(ctx, each)
 		}
-		return explain(columns, c)
+		return p.add(ctx, c)
 	})
+	if err != nil {
+		return err
+	}
+	return p.flush(ctx)
 }
 
 // newExplainFunc returns a function that explains a chunk of rows. If the node refuses a request, the function retries with less detail.
-func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanation) error) func([]string, file.Chunk) error {
+// Its argument past says that the rows have the values that they had as past events.
+func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanation) error) func(c file.Chunk, past bool) error {
 	var made []string
 	for _, c := range q.signature.Makes {
 		made = append(made, c.Name)
@@ -88,23 +99,26 @@ func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanatio
 	if slices.Contains(made, oipclient.Contributing) {
 		detail = oipclient.NoDetail
 	}
-	request := func(columns []string, part arrow.RecordBatch) (*oipclient.ExplainedPredictions, error) {
+	request := func(part arrow.RecordBatch, past bool) (*oipclient.ExplainedPredictions, error) {
 		ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
 		defer cancel()
-		version := q.version
-		if q.pins {
+		version, columns := q.version, q.signature.Columns(part.Schema())
+		if q.pins || past {
 			version = q.pinned.Name()
+		}
+		if !past {
+			ctx = q.fillingNulls(ctx)
 		}
 		e, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (*oipclient.ExplainedPredictions, error) {
 			return q.client.Explain(ctx, q.model, version, columns, part, made, detail)
 		})
-		if err == nil && q.pins {
+		if err == nil && (q.pins || past) {
 			err = q.pinned.CheckResponseVersion(e.Version)
 		}
 		return e, err
 	}
-	noted := false
-	return func(columns []string, c file.Chunk) error {
+	noted, notedInexact := false, false
+	return func(c file.Chunk, past bool) error {
 		var err error
 		if c.Rows, err = q.parseListColumns(c); err != nil {
 			return err
@@ -112,13 +126,13 @@ func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanatio
 		defer c.Rows.Release()
 		for from := int64(0); from < c.Rows.NumRows(); from += explainedRows {
 			part := file.Chunk{First: c.First + from, Rows: c.Rows.NewSlice(from, min(from+explainedRows, c.Rows.NumRows()))}
-			e, err := request(columns, part.Rows)
+			e, err := request(part.Rows, past)
 			// Retry a refused request with less detail. A refusal means that the node or the version is too old for the
 			// requested detail, or that the row is invalid. A model with a catalogue has no explanation besides its output why.
 			for detail > oipclient.NoDetail && !q.signature.HasCatalogue() && errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) {
 				why := err
 				detail--
-				if e, err = request(columns, part.Rows); err == nil && detail == oipclient.NoDetail {
+				if e, err = request(part.Rows, past); err == nil && detail == oipclient.NoDetail {
 					q.Console.Notef("the contributions of the columns are not available: %v", rpc.FromStatus(why))
 				}
 			}
@@ -126,8 +140,12 @@ func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanatio
 				noted = true
 				q.Console.Notef("the serving node cannot read recent rows of the topic, so contributions compare with its first rows")
 			}
+			if err == nil && e.Past && !notedInexact {
+				notedInexact = true
+				q.Console.Notef("past events cannot be explained with the values that they had, so their windowed aggregates may be wrong: %v", cmp.Or(q.noHistory, errNotInTopic))
+			}
 			if err == nil {
-				err = forEachExplanation(e, part, each)
+				err = forEachExplanation(e, part, past, each)
 			} else {
 				err = q.explainUnreachable(ctx, err)
 			}
@@ -187,13 +205,13 @@ func rowScoreContributions(e *oipclient.ExplainedPredictions, i int) (all []Cont
 }
 
 // forEachExplanation calls the function each once per row of a chunk, with the row's explanation. It then releases e.
-func forEachExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, each func(*Explanation) error) error {
+func forEachExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, past bool, each func(*Explanation) error) error {
 	defer e.Made.Release()
 	if err := checkPredictionCount(e.PredictionResponse, c); err != nil {
 		return err
 	}
 	for i := range int(c.Rows.NumRows()) {
-		if err := each(explainRow(e, c, i)); err != nil {
+		if err := each(explainRow(e, c, i, past)); err != nil {
 			return err
 		}
 	}
@@ -201,9 +219,10 @@ func forEachExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, each fu
 }
 
 // explainRow returns the explanation of row i of a chunk.
-func explainRow(e *oipclient.ExplainedPredictions, c file.Chunk, i int) *Explanation {
+func explainRow(e *oipclient.ExplainedPredictions, c file.Chunk, i int, past bool) *Explanation {
 	out := Explanation{Row: c.First + int64(i), Version: e.Version, Columns: rows.AppendJSON(nil, e.Made, i), Stale: e.Stale, Prediction: predictionAsJSON(e.PredictionResponse, i)}
-	if !e.MemoryThrough.IsZero() {
+	out.Past, out.Inexact = past, e.Past
+	if !e.MemoryThrough.IsZero() && !past {
 		at := e.MemoryThrough.UTC()
 		out.MemoryThrough = &at
 	}

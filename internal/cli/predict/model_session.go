@@ -43,6 +43,7 @@ type modelSession struct {
 
 	named     []string                 // named outputs to request besides the prediction
 	explains  bool                     // whether the requests are for explanations
+	noHistory error                    // why the values of past events cannot be read for explanations, if that has been tried
 	pins      bool                     // whether one stored version answers all rows
 	pinned    *oipclient.PinnedVersion // the version that predicts all rows, if the session pins one; set by describe
 	signature oipclient.ModelMetadata  // the version's inputs and computed columns; set by describe
@@ -162,6 +163,7 @@ func (q *modelSession) predictChunk(ctx context.Context, columns []string, c fil
 		return oipclient.PredictionResponse{}, err
 	}
 	defer c.Rows.Release()
+	ctx = q.fillingNulls(ctx)
 	if q.pins {
 		ans, err := q.pinned.Predict(ctx, c.Rows, q.named...)
 		return ans, q.explainUnreachable(ctx, err)

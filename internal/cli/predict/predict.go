@@ -46,6 +46,8 @@ type Options struct {
 	Read   file.Options
 	// Join holds the values of --join.
 	Join []string
+	// Labels names the file or topic with the labels of the job's label join. If it is empty, the topic in the statement is read.
+	Labels string
 	// Replay, if true, computes windowed aggregates from the input itself, so that a row's aggregates include the input
 	// rows before it. A model with incidents also counts these rows.
 	Replay bool
@@ -191,6 +193,9 @@ func openSessionAndInput(ctx context.Context, o *Options) (context.Context, *mod
 	if len(o.Rows) > 0 && o.Path != "" {
 		return ctx, nil, tidemill.Invalid("--row and --file cannot be combined", "give one or the other")
 	}
+	if o.Labels != "" && !o.Replay {
+		return ctx, nil, tidemill.Invalid("--labels needs --replay", "add it: only a replay computes windows over the label")
+	}
 	named, err := predict.QuantileOutputNames(o.Quantiles)
 	if err != nil {
 		return ctx, nil, err
@@ -208,10 +213,16 @@ func openSessionAndInput(ctx context.Context, o *Options) (context.Context, *mod
 		return ctx, nil, err
 	}
 	q.pins = o.Replay || len(o.Join) > 0 || o.Path != "" && o.Path != "-"
-	if !o.Replay && len(o.Join) == 0 {
-		ctx = metadata.AppendToOutgoingContext(ctx, tensor.FillNullsHeader, "true")
-	}
 	return ctx, q, nil
+}
+
+// fillingNulls returns the context for requests whose null aggregates and joined columns the replica computes. It does not if this
+// program has computed them.
+func (q *modelSession) fillingNulls(ctx context.Context) context.Context {
+	if q.Replay || len(q.Join) > 0 {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, tensor.FillNullsHeader, "true")
 }
 
 // forEachInputChunk reads the input, and calls send with each chunk of rows and the names of the columns that the model takes.

@@ -163,6 +163,17 @@ func (q *modelSession) replayInputThroughWindows(ctx context.Context, send func(
 	if t, err = q.joinRequests(ctx, &r, t); err != nil {
 		return err
 	}
+	if q.Labels != "" || slices.ContainsFunc(windowed.Columns(r.Spec), func(m tidemill.MemorySpec) bool {
+		return windowed.DependsOnLabel(r.Spec, &m) && !t.Schema.HasField(m.Name)
+	}) {
+		t, err = q.joinLabels(ctx, &r, t)
+	}
+	if err != nil && q.Labels != "" {
+		return err
+	}
+	if err != nil {
+		r.AddNote("the rows have no labels, so they do not count in windows over the label: %v", err)
+	}
 	err = r.ReplayAllTableRows(ctx, t, numberRows(send))
 	q.Console.NoteAll(r.Notes)
 	return err

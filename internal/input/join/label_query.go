@@ -58,11 +58,18 @@ type Query struct {
 }
 
 // Column returns the label column for results of Set.AggregateLabelsInWindow. The caller releases it.
-func (q *Query) Column(results []float64) arrow.Array {
+func (q *Query) Column(results []float64) arrow.Array { return q.ColumnWithNulls(results, nil) }
+
+// ColumnWithNulls is like Column, and makes the label null where unknown is true. unknown may be nil.
+func (q *Query) ColumnWithNulls(results []float64, unknown []bool) arrow.Array {
 	b := array.NewBuilder(memory.DefaultAllocator, q.Function.Type())
 	defer b.Release()
 	b.Reserve(len(results))
-	for _, v := range results {
+	for i, v := range results {
+		if unknown != nil && unknown[i] {
+			b.AppendNull()
+			continue
+		}
 		if math.IsNaN(v) && q.HasDefault {
 			v = q.Default
 		}

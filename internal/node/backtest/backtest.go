@@ -234,7 +234,7 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	if r.labels.Rows() == 0 {
 		return tidemill.Invalid("%s has no rows, so every label would be false", "name the labels in --labels", cfg.Labels.Name)
 	}
-	j, err := newJoiner(r.join, h, r.labels)
+	j, err := newJoiner(r.join, h.Set(h.source.Name), r.labels)
 	if err == nil {
 		r.schema = j.schema
 	}
@@ -335,13 +335,13 @@ func (r *backtestRun) excludeRowsAwaitingLabels() error {
 func (r *backtestRun) scanFirstRows(ctx context.Context, n int64, f func(arrow.RecordBatch, []int64) error) (err error) {
 	var labels *joiner
 	if r.join != nil {
-		labels, err = newJoiner(r.join, r.history, r.labels)
+		labels, err = newJoiner(r.join, r.history.Set(r.history.source.Name), r.labels)
 	}
 	for reader := r.history.Reader(); n > 0 && err == nil; {
 		var rec arrow.RecordBatch
 		var times []int64
 		if rec, times, err = reader.Next(); err == nil && labels != nil {
-			rec, err = labels.join(rec, times)
+			rec, err = labels.join(rec, times, nil)
 		}
 		if err == nil {
 			k := min(n, rec.NumRows())

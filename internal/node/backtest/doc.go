@@ -11,6 +11,7 @@
 //	external_sort.go        sorts rows by time on disk
 //	past_rows.go            the sorted rows, their time column, and positions in them
 //	label_join.go           adds labels from another topic
+//	label_rows.go           the same join for the other commands
 //	contender.go            completes jobs and model files as submit and import do
 //	backtest.go             the replay
 //	contender_run.go        replays one contender; row_queue.go holds its rows until their labels arrive

@@ -32,16 +32,27 @@ type Join struct {
 }
 
 // labelJoinOf returns the label join in the query of a SQL job.
-func labelJoinOf(rows *sql.Rows) (*Join, error) {
+func labelJoinOf(rows *sql.Rows, rules int) (*Join, error) {
 	pipe, err := rows.Pipe()
 	if err != nil {
 		return nil, err
 	}
-	l := pipe.Items[slices.IndexFunc(pipe.Items, func(it sql.PipeSelectItem) bool { return it.Later != nil })].Later
-	return &Join{
-		Rows: rows.Topic, Labels: l.Topic, column: rows.Label, key: l.Key, time: l.Time, rowKey: l.RowKey, rowTime: l.RowTime,
-		within: l.Within, window: l.Window(rows.Topic), query: l.Query, warning: l.SelfMatchWarning(rows.Topic),
-	}, nil
+	return JoinOfPipe(pipe, rows.Topic, rules), nil
+}
+
+// JoinOfPipe returns the label join of a pipe that reads the topic events, or nil if it has none. rules is the job's edition.
+func JoinOfPipe(pipe *sql.Pipe, events string, rules int) *Join {
+	at := slices.IndexFunc(pipe.Items, func(it sql.PipeSelectItem) bool { return it.Later != nil })
+	if at < 0 {
+		return nil
+	}
+	l := pipe.Items[at].Later
+	j := &Join{
+		Rows: events, Labels: l.Topic, column: pipe.Items[at].Name, key: l.Key, time: l.Time, rowKey: l.RowKey, rowTime: l.RowTime,
+		within: l.Within, window: l.Window(events), query: l.Query, warning: l.SelfMatchWarning(events),
+	}
+	j.query.Rules = rules
+	return j
 }
 
 // A joiner adds labels to rows that arrive in time order. It keeps the labels of one join interval in memory.
@@ -56,29 +67,29 @@ type joiner struct {
 	labeller    *join.Reader
 }
 
-func newJoiner(j *Join, events, labels *pastRows) (*joiner, error) {
+func newJoiner(j *Join, events rowset.Set, labels *pastRows) (*joiner, error) {
 	key, err := findColumn(labels.Schema(), labels.source.Name, j.key)
 	if err != nil {
 		return nil, err
 	}
-	rowKey, err := findColumn(events.Schema(), events.source.Name, j.rowKey)
+	rowKey, err := findColumn(events.Schema, events.Name, j.rowKey)
 	if err != nil {
 		return nil, err
 	}
 	a, _ := expr.TypeOf(key.Type)
 	if b, _ := expr.TypeOf(rowKey.Type); a != b {
 		return nil, tidemill.Invalid("column %q of %s is %s, and column %q of %s is %s, so no label would be found", "give both the same type",
-			key.Name, labels.source.Name, a, rowKey.Name, events.source.Name, b)
+			key.Name, labels.source.Name, a, rowKey.Name, events.Name, b)
 	}
 	out := &joiner{
 		reader: labels.Reader(), newest: math.MinInt64, labels: join.Set{Window: j.window, Function: j.query.Function}, query: &j.query,
-		key: labels.Schema().FieldIndices(key.Name)[0], rowKey: events.Schema().FieldIndices(rowKey.Name)[0],
+		key: labels.Schema().FieldIndices(key.Name)[0], rowKey: events.Schema.FieldIndices(rowKey.Name)[0],
 	}
 	if out.labeller, err = join.NewReader(&j.query, labels.Schema()); err != nil {
 		return nil, err
 	}
 	var fields []arrow.Field
-	for i, f := range events.Schema().Fields() {
+	for i, f := range events.Schema.Fields() {
 		if f.Name != j.column {
 			fields, out.kept = append(fields, f), append(out.kept, i)
 		}
@@ -87,8 +98,8 @@ func newJoiner(j *Join, events, labels *pastRows) (*joiner, error) {
 	return out, nil
 }
 
-// join returns rec with the label column added.
-func (j *joiner) join(rec arrow.RecordBatch, times []int64) (arrow.RecordBatch, error) {
+// join returns rec with the label column added. The label is null where unknown is true; unknown may be nil.
+func (j *joiner) join(rec arrow.RecordBatch, times []int64, unknown []bool) (arrow.RecordBatch, error) {
 	for j.reader != nil && j.newest <= times[len(times)-1]+j.labels.Within {
 		if err := j.readLabels(); err != nil {
 			return nil, err
@@ -103,7 +114,7 @@ func (j *joiner) join(rec arrow.RecordBatch, times []int64) (arrow.RecordBatch, 
 	for _, i := range j.kept {
 		columns = append(columns, rec.Column(i))
 	}
-	return array.NewRecordBatch(j.schema, append(columns, j.query.Column(results)), rec.NumRows()), nil
+	return array.NewRecordBatch(j.schema, append(columns, j.query.ColumnWithNulls(results, unknown)), rec.NumRows()), nil
 }
 
 func (j *joiner) readLabels() error {
@@ -137,6 +148,11 @@ func (j *Join) sameDefinition(other *Join) bool {
 // By chance they are all absent once in e^12 histories.
 const minMissedLabels = 12
 
+// labelsSeemCutOff reports whether too many rows are bare, that is, come after the last label. covered is the number of rows before it.
+func labelsSeemCutOff(bare, covered, labels int64) bool {
+	return bare > 0 && float64(bare)*float64(labels) >= minMissedLabels*float64(max(1, covered))
+}
+
 // noteLabelsEndEarly adds a note if the labels end so long before the rows that they seem to have been cut off. The
 // arguments are the times of the last row and the last label.
 func (r *backtestRun) noteLabelsEndEarly(lastRow, lastLabel int64) error {
@@ -148,7 +164,7 @@ func (r *backtestRun) noteLabelsEndEarly(lastRow, lastLabel int64) error {
 	if err != nil {
 		return err
 	}
-	if bare := min(settled, r.until) - covered; bare > 0 && float64(bare)*float64(r.labels.Rows()) >= minMissedLabels*float64(max(1, covered)) {
+	if bare := min(settled, r.until) - covered; labelsSeemCutOff(bare, covered, r.labels.Rows()) {
 		r.note("the labels end early, at %s: the %d later rows count as having none. If their labels are only missing from %s, end the backtest with --until %s",
 			unixMilliToUTC(lastLabel).Format(time.RFC3339), bare, r.cfg.Labels.Name, unixMilliToUTC(lastLabel-r.join.within.Milliseconds()).Format(time.RFC3339))
 	}

@@ -2,7 +2,8 @@
 //
 // A [Replay] reads a topic or a table as the version's job would. It leaves out the rows that the job's condition excludes, and gives
 // each other row the windowed aggregates that it had when it happened. An [Evaluator] has one stored version predict these rows, and
-// computes the metrics of package evalmetrics and the importance of package attribution.
+// computes the metrics of package evalmetrics and the importance of package attribution. A [History] gives single past events the values
+// that they had.
 //
 // Invariant: a row's aggregates cover the row itself and the rows before it, each exactly once. This also holds for a table whose rows
 // are in the topic too.

@@ -36,7 +36,7 @@ type Options struct {
 	Goals      []evalmetrics.Goal
 	Importance bool
 	Quantiles  []float64 // levels of the quantiles to measure; nil means evalmetrics.DefaultQuantileLevels, if the model has quantiles
-	All        bool      // if set, rows of the job's topic that the version was trained on are counted too
+	All        bool      // if set, the rows that the version was trained on, and those within the label delay after them, count too
 
 	// ImportanceOptional is true if a task without column importance is to ignore Importance, and not to refuse it.
 	ImportanceOptional bool
@@ -71,7 +71,10 @@ type Evaluation struct {
 	// in Result.
 	Unlabelled int64 `json:"unlabelled"`
 	SkipCounts
-	Refused int64 `json:"refused,omitempty"` // number of topic rows with a value that the model cannot accept
+	// TooRecent counts the labelled rows that were left out because they come less than LabelDelay after the version's newest label.
+	TooRecent  int64  `json:"too_recent,omitempty"`
+	LabelDelay string `json:"label_delay,omitempty"` // set if the metrics are those at the job's label delay
+	Refused    int64  `json:"refused,omitempty"`     // number of topic rows with a value that the model cannot accept
 	// Stale counts the rows in Result that lie more than the label delay after the newest label of a job's series.
 	Stale int64  `json:"stale,omitempty"`
 	Where string `json:"where,omitempty"` // the job's where condition
@@ -98,6 +101,7 @@ func (e *Evaluation) SkipMessagesAndNotes(count func(int64) string) []string {
 	} else {
 		add(e.Unlabelled, "have no label that the model knows")
 	}
+	add(e.TooRecent, "are left out: the version's newest label had not arrived at their time (label delay "+e.LabelDelay+"); --all includes them")
 	add(e.Excluded, "are excluded by the job's condition: "+e.Where)
 	add(e.Untimed, "have no time, which the model's windows need")
 	add(e.Repeated, "repeat the id of an earlier row")
@@ -126,7 +130,7 @@ type Evaluator struct {
 	CountsRows bool
 	// NewMeter is that of the job's task: tasks.Of(Spec).NewMeter.
 	NewMeter func(*Evaluator) (Meter, error)
-	// Join returns a table with the joined columns that the job reads. It may be nil.
+	// Join returns a table with the joined columns that the job reads, and with its joined label. It may be nil.
 	Join func(rowset.Set) (rowset.Set, error)
 	// Inputs returns the columns that Predict reads from rows with the given schema.
 	Inputs func(*arrow.Schema) []string
@@ -146,7 +150,8 @@ type Evaluator struct {
 	sample             *attribution.Sample
 	clock              *feature.Clock // reads event times; set only if rows may be from the version's training period
 	meter              Meter
-	trainingPeriodRows int64 // number of rows from the period that the version was trained on
+	delayed            *delayFilter // nil if no row is left out for the label delay
+	trainingPeriodRows int64        // number of rows from the period that the version was trained on
 	// inLearnedRows is true while rows of the job's topic are read that the version has learned.
 	inLearnedRows bool
 }
@@ -170,7 +175,10 @@ func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation
 		return e.EvaluateTable(ctx, e.Table(l))
 	}
 	from := l.ClampCutToStoredRows(e.Version.Cut.OfTopic(name, name, e.Version.Origins))
+	e.applyLabelDelay(l.Info.Schema, from.Rows())
 	switch trained := from.Rows() - l.Info.First.Rows(); {
+	case e.delayed != nil:
+		return e.evaluateTopicAtDelay(ctx, l, from)
 	case e.All && trained > 0 && task.ValueCounts.In(e.Spec):
 		if !e.CountsRows {
 			e.AddNote("the rows that the version was trained on are scored without their own counts")
@@ -221,10 +229,10 @@ func (e *Evaluator) EvaluateTable(ctx context.Context, t rowset.Set) (_ *Evaluat
 	if e.Label != "" && task.Label.In(e.Spec) { // the job's condition and windows may read the label
 		t = withColumnAlias(t, e.Label, e.measuredLabel().Column)
 	}
-	if e.Spec.Time.Column != "" && e.Version.Watermark > 0 && !e.Constant && feature.SchemaWithComputedColumns(e.Spec, t.Schema).HasField(e.Spec.Time.Column) &&
-		!slices.ContainsFunc(timeColumns(e.Spec), func(name string) bool { return !t.Schema.HasField(name) }) {
+	if e.Version.Watermark > 0 && !e.Constant && hasEventTimes(e.Spec, t.Schema) {
 		e.clock = feature.NewEventTimeReader(e.Spec, t.Schema)
 	}
+	e.applyLabelDelay(t.Schema, -1)
 	return e.evaluateReplay(ctx, func(f rowset.Visitor) error { return e.Rows(ctx, t, f) })
 }
 
@@ -365,10 +373,14 @@ func (e *Evaluator) scoreBatch(ctx context.Context, batch arrow.RecordBatch) err
 		known []int
 		y, w  []float64
 	)
+	positions := e.delayed.positions(batch)
 	for i, label := range labels {
-		if math.IsNaN(label) {
+		switch {
+		case math.IsNaN(label):
 			e.out.Unlabelled++
-		} else {
+		case positions != nil && e.delayed.omit(positions[i]):
+			e.out.TooRecent++
+		default:
 			known, y, w = append(known, i), append(y, label), append(w, 1)
 			if weights != nil {
 				w[len(w)-1] = weights[i]
@@ -490,6 +502,8 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 	case e.predictions.Rows() > 0:
 	case out.Refused > 0:
 		return nil, tidemill.Invalid("%s", "evaluate on rows like those of the job's topic", e.Notes[len(e.Notes)-1])
+	case out.TooRecent > 0:
+		return nil, e.errTooRecent()
 	case out.Unlabelled == 0 && e.Excluded > 0:
 		return nil, tidemill.Invalid("the job's condition (%s) excludes all rows", "evaluate on rows for which it is true", e.Spec.Where)
 	case out.Unlabelled == 0 && e.Untimed > 0:
@@ -498,6 +512,9 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 		return nil, tidemill.Invalid("no row has a value in column %q, which %s predicts", "evaluate on rows that have one", out.Label, out.Model)
 	default:
 		return nil, tidemill.Invalid("no row has a label that %s knows", "evaluate on rows with known labels", out.Model)
+	}
+	if e.delayed != nil {
+		out.LabelDelay = e.Spec.Label.Delay.String()
 	}
 	out.Result, out.SkipCounts = e.predictions.Result(), e.SkipCounts
 	if m, ok := e.meter.(BaselineMeter); ok {

@@ -57,16 +57,22 @@ func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, fr
 	}))
 }
 
-// restoreWindowFollower returns a follower with one state for all partitions, whose windows become complete by the cut at.
+// restoreWindowFollower is like restoreWindows, and adds a note if the windows lack rows.
 func (r *Replay) restoreWindowFollower(ctx context.Context, l *OpenedTopic, plan *windowed.Plan, at tidemill.Cut, warm int64) (*follow.WindowFollower, error) {
+	f, err := r.restoreWindows(ctx, l, plan, at, warm)
+	if err == nil && f.Incomplete {
+		r.AddNote("topic %s no longer holds its first rows, so windows that reach back to them are incomplete", l.Info.Name)
+	}
+	return f, err
+}
+
+// restoreWindows returns a follower with one state for all partitions, whose windows become complete by the cut at.
+func (r *Replay) restoreWindows(ctx context.Context, l *OpenedTopic, plan *windowed.Plan, at tidemill.Cut, warm int64) (*follow.WindowFollower, error) {
 	start := follow.Start{Store: r.Store, Job: r.Job, At: at, Merge: true, MostRows: warm}
 	f, err := l.RestoreFollower(ctx, plan, start)
 	if err != nil && r.Store != nil { // the caller may not be allowed to read snapshots
 		start.Store = nil
 		f, err = l.RestoreFollower(ctx, plan, start)
-	}
-	if err == nil && f.Incomplete {
-		r.AddNote("topic %s no longer holds its first rows, so windows that reach back to them are incomplete", l.Info.Name)
 	}
 	return f, err
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/zeebo/xxh3"
 
 	"github.com/tidemill/tidemill"
@@ -46,7 +48,7 @@ func newWindowBackfill(r *Replay, l *OpenedTopic, plan *windowed.Plan, table *ar
 	for _, f := range l.Schema().Fields() {
 		other, _ := table.FieldsByName(f.Name)
 		// the label does not identify a row, because it may have been corrected
-		if len(other) == 0 || f.Name == r.Spec.Label.Column || slices.Contains(timeColumns(r.Spec), f.Name) {
+		if len(other) == 0 || slices.Contains(windowed.LabelSourceColumns(r.Spec), f.Name) || slices.Contains(timeColumns(r.Spec), f.Name) {
 			continue
 		}
 		if arrow.TypeEqual(f.Type, other[0].Type) || number(f.Type) && number(other[0].Type) {
@@ -123,9 +125,25 @@ func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*wi
 					bad = append(bad, feature.BadRow{Row: i})
 				}
 			}
-			return visitExceptBadRows(batch, bad, func(batch arrow.RecordBatch) error { return h.plan.Note(pages, batch) })
+			return visitExceptBadRows(batch, bad, func(batch arrow.RecordBatch) error { return h.note(pages, batch) })
 		})
 	})
+}
+
+// note adds rows of the topic to pages. The events that precede a label join lack the keys that only windows over the label read. These
+// get nulls, since such windows are later replaced by those of the job's own topic.
+func (h *windowBackfill) note(pages *windowed.Pages, batch arrow.RecordBatch) error {
+	fields, columns := batch.Schema().Fields(), slices.Clone(batch.Columns())
+	for _, f := range h.plan.Needs() {
+		if !batch.Schema().HasField(f.Name) && len(h.r.Spec.Stream.Pipes) > 0 {
+			nulls := array.MakeArrayOfNull(memory.DefaultAllocator, f.Type, int(batch.NumRows()))
+			defer nulls.Release()
+			fields, columns = append(fields, f), append(columns, nulls)
+		}
+	}
+	whole := array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, batch.NumRows())
+	defer whole.Release()
+	return h.plan.Note(pages, whole)
 }
 
 // forEachEventTime calls f with the offset and event time of each row in a range of partition p, until f returns false.
