@@ -1,6 +1,7 @@
 package features
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -12,7 +13,9 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/node/backtest"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 // readJoins returns the Join of a job's tables, or nil if it has none. statement is nil unless the job is a statement with a pipe. It also
@@ -57,8 +60,11 @@ func joinLabels(ctx context.Context, o *Options, statement *sql.Rows, doc *spec.
 		}
 		return nil
 	}
-	if !doc.Says("label.delay") { // as at a submit
-		doc.Change(func(s *tidemill.Spec) { s.Label.Delay = tidemill.Delay{Time: statement.Within} })
+	if !doc.Says("label.delay") && edition.LabelDelay.In(doc.Spec.Rules) { // as at a submit
+		at, _ := colname.Field(l.Schema, statement.Time)
+		doc.Change(func(s *tidemill.Spec) {
+			s.Label.Delay, s.Time.Column = tidemill.Delay{Time: statement.Within}, cmp.Or(s.Time.Column, at.Name)
+		})
 	}
 	if o.Labels == "" && l.Schema.HasField(statement.Label) {
 		return nil

@@ -45,12 +45,15 @@ func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evalu
 	if !ok || q.version != "" || q.file != nil {
 		return out, err
 	}
-	serving := run.evaluated.Number
+	serving := fmt.Sprintf("version %d", run.evaluated.Number)
+	if q.pinned.Version == 0 {
+		serving = "the serving baseline"
+	}
 	if q.version, err = run.olderVersion(ctx, tooRecent); err != nil {
 		return nil, err
 	}
 	if out, err = run.evaluate(ctx, requests); err == nil {
-		out.Notes = slices.Insert(out.Notes, 0, fmt.Sprintf("version %d is measured in place of version %d, which is too new: no labelled row comes one label delay after its training", out.Version, serving))
+		out.Notes = slices.Insert(out.Notes, 0, fmt.Sprintf("version %d is measured in place of %s, which is too new: no labelled row comes one label delay after its training", out.Version, serving))
 	}
 	return out, err
 }

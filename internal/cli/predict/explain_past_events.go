@@ -61,7 +61,11 @@ func (p *pastExplainer) open(ctx context.Context) (err error) {
 		return err
 	}
 	p.closers = append(p.closers, disconnect)
-	if p.history, err = p.replay.OpenHistory(ctx); err == nil {
+	events := p.replay.Spec.Stream.Events // a job that ends does not record it
+	if j, _ := p.labelJoin(ctx, p.replay.Spec); j != nil {
+		events = j.Rows
+	}
+	if p.history, err = p.replay.OpenHistory(ctx, events); err == nil {
 		p.closers = append(p.closers, p.history.Close)
 	}
 	return err

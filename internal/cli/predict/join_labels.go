@@ -3,7 +3,6 @@ package predict
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/backtestinput"
@@ -38,9 +37,9 @@ func (q *modelSession) joinLabels(ctx context.Context, r *evaluator.Replay, rows
 	return rows.Map(labelled.Schema, labelled.Apply), nil
 }
 
-// labelJoin returns the label join of the pipe that copies events to a job's topic, or nil if there is none.
+// labelJoin returns the label join of the pipe that copies all events to a job's topic, or nil if there is none.
 func (q *modelSession) labelJoin(ctx context.Context, s *tidemill.Spec) (*backtest.Join, error) {
-	if q.file != nil || (s.Stream.Events == "" && !strings.HasSuffix(s.Stream.Topic, ".rows")) {
+	if q.file != nil || s.Stream.Kafka != nil {
 		return nil, nil
 	}
 	c, err := q.Target.Connect()
@@ -60,7 +59,7 @@ func (q *modelSession) labelJoin(ctx context.Context, s *tidemill.Spec) (*backte
 		return nil, err
 	}
 	doc, err := spec.Parse(pipe.YAML, "pipe "+s.Stream.Topic)
-	if err != nil {
+	if err != nil || doc.Spec.Where != "" || pipe.Qualify != "" || pipe.Dedup != "" {
 		return nil, err
 	}
 	return backtest.JoinOfPipe(pipe, doc.Spec.Stream.Topic, s.Rules), nil

@@ -57,14 +57,14 @@ func JoinOfPipe(pipe *sql.Pipe, events string, rules int) *Join {
 
 // A joiner adds labels to rows that arrive in time order. It keeps the labels of one join interval in memory.
 type joiner struct {
-	reader      *rowset.SortedReader // reads the label topic; nil after the last label
-	newest      int64                // the time of the last label that was read
-	key, rowKey int                  // indexes of the key column in the labels and in the rows
-	labels      join.Set
-	query       *join.Query
-	schema      *arrow.Schema // the schema of the joined rows
-	kept        []int         // indexes of the input columns that are copied to the result, before the label column
-	labeller    *join.Reader
+	reader   *rowset.SortedReader // reads the label topic; nil after the last label
+	newest   int64                // the time of the last label that was read
+	key      int                  // index of the key column in the labels
+	rowKey   string               // name of the key column in the rows
+	labels   join.Set
+	query    *join.Query
+	schema   *arrow.Schema // the schema of the joined rows; the label is its last column
+	labeller *join.Reader
 }
 
 func newJoiner(j *Join, events rowset.Set, labels *pastRows) (*joiner, error) {
@@ -83,15 +83,15 @@ func newJoiner(j *Join, events rowset.Set, labels *pastRows) (*joiner, error) {
 	}
 	out := &joiner{
 		reader: labels.Reader(), newest: math.MinInt64, labels: join.Set{Window: j.window, Function: j.query.Function}, query: &j.query,
-		key: labels.Schema().FieldIndices(key.Name)[0], rowKey: events.Schema.FieldIndices(rowKey.Name)[0],
+		key: labels.Schema().FieldIndices(key.Name)[0], rowKey: rowKey.Name,
 	}
 	if out.labeller, err = join.NewReader(&j.query, labels.Schema()); err != nil {
 		return nil, err
 	}
 	var fields []arrow.Field
-	for i, f := range events.Schema.Fields() {
+	for _, f := range events.Schema.Fields() {
 		if f.Name != j.column {
-			fields, out.kept = append(fields, f), append(out.kept, i)
+			fields = append(fields, f)
 		}
 	}
 	out.schema = arrow.NewSchema(append(fields, arrow.Field{Name: j.column, Type: j.query.Function.Type(), Nullable: true}), nil)
@@ -106,13 +106,14 @@ func (j *joiner) join(rec arrow.RecordBatch, times []int64, unknown []bool) (arr
 		}
 		j.labels.DropLabelsBefore(times[0])
 	}
-	results, err := j.labels.EventLabels(rec.Column(j.rowKey), times)
+	column := func(name string) arrow.Array { return rec.Column(rec.Schema().FieldIndices(name)[0]) } // joined columns may come in another order
+	results, err := j.labels.EventLabels(column(j.rowKey), times)
 	if err != nil {
 		return nil, err
 	}
 	var columns []arrow.Array
-	for _, i := range j.kept {
-		columns = append(columns, rec.Column(i))
+	for i := range j.schema.NumFields() - 1 {
+		columns = append(columns, column(j.schema.Field(i).Name))
 	}
 	return array.NewRecordBatch(j.schema, append(columns, j.query.ColumnWithNulls(results, unknown)), rec.NumRows()), nil
 }

@@ -1,7 +1,6 @@
 package evaluator
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 // tailRows is the number of a topic's last rows among which its newest event is sought.
@@ -29,8 +29,8 @@ type History struct {
 	timed  tidemill.Spec
 }
 
-// OpenHistory opens the job's topics.
-func (r *Replay) OpenHistory(ctx context.Context) (_ *History, err error) {
+// OpenHistory opens the job's topics. events names the input of the label join that copies all its rows to the job's topic, or is empty.
+func (r *Replay) OpenHistory(ctx context.Context, events string) (_ *History, err error) {
 	if r.Stream == nil {
 		return nil, r.NoStream
 	}
@@ -38,7 +38,7 @@ func (r *Replay) OpenHistory(ctx context.Context) (_ *History, err error) {
 	if h.own, err = r.OpenTopic(ctx, r.Spec.Stream.Topic); err != nil {
 		return nil, err
 	}
-	if h.events, err = r.openWholeEvents(ctx, h.own); err != nil {
+	if h.events, err = r.openWholeEvents(ctx, h.own, events); err != nil {
 		h.own.Topic.Close()
 		return nil, err
 	}
@@ -51,12 +51,12 @@ func (r *Replay) OpenHistory(ctx context.Context) (_ *History, err error) {
 }
 
 // openWholeEvents opens the topic that gets each event at once, or returns own if that is the one. The rows keep the columns that replicas
-// drop, because an id tells apart the events with equal times. They also get all joined columns, as of their arrival.
-func (r *Replay) openWholeEvents(ctx context.Context, own *OpenedTopic) (*OpenedTopic, error) {
+// drop, because an id tells apart the events with equal times.
+func (r *Replay) openWholeEvents(ctx context.Context, own *OpenedTopic, events string) (*OpenedTopic, error) {
 	s := *r.Spec
 	pipes := slices.Clone(s.Stream.Pipes)
-	if len(pipes) == 0 && s.Stream.Events != "" && len(s.Stream.Lookups) > 0 {
-		pipes = []tidemill.PipeStep{{Name: s.Stream.Topic, Topic: s.Stream.Events, Rules: s.Rules}}
+	if len(pipes) == 0 && events != "" {
+		pipes = []tidemill.PipeStep{{Name: s.Stream.Topic, Topic: events, Rules: s.Rules}}
 	}
 	if len(pipes) == 0 && !follow.HasSeparateEventTopic(&s) {
 		return own, nil
@@ -67,16 +67,8 @@ func (r *Replay) openWholeEvents(ctx context.Context, own *OpenedTopic) (*Opened
 			return nil, err
 		}
 		input.Topic.Close()
-		var names []string
-		for _, f := range input.Info.Schema.Fields() {
-			names = append(names, f.Name)
-		}
-		if len(pipes) == 1 && pipes[0].Topic == s.Stream.Events {
-			pipes[0].Lookups = slices.DeleteFunc(slices.Clone(s.Stream.Lookups), func(l tidemill.Lookup) bool { return slices.Contains(names, l.Columns[0].Name) })
-			names = append(names, joinedColumns(&s)...)
-		}
 		for i := range pipes {
-			copyAlso(&pipes[i], names)
+			copyAlso(&pipes[i], colname.ListFromSchema(input.Info.Schema))
 		}
 	}
 	s.Stream.Pipes = pipes
@@ -94,16 +86,6 @@ func copyAlso(p *tidemill.PipeStep, names []string) {
 	}
 	maps.Copy(copies, p.Copies)
 	p.Copies = copies
-}
-
-// joinedColumns returns the names of the columns that a job looks up.
-func joinedColumns(s *tidemill.Spec) (names []string) {
-	for _, l := range s.Stream.Lookups {
-		for _, c := range l.Columns {
-			names = append(names, c.Name)
-		}
-	}
-	return names
 }
 
 // Close closes the topics.
@@ -181,28 +163,32 @@ func (h *History) WithPastValues(ctx context.Context, given arrow.RecordBatch, j
 	return rows.Retained(search.rows), past, nil
 }
 
-// run scans the topics from which replicas compute the job's windows.
+// run scans the topics from which replicas compute the job's windows. Only the job's own topic has the joined columns as of each event's
+// arrival, so it has the last word on windows that read them.
 func (s *pastSearch) run(ctx context.Context) error {
 	spec, schema := s.replay.Spec, s.own.Info.Schema
-	plan, err := windowed.Compile(spec, schema, nil)
+	whole, err := windowed.Compile(spec, schema, nil)
 	if err != nil {
 		return err
 	}
-	if s.events == s.own || plan.LabelColumns() == nil {
-		return s.scan(ctx, s.events, plan)
+	if s.events == s.own {
+		return s.scan(ctx, s.own, whole)
 	}
-	overLabel, others, err := plan.Split()
+	own, others, err := whole.Split()
+	if err == nil && others != nil {
+		err = s.scan(ctx, s.events, others)
+	}
+	switch {
+	case err != nil:
+	case len(spec.Stream.Pipes) > 0 && len(spec.Stream.Pipes[0].Lookups) > 0:
+		own = whole
+	case own == nil:
+		own, err = windowed.Compile(&tidemill.Spec{Rules: spec.Rules}, schema, nil)
+	}
 	if err != nil {
 		return err
 	}
-	none, err := windowed.Compile(&tidemill.Spec{Rules: spec.Rules}, schema, nil)
-	if err == nil {
-		err = s.scan(ctx, s.events, cmp.Or(others, none))
-	}
-	if err != nil {
-		return err
-	}
-	return s.scan(ctx, s.own, overLabel)
+	return s.scan(ctx, s.own, own)
 }
 
 // checkRetained returns an error if a topic has dropped rows that the oldest event needs. gaps is as WindowFollower.Gaps.

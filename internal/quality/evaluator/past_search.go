@@ -11,9 +11,12 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 // A pastSearch finds some events in a job's topics, and adds the values that they had there.
@@ -43,7 +46,7 @@ type topicPass struct {
 
 var errAllFound = errors.New("all events have been found")
 
-// scan adds the aggregates of a plan to s.rows, and replaces their joined columns with those in the topic.
+// scan adds the aggregates of a plan to s.rows, and replaces their joined columns with those in the job's own topic.
 func (s *pastSearch) scan(ctx context.Context, l *OpenedTopic, plan *windowed.Plan) error {
 	p := s.newPass(l, plan)
 	if len(p.columns) == 0 {
@@ -77,8 +80,8 @@ func (s *pastSearch) scan(ctx context.Context, l *OpenedTopic, plan *windowed.Pl
 
 func (s *pastSearch) newPass(l *OpenedTopic, plan *windowed.Plan) *topicPass {
 	p := &topicPass{pastSearch: s, plan: plan, sought: map[int64]bool{}, copies: map[uint64][]int{}, found: map[uint64][]arrow.RecordBatch{}}
-	for _, name := range joinedColumns(s.replay.Spec) {
-		if l.Schema().HasField(name) && s.rows.Schema().HasField(name) {
+	for _, name := range colname.ListFromSchema(s.rows.Schema()) {
+		if l == s.own && lookup.Giving(s.replay.Spec.Stream.Lookups, name) != nil {
 			p.columns = append(p.columns, name)
 		}
 	}
@@ -140,10 +143,14 @@ func (p *topicPass) note(batch arrow.RecordBatch, from, to int) error {
 func (p *topicPass) keep(id uint64, batch arrow.RecordBatch, i int) error {
 	row := batch.NewSlice(int64(i), int64(i+1))
 	defer row.Release()
-	with, err := p.plan.Batch(p.pages, row)
+	made, err := p.plan.Columns(p.pages, row)
 	if err != nil {
 		return err
 	}
+	defer rows.ReleaseAll(made)
+	fields := p.plan.Schema().Fields()
+	fields = append(fields[len(fields)-len(made):], row.Schema().Fields()...)
+	with := array.NewRecordBatch(arrow.NewSchema(fields, nil), slices.Concat(made, row.Columns()), 1)
 	defer with.Release()
 	if p.found[id] != nil && len(feature.DuplicateRows(with)) > 0 {
 		return nil
@@ -210,8 +217,14 @@ func (p *topicPass) finish(l *OpenedTopic) error {
 	if absent > 0 && l == p.events {
 		p.replay.AddNote("%d of the past rows equal no event that the job reads from topic %s, so each counts as a further event at its time", absent, l.Info.Name)
 	}
-	if ambiguous > 0 && l == p.events {
-		p.replay.AddNote("%d of the rows equal several events of topic %s, and get the values of the last; add a column that tells them apart", ambiguous, l.Info.Name)
+	isComputed := func(c tidemill.LookupColumn) bool { return slices.Contains(p.columns, c.Name) }
+	for _, table := range p.replay.Spec.Stream.Lookups {
+		if absent > 0 && l == p.own && table.Time == "" && slices.ContainsFunc(table.Columns, isComputed) {
+			p.replay.AddNote("%d of the past rows are not in topic %s, so they get today's values of table %s, which has no history", absent, l.Info.Name, table.Topic)
+		}
+	}
+	if ambiguous > 0 {
+		p.replay.AddNote("%d of the rows equal several events, and get the values of the last; add a column that tells them apart", ambiguous)
 	}
 	values, err := rows.Concat(chosen, nil)
 	if err != nil {

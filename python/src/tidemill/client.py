@@ -387,15 +387,17 @@ class Client:
         return self.job(name)
 
     @limited
-    def features(self, job: Spec | os.PathLike[str], data: Any, *, join: Join = None, timeout: float | None = None) -> pa.Table:
+    def features(
+        self, job: Spec | os.PathLike[str], data: Any, *, join: Join = None, labels: Any = None, timeout: float | None = None
+    ) -> pa.Table:
         """Returns the rows with the job's computed columns added. Each row's windowed aggregates are as of its arrival.
 
         `job` is a spec as for `submit`. `data` is a table, the path of a file, or the name of a topic. A table that is not in
         time order is replayed by time, and returned in its own order. A topic's rows are returned partition by partition.
-        `join` is as for `evaluate`.
+        `join` and `labels` are as for `evaluate`.
         """
         spec, file, _ = read_spec(job)
-        return remembered(self, document(spec, file), data, join=join)
+        return remembered(self, document(spec, file), data, join=join, labels=labels)
 
     @limited
     def backtest(self, jobs: Contenders, data: Any = None, *, timeout: float | None = None, **options: Any) -> Backtest:
@@ -594,7 +596,7 @@ class Client:
     def evaluate(
         self,
         model: str,
-        data: Any,
+        data: Any = None,
         *,
         version: int | str | None = None,
         by: str | None = None,
@@ -605,11 +607,17 @@ class Client:
         recall: float | None = None,
         share: float | None = None,
         join: Join = None,
+        labels: Any = None,
+        all_rows: bool = False,
         timeout: float | None = None,
     ) -> Evaluation:
         """Replays labelled rows in order, and measures one stored version's predictions as scikit-learn does: log loss, AUC
         and average precision, or the errors of a regression. `data` is a table, the path of a file, or a topic. For a topic,
-        only rows that the version was not trained on are used. `version` may be any retained version.
+        only rows that the version was not trained on are used; the default is the job's topic. `version` may be any retained version.
+
+        With a label delay, rows are left out until one delay after the version's newest label, unless `all_rows` is set. If none
+        remain and `version` is None, an older version is measured. `labels` holds the labels for a statement's label join, as a
+        table, a file or a topic; the default is the topic in the statement.
 
         `label` names the label's column if it differs from the job's. `by` names a column: `figures["slices"]` then has the
         metrics for each of its values, or for `bins` ranges of its numbers, and `group_auc` is their mean AUC. `precision`,
@@ -618,7 +626,9 @@ class Client:
         outputs, `output` names the one to measure against its own label; the default is the one that the gate judges.
         """
         targets = {"precision": precision, "recall": recall, "share": share}
-        return evaluate(self, model, data, version, by, tables_of(join), bins=bins, label=label, output=output, **targets)
+        return evaluate(
+            self, model, data, version, by, tables_of(join), labels, all_rows, bins=bins, label=label, output=output, **targets
+        )
 
     @limited
     def importance(

@@ -110,10 +110,13 @@ def evaluate(
     version: int | str | None,
     by: str | None,
     tables: Sequence[JoinedTable] = (),
+    labels: Any = None,
+    all_rows: bool = False,
+    /,
     **options: str | float | None,
 ) -> Evaluation:
     """Runs `tidemill evaluate` against the client's node. The options are its flags."""
-    o = measured(client, model, data, version, flags(by=by, **options), tables=tables)
+    o = measured(client, model, data, version, flags(by=by, **options) + ["--all"] * all_rows, tables=tables, labels=labels)
     names = ("log_loss", "auc", "accuracy", "precision", "recall", "rmse", "mae", "r2", "average_precision", "group_auc")
     return Evaluation(
         model=o["model"],
@@ -171,11 +174,11 @@ def importance(
     return Importance(model=o["model"], version=o["version"], loss=i["loss"], value=i["value"], rows=i["rows"], columns=columns)
 
 
-def rows_file(data: Any, folder: str) -> str:
+def rows_file(data: Any, folder: str, name: str = "rows") -> str:
     """Returns rows as a command-line argument. A table is written to a file in `folder`."""
     if isinstance(data, (str, Path)):
         return str(data)
-    table, path = to_table(data), Path(folder) / "rows.arrow"
+    table, path = to_table(data), Path(folder) / f"{name}.arrow"
     write_arrow(table.select(schema.filled(table.schema).names), path)
     return str(path)
 
@@ -189,9 +192,10 @@ def measured(
     verb: str = "evaluate",
     *,
     tables: Sequence[JoinedTable] = (),
+    labels: Any = None,
 ) -> dict[str, Any]:
-    """Runs `tidemill evaluate --json`, or another `verb` that takes labelled rows, and returns the parsed output. For the
-    verb `report`, `data` may be None. Without a client, `model` is the path of an exported model."""
+    """Runs `tidemill evaluate --json`, or another `verb` that takes labelled rows, and returns the parsed output. With a
+    client, `data` may be None. Without a client, `model` is the path of an exported model."""
     if client is not None and not client.addresses.serving and data is not None:
         raise InvalidError(
             f"the node of {client.addresses.source} does not serve predictions (pass a serving node's address as serving=…)"
@@ -199,6 +203,8 @@ def measured(
     with tempfile.TemporaryDirectory(prefix="tidemill-evaluate-") as folder:
         command = [str(find_binary()), verb, model if version is None else f"{model}@{version}", "--json", *more]
         command += join_flags(tables, folder)
+        if labels is not None:
+            command += flags(labels=rows_file(labels, folder, "labels"))
         if client is not None:
             command += [*client.flags(), "--serving", client.addresses.serving]
         if data is not None:

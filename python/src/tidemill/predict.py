@@ -259,6 +259,13 @@ class Question:
                 RuntimeWarning,
                 stacklevel=2,
             )
+        if any("past_rows" in a.parameters for a in answers):
+            warnings.warn(
+                "some rows are past events, which do not get the windowed aggregates that they had: they may count twice, and old "
+                "rows are forgotten; explain them with the command tidemill explain, or send the rows that client.features returns",
+                RuntimeWarning,
+                stacklevel=2,
+            )
         parts = [decode(a) for a in answers]
         if not parts:
             shape = list(meta.outputs[0].shape) if meta.outputs else [-1]

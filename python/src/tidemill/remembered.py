@@ -14,24 +14,19 @@ from . import _deadline
 from ._joins import Join, join_flags, tables_of
 from ._node import Node
 from ._program import failure, find_binary
-from ._stream import schema
-from .columns import to_table, write_arrow
 from .errors import InvalidError
+from .evaluated import rows_file
 from .spec import Document
 
 
-def remembered(client: Node, doc: Document, data: Any, *, join: Join = None) -> pa.Table:
+def remembered(client: Node, doc: Document, data: Any, *, join: Join = None, labels: Any = None) -> pa.Table:
     """Runs `tidemill features` and returns the table that it writes."""
     with tempfile.TemporaryDirectory(prefix="tidemill-features-") as name:
         out = Path(name) / "table.arrow"
         flags = stream_flags(client)  # for a topic of rows, or a joined table that is not given
-        if isinstance(data, (str, Path)):
-            source = str(data)
-        else:
-            table = to_table(data)
-            table = table.select(schema.filled(table.schema).names)
-            source = str(Path(name) / "rows.arrow")
-            write_arrow(table, Path(source))
+        source = rows_file(data, name)
+        if labels is not None:
+            flags.append("--labels=" + rows_file(labels, name, "labels"))
         flags += join_flags(tables_of(join), name)
         done = _deadline.run([str(find_binary()), "features", "-", source, "--json", "--output", str(out), *flags], doc.text)
         if done.returncode:
