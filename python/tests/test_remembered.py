@@ -6,6 +6,7 @@ import datetime
 from typing import Any
 
 import pyarrow as pa
+import pytest
 
 import tidemill
 
@@ -47,3 +48,37 @@ def test_time_of_a_row(client: tidemill.Client, topic: str) -> None:
     assert seen.memory_through is not None
     assert seen.memory_through > datetime.datetime(2026, 1, 1, tzinfo=datetime.timezone.utc)
     assert client.predict(topic, {"card": ["x"]}).made is None
+
+
+STATEMENT = """
+CREATE MODEL "{topic}" WITH (gate.mode = 'off', train.snapshot.every = '100 rows', train.batch = 20) AS
+SELECT amount, COUNT(*) OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' DAY PRECEDING AND CURRENT ROW) AS card_1d,
+  EXISTS (SELECT 1 FROM "{topic}_back" c WHERE c.payment = p.id AND c.ts BETWEEN p.ts AND p.ts + INTERVAL '1' DAY) AS label
+FROM "{topic}" p
+"""
+
+
+def test_late_labels_and_past_events(client: tidemill.Client, topic: str) -> None:
+    start = datetime.datetime(2026, 5, 1, tzinfo=datetime.timezone.utc)
+    times = [start + datetime.timedelta(hours=i) for i in range(424)]
+    rows = pa.table(
+        {"id": range(424), "ts": times, "card": [f"c{i % 5}" for i in range(424)], "amount": [i % 4 for i in range(424)]}
+    )
+    back = pa.table({"payment": range(3, 424, 4), "ts": times[3::4]})
+    client.produce(topic, rows)
+    client.produce(f"{topic}_back", back)
+    statement = STATEMENT.format(topic=topic)
+    client.submit(statement, until_end=True).wait(champion=4, timeout=60)
+
+    table = client.features(statement, rows, labels=back)
+    assert table["label"].to_pylist() == [i % 4 == 3 if i < 400 else None for i in range(424)]
+    of_topic, of_tables = client.evaluate(topic, share=0.3), client.evaluate(topic, rows, labels=back, share=0.3)
+    assert of_topic.version == of_tables.version < 4
+    assert (of_topic.rows, of_topic.chosen) == (of_tables.rows, of_tables.chosen)
+    assert client.evaluate(topic, rows, all_rows=True).rows == 400
+
+    with pytest.warns(RuntimeWarning, match="past events"):
+        client.contributions(topic, rows.slice(100, 1))
+    made = client.predict(topic, table.slice(100, 1), explain=True).made  # follows the warning's advice
+    assert made is not None
+    assert made["card_1d"].to_pylist() == [5]

@@ -132,7 +132,8 @@ func (q *evaluationRun) evaluate(ctx, requests context.Context) (*evaluator.Eval
 			return nil, err
 		}
 	}
-	if topic := cmp.Or(q.Path, r.Spec.Stream.Topic); q.onTopic {
+	if q.onTopic {
+		topic := cmp.Or(q.Path, r.Spec.Stream.Topic)
 		if q.Labels != "" && topic == r.Spec.Stream.Topic {
 			return nil, tidemill.Invalid("topic %s has its labels", "leave --labels out, or name the file or topic with the events", topic)
 		}

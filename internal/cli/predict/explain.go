@@ -26,7 +26,7 @@ type Explanation struct {
 	// Columns holds the values of the computed columns, in the job's order.
 	Columns json.RawMessage `json:"columns"`
 	// MemoryThrough is the append time of the newest row that the windowed aggregates include. It is null if the model has
-	// none, and for a past event.
+	// none.
 	MemoryThrough *time.Time `json:"memory_through"`
 	// Stale is true if the windowed aggregates are no longer updated, or the version is older than the node's
 	// --max-staleness.
@@ -222,7 +222,7 @@ func forEachExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, past bo
 func explainRow(e *oipclient.ExplainedPredictions, c file.Chunk, i int, past bool) *Explanation {
 	out := Explanation{Row: c.First + int64(i), Version: e.Version, Columns: rows.AppendJSON(nil, e.Made, i), Stale: e.Stale, Prediction: predictionAsJSON(e.PredictionResponse, i)}
 	out.Past, out.Inexact = past, e.Past
-	if !e.MemoryThrough.IsZero() && !past {
+	if !e.MemoryThrough.IsZero() {
 		at := e.MemoryThrough.UTC()
 		out.MemoryThrough = &at
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/follow"
-	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // A version exists only once its newest label has arrived, one label delay after that label's row. It cannot have answered the rows
@@ -64,10 +63,10 @@ type delayFilter struct {
 }
 
 // applyLabelDelay makes e leave out the rows that its version cannot have answered. rank is that of the first row in the job's topic, or
-// -1 for other rows. The delay of a forecast is its horizon, so its rows within the delay are the ones that it answers.
+// -1 for other rows.
 func (e *Evaluator) applyLabelDelay(schema *arrow.Schema, rank int64) {
 	delay := e.Spec.Label.Delay
-	if e.All || delay.IsZero() || delay.Forever || task.Horizon.In(e.Spec) || e.Version.Imported() {
+	if e.All || delay.IsZero() || delay.Forever || e.delayIsHorizon() || e.Version.Imported() {
 		return
 	}
 	f := &delayFilter{rank: rank, first: firstAnswerable(&e.Version, delay)}

@@ -49,5 +49,8 @@ func (e *Evaluator) countStaleRowsAndDropFlag(batch arrow.RecordBatch) arrow.Rec
 }
 
 func (e *Evaluator) isStaleRowFlagColumn(column string) bool {
-	return task.Horizon.In(e.Spec) && column == windowed.StaleStepsColumnName(e.Spec)
+	return e.delayIsHorizon() && column == windowed.StaleStepsColumnName(e.Spec)
 }
+
+// delayIsHorizon reports whether the model answers the rows within the label delay after its newest label, and not those beyond it.
+func (e *Evaluator) delayIsHorizon() bool { return task.Horizon.In(e.Spec) }

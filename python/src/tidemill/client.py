@@ -613,7 +613,8 @@ class Client:
     ) -> Evaluation:
         """Replays labelled rows in order, and measures one stored version's predictions as scikit-learn does: log loss, AUC
         and average precision, or the errors of a regression. `data` is a table, the path of a file, or a topic. For a topic,
-        only rows that the version was not trained on are used; the default is the job's topic. `version` may be any retained version.
+        only rows that the version was not trained on are used. The default is the job's topic. `version` may be any
+        retained version.
 
         With a label delay, rows are left out until one delay after the version's newest label, unless `all_rows` is set. If none
         remain and `version` is None, an older version is measured. `labels` holds the labels for a statement's label join, as a

@@ -160,7 +160,9 @@ def importance(
     tables: Sequence[JoinedTable] = (),
 ) -> Importance:
     """Runs `tidemill evaluate --importance` against the client's node."""
-    o = measured(client, model, data, version, ["--importance", *flags(label=label)], tables=tables)
+    is_topic = isinstance(data, str) and not Path(data).exists()
+    more = ["--importance", *flags(label=label)] + ["--all"] * (not is_topic)  # the label delay leaves out no row of a table
+    o = measured(client, model, data, version, more, tables=tables)
     i = o["importance"]
     columns = tuple(
         ColumnImportance(

@@ -249,10 +249,19 @@ class ExportedModel:
 
     @limited
     def evaluate(
-        self, data: Any, *, by: str | None = None, join: Join = None, timeout: float | None = None, **options: str | float | None
+        self,
+        data: Any,
+        *,
+        by: str | None = None,
+        join: Join = None,
+        all_rows: bool = False,
+        timeout: float | None = None,
+        **options: str | float | None,
     ) -> Evaluation:
         """Like `Client.evaluate` on a table or a file, with the same options. `join` replaces the tables given to `load`."""
-        return evaluate(None, str(self._server().path), data, None, by, tables_of(join) or self._tables, **options)
+        return evaluate(
+            None, str(self._server().path), data, None, by, tables_of(join) or self._tables, None, all_rows, **options
+        )
 
     @limited
     def importance(self, data: Any, *, label: str | None = None, timeout: float | None = None) -> Importance:

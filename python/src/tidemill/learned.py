@@ -90,6 +90,7 @@ class _Cluster(Node, Protocol):
         recall: float | None,
         share: float | None,
         join: Join,
+        all_rows: bool,
     ) -> Evaluation: ...
 
     def importance(self, model: str, data: Any, *, label: str | None) -> Importance: ...
@@ -254,15 +255,25 @@ class Learned:
         recall: float | None = None,
         share: float | None = None,
         join: Join = None,
+        all_rows: bool = False,
         timeout: float | None = None,
     ) -> Evaluation:
         """Measures the predictions on rows whose labels are known; see `Client.evaluate`."""
         if self._file is not None:
             return self._file.evaluate(
-                data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share, join=join
+                data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share, join=join, all_rows=all_rows
             )
         return self._cluster.evaluate(
-            self.model, data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share, join=join
+            self.model,
+            data,
+            by=by,
+            bins=bins,
+            label=label,
+            precision=precision,
+            recall=recall,
+            share=share,
+            join=join,
+            all_rows=all_rows,
         )
 
     @limited

@@ -261,8 +261,8 @@ class Question:
             )
         if any("past_rows" in a.parameters for a in answers):
             warnings.warn(
-                "some rows are past events, which do not get the windowed aggregates that they had: they may count twice, and old "
-                "rows are forgotten; explain them with the command tidemill explain, or send the rows that client.features returns",
+                "some rows are past events, which do not get the windowed aggregates that they had: they may count twice, "
+                "and old rows are forgotten; use the command tidemill explain, or send the rows that client.features returns",
                 RuntimeWarning,
                 stacklevel=2,
             )
