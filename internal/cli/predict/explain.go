@@ -30,11 +30,7 @@ type Explanation struct {
 	MemoryThrough *time.Time `json:"memory_through"`
 	// Stale is true if the windowed aggregates are no longer updated, or the version is older than the node's
 	// --max-staleness.
-	Stale bool `json:"stale,omitempty"`
-	// Past is true if the row is a past event, and Columns holds the values that it had then. Inexact is true if it may be one, and these
-	// values could not be read.
-	Past       bool `json:"past,omitempty"`
-	Inexact    bool `json:"inexact,omitempty"`
+	Stale      bool `json:"stale,omitempty"`
 	Prediction any  `json:"prediction"` // a probability, a number, or one probability per class
 	// Contributions holds the contribution of each column, the largest first. Together with the base value they add up to
 	// the score. The score is the log-odds of a binary model, each class's score relative to the mean over classes, or the
@@ -48,6 +44,10 @@ type Explanation struct {
 	// topic's recent rows, or "probes" for the rows stored with the version, if the node could not read the topic.
 	Background string                       `json:"background,omitempty"`
 	Words      []oipclient.WordContribution `json:"words,omitempty"` // Words holds the contribution of each word in the text columns, the largest first.
+	// Past is true if the row is a past event, and Columns holds the values that it had then. Inexact is true if it may be one, and these
+	// values could not be read.
+	Past    bool `json:"past,omitempty"`
+	Inexact bool `json:"inexact,omitempty"`
 
 	// Summary has the same facts in the form in which they are printed for people.
 	Summary ExplanationSummary `json:"-"`
