@@ -31,7 +31,7 @@ func (p *pastExplainer) add(ctx context.Context, c file.Chunk) error {
 		return slices.ContainsFunc(p.signature.Makes, func(m oipclient.Input) bool { return m.Name == in.Name })
 	}
 	lacksTime := p.signature.Time != "" && !c.Rows.Schema().HasField(p.signature.Time)
-	if p.file != nil || lacksTime || !slices.ContainsFunc(p.signature.Fills, isComputed) {
+	if p.file != nil || lacksTime || p.signature.HasCatalogue() || !slices.ContainsFunc(p.signature.Fills, isComputed) {
 		return p.explain(c, false)
 	}
 	kept, err := rows.Copy(c.Rows, nil)
