@@ -36,7 +36,7 @@ func (l *Labeller) Apply(events arrow.RecordBatch) (arrow.RecordBatch, error) {
 
 // NewLabeller reads all labels, and the times of the events. zone is the job's time.zone.
 func (j *Join) NewLabeller(ctx context.Context, events, labels rowset.Set, zone string) (*Labeller, error) {
-	sorted, err := readPastRows(ctx, labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: j.time, Zone: zone}}, timeNeeded, func(int64) {})
+	sorted, err := readPastRows(ctx, labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: j.time, Zone: zone}}, timeOfJoin, func(int64) {})
 	if err != nil {
 		return nil, err
 	}
