@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/tasks"
+	"github.com/tidemill/tidemill/judge/gate"
 )
 
 // Limits of the evaluation behind the web page's curves and column importance.
@@ -31,68 +32,105 @@ const (
 	maxImportanceColumns                 = 100 // more columns would take too long
 )
 
-// Curves evaluates the champion on rows that it was not trained on. A job that keeps training has few
-// such rows, so an earlier version with more of them usually takes the champion's place.
+// Curves evaluates the predictions from which a binary model's served loss comes. If its labels arrive late, and too few rows were
+// scored at that delay, the error wraps tidemill.ErrNotFound.
+//
+// For other models it evaluates the champion on rows that it was not trained on. A job that keeps training has few such rows, so an
+// earlier version with more of them usually takes the champion's place.
 func (j *Judge) Curves(ctx context.Context, model string) (*history.Evaluation, error) {
 	ctx, cancel := context.WithTimeout(ctx, curvesTimeout)
 	defer cancel()
-	e, s, err := j.evaluateOnRecentRows(ctx, model, false)
+	own, err := j.readVersionsUpToChampion(ctx, model)
+	if err != nil {
+		return nil, err
+	}
+	s := &own.newest.Spec
+	late := gate.Lag(s.Label.Delay) > 0
+	if task.ObjectiveOf(s).IsBinary() {
+		blocks, err := j.servedPredictions(ctx, model, own.champion)
+		switch {
+		case err != nil:
+			return nil, err
+		case blocks != nil:
+			e := evaluateServedPredictions(s.Label, blocks)
+			e.Version = own.newest.Version.Number
+			return e, nil
+		case late && s.Gate.Lined():
+			return nil, fmt.Errorf("too few predictions of model %s were scored at its label delay of %s: %w", model, s.Label.Delay, tidemill.ErrNotFound)
+		}
+	}
+	e, err := j.evaluateOnRecentRows(ctx, own, false)
 	if err != nil {
 		return nil, err
 	}
 	return &history.Evaluation{
 		Version: e.Version, Label: history.Label{Column: e.Label, Type: s.Label.Type, Positive: e.Positive},
 		Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics, Notes: e.Notes,
+		IgnoresDelay: late && e.Diagnostics.Tracks == nil, // the windows of a forecast respect its horizon
 	}, nil
 }
 
 // Importance measures the permutation importance of a recent version's columns, on rows that it was not trained on.
 func (j *Judge) Importance(ctx context.Context, model string) (*history.Matters, error) {
-	e, _, err := j.evaluateOnRecentRows(ctx, model, true)
+	own, err := j.readVersionsUpToChampion(ctx, model)
+	if err != nil {
+		return nil, err
+	}
+	e, err := j.evaluateOnRecentRows(ctx, own, true)
 	if err != nil {
 		return nil, err
 	}
 	return &history.Matters{Version: e.Version, Importance: e.Importance}, nil
 }
 
-// evaluateOnRecentRows evaluates the champion or an earlier version on rows that it was not trained on. It also returns that
-// version's spec.
-func (j *Judge) evaluateOnRecentRows(ctx context.Context, model string, importance bool) (*evaluator.Evaluation, *tidemill.Spec, error) {
+// versionsUpToChampion describes a model's champion and the versions before it, or all versions if none serves.
+type versionsUpToChampion struct {
+	champion *tidemill.Champion // nil if the model has no champion record
+	numbers  []int64
+	newest   *snapshot.VersionManifest // the last of numbers
+}
+
+func (j *Judge) readVersionsUpToChampion(ctx context.Context, model string) (*versionsUpToChampion, error) {
 	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	champion, err := registry.Serving(ctx, j.cfg.Bucket, model)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if champion != nil && len(champion.Constant) == 0 {
 		numbers = slices.DeleteFunc(numbers, func(n int64) bool { return n > champion.Version })
 	}
 	if len(numbers) == 0 {
-		return nil, nil, fmt.Errorf("model %s has no version: %w", model, tidemill.ErrNotFound)
+		return nil, fmt.Errorf("model %s has no version: %w", model, tidemill.ErrNotFound)
 	}
 	newest, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, model, numbers[len(numbers)-1])
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
+	return &versionsUpToChampion{champion, numbers, newest}, nil
+}
+
+// evaluateOnRecentRows evaluates the champion or an earlier version on rows that it was not trained on.
+func (j *Judge) evaluateOnRecentRows(ctx context.Context, own *versionsUpToChampion, importance bool) (*evaluator.Evaluation, error) {
+	newest, model := own.newest, own.newest.Version.Model
 	if err := task.Label.Check(&newest.Spec, "model "+model); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	log, err := (&evaluator.Replay{Spec: &newest.Spec, Stream: j.cfg.Source}).OpenTopic(ctx, newest.Spec.Stream.Topic)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	defer log.Topic.Close()
-	v, err := j.findVersionWithEnoughTestRows(ctx, log, newest, numbers)
+	v, err := j.findVersionWithEnoughTestRows(ctx, log, newest, own.numbers)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if importance && log.CountUnseenOffsets(&v.Version) < minImportanceRows {
-		return nil, nil, fmt.Errorf("cannot measure column importance: fewer than %d rows arrived after the recent versions of model %s: %w", minImportanceRows, model, tidemill.ErrNotFound)
+		return nil, fmt.Errorf("cannot measure column importance: fewer than %d rows arrived after the recent versions of model %s: %w", minImportanceRows, model, tidemill.ErrNotFound)
 	}
-	e, err := j.evaluateOnUnseenRows(ctx, log, v, importance)
-	return e, &v.Spec, err
+	return j.evaluateOnUnseenRows(ctx, log, v, importance)
 }
 
 // findVersionWithEnoughTestRows searches for a version that is followed by enough rows that it was not trained on. It goes back

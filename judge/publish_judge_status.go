@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/quality/logodds"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/judge/gate"
 )
@@ -29,9 +30,10 @@ type statusReporter struct {
 	logged  map[int64]int64 // each candidate's number of rows when it was last logged
 	warning string          // the gate's last warning about the champion (Rule.Watch)
 
-	// The fields contenders and served are also read by other goroutines.
-	contenders atomic.Pointer[[]wire.Contender]
-	served     atomic.Pointer[tidemill.ServedLoss]
+	// The fields contenders, served and predictions are also read by other goroutines.
+	contenders  atomic.Pointer[[]wire.Contender]
+	served      atomic.Pointer[tidemill.ServedLoss]
+	predictions atomic.Pointer[[]logodds.Block]
 }
 
 // publishWithGateState adds the gate's state to s and publishes it. A candidate is logged each time its number of rows has doubled.
@@ -56,6 +58,7 @@ func (r *statusReporter) publishWithGateState(s wire.JudgeStatus, rule gate.Rule
 	if line, ok := rule.(*gate.Line); ok {
 		s.Pending, s.Lacks = line.Pending()
 		s.Stuck = line.Stuck()
+		r.predictions.Store(new(line.ServedPredictions()))
 	}
 	maps.DeleteFunc(r.logged, func(version, _ int64) bool { _, waits := s.Waits[version]; return !waits })
 	if s.Watch != "" && r.warning == "" {

@@ -91,7 +91,7 @@ func newGateDriver(ctx context.Context, r *modelJudge, cfg gate.Config, lineage 
 	if job.lineage != lineage { // a newer job has the name, and no version yet
 		job = jobSummary{}
 	}
-	cfg.FewVersions = job.fewVersions
+	cfg.FewVersions, cfg.Binary = job.fewVersions, task.ObjectiveOf(&r.rows.Spec).IsBinary()
 	return line.New(ctx, line.Config{
 		Gate: cfg, Lineage: lineage, Running: running, Rows: r.rows, Models: r.models, Records: r.records, Relay: r.j.deltaRelayFor(r.model), Logger: r.log,
 		ProofRows: cmp.Or(job.proofRows, jobrecord.DefaultProofRows), Proofs: len(job.proofs),

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -15,12 +16,14 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/node/backtest"
+	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
 )
 
 // backtestFlags holds the raw flag values of `tidemill backtest`. Its method config parses them.
 type backtestFlags struct {
 	from, until, delay, period, time string
-	html                             string
+	html, output                     string
+	share                            []float64
 	step                             int64
 }
 
@@ -38,6 +41,9 @@ other JOBs, with a 95 % confidence interval for each difference. The cluster is 
 not needed if all arguments are files. A job that recommends is compared with recent popularity, also
 by its hit rate and NDCG at 10 on about 20,000 of the rows.
 
+For a binary label it also prints the average precision, the AUC, and the threshold, precision and
+recall when --share of the rows are flagged. --output writes the scored rows with the answers.
+
 JOB is a job file (YAML or SQL), the name of a job in the cluster, or a model file that tidemill
 import accepts. All JOBs must predict the same label. The rows are those of FILE or TOPIC, by default
 of the first job's topic.
@@ -51,7 +57,7 @@ interval of their label join. With --delay forever, training ends at --from.
 of all rows (70%). See docs/guide/backtest.md.`,
 		Example: `  tidemill backtest fraud deeper.yaml --from 2026-05-01 --until 2026-06-01
   tidemill backtest job.yaml model.txt payments.csv --from 70% --delay 7d --html backtest.html
-  tidemill backtest chargebacks.sql payments.csv --labels chargebacks.csv`,
+  tidemill backtest chargebacks.sql payments.csv --labels chargebacks.csv --share 0.005 --output scored.csv`,
 		Args: argCountValidator(1, -1, "JOB"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			cfg, err := f.config()
@@ -64,7 +70,12 @@ of all rows (70%). See docs/guide/backtest.md.`,
 				return err
 			}
 			defer done()
-			return a.backtest(cmd.Context(), cfg, f.html)
+			if f.output != "" {
+				if err := input.CheckNotInput(f.output, slices.Concat(given, []string{in.Rows, in.Labels})...); err != nil {
+					return err
+				}
+			}
+			return a.backtest(cmd.Context(), cfg, f.html, f.output)
 		},
 	}
 	addTargetNodeFlags(cmd, &in.Target)
@@ -78,6 +89,10 @@ of all rows (70%). See docs/guide/backtest.md.`,
 	fl.StringVar(&f.time, "time", "", "column with the event time (default: the jobs' time column, or a timestamp column whose values rise)")
 	fl.Int64Var(&f.step, "step", 0, "labels between two updates of the served model (default: the most that barely changes the loss)")
 	fl.StringVar(&f.html, "html", "", "also write the tables and charts to this file")
+	fl.Float64SliceVar(&f.share, "share", nil, "for a binary label, measure the precision and recall when at most this share of the rows is flagged (default: 0.01)")
+	fl.Lookup("share").DefValue = "" // otherwise the help would show [] as the default
+	fl.StringVar(&f.output, "output", "", "write the scored rows with each JOB's predictions to this table: .csv, .parquet or .arrow")
+	_ = cmd.MarkFlagFilename("output", "csv", "parquet", "arrow")
 	fl.StringVar(&in.Rows, "rows", "", "file or topic with the rows, instead of the last argument")
 	addLabelsFlag(cmd, &in.Labels)
 	addJoinFlag(cmd, &in.Join, joinTopicHelp)
@@ -91,7 +106,12 @@ of all rows (70%). See docs/guide/backtest.md.`,
 
 // config parses the flags into a backtest configuration. It fills in only the fields that have a flag.
 func (f *backtestFlags) config() (cfg backtest.Config, err error) {
-	cfg.Time, cfg.Step = f.time, f.step
+	cfg.Time, cfg.Step, cfg.Shares = f.time, f.step, f.share
+	for _, share := range f.share {
+		if !(share > 0 && share <= 1) {
+			return cfg, tidemill.Invalid("--share %v is out of range", "give a number above 0 and at most 1, such as 0.05 for 5 %", share)
+		}
+	}
 	if f.step < 0 {
 		return cfg, tidemill.Invalid("--step is %d", "give 1 or more labels, or leave it out", f.step)
 	}
@@ -120,11 +140,18 @@ func (f *backtestFlags) config() (cfg backtest.Config, err error) {
 	return cfg, nil
 }
 
-func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) error {
+func (a *app) backtest(ctx context.Context, cfg backtest.Config, page, output string) (err error) {
 	if page != "" { // check the folder before the backtest runs
 		if _, err := os.Stat(filepath.Dir(page)); err != nil {
 			return input.WrapFileError(page, err)
 		}
+	}
+	var table *input.OutputTable
+	if output != "" {
+		if table, err = input.CreateOutputTable(output, parquet.NewWriter); err != nil {
+			return err
+		}
+		cfg.Output = table
 	}
 	b := a.console().NewBar()
 	cfg.Progress = func(done, all int64) {
@@ -136,6 +163,9 @@ func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) er
 	}
 	r, err := backtest.Run(ctx, cfg)
 	b.Done()
+	if table != nil {
+		err = table.Close(err)
+	}
 	if err != nil {
 		return err
 	}
@@ -164,6 +194,9 @@ func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) er
 		}
 		if page != "" {
 			fmt.Fprintf(w, "\nThe charts are in %s.\n", page)
+		}
+		if output != "" {
+			fmt.Fprintf(w, "\nThe predictions are in %s.\n", output)
 		}
 	})
 }

@@ -123,6 +123,7 @@ type Answered struct {
 	Rivals  map[string][]float32
 	Labels  []float32
 	Weights []float32 // row weights; nil means 1 for all rows
+	Times   []int64   // event times in Unix milliseconds, or NoTime; optional, and only reported
 	// Unscored is set if the losses are those of a sample. It holds the labels of the other rows, for the rule that needs
 	// consecutive labels. Entry i has those before scored row i, and the last entry has those after the last.
 	Unscored [][]float32

@@ -60,6 +60,7 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	l := &Line{cfg: cfg, logs: logs, cuts: map[int64]tidemill.Cut{}, last: cfg.Champion.Version, leastLimit: lostLimit + math.Log(0.01/cfg.Gate.Alpha)}
 	if s != nil {
 		l.s = *s
+		l.s.Figures = s.Figures.clone()
 		l.s.Parked, l.s.Ahead, l.s.Due, l.s.Since, l.s.Between = parkedLossSums{}, 0, false, 0, 0
 		l.s.Counted, l.s.Challengers = s.Counted.Clone(), slices.Clone(s.Challengers)
 		for s.Counted != nil && len(l.s.Counted) < cfg.Partitions { // the topic has gained partitions
@@ -134,6 +135,7 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	}
 	for i := range out { // each decision is stored with the state after the whole step
 		state := l.s
+		state.Figures = l.s.Figures.clone()
 		state.Counted, state.Challengers = l.s.Counted.Clone(), slices.Clone(l.s.Challengers)
 		out[i].State = &state
 	}

@@ -29,6 +29,8 @@ type Delayed struct {
 	Loss, Prior []float32
 	Typical     []float32 // as in Answered
 	Weights     []float32 // row weights; nil means 1 for all rows
+	Labels      []float32 // needed only for Config.Binary
+	Times       []int64   // as in Answered
 	Stride      float64   // number of stream rows that each sampled row represents; 0 means 1
 }
 
@@ -119,6 +121,9 @@ func (l *Line) addLossesAtLabelDelay(e *Delayed) error {
 			continue
 		}
 		unit := l.Unit(weight) * RelativeLoss(e.Typical, i)
+		if l.cfg.Binary && len(e.Labels) == n && (!e.Early || Lag(l.cfg.Delay) == 0) {
+			window.addPrediction(i, e.Loss, e.Labels, e.Times, weight)
+		}
 		window.add(weight, servedRowLoss(loss, prior, unit), prior, max(1, e.Stride))
 		if !e.Early && unit > 0 {
 			l.addDelayedRowLosses(cappedLossInNats(loss, prior, unit), unit*prior, weight, unit, e.Live)

@@ -26,6 +26,8 @@ type Config struct {
 	Delay tidemill.Delay
 	// Regression is true if the losses are half the squared error. Reasons then give the RMSE.
 	Regression bool
+	// Binary is true if the losses are the log losses of a binary label. A Line then also reports how well the rows are ranked.
+	Binary bool
 	// OwnBaseline is the name of the baseline that the job's task supplies, or empty for the constant baseline. Under a Line, such a
 	// baseline also serves before the first version does.
 	OwnBaseline string

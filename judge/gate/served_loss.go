@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/quality/logodds"
 )
 
 // This file computes a model's headline figure, tidemill.ServedLoss.
@@ -39,6 +40,7 @@ type recentMeanLosses struct {
 // recentLossBlock is a block of consecutive rows.
 type recentLossBlock struct {
 	lossVersusBaseline
+	logodds.Block
 	Span float64 `json:"span,omitempty"`
 }
 
@@ -86,33 +88,52 @@ func servedRowLoss(loss float32, prior, unit float64) float64 {
 func (l *Line) addServedLoss(e *Answered, row int, weight, prior, unit float64) {
 	f := &l.s.Figures
 	if e.Live || l.cfg.Delay.IsZero() {
+		if l.cfg.Binary && Lag(l.cfg.Delay) == 0 {
+			f.Fresh.addPrediction(row, e.Newest, e.Labels, e.Times, weight)
+		}
 		f.Fresh.add(weight, servedRowLoss(e.Newest[row], prior, unit), prior, 1)
 	}
 	// With a label delay, clients get a version only one delay after its last training row. So skip the rows that an
 	// anchor from the model's own job would not have answered yet.
 	if s := &l.s; e.Kept != nil && (Lag(l.cfg.Delay) == 0 || s.Outside || s.Kept <= s.Delayed.By) {
+		if l.cfg.Binary && s.Serves == byKept { // an anchor that only waits would double the size of the stored state
+			f.Kept.addPrediction(row, e.Kept, e.Labels, e.Times, weight)
+		}
 		f.Kept.add(weight, servedRowLoss(e.Kept[row], prior, unit), prior, 1)
 	}
 }
 
-// Served returns the model's served loss, or nil if no row has been scored. While the anchor serves but has too few
-// rows of its own, the line's loss is returned. The anchor's first rows would be biased, because it took over by doing
-// well on them.
+// servedWindow returns the rows of the served loss. While the anchor serves but has too few rows of its own, they are the
+// line's. The anchor's first rows would be biased, because it took over by doing well on them.
+func (s *LineState) servedWindow() *recentMeanLosses {
+	f := &s.Figures
+	late := f.Delayed.means().Rows
+	switch {
+	case s.Serves == byKept && (s.Outside || f.Kept.means().Rows >= max(minReportRows, late/figureShare)):
+		return &f.Kept
+	case late > 0 && late >= min(minReportRows, f.Fresh.means().Rows):
+		return &f.Delayed
+	}
+	return &f.Fresh
+}
+
+// Served returns the model's served loss, or nil if no row has been scored.
 func (l *Line) Served() *tidemill.ServedLoss {
 	s := &l.s
 	out := &tidemill.ServedLoss{Version: l.servingVersion(), Of: tidemill.OfVersions, Delay: l.cfg.Delay.String(), AtDelay: Lag(l.cfg.Delay) == 0, Regression: l.cfg.Regression}
-	m, late, kept := s.Figures.Fresh.means(), s.Figures.Delayed.means(), s.Figures.Kept.means()
-	switch {
-	case s.Serves == byKept && (s.Outside || kept.Rows >= max(minReportRows, late.Rows/figureShare)):
-		m, out.Of, out.AtDelay = kept, tidemill.OfVersion, true
-	case late.Rows > 0 && late.Rows >= min(minReportRows, m.Rows):
-		m, out.AtDelay = late, true
+	w := s.servedWindow()
+	switch w {
+	case &s.Figures.Kept:
+		out.Of, out.AtDelay = tidemill.OfVersion, true
+	case &s.Figures.Delayed:
+		out.AtDelay = true
 	}
+	m := w.means()
 	if m.Rows == 0 {
 		return nil
 	}
 	out.Loss, out.Baseline, out.Rows = m.Newest, m.Constant, m.Rows
-	out.Series, out.Metrics = s.Figures.Series, s.Figures.Metrics
+	out.Series, out.Metrics = s.Figures.Series, l.servedMetrics()
 	if s.Serves == byConstant {
 		out.Of, out.Loss, out.VersionsLoss = tidemill.OfConstant, m.Constant, m.Newest
 		out.Metrics = metricsOfBaseline(out.Metrics)

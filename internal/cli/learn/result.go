@@ -18,12 +18,14 @@ import (
 	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/model/upload"
+	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/judge/gate"
 )
 
 // Result is the outcome of Run, and the JSON output of the command learn. The main metric is Served, the loss of the
@@ -131,6 +133,9 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 			r.Notes = append(r.Notes, l.notes[len(l.notes)-1])
 		}
 	}
+	for _, note := range notesOnServedLoss(st.Served, judged) {
+		l.notes, r.Notes = append(l.notes, note), append(r.Notes, note)
+	}
 	file := ""
 	if !l.NoJobFile {
 		file = jobFileName(l.Table.Files[0], st.Model)
@@ -146,6 +151,22 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 	}
 
 	return &r, nil
+}
+
+// notesOnServedLoss returns the reasons why clients may get a higher loss than the served one. Both arguments may be nil.
+func notesOnServedLoss(served *tidemill.ServedLoss, v *judge.VersionStatus) (notes []string) {
+	if served != nil && !served.AtDelay {
+		notes = append(notes, "too few rows are old enough to measure the model at the label delay of "+served.Delay+"; clients may get a higher loss than is shown")
+	}
+	if v == nil {
+		return notes
+	}
+	for _, c := range v.Evidence {
+		if c.Name == history.CheckAgeing {
+			notes = append(notes, c.Detail+". The served loss holds only soon after the table. Train again as labels arrive, and give --delay to measure that")
+		}
+	}
+	return notes
 }
 
 // earlierVersionServesNote says that a version serves instead of the last one. rows is the number of rows that the job has trained.
@@ -252,6 +273,8 @@ func (l *learnRun) baselineVerdict(r Result) string {
 			named = "an " + u.Name()
 		}
 		return fmt.Sprintf("The model is no better than the %s, which has %s of %s against %s.", r.OwnBaseline, named, display.Short(u.LossForDisplay(baseline)), display.Short(u.LossForDisplay(loss)))
+	case gain >= worth && (r.Served == nil || !r.Served.AtDelay) && gate.Lag(l.Job.Delay.Delay) > 0:
+		return "It is not known whether the model is better than the baseline at the label delay."
 	case gain >= worth:
 		return fmt.Sprintf("The model is better than the baseline: its %s is %s smaller.", u.Name(), display.Percent(u.Gain(gain)))
 	case r.Loss < 0.8*r.ConstantLoss: // the progressive loss is good, so the columns do predict the next row's label

@@ -56,9 +56,13 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 		}
 	}
 	drawn := out.page(o.Path)
-	if o.Path == "" && !withoutValues && out.History.Label.Type == tidemill.Regression {
+	kind := out.History.Label.Type
+	hasCurves := kind == tidemill.Binary || (kind == tidemill.Regression && !withoutValues)
+	if o.Path == "" && hasCurves {
 		// The report is complete without these charts, so a model that cannot be evaluated is no error.
-		if e, err := c.History.Curves(ctx, model); err == nil {
+		if e, err := c.History.Curves(ctx, model); err == nil && e.Served != nil {
+			drawn.Served = e
+		} else if err == nil {
 			drawn.Forecasts = tasks.EvaluationCharts(e.Label.Column, &e.Diagnostics, nil)
 		}
 	}

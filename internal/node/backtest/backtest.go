@@ -42,6 +42,10 @@ type Config struct {
 	// Step is the number of labels from one update of the served model to the next. With 0 it adapts to the stream, as
 	// the type pace describes.
 	Step int64
+	// Shares lists the shares of the rows to flag, for which the precision and recall of a binary label are reported. The default is 1 %.
+	Shares []float64
+	// Output, unless nil, gets the scored rows with the answers of each contender.
+	Output Output
 	// Progress, unless nil, is called with the number of rows done so far and the total. The total is 0 while the
 	// source is being read.
 	Progress func(done, all int64)
@@ -106,6 +110,14 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 		players = append(players, p)
 	}
 	board := newScoreboard(r, players, period)
+	if len(cfg.Shares) > 0 && !board.binary {
+		return nil, tidemill.Invalid("--share needs a binary label, and %s does not predict one", "leave it out", players[0].name)
+	}
+	if cfg.Output != nil {
+		if board.output, err = newPredictionWriter(cfg.Output, r.schema, players); err != nil {
+			return nil, err
+		}
+	}
 	var specs []*tidemill.Spec
 	for _, p := range players {
 		specs = append(specs, p.spec)

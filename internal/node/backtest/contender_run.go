@@ -75,8 +75,10 @@ type chunkLosses struct {
 type rowLosses struct {
 	served, ungated float64
 	by              int // predictor that served: byConstant, byAnchor or byNewest
-	// For a regression, forecast is the served prediction. quantiles has its quantiles at evaluate.DefaultQuantileLevels, or is nil.
+	// forecast is the served prediction of a regression or a binary label. quantiles has its quantiles at
+	// evaluate.DefaultQuantileLevels, or is nil.
 	forecast     float64
+	classes      []float32 // the served probabilities of several classes; set only for Config.Output
 	quantiles    []float64
 	baseline     float64                 // the prediction of the baseline that the job's task supplies, or NaN
 	baselineLoss float64                 // its loss; used only if the objective has no constant

@@ -1,5 +1,5 @@
 // Package backtest replays a history of labelled rows in event time, and measures the predictions that clients would have got from jobs
-// and from model files. It runs in one process and writes only a temporary file.
+// and from model files. It runs in one process and writes only a temporary file and Config.Output.
 //
 // Invariant: a row is predicted with the labels that had arrived by its time, and with no others. Its own label is never among them.
 //
@@ -20,6 +20,8 @@
 //	judge.go                its gate; version_schedule.go decides when it makes versions
 //	update_batch_size.go    how often its served model is updated
 //	loss_sums_by_period.go  sums the losses of all contenders; baseline.go adds the baselines
+//	alert_metrics.go        measures how well the answers for a binary label rank the rows
+//	write_predictions.go    writes the answers to a table
 //	distances.go            measures a forecast at each distance from the newest label
 //	result.go               the result; render_result.go draws it
 //

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
+	"github.com/tidemill/tidemill/internal/quality/logodds"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -38,6 +39,8 @@ type scoreboard struct {
 	// baselineName is its name, or "" for other tasks. baselineOf is the first job, or else the first file.
 	baselineName string
 	baselineOf   int
+	binary       bool              // whether the label is binary
+	output       *predictionWriter // nil without Config.Output
 }
 
 // A lossSums holds the sums over a range of rows.
@@ -50,6 +53,7 @@ type lossSums struct {
 	ungated     []float64                          // weighted sums of the losses without the gate, indexed by contender
 	servedBy    [][3]int64                         // row counts, indexed by contender and then by byConstant, byAnchor or byNewest
 	quantiles   []*evalmetrics.QuantileAccumulator // indexed by contender
+	answers     []logodds.Histogram                // indexed by contender; empty unless the label is binary
 	leads       [][]gate.Lead                      // for each contender, its loss differences from each predictor listed before it
 }
 
@@ -58,7 +62,7 @@ func newScoreboard(r *backtestRun, players []*contenderRun, period tidemill.Dela
 	s := &scoreboard{
 		r: r, players: players, baselines: newBaselines(players[0].spec), period: period, all: newLossSums(n),
 		losses: make([]float64, contendersAt+n), answers: make([]rowLosses, n), series: make([]evalmetrics.SeriesErrorSums, n),
-		metrics: make([]evalmetrics.TaskSums, n), distances: make([][]distanceSums, n),
+		metrics: make([]evalmetrics.TaskSums, n), distances: make([][]distanceSums, n), binary: players[0].objective.IsBinary(),
 	}
 	for k, p := range players {
 		if p.measure != nil {
@@ -74,6 +78,7 @@ func newScoreboard(r *backtestRun, players []*contenderRun, period tidemill.Dela
 
 func newLossSums(contenders int) *lossSums {
 	t := &lossSums{losses: make([]float64, contendersAt+contenders), ungated: make([]float64, contenders), servedBy: make([][3]int64, contenders)}
+	t.answers = make([]logodds.Histogram, contenders)
 	for k := range contenders {
 		t.leads = append(t.leads, make([]gate.Lead, contendersAt+k))
 		t.quantiles = append(t.quantiles, evalmetrics.NewQuantileAccumulator(evalmetrics.DefaultQuantileLevels()))
@@ -133,6 +138,9 @@ func (s *scoreboard) addChunk(c *pastRowChunk) error {
 		if err := s.addRow(rank, c.times[row], actual, float64(weight)); err != nil {
 			return err
 		}
+		if s.output != nil {
+			s.output.add(row, s.answers)
+		}
 		if ofSeries != nil && ofSeries.Drawn >= 0 {
 			drawn := &s.answers[ofSeries.Drawn]
 			ofSeries.AddToTrack(c.rows, row, actual, drawn.forecast, drawn.quantiles)
@@ -146,7 +154,7 @@ func (s *scoreboard) addChunk(c *pastRowChunk) error {
 			}
 		}
 	}
-	return nil
+	return s.output.flush(c.rows)
 }
 
 // labelsEquivalent reports whether the labels of two jobs mean the same.
@@ -191,6 +199,10 @@ func (s *scoreboard) addRow(rank, time int64, label, weight float64) error {
 		for k, a := range s.answers {
 			t.ungated[k] += weight * a.ungated
 			t.servedBy[k][a.by]++
+			if s.binary {
+				t.answers[k].Add(logodds.FromProbability(a.forecast), label >= 0.5, weight)
+				t.answers[k].Limit(histogramBins)
+			}
 			if a.quantiles != nil {
 				t.quantiles[k].Add(label, weight, a.quantiles)
 			}
@@ -229,6 +241,7 @@ func (s *scoreboard) meanLosses(t *lossSums) MeanLosses {
 		l := Loss{
 			Name: p.name, Loss: mean(contendersAt + k), Ungated: t.ungated[k] / t.weight, Quantiles: t.quantiles[k].Result(),
 			ConstantShare: float64(t.servedBy[k][byConstant]) / float64(t.rows), EarlierShare: float64(t.servedBy[k][byAnchor]) / float64(t.rows),
+			AlertMetrics: s.alertMetrics(&t.answers[k]),
 		}
 		for other, name := range names {
 			d := LossDifference{Against: name, Mean: l.Loss - mean(other)}

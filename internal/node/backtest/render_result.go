@@ -108,7 +108,7 @@ func (d *LossDifference) formatInterval() string {
 	return formatSigned(d.Interval[0]) + " to " + formatSigned(d.Interval[1])
 }
 
-// Tables returns the overall losses, their differences, the losses by period, the errors of series, and the coverage of intervals.
+// Tables returns the overall losses, their differences, the losses by period, the alerts, the errors of series, and the coverage of intervals.
 func (r *Result) Tables() []chart.Table {
 	all := &r.All
 	name, baseline := r.lossUnit().Name(), all.Constant
@@ -162,7 +162,8 @@ func (r *Result) Tables() []chart.Table {
 		}
 		periods.Rows = append(periods.Rows, row)
 	}
-	return slices.Concat([]chart.Table{losses}, r.taskMetricsTables(), r.distanceTables(), []chart.Table{differences, periods}, r.seriesErrorsTables(), r.predictionIntervalTable())
+	alerts, alertsByPeriod := r.alertTables()
+	return slices.Concat([]chart.Table{losses}, alerts, r.taskMetricsTables(), r.distanceTables(), []chart.Table{differences, periods}, alertsByPeriod, r.seriesErrorsTables(), r.predictionIntervalTable())
 }
 
 // periodBaselineNames names the baselines that are shown for each period.

@@ -93,6 +93,8 @@ type Loss struct {
 	// Differences compares Loss with the constant baseline, with the last-label baseline, and with each earlier
 	// contender, and with seasonal naive if there is one, in this order.
 	Differences []LossDifference `json:"differences"`
+	// AlertMetrics measures the same answers. It is nil unless the label is binary.
+	*AlertMetrics
 	// Quantiles measures the intervals that clients would have got. It is nil if the contender has none.
 	Quantiles *evalmetrics.QuantileMetrics `json:"quantiles,omitempty"`
 	// Series measures the same answers on each series. Only Result.All has it, and only if a contender has series.

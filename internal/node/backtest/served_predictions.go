@@ -106,10 +106,13 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 		if quantiles != nil {
 			a.quantiles = quantiles[i*len(levels):][:len(levels)]
 		}
-		if served != nil {
-			a.forecast += float64(served.predictionsAt(i)[0])
-		} else {
-			a.forecast += float64(constant[0])
+		answer := constant // set by loss if no model has a finite answer
+		if served != nil && (constant == nil || !math.IsNaN(float64(served.predictionsAt(i)[0]))) {
+			answer = served.predictionsAt(i)
+		}
+		a.forecast += float64(answer[0])
+		if p.r.cfg.Output != nil && len(answer) > 1 {
+			a.classes = slices.Clone(answer)
 		}
 		a.ungated, a.baseline = a.served, math.NaN()
 		if baseline != nil {

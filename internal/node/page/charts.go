@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -95,8 +96,8 @@ func (p *Page) serveDrift(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveEvaluationCurves responds with the curves of a recent version on rows that it was not trained on. If the version cannot be evaluated, the
-// response gives the reason, and the calibration from training.
+// serveEvaluationCurves responds with the curves of the served predictions, or of a recent version on rows that it was not trained on. If
+// there are none, the response gives the reason, and the calibration from training.
 func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 	model := r.PathValue("model")
 	m, err := p.qualityCharts(r.Context(), model)
@@ -121,6 +122,9 @@ func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 		return p.cfg.History.Curves(ctx, model)
 	})
 	if reason := whyModelNotMeasurable(err); reason != "" {
+		if errors.Is(err, tidemill.ErrNotFound) {
+			reason = cmp.Or(chart.WhyNoServedCurves(m), reason)
+		}
 		var figures []chart.Figure
 		if f := chart.TrainingCalibrationFigure(m); f != nil {
 			figures = append(figures, *f)
@@ -133,10 +137,12 @@ func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	note := fmt.Sprintf("Version %d on %s rows that it was not trained on.", e.Version, numtext.Count(e.Rows))
-	if s := m.Now.Served; s != nil && s.Version > e.Version {
+	if e.Served != nil {
+		note = chart.DescribeServedRows(e)
+	} else if s := m.Now.Served; s != nil && s.Version > e.Version {
 		note += " Later versions have too few such rows."
 	}
-	if s := m.Now.Served; s != nil && s.Delay != (tidemill.Delay{}).String() && e.Diagnostics.Tracks == nil {
+	if e.IgnoresDelay {
 		note += " Unlike the served loss, these curves ignore the label delay."
 	}
 	if e.Positives != nil && len(e.Curve) == 0 {

@@ -12,8 +12,18 @@ import (
 
 // EvaluationFigures returns the charts of an evaluation. A classifier gets ROC, precision-recall and calibration curves. A
 // regression gets a chart of actual against predicted values, a histogram of errors and the coverage of its
-// intervals.
+// intervals. Served predictions also get their precision and alerts over time.
 func EvaluationFigures(e *history.Evaluation) []Figure {
+	figures := append(figuresOfLabelType(e), nonNilFigures(alertFigures(e.Served))...)
+	if e.IgnoresDelay {
+		for i := range figures {
+			figures[i].Title += notAtDelay
+		}
+	}
+	return figures
+}
+
+func figuresOfLabelType(e *history.Evaluation) []Figure {
 	d := &e.Diagnostics
 	if len(d.Fit) > 0 {
 		return nonNilFigures(regressionFitFigure(e), errorHistogram(e), intervalCoverage(e.Quantiles))
@@ -83,9 +93,15 @@ func perClassROCAndPRFigures(e *history.Evaluation) (roc, pr *Figure) {
 	return roc, pr
 }
 
-// TrainingCalibrationFigure returns the calibration of the model in training, or nil unless the label is binary.
+// TrainingCalibrationFigure returns the calibration of the model in training, or nil unless the label is binary. It is also nil
+// if labels arrive late, because it then says little about the served predictions.
 func TrainingCalibrationFigure(m *history.Model) *Figure {
-	return calibrationFigure(m.Learned.Calibration, positiveRateCaption(m.Label)+", by progressive validation on the newest rows.")
+	f := calibrationFigure(m.Learned.Calibration, positiveRateCaption(m.Label)+", by progressive validation on the newest rows.")
+	if f == nil || m.Now.HasLateLabels() {
+		return nil
+	}
+	f.Title = "Progressive calibration"
+	return f
 }
 
 func positiveRateCaption(l history.Label) string {

@@ -85,6 +85,9 @@ func (b *figureBuilder) lossFigure(own TaskHistory) *Figure {
 	if b.regression {
 		fig.Title = "RMSE of " + b.m.Label.Column
 	}
+	if b.m.Now.HasLateLabels() {
+		fig.Title += notAtDelay
+	}
 	for _, l := range []Line{baseline, training, servedLine} {
 		if len(l.X) > 0 {
 			fig.Plot.Lines = append(fig.Plot.Lines, l)

@@ -26,6 +26,8 @@ type Report struct {
 	Evaluation *VersionMetrics // nil if no labelled rows were given
 	// Forecasts holds the charts of a recent version's series, for a report without an Evaluation.
 	Forecasts []Figure
+	// Served evaluates the predictions of the served loss, for a report without an Evaluation. It may be nil.
+	Served *history.Evaluation
 }
 
 // VersionMetrics has the metrics of a version on labelled rows.
@@ -81,6 +83,10 @@ func (r *Report) WriteHTML(w io.Writer) error {
 	}
 	if r.Evaluation != nil {
 		r.writeEvaluation(&b, rows)
+	} else if r.Served != nil {
+		fmt.Fprintf(&b, "<h2>Evaluation</h2>\n<p>%s</p>\n%s", html.EscapeString(DescribeServedRows(r.Served)), FigureGridHTML(rows, widths...))
+	} else if why := WhyNoServedCurves(r.Model); why != "" {
+		fmt.Fprintf(&b, "<h2>Evaluation</h2>\n<p>%s</p>\n", html.EscapeString(why))
 	}
 	if len(figures) > 0 {
 		b.WriteString("<h2>History</h2>\n")
@@ -95,6 +101,9 @@ func (r *Report) WriteHTML(w io.Writer) error {
 func (r *Report) Figures() (rows, past []Figure) {
 	past = QualityFigures(r.Model, r.Task, r.Zone)
 	e, l := r.Evaluation, r.Model.Label
+	if e == nil && r.Served != nil {
+		return EvaluationFigures(r.Served), slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "calibration" })
+	}
 	if e == nil {
 		return nil, append(slices.Clip(r.Forecasts), past...)
 	}

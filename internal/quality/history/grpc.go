@@ -22,7 +22,8 @@ type Service interface {
 	// Matters measures the importance of a recent version's columns. It returns tidemill.ErrNotFound if no version has
 	// enough unseen rows.
 	Matters(ctx context.Context, model string) (*Matters, error)
-	// Curves evaluates a recent version. It returns tidemill.ErrNotFound if no version has enough unseen rows.
+	// Curves evaluates a binary model's served predictions, or else a recent version. It returns tidemill.ErrNotFound if there
+	// are too few rows.
 	Curves(ctx context.Context, model string) (*Evaluation, error)
 	// Rivals lists the versions and jobs that are compared on a model's newest rows. If model is "", it lists those of
 	// all models.

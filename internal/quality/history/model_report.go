@@ -44,6 +44,11 @@ type Now struct {
 	Alerts *progress.AnomalyAlertStats `json:"alerts,omitempty"` // set for a job without a label
 }
 
+// HasLateLabels reports whether the served loss is that of a job whose label delay is a duration or a number of rows.
+func (n *Now) HasLateLabels() bool {
+	return n.Served != nil && n.Served.Delay != tidemill.Delay{}.String() && n.Served.Delay != tidemill.Delay{Forever: true}.String()
+}
+
 // Drift is an alarm about a column whose recent values differ from earlier ones. An empty Column means that the loss has risen.
 type Drift struct {
 	Column string `json:"column"`
@@ -105,6 +110,9 @@ type Change struct {
 // CheckServed is the name of the check, in the evidence of a gate decision, that holds the champion's losses since the
 // previous decision.
 const CheckServed = "served"
+
+// CheckAgeing is the name of the check that says that a model which learns no further labels lost its lead within its table.
+const CheckAgeing = "ageing"
 
 // Matters is the permutation importance of a version's columns, measured on rows that it was not trained on.
 type Matters struct {

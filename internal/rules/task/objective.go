@@ -49,6 +49,9 @@ func ObjectiveOf(s *tidemill.Spec) Objective {
 // baseline that its model supplies.
 func (o Objective) HasConstant() bool { return o.Loss != OutcomeLogLoss }
 
+// IsBinary reports whether a prediction is the probability of one of two classes.
+func (o Objective) IsBinary() bool { return o.Loss == LogLoss && len(o.Outcome.Classes) == 0 }
+
 // Baseline returns the name of the baseline, for messages.
 func (o Objective) Baseline() string { return cmp.Or(o.OwnBaselineName, constantBaseline) }
 

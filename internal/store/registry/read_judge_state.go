@@ -57,38 +57,51 @@ func versionsForDelayedLabels(ctx context.Context, b *blob.Bucket, model string,
 // record, and current is the summary in its judge's lease; either may be nil. If current is nil or refers to another
 // champion, ReadServedLossSummary uses the newest decision that has a summary for this champion.
 func ReadServedLossSummary(ctx context.Context, b *blob.Bucket, model string, serves *tidemill.Champion, current *tidemill.ServedLoss) (*tidemill.ServedLoss, error) {
-	var named, champion int64
-	if serves != nil {
-		named = serves.Version
-		if len(serves.Constant) == 0 {
-			champion = named
-		}
-	}
-	if current != nil && current.Version == champion {
+	if _, champion := versionsOfRecord(serves); current != nil && current.Version == champion {
 		return current, nil
 	}
+	d, err := ReadDecisionWithServedLoss(ctx, b, model, serves)
+	return d.Served, err
+}
+
+// versionsOfRecord returns the version that a champion record names, and the version that serves, which is 0 for the baseline.
+// serves may be nil.
+func versionsOfRecord(serves *tidemill.Champion) (named, champion int64) {
+	switch {
+	case serves == nil:
+		return 0, 0
+	case len(serves.Constant) > 0:
+		return serves.Version, 0
+	}
+	return serves.Version, serves.Version
+}
+
+// ReadDecisionWithServedLoss returns the newest decision that has a summary of the serving loss for the champion in serves, which may
+// be nil. It returns the zero value if there is none.
+func ReadDecisionWithServedLoss(ctx context.Context, b *blob.Bucket, model string, serves *tidemill.Champion) (none tidemill.Decision, err error) {
+	named, champion := versionsOfRecord(serves)
 	numbers, err := ConsecutiveVersionsAfter(ctx, b, model, named)
 	// the next versions may have been compacted, leaving a gap
 	if err == nil && len(numbers) == 0 && (serves == nil || serves.Kind != ChampionGate) {
 		numbers, err = ListVersions(ctx, b, model)
 	}
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	decided, err := newestDecisions(ctx, b, model, numbers)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	if named != 0 {
 		own, err := newestDecisions(ctx, b, model, []int64{named})
 		if err != nil {
-			return nil, err
+			return none, err
 		}
 		decided = append(decided, own...)
 	}
 	decided = slices.DeleteFunc(decided, func(d tidemill.Decision) bool { return d.Served == nil || d.Served.Version != champion })
 	if len(decided) == 0 {
-		return nil, nil
+		return none, nil
 	}
-	return slices.MaxFunc(decided, func(a, b tidemill.Decision) int { return a.At.Compare(b.At) }).Served, nil
+	return slices.MaxFunc(decided, func(a, b tidemill.Decision) int { return a.At.Compare(b.At) }), nil
 }

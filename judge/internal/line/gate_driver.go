@@ -54,6 +54,7 @@ type Driver struct {
 	hold        rowsAwaitingNextVersion
 	delayed     labelDelayScoring
 	series      seriesErrors
+	ageing      ageingTest
 	taskMeter   rows.TaskMeter
 	outputMeter rows.OutputMeter
 
@@ -86,6 +87,7 @@ func (p *Driver) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 	case gate.ByHand, gate.Fallback:
 		p.tellGateIfAnchorIsForeign()
 	}
+	p.addAgeingEvidence(outs)
 	if len(outs) > 0 && p.shadowScoredVersion() != 0 { // update the relay before the replicas stop following, so that the deltas continue without a gap
 		p.tellRelayNeededDeltas()
 	}
@@ -141,6 +143,9 @@ func (p *Driver) freeModels() {
 		p.delayed.tenth = gate.Serving{}
 	}
 	needed := slices.Concat(p.line.Answering(), p.delayed.versionsToKeepLoaded(), []int64{p.joining})
+	if !p.line.Caught() {
+		needed = append(needed, p.ageing.early.Version)
+	}
 	for _, h := range p.heads {
 		needed = append(needed, h.version)
 	}

@@ -205,7 +205,11 @@ func (p *Driver) scoreBacklogSample(ctx context.Context, s *backlogSample, b tid
 	position := func(offset int64) int64 {
 		return s.earlierVersionPosition + int64(float64(offset-r.First)*float64(s.rowsBetweenModelVersions)/float64(r.Next-r.First))
 	}
-	return p.scoreAtLabelDelay(ctx, sample, position, gate.Delayed{Stride: s.inverseSamplingProbability}, s.fallbackScoringVersion)
+	events, err := p.scoreAtLabelDelay(ctx, sample, position, gate.Delayed{Stride: s.inverseSamplingProbability}, s.fallbackScoringVersion)
+	if len(events) == 1 && p.cfg.Gate.FewVersions && p.cfg.Gate.Delay.Forever { // with this delay, one version scores all rows of a batch
+		err = p.measureAgeing(sample, &events[0])
+	}
+	return events, err
 }
 
 // batchLossesOfVersion caches a stored version's loss on each row of one batch. The zero value has no rows.

@@ -138,7 +138,13 @@ func (p *Driver) scoreAtLabelDelay(ctx context.Context, b tidemill.Batch, positi
 		if s == nil {
 			continue
 		}
-		if err := p.fillVersionLosses(s, rows.FilterBatch(b, func(i int) bool { return marked[i] == version }), &e); err != nil {
+		own := rows.FilterBatch(b, func(i int) bool { return marked[i] == version })
+		err = p.fillVersionLosses(s, own, &e)
+		if err == nil {
+			err = p.addSeriesErrors(own.Rows, &e)
+		}
+		own.Rows.Release()
+		if err != nil {
 			return nil, err
 		}
 		out = append(out, e)
@@ -146,9 +152,8 @@ func (p *Driver) scoreAtLabelDelay(ctx context.Context, b tidemill.Batch, positi
 	return out, nil
 }
 
-// fillVersionLosses fills in the losses of a version and of its baseline on a batch, and releases the batch.
+// fillVersionLosses fills in the losses of a version and of its baseline on a batch.
 func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.Delayed) error {
-	defer b.Rows.Release()
 	labels, weights, err := p.rows.LabelsAndWeights(s, b.Rows)
 	if err != nil {
 		return err
@@ -157,7 +162,7 @@ func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.
 	if v := s.Model().Version(); len(v.Baseline) == max(1, len(p.rows.Spec.Label.Classes)) {
 		baseline = predict.NewBaselineFromValues(&p.rows.Spec, v.Baseline, float64(v.Examples))
 	}
-	e.Weights = weights
+	e.Labels, e.Weights, e.Times = labels, weights, p.reportedEventTimes(b)
 	if len(weights) == 0 {
 		e.Weights = nil
 	}
@@ -168,11 +173,17 @@ func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.
 		e.Weights = withoutNewSeries(s.Model(), b.Rows, e.Weights)
 	}
 	if e.Loss = p.delayed.tested.lookUp(e.By, b); e.Loss == nil {
-		if e.Loss, err = p.rows.Losses(s, b.Rows); err != nil {
-			return err
-		}
+		e.Loss, err = p.rows.Losses(s, b.Rows)
 	}
-	return p.addSeriesErrors(b.Rows, labels, e)
+	return err
+}
+
+// reportedEventTimes returns the event times of a batch if the gate reports them, and otherwise nil.
+func (p *Driver) reportedEventTimes(b tidemill.Batch) []int64 {
+	if !p.cfg.Gate.Binary {
+		return nil
+	}
+	return p.rows.EventTimesOfBatch(b)
 }
 
 // scoreNewRowsAtLabelDelay scores newly arrived rows at the label delay. The gate must not have counted these rows yet.

@@ -110,6 +110,7 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 	if len(e.Weights) == 0 {
 		e.Weights = nil
 	}
+	e.Times = p.reportedEventTimes(b)
 	answers := map[contender][]float32{}
 	newestServes := p.line.Champion().Version != 0 && !p.line.Frozen()
 	scoreNewest := func(s *predict.Scorer) {

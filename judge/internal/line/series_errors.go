@@ -26,8 +26,8 @@ type seriesErrors struct {
 	reported   bool  // whether the gate has got a result from this judge
 }
 
-// addSeriesErrors adds rows with their labels and the losses in e, if the job has series.
-func (p *Driver) addSeriesErrors(rows arrow.RecordBatch, labels []float32, e *gate.Delayed) error {
+// addSeriesErrors adds rows with the labels and losses in e, if the job has series.
+func (p *Driver) addSeriesErrors(rows arrow.RecordBatch, e *gate.Delayed) error {
 	spec := &p.rows.Spec
 	if !task.SimpleForecasts.In(spec) || p.line.Stuck() {
 		return nil
@@ -41,7 +41,7 @@ func (p *Driver) addSeriesErrors(rows arrow.RecordBatch, labels []float32, e *ga
 		return err
 	}
 	for i, loss := range e.Loss {
-		r := evalmetrics.SeriesRow{Label: float64(labels[i]) + spec.Label.Offset, Weight: 1, Error: 2 * float64(loss), BaselineError: 2 * float64(e.Prior[i])}
+		r := evalmetrics.SeriesRow{Label: float64(e.Labels[i]) + spec.Label.Offset, Weight: 1, Error: 2 * float64(loss), BaselineError: 2 * float64(e.Prior[i])}
 		if e.Weights != nil {
 			r.Weight = float64(e.Weights[i])
 		}

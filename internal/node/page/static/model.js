@@ -66,8 +66,9 @@ function showModelPage(page, m, state) {
   // The node refuses the remaining routes to a viewer who may not see jobs.
   for (const el of page.querySelectorAll(".admin")) el.hidden = Boolean(state.limits);
   if (!m.alerts?.all_incidents) part(".incidents").hidden = true;
-  if (m.alerts || metrics) part(".importance").hidden = true;
-  if (metrics) part(".curves").hidden = true; // they take the place of the curves, which need a label
+  const ownTask = Boolean(metrics) && metrics.baseline !== "constant";
+  if (m.alerts || ownTask) part(".importance").hidden = true;
+  if (ownTask) part(".curves").hidden = true; // they take the place of the curves, which need a label
   setText(part(".curves h2"), m.alerts ? "Reasons" : "Evaluation");
   const drift = problems.filter((a) => a.drift);
   part(".drift").hidden = drift.length === 0;
@@ -89,7 +90,8 @@ function showModelPage(page, m, state) {
     loadCharts(panel, path(route), {}, missing ? revision : panel.lastLoad?.revision ?? revision);
   };
   if (m.alerts) loadCharts(part(".curves .panel"), path("curves"), {}, JSON.stringify(m.alerts.reasons ?? []));
-  else if (!metrics) measure(part(".curves .panel"), "curves");
+  else if (metrics?.values.some((v) => v.name === "auc")) loadCharts(part(".curves .panel"), path("curves"), {}, [revision, minute].join()); // these are stored
+  else if (!ownTask) measure(part(".curves .panel"), "curves");
   if (m.regression || m.served?.regression) {
     // A chart of a series includes its forecasts from the evaluation. The response is empty for a model without series.
     const evaluated = Boolean(part(".curves figure"));
@@ -120,7 +122,7 @@ function showTiles(tiles, m) {
   };
   const h = headline(m);
   const share = h ? gain(h.loss, h.baseline) : 0;
-  setText(tiles.querySelector(".loss dt"), `${h?.progressive ? "Progressive" : "Served"} ${m.regression ? "RMSE" : m.made ? "log loss" : "loss"}`);
+  setText(tiles.querySelector(".loss dt"), `${h?.progressive ? "Progressive" : "Served"} ${m.regression ? "RMSE" : m.made ? "log loss" : "loss"}${m.served && !m.served.at_delay ? ", not at the label delay" : ""}`);
   tile("loss", h ? formatLoss(h.loss) : "–", h ? `Baseline ${formatLoss(h.baseline)}, ${h.basis}` : "No rows have been scored yet");
   tiles.querySelector(".gain").className = `gain ${gainClass(share)}`;
   setText(tiles.querySelector(".gain"), h ? `${formatGain(share)} ${gainClass(share) ? "than" : "as"} baseline` : "");

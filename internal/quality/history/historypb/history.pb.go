@@ -1156,7 +1156,9 @@ type Evaluation struct {
 	Curve           []*Point     `protobuf:"bytes,25,rep,name=curve,proto3" json:"curve,omitempty"`                                           // empty unless the label is binary and both classes occur
 	Diagnostics     *Diagnostics `protobuf:"bytes,26,opt,name=diagnostics,proto3" json:"diagnostics,omitempty"`
 	Notes           []string     `protobuf:"bytes,27,rep,name=notes,proto3" json:"notes,omitempty"`
-	Quantiles       *Quantiles   `protobuf:"bytes,28,opt,name=quantiles,proto3" json:"quantiles,omitempty"` // unset unless the model has quantiles
+	Quantiles       *Quantiles   `protobuf:"bytes,28,opt,name=quantiles,proto3" json:"quantiles,omitempty"`                            // unset unless the model has quantiles
+	Served          *ServedRows  `protobuf:"bytes,29,opt,name=served,proto3" json:"served,omitempty"`                                  // set if the predictions are those of the served loss; version is then the champion
+	IgnoresDelay    bool         `protobuf:"varint,30,opt,name=ignores_delay,json=ignoresDelay,proto3" json:"ignores_delay,omitempty"` // true if the version knew labels that would not have arrived by the time of the rows
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1387,6 +1389,166 @@ func (x *Evaluation) GetQuantiles() *Quantiles {
 	return nil
 }
 
+func (x *Evaluation) GetServed() *ServedRows {
+	if x != nil {
+		return x.Served
+	}
+	return nil
+}
+
+func (x *Evaluation) GetIgnoresDelay() bool {
+	if x != nil {
+		return x.IgnoresDelay
+	}
+	return false
+}
+
+// ServedRows describes the rows of a binary model's served loss.
+type ServedRows struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Delay         string                 `protobuf:"bytes,1,opt,name=delay,proto3" json:"delay,omitempty"`                     // value of the job key label.delay
+	FirstMs       int64                  `protobuf:"varint,2,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"` // earliest event time; 0 if the rows have none
+	LastMs        int64                  `protobuf:"varint,3,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"`
+	Threshold     float64                `protobuf:"fixed64,4,opt,name=threshold,proto3" json:"threshold,omitempty"` // a prediction of at least this probability counts as an alert
+	Periods       []*AlertPeriod         `protobuf:"bytes,5,rep,name=periods,proto3" json:"periods,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServedRows) Reset() {
+	*x = ServedRows{}
+	mi := &file_history_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServedRows) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServedRows) ProtoMessage() {}
+
+func (x *ServedRows) ProtoReflect() protoreflect.Message {
+	mi := &file_history_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServedRows.ProtoReflect.Descriptor instead.
+func (*ServedRows) Descriptor() ([]byte, []int) {
+	return file_history_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ServedRows) GetDelay() string {
+	if x != nil {
+		return x.Delay
+	}
+	return ""
+}
+
+func (x *ServedRows) GetFirstMs() int64 {
+	if x != nil {
+		return x.FirstMs
+	}
+	return 0
+}
+
+func (x *ServedRows) GetLastMs() int64 {
+	if x != nil {
+		return x.LastMs
+	}
+	return 0
+}
+
+func (x *ServedRows) GetThreshold() float64 {
+	if x != nil {
+		return x.Threshold
+	}
+	return 0
+}
+
+func (x *ServedRows) GetPeriods() []*AlertPeriod {
+	if x != nil {
+		return x.Periods
+	}
+	return nil
+}
+
+// AlertPeriod holds the alerts among consecutive scored rows.
+type AlertPeriod struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LastMs        int64                  `protobuf:"varint,1,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"`
+	Rows          int64                  `protobuf:"varint,2,opt,name=rows,proto3" json:"rows,omitempty"`
+	Alerts        int64                  `protobuf:"varint,3,opt,name=alerts,proto3" json:"alerts,omitempty"`
+	Precision     *float64               `protobuf:"fixed64,4,opt,name=precision,proto3,oneof" json:"precision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlertPeriod) Reset() {
+	*x = AlertPeriod{}
+	mi := &file_history_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlertPeriod) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlertPeriod) ProtoMessage() {}
+
+func (x *AlertPeriod) ProtoReflect() protoreflect.Message {
+	mi := &file_history_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlertPeriod.ProtoReflect.Descriptor instead.
+func (*AlertPeriod) Descriptor() ([]byte, []int) {
+	return file_history_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *AlertPeriod) GetLastMs() int64 {
+	if x != nil {
+		return x.LastMs
+	}
+	return 0
+}
+
+func (x *AlertPeriod) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *AlertPeriod) GetAlerts() int64 {
+	if x != nil {
+		return x.Alerts
+	}
+	return 0
+}
+
+func (x *AlertPeriod) GetPrecision() float64 {
+	if x != nil && x.Precision != nil {
+		return *x.Precision
+	}
+	return 0
+}
+
 type MatrixRow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Items         []float64              `protobuf:"fixed64,1,rep,packed,name=items,proto3" json:"items,omitempty"`
@@ -1396,7 +1558,7 @@ type MatrixRow struct {
 
 func (x *MatrixRow) Reset() {
 	*x = MatrixRow{}
-	mi := &file_history_proto_msgTypes[17]
+	mi := &file_history_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1570,7 @@ func (x *MatrixRow) String() string {
 func (*MatrixRow) ProtoMessage() {}
 
 func (x *MatrixRow) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[17]
+	mi := &file_history_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1583,7 @@ func (x *MatrixRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MatrixRow.ProtoReflect.Descriptor instead.
 func (*MatrixRow) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{17}
+	return file_history_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MatrixRow) GetItems() []float64 {
@@ -1443,7 +1605,7 @@ type Threshold struct {
 
 func (x *Threshold) Reset() {
 	*x = Threshold{}
-	mi := &file_history_proto_msgTypes[18]
+	mi := &file_history_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1617,7 @@ func (x *Threshold) String() string {
 func (*Threshold) ProtoMessage() {}
 
 func (x *Threshold) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[18]
+	mi := &file_history_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1630,7 @@ func (x *Threshold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Threshold.ProtoReflect.Descriptor instead.
 func (*Threshold) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{18}
+	return file_history_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Threshold) GetAt() float64 {
@@ -1513,7 +1675,7 @@ type Bin struct {
 
 func (x *Bin) Reset() {
 	*x = Bin{}
-	mi := &file_history_proto_msgTypes[19]
+	mi := &file_history_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1687,7 @@ func (x *Bin) String() string {
 func (*Bin) ProtoMessage() {}
 
 func (x *Bin) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[19]
+	mi := &file_history_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1700,7 @@ func (x *Bin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bin.ProtoReflect.Descriptor instead.
 func (*Bin) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{19}
+	return file_history_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Bin) GetFrom() float64 {
@@ -1590,7 +1752,7 @@ type Class struct {
 
 func (x *Class) Reset() {
 	*x = Class{}
-	mi := &file_history_proto_msgTypes[20]
+	mi := &file_history_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1602,7 +1764,7 @@ func (x *Class) String() string {
 func (*Class) ProtoMessage() {}
 
 func (x *Class) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[20]
+	mi := &file_history_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +1777,7 @@ func (x *Class) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Class.ProtoReflect.Descriptor instead.
 func (*Class) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{20}
+	return file_history_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Class) GetClass() string {
@@ -1674,7 +1836,7 @@ type Point struct {
 
 func (x *Point) Reset() {
 	*x = Point{}
-	mi := &file_history_proto_msgTypes[21]
+	mi := &file_history_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1686,7 +1848,7 @@ func (x *Point) String() string {
 func (*Point) ProtoMessage() {}
 
 func (x *Point) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[21]
+	mi := &file_history_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1699,7 +1861,7 @@ func (x *Point) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Point.ProtoReflect.Descriptor instead.
 func (*Point) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{21}
+	return file_history_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Point) GetAt() float64 {
@@ -1751,7 +1913,7 @@ type Diagnostics struct {
 
 func (x *Diagnostics) Reset() {
 	*x = Diagnostics{}
-	mi := &file_history_proto_msgTypes[22]
+	mi := &file_history_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1925,7 @@ func (x *Diagnostics) String() string {
 func (*Diagnostics) ProtoMessage() {}
 
 func (x *Diagnostics) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[22]
+	mi := &file_history_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +1938,7 @@ func (x *Diagnostics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Diagnostics.ProtoReflect.Descriptor instead.
 func (*Diagnostics) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{22}
+	return file_history_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Diagnostics) GetClassCurves() []*ClassCurve {
@@ -1831,7 +1993,7 @@ type Track struct {
 
 func (x *Track) Reset() {
 	*x = Track{}
-	mi := &file_history_proto_msgTypes[23]
+	mi := &file_history_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +2005,7 @@ func (x *Track) String() string {
 func (*Track) ProtoMessage() {}
 
 func (x *Track) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[23]
+	mi := &file_history_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +2018,7 @@ func (x *Track) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Track.ProtoReflect.Descriptor instead.
 func (*Track) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{23}
+	return file_history_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Track) GetName() string {
@@ -1886,7 +2048,7 @@ type TrackPoint struct {
 
 func (x *TrackPoint) Reset() {
 	*x = TrackPoint{}
-	mi := &file_history_proto_msgTypes[24]
+	mi := &file_history_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +2060,7 @@ func (x *TrackPoint) String() string {
 func (*TrackPoint) ProtoMessage() {}
 
 func (x *TrackPoint) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[24]
+	mi := &file_history_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +2073,7 @@ func (x *TrackPoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrackPoint.ProtoReflect.Descriptor instead.
 func (*TrackPoint) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{24}
+	return file_history_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TrackPoint) GetTime() int64 {
@@ -1961,7 +2123,7 @@ type Quantiles struct {
 
 func (x *Quantiles) Reset() {
 	*x = Quantiles{}
-	mi := &file_history_proto_msgTypes[25]
+	mi := &file_history_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1973,7 +2135,7 @@ func (x *Quantiles) String() string {
 func (*Quantiles) ProtoMessage() {}
 
 func (x *Quantiles) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[25]
+	mi := &file_history_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +2148,7 @@ func (x *Quantiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quantiles.ProtoReflect.Descriptor instead.
 func (*Quantiles) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{25}
+	return file_history_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Quantiles) GetRows() int64 {
@@ -2027,7 +2189,7 @@ type QuantileLevel struct {
 
 func (x *QuantileLevel) Reset() {
 	*x = QuantileLevel{}
-	mi := &file_history_proto_msgTypes[26]
+	mi := &file_history_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2201,7 @@ func (x *QuantileLevel) String() string {
 func (*QuantileLevel) ProtoMessage() {}
 
 func (x *QuantileLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[26]
+	mi := &file_history_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2214,7 @@ func (x *QuantileLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuantileLevel.ProtoReflect.Descriptor instead.
 func (*QuantileLevel) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{26}
+	return file_history_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *QuantileLevel) GetLevel() float64 {
@@ -2080,7 +2242,7 @@ type QuantileInterval struct {
 
 func (x *QuantileInterval) Reset() {
 	*x = QuantileInterval{}
-	mi := &file_history_proto_msgTypes[27]
+	mi := &file_history_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2092,7 +2254,7 @@ func (x *QuantileInterval) String() string {
 func (*QuantileInterval) ProtoMessage() {}
 
 func (x *QuantileInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[27]
+	mi := &file_history_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2105,7 +2267,7 @@ func (x *QuantileInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuantileInterval.ProtoReflect.Descriptor instead.
 func (*QuantileInterval) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{27}
+	return file_history_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *QuantileInterval) GetShare() float64 {
@@ -2139,7 +2301,7 @@ type ClassCurve struct {
 
 func (x *ClassCurve) Reset() {
 	*x = ClassCurve{}
-	mi := &file_history_proto_msgTypes[28]
+	mi := &file_history_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2151,7 +2313,7 @@ func (x *ClassCurve) String() string {
 func (*ClassCurve) ProtoMessage() {}
 
 func (x *ClassCurve) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[28]
+	mi := &file_history_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2164,7 +2326,7 @@ func (x *ClassCurve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassCurve.ProtoReflect.Descriptor instead.
 func (*ClassCurve) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{28}
+	return file_history_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ClassCurve) GetClass() string {
@@ -2192,7 +2354,7 @@ type FitBin struct {
 
 func (x *FitBin) Reset() {
 	*x = FitBin{}
-	mi := &file_history_proto_msgTypes[29]
+	mi := &file_history_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2204,7 +2366,7 @@ func (x *FitBin) String() string {
 func (*FitBin) ProtoMessage() {}
 
 func (x *FitBin) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[29]
+	mi := &file_history_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2217,7 +2379,7 @@ func (x *FitBin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FitBin.ProtoReflect.Descriptor instead.
 func (*FitBin) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{29}
+	return file_history_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FitBin) GetRows() int64 {
@@ -2252,7 +2414,7 @@ type ErrorBin struct {
 
 func (x *ErrorBin) Reset() {
 	*x = ErrorBin{}
-	mi := &file_history_proto_msgTypes[30]
+	mi := &file_history_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2264,7 +2426,7 @@ func (x *ErrorBin) String() string {
 func (*ErrorBin) ProtoMessage() {}
 
 func (x *ErrorBin) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[30]
+	mi := &file_history_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2277,7 +2439,7 @@ func (x *ErrorBin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorBin.ProtoReflect.Descriptor instead.
 func (*ErrorBin) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{30}
+	return file_history_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ErrorBin) GetFrom() float64 {
@@ -2310,7 +2472,7 @@ type ContenderList struct {
 
 func (x *ContenderList) Reset() {
 	*x = ContenderList{}
-	mi := &file_history_proto_msgTypes[31]
+	mi := &file_history_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2322,7 +2484,7 @@ func (x *ContenderList) String() string {
 func (*ContenderList) ProtoMessage() {}
 
 func (x *ContenderList) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[31]
+	mi := &file_history_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2335,7 +2497,7 @@ func (x *ContenderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContenderList.ProtoReflect.Descriptor instead.
 func (*ContenderList) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{31}
+	return file_history_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ContenderList) GetContenders() []*Contender {
@@ -2360,7 +2522,7 @@ type Contender struct {
 
 func (x *Contender) Reset() {
 	*x = Contender{}
-	mi := &file_history_proto_msgTypes[32]
+	mi := &file_history_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2534,7 @@ func (x *Contender) String() string {
 func (*Contender) ProtoMessage() {}
 
 func (x *Contender) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[32]
+	mi := &file_history_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2547,7 @@ func (x *Contender) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contender.ProtoReflect.Descriptor instead.
 func (*Contender) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{32}
+	return file_history_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Contender) GetModel() string {
@@ -2452,7 +2614,7 @@ type Quality struct {
 
 func (x *Quality) Reset() {
 	*x = Quality{}
-	mi := &file_history_proto_msgTypes[33]
+	mi := &file_history_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +2626,7 @@ func (x *Quality) String() string {
 func (*Quality) ProtoMessage() {}
 
 func (x *Quality) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[33]
+	mi := &file_history_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +2639,7 @@ func (x *Quality) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quality.ProtoReflect.Descriptor instead.
 func (*Quality) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{33}
+	return file_history_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Quality) GetRows() int64 {
@@ -2609,8 +2771,7 @@ const file_history_proto_rawDesc = "" +
 	"\x04list\x18\x05 \x01(\v2\x1e.tidemill.history.v1.ValueListH\x00R\x04listB\x05\n" +
 	"\x03any\"=\n" +
 	"\tValueList\x120\n" +
-	"\x05items\x18\x01 \x03(\v2\x1a.tidemill.history.v1.ValueR\x05items\"\xa7\n" +
-	"\n" +
+	"\x05items\x18\x01 \x03(\v2\x1a.tidemill.history.v1.ValueR\x05items\"\x85\v\n" +
 	"\n" +
 	"Evaluation\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x03R\aversion\x120\n" +
@@ -2645,7 +2806,9 @@ const file_history_proto_rawDesc = "" +
 	"\x05curve\x18\x19 \x03(\v2\x1a.tidemill.history.v1.PointR\x05curve\x12B\n" +
 	"\vdiagnostics\x18\x1a \x01(\v2 .tidemill.history.v1.DiagnosticsR\vdiagnostics\x12\x14\n" +
 	"\x05notes\x18\x1b \x03(\tR\x05notes\x12<\n" +
-	"\tquantiles\x18\x1c \x01(\v2\x1e.tidemill.history.v1.QuantilesR\tquantilesB\v\n" +
+	"\tquantiles\x18\x1c \x01(\v2\x1e.tidemill.history.v1.QuantilesR\tquantiles\x127\n" +
+	"\x06served\x18\x1d \x01(\v2\x1f.tidemill.history.v1.ServedRowsR\x06served\x12#\n" +
+	"\rignores_delay\x18\x1e \x01(\bR\fignoresDelayB\v\n" +
 	"\t_log_lossB\x14\n" +
 	"\x12_constant_log_lossB\x06\n" +
 	"\x04_aucB\x14\n" +
@@ -2663,7 +2826,21 @@ const file_history_proto_rawDesc = "" +
 	"\x04_maeB\x05\n" +
 	"\x03_r2B\r\n" +
 	"\v_mean_errorB\x10\n" +
-	"\x0e_constant_rmse\"!\n" +
+	"\x0e_constant_rmse\"\xb0\x01\n" +
+	"\n" +
+	"ServedRows\x12\x14\n" +
+	"\x05delay\x18\x01 \x01(\tR\x05delay\x12\x19\n" +
+	"\bfirst_ms\x18\x02 \x01(\x03R\afirstMs\x12\x17\n" +
+	"\alast_ms\x18\x03 \x01(\x03R\x06lastMs\x12\x1c\n" +
+	"\tthreshold\x18\x04 \x01(\x01R\tthreshold\x12:\n" +
+	"\aperiods\x18\x05 \x03(\v2 .tidemill.history.v1.AlertPeriodR\aperiods\"\x83\x01\n" +
+	"\vAlertPeriod\x12\x17\n" +
+	"\alast_ms\x18\x01 \x01(\x03R\x06lastMs\x12\x12\n" +
+	"\x04rows\x18\x02 \x01(\x03R\x04rows\x12\x16\n" +
+	"\x06alerts\x18\x03 \x01(\x03R\x06alerts\x12!\n" +
+	"\tprecision\x18\x04 \x01(\x01H\x00R\tprecision\x88\x01\x01B\f\n" +
+	"\n" +
+	"_precision\"!\n" +
 	"\tMatrixRow\x12\x14\n" +
 	"\x05items\x18\x01 \x03(\x01R\x05items\"\x8a\x01\n" +
 	"\tThreshold\x12\x0e\n" +
@@ -2785,7 +2962,7 @@ func file_history_proto_rawDescGZIP() []byte {
 	return file_history_proto_rawDescData
 }
 
-var file_history_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_history_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_history_proto_goTypes = []any{
 	(*ModelRequest)(nil),     // 0: tidemill.history.v1.ModelRequest
 	(*JobRequest)(nil),       // 1: tidemill.history.v1.JobRequest
@@ -2804,23 +2981,25 @@ var file_history_proto_goTypes = []any{
 	(*Value)(nil),            // 14: tidemill.history.v1.Value
 	(*ValueList)(nil),        // 15: tidemill.history.v1.ValueList
 	(*Evaluation)(nil),       // 16: tidemill.history.v1.Evaluation
-	(*MatrixRow)(nil),        // 17: tidemill.history.v1.MatrixRow
-	(*Threshold)(nil),        // 18: tidemill.history.v1.Threshold
-	(*Bin)(nil),              // 19: tidemill.history.v1.Bin
-	(*Class)(nil),            // 20: tidemill.history.v1.Class
-	(*Point)(nil),            // 21: tidemill.history.v1.Point
-	(*Diagnostics)(nil),      // 22: tidemill.history.v1.Diagnostics
-	(*Track)(nil),            // 23: tidemill.history.v1.Track
-	(*TrackPoint)(nil),       // 24: tidemill.history.v1.TrackPoint
-	(*Quantiles)(nil),        // 25: tidemill.history.v1.Quantiles
-	(*QuantileLevel)(nil),    // 26: tidemill.history.v1.QuantileLevel
-	(*QuantileInterval)(nil), // 27: tidemill.history.v1.QuantileInterval
-	(*ClassCurve)(nil),       // 28: tidemill.history.v1.ClassCurve
-	(*FitBin)(nil),           // 29: tidemill.history.v1.FitBin
-	(*ErrorBin)(nil),         // 30: tidemill.history.v1.ErrorBin
-	(*ContenderList)(nil),    // 31: tidemill.history.v1.ContenderList
-	(*Contender)(nil),        // 32: tidemill.history.v1.Contender
-	(*Quality)(nil),          // 33: tidemill.history.v1.Quality
+	(*ServedRows)(nil),       // 17: tidemill.history.v1.ServedRows
+	(*AlertPeriod)(nil),      // 18: tidemill.history.v1.AlertPeriod
+	(*MatrixRow)(nil),        // 19: tidemill.history.v1.MatrixRow
+	(*Threshold)(nil),        // 20: tidemill.history.v1.Threshold
+	(*Bin)(nil),              // 21: tidemill.history.v1.Bin
+	(*Class)(nil),            // 22: tidemill.history.v1.Class
+	(*Point)(nil),            // 23: tidemill.history.v1.Point
+	(*Diagnostics)(nil),      // 24: tidemill.history.v1.Diagnostics
+	(*Track)(nil),            // 25: tidemill.history.v1.Track
+	(*TrackPoint)(nil),       // 26: tidemill.history.v1.TrackPoint
+	(*Quantiles)(nil),        // 27: tidemill.history.v1.Quantiles
+	(*QuantileLevel)(nil),    // 28: tidemill.history.v1.QuantileLevel
+	(*QuantileInterval)(nil), // 29: tidemill.history.v1.QuantileInterval
+	(*ClassCurve)(nil),       // 30: tidemill.history.v1.ClassCurve
+	(*FitBin)(nil),           // 31: tidemill.history.v1.FitBin
+	(*ErrorBin)(nil),         // 32: tidemill.history.v1.ErrorBin
+	(*ContenderList)(nil),    // 33: tidemill.history.v1.ContenderList
+	(*Contender)(nil),        // 34: tidemill.history.v1.Contender
+	(*Quality)(nil),          // 35: tidemill.history.v1.Quality
 }
 var file_history_proto_depIdxs = []int32{
 	4,  // 0: tidemill.history.v1.JudgedReply.label:type_name -> tidemill.history.v1.Label
@@ -2835,39 +3014,41 @@ var file_history_proto_depIdxs = []int32{
 	15, // 9: tidemill.history.v1.Value.list:type_name -> tidemill.history.v1.ValueList
 	14, // 10: tidemill.history.v1.ValueList.items:type_name -> tidemill.history.v1.Value
 	4,  // 11: tidemill.history.v1.Evaluation.label:type_name -> tidemill.history.v1.Label
-	17, // 12: tidemill.history.v1.Evaluation.confusion_matrix:type_name -> tidemill.history.v1.MatrixRow
-	18, // 13: tidemill.history.v1.Evaluation.thresholds:type_name -> tidemill.history.v1.Threshold
-	19, // 14: tidemill.history.v1.Evaluation.calibration:type_name -> tidemill.history.v1.Bin
-	20, // 15: tidemill.history.v1.Evaluation.classes:type_name -> tidemill.history.v1.Class
-	21, // 16: tidemill.history.v1.Evaluation.curve:type_name -> tidemill.history.v1.Point
-	22, // 17: tidemill.history.v1.Evaluation.diagnostics:type_name -> tidemill.history.v1.Diagnostics
-	25, // 18: tidemill.history.v1.Evaluation.quantiles:type_name -> tidemill.history.v1.Quantiles
-	28, // 19: tidemill.history.v1.Diagnostics.class_curves:type_name -> tidemill.history.v1.ClassCurve
-	19, // 20: tidemill.history.v1.Diagnostics.confidence:type_name -> tidemill.history.v1.Bin
-	29, // 21: tidemill.history.v1.Diagnostics.fit:type_name -> tidemill.history.v1.FitBin
-	30, // 22: tidemill.history.v1.Diagnostics.errors:type_name -> tidemill.history.v1.ErrorBin
-	23, // 23: tidemill.history.v1.Diagnostics.tracks:type_name -> tidemill.history.v1.Track
-	24, // 24: tidemill.history.v1.Track.points:type_name -> tidemill.history.v1.TrackPoint
-	26, // 25: tidemill.history.v1.Quantiles.levels:type_name -> tidemill.history.v1.QuantileLevel
-	27, // 26: tidemill.history.v1.Quantiles.intervals:type_name -> tidemill.history.v1.QuantileInterval
-	21, // 27: tidemill.history.v1.ClassCurve.curve:type_name -> tidemill.history.v1.Point
-	32, // 28: tidemill.history.v1.ContenderList.contenders:type_name -> tidemill.history.v1.Contender
-	33, // 29: tidemill.history.v1.Contender.recent:type_name -> tidemill.history.v1.Quality
-	2,  // 30: tidemill.history.v1.History.Judged:input_type -> tidemill.history.v1.JudgedRequest
-	1,  // 31: tidemill.history.v1.History.Learned:input_type -> tidemill.history.v1.JobRequest
-	0,  // 32: tidemill.history.v1.History.Matters:input_type -> tidemill.history.v1.ModelRequest
-	0,  // 33: tidemill.history.v1.History.Curves:input_type -> tidemill.history.v1.ModelRequest
-	0,  // 34: tidemill.history.v1.History.Rivals:input_type -> tidemill.history.v1.ModelRequest
-	3,  // 35: tidemill.history.v1.History.Judged:output_type -> tidemill.history.v1.JudgedReply
-	8,  // 36: tidemill.history.v1.History.Learned:output_type -> tidemill.history.v1.LearningCurve
-	11, // 37: tidemill.history.v1.History.Matters:output_type -> tidemill.history.v1.Importance
-	16, // 38: tidemill.history.v1.History.Curves:output_type -> tidemill.history.v1.Evaluation
-	31, // 39: tidemill.history.v1.History.Rivals:output_type -> tidemill.history.v1.ContenderList
-	35, // [35:40] is the sub-list for method output_type
-	30, // [30:35] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	19, // 12: tidemill.history.v1.Evaluation.confusion_matrix:type_name -> tidemill.history.v1.MatrixRow
+	20, // 13: tidemill.history.v1.Evaluation.thresholds:type_name -> tidemill.history.v1.Threshold
+	21, // 14: tidemill.history.v1.Evaluation.calibration:type_name -> tidemill.history.v1.Bin
+	22, // 15: tidemill.history.v1.Evaluation.classes:type_name -> tidemill.history.v1.Class
+	23, // 16: tidemill.history.v1.Evaluation.curve:type_name -> tidemill.history.v1.Point
+	24, // 17: tidemill.history.v1.Evaluation.diagnostics:type_name -> tidemill.history.v1.Diagnostics
+	27, // 18: tidemill.history.v1.Evaluation.quantiles:type_name -> tidemill.history.v1.Quantiles
+	17, // 19: tidemill.history.v1.Evaluation.served:type_name -> tidemill.history.v1.ServedRows
+	18, // 20: tidemill.history.v1.ServedRows.periods:type_name -> tidemill.history.v1.AlertPeriod
+	30, // 21: tidemill.history.v1.Diagnostics.class_curves:type_name -> tidemill.history.v1.ClassCurve
+	21, // 22: tidemill.history.v1.Diagnostics.confidence:type_name -> tidemill.history.v1.Bin
+	31, // 23: tidemill.history.v1.Diagnostics.fit:type_name -> tidemill.history.v1.FitBin
+	32, // 24: tidemill.history.v1.Diagnostics.errors:type_name -> tidemill.history.v1.ErrorBin
+	25, // 25: tidemill.history.v1.Diagnostics.tracks:type_name -> tidemill.history.v1.Track
+	26, // 26: tidemill.history.v1.Track.points:type_name -> tidemill.history.v1.TrackPoint
+	28, // 27: tidemill.history.v1.Quantiles.levels:type_name -> tidemill.history.v1.QuantileLevel
+	29, // 28: tidemill.history.v1.Quantiles.intervals:type_name -> tidemill.history.v1.QuantileInterval
+	23, // 29: tidemill.history.v1.ClassCurve.curve:type_name -> tidemill.history.v1.Point
+	34, // 30: tidemill.history.v1.ContenderList.contenders:type_name -> tidemill.history.v1.Contender
+	35, // 31: tidemill.history.v1.Contender.recent:type_name -> tidemill.history.v1.Quality
+	2,  // 32: tidemill.history.v1.History.Judged:input_type -> tidemill.history.v1.JudgedRequest
+	1,  // 33: tidemill.history.v1.History.Learned:input_type -> tidemill.history.v1.JobRequest
+	0,  // 34: tidemill.history.v1.History.Matters:input_type -> tidemill.history.v1.ModelRequest
+	0,  // 35: tidemill.history.v1.History.Curves:input_type -> tidemill.history.v1.ModelRequest
+	0,  // 36: tidemill.history.v1.History.Rivals:input_type -> tidemill.history.v1.ModelRequest
+	3,  // 37: tidemill.history.v1.History.Judged:output_type -> tidemill.history.v1.JudgedReply
+	8,  // 38: tidemill.history.v1.History.Learned:output_type -> tidemill.history.v1.LearningCurve
+	11, // 39: tidemill.history.v1.History.Matters:output_type -> tidemill.history.v1.Importance
+	16, // 40: tidemill.history.v1.History.Curves:output_type -> tidemill.history.v1.Evaluation
+	33, // 41: tidemill.history.v1.History.Rivals:output_type -> tidemill.history.v1.ContenderList
+	37, // [37:42] is the sub-list for method output_type
+	32, // [32:37] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_history_proto_init() }
@@ -2885,14 +3066,15 @@ func file_history_proto_init() {
 	file_history_proto_msgTypes[16].OneofWrappers = []any{}
 	file_history_proto_msgTypes[18].OneofWrappers = []any{}
 	file_history_proto_msgTypes[20].OneofWrappers = []any{}
-	file_history_proto_msgTypes[33].OneofWrappers = []any{}
+	file_history_proto_msgTypes[22].OneofWrappers = []any{}
+	file_history_proto_msgTypes[35].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_history_proto_rawDesc), len(file_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   34,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

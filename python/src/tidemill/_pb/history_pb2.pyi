@@ -186,7 +186,7 @@ class ValueList(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[Value, _Mapping]]] = ...) -> None: ...
 
 class Evaluation(_message.Message):
-    __slots__ = ("version", "label", "rows", "log_loss", "constant_log_loss", "auc", "average_precision", "brier", "accuracy", "positives", "positive_rate", "precision", "recall", "f1", "labels", "confusion_matrix", "thresholds", "calibration", "classes", "rmse", "mae", "r2", "mean_error", "constant_rmse", "curve", "diagnostics", "notes", "quantiles")
+    __slots__ = ("version", "label", "rows", "log_loss", "constant_log_loss", "auc", "average_precision", "brier", "accuracy", "positives", "positive_rate", "precision", "recall", "f1", "labels", "confusion_matrix", "thresholds", "calibration", "classes", "rmse", "mae", "r2", "mean_error", "constant_rmse", "curve", "diagnostics", "notes", "quantiles", "served", "ignores_delay")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LABEL_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -215,6 +215,8 @@ class Evaluation(_message.Message):
     DIAGNOSTICS_FIELD_NUMBER: _ClassVar[int]
     NOTES_FIELD_NUMBER: _ClassVar[int]
     QUANTILES_FIELD_NUMBER: _ClassVar[int]
+    SERVED_FIELD_NUMBER: _ClassVar[int]
+    IGNORES_DELAY_FIELD_NUMBER: _ClassVar[int]
     version: int
     label: Label
     rows: int
@@ -243,7 +245,35 @@ class Evaluation(_message.Message):
     diagnostics: Diagnostics
     notes: _containers.RepeatedScalarFieldContainer[str]
     quantiles: Quantiles
-    def __init__(self, version: _Optional[int] = ..., label: _Optional[_Union[Label, _Mapping]] = ..., rows: _Optional[int] = ..., log_loss: _Optional[float] = ..., constant_log_loss: _Optional[float] = ..., auc: _Optional[float] = ..., average_precision: _Optional[float] = ..., brier: _Optional[float] = ..., accuracy: _Optional[float] = ..., positives: _Optional[int] = ..., positive_rate: _Optional[float] = ..., precision: _Optional[float] = ..., recall: _Optional[float] = ..., f1: _Optional[float] = ..., labels: _Optional[_Iterable[str]] = ..., confusion_matrix: _Optional[_Iterable[_Union[MatrixRow, _Mapping]]] = ..., thresholds: _Optional[_Iterable[_Union[Threshold, _Mapping]]] = ..., calibration: _Optional[_Iterable[_Union[Bin, _Mapping]]] = ..., classes: _Optional[_Iterable[_Union[Class, _Mapping]]] = ..., rmse: _Optional[float] = ..., mae: _Optional[float] = ..., r2: _Optional[float] = ..., mean_error: _Optional[float] = ..., constant_rmse: _Optional[float] = ..., curve: _Optional[_Iterable[_Union[Point, _Mapping]]] = ..., diagnostics: _Optional[_Union[Diagnostics, _Mapping]] = ..., notes: _Optional[_Iterable[str]] = ..., quantiles: _Optional[_Union[Quantiles, _Mapping]] = ...) -> None: ...
+    served: ServedRows
+    ignores_delay: bool
+    def __init__(self, version: _Optional[int] = ..., label: _Optional[_Union[Label, _Mapping]] = ..., rows: _Optional[int] = ..., log_loss: _Optional[float] = ..., constant_log_loss: _Optional[float] = ..., auc: _Optional[float] = ..., average_precision: _Optional[float] = ..., brier: _Optional[float] = ..., accuracy: _Optional[float] = ..., positives: _Optional[int] = ..., positive_rate: _Optional[float] = ..., precision: _Optional[float] = ..., recall: _Optional[float] = ..., f1: _Optional[float] = ..., labels: _Optional[_Iterable[str]] = ..., confusion_matrix: _Optional[_Iterable[_Union[MatrixRow, _Mapping]]] = ..., thresholds: _Optional[_Iterable[_Union[Threshold, _Mapping]]] = ..., calibration: _Optional[_Iterable[_Union[Bin, _Mapping]]] = ..., classes: _Optional[_Iterable[_Union[Class, _Mapping]]] = ..., rmse: _Optional[float] = ..., mae: _Optional[float] = ..., r2: _Optional[float] = ..., mean_error: _Optional[float] = ..., constant_rmse: _Optional[float] = ..., curve: _Optional[_Iterable[_Union[Point, _Mapping]]] = ..., diagnostics: _Optional[_Union[Diagnostics, _Mapping]] = ..., notes: _Optional[_Iterable[str]] = ..., quantiles: _Optional[_Union[Quantiles, _Mapping]] = ..., served: _Optional[_Union[ServedRows, _Mapping]] = ..., ignores_delay: bool = ...) -> None: ...
+
+class ServedRows(_message.Message):
+    __slots__ = ("delay", "first_ms", "last_ms", "threshold", "periods")
+    DELAY_FIELD_NUMBER: _ClassVar[int]
+    FIRST_MS_FIELD_NUMBER: _ClassVar[int]
+    LAST_MS_FIELD_NUMBER: _ClassVar[int]
+    THRESHOLD_FIELD_NUMBER: _ClassVar[int]
+    PERIODS_FIELD_NUMBER: _ClassVar[int]
+    delay: str
+    first_ms: int
+    last_ms: int
+    threshold: float
+    periods: _containers.RepeatedCompositeFieldContainer[AlertPeriod]
+    def __init__(self, delay: _Optional[str] = ..., first_ms: _Optional[int] = ..., last_ms: _Optional[int] = ..., threshold: _Optional[float] = ..., periods: _Optional[_Iterable[_Union[AlertPeriod, _Mapping]]] = ...) -> None: ...
+
+class AlertPeriod(_message.Message):
+    __slots__ = ("last_ms", "rows", "alerts", "precision")
+    LAST_MS_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    ALERTS_FIELD_NUMBER: _ClassVar[int]
+    PRECISION_FIELD_NUMBER: _ClassVar[int]
+    last_ms: int
+    rows: int
+    alerts: int
+    precision: float
+    def __init__(self, last_ms: _Optional[int] = ..., rows: _Optional[int] = ..., alerts: _Optional[int] = ..., precision: _Optional[float] = ...) -> None: ...
 
 class MatrixRow(_message.Message):
     __slots__ = ("items",)
