@@ -47,6 +47,7 @@ With --json the output is one object: model, rows, loss, constant_loss, accuracy
 relative_error (for regression: the squared error divided by that of the baseline), served_version,
 decision, reason, columns, notes, rows_per_second, task, classes (the label's values in the order
 of the predictions) and stages (the seconds of read, start, store, choose, train and gate).
+The figures from loss to relative_error are progressive; served has those at the label delay.
 --anomalies adds alerts, incidents and unusual.`,
 		Example: `  tidemill learn clicks.csv --label clicked
   tidemill learn monday.parquet tuesday.parquet --label price --exit --json

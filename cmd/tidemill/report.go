@@ -23,8 +23,9 @@ func newReportCommand(a *app) *cobra.Command {
 		Use:   "report MODEL[@V] [FILE|TOPIC]",
 		Short: "Write an HTML report with charts about a model",
 		Long: `Write one HTML file about a model: its loss over time next to a constant baseline, its calibration,
-lag and freshness. Given a file or topic of labelled rows, the report also has the metrics of
-tidemill evaluate, the precision-recall and ROC curves, and the importance of each column.
+lag and freshness, and a binary model's curves at its label delay. Given a file or topic of labelled
+rows, the report has the metrics of tidemill evaluate and the precision-recall and ROC curves for
+those rows, and the importance of each column.
 
 The file is self-contained, and has no scripts except a search among many series. It contains the
 names of columns and classes, the job's condition and the values of the --by column. The report on

@@ -186,9 +186,14 @@ func (c *taskCell) backtest(contender string, flags ...string) any {
 
 // A backtest trains the job anew, so its loss is not that of a stored version. It must be far below the baseline's.
 func checkJobBacktest(c *taskCell) {
-	all := c.backtest(tempTextFile(c.T, "job.yaml", c.job(c.name, c.name)))
+	output := filepath.Join(c.TempDir(), "scored.csv")
+	all := c.backtest(tempTextFile(c.T, "job.yaml", c.job(c.name, c.name)), "--output", output)
 	if all == nil {
 		return
+	}
+	c.wantWrittenPredictions(output, jsonMember(all, "contenders.0.loss"))
+	if ranked := jsonMember(all, "contenders.0.average_precision") != nil; ranked != (c.task == task.Classify) {
+		c.Errorf("the backtest has an average precision: %t", ranked)
 	}
 	loss, baseline := jsonNumber(jsonMember(all, "contenders.0.loss")), jsonNumber(jsonMember(all, "constant"))
 	if c.task.Has(task.Catalogue) { // a constant cannot predict an item

@@ -30,6 +30,7 @@ func allEntrances() []entrance {
 		{"features", []string{"features"}, checkFeatures},
 		{"evaluate", []string{"evaluate"}, checkEvaluate},
 		{"report", []string{"report"}, checkReport},
+		{"figures at the label delay", []string{"job", "report", "backtest"}, checkFiguresAtLabelDelay},
 		{"explain", []string{"explain"}, checkExplain},
 		{"backtest of a job", []string{"backtest"}, checkJobBacktest},
 		{"backtest of an export", []string{"backtest"}, checkExportBacktest},

@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 import tidemill
@@ -31,6 +32,21 @@ def job(name: str, column: str, kind: str = "logistic") -> dict[str, Any]:
         "features": features,
         "architecture": {"kind": kind},
     }
+
+
+def test_alerts_are_those_of_the_written_predictions(binary: Path, tmp_path: Path) -> None:
+    output = tmp_path / "scored.parquet"
+    r = tidemill.backtest(job("m", "x"), stream(), start="50%", delay="1h", share=[0.05, 0.2], output=output)
+    scored = pq.read_table(output)
+    y, p = scored["y"].to_numpy(), scored["prediction"].to_numpy()
+    c = r.all.contenders["job1.yaml"]
+    assert (len(y), y.sum()) == (r.all.rows, c.positives)
+    assert c.auc == pytest.approx((p[y == 1, None] > p[y == 0]).mean(), abs=1e-3)
+    assert list(c.alerts) == [0.05, 0.2]
+    alerts = c.alerts[0.2]
+    assert alerts is not None
+    assert alerts.precision == pytest.approx(y[p >= alerts.at].mean(), abs=5e-3)
+    assert all(period.contenders["job1.yaml"].average_precision for period in r.periods)
 
 
 def test_a_table_needs_no_node(binary: Path, tmp_path: Path) -> None:

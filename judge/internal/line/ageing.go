@@ -92,7 +92,7 @@ func (p *Driver) addAgeingEvidence(outs []gate.Outcome) {
 	t := &p.ageing
 	margin, enough := t.behind.Margin()
 	lead := min(t.soon.lead(), t.newer.lead())
-	ages := enough && lead >= leastLead && t.late.lead() < keptLead*lead && t.late.loss-t.newer.loss > margin
+	ages := enough && t.soon.lead() >= leastLead && t.late.lead() < keptLead*lead && t.late.loss-t.newer.loss > margin
 	if !ages || !p.line.Caught() {
 		return
 	}

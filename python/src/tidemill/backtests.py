@@ -18,7 +18,7 @@ from ._joins import Join, join_flags, tables_of
 from ._program import failure, find_binary
 from ._stream import schema
 from .columns import to_table, write_arrow
-from .evaluated import coverage_of
+from .evaluated import Threshold, coverage_of, threshold
 from .series_errors import SeriesErrors
 from .spec import JobSpec, Spec, document
 from .task_metrics import TaskMetric, metrics_of
@@ -52,6 +52,14 @@ class BacktestLoss:
     """In `Backtest.all`, if a job has series: the scaled error, and the worst series."""
     metrics: dict[str, TaskMetric] = field(default_factory=dict, kw_only=True)
     """In `Backtest.all`, for a job that recommends: the same metrics as in `ServedLoss.metrics`."""
+    positives: int | None = field(default=None, kw_only=True)
+    """For a binary label: the number of positive rows."""
+    average_precision: float | None = field(default=None, kw_only=True)
+    """None unless the label is binary and both classes occur, like `auc`."""
+    auc: float | None = field(default=None, kw_only=True)
+    alerts: dict[float, Threshold | None] = field(default_factory=dict, kw_only=True)
+    """For a binary label and each `share`: the lowest threshold that flags at most that share of these rows, with its precision
+    and recall. It is None if no threshold flags so few rows."""
 
 
 @dataclass(frozen=True)
@@ -108,6 +116,8 @@ def backtest(
     positive: str | None = None,
     step: int | None = None,
     html: str | os.PathLike[str] | None = None,
+    share: float | Sequence[float] = (),
+    output: str | os.PathLike[str] | None = None,
     flags: Sequence[str] = (),
 ) -> Backtest:
     """Replays labelled rows in event time, and measures the predictions that clients would have received. It does not change
@@ -120,8 +130,8 @@ def backtest(
     Rows from `start` up to `until` are scored, and earlier rows are only trained on. Each bound is a time, a number of rows,
     or a share such as "70%". `delay` is how late labels arrive, such as "7d" or a number of rows; it defaults to the jobs'
     own setting. `labels` holds the labels for a statement's label join, and `join` maps the names of joined topics to tables or
-    files. `html` names a file for the charts. The other arguments are the flags of `tidemill backtest` with the same names,
-    and `flags` adds further flags.
+    files. `html` names a file for the charts, and `output` a table for the scored rows with their predictions. The other
+    arguments are the flags of `tidemill backtest` with the same names, and `flags` adds further flags.
     """
     given = [jobs] if isinstance(jobs, (str, os.PathLike, JobSpec, Mapping)) else list(jobs)
     with tempfile.TemporaryDirectory(prefix="tidemill-backtest-") as name:
@@ -139,6 +149,8 @@ def backtest(
             "positive": positive,
             "step": step,
             "html": html,
+            "share": ",".join(map(str, [share] if isinstance(share, (int, float)) else share)) or None,
+            "output": output,
         }
         command = [str(find_binary()), "backtest", "--json", *flags, *(f"--{k}={v}" for k, v in options.items() if v is not None)]
         arguments = [job_argument(job, folder / f"job{i + 1}") for i, job in enumerate(given)]
@@ -199,6 +211,10 @@ def score(o: dict[str, Any]) -> BacktestScore:
             coverage=coverage_of(c),
             series=SeriesErrors.of(c.get("series")),
             metrics=metrics_of(c),
+            positives=c.get("positives"),
+            average_precision=c.get("average_precision"),
+            auc=c.get("auc"),
+            alerts={x["wanted"]: x["threshold"] and threshold(x["threshold"]) for x in c.get("choices", ())},
         )
     first, last, naive = place(o["first"]), place(o["last"]), o.get("seasonal_naive")
     last_label, baseline = o.get("last_label", math.nan), o.get("baseline")
