@@ -2,8 +2,8 @@ package main
 
 import (
 	"encoding/csv"
+	"errors"
 	"fmt"
-	"html"
 	"io"
 	"math"
 	"math/rand/v2"
@@ -39,7 +39,7 @@ func (c *taskCluster) pageFragment(t *testing.T, path string) string {
 	if err != nil || resp.StatusCode != http.StatusOK {
 		t.Fatalf("%s: %s %v: %.400s", path, resp.Status, err, body)
 	}
-	return html.UnescapeString(string(body))
+	return string(body)
 }
 
 // shownAveragePrecision returns the average precision in the caption of a chart, or NaN.
@@ -62,18 +62,25 @@ func checkFiguresAtLabelDelay(c *taskCell) {
 		return
 	}
 	if c.task.Has(task.Catalogue) { // the outcome is known at once
-		status := c.cluster.results(c.T, "job", c.name)[0]
-		c.wantNumber("the delay", jsonNumberOfBool(jsonMember(status, "served.at_delay")), 1)
+		c.wantAtDelay(c.cluster.results(c.T, "job", c.name)[0]["served"])
 		return
 	}
 	name := c.name + "-late"
 	job := strings.Replace(c.job(name, c.name), "label: {column: y}", "label: {column: y, delay: 40 rows}", 1)
 	c.cluster.submit(c.T, "job.yaml", job)
 	served := c.cluster.awaitJob(c.T, name)["served"]
-	c.wantNumber("at_delay", jsonNumberOfBool(jsonMember(served, "at_delay")), 1)
+	c.wantAtDelay(served)
+	retryUntilNil(c.T, func() error { // the page caches the status of jobs
+		state := jsonLines(c.T, c.cluster.pageFragment(c.T, "state"))[0]
+		models, _ := state["models"].([]any)
+		if !slices.ContainsFunc(models, func(m any) bool { return jsonMember(m, "name") == name && jsonMember(m, "served") != nil }) {
+			return errors.New("the page lacks the served loss")
+		}
+		return nil
+	})
 	report := filepath.Join(c.TempDir(), "report.html")
 	c.cluster.mustRun(c.T, "report", name, "--html", report)
-	reported, curves := html.UnescapeString(c.readFile(report)), c.cluster.pageFragment(c.T, "curves/"+name)
+	reported, curves := c.readFile(report), c.cluster.pageFragment(c.T, "curves/"+name)
 	for _, history := range []string{reported, c.cluster.pageFragment(c.T, "charts/"+name)} {
 		if !regexp.MustCompile(`(Log loss|RMSE of y), `+notAtDelay).MatchString(history) || strings.Contains(history, "Progressive calibration") {
 			c.Errorf("the history does not say that it ignores the delay: %.300s", history)
@@ -94,11 +101,12 @@ func checkFiguresAtLabelDelay(c *taskCell) {
 	}
 }
 
-func jsonNumberOfBool(v any) float64 {
-	if v == true {
-		return 1
+func (c *taskCell) wantAtDelay(served any) {
+	c.Helper()
+	c.answered++
+	if jsonMember(served, "at_delay") != true {
+		c.Errorf("the served loss is not at the label delay: %v", served)
 	}
-	return 0
 }
 
 // wantWrittenPredictions checks that a backtest's table of predictions has the loss that the backtest reports.
@@ -137,7 +145,7 @@ func terminalPayments(lasts int) string {
 	return b.String()
 }
 
-// A terminal is compromised for about one label delay, so a figure that ignores the delay is far too good.
+// A terminal is compromised for about two label delays, so a figure that ignores the delay is far too good.
 func TestFiguresOfLateLabels(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it trains five jobs, and restarts a node")
 	dir := t.TempDir()
@@ -147,7 +155,7 @@ func TestFiguresOfLateLabels(t *testing.T) {
 		return cluster.results(t, append([]string{"learn", file, "--label", "fraud", "--model", model, "--no-job-file"}, flags...)...)[0]
 	}
 	ages := func(r rowAnswer) bool { return strings.Contains(fmt.Sprint(r["notes"]), "the model ages") }
-	if r := learn("ageing", changing); !ages(r) {
+	if r := learn("ageing", tempTextFile(t, "ageing.csv", terminalPayments(14))); !ages(r) {
 		t.Errorf("no note says that the model ages: %v", r["notes"])
 	}
 	if r := learn("stable", tempTextFile(t, "stable.csv", terminalPayments(10_000))); ages(r) {
