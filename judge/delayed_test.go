@@ -3,6 +3,7 @@ package judge
 import (
 	"math"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -216,7 +217,7 @@ func TestBacklogAtTheLabelDelay(t *testing.T) {
 				stop()
 				later := s.still().j
 				f := s.figure(later)
-				if metric := later.Served(t.Context())["m"]; metric == nil || *metric != *f {
+				if metric := later.Served(t.Context())["m"]; !reflect.DeepEqual(metric, f) {
 					t.Errorf("the metrics have %+v, and the versions %+v", metric, f)
 				}
 				if f.AtDelay != c.atDelay || (f.Version == steps) != c.serves || f.Delay != c.delay.String() {

@@ -3,6 +3,7 @@ package judge
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"math"
 	"slices"
 
@@ -44,6 +45,13 @@ func evaluateServedPredictions(label tidemill.LabelSpec, blocks []logodds.Block)
 		Result: evalmetrics.HistogramResult(label, &all.Predictions),
 		Curve:  curve.Thin(servedCurvePoints),
 		Served: &history.ServedRows{Delay: label.Delay.String(), First: all.First, Last: all.Last},
+	}
+	represented := 0.0
+	for _, b := range blocks {
+		represented += b.Stride * float64(b.Predictions.Rows)
+	}
+	if share := float64(e.Rows) / represented; share < 0.99 {
+		e.Notes = []string{fmt.Sprintf("these rows are a sample of %.2g %%; a backtest scores all rows", 100*share)}
 	}
 	at := slices.IndexFunc(curve, func(p evalmetrics.Point) bool { return p.Share >= *e.PositiveRate })
 	if at < 0 {

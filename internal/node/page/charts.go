@@ -17,7 +17,6 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/tasks"
-	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/internal/text/timetext"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -136,21 +135,7 @@ func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
-	note := fmt.Sprintf("Version %d on %s rows that it was not trained on.", e.Version, numtext.Count(e.Rows))
-	if e.Served != nil {
-		note = chart.DescribeServedRows(e)
-	} else if s := m.Now.Served; s != nil && s.Version > e.Version {
-		note += " Later versions have too few such rows."
-	}
-	if e.IgnoresDelay {
-		note += " Unlike the served loss, these curves ignore the label delay."
-	}
-	if e.Positives != nil && len(e.Curve) == 0 {
-		note += " ROC and precision-recall curves need both classes, and these rows have only one."
-	}
-	for _, text := range e.Notes {
-		note += " Note: " + text + "."
-	}
+	note := chart.DescribeEvaluation(e, m.Now.Served)
 	diagnostics := e.Diagnostics
 	diagnostics.Tracks = nil // serveSeries draws those that the viewer asks for
 	writeChartsHTML(w, r, noteParagraphHTML(note), append(tasks.EvaluationCharts(e.Label.Column, &diagnostics, nil), chart.EvaluationFigures(e)...))

@@ -84,7 +84,7 @@ func (r *Report) WriteHTML(w io.Writer) error {
 	if r.Evaluation != nil {
 		r.writeEvaluation(&b, rows)
 	} else if r.Served != nil {
-		fmt.Fprintf(&b, "<h2>Evaluation</h2>\n<p>%s</p>\n%s", html.EscapeString(DescribeServedRows(r.Served)), FigureGridHTML(rows, widths...))
+		fmt.Fprintf(&b, "<h2>Evaluation</h2>\n<p>%s</p>\n%s", html.EscapeString(DescribeEvaluation(r.Served, r.Model.Now.Served)), FigureGridHTML(rows, widths...))
 	} else if why := WhyNoServedCurves(r.Model); why != "" {
 		fmt.Fprintf(&b, "<h2>Evaluation</h2>\n<p>%s</p>\n", html.EscapeString(why))
 	}

@@ -12,8 +12,27 @@ import (
 // notAtDelay ends the title of a chart whose rows were predicted with labels that clients would not have had yet.
 const notAtDelay = ", not at the label delay"
 
-// DescribeServedRows returns a sentence about the rows of an evaluation of the served predictions.
-func DescribeServedRows(e *history.Evaluation) string {
+// DescribeEvaluation returns some sentences about the rows of an evaluation. now is the model's served loss, and may be nil.
+func DescribeEvaluation(e *history.Evaluation, now *tidemill.ServedLoss) string {
+	text := fmt.Sprintf("Version %d on %s rows that it was not trained on.", e.Version, numtext.Count(e.Rows))
+	if e.Served != nil {
+		text = describeServedRows(e)
+	} else if now != nil && now.Version > e.Version {
+		text += " Later versions have too few such rows."
+	}
+	if e.IgnoresDelay {
+		text += " Unlike the served loss, these curves ignore the label delay."
+	}
+	if e.Positives != nil && len(e.Curve) == 0 {
+		text += " ROC and precision-recall curves need both classes, and these rows have only one."
+	}
+	for _, note := range e.Notes {
+		text += " Note: " + note + "."
+	}
+	return text
+}
+
+func describeServedRows(e *history.Evaluation) string {
 	s := e.Served
 	basis := tidemill.ServedLoss{Rows: e.Rows, Delay: s.Delay, AtDelay: true}
 	text := fmt.Sprintf("The predictions of the served loss, %s. %s of the rows are positive.", basis.Basis(), numtext.Count(*e.Positives))

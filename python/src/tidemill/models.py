@@ -134,7 +134,9 @@ class ServedLoss:
     series: SeriesErrors | None = field(default=None, kw_only=True)
     """The errors of the versions of a job with series. Only a job's status and the result of `learn` have them."""
     metrics: dict[str, TaskMetric] = field(default_factory=dict, kw_only=True, hash=False)
-    """For a job that recommends, on a sample of the rows: `hit_rate_at_10`, `ndcg_at_10`, `catalogue_coverage` and, if the
+    """For a binary label: `average_precision` and `auc`, once enough rows were scored at the label delay.
+
+    For a job that recommends, on a sample of the rows: `hit_rate_at_10`, `ndcg_at_10`, `catalogue_coverage` and, if the
     sample has such rows, `hit_rate_at_10_without_history`."""
 
     @classmethod

@@ -79,7 +79,7 @@ function showModelRow([name, state, serving, loss, baseline, against, age, reque
   setText(serving, formatServing(m) + (m.provisional ? " (provisional)" : ""));
 
   const rate = alertRate(m);
-  setText(child(loss, "small"), h ? [h.progressive && "progressive", m.regression && "RMSE"].filter(Boolean).join(" ") : rate ? "alerts" : "");
+  setText(child(loss, "small"), h ? [h.progressive && "progressive", m.served && !m.served.at_delay && "not at the label delay", m.regression && "RMSE"].filter(Boolean).join(" ") : rate ? "alerts" : "");
   setText(child(loss, "span"), h ? formatLoss(h.loss) : rate?.rate ?? "–");
   loss.title = h ? `${m.regression ? "RMSE" : "Log loss"} ${h.basis}` : rate ? `Alert rate ${rate.basis}` : "";
   setText(baseline, h ? formatLoss(h.baseline) : rate?.budget ?? "–");
