@@ -90,7 +90,8 @@ func TestBlocksEqualSingleUpdates(t *testing.T) {
 		r, dim := optim.Rule(tally), 2*(1+rng.IntN(3))
 		switch rng.IntN(3) {
 		case 0:
-			r, dim = engine.EpochSumUpdateRule{Tally: tally}, engine.EpochSumRowLen(dim)
+			dated := engine.EpochSumUpdateRule{Tally: tally, Lagged: rng.IntN(2) == 0}
+			r, dim = dated, dated.RowLen(dim)
 		case 1:
 			r, _ = optim.New(choices[rng.IntN(len(choices))])
 			dim = 1 + rng.IntN(9)

@@ -1,7 +1,9 @@
 package engine
 
 import (
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/kernel"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -11,9 +13,14 @@ import (
 //
 //	[current sums | sums when the row's epoch began | stamp of the row's epoch]
 //
-// A gradient has the same length, with the Tally's gradient in front and the stamp of its batch last. The second part is copied at the
+// If the rule is Lagged, the sums from one epoch earlier precede the stamp.
+//
+// A gradient has the same length, with the Tally's gradient in front and the stamp of its batch last. The older sums are copied at the
 // row's first update in an epoch, so the end of an epoch changes no row. A row that was never updated has stamp 0.
-type EpochSumUpdateRule struct{ optim.Tally }
+type EpochSumUpdateRule struct {
+	optim.Tally
+	Lagged bool
+}
 
 const (
 	// stamps is the number of distinct epoch stamps. A float32 represents each of them exactly. If a row is not updated
@@ -32,26 +39,43 @@ func updatedSinceEpoch(row, stamp float32) bool {
 	return row != 0 && (int32(row)-int32(stamp))&(stamps-1) < mostStale
 }
 
-// EpochSumRowLen returns the length of a row that has dim sums.
-func EpochSumRowLen(dim int) int { return 2*dim + 1 }
+// HasLaggedAverages reports whether the rule of a job of architecture auto is Lagged.
+func HasLaggedAverages(s *tidemill.Spec) bool {
+	return edition.LaggedAverages.In(s.Rules) && s.Label.Delay.Time > 0 && s.Label.Type != tidemill.Regression
+}
+
+// Copies returns the number of sets of sums in a row.
+func (r EpochSumUpdateRule) Copies() int {
+	if r.Lagged {
+		return 3
+	}
+	return 2
+}
+
+// RowLen returns the length of a row that has dim sums.
+func (r EpochSumUpdateRule) RowLen(dim int) int { return r.Copies()*dim + 1 }
 
 // Apply implements optim.Rule. The gradient of a batch from an earlier epoch is treated as part of the row's current
 // epoch.
 func (r EpochSumUpdateRule) Apply(w, state, g []float32, scale float32) {
-	dim := len(w) / 2
-	saveSumsOnNewEpoch(w, g[2*dim])
+	dim := len(w) / r.Copies()
+	saveSumsOnNewEpoch(w, dim, g[len(w)-1])
 	r.Tally.Apply(w[:dim], state, g[:dim], scale)
 }
 
-// saveSumsOnNewEpoch saves the sums of a dated row if a gradient with the given stamp is its first of that epoch.
-func saveSumsOnNewEpoch(row []float32, stamp float32) {
-	dim := len(row) / 2
-	if stamp != 0 && !updatedSinceEpoch(row[2*dim], stamp) {
-		for i, x := range row[:dim] { // rows are too short for copy to pay
-			row[dim+i] = x
-		}
-		row[2*dim] = stamp
+// saveSumsOnNewEpoch saves the dim sums of a row if a gradient with the given stamp is its first of that epoch.
+func saveSumsOnNewEpoch(row []float32, dim int, stamp float32) {
+	last := len(row) - 1
+	if stamp == 0 || updatedSinceEpoch(row[last], stamp) {
+		return
 	}
+	if last > 2*dim {
+		copy(row[2*dim:last], SumsBeforeEpoch(row, dim, stamp-1))
+	}
+	for i, x := range row[:dim] { // rows are too short for copy to pay
+		row[dim+i] = x
+	}
+	row[last] = stamp
 }
 
 // ApplyRowGradients is like optim.ApplyRows, but faster for a EpochSumUpdateRule rule. No row may occur twice.
@@ -61,18 +85,26 @@ func ApplyRowGradients(r optim.Rule, rows, grads []*float32, length int, scale f
 		optim.ApplyRows(r, rows, grads, length, scale)
 		return
 	}
+	dim := length / dated.Copies()
 	for i, row := range rows {
-		saveSumsOnNewEpoch(kernel.SliceFromPointer(row, length), kernel.SliceFromPointer(grads[i], length)[length-1])
+		saveSumsOnNewEpoch(kernel.SliceFromPointer(row, length), dim, kernel.SliceFromPointer(grads[i], length)[length-1])
 	}
-	optim.ApplyRows(dated.Tally, rows, grads, length/2, scale)
+	optim.ApplyRows(dated.Tally, rows, grads, dim, scale)
 }
 
-// SumsBeforeEpoch returns the sums of a dated row, excluding the updates of the epoch identified by stamp. The result aliases
+// SumsBeforeEpoch returns the dim sums of a row, excluding the updates of the epoch identified by stamp. The result aliases
 // row.
-func SumsBeforeEpoch(row []float32, stamp float32) []float32 {
-	dim := len(row) / 2
-	if updatedSinceEpoch(row[2*dim], stamp) {
+func SumsBeforeEpoch(row []float32, dim int, stamp float32) []float32 {
+	if updatedSinceEpoch(row[len(row)-1], stamp) {
 		return row[dim : 2*dim]
 	}
 	return row[:dim]
+}
+
+// SumsBeforePreviousEpoch is like SumsBeforeEpoch for the row of a Lagged rule, and also excludes the epoch before.
+func SumsBeforePreviousEpoch(row []float32, dim int, stamp float32) []float32 {
+	if updatedSinceEpoch(row[len(row)-1], stamp) {
+		return row[2*dim : 3*dim]
+	}
+	return SumsBeforeEpoch(row, dim, stamp-1)
 }

@@ -20,7 +20,7 @@ type StatefulModel interface {
 	TableRule(table int) optim.Rule
 	TensorRule(tensor int) optim.Rule
 	// ConvertRow converts src to dst, a row of one of the model's tables. src is the same row in a model that differs
-	// from this model only in whether it has a label delay.
+	// from this model only in whether it has a label delay, or lagged averages.
 	ConvertRow(table int, dst, src []float32)
 }
 

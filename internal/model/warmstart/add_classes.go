@@ -50,8 +50,8 @@ func (p *Plan) addClasses() {
 		p.addDecision(Refused, "label", "the classes %q are new, and edition %d cannot add classes; write rules: %d", added, b.Rules, edition.GrowingClasses.Since())
 	case a.Architecture.Kind == tidemill.Graph || b.Architecture.Kind == tidemill.Graph:
 		p.addDecision(Refused, "label", "the classes %q are new, and a graph has a fixed number of outputs; train it from the start", added)
-	case p.from.Solves() && a.Label.Delay.IsZero() != b.Label.Delay.IsZero():
-		p.addDecision(Refused, "label", "architecture auto cannot add classes while it gains or loses label.delay; change one, and then the other")
+	case p.from.Solves() && p.holdsLabelsBackDifferently():
+		p.addDecision(Refused, "label", "architecture auto cannot add classes while it gains or loses label.delay, or changes its kind or the edition; change one, and then the other")
 	default:
 		p.oldClasses = len(a.Label.Classes)
 		p.addDecision(Initialised, "new classes", "%q are appended to the %d existing classes, which keep their positions", added, p.oldClasses)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/series"
@@ -87,7 +88,7 @@ type Plan struct {
 	keepDense    bool
 	same         map[string]bool // features whose learned transform state is kept
 	keepLearned  bool            // whether the engine's learned state is kept unchanged; only for engines that have such state
-	delayChanged bool            // whether exactly one of the two jobs has a label delay; the engine must then convert table rows
+	delayChanged bool            // whether exactly one of the two jobs has a label delay
 	oldClasses   int             // old number of classes if classes are added, and otherwise 0
 	places       map[int][]int   // new position of each weight in a row, for each old table whose rows grow with the classes
 	retired      []snapshot.RetiredFeature
@@ -348,10 +349,16 @@ func (p *Plan) planEngineState() {
 	p.delayChanged = p.from.Spec.Label.Delay.IsZero() != p.to.Spec.Label.Delay.IsZero()
 }
 
-// needsRowConversion reports whether the engine must convert the rows of a table of the old job. That is the case if only one of
-// the jobs has a label delay, except for tables of windowed aggregates.
+// needsRowConversion reports whether the engine must convert the rows of a table of the old job. Tables of windowed aggregates
+// never need that.
 func (p *Plan) needsRowConversion(table int) bool {
-	return p.delayChanged && p.from.Layout.Tables[table].Lasts == 0
+	return p.keepLearned && p.from.Solves() && p.holdsLabelsBackDifferently() && p.from.Layout.Tables[table].Lasts == 0
+}
+
+// holdsLabelsBackDifferently reports whether only one of the jobs has a label delay, or lagged averages.
+func (p *Plan) holdsLabelsBackDifferently() bool {
+	a, b := p.from.Spec, p.to.Spec
+	return a.Label.Delay.IsZero() != b.Label.Delay.IsZero() || engine.HasLaggedAverages(a) != engine.HasLaggedAverages(b)
 }
 
 // holdsItemNames reports whether the rows of both jobs differ in length only by the room for an item's name, which is at their

@@ -39,7 +39,7 @@ func TestEditionsLearnTheSameBits(t *testing.T) {
 		first, last int // the later editions up to last are compared with first
 	}{
 		"auto":            {delayed + "ignore: [id]\n", tidemill.RulesLanes, tidemill.RulesRequests},
-		"auto from 5 on":  {delayed + "ignore: [id]\n", tidemill.RulesJoins, tidemill.RulesNow},
+		"auto from 5 on":  {delayed + "ignore: [id]\n", tidemill.RulesJoins, tidemill.RulesGraphs},
 		"auto on numbers": {delayed + "features: [{column: x}]\n", tidemill.RulesLanes, tidemill.RulesNow},
 		"deepfm":          {deepfm, tidemill.RulesLanes, tidemill.RulesNow},
 		"windows":         {delayed + "columns: [{name: earlier, mean: y, rows: 50}]\nfeatures: [{column: x}, {column: earlier}]\n", tidemill.RulesRequests, tidemill.RulesNow},

@@ -76,10 +76,10 @@ func TestLabelDelayIsReproducible(t *testing.T) {
 // A warm start can add a delay, change it and remove it. The model keeps what it has learned.
 func TestWarmStartChangesTheDelay(t *testing.T) {
 	each := testrun.SlowSize(t, 600, 1500)
-	text := shopData(5, 4*each, 0)
+	text := shopData(5, 5*each, 0)
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	from := ""
-	for i, delay := range []string{"0", "1m0s", "50 rows", "0"} {
+	for i, delay := range []string{"0", "1m0s", "50 rows", "2m0s", "0"} {
 		name := fmt.Sprint("m", i)
 		byShop(s, "pay", name, 1, e2e.Lines(text, i*each, (i+1)*each))
 		st, err := s.SubmitWarmStart(delayedJob(t, name, "pay", delay, cardWindows, e2e.OnlyFirstAndLastVersions), from, false)

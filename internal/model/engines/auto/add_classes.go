@@ -25,12 +25,13 @@ func (m *Model) Places(table, was int) []int {
 	if !m.plan.hasLabelDelay() {
 		return places
 	}
-	// map the second part of an engine.EpochSumUpdateRule row, the sums from the start of its epoch; the stamp is mapped after the
-	// loop
-	for i := range old {
-		places = append(places, now+i)
+	copies := engine.EpochSumUpdateRule{Lagged: m.plan.lagged}.Copies()
+	for older := 1; older < copies; older++ { // the older sums are followed by the stamp
+		for i := range old {
+			places = append(places, older*now+i)
+		}
 	}
-	return append(places, 2*now)
+	return append(places, copies*now)
 }
 
 // AddClasses implements engine.ClassAdder.

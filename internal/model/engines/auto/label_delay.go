@@ -9,10 +9,13 @@ import "github.com/tidemill/tidemill/internal/compute/engine"
 // Such a job therefore has an embargo. Its table rows are engine.EpochSumUpdateRule, and both training and serving read them as they
 // were when the current epoch began (label_delay_epochs.go). The job has no fast weights, and the served ensemble makes its
 // progressive predictions.
+//
+// A version answers rows that come at least one delay after its own. If the job has lagged averages, training therefore also leaves
+// out the previous epoch, and a version reads all labels. Both then see labels that are at least one delay old.
 
-// paramsWithoutNewestLabels returns params with table rows that exclude the newest labels, those of the current epoch. The result is valid
-// until the next call. If the job has no label delay, paramsWithoutNewestLabels returns params itself.
-func (s *stepper) paramsWithoutNewestLabels(params *engine.Params) *engine.Params {
+// paramsWithoutNewestLabels returns params with table rows that exclude the labels which training, or else a version, must not see. The
+// result is valid until the next call. If the job has no label delay, it is params itself.
+func (s *stepper) paramsWithoutNewestLabels(params *engine.Params, training bool) *engine.Params {
 	if !s.plan.hasLabelDelay() {
 		return params
 	}
@@ -20,10 +23,17 @@ func (s *stepper) paramsWithoutNewestLabels(params *engine.Params) *engine.Param
 	s.settled.Dense, s.settled.Rows = params.Dense, resizeSlice(s.settled.Rows, len(params.Rows))
 	for t, from := range params.Rows {
 		dim := s.plan.tableRowLen(t)
-		whole := engine.EpochSumRowLen(dim)
+		whole := s.plan.storedRowLen(t)
 		rows := resizeSlice(s.settled.Rows[t], len(from)/whole*dim)
 		for at := 0; len(from) > 0; from = from[whole:] {
-			for _, x := range engine.SumsBeforeEpoch(from[:whole], stamp) { // rows are too short for copy to pay
+			sums := from[:dim]
+			switch {
+			case !s.plan.lagged:
+				sums = engine.SumsBeforeEpoch(from[:whole], dim, stamp)
+			case training || t == pairs: // the rows of pairs are sparse, so a version would find many more of them than training did
+				sums = engine.SumsBeforePreviousEpoch(from[:whole], dim, stamp)
+			}
+			for _, x := range sums { // rows are too short for copy to pay
 				rows[at] = x
 				at++
 			}
@@ -42,7 +52,7 @@ func (s *stepper) stepWithLabelDelay(k int, in *engine.Inputs, look []engine.Loo
 		// Gradient steps computed from the word weights at the start of the epoch would add up over the epoch and
 		// overshoot. So the steps use the current weights, and only the ensemble's score uses those from the epoch's
 		// start.
-		s.scoreWords(k, in, look, dated.Rows[words], engine.EpochSumRowLen(p.tableRowLen(words)), true)
+		s.scoreWords(k, in, look, dated.Rows[words], p.storedRowLen(words), true)
 		s.scoreWords(k, in, look, settled.Rows[words], p.tableRowLen(words), false)
 	}
 	s.scoreServedEnsemble(k, in)
@@ -72,7 +82,7 @@ func (s *stepper) toEpochSumGradients() {
 	stamp := engine.EpochStamp(s.view.epoch)
 	for t, grads := range s.res.RowGrads {
 		dim := s.plan.tableRowLen(t)
-		n, whole := len(grads)/dim, engine.EpochSumRowLen(dim)
+		n, whole := len(grads)/dim, s.plan.storedRowLen(t)
 		s.plainGrads = append(s.plainGrads[:0], grads...)
 		grads = resizeSlice(grads, n*whole)
 		clear(grads)
@@ -114,7 +124,7 @@ func (m *Model) ConvertRow(table int, dst, src []float32) {
 		return
 	}
 	from := countDim
-	if p.hasLabelDelay() {
+	if len(src) == valueDim*p.classes { // the old job had no label delay
 		from = valueDim
 	}
 	for k := range p.classes {

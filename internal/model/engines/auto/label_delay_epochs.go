@@ -10,7 +10,8 @@ import (
 
 // The home shard of a job with a label delay divides the stream into epochs. An epoch ends when it is as long as the
 // delay, or when the job's age has grown by an eighth, whichever comes first. The second rule lets a job learn from a
-// backlog that is shorter than its delay.
+// backlog that is shorter than its delay. A job with lagged averages follows it only while it is younger than the delay, which shows
+// in an epoch that has lasted less than an eighth of the delay.
 const (
 	epochGrowth = 8
 	// foreverRows is the maximum length of an epoch, in rows, if the label delay is forever. It ensures that an endless
@@ -76,6 +77,12 @@ func (e *labelDelayEpochProgress) recordBatchTime(d *stateUpdate, delay int64) b
 	return lead > 0
 }
 
+// millisSinceStart returns the event time from the epoch's first batch of a partition to a recorded batch of it.
+func (e *labelDelayEpochProgress) millisSinceStart(d *stateUpdate) int64 {
+	at := slices.IndexFunc(e.clocks, func(k partitionEpochProgress) bool { return k.partition == d.partition })
+	return d.time - e.clocks[at].from
+}
+
 // advanceEpoch begins the next epoch if the batch that was just merged ends the current one.
 func (l *learnedState) advanceEpoch(d *stateUpdate) {
 	delay, e := l.plan.delay, &l.epochs
@@ -87,7 +94,12 @@ func (l *learnedState) advanceEpoch(d *stateUpdate) {
 		longest = min(longest, foreverRows)
 	}
 	timed := delay.Time > 0 && d.time != engine.NoTime
-	if timed && e.recordBatchTime(d, delay.Time.Milliseconds()) || l.rows-e.began >= longest {
+	lasted := timed && e.recordBatchTime(d, delay.Time.Milliseconds())
+	grown := l.rows-e.began >= longest
+	if l.plan.lagged && timed && grown {
+		grown = e.millisSinceStart(d)*epochGrowth < delay.Time.Milliseconds()
+	}
+	if lasted || grown {
 		l.advanceLabelDelayEpoch()
 		if timed {
 			e.clocks = append(e.clocks, partitionEpochProgress{partition: d.partition, from: d.time})

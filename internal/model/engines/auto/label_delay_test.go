@@ -209,7 +209,7 @@ func TestLastVersionEndsTheEmbargo(t *testing.T) {
 		g.learn(t, r, nil)
 		hidden := func() (n int) {
 			for _, row := range g.tables[values] {
-				if engine.SumsBeforeEpoch(row, engine.EpochStamp(g.learned.(*learnedState).epoch))[0] != row[0] {
+				if engine.SumsBeforeEpoch(row, countDim, engine.EpochStamp(g.learned.(*learnedState).epoch))[0] != row[0] {
 					n++
 				}
 			}

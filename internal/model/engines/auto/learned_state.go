@@ -649,6 +649,9 @@ func (l *learnedState) chooseColumnPairs() {
 		order[j] = int32(j)
 	}
 	slices.SortStableFunc(order, func(a, b int32) int { return cmp.Compare(l.gains[b], l.gains[a]) })
+	if l.plan.lastingPairs && l.plan.hasLabelDelay() {
+		order = slices.DeleteFunc(order, func(j int32) bool { return l.schedule.isPassingColumn(int(j)) })
+	}
 	order = order[:min(len(order), pairColumns)]
 	clear(l.gains)
 	var want [][2]int32
@@ -657,7 +660,7 @@ func (l *learnedState) chooseColumnPairs() {
 			want = append(want, [2]int32{min(a, b), max(a, b)})
 		}
 	}
-	if len(want) == 0 {
+	if len(want) == 0 && l.chosen == 0 {
 		return
 	}
 	var kept [mostPairs]bool
@@ -682,7 +685,12 @@ func (l *learnedState) chooseColumnPairs() {
 			l.classes[k].pairs.resetInput(2+at, 0.1)
 		}
 	}
-	l.chosen = len(want)
+	l.chosen = max(l.chosen, len(want))
+	for at, pair := range l.pairs[:l.chosen] {
+		if !kept[at] && !isPairPruned(pair) { // fewer columns are eligible than before
+			l.prunePair(at)
+		}
+	}
 	l.choice++
 }
 

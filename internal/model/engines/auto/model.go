@@ -63,7 +63,7 @@ func (m *Model) TableRule(table int) optim.Rule {
 		rule = optim.Tally{Size: 1 + m.plan.classes, Memory: float32(math.Inf(1))}
 	}
 	if m.plan.hasLabelDelay() {
-		return engine.EpochSumUpdateRule{Tally: rule}
+		return engine.EpochSumUpdateRule{Tally: rule, Lagged: m.plan.lagged}
 	}
 	return rule
 }

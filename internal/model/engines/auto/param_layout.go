@@ -79,6 +79,10 @@ type paramLayout struct {
 	unseen          int // number of dense numbers after those that the learner sees: the summary of a series, and its near columns
 
 	calendars []engine.Calendar // fields whose values resemble their neighbours in the year (nearby_weeks.go)
+
+	numberOfCopy map[int]int // for each sparse field that is the categorical copy of a dense number, that number
+	lastingPairs bool        // true if passing columns get no pairs (passing_columns.go)
+	lagged       bool        // true if training reads label averages that are at least one label delay old (label_delay.go)
 }
 
 // hasLabelDelay reports whether the job has a label delay, so that its table rows hide their newest labels (label_delay.go).
@@ -123,6 +127,7 @@ func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) 
 	p.parts = boosted
 	if edition.Trees.In(s.Rules) {
 		p.parts++
+		p.numberOfCopy = map[int]int{}
 		for i, end := range s.Train.End {
 			if end > 0 && (i >= len(s.Stream.Offsets) || end > s.Stream.Offsets[i]) {
 				p.ends++
@@ -133,8 +138,10 @@ func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) 
 		}
 		for g, name := range shape.FieldNames {
 			// Skip the categorical copy of a number: trees get the same information from the number's order.
-			if !slices.Contains(shape.DenseNames, strings.TrimSuffix(name, "=")) {
+			if number := slices.Index(shape.DenseNames, strings.TrimSuffix(name, "=")); number < 0 {
 				p.treeGroups = append(p.treeGroups, g)
+			} else {
+				p.numberOfCopy[g] = number
 			}
 			if shape.IsMulti != nil && shape.IsMulti[g] {
 				p.texts = append(p.texts, g)
@@ -160,6 +167,8 @@ func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) 
 	if edition.NearbyWeeks.In(s.Rules) && layout == nil { // the simple forecasts of a series already follow the season
 		p.calendars = shape.Calendars
 	}
+	p.lagged = engine.HasLaggedAverages(s)
+	p.lastingPairs = edition.LastingPairs.In(s.Rules) && layout == nil
 	p.quantiles, p.offset = engine.CanPredictQuantiles(s), s.Label.Offset
 	p.groupNoise = p.quantiles && edition.GroupIntervals.In(s.Rules)
 	p.renews = edition.Renewal.In(s.Rules)
@@ -227,6 +236,14 @@ func (p *paramLayout) tableRowLen(table int) int {
 	return [...]int{values: p.valueEntriesPerClass() * p.classes, pairs: pairDim * p.classes, words: 1 + p.classes}[table]
 }
 
+// storedRowLen returns the length of a table's stored rows.
+func (p *paramLayout) storedRowLen(table int) int {
+	if p.hasLabelDelay() {
+		return engine.EpochSumUpdateRule{Lagged: p.lagged}.RowLen(p.tableRowLen(table))
+	}
+	return p.tableRowLen(table)
+}
+
 const (
 	hidden = iota // tensor of the hidden layer's weights, [classes × wide × units]
 	output        // tensor of the output weights, [classes × (units + 1)]; the last of each class is the bias
@@ -235,10 +252,7 @@ const (
 func (p *paramLayout) tables() []tidemill.TableSpec {
 	all := []tidemill.TableSpec{{Name: "values"}, {Name: "pairs"}, {Name: "words"}}
 	for t := range all {
-		all[t].Dim = p.tableRowLen(t)
-		if p.hasLabelDelay() {
-			all[t].Dim = engine.EpochSumRowLen(p.tableRowLen(t))
-		}
+		all[t].Dim = p.storedRowLen(t)
 	}
 	if len(p.texts) == 0 {
 		return all[:words]

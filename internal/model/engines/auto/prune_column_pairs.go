@@ -42,11 +42,16 @@ func (l *learnedState) pruneColumnPairs() {
 			return
 		}
 		allowed -= least
-		l.pairs[weakest][1] = l.pairs[weakest][0]
-		for k := range l.classes {
-			l.classes[k].pairs.removeInput(2+weakest, l.scratch[:headSize])
-		}
+		l.prunePair(weakest)
 		l.choice++
+	}
+}
+
+// prunePair drops the pair at a position.
+func (l *learnedState) prunePair(at int) {
+	l.pairs[at][1] = l.pairs[at][0]
+	for k := range l.classes {
+		l.classes[k].pairs.removeInput(2+at, l.scratch[:headSize])
 	}
 }
 

@@ -157,7 +157,7 @@ func (s *stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, params *engi
 // predictServedEnsemble computes the predictions of the served ensemble.
 func (s *stepper) predictServedEnsemble(in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	p := s.plan
-	params = s.paramsWithoutNewestLabels(params)
+	params = s.paramsWithoutNewestLabels(params, false)
 	s.mixed = resizeSlice(s.mixed, in.N*p.classes)
 	for k := range p.classes {
 		s.scoreBaseLearners(k, in, look, params)

@@ -18,7 +18,7 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 		clear(s.res.DenseGrads[k])
 	}
 	pulled := params
-	params = s.paramsWithoutNewestLabels(pulled)
+	params = s.paramsWithoutNewestLabels(pulled, true)
 	s.beginStateUpdate(in)
 	s.mixed = resizeSlice(s.mixed, in.N*p.classes)
 	for k := range p.classes {
