@@ -92,20 +92,25 @@ func (j *pendingJob) sampleRowsForFeatureTrial(ctx context.Context, s *tidemill.
 // readFirstTopicRows returns the first n rows of a job's merged log. For a job without a merged log, it reads the largest
 // partition.
 func (j *pendingJob) readFirstTopicRows(ctx context.Context, s *tidemill.Spec, n int64) ([]arrow.RecordBatch, error) {
+	var log trialRowCollector
+	return log.finishBatches(j.scanFirstTopicRows(ctx, s, n, log.add))
+}
+
+// scanFirstTopicRows calls f with the rows of readFirstTopicRows, until f returns false.
+func (j *pendingJob) scanFirstTopicRows(ctx context.Context, s *tidemill.Spec, n int64, f func(arrow.RecordBatch) bool) error {
 	plan, err := j.planTrialSample(ctx, s, n, false)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	var log trialRowCollector
 	add := func(rec arrow.RecordBatch) (more bool) {
 		kept := plan.keep(rec)
 		defer kept.Release()
 		n -= kept.NumRows()
-		return log.add(kept) && n > 0
+		return f(kept) && n > 0
 	}
 	info := j.info
 	if merged.UsesTimeOrder(s) && info.Partitions > 1 {
-		return log.finishBatches(scanFirstMergedLogRows(ctx, *s, j.topic, info, plan.read, add))
+		return scanFirstMergedLogRows(ctx, *s, j.topic, info, plan.read, add)
 	}
 	most := 0
 	for p := range info.Partitions {
@@ -115,10 +120,10 @@ func (j *pendingJob) readFirstTopicRows(ctx context.Context, s *tidemill.Spec, n
 	}
 	for b, err := range source.ScanFirstRows(ctx, j.topic, most, tidemill.Range{First: info.First[most], Next: info.Next[most]}, plan.read, 4096) {
 		if err != nil || !add(b.Rows) {
-			return log.finishBatches(err)
+			return err
 		}
 	}
-	return log.finishBatches(nil)
+	return nil
 }
 
 // scanFirstMergedLogRows calls f with the first n rows of a job's merged log, until f returns false.

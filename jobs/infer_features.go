@@ -116,8 +116,9 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 		if j.oldest.LacksCapability(edition.InferredKeys) {
 			s.Features = slices.DeleteFunc(s.Features, extractsWeekOrMonth)
 		}
+		perRow := feature.SchemaWithComputedColumns(s, schema)
 		for _, m := range s.Columns { // each declared windowed aggregate becomes a feature, and so does each expression over one
-			if !schema.HasField(m.Name) {
+			if !perRow.HasField(m.Name) {
 				f := tidemill.FeatureSpec{Name: m.Name, Column: m.Name}
 				if m.Recent != "" {
 					f.MultiHot = &tidemill.MultiHot{Max: m.N}

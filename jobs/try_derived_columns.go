@@ -59,7 +59,13 @@ func (j *pendingJob) tryDerivedColumns(ctx context.Context, s *tidemill.Spec) er
 	if err := j.tryTimeTrendFeature(ctx, s); err != nil {
 		return err
 	}
-	return j.tryWindowsOverLabel(ctx, s)
+	if hasWindowOverLabel(s) || s.Train.Lanes > 1 {
+		return nil
+	}
+	if err := j.tryWindowsOverLabel(ctx, s); err != nil {
+		return err
+	}
+	return j.tryKeyFeatures(ctx, s)
 }
 
 // tryTimeTrendFeature adds the event time as a numeric feature, if that lowers the loss on the newest rows of a sample.
@@ -100,7 +106,7 @@ func (j *pendingJob) isLabelDelayKnown() bool {
 // a known delay it adds only a note, because a model that relies on labels that have not arrived yet is worse than one
 // without them.
 func (j *pendingJob) tryWindowsOverLabel(ctx context.Context, s *tidemill.Spec) error {
-	if hasWindowOverLabel(s) || s.Label.Delay.Forever || s.Train.Lanes > 1 {
+	if s.Label.Delay.Forever {
 		return nil
 	}
 	stated, most := j.isLabelDelayKnown(), int64(earlierRows)

@@ -172,6 +172,9 @@ func candidateLabelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.R
 	if delay.Rows > 0 || clock == "" {
 		return sets, nil
 	}
+	if edition.LateLabelTrial.In(s.Rules) && len(times) > 0 && slices.Max(times)-medianTime(times[:min(len(times), endingRows)]) < delay.Time.Milliseconds() {
+		return sets, nil // no label is old enough for any of these rows
+	}
 	inTime := func(name string, by []string, gap int64) {
 		spans := candidateWindows()
 		within := spans[len(spans)-1]
@@ -213,7 +216,8 @@ type labelAggregateKey struct {
 	gap    int64 // the median time between two rows with the same value, in milliseconds
 }
 
-func labelAggregateKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, times []int64) ([]labelAggregateKey, error) {
+// categoricalKeys describes each categorical column of the topic.
+func categoricalKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, times []int64) ([]labelAggregateKey, error) {
 	var (
 		keys   []labelAggregateKey
 		reader feature.Reader
@@ -230,10 +234,16 @@ func labelAggregateKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Reco
 			}
 			rest = rest[rows.NumRows():]
 		}
-		if gap, values := medianTimeGapPerID(ids, times); values > 1 && len(ids) >= minRowsPerValue*values {
-			keys = append(keys, labelAggregateKey{c.Name, values, gap})
-		}
+		gap, values := medianTimeGapPerID(ids, times)
+		keys = append(keys, labelAggregateKey{c.Name, values, gap})
 	}
+	return keys, nil
+}
+
+// labelAggregateKeys returns the keys by which earlier labels are tried.
+func labelAggregateKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, times []int64) ([]labelAggregateKey, error) {
+	keys, err := categoricalKeys(s, schema, log, times)
+	keys = slices.DeleteFunc(keys, func(k labelAggregateKey) bool { return k.values <= 1 || len(times) < minRowsPerValue*k.values })
 	// Prefer categorical columns: text usually identifies an entity, while a number may be a measurement.
 	text := func(k labelAggregateKey) int {
 		if slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.Name == k.column && c.As == tidemill.AsCategory }) {
@@ -242,7 +252,7 @@ func labelAggregateKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Reco
 		return 0
 	}
 	slices.SortStableFunc(keys, func(a, b labelAggregateKey) int { return cmp.Or(text(b)-text(a), b.values-a.values) })
-	return keys[:min(len(keys), maxLabelKeys)], nil
+	return keys[:min(len(keys), maxLabelKeys)], err
 }
 
 // medianTimeGapPerID returns the median time between a row and the one before it with the same id, and the number of different ids.

@@ -18,10 +18,7 @@ import (
 // Write formats s as a statement that translates to the same job. It omits settings that have their default. The
 // features may be reordered as the statement requires.
 func Write(s *tidemill.Spec) (string, error) {
-	w := statementBuilder{s: s, made: map[string]bool{}, columns: map[string]*tidemill.MemorySpec{}, numbers: map[string]int{}}
-	for i := range slices.Backward(s.Columns) {
-		w.columns[s.Columns[i].Name] = &s.Columns[i]
-	}
+	w := newStatementBuilder(s)
 	features := w.buildSelectList()
 	for _, p := range spec.JobSettings(s) {
 		switch path := strings.Join(p.Path, "."); {
@@ -53,6 +50,17 @@ func Write(s *tidemill.Spec) (string, error) {
 		}
 	}
 	return w.sqlText(), nil
+}
+
+// WriteColumns formats some derived columns of s as a query on one line.
+func WriteColumns(s *tidemill.Spec, names []string) string {
+	w := newStatementBuilder(s)
+	for _, name := range names {
+		w.addSelectItem(w.columns[name])
+	}
+	w.options = nil
+	_, query, _ := strings.Cut(w.sqlText(), "\n")
+	return strings.NewReplacer("\n       ", " ", "\n", " ").Replace(strings.TrimSpace(query))
 }
 
 // maxTried is the number of options that Write tries to omit. Each try parses the whole statement again, so further
@@ -138,6 +146,14 @@ type statementBuilder struct {
 	order   string         // name of the time column; "" if there are no windows
 	label   bool           // whether the SELECT list has an item named label
 	options []formattedWithOption
+}
+
+func newStatementBuilder(s *tidemill.Spec) *statementBuilder {
+	w := &statementBuilder{s: s, made: map[string]bool{}, columns: map[string]*tidemill.MemorySpec{}, numbers: map[string]int{}}
+	for i := range slices.Backward(s.Columns) {
+		w.columns[s.Columns[i].Name] = &s.Columns[i]
+	}
+	return w
 }
 
 // buildSelectList builds the SELECT list from the features, the other columns of the job, and the label. It returns the features'

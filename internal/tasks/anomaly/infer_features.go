@@ -157,7 +157,7 @@ func adaptUse(c *autospec.Chooser, u *autospec.Use, facts autospec.ColumnFacts) 
 	}
 }
 
-// addWindowFeatures makes a feature of each of the job's windowed aggregates. Before edition.Incidents, a job with a key
+// addWindowFeatures makes a feature of each of the job's windowed aggregates, and of each expression over one. Before edition.Incidents, a job with a key
 // and a time that has none gets the count of the key's recent rows, which shows bursts.
 func addWindowFeatures(c *autospec.Chooser, s *tidemill.Spec, schema *arrow.Schema) {
 	by := s.Anomalies.By
@@ -166,8 +166,9 @@ func addWindowFeatures(c *autospec.Chooser, s *tidemill.Spec, schema *arrow.Sche
 		s.Columns = append(slices.Clip(s.Columns), tidemill.MemorySpec{Name: name, Count: windowed.AllRows, By: by, Within: burstWindow})
 		c.Record(name, tidemill.AsCount, fmt.Sprintf("rows with the same %s within %s", autospec.JoinWithAnd(by), windowed.Span(burstWindow)))
 	}
+	perRow := feature.SchemaWithComputedColumns(s, schema)
 	for _, m := range s.Columns {
-		if m.Recent == "" && !schema.HasField(m.Name) {
+		if m.Recent == "" && !perRow.HasField(m.Name) {
 			c.Add(autospec.Use{Column: m.Name, As: tidemill.AsNumber})
 		}
 	}
