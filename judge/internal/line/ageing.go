@@ -22,6 +22,8 @@ const (
 	// leastLead of the baseline's loss.
 	keptLead  = 0.8
 	leastLead = 0.02
+	// It also ages if the early version's loss there exceeds both the baseline's and its own earlier loss, by this share of the former.
+	behindBaseline = 0.1
 )
 
 // ageingTest is the state of that measurement. It is not stored, so a judge that starts late in the table gives no verdict.
@@ -92,7 +94,9 @@ func (p *Driver) addAgeingEvidence(outs []gate.Outcome) {
 	t := &p.ageing
 	margin, enough := t.behind.Margin()
 	lead := min(t.soon.lead(), t.newer.lead())
-	ages := enough && t.soon.lead() >= leastLead && t.late.lead() < keptLead*lead && t.late.loss-t.newer.loss > margin
+	lostLead := t.soon.lead() >= leastLead && t.late.lead() < keptLead*lead
+	fellBehind := t.late.lead() < min(0, t.soon.lead())-behindBaseline
+	ages := enough && (lostLead || fellBehind) && t.late.loss-t.newer.loss > margin
 	if !ages || !p.line.Caught() {
 		return
 	}
