@@ -119,7 +119,7 @@ const (
 	CompactOutput Capability = 7 // a pipe stores its small appends in compact stream messages
 	ScoredExpiry  Capability = 7 // the windows of a model that a pipe scores with expire as promptly as in a replica
 
-	LastingPairs   Capability = 7 // with a label delay, architecture auto makes no pairs with a column whose values do not return
+	LastingPairs   Capability = 7 // with a label delay, architecture auto makes no pairs with a column that has changed at most once
 	LaggedAverages Capability = 7 // a classifier of architecture auto trains on label averages that are at least one label delay old
 	LateLabelTrial Capability = 7 // feature inference tries windows per key in a trial that is scored one label delay later
 	IntegerIDs     Capability = 7 // a statement reads an integer column that is a key or an id as a category

@@ -650,7 +650,7 @@ func (l *learnedState) chooseColumnPairs() {
 	}
 	slices.SortStableFunc(order, func(a, b int32) int { return cmp.Compare(l.gains[b], l.gains[a]) })
 	if l.plan.lastingPairs && l.plan.hasLabelDelay() {
-		order = slices.DeleteFunc(order, func(j int32) bool { return l.schedule.isPassingColumn(int(j)) })
+		order = l.schedule.withoutPassingColumns(order)
 	}
 	order = order[:min(len(order), pairColumns)]
 	clear(l.gains)

@@ -40,12 +40,12 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	}
 	s.places = resizeSlice(s.places, in.N*p.numbers)
 	s.codes = resizeSlice(s.codes, p.columns)
-	s.mixes, s.paired = resizeSlice(s.mixes, p.columns), s.paired[:0]
+	s.mixes, s.paired = resizeSlice(s.mixes, p.columns+1), s.paired[:0]
 	for _, pair := range v.pairs[:v.chosen] {
 		s.paired = append(s.paired, pair[:]...)
 	}
 	slices.Sort(s.paired)
-	s.paired = slices.Compact(s.paired)
+	s.paired = slices.DeleteFunc(slices.Compact(s.paired), func(c int32) bool { return c == p.constantColumn() }) // its hash stays 0
 	s.salts, s.counts = resizeSlice(s.salts, p.columns+mostPairs), resizeSlice(s.counts, p.numbers)
 	for field := range s.salts {
 		s.salts[field] = v.idSalt(field)

@@ -5,16 +5,33 @@ import (
 	"slices"
 )
 
-// A column is passing if its values follow each other and do not return, as the month does in a job's first year. A client with late
-// labels mostly sends a value that the version has never seen. All pairs with that column are then empty at once, which the pairs
-// learner and the network have rarely or never experienced. So a job with a label delay makes no pairs with such a column.
+// A column is passing if it has changed its value at most once, as the month does in a job's first weeks. A client with late labels may
+// then send a value that the version has never seen. All pairs with that column are empty at once, which the pairs learner and the
+// network have hardly experienced. So a job with a label delay makes no pairs with such a column.
 
 const (
-	// A passing column has at least passingRunRows rows for each of its values.
-	passingRunRows = 32
-	// The ranges of rows in which its values occur may overlap by this share of all rows, because rows may be out of order.
+	passingValues = 2
+	// The ranges of rows in which the values occur may overlap by this share of all rows, because rows may be out of order.
 	passingOverlap = 0.1
 )
+
+// constantColumn returns the index that stands for a constant in a pair. Such a pair holds the residuals of its other column.
+func (p *paramLayout) constantColumn() int32 { return int32(p.columns) }
+
+// withoutPassingColumns removes the passing columns. The constant takes the place of the first, unless the job has lagged averages, whose
+// versions would find its pairs out of date.
+func (r *recentRowBuffer) withoutPassingColumns(columns []int32) (lasting []int32) {
+	constant := r.plan.constantColumn()
+	for _, c := range columns {
+		switch {
+		case !r.isPassingColumn(int(c)):
+			lasting = append(lasting, c)
+		case !r.plan.lagged && !slices.Contains(lasting, constant):
+			lasting = append(lasting, constant)
+		}
+	}
+	return lasting
+}
 
 // isPassingColumn reports whether a column is passing in the buffered rows.
 func (r *recentRowBuffer) isPassingColumn(column int) bool {
@@ -39,7 +56,7 @@ func (r *recentRowBuffer) isPassingColumn(column int) bool {
 			covered += i - before
 		}
 		last[value] = i
-		if int64(len(last))*passingRunRows > n || float64(covered) > (1+passingOverlap)*float64(n) {
+		if len(last) > passingValues || float64(covered) > (1+passingOverlap)*float64(n) {
 			return false
 		}
 	}

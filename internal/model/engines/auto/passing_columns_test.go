@@ -14,7 +14,7 @@ func rigOfEdition(t *testing.T, rules int, delay tidemill.Delay, r *rows) *rig {
 	return newRigOf(t, &tidemill.Spec{Rules: rules, Label: tidemill.LabelSpec{Type: tidemill.Binary, Delay: delay}}, r, 1, 1)
 }
 
-// A column keeps its pairs unless its values follow each other without returning. That holds for numbers and for categories.
+// A column keeps its pairs unless it has changed its value at most once. That holds for numbers and for categories.
 func TestPassingColumnsHaveNoPairs(t *testing.T) {
 	const n = 2500
 	random := rand.New(rand.NewPCG(1, 2))
@@ -22,13 +22,12 @@ func TestPassingColumnsHaveNoPairs(t *testing.T) {
 		value   func(row int) int
 		passing bool
 	}{
-		"constant":                 {func(int) int { return 3 }, true},
-		"months":                   {func(row int) int { return row / 700 }, true},
-		"months with late rows":    {func(row int) int { return (row + random.IntN(20)) / 700 }, true},
-		"hours":                    {func(row int) int { return row / 20 % 24 }, false},
-		"constant at first":        {func(row int) int { return min(1, row/300) * random.IntN(3) }, false},
-		"passing after the start":  {func(row int) int { return max(row/700, min(1, 200/(row+1))*-random.IntN(2)) }, true},
-		"a new value in every row": {func(row int) int { return row }, false},
+		"constant":              {func(int) int { return 3 }, true},
+		"months":                {func(row int) int { return row / 1300 }, true},
+		"months with late rows": {func(row int) int { return (row + random.IntN(20)) / 1300 }, true},
+		"weeks":                 {func(row int) int { return row / 300 }, false},
+		"day and night":         {func(row int) int { return row / 100 % 2 }, false},
+		"constant at first":     {func(row int) int { return min(1, row/300) * random.IntN(2) }, false},
 	} {
 		r := &rows{width: 2, fields: 2}
 		for row := range n {
@@ -41,7 +40,7 @@ func TestPassingColumnsHaveNoPairs(t *testing.T) {
 		g.learn(t, r, nil)
 		l, pairs := g.learned.(*learnedState), 0
 		for _, pair := range l.pairs[:l.chosen] {
-			if !isPairPruned(pair) {
+			if !isPairPruned(pair) && pair[1] != l.plan.constantColumn() {
 				pairs++
 			}
 		}

@@ -105,7 +105,7 @@ func (v *stateForSteppers) encodeOrDecode(c *codec, known uint64) {
 	for i := range v.chosen {
 		for side := range v.pairs[i] {
 			n := int(v.pairs[i][side])
-			c.boundedCount(&n, v.plan.columns-1)
+			c.boundedCount(&n, int(v.plan.constantColumn()))
 			v.pairs[i][side] = int32(n)
 		}
 	}
