@@ -14,7 +14,7 @@ const (
 )
 
 // ServedLoss is a model's headline figure: the mean loss of the served predictions on rows that they were not trained on, and the
-// constant baseline's loss on the same rows. Losses are those of the job's architecture: log loss, or half the squared error.
+// constant baseline's loss on the same rows. Losses are those of the job's architecture: by default log loss, or half the squared error.
 type ServedLoss struct {
 	Loss     float64 `json:"loss"`
 	Baseline float64 `json:"baseline_loss"`
@@ -30,6 +30,8 @@ type ServedLoss struct {
 	AtDelay bool   `json:"at_delay"`
 	// Regression is true if the losses are half the squared error. String shows them as the RMSE.
 	Regression bool `json:"regression,omitempty"`
+	// Name names the loss if it is neither log loss nor squared error, such as "focal loss".
+	Name string `json:"name,omitempty"`
 	// Series measures the versions of a job with series, whether they serve or not. The judge's RPCs omit it.
 	Series *SeriesErrors `json:"series,omitempty"`
 	// Metrics measures the served answers on a sample of the newest rows, if the job's task has metrics of its own.
@@ -60,7 +62,7 @@ func (s *ServedLoss) Basis() string {
 
 // String returns the figure as all commands print it.
 func (s *ServedLoss) String() string {
-	u := numtext.LossUnit{Regression: s.Regression}
+	u := numtext.LossUnit{Regression: s.Regression, Other: s.Name}
 	if s.Of == OfConstant {
 		return fmt.Sprintf("%s %s %s; the baseline serves, and the job's versions would have had %s", u.Name(), numtext.Short(u.LossForDisplay(s.Loss)), s.Basis(), numtext.Short(u.LossForDisplay(s.VersionsLoss)))
 	}

@@ -178,6 +178,13 @@ type MultiHot struct {
 	Words     bool   `json:"words,omitempty" yaml:"words"`         // split the text into lower-case runs of letters and digits
 	// Padding is the value that marks an empty position in a list that a graph reads. The default comes from the graph file.
 	Padding string `json:"padding,omitempty" yaml:"padding"`
+	// KeepLast makes a list that is longer than Max keep its last entries instead of its first. PadFront puts the empty positions of
+	// a shorter list before its entries. Both apply to a list that a graph reads, and their defaults come from the graph file.
+	KeepLast *bool `json:"keep_last,omitempty" yaml:"keep_last"`
+	PadFront *bool `json:"pad_front,omitempty" yaml:"pad_front"`
+	// StripPunctuation splits a text as Keras's TextVectorization does: at white space, after ASCII letters have been put in lower case
+	// and ASCII punctuation has been removed.
+	StripPunctuation bool `json:"strip_punctuation,omitempty" yaml:"strip_punctuation"`
 	// Attend names the feature that holds the candidate item. If it is set, the list's entries are weighted by their
 	// relevance to that item, instead of being summed.
 	Attend string `json:"attend,omitempty" yaml:"attend"`

@@ -6,6 +6,15 @@ import "slices"
 type GraphOutput struct {
 	Name  string `json:"name"`
 	Width int    `json:"width"` // number of values per row
+	// OtherLoss is true if the output is trained for another loss than log loss or squared error.
+	OtherLoss bool `json:"other_loss,omitempty"`
+}
+
+// CrossEntropy holds the settings of a log loss that has the variations of Keras.
+type CrossEntropy struct {
+	ClassWeights []float64 `json:"class_weights,omitempty"` // factor for the loss of each class; empty if all are 1
+	Gamma        float64   `json:"gamma,omitempty"`         // exponent of the focal loss; 0 for no focusing
+	Smoothing    float64   `json:"smoothing,omitempty"`     // share of each label that is spread evenly over the classes
 }
 
 // OutputLabel describes the label for one additional output of a graph that has several outputs. This label is used only for training. The

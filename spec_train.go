@@ -70,9 +70,15 @@ type Architecture struct {
 	// float32. In training, the first layer also stays float32 if ids repeat.
 	Precision string `json:"precision,omitempty" yaml:"precision"`
 	// Loss is logistic, squared, huber or softmax; the default depends on the label's type. A graph is trained with its
-	// own loss. Loss is then the formula by which the job scores its predictions.
+	// own loss. Loss is then the formula by which the job scores its predictions, and its default comes from the graph file.
+	// It can also be absolute, quantile, log_cosh, poisson, squared_log, percentage, hinge or squared_hinge.
 	Loss       string  `json:"loss,omitempty" yaml:"loss"`
 	HuberDelta float64 `json:"huber_delta,omitempty" yaml:"huber_delta"` // threshold of the Huber loss; default 1
+	Quantile   float64 `json:"quantile,omitempty" yaml:"quantile"`       // The level of the quantile loss, between 0 and 1.
+	// CrossEntropy modifies the loss logistic or softmax of a graph. It is nil for the plain log loss. Set at submit.
+	CrossEntropy *CrossEntropy `json:"cross_entropy,omitempty" yaml:"-"`
+	// UnknownLoss names the loss with which a graph is trained, if the job has no formula for it. Set at submit.
+	UnknownLoss string `json:"unknown_loss,omitempty" yaml:"-"`
 	// Init is the distribution of initial factors and embeddings: normal (default), or uniform, which is drawn faster.
 	// Both have mean 0.
 	Init string `json:"init,omitempty" yaml:"init"`
@@ -181,8 +187,9 @@ const DefaultKeep = 10
 
 // Reductions of a batch's losses.
 const (
-	ReduceMean = "mean"
-	ReduceSum  = "sum"
+	ReduceMean      = "mean"
+	ReduceSum       = "sum"
+	ReduceSumTables = "sum_tables" // the sum for tables, and the mean for dense tensors
 )
 
 // TrainSpec configures how a job is trained.

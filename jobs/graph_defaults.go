@@ -1,15 +1,21 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/model/graphfile"
+	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // applyGraphSettings adds the settings that follow from the job's graph file: the features, the labels, the minimum batch size, which
-// features share embedding ids, and which embedding tables are frozen (not trained).
+// features share embedding ids, which embedding tables are frozen (not trained), the loss and the optimizer.
 func (j *pendingJob) applyGraphSettings(ctx context.Context) error {
 	s := j.doc.Spec
 	if s.Architecture.Kind != tidemill.Graph {
@@ -23,7 +29,26 @@ func (j *pendingJob) applyGraphSettings(ctx context.Context) error {
 	err = j.doc.Amend(func(s *tidemill.Spec) error {
 		notes, err := f.CompleteJob(s, schema)
 		j.out.Notes = append(j.out.Notes, notes...)
+		j.useCompiledOptimizer(s, f.Manifest.Optimizer)
 		return err
 	})
+	if m := &f.Manifest; (m.Optimizer != nil || m.Prediction.Objective != nil) && !edition.CompiledGraphs.In(s.Rules) {
+		j.addUserNote(fmt.Sprintf("with rules: %d, the job does not use the optimizer of compile, and the gate does not judge by the model's own loss. For both, write rules: %d",
+			s.Rules, edition.CompiledGraphs.Since()))
+	}
+	if s = j.doc.Spec; s.Architecture.UnknownLoss != "" && s.Gate.Mode != tidemill.GateOff {
+		j.addUserNote(progress.UnknownLossAdvice(s))
+	}
 	return j.doc.ErrorAt("architecture.file", err)
+}
+
+// useCompiledOptimizer adds the optimizer of a graph file to s, where the job file has no settings of its own. compiled may be nil.
+func (j *pendingJob) useCompiledOptimizer(s *tidemill.Spec, compiled *graphfile.Optimizer) {
+	if compiled == nil || s.Optimizer.Dense.Kind != "" || !edition.CompiledGraphs.In(s.Rules) {
+		return
+	}
+	spec.UseCompiledOptimizer(s, compiled.Dense)
+	if !j.doc.Says("optimizer.clip_norm") {
+		s.Optimizer.ClipNorm = cmp.Or(s.Optimizer.ClipNorm, compiled.ClipNorm)
+	}
 }

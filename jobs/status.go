@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/registry"
@@ -108,7 +109,7 @@ type Status struct {
 	Problems []wire.Problem `json:"problems,omitempty"`
 	// Rules is the job's edition of the rules. It is nil for a pipe.
 	Rules *int `json:"rules,omitempty"`
-	// Regression is true if the losses are half the squared error.
+	// Regression is true if the progressive losses are half the squared error.
 	Regression bool `json:"regression,omitempty"`
 	// Pipe is set if the job is a pipe, which has no model and fills a topic. Examples is then the number of rows read.
 	Pipe *PipeStatus `json:"pipe,omitempty"`
@@ -286,8 +287,8 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	if st.Served, err = registry.ReadServedLossSummary(ctx, svc.cfg.Bucket, a.Spec.Model, c, st.Served); err != nil {
 		return st, err
 	}
-	if st.Served != nil { // earlier releases did not store this field
-		st.Served.Regression = st.Regression
+	if st.Served != nil { // earlier releases did not store these fields
+		st.Served.Regression, st.Served.Name = st.Regression && engine.ShowsRMSE(&a.Spec), engine.OtherLossName(&a.Spec)
 	}
 	if (a.State == tidemill.JobRunning || a.State == tidemill.JobPaused) && !svc.addTrainingProgress(ctx, &st, a, f) {
 		if now, err := svc.readJobRecord(ctx, job); err == nil && now.State != a.State {
@@ -331,6 +332,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		}
 	}
 	if st.Validation != nil {
+		st.Validation.UseLossOf(&a.Spec)
 		st.Progress = st.Validation.Total()
 		st.Recent = st.Validation.Recent(progress.RecentExamples)
 		if why := progress.ModelQualityWarning(&a.Spec, st.Recent, st.Bad.Counts); why != "" {

@@ -133,6 +133,7 @@ func (j *pendingJob) validate(ctx context.Context) error {
 		j.markUnusedKafkaColumns,
 		j.findStartOffsets,
 		j.warnOfRowsSeenByKeras,
+		j.noteStoredRowCoverage,
 		j.warnOfDuplicateRows,
 		j.findLabelJoinInput,
 		// Read the warm start's snapshot again. Feature inference can take long, and a snapshot without a savepoint may

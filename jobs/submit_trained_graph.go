@@ -3,6 +3,8 @@ package jobs
 import (
 	"context"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model"
@@ -48,6 +50,34 @@ func (j *pendingJob) planTrainedGraphStart(m *model.Model) error {
 	}
 	j.out.Notes = append(j.out.Notes, j.trained.warmStart.Notes...)
 	return nil
+}
+
+// coverageRows is the size of the sample in which noteStoredRowCoverage counts values.
+const coverageRows = 5000
+
+// noteStoredRowCoverage says what share of the topic's values finds one of the graph file's embedding rows.
+func (j *pendingJob) noteStoredRowCoverage(ctx context.Context) error {
+	if j.trained.warmStart == nil || !j.trained.file.Manifest.HasRows() {
+		return nil
+	}
+	plan, windows, err := model.CompileFeaturesAndWindows(j.doc.Spec, j.info.Schema)
+	if err != nil {
+		return err
+	}
+	coverage := j.trained.warmStart.NewCoverage(plan)
+	err = j.sampleEachPartition(ctx, coverageRows, func(rows arrow.RecordBatch) {
+		if windows == nil {
+			coverage.Add(rows)
+			return
+		}
+		rows.Retain()
+		if b, err := windows.Follow(windows.Pages(), tidemill.Batch{Rows: rows}); err == nil { // each batch begins with empty histories
+			coverage.Add(b.Rows)
+			b.Rows.Release()
+		}
+	})
+	j.out.Notes = append(j.out.Notes, coverage.Notes()...)
+	return err
 }
 
 // warnOfRowsSeenByKeras warns that a model imported from Keras may already have been trained on the topic's rows. It is silent if the job

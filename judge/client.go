@@ -140,7 +140,7 @@ func decodeVersion(m *judgepb.Version) VersionStatus {
 	if s := m.GetServed(); s != nil {
 		v.Served = &tidemill.ServedLoss{
 			Loss: s.GetLoss(), Baseline: s.GetBaselineLoss(), Rows: s.GetRows(), Version: s.GetVersion(), Of: s.GetOf(), VersionsLoss: s.GetVersionsLoss(),
-			Delay: s.GetDelay(), AtDelay: s.GetAtDelay(), Regression: s.GetRegression(), Metrics: decodeTaskMetrics(s.GetMetrics()),
+			Delay: s.GetDelay(), AtDelay: s.GetAtDelay(), Regression: s.GetRegression(), Name: s.GetName(), Metrics: decodeTaskMetrics(s.GetMetrics()),
 		}
 	}
 	for _, o := range m.GetOrigins() {

@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/quality/history"
@@ -46,7 +47,7 @@ func (j *Judge) Curves(ctx context.Context, model string) (*history.Evaluation, 
 	}
 	s := &own.newest.Spec
 	late := gate.Lag(s.Label.Delay) > 0
-	if task.ObjectiveOf(s).IsBinary() {
+	if task.ObjectiveOf(s).IsBinary() && engine.OtherLossName(s) == "" { // the gate derives the predictions from their log losses
 		blocks, err := j.servedPredictions(ctx, model, own.champion)
 		switch {
 		case err != nil:

@@ -178,7 +178,7 @@ func encodeVersion(v *VersionStatus) *judgepb.Version {
 	if s := v.Served; s != nil {
 		m.Served = &judgepb.ServedLoss{
 			Loss: s.Loss, BaselineLoss: s.Baseline, Rows: s.Rows, Version: s.Version, Of: s.Of, VersionsLoss: s.VersionsLoss, Delay: s.Delay, AtDelay: s.AtDelay,
-			Regression: s.Regression, Metrics: encodeTaskMetrics(s.Metrics),
+			Regression: s.Regression, Name: s.Name, Metrics: encodeTaskMetrics(s.Metrics),
 		}
 	}
 	for _, o := range v.Origins {

@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
@@ -150,9 +151,10 @@ func (j *Judge) versionStatuses(ctx context.Context, model string, numbers []int
 		out[at].Served = judging.Served
 	}
 	out[at].Served, err = registry.ReadServedLossSummary(ctx, b, model, serves, out[at].Served)
-	if s := out[at].Served; s != nil && !s.Regression { // earlier releases did not store this field
-		m, err := snapshot.ReadVersionManifest(ctx, b, model, out[at].Number)
-		s.Regression = err == nil && m.Spec.Label.Type == tidemill.Regression
+	if s := out[at].Served; s != nil && s.Name == "" { // earlier releases did not store these fields
+		if m, err := snapshot.ReadVersionManifest(ctx, b, model, out[at].Number); err == nil && !m.Version.Outside() {
+			s.Regression, s.Name = engine.ShowsRMSE(&m.Spec), engine.OtherLossName(&m.Spec)
+		}
 	}
 	return out, err
 }

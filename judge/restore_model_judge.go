@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/quality/skew"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
@@ -34,7 +35,8 @@ func (r *modelJudge) recover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cfg := gate.Config{Model: r.model, Partitions: r.rows.Parts, Gate: r.rows.Spec.Gate, Delay: r.rows.Spec.Label.Delay, Regression: r.rows.Spec.Label.Type == tidemill.Regression}
+	cfg := gate.Config{Model: r.model, Partitions: r.rows.Parts, Gate: r.rows.Spec.Gate, Delay: r.rows.Spec.Label.Delay, Regression: engine.ShowsRMSE(&r.rows.Spec)}
+	cfg.LossName = engine.OtherLossName(&r.rows.Spec)
 	cfg.OwnBaseline = task.OwnBaselineName(&r.rows.Spec)
 	cfg.NoLabel = !task.Gate.In(&r.rows.Spec)
 	damage := r.loadChampion(ctx, rec, &cfg)
@@ -91,7 +93,7 @@ func newGateDriver(ctx context.Context, r *modelJudge, cfg gate.Config, lineage 
 	if job.lineage != lineage { // a newer job has the name, and no version yet
 		job = jobSummary{}
 	}
-	cfg.FewVersions, cfg.Binary = job.fewVersions, task.ObjectiveOf(&r.rows.Spec).IsBinary()
+	cfg.FewVersions, cfg.Binary = job.fewVersions, task.ObjectiveOf(&r.rows.Spec).IsBinary() && cfg.LossName == ""
 	return line.New(ctx, line.Config{
 		Gate: cfg, Lineage: lineage, Running: running, Rows: r.rows, Models: r.models, Records: r.records, Relay: r.j.deltaRelayFor(r.model), Logger: r.log,
 		ProofRows: cmp.Or(job.proofRows, jobrecord.DefaultProofRows), Proofs: len(job.proofs),

@@ -53,14 +53,15 @@ func isSummedPerRound(rule optim.Rule) bool {
 // A round is divided into independent tasks: one for each group of consecutive shards, and one for each dense block. A task
 // sums its gradients and applies them at once, while they are in the processor's cache.
 type roundSum struct {
-	job     *job
-	model   *model.Model
-	mean    bool               // gradients are weighted by their share of the round's examples
-	partial bool               // the model also has tables or tensors that are not summable
-	tables  []int              // indexes of the summable tables
-	rules   []optim.Rule       // optimizers, indexed by tensor
-	blocks  [][]blockGradients // indexed by tensor and block; nil for a tensor that is not summable
-	task    func(i int)        // the method value runTask, created once because creating it allocates
+	job       *job
+	model     *model.Model
+	mean      bool               // gradients of tables are weighted by their share of the round's examples
+	denseMean bool               // the same for dense tensors
+	partial   bool               // the model also has tables or tensors that are not summable
+	tables    []int              // indexes of the summable tables
+	rules     []optim.Rule       // optimizers, indexed by tensor
+	blocks    [][]blockGradients // indexed by tensor and block; nil for a tensor that is not summable
+	task      func(i int)        // the method value runTask, created once because creating it allocates
 
 	// The other fields describe the current round.
 	before, examples int64
@@ -95,7 +96,8 @@ type blockGradients struct {
 func newRoundSum(j *job) *roundSum {
 	m := j.model
 	s := &roundSum{job: j, model: m, blocks: make([][]blockGradients, len(m.Layout.Tensors))}
-	s.mean = m.Spec.Train.Reduction != tidemill.ReduceSum && m.Spec.Architecture.Kind != tidemill.Auto
+	s.denseMean = m.Spec.Train.Reduction != tidemill.ReduceSum && m.Spec.Architecture.Kind != tidemill.Auto
+	s.mean = s.denseMean && m.Spec.Train.Reduction != tidemill.ReduceSumTables
 	s.task = s.runTask
 	for t, o := range m.Sparse {
 		if isSummedPerRound(o.Rule) {
@@ -248,7 +250,7 @@ func (s *roundSum) updateBlock(a *gradientAccumulator, b *blockGradients) {
 	}
 	a.zero(len(b.grads[0]))
 	for i, grad := range b.grads {
-		if s.mean || moving {
+		if s.denseMean || moving {
 			grad = a.scaleByWeight(grad, float32(float64(b.examples[i])/float64(total)))
 		}
 		level.Add(a.sums, grad)

@@ -104,6 +104,7 @@ func (r *jobRunner) buildManifest(e *core.Effect) (*snapshot.Manifest, []snapsho
 	}
 	m.WatermarkMS = r.watermark(&a, home.EventMax, e.Offsets)
 	if s, err := progress.Load(home.Progress); err == nil {
+		s.UseLossOf(compiled.Spec)
 		rep := s.Total()
 		m.Metrics = map[string]float64{
 			"loss": rep.Loss, "prior_loss": rep.PriorLoss, "auc": rep.AUC, "accuracy": rep.Accuracy,

@@ -54,10 +54,10 @@ func (o *versionMaker) addProbeRows(ctx context.Context, m *snapshot.Manifest, f
 	defer rows.Release()
 	var givenUp error
 	err = o.r.retry(ctx, "predict a version's probe rows", func() error {
-		want, err := o.predictProbeRows(files, rows)
+		probes, err := o.predictProbeRows(files, rows)
 		switch {
 		case err == nil:
-			files.Probes = snapshot.Probes{Rows: o.probes, Expected: want}
+			files.Probes = probes
 		case !wire.IsTransient(err): // the gate rejects a version that does not load
 		case o.shouldSkipQueuedSnapshot(m) || o.queueLength() > mostQueued:
 			givenUp = err
@@ -69,11 +69,22 @@ func (o *versionMaker) addProbeRows(ctx context.Context, m *snapshot.Manifest, f
 	return cmp.Or(err, givenUp)
 }
 
-func (o *versionMaker) predictProbeRows(files *snapshot.VersionFiles, rows arrow.RecordBatch) ([]float32, error) {
+// predictProbeRows returns the probe rows that a version can predict, with its predictions.
+func (o *versionMaker) predictProbeRows(files *snapshot.VersionFiles, rows arrow.RecordBatch) (probes snapshot.Probes, err error) {
 	m, err := predict.LoadWithCrashIsolation(files, o.r.t.cfg.Isolator)
 	if err != nil {
-		return nil, err
+		return probes, err
 	}
 	defer m.Close()
-	return m.PredictProbes(rows)
+	probes.Rows = o.probes
+	fewer, err := m.DropNonFiniteRows(rows)
+	if fewer != nil {
+		defer fewer.Release()
+		rows = fewer
+		probes.Rows, err = predict.EncodeRows(fewer)
+	}
+	if err == nil {
+		probes.Expected, err = m.PredictProbes(rows)
+	}
+	return probes, err
 }

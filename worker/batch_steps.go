@@ -136,6 +136,9 @@ func (b *batchProcessor) computeGradient(ctx context.Context) error {
 		engine.Scale(b.result, float32(b.in.N))
 	}
 	engine.ClipGradientNorm(b.result, b.m.Spec.Optimizer.ClipNorm)
+	if b.m.Spec.Train.Reduction == tidemill.ReduceSumTables { // after the clipping, whose limit is for the mean, as in Keras
+		engine.Scale(&engine.Result{RowGrads: b.result.RowGrads}, float32(b.in.N))
+	}
 	b.splitGradient()
 	return b.buildPushTag()
 }

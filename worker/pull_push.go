@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -255,6 +256,7 @@ func (b *batchProcessor) splitGradient() {
 // The tag carries the batch's outcomes, updates of learned state, event time and bad rows.
 func (b *batchProcessor) buildPushTag() error {
 	outputs := b.m.Engine.Outputs()
+	squares := b.m.Spec.Label.Type == tidemill.Regression && !engine.ShowsRMSE(b.m.Spec)
 	b.outs, b.outWeights = b.outs[:0], b.outWeights[:0]
 	for i := range b.in.N {
 		if y := b.in.Labels[i]; y != y { // the row has only further labels
@@ -268,6 +270,10 @@ func (b *batchProcessor) buildPushTag() error {
 			continue
 		}
 		b.outs = append(b.outs, progress.NewOutcome(b.m.Spec.Label.Type, b.result.Predictions[i*outputs:(i+1)*outputs], b.in.Labels[i], b.result.Losses[i]))
+		if squares { // the progressive loss of a regression is reported as the RMSE, whatever the model is trained for
+			miss := b.result.Predictions[i] - b.in.Labels[i]
+			b.outs[len(b.outs)-1].Loss = min(miss*miss/2, math.MaxFloat32)
+		}
 		if own := b.result.BaselineLosses; own != nil {
 			b.outs[len(b.outs)-1].Score = own[i]
 		}

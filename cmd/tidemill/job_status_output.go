@@ -149,6 +149,7 @@ func jobStatusLine(st jobs.Status) string {
 	}
 	u := numtext.LossUnit{Regression: st.Regression}
 	if f := st.Served; f != nil {
+		u := numtext.LossUnit{Regression: f.Regression, Other: f.Name}
 		s += fmt.Sprintf("  served %s %s, baseline %s", u.Name(), display.Short(u.LossForDisplay(f.Loss)), display.Short(u.LossForDisplay(f.Baseline)))
 		if !f.AtDelay {
 			s += " (not at the label delay)"

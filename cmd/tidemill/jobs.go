@@ -73,8 +73,9 @@ func listJobs(w io.Writer, list []jobs.Status) {
 		u := numtext.LossUnit{Regression: j.Regression}
 		loss, baseline := "–", "–"
 		if s := j.Served; s != nil {
+			u := numtext.LossUnit{Regression: s.Regression}
 			loss, baseline = display.Short(u.LossForDisplay(s.Loss)), display.Short(u.LossForDisplay(s.Baseline))
-			if j.Regression {
+			if s.Regression {
 				loss = "RMSE " + loss
 			}
 			if !s.AtDelay {

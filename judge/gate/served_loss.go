@@ -120,7 +120,7 @@ func (s *LineState) servedWindow() *recentMeanLosses {
 // Served returns the model's served loss, or nil if no row has been scored.
 func (l *Line) Served() *tidemill.ServedLoss {
 	s := &l.s
-	out := &tidemill.ServedLoss{Version: l.servingVersion(), Of: tidemill.OfVersions, Delay: l.cfg.Delay.String(), AtDelay: Lag(l.cfg.Delay) == 0, Regression: l.cfg.Regression}
+	out := &tidemill.ServedLoss{Version: l.servingVersion(), Of: tidemill.OfVersions, Delay: l.cfg.Delay.String(), AtDelay: Lag(l.cfg.Delay) == 0, Regression: l.cfg.Regression, Name: l.cfg.LossName}
 	w := s.servedWindow()
 	switch w {
 	case &s.Figures.Kept:
@@ -180,6 +180,6 @@ func (b *Book) Served() *tidemill.ServedLoss {
 	}
 	return &tidemill.ServedLoss{
 		Loss: r.Loss, Baseline: r.Constant, Rows: r.Rows, Version: r.Version, Of: tidemill.OfVersion, Delay: b.cfg.Delay.String(), AtDelay: Lag(b.cfg.Delay) == 0,
-		Regression: b.cfg.Regression, Metrics: b.metrics,
+		Regression: b.cfg.Regression, Name: b.cfg.LossName, Metrics: b.metrics,
 	}
 }

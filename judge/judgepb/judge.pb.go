@@ -394,6 +394,7 @@ type ServedLoss struct {
 	AtDelay       bool         `protobuf:"varint,8,opt,name=at_delay,json=atDelay,proto3" json:"at_delay,omitempty"`                 // false if the rows were scored less than label.delay after training
 	Regression    bool         `protobuf:"varint,9,opt,name=regression,proto3" json:"regression,omitempty"`                          // true if the losses are half the squared error
 	Metrics       *TaskMetrics `protobuf:"bytes,10,opt,name=metrics,proto3" json:"metrics,omitempty"`                                // measures the served answers on a sample of the rows; absent unless the task has such metrics
+	Name          string       `protobuf:"bytes,11,opt,name=name,proto3" json:"name,omitempty"`                                      // name of the loss if it is neither log loss nor squared error, such as "focal loss"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -496,6 +497,13 @@ func (x *ServedLoss) GetMetrics() *TaskMetrics {
 		return x.Metrics
 	}
 	return nil
+}
+
+func (x *ServedLoss) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
 }
 
 // TaskMetrics holds the measures of quality that only one task has, such as the hit rate of recommendations.
@@ -1772,7 +1780,7 @@ const file_judge_proto_rawDesc = "" +
 	"\x06labels\x18\x18 \x03(\tR\x06labels\x12\x17\n" +
 	"\acopy_of\x18\x19 \x01(\x03R\x06copyOf\x122\n" +
 	"\x06recent\x18\x1a \x01(\v2\x1a.tidemill.judge.v1.QualityR\x06recent\x125\n" +
-	"\x06served\x18\x1b \x01(\v2\x1d.tidemill.judge.v1.ServedLossR\x06served\"\xb3\x02\n" +
+	"\x06served\x18\x1b \x01(\v2\x1d.tidemill.judge.v1.ServedLossR\x06served\"\xc7\x02\n" +
 	"\n" +
 	"ServedLoss\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
@@ -1787,7 +1795,8 @@ const file_judge_proto_rawDesc = "" +
 	"regression\x18\t \x01(\bR\n" +
 	"regression\x128\n" +
 	"\ametrics\x18\n" +
-	" \x01(\v2\x1e.tidemill.judge.v1.TaskMetricsR\ametrics\"`\n" +
+	" \x01(\v2\x1e.tidemill.judge.v1.TaskMetricsR\ametrics\x12\x12\n" +
+	"\x04name\x18\v \x01(\tR\x04name\"`\n" +
 	"\vTaskMetrics\x12\x1a\n" +
 	"\bbaseline\x18\x01 \x01(\tR\bbaseline\x125\n" +
 	"\x06values\x18\x02 \x03(\v2\x1d.tidemill.judge.v1.TaskMetricR\x06values\"|\n" +

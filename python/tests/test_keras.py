@@ -319,8 +319,9 @@ def random_layer() -> Any:
 
 
 def looped() -> Any:
-    tags = keras.Input((3,), name="tags", dtype="int32")
-    return compiled(tags, sigmoid(L.LSTM(4)(L.Embedding(20, 4)(tags))))
+    x = keras.Input((1,), name="x")
+    doubled = L.Lambda(lambda x: keras.ops.fori_loop(0, 3, lambda i, y: 2 * y, x), output_shape=(1,))
+    return compiled(x, sigmoid(doubled(x)))
 
 
 def text() -> Any:
@@ -431,7 +432,7 @@ def batch_gather() -> Any:
 ABC = {"features": {"x": list("abc")}}
 REFUSED: dict[str, tuple[Make, dict[str, Any], str]] = {
     "random layer": (random_layer, ABC, "draws random numbers.*Dropout"),
-    "loop": (looped, {}, "unroll=True"),
+    "loop": (looped, {}, "loops, branches or calls a function"),
     "text": (text, {}, "takes text.*StringLookup"),
     "computed ids": (computed_ids, {}, "looks up ids that the model computes.*hash, vocabulary"),
     "ids as numbers": (used_twice, {}, "looked up and used as a number"),

@@ -49,7 +49,8 @@ def test_a_trained_model_predicts_as_in_keras(tmp_path: Path) -> None:
 
 def test_fresh_embeddings_are_not_trained(tmp_path: Path) -> None:
     worker = Worker(fitted(), tmp_path, embeddings="fresh")
-    assert worker.manifest["format"] == 1
+    assert "trained" not in worker.manifest
+    assert "rows.bin" not in worker.parts
     assert "vectors of layer 'items' were dropped" in str(worker.exported)
     with pytest.raises(tidemill.InvalidError, match="fresh"):
         Worker(fitted(), tmp_path, embeddings="new")

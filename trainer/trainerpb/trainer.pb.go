@@ -4540,6 +4540,7 @@ type ServedLoss struct {
 	Regression    bool          `protobuf:"varint,9,opt,name=regression,proto3" json:"regression,omitempty"`                          // true if the losses are half the squared error
 	Series        *SeriesErrors `protobuf:"bytes,10,opt,name=series,proto3" json:"series,omitempty"`                                  // measures the versions of a job with series; absent for other jobs
 	Metrics       *TaskMetrics  `protobuf:"bytes,11,opt,name=metrics,proto3" json:"metrics,omitempty"`                                // measures the served answers on a sample of the rows; absent unless the task has such metrics
+	Name          string        `protobuf:"bytes,12,opt,name=name,proto3" json:"name,omitempty"`                                      // name of the loss if it is neither log loss nor squared error, such as "focal loss"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4649,6 +4650,13 @@ func (x *ServedLoss) GetMetrics() *TaskMetrics {
 		return x.Metrics
 	}
 	return nil
+}
+
+func (x *ServedLoss) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
 }
 
 // TaskMetrics holds the measures of quality that only one task has, such as the hit rate of recommendations.
@@ -6433,7 +6441,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\vWindowCheck\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\tR\x06column\x12\x14\n" +
-	"\x05share\x18\x03 \x01(\x01R\x05share\"\xf0\x02\n" +
+	"\x05share\x18\x03 \x01(\x01R\x05share\"\x84\x03\n" +
 	"\n" +
 	"ServedLoss\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
@@ -6449,7 +6457,8 @@ const file_trainer_proto_rawDesc = "" +
 	"regression\x129\n" +
 	"\x06series\x18\n" +
 	" \x01(\v2!.tidemill.trainer.v1.SeriesErrorsR\x06series\x12:\n" +
-	"\ametrics\x18\v \x01(\v2 .tidemill.trainer.v1.TaskMetricsR\ametrics\"b\n" +
+	"\ametrics\x18\v \x01(\v2 .tidemill.trainer.v1.TaskMetricsR\ametrics\x12\x12\n" +
+	"\x04name\x18\f \x01(\tR\x04name\"b\n" +
 	"\vTaskMetrics\x12\x1a\n" +
 	"\bbaseline\x18\x01 \x01(\tR\bbaseline\x127\n" +
 	"\x06values\x18\x02 \x03(\v2\x1f.tidemill.trainer.v1.TaskMetricR\x06values\"|\n" +

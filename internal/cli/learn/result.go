@@ -260,10 +260,11 @@ func (l *learnRun) quotedFileNames() string {
 func (l *learnRun) baselineVerdict(r Result) string {
 	const worth = 0.005 // a relative difference in loss below this counts as no difference
 	loss, baseline := r.Loss, r.ConstantLoss
+	u := numtext.LossUnit{Regression: r.Task == tidemill.Regression}
 	if s := r.Served; s != nil {
 		loss, baseline = ModelLoss(s), s.Baseline
+		u = numtext.LossUnit{Regression: u.Regression && s.Name == "", Other: s.Name}
 	}
-	u := numtext.LossUnit{Regression: r.Task == tidemill.Regression}
 	switch gain := 1 - loss/baseline; {
 	case !(r.ConstantLoss > 0 && baseline > 0):
 		return "The baseline makes no error, because all rows have one label."

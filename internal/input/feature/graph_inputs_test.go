@@ -105,3 +105,37 @@ func TestProblemsOfFurtherLabels(t *testing.T) {
 		}
 	}
 }
+
+// A list and a text give the ids that pad_sequences and TextVectorization give in Keras.
+func TestListsOfAGraphAreCutAtEitherEnd(t *testing.T) {
+	text := arrow.BinaryTypes.String
+	schema := fields("y", arrow.PrimitiveTypes.Int64, "list", arrow.ListOf(text), "text", text)
+	rows := batch(t, schema, `{"list": ["d"], "text": "(D)"}`, `{"list": ["a", "bs", "c", "d"], "text": "A, b's\t- c  d!"}`, `{"list": [], "text": "?"}`)
+	for _, c := range []struct {
+		keepLast, padFront bool
+		want               string
+	}{{false, false, "d|a bs c|"}, {true, false, "d|bs c d|"}, {false, true, "_ _ d|a bs c|_ _ _"}, {true, true, "_ _ d|bs c d|_ _ _"}} {
+		for _, column := range []string{"list", "text"} {
+			list := &tidemill.MultiHot{Max: 3, KeepLast: &c.keepLast, PadFront: &c.padFront, StripPunctuation: column == "text"}
+			p := compile(t, graphJob(tidemill.RulesNow, tidemill.FeatureSpec{Column: column, MultiHot: list}), schema)
+			keyOf, err := p.KeysOfValues(0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			in := inputs(t, p, rows, nil)
+			for i, row := range strings.Split(c.want, "|") {
+				var want []uint64
+				for _, value := range strings.Fields(row) {
+					key, _ := keyOf(value)
+					if value == "_" {
+						key = engine.NoID
+					}
+					want = append(want, key)
+				}
+				if got := at(in, i, 0); !slices.Equal(got, want) {
+					t.Errorf("%+v: row %d of %s has the ids %x, want %x", c, i, column, got, want)
+				}
+			}
+		}
+	}
+}

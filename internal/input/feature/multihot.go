@@ -34,6 +34,8 @@ type multiHotEncoder struct {
 	// positional is true if a graph reads the list by position. Nulls and the raw id padding then become engine.NoID.
 	positional bool
 	padding    uint64
+	// keepsLast, padsFront and strips are KeepLast, PadFront and StripPunctuation of tidemill.MultiHot.
+	keepsLast, padsFront, strips bool
 }
 
 // readsListsByPosition reports whether the model of s gives a meaning to the position of each element of a list.
@@ -41,14 +43,16 @@ func readsListsByPosition(s *tidemill.Spec) bool {
 	return s.Architecture.Kind == tidemill.Graph && edition.GraphPositions.In(s.Rules)
 }
 
-// keepPositions makes every element of a list keep its position. padding is the value that marks an empty position, or "".
-// t is the type of the list's column.
-func (m *multiHotEncoder) keepPositions(padding string, t arrow.DataType) {
+// keepPositions makes every element of a list keep its position. t is the type of the list's column.
+func (m *multiHotEncoder) keepPositions(s *tidemill.MultiHot, t arrow.DataType) {
 	m.repeats, m.positional, m.padding = true, true, m.null
+	m.keepsLast = s.KeepLast != nil && *s.KeepLast
+	m.padsFront = s.PadFront != nil && *s.PadFront
+	m.strips = s.StripPunctuation
 	if list, ok := t.(arrow.ListLikeType); ok {
 		t = list.Elem()
 	}
-	if id, ok := rawIDOfSpecValue(padding, m.seed, t); ok && padding != "" {
+	if id, ok := rawIDOfSpecValue(s.Padding, m.seed, t); ok && s.Padding != "" {
 		m.padding = id
 	}
 }
@@ -149,6 +153,9 @@ func (m *multiHotEncoder) hashRawIDs(out *sparseFieldIDs, w *Workspace, arr arro
 				out.ids = append(out.ids, m.null)
 			} else {
 				a, b := l.at(i)
+				if m.keepsLast {
+					a = max(a, b-m.max)
+				}
 				for _, id := range elems[a-lo : b-lo] {
 					if out.ids = m.add(out.ids, start, id); len(out.ids)-start == m.max {
 						break
@@ -207,11 +214,14 @@ func (m *multiHotEncoder) appendSplitTextIDs(ids []uint64, text []byte) []uint64
 	if m.composed {
 		text = toNFC(text)
 	}
+	if m.strips {
+		text = bytes.Map(standardizeAsKeras, text)
+	}
 	if m.words {
 		return m.appendWords(ids, text)
 	}
 	start := len(ids)
-	for len(text) > 0 && len(ids)-start < m.max {
+	for len(text) > 0 && (m.keepsLast || len(ids)-start < m.max) {
 		part := text
 		if k := bytes.Index(text, m.separator); k >= 0 {
 			part, text = text[:k], text[k+len(m.separator):]
@@ -222,7 +232,20 @@ func (m *multiHotEncoder) appendSplitTextIDs(ids []uint64, text []byte) []uint64
 			ids = m.add(ids, start, hashText(m.seed, part))
 		}
 	}
-	return ids
+	return slices.Delete(ids, start, max(start, len(ids)-m.max))
+}
+
+// standardizeAsKeras maps a character of a text as tidemill.MultiHot.StripPunctuation describes. The result -1 removes it.
+func standardizeAsKeras(r rune) rune {
+	switch {
+	case r >= utf8.RuneSelf:
+		return r
+	case unicode.IsSpace(r):
+		return ' '
+	case unicode.IsPunct(r) || unicode.IsSymbol(r):
+		return -1
+	}
+	return unicode.ToLower(r)
 }
 
 // appendWords appends the raw ids of the words in text. A word is a run of letters, digits and underscores, converted
@@ -262,6 +285,9 @@ func Split(m *tidemill.MultiHot, text string) (parts []string, separator string)
 		}
 		return strings.FieldsFunc(strings.ToLower(text), between), " "
 	}
+	if m.StripPunctuation {
+		text = strings.Map(standardizeAsKeras, text)
+	}
 	separator = cmp.Or(m.Separator, " ")
 	return slices.DeleteFunc(strings.Split(text, separator), func(part string) bool { return part == "" }), separator
 }
@@ -279,6 +305,9 @@ func (m *multiHotEncoder) add(ids []uint64, start int, id uint64) []uint64 {
 // duplicates within a row, which it removes unless m.repeats is set.
 func (m *multiHotEncoder) toTableKeys(f *sparseFieldIDs, st *State) {
 	if m.positional {
+		if m.padsFront {
+			m.padFront(f)
+		}
 		m.toKeysOfPositions(f.ids, st)
 		return
 	}
@@ -296,6 +325,21 @@ func (m *multiHotEncoder) toTableKeys(f *sparseFieldIDs, st *State) {
 		lo, f.offs[i] = hi, int32(len(out))
 	}
 	f.ids = out
+}
+
+// padFront extends each row of raw ids to m.max positions, with null ids before its own.
+func (m *multiHotEncoder) padFront(f *sparseFieldIDs) {
+	rows := len(f.offs) - 1
+	f.ids = slices.Grow(f.ids, rows*m.max-len(f.ids))[:rows*m.max]
+	for i := rows - 1; i >= 0; i-- { // from the last row, so that no id is overwritten before it has moved
+		own, row := f.ids[f.offs[i]:f.offs[i+1]], f.ids[i*m.max:(i+1)*m.max]
+		empty := m.max - len(own)
+		copy(row[empty:], own)
+		for k := range empty {
+			row[k] = m.null
+		}
+		f.offs[i+1] = int32((i + 1) * m.max)
+	}
 }
 
 // toKeysOfPositions converts hashed values to table keys, and marks the empty positions.

@@ -149,7 +149,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		p.compileFeature(schema, &f, byName)
 		if f.MultiHot != nil && readsListsByPosition(s) {
 			list := &p.fields[byName[f.Name]]
-			list.keepPositions(f.MultiHot.Padding, p.columns[list.col].Type)
+			list.keepPositions(f.MultiHot, p.columns[list.col].Type)
 		}
 	}
 	for i := range s.Features {

@@ -1,6 +1,7 @@
 package feature
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -268,6 +269,18 @@ func (c *specChecker) checkCategorical(path string, f *tidemill.FeatureSpec, cl 
 	}
 	if m := f.MultiHot; m != nil && (m.Max < 0 || m.Max > maxMultiHot) {
 		c.addProblem(path+".multi_hot.max", "", "max must be 1 to %d entries, not %d", maxMultiHot, m.Max)
+	}
+	const cutKeys = "keep_last, pad_front and strip_punctuation"
+	switch m := f.MultiHot; {
+	case m == nil || (m.KeepLast == nil && m.PadFront == nil && !m.StripPunctuation):
+	case c.s.Architecture.Kind != tidemill.Graph:
+		c.addProblem(path+".multi_hot", "leave them out", "%s apply only to a list that a graph reads", cutKeys)
+	case !edition.CompiledGraphs.In(c.s.Rules):
+		c.addProblem(path+".multi_hot", edition.CompiledGraphs.RulesKeyAdvice(), "rules: %d does not support %s", c.s.Rules, cutKeys)
+	case m.Words && m.KeepLast != nil && *m.KeepLast:
+		c.addProblem(path+".multi_hot.words", "use strip_punctuation instead", "words cannot be combined with keep_last")
+	case m.StripPunctuation && cmp.Or(m.Separator, " ") != " ":
+		c.addProblem(path+".multi_hot.separator", "leave it out", "strip_punctuation splits a text at white space")
 	}
 	switch m := f.MultiHot; {
 	case m == nil || m.Padding == "":

@@ -104,9 +104,18 @@ func (c *checker) checkArchitecture() {
 	if !known {
 		return // feature.FindSpecProblems reports an unknown label type
 	}
+	all := losses
+	if a.Kind == tidemill.Graph && edition.CompiledGraphs.In(c.s.Rules) {
+		all = slices.Concat(losses, engine.GraphLosses())
+		if label != tidemill.Multiclass {
+			ok = append(ok, engine.GraphLosses()...)
+		}
+	}
 	switch {
-	case !slices.Contains(losses, a.Loss):
-		c.addProblem("architecture.loss", suggestValidName(a.Loss, losses), "unknown loss %q", a.Loss)
+	case !slices.Contains(all, a.Loss) && slices.Contains(engine.GraphLosses(), a.Loss):
+		c.addProblem("architecture.loss", "use "+strings.Join(ok, " or "), "loss %s needs kind graph and rules: %d", a.Loss, edition.CompiledGraphs.Since())
+	case !slices.Contains(all, a.Loss):
+		c.addProblem("architecture.loss", suggestValidName(a.Loss, all), "unknown loss %q", a.Loss)
 	case !slices.Contains(ok, a.Loss):
 		c.addProblem("architecture.loss", "leave it out, or use "+strings.Join(ok, " or "), "loss %s does not fit a %s label", a.Loss, label)
 	case a.Kind == tidemill.Logistic && a.Loss != lossLogistic:
@@ -118,6 +127,11 @@ func (c *checker) checkArchitecture() {
 		c.requirePositive("architecture.huber_delta", a.HuberDelta)
 	} else if a.HuberDelta != 0 {
 		c.addProblem("architecture.huber_delta", "leave it out, or set loss: huber", "huber_delta has no meaning for loss %s", a.Loss)
+	}
+	if a.Loss == engine.LossQuantile && !(a.Quantile > 0 && a.Quantile < 1) {
+		c.addProblem("architecture.quantile", "write a number such as 0.9", "quantile must lie between 0 and 1, not %s", numtext.Exact(a.Quantile))
+	} else if a.Loss != engine.LossQuantile && a.Quantile != 0 {
+		c.addProblem("architecture.quantile", "leave it out, or set loss: quantile", "quantile has no meaning for loss %s", a.Loss)
 	}
 }
 

@@ -48,3 +48,31 @@ func TestDefaultsThatFollowFromAGraphFile(t *testing.T) {
 		t.Errorf("the error for a small batch is %v", err)
 	}
 }
+
+// The compiled optimizer replaces only the default for dense weights, and a trained model keeps its warm-up.
+func TestCompiledOptimizer(t *testing.T) {
+	usual := parseWithArchitecture(t, graphKeys).Spec.Optimizer
+	compile := func(keys string, trained bool) *tidemill.Spec {
+		doc := parseWithArchitecture(t, graphKeys+keys)
+		err := doc.Amend(func(s *tidemill.Spec) error {
+			s.Architecture.Trained = trained
+			UseCompiledOptimizer(s, tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 0.3})
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return doc.Spec
+	}
+	s := compile("", false)
+	usual.Dense = tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 0.3}
+	if !reflect.DeepEqual(s.Optimizer, usual) || s.Train.Reduction != tidemill.ReduceSumTables {
+		t.Errorf("the job has %+v and the reduction %s", s.Optimizer, s.Train.Reduction)
+	}
+	if got := compile("", true).Optimizer.Dense.Schedule; got == nil || got.Warmup != trainedWarmupRows {
+		t.Errorf("a trained model has the schedule %+v", got)
+	}
+	if s := compile("optimizer: {dense: adagrad}", false); s.Optimizer.Dense.Kind != tidemill.Adagrad || s.Train.Reduction != tidemill.ReduceSum {
+		t.Errorf("a job with its own optimizer has %+v and the reduction %s", s.Optimizer, s.Train.Reduction)
+	}
+}

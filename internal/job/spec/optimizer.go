@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -16,6 +17,36 @@ import (
 // nearly empty, so its first steps at the full rate would undo that training.
 const trainedWarmupRows = 200_000
 
+// UseCompiledOptimizer gives the dense weights of a graph the optimizer with which its model was compiled, unless the job names
+// one. s is the job file's spec before defaults are applied. The averaging, and the optimizer of the tables, remain the defaults.
+func UseCompiledOptimizer(s *tidemill.Spec, dense tidemill.OptimizerChoice) {
+	o := &s.Optimizer
+	if o.Dense.Kind != "" {
+		return
+	}
+	if s.Architecture.Trained { // the optimizer's state begins anew
+		schedule := *cmp.Or(dense.Schedule, &tidemill.Schedule{Kind: optim.Warmup})
+		setIfZero(&schedule.Warmup, trainedWarmupRows)
+		dense.Schedule = &schedule
+	}
+	o.Dense = dense
+	o.Average = cmp.Or(o.Average, defaultAverage())
+	if tablesScale(o) {
+		setTextIfEmpty(&s.Train.Reduction, tidemill.ReduceSumTables) // the rates of Keras are for the mean
+	}
+}
+
+func defaultAverage() *tidemill.AverageSpec { return &tidemill.AverageSpec{Decay: 0.9999, Dense: true} }
+
+// tablesScale reports whether the optimizers of all tables normalize their gradients.
+func tablesScale(o *tidemill.OptimizerSpec) bool {
+	all := optim.Scales(o.Sparse.Kind)
+	for _, t := range o.Tables {
+		all = all && optim.Scales(t.Kind)
+	}
+	return all
+}
+
 func optimizerDefaults(s *tidemill.Spec) {
 	o := &s.Optimizer
 	sparse, dense := defaultOptimizers(s)
@@ -28,7 +59,7 @@ func optimizerDefaults(s *tidemill.Spec) {
 	if o.Average == nil && o.Dense.Kind == "" && averages {
 		// Correlated numeric features need a high learning rate, and a graph gets one that was not tuned for it. Averaging
 		// the weights removes the noise that a high rate causes.
-		o.Average = &tidemill.AverageSpec{Decay: 0.9999, Dense: true}
+		o.Average = defaultAverage()
 	}
 	if o.Sparse.Kind == "" {
 		o.Sparse = sparse

@@ -55,11 +55,7 @@ func rejectTrainZeros(t *tidemill.TrainSpec, refuse rejectZeroFunc) {
 // row then has the same effect in a large batch as on its own. Other optimizers and clip_norm assume the mean.
 func defaultGradientReduction(s *tidemill.Spec) string {
 	o := &s.Optimizer
-	all := o.ClipNorm == 0 && optim.Scales(o.Sparse.Kind) && optim.Scales(o.Dense.Kind)
-	for _, t := range o.Tables {
-		all = all && optim.Scales(t.Kind)
-	}
-	if all {
+	if o.ClipNorm == 0 && optim.Scales(o.Dense.Kind) && tablesScale(o) {
 		return tidemill.ReduceSum
 	}
 	return tidemill.ReduceMean
@@ -82,7 +78,10 @@ func (c *checker) checkTrainSection() {
 	if t.Linger < 0 {
 		c.addProblem("train.linger", "", "train.linger is negative: %v", t.Linger)
 	}
-	if all := []string{tidemill.ReduceMean, tidemill.ReduceSum}; t.Reduction != "" && !slices.Contains(all, t.Reduction) {
+	if t.Reduction == tidemill.ReduceSumTables && !edition.CompiledGraphs.In(c.s.Rules) {
+		c.requireEdition("train.reduction", edition.CompiledGraphs)
+	}
+	if all := []string{tidemill.ReduceMean, tidemill.ReduceSum, tidemill.ReduceSumTables}; t.Reduction != "" && !slices.Contains(all, t.Reduction) {
 		c.addProblem("train.reduction", suggestValidName(t.Reduction, all), "unknown reduction %q", t.Reduction)
 	}
 	c.requireAtLeast("train.staleness", int64(t.Staleness), -1)

@@ -77,7 +77,21 @@ func (r *fileValidator) checkManifestFields(m *Manifest) error {
 	if m.Format == 1 && usesFormat2(m) {
 		return bad("it has format 1, and members of format 2")
 	}
+	if m.Format < 3 && usesFormat3(m) {
+		return bad("it has format %d, and members of format 3", m.Format)
+	}
 	return nil
+}
+
+// usesFormat3 reports whether a manifest has members that format 2 lacks.
+func usesFormat3(m *Manifest) bool {
+	return m.Optimizer != nil || m.Prediction.Objective != nil || m.cutsLists() ||
+		slices.ContainsFunc(m.Outputs, func(o Output) bool { return o.Objective != nil })
+}
+
+// cutsLists reports whether an input has its own way to cut a list or a text.
+func (m *Manifest) cutsLists() bool {
+	return slices.ContainsFunc(m.Inputs, func(in Input) bool { return in.KeepLast || in.PadFront || in.StripPunctuation })
 }
 
 // usesFormat2 reports whether a manifest has members that format 1 lacks.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
 // This file validates the outputs and labels of a manifest. An error names the fault, and the caller adds the remedy.
@@ -44,6 +45,8 @@ func checkOutput(p Prediction, l *LabelType) error {
 	switch {
 	case p.Width < 1 || p.Width > maxWidth:
 		return fmt.Errorf("a prediction of width %d", p.Width)
+	case p.Objective != nil && !p.Objective.fits(p):
+		return fmt.Errorf("the objective does not fit a prediction of kind %.100q and width %d", p.Kind, p.Width)
 	case l == nil && p.Kind != Value:
 		return fmt.Errorf("a prediction of kind %.100q without a label", p.Kind)
 	case l == nil:
@@ -58,6 +61,17 @@ func checkOutput(p Prediction, l *LabelType) error {
 		return fmt.Errorf("a prediction of kind %.100q and width %d does not fit a %s label", p.Kind, p.Width, l.Type)
 	}
 	return nil
+}
+
+// fits reports whether the settings of a cross-entropy suit an output. The job's own checks cover the other members.
+func (o *Objective) fits(p Prediction) bool {
+	c := o.CrossEntropy
+	if c == nil {
+		return true
+	}
+	hasWeights := len(c.ClassWeights) == 0 || (len(c.ClassWeights) == max(2, p.Width) && slices.Min(c.ClassWeights) >= 0)
+	isLogLoss := (p.Kind == Probability && o.Loss == engine.LossLogistic) || (p.Kind == Classes && o.Loss == engine.LossSoftmax)
+	return isLogLoss && hasWeights && c.Gamma >= 0 && c.Smoothing >= 0 && c.Smoothing <= 1
 }
 
 // checkLabelInputs checks that each labelled output has one graph input for its label. If there are several labels, each label also needs a
@@ -95,7 +109,7 @@ func (m *Manifest) NamedOutputs() []tidemill.GraphOutput {
 	}
 	all := []tidemill.GraphOutput{{Name: m.Prediction.Name, Width: m.Prediction.Width}}
 	for _, o := range m.Outputs {
-		all = append(all, tidemill.GraphOutput{Name: o.Name, Width: o.Width})
+		all = append(all, tidemill.GraphOutput{Name: o.Name, Width: o.Width, OtherLoss: o.Objective != nil})
 	}
 	return all
 }

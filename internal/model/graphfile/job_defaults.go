@@ -23,6 +23,11 @@ const defaultMinBatch = 32
 func (f *File) CompleteJob(s *tidemill.Spec, schema *arrow.Schema) (notes []string, err error) {
 	m := &f.Manifest
 	f.freezeTables(s)
+	if edition.CompiledGraphs.In(s.Rules) {
+		f.completeLoss(&s.Architecture)
+	} else if m.cutsLists() {
+		return nil, tidemill.Invalid("the graph cuts a list or a text in a way that rules: %d does not support", edition.CompiledGraphs.RulesKeyAdvice(), s.Rules)
+	}
 	if !edition.GraphDefaults.In(s.Rules) {
 		if len(m.Outputs) > 0 {
 			return nil, tidemill.Invalid("the graph has several outputs, which rules: %d does not support", edition.GraphOutputs.RulesKeyAdvice(), s.Rules)
@@ -36,6 +41,20 @@ func (f *File) CompleteJob(s *tidemill.Spec, schema *arrow.Schema) (notes []stri
 	f.completeFeatures(s, schema)
 	s.Ignore = nil // the list of ignored columns is no longer needed, because s.Features now names every column to use
 	return slices.Concat(f.shareIDs(s), f.setMinBatch(s)), nil
+}
+
+// completeLoss makes the job judge predictions by the loss that the graph is trained for, unless the job names another one.
+func (f *File) completeLoss(a *tidemill.Architecture) {
+	o := f.Manifest.Prediction.Objective
+	if o == nil {
+		return
+	}
+	a.UnknownLoss = o.UnknownLoss
+	if a.Loss = cmp.Or(a.Loss, o.Loss); a.Loss == o.Loss {
+		a.HuberDelta = cmp.Or(a.HuberDelta, o.HuberDelta)
+		a.Quantile = cmp.Or(a.Quantile, o.Quantile)
+		a.CrossEntropy = o.CrossEntropy
+	}
 }
 
 // freezeTables sets the optimizer "frozen" for the tables that were not trainable in Keras, unless the job names an
@@ -179,7 +198,7 @@ func (f *File) fitFeatureToIDs(own *tidemill.FeatureSpec, in *Input, schema *arr
 	positions, _ := in.Positions()
 	_, isList := columns[0].Type.(arrow.ListLikeType)
 	isBare := own.Hash == nil && own.Vocabulary == nil
-	if own.MultiHot == nil && (isList || (isBare && positions > 1 && feature.IsText(columns[0].Type))) {
+	if own.MultiHot == nil && (isList || (isBare && (positions > 1 || in.StripPunctuation) && feature.IsText(columns[0].Type))) {
 		own.MultiHot = &tidemill.MultiHot{}
 	}
 	if own.MultiHot == nil {
@@ -190,6 +209,13 @@ func (f *File) fitFeatureToIDs(own *tidemill.FeatureSpec, in *Input, schema *arr
 	}
 	own.MultiHot.Max = cmp.Or(own.MultiHot.Max, positions)
 	own.MultiHot.Padding = cmp.Or(own.MultiHot.Padding, in.Padding)
+	own.MultiHot.StripPunctuation = own.MultiHot.StripPunctuation || in.StripPunctuation
+	if in.KeepLast {
+		own.MultiHot.KeepLast = cmp.Or(own.MultiHot.KeepLast, new(true))
+	}
+	if in.PadFront {
+		own.MultiHot.PadFront = cmp.Or(own.MultiHot.PadFront, new(true))
+	}
 	// A graph file of format 1 does not record the id that pads short lists, so assume 0, as Keras does.
 	if f.Manifest.Format == 1 && in.Kind == Present {
 		own.MultiHot.Padding = cmp.Or(own.MultiHot.Padding, "0")

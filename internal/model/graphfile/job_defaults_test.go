@@ -64,7 +64,7 @@ func TestCompleteJob(t *testing.T) {
 		t.Errorf("the features are\n%s, want\n%s", got, want)
 	}
 	got := fmt.Sprint(s.Architecture.Outputs, s.MoreLabels[0].Classes, s.Label.Missing, s.Train.MinBatch, s.Optimizer.Tables["items"].Kind)
-	if want := fmt.Sprint("[{clicked 1} {stars 3} {vector 4}] [0 1 2]", tidemill.MissingSkip, 32, tidemill.Frozen); got != want {
+	if want := fmt.Sprint("[{clicked 1 false} {stars 3 false} {vector 4 false}] [0 1 2]", tidemill.MissingSkip, 32, tidemill.Frozen); got != want {
 		t.Errorf("the job has %s, want %s", got, want)
 	}
 	s.MoreLabels[0].Column = "stars"
@@ -144,5 +144,28 @@ func TestFormat2IsChecked(t *testing.T) {
 		if _, err := Decode(a.pack(t), ""); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("the error is %v, want one with %q", err, want)
 		}
+	}
+}
+
+// The job judges by the file's loss unless it names another one. Edition 6 ignores it.
+func TestCompleteJobWithAnObjective(t *testing.T) {
+	f := shopGraph()
+	focal := &tidemill.CrossEntropy{Gamma: 2}
+	f.Manifest.Prediction.Objective = &Objective{Loss: "logistic", CrossEntropy: focal}
+	for named, want := range map[string]*tidemill.CrossEntropy{"": focal, "logistic": focal, "squared": nil} {
+		s := shopJob()
+		s.Architecture.Loss = named
+		if _, err := f.CompleteJob(s, shopSchema()); err != nil || s.Architecture.CrossEntropy != want {
+			t.Errorf("loss %q: the job has %+v, and the error is %v", named, s.Architecture, err)
+		}
+	}
+	s := shopJob()
+	s.Rules = 6
+	if _, err := f.CompleteJob(s, shopSchema()); err != nil || s.Architecture.CrossEntropy != nil {
+		t.Errorf("edition 6 has %+v, and the error is %v", s.Architecture, err)
+	}
+	focal.ClassWeights = []float64{1, 2, 3}
+	if err := checkOutput(f.Manifest.Prediction, &f.Manifest.Label); err == nil {
+		t.Error("a binary output may have three class weights")
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Format is the newest version of the file format. This package reads the earlier one too.
-const Format = 2
+// Format is the newest version of the file format. This package reads the earlier ones too.
+const Format = 3
 
 // Kinds of input.
 const (
@@ -57,6 +57,25 @@ type Manifest struct {
 	Outputs      []Output `json:"outputs,omitempty"`       // the outputs other than Prediction
 	ComparesRows bool     `json:"compares_rows,omitempty"` // the objective compares the rows of a batch with each other
 	Trained      bool     `json:"trained,omitempty"`       // the model was trained before its export
+
+	// The remaining members need format 3.
+
+	Optimizer *Optimizer `json:"optimizer,omitempty"` // nil if the model was not compiled
+}
+
+// Optimizer is the optimizer with which a model was compiled.
+type Optimizer struct {
+	Dense    tidemill.OptimizerChoice `json:"dense"`
+	ClipNorm float64                  `json:"clip_norm,omitempty"`
+}
+
+// Objective is the formula of an output's loss, in the terms of tidemill.Architecture.
+type Objective struct {
+	Loss         string                 `json:"loss,omitempty"`
+	HuberDelta   float64                `json:"huber_delta,omitempty"`
+	Quantile     float64                `json:"quantile,omitempty"`
+	CrossEntropy *tidemill.CrossEntropy `json:"cross_entropy,omitempty"`
+	UnknownLoss  string                 `json:"unknown_loss,omitempty"` // replaces the other members if no formula fits
 }
 
 // ExporterVersions holds the versions of the software that wrote a file.
@@ -95,6 +114,10 @@ type Input struct {
 	SmallGradient string `json:"small_gradient,omitempty"`
 	// Padding is the value that marks an empty position of the input's list. It is "" if no value does.
 	Padding string `json:"padding,omitempty"`
+	// The remaining members are the defaults of the same fields of tidemill.MultiHot.
+	KeepLast         bool `json:"keep_last,omitempty"`
+	PadFront         bool `json:"pad_front,omitempty"`
+	StripPunctuation bool `json:"strip_punctuation,omitempty"`
 }
 
 // Positions returns how many ids per example a Rows or Present input can hold, and whether it has an axis for them.
@@ -141,6 +164,8 @@ type Prediction struct {
 	Kind   string `json:"kind"`
 	Width  int    `json:"width"`
 	Name   string `json:"name,omitempty"` // set only if the graph has several outputs
+	// Objective is nil if the output has no loss, or is trained for log loss or squared error.
+	Objective *Objective `json:"objective,omitempty"`
 }
 
 // Output is a further output of a model.

@@ -2,17 +2,41 @@ package predict
 
 import (
 	"math"
+	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // ConstantBaseline is the constant baseline, which every version has to beat. It predicts the class frequencies or the mean
-// label of the rows that it has learned.
+// label of the rows that it has learned. If another constant has a lower loss, as a quantile has for the quantile loss, it
+// predicts that one.
 type ConstantBaseline struct {
 	spec   *tidemill.Spec
 	weight float64   // total weight of the learned rows
 	sums   []float64 // weighted sum of the labels; for a multiclass label, the total weight of each class
+
+	// The remaining fields are used only if fitted is set.
+	fitted   bool      // whether the best constant must be searched for, because it is not the mean
+	best     []float32 // the result of the last search
+	rows     int       // the number of learned rows
+	untilFit int       // the number of rows to learn before the next search
+	labels   []float32 // the newest labels of a regression, oldest first
+	weights  []float64 // their weights
+}
+
+// fitRows is the number of recent labels to which a regression's constant is fitted, if it is not the mean.
+const fitRows = 10_000
+
+// fitsConstant reports whether a job's best constant differs from the mean label.
+func fitsConstant(s *tidemill.Spec) bool {
+	return edition.BestConstants.In(s.Rules) && engine.OtherLossName(s) != "" && engine.Loss(s) != engine.LossSquared
+}
+
+// BaselineNeedsLabels reports whether a job's baseline must learn the labels themselves, because it does not follow from their mean.
+func BaselineNeedsLabels(s *tidemill.Spec) bool {
+	return s.Label.Type == tidemill.Regression && fitsConstant(s)
 }
 
 // NewBaselineFromValues returns a baseline that has learned the prediction values, one per output, from rows of the given total
@@ -22,7 +46,43 @@ func NewBaselineFromValues(spec *tidemill.Spec, values []float32, weight float64
 	for k, v := range values {
 		c.sums[k] = float64(v) * c.weight
 	}
+	if c.fitted = fitsConstant(spec); c.fitted {
+		c.best = slices.Clone(values)
+		c.fit()
+	}
 	return c
+}
+
+// fit searches for the best constant. The next search is due when the rows have grown by an eighth.
+func (c *ConstantBaseline) fit() {
+	labels, weights := c.labels, c.weights
+	switch c.spec.Label.Type {
+	case tidemill.Regression:
+		old := max(0, len(labels)-fitRows)
+		c.labels, c.weights = labels[old:], weights[old:]
+		labels, weights = c.labels, c.weights
+	case tidemill.Multiclass:
+		for k := range c.sums {
+			labels, weights = append(labels, float32(k)), append(weights, c.predictionForOutput(k))
+		}
+	default:
+		p := c.predictionForOutput(0)
+		labels, weights = []float32{0, 1}, []float64{1 - p, p}
+	}
+	if len(labels) > 0 {
+		c.best, _ = engine.BestConstant(c.spec, labels, weights)
+	}
+	c.untilFit = 1 + min(c.rows, fitRows)/8
+}
+
+// Fitted returns a copy of c if its constant is not the mean, and otherwise nil.
+func (c *ConstantBaseline) Fitted() *ConstantBaseline {
+	if !c.fitted {
+		return nil
+	}
+	own := *c
+	own.sums, own.labels, own.weights = slices.Clone(c.sums), slices.Clip(c.labels), slices.Clip(c.weights)
+	return &own
 }
 
 // NewConstantBaseline returns a baseline that has learned labels, each with weight 1. A label is 0 or 1, a number, or the index
@@ -54,6 +114,9 @@ func (c *ConstantBaseline) UnsmoothedMeans() []float64 {
 
 // Values returns the prediction. Probabilities are smoothed, so an unseen class does not get 0.
 func (c *ConstantBaseline) Values() []float32 {
+	if c.fitted {
+		return slices.Clone(c.best)
+	}
 	out := make([]float32, len(c.sums))
 	for k := range out {
 		out[k] = float32(c.predictionForOutput(k))
@@ -99,6 +162,16 @@ func (c *ConstantBaseline) learn(y, w float64) {
 	} else if k := int(y); k >= 0 && k < len(c.sums) {
 		c.sums[k] += w
 	}
+	if !c.fitted || !(w > 0) {
+		return
+	}
+	if c.spec.Label.Type == tidemill.Regression {
+		c.labels, c.weights = append(c.labels, float32(y)), append(c.weights, w)
+	}
+	c.rows++
+	if c.untilFit--; c.untilFit == 0 {
+		c.fit()
+	}
 }
 
 func (c *ConstantBaseline) loss(y float64) float64 {
@@ -108,6 +181,9 @@ func (c *ConstantBaseline) loss(y float64) float64 {
 	}
 	if k < 0 || k >= len(c.sums) {
 		return math.NaN()
+	}
+	if c.fitted {
+		return engine.RowLoss(c.spec, c.best, float32(y))
 	}
 	return engine.PredictionLoss(c.spec, c.predictionForOutput(k), y)
 }

@@ -2,6 +2,7 @@ package predict
 
 import (
 	"context"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -92,4 +93,29 @@ func selectProbeRows(m *model.Model, b tidemill.Batch) (_ arrow.RecordBatch, err
 		return nil, nil
 	}
 	return good.NewSlice(0, min(good.NumRows(), probeRows)), nil
+}
+
+// DropNonFiniteRows returns probe rows without those for which an output of a graph is not finite, as for a division of 0 by 0. It
+// returns nil if there is no such row, or if all rows are such, which is the model's fault. The caller releases the result.
+func (m *Model) DropNonFiniteRows(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+	if m.Spec().Architecture.Kind != tidemill.Graph {
+		return nil, nil
+	}
+	s := m.NewScorer()
+	predictions, err := s.Predict(nil, rows)
+	if err != nil {
+		return nil, err
+	}
+	n := int(rows.NumRows())
+	outputs := append([][]float32{predictions}, s.further...)
+	var bad []feature.BadRow
+	for i := range n {
+		if slices.ContainsFunc(outputs, func(all []float32) bool { return !allFinite(all[i*len(all)/n : (i+1)*len(all)/n]) }) {
+			bad = append(bad, feature.BadRow{Row: i})
+		}
+	}
+	if len(bad) == 0 || len(bad) == n {
+		return nil, nil
+	}
+	return feature.DropRows(rows, bad), nil
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
@@ -26,11 +27,24 @@ const (
 func ModelQualityWarning(s *tidemill.Spec, recent Report, bad map[string]int64) string {
 	what, u := "", numtext.LossUnit{Regression: s.Label.Type == tidemill.Regression}
 	share := recent.Loss / recent.PriorLoss
+	// The RMSE says little about a model that is trained for another loss. A median at most doubles the squared error of the mean.
+	aimsElsewhere := u.Regression && !engine.ShowsRMSE(s)
+	if aimsElsewhere && (share < divergedRatio || engine.Loss(s) != engine.LossHuber) {
+		share = 1
+	}
 	switch {
+	case BadRowsSuggestDivergence(bad) && s.Architecture.Kind == tidemill.Graph && share < 1 && 10*bad[tidemill.BadGradient] < recent.Examples:
+		return fmt.Sprintf("the graph's loss or gradient was not finite on %s rows, although it learns the others. Look in these bad rows for a division by 0 "+
+			"or the logarithm of 0, and exclude them with where, or change the model", numtext.Count(bad[tidemill.BadGradient]))
 	case BadRowsSuggestDivergence(bad):
 		what = fmt.Sprintf("the model has diverged: on %s rows its loss or gradient was not finite", numtext.Count(bad[tidemill.BadGradient]))
 	case recent.Examples < minWarningRows || recent.PriorLoss == 0:
 		return ""
+	case s.Architecture.UnknownLoss != "" && s.Gate.Mode == tidemill.GateOff: // the user has followed UnknownLossAdvice
+		return ""
+	case share > worseRatio && objectiveAdvice(s, recent) != "":
+		return fmt.Sprintf("on the last %s rows the model's %s is %s, and that of the constant baseline %s. %s", numtext.Count(recent.Examples), u.Name(),
+			numtext.Short(u.LossForDisplay(recent.Loss)), numtext.Short(u.LossForDisplay(recent.PriorLoss)), objectiveAdvice(s, recent))
 	case !(share < divergedRatio):
 		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %s, and that of the %s %s", numtext.Count(recent.Examples), u.Name(), numtext.Rounded(u.LossForDisplay(recent.Loss), 3), task.BaselineName(s), numtext.Rounded(u.LossForDisplay(recent.PriorLoss), 3))
 	case share > worseRatio:
@@ -39,6 +53,29 @@ func ModelQualityWarning(s *tidemill.Spec, recent Report, bad map[string]int64) 
 		return ""
 	}
 	return what + ". " + tuningAdvice(s, !(share < divergedRatio) || BadRowsSuggestDivergence(bad))
+}
+
+// objectiveAdvice returns the cause and a remedy if a graph may be trained for another loss than the job judges it by, and otherwise "".
+func objectiveAdvice(s *tidemill.Spec, recent Report) string {
+	const ranksWell, offBy = 0.6, 1.25
+	a := &s.Architecture
+	isOff := recent.Calibration > offBy || recent.Calibration < 1/offBy
+	switch {
+	case a.UnknownLoss != "":
+		return UnknownLossAdvice(s)
+	case a.Kind == tidemill.Graph && engine.OtherLossName(s) == "" && recent.AUC > ranksWell && isOff:
+		return fmt.Sprintf("It ranks rows with an AUC of %s, but it is not calibrated: its probabilities are %s times the rate of positive labels. "+
+			"If Keras trained it with class weights or on resampled rows, export it again with these weights as class_weight. "+
+			"If it has a focal loss or a loss of its own, export it again with this release",
+			numtext.Rounded(recent.AUC, 2), numtext.Rounded(recent.Calibration, 2))
+	}
+	return ""
+}
+
+// UnknownLossAdvice explains that the gate cannot compute the loss of a job's graph, and gives a remedy.
+func UnknownLossAdvice(s *tidemill.Spec) string {
+	return fmt.Sprintf("The gate has no formula for the model's own loss %q, and judges by the loss %s instead. If that keeps a good model from serving, "+
+		"name a closer architecture.loss, or set gate: {mode: off}, with which every version serves untested", s.Architecture.UnknownLoss, engine.Loss(s))
 }
 
 // baselineWithArticle names a job's baseline.
@@ -88,7 +125,11 @@ func tuningAdvice(s *tidemill.Spec, diverging bool) string {
 	if len(s.Features) > 0 && s.Optimizer.Sparse != s.Optimizer.Dense {
 		rate("optimizer.sparse", s.Optimizer.Sparse)
 	}
-	ways = append(ways, "leave `optimizer` out, for rates that suit most tables")
+	if s.Architecture.Kind == tidemill.Graph && !diverging { // its default rate is that of compile, which can also be too low
+		ways = append(ways, "raise the dense rate, or train on more rows, if the loss is still falling")
+	} else if s.Architecture.Kind != tidemill.Graph {
+		ways = append(ways, "leave `optimizer` out, for rates that suit most tables")
+	}
 	if !diverging {
 		ways = append(ways, "leave `architecture` and `features` out, for a model that needs no settings")
 	}

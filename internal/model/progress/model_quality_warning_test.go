@@ -14,6 +14,8 @@ func TestAiling(t *testing.T) {
 	s := &tidemill.Spec{Features: []tidemill.FeatureSpec{{Column: "size", Raw: true}}}
 	s.Optimizer.Dense = tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 5}
 	auto := &tidemill.Spec{Architecture: tidemill.Architecture{Kind: tidemill.Auto}}
+	graph := &tidemill.Spec{Architecture: tidemill.Architecture{Kind: tidemill.Graph}}
+	quantile := &tidemill.Spec{Label: tidemill.LabelSpec{Type: tidemill.Regression}, Architecture: tidemill.Architecture{Kind: tidemill.Graph, Loss: "quantile"}}
 	report := func(n int64, loss float64) Report {
 		return Report{Examples: n, Loss: loss, PriorLoss: 1}
 	}
@@ -24,6 +26,9 @@ func TestAiling(t *testing.T) {
 		want   []string // expected parts of the warning; empty if no warning is expected
 	}{
 		"learns":         {s, report(5000, 0.9), nil, nil},
+		"a quantile":     {quantile, report(5000, 9), nil, nil},
+		"odd rows":       {graph, report(5000, 0.9), map[string]int64{tidemill.BadGradient: 20}, []string{"division by 0"}},
+		"uncalibrated":   {graph, Report{Examples: 5000, Loss: 4, PriorLoss: 1, AUC: 0.8, Calibration: 9}, nil, []string{"not calibrated", "class_weight"}},
 		"noise":          {s, report(5000, 1.01), nil, nil},
 		"few rows":       {s, report(500, 9), nil, nil},
 		"bad rows":       {s, report(500, 0.9), map[string]int64{tidemill.BadGradient: 20, tidemill.BadLabel: 40}, nil},

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/compute/metric"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
@@ -49,6 +50,27 @@ type State struct {
 	weighted  bool           // true once any example has had a weight other than 1
 	log       alertLog       // only for Anomalies
 	incidents *incidentState // only for Anomalies with edition.Incidents
+	otherLoss *tidemill.Spec // the job, if it has classes and another loss than log loss; not stored
+}
+
+// UseLossOf makes the reports give the baseline's loss by the formula of a job, as the outcomes do.
+func (s *State) UseLossOf(job *tidemill.Spec) {
+	if job.Label.Type != tidemill.Regression && engine.OtherLossName(job) != "" {
+		s.otherLoss = job
+	}
+}
+
+// leastOtherLoss returns the loss of the best constant. positives is the mean of a binary label.
+func (s *State) leastOtherLoss(positives float64) float64 {
+	labels, weights := []float32{0, 1}, []float64{1 - positives, positives}
+	if s.labelType == tidemill.Multiclass {
+		labels, weights = nil, nil
+		for k := range s.otherLoss.Label.Classes {
+			labels, weights = append(labels, float32(k)), append(weights, s.classes[float32(k)])
+		}
+	}
+	_, loss := engine.BestConstant(s.otherLoss, labels, weights)
+	return loss
 }
 
 // New returns an empty state for a label type, or for Anomalies.
@@ -302,6 +324,9 @@ func (s *State) reportFromSums(t *MetricSums) Report {
 		if t.Label > 0 {
 			r.Calibration = t.Score / t.Label
 		}
+	}
+	if s.otherLoss != nil {
+		r.PriorLoss = s.leastOtherLoss(mean)
 	}
 	if r.PriorLoss > 0 {
 		r.NE = r.Loss / r.PriorLoss

@@ -6,6 +6,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/classes"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/model"
@@ -20,8 +21,8 @@ func (p *Plan) checkSameLabel() {
 	const remedy = "a different target needs a new model: train it from the start"
 	values := labelValuesOf(p.to)
 	loss := func(s *tidemill.Spec) string {
-		// Huber and squared loss both predict the label's value, so they are compatible.
-		if s.Architecture.Loss == "huber" {
+		// These losses all predict the label's value, so they are compatible.
+		if s.Architecture.Loss == "huber" || slices.Contains(engine.GraphLosses(), s.Architecture.Loss) {
 			return "squared"
 		}
 		return s.Architecture.Loss

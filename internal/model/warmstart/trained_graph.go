@@ -22,6 +22,7 @@ type GraphStart struct {
 
 	graphFile        *graphfile.File
 	keyedRowsByTable [][]keyedRow // the rows to store, indexed like the file's tables
+	uses             [][]bool     // as in graphfile.Binding
 }
 
 // keyedRow pairs a key in the job's embedding table with the graph file's row that initializes it.
@@ -37,7 +38,7 @@ func NewGraphStart(f *graphfile.File, to *model.Model) (*GraphStart, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &GraphStart{graphFile: f, keyedRowsByTable: make([][]keyedRow, len(f.Rows))}
+	g := &GraphStart{graphFile: f, keyedRowsByTable: make([][]keyedRow, len(f.Rows)), uses: binding.Uses}
 	for t, table := range f.Manifest.Tables {
 		if table.Rows == 0 {
 			g.addNote("the graph file has no trained rows for table %q, which therefore starts from its initializer", table.Name)

@@ -4,7 +4,6 @@ import (
 	"math"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/compute/metric"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/tasks/forecast"
@@ -29,11 +28,9 @@ func squaredErrorOrLogLoss(l *tidemill.LabelSpec, prediction []float32, label fl
 	return metric.LogLoss(p, leastProbability)
 }
 
-// newConstantBaseline returns an untrained constant baseline for a job. The baseline computes the given loss.
-func newConstantBaseline(job *tidemill.Spec, loss string) *predict.ConstantBaseline {
-	s := *job
-	s.Architecture.Loss = loss
-	return predict.NewBaselineFromValues(&s, make([]float32, max(1, len(s.Label.Classes))), 0)
+// newConstantBaseline returns an untrained constant baseline for a job. The baseline computes the job's loss.
+func newConstantBaseline(s *tidemill.Spec) *predict.ConstantBaseline {
+	return predict.NewBaselineFromValues(s, make([]float32, max(1, len(s.Label.Classes))), 0)
 }
 
 // baselines are the predictors that need no model. They receive each label at the same time as the contenders.
@@ -69,7 +66,7 @@ func newBaselines(s *tidemill.Spec) *baselines {
 }
 
 func (b *baselines) newConstantBaseline() *predict.ConstantBaseline {
-	return newConstantBaseline(b.spec, engine.Loss(&tidemill.Spec{Label: b.spec.Label}))
+	return newConstantBaseline(&tidemill.Spec{Label: b.spec.Label})
 }
 
 // losses returns the baselines' losses on a row. The argument known is the number of rows whose labels have arrived. If

@@ -126,13 +126,13 @@ func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, 
 	if p.fixed != nil && !p.objective.HasConstant() {
 		p.fixedBaseline = p.fixed.NewScorer().Baseline()
 	}
-	loss := engine.Loss(e.spec)
-	p.judge = judge{q: &p.q, constant: newConstantBaseline(e.spec, loss), versions: map[int64]*frozenVersion{}, decided: p.recordChampionChange}
+	p.judge = judge{q: &p.q, constant: newConstantBaseline(e.spec), versions: map[int64]*frozenVersion{}, decided: p.recordChampionChange}
 	if p.learner != nil {
 		p.judge.delay = e.spec.Label.Delay
 	}
 	if e.spec.Gate.Mode != tidemill.GateOff {
-		cfg := gate.Config{Model: e.spec.Model, Partitions: 1, Gate: e.spec.Gate, Delay: p.judge.delay, Regression: p.objective.Loss == task.SquaredError, OwnBaseline: p.objective.OwnBaselineName}
+		cfg := gate.Config{Model: e.spec.Model, Partitions: 1, Gate: e.spec.Gate, Delay: p.judge.delay, Regression: engine.ShowsRMSE(e.spec), OwnBaseline: p.objective.OwnBaselineName}
+		loss := engine.Loss(e.spec)
 		p.judge.line, err = gate.NewLine(cfg, loss == engine.LossLogistic || loss == engine.LossSoftmax, nil)
 	}
 	return p, err

@@ -1,6 +1,7 @@
 package backtest
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -85,7 +86,7 @@ func (j *judge) step(e gate.Event) error {
 func (j *judge) newVersion(m *predict.Model, cut int64) *frozenVersion {
 	v := &frozenVersion{Scorer: m.NewScorer(), finite: m.CheckFinite()}
 	if gate.Lag(j.delay) > 0 {
-		v.constant = predict.NewBaselineFromValues(m.Spec(), j.constant.Values(), float64(cut))
+		v.constant = cmp.Or(j.constant.Fitted(), predict.NewBaselineFromValues(m.Spec(), j.constant.Values(), float64(cut)))
 	}
 	return v
 }

@@ -91,6 +91,7 @@ type figureBuilder struct {
 	m          *history.Model
 	zone       *time.Location
 	regression bool
+	otherLoss  string // the name of the served loss, if it is neither log loss nor squared error
 	versions   timeline
 	restarted  bool              // true if the charts leave out an earlier training run
 	windows    []progress.Window // windows of progressive validation that lie within the time range
@@ -98,6 +99,9 @@ type figureBuilder struct {
 
 func newFigureBuilder(m *history.Model, zone *time.Location) *figureBuilder {
 	b := &figureBuilder{m: m, zone: zone, regression: m.Label.Type == tidemill.Regression, windows: m.Learned.Windows}
+	if s := m.Now.Served; s != nil {
+		b.otherLoss = s.Name
+	}
 	b.versions, b.restarted = newTimeline(m.Versions)
 	return b
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/history"
@@ -18,7 +19,7 @@ const (
 
 // lossInDisplayUnit converts a loss for display. Half the squared error of a regression becomes the RMSE, which has the label's unit.
 func (b *figureBuilder) lossInDisplayUnit(loss float64) float64 {
-	if b.regression {
+	if b.regression && b.otherLoss == "" {
 		return math.Sqrt(max(0, 2*loss))
 	}
 	return loss
@@ -69,6 +70,9 @@ func (b *figureBuilder) lossFigure(own TaskHistory) *Figure {
 	servedLine, points := b.servedLossLine()
 	training, baseline := Line{Name: "model in training (progressive validation)", Class: learner}, Line{Name: "baseline", Class: constant}
 	for _, w := range b.windows {
+		if b.regression && b.otherLoss != "" { // the progressive loss of a regression is the RMSE, which has another unit
+			break
+		}
 		training.X, training.Y = append(training.X, float64(w.Until)), append(training.Y, b.lossInDisplayUnit(w.Loss))
 		baseline.X, baseline.Y = append(baseline.X, float64(w.Until)), append(baseline.Y, b.lossInDisplayUnit(w.Constant))
 	}
@@ -82,7 +86,9 @@ func (b *figureBuilder) lossFigure(own TaskHistory) *Figure {
 		return nil
 	}
 	fig := &Figure{ID: "loss", Title: "Log loss", Wide: true, Plot: &Plot{Top: 2 * slices.Max(baseline.Y)}, Says: b.lossCaption()}
-	if b.regression {
+	if b.otherLoss != "" {
+		fig.Title = strings.ToUpper(b.otherLoss[:1]) + b.otherLoss[1:]
+	} else if b.regression {
 		fig.Title = "RMSE of " + b.m.Label.Column
 	}
 	if b.m.Now.HasLateLabels() {

@@ -42,6 +42,9 @@ const (
 // An Account compares the loss of one output of a graph with that of a constant baseline, on recent rows. Both losses always
 // cover the same rows, of which it keeps at most mostRows. It is not safe for concurrent use.
 type Account struct {
+	// OtherLoss is true if the output is trained for another loss than the Account's. It is then never reported as worse.
+	OtherLoss bool
+
 	outputName       string
 	labelOnlySpec    tidemill.Spec // a job spec in which only the output's label is set; the label selects the loss function
 	baseline         *predict.ConstantBaseline
@@ -107,7 +110,7 @@ func (a *Account) Metrics(earlier []tidemill.TaskMetric) []tidemill.TaskMetric {
 		Name: a.outputName + suffix, Title: unit.Name() + " of output " + a.outputName, Rows: n,
 		Value: unit.LossForDisplay(output), Baseline: unit.LossForDisplay(constant),
 	}}
-	if errors := a.excessInStandardErrors(); errors >= leastErrors && (output-constant)*float64(n)*natsPerLoss >= leastNats {
+	if errors := a.excessInStandardErrors(); !a.OtherLoss && errors >= leastErrors && (output-constant)*float64(n)*natsPerLoss >= leastNats {
 		out = append(out, tidemill.TaskMetric{Name: a.outputName + excessSuffix, Title: "excess loss of output " + a.outputName + " in standard errors", Rows: n, Value: errors})
 	}
 	return out

@@ -123,6 +123,9 @@ const (
 	LaggedAverages Capability = 7 // a classifier of architecture auto trains on label averages that are at least one label delay old
 	LateLabelTrial Capability = 7 // feature inference tries windows per key in a trial that is scored one label delay later
 	IntegerIDs     Capability = 7 // a statement reads an integer column that is a key or an id as a category
+
+	CompiledGraphs Capability = 7 // a graph file supplies its optimizer and its loss, and says how its lists and texts are cut
+	BestConstants  Capability = 7 // the constant baseline minimizes the job's loss, also where the mean does not
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

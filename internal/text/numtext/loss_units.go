@@ -4,12 +4,18 @@ import "math"
 
 // LossUnit converts losses to the unit in which people read them. A regression's loss is half the squared error
 // internally, and is shown as the RMSE.
-type LossUnit struct{ Regression bool }
+type LossUnit struct {
+	Regression bool
+	Other      string // the name of a loss that is neither log loss nor squared error, or ""
+}
 
 // Name returns the name of the unit.
 func (u LossUnit) Name() string {
 	if u.Regression {
 		return "RMSE"
+	}
+	if u.Other != "" {
+		return u.Other
 	}
 	return "loss"
 }

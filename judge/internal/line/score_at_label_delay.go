@@ -159,7 +159,7 @@ func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.
 		return err
 	}
 	baseline := p.rows.Baseline
-	if v := s.Model().Version(); len(v.Baseline) == max(1, len(p.rows.Spec.Label.Classes)) {
+	if v := s.Model().Version(); len(v.Baseline) == max(1, len(p.rows.Spec.Label.Classes)) && !predict.BaselineNeedsLabels(&p.rows.Spec) {
 		baseline = predict.NewBaselineFromValues(&p.rows.Spec, v.Baseline, float64(v.Examples))
 	}
 	e.Labels, e.Weights, e.Times = labels, weights, p.reportedEventTimes(b)

@@ -43,9 +43,11 @@ func (r *Reader) Predict(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, e
 	return ConvertToJobClasses(own, s.Model().Outputs(), r.Baseline.Values()), nil
 }
 
-// Losses returns the loss of s on each row of rec. The rows must be usable for the job.
+// Losses returns the job's loss for s on each row of rec, also if s was trained for another loss. The rows must be usable for the job.
 func (r *Reader) Losses(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, error) {
-	if !r.hasFewerOrMoreClasses(s) {
+	own := s.Model().Spec()
+	otherLoss := own.Label.Type == r.Spec.Label.Type && !engine.SameLoss(own, &r.Spec)
+	if !r.hasFewerOrMoreClasses(s) && !otherLoss {
 		return s.Losses(nil, rec)
 	}
 	labels, _, err := r.LabelsAndWeights(s, rec)
@@ -57,6 +59,10 @@ func (r *Reader) Losses(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, er
 		return nil, err
 	}
 	losses := make([]float32, len(labels))
+	if otherLoss {
+		engine.PredictionLosses(losses, &r.Spec, predictions, labels)
+		return losses, nil
+	}
 	for i, y := range labels {
 		losses[i] = float32(metric.LogLoss(float64(predictions[i*len(r.Spec.Label.Classes)+int(y)]), math.SmallestNonzeroFloat32))
 	}

@@ -30,12 +30,17 @@ func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) er
 	if m != nil {
 		r.learned = r.PadCutToPartitionCount(m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins))
 	}
-	if m != nil && len(m.Metrics) > 0 {
+	if m != nil && len(m.Metrics) > 0 && !predict.BaselineNeedsLabels(&r.Spec) {
 		values, weight := m.BaselinePrediction(outputs)
 		r.Baseline = predict.NewBaselineFromValues(&r.Spec, values, weight)
 		return nil
 	}
-	r.Baseline = predict.NewBaselineFromValues(&r.Spec, make([]float32, outputs), 0)
+	return r.computeBaseline(ctx)
+}
+
+// computeBaseline makes a baseline that has learned the last rows before r.learned.
+func (r *Reader) computeBaseline(ctx context.Context) error {
+	r.Baseline = predict.NewBaselineFromValues(&r.Spec, make([]float32, max(1, len(r.Spec.Label.Classes))), 0)
 	if r.plan == nil {
 		return nil
 	}
@@ -65,6 +70,10 @@ func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) er
 func (r *Reader) ResetBaselineFromVersion(ctx context.Context, v *snapshot.VersionFiles) error {
 	if err := r.ResetBaseline(ctx, v); err != nil {
 		return err
+	}
+	if predict.BaselineNeedsLabels(&r.Spec) {
+		r.learned = r.Floor.Clone()
+		return r.computeBaseline(ctx)
 	}
 	own, weight := v.Version.Baseline, float64(v.Version.Examples)
 	if len(own) != max(1, len(r.Spec.Label.Classes)) {

@@ -7,6 +7,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/series"
 	detector "github.com/tidemill/tidemill/internal/quality/drift"
@@ -40,7 +41,7 @@ func (m *lockedDriftDetector) add(r *Reader, columns []string, label string, par
 	defer m.mu.Unlock()
 	if m.watch == nil || !slices.Equal(columns, m.columns) || label != m.label {
 		m.watch, m.columns, m.label = detector.New(columns, label, partitions), columns, label
-		m.watch.Unit.Regression = label != "" && r.Spec.Label.Type == tidemill.Regression
+		m.watch.Unit.Regression = label != "" && engine.ShowsRMSE(&r.Spec)
 	}
 	for _, a := range m.watch.Add(rows, losses) {
 		r.cfg.Logger.Warn("drift detected: new rows differ from earlier ones", "column", a.Column, "kind", a.Kind, "what", a.What)

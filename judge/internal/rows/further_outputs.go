@@ -50,6 +50,7 @@ func (m *OutputMeter) Add(r *Reader, s *predict.Scorer, b tidemill.Batch, last *
 			for i := range labels {
 				labels[i] = in.MoreLabels[i*len(more)+k]
 			}
+			m.lossesByOutput[k].OtherLoss = own.Outputs[at].OtherLoss
 			m.lossesByOutput[k].Add(s.GraphOutput(at), labels, in.Weights)
 		}
 		out.Values = slices.Concat(out.Values, m.lossesByOutput[k].Metrics(earlier))

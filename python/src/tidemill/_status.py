@@ -165,7 +165,8 @@ class JobStatus:
             return f"{s}  alerts {self.alerts}"
         unit = LossUnit(self.regression)
         if f := self.served:
-            s += f"  served {unit.name} {short(unit.of(f.loss))}, baseline {short(unit.of(f.baseline_loss))}" + (
+            own = LossUnit(False, f.name) if f.name else unit
+            s += f"  served {own.name} {short(own.of(f.loss))}, baseline {short(own.of(f.baseline_loss))}" + (
                 "" if f.at_delay else " (not at the label delay)"
             )
         if self.recent.examples:

@@ -11,10 +11,11 @@ class LossUnit:
     """A regression's loss is half the squared error, and is shown as the RMSE."""
 
     regression: bool
+    other: str = ""  # the name of a loss that is neither log loss nor squared error
 
     @property
     def name(self) -> str:
-        return "RMSE" if self.regression else "loss"
+        return "RMSE" if self.regression else self.other or "loss"
 
     def of(self, loss: float) -> float:
         """Converts a mean loss."""

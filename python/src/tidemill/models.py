@@ -131,6 +131,8 @@ class ServedLoss:
     """The loss of the job's versions while the constant baseline serves."""
     regression: bool = field(default=False, kw_only=True)
     """Whether the losses are half the squared error. `str` then shows the RMSE."""
+    name: str = field(default="", kw_only=True)
+    """The name of the loss if it is neither log loss nor squared error, such as "focal loss"."""
     series: SeriesErrors | None = field(default=None, kw_only=True)
     """The errors of the versions of a job with series. Only a job's status and the result of `learn` have them."""
     metrics: dict[str, TaskMetric] = field(default_factory=dict, kw_only=True, hash=False)
@@ -153,6 +155,7 @@ class ServedLoss:
             o["at_delay"],
             o.get("versions_loss") or None,
             regression=bool(o.get("regression")),
+            name=o.get("name", ""),
             series=SeriesErrors.of(o.get("series")),
             metrics=metrics_of(o),
         )
@@ -170,7 +173,7 @@ class ServedLoss:
             basis += ", without learning their labels"
         elif self.delay != "0":
             basis += f", at the label delay of {self.delay}"
-        unit = LossUnit(self.regression)
+        unit = LossUnit(self.regression, self.name)
         loss = f"{unit.name} {short(unit.of(self.loss))}"
         if self.source == "constant":
             versions = f"the job's versions would have had {short(unit.of(self.versions_loss or 0))}"

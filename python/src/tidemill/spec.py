@@ -191,6 +191,8 @@ class Architecture:
     """The distribution of initial parameters: normal or uniform."""
     init_scale: float | None = None
     _: KW_ONLY
+    quantile: float | None = None
+    """The level of the quantile loss, between 0 and 1."""
 
 
 @dataclass

@@ -73,10 +73,11 @@ function formatAge(ms) {
 }
 
 // headline returns the one loss that is shown for a model, with its baseline, or null. The served loss is preferred; the others stand in
-// until it exists. The losses of a regression are converted from half the squared error to the RMSE.
+// until it exists. The losses of a regression are converted from half the squared error to the RMSE. Only another kind of loss has a name.
 function headline(m) {
   const shown = (loss) => (m.regression ? Math.sqrt(2 * loss) : loss);
   const newest = (rows) => `on the newest ${whole(rows)} rows`;
+  if (m.served?.name) return { loss: m.served.loss, baseline: m.served.baseline_loss, basis: m.served.basis, name: m.served.name };
   if (m.served) return { loss: shown(m.served.loss), baseline: shown(m.served.baseline_loss), basis: m.served.basis };
   if (m.live) return { loss: shown(m.live.loss), baseline: shown(m.live.constant), basis: newest(m.live.rows) };
   const recent = m.contenders?.find((c) => c.serves)?.recent; // already an RMSE for a regression

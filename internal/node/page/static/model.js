@@ -122,7 +122,7 @@ function showTiles(tiles, m) {
   };
   const h = headline(m);
   const share = h ? gain(h.loss, h.baseline) : 0;
-  setText(tiles.querySelector(".loss dt"), `${h?.progressive ? "Progressive" : "Served"} ${m.regression ? "RMSE" : m.made ? "log loss" : "loss"}${m.served && !m.served.at_delay ? ", not at the label delay" : ""}`);
+  setText(tiles.querySelector(".loss dt"), `${h?.progressive ? "Progressive" : "Served"} ${h?.name ?? (m.regression ? "RMSE" : m.made ? "log loss" : "loss")}${m.served && !m.served.at_delay ? ", not at the label delay" : ""}`);
   tile("loss", h ? formatLoss(h.loss) : "–", h ? `Baseline ${formatLoss(h.baseline)}, ${h.basis}` : "No rows have been scored yet");
   tiles.querySelector(".gain").className = `gain ${gainClass(share)}`;
   setText(tiles.querySelector(".gain"), h ? `${formatGain(share)} ${gainClass(share) ? "than" : "as"} baseline` : "");

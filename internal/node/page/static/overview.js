@@ -79,9 +79,9 @@ function showModelRow([name, state, serving, loss, baseline, against, age, reque
   setText(serving, formatServing(m) + (m.provisional ? " (provisional)" : ""));
 
   const rate = alertRate(m);
-  setText(child(loss, "small"), h ? [h.progressive && "progressive", m.served && !m.served.at_delay && "not at the label delay", m.regression && "RMSE"].filter(Boolean).join(" ") : rate ? "alerts" : "");
+  setText(child(loss, "small"), h ? [h.progressive && "progressive", m.served && !m.served.at_delay && "not at the label delay", h.name ?? (m.regression && "RMSE")].filter(Boolean).join(" ") : rate ? "alerts" : "");
   setText(child(loss, "span"), h ? formatLoss(h.loss) : rate?.rate ?? "–");
-  loss.title = h ? `${m.regression ? "RMSE" : "Log loss"} ${h.basis}` : rate ? `Alert rate ${rate.basis}` : "";
+  loss.title = h ? `${h.name ?? (m.regression ? "RMSE" : "Log loss")} ${h.basis}` : rate ? `Alert rate ${rate.basis}` : "";
   setText(baseline, h ? formatLoss(h.baseline) : rate?.budget ?? "–");
   const share = h ? gain(h.loss, h.baseline) : 0;
   const bar = child(against, "i");

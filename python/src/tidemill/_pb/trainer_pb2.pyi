@@ -862,7 +862,7 @@ class WindowCheck(_message.Message):
     def __init__(self, rows: _Optional[int] = ..., column: _Optional[str] = ..., share: _Optional[float] = ...) -> None: ...
 
 class ServedLoss(_message.Message):
-    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "series", "metrics")
+    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "series", "metrics", "name")
     LOSS_FIELD_NUMBER: _ClassVar[int]
     BASELINE_LOSS_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -874,6 +874,7 @@ class ServedLoss(_message.Message):
     REGRESSION_FIELD_NUMBER: _ClassVar[int]
     SERIES_FIELD_NUMBER: _ClassVar[int]
     METRICS_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
     loss: float
     baseline_loss: float
     rows: int
@@ -885,7 +886,8 @@ class ServedLoss(_message.Message):
     regression: bool
     series: SeriesErrors
     metrics: TaskMetrics
-    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., series: _Optional[_Union[SeriesErrors, _Mapping]] = ..., metrics: _Optional[_Union[TaskMetrics, _Mapping]] = ...) -> None: ...
+    name: str
+    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., series: _Optional[_Union[SeriesErrors, _Mapping]] = ..., metrics: _Optional[_Union[TaskMetrics, _Mapping]] = ..., name: _Optional[str] = ...) -> None: ...
 
 class TaskMetrics(_message.Message):
     __slots__ = ("baseline", "values")

@@ -2,10 +2,10 @@
 
     import tidemill.keras
 
-    model.compile(loss="binary_crossentropy")          # the job chooses the optimizer
-    tidemill.keras.export(model, "ratings.graph")
+    model.compile(optimizer="adam", loss="binary_crossentropy")
+    tidemill.keras.export(model, "ratings.graph", example=rows)
     client.submit({..., "architecture": {"kind": "graph", "file": "ratings.graph"}})
-    tidemill.keras.load_weights(model, tidemill.load_snapshot("data"), {"user": user_ids, "item": item_ids})
+    tidemill.keras.load_weights(model, tidemill.load_snapshot("data"), example=rows)
 
 `export` writes a compiled Keras 3 model (TensorFlow backend) as a graph file (docs/format/graph.md). `load_weights` copies
 the trained weights back into the model. Both need the extra `keras`. No other module imports Keras or TensorFlow.

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import operator
 from typing import Any
 
 import numpy as np
 import tensorflow as tf
 
+from . import _replay
 from ._model import Reading, Table, array, refuse
-from ._outputs import predicted, targets
+from ._outputs import predicted, select_rows, targets
 from ._reference import Batch, Reference, loss, random_batch
 from ._trace import Graph, Key
 
@@ -36,16 +38,17 @@ def check(made: Reading, graph: Graph, rows: int, seed: int, empty_lists: bool, 
     # A gradient that is zero apart from rounding, such as that of a bias before a normalization layer, is compared on the scale
     # of the other gradients.
     least = max([1e-6, *(0.01 * float(np.abs(x).max()) for x in backward.values() if x.size)])
-    return {"rows": rows, "loss": compare("losses", got, forward, 1e-6), "gradient": compare("gradients", got, backward, least)}
+    losses = compare(made, "losses", got, forward, 1e-6)
+    return {"rows": rows, "loss": losses, "gradient": compare(made, "gradients", got, backward, least)}
 
 
-def compare(what: str, got: Tensors, want: Tensors, least: float) -> float:
+def compare(made: Reading, what: str, got: Tensors, want: Tensors, least: float) -> float:
     """Returns the largest difference, and refuses one above the tolerance."""
     largest, name = max(((difference(got[name], x, least), name) for name, x in want.items()), default=(0.0, ""))
     if not largest <= TOLERANCE:
         raise refuse(
             f"the graph's {what} differ from Keras' by {largest:.1e} of the largest, at {name}",
-            "a layer that behaves differently on each call can cause this; export the model without it",
+            made.remedy("a layer that behaves differently on each call can cause this; export the model without it"),
         )
     return largest
 
@@ -59,11 +62,10 @@ def difference(a: Any, b: Any, least: float) -> float:
     return float(np.abs(a - b).max() / max(np.abs(b).max(), least)) if a.size else 0.0
 
 
-def require_finite(what: str, value: Any) -> None:
+def require_finite(made: Reading, what: str, value: Any) -> None:
     if not np.isfinite(value).all():
-        raise refuse(
-            f"the {what} of the model is not finite on random rows", "fix the loss or the initializers; training could not start"
-        )
+        remedy = made.remedy("fix the loss or the initializers; training could not start")
+        raise refuse(f"the {what} of the model is not finite on random rows", remedy)
 
 
 def keras_forward(reference: Reference, batch: Batch, row_by_row: bool) -> Tensors:
@@ -75,11 +77,11 @@ def keras_forward(reference: Reference, batch: Batch, row_by_row: bool) -> Tenso
     rows = len(batch)
     if row_by_row:
         label, tensor = targets(judged, tf.constant(batch.labels[judged])), call.outputs[judged.index]
-        each = [judged.loss(label[i : i + 1], tensor[i : i + 1]) for i in range(rows)]
+        each = [judged.loss(label[i : i + 1], select_rows(operator.itemgetter(slice(i, i + 1)), tensor)) for i in range(rows)]
     else:
         each = [loss(judged, batch, call, np.float32(rows) * (np.arange(rows) == i)) for i in range(rows)]
     found["the loss"] = np.array(each, np.float32)
-    require_finite("loss", found["the loss"])
+    require_finite(reference.made, "loss", found["the loss"])
     return found
 
 
@@ -93,13 +95,15 @@ def keras_backward(reference: Reference, batch: Batch, role: str) -> Tensors:
         tape.watch(watched)
         call = reference.call(batch, training=True, stored=role == "small_gradient")
         total = reference.objective(batch, call)
-    require_finite("training loss", total)
+    require_finite(made, "training loss", total)
     gradients = {name: g for name, g in tape.gradient(total, watched).items() if g is not None}
     for table in made.tables:
         if rows_name(table) not in gradients:
             continue
         rows = array(tf.gather(tf.convert_to_tensor(gradients[rows_name(table)]), compared_ids(table, batch)))
-        if any(source.padded for source in table.sources) and (table.values is None or table.frozen):
+        if table.unknown_row_name in made.weights:  # the graph adds this row to all others
+            gradients[f"variable {table.unknown_row_name!r}"] = rows[0 if table.unknown == 0 else 1 :].sum(axis=0)
+        if any(source.padded for source in table.sources) and (table.values is None or table.frozen or table.unknown == 0):
             rows[0] = 0  # the job does not train the row of empty positions
         gradients[rows_name(table)] = rows
     found = {name + ROLES[role]: array(tf.convert_to_tensor(g)) for name, g in gradients.items()}
@@ -120,10 +124,7 @@ def by_graph(reference: Reference, graph: Graph, batch: Batch) -> Tensors:
     """Computes predictions, losses and gradients with the exported graph, feeding it as a worker does."""
     made = reference.made
     feeds = {tensor: fed_value(reference, batch, key) for key, tensor in graph.feeds.items()}
-    with tf.Graph().as_default() as g:
-        tf.import_graph_def(tf.compat.v1.GraphDef.FromString(graph.definition), name="")
-        with tf.compat.v1.Session(graph=g, config=tf.compat.v1.ConfigProto(device_count={"GPU": 0})) as session:
-            fetched = dict(zip(graph.fetches, session.run(list(graph.fetches.values()), feeds), strict=True))
+    fetched = dict(zip(graph.fetches, _replay.run(graph.definition, list(graph.fetches.values()), feeds), strict=True))
     found: Tensors = {f"output {o.name!r}": fetched["prediction", o] for o in made.outputs}
     found["the loss"] = fetched["loss", None]
     for name, v in made.statistics.items():
@@ -147,7 +148,7 @@ def fed_value(reference: Reference, batch: Batch, key: Key) -> Any:
     if kind == "rows":
         lookup = made.lookups[subject]
         ids = batch.inputs[lookup.source].astype(np.int64).reshape(-1, *lookup.source.positions)
-        rows = array(tf.gather(reference.values[id(lookup.table.layer.embeddings)], ids))
+        rows = array(tf.gather(reference.values[id(lookup.table.layer.embeddings)], ids)) - reference.unknown_row(lookup.table)
         if lookup.source.padded:
             rows[ids == 0] = 0
         return rows

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -16,12 +17,15 @@ from ..errors import InvalidError
 from . import _file
 from ._check import check
 from ._lookups import find_lookups
-from ._manifest import describe, optional
-from ._model import Features, Reading, array, read, refuse
-from ._outputs import Choice, read_outputs
+from ._manifest import describe
+from ._model import Features, Reading, array, check_model, optional, refuse
+from ._optimizer import describe_optimizer
+from ._outputs import Choice, check_own_objective, name_quantile, own_methods, read_outputs
+from ._own_model import choose_list_ends, compare_with_own_model, drop_non_finite_rows
 from ._precision import in_float32, refuse_float16
 from ._probe import Probe, add_padding_rows
-from ._tables import Values, attach_values, check_tables, stored_count, stored_rows
+from ._read import read
+from ._tables import Values, attach_values, check_tables, keep_own_ids, stored_count, stored_rows
 from ._trace import trace
 from ._training import is_trained
 
@@ -80,6 +84,7 @@ def export(
     model: Any,
     path: str | os.PathLike[str],
     *,
+    example: Any = None,
     features: Features | None = None,
     values: Values | None = None,
     embeddings: str | None = None,
@@ -88,11 +93,20 @@ def export(
     label: Choice = None,
     loss: Any = None,
     prediction: Choice = None,
+    quantile: float | None = None,
+    class_weight: Mapping[int, float] | None = None,
+    padding: Choice = None,
+    truncating: Choice = None,
+    batch_size: int = 32,
     rows: int = 64,
     seed: int = 0,
     verbose: bool = True,
 ) -> Exported:
     """Writes a compiled Keras model as a graph file, and returns a description of it.
+
+    `example` holds a few rows of what `model.predict` takes, or a table with a column for each input. With it, the export
+    takes subclassed models, lookup layers, computed ids and regularized embeddings, and compares the file with the model on
+    these rows. The inputs of a subclassed model are named by the keys of a dict, or else x, or x0, x1 and so on.
 
     Each input of the model reads the job's feature of the same name. `features` overrides that: `{"user": "user_id"}`, or
     `{"numbers": ["price", "age"]}` for an input of several numbers. With one name, such an input reads a vector feature.
@@ -100,8 +114,12 @@ def export(
     number, and initializes new rows with the layer's initializer. `trainable=False` freezes it.
 
     `values` keeps the layers' vectors. With `{"user": user_ids}`, row i of the embedding for `user` belongs to the value
-    `user_ids[i]`, an integer or text; None skips a row. One input of a shared layer is enough. A layer with trained or
-    pretrained vectors needs values, unless `embeddings="fresh"` allows the export to drop them.
+    `user_ids[i]`, an integer or text; None skips a row, and "[UNK]" names the row from which other values start. One input
+    of a shared layer is enough. A lookup layer supplies the values. Without one, `example` makes them the model's own ids.
+    Otherwise trained or pretrained vectors need values, unless `embeddings="fresh"` allows the export to drop them.
+
+    `padding` and `truncating` are "pre" or "post" as in `pad_sequences`, for all lists of ids or by input name. By default
+    both are "pre" if the example's lists are padded in front, and otherwise "post".
 
     A job offers the weights of a trained model as its first version. The export detects training from the optimizer's steps
     and from biases and statistics that have changed. A model with `embeddings="fresh"` is not trained. `trained` overrides both.
@@ -111,6 +129,10 @@ def export(
     inferred from the loss. `label` (binary, regression, multiclass) and `prediction` (probability, value, classes) override
     them for the judged output, or by output name if they are dicts.
 
+    The gate judges by the model's own loss if it has a formula for it. `quantile` names the level of a quantile loss that the
+    export does not recognize. `class_weight` is that of `fit`, for the judged output. The compiled optimizer trains the dense
+    weights. `batch_size` converts the steps of its schedule to rows.
+
     The graph is compared with Keras on `rows` random rows, and the result is printed if `verbose` is set.
 
     Raises InvalidError for a model that a graph file cannot represent. The error names the layer, the reason and a remedy.
@@ -119,17 +141,28 @@ def export(
         raise InvalidError(f"rows={rows} (compare 2 rows or more)")
     if embeddings not in (None, "fresh"):
         raise refuse('embeddings takes only the text "fresh"', "give it that, or name the rows to keep with values=")
-    made = read(model, features)
-    read_outputs(made, judge, loss, label, prediction)
+    if batch_size < 1:
+        raise InvalidError(f"batch_size={batch_size} (give 1 or more rows)")
+    check_model(model)
+    check_own_objective(model, loss)
+    fresh = embeddings == "fresh"
+    made = read(model, features, example, stays_table=lambda layer, column: fresh or column.name in (values or {}))
+    read_outputs(made, judge, loss, label, prediction, class_weight)
+    if quantile is not None:
+        name_quantile(made.outputs[0], quantile)
+    if example is not None:
+        drop_non_finite_rows(made)
     find_lookups(made)
     attach_values(made, values or {})
-    fresh = embeddings == "fresh"
     if trained is None:
         trained = not fresh and is_trained(made)
+    if example is not None and not fresh:
+        keep_own_ids(made, trained)
     check_tables(made, trained, fresh)
     row_data = b"".join(_file.table_rows(*stored) for stored in stored_rows(made.tables))
     check_size(made, len(row_data))
     add_padding_rows(made)
+    choose_list_ends(made, padding, truncating)
     parameter_data = parameter_bytes(made)
 
     # A GPU would round products to TF32, which exceeds the tolerances of the checks.
@@ -147,9 +180,12 @@ def export(
         manifest |= optional(compares_rows=probe.compares_rows(), trained=bool(trained))
         empty_lists = probe.takes_empty_lists()
         manifest["check"] = check(made, graph, rows, seed, empty_lists, row_by_row=_file.format_of(manifest) == 1)
+        parts = {"graph.pb": graph.definition, "parameters.bin": parameter_data, "rows.bin": row_data}
+        if example is not None:
+            compare_with_own_model(made, manifest, parts)
     add_notes(made, empty_lists)
+    manifest |= optional(optimizer=describe_optimizer(made, trained, batch_size))
 
-    parts = {"graph.pb": graph.definition, "parameters.bin": parameter_data, "rows.bin": row_data}
     data = _file.pack(manifest, optional(**parts))
     check_size(made, len(data))
     _file.write(path, data)
@@ -202,7 +238,10 @@ def add_notes(made: Reading, empty_lists: bool) -> None:
     for source in made.sources:
         if source.inspected and source.padded and source.positions == (1,):
             made.notes.append(f"The model masks id 0 of input {source.name!r}. The job does so only if the feature is a list.")
-    for method in ("train_step", "compute_loss"):
-        if getattr(type(made.model), method) is not getattr(keras.Model, method):
-            made.notes.append(f"The model's own {method} is not exported: the job trains with the losses of compile.")
-    made.notes.append("The job trains with its own optimizer, not with that of compile.")
+    for method in own_methods(made.original):
+        made.notes.append(f"The model's own {method} is not exported: the job trains with the losses of compile.")
+    if name := made.outputs[0].objective.get("unknown_loss"):
+        made.notes.append(
+            f"The gate has no formula for loss {name!r}, and judges by log loss or squared error. If it is a quantile loss, "
+            "give quantile=. With gate: {mode: off} in the job, every version serves untested."
+        )

@@ -17,6 +17,12 @@ import pyarrow as pa
 
 LIMIT = 512 << 20
 
+ADDED_MEMBERS = {
+    1: set(),
+    2: {"outputs", "compares_rows", "trained", "small_gradient", "padding", "frozen", "rows"},
+    3: {"optimizer", "objective", "keep_last", "pad_front", "strip_punctuation"},
+}
+
 
 def parameters(values: Sequence[npt.NDArray[np.float32]]) -> bytes:
     """Returns the contents of the part parameters.bin."""
@@ -42,8 +48,8 @@ def table_rows(values: pa.Array, rows: npt.NDArray[np.float32]) -> bytes:
 def format_of(manifest: dict[str, Any]) -> int:
     """Returns the lowest format that can hold a manifest."""
     described = [manifest, *manifest["inputs"], *manifest["tables"], *manifest["parameters"]]
-    added = {"outputs", "compares_rows", "trained", "small_gradient", "padding", "frozen", "rows"}
-    return 2 if any(added & one.keys() for one in described) else 1
+    members = {name for one in (*described, manifest["prediction"], *manifest.get("outputs", ())) for name in one}
+    return max(number for number, added in ADDED_MEMBERS.items() if number == 1 or added & members)
 
 
 def pack(manifest: dict[str, Any], parts: dict[str, bytes]) -> bytes:

@@ -9,6 +9,8 @@ import tensorflow as tf
 from ._model import refuse
 from ._ops import OPS, REFUSED
 
+MAX_NODES = 100_000
+
 
 def needed(definition: Any, fetches: list[str]) -> Any:
     """Returns the subgraph that the outputs `fetches` depend on."""
@@ -37,6 +39,11 @@ def strip(definition: Any) -> None:
 
 
 def allowed(definition: Any) -> None:
+    if len(definition.node) > MAX_NODES:
+        raise refuse(
+            f"the graph has {len(definition.node)} nodes, and the limit is {MAX_NODES}",
+            "use shorter sequences or fewer layers: a recurrent layer adds nodes for each step",
+        )
     for n in definition.node:
         if n.op in OPS:
             if n.op == "GatherV2" and n.attr["batch_dims"].i != 0:
@@ -52,5 +59,5 @@ def allowed(definition: Any) -> None:
     if definition.library.function:
         raise refuse(
             f"the graph calls functions such as {definition.library.function[0].signature.name!r}",
-            "give recurrent layers unroll=True, and write branches with keras.ops.where",
+            "write loops in Python, and branches with keras.ops.where",
         )

@@ -15,9 +15,10 @@ from .._ids import first_row
 from ..columns import absent
 from ..errors import InvalidError
 from ..snapshot import Snapshot
-from ._lookups import find_lookups
-from ._model import Features, Table, array, read, refuse
-from ._tables import init, tables_of
+from ._lookups import find_lookups, table_name
+from ._model import UNKNOWN, Features, Reading, Table, array, refuse
+from ._read import read
+from ._tables import init, tables_of, vocabulary_of
 
 
 def load_weights(
@@ -26,6 +27,7 @@ def load_weights(
     values: Mapping[str, Sequence[Any]] | None = None,
     *,
     features: Features | None = None,
+    example: Any = None,
 ) -> None:
     """Copies a snapshot's weights into an exported model: its variables, its moving statistics and its embedding rows.
     If the job averages its weights, the model gets the averages, with which the job's versions predict.
@@ -35,9 +37,10 @@ def load_weights(
     unchanged. A value that was never trained gets its initial row. If a list is padded with id 0, row 0 receives the row that
     the job gives to empty positions.
 
-    `features` is as in `export`. Raises InvalidError if the snapshot does not match the model.
+    `features` and `example` are as in `export`. With `example`, the values default to the vocabularies of lookup layers, and
+    to the model's own ids. Raises InvalidError if the snapshot does not match the model.
     """
-    made = read(model, features)
+    made = read(model, features, example, stays_table=lambda layer, column: table_name(layer) in snapshot.tables)
     find_lookups(made)
     assigned: list[tuple[Any, Any]] = []
     for name, v in made.parameters.items():
@@ -47,21 +50,39 @@ def load_weights(
             raise refuse(f"the snapshot has {has} {name!r}, and the model {tuple(v.shape)}", "give the model that was exported")
         assigned.append((v, x))
     matrices: dict[Table, Any] = {}
-    for name, sequence in (values or {}).items():
-        given = list(sequence)
-        for table in tables_of(made, name, len(given)):
-            if table not in matrices:
-                matrices[table] = array(table.layer.embeddings)
-            feature = next(source.features[0] for source in table.sources if source.name == name)
-            fill(matrices[table], snapshot, table, feature, given)
-            if reads_lists(snapshot, table) and pads_with_zeros(table, given):
-                matrices[table][0] = 0
+    for table, name, given in wanted_rows(made, values or {}):
+        rows = matrices.setdefault(table, array(table.layer.embeddings))
+        feature = next(source.features[0] for source in table.sources if source.name == name)
+        table.unknown = given.index(UNKNOWN) if UNKNOWN in given else None
+        unknown_row = snapshot.served.get(table.unknown_row_name, None if table.unknown is None else rows[table.unknown].copy())
+        if table.unknown is not None and not table.frozen and table.unknown_row_name not in snapshot.served:
+            unknown_row = table.unknown = None  # the export did not know that row
+        fill(rows, snapshot, table, feature, [None if value == UNKNOWN else value for value in given], unknown_row)
+        if reads_lists(snapshot, table) and table.unknown != 0 and pads_with_zeros(table, given):
+            rows[0] = 0
     for table in made.tables:
         if reads_lists(snapshot, table) and table.padding_row_name in snapshot.served:
             matrices.setdefault(table, array(table.layer.embeddings))[0] = snapshot.served[table.padding_row_name]
     assigned += [(table.layer.embeddings, rows) for table, rows in matrices.items()]
     for v, x in assigned:
         v.assign(x)
+
+
+def wanted_rows(made: Reading, values: Mapping[str, Sequence[Any]]) -> list[tuple[Table, str, list[Any]]]:
+    """Returns each table whose rows are loaded, with the name of one of its inputs and the value of each row."""
+    wanted = []
+    ids = {source.name for table in made.tables for source in table.sources}
+    for name, sequence in values.items():
+        if name in ids or not any(source.name == name for source in made.sources) or not made.dense_embeddings:
+            given = list(sequence)
+            wanted += [(table, name, given) for table in tables_of(made, name, len(given))]
+    if made.example is not None:
+        own = list(made.original._flatten_layers())
+        for table in made.tables:
+            if table.layer in own and all(table is not named for named, _, _ in wanted):
+                given = vocabulary_of(made, table) if table.layer in made.vocabularies else list(range(table.layer.input_dim))
+                wanted.append((table, table.sources[0].name, given))
+    return wanted
 
 
 def reads_lists(snapshot: Snapshot, table: Table) -> bool:
@@ -77,14 +98,20 @@ def pads_with_zeros(table: Table, values: Sequence[Any]) -> bool:
     return absent(values[0]) or all(source.padded for source in table.sources)
 
 
-def fill(rows: Any, snapshot: Snapshot, table: Table, feature: str, values: Sequence[Any]) -> None:
-    """Overwrites rows[i] with the snapshot's row for values[i]."""
+def fill(rows: Any, snapshot: Snapshot, table: Table, feature: str, values: Sequence[Any], unknown_row: Any) -> None:
+    """Overwrites rows[i] with the snapshot's row for values[i]. Unless `unknown_row` is None, the snapshot holds differences
+    from it."""
     if table.name not in snapshot.tables:
         raise InvalidError(f"the snapshot has no table {table.name!r} (it has {', '.join(snapshot.tables) or 'none'})")
     at = [i for i, value in enumerate(values) if not absent(value)]
     wanted = as_in_column(snapshot, feature, [values[i] for i in at])
     found = snapshot.weights_of(feature, wanted, table.name, served=True)
     untrained = np.flatnonzero(np.isnan(found[:, 0]))
+    if unknown_row is not None:
+        rows[at] = np.nan_to_num(found) + unknown_row
+        if table.unknown is not None:
+            rows[table.unknown] = unknown_row
+        return
     seed = int(snapshot.spec.get("seed", 0))
     for k, row in zip(untrained, snapshot.ids(feature, [wanted[k] for k in untrained]), strict=True):
         found[k] = first_row(init(table), rows.shape[1], seed, table.name, int(row))

@@ -11,7 +11,7 @@ import keras
 import numpy as np
 import tensorflow as tf
 
-from ._model import Lookup, Reading, Source, Table, name_parameters, refuse, unused_name
+from ._model import GIVE_EXAMPLE, Lookup, Reading, Source, Table, name_parameters, refuse, unused_name
 from ._patch import replaced
 
 COPIES = ("Identity", "Cast", "StopGradient")
@@ -42,7 +42,8 @@ class Survey:
 
     def __init__(self, made: Reading) -> None:
         self.made = made
-        self.embeddings = [layer for layer in made.layers if isinstance(layer, keras.layers.Embedding)]
+        embeddings = [layer for layer in made.layers if isinstance(layer, keras.layers.Embedding)]
+        self.embeddings = [layer for layer in embeddings if layer not in made.dense_embeddings]
         self.dense: list[Any] = []  # layers that were called with constant ids
         self.calls: list[tuple[Any, Source]] = []  # the layer and the input of each lookup
         self.inputs: tuple[Any, ...] = ()
@@ -65,7 +66,7 @@ class Survey:
         used = ancestors(t.op for t in results if tf.is_symbolic_tensor(t))
         self.add_tables()
         for table in made.tables:
-            check_trainable(table)
+            check_trainable(table, drops_regularizer=table.layer in made.unregularized)
             if table.layer in self.dense or matrices[id(table.layer.embeddings)].op in used:
                 raise refuse(
                     f"layer {table.layer.name!r} looks up an input, and the model also reads its rows in another way",
@@ -82,7 +83,7 @@ class Survey:
         made = self.made
         names: list[str] = []
         for layer in self.embeddings:
-            names.append(unused_name(re.sub(r"[^A-Za-z0-9_.-]", "_", layer.name), names))
+            names.append(unused_name(table_name(layer), names))
             sources = list(dict.fromkeys(source for called, source in self.calls if called is layer))
             if sources:
                 made.tables.append(Table(layer, names[-1], sources))
@@ -115,8 +116,12 @@ class Survey:
                 return source
         raise refuse(
             f"layer {layer.name!r} looks up ids that the model computes (op {ids.op.type})",
-            "give it an Input of its own, and make the ids with the feature's hash, vocabulary or bucketize",
+            f"{GIVE_EXAMPLE}; or give it an Input, and make the ids with the feature's hash, vocabulary or bucketize",
         )
+
+
+def table_name(layer: Any) -> str:
+    return re.sub(r"[^A-Za-z0-9_.-]", "_", layer.name)
 
 
 def check_embedding(layer: Any) -> None:
@@ -126,15 +131,15 @@ def check_embedding(layer: Any) -> None:
         raise refuse(f"layer {layer.name!r} is quantized or has LoRA weights", "export the plain model")
 
 
-def check_trainable(table: Table) -> None:
+def check_trainable(table: Table, drops_regularizer: bool) -> None:
     """Refuses a table whose training in Keras changes rows that a batch does not touch."""
     layer = table.layer
     if table.frozen:
         return
-    if layer.embeddings_regularizer is not None:
+    if layer.embeddings_regularizer is not None and not drops_regularizer:
         raise refuse(
             f"layer {layer.name!r} has an embeddings_regularizer, which would change every row in every batch",
-            "remove it, and use l2 of the job's optimizer.tables, which acts on the rows that a batch touches",
+            f"{GIVE_EXAMPLE}; or remove it, and use l2 of the job's optimizer.tables, which acts on the rows of a batch",
         )
     if layer.embeddings_constraint is not None:
         raise refuse(f"layer {layer.name!r} has an embeddings_constraint", "leave it out")
@@ -181,7 +186,7 @@ def is_mask(op: Any) -> bool:
         return False
     left, right = (tf.get_static_value(t) for t in op.inputs)
     constant = right if left is None else left
-    if constant is None or np.size(constant) != 1:
+    if constant is None or np.size(constant) != 1 or op.inputs[0].dtype == tf.string:
         return False
     ids = np.array([0, 1, 2])
     bound = np.ravel(constant)[0]
@@ -204,5 +209,5 @@ def classify_uses(source: Source, ids: Any, used: set[Any]) -> None:
         else:
             raise refuse(
                 f"input {source.name!r} is looked up and used as a number too (op {op.type})",
-                "compute a mask as keras.ops.not_equal(ids, 0); for a number, give the model a second input, of a second feature",
+                f"compute a mask as keras.ops.not_equal(ids, 0); for a number, {GIVE_EXAMPLE}",
             )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from ._model import Output, Reading, Source, Table, refuse
+from ._model import GIVE_EXAMPLE, Output, Reading, Source, Table, optional, refuse
 from ._tables import init, padding_value, stored_count
 from ._trace import Graph, Key
 
@@ -26,17 +26,13 @@ def describe(made: Reading, graph: Graph) -> dict[str, Any]:
     return manifest | optional(outputs=outputs)
 
 
-def optional(**members: Any) -> dict[str, Any]:
-    """Returns the members that are not empty, zero or false."""
-    return {name: value for name, value in members.items() if value}
-
-
 def label_of(output: Output) -> dict[str, Any]:
     return {"type": output.label} | optional(classes=output.label == "multiclass" and output.width)
 
 
 def prediction_of(graph: Graph, output: Output) -> dict[str, Any]:
-    return {"tensor": graph.fetches["prediction", output], "kind": output.kind, "width": output.width}
+    described = {"tensor": graph.fetches["prediction", output], "kind": output.kind, "width": output.width}
+    return described | optional(objective=output.objective)
 
 
 def table_of(table: Table) -> dict[str, Any]:
@@ -56,13 +52,15 @@ def numbers(made: Reading, graph: Graph) -> list[dict[str, Any]]:
         if source in looked_up:
             continue
         tensor = graph.feeds.get(("input", source))
+        if tensor is None and made.example is not None:  # an example may have more columns than the model reads
+            continue
         if tensor is None:
             raise refuse(f"the prediction does not depend on input {source.name!r}", "leave it out of the model")
         features = number_features(source)
         if source.dtype != "float32":
             raise refuse(
                 f"input {source.name!r} is {source.dtype}",
-                "make it keras.Input(..., dtype='float32'); numbers are fed as float32",
+                f"make it keras.Input(..., dtype='float32'), as numbers are fed as float32; or {GIVE_EXAMPLE}",
             )
         inputs.append({"kind": "numbers", "tensor": tensor, "shape": [-1, *source.shape], "features": features})
     return inputs
@@ -103,7 +101,8 @@ def lookups(made: Reading, graph: Graph) -> list[dict[str, Any]]:
         if len(source.features) != 1:
             raise refuse(f"input {source.name!r} takes ids, and has {len(source.features)} feature names", "name one feature")
         described = {"tensor": graph.feeds[key], "shape": [-1, *source.positions, *dim], "feature": source.features[0]}
-        return described | {"kind": key[0]} | optional(padding=padding_value(made, source))
+        ends = optional(keep_last=source.keeps_last, pad_front=source.pads_front, strip_punctuation=source.splits_text)
+        return described | {"kind": key[0]} | optional(padding=padding_value(made, source)) | ends
 
     inputs = []
     for i, lookup in enumerate(made.lookups):

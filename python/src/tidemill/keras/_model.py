@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+import contextlib
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -14,6 +15,16 @@ import tensorflow as tf
 from ..errors import InvalidError
 
 Features = Mapping[str, str | Sequence[str]]
+
+UNKNOWN = "[UNK]"
+"""The name of the row for values outside a vocabulary."""
+
+GIVE_EXAMPLE = "give example=, with a few example rows of what model.predict takes"
+
+
+def optional(**members: Any) -> dict[str, Any]:
+    """Returns the members that are not empty, zero or false."""
+    return {name: value for name, value in members.items() if value}
 
 
 def refuse(what: str, remedy: str) -> InvalidError:
@@ -30,6 +41,16 @@ class Source:
     features: list[str]
     inspected: bool = False  # whether the model reads the shape of the input's ids, or compares them with 0
     padded: bool = False  # whether the model's id 0 stands for an empty position
+    example: Any = None  # the example rows of the input's column, or None
+    is_looked_up: bool = False  # whether the ids are a lookup layer's indices for the column's values
+    padding: str | None = None  # the value of empty positions, if a lookup layer decides it
+    splits_text: bool = False  # whether the ids are those of the words of a text
+    keeps_last: bool = False  # whether a long list keeps its last ids instead of its first
+    pads_front: bool = False  # whether the empty positions of a short list come before its ids
+
+    @property
+    def is_list(self) -> bool:
+        return self.splits_text or self.shape not in ((), (1,))
 
     @property
     def needs_presence(self) -> bool:
@@ -53,6 +74,8 @@ class Table:
     sources: list[Source] = field(default_factory=list)
     values: Any = None  # a pyarrow array with the text of each row's value, or None if the rows are not exported
     padding_row: Any = None  # a variable with the row of empty positions, or None if they get zeros
+    unknown: int | None = None  # the id of values outside the vocabulary, if there is one
+    unknown_row: Any = None  # a variable with that id's row; the job's rows are differences from it
 
     @property
     def frozen(self) -> bool:
@@ -61,6 +84,10 @@ class Table:
     @property
     def padding_row_name(self) -> str:
         return f"{self.name}/padding_row"
+
+    @property
+    def unknown_row_name(self) -> str:
+        return f"{self.name}/unknown_row"
 
 
 @dataclass(frozen=True)
@@ -85,15 +112,24 @@ class Output:
     label: str = ""  # binary, regression or multiclass
     one_hot: bool = False  # whether the loss expects one-hot labels instead of class numbers
     per_row: bool = True  # whether the loss gives a value for each row, instead of one for the batch
+    is_class_loss: bool = True  # false if a loss of several values may be one for several numbers
+    positive_labels: bool = False  # whether the loss is defined only for positive labels
+    objective: dict[str, Any] = field(default_factory=dict)  # the formula of the loss; empty for log loss and squared error
 
 
 @dataclass
 class Reading:
     """The properties of a Keras model that the export needs."""
 
-    model: Any
+    model: Any  # the user's model, or with example rows a layer that wraps it
     sources: list[Source]
     layers: list[Any]
+    original: Any  # the user's model
+    output_structure: Any  # its outputs as KerasTensors
+    example: Any = None  # an Example, or None
+    dense_embeddings: list[Any] = field(default_factory=list)  # Embedding layers that read inputs, but are no tables
+    unregularized: list[Any] = field(default_factory=list)  # the layers of tables whose regularizer is dropped
+    vocabularies: dict[Any, list[Any]] = field(default_factory=dict)  # each row's value, by Embedding after a lookup layer
     dropouts: list[Any] = field(default_factory=list)
     norms: list[Any] = field(default_factory=list)
     tables: list[Table] = field(default_factory=list)
@@ -111,9 +147,13 @@ class Reading:
     def parameters(self) -> dict[str, Any]:
         return self.weights | self.statistics
 
-    @property
-    def functional(self) -> Any:
-        return getattr(self.model, "_functional", None) or self.model
+    def remedy(self, with_example: str) -> str:
+        """Returns the remedy for a failure that random inputs can cause."""
+        return (
+            with_example
+            if self.example is not None
+            else f"if random numbers do not suit the model, {GIVE_EXAMPLE}; else {with_example}"
+        )
 
     def norm_of(self, statistic: Any) -> Any:
         """Returns the BatchNormalization layer that owns a moving statistic."""
@@ -128,8 +168,16 @@ class Reading:
         variables = self.model.non_trainable_variables
         trainable = [value(v) for v in self.model.trainable_variables]
         before = [value(v) for v in variables]
-        packed = keras.tree.pack_sequence_as(self.functional._inputs_struct, list(inputs))
-        found = self.model.stateless_call(trainable, before, packed, training=training, return_losses=training)
+        packed = list(inputs)
+        if self.example is None:
+            packed = keras.tree.pack_sequence_as(functional(self.model)._inputs_struct, packed)
+        with contextlib.ExitStack() as stack:
+            for layer in self.layers:
+                if isinstance(layer, keras.layers.RNN):  # a graph file has no loops
+                    stack.enter_context(overridden(layer, "unroll", True))
+            for layer in self.unregularized:
+                stack.enter_context(overridden(layer.embeddings, "regularizer", None))
+            found = self.model.stateless_call(trainable, before, packed, training=training, return_losses=training)
         changed = [(v, new) for v, old, new in zip(variables, before, found[1], strict=True) if new is not old]
         return Call(keras.tree.flatten(found[0]), changed, found[2] if training else [])
 
@@ -143,8 +191,24 @@ class Call:
     penalties: list[Any]  # the terms of regularizers and add_loss; empty in inference mode
 
 
-def read(model: Any, features: Features | None) -> Reading:
-    """Inspects a model's inputs and layers. Raises an InvalidError that names the layer, the reason and a remedy."""
+@contextlib.contextmanager
+def overridden(owner: Any, name: str, value: Any) -> Iterator[None]:
+    """Temporarily gives an attribute another value."""
+    before = getattr(owner, name)
+    setattr(owner, name, value)
+    try:
+        yield
+    finally:
+        setattr(owner, name, before)
+
+
+def functional(model: Any) -> Any:
+    """Returns the functional model that declares a model's inputs and outputs, or None for a subclass with its own `call`."""
+    inner = getattr(model, "_functional", None) or model
+    return inner if isinstance(inner, keras.Function) else None
+
+
+def check_model(model: Any) -> None:
     if keras.backend.backend() != "tensorflow":
         raise refuse(
             f"Keras uses the backend {keras.backend.backend()}",
@@ -152,14 +216,24 @@ def read(model: Any, features: Features | None) -> Reading:
         )
     if not isinstance(model, keras.Model):
         raise refuse(f"a {type(model).__name__} is not a Keras model", "give a keras.Model")
-    if not model.built or not getattr(model, "inputs", None):
-        raise refuse(
-            f"model {model.name!r} does not declare its inputs",
-            "make it a functional or Sequential model that begins with keras.Input",
-        )
+
+
+def read_declared(model: Any, features: Features) -> Reading:
+    """Reads a model whose keras.Input layers a job can feed as they are."""
+    if not model.built or functional(model) is None:
+        raise refuse(f"model {model.name!r} does not declare its inputs, as a functional or Sequential model does", GIVE_EXAMPLE)
     layers = list(model._flatten_layers(include_self=False, recursive=True))
-    made = Reading(model, inputs(model, features or {}), layers)
+    sources = inputs(model, features)
     for layer in layers:
+        counts = isinstance(layer, keras.layers.CategoryEncoding) and layer.output_mode != "one_hot"
+        if counts or isinstance(layer, (keras.layers.IntegerLookup, keras.layers.HashedCrossing)):
+            raise refuse(f"layer {layer.name!r} is a {type(layer).__name__}, which random inputs do not suit", GIVE_EXAMPLE)
+    return Reading(model, sources, layers, model, functional(model)._outputs_struct)
+
+
+def inspect_layers(made: Reading) -> None:
+    """Finds the layers that behave differently in training. Raises InvalidError with the layer, the reason and a remedy."""
+    for layer in made.layers:
         if type(layer) is keras.layers.Dropout:
             if layer.noise_shape is not None:
                 raise refuse(f"layer {layer.name!r} has a noise_shape", "use Dropout without it")
@@ -173,7 +247,8 @@ def read(model: Any, features: Features | None) -> Reading:
                     f"layer {layer.name!r} is a {type(layer).__name__}", "use keras.layers.BatchNormalization, not synchronized"
                 )
             made.norms.append(layer)
-    return made
+        elif hasattr(layer, "_create_dropout_mask") and (layer.dropout or layer.recurrent_dropout):  # a recurrent cell
+            made.dropouts.append(layer)
 
 
 def name_parameters(made: Reading, excluded: Iterable[Any]) -> None:
@@ -213,21 +288,25 @@ def array(variable: Any) -> npt.NDArray[np.float32]:
     return np.array(keras.ops.convert_to_numpy(variable), np.float32)
 
 
-def inputs(model: Any, features: Features) -> list[Source]:
-    sources: list[Source] = []
-    names = [t.name for t in model.inputs]
+def feature_names(names: list[str], features: Features) -> dict[str, list[str]]:
+    """Returns the features of each named input."""
     for given in features:
         if given not in names:
             raise refuse(f"features names an input {given!r} that the model does not have", f"it has {', '.join(names)}")
+    named = {name: features.get(name, name) for name in names}
+    return {name: [given] if isinstance(given, str) else [str(n) for n in given] for name, given in named.items()}
+
+
+def inputs(model: Any, features: Features) -> list[Source]:
+    sources: list[Source] = []
+    named = feature_names([t.name for t in model.inputs], features)
     for t in model.inputs:
         shape = tuple(t.shape[1:])
         if "string" in str(t.dtype):
-            raise refuse(
-                f"input {t.name!r} takes text",
-                "remove text layers such as StringLookup: a feature's hash or vocabulary makes the ids",
-            )
+            raise refuse(f"input {t.name!r} takes text", f"to keep its StringLookup or TextVectorization, {GIVE_EXAMPLE}")
         if any(d is None for d in shape):
-            raise refuse(f"input {t.name!r} has shape {(None, *shape)}", "give every dimension but the first a length")
-        named = features.get(t.name, t.name)
-        sources.append(Source(t.name, shape, str(t.dtype), [named] if isinstance(named, str) else [str(n) for n in named]))
+            raise refuse(
+                f"input {t.name!r} has shape {(None, *shape)}", f"give every dimension but the first a length, or {GIVE_EXAMPLE}"
+            )
+        sources.append(Source(t.name, shape, str(t.dtype), named[t.name]))
     return sources

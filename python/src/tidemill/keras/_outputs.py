@@ -10,9 +10,12 @@ from collections.abc import Mapping
 from typing import Any
 
 import keras
+import numpy as np
 import tensorflow as tf
 
-from ._model import Output, Reading, refuse
+from ..errors import InvalidError
+from ._model import Output, Reading, array, functional, refuse
+from ._objective import ClassWeighted, find_cross_entropy, find_formula, settings_of
 
 Choice = str | Mapping[str, str] | None
 
@@ -41,13 +44,39 @@ RESERVED = (
 MAX_WIDTH = 4096
 
 
-def read_outputs(made: Reading, judge: str | None, loss: Any, label: Choice, prediction: Choice) -> None:
+def check_own_objective(model: Any, loss: Any) -> None:
+    """Refuses a model whose objective is in its own methods, unless a loss stands in for it."""
+    has_loss = loss is not None or (functional(model) is not None and getattr(model, "loss", None) is not None)
+    for method in own_methods(model):
+        if not has_loss:
+            raise refuse(
+                f"model {model.name!r} computes its loss in its own {method}, which a job cannot run. Retrieval with "
+                "in-batch negatives does so, and has no prediction for a row that the gate could judge",
+                "for retrieval, use a job with the key recommend; if each row has a label and a prediction, give loss=",
+            )
+
+
+def own_methods(model: Any) -> list[str]:
+    """Returns the names of the methods for training that a model overrides."""
+    return [name for name in ("train_step", "compute_loss") if getattr(type(model), name) is not getattr(keras.Model, name)]
+
+
+def several_numbers(name: str, what: str) -> InvalidError:
+    return refuse(
+        f"output {name!r} has {what}, so its label has several numbers, which a job cannot learn",
+        'give each number an output with a loss of its own; if the values are scores of classes, give label="multiclass"',
+    )
+
+
+def read_outputs(
+    made: Reading, judge: str | None, loss: Any, label: Choice, prediction: Choice, class_weight: Mapping[int, float] | None
+) -> None:
     """Sets the outputs of `made`. The arguments are those of `export`."""
-    model = made.model
+    model = made.original
     names = output_names(made)
     losses = by_output(names, "loss", getattr(model, "loss", None) if loss is None else loss)
     weights = by_output(names, "loss_weights", getattr(getattr(model, "_compile_loss", None), "_user_loss_weights", None))
-    structure = made.functional._outputs_struct
+    structure = getattr(functional(model), "_outputs_struct", made.output_structure)
     # Keras flattens a dict in the order of its sorted keys.
     written = list(structure) if isinstance(structure, Mapping) and set(structure) == set(names) else names
     with_loss = [name for name in written if losses[name] is not None]
@@ -58,19 +87,21 @@ def read_outputs(made: Reading, judge: str | None, loss: Any, label: Choice, pre
         raise refuse(f"judge={judge!r} is not an output with a loss", f"name one of {', '.join(with_loss)}")
     labels = choices("label", label, judged, with_loss)
     predictions = choices("prediction", prediction, judged, with_loss)
-    for index, (name, tensor) in enumerate(zip(names, model.outputs, strict=True)):
+    for index, (name, tensor) in enumerate(zip(names, keras.tree.flatten(made.output_structure), strict=True)):
         output = Output(name, index, width_of(name, tuple(tensor.shape), name in with_loss))
         if name in with_loss:
             output.loss_weight = 1.0 if weights[name] is None else float(weights[name])
-            choose_loss(output, losses[name], labels.get(name), predictions.get(name))
+            choose_loss(output, losses[name], labels.get(name), predictions.get(name), class_weight if name == judged else None)
         made.outputs.append(output)
     made.outputs.sort(key=lambda output: (output.name != judged, written.index(output.name)))
 
 
 def output_names(made: Reading) -> list[str]:
     """Returns the names of the model's flattened outputs."""
-    structure = made.functional._outputs_struct
-    names = [t._keras_history.operation.name for t in made.model.outputs]
+    declared = functional(made.original)
+    structure = declared._outputs_struct if declared else made.output_structure
+    tensors = keras.tree.flatten(structure)
+    names = [t._keras_history.operation.name if declared else f"output_{i + 1}" for i, t in enumerate(tensors)]
     if isinstance(structure, Mapping) and len(structure) == len(names):
         names = [str(key) for key in (structure if isinstance(structure, OrderedDict) else sorted(structure))]
     if len(names) == 1:  # the file does not name a single output
@@ -118,9 +149,12 @@ def choices(what: str, given: Choice, judged: str, with_loss: list[str]) -> Mapp
 def width_of(name: str, shape: tuple[Any, ...], has_loss: bool) -> int:
     if None in shape[1:]:
         raise refuse(
-            f"output {name!r} has shape {shape}, so a row's prediction depends on the other rows of its batch",
+            f"output {name!r} has shape {shape}, so a row's prediction depends on the other rows of its batch, as in retrieval "
+            "with in-batch negatives",
             "this is not supported: output one score for each row, and compute in-batch terms in a layer's add_loss",
         )
+    if has_loss and len(shape) > 2 and math.prod(shape[1:]) > 1:
+        raise several_numbers(name, f"shape {shape}")
     if has_loss and len(shape) != 2:
         raise refuse(f"output {name!r} has shape {shape}", "end it with Dense(1), Dense(k) or Reshape((1,))")
     width = int(math.prod(shape[1:]))
@@ -129,8 +163,10 @@ def width_of(name: str, shape: tuple[Any, ...], has_loss: bool) -> int:
     return width
 
 
-def choose_loss(output: Output, given: Any, label: str | None, prediction: str | None) -> None:
-    """Sets an output's loss, the type of its label and the kind of its prediction."""
+def choose_loss(
+    output: Output, given: Any, label: str | None, prediction: str | None, class_weight: Mapping[int, float] | None
+) -> None:
+    """Sets an output's loss and its formula, the type of its label and the kind of its prediction."""
     loss = keras.losses.get(given)
     if isinstance(loss, type):
         loss = loss()
@@ -142,7 +178,15 @@ def choose_loss(output: Output, given: Any, label: str | None, prediction: str |
             f"loss {loss.name!r} has reduction {loss.reduction!r}",
             "use sum_over_batch_size: a job's gradients are of the mean of weight·loss over the batch's rows",
         )
-    natural = "multiclass" if output.width > 1 else "binary" if "binary" in kind else "regression"
+    output.loss = without_branches(loss)
+    output.one_hot = output.width > 1 and "sparse" not in kind
+    output.per_row = gives_row_values(output)
+    if class_weight and output.per_row:
+        output.loss = ClassWeighted(output.loss, class_weight, max(output.width, 2))
+    cross_entropy = find_cross_entropy(functools.partial(losses_of, output), output.width, settings_of(output.loss))
+    variations, logits = cross_entropy or (None, logits)
+    is_binary = "binary" in kind or cross_entropy is not None
+    natural = "multiclass" if output.width > 1 else "binary" if is_binary else "regression"
     learned = label or natural
     if learned not in ("binary", "regression", "multiclass") or (learned == "multiclass") != (output.width > 1):
         raise refuse(
@@ -153,13 +197,51 @@ def choose_loss(output: Output, given: Any, label: str | None, prediction: str |
     chosen = prediction or (fits[0] if learned == natural else fits[-1])
     if chosen not in fits:
         raise refuse(f"prediction={chosen!r} does not fit a {learned} label", f"use {' or '.join(fits)}")
-    output.loss = loss
+    if class_weight and (learned == "regression" or not output.per_row):
+        raise refuse(f"class_weight does not fit loss {loss.name!r}", "use it with a loss for each row of a label with classes")
     output.label = learned
     output.kind = chosen
-    output.one_hot = learned == "multiclass" and "sparse" not in kind
+    output.is_class_loss = output.width == 1 or bool(label or cross_entropy) or "categorical" in kind
+    output.positive_labels = learned == "regression" and not np.isfinite(losses_of(output, [-2, -3], [[1], [2]])).all()
     if logits and chosen != "value":
         output.activation = "sigmoid" if chosen == "probability" else "softmax"
-    output.per_row = gives_row_values(output)
+    output.objective = objective_of(output, variations, logits)
+
+
+def objective_of(output: Output, cross_entropy: dict[str, Any] | None, logits: bool) -> dict[str, Any]:
+    """Returns the manifest's `objective` of an output. `cross_entropy` is None unless its loss is one."""
+    found = None
+    if cross_entropy and output.kind != "value":
+        found = {"loss": "softmax" if output.width > 1 else "logistic", "cross_entropy": cross_entropy}
+    elif cross_entropy == {} and (output.kind != "value" or not logits):
+        found = {}
+    elif output.width == 1 and not isinstance(output.loss, ClassWeighted):
+        found = find_formula(functools.partial(losses_of, output), settings_of(output.loss))
+    if found is None:
+        return {"unknown_loss": output.loss.name}
+    return {} if found == {"loss": "squared"} else found
+
+
+def name_quantile(output: Output, quantile: float) -> None:
+    """Makes the job judge an output by the quantile loss. Its own loss must be that one, or one that is not known."""
+    named = {"loss": "quantile", "quantile": quantile}
+    if not 0 < quantile < 1 or output.label != "regression":
+        raise refuse(f"quantile={quantile} does not fit output {output.name!r}", "give a regression a level between 0 and 1")
+    is_median = quantile == 0.5 and output.objective == {"loss": "absolute"}
+    if not (is_median or output.objective == named or "unknown_loss" in output.objective):
+        raise refuse(
+            f"loss {output.loss.name!r} does not train the {quantile} quantile",
+            "give loss=lambda y, p: keras.ops.maximum(q * (y - p), (q - 1) * (y - p)), with the level as q",
+        )
+    output.objective = named
+
+
+def losses_of(output: Output, labels: Any, values: Any) -> Any:
+    """Returns each row's loss for some labels and values of an output. They are NaN if the loss does not take them."""
+    try:
+        return array(row_losses(output, tf.constant(labels, tf.float32), tf.constant(values, tf.float32))).astype(np.float64)
+    except tf.errors.InvalidArgumentError:
+        return np.full(len(labels), np.nan)
 
 
 class FunctionLoss(keras.losses.Loss):  # type: ignore[misc]
@@ -171,6 +253,16 @@ class FunctionLoss(keras.losses.Loss):  # type: ignore[misc]
 
     def call(self, y_true: Any, y_pred: Any) -> Any:
         return self.function(y_true, y_pred)
+
+
+def without_branches(loss: Any) -> Any:
+    """Replaces a hinge loss of Keras, which has a branch, by one that always takes the label 0 for -1."""
+    power = {keras.losses.hinge: 1, keras.losses.squared_hinge: 2}.get(getattr(loss, "fn", getattr(loss, "function", None)))
+
+    def hinge(y: Any, p: Any) -> Any:
+        return tf.reduce_mean(tf.nn.relu(1 - tf.where(y == 0, -1.0, y) * p) ** power, axis=-1)
+
+    return FunctionLoss(hinge) if power else loss
 
 
 def describe_loss(loss: Any) -> tuple[str, bool]:
@@ -221,3 +313,15 @@ def select_rows(select: Any, tensor: Any) -> Any:
     if logits is not None:
         selected._keras_logits = select(logits)
     return selected
+
+
+def row_losses(output: Output, label: Any, tensor: Any) -> Any:
+    """Returns the loss of each example, [N]. A loss with one value for the batch gives it to every example."""
+    dtype = output.loss.dtype
+    values = tf.convert_to_tensor(output.loss.call(tf.cast(targets(output, label), dtype), tf.cast(tensor, dtype)))
+    if not output.per_row:
+        mean = tf.math.divide_no_nan(tf.reduce_sum(values), tf.cast(tf.size(values), values.dtype))
+        values = tf.broadcast_to(mean, tf.shape(label))
+    elif values.shape.rank > 1:
+        values = tf.reduce_mean(values, axis=list(range(1, values.shape.rank)))
+    return tf.cast(values, tf.float32)

@@ -49,29 +49,36 @@ def replaced(layer: Any, **methods: Callable[..., Any]) -> Iterator[None]:
 
 @contextlib.contextmanager
 def dropping(layers: list[Any], keys: Any) -> Iterator[None]:
-    """Makes dropout layers derive their training masks from `keys`, for the duration of the `with` statement."""
+    """Makes dropout layers and recurrent cells derive their training masks from `keys` in a `with` statement."""
     uses = 0
 
-    def call_of(layer: Any) -> Callable[..., Any]:
-        def call(inputs: Any, training: bool = False) -> Any:
-            nonlocal uses
-            if not training:
-                return inputs
-            shape = inputs.shape[1:]
-            if shape.rank is None or None in shape.as_list():
-                raise ValueError(
-                    f"layer {layer.name!r} drops units of a layer of shape {inputs.shape}: their number is not known"
-                )
-            mask = kept(keys, uses, shape.num_elements(), layer.rate)
-            uses += 1
-            mask = tf.reshape(mask, [-1, *shape.as_list()])
-            return tf.where(mask, inputs / tf.cast(1 - layer.rate, inputs.dtype), tf.zeros_like(inputs))
+    def drop(layer: Any, inputs: Any, rate: float) -> Any:
+        nonlocal uses
+        shape = inputs.shape[1:]
+        if shape.rank is None or None in shape.as_list():
+            raise ValueError(f"layer {layer.name!r} drops units of a layer of shape {inputs.shape}: their number is not known")
+        mask = kept(keys, uses, shape.num_elements(), rate)
+        uses += 1
+        mask = tf.reshape(mask, [-1, *shape.as_list()])
+        return tf.where(mask, inputs / tf.cast(1 - rate, inputs.dtype), tf.zeros_like(inputs))
 
-        return call
+    def call_of(layer: Any) -> Callable[..., Any]:
+        return lambda inputs, training=False: drop(layer, inputs, layer.rate) if training else inputs
+
+    def masks_of(cell: Any) -> Callable[..., Any]:
+        def masks(step: Any, rate: float) -> Any:
+            count = getattr(cell, "dropout_mask_count", None)
+            made = [drop(cell, tf.ones_like(step), rate) for _ in range(count or 1)]
+            return made if count else made[0]
+
+        return masks
 
     with contextlib.ExitStack() as stack:
         for layer in layers:
-            stack.enter_context(replaced(layer, call=call_of(layer)))
+            if isinstance(layer, keras.layers.Dropout):
+                stack.enter_context(replaced(layer, call=call_of(layer)))
+            else:
+                stack.enter_context(replaced(layer, _create_dropout_mask=masks_of(layer)))
         yield
 
 

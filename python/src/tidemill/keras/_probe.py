@@ -9,7 +9,7 @@ import numpy as np
 import tensorflow as tf
 
 from ._model import Reading, array, refuse
-from ._outputs import predicted
+from ._outputs import predicted, several_numbers
 from ._reference import Batch, Reference, loss, random_batch
 
 ROWS = 8
@@ -22,9 +22,9 @@ def add_padding_rows(made: Reading) -> None:
     tables = [table for table in made.tables if table.values is not None]
     for table in tables:
         for source in table.sources:
-            if source.shape not in ((), (1,)):
+            if source.is_list:
                 source.padded = True
-    tables = [table for table in tables if any(source.padded for source in table.sources)]
+    tables = [table for table in tables if table.unknown != 0 and any(source.padded for source in table.sources)]
     if not tables:
         return
     rng = np.random.default_rng(0)
@@ -42,7 +42,8 @@ def add_padding_rows(made: Reading) -> None:
         reference.values[key] = tf.tensor_scatter_nd_add(rows, [[0]], rng.normal(size=(1, rows.shape[1])).astype(np.float32))
         after = results()
         reference.values[key] = rows
-        if not all(np.array_equal(a, b, equal_nan=True) for a, b in zip(before, after, strict=True)):
+        may_hold_indices = table.frozen and table.layer in made.vocabularies  # rounding hides a small change of an index
+        if may_hold_indices or not all(np.array_equal(a, b, equal_nan=True) for a, b in zip(before, after, strict=True)):
             table.padding_row = keras.Variable(array(rows[0]), name="padding_row")
             if not table.frozen:
                 made.weights[table.padding_row_name] = table.padding_row
@@ -83,7 +84,8 @@ class Probe:
         for output in self.made.outputs:
             together = array(predicted(output, whole[output.index]))
             if not np.isfinite(together).all():
-                raise refuse(f"output {output.name!r} is not finite on random rows", "fix the layers or the initializers")
+                remedy = self.made.remedy("fix the layers or the initializers")
+                raise refuse(f"output {output.name!r} is not finite on random rows", remedy)
             apart = np.concatenate([array(predicted(output, outputs[output.index])) for outputs in alone])
             if apart.shape != together.shape or self.differ(apart, together, 10 * max(1.0, np.abs(together).max())):
                 raise refuse(
@@ -92,6 +94,8 @@ class Probe:
                 )
             in_range = together.min() >= 0 and together.max() <= 1
             adds_up = output.kind != "classes" or np.allclose(together.sum(axis=1), 1, atol=1e-2)
+            if not output.is_class_loss and not (in_range and adds_up):
+                raise several_numbers(output.name, f"{output.width} values that are not the probabilities of classes")
             if output.kind != "value" and not (in_range and adds_up):
                 self.made.notes.append(
                     f"Output {output.name!r} is served as the probabilities of one {output.label} label, which its values "

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import tensorflow as tf
 
-from ._model import Call, Output, Reading, Source, array
+from ._model import Call, Output, Reading, Source, Table, array
 from ._outputs import select_rows, targets
 from ._patch import averaging_empty_lists, dropping, stored_statistics
 
@@ -37,20 +37,24 @@ class Batch:
 
 
 def random_batch(made: Reading, rows: int, rng: np.random.Generator, empty_lists: bool = True) -> Batch:
-    """Returns random rows. If the model has several labels, some of them are not known."""
+    """Returns random rows. If the model has several labels, some of them are not known. Numbers come from the
+    example, if there is one."""
     batch = Batch(rng.integers(0, 1 << 63, rows, dtype=np.uint64), rng.uniform(0.5, 2, rows).astype(np.float32), {}, {}, {})
     for output in made.labelled:
         label = rng.normal(size=rows) if output.label == "regression" else rng.integers(0, max(output.width, 2), rows)
+        if output.positive_labels:
+            label = np.abs(label)
         known = np.ones(rows, bool)
         if len(made.labelled) > 1:
             known[1:] = rng.random(rows - 1) < 0.75
         batch.labels[output] = np.where(known, label, 0).astype(np.float32)
         batch.known[output] = known
+    drawn = None if made.example is None else rng.permutation(max(rows, len(made.example)))[:rows] % len(made.example)
     for source in made.sources:
         shape = (rows, *source.shape)
         sizes = [table.layer.input_dim for table in made.tables if source in table.sources]
         if not sizes:
-            batch.inputs[source] = rng.normal(size=shape).astype(source.dtype)
+            batch.inputs[source] = (rng.normal(size=shape) if drawn is None else source.example[drawn]).astype(source.dtype)
             continue
         ids = np.minimum(rng.integers(1, max(2, min(sizes)), shape), min(sizes) - 1)
         if source.padded:
@@ -84,10 +88,16 @@ class Reference:
             rows = array(table.layer.embeddings)
             if table.padding_row is not None:
                 rows[0] = values.get(id(table.padding_row), rows[0])
+            elif table.unknown == 0:
+                rows[0] = values.get(id(table.unknown_row), rows[0])
             elif table.values is None and any(source.padded for source in table.sources):
                 rows[0] = 0  # all rows of this table begin anew, and that of empty positions begins and stays at zero
             values[id(table.layer.embeddings)] = rows
         self.values: dict[int, Any] = {key: tf.constant(x) for key, x in values.items()}  # by the id of the variable
+
+    def unknown_row(self, table: Table) -> Any:
+        """Returns the row that the graph adds to the fed rows of a table."""
+        return 0 if table.unknown_row is None else array(self.values.get(id(table.unknown_row), table.unknown_row))
 
     def call(self, batch: Batch, training: bool, stored: bool = False) -> Call:
         """Calls the model. With `stored`, batch normalization uses its moving statistics in training too."""

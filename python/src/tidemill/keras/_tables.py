@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence, Set
 from typing import Any
 
+import keras
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from ..errors import InvalidError
-from ._model import Reading, Source, Table, array, refuse
+from ._model import UNKNOWN, Reading, Source, Table, array, refuse
 from ._training import has_initial_rows
 
 Values = Mapping[str, Any]
@@ -33,9 +34,11 @@ def tables_of(made: Reading, name: str, count: int) -> list[Table]:
 
 
 def attach_values(made: Reading, values: Values) -> None:
-    """Sets the values of the tables that the named inputs are looked up in."""
+    """Sets the values of the tables that the named inputs or lookup layers supply with ids."""
     for name, given in values.items():
-        texts = as_text(name, given)
+        if any(source.name == name and source.is_looked_up for source in made.sources):
+            raise refuse(f"values names input {name!r}, whose lookup layer has a vocabulary", "leave it out")
+        texts, unknown = split_unknown(as_text(name, given))
         for table in tables_of(made, name, len(texts)):
             if table.values is not None and not table.values.equals(texts):
                 inputs = " and ".join(repr(source.name) for source in table.sources)
@@ -43,7 +46,37 @@ def attach_values(made: Reading, values: Values) -> None:
                     f"inputs {inputs} share layer {table.layer.name!r}, and values gives them different lists",
                     "name only one of them, with the values of all of the layer's rows",
                 )
-            table.values = texts
+            table.values, table.unknown = texts, unknown
+    for table in made.tables:
+        if table.layer in made.vocabularies:
+            vocabulary = vocabulary_of(made, table)
+            table.values, table.unknown = split_unknown(pa.array([text_of(table.name, v) for v in vocabulary], pa.large_string()))
+        if table.unknown is not None:
+            table.unknown_row = keras.Variable(array(table.layer.embeddings)[table.unknown], name="unknown_row")
+            if not table.frozen:
+                made.weights[table.unknown_row_name] = table.unknown_row
+
+
+def vocabulary_of(made: Reading, table: Table) -> list[Any]:
+    """Returns the value of each row of a table that follows a lookup layer. A list has no empty text among its values."""
+    vocabulary = made.vocabularies[table.layer][: table.layer.input_dim]
+    only_lists = all(source.is_list for source in table.sources)
+    return [None if only_lists and value == "" else value for value in vocabulary]
+
+
+def split_unknown(texts: pa.Array) -> tuple[pa.Array, int | None]:
+    """Returns the values with a null in place of UNKNOWN, and its index if there is one."""
+    at = pc.index(texts, UNKNOWN).as_py()
+    return pc.if_else(pc.equal(texts, UNKNOWN), None, texts), None if at < 0 else at
+
+
+def keep_own_ids(made: Reading, trained: bool) -> None:
+    """Gives the values 0, 1, 2 … to each table that would lose something without values. The example shows that the columns
+    hold the model's own ids."""
+    for table in made.tables:
+        layer = table.layer
+        if table.values is None and (trained or table.frozen or not has_initial_rows(layer) or own_init(layer) is None):
+            table.values = as_text(table.name, range(layer.input_dim))
 
 
 def as_text(name: str, given: Any) -> pa.Array:
@@ -92,9 +125,11 @@ def check_tables(made: Reading, trained: bool, fresh: bool) -> None:
         layer = table.layer
         what = f"layer {layer.name!r}"
         if table.values is not None:
-            left_out = layer.input_dim - stored_count(table)
-            if left_out:
+            left_out = layer.input_dim - stored_count(table) - (table.unknown is not None)
+            if left_out and layer not in made.vocabularies:
                 made.notes.append(f"{left_out} of the {layer.input_dim} rows of {what} have no value, and were left out.")
+            if left_out and table.unknown is None and layer not in made.vocabularies and not table.values[0].is_valid:
+                made.notes[-1] += f' If one is for unknown values, give it the value "{UNKNOWN}".'
             continue
         name = table.sources[0].name
         keep = (
@@ -124,8 +159,9 @@ def describe_initializer(initializer: Any) -> str:
 
 
 def init(table: Table) -> dict[str, Any]:
-    """Returns the initializer for the rows of new ids. In a frozen table they stay as they begin, so they are zeros."""
-    if table.frozen:
+    """Returns the initializer for the rows of new ids. In a frozen table they stay as they begin, so they are zeros. So
+    are the differences from a row for unknown values."""
+    if table.frozen or table.unknown is not None:
         return {"kind": "zero"}
     return own_init(table.layer) or KERAS_DEFAULT
 
@@ -151,6 +187,8 @@ def padding_value(made: Reading, source: Source) -> str:
     """Returns the value of a list element that counts as an empty position, or "" if there is none."""
     if not source.padded:
         return ""
+    if source.padding is not None:
+        return source.padding
     lists = [t.values for t in made.tables if source in t.sources and t.values is not None]
     firsts = {values[0].as_py() for values in lists}
     if len(firsts) > 1:
@@ -170,12 +208,14 @@ def stored_count(table: Table) -> int:
 
 
 def stored_rows(tables: Sequence[Table]) -> list[tuple[pa.Array, Any]]:
-    """Returns the values and the rows of each table that has values."""
+    """Returns the values and the rows of each table that has values, as the file stores them."""
     stored = []
     for table in tables:
-        if table.values is None:
+        if not stored_count(table):
             continue
         rows = array(table.layer.embeddings)[np.flatnonzero(table.values.is_valid().to_numpy(zero_copy_only=False))]
+        if table.unknown_row is not None:
+            rows -= array(table.unknown_row)
         if not np.isfinite(rows).all():
             raise refuse(f"layer {table.layer.name!r} has rows that are not finite", "give None as the values of these rows")
         stored.append((table.values.drop_null(), rows))

@@ -13,7 +13,7 @@ from tensorflow.python.framework.convert_to_constants import convert_variables_t
 from ._graphdef import allowed, needed, strip
 from ._lookups import mask_of_lists
 from ._model import Call, Lookup, Output, Reading, refuse
-from ._outputs import predicted, select_rows, targets
+from ._outputs import predicted, row_losses, select_rows
 from ._patch import averaging_empty_lists, dropping, replaced, stored_statistics
 
 Key = tuple[str, Any]
@@ -47,6 +47,7 @@ def trace(made: Reading) -> Graph:
         return list(results.values())
 
     concrete = tf.function(build, autograph=False).get_concrete_function(*specs.values())
+    concrete.graph.clear_collection("table_initializer")  # freezing warns about the tables of all lookup layers in the process
     frozen = convert_variables_to_constants_v2(concrete, lower_control_flow=False, aggressive_inlining=True)
     fetches = [t.name for t in frozen.outputs]
     definition = needed(frozen.graph.as_graph_def(), fetches)
@@ -151,6 +152,10 @@ class Tracer:
             if table.padding_row is not None and source.padded:
                 row = table.padding_row.value if table.frozen else self.parameters[id(table.padding_row)]
                 rows += (1 - self.fed["present", source])[:, :, None] * row
+            if table.unknown_row is not None:
+                row = table.unknown_row.value if table.frozen else self.parameters[id(table.unknown_row)]
+                # If id 0 is that of unknown values, Keras also gives their row to empty positions.
+                rows += self.fed["present", source][:, :, None] * row if source.padded and table.unknown else row
             if source.positions != source.shape:
                 rows = tf.squeeze(rows, 1)
             return tf.cast(rows, table.layer.compute_dtype)
@@ -205,8 +210,9 @@ class Tracer:
         """Returns zeros for rows that are frozen, or that only an output without a loss reads. Refuses other tensors."""
         kind, subject = key
         name = f"variable {subject!r}"
-        if kind == "rows":
-            table = self.made.lookups[subject].table
+        tables = [table for table in self.made.tables if subject == table.unknown_row_name]
+        if kind == "rows" or tables:
+            table = tables[0] if tables else self.made.lookups[subject].table
             if table.frozen or len(self.made.labelled) < len(self.made.outputs):
                 return tf.zeros_like(self.fed[key])
             name = f"the rows of layer {table.layer.name!r}"
@@ -234,15 +240,3 @@ class Tracer:
                 )
             results["contribution", name] = tf.cast(changed[id(v)], tf.float32)
         return results
-
-
-def row_losses(output: Output, label: Any, tensor: Any) -> Any:
-    """Returns the loss of each example, [N]. A loss with one value for the batch gives it to every example."""
-    dtype = output.loss.dtype
-    values = tf.convert_to_tensor(output.loss.call(tf.cast(targets(output, label), dtype), tf.cast(tensor, dtype)))
-    if not output.per_row:
-        mean = tf.math.divide_no_nan(tf.reduce_sum(values), tf.cast(tf.size(values), values.dtype))
-        values = tf.broadcast_to(mean, tf.shape(label))
-    elif values.shape.rank > 1:
-        values = tf.reduce_mean(values, axis=list(range(1, values.shape.rank)))
-    return tf.cast(values, tf.float32)

@@ -16,7 +16,7 @@ def is_trained(made: Reading) -> bool:
     """Reports whether the model's optimizer has taken a step, or a variable that began at a constant has left it.
 
     Frozen layers do not count, because a pretrained part can lie under layers that are still untrained."""
-    optimizer = getattr(made.model, "optimizer", None)
+    optimizer = getattr(made.original, "optimizer", None)
     if optimizer is not None and int(keras.ops.convert_to_numpy(optimizer.iterations)) > 0:
         return True
     return any(has_left_constants(layer) for layer in made.layers if layer.trainable)
