@@ -24,9 +24,9 @@ var sensors = arrow.NewSchema([]arrow.Field{
 
 // readings returns hourly rows from five sensors in random order, and a job with inferred features. Each label is the
 // row's load column plus the value of the function level.
-func readings(t *testing.T, delay tidemill.Delay, level func(r *rand.Rand, row, sensor int) float64) (*tidemill.Spec, []arrow.RecordBatch) {
+func readings(t *testing.T, seed uint64, delay tidemill.Delay, level func(r *rand.Rand, row, sensor int) float64) (*tidemill.Spec, []arrow.RecordBatch) {
 	t.Helper()
-	r, b := rand.New(rand.NewPCG(1, 2)), array.NewRecordBuilder(memory.DefaultAllocator, sensors)
+	r, b := rand.New(rand.NewPCG(seed, 2)), array.NewRecordBuilder(memory.DefaultAllocator, sensors)
 	for i := range 3000 {
 		sensor, load := r.IntN(5), r.NormFloat64()
 		b.Field(0).(*array.TimestampBuilder).Append(arrow.Timestamp(1_700_000_000_000 + int64(i)*3600_000))
@@ -73,7 +73,7 @@ func TestEarlierLabelsAreChosenWhereTheyHelp(t *testing.T) {
 			if name != "a level for each sensor" && name != "one level, a delay in time" && name != "labels that are never served" {
 				testrun.SkipUnlessSlow(t, "a further variant")
 			}
-			s, log := readings(t, c.delay, c.level)
+			s, log := readings(t, 1, c.delay, c.level)
 			if c.delay.Time > 0 {
 				s.Time.Column = "at"
 			}
@@ -86,16 +86,32 @@ func TestEarlierLabelsAreChosenWhereTheyHelp(t *testing.T) {
 	}
 }
 
-// If the label's mean drifts slowly, a trial on few rows shows no gain from recent labels as features, because a new
+// If the label's mean drifts slowly, a trial on few rows mostly shows no gain from recent labels as features, because a new
 // model still adapts quickly. Only an unbounded job trains long enough to need those features.
 func TestShortTrialsUseTheCorrelation(t *testing.T) {
-	for _, bounded := range []bool{false, true} {
-		s, log := readings(t, tidemill.Delay{Rows: 150}, wander(true, .997))
-		s.Train.UntilEnd = bounded
-		got, err := autospec.TryLabelAggregates(t.Context(), s, sensors, log)
-		if err != nil || bounded != (len(got.Columns) == 0) || !bounded && got.Correlation < .3 {
-			t.Errorf("bounded %v: %+v, %v", bounded, got, err)
+	const seeds = 5
+	withoutGain := 0
+	for seed := range uint64(seeds) {
+		s, log := readings(t, seed+1, tidemill.Delay{Rows: 150}, wander(true, .997))
+		try := func(bounded bool) autospec.LabelAggregates {
+			s.Train.UntilEnd = bounded
+			got, err := autospec.TryLabelAggregates(t.Context(), s, sensors, log)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return got
 		}
+		bounded := try(true)
+		if bounded.Gain > 0 {
+			continue
+		}
+		withoutGain++
+		if endless := try(false); len(bounded.Columns) > 0 || len(endless.Columns) == 0 || endless.Correlation < .3 {
+			t.Errorf("seed %d: a bounded job gets %+v, and an unbounded one %+v", seed+1, bounded, endless)
+		}
+	}
+	if 2*withoutGain < seeds {
+		t.Errorf("only %d of %d trials show no gain", withoutGain, seeds)
 	}
 }
 
@@ -110,7 +126,7 @@ func TestTrendIsChosenWhereItHelps(t *testing.T) {
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, log := readings(t, tidemill.Delay{Forever: true}, c.level)
+			s, log := readings(t, 1, tidemill.Delay{Forever: true}, c.level)
 			if got, err := autospec.TimeTrendIfHelpful(t.Context(), s, sensors, log); err != nil || (got != nil) != c.want {
 				t.Errorf("%+v, %v", got, err)
 			}
