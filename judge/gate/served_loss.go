@@ -40,8 +40,8 @@ type recentMeanLosses struct {
 // recentLossBlock is a block of consecutive rows.
 type recentLossBlock struct {
 	lossVersusBaseline
-	logodds.Block
-	Span float64 `json:"span,omitempty"`
+	*logodds.Block         // nil if no prediction is kept
+	Span           float64 `json:"span,omitempty"`
 }
 
 // add adds a row that stands for stride rows of the stream.

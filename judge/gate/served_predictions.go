@@ -16,7 +16,10 @@ const binsPerBlock = 256
 // addPrediction adds a row's prediction to the open block. Call it before add, which may close the block. A label and its log loss
 // determine the prediction. times is as in Answered.
 func (w *recentMeanLosses) addPrediction(row int, losses, labels []float32, times []int64, weight float64) {
-	b, positive := &w.Open.Block, labels[row] >= 0.5
+	if w.Open.Block == nil {
+		w.Open.Block = new(logodds.Block)
+	}
+	b, positive := w.Open.Block, labels[row] >= 0.5
 	b.Predictions.Add(logodds.FromLogLoss(float64(losses[row]), positive), positive, weight)
 	b.Predictions.Limit(binsPerBlock)
 	if row < len(times) && times[row] != NoTime {
@@ -27,7 +30,7 @@ func (w *recentMeanLosses) addPrediction(row int, losses, labels []float32, time
 // clone returns a copy that further rows do not change.
 func (f servedLossState) clone() servedLossState {
 	for _, w := range []*recentMeanLosses{&f.Fresh, &f.Delayed, &f.Kept} {
-		w.Open.Predictions = w.Open.Predictions.Clone()
+		w.Open.Block = w.Open.Clone()
 	}
 	return f
 }
@@ -37,11 +40,12 @@ func (f servedLossState) clone() servedLossState {
 func (s *LineState) ServedPredictions() (blocks []logodds.Block) {
 	w, rows := s.servedWindow(), int64(0)
 	open := w.Open
-	open.Predictions = open.Predictions.Clone()
+	open.Block = open.Clone()
 	for _, b := range append(slices.Clip(w.Closed), open) {
-		if b.Predictions.Rows > 0 {
-			b.Stride = b.Span / float64(b.Rows)
-			blocks = append(blocks, b.Block)
+		if b.Block != nil && b.Predictions.Rows > 0 {
+			own := *b.Block
+			own.Stride = b.Span / float64(b.Rows)
+			blocks = append(blocks, own)
 			rows += b.Predictions.Rows
 		}
 	}

@@ -10,6 +10,16 @@ type Block struct {
 	Stride float64 `json:"-"`
 }
 
+// Clone returns a copy that later changes of b do not affect. The copy of nil is nil.
+func (b *Block) Clone() *Block {
+	if b == nil {
+		return nil
+	}
+	own := *b
+	own.Predictions = b.Predictions.Clone()
+	return &own
+}
+
 // Cover extends the block's span to an event time. It ignores the time 0.
 func (b *Block) Cover(time int64) {
 	switch {
