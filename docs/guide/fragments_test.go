@@ -62,12 +62,10 @@ var surroundings = map[string]string{
 	"device: cuda":              withAttention,
 	"engine: tensorflow":        withAttention,
 
-	"{name: buyer, column: user}":                                         "features: [%s]",
-	"{column: amount, log1p: true}":                                       "features: [%s]",
-	"optimizer: {tables: {NAME: frozen}}":                                 "%s" + withEmbeddings,
-	"train.reduction: mean":                                               "train: {%s}" + withEmbeddings,
-	"architecture.loss: huber":                                            "architecture: {kind: linear, %s}\nlabel: {column: amount, type: regression}\nfeatures: [{column: item}]",
-	"optimizer: {dense: {adam: {lr: 0.001}}, sparse: {adam: {lr: 0.01}}}": "%s" + withEmbeddings,
+	"{name: buyer, column: user}":             "features: [%s]",
+	"{column: amount, log1p: true}":           "features: [%s]",
+	"optimizer: {tables: {NAME: frozen}}":     "%s" + withEmbeddings,
+	"optimizer: {sparse: {adam: {lr: 0.01}}}": "%s" + withEmbeddings,
 
 	"kind: auto":           "architecture: {%s}",
 	"{adagrad: {lr: 0.1}}": "optimizer: {sparse: %s}" + withEmbeddings,
