@@ -78,7 +78,7 @@ REFUSED: list[tuple[str, str, str]] = [
     (
         "While If Case For Switch Merge Enter Exit NextIteration LoopCond TensorList TensorArray Stack Call Symbolic Stateless",
         "loops, branches or calls a function",
-        "give recurrent layers unroll=True and a fixed length, and write branches with keras.ops.where",
+        "write loops in Python, and branches with keras.ops.where",
     ),
     ("Xla _Mkl _Fused", "belongs to one compiler", "export the model with jit_compile=False, on a CPU"),
     (

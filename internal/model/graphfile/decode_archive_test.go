@@ -202,7 +202,7 @@ func TestRefusesGraphs(t *testing.T) {
 		"text":       {with(&protoNode{name: "odd", op: "StringToHashBucketFast"}), []string{"text", "StringLookup"}},
 		"variable":   {with(&protoNode{name: "odd", op: "VarHandleOp"}), []string{"state"}},
 		"random":     {with(&protoNode{name: "odd", op: "RandomUniform"}), []string{"random", "Dropout"}},
-		"loop":       {with(&protoNode{name: "odd", op: "While"}), []string{"loops", "unroll=True"}},
+		"loop":       {with(&protoNode{name: "odd", op: "While"}), []string{"loops", "in Python"}},
 		"call":       {with(&protoNode{name: "odd", op: "StatefulPartitionedCall"}), []string{"calls a function"}},
 		"unknown":    {with(&protoNode{name: "odd", op: "Frobnicate"}), []string{"Frobnicate", "not known"}},
 		"name":       {with(&protoNode{name: "odd one", op: "NoOp"}), []string{"odd one"}},

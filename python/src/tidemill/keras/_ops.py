@@ -69,7 +69,7 @@ REFUSED = (
     (
         "While If Case For Switch Merge Enter Exit NextIteration LoopCond TensorList TensorArray Stack Call Symbolic Stateless".split(),
         "loops, branches or calls a function",
-        "give recurrent layers unroll=True and a fixed length, and write branches with keras.ops.where",
+        "write loops in Python, and branches with keras.ops.where",
     ),
     (
         "Xla _Mkl _Fused".split(),
