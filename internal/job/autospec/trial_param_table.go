@@ -53,6 +53,7 @@ func (t *paramTable) reserve(n int) {
 	}
 	old := t.slots
 	t.slots = make([]paramIndexSlot, 2<<bits.Len(uint(t.used+n)))
+	clear(t.slots) // a new page that is read before it is written causes two page faults
 	for _, s := range old {
 		if s.row != 0 {
 			*t.find(s.id) = s

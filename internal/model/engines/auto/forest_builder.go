@@ -135,17 +135,25 @@ func (g *forestBuilder) totalLearningRate(k int, old *forest) float64 {
 // were grown.
 func (g *forestBuilder) refit(k int, rows *boostingData, f *forest) forest {
 	out := forest{rate: f.rate, splits: f.splits, ranks: f.ranks, leaves: make([]float32, len(f.leaves))}
-	fallen, one := make([]uint8, f.trees()*rows.n), make([]uint8, f.trees())
+	const blockRows = 64 // the leaves of this many rows fill a cache line of each tree
+	trees := f.trees()
+	fallen, block := make([]uint8, trees*rows.n), make([]uint8, blockRows*trees)
 	v := make([]sortableFloat, g.plan.treeInputCount())
-	for i := range rows.n {
-		f.fillTreeInputs(v, g.row(int(g.places[i]), k))
-		f.findLeaves(one, v)
-		for t, leaf := range one {
-			fallen[t*rows.n+i] = leaf
+	for first := 0; first < rows.n; first += blockRows {
+		n := min(blockRows, rows.n-first)
+		for i := range n {
+			f.fillTreeInputs(v, g.row(int(g.places[first+i]), k))
+			f.findLeaves(block[i*trees:][:trees], v)
+		}
+		for t := range trees {
+			own := fallen[t*rows.n+first:][:n]
+			for i := range own {
+				own[i] = block[i*trees+t]
+			}
 		}
 	}
 	rows.rate = f.rate
-	for t := range one {
+	for t := range trees {
 		runtime.Gosched()
 		rows.refitLeaves(out.leaves[t*leaves:(t+1)*leaves], fallen[t*rows.n:(t+1)*rows.n])
 	}
