@@ -40,6 +40,7 @@ func (s *System) Rebuild(model string, version, since int64) *rebuild.Result {
 }
 
 // CheckRebuild checks that a model's newest version can be rebuilt both from the first row and from the nearest snapshot.
+// The job must keep all its snapshots, including those that a restart adds.
 func (s *System) CheckRebuild(model string) {
 	s.T.Helper()
 	var version int64

@@ -161,7 +161,7 @@ func TestIdlePartition(t *testing.T) {
 	sendEvents(s, "t", 2, timedEvents(r, 200, now.AddDate(0, 0, -1), time.Second, 1))
 	sendEvents(s, "t", 2, timedEvents(r, 1, now, 0, 1))
 	for name, keys := range map[string]string{"merged": "}", "off": ", order: \"off\"}", "old": "}\nrules: 2"} {
-		submitText(s, "model: %s\nstream: {topic: t}\ntrain: {snapshot: {every: 1s}%s\n"+onX, name, keys)
+		submitText(s, "model: %s\nstream: {topic: t}\ntrain: {snapshot: {every: 1s, keep: 100}%s\n"+onX, name, keys)
 		s.Until("all rows are in a snapshot", func() bool { return s.Status(name).SnapshotExamples == 201 })
 		if got := s.Manifest(name).WatermarkMS; got != now.UnixMilli() {
 			t.Errorf("%s: the watermark is %v", name, time.UnixMilli(got))

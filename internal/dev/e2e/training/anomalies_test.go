@@ -59,7 +59,7 @@ func TestAnomalies(t *testing.T) {
 	s := e2e.Start(t, dir, node.Config{Slots: 2})
 	s.Produce("one", 1, rows)
 	s.Produce("many", 16, rows)
-	const train = "until_end: true, snapshot: {every: 1024 rows}"
+	const train = "until_end: true, snapshot: {every: 1024 rows, keep: 100}"
 	submitAnomalies(t, s, "one", "one", "1 in 500", train)
 	one := s.Finish("one")
 	submitAnomalies(t, s, "many", "many", "1 in 500", train)

@@ -64,7 +64,7 @@ func awaitLastVersion(s *e2e.System, model string) {
 // The bits depend neither on the partitions nor on a restart.
 func TestRecommendIsReproducible(t *testing.T) {
 	t.Parallel()
-	const n, train = 3000, "train: {until_end: true, snapshot: {every: 512 rows}}"
+	const n, train = 3000, "train: {until_end: true, snapshot: {every: 512 rows, keep: 100}}"
 	dir := t.TempDir()
 	s := e2e.Start(t, dir, node.Config{Slots: 2})
 	s.Produce("one", 1, plays(n))

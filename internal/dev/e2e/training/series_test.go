@@ -62,7 +62,7 @@ func TestSeries(t *testing.T) {
 	dir := t.TempDir()
 	s := e2e.Start(t, dir, node.Config{Slots: 2, HTTP: "127.0.0.1:0"})
 	job := func(name, topic string) {
-		s.Submit(e2e.Parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: %s}\nlabel: {column: sold, delay: 7d}\ntrain: {until_end: true, snapshot: {every: 100 rows}}\n", name, topic), nil))
+		s.Submit(e2e.Parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: %s}\nlabel: {column: sold, delay: 7d}\ntrain: {until_end: true, snapshot: {every: 100 rows, keep: 100}}\n", name, topic), nil))
 	}
 	s.Produce("sales", 1, sales(0, days))
 	job("whole", "sales")
