@@ -2,7 +2,9 @@ package diskspace
 
 import (
 	"io/fs"
+	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -70,16 +72,27 @@ func (q *Quota) Short() bool {
 	return ok && free < HeadroomBytes(total, free)/2
 }
 
-// UsedBytes returns the disk space of the files below dir, in bytes. It ignores files that are deleted during the walk.
+// fileKey narrows the search for another link to a file.
+type fileKey struct {
+	name     string
+	modified int64
+}
+
+// UsedBytes returns the disk space of the files below dir, in bytes. It ignores files that are deleted during the walk, and counts
+// hard links with the same name once.
 func UsedBytes(dir string) int64 {
 	const block = 4096
-	sum := int64(0)
+	sum, seen := int64(0), map[fileKey][]fs.FileInfo{}
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return nil // skip directories, and files that were just deleted
 		}
 		if info, err := d.Info(); err == nil {
-			sum += (info.Size() + block - 1) / block * block
+			key := fileKey{info.Name(), info.ModTime().UnixNano()}
+			if !slices.ContainsFunc(seen[key], func(other fs.FileInfo) bool { return os.SameFile(info, other) }) {
+				seen[key] = append(seen[key], info)
+				sum += (info.Size() + block - 1) / block * block
+			}
 		}
 		return nil
 	})
