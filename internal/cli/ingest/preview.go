@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
@@ -48,6 +49,7 @@ func Preview(ctx context.Context, con display.Console, name string, opts file.Op
 		}
 		return nil
 	}
+	opts.Warn = func(note string) { l.Warnings, l.Sure = append(slices.Clip(l.Warnings), note), false }
 	opts.Widen, opts.AddColumns = len(opts.Types) == 0, true
 	rs, err := file.OpenRows(name, f, opts)
 	if err != nil {

@@ -20,12 +20,13 @@ const ChunkRows = 4096
 
 // OpenRows opens an input, and passes the warnings about its detected settings to con.
 func OpenRows(con display.Console, name string, in io.Reader, opts file.Options) (file.Rows, error) {
+	opts.Warn = func(note string) { con.Notef("%s: %s", name, note) }
 	rows, err := file.OpenRows(name, in, opts)
 	if err != nil {
 		return nil, err
 	}
 	for _, d := range file.DetectedLayoutOf(rows).Warnings {
-		con.Notef("%s: %s", name, d)
+		opts.Warn(d)
 	}
 	return rows, nil
 }

@@ -251,6 +251,11 @@ func (t *Table) readFile(ctx context.Context, name string, f rowset.Visitor) err
 	opts.Widen, opts.AddColumns = true, true
 	skipped := skippedLines{name: name}
 	opts.Bad = skipped.add
+	opts.Warn = func(w string) {
+		if !slices.ContainsFunc(t.Notes, func(earlier string) bool { return strings.HasSuffix(earlier, ": "+w) }) {
+			t.Notes = append(t.Notes, name+": "+w)
+		}
+	}
 	rs, err := file.OpenRows(name, in, opts)
 	if err != nil {
 		return err
@@ -258,9 +263,7 @@ func (t *Table) readFile(ctx context.Context, name string, f rowset.Visitor) err
 	defer rs.Close()
 	t.isLog = t.isLog || file.DetectedLayoutOf(rs).IsLog()
 	for _, w := range file.DetectedLayoutOf(rs).Warnings {
-		if !slices.ContainsFunc(t.Notes, func(earlier string) bool { return strings.HasSuffix(earlier, ": "+w) }) {
-			t.Notes = append(t.Notes, name+": "+w)
-		}
+		opts.Warn(w)
 	}
 	if t.schema != nil {
 		if err := t.checkRelated(name, colname.ListFromSchema(rs.Schema()), colname.ListFromSchema(t.schema)); err != nil {

@@ -124,8 +124,17 @@ func (in *input) addSettingsToKeyPrefix(cfg *Config, rs file.Rows) {
 	if !file.HasHeader(rs) {
 		in.settings += ":no-header"
 	}
-	if cfg.KeyColumn != "" {
-		in.settings += fmt.Sprintf(":by=%016x", xxh3.HashString(cfg.KeyColumn))
+	if file.DetectedLayoutOf(rs).IsContainerLog() {
+		in.settings += ":unwrapped"
 	}
+	in.settings += keyColumnSetting(cfg)
 	in.prefix += in.settings
+}
+
+// keyColumnSetting returns the part of a key prefix that encodes the key column.
+func keyColumnSetting(cfg *Config) string {
+	if cfg.KeyColumn == "" {
+		return ""
+	}
+	return fmt.Sprintf(":by=%016x", xxh3.HashString(cfg.KeyColumn))
 }

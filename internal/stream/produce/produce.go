@@ -33,7 +33,7 @@ func Run(ctx context.Context, stream source.Stream, cfg Config) (Result, error) 
 	r := &runner{cfg: cfg, stream: stream, res: &res, began: time.Now(), knownRows: cfg.There}
 	n := max(1, len(cfg.Files))
 	for i := range n {
-		if err := r.appendInput(ctx, i); err != nil {
+		if err := r.appendInput(ctx, i, cfg.Read); err != nil {
 			return res, err
 		}
 	}
@@ -65,8 +65,8 @@ type runner struct {
 // inferenceWait is how long the first rows of a pipe wait for more rows, which improve type inference.
 const inferenceWait = 300 * time.Millisecond
 
-// appendInput appends the i-th input to the topic.
-func (r *runner) appendInput(ctx context.Context, i int) (err error) {
+// appendInput appends the i-th input to the topic, and reads it with opts.
+func (r *runner) appendInput(ctx context.Context, i int, opts file.Options) (err error) {
 	if r.in, err = openInput(&r.cfg, i); err != nil {
 		return err
 	}
@@ -74,7 +74,6 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 	if err := r.openTopicIfExists(ctx); err != nil {
 		return err
 	}
-	opts := r.cfg.Read
 	if r.in.pipe {
 		opts.Wait = inferenceWait
 	}
@@ -82,6 +81,11 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 		opts.AddTopicTypes(r.info.Schema)
 	}
 	opts.Bad = r.handleBadRow
+	opts.Warn = func(warning string) {
+		if r.cfg.Warn != nil {
+			r.cfg.Warn(r.in.name, warning)
+		}
+	}
 	opts.Sums, opts.Empty, opts.AddColumns = true, true, true
 	opts.Widen, opts.Key = opts.Schema == nil && len(r.cfg.Read.Types) == 0, r.cfg.KeyColumn
 	rs, err := file.OpenRows(r.in.name, r.in.r, opts)
@@ -89,10 +93,18 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 		return err
 	}
 	defer rs.Close()
+	begun, err := r.wasBegunWithPrefixes(ctx, rs)
+	if err != nil {
+		return err
+	}
+	if begun {
+		opts.Warn("the topic has the log's first lines with the container's prefixes, so the others keep them too; a new topic gets the log without them")
+		opts = r.cfg.Read
+		opts.KeepPrefixes = true
+		return r.appendInput(ctx, i, opts)
+	}
 	for _, d := range slices.Concat(file.DetectedLayoutOf(rs).Warnings, r.timeZoneWarnings(rs)) {
-		if r.cfg.Warn != nil {
-			r.cfg.Warn(r.in.name, d)
-		}
+		opts.Warn(d)
 	}
 	if file.HasOnlyHeader(rs) {
 		return nil

@@ -55,7 +55,7 @@ func (r *runner) findResumePoint(ctx context.Context, rs file.Rows, opts file.Op
 	}
 	// Different files with the same beginning get consecutive numbers, and are distinguished by their checksums.
 	for n := 0; ; n++ {
-		begun, err := r.findStoredProgress(ctx, fmt.Sprintf("%s:from=%016x:%d%s", r.in.format, file.HashThroughFirstRow(rs), n, r.in.settings))
+		begun, err := r.findStoredProgress(ctx, growingFilePrefix(r.in.format, rs, n, r.in.settings))
 		if !begun || err != nil {
 			if err == nil && n > 0 && r.cfg.Warn != nil && file.DetectedLayoutOf(rs).IsLog() {
 				r.cfg.Warn(r.in.name, "the log begins like one in the topic and then differs, perhaps in a line that was half written; all its lines are appended")
@@ -66,6 +66,26 @@ func (r *runner) findResumePoint(ctx context.Context, rs file.Rows, opts file.Op
 			return err
 		}
 	}
+}
+
+// growingFilePrefix returns the key prefix of the n-th file that begins like rs.
+func growingFilePrefix(format file.Format, rs file.Rows, n int, settings string) string {
+	return fmt.Sprintf("%s:from=%016x:%d%s", format, file.HashThroughFirstRow(rs), n, settings)
+}
+
+// wasBegunWithPrefixes reports whether rs is a container's log that an earlier run has read with its prefixes, as earlier releases did.
+// Its rows had other numbers then, so it can be resumed only in the same way.
+func (r *runner) wasBegunWithPrefixes(ctx context.Context, rs file.Rows) (bool, error) {
+	if r.topic == nil || !r.in.hashed || !file.DetectedLayoutOf(rs).IsContainerLog() {
+		return false, nil
+	}
+	defer func(prefix string) { r.in.prefix = prefix }(r.in.prefix) // findStoredProgress sets it
+	for _, format := range []file.Format{file.GeneralLog, file.AccessLog, file.Logfmt, file.Syslog} {
+		if begun, err := r.findStoredProgress(ctx, growingFilePrefix(format, rs, 0, keyColumnSetting(&r.cfg))); begun || err != nil {
+			return begun, err
+		}
+	}
+	return false, nil
 }
 
 // continuesEarlierRun reports whether the input file is the one that an earlier run began to append. It rereads the file as far

@@ -123,17 +123,36 @@ type lineReader struct {
 	line int    // number of the last line read, from 1
 	max  int
 
-	pipe *pipeReader   // the source of r, if isIdle is to detect its pauses
-	wait time.Duration // length of such a pause
+	pipe   *pipeReader   // the source of r, if isIdleSince is to detect its pauses
+	wait   time.Duration // length of such a pause
+	waited time.Duration // total time that isIdleSince has waited
+
+	wrapping wrapping   // the prefixes that next removes
+	wrapped  []byte     // the last line with its prefix, or the text of its parts if it was split
+	prefix   linePrefix // the prefix of the last line
+	parts    [2][]byte  // the beginnings of the split lines of stdout and stderr
 }
 
-// isIdle waits for more text, and reports whether the input has paused instead.
-func (l *lineReader) isIdle() bool {
+// isIdleSince waits for more text. It reports true instead once the waits add up to a pause, counted from an earlier value of l.waited.
+func (l *lineReader) isIdleSince(waited time.Duration) bool {
 	if l.pipe == nil || l.r.Buffered() > 0 {
 		return false
 	}
-	_, _, late := l.pipe.readWithTimeout(nil, time.After(l.wait))
+	began := time.Now()
+	_, _, late := l.pipe.readWithTimeout(nil, time.After(waited+l.wait-l.waited))
+	l.waited += time.Since(began)
 	return late
+}
+
+// drained reports whether reading the next line that is not blank may block.
+func (l *lineReader) drained() bool {
+	if l.wrapping == (wrapping{}) {
+		return l.r.Buffered() == 0
+	}
+	buffered, _ := l.r.Peek(l.r.Buffered())
+	line, _, isWhole := bytes.Cut(buffered, []byte("\n"))
+	prefix, text := l.wrapping.cut(line)
+	return !isWhole || prefix.partial || len(bytes.TrimSpace(text)) == 0
 }
 
 func (l *lineReader) close() {
@@ -160,6 +179,17 @@ func lineReaderForText(text []byte, limit int) *lineReader {
 // next returns the next line with its line ending, valid until the next call, or io.EOF. For a line longer than max
 // bytes, it returns errTooLong and only the beginning of the line.
 func (l *lineReader) next() ([]byte, error) {
+	if l.wrapping != (wrapping{}) {
+		return l.nextUnwrapped()
+	}
+	return l.nextInFile()
+}
+
+// keptOfLongLine is the number of bytes that are returned of a line that is too long.
+const keptOfLongLine = 200
+
+// nextInFile is next for the lines as they are in the file.
+func (l *lineReader) nextInFile() ([]byte, error) {
 	b, err := l.r.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
 		l.long = append(l.long[:0], b...)
@@ -182,7 +212,7 @@ func (l *lineReader) next() ([]byte, error) {
 		b = bytes.TrimPrefix(b, []byte("\xEF\xBB\xBF"))
 	}
 	if len(b) > l.max {
-		return b[:min(len(b), 200)], errTooLong
+		return b[:min(len(b), keptOfLongLine)], errTooLong
 	}
 	return b, nil
 }

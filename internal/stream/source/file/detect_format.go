@@ -46,6 +46,11 @@ type DetectedLayout struct {
 	general  logTimeLayout
 	log      bool // whether the file is a log, which may also be in JSON
 	zeekJSON bool
+	wrapping wrapping
+	// mayHavePlainLines is set for JSON lines that are probably a program's output, even if they do not get the types of a log.
+	mayHavePlainLines bool
+
+	warn func(string) // Options.Warn, once the file is open
 }
 
 // LeftOut returns the names of the JSON members that cannot be columns.
@@ -77,13 +82,27 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 		return nil, err
 	}
 	text := cs.decode(sample)
-	list := opts.Format == JSONL && isNotJSONLines(text)
-	if opts.Format, err = formatFromContent(name, text, whole, &opts); err != nil {
+	d := &DetectedLayout{Encoding: cs.name, charset: cs, part: !whole, mayHavePlainLines: opts.Format == ""}
+	wholeLines := text
+	if !whole {
+		wholeLines = text[:bytes.LastIndexByte(text, '\n')+1]
+	}
+	mayBeLog := opts.Format == "" || opts.Format.IsLog() || (opts.Format == JSONL && !opts.Plain)
+	if mayBeLog && !opts.KeepPrefixes {
+		d.wrapping = detectWrapping(wholeLines)
+	}
+	content := text
+	if d.IsContainerLog() {
+		content = d.wrapping.unwrap(wholeLines)
+	} else {
+		d.list = opts.Format == JSONL && isNotJSONLines(text)
+	}
+	if opts.Format, err = formatFromContent(name, content, whole, d.wrapping, &opts); err != nil {
 		return nil, err
 	}
-	d := &DetectedLayout{Format: opts.Format, Encoding: cs.name, charset: cs, list: list, part: !whole, log: opts.Format.IsLog()}
-	if !whole && !d.list {
-		text = text[:bytes.LastIndexByte(text, '\n')+1]
+	d.Format, d.log = opts.Format, opts.Format.IsLog() || d.IsContainerLog()
+	if !d.list {
+		text = wholeLines
 	}
 	if !cs.sure {
 		d.Warnings = append(d.Warnings, fmt.Sprintf("the text is read as %s%s; use --encoding to choose another encoding", cs.name, cs.like))
@@ -95,7 +114,7 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 	case CSV, TSV:
 		err = d.detectDialectAndHeader(name, text, whole, &opts)
 	case Syslog:
-		if isJournalAsSyslog(text, &opts) {
+		if isJournalAsSyslog(content, &opts) {
 			d.Warnings = append(d.Warnings, "the journal's entries are read as syslog; --format jsonl reads all their fields")
 		}
 		err = d.assumeYear(name, text, &opts, syslogStampOf)
@@ -366,8 +385,9 @@ func (d *DetectedLayout) newCSVScanner(name string, l *lineReader, opts *Options
 	}
 }
 
-// newRecordScanner returns a scanner for the file's format.
+// newRecordScanner returns a scanner for the file's format, and makes l remove the file's prefixes.
 func (d *DetectedLayout) newRecordScanner(name string, l *lineReader, opts *Options) recordScanner {
+	l.wrapping = d.wrapping
 	switch d.Format {
 	case JSONL, Logfmt:
 		s := &jsonScanner{name: name, l: l, skip: map[string]bool{}, list: d.list, part: d.part, logfmt: d.Format == Logfmt}
@@ -383,14 +403,16 @@ func (d *DetectedLayout) newRecordScanner(name string, l *lineReader, opts *Opti
 	case VW:
 		return &vwScanner{name: name, l: l}
 	case Syslog:
-		lines := logLines{reader: l}
+		s := &logScanner{logLines: logLines{reader: l}, opts: opts, layout: d, parser: &syslogParser{years: yearTracker{year: d.year}}}
 		if !opts.existsUnconverted("message") { // joining would change the numbers of a topic's rows, and a model's answers
-			lines.isContinuation = isIndented
+			s.continues = func(_ *logEntry, line []byte, _ linePrefix) bool { return isIndented(line) }
 		}
-		return &logScanner{logLines: lines, opts: opts, parser: &syslogParser{years: yearTracker{year: d.year}}}
+		return s
 	case GeneralLog:
 		p := &freeFormLogParser{layout: d.general, yearTracker: yearTracker{year: d.year}}
-		return &logScanner{logLines: logLines{reader: l, isContinuation: p.continues}, opts: opts, parser: p}
+		s := &logScanner{logLines: logLines{reader: l, continues: p.continues}, opts: opts, layout: d, parser: p}
+		p.prefix = &s.prefix
+		return s
 	case AccessLog:
 		return &logScanner{logLines: logLines{reader: l}, opts: opts, parser: &accessParser{dashIsMissing: opts.existsUnconverted("bytes")}}
 	case Zeek:
@@ -530,6 +552,9 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 		}
 		if d.log && t.ID() == arrow.TIMESTAMP && e.zoned > 0 && e.zoned < e.times && !opts.MixedTimesAsText {
 			d.Warnings = append(d.Warnings, fmt.Sprintf("only some times in column %q have an offset from UTC; the others are read as UTC", n))
+		}
+		if isTime := t.ID() == arrow.TIMESTAMP; len(e.samples) > 0 && (isTime || opts.specifiedColumnType(n) == nil) {
+			d.addZoneNote(zoneNoteForColumn(n, e.samples[0], isTime))
 		}
 		if opts.specifiedColumnType(n) == nil {
 			if t.ID() == arrow.STRING && e.base64.LooksLikeEncodedDecimals() {

@@ -15,7 +15,7 @@ import (
 // unindentedLines returns the lines of a text that are neither blank nor indented. It stops after detectionLines such lines.
 func unindentedLines(text []byte) (lines [][]byte) {
 	for line := range bytes.Lines(text) {
-		if line = withoutColours(trimDamage(trimLineEnding(line))); len(line) > 0 && !isIndented(bytes.TrimPrefix(line, []byte(" "))) {
+		if line = withoutColours(trimDamage(trimLineEnding(line))); len(line) > 0 && !isIndentedFurther(line) {
 			lines = append(lines, line)
 		}
 		if len(lines) == detectionLines {
@@ -26,8 +26,8 @@ func unindentedLines(text []byte) (lines [][]byte) {
 }
 
 // chooseLogTimeLayout finds the most common way in which the lines of a log write their time: its notation, and whether words precede it.
-// The result's timeForm is nil if no line has a time.
-func chooseLogTimeLayout(lines [][]byte) (best logTimeLayout) {
+// It also returns the number of such lines. The layout's timeForm is nil if no line has a time.
+func chooseLogTimeLayout(lines [][]byte) (best logTimeLayout, count int) {
 	votes := map[logTimeLayout]int{}
 	for _, line := range lines {
 		m, ok := findTime(line, timeForms, true)
@@ -42,14 +42,14 @@ func chooseLogTimeLayout(lines [][]byte) (best logTimeLayout) {
 			best = g
 		}
 	}
-	return best
+	return best, votes[best]
 }
 
 // isGeneralLog reports whether a text looks like a log: at least a tenth of its lines have a time and words, and the lines are
 // not the rows of a delimited table.
 func isGeneralLog(text []byte) bool {
 	lines := unindentedLines(text)
-	g := chooseLogTimeLayout(lines)
+	g, _ := chooseLogTimeLayout(lines)
 	if g.timeForm == nil {
 		return false
 	}
@@ -90,9 +90,20 @@ func isGeneralLog(text []byte) bool {
 // assumption, such as a missing year.
 func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Options) error {
 	g := &d.general
-	*g = chooseLogTimeLayout(unindentedLines(text))
+	content := text
+	if d.IsContainerLog() {
+		content = d.wrapping.unwrap(text)
+	}
+	lines := unindentedLines(content)
+	var timed int
+	*g, timed = chooseLogTimeLayout(lines)
 	g.dateOrder = opts.Dates
 	switch {
+	case d.wrapping.time != nil: // the prefixes supply what the lines lack
+		if g.textPrecedesTime && 2*timed < len(lines) { // the times are part of some messages
+			*g = logTimeLayout{}
+		}
+		return nil
 	case g.timeForm == nil:
 		return &sampleTooShortError{&tidemill.InputError{
 			Place: tidemill.Place{File: name}, What: "none of the first lines has a time", Remedy: "begin each line with a time such as 2006-01-02 15:04:05",
@@ -102,7 +113,7 @@ func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Opt
 	case g.timeForm == unixTimeForm && g.textPrecedesTime:
 		d.Warnings = append(d.Warnings, "the first number of 10 or 13 digits in each line is read as its Unix time")
 	case g.timeForm.possibleDateOrders != nil && g.dateOrder == "":
-		if err := d.chooseDateOrder(name, text); err != nil {
+		if err := d.chooseDateOrder(name, content); err != nil {
 			return err
 		}
 	}

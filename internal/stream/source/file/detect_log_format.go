@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // detectionLines is the number of lines from which the format of a log is detected.
@@ -36,10 +37,10 @@ func IsLog(name string) bool {
 	return DetectedLayoutOf(rs).IsLog()
 }
 
-// formatFromContent returns the format of a text file, given its first lines. A format that the user or the extension
+// formatFromContent returns the format of a text file, given its first lines without the prefixes w. A format that the user or the extension
 // names is kept, so a table whose cells hold log lines stays a table. The exception is a Zeek log named .tsv, unless a
 // topic or job knows its columns as c0, c1, …, as they are named without the header. The journal's JSON is another.
-func formatFromContent(name string, text []byte, whole bool, opts *Options) (Format, error) {
+func formatFromContent(name string, text []byte, whole bool, w wrapping, opts *Options) (Format, error) {
 	if opts.byName && (opts.Format == "" || opts.Format == JSONL) && isJournalAsSyslog(text, opts) {
 		return Syslog, nil
 	}
@@ -58,27 +59,46 @@ func formatFromContent(name string, text []byte, whole bool, opts *Options) (For
 	}
 	const enough = 10 // number of lines
 	lines, fitting := 0, map[Format]int{}
+	var plain [][]byte // the lines that are not JSON
+	entries := 0       // number of JSON lines with a message
 	for line := range bytes.Lines(text) {
-		continuesSyslog := fitting[Syslog] > 0 && isIndented(line)
-		if line = bytes.TrimSpace(trimDamage(line)); len(line) == 0 || continuesSyslog {
+		isFurtherLine := isIndented(line) && (fitting[Syslog] > 0 || (fitting[JSONL] > 0 && !json.Valid(line)))
+		if line = bytes.TrimSpace(trimDamage(line)); len(line) == 0 || isFurtherLine {
 			continue
 		}
-		fitting[formatOfLine(line)]++
+		format := formatOfLine(line)
+		fitting[format]++
+		if format == JSONL {
+			entries += boolToInt(messageMember.Match(line))
+		} else {
+			plain = append(plain, withoutColours(line))
+		}
 		if lines++; lines == detectionLines {
 			break
 		}
 	}
+	if fitting[JSONL] > 0 {
+		// The objects are bodies that a plain log prints if many other lines have a time, and fewer objects have a message.
+		if _, timed := chooseLogTimeLayout(plain); 4*timed >= lines && timed >= entries && isGeneralLog(text) {
+			fitting[JSONL] = 0
+		}
+	}
 	best := slices.MaxFunc([]Format{Syslog, AccessLog, Logfmt, JSONL}, func(a, b Format) int { return fitting[a] - fitting[b] })
-	if fitting[best] > 0 && 4*fitting[best] >= lines { // the other lines may be stack traces or damaged
+	// Earlier releases read a container's JSON and logfmt as messages, and a topic or model that has those needs them.
+	needsMessages := w.time != nil && (best == JSONL || best == Logfmt) && baseUnit(rows.LogUnit(opts.Existing["message"])) == inMessages
+	if fitting[best] > 0 && 4*fitting[best] >= lines && !needsMessages { // the other lines may be stack traces or damaged
 		return best, nil
 	}
-	if isGeneralLog(text) {
+	if (w.time != nil && lines > 0) || isGeneralLog(text) {
 		return GeneralLog, nil
 	}
 	if lines == 0 && whole {
 		return "", emptyFileError(name)
 	}
 	err := tidemill.Invalid("the format of %s cannot be inferred from its name or its content", "name one of "+FormatNames+" with --format", name)
+	if w.name {
+		err = tidemill.Invalid("the lines of the containers in %s have no time and no known format", "print the log with --timestamps", name)
+	}
 	if lines < enough && !whole {
 		return "", &sampleTooShortError{err}
 	}
@@ -102,8 +122,9 @@ func hasZeekHeader(text []byte) bool {
 
 var (
 	// logLevel matches the word that follows the time in many logs that are not syslog.
-	logLevel = regexp.MustCompile(`^(?i:\W*(?:trace|debug|info|notice|warn|warning|error|fatal|critical)\W*)$`)
-	plainKey = regexp.MustCompile(`^[\pL_@][\pL\d_.@/-]*$`)
+	logLevel      = regexp.MustCompile(`^(?i:\W*(?:trace|debug|info|notice|warn|warning|error|fatal|critical)\W*)$`)
+	messageMember = regexp.MustCompile(`"(?:msg|message|event)" *:`)
+	plainKey      = regexp.MustCompile(`^[\pL_@][\pL\d_.@/-]*$`)
 )
 
 // formatOfLine returns the format of which the line is a typical example, or "". It is stricter than the parsers.

@@ -14,7 +14,7 @@ var generalFields = [...]logField{{name: "ts", typ: logTime}, {name: "level", ty
 
 // A logTimeLayout describes the times of a log of no known format.
 type logTimeLayout struct {
-	timeForm         *timeForm // the notation of the time in most lines
+	timeForm         *timeForm // the notation of the time in most lines; nil if only a container's prefixes have times
 	textPrecedesTime bool      // whether words come before the time
 	dateOrder        Order     // the order of day, month and year, if the notation allows several
 	assumedFirstDay  time.Time // the date assumed for the first line, if the times have no date
@@ -23,8 +23,10 @@ type logTimeLayout struct {
 // find locates the timestamp in a line. It tries the log's usual notation first. Since several programs may write to one log, it then
 // accepts any other notation with an unambiguous date at the start of the line.
 func (g *logTimeLayout) find(line []byte) (timeMatch, bool) {
-	if m, ok := findTime(line, []*timeForm{g.timeForm}, g.textPrecedesTime); ok {
-		return m, true
+	if g.timeForm != nil {
+		if m, ok := findTime(line, []*timeForm{g.timeForm}, g.textPrecedesTime); ok {
+			return m, true
+		}
 	}
 	m, ok := findTime(line, timeForms, false)
 	return m, ok && m.form.possibleDateOrders == nil && m.group("day") != nil
@@ -43,42 +45,101 @@ func (g *logTimeLayout) stampOf(line []byte) (logTimestamp, bool) {
 // of the record. Records must be parsed in order, because a missing year or date is inferred from the lines before.
 type freeFormLogParser struct {
 	layout      logTimeLayout
+	prefix      *linePrefix // the prefix of the record that is being parsed
 	yearTracker yearTracker
 	dayCounter  dayCounter
 	rowValues   [len(generalFields)]logValue
 }
 
-func (p *freeFormLogParser) continues(line []byte) bool {
-	_, hasTime := p.layout.find(withoutColours(line))
-	return !hasTime
+// tracebackLine matches the unindented lines in the tracebacks of Python, Java and Go.
+var tracebackLine = regexp.MustCompile(`^(?:Traceback \(|During handling of |The above exception |Caused by: |goroutine \d+ \[|created by |\[signal |` +
+	`[\w.$]+(?:Exception|Error)(?::|$)|[\w./-]+\.[\w.()*\[\]]+\(.*\)$|panic\(|exit status \d+$)`)
+
+func (p *freeFormLogParser) hasTime(record []byte) bool {
+	line, _, _ := bytes.Cut(record, []byte("\n"))
+	_, ok := p.layout.find(withoutColours(line))
+	return ok
+}
+
+// continues reports whether a line belongs to the record last. A line without a time does, unless its prefix has one. Such a line can be a
+// row of its own, so it must be part of a traceback, or follow a line with a time at once.
+func (p *freeFormLogParser) continues(last *logEntry, line []byte, prefix linePrefix) bool {
+	if p.hasTime(line) {
+		return false
+	}
+	if prefix.time.IsZero() || isIndentedFurther(line) {
+		return true
+	}
+	previous := last.recordText[bytes.LastIndexByte(last.recordText, '\n')+1:]
+	if isIndented(previous) && bytes.Contains(last.recordText, []byte("Traceback (")) {
+		return true // Python names the exception after the frames
+	}
+	delay := prefix.time.Sub(last.prefix.time)
+	inTraceback, followsTime := tracebackLine.Match(line), p.hasTime(last.recordText)
+	if inTraceback && followsTime {
+		return delay <= time.Minute
+	}
+	return (inTraceback || followsTime) && delay <= time.Second
 }
 
 func (p *freeFormLogParser) parse(record []byte) (logRecord, *recordError) {
 	record = withoutColours(record)
 	line, _, _ := bytes.Cut(record, []byte("\n"))
-	m, ok := p.layout.find(line)
-	if !ok {
-		return logRecord{}, &recordError{what: fmt.Sprintf("a line with a time expected, found %s", quoteTruncated(line)), remedy: "remove the line, or name another format with --format"}
+	rec := logRecord{fields: generalFields[:], values: p.rowValues[:], rows: 1}
+	var ts, level []byte
+	m, hasTime := p.layout.find(line)
+	if hasTime {
+		level, record = m.group("level"), withoutField(record, m.startOffset, m.endOffset)
 	}
+	switch {
+	case !p.prefix.time.IsZero():
+		ts = completeTime(&m, p.prefix.time).Truncate(time.Microsecond).AppendFormat(nil, time.RFC3339Nano)
+	case !hasTime:
+		return logRecord{}, &recordError{what: fmt.Sprintf("a line with a time expected, found %s", quoteTruncated(line)), remedy: "remove the line, or name another format with --format"}
+	default:
+		var bad *recordError
+		if ts, bad = p.timeText(&m); bad != nil {
+			return logRecord{}, bad
+		}
+		rec.zone = m.writtenZone()
+	}
+	if level == nil {
+		level, record = cutLevel(record)
+	}
+	p.rowValues = [...]logValue{{text: ts}, {text: level}, {text: record}}
+	return rec, nil
+}
+
+// timeText formats the time of the next line, with the inferred year or date if it states none.
+func (p *freeFormLogParser) timeText(m *timeMatch) ([]byte, *recordError) {
 	stamp, ok := m.stamp(p.layout.dateOrder)
 	if !ok {
-		return logRecord{}, &recordError{at: m.startOffset, what: fmt.Sprintf("%q is not a valid time", line[m.startOffset:m.endOffset]), remedy: "correct the line, or give the order of day and month with --dates"}
+		return nil, &recordError{at: m.startOffset, what: fmt.Sprintf("%q is not a valid time", m.line[m.startOffset:m.endOffset]), remedy: "correct the line, or give the order of day and month with --dates"}
 	}
 	if m.form == clockOnlyForm {
 		year, month, day := p.layout.assumedFirstDay.Date()
 		stamp.Time = stamp.AddDate(year, int(month)-1, day-1+p.dayCounter.advance(stamp))
 		stamp.textWithYear = formatLogTime(stamp.Time)
 	}
-	ts, bad := p.yearTracker.textWithYear(stamp)
-	if bad != nil {
-		return logRecord{}, bad
+	return p.yearTracker.textWithYear(stamp)
+}
+
+// completeTime returns the time of a container's line, given its own time m, which may be zero, and the time in its prefix. The line's own
+// time counts if its date is complete and unambiguous. Unless it has a sure zone, its offset from UTC follows from the prefix.
+func completeTime(m *timeMatch, received time.Time) time.Time {
+	const offsetStep, maxOffset = 15 * time.Minute, 24 * time.Hour
+	if m.form == nil || m.form.possibleDateOrders != nil {
+		return received
 	}
-	level, message := m.group("level"), withoutField(record, m.startOffset, m.endOffset)
-	if level == nil {
-		level, message = cutLevel(message)
+	own, ok := m.stamp("")
+	if !ok || own.textWithYear == nil {
+		return received
 	}
-	p.rowValues = [...]logValue{{text: ts}, {text: level}, {text: message}}
-	return logRecord{fields: generalFields[:], values: p.rowValues[:], rows: 1}, nil
+	hasSureZone := m.form == unixTimeForm || (len(m.zoneText) > 0 && zoneNote(m.zoneText) == "")
+	if offset := own.Sub(received).Round(offsetStep); !hasSureZone && offset.Abs() < maxOffset {
+		return own.Add(-offset).UTC()
+	}
+	return own.Time
 }
 
 var colourCode = regexp.MustCompile(`\x1b\[[0-9;]*[mK]`)
@@ -124,6 +185,10 @@ var (
 	levelByPosition = regexp.MustCompile(`^(?:\d+ +\d+ ([VDIWEF]) |([VDIWEF]/)\w\w|\w+(\.[A-Z]{4,9}): |\[([A-Z]{4,8}/)\w+(?:Process|Worker)|\d+ \[(System)\])`)
 )
 
+func isLevelName(word string) bool {
+	return slices.Contains(levelNames, strings.ToLower(word)) || slices.Contains(capitalLevelNames, word)
+}
+
 // cutLevel looks for a log level among the first words of a text, and returns the level and the remaining message. level is nil if
 // there is none. A level must be in capitals, in brackets, or the first word. The search ends at two lower-case words in a row, which
 // are taken to begin the message.
@@ -140,7 +205,7 @@ func cutLevel(text []byte) (level, message []byte) {
 			to = from + n
 		}
 		word, rest := unsafeString(text[from:to]), unsafeString(text[to:])
-		isLevel := slices.Contains(levelNames, strings.ToLower(word)) || slices.Contains(capitalLevelNames, word)
+		isLevel := isLevelName(word)
 		inSentence := len(rest) > 1 && rest[0] == ' ' && strings.IndexByte(separators+"-", rest[1]) < 0
 		endsField := strings.IndexAny(strings.TrimLeft(rest, " "), "]>|\t") == 0
 		switch {

@@ -178,5 +178,9 @@ func FuzzGeneralLog(f *testing.F) {
 	for line := range generalLines {
 		f.Add(line)
 	}
+	for _, line := range zonedLines {
+		f.Add(strings.Replace(line, "ZONE", "CST", 1))
+	}
+	f.Add("00:00:00.010 a\n23:59:59.990 b\n{\"id\":1}\n")
 	fuzzLog(f, GeneralLog)
 }

@@ -44,9 +44,9 @@ var (
 	timeForms = []*timeForm{
 		newTimeForm(`WEEKDAYYEAR[-/.](?P<month>\d\d?)[-/.]DAY(?:[-T_:\t]|,? +| - )CLOCK`),
 		newTimeForm(`YEAR[- ]MONTH[- ]DAY CLOCK`),
-		newTimeForm(`WEEKDAYDAY[-/ ]MONTH[-/ ]YEAR,?[ :]CLOCK`),                    // as Tomcat, Redis and PHP write times
-		newTimeForm(`WEEKDAYMONTH +DAY,? YEAR,? CLOCK`),                            // as java.util.logging writes times
-		newTimeForm(`WEEKDAYMONTH +DAY HH:MM:SS(?: (?P<zone>[A-Z]{3,4}))? YEAR\b`), // as Apache's error log and the date command write times
+		newTimeForm(`WEEKDAYDAY[-/ ]MONTH[-/ ]YEAR,?[ :]CLOCK`),                                      // as Tomcat, Redis and PHP write times
+		newTimeForm(`WEEKDAYMONTH +DAY,? YEAR,? CLOCK`),                                              // as java.util.logging writes times
+		newTimeForm(`WEEKDAYMONTH +DAY HH:MM:SS(?: (?P<zone>[A-Z]{3,4}|[+-]\d\d(?:\d\d)?))? YEAR\b`), // as Apache's error log and the date command write times
 		newTimeForm(`WEEKDAYMONTH +DAY HH:MM:SS`),
 		newTimeForm(`(?P<level>[IWEF])(?:YEAR)?(?P<month>\d\d)(?P<day>\d\d) CLOCK`), // as glog and Kubernetes write times
 		newTimeForm(`YEAR(?P<month>\d\d)(?P<day>\d\d)[-T_ ]CLOCK`),
@@ -103,6 +103,17 @@ func (f *timeForm) matchAt(line []byte, from int) (timeMatch, bool) {
 		return m, level != nil
 	}
 	return m, len(rest) == 0 || strings.IndexByte(" \t[])|:;>-,", rest[0]) >= 0
+}
+
+// writtenZone returns the zone or offset that stands with the time, also if it is not applied. It returns nil if there is none.
+func (m *timeMatch) writtenZone() []byte {
+	switch {
+	case len(m.zoneText) > 0, m.form == unixTimeForm:
+		return m.zoneText
+	case m.group("zone") != nil:
+		return m.group("zone")
+	}
+	return zoneNameAt(m.line[m.endOffset:])
 }
 
 func isKnownZone(b []byte) bool {
@@ -197,7 +208,7 @@ func unixLogStamp(b []byte) (logTimestamp, bool) {
 		return logTimestamp{}, false
 	}
 	t := time.UnixMicro(c.i).UTC()
-	return logTimestamp{t, t.AppendFormat(nil, time.RFC3339Nano)}, true
+	return logTimestamp{Time: t, textWithYear: t.AppendFormat(nil, time.RFC3339Nano)}, true
 }
 
 // findTime returns the first time in a line that is written in one of the given notations. If afterPrefix is false, the time must be at

@@ -54,7 +54,7 @@ func (s *jsonScanner) begin() error {
 	return nil
 }
 
-func (s *jsonScanner) drained() bool { return s.l.r.Buffered() == 0 }
+func (s *jsonScanner) drained() bool { return s.l.drained() }
 
 func (s *jsonScanner) allFieldsEmpty() bool { return false }
 
@@ -359,6 +359,14 @@ type jsonValue struct {
 
 // forEachRecordMember calls f with each member of the record.
 func (s *jsonScanner) forEachRecordMember(f func(name []byte, at int, v jsonValue) *recordError) *recordError {
+	if s.l != nil && s.l.wrapping != (wrapping{}) {
+		return s.forEachMemberWithPrefix(f)
+	}
+	return s.forEachOwnMember(f)
+}
+
+// forEachOwnMember calls f with each member that is written in the record.
+func (s *jsonScanner) forEachOwnMember(f func(name []byte, at int, v jsonValue) *recordError) *recordError {
 	if s.logfmt {
 		return forEachLogfmtPair(s.raw, func(key []byte, at int, v jsonValue) *recordError {
 			if s.skip[unsafeString(key)] {

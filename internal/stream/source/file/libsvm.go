@@ -52,7 +52,6 @@ func scanNonCommentLine(l *lineReader, raw *[]byte, line *int, comment byte) err
 			return &recordError{what: fmt.Sprintf("the line is longer than %d bytes", l.max)}
 		}
 		if err != nil {
-			*raw = nil
 			return err
 		}
 		t := bytes.TrimLeft(*raw, " \t")

@@ -1,8 +1,10 @@
 package file
 
 import (
+	"encoding/json"
 	"maps"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -25,6 +27,20 @@ func (d *DetectedLayout) detectJSONLog(name string, members []string) {
 	hasMessage := has("msg", "message") && has("level", "severity", "time", "ts", "timestamp", "@timestamp")
 	d.zeekJSON = d.zeekJSON || (has("ts") && has("id.orig_h", "id.resp_p", "fuid", "_path"))
 	d.log = d.log || d.zeekJSON || hasMessage || strings.Contains(filepath.Base(name)+".", ".log.")
+	d.mayHavePlainLines = d.mayHavePlainLines || d.log || (has("event") && has("level", "severity"))
+}
+
+var objectStart = regexp.MustCompile(`^\s*\{\s*["}]`)
+
+// isBadLineOfLog reports whether a malformed record is a line of a log, which may be skipped. Among JSON lines that may also be a table,
+// a whole object with a wrong value is not.
+func (d *DetectedLayout) isBadLineOfLog(record []byte) bool {
+	if d.Format != JSONL || d.IsContainerLog() {
+		return d.log
+	}
+	beginsObject := objectStart.Match(record)
+	isCutOff := d.log && !json.Valid(record)
+	return d.mayHavePlainLines && !d.list && (!beginsObject || isCutOff)
 }
 
 // logColumnType returns the type of a column whose values have a special meaning in logs. For example, durations such as "5ms" become

@@ -4,68 +4,126 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"time"
 	"unicode/utf8"
 )
 
 // maxJoinedBytes is the size up to which continuation lines are joined to a record. It is well below the size limit of a row.
 const maxJoinedBytes = 512 << 10
 
-// logLines reads the records of a log. A record is a line and its continuation lines, such as a traceback.
+// maxInterleavedBytes is the amount of text, from all containers and streams, after which a record gets no more continuation lines. It
+// bounds the memory of the records that wait behind it.
+const maxInterleavedBytes = 2 * maxJoinedBytes
+
+// A logEntry is a record of a log before it is parsed: a line and its continuation lines, such as a traceback.
+type logEntry struct {
+	recordText      []byte // the lines, joined by newlines
+	firstLine       []byte // the first line, as it is in the file
+	firstLineNumber int
+	prefix          linePrefix // the prefix of the first line, in a container's log
+	err             error      // the error that stands in the place of the record
+
+	position int           // logLines.position before the first line
+	waited   time.Duration // lineReader.waited at the last line
+	complete bool          // whether no more lines can belong to the record
+	returned bool          // whether next has returned the record
+}
+
+// A logSource is a stream of a container. The lines of different sources are interleaved, and never belong to one record.
+type logSource struct{ container, stream string }
+
+// logLines reads the records of a log, in the order of their first lines.
 //
 // A later run finds the place to resume by counting the records and comparing a running hash of them. Only the first line of each record
-// is counted and hashed. The count and the hash therefore stay valid if continuation lines are appended after the log was read.
+// is counted and hashed. The count and the hash therefore stay valid if continuation lines are appended after the log was read, and do
+// not depend on the pauses of a pipe.
 type logLines struct {
-	reader         *lineReader
-	isContinuation func(line []byte) bool // reports whether a line belongs to the one before; nil if each line is a record
+	logEntry // the current record
 
-	recordText      []byte // the lines of the current record, joined by newlines
-	firstLine       []byte // the record's first line, as it is in the file
-	firstLineNumber int
+	reader *lineReader
+	// continues reports whether a line belongs to the last record of its source. It is nil if each line is a record.
+	continues func(last *logEntry, line []byte, prefix linePrefix) bool
 
-	lookaheadLine     []byte // the line that was read last; valid until reader is read again
-	lookaheadErr      error
-	hasLookahead      bool // whether lookaheadLine or lookaheadErr still waits to be consumed
-	endedByInputPause bool // whether the last record ended because the input, such as a pipe, had no more text for a while
+	queue    []*logEntry             // the records that have been begun and not returned
+	last     map[logSource]*logEntry // the last record of each source
+	position int                     // number of bytes in the lines so far, without prefixes and blank lines
 }
 
-// readAhead reads the next line into lookaheadLine. It reports false if that line is blank and there was no error.
-func (s *logLines) readAhead() bool {
-	s.lookaheadLine, s.lookaheadErr = s.reader.next()
-	s.lookaheadLine = trimLineEnding(s.lookaheadLine)
-	s.hasLookahead = s.lookaheadErr != nil || len(bytes.TrimLeft(s.lookaheadLine, " \t")) > 0
-	return s.hasLookahead
-}
-
-// next reads the next log record into recordText. It returns the same errors as recordScanner.scan.
+// next makes the next record the current one. It returns the same errors as recordScanner.scan.
 func (s *logLines) next() error {
-	for !s.hasLookahead {
-		s.readAhead()
+	for !s.hasCompleteRecord() {
+		if len(s.queue) > 0 && s.reader.isIdleSince(s.queue[0].waited) {
+			break
+		}
+		s.readLine()
 	}
-	s.hasLookahead = false
-	s.firstLineNumber = s.reader.line
-	s.firstLine = append(s.firstLine[:0], s.lookaheadLine...)
-	s.recordText = append(s.recordText[:0], trimDamage(s.lookaheadLine)...)
+	s.queue[0].returned = true
+	s.logEntry = *s.queue[0]
+	s.queue[0] = nil
+	s.queue = s.queue[1:]
+	return s.err
+}
+
+// hasCompleteRecord reports whether next can return without reading.
+func (s *logLines) hasCompleteRecord() bool {
+	return len(s.queue) > 0 && (s.queue[0].complete || s.isTooFarBack(s.queue[0]))
+}
+
+func (s *logLines) isTooFarBack(e *logEntry) bool { return s.position-e.position > maxInterleavedBytes }
+
+// readLine reads a line, and adds it to the last record of its source or begins a record with it.
+func (s *logLines) readLine() {
+	line, err := s.reader.next()
+	line = trimLineEnding(line)
+	if err == nil && len(bytes.TrimLeft(line, " \t")) == 0 {
+		return
+	}
+	e := &logEntry{firstLineNumber: s.reader.line, prefix: s.reader.prefix, err: err, position: s.position, waited: s.reader.waited}
+	text, source := trimDamage(line), logSource{e.prefix.container, e.prefix.stream}
+	last := s.last[source]
+	fits := last != nil && !last.complete && !s.isTooFarBack(last) && len(last.recordText)+len(text) <= maxJoinedBytes
+	s.position += len(text)
 	switch {
-	case errors.Is(s.lookaheadErr, errTooLong):
-		return &recordError{what: fmt.Sprintf("the line is longer than %d bytes", s.reader.max)}
-	case s.lookaheadErr != nil, s.isContinuation == nil:
-		return s.lookaheadErr
-	case s.endedByInputPause && s.isContinuation(s.recordText):
-		return &recordError{what: "the line continues a row that has already been read", remedy: "write all lines of a message at once", uncounted: true}
+	case errors.Is(err, errTooLong):
+		e.err = &recordError{what: fmt.Sprintf("the line is longer than %d bytes", s.reader.max)}
+		s.setLast(source, e)
+	case err != nil: // the input has ended
+		for _, waiting := range s.queue {
+			waiting.complete = true
+		}
+	case fits && s.continues(last, text, e.prefix):
+		last.recordText = append(append(last.recordText, '\n'), text...)
+		last.waited = e.waited
+		if !last.returned {
+			return
+		}
+		e.err = &recordError{what: "the line continues a row that has already been read", remedy: "write all lines of a message at once", uncounted: true}
+	case s.continues != nil:
+		s.setLast(source, e)
 	}
-	for {
-		if s.endedByInputPause = s.reader.isIdle(); s.endedByInputPause {
-			return nil
-		}
-		if !s.readAhead() {
-			continue
-		}
-		line := trimDamage(s.lookaheadLine)
-		if s.lookaheadErr != nil || len(s.recordText)+len(line) > maxJoinedBytes || !s.isContinuation(line) {
-			return nil
-		}
-		s.recordText = append(append(s.recordText, '\n'), line...)
-		s.hasLookahead = false
+	if s.reader.wrapping != (wrapping{}) {
+		line = s.reader.wrapped
+	}
+	both := slices.Concat(line, text)
+	e.firstLine, e.recordText = both[:len(line)], both[len(line):]
+	e.complete = e.err != nil || s.continues == nil
+	s.queue = append(s.queue, e)
+}
+
+// setLast makes e the last record of its source, which completes the one before.
+func (s *logLines) setLast(source logSource, e *logEntry) {
+	const sweepEvery = 1024 // number of lines
+	if before := s.last[source]; before != nil {
+		before.complete = true
+	}
+	if s.last == nil {
+		s.last = map[logSource]*logEntry{}
+	}
+	s.last[source] = e
+	if e.firstLineNumber%sweepEvery == 0 { // forget the containers that have gone
+		maps.DeleteFunc(s.last, func(_ logSource, old *logEntry) bool { return s.isTooFarBack(old) })
 	}
 }
 
@@ -84,3 +142,6 @@ func trimDamage(line []byte) []byte {
 }
 
 func isIndented(line []byte) bool { return len(line) > 0 && (line[0] == ' ' || line[0] == '\t') }
+
+// isIndentedFurther is like isIndented, but ignores one space, which may pad a log level.
+func isIndentedFurther(line []byte) bool { return isIndented(bytes.TrimPrefix(line, []byte(" "))) }

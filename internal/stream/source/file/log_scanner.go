@@ -32,6 +32,7 @@ type logRecord struct {
 	fields []logField // not modified once a parser has returned it
 	values []logValue // one for each field
 	rows   int        // number of rows that the line stands for; 0 for a header or a comment
+	zone   []byte     // the zone as the line writes it, if the time depends on it
 }
 
 // logParser parses the records of one log in order.
@@ -52,7 +53,10 @@ type logScanner struct {
 	logLines
 	parser logParser
 	opts   *Options
-	rec    logRecord // the current record; rows counts down as the rows are read
+	layout *DetectedLayout // gets the notes about zones
+	rec    logRecord       // the current record; rows counts down as the rows are read
+
+	lastZone []byte // the last zone that a record had
 
 	cols    []columnWithParser
 	matched []logField // the fields that the slice column was computed for
@@ -66,7 +70,9 @@ func (s *logScanner) begin() error {
 	return nil
 }
 
-func (s *logScanner) drained() bool { return s.rec.rows <= 1 && s.reader.r.Buffered() == 0 }
+func (s *logScanner) drained() bool {
+	return s.rec.rows <= 1 && !s.hasCompleteRecord() && s.reader.drained()
+}
 
 func (s *logScanner) allFieldsEmpty() bool { return false }
 
@@ -82,6 +88,14 @@ func (s *logScanner) scan() error {
 		rec, bad := s.parser.parse(s.recordText)
 		if bad != nil {
 			return bad
+		}
+		if len(rec.zone) > 0 && !bytes.Equal(rec.zone, s.lastZone) {
+			s.lastZone = bytes.Clone(rec.zone)
+			s.layout.addZoneNote(zoneNote(rec.zone))
+		}
+		if s.reader.wrapping.name {
+			rec.fields = append(slices.Clip(rec.fields), containerField)
+			rec.values = append(slices.Clip(rec.values), logValue{text: []byte(s.prefix.container)})
 		}
 		s.rec = rec
 	}

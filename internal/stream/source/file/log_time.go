@@ -14,6 +14,7 @@ import (
 type logTimestamp struct {
 	time.Time
 	textWithYear []byte // the time as text, for the row's time column; nil if the line states no year
+	zone         []byte // the word in the place of the zone, in a line of journalctl's format short-full
 }
 
 // formatLogTime returns the text of a time. The location time.UTC stands for a time without a zone.
@@ -30,7 +31,7 @@ func cutSyslogTime(line []byte) (stamp logTimestamp, rest []byte, ok bool) {
 	word, rest := cutWord(line)
 	if len(word) >= len("2006-01-02T15:04:05") && word[10] == 'T' {
 		t, ok := parseDateTime(word, "")
-		return logTimestamp{t, word}, rest, ok
+		return logTimestamp{Time: t, textWithYear: word}, rest, ok
 	}
 	if len(word) == len("1136214245.000000") && word[10] == '.' {
 		stamp, ok = unixLogStamp(word)
@@ -45,7 +46,7 @@ func cutSyslogTime(line []byte) (stamp logTimestamp, rest []byte, ok bool) {
 			text = fmt.Appendf(text, " %s", zone)
 		}
 		t, ok := parseDateTime(text, "")
-		return logTimestamp{t, text}, rest, ok && !logLevel.Match(zone)
+		return logTimestamp{Time: t, textWithYear: text, zone: zone}, rest, ok && !logLevel.Match(zone)
 	}
 	t, err := time.Parse(time.Stamp, unsafeString(bytes.TrimRight(line[:len(line)-len(rest)], " ")))
 	if err != nil { // the month may be in another language
@@ -107,16 +108,24 @@ func (y *yearTracker) textWithYear(s logTimestamp) ([]byte, *recordError) {
 // dayCounter counts the days of a log whose times have no date.
 type dayCounter struct {
 	daysSinceFirstLine int
-	previousHour       int // hour of the previous line
+	previous           time.Time // time of day of the previous line that was not late; zero before the first line
 }
 
+// maxLateness is the delay below which a line from before midnight may follow a line from after it. A longer step back is taken for a
+// step forward, in a log with few lines.
+const maxLateness = 10 * time.Minute
+
 // advance takes the time of the next line, and returns the number of days since the first line. A new day begins when the hour of the
-// day goes back by more than one, as from 23:59 to 00:01. A step back from 03:00 to 02:59 stays in the same day.
+// day goes back by more than one, as from 23:59 to 00:01. A step back from 03:00 to 02:59 stays in the same day. A line of 23:59 right
+// after one of 00:01 is a late line of the day before.
 func (c *dayCounter) advance(s logTimestamp) int {
-	if c.previousHour-s.Hour() > 1 {
+	if !c.previous.IsZero() && s.Sub(c.previous) > 24*time.Hour-maxLateness {
+		return c.daysSinceFirstLine - 1
+	}
+	if c.previous.Hour()-s.Hour() > 1 {
 		c.daysSinceFirstLine++
 	}
-	c.previousHour = s.Hour()
+	c.previous = s.Time
 	return c.daysSinceFirstLine
 }
 
@@ -218,6 +227,7 @@ func (d *DetectedLayout) rereadLog(name string, sample []byte, opts *Options) (l
 			written, source = f.modified, "the file's modification time"
 		}
 	}
+	lines.wrapping = d.wrapping
 	return lines, written, source, nil
 }
 

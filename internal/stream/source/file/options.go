@@ -134,6 +134,10 @@ type Options struct {
 	// Bad, if set, is called with each malformed row, and reading continues unless it returns an error. If Bad is nil,
 	// a malformed row ends reading with a *tidemill.InputError.
 	Bad func(BadRow) error
+	// Warn, if set, is called with each warning that arises after the file is open. DetectedLayout.Warnings has the earlier ones.
+	Warn func(string)
+	// KeepPrefixes reads the lines of a container's log with the prefixes of Kubernetes or Docker, as earlier releases did.
+	KeepPrefixes bool
 	// MaxLine is the maximum size of one line or one quoted record, in bytes; 0 means 1 MiB.
 	MaxLine int
 	// MaxMemory is the maximum size, in bytes, of one Arrow record batch, and of a file that must be read into memory,

@@ -59,6 +59,7 @@ func (t *textFileRows) spoolCacheKey() spoolCacheKey {
 	}
 	return spoolCacheKey{t.schema, d.readings, []any{
 		d.Format, d.Sheet, d.charset.name, d.charset.cr, d.Dialect, d.names, d.members, d.list, o.FillShort, o.Missing, o.MaxLine, skipped, d.leftOut, d.year, d.general.dateOrder,
+		d.wrapping,
 	}}
 }
 

@@ -68,6 +68,7 @@ type syslogParser struct {
 	rfc5424 syslog.Machine // created for the first such line
 	values  [len(syslogFields)]logValue
 	time    []byte // buffer for the text of the time
+	zone    []byte // logRecord.zone of the current line
 }
 
 func (p *syslogParser) parse(record []byte) (logRecord, *recordError) {
@@ -77,6 +78,7 @@ func (p *syslogParser) parse(record []byte) (logRecord, *recordError) {
 	}
 	v := &p.values
 	clear(v[:])
+	p.zone = nil
 	priority, rest := cutPriority(line)
 	if priority >= 0 {
 		v[syslogSeverity].text, v[syslogFacility].text = severityNames[priority%8], facilityNames[priority/8]
@@ -110,7 +112,7 @@ func (p *syslogParser) parse(record []byte) (logRecord, *recordError) {
 	}
 	v[syslogMessage].text = message
 	v[syslogAddress].text, v[syslogUser].text = addressAndUser(v[syslogProgram].text, inner)
-	return logRecord{fields: syslogFields[:], values: v[:], rows: rows}, nil
+	return logRecord{fields: syslogFields[:], values: v[:], rows: rows, zone: p.zone}, nil
 }
 
 // cutPriority removes a priority such as <34> from the beginning of a line. It returns -1 if there is none.
@@ -143,7 +145,7 @@ func (p *syslogParser) parseRFC3164(line []byte) *recordError {
 	if bad != nil {
 		return bad
 	}
-	v[syslogTime].text = ts
+	v[syslogTime].text, p.zone = ts, stamp.zone
 	word, after := cutWord(rest)
 	if !bytes.HasSuffix(word, []byte(":")) || bytes.HasSuffix(word, []byte("::")) {
 		v[syslogHost].text, rest = word, after

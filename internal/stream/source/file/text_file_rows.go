@@ -143,6 +143,7 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 		d.Sheet, d.Warnings = sheet.Name(), slices.Concat(sheet.Notices(), d.Warnings)
 	}
 	t := &textFileRows{name: name, opts: opts, decision: d, live: live, sheet: sheet, mayWait: info == nil}
+	d.warn = opts.Warn
 	in = d.charset.reader(in)
 	joinsLines := d.Format == Syslog || d.Format == GeneralLog
 	if joinsLines && live != nil { // a row waits for its further lines, but not for the next row
@@ -157,7 +158,7 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 		return nil, err
 	}
 	t.spooling = opts.Spool.newReaderState(name, info, t.spoolCacheKey(), opts.Mem)
-	needsEarlierLines := d.list || joinsLines || d.Format == Zeek
+	needsEarlierLines := d.list || joinsLines || d.Format == Zeek || d.IsContainerLog()
 	if info != nil && sheet == nil && !needsEarlierLines {
 		t.ahead.from = newParallelParser(t)
 	}
@@ -437,7 +438,7 @@ func (t *textFileRows) parseCells() *recordError {
 		}
 		return &recordError{at: at, what: "not UTF-8", remedy: "convert the file, or name its encoding with --encoding" + t.decision.charset.like}
 	}
-	if bad := t.sc.fill(t.cells); bad != nil || !t.decision.Format.IsLog() {
+	if bad := t.sc.fill(t.cells); bad != nil || !(t.decision.Format.IsLog() || t.decision.IsContainerLog()) {
 		return bad
 	}
 	return checkLogRowSize(t.cells)
@@ -458,7 +459,7 @@ func (t *textFileRows) reportBadRow(f *recordError) error {
 	if t.opts.Bad == nil {
 		return err
 	}
-	return t.opts.Bad(BadRow{Index: index, Err: err, Raw: raw, InLog: t.decision.Format.IsLog()})
+	return t.opts.Bad(BadRow{Index: index, Err: err, Raw: raw, InLog: t.decision.isBadLineOfLog(raw)})
 }
 
 // discardBufferedRows drops the n rows that are in the builder.
