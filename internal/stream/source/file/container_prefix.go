@@ -34,6 +34,8 @@ type linePrefix struct {
 	partial           bool // whether the next line of the stream has more of this line
 }
 
+func (p *linePrefix) hasOnlyName() bool { return p.container != "" && p.time.IsZero() }
+
 // IsContainerLog reports whether the lines of the file are read without the prefixes of Kubernetes or Docker.
 func (d DetectedLayout) IsContainerLog() bool { return d.wrapping != wrapping{} }
 
@@ -47,12 +49,14 @@ func detectWrapping(text []byte) wrapping {
 		lines++
 		runtimes += boolToInt(runtimePrefix.Match(line))
 		_, rest := wrapping{name: true}.cut(line)
-		names += boolToInt(len(rest) < len(line))
-		sureNames += boolToInt(surelyContainer.Match(line[:len(line)-len(rest)]))
+		if name := line[:len(line)-len(rest)]; len(name) > 0 {
+			names++
+			hasOneBar := !bytes.Contains(rest, []byte(" | "))
+			sureNames += boolToInt(surelyContainer.Match(name) || (hasOneBar && isLineOfALog(rest)))
+		}
 		if prefix, rest := (wrapping{time: timestampPrefix}).cut(rest); !prefix.time.IsZero() && len(rest) > 0 {
-			_, hasTime := findTime(rest, timeForms, false)
 			timestamps++
-			ownFormat += boolToInt(hasTime || formatOfLine(rest) != "")
+			ownFormat += boolToInt(isLineOfALog(rest))
 			indented += boolToInt(isIndentedFurther(rest))
 		}
 	}
@@ -66,6 +70,12 @@ func detectWrapping(text []byte) wrapping {
 		w.time = timestampPrefix
 	}
 	return w
+}
+
+// isLineOfALog reports whether a line begins with a time, or has a known format.
+func isLineOfALog(line []byte) bool {
+	_, hasTime := findTime(line, timeForms, false)
+	return hasTime || (len(line) > 0 && formatOfLine(line) != "")
 }
 
 // cut splits a line without its line ending into its prefix and the text that the container wrote.
@@ -91,7 +101,7 @@ func (w wrapping) cut(line []byte) (prefix linePrefix, text []byte) {
 	return prefix, line[len(m[0]):]
 }
 
-// unwrap returns the lines of a text without their prefixes.
+// unwrap returns the whole lines of a text without their prefixes.
 func (w wrapping) unwrap(text []byte) (unwrapped []byte) {
 	l := lineReaderForText(text, len(text))
 	l.wrapping = w
@@ -100,7 +110,9 @@ func (w wrapping) unwrap(text []byte) (unwrapped []byte) {
 		if errors.Is(err, io.EOF) {
 			return unwrapped
 		}
-		unwrapped = append(append(unwrapped, line...), '\n')
+		if err == nil {
+			unwrapped = append(append(unwrapped, line...), '\n')
+		}
 	}
 }
 
@@ -166,7 +178,7 @@ func (s *jsonScanner) forEachMemberWithPrefix(f func(name []byte, at int, v json
 		add(containerField.name, prefix.container)
 	}
 	if !prefix.time.IsZero() {
-		add("ts", prefix.time.Truncate(time.Microsecond).Format(time.RFC3339Nano))
+		add("ts", prefix.time.Format(time.RFC3339Nano))
 	}
 	return bad
 }

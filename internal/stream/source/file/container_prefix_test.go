@@ -25,6 +25,7 @@ var prefixes = map[string]string{
 	podTime:                    "",
 	"web-1  | ":                "web-1",
 	"web_1 | ":                 "web_1",
+	"nginx | ":                 "nginx",
 	"db     | ":                "db",
 	"\x1b[36mweb-1  | \x1b[0m": "web-1",
 	"\x1b[36mweb_1  |\x1b[0m ": "web_1",
@@ -113,6 +114,28 @@ api-1  | KeyError: 1
 		text: podOut + "2026-05-14 15:32:02.5 INFO a\n" + podOut + "I0514 10:02:03.1 b\n" + podOut + "2026-05-14 09:00:00Z INFO c\n" +
 			podOut + "body\n" + "2026-05-14T10:02:09Z stdout F later\n",
 		rows: []string{"2026-05-14T10:02:02.5Z|INFO|a", podStored + "|I|b", "2026-05-14T09:00:00Z|INFO|c\nbody", "2026-05-14T10:02:09Z||later"},
+	},
+	{
+		name: "containers with different formats",
+		text: `db-1     | 2026-05-14 10:00:00 INFO up
+cache-1  | 1:M 14 May 2026 10:00:01.5 * Ready
+job-1    | one
+job-1    | two
+db-1     | until 2026-05-15 10:00:00
+cache-1  | 1:M 14 May 2026 10:00:02.5 * Saved
+db-1     | 2026-05-14 10:00:03 INFO up
+db-1     | 2026-05-14 10:00:04 INFO up
+`,
+		rows: []string{
+			"2026-05-14T10:00:00Z|INFO|up\nuntil 2026-05-15 10:00:00|db-1", "2026-05-14T10:00:01.5Z||1:M * Ready|cache-1",
+			"2026-05-14T10:00:02.5Z||1:M * Saved|cache-1", "2026-05-14T10:00:03Z|INFO|up|db-1", "2026-05-14T10:00:04Z|INFO|up|db-1",
+		},
+		bad: []int{3, 4},
+	},
+	{
+		name: "bodies among messages without times",
+		text: podOut + "sent\n" + podOut + `{"id":1}` + "\n",
+		rows: []string{podStored + "||sent", podStored + `||{"id":1}`},
 	},
 	{
 		name: "only one prefix comes off",

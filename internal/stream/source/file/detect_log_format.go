@@ -79,7 +79,11 @@ func formatFromContent(name string, text []byte, whole bool, w wrapping, opts *O
 	}
 	if fitting[JSONL] > 0 {
 		// The objects are bodies that a plain log prints if many other lines have a time, and fewer objects have a message.
-		if _, timed := chooseLogTimeLayout(plain); 4*timed >= lines && timed >= entries && isGeneralLog(text) {
+		_, timed := chooseLogTimeLayout(plain)
+		if w.time != nil && len(plain) > entries { // the prefixes give every line a time
+			timed = len(plain)
+		}
+		if 4*timed >= lines && timed >= entries && (w.time != nil || isGeneralLog(text)) {
 			fitting[JSONL] = 0
 		}
 	}

@@ -29,7 +29,7 @@ func (g *logTimeLayout) find(line []byte) (timeMatch, bool) {
 		}
 	}
 	m, ok := findTime(line, timeForms, false)
-	return m, ok && m.form.possibleDateOrders == nil && m.group("day") != nil
+	return m, ok && m.hasPlainDate()
 }
 
 // stampOf returns the time of a line, if it has a valid one.
@@ -55,19 +55,33 @@ type freeFormLogParser struct {
 var tracebackLine = regexp.MustCompile(`^(?:Traceback \(|During handling of |The above exception |Caused by: |goroutine \d+ \[|created by |\[signal |` +
 	`[\w.$]+(?:Exception|Error)(?::|$)|[\w./-]+\.[\w.()*\[\]]+\(.*\)$|panic\(|exit status \d+$)`)
 
-func (p *freeFormLogParser) hasTime(record []byte) bool {
+// findTime locates the time in the first line of a record. With anywhere, it also accepts an unambiguous date after other words.
+func (p *freeFormLogParser) findTime(record []byte, anywhere bool) (timeMatch, bool) {
 	line, _, _ := bytes.Cut(record, []byte("\n"))
-	_, ok := p.layout.find(withoutColours(line))
+	line = withoutColours(line)
+	m, ok := p.layout.find(line)
+	if ok || !anywhere {
+		return m, ok
+	}
+	m, ok = findTime(line, timeForms, true)
+	return m, ok && m.hasPlainDate()
+}
+
+func (p *freeFormLogParser) hasTime(record []byte, anywhere bool) bool {
+	_, ok := p.findTime(record, anywhere)
 	return ok
 }
 
-// continues reports whether a line belongs to the record last. A line without a time does, unless its prefix has one. Such a line can be a
-// row of its own, so it must be part of a traceback, or follow a line with a time at once.
+// continues reports whether a line belongs to the record last. A line without a time does, with two exceptions:
+//   - A container may write its times elsewhere than the others, or none. In the second case each of its lines is a bad row.
+//   - A line whose prefix has a time can be a row of its own. It must be part of a traceback, or follow a line with a time at once.
 func (p *freeFormLogParser) continues(last *logEntry, line []byte, prefix linePrefix) bool {
-	if p.hasTime(line) {
+	switch {
+	case p.hasTime(line, false):
 		return false
-	}
-	if prefix.time.IsZero() || isIndentedFurther(line) {
+	case prefix.hasOnlyName() && !p.hasTime(last.recordText, false):
+		return p.hasTime(last.recordText, true) && !p.hasTime(line, true)
+	case prefix.time.IsZero(), isIndentedFurther(line):
 		return true
 	}
 	previous := last.recordText[bytes.LastIndexByte(last.recordText, '\n')+1:]
@@ -75,7 +89,7 @@ func (p *freeFormLogParser) continues(last *logEntry, line []byte, prefix linePr
 		return true // Python names the exception after the frames
 	}
 	delay := prefix.time.Sub(last.prefix.time)
-	inTraceback, followsTime := tracebackLine.Match(line), p.hasTime(last.recordText)
+	inTraceback, followsTime := tracebackLine.Match(line), p.hasTime(last.recordText, false)
 	if inTraceback && followsTime {
 		return delay <= time.Minute
 	}
@@ -87,13 +101,15 @@ func (p *freeFormLogParser) parse(record []byte) (logRecord, *recordError) {
 	line, _, _ := bytes.Cut(record, []byte("\n"))
 	rec := logRecord{fields: generalFields[:], values: p.rowValues[:], rows: 1}
 	var ts, level []byte
-	m, hasTime := p.layout.find(line)
+	m, hasTime := p.findTime(line, p.prefix.hasOnlyName())
 	if hasTime {
 		level, record = m.group("level"), withoutField(record, m.startOffset, m.endOffset)
 	}
 	switch {
+	case hasTime && !p.prefix.time.IsZero():
+		ts = completeTime(&m, p.prefix.time).AppendFormat(nil, time.RFC3339Nano)
 	case !p.prefix.time.IsZero():
-		ts = completeTime(&m, p.prefix.time).Truncate(time.Microsecond).AppendFormat(nil, time.RFC3339Nano)
+		ts = p.prefix.time.AppendFormat(nil, time.RFC3339Nano)
 	case !hasTime:
 		return logRecord{}, &recordError{what: fmt.Sprintf("a line with a time expected, found %s", quoteTruncated(line)), remedy: "remove the line, or name another format with --format"}
 	default:
@@ -124,11 +140,11 @@ func (p *freeFormLogParser) timeText(m *timeMatch) ([]byte, *recordError) {
 	return p.yearTracker.textWithYear(stamp)
 }
 
-// completeTime returns the time of a container's line, given its own time m, which may be zero, and the time in its prefix. The line's own
+// completeTime returns the time of a container's line, given its own time m and the time in its prefix. The line's own
 // time counts if its date is complete and unambiguous. Unless it has a sure zone, its offset from UTC follows from the prefix.
 func completeTime(m *timeMatch, received time.Time) time.Time {
 	const offsetStep, maxOffset = 15 * time.Minute, 24 * time.Hour
-	if m.form == nil || m.form.possibleDateOrders != nil {
+	if m.form.possibleDateOrders != nil {
 		return received
 	}
 	own, ok := m.stamp("")

@@ -105,6 +105,11 @@ func (f *timeForm) matchAt(line []byte, from int) (timeMatch, bool) {
 	return m, len(rest) == 0 || strings.IndexByte(" \t[])|:;>-,", rest[0]) >= 0
 }
 
+// hasPlainDate reports whether the time has a date whose day and month cannot be confused.
+func (m *timeMatch) hasPlainDate() bool {
+	return m.form.possibleDateOrders == nil && m.group("day") != nil
+}
+
 // writtenZone returns the zone or offset that stands with the time, also if it is not applied. It returns nil if there is none.
 func (m *timeMatch) writtenZone() []byte {
 	switch {

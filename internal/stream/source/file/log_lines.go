@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 	"unicode/utf8"
 )
@@ -48,6 +47,7 @@ type logLines struct {
 
 	queue    []*logEntry             // the records that have been begun and not returned
 	last     map[logSource]*logEntry // the last record of each source
+	spare    *logEntry               // a record that is no longer needed, for its buffers
 	position int                     // number of bytes in the lines so far, without prefixes and blank lines
 }
 
@@ -61,6 +61,9 @@ func (s *logLines) next() error {
 	}
 	s.queue[0].returned = true
 	s.logEntry = *s.queue[0]
+	if s.complete {
+		s.spare = s.queue[0]
+	}
 	s.queue[0] = nil
 	s.queue = s.queue[1:]
 	return s.err
@@ -80,7 +83,14 @@ func (s *logLines) readLine() {
 	if err == nil && len(bytes.TrimLeft(line, " \t")) == 0 {
 		return
 	}
-	e := &logEntry{firstLineNumber: s.reader.line, prefix: s.reader.prefix, err: err, position: s.position, waited: s.reader.waited}
+	e := s.spare
+	if e == nil {
+		e = new(logEntry)
+	}
+	*e = logEntry{
+		recordText: e.recordText[:0], firstLine: e.firstLine[:0],
+		firstLineNumber: s.reader.line, prefix: s.reader.prefix, err: err, position: s.position, waited: s.reader.waited,
+	}
 	text, source := trimDamage(line), logSource{e.prefix.container, e.prefix.stream}
 	last := s.last[source]
 	fits := last != nil && !last.complete && !s.isTooFarBack(last) && len(last.recordText)+len(text) <= maxJoinedBytes
@@ -88,11 +98,12 @@ func (s *logLines) readLine() {
 	switch {
 	case errors.Is(err, errTooLong):
 		e.err = &recordError{what: fmt.Sprintf("the line is longer than %d bytes", s.reader.max)}
-		s.setLast(source, e)
+		s.setLast(source, &logEntry{complete: true})
 	case err != nil: // the input has ended
 		for _, waiting := range s.queue {
 			waiting.complete = true
 		}
+		clear(s.last)
 	case fits && s.continues(last, text, e.prefix):
 		last.recordText = append(append(last.recordText, '\n'), text...)
 		last.waited = e.waited
@@ -106,10 +117,9 @@ func (s *logLines) readLine() {
 	if s.reader.wrapping != (wrapping{}) {
 		line = s.reader.wrapped
 	}
-	both := slices.Concat(line, text)
-	e.firstLine, e.recordText = both[:len(line)], both[len(line):]
+	e.firstLine, e.recordText = append(e.firstLine, line...), append(e.recordText, text...)
 	e.complete = e.err != nil || s.continues == nil
-	s.queue = append(s.queue, e)
+	s.queue, s.spare = append(s.queue, e), nil
 }
 
 // setLast makes e the last record of its source, which completes the one before.
@@ -122,7 +132,7 @@ func (s *logLines) setLast(source logSource, e *logEntry) {
 		s.last = map[logSource]*logEntry{}
 	}
 	s.last[source] = e
-	if e.firstLineNumber%sweepEvery == 0 { // forget the containers that have gone
+	if s.reader.line%sweepEvery == 0 { // forget the containers that have gone
 		maps.DeleteFunc(s.last, func(_ logSource, old *logEntry) bool { return s.isTooFarBack(old) })
 	}
 }
