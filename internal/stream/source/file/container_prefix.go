@@ -101,7 +101,7 @@ func (w wrapping) cut(line []byte) (prefix linePrefix, text []byte) {
 	return prefix, line[len(m[0]):]
 }
 
-// unwrap returns the whole lines of a text without their prefixes.
+// unwrap returns the whole lines of a text without their prefixes. It omits the remarks of docker compose, which name no container.
 func (w wrapping) unwrap(text []byte) (unwrapped []byte) {
 	l := lineReaderForText(text, len(text))
 	l.wrapping = w
@@ -110,7 +110,7 @@ func (w wrapping) unwrap(text []byte) (unwrapped []byte) {
 		if errors.Is(err, io.EOF) {
 			return unwrapped
 		}
-		if err == nil {
+		if err == nil && (!w.name || l.prefix.container != "") {
 			unwrapped = append(append(unwrapped, line...), '\n')
 		}
 	}

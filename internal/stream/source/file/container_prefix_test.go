@@ -138,6 +138,11 @@ db-1     | 2026-05-14 10:00:04 INFO up
 		rows: []string{podStored + "||sent", podStored + `||{"id":1}`},
 	},
 	{
+		name: "a remark is no header",
+		text: "Attaching to a-1, b-1\na-1  | 2026-05-14 10:00:00 INFO up\n",
+		rows: []string{"2026-05-14T10:00:00Z|INFO|up|a-1"}, bad: []int{1},
+	},
+	{
 		name: "only one prefix comes off",
 		text: podOut + "web-1  | up\n",
 		rows: []string{podStored + "||web-1  | up"},

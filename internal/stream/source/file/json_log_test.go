@@ -21,6 +21,7 @@ func TestPlainLinesAmongJSON(t *testing.T) {
 	}{
 		{"x.log", entry + panicLine + strings.Repeat("\tmain.go:1\n", 20) + entry, JSONL, 2, 21, false},
 		{"x.jsonl", panicLine + entry + entry[:20] + "\n" + "{1 2}\n", JSONL, 1, 3, false},
+		{"x.jsonl", "[INFO] starting\n" + entry, JSONL, 1, 1, false},
 		{"x.jsonl", event + panicLine, JSONL, 1, 1, false},
 		{"x", body + body + panicLine, JSONL, 2, 1, false},
 		{"x.log", timed + entry + entry, JSONL, 2, 1, false},

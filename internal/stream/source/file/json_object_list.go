@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"regexp"
 )
 
 // isNotJSONLines reports whether a JSON text is a list of objects, is pretty-printed or has several objects in its first line,
@@ -13,11 +14,15 @@ func isNotJSONLines(text []byte) bool {
 		var line []byte
 		line, text, _ = bytes.Cut(text, []byte{'\n'})
 		if line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\xEF\xBB\xBF"))); len(line) > 0 && !isCommentOrCodeFence(line) {
-			return line[0] == '[' || line[0] == '{' && (len(line) == 1 || hasConcatenatedObjects(line))
+			beginsList := line[0] == '[' && !bracketedMessage.Match(line)
+			return beginsList || (line[0] == '{' && (len(line) == 1 || hasConcatenatedObjects(line)))
 		}
 	}
 	return false
 }
+
+// bracketedMessage matches a plain line of a log, such as "[INFO] starting".
+var bracketedMessage = regexp.MustCompile(`^\[\w[^\]{"]*\]:? +\S`)
 
 // hasConcatenatedObjects reports whether another object follows the one with which a line begins.
 func hasConcatenatedObjects(line []byte) bool {
