@@ -126,6 +126,8 @@ const (
 
 	CompiledGraphs Capability = 7 // a graph file supplies its optimizer and its loss, and says how its lists and texts are cut
 	BestConstants  Capability = 7 // the constant baseline minimizes the job's loss, also where the mean does not
+
+	RepeatedValues Capability = 7 // anomalies: a value that is unusual for a key stays so when the key's next rows repeat it
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

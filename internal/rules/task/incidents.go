@@ -34,6 +34,17 @@ func HasIncidentIDs(s *tidemill.Spec) bool {
 	return ValueCounts.In(s) && edition.UsualPeaks.In(s.Rules)
 }
 
+// SameCountLayout reports whether the editions of two jobs store the counts of anomalies in the same way, so that one job can continue
+// the other. It is true for jobs of other tasks.
+func SameCountLayout(a, b *tidemill.Spec) bool {
+	for _, c := range []edition.Capability{edition.Incidents, edition.UsualPeaks, edition.RepeatedValues} {
+		if ValueCounts.In(a) && c.In(a.Rules) != c.In(b.Rules) {
+			return false
+		}
+	}
+	return true
+}
+
 // IncidentOutputs returns the columns that describe a scored row's incident (its group of anomalous rows), beginning with the incident's
 // id. They follow the model's other outputs in a topic of predictions. It returns nil if the job has no incidents.
 func IncidentOutputs(s *tidemill.Spec) []arrow.Field {

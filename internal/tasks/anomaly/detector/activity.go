@@ -79,7 +79,7 @@ func (a *activity) load(row []float32, count float64, tick int64) {
 		*x = float64(values[k])
 	}
 	for k, n := range integers {
-		*n = int64(values[activityFloats+2*k])<<timeBits + int64(values[activityFloats+2*k+1])
+		*n = loadInteger(values[activityFloats+2*k:])
 	}
 	// Apply the slow decay (anomalies.memory) that all counts have undergone since the table row was stored.
 	a.recentRowCount *= engine.DecayFactor(tick - engine.DecayTickOf(row))
@@ -94,9 +94,16 @@ func (a *activity) store(row []float32, tick int64) {
 		values[k] = float32(*x)
 	}
 	for k, n := range integers {
-		values[activityFloats+2*k] = float32(*n >> timeBits)
-		values[activityFloats+2*k+1] = float32(*n & (1<<timeBits - 1))
+		storeInteger(values[activityFloats+2*k:], *n)
 	}
+}
+
+// loadInteger and storeInteger convert between an integer and the first two of values; see timeBits.
+func loadInteger(values []float32) int64 { return int64(values[0])<<timeBits + int64(values[1]) }
+
+func storeInteger(values []float32, n int64) {
+	values[0] = float32(n >> timeBits)
+	values[1] = float32(n & (1<<timeBits - 1))
 }
 
 func levelOfCount(rows float64) float64  { return kernel.Log(1 + rows/smoothingRows) }

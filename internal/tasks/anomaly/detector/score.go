@@ -136,6 +136,10 @@ type exampleScratch struct {
 	// median, before standardization.
 	rawScoreByFeature []float64
 
+	// keyOddsByHistogram holds, for each histogram, how many times less likely the example's bin is for its key than for all rows. It is 0
+	// if that is unknown.
+	keyOddsByHistogram []float64
+
 	rangeComparisons    []rangeComparison // how far each number lies outside the range of its earlier values
 	continuesOutlierRun bool              // a number is beyond its range, and its previous value was too
 	hitFullTable        bool              // a table had no space for one of the example's ids
@@ -152,6 +156,7 @@ func newExampleScratch(m *Model) exampleScratch {
 		binProbabilityByHistogram: make([]float64, parts),
 		likelihoodByFeature:       make([]float64, inputs),
 		rawScoreByFeature:         make([]float64, inputs),
+		keyOddsByHistogram:        make([]float64, parts),
 		rangeComparisons:          make([]rangeComparison, m.numericFeatureCount),
 	}
 }
@@ -183,6 +188,7 @@ func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 	}
 	s.computeSubsetSurprise(s.pulledRowIndexes(i, viewTable, look))
 	key := s.lookupKeyCounts(i, look)
+	clear(r.keyOddsByHistogram)
 	if m.learnsRowByRow {
 		s.compareNumbers(i, look)
 	}
@@ -333,7 +339,7 @@ func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureCon
 
 	shape := s.rawScoreScaleFactor * (r.rawScoreByFeature[j] - s.meanRawScoreByFeature[j])
 	fresh := s.rareValueScoreTerm(in, distance)
-	own := s.unusualForKeyTerm(in, key)
+	own := s.unusualForKeyTerm(i, in, key)
 	t := FeatureContribution{Score: shape + fresh + own, Kind: RareCombination}
 	switch {
 	case own > max(shape, fresh, 0):
@@ -390,8 +396,8 @@ func (s *Stepper) rareValueScoreTerm(in *featureInput, distance int) float64 {
 	return max((kernel.Log(odds)+far)/float64(in.histogramCount)-newAbove, 0)
 }
 
-// unusualForKeyTerm returns the score component for a value that is less likely for the example's key than for all rows.
-func (s *Stepper) unusualForKeyTerm(in *featureInput, key *pastCountsOfKey) float64 {
+// unusualForKeyTerm returns the score component for a value that is less likely for the key of example i than for all rows.
+func (s *Stepper) unusualForKeyTerm(i int, in *featureInput, key *pastCountsOfKey) float64 {
 	if key.earlierRowCount <= 0 {
 		return 0
 	}
@@ -402,7 +408,12 @@ func (s *Stepper) unusualForKeyTerm(in *featureInput, key *pastCountsOfKey) floa
 			return 0
 		}
 		novel := max(float64(key.newValueCountByHistogram[p])*key.decayFactor, 1)
-		odds *= (key.earlierRowCount + novel) / (count/s.currentExample.binProbabilityByHistogram[p] + novel)
+		binOdds := (key.earlierRowCount + novel) / (count/s.currentExample.binProbabilityByHistogram[p] + novel)
+		if count > 0 {
+			binOdds = max(binOdds, s.repeatedOdds(i, key.tableRowIndexByHistogram[p]))
+		}
+		s.currentExample.keyOddsByHistogram[p] = binOdds
+		odds *= binOdds
 	}
 	if odds <= math.E {
 		return 0

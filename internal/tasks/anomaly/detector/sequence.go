@@ -123,7 +123,7 @@ func (s *Stepper) countInTables(i int, look []engine.Lookup) {
 				novel[p]++
 			}
 		}
-		s.countRow(keyBinTable, at)
+		s.rememberOdds(i, s.countRow(keyBinTable, at), s.currentExample.keyOddsByHistogram[p])
 	}
 }
 
