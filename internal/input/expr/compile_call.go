@@ -82,7 +82,8 @@ func (b *programBuilder) compileLogFunction(n *Node) typedRegister {
 		return b.compileRegexpMatches(n)
 	}
 	v := b.compileTextOperand(n.Args[0], n.Name)
-	return b.addInstruction(n, VarChar, func(to int) instruction { return mapTextsInstruction(v.reg, to, logtemplate.Of) })
+	template := logtemplate.ForEdition(b.p.rules)
+	return b.addInstruction(n, VarChar, func(to int) instruction { return mapTextsInstruction(v.reg, to, template) })
 }
 
 func (b *programBuilder) compileCall(n *Node) typedRegister {

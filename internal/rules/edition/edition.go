@@ -127,7 +127,10 @@ const (
 	CompiledGraphs Capability = 7 // a graph file supplies its optimizer and its loss, and says how its lists and texts are cut
 	BestConstants  Capability = 7 // the constant baseline minimizes the job's loss, also where the mean does not
 
-	RepeatedValues Capability = 7 // anomalies: a value that is unusual for a key stays so when the key's next rows repeat it
+	RepeatedValues  Capability = 7 // anomalies: a value that is unusual for a key stays so when the key's next rows repeat it
+	ShortBursts     Capability = 7 // anomalies: bursts of a few seconds are found among busy keys
+	SharedIncidents Capability = 7 // anomalies: the rows of many keys that have one surging value form one incident
+	Tracebacks      Capability = 7 // LOG_TEMPLATE keeps the line that names a long traceback's exception
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

@@ -137,8 +137,9 @@ func (l logColumns) chooseTextUse(f arrow.Field, facts autospec.ColumnFacts) (us
 		return asItIs, ""
 	}
 	templates := map[string]bool{}
+	template := logtemplate.ForEdition(l.s.Rules)
 	for text := range l.c.ValueCounts(f) {
-		templates[logtemplate.Of(text)] = true
+		templates[template(text)] = true
 	}
 	switch n := len(templates); {
 	case facts.Values > minProseRows && 5*n > 4*facts.Values:

@@ -34,18 +34,25 @@ const (
 
 // Of returns the template of a message, in time proportional to the message's length. The result is valid UTF-8.
 func Of(message string) string {
+	template, _ := scan(message)
+	return template
+}
+
+// scan returns the template of a message, and reports whether it was cut.
+func scan(message string) (_ string, cut bool) {
 	s := scanner{text: message}
 	for s.at < len(s.text) && s.size < MaxBytes {
 		s.step()
 	}
+	cut = s.at < len(s.text) || s.size > MaxBytes
 	if s.maskEnd == s.size {
 		s.dropRepeatedField()
 	}
 	template := bytes.TrimSuffix(s.out[:min(s.size, MaxBytes)], []byte(" "))
 	if !utf8.Valid(template) {
-		return strings.ToValidUTF8(string(template), "")
+		return strings.ToValidUTF8(string(template), ""), cut
 	}
-	return string(template)
+	return string(template), cut
 }
 
 // scanner holds the state of one call to Of.

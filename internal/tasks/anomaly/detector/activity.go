@@ -32,13 +32,15 @@ const (
 // are split into batches.
 type activity struct {
 	decayedRowCount float64 // number of the substream's rows so far; it decays with the half-life anomalies.memory
-	recentRowCount  float64 // measures the current rate: a count of rows that decays with the time constant recentMillis
 	lastRowMillis   int64   // event time of the newest row; all times are Unix milliseconds
 
 	halfDayStartMillis int64   // event time at which the current 12-hour window (half day) began
-	halfDayPeakLogRate float64 // the highest log rate in the current 12-hour window
-	meanPeakLogRate    float64 // running mean of the highest log rates of the earlier 12-hour windows
 	halfDaysOfHistory  float64 // number of the 12-hour windows that have ended, up to maxHalfDays
+
+	rate            // measured over recentMillis
+	short shortRate // measured over shortMillis; stored only with edition.ShortBursts
+	// sharedRowCount is the part of recentRowCount that has joined the incident of a shared value; see shared_incidents.go.
+	sharedRowCount float64
 
 	// A busy period is a stretch of unusually frequent rows. These fields hold the start time and the row count of the current busy period.
 	// If it grows into a burst, its start time is reported as the start of the burst.
@@ -47,16 +49,30 @@ type activity struct {
 	incident openIncident
 }
 
-// activityLen is the number of values in a row of the table rates that holds an activity.
+// rate holds a substream's current and past rates on one time scale.
+type rate struct {
+	recentRowCount     float64 // measures the current rate: a count of rows that decays exponentially
+	halfDayPeakLogRate float64 // the highest log rate in the current 12-hour window
+	meanPeakLogRate    float64 // running mean of the highest log rates of the earlier 12-hour windows
+}
+
+// endHalfDay adds the peak of the 12-hour window that has ended to the mean of the peaks. The mean then covers halfDays windows.
+func (r *rate) endHalfDay(halfDays float64) {
+	r.meanPeakLogRate += (r.halfDayPeakLogRate - r.meanPeakLogRate) / halfDays
+	r.halfDayPeakLogRate = 0
+}
+
+// activityLen is the number of values in a row of the table rates that holds an activity. With edition.ShortBursts, the row has
+// extraFloats more.
 const activityLen = engine.FadingHead + 1 + activityFloats + 2*activityIntegers
 
-const activityFloats, activityIntegers = 5, 10
+const activityFloats, activityIntegers, extraFloats = 5, 10, 5
 
-// busyPeriodOffset is the offset in an encoded activity at which the fields of the busy period and of the open incident begin. Zeroing the
-// values from this offset on resets the busy period and the incident, and keeps the learned rates.
-const busyPeriodOffset = engine.FadingHead + 1 + activityFloats + 2*2
+// busyPeriodLen is the number of values at the end of an encoded activity that hold the busy period and the open incident. Zeroing them
+// resets the busy period and the incident, and keeps the learned rates.
+const busyPeriodLen = 2 * (activityIntegers - 2)
 
-// storedFields returns pointers to the fields that a table row stores after decayedRowCount, in their stored order.
+// storedFields returns pointers to the fields that a table row stores after decayedRowCount and the extraFields, in their stored order.
 func (a *activity) storedFields() ([activityFloats]*float64, [activityIntegers]*int64) {
 	in := &a.incident
 	return [...]*float64{&a.recentRowCount, &a.halfDayPeakLogRate, &a.meanPeakLogRate, &a.halfDaysOfHistory, &in.usualPeakRowCount},
@@ -64,6 +80,12 @@ func (a *activity) storedFields() ([activityFloats]*float64, [activityIntegers]*
 			&a.lastRowMillis, &a.halfDayStartMillis, &a.busyPeriodStartMillis, &a.busyPeriodRowCount, &in.id, &in.firstRowMillis,
 			&in.lastRowMillis, &in.rowCount, &in.rowCountAtLastAlert, &in.consecutiveNormalRows,
 		}
+}
+
+// extraFields returns pointers to the fields that a longer table row stores directly after decayedRowCount.
+func (a *activity) extraFields() [extraFloats]*float64 {
+	r := &a.short
+	return [...]*float64{&r.recentRowCount, &r.halfDayPeakLogRate, &r.meanPeakLogRate, &r.passedPeakLogRate, &a.sharedRowCount}
 }
 
 // load decodes a row of the table "rates" into a. tick is the current time of the decay clock. count is the value for decayedRowCount,
@@ -75,6 +97,12 @@ func (a *activity) load(row []float32, count float64, tick int64) {
 	}
 	floats, integers := a.storedFields()
 	values := row[engine.FadingHead+1:]
+	if len(row) > activityLen {
+		for k, x := range a.extraFields() {
+			*x = float64(values[k])
+		}
+		values = values[extraFloats:]
+	}
 	for k, x := range floats {
 		*x = float64(values[k])
 	}
@@ -82,7 +110,10 @@ func (a *activity) load(row []float32, count float64, tick int64) {
 		*n = loadInteger(values[activityFloats+2*k:])
 	}
 	// Apply the slow decay (anomalies.memory) that all counts have undergone since the table row was stored.
-	a.recentRowCount *= engine.DecayFactor(tick - engine.DecayTickOf(row))
+	fade := engine.DecayFactor(tick - engine.DecayTickOf(row))
+	a.recentRowCount *= fade
+	a.short.recentRowCount *= fade
+	a.sharedRowCount *= fade
 }
 
 // store encodes the activity into a row of the table "rates". tick is the time of the decay clock from which the counts will decay.
@@ -90,6 +121,12 @@ func (a *activity) store(row []float32, tick int64) {
 	setCount(row, a.decayedRowCount, tick)
 	floats, integers := a.storedFields()
 	values := row[engine.FadingHead+1:]
+	if len(row) > activityLen {
+		for k, x := range a.extraFields() {
+			values[k] = float32(*x)
+		}
+		values = values[extraFloats:]
+	}
 	for k, x := range floats {
 		values[k] = float32(*x)
 	}
@@ -116,6 +153,7 @@ func millisBetween(a, b int64) int64 { return max(a-b, b-a) }
 // If t is at most recentMillis before lastRowMillis, the row is counted as if its time were lastRowMillis. If t is even earlier,
 // lastRowMillis moves back to t. Otherwise one timestamp far in the future would make all further rows look late.
 func (a *activity) count(t int64) {
+	a.short.count(t - a.lastRowMillis)
 	switch {
 	case a.recentRowCount == 0:
 		a.halfDayStartMillis = t
@@ -123,11 +161,13 @@ func (a *activity) count(t int64) {
 		t = a.lastRowMillis
 	case millisBetween(t, a.halfDayStartMillis) > halfDayMillis:
 		a.halfDaysOfHistory = min(a.halfDaysOfHistory+1, maxHalfDays)
-		a.meanPeakLogRate += (a.halfDayPeakLogRate - a.meanPeakLogRate) / a.halfDaysOfHistory
-		a.halfDayStartMillis, a.halfDayPeakLogRate = t, 0
+		a.halfDayStartMillis = t
+		a.endHalfDay(a.halfDaysOfHistory)
+		a.short.endHalfDay(a.halfDaysOfHistory)
 	}
 	fade := kernel.Exp(-min(float64(millisBetween(t, a.lastRowMillis))/recentMillis, 100))
 	a.recentRowCount = 1 + float64(a.recentRowCount*fade)
+	a.sharedRowCount = float64(a.sharedRowCount * fade)
 	a.lastRowMillis = t
 	a.decayedRowCount++
 }
@@ -138,34 +178,47 @@ type newSubstreamPeakRates struct {
 	substreamCount, sumOfPeakLogRates float64
 }
 
-// usualLevel returns the log rate that the substream usually reaches at its busiest. The result is a weighted mean of the substream's past
-// peaks and a prior. The prior is the larger of two estimates: the mean peak of new substreams (peers), and the rate that the substream
-// would have if it kept its earlier share of the whole stream (all).
-func (a *activity) usualLevel(peers *newSubstreamPeakRates, all *activity) float64 {
+// expectedRowCount returns the count of recent rows that the substream would have if it kept its earlier ratio to the other rows of the
+// whole stream (all).
+func (a *activity) expectedRowCount(all *activity) float64 {
 	// tiny prevents a division by zero if no other key or category value has had rows.
 	const tiny = 0.01
 	earlier := max(a.decayedRowCount-a.recentRowCount, 0)
 	othersEarlier := max(all.decayedRowCount-all.recentRowCount-earlier, 0)
 	othersRecent := max(all.recentRowCount-a.recentRowCount, 0)
-	byShare := levelOfCount(earlier * othersRecent / (othersEarlier + tiny))
-
-	prior := max(peers.sumOfPeakLogRates/max(peers.substreamCount, 1), byShare)
-	return (float64(a.halfDaysOfHistory*a.meanPeakLogRate) + float64(priorHalfDays*prior)) / (a.halfDaysOfHistory + priorHalfDays)
+	return earlier * othersRecent / (othersEarlier + tiny)
 }
 
-// raisePeak raises the peak of the current 12-hour window to the log rate level, if level is higher. During the substream's first window,
-// it also adds the rise to peers, the mean peak with which new substreams are compared.
-func (a *activity) raisePeak(level float64, peers *newSubstreamPeakRates) {
+// earlierShare returns the substream's share of those rows of the whole stream (all) that are not recent.
+func (a *activity) earlierShare(all *activity) float64 {
+	earlier := max(a.decayedRowCount-a.recentRowCount, 0)
+	if earlier == 0 {
+		return 0
+	}
+	return earlier / max(all.decayedRowCount-all.recentRowCount, earlier)
+}
+
+// usualLevel returns the log rate that the substream usually reaches at its busiest, on the time scale of its rate r. The result is a
+// weighted mean of the substream's past peaks and a prior. The prior is the larger of two estimates: the mean peak of new substreams
+// (peers), and the count of recent rows that the substream's share of the stream explains (expected).
+func (a *activity) usualLevel(r *rate, peers *newSubstreamPeakRates, expected float64) float64 {
+	prior := max(peers.sumOfPeakLogRates/max(peers.substreamCount, 1), levelOfCount(expected))
+	return (float64(a.halfDaysOfHistory*r.meanPeakLogRate) + float64(priorHalfDays*prior)) / (a.halfDaysOfHistory + priorHalfDays)
+}
+
+// raisePeak raises the peak of the substream's rate r in the current 12-hour window to the log rate level, if level is higher. During the
+// substream's first window, it also adds the rise to peers, the mean peak with which new substreams are compared.
+func (a *activity) raisePeak(r *rate, level float64, peers *newSubstreamPeakRates) {
 	const fade = 1 - 1.0/4096 // the mean peak of new substreams then reflects about the newest 4,096 of them
-	rise := max(level-a.halfDayPeakLogRate, 0)
+	rise := max(level-r.halfDayPeakLogRate, 0)
 	if a.halfDaysOfHistory == 0 {
-		if a.halfDayPeakLogRate == 0 {
+		if r.halfDayPeakLogRate == 0 {
 			peers.substreamCount = float64(peers.substreamCount*fade) + 1
 			peers.sumOfPeakLogRates = float64(peers.sumOfPeakLogRates * fade)
 		}
 		peers.sumOfPeakLogRates += rise
 	}
-	a.halfDayPeakLogRate += rise
+	r.halfDayPeakLogRate += rise
 }
 
 // extendBusyPeriod adds the newest row to the substream's busy period, its current stretch of frequent rows. It starts a new busy period

@@ -51,6 +51,8 @@ type burstState struct {
 	// newSubstreamPeaksByColumn, and older jobs use rateStatsByColumn.
 	newSubstreamPeaksByColumn []newSubstreamPeakRates
 	rateStatsByColumn         []columnRateStats
+	// newSubstreamShortPeaksByColumn is like newSubstreamPeaksByColumn, for the rates over shortMillis. It needs edition.ShortBursts.
+	newSubstreamShortPeaksByColumn []newSubstreamPeakRates
 }
 
 // clock returns the current time of the whole stream, given a new row with event time t. The result is the median of t and the last two
@@ -68,15 +70,20 @@ func (b *burstState) addTime(t int64) {
 }
 
 // isFiner reports whether column c has had more distinct values than column other. If a row is in bursts of several columns, the column
-// with the most distinct values is reported as the cause: for example, the address rather than the status code.
-func (b *burstState) isFiner(c, other int) bool {
-	return c != anyRow &&
-		(other == anyRow || b.newSubstreamPeaksByColumn[c].substreamCount > b.newSubstreamPeaksByColumn[other].substreamCount)
+// with the most distinct values is reported as the cause: for example, the address rather than the status code. The key counts as finer
+// than every category.
+func (s *Stepper) isFiner(c, other int) bool {
+	if s.model.hasKey() && (c == keySubstream || other == keySubstream) {
+		return other != keySubstream
+	}
+	peaks := s.currentBursts().newSubstreamPeaksByColumn
+	return c != anyRow && (other == anyRow || peaks[c].substreamCount > peaks[other].substreamCount)
 }
 
 func (b *burstState) clone() burstState {
 	c := *b
 	c.newSubstreamPeaksByColumn, c.rateStatsByColumn = slices.Clone(b.newSubstreamPeaksByColumn), slices.Clone(b.rateStatsByColumn)
+	c.newSubstreamShortPeaksByColumn = slices.Clone(b.newSubstreamShortPeaksByColumn)
 	return c
 }
 
@@ -91,6 +98,7 @@ type substreamOfRow struct {
 	currentLogRate    float64 // ln(1 + recentRowCount / smoothingRows); 0 if the rate was not checked for a burst
 	usualPeakRowCount float64 // the count of recent rows that the substream usually reaches at its peak
 	burstSurprise     float64 // −ln of the tail probability of the substream's burst; 0 outside a burst
+	inShortBurst      bool    // the rate over shortMillis is a burst
 }
 
 // substreamsOfRow holds the rate statistics of the groups to which the current row belongs: the whole stream, and its key or category
@@ -100,6 +108,9 @@ type substreamsOfRow struct {
 	byColumn    []substreamOfRow // the substreams that are checked for bursts; see anyRow for their order
 	// burstingSubstreamIndex is the index in byColumn of the most specific substream that is in a burst, or -1 if none is.
 	burstingSubstreamIndex int
+	// sharedSubstreamIndex is the index in byColumn of the category value whose incident takes the row from its key or from a finer value,
+	// or -1.
+	sharedSubstreamIndex int
 	// eventMillis is the row's event time. A row without an event time gets the last known time, or else a time computed from the number of
 	// rows so far, so that incidents can still time out.
 	eventMillis  int64
@@ -119,7 +130,7 @@ func (s *Stepper) currentBursts() *burstState {
 // which of them is in a burst.
 func (s *Stepper) loadSubstreams(i int, look []engine.Lookup) {
 	r, state := &s.currentSubstreams, s.currentBursts()
-	r.burstingSubstreamIndex = -1
+	r.burstingSubstreamIndex, r.sharedSubstreamIndex = -1, -1
 	r.eventMillis, r.hasEventTime = s.eventTime(i)
 	switch {
 	case r.hasEventTime:
@@ -141,8 +152,12 @@ func (s *Stepper) loadSubstreams(i int, look []engine.Lookup) {
 		if substream.tableRow != nil && r.hasEventTime && !holdsRowsWithoutKey {
 			substream.compareWithUsualPeak(&state.newSubstreamPeaksByColumn[c], &r.wholeStream.activity)
 		}
+		if substream.currentLogRate > 0 && s.model.findsShortBursts {
+			substream.compareWithUsualShortPeak(&state.newSubstreamShortPeaksByColumn[c], &r.wholeStream.activity)
+		}
 		substream.endQuietIncident(r.eventMillis, s.model.spec.Anomalies.Alerts)
-		if substream.burstSurprise > 0 && (r.burstingSubstreamIndex < 0 || state.isFiner(c, r.burstingSubstreamIndex)) {
+		isScored := !s.model.hasKey() || c == keySubstream
+		if isScored && substream.burstSurprise > 0 && (r.burstingSubstreamIndex < 0 || s.isFiner(c, r.burstingSubstreamIndex)) {
 			r.burstingSubstreamIndex = c
 		}
 	}
@@ -171,7 +186,7 @@ func (s *Stepper) loadSubstream(into *substreamOfRow, id uint64, at int32, t int
 }
 
 func (s *substreamOfRow) compareWithUsualPeak(peers *newSubstreamPeakRates, all *activity) {
-	usual := s.usualLevel(peers, all)
+	usual := s.usualLevel(&s.rate, peers, s.expectedRowCount(all))
 	s.currentLogRate, s.usualPeakRowCount = levelOfCount(s.recentRowCount), countOfLevel(usual)
 	s.burstSurprise = float64(burstSlope * max(s.currentLogRate-usual-ordinaryExcess, 0))
 	s.extendBusyPeriod(s.usualPeakRowCount)
@@ -181,16 +196,23 @@ func (s *substreamOfRow) compareWithUsualPeak(peers *newSubstreamPeakRates, all 
 // groups of rows, so an attack from one address does not also appear as a burst of all failed logins.
 func (s *Stepper) storeSubstreams() {
 	r, state := &s.currentSubstreams, s.currentBursts()
+	owner := r.burstingSubstreamIndex
+	if r.sharedSubstreamIndex >= 0 {
+		owner = r.sharedSubstreamIndex
+	}
 	if r.wholeStream.tableRow != nil {
 		r.wholeStream.store(r.wholeStream.tableRow, s.state.decayTick)
 	}
 	for c := range r.byColumn {
 		substream := &r.byColumn[c]
-		if substream.tableRow == nil || (r.burstingSubstreamIndex >= 0 && state.isFiner(r.burstingSubstreamIndex, c)) {
+		if substream.tableRow == nil || (owner >= 0 && s.isFiner(owner, c)) {
 			continue
 		}
 		if substream.currentLogRate > 0 {
-			substream.raisePeak(substream.currentLogRate, &state.newSubstreamPeaksByColumn[c])
+			substream.raisePeak(&substream.rate, substream.currentLogRate, &state.newSubstreamPeaksByColumn[c])
+			if s.model.findsShortBursts {
+				substream.raiseShortPeak(&state.newSubstreamShortPeaksByColumn[c])
+			}
 		}
 		substream.store(substream.tableRow, s.state.decayTick)
 	}
@@ -241,11 +263,20 @@ func (s *Stepper) addSubstreamScore(i, c int, term float64) {
 
 // assignIncident adds example i to an incident, and returns its membership. The incident belongs to the example's key, to one of its
 // category values, or to the whole stream. The example joins if it is unusual, or if it is in a burst that already has an incident.
-// Otherwise the result is zero. largest is the index of the example's largest score component.
-func (s *Stepper) assignIncident(i, largest int) incidentMembership {
+// Otherwise the result is zero. largest is the index of the example's largest score component, and tailOfValues is its tail probability
+// without bursts.
+func (s *Stepper) assignIncident(i, largest int, tailOfValues float64, look []engine.Lookup) incidentMembership {
 	r := &s.currentSubstreams
 	c := r.burstingSubstreamIndex
 	unusual := IsWithinBudget(s.model.spec, s.tailProbabilities[i])
+	isRequest := !s.stateChanged && s.ratesOfScoredRows == nil
+	s.shareRow(i, largest, unusual, look)
+	switch {
+	case r.sharedSubstreamIndex >= 0:
+		c = r.sharedSubstreamIndex
+	case c >= 0 && r.byColumn[c].isMostlyShared() && !isRequest: // the burst already has an incident elsewhere
+		c, unusual = -1, IsWithinBudget(s.model.spec, tailOfValues)
+	}
 	if !unusual && (c < 0 || r.byColumn[c].incident.id == 0) {
 		return incidentMembership{}
 	}
@@ -263,7 +294,6 @@ func (s *Stepper) assignIncident(i, largest int) incidentMembership {
 	// Normally only a few rows of an incident are alerts. In two cases, every unusual row is an alert. The first is a prediction request,
 	// whose client may not have seen the earlier alerts. The second is a row without an event time, which may be unrelated to the earlier
 	// rows.
-	isRequest := !s.stateChanged && s.ratesOfScoredRows == nil
 	if isRequest || !r.hasEventTime {
 		member.isAlert = unusual
 	}

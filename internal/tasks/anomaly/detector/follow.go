@@ -31,7 +31,7 @@ func (s *Stepper) Follow(earlier engine.Stepper) {
 	}
 	e, _ := earlier.(*Stepper)
 	if e != nil && e.ratesOfScoredRows != nil &&
-		e.model.usesPeakRateRules == s.model.usesPeakRateRules &&
+		e.ratesOfScoredRows.tableRowLen == s.model.tableRowLen(s.model.rateTableIndex) &&
 		len(e.model.scoreIndexBySubstream) == len(s.model.scoreIndexBySubstream) {
 		s.ratesOfScoredRows = e.ratesOfScoredRows
 		return
@@ -42,7 +42,7 @@ func (s *Stepper) Follow(earlier engine.Stepper) {
 	}
 	s.ratesOfScoredRows.floatsCopiedFromModel = rateRowLen
 	if s.model.usesPeakRateRules {
-		s.ratesOfScoredRows.floatsCopiedFromModel = busyPeriodOffset
+		s.ratesOfScoredRows.floatsCopiedFromModel = s.ratesOfScoredRows.tableRowLen - busyPeriodLen
 	}
 }
 

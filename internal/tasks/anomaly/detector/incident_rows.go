@@ -48,7 +48,7 @@ func (e *AlertExplainer) IncidentRows() (all []incident.Row) {
 		}
 		if member.isAlert {
 			r.Key = e.describeValue(s.model.scoreIndexBySubstream[member.substreamIndex], i)
-			r.Why = DescribeReasons(e.AppendReasonsJSON(nil, i), r.Key)
+			r.Why = DescribeReasons(e.AppendReasonsJSON(nil, i), e.Key(i))
 		}
 		if member.isAlert || member.rowCount-member.rowCountAtLastAlert < linesPerAlert {
 			r.Line = e.line(i)

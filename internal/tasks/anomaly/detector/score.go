@@ -208,9 +208,10 @@ func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 			s.addTimeSeriesScore(i)
 		}
 		s.loadSubstreams(i, look)
+		tailOfValues := s.tailProbabilities[i]
 		s.addBurstTerm(i)
 		score, largest = sumOfTerms(terms)
-		s.incidentByExample[i] = s.assignIncident(i, largest)
+		s.incidentByExample[i] = s.assignIncident(i, largest, tailOfValues, look)
 		inIncident = s.incidentByExample[i].id != 0
 	case m.learnsRowByRow:
 		s.burstByExample[i] = s.findBurst(i, look)

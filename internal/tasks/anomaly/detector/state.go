@@ -100,6 +100,9 @@ func newState(m *Model) *state {
 	} else {
 		s.bursts.rateStatsByColumn = make([]columnRateStats, len(m.scoreIndexBySubstream))
 	}
+	if m.findsShortBursts {
+		s.bursts.newSubstreamShortPeaksByColumn = make([]newSubstreamPeakRates, len(m.scoreIndexBySubstream))
+	}
 	if m.treatsNumbersAsTimeSeries {
 		s.timeSeries = make([]timeSeriesStats, m.numericFeatureCount)
 	}

@@ -15,9 +15,10 @@ import (
 
 // The first byte of an encoded state.
 const (
-	batchFormat    = 1
-	sequenceFormat = 2 // the format of jobs with edition.Incidents
-	peakFormat     = 3 // the format of jobs with edition.UsualPeaks
+	batchFormat     = 1
+	sequenceFormat  = 2 // the format of jobs with edition.Incidents
+	peakFormat      = 3 // the format of jobs with edition.UsualPeaks
+	shortPeakFormat = 4 // the format of jobs with edition.ShortBursts
 )
 
 // missingStep is the quantized value of a missing number.
@@ -127,6 +128,8 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 
 func (s *state) format() byte {
 	switch {
+	case s.model.findsShortBursts:
+		return shortPeakFormat
 	case s.model.usesPeakRateRules:
 		return peakFormat
 	case s.model.learnsRowByRow:
@@ -154,9 +157,11 @@ func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
 			f(&n.recentDistinctValues[i], true)
 		}
 	}
-	for c := range s.bursts.newSubstreamPeaksByColumn {
-		f(&s.bursts.newSubstreamPeaksByColumn[c].substreamCount, false)
-		f(&s.bursts.newSubstreamPeaksByColumn[c].sumOfPeakLogRates, false)
+	for _, peaks := range [...][]newSubstreamPeakRates{s.bursts.newSubstreamPeaksByColumn, s.bursts.newSubstreamShortPeaksByColumn} {
+		for c := range peaks {
+			f(&peaks[c].substreamCount, false)
+			f(&peaks[c].sumOfPeakLogRates, false)
+		}
 	}
 	for k := range s.timeSeries {
 		m := &s.timeSeries[k]
