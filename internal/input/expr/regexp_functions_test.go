@@ -88,6 +88,19 @@ func TestMistakesInPatterns(t *testing.T) {
 	}
 }
 
+func TestTemplateOfATracebackFollowsTheEdition(t *testing.T) {
+	rows := batch([]row{{"s": "failed\n" + strings.Repeat("  in a function\n", 30) + "KeyError"}})
+	for rules, want := range map[int]bool{tidemill.RulesGraphs: false, tidemill.RulesNow: true} {
+		p, err := compileWithRules("LOG_TEMPLATE(s)", rules)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := columnOf(t, p.NewEvaluator(), rows); strings.Contains(value(got, 0).(string), "KeyError") != want {
+			t.Errorf("edition %d gives %q", rules, value(got, 0))
+		}
+	}
+}
+
 func TestLogFunctionsNeedTheirEdition(t *testing.T) {
 	for _, text := range []string{"REGEXP_MATCHES(s, 'a')", "REGEXP_EXTRACT(s, 'a')", "LOG_TEMPLATE(s)"} {
 		if _, err := compileWithRules(text, tidemill.RulesRequests); err == nil || !strings.Contains(err.Error(), "needs rules: 5, and the job has rules: 4") {

@@ -39,8 +39,10 @@ func exceptionLine(lines string) (exception string) {
 	for line := range strings.Lines(lines) {
 		switch {
 		case strings.TrimSpace(line) == "":
+		case isSpace(line[0]) && !hasFrames:
+			exception, hasFrames, followsFrame = "", true, true
 		case isSpace(line[0]):
-			hasFrames, followsFrame = true, true
+			followsFrame = true
 		case followsFrame, !hasFrames:
 			exception, followsFrame = line, false
 		}

@@ -39,8 +39,9 @@ type activity struct {
 
 	rate            // measured over recentMillis
 	short shortRate // measured over shortMillis; stored only with edition.ShortBursts
-	// sharedRowCount is the part of recentRowCount that has joined the incident of a shared value; see shared_incidents.go.
-	sharedRowCount float64
+	// These parts of recentRowCount serve shared_incidents.go. They count the rows that have joined the incident of a shared value, and the
+	// rows whose key, or another finer substream, was above its usual peak.
+	sharedRowCount, raisedRowCount float64
 
 	// A busy period is a stretch of unusually frequent rows. These fields hold the start time and the row count of the current busy period.
 	// If it grows into a burst, its start time is reported as the start of the burst.
@@ -66,7 +67,7 @@ func (r *rate) endHalfDay(halfDays float64) {
 // extraFloats more.
 const activityLen = engine.FadingHead + 1 + activityFloats + 2*activityIntegers
 
-const activityFloats, activityIntegers, extraFloats = 5, 10, 5
+const activityFloats, activityIntegers, extraFloats = 5, 10, 6
 
 // busyPeriodLen is the number of values at the end of an encoded activity that hold the busy period and the open incident. Zeroing them
 // resets the busy period and the incident, and keeps the learned rates.
@@ -85,7 +86,7 @@ func (a *activity) storedFields() ([activityFloats]*float64, [activityIntegers]*
 // extraFields returns pointers to the fields that a longer table row stores directly after decayedRowCount.
 func (a *activity) extraFields() [extraFloats]*float64 {
 	r := &a.short
-	return [...]*float64{&r.recentRowCount, &r.halfDayPeakLogRate, &r.meanPeakLogRate, &r.passedPeakLogRate, &a.sharedRowCount}
+	return [...]*float64{&r.recentRowCount, &r.halfDayPeakLogRate, &r.meanPeakLogRate, &r.passedPeakLogRate, &a.sharedRowCount, &a.raisedRowCount}
 }
 
 // load decodes a row of the table "rates" into a. tick is the current time of the decay clock. count is the value for decayedRowCount,
@@ -114,6 +115,7 @@ func (a *activity) load(row []float32, count float64, tick int64) {
 	a.recentRowCount *= fade
 	a.short.recentRowCount *= fade
 	a.sharedRowCount *= fade
+	a.raisedRowCount *= fade
 }
 
 // store encodes the activity into a row of the table "rates". tick is the time of the decay clock from which the counts will decay.
@@ -168,6 +170,7 @@ func (a *activity) count(t int64) {
 	fade := kernel.Exp(-min(float64(millisBetween(t, a.lastRowMillis))/recentMillis, 100))
 	a.recentRowCount = 1 + float64(a.recentRowCount*fade)
 	a.sharedRowCount = float64(a.sharedRowCount * fade)
+	a.raisedRowCount = float64(a.raisedRowCount * fade)
 	a.lastRowMillis = t
 	a.decayedRowCount++
 }

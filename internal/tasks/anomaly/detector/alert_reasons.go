@@ -115,6 +115,9 @@ type AlertReason struct {
 // maxReasons is the largest number of reasons that are reported for one row.
 const maxReasons = 3
 
+// minorReason is the share of a row's largest score component below which a component is not among the row's main reasons.
+const minorReason = 0.25
+
 // AlertExplainer describes why the rows of a batch got their scores. It combines the score components that a Stepper has computed with
 // the input values behind them. It reads the Stepper's buffers, so it is valid only until that Stepper gets its next batch.
 type AlertExplainer struct {
@@ -216,7 +219,6 @@ func (e *AlertExplainer) Key(i int) string {
 // DescribeReasons turns a value of the output column "why" into a sentence with its main reasons, such as: country "br" is unusual
 // for user "u114". key describes the row's key, or is empty.
 func DescribeReasons(why []byte, key string) string {
-	const minor = 0.25 // reasons below this share of the largest are left out
 	var reasons []AlertReason
 	if json.Unmarshal(why, &reasons) != nil {
 		return string(why)
@@ -226,7 +228,7 @@ func DescribeReasons(why []byte, key string) string {
 		var subjects []string
 		for _, r := range reasons {
 			switch {
-			case r.Reason != kind || r.Contribution < minor*reasons[0].Contribution:
+			case r.Reason != kind || r.Contribution < minorReason*reasons[0].Contribution:
 			case r.Part == ratePart:
 				subjects = append(subjects, "the stream")
 			default:

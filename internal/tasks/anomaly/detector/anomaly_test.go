@@ -36,6 +36,9 @@ type trainer struct {
 	learned engine.Learned
 	tables  []map[uint64][]float32
 	most    int // number of rows at which a table is full; 0 for no limit
+	// These lists have an entry for each row that was trained.
+	scores  []float32
+	members []incidentMembership
 }
 
 // newTrainer returns the trainer of a job from before edition.Incidents.
@@ -117,6 +120,8 @@ func (r *trainer) train(t testing.TB, rows []login) (alerts int) {
 	for batch := range slices.Chunk(rows, 64) {
 		in, look, p := r.pull(batch, false)
 		result := r.step.Step(in, look, p)
+		r.scores = append(r.scores, result.Predictions...)
+		r.members = append(r.members, r.step.incidentByExample...)
 		for i, alert := range result.Losses {
 			alerts += int(alert)
 			sum := 0.0
@@ -279,6 +284,8 @@ func FuzzState(f *testing.F) { fuzzState(f, newTrainer(f)) }
 func FuzzSequenceState(f *testing.F) { fuzzState(f, newTrainerOfEdition(f, edition.Incidents, 100)) }
 
 func FuzzPeakState(f *testing.F) { fuzzState(f, newTrainerOfEdition(f, edition.UsualPeaks, 100)) }
+
+func FuzzShortPeakState(f *testing.F) { fuzzState(f, newTrainerOfEdition(f, edition.ShortBursts, 100)) }
 
 func fuzzState(f *testing.F, r *trainer) {
 	f.Helper()

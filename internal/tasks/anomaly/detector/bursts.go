@@ -8,7 +8,8 @@ import (
 )
 
 // This file checks whether a row is part of a burst, a sudden rise in the rate of rows. With edition.UsualPeaks, a job with a key watches
-// only the rate of each key. A job without a key watches the rate of each category value and the rate of the whole stream.
+// only the rate of each key. A job without a key watches the rate of each category value and the rate of the whole stream. With
+// edition.SharedIncidents, a job with a key counts the rates of category values too, but only to group incidents.
 
 // docs/design/anomalies.md has the measurements behind these constants.
 const (
@@ -193,7 +194,8 @@ func (s *substreamOfRow) compareWithUsualPeak(peers *newSubstreamPeakRates, all 
 }
 
 // storeSubstreams writes the rates that the current row has updated back to the table. A row of a burst is not counted in less specific
-// groups of rows, so an attack from one address does not also appear as a burst of all failed logins.
+// groups of rows, so an attack from one address does not also appear as a burst of all failed logins. A row that has joined the
+// incident of a shared value is counted for that value, and not in less specific groups.
 func (s *Stepper) storeSubstreams() {
 	r, state := &s.currentSubstreams, s.currentBursts()
 	owner := r.burstingSubstreamIndex
@@ -275,7 +277,8 @@ func (s *Stepper) assignIncident(i, largest int, tailOfValues float64, look []en
 	case r.sharedSubstreamIndex >= 0:
 		c = r.sharedSubstreamIndex
 	case c >= 0 && r.byColumn[c].isMostlyShared() && !isRequest: // the burst already has an incident elsewhere
-		c, unusual = -1, IsWithinBudget(s.model.spec, tailOfValues)
+		c, r.burstingSubstreamIndex = -1, -1
+		unusual = IsWithinBudget(s.model.spec, tailOfValues)
 	}
 	if !unusual && (c < 0 || r.byColumn[c].incident.id == 0) {
 		return incidentMembership{}

@@ -10,6 +10,8 @@
 //     its key's earlier values (ranges.go), and a row in a burst scores higher (edition5_*.go).
 //   - With edition.UsualPeaks (edition 6), a simpler rule finds bursts (activity.go, bursts.go), and time series have a rule of their own
 //     (metrics.go). A row is an alert if it opens an incident or doubles the incident's number of rows (open_incident.go).
+//     Edition 7 adds to these rules: bursts of a few seconds (short_bursts.go), one incident for many keys (shared_incidents.go), and
+//     unusual values that a key repeats (repeated_values.go).
 //
 // # Scores
 //

@@ -10,28 +10,37 @@ const (
 	surgeFactor = 8
 	// A value is shared if it has more than sharedFactor times as many recent rows as the row's own key can have given it.
 	sharedFactor = 2.5
+	// A value explains the bursts of keys if more than raisedShare of its recent rows are from keys above their usual peaks.
+	raisedShare = 0.45
 )
 
 // shareRow sets sharedSubstreamIndex if example i has a surging value in common with other keys. In a job without a key, the finest value
 // that is in a burst takes the key's place. largest is the index of the example's largest score component.
 func (s *Stepper) shareRow(i, largest int, unusual bool, look []engine.Lookup) {
+	if !s.model.sharesIncidents {
+		return
+	}
+	s.countRaisedRow()
 	r := &s.currentSubstreams
 	source := r.burstingSubstreamIndex
 	if s.hasKey(i) {
 		source = keySubstream
 	}
-	if !s.model.sharesIncidents || source < 0 {
+	if source < 0 {
 		return
 	}
-	key := &r.byColumn[source]
+	key, terms := &r.byColumn[source], s.FeatureContributions(i)
 	for c, term := range s.model.scoreIndexBySubstream {
 		value := &r.byColumn[c]
-		// A value that has no incident yet must explain the row. Otherwise any value that surges would group unrelated unusual rows.
-		explainsRow := r.burstingSubstreamIndex >= 0 || (unusual && term == largest)
-		if value.incident.id == 0 && !explainsRow {
+		if !s.isFiner(source, c) || !value.surges(&r.wholeStream.activity) {
 			continue
 		}
-		if !s.isFiner(source, c) || !value.surges(&r.wholeStream.activity) {
+		// The value must explain the row. Otherwise a harmless new value, such as a release's number, would take in unrelated attacks.
+		isReason := unusual && terms[term].Score >= minorReason*terms[largest].Score
+		raisesKeys := value.raisedRowCount > raisedShare*value.recentRowCount
+		explainsBurst := raisesKeys && r.burstingSubstreamIndex >= 0
+		continuesIncident := (raisesKeys || value.burstSurprise > 0) && !unusual && value.incident.id != 0
+		if !isReason && !explainsBurst && !continuesIncident {
 			continue
 		}
 		keyRowsWithValue := key.recentRowCount
@@ -45,6 +54,22 @@ func (s *Stepper) shareRow(i, largest int, unusual bool, look []engine.Lookup) {
 	}
 	if r.sharedSubstreamIndex >= 0 {
 		key.sharedRowCount++
+	}
+}
+
+// countRaisedRow adds the current row to raisedRowCount in each substream that is coarser than one that is above its usual peak.
+func (s *Stepper) countRaisedRow() {
+	all, finest := s.currentSubstreams.byColumn, anyRow
+	for c := range all {
+		isRaised := all[c].currentLogRate > 0 && all[c].recentRowCount > all[c].usualPeakRowCount
+		if isRaised && s.isFiner(c, finest) && (!s.model.hasKey() || c == keySubstream) {
+			finest = c
+		}
+	}
+	for c := range all {
+		if s.isFiner(finest, c) {
+			all[c].raisedRowCount++
+		}
 	}
 }
 

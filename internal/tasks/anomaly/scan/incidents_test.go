@@ -66,6 +66,31 @@ func TestEarlierBurstsHideNoLaterOnes(t *testing.T) {
 	}
 }
 
+// The addresses are finer than the result, and each of them is in a burst too.
+func TestOutageIsNamedAfterItsSharedValue(t *testing.T) {
+	t.Parallel()
+	rng := rand.New(rand.NewPCG(7, 7))
+	log := ordinary(rng, 3000, time.Minute)
+	from := log[2500].at
+	for range 900 {
+		e := log[rng.IntN(2500)]
+		e.at, e.result, e.planted = from+time.Duration(rng.Int64N(int64(10*time.Minute))), "timeout", true
+		log = append(log, e)
+	}
+	slices.SortStableFunc(log, func(a, b event) int { return int(a.at - b.at) })
+	for _, by := range []string{byUser, withAll} {
+		scores, c := scanLog(t, job(by, ""), log, large)
+		found, _ := alerts(log, scores)
+		all := burstsOf(c)
+		if len(found) > 13 || len(all) != 1 || all[0].Key != `result "timeout"` || all[0].Rows < 890 || strings.Contains(all[0].Why, "for result") {
+			t.Errorf("%q: %d alerts, and the bursts %+v", by, len(found), all)
+		}
+		if parts, _ := scanLog(t, job(by, ""), log, func() int { return 1 + rng.IntN(100) }); !slices.Equal(parts, scores) {
+			t.Errorf("%q: other batches give other scores", by)
+		}
+	}
+}
+
 func TestBurstThresholdFollowsTheBudget(t *testing.T) {
 	t.Parallel()
 	log := withAttack(ordinary(rand.New(rand.NewPCG(3, 3)), 900, 20*time.Minute), 800, 100, time.Second, "u3", "a3-0")
