@@ -82,8 +82,16 @@ func (b *programBuilder) compileLogFunction(n *Node) typedRegister {
 		return b.compileRegexpMatches(n)
 	}
 	v := b.compileTextOperand(n.Args[0], n.Name)
-	template := logtemplate.ForEdition(b.p.rules)
+	template := LogTemplateFunction(b.p.rules)
 	return b.addInstruction(n, VarChar, func(to int) instruction { return mapTextsInstruction(v.reg, to, template) })
+}
+
+// LogTemplateFunction returns the function that LOG_TEMPLATE computes in an edition.
+func LogTemplateFunction(rules int) func(message string) string {
+	if edition.Tracebacks.In(rules) {
+		return logtemplate.WithException
+	}
+	return logtemplate.Of
 }
 
 func (b *programBuilder) compileCall(n *Node) typedRegister {

@@ -16,7 +16,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/rules/edition"
-	"github.com/tidemill/tidemill/internal/text/logtemplate"
 )
 
 // This file infers the use of the columns that logs have: messages, addresses, status codes, and ids of processes and connections.
@@ -137,7 +136,7 @@ func (l logColumns) chooseTextUse(f arrow.Field, facts autospec.ColumnFacts) (us
 		return asItIs, ""
 	}
 	templates := map[string]bool{}
-	template := logtemplate.ForEdition(l.s.Rules)
+	template := expr.LogTemplateFunction(l.s.Rules)
 	for text := range l.c.ValueCounts(f) {
 		templates[template(text)] = true
 	}

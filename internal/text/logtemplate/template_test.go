@@ -137,7 +137,7 @@ func FuzzOf(f *testing.F) {
 		if len(got) > logtemplate.MaxBytes || !utf8.ValidString(got) || strings.ContainsAny(got, "\n\t") {
 			t.Errorf("%q gives %q", message, got)
 		}
-		if long := withTracebacks(strings.Repeat(message+"\n", 50)); len(long) > logtemplate.MaxBytes || !utf8.ValidString(long) {
+		if long := logtemplate.WithException(strings.Repeat(message+"\n", 50)); len(long) > logtemplate.MaxBytes || !utf8.ValidString(long) {
 			t.Errorf("many lines of %q give %q", message, long)
 		}
 		if indented := logtemplate.Of(" " + message); indented != got {

@@ -1,25 +1,13 @@
 package logtemplate
 
-import (
-	"strings"
-
-	"github.com/tidemill/tidemill/internal/rules/edition"
-)
+import "strings"
 
 // maxLineBytes limits the first line and the exception's line in the template of a traceback, so that neither displaces the other.
 const maxLineBytes = 96
 
-// ForEdition returns the function that computes templates in an edition of the rules.
-func ForEdition(rules int) func(message string) string {
-	if edition.Tracebacks.In(rules) {
-		return ofTraceback
-	}
-	return Of
-}
-
-// ofTraceback is like Of, but keeps the end of a traceback in a template that must be cut. The line that names the exception then follows
+// WithException is like Of, but keeps the end of a traceback in a template that must be cut. The line that names the exception then follows
 // the message's first line.
-func ofTraceback(message string) string {
+func WithException(message string) string {
 	template, cut := scan(message)
 	if !cut {
 		return template

@@ -5,11 +5,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/logtemplate"
 )
-
-var withTracebacks = logtemplate.ForEdition(edition.Tracebacks.Since())
 
 func TestTemplateKeepsTheException(t *testing.T) {
 	python := "Traceback (most recent call last):\n" + strings.Repeat("  File \"/srv/a.py\", line 7, in handle\n    return next(request)\n", 9)
@@ -24,16 +21,13 @@ func TestTemplateKeepsTheException(t *testing.T) {
 		"a long first line": {"x" + strings.Repeat("é", 300) + "\n" + python + "KeyError", "x" + strings.Repeat("é", 47) + " KeyError Traceback"},
 		"a long exception":  {"failed\n" + python + strings.Repeat("x", 300), "failed " + strings.Repeat("x", 96) + " Traceback"},
 	} {
-		got := withTracebacks(c.message)
+		got := logtemplate.WithException(c.message)
 		if !strings.HasPrefix(got, c.want) || len(got) > logtemplate.MaxBytes || !utf8.ValidString(got) {
 			t.Errorf("%s: got %q, want it to begin with %q", name, got, c.want)
 		}
-		if old := logtemplate.ForEdition(edition.UsualPeaks.Since())(c.message); old != logtemplate.Of(c.message) || old == got {
-			t.Errorf("%s: edition 6 gives %q", name, old)
-		}
 	}
 	for _, message := range []string{"failed\n  in main\nKeyError", strings.Repeat("one long line ", 40), "failed\nNoCause\n" + java} {
-		if got, want := withTracebacks(message), logtemplate.Of(message); got != want {
+		if got, want := logtemplate.WithException(message), logtemplate.Of(message); got != want {
 			t.Errorf("got %q, want the unchanged %q", got, want)
 		}
 	}
