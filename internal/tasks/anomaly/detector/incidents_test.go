@@ -84,6 +84,26 @@ func TestShortBurstsAmongBusyKeys(t *testing.T) {
 	}
 }
 
+// Each attack has the values of the earlier ones, which still count as recent.
+func TestAttacksInTurnAreSeparateIncidents(t *testing.T) {
+	t.Parallel()
+	rows := usual(rand.New(rand.NewPCG(7, 2)), 0, time.Minute, 0, 3100)
+	for k := range 10 {
+		rows = append(rows, run(3000*time.Minute+time.Duration(k)*90*time.Second, time.Second/4, firstStranger+k, plantedCountry, 80)...)
+	}
+	if o := outcomeOf(t, edition.SharedIncidents, inTimeOrder(rows), isStranger); len(o.alertsByUser) != 10 || len(o.rowsByIncident) < 10 {
+		t.Errorf("the attacks have the alerts %v and the incidents %v", o.alertsByUser, o.rowsByIncident)
+	}
+}
+
+func TestSteadyBusyKeyIsInNoShortBurst(t *testing.T) {
+	t.Parallel()
+	rows := inTimeOrder(usual(rand.New(rand.NewPCG(7, 3)), 0, time.Second, 0, 600), run(0, time.Second/8, firstStranger, 1, 4800))
+	if o := outcomeOf(t, edition.ShortBursts, rows, isStranger); o.largest > 5 {
+		t.Errorf("a key with most rows has the incidents %v", o.rowsByIncident)
+	}
+}
+
 func TestRegularBatchesAreOneShortBurst(t *testing.T) {
 	t.Parallel()
 	rows := usual(rand.New(rand.NewPCG(8, 1)), 0, time.Second, 0, 6000)
@@ -114,6 +134,7 @@ func TestOutageOfManyKeysIsOneIncident(t *testing.T) {
 	}{
 		"all keys":   {time.Minute, 15 * time.Second, 40, 40},
 		"a few keys": {time.Minute, 5 * time.Second, 6, 100},
+		"a flood":    {30 * time.Second, 2 * time.Second, 40, 150},
 		"slow":       {time.Minute, 4 * time.Minute, 40, 15},
 		"busy keys":  {time.Second, 2 * time.Second, 40, 80},
 	} {
