@@ -18,7 +18,7 @@ const (
 	// row of the substream, not at a fixed time of day.
 	halfDayMillis = dayMillis / 2
 	// A substream's usual peak rate is the mean of its peak rates in about the last maxHalfDays 12-hour windows. The mean includes a prior
-	// that weighs as much as priorHalfDays windows, so it is defined even for a new substream; see usualLevel.
+	// that weighs as much as priorHalfDays windows, so it is defined even for a new substream; see usualPeakLogRate.
 	maxHalfDays, priorHalfDays = 60, 2
 )
 
@@ -145,8 +145,8 @@ func storeInteger(values []float32, n int64) {
 	values[1] = float32(n & (1<<timeBits - 1))
 }
 
-func levelOfCount(rows float64) float64  { return kernel.Log(1 + rows/smoothingRows) }
-func countOfLevel(level float64) float64 { return smoothingRows * (kernel.Exp(level) - 1) }
+func logRateOfCount(rows float64) float64    { return kernel.Log(1 + rows/smoothingRows) }
+func countOfLogRate(logRate float64) float64 { return smoothingRows * (kernel.Exp(logRate) - 1) }
 
 func millisBetween(a, b int64) int64 { return max(a-b, b-a) }
 
@@ -201,19 +201,19 @@ func (a *activity) earlierShare(all *activity) float64 {
 	return earlier / max(all.decayedRowCount-all.recentRowCount, earlier)
 }
 
-// usualLevel returns the log rate that the substream usually reaches at its busiest, on the time scale of its rate r. The result is a
+// usualPeakLogRate returns the log rate that the substream usually reaches at its busiest, on the time scale of its rate r. The result is a
 // weighted mean of the substream's past peaks and a prior. The prior is the larger of two estimates: the mean peak of new substreams
 // (peers), and the count of recent rows that the substream's share of the stream explains (expected).
-func (a *activity) usualLevel(r *rate, peers *newSubstreamPeakRates, expected float64) float64 {
-	prior := max(peers.sumOfPeakLogRates/max(peers.substreamCount, 1), levelOfCount(expected))
+func (a *activity) usualPeakLogRate(r *rate, peers *newSubstreamPeakRates, expected float64) float64 {
+	prior := max(peers.sumOfPeakLogRates/max(peers.substreamCount, 1), logRateOfCount(expected))
 	return (float64(a.halfDaysOfHistory*r.meanPeakLogRate) + float64(priorHalfDays*prior)) / (a.halfDaysOfHistory + priorHalfDays)
 }
 
-// raisePeak raises the peak of the substream's rate r in the current 12-hour window to the log rate level, if level is higher. During the
+// raisePeak raises the peak of the substream's rate r in the current 12-hour window to logRate, if that is higher. During the
 // substream's first window, it also adds the rise to peers, the mean peak with which new substreams are compared.
-func (a *activity) raisePeak(r *rate, level float64, peers *newSubstreamPeakRates) {
+func (a *activity) raisePeak(r *rate, logRate float64, peers *newSubstreamPeakRates) {
 	const fade = 1 - 1.0/4096 // the mean peak of new substreams then reflects about the newest 4,096 of them
-	rise := max(level-r.halfDayPeakLogRate, 0)
+	rise := max(logRate-r.halfDayPeakLogRate, 0)
 	if a.halfDaysOfHistory == 0 {
 		if r.halfDayPeakLogRate == 0 {
 			peers.substreamCount = float64(peers.substreamCount*fade) + 1

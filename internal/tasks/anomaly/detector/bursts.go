@@ -15,15 +15,15 @@ import (
 const (
 	// These constants turn a substream's rate into the surprise of its burst, which is −ln of the burst's tail probability:
 	//
-	//	surprise = burstSlope × max(log rate − usual peak log rate − ordinaryExcess, 0)
-	burstSlope, ordinaryExcess = 10, 0.75
+	//	surprise = burstSlope × max(log rate − usual peak log rate − ordinaryLogRateRise, 0)
+	burstSlope, ordinaryLogRateRise = 10, 0.75
 	// A small burst must not outrank a row with unusual values, so a burst adds less than its surprise, −ln(tail probability), to the
 	// score. It adds max(smallBurstWeight × surprise, surprise − smallBurstSurprise).
 	smallBurstWeight, smallBurstSurprise = 0.2, 5
 	// A key whose rate is above the mean of its own past peaks scores higher, even without a burst. The score gains up to ownPeakSlope ×
-	// (log rate − mean peak log rate − ownPeakExcess). The gain grows with the key's history: a key with knownHalfDays 12-hour windows of
-	// history gets half of it.
-	ownPeakSlope, ownPeakExcess, knownHalfDays = 6, 0.4, 4
+	// (log rate − mean peak log rate − ownPeakLogRateRise). The gain grows with the key's history: a key with knownHalfDays 12-hour windows
+	// of history gets half of it.
+	ownPeakSlope, ownPeakLogRateRise, knownHalfDays = 6, 0.4, 4
 )
 
 const (
@@ -187,9 +187,9 @@ func (s *Stepper) loadSubstream(into *substreamOfRow, id uint64, at int32, t int
 }
 
 func (s *substreamOfRow) compareWithUsualPeak(peers *newSubstreamPeakRates, all *activity) {
-	usual := s.usualLevel(&s.rate, peers, s.expectedRowCount(all))
-	s.currentLogRate, s.usualPeakRowCount = levelOfCount(s.recentRowCount), countOfLevel(usual)
-	s.burstSurprise = float64(burstSlope * max(s.currentLogRate-usual-ordinaryExcess, 0))
+	usual := s.usualPeakLogRate(&s.rate, peers, s.expectedRowCount(all))
+	s.currentLogRate, s.usualPeakRowCount = logRateOfCount(s.recentRowCount), countOfLogRate(usual)
+	s.burstSurprise = float64(burstSlope * max(s.currentLogRate-usual-ordinaryLogRateRise, 0))
 	s.extendBusyPeriod(s.usualPeakRowCount)
 }
 
@@ -227,7 +227,7 @@ func (s *Stepper) storeSubstreams() {
 // for a burst. The result is negative or zero if the rate is not far enough above that mean.
 func (s *substreamOfRow) ownPeakTerm() float64 {
 	known := s.halfDaysOfHistory / (s.halfDaysOfHistory + knownHalfDays)
-	return ownPeakSlope * known * (s.currentLogRate - s.meanPeakLogRate - ownPeakExcess)
+	return ownPeakSlope * known * (s.currentLogRate - s.meanPeakLogRate - ownPeakLogRateRise)
 }
 
 // addBurstTerm raises the score of example i if its key, one of its category values or the whole stream has unusually many recent rows. In

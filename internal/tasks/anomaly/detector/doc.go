@@ -22,16 +22,14 @@
 //  3. whether the value was hardly ever seen;
 //  4. whether the value is less likely for the row's key than for all rows.
 //
-// The sum of the first two terms is the feature's raw score, which the design calls its shape. The raw score is standardized before the
-// other terms are added. A histogram of recent scores turns a score into its tail probability, or tail: the share of rows that score at
-// least as high.
+// The sum of the first two terms is the feature's raw score. It is standardized before the other terms are added. A histogram of recent
+// scores turns a score into its tail probability, or tail: the share of rows that score at least as high.
 //
 // # Counts
 //
 // Values are counted in the bins of histograms. A number is first quantized to one of feature.Steps levels (steps), and has four histograms
 // with different bins. A categorical feature has one histogram, with a bin for each value. A feature subset combines one histogram each of
-// up to four features, and counts how often their bins occur together. The design calls a histogram a part, a bin a cell, and a feature
-// subset a view.
+// up to four features, and counts how often their bins occur together.
 //
 // A substream is a set of rows whose rate is watched for bursts: the rows of one key, the rows with one category value, or the whole
 // stream.

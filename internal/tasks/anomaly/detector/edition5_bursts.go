@@ -11,21 +11,21 @@ import (
 // stream) is in a burst if it has many more recent rows than its own past and the current rate of the other rows predict.
 
 const (
-	// A substream is in a burst only if its log ratio, ln(actual rows / expected rows), is above leastBurst and is also rare. A log ratio
-	// is rare if the number of earlier busy periods (stretches of frequent rows) that reached it is at most
+	// A substream is in a burst only if its log ratio, ln(actual rows / expected rows), is above minBurstLogRatio and is also rare. A log
+	// ratio is rare if the number of earlier busy periods (stretches of frequent rows) that reached it is at most
 	//
-	//	(all earlier busy periods) / ordinaryRuns + spareRuns
+	//	(all earlier busy periods) / ordinaryBusyPeriods + spareBusyPeriods
 	//
-	// spareRuns keeps the first few attacks from making further attacks look normal.
-	ordinaryRuns, spareRuns, leastBurst = 100, 3, math.Ln2
+	// spareBusyPeriods keeps the first few attacks from making further attacks look normal.
+	ordinaryBusyPeriods, spareBusyPeriods, minBurstLogRatio = 100, 3, math.Ln2
 	// These constants turn the size of a burst into a score. If ln(actual rows / expected rows) exceeds its normal maximum by x, the score
 	// is max(gentleSlope × x, steepSlope × (x − steepFrom)). A small burst thus scores little, and a large burst much.
 	gentleSlope, steepSlope, steepFrom = 2, 14, 0.7
 	// A burst scores lower if similar bursts were common. An earlier busy period is similar if its log ratio reached the burst's log ratio
-	// minus nearExcess. The burst's score is divided by a number between 1 and 1 + commonDiscount:
+	// minus nearLogRatio. The burst's score is divided by a number between 1 and 1 + commonDiscount:
 	//
-	//	1 + commonDiscount × similar periods / (similar periods + spareRuns + all periods / commonRuns)
-	nearExcess, commonDiscount, commonRuns = 0.5, 1.5, 5000
+	//	1 + commonDiscount × similar periods / (similar periods + spareBusyPeriods + all periods / commonBusyPeriods)
+	nearLogRatio, commonDiscount, commonBusyPeriods = 0.5, 1.5, 5000
 
 	// A long burst must not raise endless alerts, so after loudRows rows the score that it adds falls towards quietTerm.
 	loudRows, quietTerm = 256, 2.5
@@ -53,7 +53,7 @@ type columnRateStats struct {
 type rateRatioStats struct {
 	// cumulativeLogRatioHistogram counts, for each bin of ln(actual rows / expected rows), the busy periods that reached that bin or a
 	// higher one. Element 0 is thus the count of all busy periods.
-	cumulativeLogRatioHistogram [excessBins]float64
+	cumulativeLogRatioHistogram [logDistanceBins]float64
 	// maxNormalLogRateRatio is the highest ln(actual rows / expected rows) that is still normal.
 	maxNormalLogRateRatio float64
 	// typicalRecentRows estimates how many recent rows a typical value of the column has. Only rows outside bursts contribute to it.
@@ -66,19 +66,19 @@ type harmonicMean struct {
 }
 
 // term returns the score that a burst adds, given its excess, ln(recent rows / expected rows). It is 0 if such an excess is common.
-func (p *rateRatioStats) term(excess float64) float64 {
-	beyond := excess - max(p.maxNormalLogRateRatio, leastBurst)
+func (p *rateRatioStats) term(logRatio float64) float64 {
+	beyond := logRatio - max(p.maxNormalLogRateRatio, minBurstLogRatio)
 	if beyond <= 0 {
 		return 0
 	}
-	others := max(p.cumulativeLogRatioHistogram[binOfExcess(excess-nearExcess)]-1, 0)
-	return max(gentleSlope*beyond, steepSlope*(beyond-steepFrom)) / (1 + commonDiscount*others/(others+spareRuns+p.cumulativeLogRatioHistogram[0]/commonRuns))
+	others := max(p.cumulativeLogRatioHistogram[binOfLogDistance(logRatio-nearLogRatio)]-1, 0)
+	return max(gentleSlope*beyond, steepSlope*(beyond-steepFrom)) / (1 + commonDiscount*others/(others+spareBusyPeriods+p.cumulativeLogRatioHistogram[0]/commonBusyPeriods))
 }
 
 // allowedForNewSubstream returns the number of recent rows that a key or category value may always have without being in a burst. earlier
 // is its number of earlier rows. The result is higher if earlier is small, because the usual rate is then not yet known.
 func (p *rateRatioStats) allowedForNewSubstream(earlier float64) float64 {
-	others := max(p.cumulativeLogRatioHistogram[binOfExcess(leastBurst+nearExcess)]-1, 0)
+	others := max(p.cumulativeLogRatioHistogram[binOfLogDistance(minBurstLogRatio+nearLogRatio)]-1, 0)
 	return 1 + newSubstreamRows*others/(others+1)/(1+earlier/knownRows)
 }
 
@@ -98,9 +98,9 @@ func (b *burstState) endBlock() {
 			p.typicalRecentRows.valueCount *= fade
 			p.typicalRecentRows.sumOfReciprocals *= fade
 			p.maxNormalLogRateRatio = 0
-			for _, runs := range p.cumulativeLogRatioHistogram[1:] {
-				if runs > p.cumulativeLogRatioHistogram[0]/ordinaryRuns+spareRuns {
-					p.maxNormalLogRateRatio += excessWidth
+			for _, busyPeriods := range p.cumulativeLogRatioHistogram[1:] {
+				if busyPeriods > p.cumulativeLogRatioHistogram[0]/ordinaryBusyPeriods+spareBusyPeriods {
+					p.maxNormalLogRateRatio += logDistanceBinWidth
 				}
 			}
 		}
@@ -129,8 +129,8 @@ type burstFinder struct {
 
 // find returns the burst that the current row is in, or zero. It compares the recent rows of each loaded substream with their expected
 // count. span is the event time that has passed since the job's first row, in milliseconds.
-func (f *burstFinder) find(state *burstState, span int64) (b burst) {
-	days := float64(span) / dayMillis
+func (f *burstFinder) find(state *burstState, elapsedMillis int64) (b burst) {
+	days := float64(elapsedMillis) / dayMillis
 	for c := range f.substreamsByColumn {
 		s := &f.substreamsByColumn[c]
 		if s.tableRow == nil {
@@ -140,11 +140,11 @@ func (f *burstFinder) find(state *burstState, span int64) (b burst) {
 			s.endDay(c == anyRow && days < 7)
 		}
 		for k := range timeScales {
-			kind := &state.rateStatsByColumn[c].byTimeScale[k]
+			stats := &state.rateStatsByColumn[c].byTimeScale[k]
 			if c == anyRow {
-				s.compare(k, expectedOfAllRows(s.byTimeScale[k].usualPeakRowCount, days), 0, kind)
+				s.compare(k, expectedOfAllRows(s.byTimeScale[k].usualPeakRowCount, days), 0, stats)
 			} else {
-				s.compare(k, f.expected(s, k, kind, days), kind.allowedForNewSubstream(s.earlierRows(k)), kind)
+				s.compare(k, f.expected(s, k, stats, days), stats.allowedForNewSubstream(s.earlierRows(k)), stats)
 			}
 		}
 		if s.highestBurstScore > 0 && (b.addedScore == 0 || state.namesBetter(c, b.substreamIndex)) {
@@ -183,14 +183,14 @@ func expectedOfAllRows(usual, days float64) float64 {
 // expected returns the count of recent rows that the substream s should have at time scale k. days is the job's age.
 //
 // If a rise in the rate of the whole stream explains the current count of s, expected also raises the usual peak of s to that count.
-func (f *burstFinder) expected(s *substreamRates, k int, kind *rateRatioStats, days float64) float64 {
+func (f *burstFinder) expected(s *substreamRates, k int, stats *rateRatioStats, days float64) float64 {
 	p := &s.byTimeScale[k]
 	youth := min(max(3-days, 0)/2, 1) // how new the job is: 1 on its first day, falling to 0 by the end of the third
 	byShare := s.expectedByShare(k, &f.wholeStream) * (1 + float64((youngFactor-1)*youth))
 	if p.cappedRecentRowCount <= byShare {
 		p.usualPeakRowCount = max(p.usualPeakRowCount, p.cappedRecentRowCount)
 	}
-	return max(p.usualPeakRowCount, byShare, typicalShare*kind.typicalRecentRows.valueCount/max(kind.typicalRecentRows.sumOfReciprocals, 1))
+	return max(p.usualPeakRowCount, byShare, typicalShare*stats.typicalRecentRows.valueCount/max(stats.typicalRecentRows.sumOfReciprocals, 1))
 }
 
 // learn writes the substreams of the current row back to the table, and updates the statistics of their columns. A row of a burst is not
@@ -206,13 +206,13 @@ func (f *burstFinder) learn(state *burstState, b *burst, tick int64) {
 		}
 		s.store(f.eventMillis, tick)
 		for k, p := range s.byTimeScale {
-			kind := &state.rateStatsByColumn[c].byTimeScale[k]
-			for bin := p.histogramBinsAlreadyCounted; bin <= binOfExcess(p.logRatioToExpected); bin++ {
-				kind.cumulativeLogRatioHistogram[bin]++
+			stats := &state.rateStatsByColumn[c].byTimeScale[k]
+			for bin := p.histogramBinsAlreadyCounted; bin <= binOfLogDistance(p.logRatioToExpected); bin++ {
+				stats.cumulativeLogRatioHistogram[bin]++
 			}
 			if b.addedScore == 0 {
-				kind.typicalRecentRows.valueCount++
-				kind.typicalRecentRows.sumOfReciprocals += 1 / p.cappedRecentRowCount
+				stats.typicalRecentRows.valueCount++
+				stats.typicalRecentRows.sumOfReciprocals += 1 / p.cappedRecentRowCount
 			}
 		}
 	}

@@ -16,22 +16,22 @@ var timeScales = [...]float64{5 * 60, 3 * 60 * 60}
 
 // These are the offsets within a row of the table "rates", after the header and the row count with which every table row begins.
 const (
-	newestTime = engine.FadingHead + 1 // two values: the time of the substream's last row
-	firstPace  = newestTime + 2
-	rateRowLen = firstPace + len(timeScales)*paceLen
+	newestTime     = engine.FadingHead + 1 // two values: the time of the substream's last row
+	firstTimeScale = newestTime + 2
+	rateRowLen     = firstTimeScale + len(timeScales)*timeScaleLen
 )
 
-// A row of the table "rates" has one group of values for each time scale. These constants are the offsets within a group. runRows,
-// runSeconds and runBins describe the current busy period, which consists of the rows since the rate was last normal.
+// A row of the table "rates" has one group of values for each time scale. These constants are the offsets within a group. busyPeriodRows,
+// busyPeriodSeconds and busyPeriodBins describe the current busy period, which consists of the rows since the rate was last normal.
 const (
 	recentRows = iota
 	recentGap  // seconds between recent rows; it jumps up after a long gap, and falls slowly after short gaps
 	dayPeak    // the highest count of recent rows on the day of the last row
 	usualPeak  // a moving average of the peaks of earlier days
-	runRows
-	runSeconds
-	runBins // number of the bins of cumulativeLogRatioHistogram in which the busy period is already counted
-	paceLen
+	busyPeriodRows
+	busyPeriodSeconds
+	busyPeriodBins // number of the bins of cumulativeLogRatioHistogram in which the busy period is already counted
+	timeScaleLen
 )
 
 const (
@@ -71,8 +71,8 @@ type substreamRates struct {
 // the substream's earlier input rows. fade is the factor by which counts have decayed since the table row was written.
 func (s *substreamRates) load(row []float32, count, fade float64, t int64) {
 	const (
-		gapFactor, gapsPerPace = 0.85, 3
-		alone                  = 1.5 // a count of recent rows below this means a pause, and a new busy period begins
+		gapFactor, gapsPerTimeScale = 0.85, 3
+		alone                       = 1.5 // a count of recent rows below this means a pause, and a new busy period begins
 	)
 	*s = substreamRates{tableRow: row, decayedRowCount: count + 1}
 	var seconds float64
@@ -81,7 +81,7 @@ func (s *substreamRates) load(row []float32, count, fade float64, t int64) {
 		seconds, s.isFirstRowOfDay = math.Abs(float64(t-newest))/1000, t/dayMillis > newest/dayMillis
 	}
 	for k, tau := range timeScales {
-		p, v := &s.byTimeScale[k], row[firstPace+k*paceLen:]
+		p, v := &s.byTimeScale[k], row[firstTimeScale+k*timeScaleLen:]
 		p.recentRowCount, p.recentSecondsBetweenRows = 1, tau
 		if count > 0 {
 			p.recentRowCount += float64(float64(v[recentRows]) * fade * kernel.Exp(-min(seconds/tau, 100)))
@@ -89,11 +89,11 @@ func (s *substreamRates) load(row []float32, count, fade float64, t int64) {
 			p.usualPeakRowCount = float64(v[usualPeak])
 		}
 		if p.recentRowCount >= alone {
-			p.busyPeriodRowCount = float64(v[runRows])
-			p.busyPeriodSeconds = float64(v[runSeconds]) + seconds
-			p.histogramBinsAlreadyCounted = int(min(max(v[runBins], 0), excessBins))
+			p.busyPeriodRowCount = float64(v[busyPeriodRows])
+			p.busyPeriodSeconds = float64(v[busyPeriodSeconds]) + seconds
+			p.histogramBinsAlreadyCounted = int(min(max(v[busyPeriodBins], 0), logDistanceBins))
 		}
-		p.cappedRecentRowCount = min(p.recentRowCount, gapsPerPace*tau/p.recentSecondsBetweenRows)
+		p.cappedRecentRowCount = min(p.recentRowCount, gapsPerTimeScale*tau/p.recentSecondsBetweenRows)
 	}
 }
 
@@ -101,7 +101,7 @@ func (s *substreamRates) load(row []float32, count, fade float64, t int64) {
 // the day's peak becomes the usual peak.
 func (s *substreamRates) endDay(atOnce bool) {
 	for k := range s.byTimeScale {
-		p, v := &s.byTimeScale[k], s.tableRow[firstPace+k*paceLen:]
+		p, v := &s.byTimeScale[k], s.tableRow[firstTimeScale+k*timeScaleLen:]
 		usual, peak := max(p.usualPeakRowCount, 1), max(float64(v[dayPeak]), 1)
 		share := fallShare
 		switch {
@@ -134,7 +134,7 @@ func (s *substreamRates) expectedByShare(k int, all *substreamRates) float64 {
 // compare computes the burst score of time scale k, and keeps it if it is the highest of all time scales so far. The score measures how far
 // the count of recent rows exceeds max(expected, allowed). compare also extends the current busy period, or restarts it if the rate is
 // normal.
-func (s *substreamRates) compare(k int, expected, allowed float64, kind *rateRatioStats) {
+func (s *substreamRates) compare(k int, expected, allowed float64, stats *rateRatioStats) {
 	const ordinary, smoothing = 1.25, 2
 	p := &s.byTimeScale[k]
 	if ratio := (p.cappedRecentRowCount + smoothing) / (max(expected, allowed, 1) + smoothing); ratio > 1 {
@@ -144,7 +144,7 @@ func (s *substreamRates) compare(k int, expected, allowed float64, kind *rateRat
 	if p.cappedRecentRowCount+smoothing <= ordinary*(max(expected, 1)+smoothing) {
 		p.busyPeriodRowCount, p.busyPeriodSeconds, p.histogramBinsAlreadyCounted = 1, 0, 0
 	}
-	if term := kind.term(p.logRatioToExpected); term > s.highestBurstScore {
+	if term := stats.term(p.logRatioToExpected); term > s.highestBurstScore {
 		s.highestScoringTimeScaleIndex, s.highestBurstScore = k, term
 	}
 }
@@ -155,14 +155,14 @@ func (s *substreamRates) store(t, tick int64) {
 	setCount(s.tableRow, s.decayedRowCount, tick)
 	s.tableRow[newestTime], s.tableRow[newestTime+1] = float32(t>>timeBits), float32(t&(1<<timeBits-1))
 	for k, p := range s.byTimeScale {
-		v := s.tableRow[firstPace+k*paceLen:]
+		v := s.tableRow[firstTimeScale+k*timeScaleLen:]
 		if s.isFirstRowOfDay || s.decayedRowCount == 1 {
 			v[dayPeak] = 0
 		}
 		v[recentRows], v[recentGap], v[usualPeak] = float32(p.recentRowCount), float32(p.recentSecondsBetweenRows), float32(p.usualPeakRowCount)
 		v[dayPeak] = max(v[dayPeak], float32(p.cappedRecentRowCount))
-		v[runRows] = float32(p.busyPeriodRowCount)
-		v[runSeconds] = float32(min(p.busyPeriodSeconds, longest))
-		v[runBins] = float32(max(p.histogramBinsAlreadyCounted, binOfExcess(p.logRatioToExpected)+1))
+		v[busyPeriodRows] = float32(p.busyPeriodRowCount)
+		v[busyPeriodSeconds] = float32(min(p.busyPeriodSeconds, longest))
+		v[busyPeriodBins] = float32(max(p.histogramBinsAlreadyCounted, binOfLogDistance(p.logRatioToExpected)+1))
 	}
 }

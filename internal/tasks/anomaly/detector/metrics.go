@@ -77,10 +77,10 @@ func (s *Stepper) addTimeSeriesScore(i int) {
 		if k < 0 {
 			continue
 		}
-		metric, x := &s.state.timeSeries[k], float64(s.batchInputs.Dense[i*s.model.numericFeatureCount+k])
-		if beyond := metric.deviation(x) - ordinaryDeviation; beyond > largest.Score {
+		series, x := &s.state.timeSeries[k], float64(s.batchInputs.Dense[i*s.model.numericFeatureCount+k])
+		if beyond := series.deviation(x) - ordinaryDeviation; beyond > largest.Score {
 			term, largest = j, FeatureContribution{Score: beyond, Kind: High}
-			if x < metric.mean {
+			if x < series.mean {
 				largest.Kind = Low
 			}
 		}

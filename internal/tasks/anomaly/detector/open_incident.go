@@ -56,10 +56,10 @@ func (s *substreamOfRow) endQuietIncident(t int64, budget tidemill.AlertBudget) 
 		s.restartBusyPeriod()
 	}
 	enough := min(1+int64(budget)/maxQuietRows, maxQuietRows)
-	sharesRowsWithRun := s.busyPeriodRowCount > in.consecutiveNormalRows
-	burstMayFollow := sharesRowsWithRun && s.recentRowCount > risingFactor*s.usualPeakRowCount
+	sharesRowsWithBusyPeriod := s.busyPeriodRowCount > in.consecutiveNormalRows
+	burstMayFollow := sharesRowsWithBusyPeriod && s.recentRowCount > risingFactor*s.usualPeakRowCount
 	if millisBetween(t, in.lastRowMillis) > quietMillis || (in.consecutiveNormalRows >= enough && !burstMayFollow) {
-		if sharesRowsWithRun {
+		if sharesRowsWithBusyPeriod {
 			s.restartBusyPeriod()
 		}
 		*in = openIncident{}

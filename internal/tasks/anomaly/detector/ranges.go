@@ -17,34 +17,34 @@ import (
 //   - the signed log distance by which the last value lay outside the sample's range.
 
 const (
-	sampleSize = 32
-	lastExcess = 1 + sampleSize
-	sampleLen  = 2 + sampleSize
-	minSample  = 8   // a sample with fewer values is too small to tell whether a number is out of range
-	sampleSpan = 256 // a sample is drawn from about this number of the newest values
+	sampleSize      = 32
+	lastLogDistance = 1 + sampleSize
+	sampleLen       = 2 + sampleSize
+	minSample       = 8   // a sample with fewer values is too small to tell whether a number is out of range
+	sampleSpan      = 256 // a sample is drawn from about this number of the newest values
 
 	// An outlier's distance is normally divided by the spread of the sample. A constant sample has no spread, so a substitute is used:
 	//
-	//	typical difference × min(flatWidth × share, 1)
+	//	typical difference × min(constantSampleWidth × share, 1)
 	//
 	// share is the fraction of comparisons with a constant sample in which the column's value differed from the constant. The typical
 	// difference is the geometric mean of those differences. The more rarely a column changes, the further out a change thus lies.
-	flatWidth = 50
+	constantSampleWidth = 50
 
 	// A number that lies only slightly outside the range of its earlier values adds no score. Its log distance from the range is slight if
-	// it is at most leastLevel, or if at least 1 in ordinaryRows rows lie as far outside.
-	ordinaryRows, leastLevel = 50, 0.4
-	minUnit, maxUnit         = 0.2, 1
-	rangeWeight, rangeAbove  = 1.5, 5.25
+	// it is at most minNormalOutlierDistance, or if at least 1 in ordinaryRows rows lie as far outside.
+	ordinaryRows, minNormalOutlierDistance = 50, 0.4
+	minTailScale, maxTailScale             = 0.2, 1
+	rangeWeight, rangeAbove                = 1.5, 5.25
 
 	// A lasting shift should score higher than a single spike. If two consecutive values are outliers on the same side, a fraction
 	// (carried) of the first log distance is therefore added to the second. In the histogram of distances, the second outlier has the
 	// weight repeatedWeight instead of 1.
 	carried, repeatedWeight = 0.6, 0.1
 
-	// listedValues is the number of distinct values that are remembered for each number, in order to notice a new value in a column
+	// maxDistinctValues is the number of distinct values that are remembered for each number, in order to notice a new value in a column
 	// that hardly varies.
-	listedValues              = 16
+	maxDistinctValues         = 16
 	unseenWeight, unseenAbove = 2, 3.5
 )
 
@@ -61,9 +61,9 @@ type numericFeatureStats struct {
 	deviationsFromConstantSample  float64 // decayed count of the values that differed from the constant
 	meanLogDeviation              float64 // running mean of ln |value − constant| over the values that differed
 
-	recentDistinctValues [listedValues]float64 // the newest distinct values, the newest first
-	distinctValueCount   float64               // number of the elements of recentDistinctValues that are in use
-	rowsWithUnseenValue  float64               // decayed count of the rows whose value was not in recentDistinctValues
+	recentDistinctValues [maxDistinctValues]float64 // the newest distinct values, the newest first
+	distinctValueCount   float64                    // number of the elements of recentDistinctValues that are in use
+	rowsWithUnseenValue  float64                    // decayed count of the rows whose value was not in recentDistinctValues
 }
 
 // rangeComparison is the result of comparing a number with the range of a sample of earlier values.
@@ -99,7 +99,7 @@ func (n *numericFeatureStats) compare(x float64, sample []float32) (f rangeCompa
 		if n.deviationsFromConstantSample > 0 {
 			typical = kernel.Exp(n.meanLogDeviation)
 		}
-		ratio = math.Abs(f.distanceFromRange) / typical / min(1, flatWidth*(n.deviationsFromConstantSample+1)/(n.comparisonsWithConstantSample+1))
+		ratio = math.Abs(f.distanceFromRange) / typical / min(1, constantSampleWidth*(n.deviationsFromConstantSample+1)/(n.comparisonsWithConstantSample+1))
 	} else {
 		distance := func(a, b float64) float64 { return math.Abs(a - b) }
 		if x > high && low > 0 { // positive numbers, such as sizes and times, tend to vary by factors
@@ -109,9 +109,9 @@ func (n *numericFeatureStats) compare(x float64, sample []float32) (f rangeCompa
 		ratio = distance(x, edge) / cmp.Or(width, distance(edge, far)/2)
 	}
 	f.logRelativeDistance = kernel.Log(1 + ratio*float64(size)/sampleSize)
-	if before := float64(sample[lastExcess]) * math.Copysign(1, f.distanceFromRange); before > 0 {
+	if before := float64(sample[lastLogDistance]) * math.Copysign(1, f.distanceFromRange); before > 0 {
 		f.logRelativeDistance += float64(carried * min(before, 3*f.logRelativeDistance))
-		f.previousWasOutlierToo = before > leastLevel
+		f.previousWasOutlierToo = before > minNormalOutlierDistance
 	}
 	return f
 }
@@ -119,22 +119,22 @@ func (n *numericFeatureStats) compare(x float64, sample []float32) (f rangeCompa
 // rangeTerm returns the score component for a value outside the range of earlier values. excess is the value's log distance from that
 // range. numbers is the job's count of numeric features. The result falls as numbers grows, because one of many features is more likely to
 // lie outside its range by chance.
-func (n *numericFeatureStats) rangeTerm(excess float64, numbers int) float64 {
-	level := max(n.maxNormalOutlierDistance, leastLevel)
-	if excess <= level {
+func (n *numericFeatureStats) rangeTerm(logDistance float64, numbers int) float64 {
+	maxNormal := max(n.maxNormalOutlierDistance, minNormalOutlierDistance)
+	if logDistance <= maxNormal {
 		return 0
 	}
-	surprise := kernel.Log(ordinaryRows) + (excess-level)/max(n.outlierDistanceTailScale, minUnit)
+	surprise := kernel.Log(ordinaryRows) + (logDistance-maxNormal)/max(n.outlierDistanceTailScale, minTailScale)
 	// The surprise above comes from an exponential model. Where it exceeds the surprise that the histogram has measured, let it grow only
 	// logarithmically.
-	if measured := n.outlierDistanceHistogram.surprise(excess); surprise > measured {
+	if measured := n.outlierDistanceHistogram.surprise(logDistance); surprise > measured {
 		surprise = measured + float64((1+1/float64(numbers))*kernel.Log(1+surprise-measured))
 	}
 	return rangeWeight * max(surprise-kernel.Log(float64(numbers))-rangeAbove, 0)
 }
 
-// isListed reports whether x is one of the column's newest distinct values.
-func (n *numericFeatureStats) isListed(x float64) bool {
+// isRecentValue reports whether x is one of the column's newest distinct values.
+func (n *numericFeatureStats) isRecentValue(x float64) bool {
 	return slices.Contains(n.recentDistinctValues[:int(n.distinctValueCount)], x)
 }
 
@@ -165,7 +165,7 @@ func (n *numericFeatureStats) learn(x float64, f rangeComparison) {
 	at := slices.Index(n.recentDistinctValues[:int(n.distinctValueCount)], x)
 	if at < 0 {
 		n.rowsWithUnseenValue++
-		n.distinctValueCount = min(n.distinctValueCount+1, listedValues)
+		n.distinctValueCount = min(n.distinctValueCount+1, maxDistinctValues)
 		at = int(n.distinctValueCount) - 1
 	}
 	copy(n.recentDistinctValues[1:at+1], n.recentDistinctValues[:at])
@@ -180,8 +180,8 @@ func (n *numericFeatureStats) endBlock(counts, histogram float64) {
 	n.deviationsFromConstantSample *= counts
 	n.rowsWithUnseenValue *= counts
 	scaleCounts(n.outlierDistanceHistogram[:], histogram)
-	n.maxNormalOutlierDistance = n.outlierDistanceHistogram.level(1.0/ordinaryRows, spare)
-	n.outlierDistanceTailScale = min((n.maxNormalOutlierDistance-n.outlierDistanceHistogram.level(float64(nearer)/ordinaryRows, spare))/kernel.Log(nearer), maxUnit)
+	n.maxNormalOutlierDistance = n.outlierDistanceHistogram.upperQuantile(1.0/ordinaryRows, spare)
+	n.outlierDistanceTailScale = min((n.maxNormalOutlierDistance-n.outlierDistanceHistogram.upperQuantile(float64(nearer)/ordinaryRows, spare))/kernel.Log(nearer), maxTailScale)
 }
 
 // sampleCount returns the number of values in a sample.

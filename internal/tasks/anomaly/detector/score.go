@@ -13,23 +13,23 @@ import (
 // The constants of the score; see docs/design/anomalies.md.
 const (
 	unseen = 0.05 // a category value or bin whose decayed count is below this counts as never seen
-	// viewTrust smooths the estimate of a conditional probability P(b | a) towards P(b). The observed counts of (a, b) outweigh P(b) only
-	// if the value a occurs in more than about this share of all rows.
-	viewTrust   = 1.0 / 256
-	reachWeight = 1.0 / 8
-	// reachFloor smooths the score for distance from the median, which is computed from the odds (rows at or below a value) / (rows above
-	// it). This share of all rows is added to both counts, so that the odds stay finite.
-	reachFloor   = 1.0 / 256
-	minDeviation = 0.05
-	keyedShape   = 0.25 // in a job with a key, the weight of the standardized raw score (see exampleScratch.rawScoreByFeature)
+	// subsetSmoothing smooths the estimate of a conditional probability P(b | a) towards P(b). The observed counts of (a, b) outweigh P(b)
+	// only if the value a occurs in more than about this share of all rows.
+	subsetSmoothing      = 1.0 / 256
+	medianDistanceWeight = 1.0 / 8
+	// medianDistanceSmoothing smooths the score for distance from the median, which is computed from the odds (rows at or below a value) /
+	// (rows above it). This share of all rows is added to both counts, so that the odds stay finite.
+	medianDistanceSmoothing = 1.0 / 256
+	minDeviation            = 0.05
+	keyedRawScoreWeight     = 0.25 // in a job with a key, the weight of the standardized raw score (see exampleScratch.rawScoreByFeature)
 
-	seenWeight, newAbove = 8, 5
+	binCountWeight, rareValueThreshold = 8, 5
 	// A rare number scores higher if it lies more than farSteps quantization levels from the middle level. Each further level adds up to
 	// farWeight to its score.
-	farWeight, farSteps = 0.5, 16
-	ownAbove            = 1
+	farWeight, farSteps  = 0.5, 16
+	keySurpriseThreshold = 1
 	// With edition.Incidents, these are the weight and the threshold of the score component for a value that is unusual for its key.
-	sequenceOwnWeight, sequenceOwnAbove = 1.5, 1.3
+	rowByRowKeyWeight, rowByRowKeyThreshold = 1.5, 1.3
 	// An alert calls a rare number high or low, rather than new, if it lies at least outlyingSteps quantization levels from the centre.
 	outlyingSteps = 8
 	// To a new job, every hour and every weekday would look rare. A calendar feature therefore adds no score during its first quietCycles
@@ -66,7 +66,7 @@ func (n *scoreNormalizers) computeFromState(s *state) {
 		n.rawScoreScaleFactor = 1 / math.Sqrt(max(s.rawScoreSumOfSquares/s.rowWeightSum-mean*mean, minDeviation*minDeviation))
 	}
 	if s.model.hasKey() {
-		n.rawScoreScaleFactor *= keyedShape
+		n.rawScoreScaleFactor *= keyedRawScoreWeight
 	}
 
 	n.timeFeatureWarmupWeights = engine.Sized(n.timeFeatureWarmupWeights, len(s.model.features))
@@ -79,7 +79,7 @@ func (n *scoreNormalizers) computeFromState(s *state) {
 	for k := range n.quantizedMedians {
 		at := k * feature.Steps
 		n.quantizedMedians[k] = fillDistanceFromMedian(n.distanceFromMedianScores[at:at+feature.Steps], s.quantizedValueCounts[at:at+feature.Steps],
-			reachWeight/float64(len(s.model.features)))
+			medianDistanceWeight/float64(len(s.model.features)))
 	}
 }
 
@@ -98,29 +98,29 @@ func (s *state) calendarWeight(cycle int64) float64 {
 }
 
 // fillDistanceFromMedian computes the score for distance from the median of one numeric feature, and returns the quantized median. rows[q]
-// is the count of rows with the quantized value q, and reach[q] receives the score of q. The score is 0 at the median and rises in both
+// is the count of rows with the quantized value q, and scores[q] receives the score of q. The score is 0 at the median and rises in both
 // directions. It rises fastest where few rows lie further out.
-func fillDistanceFromMedian(reach, rows []float64, weight float64) (median int) {
+func fillDistanceFromMedian(scores, rows []float64, weight float64) (median int) {
 	all := 0.0
 	for _, n := range rows {
 		all += n
 	}
-	floor := reachFloor * (all + 1)
+	floor := medianDistanceSmoothing * (all + 1)
 	below, odds := 0.0, 0.0
-	reach[0] = 0
+	scores[0] = 0
 	for step, n := range rows[:len(rows)-1] {
 		below += n
 		if n != 0 || step == 0 {
 			odds = kernel.Log((below + floor) / (max(all-below, 0) + floor))
 		}
-		reach[step+1] = reach[step] + odds
-		if reach[step+1] < reach[median] {
+		scores[step+1] = scores[step] + odds
+		if scores[step+1] < scores[median] {
 			median = step + 1
 		}
 	}
-	lowest := reach[median]
-	for step := range reach {
-		reach[step] = weight * (reach[step] - lowest)
+	lowest := scores[median]
+	for step := range scores {
+		scores[step] = weight * (scores[step] - lowest)
 	}
 	return median
 }
@@ -150,13 +150,13 @@ type exampleScratch struct {
 }
 
 func newExampleScratch(m *Model) exampleScratch {
-	parts, inputs := len(m.histograms), len(m.features)
+	histograms, features := len(m.histograms), len(m.features)
 	return exampleScratch{
-		binCountByHistogram:       make([]float64, parts),
-		binProbabilityByHistogram: make([]float64, parts),
-		likelihoodByFeature:       make([]float64, inputs),
-		rawScoreByFeature:         make([]float64, inputs),
-		keyOddsByHistogram:        make([]float64, parts),
+		binCountByHistogram:       make([]float64, histograms),
+		binProbabilityByHistogram: make([]float64, histograms),
+		likelihoodByFeature:       make([]float64, features),
+		rawScoreByFeature:         make([]float64, features),
+		keyOddsByHistogram:        make([]float64, histograms),
 		rangeComparisons:          make([]rangeComparison, m.numericFeatureCount),
 	}
 }
@@ -182,11 +182,11 @@ func (s *Stepper) scoreExample(i int, look []engine.Lookup) {
 		r.timesAlreadyCounted = 1
 	}
 	for k, at := range s.pulledRowIndexes(i, binTable, look) {
-		novel := s.state.newValueCountByHistogram[k] + 1
+		newValues := s.state.newValueCountByHistogram[k] + 1
 		r.binCountByHistogram[k] = r.countWithoutSelf(s.pulledCountsByTable[binTable][at])
-		r.binProbabilityByHistogram[k] = (max(r.binCountByHistogram[k], 0) + novel*m.histograms[k].binPriorProbability) / (s.state.decayedRowCount + novel)
+		r.binProbabilityByHistogram[k] = (max(r.binCountByHistogram[k], 0) + newValues*m.histograms[k].binPriorProbability) / (s.state.decayedRowCount + newValues)
 	}
-	s.computeSubsetSurprise(s.pulledRowIndexes(i, viewTable, look))
+	s.computeSubsetSurprise(s.pulledRowIndexes(i, subsetTable, look))
 	key := s.lookupKeyCounts(i, look)
 	clear(r.keyOddsByHistogram)
 	if m.learnsRowByRow {
@@ -249,7 +249,7 @@ func IsWithinBudget(s *tidemill.Spec, tail float64) bool { return tail <= s.Anom
 // computeSubsetSurprise scores how rare each feature's value is in combination with other values, and stores the result in
 // rawScoreByFeature. Within a random subset of features, a feature contributes −ln P(its bin | the bins of the features before it in the
 // subset). Each feature's contributions are summed, and divided by the total size of all subsets. joint holds the positions of the
-// example's joint counts among the pulled rows of viewTable.
+// example's joint counts among the pulled rows of subsetTable.
 func (s *Stepper) computeSubsetSurprise(joint []int32) {
 	// A product that falls below smallest is converted to a logarithm and restarted at 1, so that it cannot underflow.
 	const smallest = 1e-200
@@ -257,23 +257,23 @@ func (s *Stepper) computeSubsetSurprise(joint []int32) {
 	for j := range r.likelihoodByFeature {
 		r.likelihoodByFeature[j], r.rawScoreByFeature[j] = 1, 0
 	}
-	trust := 1 + viewTrust*s.state.decayedRowCount
-	for view := range slices.Chunk(m.subsetHistogramIndexes, m.featuresPerSubset) {
-		before := r.binCountByHistogram[view[0]]
-		for k, part := range view {
-			p := r.binProbabilityByHistogram[part]
+	smoothing := 1 + subsetSmoothing*s.state.decayedRowCount
+	for subset := range slices.Chunk(m.subsetHistogramIndexes, m.featuresPerSubset) {
+		before := r.binCountByHistogram[subset[0]]
+		for k, histogram := range subset {
+			p := r.binProbabilityByHistogram[histogram]
 			if k > 0 {
-				n := r.countWithoutSelf(s.pulledCountsByTable[viewTable][joint[k-1]])
+				n := r.countWithoutSelf(s.pulledCountsByTable[subsetTable][joint[k-1]])
 				// The count of (a, b, c) can exceed the count of (a, b) only through a hash collision, so cap it.
 				if n > before {
 					n = before
 				}
 				if n >= 0 {
-					p = (n + trust*p) / (before + trust)
+					p = (n + smoothing*p) / (before + smoothing)
 				}
 				before = n
 			}
-			j := m.histograms[part].featureIndex
+			j := m.histograms[histogram].featureIndex
 			r.likelihoodByFeature[j] *= p
 			if r.likelihoodByFeature[j] < smallest {
 				r.rawScoreByFeature[j] -= kernel.Log(r.likelihoodByFeature[j])
@@ -318,17 +318,17 @@ func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureCon
 		r.rawScoreByFeature[j] = s.meanRawScoreByFeature[j]
 		return FeatureContribution{}
 	}
-	var reach float64
+	var medianScore float64
 	distance, side := 0, New
 	if in.denseInputIndex >= 0 && steps[in.denseInputIndex] != missingStep {
 		step := int(steps[in.denseInputIndex])
-		reach = s.distanceFromMedianScores[in.denseInputIndex*feature.Steps+step]
+		medianScore = s.distanceFromMedianScores[in.denseInputIndex*feature.Steps+step]
 		distance, side = max(step-feature.MiddleStep, feature.MiddleStep-step), High
 		if step < s.quantizedMedians[in.denseInputIndex] {
 			side = Low
 		}
 	}
-	r.rawScoreByFeature[j] += reach
+	r.rawScoreByFeature[j] += medianScore
 	// Scale down the raw score of a calendar feature that is still warming up. In a new job, hours that were never seen would otherwise
 	// inflate the variance of raw scores.
 	if s.model.usesPeakRateRules && s.model.hasKey() {
@@ -338,21 +338,21 @@ func (s *Stepper) featureContribution(i, j int, key *pastCountsOfKey) FeatureCon
 		return FeatureContribution{}
 	}
 
-	shape := s.rawScoreScaleFactor * (r.rawScoreByFeature[j] - s.meanRawScoreByFeature[j])
-	fresh := s.rareValueScoreTerm(in, distance)
-	own := s.unusualForKeyTerm(i, in, key)
-	t := FeatureContribution{Score: shape + fresh + own, Kind: RareCombination}
+	standardized := s.rawScoreScaleFactor * (r.rawScoreByFeature[j] - s.meanRawScoreByFeature[j])
+	rareValue := s.rareValueScoreTerm(in, distance)
+	unusualForKey := s.unusualForKeyTerm(i, in, key)
+	t := FeatureContribution{Score: standardized + rareValue + unusualForKey, Kind: RareCombination}
 	switch {
-	case own > max(shape, fresh, 0):
+	case unusualForKey > max(standardized, rareValue, 0):
 		t.Kind = UnusualForKey
-	case fresh > max(shape, 0) && distance < outlyingSteps:
+	case rareValue > max(standardized, 0) && distance < outlyingSteps:
 		t.Kind = New
-	case fresh > max(shape, 0), reach > 0 && 2*s.rawScoreScaleFactor*reach > shape:
+	case rareValue > max(standardized, 0), medianScore > 0 && 2*s.rawScoreScaleFactor*medianScore > standardized:
 		t.Kind = side
 	}
 	if s.model.learnsRowByRow {
-		if far := s.outlierTerm(i, in); far.Score > 0 && far.Score+min(shape, 0) > t.Score {
-			t = FeatureContribution{Score: far.Score + min(shape, 0), Kind: far.Kind}
+		if far := s.outlierTerm(i, in); far.Score > 0 && far.Score+min(standardized, 0) > t.Score {
+			t = FeatureContribution{Score: far.Score + min(standardized, 0), Kind: far.Kind}
 		}
 		t.Score *= s.timeFeatureWarmupWeights[j]
 	}
@@ -371,7 +371,7 @@ func (s *Stepper) outlierTerm(i int, in *featureInput) FeatureContribution {
 	n := &s.state.numericFeatures[in.denseInputIndex]
 	found := s.currentExample.rangeComparisons[in.denseInputIndex]
 	x := s.batchInputs.Dense[i*s.model.numericFeatureCount+in.denseInputIndex]
-	if s.state.decayedRowCount > 64*n.rowsWithUnseenValue && x == x && !n.isListed(float64(x)) {
+	if s.state.decayedRowCount > 64*n.rowsWithUnseenValue && x == x && !n.isRecentValue(float64(x)) {
 		t.Score = unseenTerm(s.state.decayedRowCount, n.rowsWithUnseenValue, len(s.model.features))
 	}
 	if term := n.rangeTerm(found.logRelativeDistance, s.model.numericFeatureCount); term > t.Score {
@@ -389,12 +389,12 @@ func (s *Stepper) outlierTerm(i int, in *featureInput) FeatureContribution {
 func (s *Stepper) rareValueScoreTerm(in *featureInput, distance int) float64 {
 	odds, rarity := 1.0, 0.0
 	for p := in.firstHistogramIndex; p < in.firstHistogramIndex+in.histogramCount; p++ {
-		novel, count := s.state.newValueCountByHistogram[p]+1, s.currentExample.binCountByHistogram[p]
-		odds *= (s.state.decayedRowCount + novel) / (seenWeight*count + novel)
+		newValues, count := s.state.newValueCountByHistogram[p]+1, s.currentExample.binCountByHistogram[p]
+		odds *= (s.state.decayedRowCount + newValues) / (binCountWeight*count + newValues)
 		rarity += 1 / (1 + count)
 	}
 	far := farWeight * float64(max(distance-farSteps, 0)) * rarity
-	return max((kernel.Log(odds)+far)/float64(in.histogramCount)-newAbove, 0)
+	return max((kernel.Log(odds)+far)/float64(in.histogramCount)-rareValueThreshold, 0)
 }
 
 // unusualForKeyTerm returns the score component for a value that is less likely for the key of example i than for all rows.
@@ -408,8 +408,8 @@ func (s *Stepper) unusualForKeyTerm(i int, in *featureInput, key *pastCountsOfKe
 		if count < 0 {
 			return 0
 		}
-		novel := max(float64(key.newValueCountByHistogram[p])*key.decayFactor, 1)
-		binOdds := (key.earlierRowCount + novel) / (count/s.currentExample.binProbabilityByHistogram[p] + novel)
+		newValues := max(float64(key.newValueCountByHistogram[p])*key.decayFactor, 1)
+		binOdds := (key.earlierRowCount + newValues) / (count/s.currentExample.binProbabilityByHistogram[p] + newValues)
 		if count > 0 {
 			binOdds = max(binOdds, s.repeatedOdds(i, key.tableRowIndexByHistogram[p]))
 		}
@@ -422,9 +422,9 @@ func (s *Stepper) unusualForKeyTerm(i int, in *featureInput, key *pastCountsOfKe
 	surprise := kernel.Log(odds) / float64(in.histogramCount)
 	switch {
 	case s.model.usesPeakRateRules:
-		return max(sequenceOwnWeight*(surprise-sequenceOwnAbove), surprise-ownAbove, 0)
+		return max(rowByRowKeyWeight*(surprise-rowByRowKeyThreshold), surprise-keySurpriseThreshold, 0)
 	case s.model.learnsRowByRow:
-		return sequenceOwnWeight * max(surprise-sequenceOwnAbove, 0)
+		return rowByRowKeyWeight * max(surprise-rowByRowKeyThreshold, 0)
 	}
-	return max(surprise-ownAbove, 0)
+	return max(surprise-keySurpriseThreshold, 0)
 }

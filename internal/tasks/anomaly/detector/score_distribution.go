@@ -17,9 +17,10 @@ const (
 	// histogram adds at most floodLimit times the expected number of high scores.
 	floodLimit = 6
 	// Very high scores are too rare to count reliably. The tail probability is therefore extrapolated for a score that fewer than
-	// measuredRows rows have reached. The extrapolation uses an exponential distribution that is fitted to the highest slopeRows scores.
-	measuredRows, slopeRows = 8, 32
-	minSlope                = 0.25
+	// measuredRows rows have reached. The extrapolation uses an exponential distribution that is fitted to the highest tailScaleRows
+	// scores.
+	measuredRows, tailScaleRows = 8, 32
+	minExponentialTailScale     = 0.25
 )
 
 // YoungRows is the number of rows that a job counts before it knows the distribution of its scores.
@@ -29,9 +30,9 @@ const YoungRows = 320
 const (
 	// Until the histogram has its first scores, the tail probability is taken to be exp(youngScore − score), and at most 1.
 	youngScore = 2
-	// keyedSlope is the lower bound of exponentialTailScale in a job with a key. Most scores of such a job are near 0, so the fitted
+	// minKeyedTailScale is the lower bound of exponentialTailScale in a job with a key. Most scores of such a job are near 0, so the fitted
 	// exponential distribution would fall too fast and cause false alerts.
-	keyedSlope = 1
+	minKeyedTailScale = 1
 )
 
 // scoreDistribution is a histogram of recent scores. It turns a score into its tail probability, which decides whether the row is an
@@ -83,13 +84,13 @@ func (t *scoreDistribution) mergeBlock(rows float64) {
 		if t.rowsAtOrAboveBin[bin] >= measuredRows {
 			t.lastBinBeforeExtrapolation = bin
 		}
-		if t.rowsAtOrAboveBin[bin] >= slopeRows {
+		if t.rowsAtOrAboveBin[bin] >= tailScaleRows {
 			top, beyond = bin, 0
 		}
 		beyond += t.rowsAtOrAboveBin[bin]
 	}
 	clear(t.pendingRowsByBin[:])
-	t.exponentialTailScale = max(beyond/t.rowsAtOrAboveBin[top]/binsPerUnit, minSlope)
+	t.exponentialTailScale = max(beyond/t.rowsAtOrAboveBin[top]/binsPerUnit, minExponentialTailScale)
 }
 
 // tailProbability returns the share of recent rows that scored at least as high. It is 1 until the first scores have been merged.

@@ -107,20 +107,20 @@ func (s *Stepper) countInTables(i int, look []engine.Lookup) {
 		}
 		s.countRow(binTable, at)
 	}
-	for _, at := range s.pulledRowIndexes(i, viewTable, look) {
-		s.countRow(viewTable, at)
+	for _, at := range s.pulledRowIndexes(i, subsetTable, look) {
+		s.countRow(subsetTable, at)
 	}
 	if !s.model.hasKey() {
 		return
 	}
 	at := s.pulledRowIndexes(i, keyTable, look)[0]
 	fade := float32(engine.DecayFactor(s.state.decayTick - engine.DecayTickOf(s.tableRow(keyTable, at))))
-	novel := s.countRow(keyTable, at)
+	newValues := s.countRow(keyTable, at)
 	for p, at := range s.pulledRowIndexes(i, keyBinTable, look) {
-		if novel != nil {
-			novel[p] *= fade
+		if newValues != nil {
+			newValues[p] *= fade
 			if s.pulledCountsByTable[keyBinTable][at] < unseen {
-				novel[p]++
+				newValues[p]++
 			}
 		}
 		s.rememberOdds(i, s.countRow(keyBinTable, at), s.currentExample.keyOddsByHistogram[p])
@@ -164,7 +164,7 @@ func (s *Stepper) learnNumbers(i int, look []engine.Lookup) {
 			if x == x && samples != nil {
 				found := &s.currentExample.rangeComparisons[k]
 				addToSample(samples[k*sampleLen:][:sampleLen:sampleLen], x, found.previousWasOutlierToo, uint64(s.state.rowsSeen)*uint64(m.numericFeatureCount)+uint64(k))
-				samples[k*sampleLen+lastExcess] = float32(math.Copysign(found.logRelativeDistance, found.distanceFromRange))
+				samples[k*sampleLen+lastLogDistance] = float32(math.Copysign(found.logRelativeDistance, found.distanceFromRange))
 			}
 		}
 	}
@@ -244,9 +244,9 @@ func (s *state) addToBlock(step *Stepper, i int, counted bool) {
 		s.pendingRowsByBin[binOfScore(step.currentExample.scoreForCalibration)] += weight
 	}
 	total := 0.0
-	for j, shape := range step.currentExample.rawScoreByFeature {
-		s.pendingStats.rawScoreSumByFeature[j] += float64(weight * shape)
-		total += shape
+	for j, rawScore := range step.currentExample.rawScoreByFeature {
+		s.pendingStats.rawScoreSumByFeature[j] += float64(weight * rawScore)
+		total += rawScore
 	}
 	s.pendingStats.rowWeightSum += weight
 	s.pendingStats.rawScoreSumOfSquares += float64(weight * total * total)
@@ -272,7 +272,7 @@ func (s *state) endBlock() {
 	if s.rowsSeen > firstRows {
 		s.decayAndAddScores(nil, factor, s.rowsSeen)
 		if s.exponentialTailScale > 0 && s.model.hasKey() {
-			s.exponentialTailScale = max(s.exponentialTailScale, keyedSlope)
+			s.exponentialTailScale = max(s.exponentialTailScale, minKeyedTailScale)
 		}
 		s.addMoments(factor, s.pendingStats.rowWeightSum, s.pendingStats.rawScoreSumOfSquares, s.pendingStats.rawScoreSumByFeature)
 	}

@@ -22,17 +22,17 @@ func (s *Stepper) shareRow(i, largest int, unusual bool, look []engine.Lookup) {
 	}
 	s.countRaisedRow()
 	r := &s.currentSubstreams
-	source := r.burstingSubstreamIndex
+	substream := r.burstingSubstreamIndex
 	if s.hasKey(i) {
-		source = keySubstream
+		substream = keySubstream
 	}
-	if source < 0 {
+	if substream < 0 {
 		return
 	}
-	key, terms := &r.byColumn[source], s.FeatureContributions(i)
+	key, terms := &r.byColumn[substream], s.FeatureContributions(i)
 	for c, term := range s.model.scoreIndexBySubstream {
 		value := &r.byColumn[c]
-		if !s.isFiner(source, c) || !value.surges(&r.wholeStream.activity) {
+		if !s.isFiner(substream, c) || !value.surges(&r.wholeStream.activity) {
 			continue
 		}
 		// The value must explain the row. Otherwise a harmless new value, such as a release's number, would take in unrelated attacks.

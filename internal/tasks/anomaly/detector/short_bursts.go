@@ -29,23 +29,23 @@ func (r *shortRate) count(gap int64) {
 // compareWithUsualShortPeak raises the substream's burstSurprise if its short rate is a larger burst. A peak that the substream has
 // already passed counts as usual. Otherwise a key that writes its rows in batches would be in a burst with each batch of its first days.
 func (s *substreamOfRow) compareWithUsualShortPeak(peers *newSubstreamPeakRates, all *activity) {
-	usual := s.usualLevel(&s.short.rate, peers, s.earlierShare(all)*all.short.recentRowCount)
-	excess := levelOfCount(s.short.recentRowCount) - max(usual, s.short.passedPeakLogRate) - ordinaryExcess
-	s.inShortBurst = excess > 0
-	s.burstSurprise = max(s.burstSurprise, float64(burstSlope*excess))
+	usual := s.usualPeakLogRate(&s.short.rate, peers, s.earlierShare(all)*all.short.recentRowCount)
+	rise := logRateOfCount(s.short.recentRowCount) - max(usual, s.short.passedPeakLogRate) - ordinaryLogRateRise
+	s.inShortBurst = rise > 0
+	s.burstSurprise = max(s.burstSurprise, float64(burstSlope*rise))
 }
 
 // raiseShortPeak updates the peaks of the short rate with the row that has just been counted. The rows of a short burst do not raise the
 // mean peak of new substreams (peers), or a few attacks would hide the next ones.
 func (s *substreamOfRow) raiseShortPeak(peers *newSubstreamPeakRates) {
 	r := &s.short
-	level := levelOfCount(r.recentRowCount)
-	if level < r.halfDayPeakLogRate-ordinaryExcess {
+	logRate := logRateOfCount(r.recentRowCount)
+	if logRate < r.halfDayPeakLogRate-ordinaryLogRateRise {
 		r.passedPeakLogRate = r.halfDayPeakLogRate
 	}
 	if s.inShortBurst {
-		r.halfDayPeakLogRate = max(r.halfDayPeakLogRate, level)
+		r.halfDayPeakLogRate = max(r.halfDayPeakLogRate, logRate)
 		return
 	}
-	s.raisePeak(&r.rate, level, peers)
+	s.raisePeak(&r.rate, logRate, peers)
 }

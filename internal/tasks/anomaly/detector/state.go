@@ -167,11 +167,11 @@ func (s *state) countSteps(steps []byte) {
 }
 
 // addMoments decays the running sums of raw scores by factor, and then adds the sums of some new rows. weight is the total weight of the
-// new rows. squares is the sum of their squared raw scores. shapes holds the sum of their raw scores for each feature.
-func (s *state) addMoments(factor, weight, squares float64, shapes []float64) {
+// new rows. squares is the sum of their squared raw scores. rawScoreSums holds the sum of their raw scores for each feature.
+func (s *state) addMoments(factor, weight, squares float64, rawScoreSums []float64) {
 	s.rowWeightSum = float64(s.rowWeightSum*factor) + weight
 	s.rawScoreSumOfSquares = float64(s.rawScoreSumOfSquares*factor) + squares
-	for j, sum := range shapes {
+	for j, sum := range rawScoreSums {
 		s.rawScoreSumByFeature[j] = float64(s.rawScoreSumByFeature[j]*factor) + sum
 	}
 }

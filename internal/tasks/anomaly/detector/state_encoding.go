@@ -261,7 +261,7 @@ func (s *state) decodeSequenceValues(data []byte) error {
 	})
 	s.pendingStats.quantizedNumericFeatures = append(s.pendingStats.quantizedNumericFeatures[:0], data...)
 	if !valid || int64(len(data)) != s.rowsSeen%blockRows*int64(s.model.numericFeatureCount) || slices.ContainsFunc(data, isInvalidStep) ||
-		slices.ContainsFunc(s.numericFeatures, func(n numericFeatureStats) bool { return n.distinctValueCount > listedValues }) {
+		slices.ContainsFunc(s.numericFeatures, func(n numericFeatureStats) bool { return n.distinctValueCount > maxDistinctValues }) {
 		return corruptError("the state has an invalid value or step")
 	}
 	return nil

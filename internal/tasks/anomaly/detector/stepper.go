@@ -110,11 +110,11 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 		}
 	}
 	at := m.cumulativeIDCountByTable[binTable]
-	for view := range slices.Chunk(m.subsetHistogramIndexes, m.featuresPerSubset) {
-		id := ids[view[0]]
-		for _, p := range view[1:] {
+	for subset := range slices.Chunk(m.subsetHistogramIndexes, m.featuresPerSubset) {
+		id := ids[subset[0]]
+		for _, p := range subset[1:] {
 			id = tidemill.Mix(id*31 + ids[p])
-			ids[at] = id >> (64 - viewBits)
+			ids[at] = id >> (64 - subsetIDBits)
 			at++
 		}
 	}
@@ -330,17 +330,17 @@ func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 		}
 	}
 	if m.hasKey() {
-		novel := s.result.RowGrads[keyTable][int(s.pulledRowIndexes(i, keyTable, look)[0])*m.tableRowLen(keyTable)+engine.FadingHead+1:]
+		newValues := s.result.RowGrads[keyTable][int(s.pulledRowIndexes(i, keyTable, look)[0])*m.tableRowLen(keyTable)+engine.FadingHead+1:]
 		for p, at := range s.pulledRowIndexes(i, keyBinTable, look) {
 			if s.pulledCountsByTable[keyBinTable][at] < unseen {
-				novel[p]++
+				newValues[p]++
 			}
 		}
 	}
 	total := 0.0
-	for j, shape := range s.currentExample.rawScoreByFeature {
-		d.rawScoreSumByFeature[j] += shape
-		total += shape
+	for j, rawScore := range s.currentExample.rawScoreByFeature {
+		d.rawScoreSumByFeature[j] += rawScore
+		total += rawScore
 	}
 	d.rawScoreSumOfSquares += total * total
 	d.scoreBinByRow = append(d.scoreBinByRow, binOfScore(s.result.Predictions[i]))
