@@ -1,22 +1,23 @@
 // Package trainer coordinates jobs: it assigns shards and partitions to nodes, groups batches into
-// rounds, and decides when a cut is taken.
+// rounds, takes snapshots, and makes versions from them. It holds no parameters and computes no
+// gradients.
 //
-// Trainers elect one leader by lease, and the leader runs every job. For each job a Core (package
-// core) makes the decisions, a jobRunner (job_runner.go) carries out their effects, and a versionMaker (version_maker.go)
-// turns committed snapshots into versions. Package judge decides which version serves. A standby
-// takes over from the records and the object store alone.
+// Trainers elect one leader by lease, and the leader runs every job. Its input is the job's record,
+// the live members and the workers' reports. Its output is an assignment in that record, grants to
+// workers, and snapshots and versions in the object store. A standby takes over from the records
+// and the object store alone. Package jobs passes users' commands to the leader.
 //
-// Package jobs handles users' commands and queries; job_commands.go has the methods that it calls on a
-// Trainer.
+// Invariant: a committed snapshot holds the effect of exactly the rows before its cut. No row beyond
+// the cut is granted until every parameter server has marked its state, and the manifest is created
+// only after all parts are written. A manifest is created once, so two leaders cannot commit the
+// same snapshot. If a server's state is lost, the job rewinds to the last committed snapshot under
+// a higher generation, and requests of earlier generations are refused. The trainer releases a row
+// of the stream only after a committed snapshot covers it.
 //
-// The files:
+// Versions are made only from committed snapshots, so a rewind never undoes one. The trainer does
+// not decide which version serves, and does not wait for that decision; package judge makes it.
 //
-//	trainer.go                       leader election; members.go tracks live members, leadership.go takes over jobs, ended_job_unfinished_work.go handles ended jobs with work left
-//	job_runner.go                    runs one job; core_effects.go carries out its core's effects, eligible_owners.go lists the members that may own its parts
-//	log_job_record_changes.go        reasons for restarting from a cut; evaluation_cuts.go takes cuts in addition to those of the spec
-//	topic_retention.go               the job's input logs; topic_polling.go polls them, data_notices.go reports anomalies in their rows, lag.go measures lag
-//	commit_snapshot.go               snapshots; damaged_snapshot.go handles damaged ones, garbage_collector.go deletes old ones
-//	version_maker.go                 versions made from snapshots; delta.go has the changes between versions
-//	required_member_capabilities.go  the members that can compute a job; handover.go moves shards, monitor_shard_load.go measures their load, missing_members.go tracks connectivity
-//	deadletter.go                    dead letters
+// For each job a Core (package core) makes the decisions. It is a step function without I/O, clock
+// or goroutine, which the simulator runs too. A jobRunner carries out its effects, and a
+// versionMaker turns snapshots into versions. docs/PROTOCOL.md has the rules.
 package trainer
