@@ -59,6 +59,15 @@ func TestHelpOfLearnBeginsWithTheLabel(t *testing.T) {
 	}
 }
 
+func TestUsageOfLearnNamesEveryForm(t *testing.T) {
+	usage := newLearnCommand(&app{}).UseLine()
+	for _, flag := range []string{"--label", "--anomalies", "--recommend", "--sum"} {
+		if !strings.Contains(usage, flag) {
+			t.Errorf("the usage omits %s: %s", flag, usage)
+		}
+	}
+}
+
 func TestOnlyHelpJobListsTheJobKeys(t *testing.T) {
 	if text := help(t, "job", "--help"); strings.Contains(text, "stream.topic") || !strings.Contains(text, "tidemill help job") {
 		t.Errorf("job --help:\n%s", text)

@@ -17,7 +17,7 @@ func newLearnCommand(a *app) *cobra.Command {
 		format string
 	)
 	cmd := &cobra.Command{
-		Use:   "learn FILE… {--label COLUMN | --anomalies}",
+		Use:   "learn FILE… {--label COLUMN [--delay TIME [--sum]] | --anomalies | --recommend COLUMN --by COLUMN}",
 		Short: "Train and serve a model from a table, given only the label column",
 		Long: `Load a table's rows into the stream, infer each column's type, train a model and serve it.
 
