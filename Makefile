@@ -3,11 +3,11 @@
 SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
+VERSION := $(shell sed -n 's/^const release = "\(.*\)"$$/\1/p' cmd/tidemill/program_version.go)
 PLATFORMS := linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 BIN := tidemill
 DIST := dist
-LDFLAGS := -s -w -X main.release=$(VERSION)
+LDFLAGS := -s -w
 # Releases include the cloud object stores. Google Cloud Storage is called over HTTP, so its 148 gRPC packages are left out.
 RELEASE_TAGS := cloud,disable_grpc_modules
 # With TRIM empty, a build reuses the cached output of `go build` and `go test`.

@@ -2,7 +2,7 @@
 # needs glibc. The target keras adds the engine tensorflow and the Python package, and keras-cuda adds NVIDIA's libraries to that.
 #
 #   docker build -f deploy/Dockerfile -t tidemill .
-#   docker build -f deploy/Dockerfile -t tidemill:devel-keras --target keras .
+#   docker build -f deploy/Dockerfile -t tidemill:VERSION-keras --target keras .
 #   docker run -p 8500:8500 -p 8501:8501 -v tidemill:/data tidemill start --listen 0.0.0.0 --insecure
 #   docker run --gpus all …
 
@@ -16,15 +16,13 @@ RUN mkdir -p /out/data
 
 # The Makefile says why only amd64 is optimized with a profile.
 FROM sources AS build
-ARG VERSION=devel
 RUN pgo=off; [ "$(go env GOARCH)" != amd64 ] || pgo=cmd/tidemill/amd64.pgo; \
-    CGO_ENABLED=0 go build -trimpath -pgo="$pgo" -tags cloud,disable_grpc_modules -ldflags "-s -w -X main.release=${VERSION}" -o /out/tidemill ./cmd/tidemill
+    CGO_ENABLED=0 go build -trimpath -pgo="$pgo" -tags cloud,disable_grpc_modules -ldflags "-s -w" -o /out/tidemill ./cmd/tidemill
 
 FROM sources AS build-keras
-ARG VERSION=devel
 RUN pgo=off; [ "$(go env GOARCH)" != amd64 ] || pgo=cmd/tidemill/amd64.pgo; \
     settings="$(go run ./internal/model/engines/tensorflow/setup -no-library)" && set -a && . "$settings" \
- && go build -trimpath -pgo="$pgo" -tags tensorflow,cloud,disable_grpc_modules -ldflags "-s -w -X main.release=${VERSION}" -o /out/tidemill ./cmd/tidemill
+ && go build -trimpath -pgo="$pgo" -tags tensorflow,cloud,disable_grpc_modules -ldflags "-s -w" -o /out/tidemill ./cmd/tidemill
 
 FROM python:3.12-slim-bookworm AS keras
 # The version is part of the numeric profile, so it is fixed: an image that is built again trains the same bits.

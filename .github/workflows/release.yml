@@ -23,9 +23,11 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.12"
-      - name: Check that the Python package has the tag's version
-        run: grep -Fx "__version__ = \"${GITHUB_REF_NAME#v}\"" python/src/tidemill/_version.py
-      - run: make wheels VERSION="$GITHUB_REF_NAME"
+      - name: Check that the source has the tag's version
+        run: |
+          grep -Fx "const release = \"${GITHUB_REF_NAME#v}\"" cmd/tidemill/program_version.go
+          go test -run '^TestOneVersionNumber$' ./cmd/tidemill
+      - run: make wheels
       - name: Train a model with the wheel, outside the checkout
         run: |
           python -m venv "$RUNNER_TEMP/venv"
@@ -44,8 +46,10 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     env:
-      IMAGE: ${{ vars.IMAGE_REPOSITORY || 'tidemill' }}:${{ github.ref_name }}
+      REPOSITORY: ${{ vars.IMAGE_REPOSITORY || 'tidemill' }}
     steps:
+      - name: Name the image by the version, as the Helm chart expects
+        run: echo "IMAGE=$REPOSITORY:${GITHUB_REF_NAME#v}" >>"$GITHUB_ENV"
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
@@ -53,9 +57,9 @@ jobs:
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       - name: Build the images
         run: |
-          docker build -f deploy/Dockerfile --build-arg VERSION="$GITHUB_REF_NAME" -t "$IMAGE" .
+          docker build -f deploy/Dockerfile -t "$IMAGE" .
           for target in keras keras-cuda; do
-            docker build -f deploy/Dockerfile --build-arg VERSION="$GITHUB_REF_NAME" -t "$IMAGE-$target" --target "$target" .
+            docker build -f deploy/Dockerfile -t "$IMAGE-$target" --target "$target" .
           done
       - name: Run the first example of the Keras page in both Keras images
         run: |

@@ -12,8 +12,9 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// release is set by the linker in released binaries (-X main.release=v1.2.3).
-var release = ""
+// release is the program's version number. The Makefile reads it from this line. The Helm chart and the Python package repeat it, which
+// TestOneVersionNumber checks.
+const release = "0.2.0"
 
 // buildInfo describes this binary.
 type buildInfo struct {
@@ -33,9 +34,6 @@ func buildVersion() buildInfo {
 	}
 	info, ok := debug.ReadBuildInfo()
 	if ok {
-		if b.Version == "" && info.Main.Version != "" && info.Main.Version != "(devel)" {
-			b.Version = info.Main.Version
-		}
 		for _, s := range info.Settings {
 			switch s.Key {
 			case "vcs.revision":
@@ -44,9 +42,6 @@ func buildVersion() buildInfo {
 				b.Modified = s.Value == "true"
 			}
 		}
-	}
-	if b.Version == "" {
-		b.Version = "devel"
 	}
 	return b
 }

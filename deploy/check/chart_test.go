@@ -345,10 +345,20 @@ func parse(t *testing.T, text string) map[string]any {
 
 var digest = "sha256:" + strings.Repeat("a", 64)
 
+// defaultImage returns the image that is tagged with the chart's version.
+func defaultImage(t *testing.T) string {
+	t.Helper()
+	chart, err := chartutil.LoadChartfile("../helm/tidemill/Chart.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return "tidemill:" + chart.Version
+}
+
 func TestImage(t *testing.T) {
 	long := strings.Repeat("v", 62) + "-rc1"
 	for image, want := range map[string]string{
-		`{}`:                                  "tidemill:devel",
+		`{}`:                                  defaultImage(t),
 		`{digest: "` + digest + `"}`:          "tidemill@" + digest,
 		`{tag: v1, digest: "` + digest + `"}`: "tidemill:v1@" + digest,
 		`{tag: "v1@` + digest + `"}`:          "tidemill:v1@" + digest,
@@ -381,10 +391,10 @@ func TestKeras(t *testing.T) {
 		values, workers, others string
 		gpus                    int64 // each worker's limit of nvidia.com/gpu
 	}{
-		{`{keras: cpu}`, "tidemill:devel-keras", "tidemill:devel-keras", 0},
+		{`{keras: cpu}`, defaultImage(t) + "-keras", defaultImage(t) + "-keras", 0},
 		{`{keras: cuda, image: {tag: v1}}`, "tidemill:v1-keras-cuda", "tidemill:v1-keras", 1},
 		{`{keras: cuda, image: {tag: "v1@` + digest + `"}}`, "tidemill:v1-keras-cuda@" + digest, "tidemill:v1-keras@" + digest, 1},
-		{`{keras: cuda, nodes: {worker: {resources: {limits: {nvidia.com/mig-1g.5gb: 1}}}}}`, "tidemill:devel-keras-cuda", "tidemill:devel-keras", 0},
+		{`{keras: cuda, nodes: {worker: {resources: {limits: {nvidia.com/mig-1g.5gb: 1}}}}}`, defaultImage(t) + "-keras-cuda", defaultImage(t) + "-keras", 0},
 	} {
 		for _, set := range decode(t, parse(t, c.values)).sets {
 			node := set.Spec.Template.Spec.Containers[0]

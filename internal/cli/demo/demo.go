@@ -31,8 +31,9 @@ type Config struct {
 	Workload Workload
 	Stream   *Stream // rows and job to replay; if nil, Workload provides them
 	DataDir  string
-	Rows     int // number of rows to replay; 0 for all
-	Rate     int // rows per second; 0 for the workload's rate
+	Rows     int    // number of rows to replay; 0 for all
+	Rate     int    // rows per second; 0 for the workload's rate
+	Version  string // the program's version, which the node reports
 	Logger   *slog.Logger
 	// Progress is called about twice a second, and once more at the end.
 	Progress func(Progress)
@@ -169,7 +170,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	}
 	r := &demoRun{cfg: cfg, model: doc.Spec.Model, job: doc}
 	n, err := node.New(node.Config{
-		DataDir: cfg.DataDir, Gossip: "-", Stream: "-", Logger: cfg.Logger, ServePoll: 100 * time.Millisecond,
+		DataDir: cfg.DataDir, Version: cfg.Version, Gossip: "-", Stream: "-", Logger: cfg.Logger, ServePoll: 100 * time.Millisecond,
 		Judge:   judge.Events{Decided: cfg.Decided},
 		Serving: serving.Events{OnLive: r.onServingStart, OnLearned: r.onServingStart},
 	})
