@@ -1,7 +1,7 @@
 // Package modelfile predicts with a file that `tidemill export` wrote. It needs no node, opens no connection and uses no cgo.
 //
 // Load reads the file, and Model.Predict takes rows with the columns of the topic that the model was trained on. The code of a serving
-// replica computes the predictions, so they equal those that the version served. docs/guide/go.md is an introduction.
+// replica computes the predictions, so they equal those that the version served. docs/guide/export.md#from-go is an introduction.
 package modelfile
 
 import (

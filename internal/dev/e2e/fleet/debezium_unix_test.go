@@ -86,7 +86,7 @@ func TestDebezium(t *testing.T) {
 	if bin == "" {
 		t.Skip("needs PostgreSQL, Kafka Connect and DuckDB: make full-debezium")
 	}
-	page, err := os.ReadFile("../../../../docs/guide/records.md")
+	page, err := os.ReadFile("../../../../docs/guide/kafka.md")
 	if err != nil {
 		t.Fatal(err)
 	}

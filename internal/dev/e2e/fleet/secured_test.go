@@ -125,7 +125,7 @@ func (f *fleet) checkPageOfReplica() {
 	}
 }
 
-// makeCertificates gives the fleet's nodes the certificates and the gossip key of docs/cluster/certificates.md.
+// makeCertificates gives the fleet's nodes the certificates and the gossip key of docs/cluster/access.md#certificates.
 func (f *fleet) makeCertificates() {
 	f.certs = filepath.Join(f.dir, "certs")
 	if _, err := f.bin.Run(f.t.Context(), "certs", "--dir", f.certs); err != nil {

@@ -9,7 +9,7 @@
 //	thin_test.go     the versions of a large model share files
 //	damage_test.go   damaged snapshots and versions are detected
 //	jobs_test.go     the typed calls that control a job
-//	example_test.go  the examples of docs/guide/go.md, which use only public packages
+//	example_test.go  the examples of docs/guide/export.md#from-go, which use only public packages
 //
 // The long run also trains the fraud and ratings examples at full size.
 package versions
