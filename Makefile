@@ -21,7 +21,7 @@ FUZZTIME ?= 60s
 
 .DEFAULT_GOAL := help
 
-.PHONY: help build profile tensorflow kernels cuda-check cuda-check-bundle test full list-full test-tensorflow race fuzz clients-full lint release wheels clean
+.PHONY: help build profile tensorflow kernels cuda-check cuda-check-bundle test full list-full test-tensorflow race fuzz clients-full lint release wheels site clean
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-17s %s\n", $$1, $$2}'
@@ -185,5 +185,15 @@ wheels: release ## dist/tidemill-…-PLATFORM.whl, the Python package with the p
 	done
 	@ls $(DIST)/*.whl
 
-clean: ## remove the output of build and release
+# The site's reference of commands comes from PROGRAM. By default, that is built from the checkout.
+PROGRAM ?= $(DIST)/site-tools/tidemill
+
+site: ## dist/site, the manual as a web site; needs Python 3.11 with pip, and npm
+	$(PYTHON) -m venv $(DIST)/site-tools
+	$(DIST)/site-tools/bin/pip install --quiet --no-compile -r docs/site/requirements.txt
+	$(if $(filter file,$(origin PROGRAM)),go build -o $(PROGRAM) ./cmd/tidemill)
+	rm -rf $(DIST)/site
+	$(DIST)/site-tools/bin/python docs/site/build.py $(PROGRAM) $(DIST)/site
+
+clean: ## remove the output of build, release and site
 	rm -rf $(BIN) $(DIST)

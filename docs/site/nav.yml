@@ -1,0 +1,123 @@
+# The navigation of the site. It lists every Markdown file outside testdata. A name that ends in a slash stands for generated pages.
+- Start:
+    - README.md
+    - docs/guide/install.md
+    - docs/guide/first-job.md
+    - docs/guide/concepts.md
+    - docs/guide/live.md
+    - docs/guide/troubleshooting.md
+    - CHANGELOG.md
+- Guide:
+    - docs/guide/README.md
+    - Tasks:
+        - docs/guide/forecast.md
+        - docs/guide/anomalies.md
+        - docs/guide/recommend.md
+        - docs/guide/ranking.md
+        - docs/guide/keras.md
+    - Data:
+        - docs/guide/files.md
+        - docs/guide/logs.md
+        - docs/guide/http.md
+        - docs/guide/kafka.md
+        - docs/guide/labels.md
+        - docs/guide/windows.md
+        - docs/guide/joins.md
+    - Quality and serving:
+        - docs/guide/gate.md
+        - docs/guide/understand.md
+        - docs/guide/backtest.md
+        - docs/guide/models.md
+        - docs/guide/serving.md
+        - docs/guide/export.md
+        - Python: python/README.md
+    - Examples:
+        - examples/clicks/README.md
+        - examples/fraud/README.md
+        - examples/customers/README.md
+        - examples/plays/README.md
+        - examples/ratings/README.md
+        - examples/power/README.md
+        - examples/intrusion/README.md
+        - examples/nightly/README.md
+- Reference:
+    - docs/guide/job.md
+    - docs/guide/sql.md
+    - docs/guide/learn.md
+    - docs/guide/anomalies-reference.md
+    - docs/guide/recommend-reference.md
+    - docs/guide/ranking-reference.md
+    - docs/guide/evaluation-reference.md
+    - reference/http/
+    - Python: reference/python/
+    - Commands: reference/commands/
+- Operate:
+    - docs/cluster/README.md
+    - docs/cluster/sizing.md
+    - docs/cluster/storage.md
+    - docs/cluster/nats.md
+    - docs/cluster/engines.md
+    - docs/cluster/access.md
+    - docs/cluster/monitoring.md
+    - docs/cluster/failures.md
+    - docs/cluster/backup.md
+    - docs/cluster/upgrading.md
+    - docs/cluster/differences.md
+    - SECURITY.md
+    - Deployment:
+        - deploy/README.md
+        - deploy/helm/tidemill/README.md
+        - deploy/systemd/README.md
+        - deploy/ha/README.md
+- Figures:
+    - docs/PERFORMANCE.md
+    - bench/README.md
+- Maintainers:
+    - CONTRIBUTING.md
+    - docs/ARCHITECTURE.md
+    - docs/PROTOCOL.md
+    - internal/dev/sim/README.md
+    - Design:
+        - docs/design/README.md
+        - docs/design/leases.md
+        - docs/design/fences.md
+        - docs/design/rounds.md
+        - docs/design/lanes.md
+        - docs/design/protocol.md
+        - docs/design/rows.md
+        - docs/design/nats.md
+        - docs/design/kafka.md
+        - docs/design/pipes.md
+        - docs/design/joins.md
+        - docs/design/python.md
+        - docs/design/snapshots.md
+        - docs/design/learning.md
+        - docs/design/forecasts.md
+        - docs/design/anomalies.md
+        - docs/design/recommend.md
+        - docs/design/features.md
+        - docs/design/skew.md
+        - docs/design/gate.md
+        - docs/design/serving.md
+        - docs/design/engines.md
+        - docs/design/external-models.md
+        - docs/design/cluster.md
+        - docs/design/dependencies.md
+        - docs/design/site.md
+    - Formats:
+        - docs/format/README.md
+        - docs/format/anomaly-state.md
+        - docs/format/auto-state.md
+        - docs/format/backup.md
+        - docs/format/delta.md
+        - docs/format/export.md
+        - docs/format/graph.md
+        - docs/format/pipe.md
+        - docs/format/recommend-state.md
+        - docs/format/requests.md
+        - docs/format/rpc.md
+        - docs/format/snapshot.md
+        - docs/format/stream-message.md
+        - docs/format/table.md
+        - docs/format/transform-state.md
+        - docs/format/version.md
