@@ -20,9 +20,13 @@ REPOSITORY = "https://github.com/tidemill/tidemill"
 MERMAID = "mermaid@12.4.1"
 
 FENCE = re.compile(r"(^ *```.*?^ *``` *$)", re.MULTILINE | re.DOTALL)
-CODE_OR_LINK = re.compile(r"`[^`\n]*`|\]\(([^)\s#:]+)(#[^)\s]*)?\)")
-# GitHub lets a list follow a paragraph directly. The generator needs an empty line between them.
-LINE_BEFORE_LIST = re.compile(r"^(?![-*] |\d+\. |\s)(.+\n)(?=[-*] |1\. )", re.MULTILINE)
+CODE_OR_LINK = r"`[^`\n]*`|\]\(([^)\s#:]+)(#[^)\s]*)?\)"
+# These replacements make the generator read a page as GitHub does.
+DIALECT: list[tuple[str, Any]] = [
+    (r"(?m)^(?![-*] |\d+\. |\s)(.+\n)(?=[-*] |1\. )", "\\1\n"),  # a list needs an empty line before it
+    (r"(?m)^ {2,3}(?=[-*] )", "    "),  # a nested list needs four spaces
+    (r"`[^`\n]*`", lambda code: code[0].replace("\\|", "|")),  # a bar in code needs no escape in a table
+]
 
 
 def output_of(*command: str) -> str:
@@ -46,7 +50,8 @@ def stage_page(name: str, names: list[str], commit: str, staged: pathlib.Path) -
         return match[0]
 
     parts = FENCE.split((ROOT / name).read_text(encoding="utf-8"))
-    parts[::2] = [LINE_BEFORE_LIST.sub("\\1\n", CODE_OR_LINK.sub(rewrite, prose)) for prose in parts[::2]]
+    for pattern, replacement in [(CODE_OR_LINK, rewrite), *DIALECT]:
+        parts[::2] = [re.sub(pattern, replacement, prose) for prose in parts[::2]]
     if any(block.startswith("```mermaid") for block in parts[1::2]):
         # The theme fetches Mermaid from another host unless the page has loaded it.
         parts.append(f'\n<script src="{"../" * name.count("/")}mermaid/mermaid.min.js"></script>\n')

@@ -38,4 +38,5 @@ plugins:
             show_source: false
             show_signature_annotations: true
             separate_signature: true
+            line_length: 80
             merge_init_into_class: true

@@ -43,7 +43,8 @@ def commands(program: str, words: tuple[str, ...] = ()) -> dict[str, str]:
                 rows.append(f"| [`{name}`]({next(iter(pages))}) | {escape(summary)} |")
                 below |= pages
             blocks.append(table("| command | purpose |", rows))
-    return {("-".join(words) or "tidemill") + ".md": "\n\n".join(blocks)} | dict(sorted(below.items()))
+    page = {("-".join(words) or "tidemill") + ".md": "\n\n".join(blocks)}
+    return page | dict(sorted(below.items(), key=lambda item: item[0].removesuffix(".md")))
 
 
 def routes(listed: pathlib.Path) -> dict[str, str]:
