@@ -40,18 +40,19 @@ type theft struct {
 // chargeback reports that a payment was fraud.
 type chargeback struct {
 	payment int
+	shop    int
 	at      time.Time
 }
 
 // back returns the chargebacks for a fraudulent payment: usually one, sometimes two.
-func back(r *rand.Rand, payment int, paid time.Time) []chargeback {
+func back(r *rand.Rand, payment, shop int, paid time.Time) []chargeback {
 	after := time.Duration(r.Float64() * float64(week-time.Minute)).Truncate(time.Second)
 	if r.Float64() < odd {
 		after += week
 	}
-	all := []chargeback{{payment, paid.Add(after)}}
+	all := []chargeback{{payment, shop, paid.Add(after)}}
 	if r.Float64() < odd {
-		all = append(all, chargeback{payment, paid.Add(after + time.Hour)})
+		all = append(all, chargeback{payment, shop, paid.Add(after + time.Hour)})
 	}
 	return all
 }
@@ -59,9 +60,9 @@ func back(r *rand.Rand, payment int, paid time.Time) []chargeback {
 // write writes the chargebacks in the order of their times.
 func write(name string, all []chargeback) error {
 	slices.SortStableFunc(all, func(a, b chargeback) int { return a.at.Compare(b.at) })
-	text := []byte("ts,payment\n")
+	text := []byte("ts,payment,shop\n")
 	for _, c := range all {
-		text = fmt.Appendf(text, "%s,%d\n", c.at.Format(time.RFC3339), c.payment)
+		text = fmt.Appendf(text, "%s,%d,s%02d\n", c.at.Format(time.RFC3339), c.payment, c.shop)
 	}
 	return os.WriteFile(name, text, 0o644)
 }
@@ -115,7 +116,7 @@ func main() {
 		}
 		fmt.Fprintf(w, "%s,c%04d,s%02d,%s,%.2f,%d,%d\n", now.Format(time.RFC3339), card, shop, country, math.Exp(amount), fraud, id)
 		if fraud == 1 {
-			backs = append(backs, back(later, id, now)...)
+			backs = append(backs, back(later, id, shop, now)...)
 		}
 	}
 	err := w.Flush()
