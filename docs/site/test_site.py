@@ -98,11 +98,15 @@ def test_the_reference_has_every_command_and_flag(page: Page) -> None:
         assert set(rows) == set(completions(*words, "--")), words
 
 
-@pytest.mark.parametrize("name", ["tidemill.Client.submit", "tidemill.keras.export", "tidemill.sklearn.TidemillClassifier"])
-def test_the_reference_has_the_python_package(page: Page, name: str) -> None:
-    module = "tidemill" if ".Client" in name else name.rpartition(".")[0]
-    page.goto(f"reference/python/{module}/")
-    expect(page.locator(f'[id="{name}"]')).to_be_visible()
+def test_the_reference_has_the_python_package(page: Page) -> None:
+    wanted = {"tidemill": ["learn", "Client.submit"], "tidemill.sklearn": ["TidemillClassifier.fit"]}
+    for framework in ROOT.glob("python/src/tidemill/[a-z]*/__init__.py"):
+        wanted["tidemill." + framework.parent.name] = ["export", "load_weights"]
+    assert "tidemill.keras" in wanted
+    for module, names in wanted.items():
+        page.goto(f"reference/python/{module}/")
+        for name in names:
+            expect(page.locator(f'[id="{module}.{name}"]')).to_be_visible()
 
 
 @pytest.mark.parametrize("path", ["", "reference/commands/learn/", "reference/http/routes/", "docs/guide/job/"])
@@ -123,7 +127,7 @@ def test_a_link_to_a_source_file_leads_to_the_repository(page: Page) -> None:
     ("file", "text", "message"),
     [
         ("README.md", "[gone](ps/gone.go)", "README.md: the link to ps/gone.go is broken"),
-        ("README.md", "[gone](SECURITY.md#no-such-heading)", "no-such-heading"),
+        ("README.md", "[gone](SECURITY.md#no-such-heading)", "anchor does not exist"),
         ("docs/unlisted.md", "# Unlisted", "nav.yml lacks docs/unlisted.md"),
     ],
 )
