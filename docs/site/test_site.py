@@ -128,7 +128,7 @@ def test_a_link_to_a_source_file_leads_to_the_repository(page: Page) -> None:
     [
         ("README.md", "[gone](ps/gone.go)", "README.md: the link to ps/gone.go is broken"),
         ("README.md", "[gone](SECURITY.md#no-such-heading)", "anchor does not exist"),
-        ("docs/unlisted.md", "# Unlisted", "nav.yml lacks docs/unlisted.md"),
+        ("UNLISTED.md", "# Unlisted", "nav.yml lacks UNLISTED.md"),
     ],
 )
 def test_a_mistake_fails_the_build(tmp_path: pathlib.Path, file: str, text: str, message: str) -> None:
