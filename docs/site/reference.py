@@ -57,8 +57,8 @@ def routes(listed: pathlib.Path) -> dict[str, str]:
     ]
     all_routes = csv.DictReader(listed.read_text(encoding="utf-8").splitlines(), delimiter="\t")
     for section, members in itertools.groupby(all_routes, key=lambda route: route["section"]):
-        rows = ["| `{method} {path}` | {meaning} | {permission} |".format_map(route) for route in members]
-        blocks += ["## " + section, table("| route | meaning | permission |", rows)]
+        rows = ["| `{method} {path}` | {meaning} Permission: {permission}. |".format_map(route) for route in members]
+        blocks += ["## " + section, table("| route | meaning |", rows)]
     return {"routes.md": "\n\n".join(blocks)}
 
 
