@@ -51,7 +51,7 @@ func TestDiskUseOfTheReadmeExample(t *testing.T) {
 	s := e2e.Start(t, dir, node.Config{})
 	s.Produce("payments", 1, payments)
 	s.Produce("chargebacks", 1, read(back))
-	if _, err := s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: read("../../../../examples/fraud/chargebacks.sql"), File: "chargebacks.sql", UntilEnd: true}); err != nil {
+	if _, err := s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: read("../../../../examples/fraud/payments.sql"), File: "payments.sql", UntilEnd: true}); err != nil {
 		t.Fatal(err)
 	}
 	st := s.Finish("chargeback")
