@@ -18,9 +18,9 @@ tf = pytest.importorskip("tensorflow", reason="the export needs TensorFlow: pip 
 keras = pytest.importorskip("keras")
 
 import tidemill  # noqa: E402
+from tidemill._graphfile.file import unpack  # noqa: E402
 from tidemill._ids import id_of  # noqa: E402
 from tidemill.keras import export  # noqa: E402
-from tidemill.keras._file import unpack  # noqa: E402
 
 L = keras.layers
 

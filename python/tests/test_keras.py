@@ -18,9 +18,9 @@ import pytest
 from keras_worker import L, Worker, compiled, ids, keras, sigmoid, tf
 
 import tidemill
+from tidemill._graphfile.file import unpack
 from tidemill._ids import first_row, id_of, mix
 from tidemill.keras import Exported, export, load_weights
-from tidemill.keras._file import unpack
 from tidemill.keras._patch import kept
 from tidemill.local import find_binary
 
@@ -489,7 +489,7 @@ def test_custom_labels(tmp_path: pathlib.Path) -> None:
 
 def test_the_result_is_printed(tmp_path: pathlib.Path, capsys: pytest.CaptureFixture[str]) -> None:
     export(two_tables(), tmp_path / "m.graph", rows=8)
-    assert "the losses differ from Keras' by" in capsys.readouterr().out
+    assert "the losses differ from the model's by" in capsys.readouterr().out
 
 
 def trained(weights: dict[str, Any], tables: dict[str, dict[int, list[float]]], hashed: dict[str, int]) -> tidemill.Snapshot:

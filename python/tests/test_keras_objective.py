@@ -13,8 +13,8 @@ from conftest import REPOSITORY
 from keras_worker import L, Worker, compiled, keras, sigmoid
 
 import tidemill
+from tidemill._graphfile.outputs import RESERVED
 from tidemill.keras import load_weights
-from tidemill.keras._outputs import RESERVED
 
 X = np.random.default_rng(0).normal(size=(6, 3)).astype(np.float32)
 COLUMNS: dict[str, Any] = {f"x[{i}]": X[:, i] for i in range(3)} | {"weight": np.ones(6), "keys": np.arange(6)}

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from keras_worker import L, compiled, keras, sigmoid, tf
 
+from tidemill._graphfile.file import unpack
 from tidemill.keras import export
-from tidemill.keras._file import unpack
 
 
 class Mixing(L.Layer):  # type: ignore[misc]

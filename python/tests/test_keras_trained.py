@@ -10,7 +10,8 @@ import pytest
 from keras_worker import L, Worker, compiled, ids, keras, sigmoid
 
 import tidemill
-from tidemill.keras import _file, load_weights
+from tidemill._graphfile import file
+from tidemill.keras import load_weights
 
 VECTORS = np.random.default_rng(1).uniform(-0.04, 0.04, (6, 3)).astype(np.float32)  # within the default initializer's range
 ALL = {"item": range(6)}
@@ -148,7 +149,7 @@ def test_one_input_names_the_values_of_a_shared_layer(tmp_path: Path) -> None:
 
 
 def test_a_file_that_is_too_large(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(_file, "LIMIT", 1 << 20)
+    monkeypatch.setattr(file, "LIMIT", 1 << 20)
     item = ids("item")
     model = compiled(item, sigmoid(L.Embedding(5000, 64)(item)))
     with pytest.raises(tidemill.InvalidError, match="limit is 1 MiB.*None in values"):

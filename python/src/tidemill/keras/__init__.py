@@ -8,7 +8,7 @@
     tidemill.keras.load_weights(model, tidemill.load_snapshot("data"), example=rows)
 
 `export` writes a compiled Keras 3 model (TensorFlow backend) as a graph file (docs/format/graph.md). `load_weights` copies
-the trained weights back into the model. Both need the extra `keras`. No other module imports Keras or TensorFlow.
+the trained weights back into the model. Both need the extra `keras`. No other module imports Keras.
 """
 
 try:
@@ -19,7 +19,8 @@ except ModuleNotFoundError as e:
         f"tidemill.keras needs Keras and TensorFlow: pip install 'tidemill[keras]' ({e})", name=e.name
     ) from e
 
-from ._export import Exported, export
+from .._graphfile.exported import Exported
+from ._export import export
 from ._load import load_weights
 
 __all__ = ["Exported", "export", "load_weights"]

@@ -16,18 +16,17 @@ import keras
 import numpy as np
 import tensorflow as tf
 
+from .._graphfile import refuse
+from .._graphfile.values import MAX_DENSE, UNKNOWN
 from ._example import AS_PREDICT, Column, Example
 from ._lookups import COPIES, RESHAPES, depends_on_inputs
-from ._model import UNKNOWN, Reading, Source, refuse, unused_name
+from ._model import Reading, Source, unused_name
 from ._outputs import select_rows
 from ._patch import replaced
 from ._routes import Routes, Step
 from ._vocabulary import BAG_WORDS, LOOKUPS, MAX_COMPARED, MAX_CROSSED, cross, encode, index_table, read_vocabulary, search
 
 L = keras.layers
-
-MAX_DENSE = 2_000_000
-"""The number of values in the largest Embedding that is trained as a dense weight."""
 
 StaysTable = Callable[[Any, Column], bool]
 """Reports whether the user wants a regularized Embedding of a column to be a table."""

@@ -8,14 +8,12 @@ from typing import Any
 import numpy as np
 import tensorflow as tf
 
-from . import _replay
-from ._model import Reading, Table, array, refuse
+from .._graphfile import refuse, replay
+from .._graphfile.replay import TOLERANCE, difference
+from ._model import Reading, Table, array
 from ._outputs import predicted, select_rows, targets
 from ._reference import Batch, Reference, loss, random_batch
 from ._trace import Graph, Key
-
-TOLERANCE = 1e-4
-"""The largest accepted relative difference. Keras and the graph compute the same float32 formulas in nearly the same order."""
 
 Tensors = dict[str, Any]
 """Results by the name that an error message gives them."""
@@ -51,15 +49,6 @@ def compare(made: Reading, what: str, got: Tensors, want: Tensors, least: float)
             made.remedy("a layer that behaves differently on each call can cause this; export the model without it"),
         )
     return largest
-
-
-def difference(a: Any, b: Any, least: float) -> float:
-    """Returns the largest difference between two tensors, divided by the largest magnitude in b or by `least`, whichever is
-    greater."""
-    a, b = np.asarray(a, np.float64), np.asarray(b, np.float64)
-    if a.shape != b.shape or not np.isfinite(a).all() or not np.isfinite(b).all():
-        return float("inf")
-    return float(np.abs(a - b).max() / max(np.abs(b).max(), least)) if a.size else 0.0
 
 
 def require_finite(made: Reading, what: str, value: Any) -> None:
@@ -124,7 +113,7 @@ def by_graph(reference: Reference, graph: Graph, batch: Batch) -> Tensors:
     """Computes predictions, losses and gradients with the exported graph, feeding it as a worker does."""
     made = reference.made
     feeds = {tensor: fed_value(reference, batch, key) for key, tensor in graph.feeds.items()}
-    fetched = dict(zip(graph.fetches, _replay.run(graph.definition, list(graph.fetches.values()), feeds), strict=True))
+    fetched = dict(zip(graph.fetches, replay.run(graph.definition, list(graph.fetches.values()), feeds), strict=True))
     found: Tensors = {f"output {o.name!r}": fetched["prediction", o] for o in made.outputs}
     found["the loss"] = fetched["loss", None]
     for name, v in made.statistics.items():

@@ -11,7 +11,8 @@ import numpy as np
 import pyarrow as pa
 import tensorflow as tf
 
-from ._model import Features, feature_names, functional, refuse
+from .._graphfile import Features, refuse
+from ._model import feature_names, functional
 
 MAX_ROWS = 256
 AS_PREDICT = "give a few rows of what model.predict takes"

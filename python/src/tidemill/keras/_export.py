@@ -2,82 +2,33 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 import keras
-import numpy as np
 import tensorflow as tf
 
+from .._graphfile import Choice, Features, Values, optional
+from .._graphfile.exported import Exported, weight_parts, write
+from .._graphfile.file import format_of
+from .._graphfile.losses import quantile_objective, unknown_loss_notes
+from .._graphfile.values import drops_vectors
 from .._version import __version__
 from ..errors import InvalidError
-from . import _file
 from ._check import check
 from ._lookups import find_lookups
 from ._manifest import describe
-from ._model import Features, Reading, array, check_model, optional, refuse
+from ._model import Reading, array, check_model
 from ._optimizer import describe_optimizer
-from ._outputs import Choice, check_own_objective, name_quantile, own_methods, read_outputs
+from ._outputs import check_own_objective, own_methods, read_outputs
 from ._own_model import choose_list_ends, compare_with_own_model, drop_non_finite_rows
 from ._precision import in_float32, refuse_float16
 from ._probe import Probe, add_padding_rows
 from ._read import read
-from ._tables import Values, attach_values, check_tables, keep_own_ids, stored_count, stored_rows
+from ._tables import attach_values, check_tables, keep_own_ids, stored_rows
 from ._trace import trace
 from ._training import is_trained
-
-
-@dataclass(frozen=True)
-class Exported:
-    """A description of an exported graph file."""
-
-    path: str
-    hash: str
-    """The SHA-256 of the file."""
-    features: tuple[str, ...]
-    """The job features that the graph reads."""
-    tables: tuple[str, ...]
-    parameters: int
-    """The total number of values in the dense tensors."""
-    rows: int
-    """The number of random rows on which the graph was compared with Keras."""
-    loss_difference: float
-    gradient_difference: float
-    """The largest difference from Keras, relative to the largest value of the tensor."""
-    outputs: tuple[str, ...] = ()
-    """The names of the outputs, beginning with the judged one; empty if the model has one output."""
-    labels: tuple[str, ...] = ()
-    """The names of the further outputs that have a label. The job's `more_labels` can name their columns."""
-    trained: bool = False
-    """Whether the job starts from trained weights, and offers them as its first version."""
-    embedding_rows: int = 0
-    """The number of embedding rows in the file."""
-    notes: tuple[str, ...] = ()
-    """The ways in which the job differs from the Keras model, one sentence each."""
-
-    @property
-    def architecture(self) -> dict[str, Any]:
-        """The value for the spec's key `architecture`."""
-        return {"kind": "graph", "file": self.path}
-
-    def __str__(self) -> str:
-        tables = ", ".join(self.tables) or "none"
-        lines = [
-            f"{self.path}: {self.parameters} values in dense tensors, tables: {tables}; on {self.rows} random rows the losses "
-            f"differ from Keras' by {self.loss_difference:.1e} at most, the gradients by {self.gradient_difference:.1e}"
-        ]
-        if self.outputs:
-            lines.append(f"The gate judges output {self.outputs[0]!r}. Further outputs: {', '.join(self.outputs[1:])}.")
-        if self.labels:
-            lines.append(f"Further labels, by default from the columns of these names: {', '.join(self.labels)}.")
-        if self.trained:
-            lines.append("The model is trained: the job offers these weights as its first version.")
-        if self.embedding_rows:
-            lines.append(f"The file holds {self.embedding_rows} embedding rows.")
-        return "\n".join([*lines, *self.notes])
 
 
 def export(
@@ -139,17 +90,16 @@ def export(
     """
     if rows < 2:
         raise InvalidError(f"rows={rows} (compare 2 rows or more)")
-    if embeddings not in (None, "fresh"):
-        raise refuse('embeddings takes only the text "fresh"', "give it that, or name the rows to keep with values=")
+    fresh = drops_vectors(embeddings)
     if batch_size < 1:
         raise InvalidError(f"batch_size={batch_size} (give 1 or more rows)")
     check_model(model)
     check_own_objective(model, loss)
-    fresh = embeddings == "fresh"
     made = read(model, features, example, stays_table=lambda layer, column: fresh or column.name in (values or {}))
     read_outputs(made, judge, loss, label, prediction, class_weight)
     if quantile is not None:
-        name_quantile(made.outputs[0], quantile)
+        judged = made.outputs[0]
+        judged.objective = quantile_objective(judged.name, judged.label, judged.loss.name, judged.objective, quantile)
     if example is not None:
         drop_non_finite_rows(made)
     find_lookups(made)
@@ -159,11 +109,9 @@ def export(
     if example is not None and not fresh:
         keep_own_ids(made, trained)
     check_tables(made, trained, fresh)
-    row_data = b"".join(_file.table_rows(*stored) for stored in stored_rows(made.tables))
-    check_size(made, len(row_data))
     add_padding_rows(made)
     choose_list_ends(made, padding, truncating)
-    parameter_data = parameter_bytes(made)
+    weights = weight_parts({name: array(v) for name, v in made.parameters.items()}, stored_rows(made.tables))
 
     # A GPU would round products to TF32, which exceeds the tolerances of the checks.
     with tf.device("/CPU:0"), in_float32(made) as mixed:
@@ -179,53 +127,17 @@ def export(
         probe.check_predictions()
         manifest |= optional(compares_rows=probe.compares_rows(), trained=bool(trained))
         empty_lists = probe.takes_empty_lists()
-        manifest["check"] = check(made, graph, rows, seed, empty_lists, row_by_row=_file.format_of(manifest) == 1)
-        parts = {"graph.pb": graph.definition, "parameters.bin": parameter_data, "rows.bin": row_data}
+        manifest["check"] = check(made, graph, rows, seed, empty_lists, row_by_row=format_of(manifest) == 1)
+        parts = {"graph.pb": graph.definition, **weights}
         if example is not None:
             compare_with_own_model(made, manifest, parts)
     add_notes(made, empty_lists)
     manifest |= optional(optimizer=describe_optimizer(made, trained, batch_size))
 
-    data = _file.pack(manifest, optional(**parts))
-    check_size(made, len(data))
-    _file.write(path, data)
-    named = [name for one in manifest["inputs"] for name in one.get("features", [one.get("feature")]) if name]
-    exported = Exported(
-        os.fspath(path),
-        hashlib.sha256(data).hexdigest(),
-        tuple(dict.fromkeys(named)),
-        tuple(table.name for table in made.tables),
-        len(parameter_data) // 4,
-        rows,
-        manifest["check"]["loss"],
-        manifest["check"]["gradient"],
-        outputs=tuple(output.name for output in made.outputs) if len(made.outputs) > 1 else (),
-        labels=tuple(output.name for output in made.labelled[1:]),
-        trained=bool(trained),
-        embedding_rows=sum(stored_count(table) for table in made.tables),
-        notes=tuple(made.notes),
-    )
+    exported = write(path, manifest, parts, made.notes)
     if verbose:
         print(exported)
     return exported
-
-
-def parameter_bytes(made: Reading) -> bytes:
-    """Returns the contents of the part parameters.bin."""
-    values = {name: array(v) for name, v in made.parameters.items()}
-    for name, x in values.items():
-        if not np.isfinite(x).all():
-            raise refuse(f"variable {name!r} is not finite", "build the model again, or load finite weights")
-    return _file.parameters(list(values.values()))
-
-
-def check_size(made: Reading, size: int) -> None:
-    if size <= _file.LIMIT:
-        return
-    remedy = "use smaller dense layers"
-    if any(table.values is not None for table in made.tables):
-        remedy = f"give None in values for rare ids, whose rows then begin anew, or {remedy}"
-    raise refuse(f"the file would have {size} bytes or more, and the limit is {_file.LIMIT >> 20} MiB", remedy)
 
 
 def add_notes(made: Reading, empty_lists: bool) -> None:
@@ -240,8 +152,4 @@ def add_notes(made: Reading, empty_lists: bool) -> None:
             made.notes.append(f"The model masks id 0 of input {source.name!r}. The job does so only if the feature is a list.")
     for method in own_methods(made.original):
         made.notes.append(f"The model's own {method} is not exported: the job trains with the losses of compile.")
-    if name := made.outputs[0].objective.get("unknown_loss"):
-        made.notes.append(
-            f"The gate has no formula for loss {name!r}, and judges by log loss or squared error. If it is a quantile loss, "
-            "give quantile=. With gate: {mode: off} in the job, every version serves untested."
-        )
+    made.notes += unknown_loss_notes(made.outputs[0].objective)

@@ -6,10 +6,9 @@ from typing import Any
 
 import tensorflow as tf
 
-from ._model import refuse
+from .._graphfile import refuse
+from .._graphfile.file import check_nodes
 from ._ops import OPS, REFUSED
-
-MAX_NODES = 100_000
 
 
 def needed(definition: Any, fetches: list[str]) -> Any:
@@ -39,11 +38,7 @@ def strip(definition: Any) -> None:
 
 
 def allowed(definition: Any) -> None:
-    if len(definition.node) > MAX_NODES:
-        raise refuse(
-            f"the graph has {len(definition.node)} nodes, and the limit is {MAX_NODES}",
-            "use shorter sequences or fewer layers: a recurrent layer adds nodes for each step",
-        )
+    check_nodes(len(definition.node))
     for n in definition.node:
         if n.op in OPS:
             if n.op == "GatherV2" and n.attr["batch_dims"].i != 0:

@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-import base64
-import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-import numpy as np
-import pyarrow as pa
-import pyarrow.ipc
-
-from .._ids import first_row
+from .._graphfile import Features, refuse
+from .._graphfile.load import fill
+from .._graphfile.values import UNKNOWN
 from ..columns import absent
-from ..errors import InvalidError
 from ..snapshot import Snapshot
 from ._lookups import find_lookups, table_name
-from ._model import UNKNOWN, Features, Reading, Table, array, refuse
+from ._model import Reading, Table, array
 from ._read import read
 from ._tables import init, tables_of, vocabulary_of
 
@@ -57,7 +52,7 @@ def load_weights(
         unknown_row = snapshot.served.get(table.unknown_row_name, None if table.unknown is None else rows[table.unknown].copy())
         if table.unknown is not None and not table.frozen and table.unknown_row_name not in snapshot.served:
             unknown_row = table.unknown = None  # the export did not know that row
-        fill(rows, snapshot, table, feature, [None if value == UNKNOWN else value for value in given], unknown_row)
+        fill(rows, snapshot, table.name, feature, given, init(table), unknown_row)
         if reads_lists(snapshot, table) and table.unknown != 0 and pads_with_zeros(table, given):
             rows[0] = 0
     for table in made.tables:
@@ -96,42 +91,3 @@ def pads_with_zeros(table: Table, values: Sequence[Any]) -> bool:
     if table.frozen or not values:
         return False
     return absent(values[0]) or all(source.padded for source in table.sources)
-
-
-def fill(rows: Any, snapshot: Snapshot, table: Table, feature: str, values: Sequence[Any], unknown_row: Any) -> None:
-    """Overwrites rows[i] with the snapshot's row for values[i]. Unless `unknown_row` is None, the snapshot holds differences
-    from it."""
-    if table.name not in snapshot.tables:
-        raise InvalidError(f"the snapshot has no table {table.name!r} (it has {', '.join(snapshot.tables) or 'none'})")
-    at = [i for i, value in enumerate(values) if not absent(value)]
-    wanted = as_in_column(snapshot, feature, [values[i] for i in at])
-    found = snapshot.weights_of(feature, wanted, table.name, served=True)
-    untrained = np.flatnonzero(np.isnan(found[:, 0]))
-    if unknown_row is not None:
-        rows[at] = np.nan_to_num(found) + unknown_row
-        if table.unknown is not None:
-            rows[table.unknown] = unknown_row
-        return
-    seed = int(snapshot.spec.get("seed", 0))
-    for k, row in zip(untrained, snapshot.ids(feature, [wanted[k] for k in untrained]), strict=True):
-        found[k] = first_row(init(table), rows.shape[1], seed, table.name, int(row))
-    rows[at] = found
-
-
-def as_in_column(snapshot: Snapshot, feature: str, values: list[Any]) -> list[Any]:
-    """Returns values in the type of the feature's column. The number 7 and the text "7" have different ids, although a graph
-    file stores both as text."""
-    if not snapshot.manifest.get("schema"):
-        return values
-    schema = pyarrow.ipc.open_stream(base64.b64decode(snapshot.manifest["schema"])).schema
-    column = next((f.get("column") for f in snapshot.spec.get("features") or () if f.get("name") == feature), None)
-    if column not in schema.names:
-        return values
-    kind = schema.field(column).type
-    while hasattr(kind, "value_type"):  # lists and dictionaries
-        kind = kind.value_type
-    if pa.types.is_integer(kind):
-        return [int(v) if isinstance(v, str) and re.fullmatch(r"-?[0-9]+", v) else v for v in values]
-    if pa.types.is_string(kind) or pa.types.is_large_string(kind):
-        return [str(v) if isinstance(v, (int, np.integer)) else v for v in values]
-    return values

@@ -11,7 +11,8 @@ import keras
 import numpy as np
 import tensorflow as tf
 
-from ._model import GIVE_EXAMPLE, Lookup, Reading, Source, Table, name_parameters, refuse, unused_name
+from .._graphfile import refuse
+from ._model import GIVE_EXAMPLE, Lookup, Reading, Source, Table, name_parameters, unused_name
 from ._patch import replaced
 
 COPIES = ("Identity", "Cast", "StopGradient")

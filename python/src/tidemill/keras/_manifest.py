@@ -5,8 +5,10 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from ._model import GIVE_EXAMPLE, Output, Reading, Source, Table, optional, refuse
-from ._tables import init, padding_value, stored_count
+from .._graphfile import optional, refuse
+from .._graphfile.values import count_of
+from ._model import GIVE_EXAMPLE, Output, Reading, Source, Table
+from ._tables import init, padding_value
 from ._trace import Graph, Key
 
 
@@ -37,7 +39,7 @@ def prediction_of(graph: Graph, output: Output) -> dict[str, Any]:
 
 def table_of(table: Table) -> dict[str, Any]:
     described = {"name": table.name, "dim": int(table.layer.output_dim), "init": init(table)}
-    return described | optional(frozen=table.frozen, rows=stored_count(table))
+    return described | optional(frozen=table.frozen, rows=count_of(table.values))
 
 
 def gradients_of(graph: Graph, key: Key) -> dict[str, Any]:

@@ -12,23 +12,9 @@ import numpy as np
 import numpy.typing as npt
 import tensorflow as tf
 
-from ..errors import InvalidError
-
-Features = Mapping[str, str | Sequence[str]]
-
-UNKNOWN = "[UNK]"
-"""The name of the row for values outside a vocabulary."""
+from .._graphfile import Features, refuse
 
 GIVE_EXAMPLE = "give example=, with a few example rows of what model.predict takes"
-
-
-def optional(**members: Any) -> dict[str, Any]:
-    """Returns the members that are not empty, zero or false."""
-    return {name: value for name, value in members.items() if value}
-
-
-def refuse(what: str, remedy: str) -> InvalidError:
-    return InvalidError(f"{what} ({remedy})")
 
 
 @dataclass(eq=False)

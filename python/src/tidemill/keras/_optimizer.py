@@ -8,15 +8,11 @@ from typing import Any
 import keras
 import numpy as np
 
-from ._model import Reading, optional
+from .._graphfile import optional
+from .._graphfile.optimizer import SMALL_MODEL, dense_member
+from ._model import Reading
 
 OPTIMIZERS = keras.optimizers
-TINY = 1e-12  # stands for 0, which selects a default in a job
-
-SMALL_MODEL = 50_000
-"""The number of dense weights from which the job's own rate is unsafe. It ruins a transformer of 600,000 weights, whereas a
-logistic regression does not beat a constant after 6,000 rows at the default rate of Keras."""
-
 UNSUPPORTED = ("weight_decay", "clipvalue", "amsgrad", "nesterov", "centered", "use_ema", "gradient_accumulation_steps")
 
 
@@ -32,10 +28,8 @@ def describe_optimizer(made: Reading, trained: bool, batch_size: int) -> dict[st
         return {}
     dropped = [name for name in UNSUPPORTED if getattr(optimizer, name, None)]
     rate, schedule = rate_and_schedule(optimizer, batch_size, dropped)
-    dense = dense_optimizer(optimizer, rate, dropped)
-    dense = {key: float(f"{max(value, TINY):.6g}") if key != "kind" else value for key, value in dense.items()}
-    note = f"The job trains the dense weights with {dense['kind']} at a rate of {dense['lr']:g}"
-    made.notes.append(note + (", and the tables with its own optimizer." if made.tables else "."))
+    dense, note = dense_member(dense_optimizer(optimizer, rate, dropped), bool(made.tables))
+    made.notes.append(note)
     if dropped:
         made.notes.append(f"Of the compiled optimizer, the job has dropped: {', '.join(dropped)}.")
     if schedule:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 import math
-import re
 from collections import OrderedDict
 from collections.abc import Mapping
 from typing import Any
@@ -13,35 +12,11 @@ import keras
 import numpy as np
 import tensorflow as tf
 
-from ..errors import InvalidError
-from ._model import Output, Reading, array, functional, refuse
-from ._objective import ClassWeighted, find_cross_entropy, find_formula, settings_of
-
-Choice = str | Mapping[str, str] | None
-
-RESERVED = (
-    "prediction",
-    "baseline_prediction",
-    "stale",
-    "series_state",
-    "tail",
-    "alert",
-    "why",
-    "incident",
-    "incident_start",
-    "incident_rows",
-    "incident_usual_rows",
-    "items",
-    "probabilities",
-    "baseline_items",
-    "catalogue_size",
-    "version",
-    "row",
-    "cut",
-)
-"""The names of the server's own outputs. Those of quantiles, such as quantile_0.9, are not identifiers."""
-
-MAX_WIDTH = 4096
+from .._graphfile import Choice, refuse
+from .._graphfile.losses import find_cross_entropy, find_formula
+from .._graphfile.outputs import check_names, check_width, choices, judged_output, label_and_kind, several_numbers
+from ._model import Output, Reading, array, functional
+from ._objective import ClassWeighted, settings_of
 
 
 def check_own_objective(model: Any, loss: Any) -> None:
@@ -61,13 +36,6 @@ def own_methods(model: Any) -> list[str]:
     return [name for name in ("train_step", "compute_loss") if getattr(type(model), name) is not getattr(keras.Model, name)]
 
 
-def several_numbers(name: str, what: str) -> InvalidError:
-    return refuse(
-        f"output {name!r} has {what}, so its label has several numbers, which a job cannot learn",
-        'give each number an output with a loss of its own; if the values are scores of classes, give label="multiclass"',
-    )
-
-
 def read_outputs(
     made: Reading, judge: str | None, loss: Any, label: Choice, prediction: Choice, class_weight: Mapping[int, float] | None
 ) -> None:
@@ -82,9 +50,7 @@ def read_outputs(
     with_loss = [name for name in written if losses[name] is not None]
     if not with_loss:
         raise refuse(f"model {model.name!r} has no loss", "compile it: model.compile(loss=…), or give loss=")
-    judged = with_loss[0] if judge is None else judge
-    if judged not in with_loss:
-        raise refuse(f"judge={judge!r} is not an output with a loss", f"name one of {', '.join(with_loss)}")
+    judged = judged_output(judge, with_loss)
     labels = choices("label", label, judged, with_loss)
     predictions = choices("prediction", prediction, judged, with_loss)
     for index, (name, tensor) in enumerate(zip(names, keras.tree.flatten(made.output_structure), strict=True)):
@@ -104,16 +70,7 @@ def output_names(made: Reading) -> list[str]:
     names = [t._keras_history.operation.name if declared else f"output_{i + 1}" for i, t in enumerate(tensors)]
     if isinstance(structure, Mapping) and len(structure) == len(names):
         names = [str(key) for key in (structure if isinstance(structure, OrderedDict) else sorted(structure))]
-    if len(names) == 1:  # the file does not name a single output
-        return names
-    remedy = "rename it: give its layer another name=, or give keras.Model a dict of outputs with other keys"
-    for name in names:
-        if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", name):
-            raise refuse(f"the name of output {name!r} is not made of letters, digits and _", remedy)
-        if name in RESERVED:
-            raise refuse(f"output {name!r} has the name of one of the server's own outputs", remedy)
-        if names.count(name) > 1:
-            raise refuse(f"two outputs are named {name!r}", remedy)
+    check_names(names, "rename it: give its layer another name=, or give keras.Model a dict of outputs with other keys")
     return names
 
 
@@ -136,16 +93,6 @@ def by_output(names: list[str], what: str, given: Any) -> dict[str, Any]:
     return dict(zip(names, flat, strict=True))
 
 
-def choices(what: str, given: Choice, judged: str, with_loss: list[str]) -> Mapping[str, str | None]:
-    """Returns the argument `label` or `prediction` by output name."""
-    if not isinstance(given, Mapping):
-        return {judged: given}
-    for name in given:
-        if name not in with_loss:
-            raise refuse(f"{what} names {name!r}, which is not an output with a loss", f"name one of {', '.join(with_loss)}")
-    return given
-
-
 def width_of(name: str, shape: tuple[Any, ...], has_loss: bool) -> int:
     if None in shape[1:]:
         raise refuse(
@@ -158,8 +105,7 @@ def width_of(name: str, shape: tuple[Any, ...], has_loss: bool) -> int:
     if has_loss and len(shape) != 2:
         raise refuse(f"output {name!r} has shape {shape}", "end it with Dense(1), Dense(k) or Reshape((1,))")
     width = int(math.prod(shape[1:]))
-    if width > MAX_WIDTH:
-        raise refuse(f"output {name!r} has {width} values for an example", f"give it at most {MAX_WIDTH}")
+    check_width(name, width)
     return width
 
 
@@ -186,17 +132,7 @@ def choose_loss(
     cross_entropy = find_cross_entropy(functools.partial(losses_of, output), output.width, settings_of(output.loss))
     variations, logits = cross_entropy or (None, logits)
     is_binary = "binary" in kind or cross_entropy is not None
-    natural = "multiclass" if output.width > 1 else "binary" if is_binary else "regression"
-    learned = label or natural
-    if learned not in ("binary", "regression", "multiclass") or (learned == "multiclass") != (output.width > 1):
-        raise refuse(
-            f"label={label!r} does not fit an output of width {output.width}",
-            "use binary or regression with 1, multiclass with more",
-        )
-    fits = {"binary": ("probability", "value"), "regression": ("value",), "multiclass": ("classes",)}[learned]
-    chosen = prediction or (fits[0] if learned == natural else fits[-1])
-    if chosen not in fits:
-        raise refuse(f"prediction={chosen!r} does not fit a {learned} label", f"use {' or '.join(fits)}")
+    learned, chosen = label_and_kind(output.width, is_binary, label, prediction)
     if class_weight and (learned == "regression" or not output.per_row):
         raise refuse(f"class_weight does not fit loss {loss.name!r}", "use it with a loss for each row of a label with classes")
     output.label = learned
@@ -220,20 +156,6 @@ def objective_of(output: Output, cross_entropy: dict[str, Any] | None, logits: b
     if found is None:
         return {"unknown_loss": output.loss.name}
     return {} if found == {"loss": "squared"} else found
-
-
-def name_quantile(output: Output, quantile: float) -> None:
-    """Makes the job judge an output by the quantile loss. Its own loss must be that one, or one that is not known."""
-    named = {"loss": "quantile", "quantile": quantile}
-    if not 0 < quantile < 1 or output.label != "regression":
-        raise refuse(f"quantile={quantile} does not fit output {output.name!r}", "give a regression a level between 0 and 1")
-    is_median = quantile == 0.5 and output.objective == {"loss": "absolute"}
-    if not (is_median or output.objective == named or "unknown_loss" in output.objective):
-        raise refuse(
-            f"loss {output.loss.name!r} does not train the {quantile} quantile",
-            "give loss=lambda y, p: keras.ops.maximum(q * (y - p), (q - 1) * (y - p)), with the level as q",
-        )
-    output.objective = named
 
 
 def losses_of(output: Output, labels: Any, values: Any) -> Any:

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Any
 
 import keras
 import numpy as np
 import pyarrow as pa
 
-from . import _replay
-from ._check import TOLERANCE, difference
+from .._graphfile import Choice, refuse, replay
+from .._graphfile.lists import check_list_choices, list_ends, pads_in_front
+from .._graphfile.replay import TOLERANCE, difference
+from .._graphfile.values import rows_with_ids, text_of_id
 from ._manifest import number_features
-from ._model import Reading, Source, Table, array, refuse
-from ._outputs import Choice, predicted
-from ._tables import padding_value, stored_rows
+from ._model import Reading, Source, Table, array
+from ._outputs import predicted
+from ._tables import padding_value
 
 
 def own_outputs(made: Reading) -> list[Any]:
@@ -43,33 +44,21 @@ def drop_non_finite_rows(made: Reading) -> None:
 def choose_list_ends(made: Reading, padding: Choice, truncating: Choice) -> None:
     """Sets where each list of ids is padded and cut. The arguments are those of `export`."""
     lists = list(dict.fromkeys(lookup.source for lookup in made.lookups if lookup.source.is_list))
-    for what, given in (("padding", padding), ("truncating", truncating)):
-        by_name = given if isinstance(given, Mapping) else {}
-        if not set(by_name) <= {source.name for source in lists}:
-            raise refuse(f"{what} names an input that is no list of ids", "name only inputs that take several ids")
-        if not set(by_name.values() if isinstance(given, Mapping) else [given]) <= {None, "pre", "post"}:
-            raise refuse(f"{what}={given!r} is not valid", 'give "pre" or "post", as for pad_sequences')
+    check_list_choices([source.name for source in lists], padding, truncating)
     for source in lists:
         if source.example is not None and not source.is_looked_up and (source.example == 0).any():
             source.padded = True
-        pads, cuts = (given.get(source.name) if isinstance(given, Mapping) else given for given in (padding, truncating))
-        source.pads_front = pads == "pre" if pads else is_padded_in_front(made, source)
-        source.keeps_last = cuts == "pre" if cuts else source.pads_front
-        if not cuts and not source.splits_text and (made.example is not None or source.pads_front):
-            where = "in front" if source.pads_front else "at its end"
-            kept, other = ("last", "post") if source.keeps_last else ("first", "pre")
-            made.notes.append(
-                f"A short list of input {source.name!r} is padded {where}, and a long "
-                f'one keeps its {kept} {source.shape[0]} values: give truncating="{other}" to keep its other end.'
-            )
+        in_front = is_padded_in_front(made, source)
+        source.pads_front, source.keeps_last, note = list_ends(source.name, source.shape[0], in_front, padding, truncating)
+        if note and not source.splits_text and (made.example is not None or source.pads_front):
+            made.notes.append(note)
 
 
 def is_padded_in_front(made: Reading, source: Source) -> bool:
     """Reports whether the example has lists that are padded in front, and none that are padded at their end."""
     if source.example is None or source.splits_text or not source.padded:
         return False
-    empty = np.isin(texts_of(made, source), ["", padding_value(made, source)])
-    return bool((empty[:, 0] & ~empty[:, -1]).any() and not (empty[:, -1] & ~empty[:, 0]).any())
+    return pads_in_front(np.isin(texts_of(made, source), ["", padding_value(made, source)]))
 
 
 def texts_of(made: Reading, source: Source) -> Any:
@@ -78,14 +67,8 @@ def texts_of(made: Reading, source: Source) -> Any:
     if source.is_looked_up:
         return rows if rows.dtype == object else rows.astype(np.int64).astype(str).astype(object)
     table = next(t for t in made.tables if source in t.sources)
-    texts = np.array([text_of_id(table, i) for i in rows.astype(np.int64).ravel()], object).reshape(rows.shape)
+    texts = np.array([text_of_id(table.values, i) for i in rows.astype(np.int64).ravel()], object).reshape(rows.shape)
     return np.where(rows == 0, "", texts) if source.padded and source.is_list else texts
-
-
-def text_of_id(table: Table, i: int) -> str:
-    """Returns the value that an id stands for. An id without a stored row gets a text that is no stored value."""
-    value = table.values[i].as_py() if table.values is not None and 0 <= i < len(table.values) else None
-    return f"id {i} of the model" if value is None else str(value)
 
 
 def compare_with_own_model(made: Reading, manifest: dict[str, Any], parts: dict[str, bytes]) -> None:
@@ -97,7 +80,7 @@ def compare_with_own_model(made: Reading, manifest: dict[str, Any], parts: dict[
         else:
             numbers = source.example.astype(np.float32).reshape(len(source.example), -1)
             columns |= dict(zip(number_features(source), numbers.T, strict=True))
-    got = _replay.predict(manifest, parts, {table.name: rows_for_example(table) for table in made.tables}, columns)
+    got = replay.predict(manifest, parts, {table.name: rows_for_example(table) for table in made.tables}, columns)
     outputs = own_outputs(made)
     for output, values in zip(made.outputs, got, strict=True):
         want = array(predicted(output, keras.ops.convert_to_tensor(outputs[output.index])))
@@ -112,10 +95,5 @@ def compare_with_own_model(made: Reading, manifest: dict[str, Any], parts: dict[
 
 def rows_for_example(table: Table) -> tuple[pa.Array, Any]:
     """Returns a table's stored values and rows, and the model's rows for those ids of the example that are not stored."""
-    values, rows = (stored_rows([table]) or [(pa.array([], pa.large_string()), np.zeros((0, table.layer.output_dim)))])[0]
-    ids = sorted({int(i) for source in table.sources if not source.is_looked_up for i in source.example.ravel()})
-    ids = [i for i in ids if i != table.unknown]
-    matrix = array(table.layer.embeddings)
-    more = matrix[ids] - (0 if table.unknown is None else matrix[table.unknown])
-    # The first of two equal values counts, so a stored row takes precedence.
-    return pa.concat_arrays([values, pa.array([text_of_id(table, i) for i in ids], pa.large_string())]), np.vstack([rows, more])
+    ids = {int(i) for source in table.sources if not source.is_looked_up for i in source.example.ravel()}
+    return rows_with_ids(f"layer {table.layer.name!r}", table.values, array(table.layer.embeddings), table.unknown, ids)

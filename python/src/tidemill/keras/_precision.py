@@ -12,7 +12,8 @@ from collections.abc import Iterator
 import keras
 import tensorflow as tf
 
-from ._model import Reading, refuse
+from .._graphfile import refuse
+from ._model import Reading
 from ._trace import Graph
 
 MIXED = ("mixed_float16", "mixed_bfloat16")

@@ -8,8 +8,10 @@ import keras
 import numpy as np
 import tensorflow as tf
 
-from ._model import Reading, array, refuse
-from ._outputs import predicted, several_numbers
+from .._graphfile import refuse
+from .._graphfile.outputs import several_numbers
+from ._model import Reading, array
+from ._outputs import predicted
 from ._reference import Batch, Reference, loss, random_batch
 
 ROWS = 8

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from .._graphfile import Features
 from ._adapter import StaysTable, adapt
 from ._example import read_example
-from ._model import Features, Reading, check_model, inspect_layers, read_declared
+from ._model import Reading, check_model, inspect_layers, read_declared
 
 
 def read(model: Any, features: Features | None, example: Any, stays_table: StaysTable) -> Reading:

@@ -10,9 +10,9 @@ from typing import Any
 import keras
 import tensorflow as tf
 
+from .._graphfile import refuse
 from ._example import Column, Example
 from ._lookups import COPIES, RESHAPES, SHAPE_READERS, ancestors, is_mask
-from ._model import refuse
 from ._patch import replaced
 from ._vocabulary import LOOKUPS
 

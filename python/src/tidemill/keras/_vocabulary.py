@@ -9,7 +9,8 @@ import keras
 import numpy as np
 import tensorflow as tf
 
-from ._model import UNKNOWN, refuse
+from .._graphfile import refuse
+from .._graphfile.values import UNKNOWN
 
 LOOKUPS = (keras.layers.StringLookup, keras.layers.IntegerLookup, keras.layers.TextVectorization)
 

@@ -15,13 +15,24 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
+from . import refuse
+
 LIMIT = 512 << 20
+MAX_NODES = 100_000
 
 ADDED_MEMBERS = {
     1: set(),
     2: {"outputs", "compares_rows", "trained", "small_gradient", "padding", "frozen", "rows"},
-    3: {"optimizer", "objective", "keep_last", "pad_front", "strip_punctuation"},
+    3: {"optimizer", "objective", "keep_last", "pad_front", "strip_punctuation", "torch"},
 }
+
+
+def check_nodes(count: int) -> None:
+    if count > MAX_NODES:
+        raise refuse(
+            f"the graph has {count} nodes, and the limit is {MAX_NODES}",
+            "use shorter sequences or fewer layers: a recurrent layer adds nodes for each step",
+        )
 
 
 def parameters(values: Sequence[npt.NDArray[np.float32]]) -> bytes:
@@ -47,7 +58,7 @@ def table_rows(values: pa.Array, rows: npt.NDArray[np.float32]) -> bytes:
 
 def format_of(manifest: dict[str, Any]) -> int:
     """Returns the lowest format that can hold a manifest."""
-    described = [manifest, *manifest["inputs"], *manifest["tables"], *manifest["parameters"]]
+    described = [manifest, manifest["made"], *manifest["inputs"], *manifest["tables"], *manifest["parameters"]]
     members = {name for one in (*described, manifest["prediction"], *manifest.get("outputs", ())) for name in one}
     return max(number for number, added in ADDED_MEMBERS.items() if number == 1 or added & members)
 

@@ -1,4 +1,4 @@
-"""Predicts raw columns from the parts of a graph file, as a job's first version does. It knows nothing of Keras."""
+"""Predicts raw columns from the parts of a graph file, as a job's first version does."""
 
 from __future__ import annotations
 
@@ -13,6 +13,18 @@ import pyarrow.compute as pc
 import tensorflow as tf
 
 STANDARDIZE = str.maketrans(string.ascii_uppercase, string.ascii_lowercase, string.punctuation)
+
+TOLERANCE = 1e-4
+"""The largest accepted relative difference. A model and its graph compute the same float32 formulas in nearly the same order."""
+
+
+def difference(a: Any, b: Any, least: float) -> float:
+    """Returns the largest difference between two tensors, divided by the largest magnitude in b or by `least`, whichever is
+    greater."""
+    a, b = np.asarray(a, np.float64), np.asarray(b, np.float64)
+    if a.shape != b.shape or not np.isfinite(a).all() or not np.isfinite(b).all():
+        return float("inf")
+    return float(np.abs(a - b).max() / max(np.abs(b).max(), least)) if a.size else 0.0
 
 
 def run(definition: bytes, fetches: list[str], feeds: Mapping[str, Any]) -> list[Any]:

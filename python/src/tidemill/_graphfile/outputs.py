@@ -1,0 +1,91 @@
+"""Validates the names of a model's outputs, and chooses the type of their labels and the kind of their predictions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from ..errors import InvalidError
+from . import Choice, refuse
+
+RESERVED = (
+    "prediction",
+    "baseline_prediction",
+    "stale",
+    "series_state",
+    "tail",
+    "alert",
+    "why",
+    "incident",
+    "incident_start",
+    "incident_rows",
+    "incident_usual_rows",
+    "items",
+    "probabilities",
+    "baseline_items",
+    "catalogue_size",
+    "version",
+    "row",
+    "cut",
+)
+"""The names of the server's own outputs. Those of quantiles, such as quantile_0.9, are not identifiers."""
+
+MAX_WIDTH = 4096
+
+
+def several_numbers(name: str, what: str) -> InvalidError:
+    return refuse(
+        f"output {name!r} has {what}, so its label has several numbers, which a job cannot learn",
+        'give each number an output with a loss of its own; if the values are scores of classes, give label="multiclass"',
+    )
+
+
+def check_names(names: list[str], remedy: str) -> None:
+    """Refuses names that a server cannot give to outputs. `remedy` says how to rename one."""
+    if len(names) == 1:  # the file does not name a single output
+        return
+    for name in names:
+        if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", name):
+            raise refuse(f"the name of output {name!r} is not made of letters, digits and _", remedy)
+        if name in RESERVED:
+            raise refuse(f"output {name!r} has the name of one of the server's own outputs", remedy)
+        if names.count(name) > 1:
+            raise refuse(f"two outputs are named {name!r}", remedy)
+
+
+def check_width(name: str, width: int) -> None:
+    if width > MAX_WIDTH:
+        raise refuse(f"output {name!r} has {width} values for an example", f"give it at most {MAX_WIDTH}")
+
+
+def judged_output(judge: str | None, with_loss: list[str]) -> str:
+    """Reads the argument `judge`."""
+    if judge is not None and judge not in with_loss:
+        raise refuse(f"judge={judge!r} is not an output with a loss", f"name one of {', '.join(with_loss)}")
+    return with_loss[0] if judge is None else judge
+
+
+def choices(what: str, given: Choice, judged: str, with_loss: list[str]) -> Mapping[str, str | None]:
+    """Returns the argument `label` or `prediction` by output name."""
+    if not isinstance(given, Mapping):
+        return {judged: given}
+    for name in given:
+        if name not in with_loss:
+            raise refuse(f"{what} names {name!r}, which is not an output with a loss", f"name one of {', '.join(with_loss)}")
+    return given
+
+
+def label_and_kind(width: int, is_binary: bool, label: str | None, prediction: str | None) -> tuple[str, str]:
+    """Returns the type of an output's label and the kind of its prediction. `is_binary` is true for a loss of two classes."""
+    natural = "multiclass" if width > 1 else "binary" if is_binary else "regression"
+    learned = label or natural
+    if learned not in ("binary", "regression", "multiclass") or (learned == "multiclass") != (width > 1):
+        raise refuse(
+            f"label={label!r} does not fit an output of width {width}",
+            "use binary or regression with 1, multiclass with more",
+        )
+    fits = {"binary": ("probability", "value"), "regression": ("value",), "multiclass": ("classes",)}[learned]
+    chosen = prediction or (fits[0] if learned == natural else fits[-1])
+    if chosen not in fits:
+        raise refuse(f"prediction={chosen!r} does not fit a {learned} label", f"use {' or '.join(fits)}")
+    return learned, chosen
