@@ -398,7 +398,7 @@ func (l *problemList) addOutputProblems() {
 	}
 	for _, what := range outputloss.DescribeWorse(l.st.Served.Metrics) {
 		l.add(wire.SeverityWarning, wire.ProblemOutput, "Output is worse", what,
-			"The gate does not judge this output. Check its label in more_labels, and its loss and loss weight in the Keras model.")
+			"The gate does not judge this output. Check its label in more_labels, and its loss and loss weight in the exported model.")
 	}
 }
 

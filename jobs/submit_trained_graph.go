@@ -80,14 +80,14 @@ func (j *pendingJob) noteStoredRowCoverage(ctx context.Context) error {
 	return err
 }
 
-// warnOfRowsSeenByKeras warns that a model imported from Keras may already have been trained on the topic's rows. It is silent if the job
+// warnOfRowsSeenBeforeExport warns that an exported model may already have been trained on the topic's rows. It is silent if the job
 // file says where in the topic to start.
-func (j *pendingJob) warnOfRowsSeenByKeras(context.Context) error {
+func (j *pendingJob) warnOfRowsSeenBeforeExport(context.Context) error {
 	s := j.doc.Spec
 	saysStart := j.offsets || j.doc.Says("stream.from") || s.Stream.FromEventTime != ""
 	hasBacklog := j.info.Next.Rows() > tidemill.Cut(s.Stream.Offsets).Rows()
 	if j.trained.warmStart != nil && j.trained.file.Manifest.Trained && hasBacklog && !saysStart {
-		j.addUserNote("the model is already trained, and the job reads the topic from its first row. Rows on which Keras trained it are not unseen, " +
+		j.addUserNote("the model is already trained, and the job reads the topic from its first row. Rows on which it was trained are not unseen, " +
 			"so their losses are too low. To start after them, set stream.from_event_time, or stream.from: latest")
 	}
 	return nil

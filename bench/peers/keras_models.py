@@ -10,51 +10,10 @@ import os
 os.environ.setdefault("KERAS_BACKEND", "tensorflow")
 os.environ.setdefault("TF_CPP_MIN_LOG_LEVEL", "2")
 
-import argparse
-import collections
-import contextlib
-import csv
-import json
-import subprocess
-import sys
-import time
-from pathlib import Path
-
 import keras
-import numpy as np
-import pyarrow as pa
-import tidemill
 import tidemill.keras
 from keras import layers
-
-TRAINED_ROWS, TESTED_ROWS = 60_000, 10_000
-KERAS_BATCHES = (32, 256)
-CATEGORIES = ("user_id", "item_id", "gender", "occupation", "year")
-HISTORY = 8
-DIM = 16
-
-
-def encode(values):
-    """Numbers the distinct values from 1 on. 0 is left for padding."""
-    return np.unique(values, return_inverse=True)[1].astype(np.int32) + 1
-
-
-def read_ratings(path):
-    """Returns the columns that the models read, by name."""
-    with path.open(newline="") as f:
-        rows = list(csv.DictReader(f))[: TRAINED_ROWS + TESTED_ROWS]
-    columns = {name: encode([row[name] for row in rows]) for name in CATEGORIES}
-    columns["age"] = np.array([[float(row["age"]) / 50] for row in rows], np.float32)
-    rating = np.array([int(row["rating"]) for row in rows])
-    columns["liked"] = (rating >= 4).astype(np.int32)
-    columns["loved"] = (rating == 5).astype(np.int32)
-    columns["history"] = np.zeros((len(rows), HISTORY), np.int32)
-    earlier = collections.defaultdict(list)
-    for i, (user, item) in enumerate(zip(columns["user_id"], columns["item_id"], strict=True)):
-        newest = earlier[user][: -HISTORY - 1 : -1]
-        columns["history"][i, : len(newest)] = newest
-        earlier[user].append(item)
-    return columns
+from own_models import CATEGORIES, DIM, HISTORY, auc, compare, split
 
 
 def embed(columns, categories, numbers):
@@ -112,95 +71,21 @@ def compiled(build, columns, seed):
     return model
 
 
-def auc(labels, scores):
-    _, position, counts = np.unique(np.ravel(scores), return_inverse=True, return_counts=True)
-    ranks = (np.cumsum(counts) - (counts - 1) / 2)[position]
-    positive = int(labels.sum())
-    return float((ranks[labels == 1].sum() - positive * (positive + 1) / 2) / positive / (len(labels) - positive))
+def export(build, columns, seed, path):
+    return tidemill.keras.export(compiled(build, columns, seed), path, verbose=False)
 
 
-def by_keras(model, trained, tested, batch):
+def by_keras(build, columns, seed, batch):
     """Returns the AUC of each output after one pass."""
+    model = compiled(build, columns, seed)
+    trained, tested = split(columns)
     labels = {name: trained[name] for name in model.output}
     model.fit([trained[x.name] for x in model.inputs], labels, batch_size=batch, shuffle=False, verbose=0)
     predicted = model.predict([tested[x.name] for x in model.inputs], batch_size=1024, verbose=0)
     return {name: auc(tested[name], scores) for name, scores in predicted.items()}
 
 
-def as_table(columns):
-    def column(x):
-        return pa.array(x.tolist()) if x.ndim > 1 and x.shape[1] > 1 else pa.array(x.ravel())
-
-    return pa.table({name: column(x) for name, x in columns.items()})
-
-
-def by_tidemill(client, name, model, tested, folder):
-    """Returns the AUC of each output of the version that serves after one pass over the topic."""
-    exported = tidemill.keras.export(model, folder / f"{name}.graph", verbose=False)
-    job = {"model": name, "stream": {"topic": "ratings"}, "label": {"column": "liked"}, "architecture": exported.architecture}
-    client.submit(job, until_end=True).wait()
-    answer = client.predict(name, as_table({x.name: tested[x.name] for x in model.inputs}))
-    if len(model.output) == 1:
-        return {"liked": auc(tested["liked"], np.asarray(answer))}
-    return {output: auc(tested[output], np.asarray(answer.outputs[output])) for output in model.output}
-
-
 @contextlib.contextmanager
-def node(program, folder, *flags):
-    """Runs a node, and yields its addresses once it is ready."""
-    command = [program, "start", "--listen", "127.0.0.1:0", "--data-dir", str(folder), "--log-level", "error", *flags]
-    process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
-    try:
-        info = folder / "node.json"
-        while not (info.exists() and info.stat().st_size):
-            if process.poll() is not None:
-                sys.exit(f"node {folder.name} did not start")
-            time.sleep(0.1)
-        yield json.loads(info.read_text())
-    finally:
-        process.terminate()
-        process.wait()
-
-
 @contextlib.contextmanager
-def cluster(program, folder):
-    """Yields a client of a cluster with two workers and a parameter server."""
-    with contextlib.ExitStack() as stack:
-        main = stack.enter_context(node(program, folder / "main", "--role", "stream,trainer,serving"))
-        for name, role in (("ps", "ps"), ("worker1", "worker"), ("worker2", "worker")):
-            stack.enter_context(node(program, folder / name, "--role", role, "--join", main["gossip"]))
-        yield stack.enter_context(tidemill.connect(folder / "main"))
-
-
-def mean_by_output(runs):
-    return {output: float(np.mean([run[output] for run in runs])) for output in runs[0]}
-
-
-def main():
-    p = argparse.ArgumentParser(description=__doc__)
-    p.add_argument("--program", required=True)
-    p.add_argument("--data", type=Path, required=True)
-    p.add_argument("--out", type=Path, required=True)
-    p.add_argument("--seeds", type=int, nargs="+", required=True)
-    a = p.parse_args()
-    columns = read_ratings(a.data)
-    trained = {name: x[:TRAINED_ROWS] for name, x in columns.items()}
-    tested = {name: x[TRAINED_ROWS:] for name, x in columns.items()}
-    results = []
-    with cluster(a.program, a.out) as client:
-        client.produce("ratings", as_table(trained), partitions=2)
-        for build in (dcn, mmoe, transformer):
-            name = build.__name__
-            own = mean_by_output([by_tidemill(client, f"{name}-{s}", compiled(build, columns, s), tested, a.out) for s in a.seeds])
-            peer = {
-                batch: mean_by_output([by_keras(compiled(build, columns, s), trained, tested, batch) for s in a.seeds])
-                for batch in KERAS_BATCHES
-            }
-            for output, value in own.items():
-                best, batch = max((aucs[output], batch) for batch, aucs in peer.items())
-                results.append({"model": name, "output": output, "auc": value, "keras_auc": best, "keras_batch": batch})
-    print(json.dumps(results))
-
-
 if __name__ == "__main__":
-    main()
+    compare("keras", {"dcn": dcn, "mmoe": mmoe, "transformer": transformer}, export, by_keras)

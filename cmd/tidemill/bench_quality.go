@@ -50,6 +50,7 @@ learners on the same rows. --protocols chooses among these comparisons.
            on two workers and a parameter server, and in Keras with Adam. This comparison runs alone,
            and prints the mean AUC of --seeds runs. It needs the engine tensorflow, and a --python
            that has the package tidemill with its extra keras.
+  torch    The same for two PyTorch models, with the extra torch.
   payments learn --delay 7d and LightGBM on features by hand predict the card payments in
            FOLDER/handbook.parquet. This comparison runs alone, also by default if --data FOLDER has
            that file, and prints the average precision and the log loss at the label delay.
@@ -129,6 +130,9 @@ tables in time order. pip uses its configured package index.`,
 			if slices.Equal(cfg.Protocols, []string{"keras"}) {
 				return a.benchKerasModels(cmd.Context(), cfg)
 			}
+			if slices.Equal(cfg.Protocols, []string{"torch"}) {
+				return a.benchTorchModels(cmd.Context(), cfg)
+			}
 			onlyFolder := !cmd.Flags().Changed("protocols") && cfg.File == "" && len(cfg.Sets) == 0
 			if slices.Equal(cfg.Protocols, []string{"payments"}) || (onlyFolder && cfg.HasPayments()) {
 				return a.benchPayments(cmd.Context(), cfg)
@@ -160,7 +164,7 @@ tables in time order. pip uses its configured package index.`,
 	fl.IntVar(&cfg.Rate, "rate", 0, "rows per second to replay to a serving node (default 0: train at full speed)")
 	fl.StringVar(&cfg.Venv, "venv", "", "Python environment for the peers, kept between runs (default tidemill/peers in the user's cache directory)")
 	fl.StringVar(&cfg.Python, "python", "", "Python interpreter that creates the environment (default the first found of 3.11 to 3.13)")
-	fl.StringSliceVar(&cfg.Protocols, "protocols", []string{"online", "holdout"}, "comparisons to run: online, holdout, stream, forecast, anomalies, recommend, keras, payments")
+	fl.StringSliceVar(&cfg.Protocols, "protocols", []string{"online", "holdout"}, "comparisons to run: online, holdout, stream, forecast, anomalies, recommend, keras, torch, payments")
 	fl.IntVar(&cfg.Chunk, "chunk", 50, "stream: rows that are predicted before their labels are appended")
 	fl.IntVar(&cfg.StreamRows, "stream-rows", 10_000, "stream: rows of a table to use, including the first 2,000")
 	fl.StringVar(&cfg.Cache, "cache", "", "folder that keeps the peers' results, so that a later run measures only Tidemill")

@@ -151,6 +151,23 @@ func (a *app) benchKerasModels(ctx context.Context, cfg bench.QualityConfig) err
 	})
 }
 
+// benchTorchModels runs and prints the comparison "torch".
+func (a *app) benchTorchModels(ctx context.Context, cfg bench.QualityConfig) error {
+	results, err := bench.TorchModels(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	return a.printResult(results, func(w io.Writer) {
+		var rows [][]string
+		for _, r := range results {
+			rows = append(rows, []string{
+				r.Model, r.Output, fmt.Sprintf("%.4f", r.TidemillAUC), fmt.Sprintf("%.4f", r.TorchAUC), fmt.Sprint(r.TorchBatchSize),
+			})
+		}
+		display.Table(w, "MODEL OUTPUT TIDEMILL PYTORCH PYTORCH-BATCH", rows)
+	})
+}
+
 // benchPayments runs and prints the comparison "payments".
 func (a *app) benchPayments(ctx context.Context, cfg bench.QualityConfig) error {
 	results, err := bench.Payments(ctx, cfg)

@@ -31,7 +31,7 @@ are listed, and the exit code is then 1. If PATH holds backups, the command acts
 Job states come from the node that uses the data directory. If no node is running, a job is shown as
 finished if its last snapshot reaches the job's end offsets, and as "offline" otherwise.
 
-If PATH is a graph file from tidemill.keras.export, the command validates it and lists its inputs
+If PATH is a graph file of a Keras or PyTorch model, the command validates it and lists its inputs
 and parameters. If PATH is a model from another library (ONNX, LightGBM text, XGBoost JSON or
 UBJSON), it lists the input columns and the type of prediction.`,
 		Example: `  tidemill inspect ~/.config/tidemill --verify

@@ -63,12 +63,13 @@ func (a *app) inspectExported(ctx context.Context, name string) error {
 
 func showGraphFile(w io.Writer, f *graphfile.File) {
 	m := &f.Manifest
-	fmt.Fprintf(w, "graph %s (%s): Keras %s, TensorFlow %s, %d ops\n", f.Hash[:12], m.Name, m.Made.Keras, m.Made.TensorFlow, len(m.Ops))
+	framework, version := m.Made.Framework()
+	fmt.Fprintf(w, "graph %s (%s): %s %s, TensorFlow %s, %d ops\n", f.Hash[:12], m.Name, framework, version, m.Made.TensorFlow, len(m.Ops))
 	predicts := m.Prediction.Kind
 	if m.Prediction.Width > 1 {
 		predicts = fmt.Sprintf("%s of %d", predicts, m.Prediction.Width)
 	}
-	fmt.Fprintf(w, "learns a %s label, predicts a %s; on %d random rows losses differed from Keras' by %.1e, gradients by %.1e\n\n",
+	fmt.Fprintf(w, "learns a %s label, predicts a %s; on %d random rows losses differed from the model's by %.1e, gradients by %.1e\n\n",
 		m.Label.Type, predicts, m.Check.Rows, m.Check.Loss, m.Check.Gradient)
 	var rows [][]string
 	for i := range m.Inputs {

@@ -82,7 +82,7 @@ or --insecure.`,
 	fl.StringSliceVar(&c.Hosts, "host", nil, "on loopback: host names other than localhost under which the web page is served, such as a reverse proxy's (default none)")
 	fl.DurationVar(&c.MaxConnectionAge, "max-connection-age", 0, "ask prediction clients to reconnect after this time, such as 30m, so that they find new replicas (default never)")
 	fl.IntVar(&c.Slots, "slots", 0, "batches that role worker computes at the same time, and its weight among workers (default one batch per core, and weight 1)")
-	fl.StringVar(&f.Device, "device", "", "cpu disables GPUs on this node; cuda requires a GPU and computes the gradients of Keras jobs on it (default: GPUs are offered to jobs with device: auto or cuda; or $"+start.DeviceEnvironment+")")
+	fl.StringVar(&f.Device, "device", "", "cpu disables GPUs on this node; cuda requires a GPU and computes the gradients of Keras and PyTorch jobs on it (default: GPUs are offered to jobs with device: auto or cuda; or $"+start.DeviceEnvironment+")")
 	fl.StringSliceVar(&c.Models, "models", nil, "models that role serving loads (default all)")
 	fl.StringVar(&f.MaxStore, "max-store", "", "disk limit of the embedded stream, such as 20GiB (default 8GiB); with external NATS, its max_file_store, which metrics report as the limit")
 	fl.StringVar(&f.MaxDisk, "max-disk", "", "disk limit of the node, such as 100GiB; near the limit old rows are deleted and new rows refused (default the whole disk)")

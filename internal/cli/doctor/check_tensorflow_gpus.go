@@ -16,7 +16,7 @@ func (e *checker) checkTensorFlowGPUs() {
 	}
 }
 
-// tensorFlowGPUFindings says whether Keras jobs can train on this machine's GPUs, and whether they do. wanted is true if
+// tensorFlowGPUFindings says whether Keras and PyTorch jobs can train on this machine's GPUs, and whether they do. wanted is true if
 // the environment asks for a GPU, and used if the running node trains on one. A machine without GPUs that needs none gets no finding.
 func tensorFlowGPUFindings(gpus tensorflow.GPUReport, wanted, used bool) (found []Finding) {
 	add := func(status Status, detail, remedy string) {
@@ -36,12 +36,12 @@ func tensorFlowGPUFindings(gpus tensorflow.GPUReport, wanted, used bool) (found 
 	case len(gpus.Names) == 0:
 		return nil
 	case gpus.Err != nil:
-		addError(Warn, "the GPU "+gpus.Names[0]+" is unused, and Keras jobs cannot train on it: ", gpus.Err)
+		addError(Warn, "the GPU "+gpus.Names[0]+" is unused, and Keras and PyTorch jobs cannot train on it: ", gpus.Err)
 		return found
 	case used:
-		add(OK, "the node computes the gradients of Keras jobs on the GPU "+gpus.Names[0], "")
+		add(OK, "the node computes the gradients of Keras and PyTorch jobs on the GPU "+gpus.Names[0], "")
 	default:
-		add(Warn, "the GPU "+gpus.Names[0]+" is unused: Keras jobs train on CPUs, unless another node uses it",
+		add(Warn, "the GPU "+gpus.Names[0]+" is unused: Keras and PyTorch jobs train on CPUs, unless another node uses it",
 			"start a node with the role worker and --device cuda")
 	}
 	if gpus.Compiler != nil {

@@ -54,11 +54,11 @@ func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 	info, err := os.Stat(name)
 	switch {
 	case err != nil:
-		return nil, bad(fmt.Sprintf("graph file %s: %v", name, errtext.WithoutPath(err)), "give its path relative to the spec, or make it with tidemill.keras.export")
+		return nil, bad(fmt.Sprintf("graph file %s: %v", name, errtext.WithoutPath(err)), "give its path relative to the spec, or make it with tidemill.keras.export or tidemill.torch.export")
 	case info.IsDir():
-		return nil, bad(fmt.Sprintf("%s is a folder, such as a SavedModel", name), "make a graph file with tidemill.keras.export")
+		return nil, bad(fmt.Sprintf("%s is a folder, such as a SavedModel", name), "make a graph file with tidemill.keras.export or tidemill.torch.export")
 	case !info.Mode().IsRegular():
-		return nil, bad(fmt.Sprintf("%s is not a regular file", name), "make a graph file with tidemill.keras.export")
+		return nil, bad(fmt.Sprintf("%s is not a regular file", name), "make a graph file with tidemill.keras.export or tidemill.torch.export")
 	case info.Size() > graphfile.MaxBytes:
 		return nil, bad(fmt.Sprintf("%s has %d bytes", name, info.Size()), fmt.Sprintf("a graph file has at most %d", graphfile.MaxBytes))
 	}

@@ -91,7 +91,7 @@ func (f *Options) setDeviceEnv(log *slog.Logger) error {
 	case tensorflow.Built && tensorflow.WantsGPU():
 		gpus := tensorflow.CheckGPUs()
 		if gpus.Compiler != nil {
-			log.Warn("most Keras jobs will fail on this node", "err", gpus.Compiler)
+			log.Warn("most Keras and PyTorch jobs will fail on this node", "err", gpus.Compiler)
 		}
 		return gpus.Err
 	case f.Device == tensorflow.CUDA:

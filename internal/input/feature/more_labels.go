@@ -98,7 +98,7 @@ func (c *specChecker) checkMoreLabels() {
 	case len(c.s.MoreLabels) == 0:
 		return
 	case c.s.Architecture.Kind != tidemill.Graph:
-		c.addProblem("more_labels", "leave it out, or train a Keras model with several outputs", "only a graph can have several labels")
+		c.addProblem("more_labels", "leave it out, or train a Keras or PyTorch model with several outputs", "only a graph can have several labels")
 		return
 	case !edition.GraphOutputs.In(c.s.Rules):
 		c.addProblem("more_labels", edition.GraphOutputs.RulesKeyAdvice(), "rules: %d does not support more_labels", c.s.Rules)

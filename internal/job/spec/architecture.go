@@ -139,7 +139,7 @@ func (c *checker) checkArchitecture() {
 func (c *checker) checkGraphArchitecture() {
 	a := &c.s.Architecture
 	if a.File == "" {
-		c.addProblem("architecture.file", "add file: PATH, naming the file that tidemill.keras.export wrote", "kind graph needs a graph file")
+		c.addProblem("architecture.file", "add file: PATH, naming the file that tidemill.keras.export or tidemill.torch.export wrote", "kind graph needs a graph file")
 	}
 	if e, known := engine.CapabilitiesOf(c.s.Engine); c.s.Engine != "" && known && !slices.Contains(e.Kinds, tidemill.Graph) {
 		c.addProblem("engine", "leave it out, or use engine: "+engine.DefaultForArchitecture(tidemill.Graph), "engine %s does not support graphs", c.s.Engine)

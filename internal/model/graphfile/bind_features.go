@@ -200,7 +200,7 @@ func missingFeatureError(in *Input, name, want string, have, other []string) err
 		return tidemill.Invalid("feature %q has ids, and input %q of the graph takes numbers",
 			"use a column of numbers, without hash, vocabulary and bucketize; or an Embedding layer in the model", name, in.Tensor)
 	}
-	remedy := "add it to the job's features, or name others in tidemill.keras.export(features=…)"
+	remedy := "add it to the job's features, or name others with the export's argument features"
 	if near := tidemill.Nearest(name, have); near != "" {
 		remedy = "did you mean " + near + "?"
 	}

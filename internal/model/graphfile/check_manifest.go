@@ -19,7 +19,7 @@ const (
 // checkManifestFields validates the fields of the manifest, without reference to the graph.
 func (r *fileValidator) checkManifestFields(m *Manifest) error {
 	bad := func(what string, args ...any) error {
-		return r.inputError("export the model again with tidemill.keras.export", "manifest: "+what, args...)
+		return r.inputError("export the model again", "manifest: "+what, args...)
 	}
 	if len(m.Inputs) > maxList || len(m.Tables) > maxList || len(m.Parameters) > maxList || len(m.Outputs) > maxList {
 		return r.inputError("use fewer, larger layers", "manifest: more than %d inputs, tables, parameters or outputs", maxList)
@@ -85,7 +85,7 @@ func (r *fileValidator) checkManifestFields(m *Manifest) error {
 
 // usesFormat3 reports whether a manifest has members that format 2 lacks.
 func usesFormat3(m *Manifest) bool {
-	return m.Optimizer != nil || m.Prediction.Objective != nil || m.cutsLists() ||
+	return m.Optimizer != nil || m.Prediction.Objective != nil || m.cutsLists() || m.Made.Torch != "" ||
 		slices.ContainsFunc(m.Outputs, func(o Output) bool { return o.Objective != nil })
 }
 
@@ -104,7 +104,7 @@ func usesFormat2(m *Manifest) bool {
 // validateInput validates one input. dims holds the dimension of each table, by name.
 func (r *fileValidator) validateInput(in *Input, dims map[string]int) error {
 	bad := func(what string, args ...any) error {
-		return r.inputError("export the model again with tidemill.keras.export", "manifest: input %.200q: "+what, append([]any{in.Tensor}, args...)...)
+		return r.inputError("export the model again", "manifest: input %.200q: "+what, append([]any{in.Tensor}, args...)...)
 	}
 	if len(in.Shape) < 1 || len(in.Shape) > maxRank || in.Shape[0] != -1 {
 		return bad("shape %v does not begin with -1, the batch", in.Shape)
@@ -152,7 +152,7 @@ func (r *fileValidator) validateInput(in *Input, dims map[string]int) error {
 func (r *fileValidator) matchManifestToGraph(f *File, g *graph) error {
 	m := &f.Manifest
 	bad := func(what string, args ...any) error {
-		return r.inputError("export the model again with tidemill.keras.export", what, args...)
+		return r.inputError("export the model again", what, args...)
 	}
 	claimed := map[int]string{}
 	claim := func(what, tensor string, shape []int, dtype uint64) (int, error) {

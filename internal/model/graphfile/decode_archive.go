@@ -92,7 +92,7 @@ func Decode(data []byte, name string) (*File, error) {
 
 // archiveEntries returns the archive's entries by name.
 func (r *fileValidator) archiveEntries(data []byte) (map[string][]byte, error) {
-	const export = "make one with tidemill.keras.export(model, path)"
+	const export = "make one with tidemill.keras.export or tidemill.torch.export"
 	if len(data) > MaxBytes {
 		return nil, r.inputError("use smaller dense layers, or export the rows of fewer values", "the file has %d bytes, more than %d MiB", len(data), MaxBytes>>20)
 	}
@@ -120,6 +120,9 @@ func (r *fileValidator) archiveEntries(data []byte) (map[string][]byte, error) {
 		case "saved_model.pb":
 			return nil, r.inputError(export, "this is a SavedModel, not a graph file")
 		default:
+			if strings.HasSuffix(e.Name, ".pkl") || strings.HasSuffix(e.Name, ".pt") || strings.HasSuffix(e.Name, "/archive_format") {
+				return nil, r.inputError("make a graph file with tidemill.torch.export", "this is a file of PyTorch, not a graph file")
+			}
 			if strings.HasSuffix(e.Name, "/saved_model.pb") {
 				return nil, r.inputError(export, "this is a SavedModel, not a graph file")
 			}

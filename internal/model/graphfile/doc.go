@@ -1,4 +1,4 @@
-// Package graphfile reads graph files, which hold models that are exported from Keras and computed by TensorFlow. The
+// Package graphfile reads graph files, which hold models that are exported from Keras or PyTorch and computed by TensorFlow. The
 // package does not need TensorFlow. It checks every node against a table of allowed ops, so an engine driver can trust
 // a decoded file.
 //

@@ -57,7 +57,7 @@ func (f *File) completeLoss(a *tidemill.Architecture) {
 	}
 }
 
-// freezeTables sets the optimizer "frozen" for the tables that were not trainable in Keras, unless the job names an
+// freezeTables sets the optimizer "frozen" for the tables that were not trainable in the model, unless the job names an
 // optimizer for them.
 func (f *File) freezeTables(s *tidemill.Spec) {
 	for _, t := range f.Manifest.Tables {
@@ -247,7 +247,7 @@ func (f *File) featureGroups(s *tidemill.Spec) [][]int {
 	return slices.DeleteFunc(groups, func(group []int) bool { return len(group) < 2 })
 }
 
-// shareIDs makes the features that share a Keras Embedding layer use the same ids. A value then selects the same embedding row, whichever
+// shareIDs makes the features that share an Embedding layer use the same ids. A value then selects the same embedding row, whichever
 // of these features it occurs in. shareIDs returns a note for each group of features that cannot share ids.
 func (f *File) shareIDs(s *tidemill.Spec) (notes []string) {
 	for _, group := range f.featureGroups(s) {

@@ -39,18 +39,18 @@ const (
 
 // A Manifest describes the role of each tensor of a graph.
 type Manifest struct {
-	Format     int                `json:"format"`
-	Name       string             `json:"name"`
-	Made       ExporterVersions   `json:"made"`
-	Parts      []Part             `json:"parts"`
-	Label      LabelType          `json:"label"`
-	Inputs     []Input            `json:"inputs"`
-	Tables     []Table            `json:"tables"`
-	Parameters []Parameter        `json:"parameters"`
-	Prediction Prediction         `json:"prediction"`
-	Loss       string             `json:"loss"` // name of the tensor with the loss of each example, of shape [N]
-	Ops        []string           `json:"ops"`
-	Check      DeviationFromKeras `json:"check"`
+	Format     int              `json:"format"`
+	Name       string           `json:"name"`
+	Made       ExporterVersions `json:"made"`
+	Parts      []Part           `json:"parts"`
+	Label      LabelType        `json:"label"`
+	Inputs     []Input          `json:"inputs"`
+	Tables     []Table          `json:"tables"`
+	Parameters []Parameter      `json:"parameters"`
+	Prediction Prediction       `json:"prediction"`
+	Loss       string           `json:"loss"` // name of the tensor with the loss of each example, of shape [N]
+	Ops        []string         `json:"ops"`
+	Check      Deviation        `json:"check"`
 
 	// The remaining members need format 2.
 
@@ -60,10 +60,10 @@ type Manifest struct {
 
 	// The remaining members need format 3.
 
-	Optimizer *Optimizer `json:"optimizer,omitempty"` // nil if the model was not compiled
+	Optimizer *Optimizer `json:"optimizer,omitempty"` // nil if the job keeps its own
 }
 
-// Optimizer is the optimizer with which a model was compiled.
+// Optimizer is the user's optimizer for dense weights.
 type Optimizer struct {
 	Dense    tidemill.OptimizerChoice `json:"dense"`
 	ClipNorm float64                  `json:"clip_norm,omitempty"`
@@ -81,8 +81,17 @@ type Objective struct {
 // ExporterVersions holds the versions of the software that wrote a file.
 type ExporterVersions struct {
 	Tidemill   string `json:"tidemill"`
-	Keras      string `json:"keras"`
+	Keras      string `json:"keras,omitempty"`
+	Torch      string `json:"torch,omitempty"` // replaces Keras for a model from PyTorch; needs format 3
 	TensorFlow string `json:"tensorflow"`
+}
+
+// Framework returns the name and the version of the library in which the model was written.
+func (v ExporterVersions) Framework() (name, version string) {
+	if v.Torch != "" {
+		return "PyTorch", v.Torch
+	}
+	return "Keras", v.Keras
 }
 
 // A Part describes an entry of the archive other than the manifest.
@@ -174,9 +183,9 @@ type Output struct {
 	Label *LabelType `json:"label,omitempty"` // nil if the output has no loss
 }
 
-// DeviationFromKeras holds the result of the exporter's comparison of the graph with Keras: the largest differences, relative to
+// Deviation holds the result of the exporter's comparison of the graph with the model: the largest differences, relative to
 // the largest value.
-type DeviationFromKeras struct {
+type Deviation struct {
 	Rows     int     `json:"rows"`
 	Loss     float64 `json:"loss"`
 	Gradient float64 `json:"gradient"`

@@ -28,7 +28,7 @@ func whyOpRefused(op string) (what, remedy string) {
 // readGraphDef reads a GraphDef and checks every node of it.
 func (r *fileValidator) readGraphDef(data []byte) (*graph, error) {
 	g := &graph{byName: map[string]int{}}
-	again := "export the model again with tidemill.keras.export"
+	again := "export the model again"
 	err := forEachField(data, func(f protoField) error {
 		switch f.Number {
 		case 1:

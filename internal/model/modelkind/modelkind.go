@@ -19,7 +19,7 @@ type Kind int
 const (
 	Unknown  Kind = iota
 	Exported      // a version that tidemill export wrote
-	Graph         // a Keras graph, which a job trains
+	Graph         // a graph from Keras or PyTorch, which a job trains
 	Foreign       // a model of another library, which package foreign reads or gives advice on
 )
 
@@ -57,7 +57,7 @@ func CheckReadableModel(data []byte) error {
 	case Exported:
 		return nil
 	case Graph:
-		return tidemill.Invalid("this is a Keras graph, which has to be trained first", "name it in a job's architecture.graph")
+		return tidemill.Invalid("this is a graph file, which has to be trained first", "name it in a job's architecture.graph")
 	default:
 		_, err := foreign.Read(data)
 		return err

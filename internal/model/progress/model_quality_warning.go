@@ -65,7 +65,7 @@ func objectiveAdvice(s *tidemill.Spec, recent Report) string {
 		return UnknownLossAdvice(s)
 	case a.Kind == tidemill.Graph && engine.OtherLossName(s) == "" && recent.AUC > ranksWell && isOff:
 		return fmt.Sprintf("It ranks rows with an AUC of %s, but it is not calibrated: its probabilities are %s times the rate of positive labels. "+
-			"If Keras trained it with class weights or on resampled rows, export it again with these weights as class_weight. "+
+			"If it was trained with class weights or on resampled rows, export it again with these weights as class_weight. "+
 			"If it has a focal loss or a loss of its own, export it again with this release",
 			numtext.Rounded(recent.AUC, 2), numtext.Rounded(recent.Calibration, 2))
 	}

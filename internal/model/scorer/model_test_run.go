@@ -73,7 +73,7 @@ func TryGraph(ctx context.Context, program string, args []string, spec *tidemill
 	if spec == nil {
 		return tidemill.Invalid("the model file ended the process that tried it (%v): %s", "export it again, or a smaller model", failed, problems.reason())
 	}
-	return tidemill.Invalid("the graph ended the process that tried it (%v): %s", "export the model again with tidemill.keras.export; if that does not help, remove the layer that the message names",
+	return tidemill.Invalid("the graph ended the process that tried it (%v): %s", "export the model again; if that does not help, remove the layer that the message names",
 		failed, problems.reason())
 }
 

@@ -53,7 +53,7 @@ func NewGraphStart(f *graphfile.File, to *model.Model) (*GraphStart, error) {
 	}
 	for i := range to.Spec.Features {
 		if feature := &to.Spec.Features[i]; f.Manifest.Trained && feature.Standardize != nil {
-			g.addNote("feature %q is standardized with statistics that start empty, so the trained model gets other numbers than in Keras. "+
+			g.addNote("feature %q is standardized with statistics that start empty, so the trained model gets other numbers than before its export. "+
 				"Remove standardize, and scale the number inside the model or in a column of the job", feature.Name)
 		}
 	}
@@ -75,7 +75,7 @@ func (g *GraphStart) checkTableSettings(s *tidemill.Spec, t *graphfile.Table) er
 		g.addNote("tables.%s.expire also deletes the trained rows whose values do not occur in the topic. Remove it to keep them", t.Name)
 	}
 	if choice.Values != "" && choice.Values != tidemill.ValuesFloat32 {
-		g.addNote("tables.%s.values rounds the trained rows to %s, so predictions differ from those of Keras", t.Name, choice.Values)
+		g.addNote("tables.%s.values rounds the trained rows to %s, so predictions differ from those of the exported model", t.Name, choice.Values)
 	}
 	if most := s.Train.MaxRows; most > 0 && int64(t.Rows) >= most {
 		g.addNote("table %q keeps its %d trained rows, but train.max_rows is %d, so new values get no rows of their own. Raise train.max_rows", t.Name, t.Rows, most)

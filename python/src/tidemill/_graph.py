@@ -10,6 +10,8 @@ from ._jobs import Jobs
 from .errors import InvalidError, Problem
 from .spec import Document, JobSpec, Spec
 
+EXPORTS = "tidemill.keras.export or tidemill.torch.export"
+
 
 def graph_of(jobs: Jobs, spec: Spec, doc: Document, folder: Path) -> str:
     """Uploads the graph file that a spec names, and returns its hash for the submit request; "" if the spec names none. The
@@ -27,10 +29,10 @@ def graph_of(jobs: Jobs, spec: Spec, doc: Document, folder: Path) -> str:
     path = folder / file
     try:
         if path.is_dir():
-            raise bad(f"{file} is a directory, perhaps a SavedModel (make a graph file with tidemill.keras.export)")
+            raise bad(f"{file} is a directory, perhaps a SavedModel (make a graph file with {EXPORTS})")
         data = read_whole(path, MODEL_LIMIT)
     except OSError as e:
-        raise bad(f"graph file {file}: {e.strerror} (make it with tidemill.keras.export)") from e
+        raise bad(f"graph file {file}: {e.strerror} (make it with {EXPORTS})") from e
     return jobs.upload(data, file)
 
 

@@ -175,7 +175,7 @@ class Architecture:
     kind: str
     """One of linear, logistic, softmax, fm, mlp, wide_deep, deepfm, dlrm, dcn, graph or auto."""
     file: str | None = None
-    """For the kind graph: the file that tidemill.keras.export wrote."""
+    """For the kind graph: the file that tidemill.keras.export or tidemill.torch.export wrote."""
     dim: int | None = None
     hidden: Sequence[int] | None = None
     bottom: Sequence[int] | None = None
@@ -258,7 +258,7 @@ class Train:
     lanes: int | None = None
     round: int | None = None
     min_batch: int | None = None
-    """The number of rows that a Keras model with batch normalization needs in a batch; 32 by default."""
+    """The number of rows that a graph with batch normalization needs in a batch; 32 by default."""
 
 
 @dataclass
@@ -331,7 +331,7 @@ class JobSpec:
     recommend: Mapping[str, Any] | None = None
     """Predicts each user's next item, without a label: such as `{"column": "item", "by": ["user"]}`."""
     more_labels: Sequence[Mapping[str, Any]] | None = None
-    """The labels of a Keras model's further outputs, such as `[{"name": "bought", "column": "amount", "at_least": 1}]`."""
+    """The labels of a graph's further outputs, such as `[{"name": "bought", "column": "amount", "at_least": 1}]`."""
     joins: str | None = None
 
     def to_dict(self) -> dict[str, Any]:

@@ -224,7 +224,7 @@ func TestGPUWithoutALibrary(t *testing.T) {
 func TestGPUInDoctor(t *testing.T) {
 	s := newGPUSite(t, true)
 	machine := s.gpuMachine("head", cudaLibraries)
-	for want, flags := range map[string][]string{"the GPU Stand-in is unused": nil, "Keras jobs on the GPU Stand-in": {"--device", "cuda"}} {
+	for want, flags := range map[string][]string{"the GPU Stand-in is unused": nil, "PyTorch jobs on the GPU Stand-in": {"--device", "cuda"}} {
 		n := s.start("head", machine, flags...)
 		if out, _ := s.try(machine, "doctor", "--json"); !strings.Contains(out, want) || strings.Contains(out, "ptxas") {
 			t.Errorf("with the flags %v, doctor does not say %q:\n%s", flags, want, out)

@@ -57,7 +57,7 @@ func compile(s *tidemill.Spec, shape engine.Shape, on target) (engine.Model, err
 		return nil, tidemill.Invalid("the engine tensorflow does not compute attention", "use engine: native")
 	}
 	if !slices.Contains(kinds, p.Kind) {
-		return nil, tidemill.Invalid("the engine tensorflow does not support architecture %s", "use engine: native, or export a graph from Keras", p.Kind)
+		return nil, tidemill.Invalid("the engine tensorflow does not support architecture %s", "use engine: native, or export a graph from Keras or PyTorch", p.Kind)
 	}
 	m := &model{
 		plan: p, sessions: &sessionPool{target: on}, level: kernel.Best(),

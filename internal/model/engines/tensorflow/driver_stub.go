@@ -15,7 +15,7 @@ const Built = false
 func Driver() engine.Driver {
 	return engine.Driver{
 		Name: Name,
-		Err:  tidemill.Invalid("this program was built without the engine tensorflow", "build one with `make tensorflow`, or install it with `TIDEMILL_PROGRAM=tensorflow pip install './python[keras]'`, or use engine: native"),
+		Err:  tidemill.Invalid("this program was built without the engine tensorflow", "build one with `make tensorflow`, or install it with `TIDEMILL_PROGRAM=tensorflow pip install './python[keras]'` (or [torch]), or use engine: native"),
 	}
 }
 

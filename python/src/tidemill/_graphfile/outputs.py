@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from ..errors import InvalidError
-from . import Choice, refuse
+from . import Choice, optional, refuse
 
 RESERVED = (
     "prediction",
@@ -89,3 +90,19 @@ def label_and_kind(width: int, is_binary: bool, label: str | None, prediction: s
     if chosen not in fits:
         raise refuse(f"prediction={chosen!r} does not fit a {learned} label", f"use {' or '.join(fits)}")
     return learned, chosen
+
+
+def label_member(output: Any) -> dict[str, Any]:
+    """Returns the manifest's description of an output's label."""
+    return {"type": output.label} | optional(classes=output.label == "multiclass" and output.width)
+
+
+def output_members(outputs: Sequence[Any], tensors: Sequence[str]) -> tuple[dict[str, Any], list[dict[str, Any]]]:
+    """Returns the manifest's members `prediction` and `outputs`, given the tensor of each output. The judged one comes first."""
+    described = [
+        optional(name=len(outputs) > 1 and output.name)
+        | {"tensor": tensor, "kind": output.kind, "width": output.width}
+        | optional(objective=output.objective, label=output is not outputs[0] and output.label and label_member(output))
+        for output, tensor in zip(outputs, tensors, strict=True)
+    ]
+    return described[0], described[1:]

@@ -11,10 +11,9 @@ import numpy as np
 import pyarrow as pa
 import tensorflow as tf
 
-from .._graphfile import Features, refuse
-from ._model import feature_names, functional
+from .._graphfile import EXAMPLE_ROWS, Features, feature_names, refuse
+from ._model import functional
 
-MAX_ROWS = 256
 AS_PREDICT = "give a few rows of what model.predict takes"
 
 
@@ -107,7 +106,7 @@ def part_of(given: Mapping[str, Any], name: str, features: Features) -> Any:
 def as_array(name: str, part: Any, declared: Any) -> Any:
     """Returns the first rows of an input, with the shape and type that the model has declared, if it has."""
     try:
-        rows = np.asarray(part[:MAX_ROWS])
+        rows = np.asarray(part[:EXAMPLE_ROWS])
         if rows.dtype == object:
             rows = np.array([np.asarray(row).tolist() for row in rows])
         if rows.dtype.kind in "SU":

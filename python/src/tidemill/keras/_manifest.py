@@ -6,35 +6,26 @@ import math
 from typing import Any
 
 from .._graphfile import optional, refuse
+from .._graphfile.outputs import label_member, output_members
 from .._graphfile.values import count_of
-from ._model import GIVE_EXAMPLE, Output, Reading, Source, Table
+from ._model import GIVE_EXAMPLE, Reading, Source, Table
 from ._tables import init, padding_value
 from ._trace import Graph, Key
 
 
 def describe(made: Reading, graph: Graph) -> dict[str, Any]:
     """Returns the members of the manifest that describe tensors."""
-    judged, *further = made.outputs
+    prediction, further = output_members(made.outputs, [graph.fetches["prediction", output] for output in made.outputs])
     manifest = {
-        "label": label_of(judged),
+        "label": label_member(made.outputs[0]),
         "inputs": [*numbers(made, graph), *labels(made, graph), *lookups(made, graph)],
         "tables": [table_of(table) for table in made.tables],
         "parameters": parameters(made, graph),
-        "prediction": optional(name=further and judged.name) | prediction_of(graph, judged),
+        "prediction": prediction,
         "loss": graph.fetches["loss", None],
         "ops": graph.ops,
     }
-    outputs = [{"name": o.name} | prediction_of(graph, o) | optional(label=o.label and label_of(o)) for o in further]
-    return manifest | optional(outputs=outputs)
-
-
-def label_of(output: Output) -> dict[str, Any]:
-    return {"type": output.label} | optional(classes=output.label == "multiclass" and output.width)
-
-
-def prediction_of(graph: Graph, output: Output) -> dict[str, Any]:
-    described = {"tensor": graph.fetches["prediction", output], "kind": output.kind, "width": output.width}
-    return described | optional(objective=output.objective)
+    return manifest | optional(outputs=further)
 
 
 def table_of(table: Table) -> dict[str, Any]:

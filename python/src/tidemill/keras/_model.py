@@ -12,7 +12,7 @@ import numpy as np
 import numpy.typing as npt
 import tensorflow as tf
 
-from .._graphfile import Features, refuse
+from .._graphfile import Features, feature_names, refuse
 
 GIVE_EXAMPLE = "give example=, with a few example rows of what model.predict takes"
 
@@ -272,15 +272,6 @@ def unused_name(wanted: str, taken: Collection[str]) -> str:
 def array(variable: Any) -> npt.NDArray[np.float32]:
     """Returns a copy of the value of a variable or tensor."""
     return np.array(keras.ops.convert_to_numpy(variable), np.float32)
-
-
-def feature_names(names: list[str], features: Features) -> dict[str, list[str]]:
-    """Returns the features of each named input."""
-    for given in features:
-        if given not in names:
-            raise refuse(f"features names an input {given!r} that the model does not have", f"it has {', '.join(names)}")
-    named = {name: features.get(name, name) for name in names}
-    return {name: [given] if isinstance(given, str) else [str(n) for n in given] for name, given in named.items()}
 
 
 def inputs(model: Any, features: Features) -> list[Source]:
