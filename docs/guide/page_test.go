@@ -25,7 +25,7 @@ import (
 //	<!-- test: varies REASON -->   all numbers in the next block vary
 //	<!-- test: file NAME -->       the next block is saved as a file, and not run
 //	<!-- test: run COMMAND -->     runs a command that the page does not show
-//	<!-- test: needs WHAT -->      skips the rest of the page if python, keras or a data file is missing
+//	<!-- test: needs WHAT -->      skips the rest of the page if python, keras, torch or a data file is missing
 
 const (
 	root      = "../.."

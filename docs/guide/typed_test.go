@@ -25,6 +25,7 @@ import (
 //	TIDEMILL_TEST_PROGRAM  a program that replaces every compilation. Without it, README.md compiles its own, and the other pages share one
 //	TIDEMILL_TEST_PYTHON   a Python with the package tidemill, pandas, scikit-learn and LightGBM
 //	TIDEMILL_REQUIRE_TENSORFLOW  set if that Python has Keras, and that program the engine tensorflow
+//	TIDEMILL_REQUIRE_TORCH       the same for PyTorch
 //	TIDEMILL_TEST_DATA     the directory of data that may not be redistributed; by default shared/data next to the repository
 
 const (
@@ -271,7 +272,7 @@ func (m *machine) statement(text string) string {
 	return m.run("tidemill submit statement.sql --until-end --watch")
 }
 
-// need skips the rest of the page if Python, Keras or a data file is missing. It links a data file into the directory.
+// need skips the rest of the page if Python, Keras, PyTorch or a data file is missing. It links a data file into the directory.
 func (m *machine) need(what string) {
 	if what == "python" {
 		if os.Getenv("TIDEMILL_TEST_PYTHON") == "" {
@@ -282,6 +283,12 @@ func (m *machine) need(what string) {
 	if what == "keras" {
 		if os.Getenv("TIDEMILL_REQUIRE_TENSORFLOW") == "" {
 			m.t.Skip("the rest of the page needs Keras and the engine tensorflow: bash .ci/run tensorflow")
+		}
+		return
+	}
+	if what == "torch" {
+		if os.Getenv("TIDEMILL_REQUIRE_TORCH") == "" {
+			m.t.Skip("the rest of the page needs PyTorch and the engine tensorflow: bash .ci/run torch")
 		}
 		return
 	}

@@ -98,7 +98,7 @@ def test_loaded_weights_predict_as_the_version(node: tidemill.LocalNode, topic: 
     )
     new = events(300, 5)
     new.loc[::7, "user"] = "stranger"
-    answer = served(node.client, topic, new)
+    answer = served(node.client, topic, new, version=served(node.client, topic, new).version)
     snapshot = tidemill.load_snapshot(node.data_dir, job=topic, number=node.client.explain(topic, answer.version).snapshot)
     before = copy.deepcopy(model.state_dict())
     with pytest.raises(tidemill.InvalidError, match="embedding 'items' has no values"):

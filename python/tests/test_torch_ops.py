@@ -158,4 +158,4 @@ def test_an_op_computes_as_in_pytorch(
 def test_the_cases_use_every_translation(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, translated: Any) -> None:
     for name in CASES.keys() - translated.keys():
         run_case(name, tmp_path, monkeypatch, translated)
-    assert not LOWER.keys() - set().union(*translated.values())
+    assert sorted(LOWER.keys() - set().union(*translated.values())) == []

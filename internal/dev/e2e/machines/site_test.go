@@ -123,11 +123,13 @@ const kerasModel = "architecture: {kind: graph, file: teams.graph}\n"
 // submit starts a job on the rows of produce. keys are further keys of its job file.
 func (s *site) submit(job, keys string, flags ...string) {
 	s.t.Helper()
-	graph, err := os.ReadFile("testdata/teams.graph")
-	if err != nil {
-		s.t.Fatal(err)
+	for _, name := range []string{"teams.graph", "pytorch.graph"} {
+		graph, err := os.ReadFile(filepath.Join("testdata", name))
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		s.write(name, graph)
 	}
-	s.write("teams.graph", graph)
 	const form = "model: %s\nstream: {topic: tickets}\nlabel: {column: team, type: multiclass, classes: [t0, t1, t2]}\n%s"
 	s.run(append([]string{"submit", s.write(job+".yaml", fmt.Appendf(nil, form, job, keys))}, flags...)...)
 }

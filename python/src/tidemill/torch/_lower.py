@@ -45,6 +45,7 @@ def elementwise(name: str, out: Any, *xs: Any) -> Node:
 SAME_NAME = "abs acos asin atan atan2 ceil cos cosh digamma erf erfc exp expm1 floor lgamma log log1p maximum minimum neg"
 SAME_NAME += " reciprocal relu round rsqrt sigmoid sign sin sinh sqrt tan tanh xlogy"
 lower_family(elementwise, **{name: name.capitalize() for name in SAME_NAME.split()})
+lower_family(elementwise, polygamma="Polygamma")
 lower_family(elementwise, sgn="Sign", clamp_min="Maximum", clamp_max="Minimum", remainder="FloorMod", floor_divide="FloorDiv")
 
 

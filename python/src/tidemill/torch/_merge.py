@@ -14,6 +14,7 @@ from .._graphfile import refuse
 from ._nodes import BOOL, I32, Node, cast, const, numpy_type, op
 
 PRODUCER = 1882  # the version of the GraphDefs of TensorFlow 2.17
+POWERS = {1: "Mul", 2: "Mul", -1: "RealDiv", -2: "RealDiv"}  # those of the batch's size that a constant may have
 
 
 class Merger:
@@ -72,7 +73,7 @@ class Merger:
         return self.written[key]
 
     def formula(self, a: Node, b: Node, place: str) -> Node:
-        """Returns the node that gives a constant for any batch size N. It is k·N + c in whole numbers, k·N or k/N."""
+        """Returns the node that gives a constant for any batch size N. It is k·N + c in whole numbers, or k times a power of N."""
         m, n = self.sizes
         x, y = a.value, b.value
         has_rows = x.ndim and (len(x), len(y)) == self.sizes and x.shape[1:] == y.shape[1:]
@@ -80,13 +81,14 @@ class Merger:
             return op("BroadcastTo", const(x[0], a.dtype), self.formula(const(x.shape), const(y.shape), place))
         if x.shape == y.shape and x.size <= 16 and a.dtype != BOOL:
             size = cast(self.size, a.dtype)
+            for power, name in POWERS.items() if x.size == 1 else ():
+                factor = x.item() / m**power
+                if math.isclose(factor, y.item() / n**power, rel_tol=1e-6):
+                    scale = size if abs(power) == 1 else op("Mul", size, size)
+                    return op(name, const(np.full(x.shape, factor), a.dtype), scale)
             if np.all(x % 1 == 0) and np.all((y - x) % (n - m) == 0):
                 slope = (y - x) // (n - m)
                 return op("AddV2", op("Mul", size, const(slope, a.dtype)), const(x - slope * m, a.dtype))
-            if x.size == 1 and math.isclose(x.item() / m, y.item() / n, rel_tol=1e-6):
-                return op("Mul", const(x / m, a.dtype), size)
-            if x.size == 1 and math.isclose(x.item() * m, y.item() * n, rel_tol=1e-6):
-                return op("RealDiv", const(x * m, a.dtype), size)
         raise refuse(
             f"{place}a value of shape {x.shape} is made outside PyTorch, and differs between batches",
             "compute it with torch from the model's inputs, or give it as an input",

@@ -83,7 +83,7 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc]
                 raise refuse_here(
                     "a trained tensor is no parameter of the model", "make it, or its module, an attribute of the model"
                 )
-            self.bind(t, Value(const(t.detach().numpy(), t.dtype)))
+            self.bind(t, Value(const(t.numpy(force=True), t.dtype)))
         return self.values[identity(t)]
 
     def node(self, t: Any) -> Node:
@@ -114,8 +114,8 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc]
         return self.decompose(func, name, args, kwargs)
 
     def translate(self, func: Any, name: str, args: Any, kwargs: Any, is_view: bool) -> Any:
-        if name == "index":
-            args = (args[0], self.without_fixed_masks(args[1]))
+        if name in ("index", "index_put", "_index_put_impl"):
+            args = (args[0], self.without_fixed_masks(args[1]), *args[2:])
         if name in INDEX_ARGUMENT:
             self.check_indices(args[0], args[INDEX_ARGUMENT[name]])
         parent = self.value(args[0]) if is_view else None

@@ -19,7 +19,10 @@ def tables_of(made: Reading, name: str, count: int) -> list[Table]:
     tables = [table for table in made.tables if any(column.name == name for column in table.columns)]
     if not tables:
         looked_up = ", ".join(column.name for column in made.example.columns if column.ids) or "no input"
-        raise refuse(f"values names an input {name!r} that is not looked up in an embedding", f"the model looks up {looked_up}")
+        raise refuse(
+            f"values names an input {name!r} that is not looked up in an embedding",
+            f"the model looks up {looked_up}; ids that it computes need an input and a column of their own",
+        )
     for table in tables:
         if count > table.ids.stop:
             raise refuse(
