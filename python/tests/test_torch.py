@@ -29,7 +29,7 @@ def seed() -> None:
     torch.manual_seed(1)
 
 
-MODELS = {
+MODELS: dict[str, Callable[[], Any]] = {
     "attention": models.attention,
     "GRU": models.recurrent,
     "LSTM": functools.partial(models.recurrent, nn.LSTM),

@@ -19,7 +19,10 @@ def events(n: int, seed: int = 1) -> pd.DataFrame:
     score = fixed.normal(size=USERS)[user] + 1.5 * fixed.normal(size=ITEMS)[item] - price / 2 + rng.logistic(size=n) / 2
     history = [(100 + rng.integers(1, ITEMS, k)).tolist() for k in rng.integers(0, LENGTH + 1, n)]
     labels = {"clicked": (score > 0).astype(int), "bought": np.where(score > 0, score > 1, np.nan)}
-    return pd.DataFrame({"user": [f"u{u}" for u in user], "item": 100 + item, "price": price, "history": history, **labels})
+    rows: pd.DataFrame = pd.DataFrame(
+        {"user": [f"u{u}" for u in user], "item": 100 + item, "price": price, "history": history, **labels}
+    )
+    return rows
 
 
 def tensors(rows: pd.DataFrame) -> dict[str, Any]:

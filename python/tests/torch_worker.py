@@ -22,6 +22,8 @@ from tidemill._graphfile import replay
 from tidemill._graphfile.file import unpack
 from tidemill.torch import export
 
+__all__ = ["LOGITS", "Worker", "module", "nn", "torch"]
+
 LOGITS = nn.BCEWithLogitsLoss()
 
 

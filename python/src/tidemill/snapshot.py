@@ -94,7 +94,8 @@ class Snapshot:
             table = next(iter(self.tables))
         have, weights = self.table_weights(table)
         if served and "average" in self.tables[table].column_names:
-            weights = matrix(self.tables[table], "average")
+            at = self.tables[table]["average_at"].to_numpy()[:, None]
+            weights = caught_up(self.manifest, weights, matrix(self.tables[table], "average"), at)
         want = self.ids(feature, values)
         at = np.minimum(np.searchsorted(have, want), max(0, len(have) - 1))
         out = np.full((len(want), weights.shape[1]), np.nan, np.float32)
@@ -284,6 +285,7 @@ def assemble(root: Path, m: Mapping[str, Any]) -> Snapshot:
     pages = {t["name"]: tables.pop(t["name"]) for t in layout.get("tables") or () if t.get("lasts")}
     tensors = {t["name"]: t for t in layout.get("tensors") or ()}
     blocks = [row for t in dense for row in t.to_batches() for row in rows_of(row)]
+    served = [b | {"average": caught_up(m, b["weight"], b["average"], b["average_at"])} for b in blocks if len(b["average"])]
     aux.sort()
     kept = {name: data for _, name, data in aux}
     first = transforms.start(kept["transforms"], m.get("spec") or {}) if "transforms" in kept else None
@@ -297,13 +299,19 @@ def assemble(root: Path, m: Mapping[str, Any]) -> Snapshot:
         spec=m.get("spec") or {},
         tables=tables,
         weights=based({n: tensor(blocks, t, "weight") for n, t in tensors.items()}, first),
-        averages=based({n: tensor(blocks, t, "average") for n, t in tensors.items() if t.get("average")}, first),
+        averages=based({n: tensor(served, t, "average") for n, t in tensors.items() if t.get("average")}, first),
         aux=kept,
         manifest=m,
         blocks=blocks,
         aux_all=[(name, data) for _, name, data in aux],
         pages=pages,
     )
+
+
+def caught_up(m: Mapping[str, Any], weight: Any, average: Any, at: Any) -> npt.NDArray[np.float32]:
+    """Returns the moving averages at a snapshot's cut. The stored ones are those at example `at`, when the weights last moved."""
+    share = 1 - float(m["spec"]["optimizer"]["average"]["decay"]) ** (m.get("examples", 0) - np.asarray(at, np.float64))
+    return np.asarray(average + (weight - average.astype(np.float64)) * share, np.float32)
 
 
 def based(tensors: dict[str, npt.NDArray[np.float32]], first: Start | None) -> dict[str, npt.NDArray[np.float32]]:

@@ -73,7 +73,7 @@ class Merger:
         return self.written[key]
 
     def formula(self, a: Node, b: Node, place: str) -> Node:
-        """Returns the node that gives a constant for any batch size N. It is k·N + c in whole numbers, or k times a power of N."""
+        """Returns the node that gives a constant for any batch size N: k·N + c in whole numbers, or k times a power of N."""
         m, n = self.sizes
         x, y = a.value, b.value
         has_rows = x.ndim and (len(x), len(y)) == self.sizes and x.shape[1:] == y.shape[1:]
