@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -230,5 +231,38 @@ func TestGraphRefusals(t *testing.T) {
 	}
 	if _, err := graphfile.Decode(ratings(t), ""); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// A stepper reads aligned weights in place and copies others. Either way it sees each change, and leaves the weights as they were.
+func TestWeightsAreReadInPlace(t *testing.T) {
+	m := compileRatings(t)
+	in, look, p := examples(m, 37, 1)
+	// moved returns a copy of p whose tensors start offset values after the beginning of a page.
+	moved := func(p *engine.Params, offset int) *engine.Params {
+		out := &engine.Params{Rows: p.Rows}
+		for _, values := range p.Dense {
+			out.Dense = append(out.Dense, append(make([]float32, 1<<16)[offset:offset], values...))
+		}
+		return out
+	}
+	st, aligned := m.NewStepper(), moved(p, 0)
+	var first []uint32
+	for _, p := range []*engine.Params{aligned, aligned, moved(p, 0), moved(p, 1), aligned} {
+		for _, values := range p.Dense {
+			values[0] += 0.25
+		}
+		weights := bits(p.Dense...)
+		want := all(m.NewStepper().Step(in, look, moved(p, 1)))
+		runtime.GC()
+		got := all(st.Step(in, look, p))
+		if st.Err() != nil || !slices.Equal(got, want) || !slices.Equal(bits(p.Dense...), weights) {
+			t.Fatalf("the step differs from one on a copy of the weights, or has changed them: %v", st.Err())
+		}
+		if first == nil {
+			first = got
+		} else if p == aligned && slices.Equal(got, first) {
+			t.Fatal("a change of the weights has no effect")
+		}
 	}
 }

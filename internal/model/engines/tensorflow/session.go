@@ -4,6 +4,10 @@ package tensorflow
 
 // #include <stdlib.h>
 // #include "tensorflow/c/c_api.h"
+// static void tm_leave_to_go(void *data, size_t bytes, void *arg) {}
+// static TF_Tensor *tm_tensor_over(void *data, size_t bytes, const int64_t *dims, int rank) {
+//   return TF_NewTensor(TF_FLOAT, dims, rank, data, bytes, tm_leave_to_go, NULL);
+// }
 import "C"
 
 import (
@@ -26,8 +30,7 @@ type session struct {
 	pool   *sessionPool
 	status *C.TF_Status
 	feeds  []C.TF_Output
-	fed    []*C.TF_Tensor // tensor of each feed; nil until it is first filled
-	dims   [][]C.int64_t  // shape of each feed's current tensor
+	fed    []feedTensor // the current tensor of each feed
 
 	out []*C.TF_Tensor // tensors fetched by the last run
 	// prove, if not "", is the kind of device on which the next run must execute. The session checks that after the
@@ -38,6 +41,26 @@ type session struct {
 	at      []C.TF_Output
 	tensors []*C.TF_Tensor
 	wanted  []C.TF_Output
+}
+
+// A feedTensor is the tensor of one feed. Its memory belongs to TensorFlow, or is a slice that the caller has lent.
+type feedTensor struct {
+	tensor *C.TF_Tensor // nil until the feed is first filled
+	dims   []C.int64_t
+	lent   *float32 // the first element of the lent slice, or nil
+	pinner runtime.Pinner
+}
+
+// reset releases the tensor, and sets the shape of the next one.
+func (f *feedTensor) reset(shape []int) {
+	if f.tensor != nil {
+		C.TF_DeleteTensor(f.tensor)
+	}
+	f.pinner.Unpin()
+	f.tensor, f.lent, f.dims = nil, nil, f.dims[:0]
+	for _, d := range shape {
+		f.dims = append(f.dims, C.int64_t(d))
+	}
 }
 
 // kind is the element type of a tensor.
@@ -55,7 +78,7 @@ func output(o tf.Output) C.TF_Output {
 
 // newSession returns a session over the pool's graph, whose feeds are numbered as in feeds.
 func newSession(pool *sessionPool, feeds []tf.Output) *session {
-	r := &session{pool: pool, status: C.TF_NewStatus(), fed: make([]*C.TF_Tensor, len(feeds)), dims: make([][]C.int64_t, len(feeds))}
+	r := &session{pool: pool, status: C.TF_NewStatus(), fed: make([]feedTensor, len(feeds))}
 	for _, f := range feeds {
 		r.feeds = append(r.feeds, output(f))
 	}
@@ -69,10 +92,8 @@ func newSession(pool *sessionPool, feeds []tf.Output) *session {
 // free releases the C memory that the garbage collector does not manage.
 func (r *session) free() {
 	r.forget()
-	for _, t := range r.fed {
-		if t != nil {
-			C.TF_DeleteTensor(t)
-		}
+	for i := range r.fed {
+		r.fed[i].reset(nil)
 	}
 	C.TF_DeleteStatus(r.status)
 }
@@ -84,23 +105,37 @@ func room[T float32 | uint64](r *session, i int, k kind, shape ...int) []T {
 	for _, d := range shape {
 		n *= d
 	}
-	same := r.fed[i] != nil && len(r.dims[i]) == len(shape)
+	f := &r.fed[i]
+	same := f.tensor != nil && f.lent == nil && len(f.dims) == len(shape)
 	for d := 0; same && d < len(shape); d++ {
-		same = r.dims[i][d] == C.int64_t(shape[d])
+		same = f.dims[d] == C.int64_t(shape[d])
 	}
 	if !same {
-		if r.fed[i] != nil {
-			C.TF_DeleteTensor(r.fed[i])
-			r.fed[i] = nil
-		}
-		r.dims[i] = r.dims[i][:0]
-		for _, d := range shape {
-			r.dims[i] = append(r.dims[i], C.int64_t(d))
-		}
+		f.reset(shape)
 		var size T
-		r.fed[i] = C.TF_AllocateTensor(k, first(r.dims[i]), C.int(len(shape)), C.size_t(uintptr(n)*unsafe.Sizeof(size)))
+		f.tensor = C.TF_AllocateTensor(k, first(f.dims), C.int(len(shape)), C.size_t(uintptr(n)*unsafe.Sizeof(size)))
 	}
-	return unsafe.Slice((*T)(C.TF_TensorData(r.fed[i])), n)
+	return unsafe.Slice((*T)(C.TF_TensorData(f.tensor)), n)
+}
+
+// tensorAlignment is the alignment in bytes that TensorFlow needs. Go gives it to all allocations above 32 KiB.
+const tensorAlignment = 64
+
+// lend sets feed i to data, like fill. Runs read aligned data in place, and never write to it. The caller must not change data
+// during a run, and calls lend again after a change. The feed's shape must be the same in all calls.
+func (r *session) lend(i int, data []float32, shape ...int) {
+	f, start := &r.fed[i], first(data)
+	if start == nil || uintptr(unsafe.Pointer(start))%tensorAlignment != 0 {
+		fill(r, i, float32s, data, shape...)
+		return
+	}
+	if f.lent == start {
+		return
+	}
+	f.reset(shape)
+	f.lent = start
+	f.pinner.Pin(start)
+	f.tensor = C.tm_tensor_over(unsafe.Pointer(start), C.size_t(4*len(data)), first(f.dims), C.int(len(shape)))
 }
 
 // fill sets feed i to data, row-major with the given shape, for subsequent runs.
@@ -122,7 +157,7 @@ func (r *session) run(p *program, dst [][]float32) error {
 	r.forget()
 	r.at, r.tensors = r.at[:0], r.tensors[:0]
 	for _, i := range p.feeds {
-		r.at, r.tensors = append(r.at, r.feeds[i]), append(r.tensors, r.fed[i])
+		r.at, r.tensors = append(r.at, r.feeds[i]), append(r.tensors, r.fed[i].tensor)
 	}
 	r.wanted = r.wanted[:0]
 	for _, o := range p.fetches {
