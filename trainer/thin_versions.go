@@ -45,9 +45,9 @@ func (o *versionMaker) versionFiles(ctx context.Context, m *snapshot.Manifest) (
 			}
 		}
 		if thin {
-			files, err = snapshot.BuildThinVersion(ctx, b, m, o.last)
+			files, err = o.r.t.cfg.Tables.BuildThinVersion(ctx, b, m, o.last)
 		} else {
-			files, err = snapshot.BuildVersion(ctx, b, m)
+			files, err = o.r.t.cfg.Tables.BuildVersion(ctx, b, m)
 		}
 		switch {
 		case errors.Is(err, mapped.ErrDisk): // the rows of the last version may be lost

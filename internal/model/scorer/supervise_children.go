@@ -1,8 +1,8 @@
 package scorer
 
 import (
+	"bytes"
 	"cmp"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -50,8 +50,8 @@ func childEnvironment() []string {
 type Host struct {
 	cfg Config
 
-	mu     sync.Mutex // guards the fields below
-	shared map[[sha256.Size]byte]*supervisor
+	mu     sync.Mutex               // guards the fields below
+	shared map[*supervisor]struct{} // the supervisors that new models may use
 	all    map[*supervisor]struct{} // also holds the supervisors that are being closed
 	closed bool
 }
@@ -74,7 +74,7 @@ func NewHost(cfg Config) *Host {
 	if cfg.Failed == nil {
 		cfg.Failed = func(string, string) {}
 	}
-	return &Host{cfg: cfg, shared: map[[sha256.Size]byte]*supervisor{}, all: map[*supervisor]struct{}{}}
+	return &Host{cfg: cfg, shared: map[*supervisor]struct{}{}, all: map[*supervisor]struct{}{}}
 }
 
 // Compile returns a model that computes in a child. The caller closes it. If the child's engine rejects the model,
@@ -122,19 +122,18 @@ func (h *Host) supervisorFor(model string, text, graph []byte) (*supervisor, err
 	if h.closed {
 		return nil, errClosed
 	}
-	w := &supervisor{h: h, model: model, text: text, graph: graph, refs: 1, done: make(chan struct{})}
-	sum := sha256.New()
-	sum.Write(text)
-	sum.Write(graph)
-	w.key = [sha256.Size]byte(sum.Sum(nil))
-	if have := h.shared[w.key]; have != nil {
+	for have := range h.shared {
+		if !bytes.Equal(have.text, text) || !bytes.Equal(have.graph, graph) {
+			continue
+		}
 		if have.refs == 0 {
 			have.linger.Stop()
 		}
 		have.refs++
 		return have, nil
 	}
-	h.shared[w.key] = w
+	w := &supervisor{h: h, model: model, text: text, graph: graph, refs: 1, done: make(chan struct{})}
+	h.shared[w] = struct{}{}
 	h.all[w] = struct{}{}
 	return w, nil
 }
@@ -148,7 +147,6 @@ type supervisor struct {
 	text, graph []byte
 	next        atomic.Uint64 // counter that assigns ids to sets of dense tensors
 
-	key    [sha256.Size]byte
 	refs   int         // number of models that use the child; guarded by h.mu
 	linger *time.Timer // timer that stops the child, set when refs falls to 0; guarded by h.mu
 
@@ -186,9 +184,10 @@ func (w *supervisor) releaseReference() {
 func (w *supervisor) closeIfUnused() {
 	h := w.h
 	h.mu.Lock()
-	unused := w.refs == 0 && h.shared[w.key] == w
+	_, shared := h.shared[w]
+	unused := shared && w.refs == 0
 	if unused {
-		delete(h.shared, w.key)
+		delete(h.shared, w)
 	}
 	h.mu.Unlock()
 	if unused {

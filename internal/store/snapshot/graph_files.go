@@ -126,10 +126,10 @@ func readGraphFile(ctx context.Context, b *blob.Bucket, name string) ([]byte, er
 }
 
 // readGraph fetches the graph file that v's spec refers to, and loads the models of its computed columns into this
-// process. A missing file makes the version unusable, so the error wraps tidemill.ErrCorrupt.
-func (v *VersionFiles) readGraph(ctx context.Context, b *blob.Bucket) (err error) {
+// process. A missing file makes the version unusable, so the error wraps tidemill.ErrCorrupt. c may be nil.
+func (v *VersionFiles) readGraph(ctx context.Context, b *blob.Bucket, c *Cache) (err error) {
 	read := func(ctx context.Context, sum string) ([]byte, error) {
-		data, err := ReadGraphFile(ctx, b, sum)
+		data, err := c.readGraphFile(ctx, b, sum)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			err = fmt.Errorf("file %s of the version is missing: %w", sum, tidemill.ErrCorrupt)
 		}

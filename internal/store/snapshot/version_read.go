@@ -46,7 +46,7 @@ func ReadFlatVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest) (*
 		}
 		return v.Flat()
 	}
-	v, err := readVersion(ctx, b, m, nil)
+	v, err := (*Cache)(nil).readVersion(ctx, b, m, nil)
 	return v, explainIfRetired(ctx, b, m, err)
 }
 
@@ -124,7 +124,7 @@ func CheckNotRetired(ctx context.Context, b *blob.Bucket, model string, n int64)
 }
 
 // readVersion fetches, verifies and decodes the blobs of a version.
-func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause sparse.Pause) (*VersionFiles, error) {
+func (c *Cache) readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause sparse.Pause) (*VersionFiles, error) {
 	v := &VersionFiles{Version: m.Version, Spec: m.Spec, Pause: pause, Tables: make([]Frozen, len(m.Tables)), Tensors: make([]FrozenTensor, len(m.Tensors))}
 	for i, t := range m.Tables {
 		v.Tables[i].TableSpec = t
@@ -152,5 +152,5 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause 
 			return nil, fmt.Errorf("version %d of model %s is %w: tensor %q has %d of %d values", m.Version.Number, m.Version.Model, tidemill.ErrCorrupt, t.Name, len(t.Values), t.Len())
 		}
 	}
-	return v, v.readGraph(ctx, b)
+	return v, v.readGraph(ctx, b, c)
 }

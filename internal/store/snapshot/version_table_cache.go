@@ -19,12 +19,13 @@ import (
 // LargeTables is the size in bytes from which the tables of a version are worth sharing, in the store and in memory: 4 MiB.
 const LargeTables = mapped.MinBytes / 4
 
-// Cache lets the roles of a process share the large tables of the versions in one store. A layer stays in the cache for as long as any
-// version in memory uses it. The zero value is ready for use, and safe for concurrent use. A nil Cache shares nothing.
+// Cache lets the roles of a process share the large tables and the graph files of the versions in one store. Each stays in the cache for as
+// long as any version in memory uses it. The zero value is ready for use, and safe for concurrent use. A nil Cache shares nothing.
 type Cache struct {
 	mu      sync.Mutex
 	tables  map[string]weak.Pointer[sparse.Table]
 	loading map[string]chan struct{} // loads in progress, by key; each channel is closed when its load ends
+	graphs  map[string]cachedGraph   // by SHA-256
 }
 
 // find returns the cached table with the given key, or nil.
@@ -135,7 +136,7 @@ func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifes
 	if len(layers) > 0 {
 		rest.Blobs = slices.DeleteFunc(slices.Clone(m.Blobs), func(info Blob) bool { return info.Kind == KindTable })
 	}
-	v, err := readVersion(ctx, b, &rest, pause)
+	v, err := c.readVersion(ctx, b, &rest, pause)
 	if err == nil {
 		v.Thin = m.Format == ThinFormat
 		err = c.readLayers(ctx, b, layers, v)

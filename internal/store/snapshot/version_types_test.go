@@ -349,7 +349,7 @@ func TestVersionWithLargeTable(t *testing.T) {
 		t.Error("the table came back with other rows")
 	}
 	m.Blobs[parts[0]], m.Blobs[parts[1]] = m.Blobs[parts[1]], m.Blobs[parts[0]]
-	if _, err := readVersion(ctx, b, m, nil); !errors.Is(err, tidemill.ErrCorrupt) {
+	if _, err := (*Cache)(nil).readVersion(ctx, b, m, nil); !errors.Is(err, tidemill.ErrCorrupt) {
 		t.Errorf("blobs in another order: %v", err)
 	}
 }
