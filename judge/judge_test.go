@@ -20,6 +20,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
@@ -57,6 +58,7 @@ type world struct {
 	sessions lease.Store
 	records  lease.Store
 	events   Events // callbacks for judges that start from now on
+	isolator engine.Isolator
 }
 
 func newWorld(t *testing.T, partitions int, cfg mem.Config) *world {
@@ -92,7 +94,7 @@ func (w *world) trains(state string) {
 
 // judges starts a judge. stop ends it and waits for it.
 func (w *world) judges(id string, peer func(context.Context, tidemill.Member) (Hand, error)) (j *Judge, stop func()) {
-	j = New(Config{Member: tidemill.Member{ID: id}, Records: w.records, Sessions: w.sessions, Bucket: w.b, Source: w.stream, Peer: peer, Logger: testLog(w.t), Events: w.events, ScoreBatch: 512})
+	j = New(Config{Member: tidemill.Member{ID: id}, Records: w.records, Sessions: w.sessions, Bucket: w.b, Source: w.stream, Peer: peer, Logger: testLog(w.t), Events: w.events, Isolator: w.isolator, ScoreBatch: 512})
 	ctx, cancel := context.WithCancel(w.t.Context())
 	done := make(chan error, 1)
 	go func() { done <- j.Run(ctx) }()

@@ -35,6 +35,15 @@ func (m *Model) Keyed() bool {
 	return m.Spec.Architecture.Dropout > 0
 }
 
+// RowCost estimates the number of multiplications in a graph's prediction of one row. It is positive for a graph, and 0
+// for any other model.
+func (m *Model) RowCost() int64 {
+	if c, ok := m.Engine.(engine.Costed); ok {
+		return c.RowCost()
+	}
+	return 0
+}
+
 // TensorRule returns the update rule of a dense tensor. An engine that implements engine.StatefulModel supplies its own rule.
 // A moving statistic of an exported graph is updated with its momentum. All other tensors use the optimizer m.Dense.
 func (m *Model) TensorRule(tensor int) optim.Rule {

@@ -201,6 +201,9 @@ func (l *Line) Counted() tidemill.Cut { return l.s.Counted }
 // Began returns the end of the topic at the time the first version was ready to serve.
 func (l *Line) Began() tidemill.Cut { return l.s.Began }
 
+// RowsUntilFirstDecision returns how many more rows must be scored before any version may serve.
+func (l *Line) RowsUntilFirstDecision() int64 { return max(0, l.minScoredRowsToServe()-l.s.Judged) }
+
 // Caught reports whether the job has made a version from all rows that were in the topic at its start.
 func (l *Line) Caught() bool { return l.s.Caught }
 

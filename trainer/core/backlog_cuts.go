@@ -90,7 +90,7 @@ func (c *Core) rowsUntilBacklogCut(at int64) (int64, bool) {
 	step := max(firstStep, (last-b.began)/4)
 	switch rest := b.end - last; {
 	case b.end == 0:
-	case rest < 2*lastStep:
+	case rest < 2*max(lastStep, c.cfg.BacklogSpacing):
 		step = rest
 	default:
 		step = min(step, rest/2)

@@ -86,3 +86,12 @@ func TestSteadyBatchesAreNoBacklog(t *testing.T) {
 		}
 	}
 }
+
+func TestBacklogSpacing(t *testing.T) {
+	j := newLiveJob(100_000)
+	j.c.cfg.BacklogSpacing = 1000
+	j.load(100_000)
+	if steps := j.load(40_000); slices.Min(steps) < 1000 || steps[len(steps)-1] >= 2000 || j.cuts[len(j.cuts)-1] != j.rows {
+		t.Errorf("the steps are %v", steps)
+	}
+}

@@ -22,6 +22,8 @@ type Config struct {
 	// the sum of the offsets at which that backlog ends.
 	CutBacklogs bool
 	Existing    int64
+	// BacklogSpacing is the least number of rows between those cuts, if it exceeds the default of 250.
+	BacklogSpacing int64
 	// Dense is the number of dense parameters in each shard, or nil if there are none. Placement spreads them evenly
 	// over the servers.
 	Dense []int

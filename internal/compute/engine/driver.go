@@ -70,6 +70,12 @@ type Exported interface {
 	Keyed() bool
 }
 
+// Costed is implemented by the Model of a graph file, also in a child process.
+type Costed interface {
+	// RowCost estimates the number of multiplications in the prediction of one row.
+	RowCost() int64
+}
+
 // GraphStepper is the Stepper of a graph with several outputs.
 type GraphStepper interface {
 	// GraphOutput returns output k of Spec.Architecture.Outputs for the rows of the last Predict or Evaluate, as [N × width].

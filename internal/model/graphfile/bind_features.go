@@ -30,6 +30,24 @@ func (f *File) Tensors() []tidemill.TensorSpec {
 	return out
 }
 
+// RowCost estimates the number of multiplications in the prediction of one row. It assumes that each dense weight is used once
+// at each position of the longest sequence among the inputs.
+func (f *File) RowCost() int64 {
+	weights := int64(1) // a graph without dense weights has a cost too
+	for _, values := range f.Initial {
+		weights += int64(len(values))
+	}
+	longest := int64(1)
+	for i := range f.Manifest.Inputs {
+		shape, positions := f.Manifest.Inputs[i].Shape, int64(1)
+		for axis := 1; axis < len(shape)-1; axis++ {
+			positions *= int64(shape[axis])
+		}
+		longest = max(longest, positions)
+	}
+	return weights * longest
+}
+
 // A Binding maps each input of a graph to its source in engine.Inputs.
 type Binding struct {
 	// Columns[i] lists the columns of Inputs.Dense that feed input i, in row-major order. It is nil unless the input is

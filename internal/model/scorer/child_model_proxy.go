@@ -37,6 +37,9 @@ func (m *Model) Outputs() int { return m.info.Outputs }
 // Profile implements engine.Model.
 func (m *Model) Profile() string { return m.info.Profile }
 
+// RowCost implements engine.Costed.
+func (m *Model) RowCost() int64 { return m.info.RowCost }
+
 // Fork returns a model that computes in the same child, for another set of dense tensors. The caller closes it, before or
 // after m. m must be open.
 func (m *Model) Fork() engine.Model {

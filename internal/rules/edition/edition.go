@@ -126,6 +126,7 @@ const (
 
 	CompiledGraphs Capability = 7 // a graph file supplies its optimizer and its loss, and says how its lists and texts are cut
 	BestConstants  Capability = 7 // the constant baseline minimizes the job's loss, also where the mean does not
+	GraphBudgets   Capability = 7 // a large graph has fewer versions, and the judge scores a share of its rows
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

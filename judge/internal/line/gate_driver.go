@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/quality/skew"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/judge/gate"
@@ -200,6 +201,7 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	if err := p.stepGateIgnoringOutcomes(ctx, e); err != nil || e.Elsewhere {
 		return err
 	}
+	p.rows.StartBudget(p.budget().RowsPerVersion)
 	p.delayed.newest, p.delayed.time = e.Version, e.Time
 	// in a backlog, the new version scores all rows after its training data, although they arrived before it was ready
 	p.hold.since = (time.Time{})
@@ -211,6 +213,19 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	}
 	p.scoreWithNewestVersionFrom(e.Ready)
 	return nil
+}
+
+// budget returns the scoring budget of the job's newest version. It includes the rows that the gate needs for its first decision.
+func (p *Driver) budget() model.Budget {
+	s := p.models.Scorer(p.line.Newest().Version)
+	if s == nil {
+		return model.Budget{}
+	}
+	b := s.Model().Budget()
+	if b.RowsPerVersion > 0 {
+		b.RowsPerVersion = max(b.RowsPerVersion, p.line.RowsUntilFirstDecision())
+	}
+	return b
 }
 
 // loadCandidateForGate loads and checks a version, and describes it for the gate.

@@ -62,6 +62,7 @@ func (s *labelledBatch) appendBatch(next *labelledBatch, merged arrow.RecordBatc
 	s.baseline = slices.Concat(s.baseline, next.baseline)
 	s.typical = slices.Concat(s.typical, next.typical)
 	s.events += next.events
+	s.known = versionLosses{} // a graph's last bits depend on the batch
 	for c, answers := range next.answers {
 		s.answers[c] = slices.Concat(s.answers[c], answers)
 	}

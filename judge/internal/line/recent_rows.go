@@ -13,7 +13,7 @@ import (
 
 const (
 	// A version is compared with its predecessor on the newest compareRows rows, or on more if that is needed to
-	// include compareEvents minority labels.
+	// include compareEvents minority labels. The budget of a large model lowers compareRows.
 	compareRows   = 500
 	compareEvents = 20
 	// maxRecent and maxRecentBytes limit the number and the size of the recent rows that are kept to compare versions.
@@ -38,6 +38,25 @@ type labelledBatch struct {
 	events          int       // number of rows with a minority label
 	// answers has each contender's predictions, for all rows or for the last ones.
 	answers map[contender][]float32
+	known   versionLosses // the losses of the stored version that scored the rows last
+}
+
+// versionLosses holds a version's loss on each row of a batch. The zero value belongs to no version.
+type versionLosses struct {
+	version int64
+	losses  []float32
+}
+
+// lossesOf returns a stored version's loss on each row. It computes them unless they are known.
+func (s *labelledBatch) lossesOf(version *predict.Scorer, reader *judged.Reader) ([]float32, error) {
+	if number := version.Model().Version().Number; number != s.known.version {
+		losses, err := reader.Losses(version, s.Rows)
+		if err != nil {
+			return nil, err
+		}
+		s.known = versionLosses{number, losses}
+	}
+	return s.known.losses, nil
 }
 
 func (s *labelledBatch) rowWeight(row int) float64 {
@@ -100,20 +119,25 @@ func (p *Driver) compareWithPredecessor(ctx context.Context, version *predict.Sc
 
 // compareWithPredecessor fills in the losses of a version and of its predecessor on the newest of the rows.
 func (r *recentRows) compareWithPredecessor(line *gate.Line, reader *judged.Reader, version, predecessor *predict.Scorer, e *gate.Offer) error {
+	least := compareRows
+	if affordable := int(version.Model().Budget().RowsPerVersion); affordable > 0 {
+		least = min(least, affordable)
+	}
 	var n, events int
 	from := len(r.batches)
-	for from > 0 && n < maxRecent && (n < compareRows || events < compareEvents) {
+	for from > 0 && n < maxRecent && (n < least || events < compareEvents) {
 		from--
 		n += len(r.batches[from].labels)
 		events += r.batches[from].events
 	}
 	weight := 0.0
-	for _, b := range r.batches[from:] {
-		now, err := reader.Losses(version, b.Rows)
+	for ; from < len(r.batches); from++ {
+		b := &r.batches[from]
+		was, err := b.lossesOf(predecessor, reader)
 		if err != nil {
 			return err
 		}
-		was, err := reader.Losses(predecessor, b.Rows)
+		now, err := b.lossesOf(version, reader) // last, because this version is the predecessor of the next one
 		if err != nil {
 			return err
 		}

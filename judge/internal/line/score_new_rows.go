@@ -127,8 +127,10 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 			scoreNewest(state)
 		}
 	})
+	var known versionLosses
 	if e.Newest == nil && err == nil {
 		scoreNewest(stored)
+		known = versionLosses{by.version, e.Newest}
 		if p.line.Anchor().Version == by.version {
 			e.Kept = e.Newest
 		}
@@ -158,7 +160,7 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 	if err != nil {
 		return e, err
 	}
-	p.keepRecentBatch(&p.recent, labelledBatch{Batch: b, labels: e.Labels, weights: e.Weights, baseline: e.Prior, typical: e.Typical, answers: answers})
+	p.keepRecentBatch(&p.recent, labelledBatch{Batch: b, labels: e.Labels, weights: e.Weights, baseline: e.Prior, typical: e.Typical, answers: answers, known: known})
 	return e, nil
 }
 

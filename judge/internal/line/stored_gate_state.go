@@ -58,6 +58,7 @@ func New(ctx context.Context, cfg Config) (*Driver, error) {
 	for i := range p.heads {
 		p.heads[i].cut = p.cutOfLoadedVersion(p.heads[i].version)
 	}
+	p.rows.StartBudget(p.budget().RowsPerVersion)
 	return p, nil
 }
 

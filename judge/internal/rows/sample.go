@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/model"
 )
 
 // Scoring a row costs more than training on it, so the judge scores only a sample of a fast stream. Windows, the
@@ -64,6 +65,28 @@ func (s *sampler) describe(now time.Time) string {
 	return fmt.Sprintf("the judge scores a sample of %.0f %% of the rows, because more than %d arrive per second", min(99, max(1, 100*s.scored/s.seen)), SampleAbove)
 }
 
+// budgetSampler limits the scored rows of a large model to its budget. Its zero value sets no limit.
+type budgetSampler struct {
+	whole int64 // number of rows that are all scored since the last version; 0 for no limit
+	seen  int64 // number of rows since the last version
+}
+
+// nextSampleRate returns the share of the next n rows to score.
+func (s *budgetSampler) nextSampleRate(n int64) float64 {
+	s.seen += n
+	if !s.isSampling() || n == 0 {
+		return 1
+	}
+	beyond := float64(min(n, s.seen-s.whole))
+	return 1 - (beyond-beyond/model.ScoreOneIn)/float64(n)
+}
+
+func (s *budgetSampler) isSampling() bool { return s.whole > 0 && s.seen > s.whole }
+
+// StartBudget limits SampleRate until the next call: the next n rows may all be scored, and a share of the later ones. 0 sets
+// no limit.
+func (r *Reader) StartBudget(n int64) { r.budget = budgetSampler{whole: n} }
+
 // InSample reports whether the row at an offset belongs to a sample of a given share of the rows. Multiples of the golden
 // ratio are spread evenly, and unlike every n-th row they are not in step with any period of the data.
 func InSample(offset int64, share float64) bool {
@@ -73,16 +96,22 @@ func InSample(offset int64, share float64) bool {
 
 // SampleRate returns the share of a batch of new rows that the judge is to score. Call it once for each batch.
 func (r *Reader) SampleRate(b tidemill.Batch) float64 {
+	affordable := r.budget.nextSampleRate(b.Rows.NumRows())
 	if r.bursts.endsBurst(b) {
-		return 1
+		return affordable
 	}
 	share := r.sampler.nextSampleRate(b.Rows.NumRows(), time.Now())
 	r.bursts.setSamplingUntil(r.sampler.samplesUntil())
-	return share
+	return min(share, affordable)
 }
 
 // DescribeSampling returns a sentence about the judge's sample, or "" if it has recently scored all rows.
-func (r *Reader) DescribeSampling() string { return r.sampler.describe(time.Now()) }
+func (r *Reader) DescribeSampling() string {
+	if r.budget.isSampling() {
+		return fmt.Sprintf("the judge scores %d rows after each version and then a sample of one in %d, because the model is large", r.budget.whole, model.ScoreOneIn)
+	}
+	return r.sampler.describe(time.Now())
+}
 
 // SampleBatch returns the given share of the rows of b. The caller releases the result, and still owns b.
 func SampleBatch(b tidemill.Batch, share float64) tidemill.Batch {

@@ -32,12 +32,19 @@ type StandIn struct {
 	ReturnsInfiniteOutput bool
 	// OnPredict is called with the number of rows of each Predict. It may be nil.
 	OnPredict func(rows int)
+	// OnEvaluate is the same for Evaluate.
+	OnEvaluate func(rows int)
+	// RowCost is the result of engine.Costed. Above 0, the model counts as a graph.
+	RowCost int64
 }
 
 // Compile implements engine.Isolator.
 func (x StandIn) Compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
 	plain := *s
 	plain.Engine = ""
+	if plain.Architecture.Kind == tidemill.Graph {
+		plain.Architecture.Kind = tidemill.Logistic
+	}
 	m, err := native.Driver().Compile(&plain, shape, o)
 	return &standInModel{m, x}, err
 }
@@ -46,6 +53,8 @@ type standInModel struct {
 	engine.Model
 	options StandIn
 }
+
+func (m *standInModel) RowCost() int64 { return m.options.RowCost }
 
 func (m *standInModel) NewStepper() engine.Stepper {
 	return &standInStepper{Stepper: m.Model.NewStepper(), options: m.options}
@@ -68,6 +77,9 @@ func (s *standInStepper) Predict(dst []float32, in *engine.Inputs, look []engine
 func (s *standInStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	r := s.Stepper.Evaluate(in, look, p)
 	s.predictions = append(s.predictions[:0], r.Predictions...)
+	if s.options.OnEvaluate != nil {
+		s.options.OnEvaluate(in.N)
+	}
 	return r
 }
 
