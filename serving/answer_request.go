@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
@@ -133,6 +134,8 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 		values = slices.Repeat(v.constant, rows)
 	case v.constant != nil:
 		values, by, err = by.PredictBaseline(batch, v.constant)
+	case v.model.IsGraph() && rows <= maxSharingRows && !t.long:
+		values, err = t.predictInSharedCall(ctx, &predict.Request{Scorer: by, Rows: batch})
 	default:
 		values, err = h.scorer.PredictInChunks(make([]float32, 0, rows*v.model.Outputs()), batch, func(done int) error { return t.yieldBetweenParts(ctx, done) })
 	}

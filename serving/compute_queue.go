@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/model/predict"
 )
 
 // computeQueue limits the number of computing requests to the number of processors, and makes the others wait. A request's
@@ -50,6 +51,11 @@ type queuedRequest struct {
 	long       bool    // the request is unusually expensive, and is excluded from the mean cost
 	waitOnly   bool    // the deadline limits only the wait until computation starts, not the whole request
 	ready      chan error
+
+	// The remaining fields serve shared calls to a graph.
+	admittedUntil float64          // the deadline at admission, which stays if waitOnly is true
+	decoded       *predict.Request // the request's rows; nil until they are decoded
+	decoding      float64          // time that decoding them took
 }
 
 func newComputeQueue(slots int, now func() time.Time) *computeQueue {
@@ -122,6 +128,7 @@ func (q *computeQueue) waitForSlot(ctx context.Context, client any, model string
 	if t.deadline, t.waitOnly = q.deadlineSeconds(ctx); t.waitOnly {
 		t.deadline += t.cost
 	}
+	t.admittedUntil = t.deadline
 	t.key = now + t.cost*float64(q.clients[client]+1)
 	idle := q.busy < q.slots && len(q.waiting) == 0 // an idle server tries the request, whatever its estimated cost
 	if !idle && !q.canMeetDeadline(now, t.key, t.cost, t.deadline, 0) {
@@ -164,7 +171,12 @@ func (t *queuedRequest) wait(ctx context.Context) error {
 		q.mu.Lock()
 		if t.at >= 0 {
 			heap.Remove(&q.waiting, t.at)
-		} else if <-t.ready == nil { // the request got a slot just as it was cancelled, so give the slot back
+			break
+		}
+		q.mu.Unlock() // a shared call that has taken the request along still reads its rows
+		started := <-t.ready == nil
+		q.mu.Lock()
+		if started { // the request got a slot just as it was cancelled, so give the slot back
 			q.recordComputeEnd(t)
 			q.dispatch()
 		}
@@ -280,7 +292,7 @@ func (q *computeQueue) shedLateRequests(now float64) {
 	}
 	q.lastShed = now
 	work := q.inProgress / 2
-	for _, t := range slices.SortedFunc(slices.Values(q.waiting), func(a, b *queuedRequest) int { return cmp.Compare(a.key, b.key) }) {
+	for _, t := range q.waitingInOrder() {
 		if now+work/q.pace.is+t.cost > t.deadline {
 			heap.Remove(&q.waiting, t.at)
 			t.ready <- errLate
@@ -288,6 +300,11 @@ func (q *computeQueue) shedLateRequests(now float64) {
 		}
 		work += t.cost
 	}
+}
+
+// waitingInOrder returns the waiting requests by priority. The caller holds mu.
+func (q *computeQueue) waitingInOrder() []*queuedRequest {
+	return slices.SortedFunc(slices.Values(q.waiting), func(a, b *queuedRequest) int { return cmp.Compare(a.key, b.key) })
 }
 
 // wouldMissDeadline estimates whether a new request would miss its deadline. It uses only the client and the mean cost, not the

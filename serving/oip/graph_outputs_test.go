@@ -5,9 +5,13 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
@@ -118,4 +122,56 @@ func TestGraphOutputsWithoutTheGraph(t *testing.T) {
 		w.server.Hint("m")
 	}
 	check("0")
+}
+
+// Many callers of a graph share calls while its version changes. Each gets the outputs of its own rows, from the version that its
+// answer names.
+func TestCallersOfAGraphShareCalls(t *testing.T) {
+	var shared atomic.Int64
+	const probeRows = 16
+	w := start(t, serving.Config{Models: []string{"m"}, Isolator: predicttest.StandIn{RowCost: 1, OnPredict: func(rows int) {
+		if rows > 1 && rows != probeRows {
+			shared.Add(1)
+		}
+		<-time.After(time.Millisecond)
+	}}})
+	publish := func(n int64) {
+		w.write(predicttest.VersionWithOutputs(t, "m", n))
+		w.crown("m", n)
+		w.await(n)
+	}
+	awaitSharedCalls := func() {
+		for want, began := shared.Load()+5, time.Now(); shared.Load() < want && !t.Failed(); <-time.After(time.Millisecond) {
+			if time.Since(began) > time.Minute {
+				t.Error("the callers share no calls")
+			}
+		}
+	}
+	publish(1)
+	var callers sync.WaitGroup
+	var stop atomic.Bool
+	for seed := range uint64(runtime.NumCPU() + 16) {
+		rows := predicttest.Rows(1, seed)
+		want := map[string][]float32{"1": offline(t, "m", 1, rows), "2": offline(t, "m", 2, rows)}
+		callers.Go(func() {
+			defer rows.Release()
+			for !stop.Load() {
+				got, err := w.client.ModelInfer(t.Context(), raw("m", rows))
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				p, outputs := want[got.GetModelVersion()], got.GetRawOutputContents()
+				if !slices.Equal(fromRaw(outputs[0]), p) || !slices.Equal(fromRaw(outputs[3]), predicttest.GraphOutput(2, p)) {
+					t.Errorf("caller %d got %v, want the prediction %v", seed, got, p)
+					return
+				}
+			}
+		})
+	}
+	awaitSharedCalls()
+	publish(2)
+	awaitSharedCalls()
+	stop.Store(true)
+	callers.Wait()
 }
