@@ -8,6 +8,7 @@ const (
 	minBacklog = 2500
 	// The distance between cuts is a quarter of the rows trained since the backlog began, but at least firstStep rows.
 	// Near the backlog's end, each cut halves the remaining rows, down to a distance of lastStep rows.
+	// With Config.BacklogSpacing, the distance is all of those rows, and near the end each cut leaves a quarter.
 	firstStep = 4000
 	lastStep  = 250
 )
@@ -87,11 +88,17 @@ func (c *Core) rowsUntilBacklogCut(at int64) (int64, bool) {
 	if !b.active || b.end > 0 && last >= b.end {
 		return 0, false
 	}
+	sparse, least := c.cfg.BacklogSpacing > 0, max(lastStep, c.cfg.BacklogSpacing)
 	step := max(firstStep, (last-b.began)/4)
+	if sparse {
+		step = max(firstStep, last-b.began)
+	}
 	switch rest := b.end - last; {
 	case b.end == 0:
-	case rest < 2*max(lastStep, c.cfg.BacklogSpacing):
+	case rest < 2*least:
 		step = rest
+	case sparse:
+		step = min(step, rest-max(least, rest/4))
 	default:
 		step = min(step, rest/2)
 	}

@@ -91,7 +91,7 @@ func TestBacklogSpacing(t *testing.T) {
 	j := newLiveJob(100_000)
 	j.c.cfg.BacklogSpacing = 1000
 	j.load(100_000)
-	if steps := j.load(40_000); slices.Min(steps) < 1000 || steps[len(steps)-1] >= 2000 || j.cuts[len(j.cuts)-1] != j.rows {
+	if steps := j.load(40_000); !slices.Equal(steps, []int64{4000, 4000, 8000, 16_000, 6000, 1000, 1000}) {
 		t.Errorf("the steps are %v", steps)
 	}
 }

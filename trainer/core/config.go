@@ -22,7 +22,8 @@ type Config struct {
 	// the sum of the offsets at which that backlog ends.
 	CutBacklogs bool
 	Existing    int64
-	// BacklogSpacing is the least number of rows between those cuts, if it exceeds the default of 250.
+	// BacklogSpacing is set for a model whose versions are expensive. It then gets about half as many of those cuts, which are at
+	// least this many rows apart.
 	BacklogSpacing int64
 	// Dense is the number of dense parameters in each shard, or nil if there are none. Placement spreads them evenly
 	// over the servers.
