@@ -17,6 +17,9 @@ import (
 // historyModel is a DeepFM with attention over the last items that a user liked, on MovieLens. peers/torch_history.py is the same model.
 const historyModel = "history"
 
+// needsRatings is the reason why a comparison on MovieLens is not measured.
+const needsRatings = "it needs the MovieLens ratings: give --ratings FILE"
+
 // ratingsJob returns the job of historyModel, with or without its history feature. Like the peer, it uses full batches
 // from the first row on.
 func ratingsJob(batch int, seed uint64, history bool) string {
@@ -50,7 +53,7 @@ func (cfg *PeersConfig) includesAttentionModel() bool {
 func (cfg *PeersConfig) compareAttentionModel(ctx context.Context, r *report.Report, env *pythonEnv, logf func(string, ...any)) (out []PeerResult, err error) {
 	const torch = "PyTorch, compiled"
 	if cfg.Ratings == "" {
-		return []PeerResult{{Workload: historyModel, Metric: "rows/s", PeerName: torch, Error: "it needs the MovieLens ratings: give --ratings FILE"}}, nil
+		return []PeerResult{{Workload: historyModel, Metric: "rows/s", PeerName: torch, Error: needsRatings}}, nil
 	}
 	data, err := os.ReadFile(cfg.Ratings)
 	if err != nil {

@@ -39,8 +39,8 @@ type PeersConfig struct {
 	Models []string // models to compare, from PeerModels; default all
 	// Batches lists the batch sizes for DeepFM; default DefaultPeerBatch.
 	Batches []int
-	// Ratings is the path of a CSV file of MovieLens ratings, as described in examples/ratings. The model named
-	// "history" needs it.
+	// Ratings is the path of a CSV file of MovieLens ratings, as described in examples/ratings. The models named
+	// "history" and "keras" need it.
 	Ratings string
 	// BFloat16 compares DeepFM once more, with Tidemill's layers in that precision.
 	BFloat16 bool
@@ -76,7 +76,7 @@ const (
 
 // PeerModels returns the names of the workloads that Peers can compare.
 func PeerModels() []string {
-	return []string{tidemill.Logistic, tidemill.DeepFM, engineModel, historyModel, predictModel, "gemm"}
+	return []string{tidemill.Logistic, tidemill.DeepFM, engineModel, historyModel, "keras", predictModel, "gemm"}
 }
 
 // PeerNames returns the names of the systems that Peers can compare with.
@@ -127,6 +127,8 @@ type peerTrainingComparison struct {
 	peers []peerSystem
 	// parquet is set if all systems start from the Parquet file.
 	parquet bool
+	// metric and quality name the figures of a pass. The defaults are "rows/s" and qualityMetric.
+	metric, quality string
 }
 
 // withParquetInput returns a variant of c that starts from the Parquet file. It includes only the peers that can read the file.
@@ -291,6 +293,13 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 		}
 		add(results)
 	}
+	for _, f := range cfg.selectedFrameworks() {
+		results, err := cfg.compareOwnModels(ctx, r, f, env.scripts, logf)
+		if err != nil {
+			return nil, nil, err
+		}
+		add(results)
+	}
 	if cfg.includesInference() {
 		results, err := cfg.compareInference(ctx, env, logf)
 		if err != nil {
@@ -359,7 +368,7 @@ func (cfg *PeersConfig) applyDefaults() error {
 	if cfg.Rows < 1000 || cfg.Pairs < 1 {
 		return tidemill.Invalid("%d pairs over %d rows", "give at least 1 pair and 1000 rows", cfg.Pairs, cfg.Rows)
 	}
-	if len(cfg.selectedComparisons()) == 0 && !(slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")) && !cfg.includesInference() && !cfg.includesAttentionModel() {
+	if len(cfg.selectedComparisons()) == 0 && !(slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")) && !cfg.includesInference() && !cfg.includesAttentionModel() && len(cfg.selectedFrameworks()) == 0 {
 		return tidemill.Invalid("none of the selected peers supports %s", "select other peers or models", strings.Join(cfg.Models, " or "))
 	}
 	return nil
@@ -385,7 +394,7 @@ func (c *peerTrainingComparison) run(ctx context.Context, r *report.Report, env 
 			failed[i+1] = cmp.Or(failed[i+1], env.missing[fromParquet])
 		}
 	}
-	rounds := t.pairs
+	rounds, metric := t.pairs, cmp.Or(c.metric, "rows/s")
 	if _, err := model.Driver(&tidemill.Spec{Engine: c.job.Engine}); err != nil {
 		rounds = 0 // Tidemill's engine is unavailable, so skip the peers too
 		for i := range c.peers {
@@ -417,12 +426,12 @@ func (c *peerTrainingComparison) run(ctx context.Context, r *report.Report, env 
 				failed[i] = err
 				t.logf("%s: %s: %v", c.name, name, err)
 			} else {
-				m := map[string]float64{"rows/s": p.Speed, "AUC": p.Quality, "max-rss-MB": p.RSS / 1e6, "cpu-s/Mrow": p.CPU / float64(t.rows) * 1e6}
+				m := map[string]float64{metric: p.Speed, "AUC": p.Quality, "max-rss-MB": p.RSS / 1e6, "cpu-s/Mrow": p.CPU / float64(t.rows) * 1e6}
 				if p.Bytes > 0 {
 					m["B/row"] = p.Bytes / float64(t.rows)
 				}
 				r.Add(fmt.Sprintf("work=%s/system=%s", strings.ReplaceAll(c.name, "/", "-"), name), t.rows, m)
-				t.logf("%s: %-28s %8.0f rows/s, AUC %.4f, %5.2f s of CPU", c.name, name, p.Speed, p.Quality, p.CPU)
+				t.logf("%s: %-28s %8.0f %s, AUC %.4f, %5.2f s of CPU", c.name, name, p.Speed, metric, p.Quality, p.CPU)
 			}
 			passes[i] = append(passes[i], p)
 		}
@@ -430,7 +439,7 @@ func (c *peerTrainingComparison) run(ctx context.Context, r *report.Report, env 
 	var out []PeerResult
 	for i, p := range c.peers {
 		res := compareTrainingPasses(passes[0], passes[i+1])
-		res.Workload, res.Metric, res.PeerName, res.QualityMetric = c.name, "rows/s", p.name, qualityMetric
+		res.Workload, res.Metric, res.PeerName, res.QualityMetric = c.name, metric, p.name, cmp.Or(c.quality, qualityMetric)
 		if failed[i+1] != nil {
 			res.Error = failed[i+1].Error()
 		}

@@ -321,3 +321,20 @@ func TestRatingsJobs(t *testing.T) {
 		t.Errorf("with the history:\n%+v\nwithout:\n%+v", with, without)
 	}
 }
+
+// A framework's rows say what they lack, and the run does not fail for it.
+func TestOwnModelsThatCannotBeMeasured(t *testing.T) {
+	for want, cfg := range map[string]PeersConfig{
+		"--ratings":   {},
+		"pip install": {Ratings: "ratings.csv", Python: filepath.Join(t.TempDir(), "python")},
+	} {
+		cfg.Binary, cfg.Dir, cfg.Venv, cfg.Models = "tidemill", "dir", "venv", []string{"keras"}
+		if err := cfg.applyDefaults(); err != nil || len(cfg.selectedFrameworks()) != 1 {
+			t.Fatalf("%v selects %v: %v", cfg.Models, cfg.selectedFrameworks(), err)
+		}
+		results, err := cfg.compareOwnModels(t.Context(), nil, cfg.selectedFrameworks()[0], "", nil)
+		if err != nil || len(results) != 1 || !strings.Contains(results[0].Error, want) {
+			t.Errorf("%+v, %v; want advice with %q", results, err, want)
+		}
+	}
+}

@@ -32,9 +32,8 @@ func KerasModels(ctx context.Context, cfg QualityConfig) ([]KerasResult, error) 
 		return nil, tidemill.Invalid("the protocol keras trains on MovieLens", "name a folder with --data that has ml-100k-events.csv, and no FILE")
 	}
 	python := cmp.Or(cfg.Python, "python3")
-	if out, err := exec.CommandContext(ctx, python, "-c", "import tidemill.keras").CombinedOutput(); err != nil {
-		return nil, tidemill.Invalid("%s cannot export Keras models: %s", "run pip install './python[keras]', or name another interpreter with --python",
-			python, cmp.Or(peerenv.LastLine(string(out)), err.Error()))
+	if err := checkKerasExport(ctx, python); err != nil {
+		return nil, err
 	}
 	if err := peers.Unpack(cfg.Dir); err != nil {
 		return nil, err
@@ -46,4 +45,13 @@ func KerasModels(ctx context.Context, cfg QualityConfig) ([]KerasResult, error) 
 	var results []KerasResult
 	err := runAndDecodeJSON(ctx, &results, python, args...)
 	return results, err
+}
+
+// checkKerasExport returns an error if a Python interpreter cannot export Keras models.
+func checkKerasExport(ctx context.Context, python string) error {
+	if out, err := exec.CommandContext(ctx, python, "-c", "import tidemill.keras").CombinedOutput(); err != nil {
+		return tidemill.Invalid("%s cannot export Keras models: %s", "run pip install './python[keras]', or name another interpreter with --python",
+			python, cmp.Or(peerenv.LastLine(string(out)), err.Error()))
+	}
+	return nil
 }

@@ -13,6 +13,7 @@ import (
 )
 
 //go:embed peer.py vw.py tf.py tf_bare.py torch_peer.py torch_history.py delayed.py tf_ps.py torch_ddp.py parquet_rows.py onnx_peer.py openblas.py quality.py boosting.py streams.py forecast.py anomalies.py recommend.py keras_models.py payments.py sets.py whole_file.py *.lock
+//go:embed own_model_speed.py
 var files embed.FS
 
 // Unpack writes all scripts and lock files to dir, which must exist.

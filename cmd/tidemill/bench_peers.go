@@ -34,6 +34,9 @@ The model "history" trains a DeepFM with attention over each user's last 20 like
 the same model in PyTorch and with the same job without the history. It needs --ratings: the MovieLens
 file that examples/ratings describes, which cannot be redistributed.
 
+The model "keras" trains a DCN and a transformer on those ratings, on a node and with model.fit, and
+counts rows per CPU second. It needs a program with TensorFlow, and tidemill[keras] in --python.
+
 The output has the speed ratios of the pairs of runs (minimum, median, maximum) and each side's
 quality, memory and CPU time, printed as each comparison ends; with --json it is a list of objects.
 A peer that cannot be installed, or fails, is listed with the reason.
@@ -96,7 +99,7 @@ Use --only to leave it out.`,
 	fl.Int64Var(&cfg.Rows, "rows", bench.DefaultPeerRows, "rows per pass")
 	fl.IntVar(&cfg.Pairs, "pairs", bench.DefaultPeerPairs, "pairs of runs per comparison")
 	fl.IntSliceVar(&cfg.Batches, "batch", []int{bench.DefaultPeerBatch}, "batch sizes for DeepFM")
-	fl.StringVar(&cfg.Ratings, "ratings", "", "CSV file of MovieLens ratings in time order, for the model history")
+	fl.StringVar(&cfg.Ratings, "ratings", "", "CSV file of MovieLens ratings in time order, for the models history and keras")
 	fl.BoolVar(&cfg.BFloat16, "bfloat16", false, "also compare DeepFM with Tidemill's layers in bfloat16")
 	fl.StringSliceVar(&cfg.Sources, "sources", nil, "where the rows come from: prepared, parquet (default both)")
 	fl.StringSliceVar(&cfg.Only, "only", bench.PeerNames(), "peers to run")
