@@ -115,3 +115,22 @@ func TestFitLists(t *testing.T) {
 		t.Errorf("error %v", err)
 	}
 }
+
+// The cost of a row grows with the dense weights and with the longest sequence, whether of ids or of numbers.
+func TestRowCost(t *testing.T) {
+	f := File{Initial: [][]float32{make([]float32, 90), make([]float32, 9)}}
+	for _, c := range []struct {
+		input Input
+		want  int64
+	}{
+		{Input{Kind: Numbers, Shape: []int{-1, 300}}, 100},
+		{Input{Kind: Rows, Shape: []int{-1, 16, 32}}, 1600},
+		{Input{Kind: Rows, Shape: []int{-1, 4, 32}}, 1600},
+		{Input{Kind: Numbers, Shape: []int{-1, 8, 8, 3}}, 6400},
+	} {
+		f.Manifest.Inputs = append(f.Manifest.Inputs, c.input)
+		if got := f.RowCost(); got != c.want {
+			t.Errorf("with an input of shape %v: %d, want %d", c.input.Shape, got, c.want)
+		}
+	}
+}
