@@ -51,6 +51,7 @@ type Driver struct {
 	resumed     bool                 // whether the gate continued from a stored state
 	shadowed    bool                 // whether, at its last update, the relay was told to apply live updates to a version that does not serve
 	wantedUntil time.Time            // the judge requests deltas until this time
+	onTrial     int64                // number of new rows that were scored since the newest version last served
 	recent      recentRows
 	hold        rowsAwaitingNextVersion
 	delayed     labelDelayScoring
@@ -215,15 +216,21 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	return nil
 }
 
-// budget returns the scoring budget of the job's newest version. It includes the rows that the gate needs for its first decision.
+// trialRows is the number of rows that are all scored, whatever the budget, while the job's versions wait to serve.
+const trialRows = 10_000
+
+// newestServes reports whether the job's newest version answers requests, and not the baseline or the anchor.
+func (p *Driver) newestServes() bool { return p.line.Champion().Version != 0 && !p.line.Frozen() }
+
+// budget returns the scoring budget of the job's newest version. It includes the rows that the gate needs to let it serve.
 func (p *Driver) budget() model.Budget {
 	s := p.models.Scorer(p.line.Newest().Version)
 	if s == nil {
 		return model.Budget{}
 	}
 	b := s.Model().Budget()
-	if b.RowsPerVersion > 0 {
-		b.RowsPerVersion = max(b.RowsPerVersion, p.line.RowsUntilFirstDecision())
+	if b.RowsPerVersion > 0 && !p.newestServes() {
+		b.RowsPerVersion = max(b.RowsPerVersion, trialRows-p.onTrial, p.line.RowsUntilFirstDecision())
 	}
 	return b
 }

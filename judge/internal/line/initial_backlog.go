@@ -50,14 +50,10 @@ func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next 
 	whole := make([]tidemill.Range, p.rows.Parts)
 	tested := make([]tidemill.Range, p.rows.Parts)
 	end := p.rows.PadCutToPartitionCount(by.Cut)
-	most := p.cfg.ProofRows
-	if span := countUntrainedRows(next.Cut, by.Cut); !p.cfg.Gate.FewVersions && p.budget().RowsToScore(span) < span {
-		most = min(most, p.budget().RowsToScore(span))
-	}
 	for i, first := range end {
 		// Leave out the rows that arrived after the first version. They are scored as they are read from the stream.
 		whole[i] = tidemill.Range{First: first, Next: max(first, min(next.Cut[i], rows.PartitionOffsetInCut(p.line.Began(), i)))}
-		end[i] = min(whole[i].Next, first+max(1, most/int64(len(end))))
+		end[i] = min(whole[i].Next, first+max(1, p.cfg.ProofRows/int64(len(end))))
 		tested[i] = tidemill.Range{First: first, Next: end[i]}
 	}
 	version := p.models.Scorer(by.Version).Model().Version()

@@ -112,7 +112,12 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 	}
 	e.Times = p.reportedEventTimes(b)
 	answers := map[contender][]float32{}
-	newestServes := p.line.Champion().Version != 0 && !p.line.Frozen()
+	newestServes := p.newestServes()
+	if newestServes {
+		p.onTrial = 0
+	} else if live {
+		p.onTrial += b.Rows.NumRows()
+	}
 	scoreNewest := func(s *predict.Scorer) {
 		e.Newest, err = p.rows.Losses(s, b.Rows)
 		if err == nil && newestServes {
