@@ -11,12 +11,12 @@ import (
 
 // A framework is a library whose models Tidemill trains. peers/own_model_speed.py has a class for each.
 type framework struct {
-	model string // its name among PeerModels
+	model string // its name among PeerModels, and that of its module in the Python package
 	peer  string // its name among PeerNames
 	loop  string // display name of its own training loop
 }
 
-var frameworks = []framework{{"keras", "tensorflow", "Keras, model.fit"}}
+var frameworks = []framework{{"keras", "tensorflow", "Keras, model.fit"}, {"torch", "torch", "PyTorch, a plain loop"}}
 
 // ownModelRows is the number of rows that peers/own_model_speed.py times.
 const ownModelRows = 49_760
@@ -36,7 +36,7 @@ func (cfg *PeersConfig) compareOwnModels(ctx context.Context, r *report.Report, 
 		return []PeerResult{{Workload: f.model, Metric: metric, PeerName: f.loop, Error: needsRatings}}, nil
 	}
 	env := &pythonEnv{python: cmp.Or(cfg.Python, "python3"), scripts: scripts}
-	if err := checkKerasExport(ctx, env.python); err != nil {
+	if err := checkExporter(ctx, env.python, f.model); err != nil {
 		return []PeerResult{{Workload: f.model, Metric: metric, PeerName: f.loop, Error: err.Error()}}, ctx.Err()
 	}
 	passes := map[string]uint64{}

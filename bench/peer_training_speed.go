@@ -40,7 +40,7 @@ type PeersConfig struct {
 	// Batches lists the batch sizes for DeepFM; default DefaultPeerBatch.
 	Batches []int
 	// Ratings is the path of a CSV file of MovieLens ratings, as described in examples/ratings. The models named
-	// "history" and "keras" need it.
+	// "history", "keras" and "torch" need it.
 	Ratings string
 	// BFloat16 compares DeepFM once more, with Tidemill's layers in that precision.
 	BFloat16 bool
@@ -76,7 +76,7 @@ const (
 
 // PeerModels returns the names of the workloads that Peers can compare.
 func PeerModels() []string {
-	return []string{tidemill.Logistic, tidemill.DeepFM, engineModel, historyModel, "keras", predictModel, "gemm"}
+	return []string{tidemill.Logistic, tidemill.DeepFM, engineModel, historyModel, "keras", "torch", predictModel, "gemm"}
 }
 
 // PeerNames returns the names of the systems that Peers can compare with.

@@ -1,21 +1,22 @@
 """Trains a model of `bench quality` once, in its framework or on a node, and prints the rows per CPU second as a line of JSON.
 
-Both sides start from the same weights. The first WARM_ROWS rows load and compile the model, and are not timed. The node gets the
+Both sides start from the same seed. The first WARM_ROWS rows load and compile the model, and are not timed. The node gets the
 others as a backlog, in a job without settings. Its time is that of all its processes until it is idle again, so it includes
 snapshots, versions, the gate and serving. The AUC is that of the rows that follow. The node's time is read from /proc.
 """
 
 import contextlib
+import functools
+import importlib
 import os
 import tempfile
 import time
 from pathlib import Path
 
-import keras_models
 import numpy as np
 import peer
 import tidemill
-from keras_models import TRAINED_ROWS, as_table, auc, node, read_ratings
+from own_models import TRAINED_ROWS, as_table, auc, node, read_ratings
 
 WARM_ROWS = 10_240
 PATIENCE = 600  # limit for each wait, in seconds
@@ -24,26 +25,48 @@ PATIENCE = 600  # limit for each wait, in seconds
 class Keras:
     """A Keras model, trained by model.fit."""
 
-    def __init__(self, name, columns, seed):
-        import tensorflow as tf
+    def __init__(self, name, columns, seed, batch):
+        self.models = importlib.import_module("keras_models")
+        threads = importlib.import_module("tensorflow").config.threading
+        threads.set_intra_op_parallelism_threads(1)
+        threads.set_inter_op_parallelism_threads(1)
+        self.build = {"dcn": self.models.dcn, "transformer": self.models.transformer}[name]
+        self.model = self.models.compiled(self.build, columns, seed)
+        self.batch = batch
+        self.version = self.models.keras.__version__
 
-        tf.config.threading.set_intra_op_parallelism_threads(1)  # more threads take more CPU time
-        tf.config.threading.set_inter_op_parallelism_threads(1)
-        self.model = keras_models.compiled(getattr(keras_models, name), columns, seed)
-        self.inputs = [x.name for x in self.model.inputs]
-        self.version = keras_models.keras.__version__
+    def inputs(self, rows):
+        return [rows[x.name] for x in self.model.inputs]
 
-    def fit(self, rows, batch):
-        self.model.fit([rows[name] for name in self.inputs], {"liked": rows["liked"]}, batch_size=batch, shuffle=False, verbose=0)
+    def fit(self, rows):
+        self.model.fit(self.inputs(rows), {"liked": rows["liked"]}, batch_size=self.batch, shuffle=False, verbose=0)
 
     def predict(self, rows):
-        return self.model.predict([rows[name] for name in self.inputs], batch_size=1024, verbose=0)["liked"]
-
-    def export(self, path, rows):
-        return tidemill.keras.export(self.model, path, verbose=False)
+        return self.model.predict(self.inputs(rows), batch_size=1024, verbose=0)["liked"]
 
 
-FRAMEWORKS = {"keras": Keras}
+class Torch:
+    """A PyTorch model, trained by a plain loop."""
+
+    def __init__(self, name, columns, seed, batch):
+        self.models = importlib.import_module("torch_models")
+        torch = self.models.torch
+        torch.set_num_threads(1)
+        self.build = {"dcn": self.models.DCN, "transformer": self.models.Transformer}[name]
+        self.model = self.models.built(self.build, columns, seed)
+        self.optimizer = torch.optim.Adam(self.model.parameters(), lr=self.models.RATES[batch])
+        self.batch = batch
+        self.version = torch.__version__
+
+    def fit(self, rows):
+        self.models.one_pass(self.model, self.optimizer, rows, self.batch)
+
+    def predict(self, rows):
+        return self.models.predict(self.model, rows)
+
+
+# Each class imports its framework, so that the other need not be installed. It uses one thread, because more cost more CPU time.
+FRAMEWORKS = {"keras": Keras, "torch": Torch}
 
 
 def processes(pid):
@@ -80,11 +103,11 @@ def cpu_seconds_when_idle(pid):
     raise TimeoutError("the node does not become idle")
 
 
-def on_node(model, program, warm, timed, tested):
+def on_node(export, program, warm, timed, tested):
     """Returns the node's CPU time for the timed rows, the predictions of the version that serves in the end, and its peak memory."""
     with tempfile.TemporaryDirectory() as folder, node(program, Path(folder, "node")) as info:
-        exported = model.export(Path(folder, "model.graph"), warm)
-        request = as_table({name: tested[name] for name in model.inputs})
+        exported = export(Path(folder, "model.graph"))
+        request = as_table({name: tested[name] for name in exported.features})
         with tidemill.connect(Path(folder, "node")) as client:
             client.produce("ratings", as_table(warm), partitions=2)
             spec = {"model": "m", "stream": {"topic": "ratings"}, "label": {"column": "liked"}}
@@ -106,18 +129,20 @@ def main():
     p.add_argument("--framework", choices=FRAMEWORKS, required=True)
     p.add_argument("--program", help="train on a node of this program, not in the framework")
     p.add_argument("--seed", type=int, default=1)
+    p.set_defaults(batch=256)
     a = p.parse_args()
     columns = read_ratings(Path(a.rows))
     parts = (slice(WARM_ROWS), slice(WARM_ROWS, TRAINED_ROWS), slice(TRAINED_ROWS, None))
     warm, timed, tested = ({name: x[part] for name, x in columns.items()} for part in parts)
-    model = FRAMEWORKS[a.framework](a.model, columns, a.seed)
+    model = FRAMEWORKS[a.framework](a.model, columns, a.seed, a.batch)
     if a.program:
-        cpu, predictions, peak = on_node(model, a.program, warm, timed, tested)
+        export = functools.partial(model.models.export, model.build, columns, a.seed)
+        cpu, predictions, peak = on_node(export, a.program, warm, timed, tested)
         more = {"max_rss_bytes": peak}
     else:
-        model.fit(warm, a.batch)
+        model.fit(warm)
         clock = peer.Clock()
-        model.fit(timed, a.batch)
+        model.fit(timed)
         _, cpu = clock.read()
         predictions = model.predict(tested)
         more = {"threads": 1, "version": model.version}
