@@ -104,7 +104,7 @@ def cpu_seconds_when_idle(pid):
 
 
 def on_node(export, program, warm, timed, tested):
-    """Returns the node's CPU time for the timed rows, the predictions of the version that serves in the end, and its peak memory."""
+    """Returns the node's CPU time for the timed rows, the last champion's predictions, and the node's peak memory."""
     with tempfile.TemporaryDirectory() as folder, node(program, Path(folder, "node")) as info:
         exported = export(Path(folder, "model.graph"))
         request = as_table({name: tested[name] for name in exported.features})
