@@ -51,9 +51,8 @@ func ownModels[Result any](ctx context.Context, cfg QualityConfig, framework str
 		return nil, tidemill.Invalid("the protocol %s trains on MovieLens", "name a folder with --data that has ml-100k-events.csv, and no FILE", framework)
 	}
 	python := cmp.Or(cfg.Python, "python3")
-	if out, err := exec.CommandContext(ctx, python, "-c", "import tidemill."+framework).CombinedOutput(); err != nil {
-		return nil, tidemill.Invalid("%s cannot import tidemill.%s: %s", "run pip install './python["+framework+"]', or name another interpreter with --python",
-			python, framework, cmp.Or(peerenv.LastLine(string(out)), err.Error()))
+	if err := checkExporter(ctx, python, framework); err != nil {
+		return nil, err
 	}
 	if err := peers.Unpack(cfg.Dir); err != nil {
 		return nil, err
@@ -65,4 +64,13 @@ func ownModels[Result any](ctx context.Context, cfg QualityConfig, framework str
 	var results []Result
 	err := runAndDecodeJSON(ctx, &results, python, args...)
 	return results, err
+}
+
+// checkExporter returns an error if a Python interpreter cannot export a framework's models.
+func checkExporter(ctx context.Context, python, framework string) error {
+	if out, err := exec.CommandContext(ctx, python, "-c", "import tidemill."+framework).CombinedOutput(); err != nil {
+		return tidemill.Invalid("%s cannot import tidemill.%s: %s", "run pip install './python["+framework+"]', or name another interpreter with --python",
+			python, framework, cmp.Or(peerenv.LastLine(string(out)), err.Error()))
+	}
+	return nil
 }

@@ -85,7 +85,5 @@ def by_keras(build, columns, seed, batch):
     return {name: auc(tested[name], scores) for name, scores in predicted.items()}
 
 
-@contextlib.contextmanager
-@contextlib.contextmanager
 if __name__ == "__main__":
     compare("keras", {"dcn": dcn, "mmoe": mmoe, "transformer": transformer}, export, by_keras)

@@ -63,6 +63,7 @@ def as_table(columns):
     return pa.table({name: column(x) for name, x in columns.items()})
 
 
+@contextlib.contextmanager
 def node(program, folder, *flags):
     """Runs a node, and yields its addresses once it is ready."""
     command = [program, "start", "--listen", "127.0.0.1:0", "--data-dir", str(folder), "--log-level", "error", *flags]
@@ -79,6 +80,7 @@ def node(program, folder, *flags):
         process.wait()
 
 
+@contextlib.contextmanager
 def cluster(program, folder):
     """Yields a client of a cluster with two workers and a parameter server."""
     with contextlib.ExitStack() as stack:

@@ -126,6 +126,7 @@ const (
 
 	CompiledGraphs Capability = 7 // a graph file supplies its optimizer and its loss, and says how its lists and texts are cut
 	BestConstants  Capability = 7 // the constant baseline minimizes the job's loss, also where the mean does not
+	GraphBudgets   Capability = 7 // a large graph has fewer versions, and the judge scores a share of its rows
 
 	RepeatedValues  Capability = 7 // anomalies: a value that is unusual for a key stays so when the key's next rows repeat it
 	ShortBursts     Capability = 7 // anomalies: bursts of a few seconds are found among busy keys

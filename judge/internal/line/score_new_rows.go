@@ -112,7 +112,12 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 	}
 	e.Times = p.reportedEventTimes(b)
 	answers := map[contender][]float32{}
-	newestServes := p.line.Champion().Version != 0 && !p.line.Frozen()
+	newestServes := p.newestServes()
+	if newestServes {
+		p.onTrial = 0
+	} else if live {
+		p.onTrial += b.Rows.NumRows()
+	}
 	scoreNewest := func(s *predict.Scorer) {
 		e.Newest, err = p.rows.Losses(s, b.Rows)
 		if err == nil && newestServes {
@@ -127,8 +132,10 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 			scoreNewest(state)
 		}
 	})
+	var known versionLosses
 	if e.Newest == nil && err == nil {
 		scoreNewest(stored)
+		known = versionLosses{by.version, e.Newest}
 		if p.line.Anchor().Version == by.version {
 			e.Kept = e.Newest
 		}
@@ -158,7 +165,7 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 	if err != nil {
 		return e, err
 	}
-	p.keepRecentBatch(&p.recent, labelledBatch{Batch: b, labels: e.Labels, weights: e.Weights, baseline: e.Prior, typical: e.Typical, answers: answers})
+	p.keepRecentBatch(&p.recent, labelledBatch{Batch: b, labels: e.Labels, weights: e.Weights, baseline: e.Prior, typical: e.Typical, answers: answers, known: known})
 	return e, nil
 }
 
