@@ -25,7 +25,7 @@ func (fs *Files) Infer(ctx context.Context, events rowset.Set, job *tidemill.Spe
 		return nil, err
 	}
 	defer chooser.Close()
-	j := &Join{Schema: events.Schema, events: events.Schema}
+	j := &Join{Schema: events.Schema, events: events.Schema, choices: map[*File]*autojoin.Choice{}}
 	for _, f := range fs.All {
 		if err := fs.read(ctx, f, nil); err != nil {
 			return nil, err
@@ -57,6 +57,7 @@ func (fs *Files) addFile(ctx context.Context, j *Join, chooser *autojoin.Chooser
 	if err != nil {
 		return err
 	}
+	j.choices[f] = choice
 	fs.Notes = append(fs.Notes, choice.UserNotes...)
 	if choice.FailsToLowerLoss {
 		j.Useless = append(j.Useless, lookup.ValueColumns(choice.Lookups)...)

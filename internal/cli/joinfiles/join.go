@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/used"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
+	"github.com/tidemill/tidemill/internal/job/autojoin"
 	"github.com/tidemill/tidemill/internal/job/sql"
 )
 
@@ -29,8 +30,15 @@ type Join struct {
 	// Useless lists the columns of the tables that did not lower the loss in the trials of Files.Infer.
 	Useless []string
 
-	events *arrow.Schema
-	joiner *lookup.Joiner
+	events  *arrow.Schema
+	joiner  *lookup.Joiner
+	choices map[*File]*autojoin.Choice // set by Files.Infer
+}
+
+// ReadsTooEarly reports whether a look-up counts a column of its file before the time at which it is filled in. j is the result of Infer.
+func (fs *Files) ReadsTooEarly(j *Join, l *tidemill.Lookup) bool {
+	choice := j.choices[fs.FileFor(l)]
+	return choice != nil && choice.ReadsTooEarly(l)
 }
 
 // add adds a look-up to a Join.

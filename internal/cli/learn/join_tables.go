@@ -95,7 +95,8 @@ func (l *learnRun) keepEarlierJoins(ctx context.Context, c *connect.Cluster) err
 	}
 	inferred := l.join
 	differs := query != sql.FormatJoins(l.Job.Topic, inferred.Lookups)
-	if differs && l.ignoresDetails { // the earlier aggregates may read the ignored column
+	leaks := slices.ContainsFunc(lookups, func(j tidemill.Lookup) bool { return l.files.ReadsTooEarly(inferred, &j) })
+	if differs && (leaks || l.ignoresDetails) { // the earlier aggregates may read the ignored column
 		return nil
 	}
 	if differs {

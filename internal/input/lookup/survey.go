@@ -11,6 +11,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/text/colname"
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // A Survey joins a sample of events, and reports the joins that are probably mistaken.
@@ -78,6 +80,9 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 		note("a subquery without a time also reads the rows of topic %s that are later than the event; unless they exist at its time, compare %s with that time",
 			l.Topic, strings.Join(times, " or "))
 	}
+	if lacking, other := s.timeWithoutZone(i); lacking != "" {
+		note("%s has no time zone, unlike %s, and is read as UTC. If it is local time, events may see later rows; name its zone with learn --zone or in time.zone", lacking, other)
+	}
 	if names := s.tables[i].HindsightColumns(); len(names) > 0 {
 		note("table %s fills in %s when a row is replaced or ends, which a request cannot know; inferred features leave that out, and a list of features should too", l.Topic, strings.Join(names, ", "))
 	}
@@ -124,6 +129,28 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 		note("%.0f %% of the events get a row of table %s with their own time; if events cause these rows, write > instead of >=", percent(c.SameTime), l.Topic)
 	}
 	return notes, nil
+}
+
+// timeWithoutZone describes the two times that look-up i compares, if only one has a zone and the job names none. Otherwise it returns "".
+func (s *Survey) timeWithoutZone(i int) (lacking, other string) {
+	l := &s.joiner.lookups[i]
+	at, found := colname.Field(s.joiner.events, l.At)
+	if !found || l.Time == "" || l.Zone != "" {
+		return "", ""
+	}
+	ofEvents, ofTable := "column "+l.At+" of the events", "column "+l.Time+" of table "+l.Topic
+	switch own := s.tables[i].timeField; {
+	case zone.IsLocalTimeColumn(own) && HasZone(at):
+		return ofTable, ofEvents
+	case zone.IsLocalTimeColumn(at) && HasZone(own):
+		return ofEvents, ofTable
+	}
+	return "", ""
+}
+
+// HasZone reports whether a time column holds instants: timestamps with a zone, or Unix times.
+func HasZone(f arrow.Field) bool {
+	return isNumber(f) || (f.Type.ID() == arrow.TIMESTAMP && !zone.IsLocalTimeColumn(f))
 }
 
 // hasDropped reports whether the table has dropped history.

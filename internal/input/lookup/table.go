@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/colname"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -68,6 +69,7 @@ type Table struct {
 	def         Definition
 	fields      []arrow.Field // the kept columns
 	timeColumns []string      // the topic's timestamps and dates
+	timeField   arrow.Field   // the column def.Time, if there is one
 
 	adding sync.Mutex // guards the next three fields
 	zone   *zone.Converter
@@ -136,6 +138,7 @@ func NewTable(def Definition, schema *arrow.Schema) (*Table, error) {
 	for _, name := range def.Columns {
 		t.fields = append(t.fields, schema.Field(schema.FieldIndices(name)[0]))
 	}
+	t.timeField, _ = colname.Field(schema, def.Time)
 	var err error
 	t.zone, err = zone.New(def.Zone)
 	return t, err

@@ -31,57 +31,127 @@ type aggregateInput struct {
 	name      string // a short name for the expression, such as quantity_times_price; used in the names of the output columns
 	sqlExpr   string // the expression as SQL text; empty for functions that need no argument, such as COUNT(*)
 	functions []join.Function
+	columns   []string   // the columns other than times that the expression reads
+	from      *laterTime // the time from which the value counts; nil for the row's own time
 }
+
+// The functions that are tried on rows, and on numbers.
+var (
+	ofRows    = []join.Function{join.Count, join.Since}
+	ofNumbers = []join.Function{join.Mean, join.Sum, join.Max, join.Min, join.Last}
+)
 
 // valuesOf returns the expressions to aggregate for a table with many rows per key, the simplest first. The first element has an empty
 // expression, because its functions need no argument: they return the number of rows and the time since the last row.
-func valuesOf(t *tableSample, link *tidemill.Lookup) []aggregateInput {
-	ofNumbers := []join.Function{join.Mean, join.Sum, join.Max, join.Min, join.Last}
-	values := []aggregateInput{{functions: []join.Function{join.Count, join.Since}}}
+func valuesOf(t *tableSample, r *candidateJoin) (known []aggregateInput) {
+	values := []aggregateInput{{functions: ofRows}}
 	var whole, fractional []string
 	var categories []aggregateInput
 	for c, f := range t.Rows.Schema.Fields() {
 		column, kind := expr.QuoteIdentifier(f.Name), typeOf(f)
+		number := aggregateInput{name: f.Name, sqlExpr: column, functions: ofNumbers, columns: []string{f.Name}}
 		switch {
-		case slices.Contains(link.Keys, f.Name) || f.Name == link.Time || slices.Contains(t.ignoredColumns, f.Name):
+		case slices.Contains(r.clause.Keys, f.Name) || f.Name == r.clause.Time || slices.Contains(t.ignoredColumns, f.Name):
 		case slices.Contains(t.timeColumns, f.Name):
-			if end, _ := colname.Field(t.Rows.Schema, link.Time); link.Time != "" && kind == expr.Timestamp && typeOf(end) == expr.Timestamp {
-				elapsed := fmt.Sprintf("GREATEST(EXTRACT(EPOCH FROM %s) - EXTRACT(EPOCH FROM %s), 0)", expr.QuoteIdentifier(link.Time), column)
-				values = append(values, aggregateInput{"seconds_after_" + f.Name, elapsed, ofNumbers})
-			}
+			values = append(values, valuesOfTime(t.Rows.Schema, r, f.Name)...)
 		case kind == expr.Boolean:
-			values = append(values, indicator(f.Name, column))
+			values = append(values, indicator(f.Name, f.Name, column))
 		case kind == expr.VarChar || (kind == expr.BigInt && autospec.NameSuggestsID(f.Name)):
 			for _, text := range frequentValues(t.sampledRows, c) {
 				literal := text
 				if kind == expr.VarChar {
 					literal = expr.QuoteText(text)
 				}
-				categories = append(categories, indicator(f.Name+"_"+text, column+" = "+literal))
+				categories = append(categories, indicator(f.Name+"_"+text, f.Name, column+" = "+literal))
 			}
 		case kind == expr.BigInt:
-			values = append(values, aggregateInput{f.Name, column, ofNumbers})
+			values = append(values, number)
 			whole = append(whole, f.Name)
 		case kind == expr.Double:
-			values = append(values, aggregateInput{f.Name, column, ofNumbers})
+			values = append(values, number)
 			fractional = append(fractional, f.Name)
 		}
 	}
 	// If the join compares no times and the table has few numeric columns, also try summing the product of each integer column and
 	// each floating-point column. This finds totals such as quantity times price.
-	if link.Time == "" && len(whole)+len(fractional) <= maxFactors {
+	if r.clause.Time == "" && len(whole)+len(fractional) <= maxFactors {
 		for _, a := range whole {
 			for _, b := range fractional {
-				values = append(values, aggregateInput{a + "_times_" + b, expr.QuoteIdentifier(a) + " * " + expr.QuoteIdentifier(b), []join.Function{join.Sum}})
+				product := expr.QuoteIdentifier(a) + " * " + expr.QuoteIdentifier(b)
+				values = append(values, aggregateInput{name: a + "_times_" + b, sqlExpr: product, functions: []join.Function{join.Sum}, columns: []string{a, b}})
 			}
 		}
 	}
-	return append(values, categories...)
+	for _, v := range append(values, categories...) {
+		if v.delayUntilKnown(t.Rows.Schema, r) {
+			known = append(known, v)
+		}
+	}
+	return known
 }
 
-// indicator returns an expression that is 1 in the rows that meet a condition, and 0 in the others.
-func indicator(name, condition string) aggregateInput {
-	return aggregateInput{name, "CASE WHEN " + condition + " THEN 1 ELSE 0 END", []join.Function{join.Mean, join.Sum, join.Last}}
+// valuesOfTime returns the values that a further time column gives: the seconds between it and the row's own time, counted from the later
+// of the two. A later time also gives the number of rows that have reached it.
+func valuesOfTime(table *arrow.Schema, r *candidateJoin, column string) (values []aggregateInput) {
+	elapsed := aggregateInput{name: "seconds_after_" + column, functions: ofNumbers}
+	start, end := column, r.clause.Time
+	if at := slices.IndexFunc(r.laterTimes, func(l *laterTime) bool { return l.column == column }); at >= 0 {
+		later := r.laterTimes[at]
+		if later.clause == nil {
+			return nil
+		}
+		values = []aggregateInput{{name: column, functions: ofRows, from: later}}
+		elapsed.name, elapsed.from = "seconds_until_"+column, later
+		start, end = end, start
+	}
+	inOrder, ok := notAfter(table, start, end)
+	if f, _ := colname.Field(table, column); !ok || typeOf(f) != expr.Timestamp {
+		return values
+	}
+	elapsed.sqlExpr = fmt.Sprintf("CASE WHEN %s THEN EXTRACT(EPOCH FROM %s) - EXTRACT(EPOCH FROM %s) END", inOrder, expr.QuoteIdentifier(end), expr.QuoteIdentifier(start))
+	return append(values, elapsed)
+}
+
+// notAfter returns the condition that a row's time in column a is no later than that in column b. A row that lacks the first time fails
+// it like one that gets it later, so the result reveals nothing that happens after b. ok is false if the columns cannot be compared.
+func notAfter(table *arrow.Schema, a, b string) (condition string, ok bool) {
+	first, hasFirst := colname.Field(table, a)
+	second, hasSecond := colname.Field(table, b)
+	if !hasFirst || !hasSecond || typeOf(first) != typeOf(second) || lookup.HasZone(first) != lookup.HasZone(second) {
+		return "", false
+	}
+	return expr.QuoteIdentifier(a) + " <= " + expr.QuoteIdentifier(b), true
+}
+
+// delayUntilKnown makes a value count from the later time at which its columns are filled in. If they may be filled in at further times,
+// the value is null unless those have passed by then. The result is false if the value cannot be used.
+func (v *aggregateInput) delayUntilKnown(table *arrow.Schema, r *candidateJoin) bool {
+	var awaited []string
+	countsFrom := r.clause.Time
+	for _, later := range r.laterTimes {
+		fills := slices.ContainsFunc(v.columns, func(name string) bool { return slices.Contains(later.filledColumns, name) })
+		switch {
+		case fills && later.clause == nil:
+			return false
+		case fills && v.from == nil:
+			v.from, countsFrom = later, later.column
+		case fills, later.mayFillAny && len(v.columns) > 0:
+			awaited = append(awaited, later.column)
+		}
+	}
+	for _, column := range awaited {
+		hasPassed, ok := notAfter(table, column, countsFrom)
+		if !ok {
+			return false
+		}
+		v.sqlExpr = "CASE WHEN " + hasPassed + " THEN " + v.sqlExpr + " END"
+	}
+	return true
+}
+
+// indicator returns an expression that is 1 in the rows in which a column meets a condition, and 0 in the others.
+func indicator(name, column, condition string) aggregateInput {
+	return aggregateInput{name: name, sqlExpr: "CASE WHEN " + condition + " THEN 1 ELSE 0 END", functions: []join.Function{join.Mean, join.Sum, join.Last}, columns: []string{column}}
 }
 
 // frequentValues returns up to maxCategoryValues common values of column c, the most frequent first. A value must occur more than once
@@ -157,12 +227,29 @@ func aggregatesOf(link tidemill.Lookup, v aggregateInput, windows []time.Duratio
 	return all
 }
 
+// timeOf returns the join and the windows by which a value of the candidate's table is aggregated.
+func (r *candidateJoin) timeOf(v aggregateInput) (tidemill.Lookup, []time.Duration) {
+	if v.from != nil {
+		return *v.from.clause, v.from.windows
+	}
+	return r.clause, r.aggregateWindows
+}
+
 // usualAggregates returns the default aggregates, for a job whose aggregates cannot be chosen by training on a sample. They are the row
 // count, the time since the last row, and the means and sums of up to three expressions, all over the longest window.
-func usualAggregates(link tidemill.Lookup, values []aggregateInput, windows []time.Duration) (all []tidemill.Lookup) {
+func usualAggregates(r *candidateJoin, values []aggregateInput) (all []tidemill.Lookup) {
 	for _, v := range values[:min(len(values), 4)] {
 		v.functions = v.functions[:min(len(v.functions), 2)]
+		link, windows := r.timeOf(v)
 		all = append(all, aggregatesOf(link, v, windows[:1])...)
 	}
 	return all
+}
+
+// columnsOf returns the table's columns that the value of an aggregate reads. It returns nil for other joins.
+func columnsOf(l *tidemill.Lookup) []string {
+	if l.Aggregate == nil {
+		return nil
+	}
+	return expr.ReferencedColumns(l.Aggregate.Value)
 }

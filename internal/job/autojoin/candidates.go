@@ -3,6 +3,7 @@ package autojoin
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -12,7 +13,10 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/system/ram"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -51,13 +55,19 @@ func (c *Chooser) candidatesOf(ctx context.Context, t *tableSample) (all []candi
 		}
 		k.baseClause.Keys, k.baseClause.By = key.tableColumns, key.eventColumns
 		k.jobFillsGapsWithZeros = c.job.Series.Missing != ""
+		if link.Time == "" {
+			k.horizon = c.horizon(events.timeMillisByColumn[link.At])
+		}
 		candidates, err := k.candidates()
 		if err != nil && len(all) == 0 {
 			return nil, err
 		}
+		if candidates, err = c.withLaterTimes(ctx, t, k, candidates); err != nil {
+			return nil, err
+		}
 		for _, r := range candidates {
-			if r.tableKind == Details && r.clause.Time != "" && link.Time == "" {
-				r.clause.Back += c.horizon(events.timeMillisByColumn[link.At])
+			if r.tableKind == Details && r.clause.Time != "" {
+				r.clause.Back += k.horizon
 			}
 			if r.tableKind == Details {
 				r.aggregateWindows = k.windows(&r.clause)
@@ -78,6 +88,25 @@ func (c *Chooser) candidatesOf(ctx context.Context, t *tableSample) (all []candi
 		}
 	}
 	return all, nil
+}
+
+// withLaterTimes sets the later times of the candidates for one key. It drops an alternative that cannot hide the values of such a time.
+// A table that can only be a history or a calendar is left to [lookup.Table.HindsightColumns].
+func (c *Chooser) withLaterTimes(ctx context.Context, t *tableSample, k *rowsByJoinKey, candidates []candidateJoin) (kept []candidateJoin, err error) {
+	mayBeDetails := slices.ContainsFunc(candidates, func(r candidateJoin) bool { return r.tableKind == Details })
+	hidesInSingleRows := edition.LaterTimes.In(cmp.Or(c.job.Rules, tidemill.RulesNow))
+	for i, r := range candidates {
+		hasOwnEnd := r.clause.End.Column != "" && !lookup.IsCalendar(&r.clause)
+		if r.tableKind == Details || (hidesInSingleRows && !hasOwnEnd && (mayBeDetails || r.tableKind == Attributes)) {
+			if r.laterTimes, err = k.laterTimesOf(ctx, t, &r); err != nil {
+				return nil, err
+			}
+		}
+		if i == 0 || r.tableKind == Details || !slices.ContainsFunc(r.laterTimes, func(l *laterTime) bool { return l.mayFillAny }) {
+			kept = append(kept, r)
+		}
+	}
+	return kept, nil
 }
 
 // nonKeyColumns returns the table's columns that cannot be keys: times, and numbers with fractions.
@@ -106,6 +135,11 @@ func (c *Chooser) hashTableAndEvents(ctx context.Context, t *tableSample, link *
 	}
 	if link.Time != "" && !slices.Contains(t.timeColumns, link.Time) {
 		t.timeColumns = append(t.timeColumns, link.Time)
+	}
+	need := int64(min(t.rowCount, maxHashedRows)+min(c.eventCount, maxHashedRows)) * hashedRowBytes
+	if free, enough := ram.HasEnoughFree(need, ram.AvailableForHeap); !enough {
+		return nil, nil, fmt.Errorf("table %s does not fit: finding its join takes %d MiB, and %d MiB are free (give the process more memory, or join fewer rows): %w",
+			link.Topic, need>>20, free>>20, tables.ErrTooLarge)
 	}
 	if table, err = readHashedRows(ctx, t.Rows, columns.tableColumns, t.timeColumns, clock); err != nil {
 		return nil, nil, err

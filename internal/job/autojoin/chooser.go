@@ -35,6 +35,7 @@ type Table struct {
 type tableSample struct {
 	Table
 	sampledRows    []arrow.RecordBatch
+	rowCount       int
 	timeColumns    []string
 	ignoredColumns []string // the table's columns that the job ignores
 	// hasColumnUsedByJob is true if the job's settings refer to a column of this table. The join must then select a single row,
@@ -54,6 +55,16 @@ type Choice struct {
 	UserNotes        []string // messages that explain the choice to the user
 
 	scoresOnSample *autospec.Scores // the predictions and losses of a model trained on a sample with these joins; nil if none can be trained
+	laterTimes     []*laterTime
+}
+
+// ReadsTooEarly reports whether an aggregate over the chosen table counts a column before the time at which it is filled in.
+func (c *Choice) ReadsTooEarly(l *tidemill.Lookup) bool {
+	read := columnsOf(l)
+	return slices.ContainsFunc(c.laterTimes, func(later *laterTime) bool {
+		isFilled := func(name string) bool { return slices.Contains(later.filledColumns, name) }
+		return slices.ContainsFunc(read, isFilled) && l.Time != later.column && !slices.Contains(read, later.column)
+	})
 }
 
 // add loads the table for the join l, and appends both to the choice. Copies of the choice stay unchanged.
@@ -136,13 +147,11 @@ func (c *Chooser) Close() { c.eventSample.Release() }
 // writeClause is the advice for a join that cannot be inferred.
 const writeClause = `write the condition after the file's name, as in "FILE AS t ON t.id = customer AND ts >= t.changed"`
 
-// Join chooses how a table is joined, and adds its columns to the events.
-func (c *Chooser) Join(ctx context.Context, table Table) (_ *Choice, err error) {
-	t := &tableSample{Table: table}
-	t.sampledRows, _, err = sampleOf(ctx, t.Rows, trialRows)
-	defer rows.ReleaseAll(t.sampledRows)
-	if err != nil {
-		return nil, err
+// sampleTable reads a sample of a table. The caller releases its sampledRows, also after an error.
+func (c *Chooser) sampleTable(ctx context.Context, table Table) (t *tableSample, err error) {
+	t = &tableSample{Table: table}
+	if t.sampledRows, t.rowCount, err = sampleOf(ctx, t.Rows, trialRows); err != nil {
+		return t, err
 	}
 	t.timeColumns = slices.DeleteFunc(timeColumnsOf(t.Rows.Schema, t.sampledRows), lookup.IsChangeColumn)
 	read := used.Columns(c.job)
@@ -152,6 +161,16 @@ func (c *Chooser) Join(ctx context.Context, table Table) (_ *Choice, err error) 
 		if slices.Contains(c.job.Ignore, name) {
 			t.ignoredColumns = append(t.ignoredColumns, f.Name)
 		}
+	}
+	return t, nil
+}
+
+// Join chooses how a table is joined, and adds its columns to the events.
+func (c *Chooser) Join(ctx context.Context, table Table) (*Choice, error) {
+	t, err := c.sampleTable(ctx, table)
+	defer rows.ReleaseAll(t.sampledRows)
+	if err != nil {
+		return nil, err
 	}
 	candidates, err := c.candidatesOf(ctx, t)
 	if err != nil {
@@ -205,7 +224,8 @@ func (c *Chooser) choose(ctx context.Context, t *tableSample, candidates []candi
 // apply adds the candidate join r to a choice. If a model can be trained on the sample, it also measures the loss with the joined
 // columns.
 func (c *Chooser) apply(ctx context.Context, t *tableSample, r candidateJoin, choice *Choice) (err error) {
-	choice.TableKind = r.tableKind
+	choice.TableKind, choice.laterTimes = r.tableKind, r.laterTimes
+	choice.UserNotes = slices.Concat(choice.UserNotes, r.notesOnLaterTimes())
 	if r.tableKind == Details {
 		return c.addAggregates(ctx, t, r, choice)
 	}
@@ -220,7 +240,7 @@ func (c *Chooser) apply(ctx context.Context, t *tableSample, r candidateJoin, ch
 		return tidemill.Invalid("table %s has several rows for the key %q, but one row for most keys",
 			"keep one row for each key, add a further key to ON, or compare the times there; to have the rows aggregated, add a column that numbers each key's rows from 1", l.Topic, stats.ReplacedKey)
 	}
-	lookup.MarkHindsight(&choice.Lookups[0], append(choice.LookupTables[0].HindsightColumns(), r.timeColumnsAfterEvent...))
+	lookup.MarkHindsight(&choice.Lookups[0], append(choice.LookupTables[0].HindsightColumns(), r.hiddenColumns()...))
 	for _, name := range r.timeColumnsAfterEvent {
 		choice.UserNotes = append(choice.UserNotes, fmt.Sprintf("column %s.%s is often later than the event, so a request could not know it; it is left out", l.Name, name))
 	}
@@ -244,8 +264,8 @@ func (c *Chooser) apply(ctx context.Context, t *tableSample, r candidateJoin, ch
 // addAggregates adds aggregates over a table with many rows per key to a choice. It selects them by training on a sample if that is
 // possible, and otherwise uses defaults.
 func (c *Chooser) addAggregates(ctx context.Context, t *tableSample, r candidateJoin, choice *Choice) error {
-	values := valuesOf(t, &r.clause)
-	usual := usualAggregates(r.clause, values, r.aggregateWindows)
+	values := valuesOf(t, &r)
+	usual := usualAggregates(&r, values)
 	if c.scoresOnSample != nil {
 		if len(values) > maxValues {
 			choice.UserNotes = append(choice.UserNotes, fmt.Sprintf("table %s has too many columns and categories to try, so those from %s on are not aggregated; to try them, ignore others, as in --ignore %s.COLUMN",
@@ -254,7 +274,8 @@ func (c *Chooser) addAggregates(ctx context.Context, t *tableSample, r candidate
 		}
 		var candidates [][]tidemill.Lookup
 		for _, v := range values {
-			candidates = append(candidates, aggregatesOf(r.clause, v, r.aggregateWindows))
+			link, windows := r.timeOf(v)
+			candidates = append(candidates, aggregatesOf(link, v, windows))
 		}
 		if err := c.selectAggregates(ctx, t, choice, candidates); err != nil || len(choice.Lookups) > 0 {
 			return err
@@ -313,10 +334,17 @@ func describe(t *tableSample, choice *Choice) (notes []string) {
 		previous.End.Offset += previous.Back
 		notes = append(notes, fmt.Sprintf("the rows of %s must be known in advance, as plans are; if they hold the results of their periods, write %s", file, sql.FormatJoinCondition(&previous, "")))
 	}
+	var read []string
 	for i := range choice.Lookups {
 		if l := &choice.Lookups[i]; l.Aggregate != nil {
 			notes = append(notes, file+" gives "+sql.FormatAggregate(l, "p."))
+			read = append(read, columnsOf(l)...)
 		}
+	}
+	read = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(read))), func(name string) bool { return slices.Contains(t.timeColumns, name) })
+	if len(read) > 0 {
+		notes = append(notes, fmt.Sprintf("the rows of %s have no history: past events see today's values of %s. If a column is overwritten later, as a status is, leave it out, as in --ignore %s.COLUMN",
+			file, autospec.JoinWithAnd(read), t.StatedJoin.Name))
 	}
 	return notes
 }

@@ -10,6 +10,7 @@
 //	candidates.go  the candidates for a table, over all possible keys
 //	kinds.go       the candidates for one key, inferred from the rows
 //	results.go     detects table rows that are outcomes of the events, and would leak the label
+//	later_times.go detects columns that are filled in after a row's own time
 //	periods.go     times that are whole hours, days, weeks or months apart
 //	aggregates.go  the aggregates that are tried for a table with many rows per key
 //	screen.go      ranks aggregates by the errors that they explain

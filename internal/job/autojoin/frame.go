@@ -22,6 +22,9 @@ import (
 // maxHashedRows is the largest number of rows that are read to infer how a table is joined.
 const maxHashedRows = 2_000_000
 
+// hashedRowBytes estimates the memory for one such row, with its place in a rowIndexesByKey and the collector's headroom.
+const hashedRowBytes = 128
+
 // hashedRows is a compact copy of a table or of the events, from which their join is inferred. It holds hashes in place of the values,
 // except for times. Every slice other than timeColumns has one element for each row, in the order of the rows.
 type hashedRows struct {
@@ -208,13 +211,13 @@ func timeColumnsOf(schema *arrow.Schema, sample []arrow.RecordBatch) (names []st
 
 var timeName = namesWith("ts|at|time|timestamp|date|day|changed|created|updated|modified|" + startWords + "|" + endWords)
 
-// holdsUnixTimes reports whether column c has a name that suggests a time, and only values that are Unix times since 1980. It does not
-// require many or sorted values: unlike the times of events, the times in a table may be few and unsorted.
+// holdsUnixTimes reports whether column c has a name that suggests a time, and only values that are 0 or Unix times since 1980. It does
+// not require many or sorted values: unlike the times of events, the times in a table may be few and unsorted.
 func holdsUnixTimes(sample []arrow.RecordBatch, c int) bool {
 	var recent conditionTally
 	for _, batch := range sample {
 		for _, t := range feature.ColumnToUnixMillis(nil, batch.Column(c)) {
-			if t != feature.NoTime {
+			if t != feature.NoTime && t != 0 {
 				recent.add(t >= lookup.EarliestUnixTime)
 			}
 		}

@@ -35,6 +35,7 @@ type candidateJoin struct {
 	// prediction request could not know them, so the model must not use them. The field is set only for joins that compare no times.
 	timeColumnsAfterEvent []string
 	aggregateWindows      []time.Duration // the lengths of the time windows to try, if the table's rows are aggregated
+	laterTimes            []*laterTime    // the times at which the rows get further values
 	// rejectedLeakyJoin is a join that was rejected because it would leak the label, or nil if there is none. It would match an event
 	// with the row of the same time or period, such as the same day, and that row seems to be an outcome of the event. It is kept only
 	// to be shown to the user.
@@ -65,8 +66,9 @@ type rowsByJoinKey struct {
 	// baseClause is the part of the join that all candidates share: the table's name and topic, the key columns, and the events' time
 	// column (At), if known.
 	baseClause            tidemill.Lookup
-	userStatedKey         bool // whether the user has written the ON clause
-	jobFillsGapsWithZeros bool // whether the events are a time series that leaves out the time steps whose label is 0
+	userStatedKey         bool          // whether the user has written the ON clause
+	jobFillsGapsWithZeros bool          // whether the events are a time series that leaves out the time steps whose label is 0
+	horizon               time.Duration // how long before its event a forecast is made, unless the user has compared the times
 }
 
 // candidates returns the ways to join the table by this key that fit its rows, the likeliest first.
@@ -96,7 +98,7 @@ func (k *rowsByJoinKey) candidates() ([]candidateJoin, error) {
 	belongsToEvents := k.eventsByKey.rowsPerKey() == 1 && k.eventsByKey.shareIn(k.tableRowsByKey) >= most
 	copiesEventTime := func(name string) bool { return k.shareInPeriods(name, period{fixedDuration: day}) >= most }
 	switch {
-	case len(varying) > 0 && belongsToEvents && k.userStatedKey && k.shareBeforeFirstRow(k.latestOf(varying)) > most:
+	case len(varying) > 0 && belongsToEvents && (k.userStatedKey || k.mostRowsLack(varying)) && k.shareBeforeFirstRow(k.latestOf(varying)) > most:
 		return k.withoutTime(later), nil
 	case len(varying) > 0:
 		return k.withTime(k.latestOf(varying)), nil
@@ -257,7 +259,7 @@ func (k *rowsByJoinKey) withTime(column string) []candidateJoin {
 	step := periodOf(times)
 	calendar := candidateJoin{tableKind: Calendar, clause: history.clause}
 	calendar.clause.End = tidemill.LookupEnd{Column: column, Months: step.months, Offset: step.fixedDuration}
-	details := k.earlierRows(Details, column)
+	details := k.earlierRows(Details, k.creationTime(column))
 
 	var tied, adjacent, changed conditionTally
 	for a, b := range k.consecutive(column) {
@@ -301,7 +303,7 @@ func (k *rowsByJoinKey) withTime(column string) []candidateJoin {
 	case (recordsChanges || hasFewRows) && k.shareInPeriods(column, instant) < 0.25:
 		return []candidateJoin{history, details}
 	}
-	return []candidateJoin{details, k.earlierRows(History, column)}
+	return []candidateJoin{details, k.earlierRows(History, details.clause.Time)}
 }
 
 // minEventsOfCalendar is a threshold for tables that have rows for only some days (or other periods). Such a table is preferably
@@ -314,7 +316,7 @@ const minEventsOfCalendar = 10
 func (k *rowsByJoinKey) earlierRows(kind Kind, column string) candidateJoin {
 	r := candidateJoin{tableKind: kind, clause: k.baseClause}
 	r.clause.Time, r.clause.Back = column, time.Millisecond
-	if areDates(k.table.timeMillisByColumn[column]) && !areDates(k.events.timeMillisByColumn[k.baseClause.At]) {
+	if areMostlyDates(k.table.timeMillisByColumn[column]) && !areDates(k.events.timeMillisByColumn[k.baseClause.At]) {
 		r.clause.Back = day
 	}
 	return r
@@ -353,11 +355,52 @@ func (k *rowsByJoinKey) variesWithinKeys(column string) bool {
 func (k *rowsByJoinKey) latestOf(columns []string) string {
 	wins := map[string]int{}
 	for i := 0; i < len(k.table.rowHashes) && len(columns) > 1; i++ {
-		wins[slices.MaxFunc(columns, func(a, b string) int {
-			return cmp.Compare(k.table.timeMillisByColumn[a][i], k.table.timeMillisByColumn[b][i])
-		})]++
+		timeIn := func(column string) int64 {
+			if at := k.table.timeMillisByColumn[column][i]; at < placeholdersFrom {
+				return at
+			}
+			return feature.NoTime
+		}
+		wins[slices.MaxFunc(columns, func(a, b string) int { return cmp.Compare(timeIn(a), timeIn(b)) })]++
 	}
 	return slices.MaxFunc(columns, func(a, b string) int { return wins[a] - wins[b] })
+}
+
+// creationTime returns the time column from which the rows of details count. That is the latest column, unless it records what happens to
+// a row after another time. Its name may say so, as updated_at does, if it equals that time in some rows. Or many rows may lack it, as they
+// lack paid_at, while the others get it within longestWait.
+func (k *rowsByJoinKey) creationTime(latest string) string {
+	const longestWait = 90 * day
+	var earlier []string
+	for _, column := range k.table.timeColumns {
+		var equal, lacking, soon conditionTally
+		for i, from := range k.table.timeMillisByColumn[column] {
+			at := k.table.timeMillisByColumn[latest][i]
+			equal.add(at == from)
+			lacking.add(isRealTime(from) && !isRealTime(at))
+			if isRealTime(at) {
+				soon.add(isRealTime(from) && at-from <= longestWait.Milliseconds())
+			}
+		}
+		isChanged := changeName(latest) && !changeName(column) && equal.share() > few
+		isAwaited := lacking.share() > few && lacking.trueCount >= minUnsetRows && soon.share() >= most
+		if (isChanged || isAwaited) && k.variesWithinKeys(column) {
+			earlier = append(earlier, column)
+		}
+	}
+	if earlier == nil {
+		return latest
+	}
+	return k.latestOf(earlier)
+}
+
+// mostRowsLack reports whether most rows have no time in any of the given columns, as most items of orders have no time of a return.
+func (k *rowsByJoinKey) mostRowsLack(columns []string) bool {
+	var timed conditionTally
+	for i := range k.table.rowHashes {
+		timed.add(slices.ContainsFunc(columns, func(name string) bool { return isRealTime(k.table.timeMillisByColumn[name][i]) }))
+	}
+	return timed.share() < 0.5
 }
 
 // eachEvent calls f for each event. at is the event's time. rowTimes holds the sorted times, from the given column, of the table rows

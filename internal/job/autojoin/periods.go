@@ -64,3 +64,14 @@ func (p period) longest() time.Duration { return time.Duration(p.months)*31*day 
 func areDates(times []int64) bool {
 	return !slices.ContainsFunc(times, func(t int64) bool { return t != feature.NoTime && t%day.Milliseconds() != 0 })
 }
+
+// areMostlyDates reports whether most times are midnights. A few rows with a time of day do not reveal when the others happened.
+func areMostlyDates(times []int64) bool {
+	var midnights conditionTally
+	for _, t := range times {
+		if isRealTime(t) {
+			midnights.add(t%day.Milliseconds() == 0)
+		}
+	}
+	return midnights.share() > 0.5 || areDates(times)
+}

@@ -126,6 +126,11 @@ const (
 
 	CompiledGraphs Capability = 7 // a graph file supplies its optimizer and its loss, and says how its lists and texts are cut
 	BestConstants  Capability = 7 // the constant baseline minimizes the job's loss, also where the mean does not
+
+	LaterTimes     Capability = 7 // an inferred join of a single row leaves out the columns that are filled in at a later time
+	CorrectedJoins Capability = 7 // a job that corrects a join ends the serving of the versions that read the earlier join
+	StrayDates     Capability = 7 // a date far from all others gets no rows of 0 before or after it
+	LinesByValues  Capability = 7 // series.sum is suggested by the label's values, not only by its name
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

@@ -3,6 +3,7 @@ package ram
 import (
 	"bufio"
 	"bytes"
+	"fmt"
 	"io/fs"
 	"math"
 	"os"
@@ -18,18 +19,30 @@ import (
 // report it.
 func AvailableBytes() (int64, bool) { return availableBytesOnLinux(os.DirFS("/")) }
 
-// availableBytesOnLinux implements AvailableBytes for Linux. It reads /proc/meminfo and the limits of the process's cgroup and its ancestors.
+// availableBytesOnLinux implements AvailableBytes for Linux. It reads /proc/meminfo, the limits of the process's cgroup and its
+// ancestors, and the limit on its address space.
 func availableBytesOnLinux(root fs.FS) (int64, bool) {
 	machine := readKeyValueFile(root, "proc/meminfo")
 	available, known := machine["MemAvailable:"]
 	if !known {
 		return 0, false
 	}
-	left := (available + machine["SwapFree:"]) << 10
+	left := min((available+machine["SwapFree:"])<<10, availableAddressSpace(root))
 	for _, h := range memoryHierarchies {
 		left = min(left, h.availableBytes(root))
 	}
 	return left, true
+}
+
+// availableAddressSpace returns the bytes that the limit of ulimit -v leaves, or math.MaxInt64 if there is no limit.
+func availableAddressSpace(root fs.FS) int64 {
+	text, _ := fs.ReadFile(root, "proc/self/limits") // without the file, no limit is found
+	_, line, _ := strings.Cut(string(text), "Max address space")
+	var limit int64
+	if _, err := fmt.Sscan(line, &limit); err != nil {
+		return math.MaxInt64
+	}
+	return max(0, limit-readKeyValueFile(root, "proc/self/status")["VmSize:"]<<10)
 }
 
 // memoryHierarchy names the files in which a version of cgroups reports memory.

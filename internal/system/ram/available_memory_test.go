@@ -15,6 +15,9 @@ func TestFree(t *testing.T) {
 	}{
 		"nothing is said": {fstest.MapFS{}, -1},
 		"no limit":        {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("0::/a/b\n"), "sys/fs/cgroup/a/b/memory.max": file("max\n")}, 700 << 10},
+		"an address space": {fstest.MapFS{"proc/meminfo": machine, "proc/self/status": file("VmSize:\t 90 kB\n"),
+			"proc/self/limits": file("Max stack size  8388608  unlimited  bytes\nMax address space  102400  unlimited  bytes\n")}, 10 << 10},
+		"an unlimited address space": {fstest.MapFS{"proc/meminfo": machine, "proc/self/limits": file("Max address space  unlimited  unlimited  bytes\nMax file locks  5  5\n")}, 700 << 10},
 		"a container": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("0::/\n"), "sys/fs/cgroup/memory.max": file("300000\n"),
 			"sys/fs/cgroup/memory.current": file("250000\n"), "sys/fs/cgroup/memory.stat": file("anon 1\ninactive_file 5000\nactive_file 15000\n")}, 70000},
 		"a group in a group": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("4:memory:/x\n0::/a/b\n"), "sys/fs/cgroup/a/b/memory.max": file("max\n"),

@@ -1,0 +1,32 @@
+package lookup
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+)
+
+func TestNoteOnTimesWithoutAZone(t *testing.T) {
+	local, unix := &arrow.TimestampType{Unit: arrow.Millisecond}, arrow.PrimitiveTypes.Int64
+	for _, c := range []struct {
+		events, table arrow.DataType
+		zone, want    string
+	}{
+		{millis, local, "", "column at of table t has no time zone"},
+		{unix, local, "", "column at of table t has no time zone"},
+		{local, millis, "", "column ts of the events has no time zone"},
+		{millis, local, "UTC", ""},
+		{local, local, "", ""},
+		{millis, unix, "", ""},
+	} {
+		l := tidemill.Lookup{Topic: "t", Time: "at", At: "ts", Zone: c.zone, Aggregate: &tidemill.LookupAggregate{Function: "count"}}
+		table := must(NewTable(DefinitionOf(&l), schemaOf("at", c.table)))
+		notes := strings.Join(must(NewSurvey([]tidemill.Lookup{l}, []*Table{table}, schemaOf("ts", c.events)).Findings(0)), "\n")
+		if !strings.HasPrefix(notes, c.want) || (c.want == "") != (notes == "") {
+			t.Errorf("%s against %s in zone %q: the notes are %q", c.events, c.table, c.zone, notes)
+		}
+	}
+}
