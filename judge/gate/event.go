@@ -39,6 +39,8 @@ type Offer struct {
 	Elsewhere bool
 	// Pretrained is true if the version is the job's first, and was trained before the job began (trained_start.go).
 	Pretrained bool
+	// Corrected names a joined column that the anchor reads and the version's job has corrected, or is "" (corrected_anchor.go).
+	Corrected string
 	// Rival is set, along with Elsewhere, if the version is a copy of a rival job's newest version. It is that job's
 	// name (rival.go).
 	Rival string

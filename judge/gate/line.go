@@ -274,6 +274,7 @@ func (l *Line) addCandidate(e *Offer) error {
 	l.cuts[e.Version] = e.Cut
 	l.open = e
 	l.dropUnusedCuts()
+	l.dropCorrectedAnchor(e.Corrected)
 	if e.Last && !l.s.Caught {
 		l.s.Caught = true
 		l.judgeOnWholeBacklog()

@@ -245,6 +245,9 @@ func (p *Driver) loadCandidateForGate(ctx context.Context, files *snapshot.Versi
 	case p.cfg.Running != "":
 		e.Elsewhere = v.Job != p.cfg.Running
 	}
+	if e.Last && !e.Elsewhere {
+		e.Corrected = p.correctedColumnOfAnchor(v)
+	}
 	e.Examples, e.Pretrained = v.Examples, rows.IsPretrained(v, &files.Spec)
 	if p.cfg.Gate.Delay.Time > 0 && !e.Elsewhere {
 		e.Time, err = p.newestTrainedEventTime(ctx, v, e.Cut)

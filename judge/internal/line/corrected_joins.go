@@ -1,0 +1,43 @@
+package line
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/used"
+	"github.com/tidemill/tidemill/internal/rules/edition"
+)
+
+// correctedColumnOfAnchor returns a joined column that the anchor reads and the job of version v has corrected, or "". A job that goes on
+// must first have trained as many rows as the anchor, so that a model is not withdrawn before its successor has had a chance.
+func (p *Driver) correctedColumnOfAnchor(v *tidemill.Version) string {
+	s, job := p.models.Scorer(p.line.Anchor().Version), &p.rows.Spec
+	if s == nil || p.rows.Schema == nil || !edition.CorrectedJoins.In(job.Rules) {
+		return ""
+	}
+	anchor := s.Model().Version()
+	if anchor.Outside() || anchor.Lineage == v.Lineage || (job.Train.End == nil && v.Examples < anchor.Examples) {
+		return ""
+	}
+	return correctedColumn(s.Model().Spec(), job, p.rows.Schema.HasField)
+}
+
+// correctedColumn returns a joined column that an earlier job reads, and that a job with the same label ignores, lacks, or joins by other
+// times. It returns "" if there is none. The losses cannot decide between such jobs, because a column with values from the future wins.
+func correctedColumn(earlier, job *tidemill.Spec, hasColumn func(string) bool) string {
+	if earlier.Label.Column != job.Label.Column {
+		return ""
+	}
+	for _, name := range used.Columns(earlier) {
+		was, is := lookup.Giving(earlier.Stream.Lookups, name), lookup.Giving(job.Stream.Lookups, name)
+		switch {
+		case was == nil:
+		case slices.Contains(job.Ignore, name), !hasColumn(name):
+			return name
+		case is != nil && (was.Time != is.Time || was.At != is.At || was.Back != is.Back || was.End != is.End || was.Zone != is.Zone):
+			return name
+		}
+	}
+	return ""
+}
