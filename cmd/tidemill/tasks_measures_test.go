@@ -126,6 +126,23 @@ func (c *taskCell) wantMetrics(evaluation any) {
 func checkEvaluate(c *taskCell) {
 	c.wantMetrics(c.cluster.results(c.T, c.withLabel("evaluate", c.name, c.requestsFile)...)[0])
 	c.refuses(task.Quantiles, c.withLabel("evaluate", c.name, c.requestsFile, "--quantiles", quantileLevels)...)
+	if c.task.Has(task.Horizon) {
+		c.wantServedMetricsAtHorizon()
+	}
+}
+
+// wantServedMetricsAtHorizon checks an evaluation against the served answers for the day that lies one label delay after the newest label.
+// For that day, a request and an evaluation use the same labels.
+func (c *taskCell) wantServedMetricsAtHorizon() {
+	c.Helper()
+	const delayDays = 7
+	rows := c.rows(historyRows+(delayDays-1)*shopCount, historyRows+delayDays*shopCount)
+	file := tempTextFile(c.T, "horizon.csv", shopCSV(rows))
+	evaluation := c.cluster.results(c.T, c.withLabel("evaluate", c.name, file)...)[0]
+	c.wantNumber("rows at the horizon", jsonMember(evaluation, "rows"), shopCount)
+	for path, want := range c.metrics(rows, c.predict(c.name, file)) {
+		c.wantNumber(path+" at the horizon", jsonMember(evaluation, path), want)
+	}
 }
 
 func checkReport(c *taskCell) {
