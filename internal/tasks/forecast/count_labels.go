@@ -41,7 +41,16 @@ func mayBeCounts(j *autospec.Job, s *tidemill.Spec) bool {
 		return false
 	}
 	fields, ok := feature.SchemaWithComputedColumns(s, j.Info.Schema).FieldsByName(l.Column)
-	return ok && !feature.IsText(fields[0].Type) && !slices.ContainsFunc(slices.Concat(l.Classes, l.Positive, l.Negative), func(value string) bool {
+	return ok && !feature.IsText(fields[0].Type) && areCounts(slices.Concat(l.Classes, l.Positive, l.Negative))
+}
+
+// hasCountsAsClasses reports whether a label lists its classes, and all are whole numbers from 0.
+func hasCountsAsClasses(l *tidemill.LabelSpec) bool {
+	return len(l.Classes) > 0 && areCounts(l.Classes)
+}
+
+func areCounts(values []string) bool {
+	return !slices.ContainsFunc(values, func(value string) bool {
 		_, err := strconv.ParseUint(value, 10, 32)
 		return err != nil
 	})

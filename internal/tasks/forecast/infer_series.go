@@ -82,7 +82,7 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 		return found, nil, j.Doc.ErrorAt("series", err)
 	}
 	sums := sample.suggestSums(&found)
-	advice := cmp.Or(sums, sample.suggestZeroRows(found))
+	advice := cmp.Or(sums, sample.strayDateNote(&found), sample.suggestZeroRows(found))
 	if note != "" && (advice == "" || sums != "" || found.On()) {
 		notes = append(notes, note)
 	}

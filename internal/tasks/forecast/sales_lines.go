@@ -2,7 +2,10 @@ package forecast
 
 import (
 	"fmt"
+	"math"
 	"slices"
+	"sort"
+	"strconv"
 	"strings"
 	"time"
 
@@ -37,6 +40,8 @@ const (
 	// leastRepeats is the smallest share of duplicate rows (same series and time step as an earlier row) at which the user is advised to
 	// sum the rows with series.sum.
 	leastRepeats = 0.1
+	// typicalQuantity is the largest median of labels that look like the numbers of pieces in single sales.
+	typicalQuantity = 10
 	// monday is an arbitrary Monday. By default, time steps longer than a day are aligned to it, so that weekly sums begin on Mondays.
 	monday = "2024-01-01"
 )
@@ -136,12 +141,42 @@ func (x *seriesSample) seriesIDs(key []column) []uint64 {
 	return ids
 }
 
-// mayBeLines reports whether series.sum might suit a job: its label is named like a quantity sold, and the job has no settings for
-// its series yet.
+// isNamedLikeSales reports whether a job's label is named like a quantity sold.
+func isNamedLikeSales(s *tidemill.Spec) bool { return hasWord(wordsOf(s.Label.Column), soldWords) }
+
+// mayBeLines reports whether series.sum might suit a job: its label may be a quantity, and the job has no settings for its series yet.
 func mayBeLines(s *tidemill.Spec) bool {
-	label, stated := wordsOf(s.Label.Column), &s.Series
-	isSold := hasWord(label, soldWords)
-	return edition.SummedLines.In(s.Rules) && isSold && !stated.On() && !stated.Off && !stated.Sum && stated.By == nil
+	stated := &s.Series
+	isNumber := edition.LinesByValues.In(s.Rules) && s.Architecture.Kind == tidemill.Auto && (s.Label.Type == tidemill.Regression || hasCountsAsClasses(&s.Label))
+	return edition.SummedLines.In(s.Rules) && (isNumber || isNamedLikeSales(s)) && !stated.On() && !stated.Off && !stated.Sum && stated.By == nil
+}
+
+// holdsAmounts reports whether the labels may be the amounts of single sales by the given key. Nearly all must be positive, and the
+// largest must not be much more common than the smallest, as it is among ratings. The key must name goods. In rows that are not regular
+// series, any key will do if the job has a horizon or the labels are small counts.
+func (x *seriesSample) holdsAmounts(key []column, isRegular bool) bool {
+	positive := slices.DeleteFunc(x.labelValues(), func(v float64) bool { return v <= 0 })
+	if len(positive) == 0 || 10*len(positive) < 9*len(x.labels) {
+		return false
+	}
+	slices.Sort(positive)
+	smallest := sort.SearchFloat64s(positive, math.Nextafter(positive[0], math.Inf(1)))
+	largest := len(positive) - sort.SearchFloat64s(positive, positive[len(positive)-1])
+	isCount := positive[len(positive)/2] <= typicalQuantity && !slices.ContainsFunc(positive, func(v float64) bool { return v != math.Trunc(v) })
+	isByGoods := len(key) > 0 && namesGoods(wordsOf(key[0].Name))
+	isByOther := len(key) > 0 && !isRegular && (isCount || x.s.Label.Delay.Time > 0)
+	return largest <= 2*smallest+10 && (isByGoods || isByOther)
+}
+
+// labelValues returns a copy of the labels, with the number that a class stands for in place of its index.
+func (x *seriesSample) labelValues() []float64 {
+	values := slices.Clone(x.labels)
+	for i, class := range values {
+		if classes := x.s.Label.Classes; class >= 0 && int(class) < len(classes) {
+			values[i], _ = strconv.ParseFloat(classes[int(class)], 64) // mayBeLines has checked the classes
+		}
+	}
+	return values
 }
 
 // suggestSums returns a note that recommends series.sum if the rows look like single sales, such as the lines of receipts, and otherwise
@@ -157,6 +192,9 @@ func (x *seriesSample) suggestSums(found *tidemill.SeriesSpec) string {
 	var sums tidemill.SeriesSpec
 	x.inferStepOfSums(&sums)
 	key, _ := x.keyOfLines()
+	if !isNamedLikeSales(x.s) && !x.holdsAmounts(key, found.On() && x.corrections == 0) {
+		return ""
+	}
 	cells, grid := x.seriesIDs(key), series.GridOf(&sums)
 	for i, ms := range x.table.Times {
 		cells[i] = tidemill.Mix(cells[i] ^ uint64(grid.Start(series.ToLocalMillis(x.table.Clock, ms)))) //nolint:gosec // any bits will do

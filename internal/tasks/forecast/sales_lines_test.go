@@ -3,6 +3,9 @@ package forecast
 import (
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/tidemill/tidemill"
 )
 
 // The key of lines follows from the names of their columns.
@@ -54,4 +57,46 @@ func TestCalendarAsThePlan(t *testing.T) {
 	wantRefusal(t, err, "add the column store")
 	_, err = next(date(20) + ",7\n")
 	wantRefusal(t, err, "has no row for store a at "+date(21))
+}
+
+// The rows decide whether sums are suggested for a label with any name.
+func TestSumsAreSuggestedByTheRows(t *testing.T) {
+	for name, c := range map[string]struct {
+		columns string
+		label   func(i int) float64
+		delay   time.Duration
+		want    bool
+	}{
+		"counts":                   {"bread_id user", func(i int) float64 { return float64(1 + i%3) }, 0, true},
+		"money by product":         {"product user", func(i int) float64 { return 0.5 + float64(i%70) }, 0, true},
+		"money with a horizon":     {"bread_id user", func(i int) float64 { return 0.5 + float64(i%70) }, oneDay, true},
+		"durations":                {"station_id user", func(i int) float64 { return 0.5 + float64(i%70) }, 0, false},
+		"ratings":                  {"product user", func(i int) float64 { return float64(min(5, 1+i%9)) }, 0, false},
+		"labels that are negative": {"product user", func(i int) float64 { return float64(i%9 - 4) }, oneDay, false},
+	} {
+		x := dailyRows(c.columns, func(day int) (rows [][]int) {
+			for i := range 12 {
+				rows = append(rows, []int{i % 3, (day + i) % 11})
+			}
+			return rows
+		})
+		x.s.Label = tidemill.LabelSpec{Column: "y", Type: tidemill.Regression, Delay: tidemill.Delay{Time: c.delay}}
+		x.s.Architecture.Kind = tidemill.Auto
+		for i := range x.table.Times {
+			x.labels = append(x.labels, c.label(i))
+		}
+		if note := x.suggestSums(new(tidemill.SeriesSpec)); strings.Contains(note, "--sum") != c.want {
+			t.Errorf("%s: the note is %q", name, note)
+		}
+	}
+}
+
+func TestStrayDateOfRegularSeriesIsNamed(t *testing.T) {
+	for day, want := range map[int]string{101: "", 120: "", 336: "2024-12-01", -364: "2023-01-01"} {
+		x := dailyRows("store", func(int) [][]int { return [][]int{{0}, {1}} })
+		x.table.Times[50] = midnight(2024, 1, day).UnixMilli()
+		if note := x.strayDateNote(&tidemill.SeriesSpec{Step: tidemill.Span{Time: oneDay}}); !strings.Contains(note, want) || (note == "") != (want == "") {
+			t.Errorf("day %d: the note is %q", day, note)
+		}
+	}
 }

@@ -47,6 +47,36 @@ func (x *seriesSample) noKeyNote(step tidemill.Span) string {
 	return noSeriesNote(x.s, why, "add the column that tells them apart, sum the rows up to one per series and step, or name the key in series.by")
 }
 
+// strayDateNote names a date that lies far before or after the other rows of the series that were found, or returns "". It is one of the
+// first or last few steps, beyond a gap that is longer than a month and ten times the usual one.
+func (x *seriesSample) strayDateNote(found *tidemill.SeriesSpec) string {
+	const fewSteps, month = 3, 28 * series.DayMillis
+	if !edition.StrayDates.In(x.s.Rules) || !found.On() {
+		return ""
+	}
+	times, grid := slices.Clone(x.table.localTimes()), series.GridOf(found)
+	for i := range times {
+		times[i] = grid.Start(times[i])
+	}
+	times = slices.Compact(slices.Sorted(slices.Values(times)))
+	n := len(times)
+	if n < enoughTimes {
+		return ""
+	}
+	far := max(month, 10*(times[n-1-fewSteps]-times[fewSteps])/int64(n-1-2*fewSteps))
+	for i := range fewSteps {
+		stray := times[i]
+		if times[i+1]-stray <= far {
+			stray = times[n-1-i]
+			if stray-times[n-2-i] <= far {
+				continue
+			}
+		}
+		return fmt.Sprintf("a date lies far from all others: %s. Correct it if it is wrong, because forecasts begin after the newest label", time.UnixMilli(stray).UTC().Format(time.DateOnly))
+	}
+	return ""
+}
+
 // furtherNotes returns what the user should know about the series that were found.
 func (x *seriesSample) furtherNotes(found *tidemill.SeriesSpec) (notes []string) {
 	if !edition.LooseSteps.In(x.s.Rules) || !found.On() || len(x.table.Times) == 0 {

@@ -28,6 +28,8 @@ type seriesSample struct {
 	table table
 	// hasZero is true if a label is 0.
 	hasZero bool
+	// labels holds the label of each row of table.
+	labels []float64
 	// instants is true if the times may have been written with an offset from UTC.
 	instants bool
 	// corrections is the number of repeated steps that DetectSeries took for corrections.
@@ -110,6 +112,7 @@ func (x *seriesSample) add(rows arrow.RecordBatch, labels []float64, times []int
 	for i, ms := range times {
 		if usable(i) {
 			x.table.Times = append(x.table.Times, ms)
+			x.labels = append(x.labels, labels[i])
 		}
 	}
 	x.hasZero = x.hasZero || slices.Contains(labels, 0)

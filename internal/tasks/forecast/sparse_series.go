@@ -54,7 +54,7 @@ func (x *seriesSample) detectSparseSeries() (found tidemill.SeriesSpec, note str
 	if found.By == nil {
 		found.By = key.by
 	}
-	if note := x.suggestSums(&found); note != "" && shareOfGaps(found.Step, steps, key.ids) > mostGapsOfLines {
+	if note := x.suggestSums(&found); note != "" && isNamedLikeSales(x.s) && shareOfGaps(found.Step, steps, key.ids) > mostGapsOfLines {
 		return found, "", tidemill.Invalid("%s: as %s series%s, nearly all steps would be 0", sumAdvice+"; or state these series with --by and --step, or in the key series",
 			linesOfSales, seriesFrequencyName(found.Step), describeSeriesKey(found.By))
 	}
