@@ -294,6 +294,9 @@ func (l *problemList) addMissingRowProblems() {
 			l.add(wire.SeverityNotice, wire.ProblemLateRows, "Late rows", fmt.Sprintf("pipe %s has corrected sums for rows of topic %s that came after their step was complete: %d so far", p.Name, p.Topic, p.Zeros.LateLines),
 				"The model has also learned the earlier sums. To wait longer, raise time.max_out_of_order.")
 		}
+		if p.Zeros != nil && p.Zeros.StrayNote != "" {
+			l.add(wire.SeverityNotice, wire.ProblemLateRows, "Stray date", fmt.Sprintf("in topic %s, %s", p.Topic, p.Zeros.StrayNote), "")
+		}
 		if n := p.LeftOut[wire.TooLateToSum]; n > 0 {
 			l.add(wire.SeverityWarning, wire.ProblemLateRows, "Rows missing", fmt.Sprintf("rows of topic %s came too late to be added to their sums: %d so far", p.Topic, n),
 				"To include them, produce the rows in time order into a new topic.")

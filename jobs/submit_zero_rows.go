@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/ram"
 )
 
 // This file submits a job with series.missing: zero. A pipe copies the job's topic and adds the rows of 0, and the job trains on
@@ -84,6 +86,9 @@ func (svc *Service) notesOnZeroRowsPipe(ctx context.Context, job *tidemill.Spec,
 	if pipe.Zeros.Incomplete {
 		notes = append(notes, zerofill.IncompleteNote)
 	}
+	if pipe.Zeros.StrayNote != "" {
+		notes = append(notes, pipe.Zeros.StrayNote)
+	}
 	return notes
 }
 
@@ -109,15 +114,35 @@ func checkReadsWholeTopic(doc *spec.Document) error {
 func (svc *Service) findSparseSeries(ctx context.Context, doc *spec.Document) (_ *tidemill.Spec, notes []string, err error) {
 	j := &pendingJob{svc: svc, doc: doc, writtenLabel: doc.Spec.Label}
 	defer j.close()
-	err = runUntilFirstError(ctx, j.lowerEditionForCluster, j.inferKafkaColumns, j.openTopic, j.traceLookups, j.loadScoreModelFiles, j.chooseFeatures, j.checkEditionSupported, j.compileSpec)
+	err = runUntilFirstError(ctx, j.lowerEditionForCluster, j.inferKafkaColumns, j.openTopic, j.traceLookups, j.loadScoreModelFiles, j.chooseFeatures, j.checkEditionSupported, j.compileSpec, j.checkSeriesFit)
 	return doc.Spec, j.out.Notes, err
+}
+
+// checkSeriesFit refuses a job whose series will not fit into memory. It reads the topic only if that has enough rows for so many.
+func (j *pendingJob) checkSeriesFit(ctx context.Context) error {
+	s, n := j.doc.Spec, j.info.Next.Rows()-j.info.First.Rows()
+	free, known := ram.AvailableForHeap()
+	if !known || n*zerofill.MaxSeriesBytes <= free || len(s.Series.By) == 0 {
+		return nil
+	}
+	counter, refusal := zerofill.NewSeriesCounter(zerofill.DefinitionOf(s), free)
+	if refusal != nil {
+		return refusal
+	}
+	err := j.scanFirstTopicRows(ctx, s, n, func(batch arrow.RecordBatch) bool {
+		refusal = counter.Add(batch)
+		return refusal == nil
+	})
+	return cmp.Or(err, refusal, counter.Check())
 }
 
 // waitForZeroRows waits until a pipe has read its source to the end. It refuses a source that is not in time order.
 func (svc *Service) waitForZeroRows(ctx context.Context, pipe *wire.PipeStatus) error {
 	return svc.waitUntil(ctx, func() (bool, error) {
 		now, err := svc.pipeStatus(ctx, pipe.Name)
-		pipe.Zeros.Incomplete = now.Zeros != nil && now.Zeros.Incomplete
+		if now.Zeros != nil {
+			pipe.Zeros.Incomplete, pipe.Zeros.StrayNote = now.Zeros.Incomplete, now.Zeros.StrayNote
+		}
 		switch {
 		case err != nil:
 			return false, err

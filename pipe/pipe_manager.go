@@ -343,7 +343,7 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	}
 	if z := rec.Zeros; z != nil {
 		p := &z.Round.Progress
-		st.Zeros = &wire.ZeroRowsStatus{Ready: z.Ready, Disorder: p.CheckOrder("topic " + st.Topic), Incomplete: p.Incomplete}
+		st.Zeros = &wire.ZeroRowsStatus{Ready: z.Ready, Disorder: p.CheckOrder("topic " + st.Topic), Incomplete: p.Incomplete, StrayNote: p.StrayNote()}
 		if z.Definition.Sum {
 			st.Zeros.LateLines = p.Late - p.TooLate
 		}

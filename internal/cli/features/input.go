@@ -221,7 +221,8 @@ func (l *jobInput) preparePartitions(s *tidemill.Spec) error {
 		return tidemill.Invalid("series.missing needs the partitions of topic %s in one order", "leave out train.order", l.Name)
 	}
 	all := &l.partitions[0]
-	all.Set, all.rowIndexesInFile = all.WithZeroRows(zerofill.DefinitionOf(s), l.join.ForZeroRows()), nil
+	notef := func(format string, args ...any) { l.userNotes = append(l.userNotes, fmt.Sprintf(format, args...)) }
+	all.Set, all.rowIndexesInFile = all.WithZeroRows(zerofill.DefinitionOf(s), l.join.ForZeroRows(), notef), nil
 	l.Schema = all.Schema
 	all.describeRowPosition = func(before, row int64) string { return fmt.Sprintf("row %d, counting the rows of 0", before+row+1) }
 	return nil

@@ -123,8 +123,10 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 func (l *learnRun) submitJob(ctx context.Context, c *connect.Cluster, job *jobs.Submission) (jobs.Status, error) {
 	job.YAML = l.Job.YAML()
 	sub, err := c.Submit(ctx, job)
-	if slices.Contains(sub.Notes, zerofill.IncompleteNote) {
-		l.notes = append(l.notes, zerofill.IncompleteNote)
+	for _, note := range sub.Notes {
+		if note == zerofill.IncompleteNote || zerofill.IsStrayNote(note) {
+			l.notes = append(l.notes, note)
+		}
 	}
 	if l.Job.Delay.Given || !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "delay") {
 		return sub.Status, err

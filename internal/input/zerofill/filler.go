@@ -42,6 +42,12 @@ type Progress struct {
 	TooLate    int64 `json:"too_late,omitempty"`
 	Reach      int64 `json:"reach,omitempty"`
 	Incomplete bool  `json:"incomplete,omitempty"`
+	// The following fields are used only with edition.StrayDates. Steps counts the steps with labels up to Newest, and Gaps holds the two
+	// longest distances between them. LeftOut counts the rows with stray dates that belong to no series, and Waiting those that are held.
+	Steps   int64    `json:"steps,omitempty"`
+	Gaps    [2]int64 `json:"gaps,omitzero"`
+	LeftOut Strays   `json:"left_out,omitzero"`
+	Waiting Strays   `json:"waiting,omitzero"`
 }
 
 // Start returns the Progress before the first row.
@@ -76,12 +82,13 @@ type Filler struct {
 	silence int64 // number of steps without a label other than 0 after which a series ends
 	slack   int64 // time.max_out_of_order in steps
 
-	in     rowReader
-	out    rowWriter
-	held   map[int64][]row // rows of the steps that are not closed
-	series map[uint64]*seriesState
-	order  []*seriesState // all series; sorted by id unless added is true
-	added  bool
+	in       rowReader
+	out      rowWriter
+	held     map[int64][]row // rows of the steps that are not closed
+	labelled map[int64]int64 // number of held rows with a label, for the steps that have any
+	series   map[uint64]*seriesState
+	order    []*seriesState // all series; sorted by id unless added is true
+	added    bool
 
 	kept int64                        // number of closed steps whose sums are kept
 	sums map[int64]map[uint64]float64 // their sums other than 0, by step and series
@@ -118,7 +125,7 @@ func New(d Definition, write func(arrow.RecordBatch) error) (*Filler, error) {
 		return nil, tidemill.Invalid("series.missing needs the step of the series", "add series.step")
 	}
 	f := &Filler{
-		Progress: Start(), def: d, zone: clock, held: map[int64][]row{}, series: map[uint64]*seriesState{},
+		Progress: Start(), def: d, zone: clock, held: map[int64][]row{}, labelled: map[int64]int64{}, series: map[uint64]*seriesState{},
 		silence: max(silentSteps, silentDays*series.DayMillis/step), slack: (d.Time.MaxOutOfOrder.Milliseconds() + step - 1) / step,
 		kept: max(keptSteps, keptDays*series.DayMillis/step), sums: map[int64]map[uint64]float64{},
 	}
@@ -135,8 +142,12 @@ func (f *Filler) Release() { f.out.release() }
 func (f *Filler) Add(batch arrow.RecordBatch, now int64) error {
 	tomorrow := f.stepAt(now + series.DayMillis)
 	return f.each(batch, func(r row) {
-		if r.step == noStep || f.isTooFarAhead(r.step, tomorrow) {
+		if r.step == noStep {
 			f.pass(r)
+			return
+		}
+		if f.isTooFarAhead(r.step, tomorrow) {
+			f.passFarFuture(r)
 			return
 		}
 		f.Rows++
@@ -145,7 +156,7 @@ func (f *Filler) Add(batch arrow.RecordBatch, now int64) error {
 		}
 		switch {
 		case r.step > f.Closed:
-			f.held[r.step] = append(f.held[r.step], r)
+			f.hold(r)
 		case f.def.Sum:
 			f.Late++
 			f.addLateLine(r)
@@ -154,7 +165,8 @@ func (f *Filler) Add(batch arrow.RecordBatch, now int64) error {
 			f.writeRow(r)
 		}
 		if !math.IsNaN(r.label) { // rows to forecast say nothing about the steps before them
-			f.Newest, f.Previous = max(f.Newest, min(r.step, f.Previous)), r.step
+			f.advance(min(r.step, f.Previous))
+			f.Previous = r.step
 			f.closeThrough(f.Newest - 1 - f.slack)
 		}
 	})
@@ -202,6 +214,9 @@ func (f *Filler) lastFinishedStep(now int64) int64 {
 // lastStep returns the newest step with a label. It ignores a lone row whose time is far after those around it.
 func (f *Filler) lastStep() int64 {
 	known := max(f.Newest, f.Previous)
+	if f.Rows >= judgedRows && f.isStray(f.Previous) {
+		known = max(f.Newest, f.Closed)
+	}
 	last := known
 	for step, held := range f.held {
 		if step > last && step <= known+1+f.slack && slices.ContainsFunc(held, hasLabel) {
@@ -234,6 +249,7 @@ func (f *Filler) End(now int64) error {
 		}
 	}
 	clear(f.held)
+	clear(f.labelled)
 	return f.flush()
 }
 
@@ -264,6 +280,7 @@ func (f *Filler) closeThrough(last int64) {
 func (f *Filler) closeStep(step int64) {
 	held := f.held[step]
 	delete(f.held, step)
+	delete(f.labelled, step)
 	if f.def.Sum {
 		f.recordReach(held)
 		held = sumLines(held)

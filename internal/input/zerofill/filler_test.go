@@ -189,7 +189,7 @@ func TestZerosOfTable(t *testing.T) {
 	history := func(visit func(arrow.RecordBatch) error) error {
 		return visit(table(t, arrow.FixedWidthTypes.Date32, "2024-01-01,a,1,5 2024-01-01,b,1,6 2024-01-02,a,0,5 2024-01-11,d,1,9"))
 	}
-	zeros, err := ZerosOfTable(daily, Tables{}, []arrow.RecordBatch{table(t, text, "2024-01-12,a,1,4"), table(t, text, "2024-01-10,c,1,7")}, history, today)
+	zeros, _, err := ZerosOfTable(daily, Tables{}, []arrow.RecordBatch{table(t, text, "2024-01-12,a,1,4"), table(t, text, "2024-01-10,c,1,7")}, history, today)
 	must(t, err)
 	var out output
 	for _, batch := range zeros {

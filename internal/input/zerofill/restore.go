@@ -23,7 +23,7 @@ func (f *Filler) RestoreHeld(input arrow.RecordBatch, now int64) error {
 	tomorrow := f.stepAt(now + series.DayMillis)
 	return f.each(input, func(r row) {
 		if r.step > f.Closed && !f.isTooFarAhead(r.step, tomorrow) {
-			f.held[r.step] = append(f.held[r.step], r)
+			f.hold(r)
 		}
 	})
 }

@@ -62,6 +62,7 @@ func (f *Filler) keepsSumsOf(step int64) bool { return step > f.Closed-f.kept }
 // writes these corrections by itself whenever it completes a time step.
 func (f *Filler) WriteLateLines() error {
 	f.correctSums()
+	f.countWaitingStrays()
 	return f.flush()
 }
 

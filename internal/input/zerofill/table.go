@@ -10,18 +10,19 @@ import (
 )
 
 // ZerosOfTable returns the rows of 0 that a table lacks, in time order. The table's rows may have any order. The caller
-// releases the result, also after an error. now is as for Filler.Add. With series.sum, the result is the whole output.
+// releases the result, also after an error. now is as for Filler.Add. With series.sum, the result is the whole output. strayNote is
+// as from Progress.StrayNote.
 //
 // history, unless it is nil, passes on the rows of the job's topic. The series that it has before the table's first label get
 // rows of 0 from that step on.
-func ZerosOfTable(d Definition, tables Tables, table []arrow.RecordBatch, history func(visit func(arrow.RecordBatch) error) error, now int64) (zeros []arrow.RecordBatch, err error) {
+func ZerosOfTable(d Definition, tables Tables, table []arrow.RecordBatch, history func(visit func(arrow.RecordBatch) error) error, now int64) (zeros []arrow.RecordBatch, strayNote string, err error) {
 	f, err := New(d, func(batch arrow.RecordBatch) error {
 		batch.Retain()
 		zeros = append(zeros, batch)
 		return nil
 	})
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	defer f.Release()
 	f.OnlyZeros, f.Tables = !d.Sum, tables
@@ -29,18 +30,18 @@ func ZerosOfTable(d Definition, tables Tables, table []arrow.RecordBatch, histor
 	for k, batch := range table {
 		read, err := f.in.read(batch, k)
 		if err != nil {
-			return nil, err
+			return nil, "", err
 		}
 		all = append(all, slices.DeleteFunc(read, func(r row) bool { return r.step == noStep })...)
 	}
 	slices.SortStableFunc(all, func(a, b row) int { return cmp.Compare(a.step, b.step) })
 	first := slices.IndexFunc(all, hasLabel)
 	if first < 0 {
-		return nil, nil
+		return nil, "", nil
 	}
 	if history != nil {
 		if err := f.continueHistory(history, all[first], d.Schema(table[0].Schema())); err != nil {
-			return nil, err
+			return nil, "", err
 		}
 	}
 	for part := range slices.Chunk(all, batchRows) {
@@ -50,16 +51,16 @@ func ZerosOfTable(d Definition, tables Tables, table []arrow.RecordBatch, histor
 		}
 		batch, err := rows.GatherFromBatches(table, refs, nil)
 		if err != nil {
-			return zeros, err
+			return zeros, "", err
 		}
 		err = f.Add(batch, now)
 		batch.Release()
 		if err != nil {
-			return zeros, err
+			return zeros, "", err
 		}
 	}
 	err = f.End(now)
-	return zeros, err
+	return zeros, f.StrayNote(), err
 }
 
 // continueHistory learns the series that precede a table with the given first row and schema. The steps between the two stay unknown.

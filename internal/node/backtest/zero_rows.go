@@ -33,7 +33,7 @@ func (r *backtestRun) addZeroRows(ctx context.Context, entries []preparedContend
 		return false, tidemill.Invalid("%s has series.missing, which does not work with a label join", "backtest it on rows that have their labels", owner)
 	}
 	sparse := r.history
-	src := sparse.Set(sparse.source.Name).WithZeroRows(def, r.cfg.Tables)
+	src := sparse.Set(sparse.source.Name).WithZeroRows(def, r.cfg.Tables, r.note)
 	clock := sparse.clock
 	clock.Time, clock.Columns = def.Time, def.Columns
 	filled, err := readPastRows(ctx, src, clock, timeNeeded, func(rows int64) { r.cfg.Progress(rows, 0) })

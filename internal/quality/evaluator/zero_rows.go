@@ -32,7 +32,10 @@ func (r *Replay) appendZeroRows(ctx context.Context, t rowset.Set, own *OpenedTo
 		history = func(visit func(arrow.RecordBatch) error) error { return r.Table(own).Scan(ctx, visit) }
 	}
 	def := zerofill.DefinitionOf(r.Spec)
-	zeros, err := zerofill.ZerosOfTable(def, r.Tables, batches, history, time.Now().UnixMilli())
+	zeros, strayNote, err := zerofill.ZerosOfTable(def, r.Tables, batches, history, time.Now().UnixMilli())
+	if strayNote != "" {
+		r.AddNote("%s", strayNote)
+	}
 	var added int64
 	for _, batch := range zeros {
 		added += batch.NumRows()

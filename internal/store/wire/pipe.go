@@ -164,9 +164,10 @@ type PipeOrder struct {
 
 // ZeroRowsStatus describes a pipe that adds the rows of 0 for series.missing.
 type ZeroRowsStatus struct {
-	Created  bool  // whether the submit that returns this status has created the pipe and its topic
-	Ready    bool  // whether the pipe has read the rows that its source held at the last submit
-	Disorder error // set if too many rows were not in time order
+	Created   bool   // whether the submit that returns this status has created the pipe and its topic
+	Ready     bool   // whether the pipe has read the rows that its source held at the last submit
+	Disorder  error  // set if too many rows were not in time order
+	StrayNote string // names the dates that are far from all others; "" if there are none
 	// With series.sum, Incomplete is true if the last submit left the newest step open, because its lines ended early. LateLines counts
 	// the lines that have changed a sum after it was written.
 	Incomplete bool
