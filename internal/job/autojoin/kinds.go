@@ -281,6 +281,7 @@ func (k *rowsByJoinKey) withTime(column string) []candidateJoin {
 		return nil
 	case tied.share() > 0.2:
 		return []candidateJoin{details}
+	case changeName(column) && details.clause.Time != column: // each row is a record of its own, not a change of its key
 	case !k.jobFillsGapsWithZeros && k.resultsFromEvents(column, cmp.Or(step, instant), adjacent.share() >= most):
 		details.rejectedLeakyJoin = &history.clause
 		if periodic && !recordsChanges {
