@@ -123,6 +123,11 @@ const (
 	historyOverhead = 128 // a history, and its slot in a map
 )
 
+// AggregateBytes estimates Stats.Bytes for the table of an aggregate. Each row holds a time and a value.
+func AggregateBytes(rows, keys int) int64 {
+	return int64(rows)*(16+rowOverhead) + int64(keys)*(keyOverhead+historyOverhead)
+}
+
 // ErrTypeChanged means that a kept column has a wider type now. The table must be read again.
 var ErrTypeChanged = errors.New("the type of a column has changed")
 

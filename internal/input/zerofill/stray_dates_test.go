@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // salesOn returns two lines of each of two items for every day in a range, which counts from the start of 2022.
@@ -62,7 +63,7 @@ func TestLongGapsAreFilled(t *testing.T) {
 		"too few rows to compare": salesOn(0, 3, 1) + salesOn(90, 91, 1),
 	} {
 		got, note := sumsOf(t, tidemill.RulesNow, lines)
-		want, _ := sumsOf(t, tidemill.RulesNow-1, lines)
+		want, _ := sumsOf(t, edition.StrayDates.Since()-1, lines)
 		if !slices.Equal(got, want) || note != "" {
 			t.Errorf("%s: %d rows, want %d; the note is %q", name, len(got), len(want), note)
 		}

@@ -70,7 +70,7 @@ func (c *Chooser) candidatesOf(ctx context.Context, t *tableSample) (all []candi
 				r.clause.Back += k.horizon
 			}
 			if r.tableKind == Details {
-				r.aggregateWindows = k.windows(&r.clause)
+				r.aggregateWindows, r.keyCount = k.windows(&r.clause), len(k.tableRowsByKey)
 			}
 			if len(key.tableColumns) > 0 || r.clause.End.Column != "" {
 				all = append(all, r)
@@ -136,16 +136,24 @@ func (c *Chooser) hashTableAndEvents(ctx context.Context, t *tableSample, link *
 	if link.Time != "" && !slices.Contains(t.timeColumns, link.Time) {
 		t.timeColumns = append(t.timeColumns, link.Time)
 	}
-	need := int64(min(t.rowCount, maxHashedRows)+min(c.eventCount, maxHashedRows)) * hashedRowBytes
-	if free, enough := ram.HasEnoughFree(need, ram.AvailableForHeap); !enough {
-		return nil, nil, fmt.Errorf("table %s does not fit: finding its join takes %d MiB, and %d MiB are free (give the process more memory, or join fewer rows): %w",
-			link.Topic, need>>20, free>>20, tables.ErrTooLarge)
+	if err := t.checkFits(int64(min(t.rowCount, maxHashedRows)+min(c.eventCount, maxHashedRows)) * hashedRowBytes); err != nil {
+		return nil, nil, err
 	}
 	if table, err = readHashedRows(ctx, t.Rows, columns.tableColumns, t.timeColumns, clock); err != nil {
 		return nil, nil, err
 	}
 	events, err = readHashedRows(ctx, c.joinedEvents, columns.eventColumns, []string{link.At}, clock)
 	return table, events, err
+}
+
+// checkFits fails with tables.ErrTooLarge unless the given bytes are free for the table.
+func (t *tableSample) checkFits(need int64) error {
+	free, enough := ram.HasEnoughFree(need, ram.AvailableForHeap)
+	if enough {
+		return nil
+	}
+	return fmt.Errorf("table %s does not fit: its %d rows need at least %d MiB, and %d MiB are free (give the process more memory, or join fewer rows): %w",
+		t.StatedJoin.Topic, t.rowCount, need>>20, free>>20, tables.ErrTooLarge)
 }
 
 // horizon returns the forecast horizon: the time between the request for a prediction and the event that is predicted. It is 0 unless

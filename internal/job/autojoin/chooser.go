@@ -264,6 +264,10 @@ func (c *Chooser) apply(ctx context.Context, t *tableSample, r candidateJoin, ch
 // addAggregates adds aggregates over a table with many rows per key to a choice. It selects them by training on a sample if that is
 // possible, and otherwise uses defaults.
 func (c *Chooser) addAggregates(ctx context.Context, t *tableSample, r candidateJoin, choice *Choice) error {
+	// At least two copies are held at once: those of two aggregates, or that of the pipe too.
+	if err := t.checkFits(2 * lookup.AggregateBytes(t.rowCount, r.keyCount)); err != nil {
+		return err
+	}
 	values := valuesOf(t, &r)
 	usual := usualAggregates(&r, values)
 	if c.scoresOnSample != nil {

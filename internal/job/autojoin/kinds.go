@@ -35,6 +35,7 @@ type candidateJoin struct {
 	// prediction request could not know them, so the model must not use them. The field is set only for joins that compare no times.
 	timeColumnsAfterEvent []string
 	aggregateWindows      []time.Duration // the lengths of the time windows to try, if the table's rows are aggregated
+	keyCount              int             // the number of the table's keys, if its rows are aggregated
 	laterTimes            []*laterTime    // the times at which the rows get further values
 	// rejectedLeakyJoin is a join that was rejected because it would leak the label, or nil if there is none. It would match an event
 	// with the row of the same time or period, such as the same day, and that row seems to be an outcome of the event. It is kept only

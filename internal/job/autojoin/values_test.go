@@ -30,8 +30,14 @@ func TestValuesOfSingleRows(t *testing.T) {
 	}{
 		"an end date includes its day": {tiers(startDay, func(v int) string { return dayText(10*v + 9) }), aroundEnds, "6 7 7 - -", History},
 		"an end that begins the next":  {tiers(startDay, func(v int) string { return dayText(10*v + 10) }), aroundEnds, "6 7 7 - -", History},
+		"an open end": {
+			tiers(startDay, func(v int) string { return []string{dayText(9), ""}[v] }), aroundEnds, "6 7 7 7 -", History,
+		},
 		"an end in the last second": {
 			tiers(startHour, func(v int) string { return hourOf(240*v + 240).Add(-time.Second).Format(time.RFC3339) }), aroundEnds, "6 7 7 - -", History,
+		},
+		"an open end after a gap": {
+			tiers(startDay, func(v int) string { return []string{dayText(4), ""}[v] }), "2025-01-05T12:00:00Z,3 2025-01-06T00:00:00Z,3 2026-01-01T00:00:00Z,3", "6 - 7", Calendar,
 		},
 		"changes": {
 			csvOf("customer,changed,x", 60, func(i int) []any { return []any{i / 2, hourText(i % 2 * (237 + i/2)), 1 + i%2} }), aroundEnds, "1 2 2 2 -", History,
@@ -132,6 +138,15 @@ func TestCompositeKey(t *testing.T) {
 	j.wantValues(t, j.choose(t).Lookups, "0,7 2,7 3,7", map[string]string{"t.x": "7 47 -"})
 }
 
+// Without a label, no trial can choose between two keys.
+func TestTwoKeysAreRefused(t *testing.T) {
+	rows := csvOf("customer,card", 50, func(i int) []any { return []any{i, 100 + i} })
+	chooser, table := joinCase{events: rows, table: rows}.open(t)
+	if _, err := chooser.Join(t.Context(), table); err == nil || !strings.Contains(err.Error(), "by customer, or by card") {
+		t.Errorf("the error is %v", err)
+	}
+}
+
 // A day's total is caused by that day's events, so it counts only on later days.
 func TestResultsCountAfterTheirPeriod(t *testing.T) {
 	totals := map[[2]int]int{}
@@ -158,7 +173,7 @@ func TestTrialChoosesTheAggregate(t *testing.T) {
 	}
 	choice := j.choose(t)
 	names := lookup.ValueColumns(choice.Lookups)
-	if choice.FailsToLowerLoss || names[0] != "t.max_amount" {
+	if choice.FailsToLowerLoss || names[0] != "t.max_amount" || len(names) > 2 {
 		t.Errorf("the aggregates are %v; %v", names, choice.UserNotes)
 	}
 	if !slices.ContainsFunc(choice.UserNotes, func(note string) bool {

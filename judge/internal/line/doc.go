@@ -7,6 +7,7 @@
 //	recent_rows.go           keeps the newest rows, and compares a version with its predecessor on them
 //	backlog_scoring.go       scores a backlog by the versions that the job makes within it
 //	score_at_label_delay.go  scores rows at the label delay
+//	corrected_joins.go       finds out whether the job has corrected a join of the anchor
 //	ageing.go                finds out whether a model loses its lead within its table
 //	series_errors.go         measures each series of a forecast on those rows
 //	task_metrics.go          measures the served answers by the metrics of the job's task, and a graph's further outputs
