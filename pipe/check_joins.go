@@ -168,6 +168,9 @@ func (s *submission) surveyJoins(ctx context.Context) error {
 	marked := slices.Clone(s.rec.Reads.Lookups) // the readers of the tables share the record's list
 	for i := range s.stmt.Joins {
 		notes, err := survey.Findings(i)
+		if note := survey.LaterTimesNote(i); note != "" {
+			notes = append(notes, note)
+		}
 		if in := (*tidemill.InputError)(nil); errors.As(err, &in) && s.rec.Reads.End != nil && !s.continues {
 			return s.stmt.ErrorAtJoin(i, in.What, in.Remedy)
 		} else if in != nil {

@@ -131,6 +131,18 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 	return notes, nil
 }
 
+// LaterTimesNote warns that aggregate i of a statement may read values that its rows get at another time. It returns "" if the
+// aggregate reads no value, or the table has no other time.
+func (s *Survey) LaterTimesNote(i int) string {
+	l := &s.joiner.lookups[i]
+	others := slices.DeleteFunc(slices.Clone(s.tables[i].timeColumns), func(name string) bool { return name == l.Time || slices.Contains(l.Keys, name) })
+	if l.Aggregate == nil || l.Time == "" || l.Aggregate.Value+l.Aggregate.Where == "" || len(others) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("rows of topic %s count from %s with all their values; if a value is filled in later, at %s, compare that time with the event's instead",
+		l.Topic, l.Time, strings.Join(others, " or "))
+}
+
 // timeWithoutZone describes the two times that look-up i compares, if only one has a zone and the job names none. Otherwise it returns "".
 func (s *Survey) timeWithoutZone(i int) (lacking, other string) {
 	l := &s.joiner.lookups[i]

@@ -30,3 +30,13 @@ func TestNoteOnTimesWithoutAZone(t *testing.T) {
 		}
 	}
 }
+
+func TestNoteOnLaterTimes(t *testing.T) {
+	for value, want := range map[string]bool{"refund": true, "": false} {
+		l := tidemill.Lookup{Topic: "t", Time: "at", At: "ts", Aggregate: &tidemill.LookupAggregate{Function: "count", Value: value}}
+		table := must(NewTable(DefinitionOf(&l), schemaOf("at", millis, "refunded_at", millis)))
+		if note := NewSurvey([]tidemill.Lookup{l}, []*Table{table}, eventSchema).LaterTimesNote(0); strings.Contains(note, "at refunded_at") != want {
+			t.Errorf("value %q: the note is %q", value, note)
+		}
+	}
+}

@@ -55,6 +55,9 @@ func (p *Progress) StrayNote() string {
 	return note
 }
 
+// ownTime returns the local time that a row has in the input.
+func (r row) ownTime() int64 { return r.local + r.since }
+
 // hold keeps a row until its step is closed.
 func (f *Filler) hold(r row) {
 	f.held[r.step] = append(f.held[r.step], r)
@@ -97,7 +100,8 @@ func (f *Filler) advance(step int64) {
 		if next <= f.Newest || next > step || !edition.StrayDates.In(f.def.Rules) {
 			continue
 		}
-		if gap := next - f.Newest; f.Steps > 0 {
+		if f.Steps > 0 {
+			gap := next - f.Newest
 			f.Gaps = [2]int64{max(f.Gaps[0], gap), max(f.Gaps[1], min(f.Gaps[0], gap))}
 		}
 		f.Newest = next
@@ -121,7 +125,7 @@ func (f *Filler) dropLeadingStrays(through int64) {
 				delete(f.labelled, step)
 			}
 		}
-		f.LeftOut.Time = f.held[steps[0]][0].local
+		f.LeftOut.Time = f.held[steps[0]][0].ownTime()
 		maps.DeleteFunc(f.held, func(step int64, _ []row) bool { return step < steps[i] })
 		f.Closed = steps[i] - 1
 		for _, s := range f.order { // these come from the history of a table
@@ -135,7 +139,7 @@ func (f *Filler) dropLeadingStrays(through int64) {
 func (f *Filler) passFarFuture(r row) {
 	isCounted := edition.StrayDates.In(f.def.Rules) && hasLabel(r)
 	if isCounted {
-		f.LeftOut = Strays{f.LeftOut.Rows + 1, r.local}
+		f.LeftOut = Strays{f.LeftOut.Rows + 1, r.ownTime()}
 	}
 	if !isCounted || !f.def.Sum {
 		f.pass(r)
@@ -147,7 +151,7 @@ func (f *Filler) countWaitingStrays() {
 	f.Waiting = Strays{}
 	for _, step := range slices.Sorted(maps.Keys(f.labelled)) {
 		if f.Rows >= judgedRows && f.isStray(step) {
-			f.Waiting = Strays{f.Waiting.Rows + f.labelled[step], f.held[step][0].local}
+			f.Waiting = Strays{f.Waiting.Rows + f.labelled[step], f.held[step][0].ownTime()}
 		}
 	}
 }

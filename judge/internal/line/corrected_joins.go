@@ -6,6 +6,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/used"
+	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
@@ -13,31 +14,39 @@ import (
 // must first have trained as many rows as the anchor, so that a model is not withdrawn before its successor has had a chance.
 func (p *Driver) correctedColumnOfAnchor(v *tidemill.Version) string {
 	s, job := p.models.Scorer(p.line.Anchor().Version), &p.rows.Spec
-	if s == nil || p.rows.Schema == nil || !edition.CorrectedJoins.In(job.Rules) {
+	if s == nil || !edition.CorrectedJoins.In(job.Rules) {
 		return ""
 	}
 	anchor := s.Model().Version()
 	if anchor.Outside() || anchor.Lineage == v.Lineage || (job.Train.End == nil && v.Examples < anchor.Examples) {
 		return ""
 	}
-	return correctedColumn(s.Model().Spec(), job, p.rows.Schema.HasField)
+	return correctedColumn(s.Model().Spec(), job)
 }
 
-// correctedColumn returns a joined column that an earlier job reads, and that a job with the same label ignores, lacks, or joins by other
+// correctedColumn returns a joined column that an earlier job reads, and that a job with the same label leaves out, or joins by other
 // times. It returns "" if there is none. The losses cannot decide between such jobs, because a column with values from the future wins.
-func correctedColumn(earlier, job *tidemill.Spec, hasColumn func(string) bool) string {
+func correctedColumn(earlier, job *tidemill.Spec) string {
 	if earlier.Label.Column != job.Label.Column {
 		return ""
 	}
+	read := used.Columns(job)
 	for _, name := range used.Columns(earlier) {
 		was, is := lookup.Giving(earlier.Stream.Lookups, name), lookup.Giving(job.Stream.Lookups, name)
 		switch {
 		case was == nil:
-		case slices.Contains(job.Ignore, name), !hasColumn(name):
+		case !slices.Contains(read, name) && !isLeftOutByInference(job, name):
 			return name
 		case is != nil && (was.Time != is.Time || was.At != is.At || was.Back != is.Back || was.End != is.End || was.Zone != is.Zone):
 			return name
 		}
 	}
 	return ""
+}
+
+// isLeftOutByInference reports whether a job omits a column because of its values, and not because the user has said so.
+func isLeftOutByInference(job *tidemill.Spec, name string) bool {
+	return job.Choice != nil && slices.ContainsFunc(job.Choice.Columns, func(u tidemill.ColumnUse) bool {
+		return u.Name == name && !autospec.IsExplicitlyIgnored(u)
+	})
 }
