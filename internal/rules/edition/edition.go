@@ -132,6 +132,11 @@ const (
 	ShortBursts     Capability = 7 // anomalies: bursts of a few seconds are found among busy keys
 	SharedIncidents Capability = 7 // anomalies: the rows of many keys that have one surging value form one incident
 	Tracebacks      Capability = 7 // LOG_TEMPLATE keeps the line that names a long traceback's exception
+
+	LaterTimes     Capability = 7 // an inferred join of a single row leaves out the columns that are filled in at a later time
+	CorrectedJoins Capability = 7 // a job that corrects a join ends the serving of the versions that read the earlier join
+	StrayDates     Capability = 7 // a date far from all others gets no rows of 0 before or after it
+	LinesByValues  Capability = 7 // series.sum is suggested by the label's values, not only by its name
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not
