@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/quality/skew"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/judge/gate"
@@ -50,6 +51,7 @@ type Driver struct {
 	resumed     bool                 // whether the gate continued from a stored state
 	shadowed    bool                 // whether, at its last update, the relay was told to apply live updates to a version that does not serve
 	wantedUntil time.Time            // the judge requests deltas until this time
+	onTrial     int64                // number of new rows that were scored since the newest version last served
 	recent      recentRows
 	hold        rowsAwaitingNextVersion
 	delayed     labelDelayScoring
@@ -200,6 +202,7 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	if err := p.stepGateIgnoringOutcomes(ctx, e); err != nil || e.Elsewhere {
 		return err
 	}
+	p.rows.StartBudget(p.budget().RowsPerVersion)
 	p.delayed.newest, p.delayed.time = e.Version, e.Time
 	// in a backlog, the new version scores all rows after its training data, although they arrived before it was ready
 	p.hold.since = (time.Time{})
@@ -211,6 +214,25 @@ func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	}
 	p.scoreWithNewestVersionFrom(e.Ready)
 	return nil
+}
+
+// trialRows is the number of rows that are all scored, whatever the budget, while the job's versions wait to serve.
+const trialRows = 10_000
+
+// newestServes reports whether the job's newest version answers requests, and not the baseline or the anchor.
+func (p *Driver) newestServes() bool { return p.line.Champion().Version != 0 && !p.line.Frozen() }
+
+// budget returns the scoring budget of the job's newest version. It includes the rows that the gate needs to let it serve.
+func (p *Driver) budget() model.Budget {
+	s := p.models.Scorer(p.line.Newest().Version)
+	if s == nil {
+		return model.Budget{}
+	}
+	b := s.Model().Budget()
+	if b.RowsPerVersion > 0 && !p.newestServes() {
+		b.RowsPerVersion = max(b.RowsPerVersion, trialRows-p.onTrial, p.line.RowsUntilFirstDecision())
+	}
+	return b
 }
 
 // loadCandidateForGate loads and checks a version, and describes it for the gate.
@@ -244,6 +266,9 @@ func (p *Driver) loadCandidateForGate(ctx context.Context, files *snapshot.Versi
 		e.Elsewhere = newest != 0 && newest != v.Number // an import that is the model's first version starts the line, and is not a challenger
 	case p.cfg.Running != "":
 		e.Elsewhere = v.Job != p.cfg.Running
+	}
+	if e.Last && !e.Elsewhere {
+		e.Corrected = p.correctedColumnOfAnchor(v)
 	}
 	e.Examples, e.Pretrained = v.Examples, rows.IsPretrained(v, &files.Spec)
 	if p.cfg.Gate.Delay.Time > 0 && !e.Elsewhere {
