@@ -86,3 +86,12 @@ func TestSteadyBatchesAreNoBacklog(t *testing.T) {
 		}
 	}
 }
+
+func TestBacklogSpacing(t *testing.T) {
+	j := newLiveJob(100_000)
+	j.c.cfg.BacklogSpacing = 1000
+	j.load(100_000)
+	if steps := j.load(40_000); !slices.Equal(steps, []int64{4000, 4000, 8000, 16_000, 6000, 1000, 1000}) {
+		t.Errorf("the steps are %v", steps)
+	}
+}
