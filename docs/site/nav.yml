@@ -2,19 +2,21 @@
 - Start:
     - README.md
     - docs/guide/install.md
-    - docs/guide/first-job.md
     - docs/guide/concepts.md
+    - docs/guide/first-job.md
     - docs/guide/live.md
     - docs/guide/troubleshooting.md
     - CHANGELOG.md
 - Guide:
     - docs/guide/README.md
     - Tasks:
+        - docs/guide/keras.md
+        - docs/guide/pytorch.md
         - docs/guide/forecast.md
         - docs/guide/anomalies.md
         - docs/guide/recommend.md
         - docs/guide/ranking.md
-        - docs/guide/keras.md
+        - docs/guide/joins.md
     - Data:
         - docs/guide/files.md
         - docs/guide/logs.md
@@ -22,7 +24,6 @@
         - docs/guide/kafka.md
         - docs/guide/labels.md
         - docs/guide/windows.md
-        - docs/guide/joins.md
     - Quality and serving:
         - docs/guide/gate.md
         - docs/guide/understand.md
@@ -44,9 +45,12 @@
     - docs/guide/job.md
     - docs/guide/sql.md
     - docs/guide/learn.md
+    - docs/guide/keras-reference.md
+    - docs/guide/forecast-reference.md
     - docs/guide/anomalies-reference.md
     - docs/guide/recommend-reference.md
     - docs/guide/ranking-reference.md
+    - docs/guide/joins-reference.md
     - docs/guide/evaluation-reference.md
     - reference/http/
     - Python: reference/python/
