@@ -76,6 +76,8 @@ var surroundings = map[string]string{
 
 	"schema:":                            inJSONKafka + "\n      - {name: fraud, type: int64}\n      - {name: ts, type: timestamp}",
 	"updates: skip":                      inJSONKafka,
+	"compacted: true":                    inJSONKafka,
+	"from: 2026-01-31T12:00:00Z":         "stream: {topic: " + changesTopic + ", %s, kafka: {brokers: [], format: json}}",
 	"deletes: keep":                      inJSONKafka,
 	"tls: {}":                            inJSONKafka,
 	"registry: http://HOST:8081":         inAvroKafka,
