@@ -197,6 +197,21 @@ def test_a_loss_is_recognized(name: str, tmp_path: pathlib.Path) -> None:
     assert not worker.manifest.get("compares_rows")
 
 
+def test_a_penalty_and_class_weights_keep_the_formula(tmp_path: pathlib.Path) -> None:
+    model = nn.Sequential(nn.utils.parametrizations.weight_norm(nn.Linear(3, 4)), nn.Linear(4, 1), nn.Flatten(0))
+    x, labels = torch.randn(11, 3), torch.arange(11.0) % 2
+
+    def penalized(out: Any, label: Any) -> Any:
+        return LOGITS(out, label) + 0.1 * model[1].weight.square().sum()
+
+    worker = Worker(model, tmp_path, {"x": x}, loss=penalized, forward=lambda model, batch: model(batch["x"]))
+    assert worker.manifest["prediction"] | {"tensor": ""} == {"tensor": "", "kind": "probability", "width": 1}
+    worker.assert_gradients({"x": x, "label": labels}, penalized(model(x), labels))
+    worker = Worker(model, tmp_path, {"input": x}, class_weight={1: 4})
+    assert worker.manifest["prediction"]["objective"] == logistic(class_weights=[1, 4])
+    worker.assert_gradients({"input": x, "label": labels}, F.binary_cross_entropy_with_logits(model(x), labels, 1 + 3 * labels))
+
+
 def test_a_loss_may_compare_rows(tmp_path: pathlib.Path) -> None:
     def pairwise(out: Any, label: Any) -> Any:
         return (F.softplus(out[None] - out[:, None]) * (label[:, None] > label[None])).mean()

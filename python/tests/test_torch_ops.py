@@ -97,6 +97,7 @@ CASES: dict[str, Callable[[Any], Any]] = {
     "splits": lambda x: torch.cat([*x.split(3, 1)[::-1], *x.split([1, 3], 1), torch.stack(x.unbind(1)[1:], 1)], 1),
     "unsafe splits": lambda x: x.unsafe_split(2, 1)[1] + x.unsafe_split_with_sizes([2, 2], 1)[0],
     "pad": lambda x: F.pad(x, (2, -1, 0, 1), value=3),
+    "other paddings": lambda x: sum(F.pad(x, (2, 1), mode) for mode in ("reflect", "replicate", "circular")),
     "unfold": lambda x: x.unfold(1, 2, 1),
     "diagonal": lambda x: x.diagonal(1, 1, 2)[:, :3] + x.diagonal(-1, 1, 2),
     "arange": lambda x: x * torch.arange(1, 13, 2) + x[torch.arange(len(x)), 1:2],
@@ -107,7 +108,9 @@ CASES: dict[str, Callable[[Any], Any]] = {
     "gather": lambda x: x.gather(2, whole(x)[:, :3, :2] % 6),
     "scatter": lambda x: x.scatter(2, whole(x)[..., :1] % 6, 2.0) + x.scatter_add(1, whole(x) % 4, x),
     "classes": lambda x: x[..., None] * F.one_hot(torch.bucketize(x.detach(), torch.tensor([0.3, 0.6])), 3),
-    "unsafe put": lambda x: aten._unsafe_index_put(x, [None, AT], x[:, :3], True),
+    "unsafe put": lambda x: (
+        aten._unsafe_index_put(x, [None, AT], x[:, :3], True) + aten._index_put_impl(x, [None, AT[:2]], x[:, :2])
+    ),
     "writes": written,
     "assignments": assigned,
     "new tensors": created,

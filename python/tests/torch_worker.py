@@ -24,6 +24,8 @@ from tidemill.torch import export
 
 __all__ = ["LOGITS", "Worker", "module", "nn", "torch"]
 
+torch.set_num_threads(1)  # its threads spin while they wait, which is slow on a busy machine
+
 LOGITS = nn.BCEWithLogitsLoss()
 
 

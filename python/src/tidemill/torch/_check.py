@@ -44,7 +44,7 @@ def without_fast_path() -> Iterator[None]:
 
 
 def predictions(made: Reading, batch: Batch) -> list[Any]:
-    with torch.no_grad():
+    with failing("the model fails in inference", "let it take any number of rows"):
         return [array(output.activation(x)) for output, x in made.values(batch, training=False).items()]
 
 
@@ -59,8 +59,11 @@ def check_example(made: Reading) -> None:
         raise refuse("the model's output is not finite for any of the example rows", "give rows that the model can predict")
     if not good.all():
         warn(made, f"The model's output is not finite for {(~good).sum()} of the example rows, which were not compared.")
-    if difference(np.hstack(predictions(made, twice))[:n][good], whole[good], 0.01) > TOLERANCE:
-        made.notes.append("PyTorch's fast path for transformers gives other predictions. The job computes them as in training.")
+    if any(isinstance(module, torch.nn.MultiheadAttention) for module in made.model.modules()):
+        with torch.no_grad():
+            fast = np.hstack(predictions(made, twice))[:n]
+        if difference(fast[good], whole[good], 0.01) > TOLERANCE:
+            made.notes.append("PyTorch's fast path for transformers gives other predictions than the job, which does not use it.")
     for column in made.example.columns:
         column.rows = column.rows[torch.tensor(good)]
 
@@ -192,7 +195,7 @@ class Checker:
         example = self.made.example
         try:
             predictions(self.made, example.random_rows(rows, shortest=0))
-        except (RuntimeError, IndexError):
+        except InvalidError:
             return False
         if self.compare("empty lists", lambda: example.random_rows(rows, shortest=0)):
             return True

@@ -38,7 +38,8 @@ class Merger:
             if (a.op, a.dtype, a.attrs, len(a.inputs)) != (b.op, b.dtype, b.attrs, len(b.inputs)):
                 raise refuse(
                     f"{place}the model's steps depend on the size of the batch",
-                    "compute all rows at once, without a loop over rows or over parts of the batch",
+                    "compute all rows at once, without a loop over rows or over parts of the batch; "
+                    'in a loss, give reduction="none"',
                 )
             if a.op == "Reshape":
                 free_dimension(a, b)

@@ -13,7 +13,7 @@ import torch
 from .._graphfile import Choice, refuse
 from .._graphfile.losses import find_cross_entropy, find_formula, weights_of_classes
 from .._graphfile.outputs import check_names, check_width, choices, judged_output, label_and_kind, several_numbers
-from ._model import Loss, Output, Reading, array
+from ._model import Loss, Output, Reading, array, restoring
 from ._place import failing
 
 RETURN_DICT = "give a function forward= that returns the outputs that the job needs, as a tensor or a dict of tensors"
@@ -97,7 +97,9 @@ def read_loss(made: Reading, output: Output, given: Any, shape: Any, class_weigh
     labels = (torch.arange(ROWS) % max(2, output.width)).float()
     if output.width > 1 and (len(shape) > 1 or is_elementwise(given, values)):
         raise several_numbers(output.name, f"{output.width} values for a row")
-    remedy = "give a function of the output and the label that takes any number of rows; for an output without a loss, give None"
+    remedy = (
+        'give a function of the output and the label that returns a loss for each row, as reduction="none" does, or give None'
+    )
     with failing(f"loss {output.loss_name!r} fails on output {output.name!r}", remedy), torch.no_grad():
         has_rows = call(unreduced, values, labels).shape[:1] == (ROWS,)
         whole = call(given, values, labels).mean()
@@ -129,7 +131,7 @@ def is_elementwise(loss: Any, values: Any) -> bool:
 
 
 def weighted(loss: Loss, weights: Any, values: Any, labels: Any) -> Any:
-    return loss(values, labels) * weights[labels.long()]
+    return loss(values, labels) * weights[labels.long().clamp(0, len(weights) - 1)]
 
 
 def losses_of(output: Output, inverse: Callable[[Any], Any], labels: Any, values: Any) -> Any:
@@ -137,7 +139,7 @@ def losses_of(output: Output, inverse: Callable[[Any], Any], labels: Any, values
     assert output.loss is not None
     try:
         return array(output.loss(inverse(torch.tensor(values).float()), torch.tensor(labels).float())).astype(np.float64)
-    except (RuntimeError, ValueError):
+    except (RuntimeError, ValueError, IndexError):
         return np.full(len(labels), np.nan)
 
 
@@ -145,18 +147,32 @@ def softmax(values: Any) -> Any:
     return values.softmax(1)
 
 
-def choose_prediction(made: Reading, output: Output, loss: Any, sample: Any, label: str | None, prediction: str | None) -> None:
-    """Sets the type of an output's label, the kind of its prediction and the formula of its loss. `sample` has some values."""
+def recognize(output: Output, loss: Any) -> tuple[Any, Any, Any, bool]:
+    """Returns what a loss is: a cross-entropy, one of log-probabilities, another formula, or Poisson's loss of a log-rate."""
     settings = getattr(loss, "keywords", None) or dict(getattr(loss, "__dict__", {}))
     if "beta" in settings:  # SmoothL1Loss is a multiple of Huber's loss
         settings = settings | {"delta": settings["beta"]}
-    from_logits = softmax if output.width > 1 else torch.sigmoid
     plain, of_logarithms = (functools.partial(losses_of, output, inverse) for inverse in (torch.clone, torch.log))
     with np.errstate(all="ignore"):
-        direct = find_cross_entropy(plain, output.width, settings)
-        cross_entropy = direct or find_cross_entropy(of_logarithms, output.width, settings)
-        formula = find_formula(plain, settings) if output.width == 1 and not cross_entropy else None
-        takes_log_rate = output.width == 1 and not formula and find_formula(of_logarithms, {}) == {"loss": "poisson"}
+        return (
+            find_cross_entropy(plain, output.width, settings),
+            find_cross_entropy(of_logarithms, output.width, settings),
+            output.width == 1 and find_formula(plain, settings),
+            output.width == 1 and find_formula(of_logarithms, {}) == {"loss": "poisson"},
+        )
+
+
+def choose_prediction(made: Reading, output: Output, loss: Any, sample: Any, label: str | None, prediction: str | None) -> None:
+    """Sets the type of an output's label, the kind of its prediction and the formula of its loss. `sample` has some values."""
+    from_logits = softmax if output.width > 1 else torch.sigmoid
+    found = recognize(output, loss)
+    if not any(found):
+        with restoring(made.model):  # a penalty on the weights hides the formula, unless they are zero
+            for t in made.weights().values():
+                t.data.zero_()
+            found = recognize(output, loss)
+    direct, of_logarithms, formula, takes_log_rate = found
+    cross_entropy = direct or of_logarithms
     output.label, output.kind = label_and_kind(output.width, bool(cross_entropy), label, prediction)
     output.objective = {"unknown_loss": output.loss_name}
     if cross_entropy and output.kind != "value":
@@ -167,7 +183,7 @@ def choose_prediction(made: Reading, output: Output, loss: Any, sample: Any, lab
         output.activation, output.objective = torch.exp, {"loss": "poisson"}
     elif formula:
         output.objective = {} if formula == {"loss": "squared"} else formula
-    elif output.kind != "value" and not are_probabilities(output, sample, plain):
+    elif output.kind != "value" and not are_probabilities(output, sample):
         output.activation = from_logits
         made.notes.append(f"Output {output.name!r} is taken for logits, and served as their {from_logits.__name__}.")
     elif output.label == "regression" and label is None:
@@ -176,9 +192,12 @@ def choose_prediction(made: Reading, output: Output, loss: Any, sample: Any, lab
         )
 
 
-def are_probabilities(output: Output, sample: Any, losses: Callable[[Any, Any], Any]) -> bool:
+def are_probabilities(output: Output, sample: Any) -> bool:
     """Reports whether an output with a loss that is not known holds probabilities already."""
     if output.width > 1:
         return bool(sample.min() >= 0 and torch.allclose(sample.sum(1), torch.ones(())))
     ends_in_sigmoid = "Sigmoid" in type(sample.grad_fn).__name__
-    return ends_in_sigmoid or not np.isfinite(losses([0.0, 1.0, 0.0, 1.0], [[-3.0], [-3.0], [3.0], [3.0]])).all()
+    return (
+        ends_in_sigmoid
+        or not np.isfinite(losses_of(output, torch.clone, [0.0, 1.0, 0.0, 1.0], [[-3.0], [-3.0], [3.0], [3.0]])).all()
+    )

@@ -18,6 +18,9 @@ __all__ = ["TorchDispatchMode", "tree_leaves", "tree_map_only"]
 OLDEST = (2, 6)
 NEWEST = (2, 16)
 
+WEIGHT_NORM = torch._weight_norm
+"""The function that both forms of weight normalization call."""
+
 
 def check_version() -> None:
     """Refuses a PyTorch that is older than the supported ones, and warns of a newer one."""

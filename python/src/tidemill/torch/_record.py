@@ -108,6 +108,7 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc]
         if writes_argument(func) and without_write(func):
             return self.write_in_place(func, args, kwargs)
         if writes_argument(func):
+            self.refuse_change(kwargs.get("out", args[0]))
             raise refuse_here(f"{name} writes to one of its arguments", "use its result, without the argument out")
         if func.namespace == "aten" and name in LOWER:
             return self.translate(func, name, args, kwargs, func.is_view)
@@ -151,12 +152,14 @@ class Recorder(TorchDispatchMode):  # type: ignore[misc]
             found += at.nonzero(as_tuple=True) if is_fixed_mask else [at]
         return found
 
+    def refuse_change(self, t: Any) -> None:
+        if name := self.state.get(storage(t)):
+            raise refuse_here(f"the forward pass changes {name}", "remove that: only batch normalization may keep state")
+
     def write_in_place(self, func: Any, args: Any, kwargs: Any) -> Any:
-        own = self.state.get(storage(args[0]), "")
-        if own.endswith("num_batches_tracked"):
+        if self.state.get(storage(args[0]), "").endswith("num_batches_tracked"):
             return args[0]
-        if own:
-            raise refuse_here(f"the forward pass changes {own}", "remove that: only batch normalization may keep state")
+        self.refuse_change(args[0])
         with self:
             result = without_write(func)(*args, **kwargs)
         self.value(args[0]).write(cast(self.node(result), args[0].dtype))

@@ -8,13 +8,16 @@ from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
 
+import numpy as np
 import torch
 from torch.nn import functional
 from torch.nn.attention import SDPBackend, sdpa_kernel
 from torch.overrides import TorchFunctionMode
 
 from ._place import refuse_here
-from ._private import original_views
+from ._private import WEIGHT_NORM, original_views
+
+NUMPY_PADDING: dict[str, Any] = {"reflect": "reflect", "replicate": "edge", "circular": "wrap"}
 
 
 @contextlib.contextmanager
@@ -109,6 +112,19 @@ def bilinear(a: Any, b: Any, weight: Any, bias: Any = None) -> Any:
     return functional.linear((a.unsqueeze(-1) * b.unsqueeze(-2)).flatten(-2), weight.flatten(1), bias)
 
 
+def weight_norm(direction: Any, length: Any, dim: int = 0) -> Any:
+    others = [d for d in range(direction.dim()) if d != dim]
+    return direction * (length / direction.square().sum(others, keepdim=True).sqrt())
+
+
+def padded(x: Any, pad: Any, mode: str = "constant", value: Any = None) -> Any:
+    if mode == "constant":
+        return functional.pad(x, pad, value=value)
+    for dim, widths in enumerate(np.reshape(pad, (-1, 2)), 1):
+        x = x.index_select(-dim, torch.tensor(np.pad(np.arange(x.shape[-dim]), widths, NUMPY_PADDING[mode])))
+    return x
+
+
 REWRITES: dict[Any, Callable[..., Any]] = {
     functional.one_hot: one_hot,
     functional.conv1d: functools.partial(convolution, functional.conv1d),
@@ -120,6 +136,8 @@ REWRITES: dict[Any, Callable[..., Any]] = {
     functional.adaptive_max_pool1d: functools.partial(adaptive_pool, True),
     functional.adaptive_avg_pool1d: functools.partial(adaptive_pool, False),
     functional.bilinear: bilinear,
+    functional.pad: padded,
+    WEIGHT_NORM: weight_norm,
     torch.bucketize: bucketize,
 }
 
