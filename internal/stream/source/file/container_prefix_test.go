@@ -173,6 +173,17 @@ func TestContainerLogs(t *testing.T) {
 	}
 }
 
+// An aligned table looks like the output of docker compose. The error's advice reads it.
+func TestTableWithBars(t *testing.T) {
+	const text = "name  | age\nbob   | 31\nalice | 28\n"
+	if _, err := readLog(t, "x.txt", text, Options{}); err == nil || !strings.Contains(err.Error(), "--format csv") {
+		t.Errorf("without a format: %v", err)
+	}
+	if got, err := readLog(t, "x.txt", text, Options{Format: CSV}); err != nil || len(got.rows) != 2 {
+		t.Errorf("as CSV: %q, %v", got.rows, err)
+	}
+}
+
 func TestSplitLineTooLong(t *testing.T) {
 	text := strings.Repeat(podPart+strings.Repeat("a", 60)+"\n", 5) + podOut + "a\n" + podPart + strings.Repeat("b", 300) + "\n" + podOut + "b\n" + podOut + "c\n"
 	got, err := readLog(t, "x.log", text, Options{MaxLine: 250})

@@ -101,7 +101,8 @@ func formatFromContent(name string, text []byte, whole bool, w wrapping, opts *O
 	}
 	err := tidemill.Invalid("the format of %s cannot be inferred from its name or its content", "name one of "+FormatNames+" with --format", name)
 	if w.name {
-		err = tidemill.Invalid("the lines of the containers in %s have no time and no known format", "print the log with --timestamps", name)
+		err = tidemill.Invalid("the lines of the containers in %s have no time and no known format",
+			"print the log with --timestamps; if the file is a table with bars, use --format csv", name)
 	}
 	if lines < enough && !whole {
 		return "", &sampleTooShortError{err}
