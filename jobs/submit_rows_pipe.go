@@ -90,7 +90,7 @@ func (svc *Service) submitWithRowsPipe(ctx context.Context, s *Submission, doc *
 	if rows.Label != "" {
 		with = append(with, "their labels")
 	}
-	note := fmt.Sprintf("pipe %s joins the rows of topic %s with %s and writes them to its own topic, on which the model trains", rows.Name, rows.Topic, strings.Join(with, ", "))
+	note := fmt.Sprintf("pipe %s joins the rows of topic %s with %s, and writes them to its own topic, on which the model trains", rows.Name, rows.Topic, strings.Join(with, " and "))
 	st.Notes = slices.Concat(started.Notes, []string{note}, st.Notes)
 	return st, nil
 }
