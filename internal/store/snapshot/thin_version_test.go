@@ -133,7 +133,7 @@ func TestThinVersionsEqualWholeOnes(t *testing.T) {
 // The same holds if the blobs of snapshots and the layers of versions lie in mapped files.
 func TestMappedVersionsEqualWholeOnes(t *testing.T) {
 	mappedtest.Use(t, mapped.Config{MinBytes: 4 << 10})
-	testrun.LimitPropertyChecks(t, testrun.SlowSize(t, 4, 20))
+	testrun.LimitPropertyChecks(t, testrun.SlowSize(t, 5, 20)) // -short runs a fifth of them
 	checkThinVersionsEqualWholeOnes(t)
 }
 
