@@ -278,11 +278,11 @@ func TestPeersThatCannotBeHad(t *testing.T) {
 	python, binary := fake(t, `echo "ERROR: no matching distribution" >&2; exit 1`)
 	cfg := PeersConfig{Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 1, Batches: []int{512, 2048}, BFloat16: true}
 	results, r, err := Peers(t.Context(), cfg)
-	if !errors.Is(err, tidemill.ErrUnavailable) || r == nil || len(results) != 7+2*5+2+1 {
+	if !errors.Is(err, tidemill.ErrUnavailable) || r == nil || len(results) != 7+2*5+2+1+len(frameworks) {
 		t.Fatalf("%d results, %v", len(results), err)
 	}
 	for _, x := range results {
-		if x.Workload == historyModel {
+		if x.Workload == historyModel || x.Workload == "keras" || x.Workload == "torch" {
 			if !strings.Contains(x.Error, "--ratings") {
 				t.Errorf("%+v", x)
 			}
