@@ -326,6 +326,8 @@ FAULTS = {
     "noise": (price(lambda x, *_: x + torch.randn_like(x)), HERE + "randn_like draws random numbers"),
     "dropout in evaluation": (price(lambda x, *_: F.dropout(x)), HERE + "dropout applies in evaluation"),
     "other rows": (price(lambda x, *_: x - x.mean()), "depends on the other rows of its batch"),
+    "earlier rows": (price(lambda x, *_: x.cumsum(0)), "depends on the other rows of its batch"),
+    "later rows": (price(lambda x, *_: x.flip(0).cumsum(0).flip(0)), "depends on the other rows of its batch"),
     "NumPy": (price(lambda x, *_: torch.from_numpy(np.tanh(x.numpy()))), HERE + "data leave PyTorch"),
     "a loop over rows": (price(lambda x, *_: torch.stack([p * 2 for p in x])), HERE + "the model's steps depend on the size"),
     "a mask": (price(lambda x, *_: x + x[x > 0].sum()), HERE + "the model selects with a mask"),

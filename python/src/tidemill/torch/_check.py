@@ -29,6 +29,9 @@ LARGE_BATCH_VALUES = 400_000_000
 ATTEMPTS = 3
 """Rounding can put a unit on the other side of a ReLU, but hardly in so many batches."""
 
+ROWS_ALONE = 16
+"""The number of rows that are also predicted singly. One row may happen to agree, as the first does in a running sum."""
+
 REMEDY = "compute each row from its own inputs, in the same way for any number of rows and on each call"
 
 
@@ -183,12 +186,17 @@ class Checker:
     def check_rows_alone(self, batch: Batch) -> None:
         """Refuses a graph whose prediction for a row depends on the other rows."""
         whole = Trial(self.made, self.graph, batch).by_graph(self.session)
-        with failing("the graph fails for one row", REMEDY):
-            alone = Trial(self.made, self.graph, {column: x[:1] for column, x in batch.items()}).by_graph(self.session)
-        for name in (f"output {output.name!r}" for output in self.made.outputs):
-            together = whole.forward[name]
-            if difference(alone.forward[name], together[:1], max(0.01, float(np.abs(together).max()))) > TOLERANCE:
-                raise refuse(f"a row's value of {name} depends on the other rows of its batch", "compute it from one row alone")
+        for i in range(min(ROWS_ALONE, len(next(iter(batch.values()))))):
+            row = {column: x[i : i + 1] for column, x in batch.items()}
+            with failing("the graph fails for one row", REMEDY):
+                alone = Trial(self.made, self.graph, row).by_graph(self.session)
+            for name in (f"output {output.name!r}" for output in self.made.outputs):
+                together = whole.forward[name]
+                if difference(alone.forward[name], together[i : i + 1], max(0.01, float(np.abs(together).max()))) > TOLERANCE:
+                    raise refuse(
+                        f"a row's value of {name} depends on the other rows of its batch",
+                        "compute it from one row alone; if the rows are the first dimension, attention needs batch_first=True",
+                    )
 
     def takes_empty_lists(self, rows: int) -> bool:
         """Compares lists of all lengths, and reports whether the model can use those without ids."""
