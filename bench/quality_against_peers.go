@@ -77,7 +77,7 @@ func (cfg *QualityConfig) resolveComparisonMethods() ([]comparisonMethod, error)
 	all := []comparisonMethod{{"online", onlinePeers, (*qualityTrial).compareOnlineInOnePass}, {"holdout", holdoutPeers, (*qualityTrial).measureHoldout}, {"stream", streamPeers, (*qualityTrial).compareWithStreamingJob}}
 	for _, name := range cfg.Protocols {
 		if !slices.ContainsFunc(all, func(p comparisonMethod) bool { return p.name == name }) {
-			return nil, tidemill.Invalid("there is no protocol %q", "choose among online, holdout and stream, or name forecast, anomalies or recommend alone", name)
+			return nil, tidemill.Invalid("there is no protocol %q", "choose among online, holdout and stream, or name one of forecast, anomalies, recommend, keras, torch and payments alone", name)
 		}
 	}
 	return slices.DeleteFunc(all, func(p comparisonMethod) bool { return !slices.Contains(cfg.Protocols, p.name) }), nil
