@@ -184,7 +184,7 @@ func (svc *Service) createPlaceholderPipeTopic(ctx context.Context, scratch sour
 	if err != nil {
 		return nil, nil, err
 	}
-	lookups, schema, err := pipe.ResolveJoins(info.Schema, input.Time.Zone, func(name string) (*arrow.Schema, error) {
+	lookups, schema, err := pipe.ResolveJoins(info.Schema, input, func(name string) (*arrow.Schema, error) {
 		table, err := tables.Describe(ctx, svc.cfg.Source, name)
 		return table.Schema, err
 	})

@@ -50,7 +50,7 @@ func (s *submission) joinTables(ctx context.Context) (err error) {
 		return info.Schema, nil
 	}
 	var schema *arrow.Schema
-	if r.Lookups, schema, err = s.stmt.ResolveJoins(s.info.Schema, s.spec.Time.Zone, schemaOf); err != nil {
+	if r.Lookups, schema, err = s.stmt.ResolveJoins(s.info.Schema, s.spec, schemaOf); err != nil {
 		return err
 	}
 	if err := s.addLookupsOfModels(schema, schemaOf); err != nil || len(r.Lookups) == 0 {

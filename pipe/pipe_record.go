@@ -31,7 +31,8 @@ const zeroRowsFormat = 4
 // recordFormatVersion returns the oldest format that can hold a new record for a statement, so that earlier programs can run the pipe if
 // they know its edition.
 func recordFormatVersion(r *Reads) int {
-	if r.Labels != nil && r.Labels.Kafka != nil {
+	hasLocalDates := slices.ContainsFunc(r.Lookups, func(l tidemill.Lookup) bool { return l.LocalDates })
+	if hasLocalDates || (r.Labels != nil && r.Labels.Kafka != nil) {
 		return Format
 	}
 	if r.datesDeletes() || slices.ContainsFunc(r.Lookups, lookup.NeedsTableKinds) {

@@ -107,11 +107,13 @@ func (w *waitingEvents) read(ctx context.Context, p int, rng tidemill.Range) err
 
 // addTimes notes the times as of which a look-up joins a batch, and returns the earliest.
 func (w *waitingEvents) addTimes(b tidemill.Batch, l *tidemill.Lookup) int64 {
-	if !b.Rows.Schema().HasField(l.At) {
+	at := b.Rows.Schema().FieldIndices(l.At)
+	if len(at) == 0 {
 		return math.MaxInt64
 	}
 	clock, _ := zone.New(l.Zone) // submit has checked the zone
-	times := slices.DeleteFunc(feature.NamedColumnToUnixMillis(b.Rows, l.At, clock), func(t int64) bool { return t == feature.NoTime })
+	times := lookup.EventTimes(l, b.Rows.Schema().Field(at[0]), b.Rows.Column(at[0]), clock)
+	times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })
 	if len(times) == 0 {
 		return math.MaxInt64
 	}

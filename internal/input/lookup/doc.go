@@ -11,6 +11,7 @@
 //	row.go         the encoding of a row
 //	find.go        the rule, and aggregates over an interval
 //	validity.go    rows that end
+//	local_dates.go reads dates and times in the zone of a look-up
 //	hindsight.go   finds the columns that are filled in when a row is replaced
 //	prune.go       drops the history that no event needs
 //	joiner.go      adds the looked-up columns to a batch

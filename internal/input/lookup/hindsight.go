@@ -89,8 +89,12 @@ func (t *Table) HindsightColumns() (names []string) {
 	for _, f := range t.fields {
 		a := takeColumn(f.Type, encoded)
 		values := keyTexts(a)
+		var times []int64
+		if isTime(f) || isNumber(f) {
+			times = t.times(f, a)
+		}
 		mark, marks := s.markOfCurrentRows(values, isTime(f))
-		if open, ok := s.holdsExpiryTimes(f, a, values); ok {
+		if open, ok := s.holdsExpiryTimes(times, values); ok {
 			mark, marks = open, true
 		}
 		switch {
@@ -98,7 +102,7 @@ func (t *Table) HindsightColumns() (names []string) {
 		case marks:
 			names = append(names, f.Name)
 			current = slices.DeleteFunc(current, func(i int) bool { return values[i] != mark })
-		case s.holdsTimeOfNextRow(f, a):
+		case s.holdsTimeOfNextRow(times):
 			names = append(names, f.Name)
 		default:
 			others[f.Name] = values
@@ -169,14 +173,14 @@ func (s *historySample) markOfCurrentRows(values []string, isTime bool) (mark st
 // holdsExpiryTimes reports whether a column seems to hold the time at which each row expires, such as a date of cancellation. Nearly all
 // its values must either be later than the row's own time, or be the same placeholder for "not yet". The placeholder is null or a distant
 // date such as 9999-12-31, and is returned as mark.
-func (s *historySample) holdsExpiryTimes(f arrow.Field, a arrow.Array, values []string) (mark string, ok bool) {
-	if !isTime(f) && !isNumber(f) {
+func (s *historySample) holdsExpiryTimes(times []int64, values []string) (mark string, ok bool) {
+	if len(times) == 0 {
 		return "", false
 	}
 	const year = 365 * 24 * 3600 * 1000
 	var open []int
 	later := 0
-	for i, at := range feature.ColumnToUnixMillis(nil, a) {
+	for i, at := range times {
 		switch own := s.rows[i].time(); {
 		case at == feature.NoTime || at > own+50*year:
 			open = append(open, i)
@@ -190,11 +194,11 @@ func (s *historySample) holdsExpiryTimes(f arrow.Field, a arrow.Array, values []
 
 // holdsTimeOfNextRow reports whether a column behaves like valid_to: in nearly all rows that a newer row of their key has replaced, it
 // holds a time within a day of that newer row's time.
-func (s *historySample) holdsTimeOfNextRow(f arrow.Field, a arrow.Array) bool {
-	if !isTime(f) && !isNumber(f) {
+func (s *historySample) holdsTimeOfNextRow(times []int64) bool {
+	if len(times) == 0 {
 		return false
 	}
-	times, matches := feature.ColumnToUnixMillis(nil, a), 0
+	matches := 0
 	for k, i := range s.replacedRowIndexes {
 		if times[i] <= s.rows[i].time() {
 			continue

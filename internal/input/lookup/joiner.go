@@ -279,7 +279,7 @@ func (j *Joiner) times(b *joinedBatch, l *tidemill.Lookup) ([]int64, error) {
 	}
 	f, _ := colname.Field(j.events, l.At)
 	f.Type = a.DataType()
-	times := feature.FieldToUnixMillis(f, a, clock)
+	times := EventTimes(l, f, a, clock)
 	for i, t := range times {
 		if t == feature.NoTime && !b.Now.IsZero() {
 			times[i] = b.Now.UnixMilli()

@@ -152,9 +152,9 @@ func (s *Survey) timeWithoutZone(i int) (lacking, other string) {
 	}
 	ofEvents, ofTable := "column "+l.At+" of the events", "column "+l.Time+" of table "+l.Topic
 	switch own := s.tables[i].timeField; {
-	case zone.IsLocalTimeColumn(own) && HasZone(at):
+	case zone.IsLocalTimeColumn(timeColumn(own, true)) && HasZone(at):
 		return ofTable, ofEvents
-	case zone.IsLocalTimeColumn(at) && HasZone(own):
+	case zone.IsLocalTimeColumn(timeColumn(at, true)) && HasZone(own):
 		return ofEvents, ofTable
 	}
 	return "", ""

@@ -10,7 +10,7 @@ import (
 )
 
 func TestNoteOnTimesWithoutAZone(t *testing.T) {
-	local, unix := &arrow.TimestampType{Unit: arrow.Millisecond}, arrow.PrimitiveTypes.Int64
+	local, unix, date := &arrow.TimestampType{Unit: arrow.Millisecond}, arrow.PrimitiveTypes.Int64, arrow.FixedWidthTypes.Date32
 	for _, c := range []struct {
 		events, table arrow.DataType
 		zone, want    string
@@ -18,6 +18,9 @@ func TestNoteOnTimesWithoutAZone(t *testing.T) {
 		{millis, local, "", "column at of table t has no time zone"},
 		{unix, local, "", "column at of table t has no time zone"},
 		{local, millis, "", "column ts of the events has no time zone"},
+		{millis, date, "", "column at of table t has no time zone"},
+		{date, unix, "", "column ts of the events has no time zone"},
+		{local, date, "", ""},
 		{millis, local, "UTC", ""},
 		{local, local, "", ""},
 		{millis, unix, "", ""},

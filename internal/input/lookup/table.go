@@ -36,6 +36,8 @@ type Definition struct {
 	Reach time.Duration `json:"reach,omitempty"`
 	// End is the look-up's End less its Back, so that both ends of a row are compared with the same time.
 	End tidemill.LookupEnd `json:"end,omitzero"`
+	// LocalDates is that of the look-up.
+	LocalDates bool `json:"local_dates,omitempty"`
 }
 
 func (d *Definition) rowsEnd() bool { return d.End.Column != "" }
@@ -46,7 +48,7 @@ const aggregateRules = tidemill.RulesJoins
 
 // DefinitionOf returns the definition of the Table that l reads.
 func DefinitionOf(l *tidemill.Lookup) Definition {
-	d := Definition{Topic: l.Topic, Keys: l.Keys, Time: l.Time, Zone: l.Zone, Reach: l.Back + l.History}
+	d := Definition{Topic: l.Topic, Keys: l.Keys, Time: l.Time, Zone: l.Zone, LocalDates: l.LocalDates, Reach: l.Back + l.History}
 	if a := l.Aggregate; a != nil {
 		d.Query = &join.Query{Rules: aggregateRules, Where: a.Where, Value: a.Value, Function: join.Function(a.Function)}
 		d.Reach += a.Within
@@ -229,7 +231,7 @@ func (t *Table) FirstTime(batch arrow.RecordBatch) (ms int64, ok bool) {
 	}
 	t.adding.Lock()
 	defer t.adding.Unlock()
-	for _, at := range feature.NamedColumnToUnixMillis(batch, t.def.Time, t.zone) {
+	for _, at := range t.timesIn(batch, t.def.Time) {
 		if at != feature.NoTime {
 			return at, true
 		}
@@ -251,7 +253,7 @@ func (t *Table) encode(batch arrow.RecordBatch, keys []uint64, o *Origin) (encod
 	}
 	var times []int64
 	if t.def.Time != "" {
-		times = feature.NamedColumnToUnixMillis(batch, t.def.Time, t.zone)
+		times = t.timesIn(batch, t.def.Time)
 	}
 	numbers, accepted, err := t.aggregateInputs(batch)
 	if err != nil {

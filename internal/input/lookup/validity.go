@@ -19,10 +19,10 @@ func (t *Table) endsOf(batch arrow.RecordBatch) []int64 {
 	// If the column holds local times, clock converts to and from the wall clock, so that added days respect daylight saving time.
 	// Otherwise clock stays nil, and converts nothing.
 	var clock *zone.Converter
-	if fields, _ := batch.Schema().FieldsByName(e.Column); zone.IsLocalTimeColumn(fields[0]) {
+	if fields, _ := batch.Schema().FieldsByName(e.Column); zone.IsLocalTimeColumn(timeColumn(fields[0], t.def.LocalDates)) {
 		clock = t.zone
 	}
-	ends := feature.NamedColumnToUnixMillis(batch, e.Column, t.zone)
+	ends := t.timesIn(batch, e.Column)
 	for i, at := range ends {
 		if at == feature.NoTime {
 			ends[i] = endless

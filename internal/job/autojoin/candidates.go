@@ -72,6 +72,7 @@ func (c *Chooser) candidatesOf(ctx context.Context, t *tableSample) (all []candi
 			if r.tableKind == Details {
 				r.aggregateWindows, r.keyCount = k.windows(&r.clause), len(k.tableRowsByKey)
 			}
+			c.markLocalDates(t, &r)
 			if len(key.tableColumns) > 0 || r.clause.End.Column != "" {
 				all = append(all, r)
 			}
@@ -88,6 +89,16 @@ func (c *Chooser) candidatesOf(ctx context.Context, t *tableSample) (all []candi
 		}
 	}
 	return all, nil
+}
+
+// markLocalDates applies [lookup.MarkLocalDates] to the clauses of a candidate.
+func (c *Chooser) markLocalDates(t *tableSample, r *candidateJoin) {
+	lookup.MarkLocalDates(&r.clause, c.unjoinedEventSchema, t.Rows.Schema, c.job.Rules)
+	for _, later := range r.laterTimes {
+		if later.clause != nil {
+			lookup.MarkLocalDates(later.clause, c.unjoinedEventSchema, t.Rows.Schema, c.job.Rules)
+		}
+	}
 }
 
 // withLaterTimes sets the later times of the candidates for one key. It drops an alternative that cannot hide the values of such a time.

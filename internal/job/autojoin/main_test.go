@@ -83,6 +83,7 @@ type joinCase struct {
 	events, table string
 	on            string // the user's clause, if any
 	job           tidemill.Spec
+	tableTypes    *arrow.Schema // the types of some of the table's columns, or nil
 }
 
 func (c joinCase) open(t *testing.T) (*Chooser, Table) {
@@ -90,7 +91,7 @@ func (c joinCase) open(t *testing.T) (*Chooser, Table) {
 	chooser, err := NewChooser(t.Context(), rowset.OfBatch("orders", parse(t, c.events, nil)), &c.job, "")
 	check(t, err)
 	t.Cleanup(chooser.Close)
-	batch := parse(t, c.table, nil)
+	batch := parse(t, c.table, c.tableTypes)
 	table := Table{
 		StatedJoin: tidemill.Lookup{Name: "t", Topic: "t", Zone: c.job.Time.Zone}, Rows: rowset.OfBatch("t.csv", batch),
 		LoadForLookup: func(_ context.Context, l *tidemill.Lookup) (*lookup.Table, error) { return load(l, batch) },
@@ -162,7 +163,7 @@ func joinedValues(t *testing.T, lookups []tidemill.Lookup, events, table arrow.R
 func (c joinCase) wantValues(t *testing.T, lookups []tidemill.Lookup, probes string, want map[string]string) {
 	t.Helper()
 	header, _, _ := strings.Cut(c.events, " ")
-	got := joinedValues(t, lookups, parse(t, header+" "+probes, nil), parse(t, c.table, nil))
+	got := joinedValues(t, lookups, parse(t, header+" "+probes, nil), parse(t, c.table, c.tableTypes))
 	for name, values := range want {
 		if got[name] != values {
 			t.Errorf("%s is %q, want %q; all features: %v", name, got[name], values, got)

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 )
@@ -67,11 +69,17 @@ func TestValuesOfHolidays(t *testing.T) {
 	j.wantValues(t, j.choose(t).Lookups, probes, map[string]string{"t.count_1d": "0 1 1 0"})
 }
 
-// A calendar's days are those of the job's zone.
+// The days of a calendar and of details are those of the job's zone, whether they are text or have the type of a date.
 func TestValuesInAZone(t *testing.T) {
-	j := joinCase{events: orders(), table: csvOf("day,x", 20, func(i int) []any { return []any{dayText(i), i} })}
-	j.job.Time.Zone = "America/New_York"
-	j.wantValues(t, j.choose(t).Lookups, "2025-01-06T04:59:59Z,1 2025-01-06T05:00:00Z,1", map[string]string{"t.x": "4 5"})
+	dates := arrow.NewSchema([]arrow.Field{{Name: "day", Type: arrow.FixedWidthTypes.Date32}, {Name: "paid", Type: arrow.FixedWidthTypes.Date32}}, nil)
+	for _, types := range []*arrow.Schema{nil, dates} {
+		j := joinCase{events: orders(), table: csvOf("day,x", 20, func(i int) []any { return []any{dayText(i), i} }), tableTypes: types}
+		j.job.Time.Zone = "America/New_York"
+		j.wantValues(t, j.choose(t).Lookups, "2025-01-06T04:59:59Z,1 2025-01-06T05:00:00Z,1", map[string]string{"t.x": "4 5"})
+
+		j.table = payments(func(hour int) string { return dayText(hour / 24) }, "2025-01-08,99,40,cash")
+		j.wantValues(t, j.everyJoin(t)[0], "2025-01-09T04:59:59Z,99 2025-01-09T05:00:01Z,99", map[string]string{"t.count_90d": "0 1"})
+	}
 }
 
 // payments returns 2,000 rows of the customers of orders, and the given rows.

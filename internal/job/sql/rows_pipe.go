@@ -131,7 +131,7 @@ func (w *Rows) ResolveJoins(events *arrow.Schema, schemaOf func(topic string) (*
 	if err != nil {
 		return nil, nil, err
 	}
-	lookups, schema, err := pipe.ResolveJoins(events, input.Time.Zone, schemaOf)
+	lookups, schema, err := pipe.ResolveJoins(events, input, schemaOf)
 	return lookups, schema, w.Located(err)
 }
 

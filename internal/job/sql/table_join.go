@@ -161,12 +161,12 @@ func ParseJoinCondition(l *tidemill.Lookup, text string) (err error) {
 }
 
 // ResolveJoins checks the pipe's joins against the columns of the events and of each joined topic, which schemaOf returns. It returns the
-// look-ups, and the columns that the events have after them. zone is the zone of local times.
-func (p *Pipe) ResolveJoins(events *arrow.Schema, zone string, schemaOf func(topic string) (*arrow.Schema, error)) ([]tidemill.Lookup, *arrow.Schema, error) {
+// look-ups, and the columns that the events have after them. input has the zone of local times, and the edition.
+func (p *Pipe) ResolveJoins(events *arrow.Schema, input *tidemill.Spec, schemaOf func(topic string) (*arrow.Schema, error)) ([]tidemill.Lookup, *arrow.Schema, error) {
 	var all []tidemill.Lookup
 	for i := range p.Joins {
 		l := p.Joins[i].Lookup
-		l.Zone = zone
+		l.Zone = input.Time.Zone
 		table, err := schemaOf(l.Topic)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			err = &tidemill.InputError{What: err.Error(), Remedy: "produce the table first; a topic in Kafka must be copied by a pipe: INSERT INTO " +
@@ -179,6 +179,7 @@ func (p *Pipe) ResolveJoins(events *arrow.Schema, zone string, schemaOf func(top
 			err = tidemill.Invalid("column %q is not a time of the events themselves", "join each table as of the event's time", l.At)
 		}
 		if err == nil {
+			lookup.MarkLocalDates(&l, events, table, input.Rules)
 			events, err = lookup.Extend(events, &l, table)
 		}
 		if in := (*tidemill.InputError)(nil); errors.As(err, &in) && in.Place.File == "" {

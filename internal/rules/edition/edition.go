@@ -135,6 +135,7 @@ const (
 
 	LaterTimes     Capability = 7 // an inferred join of a single row leaves out the columns that are filled in at a later time
 	CorrectedJoins Capability = 7 // a job that corrects a join ends the serving of the versions that read the earlier join
+	LocalDates     Capability = 7 // a join reads a column of dates in time.zone, as it reads dates in a text file
 	StrayDates     Capability = 7 // a date far from all others gets no rows of 0 before or after it
 	LinesByValues  Capability = 7 // series.sum is suggested by the label's values, not only by its name
 )

@@ -37,11 +37,16 @@ func correctedColumn(earlier, job *tidemill.Spec) string {
 		case was == nil:
 		case !slices.Contains(read, name) && !isLeftOutByInference(job, name):
 			return name
-		case is != nil && (was.Time != is.Time || was.At != is.At || was.Back != is.Back || was.End != is.End || was.Zone != is.Zone):
+		case is != nil && !comparesSameTimes(was, is):
 			return name
 		}
 	}
 	return ""
+}
+
+// comparesSameTimes reports whether two look-ups compare the same times in the same way.
+func comparesSameTimes(a, b *tidemill.Lookup) bool {
+	return a.Time == b.Time && a.At == b.At && a.Back == b.Back && a.End == b.End && a.Zone == b.Zone && a.LocalDates == b.LocalDates
 }
 
 // isLeftOutByInference reports whether a job omits a column because of its values, and not because the user has said so.
