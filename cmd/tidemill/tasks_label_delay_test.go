@@ -16,13 +16,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidemill/tidemill/internal/dev/proctest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 const notAtDelay = "not at the label delay"
 
-// pageFragment returns a part of the node's web page.
+// pageFragment returns a part of the node's web page. A restarted node is ready before its trainer leads, so the request is
+// repeated until then.
 func (c *taskCluster) pageFragment(t *testing.T, path string) string {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+c.Info().HTTP+"/page/"+path, nil)
@@ -30,15 +32,22 @@ func (c *taskCluster) pageFragment(t *testing.T, path string) string {
 		t.Fatal(err)
 	}
 	req.Close = true
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK {
-		t.Fatalf("%s: %s %v: %.400s", path, resp.Status, err, body)
-	}
+	var body []byte
+	proctest.Until(t, cellTimeout, "the trainer leads", func() bool {
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		body, err = io.ReadAll(resp.Body)
+		if resp.StatusCode == http.StatusServiceUnavailable && strings.Contains(string(body), "no trainer leads") {
+			return false
+		}
+		if err != nil || resp.StatusCode != http.StatusOK {
+			t.Fatalf("%s: %s %v: %.400s", path, resp.Status, err, body)
+		}
+		return true
+	})
 	return string(body)
 }
 

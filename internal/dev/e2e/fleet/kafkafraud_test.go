@@ -89,10 +89,9 @@ func TestKafkaFraud(t *testing.T) {
 	if st.Digest != want.Digest || st.Examples != rows || st.BadRows != rows/10_000 || want.BadRows != st.BadRows {
 		t.Errorf("one node has the digest %s of %d examples and %d bad rows", want.Digest, want.Examples, want.BadRows)
 	}
+	var trained []float64
 	for i := range 3 {
-		if n := f.metrics(worker(i)).Sum("tidemill_worker_rows_total"); n < rows/5 {
-			t.Errorf("%s has trained %v rows", worker(i), n)
-		}
+		trained = append(trained, f.metrics(worker(i)).Sum("tidemill_worker_rows_total"))
 	}
 	f.stop()
 	bucket, err := snapshot.OpenBucket(t.Context(), "file://"+f.dataDir("stream")+"/store")
@@ -115,6 +114,12 @@ func TestKafkaFraud(t *testing.T) {
 	}
 	schedule := slices.Concat(before.Schedule, m.Schedule)
 	if full := schedule[max(0, len(schedule)-2)]; len(m.Lanes) != 8 || len(full.Steps) < 3 {
-		t.Errorf("the job has %d lanes, and its last rounds have %d batches", len(m.Lanes), len(full.Steps))
+		t.Fatalf("the job has %d lanes, and its last rounds have %d batches", len(m.Lanes), len(full.Steps))
+	}
+	// A worker has at least two of the lanes; which ones depends on its random id. Rounds of three lanes leave the last two idle.
+	lanes := slices.Sorted(slices.Values(m.Lanes))
+	t.Logf("the lanes have %v rows, and the workers %v", m.Lanes, trained)
+	if least := lanes[0] + lanes[1] - st.BadRows; least < rows/6 || slices.Min(trained) < float64(least) {
+		t.Error("a worker has trained fewer rows than two lanes have, or these have less than a sixth of all rows")
 	}
 }
