@@ -118,8 +118,12 @@ func TestKafkaFraud(t *testing.T) {
 	}
 	// A worker has at least two of the lanes; which ones depends on its random id. Rounds of three lanes leave the last two idle.
 	lanes := slices.Sorted(slices.Values(m.Lanes))
-	t.Logf("the lanes have %v rows, and the workers %v", m.Lanes, trained)
-	if least := lanes[0] + lanes[1] - st.BadRows; least < rows/6 || slices.Min(trained) < float64(least) {
+	untrained := -int64(rows) // the offsets of gaps and bad records
+	for _, n := range lanes {
+		untrained += n
+	}
+	t.Logf("the lanes have %v offsets, and the workers %v rows", m.Lanes, trained)
+	if least := lanes[0] + lanes[1] - untrained; least < rows/6 || slices.Min(trained) < float64(least) {
 		t.Error("a worker has trained fewer rows than two lanes have, or these have less than a sixth of all rows")
 	}
 }
