@@ -59,8 +59,10 @@ func (j *graphJob) offer(cut int64) (s gate.LineState) {
 	return s
 }
 
+// appendRows waits until the judge has noticed the rows. A version that overtook them would be decided on before all are scored.
 func (j *graphJob) appendRows(n int) {
 	j.append(0, labelled(j.t, predicttest.Rows(n, 1), opinion(j.t, 1)))
+	synctest.Wait()
 }
 
 // Once the versions of a large graph serve, the judge scores a share of its rows, whether they arrive slowly or in a backlog.
