@@ -13,6 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
@@ -238,5 +239,28 @@ func TestIDsChangeWithThePull(t *testing.T) {
 	// The first batch has no state to guess from, and the fourth is the first with the vocabulary.
 	if !slices.Equal(pulls, []int{2, 1, 1, 2, 1}) || !slices.Equal(ids, []int{1, 1, 1, 2, 2}) {
 		t.Errorf("the batches took %v pulls for %v ids", pulls, ids)
+	}
+}
+
+// The random numbers of a row, such as those of dropout, depend on its offset. Neither its batch nor a bad row before it changes them.
+func TestRandomKeysOfABatch(t *testing.T) {
+	r := newStepsRig(t, "hash: {}", "seed: 7")
+	r.m.Spec.Architecture.Dropout = 0.5
+	for _, c := range []struct {
+		rows    []string
+		offsets []int64
+	}{
+		{[]string{"a 4 4", "b 1 8"}, []int64{0, 1}},
+		{[]string{"a NaN 1", "a 4 4", "a 3e38 1000", "b 1 8"}, []int64{3, 5}},
+		{[]string{"a 4 4"}, []int64{6}},
+	} {
+		r.train(c.rows...)
+		var want []uint64
+		for _, offset := range c.offsets {
+			want = append(want, engine.Key(7, 0, offset))
+		}
+		if got := r.worker.loop.batch.in.Keys; !slices.Equal(got, want) {
+			t.Errorf("%q have the keys %v, want %v", c.rows, got, want)
+		}
 	}
 }
