@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -115,8 +116,8 @@ architecture: {kind: logistic}
 	return &stepsRig{server, t, worker}
 }
 
-// train computes and pushes one batch of rows, each written as "word x w". It returns their losses.
-func (r *stepsRig) train(rows ...string) []float32 {
+// add appends a block of rows, each written as "word x w".
+func (r *stepsRig) add(rows ...string) {
 	r.t.Helper()
 	builder := array.NewRecordBuilder(memory.DefaultAllocator, stepsSchema)
 	defer builder.Release()
@@ -129,8 +130,14 @@ func (r *stepsRig) train(rows ...string) []float32 {
 	}
 	rec := builder.NewRecordBatch()
 	defer rec.Release()
+	r.worker.Add(rec)
+}
+
+// train adds rows, and computes and pushes one batch of all rows that are not trained yet. It returns their losses.
+func (r *stepsRig) train(rows ...string) []float32 {
+	r.t.Helper()
+	r.add(rows...)
 	w, b, ctx := r.worker, r.worker.loop.batch, r.t.Context()
-	w.Add(rec)
 	w.cur.Round++
 	w.cur.Range = tidemill.Range{First: w.cur.Range.Next, Next: w.Added()}
 	b.slots = make(chan struct{}, 1)
@@ -262,5 +269,19 @@ func TestRandomKeysOfABatch(t *testing.T) {
 		if got := r.worker.loop.batch.in.Keys; !slices.Equal(got, want) {
 			t.Errorf("%q have the keys %v, want %v", c.rows, got, want)
 		}
+	}
+}
+
+// Event times after a batch's arrival count as unknown. So a batch of several blocks arrives with the last of them.
+func TestArrivalOfABatch(t *testing.T) {
+	r := newStepsRig(t, "hash: {}", "")
+	r.add("a 4 4")
+	r.worker.loop.reader.rows.have[0].Appended = time.Unix(1000, 0)
+	r.add("b 1 8")
+	last := time.Unix(2000, 0)
+	r.worker.loop.reader.rows.have[1].Appended = last
+	b := r.worker.loop.batch
+	if err := b.readRows(t.Context(), tidemill.Range{Next: 2}); err != nil || !b.arrived.Equal(last) {
+		t.Errorf("the batch arrived at %v, want %v; error %v", b.arrived, last, err)
 	}
 }
