@@ -20,24 +20,47 @@ Tensors = dict[str, Any]
 
 ROLES = {"gradient": "", "small_gradient": " with stored statistics"}
 
+KINK_TOLERANCE = 0.01
+"""The largest `rms_difference` of a gradient that rounding explains, when it puts a few units on the other side of a ReLU."""
+
+SMALLER_BATCHES = (16, 8, 4, 4, 2, 2, 2, 2)
+"""The numbers of rows to try after such a difference. A large model has a unit at the kink of its ReLU in most batches. That
+becomes unlikely with fewer rows, whereas a fault remains."""
+
 
 def check(made: Reading, graph: Graph, rows: int, seed: int, empty_lists: bool, row_by_row: bool) -> dict[str, Any]:
     """Returns the manifest's member `check`. Raises InvalidError if the graph differs from Keras.
 
     With `row_by_row`, Keras computes each example's loss alone, which is what files of format 1 record."""
     rng = np.random.default_rng(seed)
-    batch = random_batch(made, rows, rng, empty_lists)
-    reference = Reference(made, rng)
-    forward = keras_forward(reference, batch, row_by_row)
-    backward = keras_backward(reference, batch, "gradient")
-    if made.statistics:
-        backward |= keras_backward(reference, batch, "small_gradient")
-    got = by_graph(reference, graph, batch)
-    # A gradient that is zero apart from rounding, such as that of a bias before a normalization layer, is compared on the scale
-    # of the other gradients.
-    least = max([1e-6, *(0.01 * float(np.abs(x).max()) for x in backward.values() if x.size)])
-    losses = compare(made, "losses", got, forward, 1e-6)
-    return {"rows": rows, "loss": losses, "gradient": compare(made, "gradients", got, backward, least)}
+    for size in (rows, *SMALLER_BATCHES):
+        batch = random_batch(made, min(size, rows), rng, empty_lists)
+        reference = Reference(made, rng)
+        forward = keras_forward(reference, batch, row_by_row)
+        backward = keras_backward(reference, batch, "gradient")
+        if made.statistics:
+            backward |= keras_backward(reference, batch, "small_gradient")
+        got = by_graph(reference, graph, batch)
+        # A gradient that is zero apart from rounding, such as that of a bias before a normalization layer, is compared on the
+        # scale of the other gradients.
+        least = max([1e-6, *(0.01 * float(np.abs(x).max()) for x in backward.values() if x.size)])
+        losses = compare(made, "losses", got, forward, 1e-6)
+        if not may_differ_at_kinks(got, backward, least):
+            break
+    return {"rows": len(batch), "loss": losses, "gradient": compare(made, "gradients", got, backward, least)}
+
+
+def may_differ_at_kinks(got: Tensors, want: Tensors, least: float) -> bool:
+    """Reports whether some gradients differ, but each by so little that the sides of a few ReLUs can explain it."""
+    differing = [name for name, x in want.items() if difference(got[name], x, least) > TOLERANCE]
+    return bool(differing) and all(rms_difference(got[name], want[name], least) <= KINK_TOLERANCE for name in differing)
+
+
+def rms_difference(a: Any, b: Any, least: float) -> float:
+    """Is like `difference`, with root mean squares in place of the largest values."""
+    if np.isinf(difference(a, b, least)):
+        return float("inf")
+    return float(np.sqrt(np.mean(np.square(a - b)) / max(np.mean(np.square(b)), least**2)))
 
 
 def compare(made: Reading, what: str, got: Tensors, want: Tensors, least: float) -> float:

@@ -84,7 +84,8 @@ def export(
     export does not recognize. `class_weight` is that of `fit`, for the judged output. The compiled optimizer trains the dense
     weights. `batch_size` converts the steps of its schedule to rows.
 
-    The graph is compared with Keras on `rows` random rows, and the result is printed if `verbose` is set.
+    The graph is compared with Keras on `rows` random rows, and the result is printed if `verbose` is set. If rounding puts a
+    unit on the other side of a ReLU, the comparison is repeated on fewer rows.
 
     Raises InvalidError for a model that a graph file cannot represent. The error names the layer, the reason and a remedy.
     """
