@@ -78,15 +78,15 @@ func (n *Node) authorizePredictionHTTP(r *http.Request, v serving.Verb) (err err
 	return err
 }
 
-// withCallerCredentials adds the caller's credentials to each request's context, for checks against access rules or certificate
-// rights.
+// withCallerCredentials adds the caller's credentials to each request's context, for checks against access rules, certificate
+// rights or the port's token.
 func (n *Node) withCallerCredentials(h http.Handler) http.Handler {
-	if n.access == nil && !n.cfg.Security.TLS() {
+	if n.access == nil && !n.cfg.Security.TLS() && n.ports.http.IsOpen() {
 		return h
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if n.access == nil {
-			h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), tlsStateKey{}, r.TLS)))
+			h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), requestKey{}, r)))
 			return
 		}
 		h.ServeHTTP(w, r.WithContext(access.WithRequestCredentials(r.Context(), r)))

@@ -171,6 +171,7 @@ var callTable = map[string]callPolicy{
 	routeKey + metricsRoute:                 {effect: readOnly, roles: rpc.Roles()},
 	routeKey + "/{$}":                       {effect: readOnly, roles: visitors},
 	routeKey + "/page/":                     {effect: readOnly, roles: visitors},
+	routeKey + signInRoute:                  {effect: readOnly, roles: visitors},
 	routeKey + "/page/state":                {effect: readOnly, roles: visitors},
 	routeKey + "/page/versions/{model...}":  {effect: readOnly, roles: operators},
 	routeKey + "/page/charts/{model...}":    {effect: readOnly, roles: operators},

@@ -18,7 +18,7 @@ import (
 // rolesByMethod returns the roles that callTable allows for each gRPC method. A caller without one of them may still have
 // rights (grpc_rights.go).
 func (n *Node) rolesByMethod() rpc.RolePolicy {
-	p := rpc.RolePolicy{Plain: !n.cfg.Security.TLS(), Allow: map[string][]string{}}
+	p := rpc.RolePolicy{Plain: !n.cfg.Security.TLS(), Port: n.ports.rpc, Allow: map[string][]string{}}
 	for key, e := range callTable {
 		if strings.HasPrefix(key, "/") {
 			p.Allow[key] = e.roles

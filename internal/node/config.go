@@ -218,6 +218,12 @@ func (c *Config) validate() error {
 	if err := diskspace.CheckMinimumQuota(c.MaxDisk); err != nil {
 		return err
 	}
+	if err := c.checkMayJoin(); err != nil {
+		return err
+	}
+	if strings.Contains(c.Registry, "@") { // node.json, which has the URL, is no secret
+		return tidemill.Invalid("the URL of --registry contains a login", "remove it, and give jobs registry_user and registry_password_file under stream.kafka")
+	}
 	if c.Access != "" && c.OpenPredictions {
 		return tidemill.Invalid("--open-predictions together with --access", "allow everybody by a rule without token and certificate")
 	}

@@ -21,7 +21,7 @@ func (n *Node) joinCluster(ctx context.Context, down *closers) error {
 	}
 	cfg := cluster.Config{
 		ID: n.cfg.ID + "-" + nonce(3), Bind: n.cfg.addressOrDefault(n.cfg.Gossip, DefaultGossip), BindDefault: n.cfg.Gossip == "",
-		Join: n.cfg.Join, Key: n.cfg.GossipKey, Member: self, Logger: n.log,
+		Join: n.cfg.Join, Key: n.cfg.GossipKey, Port: n.ports.gossip, Member: self, Logger: n.log,
 	}
 	if n.cfg.Advertise != "" {
 		cfg.Advertise = n.cfg.Advertise

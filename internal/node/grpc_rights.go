@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
+	"net/http"
 	"slices"
 
 	"github.com/tidemill/tidemill/internal/net/rights"
@@ -202,13 +203,13 @@ func (n *Node) mayPredict(ctx context.Context, v serving.Verb, model string) err
 	return s.Check(rights.Predict, model)
 }
 
-// tlsStateKey is the context key for an HTTP request's TLS state.
-type tlsStateKey struct{}
+// requestKey is the context key for an HTTP request.
+type requestKey struct{}
 
 // requestTLSState returns the TLS state of a request over HTTP or gRPC.
 func requestTLSState(ctx context.Context) *tls.ConnectionState {
-	if state, ok := ctx.Value(tlsStateKey{}).(*tls.ConnectionState); ok {
-		return state
+	if r, ok := ctx.Value(requestKey{}).(*http.Request); ok {
+		return r.TLS
 	}
 	return rpc.PeerTLSState(ctx)
 }

@@ -21,6 +21,7 @@ const (
 	healthRoute  = "GET /v2/health/{which}"
 	appendRoute  = "/v1/topics/{topic}/rows"
 	profileRoute = "/debug/pprof/"
+	signInRoute  = "/page/sign-in"
 )
 
 // routes returns the node's own HTTP handlers, keyed by their http.ServeMux patterns.
@@ -28,6 +29,7 @@ func (n *Node) routes() map[string]http.HandlerFunc {
 	all := n.newWebPage().Routes()
 	all[metricsRoute] = n.serveMetrics
 	all[appendRoute] = n.serveAppend
+	all[signInRoute] = n.serveSignIn
 	all[profileRoute] = n.serveProfile
 	if !n.cfg.hasRole(RoleServing) {
 		all[healthRoute] = n.serveHealthProbe

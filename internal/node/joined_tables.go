@@ -25,7 +25,7 @@ func (n *Node) mayReadTopic(ctx context.Context, topic string) error {
 		return n.access.Check(ctx, access.Read, topic)
 	}
 	if !n.cfg.Security.TLS() {
-		return nil
+		return n.checkIsOwner(ctx)
 	}
 	state := requestTLSState(ctx)
 	err := rpc.RolePolicy{}.CheckTLS(state, "reading a topic", []string{rpc.RoleAdmin})

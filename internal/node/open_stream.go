@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -75,7 +76,7 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 		listen = lis.Addr().String()
 		lis.Close()
 	}
-	cfg := broker.Config{Dir: filepath.Join(n.cfg.DataDir, "stream"), Listen: listen, MaxStore: n.cfg.MaxStore, Logger: n.log}
+	cfg := broker.Config{Dir: filepath.Join(n.cfg.DataDir, "stream"), Listen: listen, MaxStore: n.cfg.MaxStore, Port: n.ports.stream, Logger: n.log}
 	if n.cfg.Security.TLS() && listen != "" {
 		tls, err := n.cfg.Security.ServerTLS(rpc.RequireClientCerts)
 		if err != nil {
@@ -83,7 +84,6 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 		}
 		cfg.TLS, cfg.Allow = tls, natsPermissionsForCert
 	}
-	diskspace.NewEmergencyReserve(n.cfg.DataDir, n.cfg.MaxDisk).ReleaseIfNearlyFull()
 	if diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Short() {
 		switch err := n.dropUnneededRowsAtStart(ctx, cfg); {
 		case errors.Is(err, errStillOpen):
@@ -109,10 +109,11 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 		n.log.Error("a damaged part of the stream was moved aside", "what", q)
 	}
 	if u, err := url.Parse(b.URL()); err == nil && u.Host != "" {
-		n.info.Stream = "nats://" + n.cfg.advertisedAddress(tcpAddr(u.Host))
-	}
-	if n.cfg.AdvertiseStream != "" {
-		n.info.Stream = "nats://" + n.cfg.AdvertiseStream
+		advertised := cmp.Or(n.cfg.AdvertiseStream, n.cfg.advertisedAddress(tcpAddr(u.Host)))
+		n.info.Stream = "nats://" + advertised
+		if err := announce(n.ports.stream, u.Host, advertised); err != nil {
+			return nil, err
+		}
 	}
 	n.newStreamConn = b.Conn
 	nc, err := b.Conn(ctx)
@@ -148,6 +149,7 @@ func (n *Node) dialStream(ctx context.Context) (*nats.Conn, error) {
 		cfg.TLS = tls
 	}
 	if n.cfg.StreamURL == "" {
+		cfg.Access.Caller = n.cfg.caller()
 		n.newStreamConn = func(ctx context.Context) (*nats.Conn, error) { return n.dialStreamHost(ctx, cfg) }
 		return n.newStreamConn(ctx)
 	}

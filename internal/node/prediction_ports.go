@@ -43,7 +43,7 @@ const predictionHandlers = 64
 func (n *Node) predictionServer() (_ *grpc.Server, err error) {
 	s := n.serving
 	cfg := rpc.ServerConfig{Logger: n.log, Authorize: n.predictionRPCAuthorizer(s), Admit: n.rpcAdmissionCheck(s), Done: n.auditGRPCCall, MaxAge: n.cfg.MaxConnectionAge}
-	cfg.Handlers = predictionHandlers
+	cfg.Handlers, cfg.Port = predictionHandlers, n.ports.grpc
 	if n.cfg.Security.TLS() {
 		if cfg.Credentials, err = n.cfg.Security.ServerCredentials(rpc.AcceptClientCerts); err != nil {
 			return nil, err
@@ -75,7 +75,7 @@ func (n *Node) listenGRPC(ctx context.Context, servers *errgroup.Group) error {
 	}
 	n.info.GRPC = n.cfg.advertisedAddress(lis.Addr())
 	servers.Go(func() error { return rpc.Serve(ctx, srv, n.serving.Bodies().Listen(lis), 5*time.Second) })
-	return nil
+	return announce(n.ports.grpc, lis.Addr().String(), n.info.GRPC)
 }
 
 // listenHTTP opens the HTTP port, unless it is turned off. The server runs in the given errgroup until ctx ends. The
@@ -100,7 +100,7 @@ func (n *Node) listenHTTP(ctx context.Context, servers *errgroup.Group, routes f
 		hs.ConnState = rpc.CloseHTTPAtExpiry()
 	}
 	servers.Go(func() error { return serveHTTP(ctx, hs, lis, 5*time.Second) })
-	return nil
+	return announce(n.ports.http, lis.Addr().String(), n.info.HTTP)
 }
 
 // serveHTTP serves on lis until ctx ends. It returns once the requests in progress have finished, or have been cut off

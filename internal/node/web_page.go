@@ -36,8 +36,13 @@ func (n *Node) newWebPage() *page.Page {
 			return diskspace.UsageByTopic(parts), err
 		},
 		Sees: func(r *http.Request) page.ViewerRights {
+			rows := func(topic string) bool { return n.mayReadTopic(r.Context(), topic) == nil }
 			if n.access != nil { // the route's guard has already checked the right to watch
-				return page.ViewerRights{Jobs: true, Predictions: true, Model: n.watchRequestAuthorizer(r)}
+				return page.ViewerRights{Jobs: true, Predictions: true, Model: n.watchRequestAuthorizer(r), Rows: rows}
+			}
+			if !n.cfg.Security.TLS() {
+				isOwner := rows("")
+				return page.ViewerRights{Jobs: true, Predictions: true, Rows: func(string) bool { return isOwner }, MaySignIn: !isOwner}
 			}
 			return page.ViewerRights{
 				Jobs:        n.hasRole(r, callTable[commandMethod].roles) == nil,

@@ -40,8 +40,9 @@ type Client struct {
 }
 
 // NewClient returns a client that uses conn. The caller keeps ownership of conn. by names the user on whose behalf
-// commands are sent.
+// commands are sent. A node without certificates answers if the program can read its data directory.
 func NewClient(conn grpc.ClientConnInterface, by string) *Client {
+	conn = rpc.WithOwnerToken(conn)
 	return &Client{trainerpb.NewJobsClient(conn), link.NewCommander(conn), by}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/broker"
+	"github.com/tidemill/tidemill/internal/net/owner"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -48,6 +49,7 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 		return nil, err
 	}
 	cfg := broker.DialConfig{Name: "command", Access: access}
+	cfg.Access.Caller = Caller()
 	most := p.StreamWait
 	if most == 0 {
 		most, cfg.Refused = DialTimeout, refusedTimeout
@@ -68,6 +70,9 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 	if own := p.CertificateRights(); errors.Is(err, tidemill.ErrDenied) && len(own) > 0 && access == (broker.Access{}) {
 		return nil, own.DeniedError("the role admin (the stream's own port ignores rights; produce and delete reach a node with --server instead)")
 	}
+	if errors.Is(err, tidemill.ErrDenied) && access == (broker.Access{}) && !p.Security.TLS() {
+		return nil, fmt.Errorf("%w; run the command as a user who can read the node's data directory, or for your own NATS server see --stream-user and the other NATS flags", err)
+	}
 	if errors.Is(err, tidemill.ErrDenied) {
 		return nil, fmt.Errorf("%w; see --stream-user and the other NATS flags", err)
 	}
@@ -85,7 +90,7 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 
 // explainUnreachableStream adds the address and a remedy to a failure to connect to the stream.
 func explainUnreachableStream(err error, url string) error {
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "read" && op.Timeout() {
+	if op, ok := errors.AsType[*net.OpError](err); (ok && op.Op == "read" && op.Timeout()) || errors.Is(err, owner.ErrSilent) {
 		return errUnresponsive("stream", url)
 	}
 	if why := rpc.ExplainTLSError(err); why != err {

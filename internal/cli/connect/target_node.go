@@ -13,7 +13,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/net/broker"
+	"github.com/tidemill/tidemill/internal/net/owner"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/system/retry"
@@ -104,12 +106,21 @@ func (p *Target) ServingAddress() (string, error) {
 	return info.GRPC, nil
 }
 
+// GossipKeyEnvironment is the environment variable that holds the gossip key, or names its file.
+const GossipKeyEnvironment = "TIDEMILL_GOSSIP_KEY"
+
+// Caller returns the settings with which a command dials nodes without certificates.
+func Caller() owner.Caller {
+	key, _ := parse.GossipKey(os.Getenv(GossipKeyEnvironment)) // most commands need no key; a node that does refuses the call
+	return owner.Caller{Shared: owner.SharedToken(key)}
+}
+
 // Dial returns a client connection to addr. The connection is established on first use.
 func (p *Target) Dial(addr string) (*grpc.ClientConn, error) {
 	if err := p.Security.Validate(); err != nil {
 		return nil, err
 	}
-	cfg := rpc.ClientConfig{Protocols: node.SupportedProtocolVersions()}
+	cfg := rpc.ClientConfig{Protocols: node.SupportedProtocolVersions(), Caller: Caller()}
 	if p.Security.TLS() {
 		creds, err := p.Security.ClientCredentials()
 		if err != nil {

@@ -70,7 +70,7 @@ func (f *Options) Config() (node.Config, error) {
 	}
 	key := f.GossipKey
 	if key == "" {
-		key = os.Getenv("TIDEMILL_GOSSIP_KEY")
+		key = os.Getenv(connect.GossipKeyEnvironment)
 	}
 	c.GossipKey, err = parse.GossipKey(key)
 	return c, err

@@ -185,13 +185,17 @@ func CheckAllowed(rules []Rule, c *Caller, verb, model string) error {
 
 type contextKey struct{}
 
-// WithRequestCredentials returns a context that carries the credentials of an HTTP request. A browser sends the token as the
-// basic-auth password, with any user name.
-func WithRequestCredentials(ctx context.Context, r *http.Request) context.Context {
-	c := &Caller{Token: bearerToken(r.Header.Get("Authorization"))}
+// RequestToken returns the token of an HTTP request, or "". A browser sends it as the basic-auth password, with any user name.
+func RequestToken(r *http.Request) string {
 	if _, password, ok := r.BasicAuth(); ok {
-		c.Token = password
+		return password
 	}
+	return bearerToken(r.Header.Get("Authorization"))
+}
+
+// WithRequestCredentials returns a context that carries the credentials of an HTTP request.
+func WithRequestCredentials(ctx context.Context, r *http.Request) context.Context {
+	c := &Caller{Token: RequestToken(r)}
 	if r.TLS != nil {
 		c.Names = certificateNames(r.TLS)
 	}

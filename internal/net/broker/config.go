@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/owner"
 )
 
 // Default values of the fields of Config.
@@ -37,9 +38,11 @@ type Config struct {
 	// TLS, if set, is required for every connection from outside the process.
 	TLS *tls.Config
 	// Allow, if set, returns the permissions of an external connection, based on its TLS state. An error is logged and
-	// rejects the connection. Allow requires TLS. If it is nil, everything is permitted, as it always is for in-process
-	// connections.
+	// rejects the connection. Allow requires TLS. If it is nil, an admitted connection may do everything, as
+	// in-process connections always may.
 	Allow func(tls.ConnectionState) (Permissions, error)
+	// Port, if set, decides which external connections are admitted without TLS. The caller announces it after Start.
+	Port *owner.Port
 	// StartTimeout bounds opening the store, which takes about a second per GB after a
 	// crash; 0 means 5 minutes.
 	StartTimeout time.Duration

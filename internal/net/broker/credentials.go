@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/owner"
 )
 
 // Access holds the credentials for an external NATS server. Only one authentication method may be set. Files are reread
@@ -29,6 +30,9 @@ type Access struct {
 	// alone can read, and are never printed.
 	Password string `json:"password,omitempty"`
 	Token    string `json:"token,omitempty"`
+
+	// Caller applies if no authentication method is set. The client then shows a node's embedded server the token of its port.
+	Caller owner.Caller `json:"-"`
 }
 
 // AccessTLS holds the paths of PEM files: the CA of the server's certificate, and the client's certificate and key. All
@@ -102,8 +106,8 @@ func ParseAddresses(addresses string, a Access) (string, Access, error) {
 // natsConnectOptions returns the NATS connection options for TLS and authentication.
 func (a Access) natsConnectOptions() ([]nats.Option, error) {
 	secure, err := a.TLS.natsConnectOptions()
-	if err != nil || a == (Access{TLS: a.TLS}) {
-		return secure, err
+	if err != nil || a == (Access{TLS: a.TLS, Caller: a.Caller}) {
+		return append(secure, ownerOption(a.Caller)), err
 	}
 	auth, err := a.authOptions()
 	return append(secure, auth...), err

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/tidemill/tidemill/internal/net/owner"
 )
 
 // Permissions lists the NATS subjects, with wildcards, that a connection may use. A subject is denied if Publish or
@@ -20,15 +22,18 @@ type Permissions struct {
 // authenticator accepts or rejects each new connection and assigns its permissions.
 type authenticator struct {
 	allow func(tls.ConnectionState) (Permissions, error)
+	port  *owner.Port
 	log   *slog.Logger
 }
 
 // Check implements server.Authentication.
 func (a *authenticator) Check(c server.ClientAuthentication) bool {
+	if from := c.RemoteAddress(); from != nil && from.Network() == "pipe" {
+		return true // in-process connections are always allowed
+	}
 	state := c.GetTLSConnectionState()
 	if state == nil {
-		// Only in-process connections lack TLS, and they are always allowed.
-		return true
+		return a.allow == nil && a.port.Check(c.GetOpts().Token) == nil
 	}
 	p, err := a.allow(*state)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/owner"
 )
 
 // Config describes a node and how it finds the other nodes.
@@ -31,9 +32,11 @@ type Config struct {
 	// Join lists the gossip addresses, as "host:port", of any existing members. It is empty for the first node. A name
 	// that resolves to several addresses stands for all of them. The node's own address is skipped.
 	Join []string
-	// Key encrypts gossip. It is 16, 24 or 32 random bytes, the same on all nodes. Without a key, any host that can
-	// reach Bind can read the gossip and join.
+	// Key encrypts gossip. It is 16, 24 or 32 random bytes, the same on all nodes. Without a key, Port decides who
+	// may read the gossip and join.
 	Key []byte
+	// Port guards gossip that has no key. If it is nil too, any host that reaches Bind may join.
+	Port *owner.Port
 	// Member is the metadata that this node publishes. ID and Gossip are filled in automatically. An empty Host
 	// defaults to the host of the gossip address.
 	Member Member
@@ -122,6 +125,9 @@ func New(cfg Config) (*Cluster, error) {
 		c.addr = net.JoinHostPort(ip.String(), strconv.Itoa(aport))
 		err = c.setOwnMetadata(cfg.Member)
 	}
+	if err == nil {
+		err = cfg.Port.Announce(tr.bound, c.addr)
+	}
 	if err != nil {
 		tr.Shutdown()
 		return nil, err
@@ -131,6 +137,9 @@ func New(cfg Config) (*Cluster, error) {
 	ml := memberlist.DefaultLANConfig()
 	ml.Name = cfg.ID
 	ml.Transport = tr
+	if cfg.Port != nil && len(cfg.Key) == 0 {
+		ml.Transport = guardTransport(tr, cfg.Port)
+	}
 	ml.BindAddr, ml.BindPort = host, port
 	ml.AdvertiseAddr, ml.AdvertisePort = ip.String(), aport
 	ml.Label = cfg.Label
@@ -147,7 +156,7 @@ func New(cfg Config) (*Cluster, error) {
 	ml.ProbeTimeout = 300 * time.Millisecond
 	ml.SuspicionMult = 4
 	ml.DisableTcpPings = false
-	ml.TCPTimeout = 3 * time.Second
+	ml.TCPTimeout = tcpTimeout
 	ml.PushPullInterval = 10 * time.Second
 	// memberlist creates a new compressor for each packet, which nearly doubles the cost of gossip. Every release reads
 	// both compressed and uncompressed packets.
@@ -245,7 +254,7 @@ func (c *Cluster) Update(m Member) error {
 func (c *Cluster) Run(ctx context.Context) error {
 	list, err := memberlist.Create(c.ml)
 	if err != nil {
-		c.transport.Shutdown()
+		c.Close()
 		return fmt.Errorf("gossip could not be started: %w: %w", tidemill.ErrInvalid, err)
 	}
 	c.mu.Lock()
@@ -291,7 +300,7 @@ func (c *Cluster) joinAndRun(ctx context.Context, list *memberlist.Memberlist) e
 }
 
 // Close closes the sockets of a Cluster whose Run was never called.
-func (c *Cluster) Close() error { return c.transport.Shutdown() }
+func (c *Cluster) Close() error { return c.ml.Transport.Shutdown() }
 
 // wakeWatchers wakes watchers; the caller holds c.mu.
 func (c *Cluster) wakeWatchers() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/owner"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
@@ -56,7 +58,11 @@ func (c *Cluster) join(ctx context.Context, list *memberlist.Memberlist) error {
 		}
 		// Log only attempts 1, 2, 4, 8 and so on.
 		if try&(try-1) == 0 {
-			c.logger.Info("no seed answers yet; retrying", "seeds", strings.Join(c.cfg.Join, " "), "attempts", try, "error", err)
+			level := slog.LevelInfo
+			if errors.Is(err, owner.ErrStranger) { // the seed may only be stopping, so this is not final
+				level = slog.LevelWarn
+			}
+			c.logger.Log(ctx, level, "no seed answers yet; retrying", "seeds", strings.Join(c.cfg.Join, " "), "attempts", try, "error", err)
 		}
 		wait.Wait(ctx)
 	}
@@ -201,11 +207,13 @@ func explainJoinError(err error) error {
 		return fmt.Errorf("a seed answered with encrypted gossip and this node has no gossip key; give it the cluster's key: %w", tidemill.ErrDenied)
 	case has("remote state is not encrypted"):
 		return fmt.Errorf("a seed answered without encryption and this node has a gossip key; give all nodes the same key: %w", tidemill.ErrDenied)
+	case has(owner.ErrStranger.Error()):
+		return fmt.Errorf("nodes of several users or releases need --insecure or certificates, and all need the same gossip key or none: %w", owner.ErrStranger)
 	case has("EOF"), has("connection reset"), has("broken pipe"):
-		return fmt.Errorf("a seed hung up: its cluster name or gossip key differs, or it is not a gossip port: %w", tidemill.ErrUnavailable)
+		return fmt.Errorf("a seed hung up: its cluster name or gossip key differs, it admits only its own user, or it is not a gossip port: %w", tidemill.ErrUnavailable)
 	case has("connection refused"):
 		return fmt.Errorf("nothing listens at a seed's address: %w", tidemill.ErrUnavailable)
-	case has("timeout"), has("deadline"):
+	case has("timeout"), has("deadline"), has(owner.ErrSilent.Error()):
 		return fmt.Errorf("a seed does not answer in time: %w", tidemill.ErrUnavailable)
 	}
 	return fmt.Errorf("a seed cannot be reached: %w", tidemill.ErrUnavailable)

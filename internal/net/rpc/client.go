@@ -18,12 +18,15 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/owner"
 )
 
 // ClientConfig configures a client connection.
 type ClientConfig struct {
 	// Credentials come from TransportSecurity.ClientCredentials. Nil means plain text.
 	Credentials credentials.TransportCredentials
+	// Caller says how a connection in plain text treats the listener. It always shows the port's token, if this user can read it.
+	Caller owner.Caller
 	// MaxMessage is the size limit in bytes for received and sent messages. 0 means DefaultMaxMessage.
 	MaxMessage int
 	// WaitForReady makes calls wait for a connection until their context ends, instead of failing with
@@ -38,6 +41,9 @@ type ClientConfig struct {
 	Dialer func(ctx context.Context, addr string) (net.Conn, error)
 }
 
+// targetPrefix begins the target of every connection that Dial returns.
+const targetPrefix = "passthrough:///"
+
 // Dial returns a connection to addr, "host:port", that calls may share. It connects in the background, and reconnects
 // after a failure with a back-off of at most 2 s. It never uses a proxy. Its calls return errors of type *Error.
 func Dial(addr string, cfg ClientConfig) (*grpc.ClientConn, error) {
@@ -47,11 +53,16 @@ func Dial(addr string, cfg ClientConfig) (*grpc.ClientConn, error) {
 	if cfg.MaxMessage <= 0 {
 		cfg.MaxMessage = DefaultMaxMessage
 	}
+	var opts []grpc.DialOption
 	if cfg.Credentials == nil {
 		cfg.Credentials = insecure.NewCredentials()
+		if cfg.Dialer == nil {
+			s := &tokenSender{caller: cfg.Caller}
+			cfg.Dialer, opts = s.dial, append(opts, grpc.WithPerRPCCredentials(s))
+		}
 	}
 	r := &clientInterceptor{metrics: cfg.Metrics, protocols: cfg.Protocols}
-	opts := []grpc.DialOption{
+	opts = append(opts,
 		grpc.WithTransportCredentials(cfg.Credentials),
 		grpc.WithDefaultCallOptions(
 			grpc.MaxCallRecvMsgSize(cfg.MaxMessage), grpc.MaxCallSendMsgSize(cfg.MaxMessage),
@@ -69,7 +80,7 @@ func Dial(addr string, cfg ClientConfig) (*grpc.ClientConn, error) {
 		grpc.WithIdleTimeout(0), // never go idle, so that keep-alive detects a lost peer before the next call does
 		grpc.WithUnaryInterceptor(r.unary),
 		grpc.WithStreamInterceptor(r.stream),
-	}
+	)
 	if cfg.Protocols.Known() {
 		opts = append(opts, grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(connWindow))
 	}
@@ -77,7 +88,7 @@ func Dial(addr string, cfg ClientConfig) (*grpc.ClientConn, error) {
 		opts = append(opts, grpc.WithContextDialer(cfg.Dialer))
 	}
 	// The dialer looks the name up for each connection. gRPC's own resolver would keep an address for 30 s after its peer has moved.
-	conn, err := grpc.NewClient("passthrough:///"+addr, opts...)
+	conn, err := grpc.NewClient(targetPrefix+addr, opts...)
 	if err != nil {
 		return nil, fmt.Errorf("%.80q cannot be dialled: %w: %w", addr, tidemill.ErrInvalid, err)
 	}

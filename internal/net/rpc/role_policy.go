@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/owner"
 )
 
 // Anyone is the role in a RolePolicy that matches every connected peer.
@@ -22,6 +23,8 @@ type RolePolicy struct {
 	// Plain lets peers without TLS act as any role. Set it if the server itself has no certificate, that is, on
 	// loopback or with --insecure.
 	Plain bool
+	// Port, if set, limits Plain to the gRPC callers that it admits.
+	Port *owner.Port
 }
 
 // Authorize checks the caller's roles against p.Allow. It can be used as ServerConfig.Authorize.
@@ -41,7 +44,7 @@ func (p RolePolicy) Check(ctx context.Context, what string, allowed []string) er
 	}
 	roles, secure := peerRoles(ctx)
 	if !secure && p.Plain {
-		return nil
+		return p.Port.Check(PortToken(ctx))
 	}
 	return requireAllowedRole(what, allowed, roles)
 }

@@ -14,12 +14,14 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/owner"
 )
 
 // DefaultMaxMessage is the default size limit, in bytes, for messages that servers and clients receive or send.
@@ -49,6 +51,8 @@ type FinishedCall struct {
 type ServerConfig struct {
 	// Credentials come from TransportSecurity.ServerCredentials. Nil means plain text.
 	Credentials credentials.TransportCredentials
+	// Port, if set, tells callers in plain text where its token is. Authorize has to check the token.
+	Port *owner.Port
 	// Authorize is called before each call, and for each message of a stream, with the peer in ctx and the full method
 	// name ("/package.Service/Method").
 	// If it is nil, all calls are refused. It is usually RolePolicy.Authorize.
@@ -120,6 +124,9 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 			ctx, err := cfg.Admit(ctx, info.FullMethodName)
 			return ctx, ToStatus(err)
 		}))
+	}
+	if cfg.Credentials == nil && cfg.Port != nil {
+		cfg.Credentials = greetingCredentials{insecure.NewCredentials(), cfg.Port}
 	}
 	if cfg.Credentials != nil {
 		opts = append(opts, grpc.Creds(cfg.Credentials))

@@ -64,10 +64,14 @@ type NodeInfo struct {
 
 // ViewerRights are a viewer's permissions. The routes and RPCs with the same data require the same permissions, so the page reveals nothing extra.
 type ViewerRights struct {
-	Jobs        bool // the viewer may see jobs, versions, cluster members and example rows
+	Jobs        bool // the viewer may see jobs, versions and cluster members
 	Predictions bool // the viewer may see the served models and their inputs
 	// Model reports whether the viewer may see a model or pipe. If it is nil, all are visible.
 	Model func(name string) bool
+	// Rows reports whether a viewer of jobs may also see values from a topic's rows. If it is nil, all are visible.
+	Rows func(topic string) bool
+	// MaySignIn is set if the route /page/sign-in can give the viewer that right.
+	MaySignIn bool
 }
 
 // isOutOfScope reports whether a model or pipe is outside the caller's scope.
@@ -106,12 +110,12 @@ func (p *Page) Routes() map[string]http.HandlerFunc {
 		"/page/state":                p.serveState,
 		"/page/versions/{model...}":  p.needsTrainer(p.serveVersions),
 		"/page/charts/{model...}":    p.needsTrainer(p.serveQualityCharts),
-		"/page/drift/{model...}":     p.serveDrift,
-		"/page/curves/{model...}":    p.needsTrainer(p.serveEvaluationCurves),
+		"/page/drift/{model...}":     p.needsRows(p.serveDrift),
+		"/page/curves/{model...}":    p.needsTrainer(p.needsRows(p.serveEvaluationCurves)),
 		"/page/series/{model...}":    p.serveSeries,
 		"/page/matters/{model...}":   p.needsTrainer(p.serveImportance),
 		"/page/settings/{model...}":  p.needsTrainer(p.serveJobYAML),
-		"/page/incidents/{model...}": p.needsTrainer(p.serveIncidents),
+		"/page/incidents/{model...}": p.needsTrainer(p.needsRows(p.serveIncidents)),
 	}
 	for pattern, h := range routes {
 		routes[pattern] = readOnlyHandler(h)

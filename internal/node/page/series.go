@@ -56,6 +56,10 @@ func (p *Page) serveSeries(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		return
 	}
+	if p.cfg.Sees(r).hidesRows(s.Stream.Topic) {
+		writeError(w, http.StatusForbidden, rowsAreHidden)
+		return
+	}
 	recent, err := p.recentSeries(ctx, s, served)
 	if err != nil {
 		writeUnavailable(w, err)

@@ -22,7 +22,9 @@ import (
 type State struct {
 	Node NodeInfo `json:"node"`
 	// Limits explains which data the viewer is not allowed to see.
-	Limits  string    `json:"limits,omitempty"`
+	Limits string `json:"limits,omitempty"`
+	// SignIn is set if the viewer sees no values from rows, but may sign in.
+	SignIn  bool      `json:"sign_in,omitempty"`
 	Wrong   []Problem `json:"wrong"`
 	Models  []Model   `json:"models"`
 	Members []Member  `json:"members"`
@@ -144,7 +146,7 @@ func (p *Page) serveState(w http.ResponseWriter, r *http.Request) {
 
 // buildState assembles the parts of the State that rights allow.
 func (p *Page) buildState(ctx context.Context, rights ViewerRights, wantsForm func(model string) bool) *State {
-	st := &State{Node: p.cfg.Node, Wrong: []Problem{}, Models: []Model{}, Members: []Member{}}
+	st := &State{Node: p.cfg.Node, SignIn: rights.MaySignIn, Wrong: []Problem{}, Models: []Model{}, Members: []Member{}}
 	var all []jobs.Status
 	listed := false // whether the trainer has answered; if not, further requests would only delay the page
 	switch {
@@ -172,8 +174,11 @@ func (p *Page) buildState(ctx context.Context, rights ViewerRights, wantsForm fu
 		}
 		shown[m.Name] = true
 		m.CatchesUp = p.trafficMeterOf(m.Name).secondsToClearBacklog(time.Now(), m.Examples, m.Behind)
-		st.Models = append(st.Models, m)
-		st.Wrong = append(st.Wrong, jobProblems(&all[i], m.Name)...)
+		problems := jobProblems(&all[i], m.Name)
+		if rights.hidesRows(m.Topic) {
+			hideRowValues(&m, problems)
+		}
+		st.Models, st.Wrong = append(st.Models, m), append(st.Wrong, problems...)
 	}
 	if listed {
 		p.addMembers(ctx, st, all)
@@ -300,7 +305,7 @@ func (p *Page) addServingStats(ctx context.Context, m *Model, rights ViewerRight
 		m.Try.Classes[1] = "not " + d.Classes[0]
 	}
 	var row map[string]json.RawMessage
-	if rights.Jobs { // The example row is training data, so only viewers who may see jobs get it.
+	if rights.Jobs && !rights.hidesRows(m.Topic) { // the example row is training data
 		row, _ = s.Example(ctx, m.Name) // on an error there is no example row, and the form's fields start empty
 	}
 	for _, f := range d.Inputs {

@@ -8,12 +8,13 @@ import threading
 import time
 import weakref
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, Protocol, TypeVar
 
 import grpc
 import grpc.aio
 
-from . import _deadline
+from . import _deadline, _owner
 from ._address import TLS
 from ._pb import inference_pb2, status_pb2, trainer_pb2
 from .errors import (
@@ -36,6 +37,7 @@ T = TypeVar("T")
 MAX_MESSAGE = 64 << 20  # largest message in bytes; the servers have the same limit
 PROTOCOLS = "1"  # versions of the cluster protocol that this package supports
 CALL_TIMEOUT = 120.0  # time limit of one request in seconds; pauses and savepoints wait for a barrier
+GREETING_TIMEOUT = 10.0  # seconds that a port may take to say where its token is
 READY_TIMEOUT = 20.0  # seconds that a cluster may take to elect its leader
 
 OPTIONS = [
@@ -89,16 +91,24 @@ class Metadata(Protocol):
     def trailing_metadata(self) -> Any: ...
 
 
-def channel(address: str, tls: TLS) -> Any:
-    if not tls:
-        return grpc.insecure_channel(address, OPTIONS)
-    return grpc.secure_channel(address, grpc.ssl_channel_credentials(*tls.read()), OPTIONS)
+class Channel:
+    """A gRPC channel, and the metadata that its calls carry. `kind` is grpc or grpc.aio."""
 
+    def __init__(self, kind: Any, ticket: _owner.Ticket, tls: TLS) -> None:
+        self.ticket = ticket
+        self.metadata = (("tidemill-protocol", PROTOCOLS), *([("tidemill-token", ticket.token)] if ticket.token else []))
+        if tls:
+            self.grpc = kind.secure_channel(ticket.address, grpc.ssl_channel_credentials(*tls.read()), OPTIONS)
+        else:
+            self.grpc = kind.insecure_channel(ticket.address, OPTIONS)
 
-def aio_channel(address: str, tls: TLS) -> Any:
-    if not tls:
-        return grpc.aio.insecure_channel(address, OPTIONS)
-    return grpc.aio.secure_channel(address, grpc.ssl_channel_credentials(*tls.read()), OPTIONS)
+    def method(self, m: tuple[str, Any, Any], form: str = "unary_unary") -> Any:
+        """Returns the function that calls a method. `m` holds the method's name, request serializer and response parser."""
+        return partial(getattr(self.grpc, form)(m[0], request_serializer=m[1], response_deserializer=m[2]), metadata=self.metadata)
+
+    def may_be_outdated(self, e: TidemillError) -> bool:
+        """Reports whether a call that failed with e may succeed on a new channel, because the server has come back."""
+        return (isinstance(e, UnavailableError) and e.absent) or (isinstance(e, DeniedError) and self.ticket.file is not None)
 
 
 def error_of(e: Metadata, who: str, address: str) -> TidemillError:
@@ -161,76 +171,83 @@ class Line:
     """A gRPC connection to one address. Safe for use by several threads.
 
     A channel that failed to connect backs off for up to a few seconds, and fails all calls meanwhile. The server may be back
-    by then, so a call that fails in this way is retried once on a new channel.
+    by then, so a call that fails in this way is retried once on a new channel. So is a call with the token of the
+    server's previous process.
     """
 
     def __init__(self, who: str, address: str, tls: TLS, *, timeout: float | None = None) -> None:
         self.timeout = timeout  # seconds for each request of a call without a deadline; None means CALL_TIMEOUT
         self.who, self.address, self.tls = who, address, tls
         self.lock = threading.Lock()
-        self.channel: Any = None
-        self.loops: weakref.WeakKeyDictionary[Any, Any] = weakref.WeakKeyDictionary()
+        self.channel: Channel | None = None
+        self.loops: weakref.WeakKeyDictionary[Any, Channel] = weakref.WeakKeyDictionary()
 
-    def open(self, failed: Any = None) -> Any:
-        """Returns the channel, and first replaces it if it is `failed`. The failed channel stays open, because other threads
-        may still use it."""
+    def find_ticket(self) -> _owner.Ticket:
+        if self.tls:
+            return _owner.Ticket(self.address)
+        try:
+            return _owner.find(self.address, min(_deadline.left(self.timeout) or GREETING_TIMEOUT, GREETING_TIMEOUT))
+        except TimeoutError:
+            raise unresponsive(self.who, self.address) from None
+
+    def open(self, failed: Channel | None = None) -> Channel:
+        """Returns the channel, and first replaces it if it is `failed` or its ticket has ended. The old channel stays open, because
+        other threads may still use it."""
+        old = self.channel
+        if old is not None and old is not failed and old.ticket.current():
+            return old
+        ticket = self.find_ticket()
         with self.lock:
-            if self.channel is None or self.channel is failed:
-                self.channel = channel(self.address, self.tls)
+            if self.channel is None or self.channel is old:
+                self.channel = Channel(grpc, ticket, self.tls)
             return self.channel
 
     def call(self, m: tuple[str, Any, Any], request: Any, *, unlimited: bool = False) -> Any:
-        """Calls a unary method. `m` holds the method's name, request serializer and response parser. `unlimited` lifts the
-        default time limit."""
+        """Calls a unary method. `unlimited` lifts the default time limit."""
         timeout = self.timeout or (None if unlimited else CALL_TIMEOUT)
         before = self.channel
         used = self.open()
         try:
-            return calling(method(used, m), request, self.who, self.address, timeout)
-        except UnavailableError as e:
-            if before is None or not e.absent:
+            return calling(used.method(m), request, self.who, self.address, timeout)
+        except TidemillError as e:
+            if used is not before or not used.may_be_outdated(e):
                 raise
-            return calling(method(self.open(used), m), request, self.who, self.address, timeout)
+            return calling(self.open(used).method(m), request, self.who, self.address, timeout)
 
     async def call_async(self, m: tuple[str, Any, Any], request: Any) -> Any:
         """Like `call`, but runs in the caller's event loop. Each event loop has its own channel."""
-        loop = asyncio.get_running_loop()
-        fresh = loop not in self.loops
-        if fresh:
-            self.loops[loop] = aio_channel(self.address, self.tls)
-        try:
-            return await calling_async(method(self.loops[loop], m), request, self.who, self.address, self.timeout or CALL_TIMEOUT)
-        except UnavailableError as e:
-            if fresh or not e.absent:
-                raise
-            self.loops[loop] = aio_channel(self.address, self.tls)
-            return await calling_async(method(self.loops[loop], m), request, self.who, self.address, self.timeout or CALL_TIMEOUT)
+        loop, timeout = asyncio.get_running_loop(), self.timeout or CALL_TIMEOUT
+        used = self.loops.get(loop)
+        if used is not None and used.ticket.current():
+            try:
+                return await calling_async(used.method(m), request, self.who, self.address, timeout)
+            except TidemillError as e:
+                if not used.may_be_outdated(e):
+                    raise
+        ticket = await asyncio.to_thread(self.find_ticket)
+        if (now := self.loops.get(loop)) is None or now is used:
+            now = self.loops[loop] = Channel(grpc.aio, ticket, self.tls)
+        return await calling_async(now.method(m), request, self.who, self.address, timeout)
 
     def send(self, m: tuple[str, Any, Any], requests: Callable[[], Any]) -> Any:
         """Makes a client-streaming call and returns its response. `requests` returns a fresh iterator for each attempt."""
-        call = self.open().stream_unary(m[0], request_serializer=m[1], response_deserializer=m[2])
+        call = self.open().method(m, "stream_unary")
         return calling(lambda _, **more: call(requests(), **more), None, self.who, self.address, self.timeout or CALL_TIMEOUT)
 
     def follow(self, m: tuple[str, Any, Any], request: Any) -> Any:
         """Starts a server-streaming call, which yields responses until it is cancelled."""
-        call = self.open().unary_stream(m[0], request_serializer=m[1], response_deserializer=m[2])
-        return call(request, metadata=(("tidemill-protocol", PROTOCOLS),))
+        return self.open().method(m, "unary_stream")(request)
 
     def exchange(self, m: tuple[str, Any, Any], requests: Any) -> Any:
         """Starts a bidirectional streaming call that sends the messages of `requests`."""
-        call = self.open().stream_stream(m[0], request_serializer=m[1], response_deserializer=m[2])
-        return call(requests, metadata=(("tidemill-protocol", PROTOCOLS),))
+        return self.open().method(m, "stream_stream")(requests)
 
     def close(self) -> None:
         with self.lock:
             used, self.channel = self.channel, None
             self.loops.clear()
         if used is not None:
-            used.close()
-
-
-def method(channel: Any, m: tuple[str, Any, Any]) -> Any:
-    return channel.unary_unary(m[0], request_serializer=m[1], response_deserializer=m[2])
+            used.grpc.close()
 
 
 class Pauses:
@@ -265,7 +282,7 @@ def retrying(call: Callable[[], T], most: float = READY_TIMEOUT) -> T:
 def calling(method: Callable[..., T], request: Any, who: str, address: str, timeout: float | None = CALL_TIMEOUT) -> T:
     def once() -> T:
         try:
-            return method(request, timeout=_deadline.left(timeout), metadata=(("tidemill-protocol", PROTOCOLS),))
+            return method(request, timeout=_deadline.left(timeout))
         except grpc.RpcError as e:
             raise error_of(e, who, address) from None
 
@@ -278,7 +295,7 @@ async def calling_async(
     pauses = Pauses(min(timeout, READY_TIMEOUT))
     while True:
         try:
-            return await method(request, timeout=_deadline.left(timeout), metadata=(("tidemill-protocol", PROTOCOLS),))
+            return await method(request, timeout=_deadline.left(timeout))
         except grpc.RpcError as e:
             err = error_of(e, who, address)
         if not isinstance(err, NotReadyError):

@@ -47,12 +47,13 @@ async function poll() {
     return;
   }
   [state, stateTime] = [result, Date.now()];
+  $("sign-in").hidden = !state.sign_in;
   render();
 }
 
 // Links within the page switch the view without a reload, and add a history entry for the back button.
 document.addEventListener("click", (e) => {
-  const link = e.target.closest("a[href]");
+  const link = e.target.closest("a[href]:not([target])");
   if (!link || e.button !== 0 || e.ctrlKey || e.metaKey || e.shiftKey || e.altKey) return;
   e.preventDefault();
   if (link.href !== location.href) history.pushState(null, "", link.href);
