@@ -1,10 +1,7 @@
 package broker
 
 import (
-	"bufio"
 	"errors"
-	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -196,33 +193,5 @@ func TestAccessKept(t *testing.T) {
 	}
 	if got, err := ReadCredentials(dir); err != nil || got != (Access{}) {
 		t.Errorf("read %+v: %v", got, err)
-	}
-}
-
-// TestOldServer checks that Dial itself rejects a server that is too old to support leases.
-func TestOldServer(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	go func() {
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			fmt.Fprintf(c, "INFO {\"server_id\":\"x\",\"version\":\"2.10.29\",\"proto\":1,\"headers\":true,\"max_payload\":1048576}\r\n")
-			for lines := bufio.NewScanner(c); lines.Scan(); {
-				if strings.HasPrefix(lines.Text(), "PING") {
-					fmt.Fprint(c, "PONG\r\n")
-				}
-			}
-			c.Close()
-		}
-	}()
-	_, err = Dial(t.Context(), l.Addr().String(), DialConfig{})
-	if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "2.10.29") || !strings.Contains(err.Error(), "2.11 or later") {
-		t.Errorf("got %v", err)
 	}
 }

@@ -36,8 +36,8 @@ type DialConfig struct {
 // and logs the failures. It returns tidemill.ErrDenied at once if the server rejects the certificate or credentials,
 // and tidemill.ErrInvalid if the server is too old.
 //
-// The connection reconnects automatically and without limit. While it is down, requests wait for it or fail when their
-// own context ends. The caller must close it.
+// The connection reconnects automatically and without limit, but never to a server that is too old. While it is down,
+// requests wait for it or fail when their own context ends. The caller must close it.
 func Dial(ctx context.Context, url string, cfg DialConfig) (*nats.Conn, error) {
 	wait := cfg.ReconnectWait
 	if wait <= 0 {
@@ -63,16 +63,22 @@ func Dial(ctx context.Context, url string, cfg DialConfig) (*nats.Conn, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
+	dialer := &versionCheckingDialer{log: log}
+	opts = append(opts, nats.SetCustomDialer(dialer))
 	var last error
 	began := time.Now()
 	for try := 1; ; try++ {
 		nc, err := nats.Connect(url, opts...)
 		if err == nil {
-			if err := checkServerVersion(nc); err != nil {
+			if err := checkServerVersion(nc.ConnectedAddr(), nc.ConnectedServerVersion()); err != nil { // the dialer cannot read a WebSocket
 				nc.Close()
 				return nil, err
 			}
+			dialer.connected.Store(true)
 			return nc, nil
+		}
+		if refusal := dialer.lastRefusal.Load(); refusal != nil {
+			return nil, *refusal
 		}
 		if errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) || errors.Is(err, nats.ErrAuthRevoked) {
 			how := "no credentials were given"
@@ -100,19 +106,6 @@ func Dial(ctx context.Context, url string, cfg DialConfig) (*nats.Conn, error) {
 		case <-t.C:
 		}
 	}
-}
-
-// The oldest supported NATS server version. It introduced per-message TTLs, which leases need.
-const oldestMajor, oldestMinor = 2, 11
-
-// checkServerVersion returns an error if the server that nc is connected to is too old.
-func checkServerVersion(nc *nats.Conn) error {
-	v := nc.ConnectedServerVersion()
-	var major, minor int
-	if _, err := fmt.Sscanf(v, "%d.%d.", &major, &minor); err != nil || major > oldestMajor || major == oldestMajor && minor >= oldestMinor {
-		return nil // a version that cannot be parsed is assumed to be a custom build, and is accepted
-	}
-	return tidemill.Invalid("the NATS server at %s has version %s", fmt.Sprintf("Tidemill needs %d.%d or later: upgrade it, or use a node's own stream", oldestMajor, oldestMinor), nc.ConnectedAddr(), v)
 }
 
 // tlsOption returns an option that calls config for each connection, so that renewed certificates take effect.
@@ -148,7 +141,10 @@ func tlsOption(config func() (*tls.Config, error)) (nats.Option, error) {
 	}, nil
 }
 
-const defaultReconnectWait = 250 * time.Millisecond
+const (
+	defaultReconnectWait = 250 * time.Millisecond
+	connectTimeout       = 3 * time.Second
+)
 
 func connOptions(cfg DialConfig) []nats.Option {
 	if cfg.Logger == nil {
@@ -160,7 +156,7 @@ func connOptions(cfg DialConfig) []nats.Option {
 	log := cfg.Logger.With("connection", cfg.Name)
 	opts := []nats.Option{
 		nats.Name("tidemill " + cfg.Name),
-		nats.Timeout(3 * time.Second),
+		nats.Timeout(connectTimeout),
 		nats.MaxReconnects(-1),
 		nats.IgnoreAuthErrorAbort(), // keep reconnecting, because new certificates may be about to be installed
 		nats.ReconnectWait(cfg.ReconnectWait),

@@ -39,6 +39,7 @@ from ._stream.append import Appender, as_rows
 from ._stream.node import Sending
 from ._stream.node import Topics as Hosted
 from ._stream.produce import Bar, Produced, Progress, Run, as_input, grouped
+from ._stream.server_version import version_error
 from ._stream.topic import Stream as Topics
 from .backtests import Backtest, Contenders, backtest
 from .columns import Rows
@@ -836,13 +837,19 @@ def terminal() -> bool:
 
 
 async def dial(url: str, tls: TLS, access: dict[str, str]) -> Any:
-    """Connects to the stream. Once established, the connection reconnects automatically."""
+    """Connects to the stream. Once established, the connection reconnects automatically, unless the server is too old."""
     nc = nats.NATS()
     errors: list[Exception] = []
 
     async def note(e: Exception) -> None:
         errors.append(e)
         del errors[:-8]
+
+    closing: list[asyncio.Task[None]] = []
+
+    async def leave_old_server() -> None:
+        if version_error(nc, url):  # the next call dials again, and raises the error
+            closing.append(asyncio.create_task(nc.close()))
 
     try:
         await asyncio.wait_for(
@@ -854,6 +861,7 @@ async def dial(url: str, tls: TLS, access: dict[str, str]) -> Any:
                 max_reconnect_attempts=2,
                 allow_reconnect=False,
                 error_cb=note,
+                reconnected_cb=leave_old_server,
                 tls=tls.context() if tls else None,
                 **access,
             ),
@@ -876,5 +884,8 @@ async def dial(url: str, tls: TLS, access: dict[str, str]) -> Any:
         raise UnavailableError(
             f"no stream answers at {url}; start a node with `tidemill start`, or connect to another address"
         ) from e
+    if refusal := version_error(nc, url):
+        await nc.close()
+        raise refusal
     nc.options |= {"allow_reconnect": True, "max_reconnect_attempts": -1}
     return nc
