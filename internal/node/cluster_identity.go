@@ -46,12 +46,13 @@ type clusterIdentity struct {
 }
 
 // parseClusterIdentity parses the record of the cluster's name. part describes the record's source, for error messages.
+// A record without a name is valid, and is treated like a missing one. Earlier releases could save it when the stream came back empty.
 func parseClusterIdentity(b []byte, part string) (clusterIdentity, error) {
 	var i clusterIdentity
 	if backup.IsRestoreMarker(b) {
 		return i, incompleteRestoreError(part)
 	}
-	if err := snapshot.DecodeChecksummed(b, &i); err != nil || i.ID == "" {
+	if err := snapshot.DecodeChecksummed(b, &i); err != nil {
 		return i, fmt.Errorf("the name of the cluster cannot be read: %w", tidemill.ErrCorrupt)
 	}
 	return i, nil
@@ -276,6 +277,8 @@ func (v storedClusterNames) nameForJoiningNode(anew string, held bool) (string, 
 	switch {
 	case v.stream == "" && v.dir == "":
 		return "", nil // the cluster's first node runs a release without cluster names, or has only just started
+	case v.stream == "":
+		return "", errWrongCluster(v.dir, "the stream", "")
 	case v.dir != "" && v.dir != v.stream && anew != v.stream:
 		return "", errWrongCluster(v.dir, "the stream", v.stream)
 	case held && v.store != v.stream && anew != v.stream:
@@ -365,25 +368,8 @@ func (n *Node) saveAndAnnounceClusterName(i clusterIdentity) error {
 // would recover nothing. It returns early when ctx ends.
 func (n *Node) waitForOwnClusterStream(ctx context.Context) {
 	for loggedAt := (time.Time{}); ctx.Err() == nil; retry.Sleep(ctx, time.Second) {
-		there, err := n.clusterNameInStream(ctx)
-		if errors.Is(err, ErrIncompleteRestore) {
-			continue
-		}
-		if err != nil || there == n.identity.ID {
-			return // a stream error will surface when the lease is acquired
-		}
-		v := storedClusterNames{dir: n.identity.ID, stream: there}
-		if n.cfg.accessesStoreDirectly() {
-			if v.store, err = clusterNameInStore(ctx, n.bucket); err != nil {
-				n.log.Warn("cannot read which cluster the object store belongs to", "err", err)
-				continue
-			}
-		}
-		id, err := v.nameForJoiningNode("", n.cfg.accessesStoreDirectly())
-		if err == nil {
-			if err := n.saveAndAnnounceClusterName(clusterIdentity{ID: id, Epoch: n.identity.Epoch}); err != nil {
-				n.log.Warn("could not save the cluster's name", "err", err)
-			}
+		err := n.checkOwnClusterStream(ctx)
+		if err == nil || ctx.Err() != nil {
 			return
 		}
 		if time.Since(loggedAt) > time.Minute {
@@ -391,6 +377,28 @@ func (n *Node) waitForOwnClusterStream(ctx context.Context) {
 			n.log.Error("the roles wait for the cluster's stream and store", "err", err)
 		}
 	}
+}
+
+// checkOwnClusterStream returns an error unless the stream is known to belong to this node's cluster. A node without a cluster name
+// adopts that of the stream.
+func (n *Node) checkOwnClusterStream(ctx context.Context) (err error) {
+	v := storedClusterNames{dir: n.identity.ID}
+	if v.stream, err = n.clusterNameInStream(ctx); err != nil || v.stream == v.dir {
+		return err
+	}
+	if n.cfg.accessesStoreDirectly() {
+		if v.store, err = clusterNameInStore(ctx, n.bucket); err != nil {
+			return err
+		}
+	}
+	id, err := v.nameForJoiningNode("", n.cfg.accessesStoreDirectly())
+	if err != nil {
+		return err
+	}
+	if err := n.saveAndAnnounceClusterName(clusterIdentity{ID: id, Epoch: n.identity.Epoch}); err != nil {
+		n.log.Warn("could not save the cluster's name", "err", err)
+	}
+	return nil
 }
 
 // watchForLostVolume returns an error if this node has created a new cluster while members of another cluster look for

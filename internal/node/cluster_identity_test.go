@@ -183,6 +183,52 @@ func TestOneOfSeveralBegins(t *testing.T) {
 	}
 }
 
+// A running node keeps its cluster's name while the stream is empty, unreadable or another cluster's.
+func TestRunningNodeKeepsItsName(t *testing.T) {
+	for _, there := range []string{"", "damaged", "b", "a"} {
+		records, err := lease.NewMem(lease.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		n := &Node{cfg: Config{DataDir: t.TempDir(), Roles: []string{RoleWorker}}, records: records}
+		own := clusterIdentity{ID: "a", Epoch: 7}
+		err = n.saveAndAnnounceClusterName(own)
+		if there == "damaged" {
+			_, err = records.Create(t.Context(), clusterKey, []byte(there))
+		} else if there != "" {
+			err = n.writeClusterNameToStream(t.Context(), there)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := n.checkOwnClusterStream(t.Context()); (err == nil) != (there == "a") {
+			t.Errorf("the stream is of %q: %v", there, err)
+		}
+		if err := n.resolveClusterIdentity(t.Context()); (err == nil) != (there == "a") {
+			t.Errorf("a start on the stream of %q: %v", there, err)
+		}
+		if got, err := readClusterIdentity(n.cfg.DataDir); got != own || n.identity != own || err != nil {
+			t.Errorf("the stream is of %q, and the node of %+v: %v", there, got, err)
+		}
+		records.Close()
+	}
+}
+
+// A data directory whose record has an empty name gets the name back from its stream.
+func TestEmptyNameIsRepaired(t *testing.T) {
+	dir := t.TempDir()
+	if err := run(t, dir, nil); err != nil {
+		t.Fatal(err)
+	}
+	own, err := readClusterIdentity(dir)
+	if err := errors.Join(err, writeClusterIdentity(dir, clusterIdentity{Epoch: own.Epoch}), run(t, dir, nil)); err != nil {
+		t.Fatal(err)
+	}
+	if now, err := readClusterIdentity(dir); err != nil || now.ID != own.ID || now.Epoch <= own.Epoch {
+		t.Errorf("%+v %v, was %+v", now, err, own)
+	}
+}
+
 // If a node is killed while it writes a new cluster's name, its next start finishes writing the name.
 func TestInterruptedName(t *testing.T) {
 	dir := t.TempDir()

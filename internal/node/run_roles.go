@@ -52,6 +52,10 @@ func (n *Node) runSessions(ctx context.Context) error {
 		}
 		begun, refused := false, false
 		err = s.RunWhileHeld(ctx, 0, func(held context.Context) error {
+			// The stream may have been replaced while this node waited for the lease.
+			if err := n.checkOwnClusterStream(held); err != nil {
+				return err
+			}
 			n.saveLeaseEpoch(s.Epoch())
 			if err := n.checkPeerProtocolVersions(held, m.ID); err != nil {
 				refused = errors.Is(err, tidemill.ErrInvalid)
