@@ -79,6 +79,9 @@ func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) er
 	if s.rec.Reads.End != nil {
 		return nil
 	}
+	if err := s.checkRetention(ctx, l, topic); err != nil {
+		return err
+	}
 	note, err := s.diskUsageNote(ctx, newLabelJoiner(s.rec, s.from, topic, s.pipes.log))
 	if err != nil {
 		return err

@@ -45,7 +45,7 @@ type labelJoiner struct {
 	times  map[int]partitionTimes // the times that the join has received, by source partition
 	reader *join.Reader
 	schema *arrow.Schema // the label topic's schema when the join reader was built
-	failed bool          // whether the last attempt to read the labels has failed
+	failed bool          // whether the last attempt to read the labels has met an outage
 
 	mu      sync.Mutex
 	join    *join.Join
@@ -59,6 +59,8 @@ type labelJoiner struct {
 
 const (
 	settleEvery = time.Second
+	// slowAnswer is the time after which a topic's answer counts as an outage.
+	slowAnswer = time.Second
 	// producersReconnectWithin is how long the join waits after an outage of Kafka, for the labels that producers have buffered. It is
 	// librdkafka's default for reconnect.backoff.max.ms.
 	producersReconnectWithin = 10 * time.Second
@@ -131,7 +133,7 @@ func (s *labelJoiner) readNewLabels(ctx context.Context, cut tidemill.Cut) (err 
 			return err
 		}
 	}
-	info, err := s.from.Info(ctx)
+	info, err := s.describe(ctx, s.from)
 	if err != nil {
 		return err
 	}
@@ -168,21 +170,29 @@ func (s *labelJoiner) readNewLabels(ctx context.Context, cut tidemill.Cut) (err 
 	return nil
 }
 
+// describe returns a topic's Info. A slow answer counts as an outage, because Info waits for a broker that is starting.
+func (s *labelJoiner) describe(ctx context.Context, topic source.Topic) (source.Info, error) {
+	began := time.Now()
+	info, err := topic.Info(ctx)
+	s.failed = s.failed || time.Since(began) > slowAnswer
+	return info, err
+}
+
 // awaitLabelTopicEnd describes the label topic once it has all labels that have been sent so far.
 func (s *labelJoiner) awaitLabelTopicEnd(ctx context.Context) (_ source.Info, err error) {
-	fromKafka := false
-	if s.awaitUpstream != nil {
-		if fromKafka, err = s.awaitUpstream(ctx); err != nil {
-			return source.Info{}, err
+	for waited := false; ; waited = true {
+		fromKafka := false
+		if s.awaitUpstream != nil {
+			if fromKafka, err = s.awaitUpstream(ctx); err != nil {
+				return source.Info{}, err
+			}
 		}
+		info, err := s.describe(ctx, s.topic)
+		if err != nil || !fromKafka || !s.failed || waited {
+			return info, err
+		}
+		retry.Sleep(ctx, producersReconnectWithin)
 	}
-	info, err := s.topic.Info(ctx)
-	if err != nil || !fromKafka || !s.failed {
-		return info, err
-	}
-	s.failed = false
-	retry.Sleep(ctx, producersReconnectWithin)
-	return s.awaitLabelTopicEnd(ctx)
 }
 
 // addLabelBatch passes a batch from partition p of the label topic to the join.

@@ -109,5 +109,9 @@ func (s *submission) diskUsageNote(ctx context.Context, l *labelJoiner) (string,
 	if len(much) > 0 {
 		at = ": " + strings.Join(much, ", ") + " at the present rate"
 	}
-	return fmt.Sprintf("rows wait for their labels in the log, which keeps %s of topic %s%s", windowed.Span(l.l.Within+s.spec.Time.MaxOutOfOrder), s.info.Name, at), nil
+	where := "the log, which keeps"
+	if s.spec.Stream.Kafka != nil {
+		where = "Kafka, whose retention.ms and retention.bytes must cover"
+	}
+	return fmt.Sprintf("rows wait for their labels in %s %s of topic %s%s", where, windowed.Span(l.l.Within+s.spec.Time.MaxOutOfOrder), s.info.Name, at), nil
 }

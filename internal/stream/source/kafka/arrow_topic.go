@@ -17,7 +17,6 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/frame"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
-	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // arrowTopic implements source.Topic for a topic that Tidemill writes. Each message is a frame: a batch of Arrow rows
@@ -316,19 +315,17 @@ func (p *partition) offsetBounds(ctx context.Context) (first, next int64, err er
 func (p *partition) scanCommittedFrames(ctx context.Context, at, end int64, maxBytes int32, f func(r *kgo.Record, m frame.Frame) bool) error {
 	fetch := newFetcher(p.t.s.c, p.t.name, p.t.id, p.p, false)
 	fetch.maxBytes = maxBytes
-	deadline := time.Now().Add(p.t.s.cfg.AttemptTimeout)
-	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: 500 * time.Millisecond}); at < end; {
-		got, err := fetch.fetch(ctx, at)
-		if err == nil && got.next == at {
-			err = fmt.Errorf("%v: offset %d is not available yet: %w", p, at, tidemill.ErrUnavailable)
-		}
-		if err != nil {
-			if !isTransient(err) || time.Now().After(deadline) || !wait.Wait(ctx) {
-				return err
+	for at < end {
+		var got fetchResult
+		err := p.t.s.c.retryTransient(ctx, p.t.name, func() (err error) {
+			if got, err = fetch.fetch(ctx, at); err == nil && got.next == at {
+				err = fmt.Errorf("%v: offset %d is not available yet: %w", p, at, tidemill.ErrUnavailable)
 			}
-			continue
+			return err
+		})
+		if err != nil {
+			return err
 		}
-		deadline = time.Now().Add(p.t.s.cfg.AttemptTimeout)
 		for _, r := range got.records {
 			if r.Offset >= end {
 				return nil

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -25,6 +24,8 @@ type client struct {
 	*kgo.Client
 	cfg  *Config
 	opts []kgo.Opt
+
+	expected expectedTopics
 
 	mu     sync.Mutex
 	legacy *kgo.Client // guarded by mu; client for topics without ids, created on demand by clientForTopicID
@@ -89,27 +90,6 @@ func newClient(cfg *Config, secure []kgo.Opt, more ...kgo.Opt) (*client, error) 
 	return &client{Client: cl, cfg: cfg, opts: opts}, nil
 }
 
-// topicID identifies one incarnation of a topic. It is zero if the brokers assign no ids, which is the case before
-// Kafka 2.8 or with an inter.broker.protocol.version below 2.8.
-type topicID [16]byte
-
-func (id topicID) String() string { return hex.EncodeToString(id[:]) }
-
-// partitionLeader identifies the broker that leads a partition, and its leader epoch.
-type partitionLeader struct{ node, epoch int32 }
-
-// topicMetadata is the brokers' metadata for a topic.
-type topicMetadata struct {
-	cluster string
-	id      topicID
-	leaders []partitionLeader // leader of each partition; node is -1 while a partition has none
-}
-
-// hasAllLeaders reports whether every partition has a leader.
-func (m topicMetadata) hasAllLeaders() bool {
-	return len(m.leaders) > 0 && !slices.ContainsFunc(m.leaders, func(l partitionLeader) bool { return l.node < 0 })
-}
-
 // sendBrokerRequest sends req to the appropriate broker and returns the response.
 func sendBrokerRequest[R kmsg.Response](ctx context.Context, c *client, req kmsg.Request) (R, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.AttemptTimeout)
@@ -122,59 +102,21 @@ func sendBrokerRequest[R kmsg.Response](ctx context.Context, c *client, req kmsg
 	return resp.(R), nil
 }
 
-// fetchMetadata fetches the metadata of the named topics, or of all topics if no names are given.
-func (c *client) fetchMetadata(ctx context.Context, names ...string) (cluster string, topics map[string]topicMetadata, err error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.AllowAutoTopicCreation = false
-	for _, n := range names {
-		t := kmsg.NewMetadataRequestTopic()
-		t.Topic = kmsg.StringPtr(n)
-		req.Topics = append(req.Topics, t)
-	}
-	resp, err := sendBrokerRequest[*kmsg.MetadataResponse](ctx, c, req)
-	if err != nil {
-		return "", nil, wrapError(err, "list Kafka's topics")
-	}
-	if resp.ClusterID != nil {
-		cluster = *resp.ClusterID
-	}
-	topics = make(map[string]topicMetadata, len(resp.Topics))
-	for _, t := range resp.Topics {
-		if t.Topic == nil || t.IsInternal {
-			continue
-		}
-		switch err := kerr.ErrorForCode(t.ErrorCode); {
-		case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.InvalidTopicException):
-			continue
-		case err != nil && !errors.Is(err, kerr.LeaderNotAvailable):
-			return "", nil, wrapError(err, "read the metadata of Kafka topic %q", *t.Topic)
-		}
-		m := topicMetadata{cluster: cluster, id: t.TopicID, leaders: make([]partitionLeader, len(t.Partitions))}
-		for i := range m.leaders {
-			m.leaders[i].node = -1
-		}
-		for _, p := range t.Partitions {
-			if int(p.Partition) < len(m.leaders) {
-				m.leaders[p.Partition] = partitionLeader{p.Leader, p.LeaderEpoch}
+// retryTransient calls try until it succeeds or fails permanently, for at most AttemptTimeout. Any broker may not know a topic for
+// a while, so the metadata decides whether the topic that try asks about was deleted.
+func (c *client) retryTransient(ctx context.Context, topic string, try func() error) error {
+	deadline := time.Now().Add(c.cfg.AttemptTimeout)
+	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: 500 * time.Millisecond}); ; {
+		err := try()
+		if errors.Is(err, kerr.UnknownTopicOrPartition) {
+			if _, err := c.fetchTopicMetadata(ctx, topic); errors.Is(err, tidemill.ErrNotFound) {
+				return topicDeletedError(topic)
 			}
 		}
-		topics[*t.Topic] = m
+		if !isTransient(err) || time.Now().After(deadline) || !wait.Wait(ctx) {
+			return err
+		}
 	}
-	return cluster, topics, nil
-}
-
-// fetchTopicMetadata fetches the metadata of a single topic from the brokers. It returns tidemill.ErrNotFound if the topic does not
-// exist.
-func (c *client) fetchTopicMetadata(ctx context.Context, name string) (topicMetadata, error) {
-	_, topics, err := c.fetchMetadata(ctx, name)
-	if err != nil {
-		return topicMetadata{}, err
-	}
-	m, ok := topics[name]
-	if !ok {
-		return topicMetadata{}, fmt.Errorf("topic %q: %w", name, tidemill.ErrNotFound)
-	}
-	return m, nil
 }
 
 // Special timestamps of a ListOffsets request (client.listOffsets), which select the end and the start of the log.
@@ -202,24 +144,10 @@ func (c *client) listOffsets(ctx context.Context, topic string, partitions []int
 	}
 	req.Topics = append(req.Topics, rt)
 	out := make([]int64, len(partitions))
-	deadline := time.Now().Add(c.cfg.AttemptTimeout)
-	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: 500 * time.Millisecond}); ; {
-		err := c.tryListOffsets(ctx, req, partitions, out)
-		if err == nil {
-			return out, nil
-		}
-		again := isTransient(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && c.metadataListsPartitions(ctx, topic, partitions)
-		if !again || time.Now().After(deadline) || !wait.Wait(ctx) {
-			return nil, wrapError(err, "read the offsets of topic %q", topic)
-		}
+	if err := c.retryTransient(ctx, topic, func() error { return c.tryListOffsets(ctx, req, partitions, out) }); err != nil {
+		return nil, wrapError(err, "read the offsets of topic %q", topic)
 	}
-}
-
-// metadataListsPartitions reports whether the cluster's metadata lists the partitions. A new partition can be listed before its leader hosts it, and
-// before the client library has dropped its cached metadata. Both then report it as unknown.
-func (c *client) metadataListsPartitions(ctx context.Context, topic string, partitions []int) bool {
-	m, err := c.fetchTopicMetadata(ctx, topic)
-	return err == nil && !slices.ContainsFunc(partitions, func(p int) bool { return p >= len(m.leaders) })
+	return out, nil
 }
 
 func (c *client) tryListOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest, partitions []int, out []int64) error {
@@ -288,15 +216,18 @@ func (c *client) readTopicConfigs(ctx context.Context, topic string, names ...st
 	r.ResourceName = topic
 	r.ConfigNames = names
 	req.Resources = append(req.Resources, r)
-	resp, err := sendBrokerRequest[*kmsg.DescribeConfigsResponse](ctx, c, req)
+	var resp *kmsg.DescribeConfigsResponse
+	err := c.retryTransient(ctx, topic, func() (err error) {
+		if resp, err = sendBrokerRequest[*kmsg.DescribeConfigsResponse](ctx, c, req); err == nil && len(resp.Resources) == 1 {
+			err = kerr.ErrorForCode(resp.Resources[0].ErrorCode)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, wrapError(err, "read the settings of topic %q", topic)
 	}
 	out := map[string]string{}
 	for _, r := range resp.Resources {
-		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			return nil, wrapError(err, "read the settings of topic %q", topic)
-		}
 		for _, e := range r.Configs {
 			if e.Value != nil && slices.Contains(names, e.Name) {
 				out[e.Name] = *e.Value
@@ -343,13 +274,16 @@ func (c *client) tryCreateTopic(ctx context.Context, topic string, partitions in
 	}
 	req.Topics = append(req.Topics, t)
 	req.TimeoutMillis = int32(c.cfg.AttemptTimeout.Milliseconds())
-	resp, err := sendBrokerRequest[*kmsg.CreateTopicsResponse](ctx, c, req)
-	if err == nil && len(resp.Topics) == 1 {
-		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
-		if err != nil && resp.Topics[0].ErrorMessage != nil {
-			err = fmt.Errorf("%w (%s)", err, *resp.Topics[0].ErrorMessage)
+	err := c.retryTransient(ctx, topic, func() error {
+		resp, err := sendBrokerRequest[*kmsg.CreateTopicsResponse](ctx, c, req)
+		if err == nil && len(resp.Topics) == 1 {
+			err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+			if err != nil && resp.Topics[0].ErrorMessage != nil {
+				err = fmt.Errorf("%w (%s)", err, *resp.Topics[0].ErrorMessage)
+			}
 		}
-	}
+		return err
+	})
 	if errors.Is(err, kerr.TopicAlreadyExists) {
 		return nil
 	}
@@ -396,23 +330,6 @@ func (c *client) deleteTopic(ctx context.Context, topic string) error {
 		return nil
 	}
 	return wrapError(err, "delete topic %q", topic)
-}
-
-// pollMetadataUntil fetches a topic's metadata repeatedly, and returns once the callback ok accepts it. Polling is needed because
-// changes reach the brokers at different times. m.leaders is nil while the topic does not exist.
-func (c *client) pollMetadataUntil(ctx context.Context, topic string, ok func(m topicMetadata) bool) (topicMetadata, error) {
-	for wait := (retry.Backoff{First: 2 * time.Millisecond, Most: 200 * time.Millisecond}); ; {
-		m, err := c.fetchTopicMetadata(ctx, topic)
-		if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
-			return m, err
-		}
-		if ok(m) {
-			return m, nil
-		}
-		if !wait.Wait(ctx) {
-			return m, fmt.Errorf("wait for topic %q: %w: %w", topic, tidemill.ErrUnavailable, ctx.Err())
-		}
-	}
 }
 
 // commitGroupOffsets commits a consumer group's offsets. They are only for dashboards; Tidemill never reads them.

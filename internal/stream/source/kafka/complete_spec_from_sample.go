@@ -135,7 +135,11 @@ func (t *plainRecordTopic) sample(ctx context.Context) ([]*kgo.Record, error) {
 func (f *fetcher) fetchFirstRecords(ctx context.Context, r tidemill.Range, n int64) (records []*kgo.Record, next int64, err error) {
 	next = r.First
 	for read := 0; next < r.Next && read < maxSampledOffsets; {
-		got, err := f.fetch(ctx, next)
+		var got fetchResult
+		err := f.c.retryTransient(ctx, f.topic, func() (err error) {
+			got, err = f.fetch(ctx, next)
+			return err
+		})
 		if err != nil {
 			return nil, 0, err
 		}
@@ -265,7 +269,8 @@ func DetectFormat(ctx context.Context, cfg Config, topic string) (string, error)
 		return "", err
 	}
 	defer s.Close()
-	if _, found, err := s.c.fetchMetadata(ctx, topic+indexSuffix); err != nil || len(found) > 0 {
+	found, err := s.c.fetchMetadata(ctx, topic, topic+indexSuffix)
+	if _, indexed := found[topic+indexSuffix]; err != nil || indexed {
 		return tidemill.KafkaArrow, err
 	}
 	t, err := s.Open(ctx, topic)

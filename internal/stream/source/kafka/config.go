@@ -25,7 +25,8 @@ type Config struct {
 	// PrefetchBytes limits how many bytes a reader fetches ahead of its caller; 0 means 8 MiB.
 	PrefetchBytes int
 	// AttemptTimeout is how long a request is tried before it fails with
-	// tidemill.ErrUnavailable; readers and appends then try again. 0 means 10 s.
+	// tidemill.ErrUnavailable; readers and appends then try again. It is also how long a
+	// topic must be missing to count as deleted. 0 means 10 s.
 	AttemptTimeout time.Duration
 	// TransactionTimeout is the longest time that the open transaction of a dead process can block readers. Another
 	// append to the partition ends it sooner. 0 means 15 s.
@@ -43,6 +44,8 @@ type Config struct {
 	Mem memory.Allocator
 	// Logger receives log messages; nil discards them.
 	Logger *slog.Logger
+
+	readsOnly bool // whether the stream belongs to an ExternalTopicRouter, which creates no topics
 }
 
 func (c *Config) validate() error {

@@ -13,7 +13,7 @@ import (
 )
 
 // errorKind returns the tidemill error class for an error from a broker or the client. It returns nil if err already has a
-// class or is a cancellation.
+// class or is a cancellation. An unknown topic is only unavailable; see topic_metadata.go.
 func errorKind(err error) error {
 	for _, k := range []error{
 		tidemill.ErrInvalid, tidemill.ErrNotFound, tidemill.ErrExists, tidemill.ErrCorrupt, tidemill.ErrDenied,
@@ -29,8 +29,6 @@ func errorKind(err error) error {
 	switch {
 	case errors.Is(err, context.Canceled):
 		return nil
-	case is(kerr.UnknownTopicOrPartition, kerr.UnknownTopicID, kerr.InconsistentTopicID):
-		return tidemill.ErrNotFound
 	case is(kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed, kerr.TransactionalIDAuthorizationFailed,
 		kerr.DelegationTokenAuthorizationFailed, kerr.SaslAuthenticationFailed, kerr.UnsupportedSaslMechanism, kerr.IllegalSaslState, kerr.SecurityDisabled):
 		return tidemill.ErrDenied

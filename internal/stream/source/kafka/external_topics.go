@@ -28,6 +28,7 @@ var (
 
 // NewExternalTopicRouter returns a ExternalTopicRouter that wraps the given stream. The caller still owns that stream. cfg.Spec is not used.
 func NewExternalTopicRouter(own source.Stream, cfg Config) *ExternalTopicRouter {
+	cfg.readsOnly = true
 	return &ExternalTopicRouter{Stream: own, cfg: cfg, open: map[string]*Stream{}}
 }
 

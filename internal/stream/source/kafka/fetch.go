@@ -126,15 +126,8 @@ func (f *fetcher) fetch(ctx context.Context, offset int64) (fetchResult, error) 
 	case err == nil:
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		return fetchResult{}, f.offsetOutOfRangeError(ctx, offset)
-	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.InconsistentTopicID):
-		// A broker that has just started or just become the leader may not know the partition yet.
-		f.leaderKnown = false
-		if m, merr := f.c.fetchTopicMetadata(ctx, f.topic); errors.Is(merr, tidemill.ErrNotFound) || merr == nil && m.id != f.id {
-			return fetchResult{}, topicDeletedError(f.topic)
-		}
-		return fetchResult{}, fmt.Errorf("read topic %q partition %d: %w: %w", f.topic, f.p, tidemill.ErrUnavailable, err)
 	default:
-		f.leaderKnown = false
+		f.leaderKnown = false // the next fetch finds out whether the topic was deleted
 		return fetchResult{}, wrapError(err, "read topic %q partition %d", f.topic, f.p)
 	}
 	got, err := f.read(part, offset)

@@ -253,7 +253,7 @@ func plainTopic(t *testing.T, c *kfake.Cluster, name string, configs map[string]
 		t.Fatal(err)
 	}
 	writeIDs(t, c, name, 0, n)
-	s := stream(t, kafka.Config{Spec: plainSpec(c.ListenAddrs(), tidemill.KafkaJSON)})
+	s := stream(t, kafka.Config{Spec: plainSpec(c.ListenAddrs(), tidemill.KafkaJSON), AttemptTimeout: 2 * time.Second})
 	top, err := s.Open(within(t), name)
 	if err != nil {
 		t.Fatal(err)

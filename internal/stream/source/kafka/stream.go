@@ -188,6 +188,10 @@ func (s *Stream) createTopicAndIndex(ctx context.Context, name string, partition
 		case err != nil:
 			return nil, err
 		case end > 0:
+			// A starting broker may have hidden the topic, or another producer has just created it.
+			if t, err := s.openArrowTopic(ctx, name); !errors.Is(err, tidemill.ErrNotFound) {
+				return t, err
+			}
 			return nil, fmt.Errorf("topic %q holds records that are not Tidemill's: %w; use another name, or read it with stream.kafka.format", name, tidemill.ErrExists)
 		}
 	}
@@ -271,7 +275,7 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 
 // openArrowTopic returns the shared handle of a topic, and creates it if there is none for the topic's current incarnation.
 func (s *Stream) openArrowTopic(ctx context.Context, name string) (*arrowTopic, error) {
-	_, found, err := s.c.fetchMetadata(ctx, name, name+indexSuffix)
+	found, err := s.c.fetchMetadata(ctx, name, name+indexSuffix)
 	if err != nil {
 		return nil, err
 	}
@@ -325,7 +329,7 @@ func (s *Stream) Topics(ctx context.Context) ([]string, error) {
 	if err := s.checkOpen(); err != nil {
 		return nil, err
 	}
-	_, found, err := s.c.fetchMetadata(ctx)
+	found, err := s.c.fetchMetadata(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -349,7 +353,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 	if s.plain != nil {
 		return s.readOnlyError("delete topic " + name)
 	}
-	_, found, err := s.c.fetchMetadata(ctx, name, name+indexSuffix)
+	found, err := s.c.fetchMetadata(ctx, name, name+indexSuffix)
 	if err != nil {
 		return err
 	}
@@ -389,6 +393,9 @@ func (s *Stream) deleteAndWait(ctx context.Context, topic string, id topicID) er
 		return err
 	}
 	_, err := s.c.pollMetadataUntil(ctx, topic, func(m topicMetadata) bool { return len(m.leaders) == 0 || m.id != id })
+	if err == nil {
+		s.c.expected.markGone(topic)
+	}
 	return err
 }
 

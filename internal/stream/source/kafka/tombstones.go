@@ -2,14 +2,10 @@ package kafka
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
-	"math"
 	"regexp"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -196,21 +192,4 @@ func (d *tombstoneDecoder) mergeColumn(parts []arrow.RecordBatch, c int) arrow.A
 func (d *tombstoneDecoder) Release() {
 	d.recordDecoder.Release()
 	d.tombstones.Release()
-}
-
-// TombstoneRetention implements source.CompactedTopic. If the topic's settings may not be read, it assumes Kafka's default.
-func (t *plainRecordTopic) TombstoneRetention(ctx context.Context) (time.Duration, bool, error) {
-	const kafkaDefault = 24 * time.Hour
-	if !t.s.cfg.Spec.Compacted {
-		return 0, false, nil
-	}
-	got, err := t.s.c.readTopicConfigs(ctx, t.name, "cleanup.policy", "delete.retention.ms")
-	if errors.Is(err, tidemill.ErrDenied) {
-		return kafkaDefault, true, nil
-	}
-	retention := kafkaDefault
-	if ms, err := strconv.ParseInt(got["delete.retention.ms"], 10, 64); err == nil {
-		retention = time.Duration(min(ms, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
-	}
-	return retention, strings.Contains(got["cleanup.policy"], "compact"), err
 }
