@@ -102,7 +102,7 @@ func TestHighAvailability(t *testing.T) {
 	if err := <-produced; err != nil {
 		t.Fatal(err)
 	}
-	h.count(acked.Load())
+	h.checkCounts(h.store, acked.Load(), "counts")
 }
 
 // ha is the deployment that deploy/ha describes, on this machine.
@@ -275,41 +275,46 @@ func appendUntil(ctx context.Context, topic source.Topic, acked *atomic.Int64, e
 	return nil
 }
 
-// count waits for a snapshot of all acknowledged rows, and checks that it has counted each of them once.
-func (h *ha) count(acked int64) {
-	ctx := h.t.Context()
-	proctest.Until(h.t, waitTimeout, fmt.Sprintf("a snapshot of %d rows", acked), func() bool {
-		retry.Sleep(ctx, 500*time.Millisecond)
-		st, err := h.job("counts")
-		return err == nil && st.SnapshotExamples >= acked
-	})
-	for name, m := range h.nodes {
+// checkCounts waits until each counting job has a snapshot of all acknowledged rows. It then kills the nodes, and checks that each row
+// was counted once.
+func (f *fleet) checkCounts(store string, acked int64, models ...string) {
+	ctx := f.t.Context()
+	for _, model := range models {
+		proctest.Until(f.t, waitTimeout, fmt.Sprintf("a snapshot of %d rows", acked), func() bool {
+			retry.Sleep(ctx, 500*time.Millisecond)
+			st, err := f.job(model)
+			return err == nil && st.SnapshotExamples >= acked
+		})
+	}
+	for name, m := range f.nodes {
 		select {
 		case <-m.Done():
-			h.t.Errorf("%s has ended by itself: %v", name, m.Err())
+			f.t.Errorf("%s has ended by itself: %v", name, m.Err())
 		default:
 		}
 		m.Kill()
 	}
-	bucket, err := snapshot.OpenBucket(ctx, h.store)
+	bucket, err := snapshot.OpenBucket(ctx, store)
 	if err != nil {
-		h.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	defer bucket.Close()
-	chain, err := snapshot.ManifestChain(bucket, "counts")
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	_, m, err := snapshot.LatestRecordNumber(ctx, chain)
-	if err != nil || m == nil {
-		h.t.Fatal("no snapshot: ", err)
-	}
-	got := &weights{width: m.Layout.Tables[0].Width(), ids: map[float32]int64{}}
-	if err := snapshot.ReadParts(ctx, bucket, m.Parts, m.Layout, nil, got); err != nil {
-		h.t.Fatal(err)
-	}
-	if m.Cut.Rows() != acked || m.Examples != acked || got.ids[1] != acked || len(got.ids) != 1 || got.bias != float32(acked) {
-		h.t.Errorf("%d rows were acknowledged; the snapshot at %v has %d examples, the bias %v, and ids by their count: %v", acked, m.Cut, m.Examples, got.bias, got.ids)
+	for _, model := range models {
+		chain, err := snapshot.ManifestChain(bucket, model)
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		_, m, err := snapshot.LatestRecordNumber(ctx, chain)
+		if err != nil || m == nil {
+			f.t.Fatal("no snapshot: ", err)
+		}
+		got := &weights{width: m.Layout.Tables[0].Width(), ids: map[float32]int64{}}
+		if err := snapshot.ReadParts(ctx, bucket, m.Parts, m.Layout, nil, got); err != nil {
+			f.t.Fatal(err)
+		}
+		if m.Cut.Rows() != acked || m.Examples != acked || got.ids[1] != acked || len(got.ids) != 1 || got.bias != float32(acked) {
+			f.t.Errorf("%d rows were acknowledged; the snapshot of %s at %v has %d examples, the bias %v, and ids by their count: %v", acked, model, m.Cut, m.Examples, got.bias, got.ids)
+		}
 	}
 }
 

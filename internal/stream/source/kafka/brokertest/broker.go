@@ -6,12 +6,12 @@ package brokertest
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -28,7 +28,8 @@ const Jars = "TIDEMILL_KAFKA_JARS"
 // startTimeout limits the wait for the broker to start. No test asserts on it.
 const startTimeout = 2 * time.Minute
 
-// Broker is a single Kafka broker in KRaft mode. Its data directory is removed when the test ends.
+// Broker is a single Kafka broker: in KRaft mode, or with ZooKeeper if the jars are those of Kafka 3. Its data directory is removed
+// when the test ends.
 type Broker struct {
 	t    testing.TB
 	jars string
@@ -49,28 +50,50 @@ func Start(t testing.TB) *Broker {
 	b := &Broker{t: t, jars: jars, dir: t.TempDir()}
 	ports := FreePorts(t, 2)
 	b.Addr = "127.0.0.1:" + ports[0]
-	listeners := fmt.Sprintf("PLAINTEXT://127.0.0.1:%s,CONTROLLER://127.0.0.1:%s", ports[0], ports[1])
-	settings := strings.Join([]string{
-		"process.roles=broker,controller", "node.id=1",
-		"controller.quorum.bootstrap.servers=127.0.0.1:" + ports[1],
-		"listeners=" + listeners, "advertised.listeners=" + listeners,
-		"controller.listener.names=CONTROLLER",
-		"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
-		"log.dirs=" + filepath.Join(b.dir, "log"),
+	listeners := "PLAINTEXT://" + b.Addr
+	mode := []string{"zookeeper.connect=127.0.0.1:" + ports[1]}
+	zooKeeper, _ := filepath.Glob(filepath.Join(jars, "kafka_*-3.*.jar"))
+	if zooKeeper == nil {
+		listeners += ",CONTROLLER://127.0.0.1:" + ports[1]
+		mode = []string{
+			"process.roles=broker,controller", "controller.quorum.bootstrap.servers=127.0.0.1:" + ports[1], "controller.listener.names=CONTROLLER",
+			"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
+		}
+	}
+	settings := strings.Join(append(mode,
+		"node.id=1", "listeners="+listeners, "advertised.listeners="+listeners,
+		"log.dirs="+filepath.Join(b.dir, "log"),
 		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
 		"transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1", "transaction.state.log.num.partitions=4",
 		"group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false",
 		"broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=400",
 		"log.cleaner.dedupe.buffer.size=16777216",
-	}, "\n") + "\n"
+	), "\n") + "\n"
 	if err := os.WriteFile(b.propertiesPath(), []byte(settings), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	id := b.runStorageTool("random-uuid")
-	b.runStorageTool("format", "--standalone", "-t", id, "-c", b.propertiesPath())
+	if zooKeeper == nil {
+		b.runStorageTool("format", "--standalone", "-t", b.runStorageTool("random-uuid"), "-c", b.propertiesPath())
+	} else {
+		b.startZooKeeper(ports[1])
+	}
 	t.Cleanup(b.Kill)
 	b.Restart()
 	return b
+}
+
+// startZooKeeper runs ZooKeeper until the test ends. The broker waits for it.
+func (b *Broker) startZooKeeper(port string) {
+	config := filepath.Join(b.dir, "zoo.cfg")
+	settings := "clientPortAddress=127.0.0.1\nadmin.enableServer=false\nclientPort=" + port + "\ndataDir=" + filepath.Join(b.dir, "zookeeper")
+	if err := os.WriteFile(config, []byte(settings), 0o644); err != nil {
+		b.t.Fatal(err)
+	}
+	p, err := process.Start("zookeeper", nil, "java", "-Xmx256m", "-cp", filepath.Join(b.jars, "*"), "org.apache.zookeeper.server.ZooKeeperServerMain", config)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	b.t.Cleanup(p.Kill)
 }
 
 func (b *Broker) propertiesPath() string { return filepath.Join(b.dir, "server.properties") }
@@ -103,7 +126,7 @@ func FreePorts(t testing.TB, n int) []string {
 	return out
 }
 
-// Restart starts the broker again after Kill, with its existing data.
+// Restart starts the broker again after Kill or Stop, with its existing data.
 func (b *Broker) Restart() {
 	b.t.Helper()
 	b.output.Reset()
@@ -131,9 +154,14 @@ func (b *Broker) Restart() {
 }
 
 // Kill stops the broker immediately with SIGKILL.
-func (b *Broker) Kill() {
+func (b *Broker) Kill() { b.end(os.Kill) }
+
+// Stop shuts the broker down in the normal way, and waits until it has ended.
+func (b *Broker) Stop() { b.end(syscall.SIGTERM) }
+
+func (b *Broker) end(signal os.Signal) {
 	if b.cmd != nil {
-		_ = b.cmd.Process.Kill()
+		_ = b.cmd.Process.Signal(signal)
 		_ = b.cmd.Wait()
 		b.cmd = nil
 	}
