@@ -37,6 +37,8 @@ type problemListInputs struct {
 	unreadable bool
 	// followsTopics is true if replicas compute inputs of the model from topics.
 	followsTopics bool
+	// joined lists the topics in which the job looks up columns.
+	joined []string
 	// inKafka is true if the job's topic is in Kafka.
 	inKafka bool
 }
@@ -73,6 +75,7 @@ func problemsOf(st *Status, f *problemListInputs) []wire.Problem {
 	l := &problemList{st: st, problemListInputs: f}
 	l.addStateProblems()
 	l.addTopicProblem()
+	l.addLostRowProblems()
 	if !tidemill.JobOver(st.State) {
 		l.addTrainingProblems()
 		l.addStreamSpaceProblems()
@@ -212,6 +215,33 @@ func (l *problemList) addTopicProblem() {
 	l.add(wire.SeverityError, wire.ProblemTopic, "Topic unreadable", what, "Check the node or the brokers that hold it.")
 }
 
+// addLostRowProblems reports the lost rows of the topics that the job or pipe depends on or writes, and any lost records.
+func (l *problemList) addLostRowProblems() {
+	topics := slices.Concat([]string{""}, l.inputs(), l.joined)
+	if p := l.ownPipe(); p != nil {
+		topics = append(topics, p.Into)
+	}
+	for _, p := range route.UpstreamPipes(topics, l.pipes) {
+		topics = append(topics, p.Inputs()...)
+	}
+	slices.Sort(topics)
+	for _, topic := range slices.Compact(topics) {
+		for _, m := range l.members {
+			l.add(wire.SeverityError, wire.ProblemDamaged, "Data lost", m.Lost[topic], wire.LossRemedy)
+		}
+	}
+}
+
+// inputs returns the topics of the cluster's stream from which the job or pipe gets its rows.
+func (l *problemList) inputs() []string {
+	if p := l.ownPipe(); p != nil {
+		return p.Inputs()
+	} else if l.inKafka {
+		return nil
+	}
+	return []string{l.st.Topic}
+}
+
 // ownPipe returns the pipe whose problems are listed, or nil for a job.
 func (l *problemList) ownPipe() *wire.PipeStatus {
 	if at := slices.IndexFunc(l.pipes, func(p wire.PipeStatus) bool { return p.Name == l.st.Job }); at >= 0 && l.st.Pipe != nil {
@@ -222,13 +252,7 @@ func (l *problemList) ownPipe() *wire.PipeStatus {
 
 // stoppedUpstreamPipes returns the other pipes that should fill a topic that the job or pipe reads, and do not.
 func (l *problemList) stoppedUpstreamPipes() []*wire.PipeStatus {
-	var topics []string
-	if p := l.ownPipe(); p != nil {
-		topics = p.Inputs()
-	} else if !l.inKafka {
-		topics = []string{l.st.Topic}
-	}
-	return slices.DeleteFunc(route.UpstreamPipes(topics, l.pipes), func(p *wire.PipeStatus) bool {
+	return slices.DeleteFunc(route.UpstreamPipes(l.inputs(), l.pipes), func(p *wire.PipeStatus) bool {
 		stopped := p.State == tidemill.JobPaused || tidemill.JobOver(p.State) || p.Trouble != ""
 		return !stopped || p == l.ownPipe()
 	})

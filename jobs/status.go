@@ -223,6 +223,9 @@ func (svc *Service) readSharedStatusInputs(ctx context.Context, judges error) sh
 func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judging *wire.JudgeStatus, around sharedStatusInputs, quick bool) (Status, error) {
 	job, f := a.Job, &problemListInputs{sharedStatusInputs: around}
 	f.followsTopics = a.Spec.Remembers() || len(a.Spec.Stream.Lookups) > 0
+	for _, lookup := range a.Spec.Stream.Lookups {
+		f.joined = append(f.joined, lookup.Topic)
+	}
 	f.inKafka = a.Spec.Stream.Kafka != nil
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,

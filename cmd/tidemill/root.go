@@ -59,7 +59,7 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
 		{"Getting started", []*cobra.Command{newDemoCommand(a), newLearnCommand(a), newStartCommand(a)}},
 		{"Data and jobs", []*cobra.Command{newProduceCommand(a), newTopicCommand(a), newTopicsCommand(a), newFeaturesCommand(a), newSubmitCommand(a), newJobsCommand(a), newJobCommand(a), newEventsCommand(a)}},
 		{"Models", []*cobra.Command{newVersionsCommand(a), newExplainCommand(a), newPredictCommand(a), newEvaluateCommand(a), newReportCommand(a), newBacktestCommand(a), newPromoteCommand(a), newRollbackCommand(a), newImportCommand(a), newExportCommand(a), newServeCommand(a), newRivalsCommand(a), newVersionLabelCommand(a), newRebuildCommand(a)}},
-		{"Operations", []*cobra.Command{newInspectCommand(a), newDeleteCommand(a), newDoctorCommand(a), newNodesCommand(a), newBackupCommand(a), newBackupsCommand(a), newRestoreCommand(a), newRecoverCommand(a), newCertsCommand(a), newTokenCommand(a), newBenchCommand(a), newVersionCommand(a)}},
+		{"Operations", []*cobra.Command{newInspectCommand(a), newDeleteCommand(a), newDoctorCommand(a), newNodesCommand(a), newBackupCommand(a), newBackupsCommand(a), newRestoreCommand(a), newRecoverCommand(a), newRepairCommand(a), newCertsCommand(a), newTokenCommand(a), newBenchCommand(a), newVersionCommand(a)}},
 	}
 	for i, g := range groups {
 		id := fmt.Sprint(i)

@@ -19,13 +19,14 @@ var (
 	streamNeeded  = prometheus.NewDesc("tidemill_stream_needed_bytes", "The --max-store that the present rates need; absent if the limit is enough, or if no limit would be.", nil, nil)
 	topicStays    = prometheus.NewDesc("tidemill_topic_stay_bytes", "Approximate bytes of a topic that cannot be dropped to free space, because a job still needs them for training or evaluation, or, without a job label, because no job has read them. Topics that take less than a hundredth of the stream are left out.", []string{"topic", "job"}, nil)
 	topicStored   = prometheus.NewDesc("tidemill_topic_stored_bytes", "Bytes that the stream holds of a topic.", []string{"topic"}, nil)
+	lostRows      = prometheus.NewDesc("tidemill_lost_rows", "Rows that a topic has lost to damage on the embedded stream's disk, until the folder stream-quarantine is deleted. The empty topic stands for lost records. A value of 0 means that the number is unknown.", []string{"topic"}, nil)
 	diskFreeDesc  = prometheus.NewDesc("tidemill_disk_free_bytes", "Bytes free on the disk of the data directory.", nil, nil)
 	diskTotalDesc = prometheus.NewDesc("tidemill_disk_total_bytes", "Size in bytes of the disk of the data directory.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (diskCollector) Describe(c chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{streamStored, streamBound, streamFullIn, streamNeeded, topicStored, topicStays, diskFreeDesc, diskTotalDesc} {
+	for _, d := range []*prometheus.Desc{streamStored, streamBound, streamFullIn, streamNeeded, topicStored, topicStays, lostRows, diskFreeDesc, diskTotalDesc} {
 		c <- d
 	}
 }
@@ -40,6 +41,9 @@ func (r diskCollector) Collect(c chan<- prometheus.Metric) {
 			gauge(diskFreeDesc, max(0, free))
 			gauge(diskTotalDesc, total)
 		}
+	}
+	for topic, rows := range r.n.incidents().LostRows() {
+		gauge(lostRows, rows, topic)
 	}
 	select {
 	case <-r.n.ready:

@@ -42,22 +42,24 @@ type modelTroubles struct {
 	unloaded  map[string]string  // why the serving version cannot be loaded
 	lacksRows map[string]string  // why its windows or joined tables lack rows
 	crashes   map[string]string  // why its scoring processes have crashed, also those of a trainer
+	lost      map[string]string  // see wire.SessionLeaseValue.Lost
 	stream    wire.StreamWarning // concerns all models
 }
 
 func (t modelTroubles) equal(other modelTroubles) bool {
-	return maps.Equal(t.unloaded, other.unloaded) && maps.Equal(t.lacksRows, other.lacksRows) && maps.Equal(t.crashes, other.crashes) && t.stream == other.stream
+	return maps.Equal(t.unloaded, other.unloaded) && maps.Equal(t.lacksRows, other.lacksRows) && maps.Equal(t.crashes, other.crashes) &&
+		maps.Equal(t.lost, other.lost) && t.stream == other.stream
 }
 
 // modelTroubles returns the troubles of as many models as fit into a lease.
 func (n *Node) modelTroubles() modelTroubles {
 	const mostModels = 20
-	t := modelTroubles{crashes: n.scorerCrashes.describe(time.Now()), stream: n.outlook.Load().warning()}
+	t := modelTroubles{crashes: n.scorerCrashes.describe(time.Now()), lost: n.incidents().Describe(), stream: n.outlook.Load().warning()}
 	if n.serving != nil {
 		t.unloaded = n.serving.Troubles()
 		t.lacksRows = n.serving.MissingRows()
 	}
-	for _, all := range []map[string]string{t.unloaded, t.lacksRows, t.crashes} {
+	for _, all := range []map[string]string{t.unloaded, t.lacksRows, t.crashes, t.lost} {
 		for _, model := range slices.Sorted(maps.Keys(all))[min(len(all), mostModels):] {
 			delete(all, model)
 		}

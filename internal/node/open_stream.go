@@ -4,10 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"net/url"
-	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/net/cluster"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/kafka"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
@@ -33,12 +35,15 @@ func (n *Node) openStream(ctx context.Context, down *closers) (*nats.Conn, error
 		}
 	}
 	var nc *nats.Conn
+	config := natsource.Config{Logger: n.log, Replicas: n.cfg.StreamReplicas, AllReadCompact: n.compact.allNodesRead}
 	var err error
 	if n.cfg.hostsEmbeddedStream() {
 		if err := n.waitUntilSoleStreamHost(ctx); err != nil {
 			return nil, err
 		}
-		nc, err = n.startBroker(ctx, down)
+		guard := newStreamGuard(n.cfg.DataDir, n.log)
+		config.Witness = guard.RecordEnd
+		nc, err = n.startBroker(ctx, guard, down)
 	} else {
 		nc, err = n.dialStream(ctx)
 	}
@@ -46,7 +51,7 @@ func (n *Node) openStream(ctx context.Context, down *closers) (*nats.Conn, error
 		return nil, err
 	}
 	down.add(nc.Close)
-	stream, err := natsource.New(nc, natsource.Config{Logger: n.log, Replicas: n.cfg.StreamReplicas, AllReadCompact: n.compact.allNodesRead})
+	stream, err := natsource.New(nc, config)
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +67,7 @@ func (n *Node) openStream(ctx context.Context, down *closers) (*nats.Conn, error
 func (c *Config) hostsEmbeddedStream() bool { return c.hasRole(RoleStream) && c.StreamURL == "" }
 
 // startBroker starts the embedded stream, and announces its address by gossip.
-func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, error) {
+func (n *Node) startBroker(ctx context.Context, guard broker.Guard, down *closers) (*nats.Conn, error) {
 	listen := n.cfg.Stream
 	switch listen {
 	case "-":
@@ -76,7 +81,7 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 		listen = lis.Addr().String()
 		lis.Close()
 	}
-	cfg := broker.Config{Dir: filepath.Join(n.cfg.DataDir, "stream"), Listen: listen, MaxStore: n.cfg.MaxStore, Port: n.ports.stream, Logger: n.log}
+	cfg := broker.Config{Dir: streamDir(n.cfg.DataDir), Guard: guard, Listen: listen, MaxStore: n.cfg.MaxStore, Port: n.ports.stream, Logger: n.log}
 	if n.cfg.Security.TLS() && listen != "" {
 		tls, err := n.cfg.Security.ServerTLS(rpc.RequireClientCerts)
 		if err != nil {
@@ -92,12 +97,12 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 			n.log.Warn("the disk is nearly full, and old rows could not be dropped", "err", err)
 		}
 	}
-	b, err := broker.Start(cfg)
+	b, err := startGuardedBroker(cfg)
 	if n.cfg.Stream == "" && errors.Is(err, tidemill.ErrInvalid) {
 		// Another node that is starting at the same time has taken the port.
 		host, _, _ := net.SplitHostPort(listen)
 		cfg.Listen = net.JoinHostPort(host, "0")
-		b, err = broker.Start(cfg)
+		b, err = startGuardedBroker(cfg)
 	}
 	if err != nil {
 		return nil, err
@@ -105,8 +110,9 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 	down.add(func() { _ = b.Close() })
 	n.broker = b
 	n.watchdog.Store(b.Watchdog)
-	for _, q := range b.QuarantinedStoreParts() {
-		n.log.Error("a damaged part of the stream was moved aside", "what", q)
+	lost := n.incidents().Describe()
+	for _, topic := range slices.Sorted(maps.Keys(lost)) {
+		n.log.Error(lost[topic], "remedy", wire.LossRemedy)
 	}
 	if u, err := url.Parse(b.URL()); err == nil && u.Host != "" {
 		advertised := cmp.Or(n.cfg.AdvertiseStream, n.cfg.advertisedAddress(tcpAddr(u.Host)))

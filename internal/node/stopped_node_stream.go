@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 
@@ -27,7 +28,7 @@ func OpenStoppedNodeStream(ctx context.Context, dir string) (s *natsource.Stream
 	if err := CheckNoIncompleteRestore(dir); err != nil {
 		return nil, nil, err
 	}
-	stream := filepath.Join(dir, "stream")
+	stream := streamDir(dir)
 	if _, err := os.Stat(stream); err != nil {
 		return nil, nil, tidemill.Invalid("data directory %q has no stream", "name that of a node with role stream", filepath.Base(dir))
 	}
@@ -36,7 +37,7 @@ func OpenStoppedNodeStream(ctx context.Context, dir string) (s *natsource.Stream
 		return nil, nil, fmt.Errorf("the node of this data directory is running; stop it first: %w", err)
 	}
 	down.add(func() { _ = unlock() })
-	b, err := broker.Start(broker.Config{Dir: stream})
+	b, err := startGuardedBroker(broker.Config{Dir: stream, Guard: newStreamGuard(dir, slog.New(slog.DiscardHandler))})
 	if err != nil {
 		return nil, nil, err
 	}

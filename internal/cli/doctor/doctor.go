@@ -59,6 +59,7 @@ func Examine(ctx context.Context, cfg Config) []Finding {
 	e := &checker{cfg: cfg}
 	e.checkEngines()
 	e.checkDataDir()
+	e.checkDamage()
 	e.checkTensorFlowGPUs()
 	e.checkDisk(ctx)
 	e.checkPorts()

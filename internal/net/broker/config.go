@@ -43,6 +43,8 @@ type Config struct {
 	Allow func(tls.ConnectionState) (Permissions, error)
 	// Port, if set, decides which external connections are admitted without TLS. The caller announces it after Start.
 	Port *owner.Port
+	// Guard checks the store at each start. It may be nil only for a store that is new, or whose loss does not matter.
+	Guard Guard
 	// StartTimeout bounds opening the store, which takes about a second per GB after a
 	// crash; 0 means 5 minutes.
 	StartTimeout time.Duration

@@ -5,8 +5,8 @@
 // its address for other processes. Close drains the connections, then stops the server, then closes its store, so that
 // no data is lost.
 //
-// Every write is synced to disk before it is acknowledged. A store that fails to open is moved aside intact, and is
-// reported in the log and by Broker.QuarantinedStoreParts. It is never repaired in place or deleted.
+// Every write is synced to disk before it is acknowledged. The server discards whatever it cannot read, so a [Guard]
+// checks the store before the server opens it.
 //
 // The embedded broker is a single server. For a cluster, users run their own NATS servers, to which Dial connects.
 package broker

@@ -68,7 +68,11 @@ func (l *logger) logThrottled(level slog.Level, s string) {
 
 func (l *logger) Noticef(format string, v ...any) { l.log.Debug(formatLogLine(format, v)) }
 func (l *logger) Warnf(format string, v ...any) {
-	l.logThrottled(slog.LevelWarn, formatLogLine(format, v))
+	s, level := formatLogLine(format, v), slog.LevelWarn
+	if strings.Contains(s, "TTL state is outdated") { // the guard removes that state before every start
+		level = slog.LevelDebug
+	}
+	l.logThrottled(level, s)
 }
 func (l *logger) Debugf(format string, v ...any) {}
 func (l *logger) Tracef(format string, v ...any) {}
@@ -101,11 +105,11 @@ func formatLogLine(format string, v []any) string {
 	return "broker: " + strings.TrimSpace(fmt.Sprintf(format, v...))
 }
 
-// errorFromFatalLogLine converts a fatal log line into an error: tidemill.ErrInvalid if the listen address is unusable, and a
-// storeStartupError otherwise.
+// errorFromFatalLogLine converts a fatal log line into an error: tidemill.ErrInvalid if the listen address is unusable, and
+// tidemill.ErrCorrupt otherwise.
 func errorFromFatalLogLine(reason, listen string) error {
 	if strings.Contains(reason, "listening on port") || strings.Contains(reason, "address already in use") {
 		return tidemill.Invalid("the broker cannot listen on %s", "free the port, or use port 0", listen)
 	}
-	return &storeStartupError{reason: reason}
+	return fmt.Errorf("the stream's folder cannot be opened: %s: %w", reason, tidemill.ErrCorrupt)
 }

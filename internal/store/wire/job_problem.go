@@ -50,3 +50,7 @@ const (
 	ProblemLeftOut      = "left_out"     // a label join has left out many rows
 	ProblemLateRows     = "late_rows"    // rows came after the sum of their step was written
 )
+
+// LossRemedy is the advice that goes with SessionLeaseValue.Lost.
+const LossRemedy = "Append lost rows and submit lost jobs again, if you can, and check the disk. " +
+	"The damaged files are in the folder stream-quarantine of the stream's data directory. Delete that folder to clear this error."

@@ -5,6 +5,7 @@
 //	fleet_test.go         helpers that start nodes, submit jobs and query them
 //	cluster_test.go       one process and seven give the same bits
 //	kill_test.go          nodes and producers are killed
+//	damage_test.go        files of a killed node are damaged
 //	partition_test.go     nodes are cut off from the network
 //	elastic_test.go       nodes join and leave during training
 //	secured_test.go       a cluster with certificates

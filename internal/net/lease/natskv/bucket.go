@@ -115,6 +115,13 @@ func (s *Store) streamConfig() jetstream.StreamConfig {
 	}
 }
 
+// ReplacementConfig returns the configuration for the stream of a bucket with the zero Options, if its messages exist already.
+func ReplacementConfig(bucket string) jetstream.StreamConfig {
+	config := (&Store{bucket: bucket}).streamConfig()
+	config.FirstSeq = 0 // the server would purge the messages below it
+	return config
+}
+
 // readLastFromLeader reads the last message of a subject from the stream's leader.
 func (s *Store) readLastFromLeader(ctx context.Context, subject string) (*jetstream.RawStreamMsg, error) {
 	stream, err := s.js.Stream(ctx, s.streamName())

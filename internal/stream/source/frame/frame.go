@@ -56,6 +56,16 @@ func New(f Frame) []byte {
 	return append(b, f.Body...)
 }
 
+// NewLost encodes the frame that stands for rows which the log has lost. It has no schema and no body.
+func NewLost(first, rows int64) []byte {
+	b := New(Frame{Rows: rows})
+	SetOffsetAndChecksum(b, first)
+	return b
+}
+
+// IsLost reports whether f was encoded by NewLost.
+func (f Frame) IsLost() bool { return f.Fingerprint == 0 && len(f.Body) == 0 }
+
 // SetOffsetAndChecksum writes the first offset and the checksum.
 func SetOffsetAndChecksum(b []byte, first int64) {
 	binary.LittleEndian.PutUint64(b[16:], uint64(first))
@@ -126,6 +136,7 @@ func OffsetsOfCorruptFrame(b []byte) (first, next int64, ok bool) {
 		return 0, 0, false
 	}
 	first, n := int64(binary.LittleEndian.Uint64(b[16:])), int64(binary.LittleEndian.Uint32(b[4:]))
-	// Every column takes at least one bit per row.
-	return first, first + n, n > 0 && first >= 0 && first < 1<<62 && n <= 8*int64(len(b))
+	// Every column takes at least one bit per row, unless the rows are lost.
+	isLost := len(b) == headerSize && binary.LittleEndian.Uint64(b[24:]) == 0
+	return first, first + n, n > 0 && first >= 0 && first < 1<<62 && (isLost || n <= 8*int64(len(b)))
 }

@@ -28,6 +28,9 @@ func NewTopicDecoder(schema func(ctx context.Context, fingerprint uint64) (*arro
 // Rows decodes the rows of f, which the caller releases. The error tidemill.ErrCorrupt is permanent: the rows can never
 // be read.
 func (d TopicDecoder) Rows(ctx context.Context, f Frame) (arrow.RecordBatch, error) {
+	if f.IsLost() {
+		return nil, fmt.Errorf("the rows were lost to damage on the stream's disk: %w", tidemill.ErrCorrupt)
+	}
 	dec := d.byFingerprint[f.Fingerprint]
 	if dec == nil {
 		schema, err := d.schema(ctx, f.Fingerprint)

@@ -39,6 +39,8 @@ type Config struct {
 	// becomes compact with its next small append that has no key or that of a request. With nil, only topics that are
 	// compact already get such messages.
 	AllReadCompact func(context.Context) bool
+	// Witness, if set, gets a partition's subject and its end before an append returns. It is set in the embedded server's process.
+	Witness func(partition string, end LogEnd)
 	// Rand generates topic identities and the random number that each append stores in its message, in order to
 	// recognize the message after a lost reply. nil means rand.Uint64 of math/rand/v2.
 	Rand func() uint64

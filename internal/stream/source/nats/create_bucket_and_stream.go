@@ -51,12 +51,14 @@ func (s *Stream) ensureBucket(ctx context.Context) (jetstream.KeyValue, error) {
 	return kv, nil
 }
 
+const bucketDescription = "Tidemill's topics and what their readers still need"
+
 // createKVBucket creates the bucket with the same number of replicas as the topics will have.
 func (s *Stream) createKVBucket(ctx context.Context) (kv jetstream.KeyValue, err error) {
 	err = bucket.CreateWithinServerLimits(ctx, s.nc, s.cfg.Replicas, false, s.cfg.Logger, func(replicas int, maxBytes int64) (err error) {
 		kv, err = s.js.CreateKeyValue(ctx, jetstream.KeyValueConfig{
 			Bucket:      TopicsBucket,
-			Description: "Tidemill's topics and what their readers still need",
+			Description: bucketDescription,
 			History:     1,
 			Storage:     jetstream.FileStorage,
 			Replicas:    replicas,

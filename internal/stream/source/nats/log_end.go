@@ -49,9 +49,10 @@ func (p *partition) recordLogEnd(seq uint64, next int64) {
 	p.mu.Unlock()
 }
 
-// scheduleLogEndSave schedules a background write of the log's end and a prefix's last key to the bucket. link is the
+// scheduleLogEndSave announces the log's end, and schedules a background write of it and a prefix's last key to the bucket. link is the
 // connection on which the append was acknowledged.
 func (p *partition) scheduleLogEndSave(link uint64, at logEndRecord, prefix string, k lastKeyedAppend) {
+	p.announceLogEnd(link, at)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if link != p.cacheLink || at.Seq <= p.pending.end.Seq {

@@ -25,6 +25,7 @@ import (
 type partition struct {
 	t           *topic
 	p           int
+	subject     string // begins the subjects of the partition's messages
 	st          jetstream.Stream
 	turn        chan struct{} // append lock; holds one token, which a goroutine takes before it appends
 	highestNext atomic.Int64  // highest end offset of the log that this process has seen
@@ -65,7 +66,7 @@ type logEndPosition struct {
 }
 
 func newPartition(t *topic, p int, st jetstream.Stream) *partition {
-	part := &partition{t: t, p: p, st: st, turn: make(chan struct{}, 1), indexReads: newSharedRead(), cacheLink: t.s.connectionGeneration(), requests: &requestKeyIndex{}}
+	part := &partition{t: t, p: p, subject: partitionSubjectPrefix(t.name, t.identity, p), st: st, turn: make(chan struct{}, 1), indexReads: newSharedRead(), cacheLink: t.s.connectionGeneration(), requests: &requestKeyIndex{}}
 	part.turn <- struct{}{}
 	return part
 }
