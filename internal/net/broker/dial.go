@@ -51,7 +51,13 @@ func Dial(ctx context.Context, url string, cfg DialConfig) (*nats.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts := append(connOptions(cfg), accessOptions...)
+	log := cfg.Logger
+	if log == nil {
+		log = slog.New(slog.DiscardHandler)
+	}
+	dialer := &versionCheckingDialer{log: log}
+	opts := append(connOptions(cfg), nats.SetCustomDialer(dialer))
+	opts = append(opts, accessOptions...) // these wrap the dialer
 	if cfg.TLS != nil && access.TLS == (AccessTLS{}) {
 		secure, err := tlsOption(cfg.TLS)
 		if err != nil {
@@ -59,12 +65,6 @@ func Dial(ctx context.Context, url string, cfg DialConfig) (*nats.Conn, error) {
 		}
 		opts = append(opts, secure)
 	}
-	log := cfg.Logger
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
-	dialer := &versionCheckingDialer{log: log}
-	opts = append(opts, nats.SetCustomDialer(dialer))
 	var last error
 	began := time.Now()
 	for try := 1; ; try++ {
