@@ -92,7 +92,7 @@ func (d *damagedNode) startAsAdvised() {
 	d.must(d.node.Ready(d.t.Context()))
 }
 
-var fromAdvice = regexp.MustCompile(`--from ([\w@]+)`)
+var fromAdvice = regexp.MustCompile(`--from ([\w/]+)`)
 
 // awaitAsAdvised waits until a job or pipe has accounted for all events, and follows the advice of its problems meanwhile.
 func (d *damagedNode) awaitAsAdvised(name *string) (st jobs.Status) {
@@ -257,7 +257,7 @@ func (d *damagedNode) recoverAndCheck(r *rand.Rand) (trained, lost int64) {
 
 	metrics, err := process.Scrape(t.Context(), "http://"+d.node.Info().HTTP+"/metrics")
 	d.must(err)
-	lost, lostCopies := int64(metrics.Sum("tidemill_lost_rows", "topic", "ev")), int64(metrics.Sum("tidemill_lost_rows", "topic", "copy"))
+	lost, lostCopies := int64(metrics.Sum("tidemill_lost_rows", `topic="ev"`)), int64(metrics.Sum("tidemill_lost_rows", `topic="copy"`))
 	if missing := d.missingIDs("ev"); missing != lost {
 		t.Errorf("the topic lacks %d events, and %d are reported as lost", missing, lost)
 	}
