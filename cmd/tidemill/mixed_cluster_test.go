@@ -34,7 +34,7 @@ gate: {mode: "off"}
 `
 
 // Workers and parameter servers of this program and of the last release train a job together, in both directions. The
-// result has the bits that the release gives alone.
+// result has the bits that the release gives alone. The release shows no tokens, so the nodes have to be open.
 func TestMixedCluster(t *testing.T) {
 	testrun.SkipUnlessLong(t, "it builds an earlier release from the git history")
 	const rows = 6400
@@ -46,7 +46,7 @@ func TestMixedCluster(t *testing.T) {
 		if join == "" {
 			flags[4], flags[5] = "--lease", "1m"
 		}
-		n := launchtest.StartChild(t, launch.Command{Program: program, DataDir: dir, Name: dir, Flags: flags})
+		n := launchtest.StartChild(t, launch.Command{Program: program, DataDir: dir, Name: dir, Flags: append(flags, "--insecure")})
 		launchtest.WaitReady(t, n)
 		join = n.Info().Gossip
 		return n
@@ -103,7 +103,7 @@ func TestSingleEventsInAMixedCluster(t *testing.T) {
 	old := releaseProgram(t, withoutCompact)
 	s := &site{t: t, dir: t.TempDir(), program: old}
 	start := func(program, dir string, flags ...string) *launch.ChildNode {
-		n := launchtest.StartChild(t, launch.Command{Program: program, DataDir: dir, Name: dir, Flags: flags})
+		n := launchtest.StartChild(t, launch.Command{Program: program, DataDir: dir, Name: dir, Flags: append(flags, "--insecure")})
 		launchtest.WaitReady(t, n)
 		return n
 	}

@@ -33,8 +33,9 @@ The default ports are 8500 (gRPC), 8501 (HTTP), 7946 (gossip), 7947 (RPC) and 42
 loopback address. If a default port is in use, the node picks a free one. If a port given by a flag
 is in use, the node fails to start. Port 0 means any free port.
 
-Listening on a non-loopback address requires certificates (--tls-…, created by tidemill certs)
-or --insecure.`,
+Only users who can read the data directory may read rows, give commands or join nodes. Listening on
+a non-loopback address requires certificates (--tls-…, created by tidemill certs) or --insecure,
+which opens the node to everyone unless it has --access.`,
 		Example: `  tidemill start
   tidemill start --role ps,worker --join 127.0.0.1:7946 --data-dir train1
   tidemill start --listen 0.0.0.0 --tls-cert node.pem --tls-key node-key.pem --tls-ca ca.pem --gossip-key key.txt`,

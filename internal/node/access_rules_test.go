@@ -38,6 +38,7 @@ func TestAccessByToken(t *testing.T) {
 {"name": "asks", "token": "` + asksKept + `", "models": ["m"], "may": ["predict"]}
 {"name": "ops", "token": "` + opsKept + `", "may": ["watch"]}
 {"name": "all of m", "token": "` + allKept + `", "models": ["m"], "topics": ["m"], "may": ["probe", "describe", "predict", "watch", "produce", "profile"]}
+{"name": "all of m", "token": "` + allKept + `", "topics": ["*"], "may": ["read"]}
 {"name": "probes", "models": ["m"], "may": ["probe"]}
 `
 	if err := os.WriteFile(file, []byte(rules), 0o600); err != nil {

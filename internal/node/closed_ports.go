@@ -26,7 +26,7 @@ type guardedPorts struct {
 }
 
 // createTokens makes the tokens of a node without certificates. The caller closes n.ports.file.
-func (n *Node) createTokens() error {
+func (n *Node) createTokens(down *closers) error {
 	if n.cfg.Security.TLS() {
 		return nil
 	}
@@ -34,6 +34,7 @@ func (n *Node) createTokens() error {
 	if err != nil {
 		return dataDirWriteError(err)
 	}
+	down.add(f.Remove)
 	policy := owner.Policy{Open: n.cfg.Security.Insecure && n.cfg.Access == "", Shared: n.cfg.caller().Shared}
 	n.ports = guardedPorts{
 		file: f, rpc: f.NewPort("rpc", policy), gossip: f.NewPort("gossip", policy), stream: f.NewPort(owner.StreamPort, policy),

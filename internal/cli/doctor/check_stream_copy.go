@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/node"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
@@ -50,7 +51,7 @@ func (e *checker) findRowsOnlyInDataDir(ctx context.Context, rival node.OtherStr
 		return nil, err
 	}
 	defer done()
-	cfg := broker.DialConfig{Name: "doctor", Refused: requestTimeout}
+	cfg := broker.DialConfig{Name: "doctor", Refused: requestTimeout, Access: broker.Access{Caller: connect.Caller()}}
 	if e.cfg.Security.TLS() {
 		if cfg.TLS, err = e.cfg.Security.ClientTLS(); err != nil {
 			return nil, err

@@ -110,6 +110,9 @@ func TestLinkIsNotFollowed(t *testing.T) {
 func TestPolicy(t *testing.T) {
 	f, _, _ := startPort(t)
 	shared := SharedToken([]byte("0123456789abcdef"))
+	if shared != "8b85013c49888e67b9ded22083556270b5fe690428442ee7b6d2cd50930927c6" {
+		t.Errorf("Python computes another token than %s", shared)
+	}
 	for _, c := range []struct {
 		policy Policy
 		token  string

@@ -69,6 +69,9 @@ func (f *File) Close() {
 	}
 }
 
+// Remove deletes the file, once the ports are closed.
+func (f *File) Remove() { _ = os.Remove(f.file.Name()) } // a file that stays has only worthless tokens
+
 // Policy says which callers a port admits besides those with its token. The zero value admits no others.
 type Policy struct {
 	Open   bool   // all callers are admitted

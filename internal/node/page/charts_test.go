@@ -20,7 +20,7 @@ func TestTimeRange(t *testing.T) {
 	c := newCluster()
 	ago := func(d time.Duration) int64 { return time.Now().Add(-d).UnixMilli() }
 	c.judged.Versions = []history.Version{{Number: 3, Examples: 333, Made: ago(5 * time.Hour)}, {Number: 4, Examples: 777, Made: ago(30 * time.Minute)}}
-	p := New(Config{Command: c, History: c})
+	p := New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
 	for timeRange, want := range map[string][2]bool{"all": {true, true}, "6h": {true, true}, "1h": {false, true}, "5m": {false, false}} {
 		code, body := get(t, p, "/page/charts/clicks?range="+timeRange, nil)
 		got := [2]bool{strings.Contains(body, "<td>333<"), strings.Contains(body, "<td>777<")}
@@ -63,7 +63,7 @@ func TestCurvesAreComputedOnRequest(t *testing.T) {
 }
 
 func TestDrift(t *testing.T) {
-	p := New(Config{Judging: func(_ context.Context, model string) (*wire.JudgeStatus, error) {
+	p := New(Config{Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }, Judging: func(_ context.Context, model string) (*wire.JudgeStatus, error) {
 		if model != "clicks" {
 			return nil, nil
 		}

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -33,6 +34,14 @@ func (p *Page) needsRows(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
+// kindsWithoutValues lists the problems whose texts never quote a row.
+var kindsWithoutValues = []string{
+	wire.ProblemWaits, wire.ProblemBlocked, wire.ProblemBehind, wire.ProblemSkips, wire.ProblemHeld, wire.ProblemPinned,
+	wire.ProblemBaseline, wire.ProblemWorse, wire.ProblemOutput, wire.ProblemUnserved, wire.ProblemReplica, wire.ProblemReleases,
+	wire.ProblemSpace, wire.ProblemLeftOut, wire.NoticeLoss, wire.NoticeMemory, wire.NoticeGap, wire.NoticeRequests,
+	wire.NoticeOutputs, wire.NoticeEdition,
+}
+
 // hideRowValues removes the keys of series, and the texts that can quote a row, from a job's entry and its problems.
 func hideRowValues(m *Model, problems []Problem) {
 	if m.Reason != "" {
@@ -45,6 +54,8 @@ func hideRowValues(m *Model, problems []Problem) {
 		m.Served.Series = &series
 	}
 	for i := range problems {
-		problems[i].What, problems[i].Do = capitalize(rowsAreHidden)+".", ""
+		if !slices.Contains(kindsWithoutValues, problems[i].kind) {
+			problems[i].What, problems[i].Do = capitalize(rowsAreHidden)+".", ""
+		}
 	}
 }

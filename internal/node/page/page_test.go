@@ -281,7 +281,7 @@ func TestCharts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
 		c.judged = history.Judged{Model: "clicks", Versions: []history.Version{{Number: 4, Examples: 800, Made: 1e12}}}
-		p := New(Config{Command: c, History: c})
+		p := New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
 		for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
 			code, body := get(t, p, "/page/charts/clicks"+query, nil)
 			if code != http.StatusOK || !strings.Contains(body, "<td>4<td>0.2<td>0.31<td>0.6<") || !strings.Contains(body, "Now: 43.") {

@@ -29,6 +29,8 @@ type Problem struct {
 	Minor bool `json:"minor,omitempty"`
 	// Drift is set for drift alarms. The model's page shows their distributions.
 	Drift bool `json:"drift,omitempty"`
+
+	kind string // the wire.Problem.Kind of a job's problem
 }
 
 // trainerProblems returns the reason why the trainer cannot be asked, if there is one. listErr is the error of the list of jobs, and
@@ -63,7 +65,7 @@ func jobProblems(j *jobs.Status, model string) []Problem {
 	var out []Problem
 	for _, p := range j.ListProblems() {
 		out = append(out, Problem{
-			Model: model, Title: p.Title, What: capitalize(p.What), Do: p.Remedy, Minor: p.Severity == wire.SeverityNotice,
+			kind: p.Kind, Model: model, Title: p.Title, What: capitalize(p.What), Do: p.Remedy, Minor: p.Severity == wire.SeverityNotice,
 			Drift: p.Kind == wire.NoticeDrift || p.Kind == columnstats.Column,
 		})
 	}

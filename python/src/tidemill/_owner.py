@@ -51,13 +51,14 @@ def find(address: str, timeout: float, *, stream: bool = False) -> Ticket:
                 return Ticket(address, shared_token())
             if not stream:  # NATS greets without being asked
                 conn.sendall(QUESTION)
-            folder = named_folder(answer.readline(MAX_TEXT) if answer.read(1) == b"I" else b"")
+            first = answer.read(1)
+            folder = named_folder(answer.readline(MAX_TEXT) if first == b"I" else b"")
         except TimeoutError:
             raise
         except OSError:
-            return Ticket(address)
+            return Ticket(address, reached=False)
     if folder is None:
-        return Ticket(address)
+        return Ticket(address, reached=bool(first))
     if not local:
         return Ticket(address, shared_token())
     file, address = folder / "tokens", join(host, port)
@@ -81,7 +82,8 @@ def named_folder(greeting: bytes) -> Path | None:
     except (ValueError, KeyError, TypeError, AttributeError):
         return None
     on_network = len(folder.drive) > len("C:")  # Windows would sign in to such a path's host
-    return folder if name.startswith(NAME_PREFIX) and folder.is_absolute() and not on_network and "\0" not in str(folder) else None
+    usable = folder.is_absolute() and not on_network and "\0" not in str(folder)
+    return folder if name.startswith(NAME_PREFIX) and usable else None
 
 
 def read_token(file: Path, address: str) -> str:

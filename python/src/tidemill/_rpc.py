@@ -104,7 +104,8 @@ class Channel:
 
     def method(self, m: tuple[str, Any, Any], form: str = "unary_unary") -> Any:
         """Returns the function that calls a method. `m` holds the method's name, request serializer and response parser."""
-        return partial(getattr(self.grpc, form)(m[0], request_serializer=m[1], response_deserializer=m[2]), metadata=self.metadata)
+        call = getattr(self.grpc, form)(m[0], request_serializer=m[1], response_deserializer=m[2])
+        return partial(call, metadata=self.metadata)
 
     def may_be_outdated(self, e: TidemillError) -> bool:
         """Reports whether a call that failed with e may succeed on a new channel, because the server has come back."""
@@ -191,8 +192,8 @@ class Line:
             raise unresponsive(self.who, self.address) from None
 
     def open(self, failed: Channel | None = None) -> Channel:
-        """Returns the channel, and first replaces it if it is `failed` or its ticket has ended. The old channel stays open, because
-        other threads may still use it."""
+        """Returns the channel, and first replaces it if it is `failed` or its ticket has ended. The old channel stays open,
+        because other threads may still use it."""
         old = self.channel
         if old is not None and old is not failed and old.ticket.current():
             return old
