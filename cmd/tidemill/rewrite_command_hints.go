@@ -23,6 +23,9 @@ type commandHintRewriter struct {
 // targetFlagNames lists the flags that select a cluster and the certificates to use for it.
 var targetFlagNames = []string{"data-dir", "server", "serving", "stream-url", "tls-cert", "tls-key", "tls-ca"}
 
+// loginInURL matches the user and password of a URL. A suggestion omits them, because it may be written to a log.
+var loginInURL = regexp.MustCompile(`://[^/,]*@`)
+
 var commandInText = regexp.MustCompile(`(^|[\s(:"'` + "`" + `])tidemill ([a-z]+)\b`)
 
 // rewrite returns text with the program's name and the connection flags inserted into each suggested command.
@@ -47,7 +50,7 @@ func (c commandHintRewriter) flagsToReachSameCluster(other *cobra.Command) strin
 	for _, name := range targetFlagNames {
 		given := c.running.Flags().Lookup(name)
 		if given != nil && given.Changed && other.Flags().Lookup(name) != nil {
-			b.WriteString(" --" + name + " " + display.ShellQuoteIfNeeded(given.Value.String()))
+			b.WriteString(" --" + name + " " + display.ShellQuoteIfNeeded(loginInURL.ReplaceAllString(given.Value.String(), "://")))
 		}
 	}
 	return b.String()

@@ -16,6 +16,7 @@ func TestCommandsInTexts(t *testing.T) {
 		{"./tidemill", "versions m --data-dir d", "tidemill promote m@3 (tidemill job m cancel)", "./tidemill promote --data-dir d m@3 (./tidemill job --data-dir d m cancel)"},
 		{"/opt/tidemill", "jobs --server 10.0.0.1:1 --tls-ca my\\ ca.pem", "with: tidemill submit X", "with: /opt/tidemill submit --server 10.0.0.1:1 --tls-ca 'my ca.pem' X"},
 		// The command start has no --server flag, so the suggestion omits it.
+		{"tidemill", "topics --stream-url nats://u:p@ss@a:1,nats://token@b:1", "tidemill topic t", "tidemill topic --stream-url nats://a:1,nats://b:1 t"},
 		{"./tidemill", "jobs --server 10.0.0.1:1", "start one with `tidemill start`", "start one with `./tidemill start`"},
 		{"./tidemill", "jobs", "tidemill: tidemill is a program, /opt/tidemill job another, tidemill tells", "tidemill: tidemill is a program, /opt/tidemill job another, tidemill tells"},
 	} {

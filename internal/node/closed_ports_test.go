@@ -55,12 +55,14 @@ func TestPortsAdmitOnlyTheOwner(t *testing.T) {
 
 			for token, want := range map[string]bool{"": c.open, owner.SharedToken(key): c.keyAdmits} {
 				nc, err := nats.Connect(n.Info().Stream, nats.Token(token), nats.Timeout(patience))
-				if nc.Close(); (err == nil) != want {
+				nc.Close()
+				if (err == nil) != want {
 					t.Errorf("the stream answers the token %q with: %v", token, err)
 				}
 			}
 			nc, err := broker.Dial(t.Context(), n.Info().Stream, broker.DialConfig{})
-			if nc.Close(); err != nil {
+			nc.Close()
+			if err != nil {
 				t.Errorf("the stream refuses the owner: %v", err)
 			}
 

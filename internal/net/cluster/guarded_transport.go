@@ -87,7 +87,8 @@ func (g *guardedTransport) receive() {
 func (g *guardedTransport) admit(accepted net.Conn) {
 	_ = accepted.SetDeadline(time.Now().Add(tcpTimeout)) // fails only on a closed connection
 	if conn, err := g.port.Answer(accepted); err == nil {
-		if token, first := readToken(conn); g.port.Check(token) == nil {
+		token, first := readToken(conn)
+		if g.port.Check(token) == nil {
 			select {
 			case g.streams <- owner.Rewind(conn, first):
 				return
@@ -101,7 +102,8 @@ func (g *guardedTransport) admit(accepted net.Conn) {
 // readToken reads the token at the start of r. If there is none, it returns the byte that it has read instead.
 func readToken(r io.Reader) (token string, first []byte) {
 	b := make([]byte, maxToken)
-	if n, _ := io.ReadFull(r, b[:1]); b[0] != tokenStart {
+	n, _ := io.ReadFull(r, b[:1])
+	if b[0] != tokenStart {
 		return "", b[:n]
 	}
 	for i := range b {

@@ -67,7 +67,7 @@ func OpenWithAccess(ctx context.Context, u *url.URL, access Access) (*blob.Bucke
 	if !ok {
 		return nil, tidemill.Invalid("this program was built without %s stores", "use a release binary, or build with go build -tags cloud ./cmd/tidemill", u.Scheme)
 	}
-	if u.User != nil || u.Fragment != "" {
+	if u.User != nil || u.Fragment != "" || strings.Contains(u.Query().Get("endpoint"), "@") { // errors quote the endpoint
 		return nil, tidemill.Invalid("the URL of a %s store takes no user and no fragment", "configure credentials as you would for the service's own tools", u.Scheme)
 	}
 	if u.Host == "" || u.Port() != "" {
