@@ -321,6 +321,7 @@ func TestRefused(t *testing.T) {
 		"s3://b":            "region is not known",
 		"s3:///x":           "names no bucket",
 		"s3://key:secret@b": "takes no user",
+		"s3://b?endpoint=http://key:secret@127.0.0.1:9":                     "takes no user",
 		"s3://b?endpoint=http://" + nobody.Addr().String():                  "does not answer",
 		"s3://b?endpoint=http://" + nobody.Addr().String() + "&path_style=": "does not answer",
 	} {
