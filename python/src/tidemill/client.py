@@ -35,6 +35,7 @@ from ._joins import Join, tables_of
 from ._loop import Loop
 from ._next import next_steps
 from ._pb import trainer_pb2
+from ._stream import owner_token
 from ._stream.append import Appender, as_rows
 from ._stream.node import Sending
 from ._stream.node import Topics as Hosted
@@ -853,7 +854,8 @@ async def dial(url: str, tls: TLS, access: dict[str, str]) -> Any:
 
     try:
         await asyncio.wait_for(
-            nc.connect(
+            owner_token.connect(
+                nc,
                 servers=[u.strip() for u in url.split(",")],
                 name="tidemill-python",
                 connect_timeout=5,
