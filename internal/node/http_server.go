@@ -12,6 +12,7 @@ import (
 	"github.com/rs/cors"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/httpbody"
 )
 
 // validateCORSOrigins rejects values that a browser would never send as a page's origin.
@@ -71,12 +72,11 @@ func (n *Node) limitConnectionAge(hs *http.Server) {
 	})
 }
 
-// webServer returns an HTTP server for h, with limits on the size of request headers and on the wait for them.
+// webServer returns an HTTP server for h, which limits the size of request headers and disconnects clients that stall.
 func webServer(h http.Handler, secure bool) *http.Server {
-	// A client may open a spare connection and send its first request much later. The header timeout therefore equals
-	// the idle timeout; a shorter one would fail requests that are sent just as the connection is closed.
-	const idle = 2 * time.Minute
-	return &http.Server{Handler: h, ReadHeaderTimeout: idle, IdleTimeout: idle, MaxHeaderBytes: 1 << 16, Protocols: supportedHTTPVersions(secure)}
+	hs := httpbody.NewServer(h)
+	hs.MaxHeaderBytes, hs.Protocols = 1<<16, supportedHTTPVersions(secure)
+	return hs
 }
 
 // supportedHTTPVersions returns the HTTP versions that a port supports. Without TLS, HTTP/2 works only for clients with prior

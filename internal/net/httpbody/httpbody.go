@@ -1,4 +1,5 @@
 // Package httpbody reads the bodies of HTTP requests, within limits on their size, their rate and the memory of all requests together.
+// It also disconnects clients that stall.
 package httpbody
 
 import (
@@ -105,8 +106,11 @@ func (b *minRateBody) Read(p []byte) (int, error) {
 	}
 	n, err := b.Reader.Read(p)
 	b.n += int64(n)
-	if errors.Is(err, os.ErrDeadlineExceeded) {
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
 		err = ErrSlow
+	case err == io.EOF: // until then the deadline stays, because the server reads what the handler leaves
+		_ = b.setDeadline(time.Time{}) // if deadlines are unsupported, there is none to clear
 	}
 	return n, err
 }
@@ -117,9 +121,7 @@ func Read(w http.ResponseWriter, r *http.Request, limit int64, held *RequestMemo
 	if r.ContentLength > limit {
 		return nil, TooLargeError(limit)
 	}
-	setDeadline := http.NewResponseController(w).SetReadDeadline
-	defer setDeadline(time.Time{}) //nolint:errcheck // if deadlines are unsupported, there is none to clear
-	var in io.Reader = &minRateBody{Reader: http.MaxBytesReader(w, r.Body, limit), setDeadline: setDeadline, start: time.Now()}
+	var in io.Reader = &minRateBody{Reader: http.MaxBytesReader(w, r.Body, limit), setDeadline: http.NewResponseController(w).SetReadDeadline, start: time.Now()}
 	encoding := strings.ToLower(strings.TrimSpace(strings.Join(r.Header.Values("Content-Encoding"), ",")))
 	switch encoding {
 	case "", "identity":

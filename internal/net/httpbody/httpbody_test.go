@@ -13,7 +13,12 @@ import (
 func TestSlowBodies(t *testing.T) {
 	start := time.Now()
 	var until time.Time
-	b := &minRateBody{Reader: strings.NewReader(strings.Repeat(" ", 10*rpc.BodyRate)), setDeadline: func(d time.Time) error { until = d; return nil }, start: start}
+	b := &minRateBody{Reader: strings.NewReader(strings.Repeat(" ", 10*rpc.BodyRate)), setDeadline: func(d time.Time) error {
+		if !d.IsZero() {
+			until = d
+		}
+		return nil
+	}, start: start}
 	if _, err := io.ReadAll(b); err != nil || until.Sub(start) < rpc.BodyGrace+9*time.Second {
 		t.Errorf("%v; the last read may take until %v", err, until.Sub(start))
 	}

@@ -1,0 +1,72 @@
+package httpbody
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill/internal/net/rpc"
+)
+
+const (
+	// idleTimeout limits the wait for a request and its headers. A client may open a spare connection and send its first request
+	// much later. A shorter limit for the headers would fail requests that are sent just as the connection is closed.
+	idleTimeout = 2 * time.Minute
+	// A client must take each writeBytes of a response within writeTimeout. The time allows for the kernel, which accepts more
+	// only after a third of a buffer of several megabytes has been sent.
+	writeBytes   = 64 << 10
+	writeTimeout = 30 * time.Second
+)
+
+// NewServer returns a server for h that disconnects a client which stalls, whatever h does with the request. The time that h itself
+// takes is not limited. h must read bodies with Read.
+func NewServer(h http.Handler) *http.Server {
+	return &http.Server{
+		Handler: withDeadlines(h), ReadHeaderTimeout: idleTimeout, IdleTimeout: idleTimeout,
+		// These limits hold for the requests that the server refuses by itself. For all others, withDeadlines replaces them.
+		ReadTimeout: idleTimeout + rpc.BodyGrace, WriteTimeout: writeTimeout,
+		HTTP2: &http.HTTP2Config{WriteByteTimeout: writeTimeout},
+		// The server's handler of "OPTIONS *" would bypass withDeadlines.
+		DisableGeneralOptionsHandler: true,
+	}
+}
+
+// withDeadlines limits the time for a body that h leaves unread, and for each part of the response. Errors of the deadlines are
+// ignored, because they mean that the connection is closed.
+func withDeadlines(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		control := http.NewResponseController(w)
+		switch {
+		case r.ProtoMajor > 1: // a stream ends at its write deadline even if nothing is being written, and its unread body is dropped
+			_ = control.SetWriteDeadline(time.Time{})
+		case r.Body != http.NoBody: // the server reads an unread body before it responds
+			_ = control.SetReadDeadline(time.Now().Add(rpc.BodyGrace))
+		}
+		h.ServeHTTP(&deadlineWriter{w, control}, r)
+		_ = control.SetWriteDeadline(time.Now().Add(writeTimeout)) // for the buffered end of the response
+	})
+}
+
+// deadlineWriter fails a write that the client does not take in time.
+type deadlineWriter struct {
+	http.ResponseWriter
+	control *http.ResponseController
+}
+
+func (w *deadlineWriter) Write(p []byte) (written int, err error) {
+	if len(p) == 0 {
+		return w.ResponseWriter.Write(p)
+	}
+	for part := range slices.Chunk(p, writeBytes) {
+		_ = w.control.SetWriteDeadline(time.Now().Add(writeTimeout))
+		n, err := w.ResponseWriter.Write(part)
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+	_ = w.control.SetWriteDeadline(time.Time{})
+	return written, nil
+}
+
+// Unwrap lets an http.ResponseController reach the server's writer.
+func (w *deadlineWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
