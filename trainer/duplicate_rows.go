@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// A job's topic is checked for duplicates when it has grown by 1/copiesGrowth, and after copiesEvery if it has grown at all. The
-// checks take at most 1/copiesTimeShare of the time.
+// A job's new rows are checked for duplicates when its rows have grown by 1/copiesGrowth, and after copiesEvery if there are any.
+// The checks take at most 1/copiesTimeShare of the time.
 const (
 	copiesGrowth    = 50
 	copiesEvery     = 5 * time.Minute
@@ -25,7 +25,8 @@ func (r *jobRunner) monitorDuplicateRows(ctx context.Context) {
 	if r.spec.Dedup.Column != "" || r.spec.Train.End != nil { // submit has already checked the rows of a bounded job
 		return
 	}
-	var checked int64 // the sum of the topic's end offsets at the last check
+	monitor, begin := duplicates.NewMonitor(r.initialCut()), r.initialCut().Rows()
+	checked := begin // the sum of the topic's end offsets at the last check
 	var checkedAt time.Time
 	for wait, events := sampleEvery, r.activity.count(); ; {
 		r.activity.sleepUntilNextPoll(ctx, events, wait, idleEvery)
@@ -38,11 +39,11 @@ func (r *jobRunner) monitorDuplicateRows(ctx context.Context) {
 		if err != nil || grown <= 0 {
 			continue
 		}
-		if grown*copiesGrowth < checked-info.First.Rows() && time.Since(checkedAt) < copiesEvery {
+		if grown*copiesGrowth < checked-max(begin, info.First.Rows()) && time.Since(checkedAt) < copiesEvery {
 			continue
 		}
 		began := time.Now()
-		if err := r.checkDuplicateRows(ctx, info); err == nil {
+		if err := r.checkDuplicateRows(ctx, monitor, info); err == nil {
 			checked, checkedAt = info.Next.Rows(), began
 		} else if ctx.Err() == nil {
 			r.log.Debug("the topic cannot be checked for duplicates", "err", err)
@@ -51,9 +52,9 @@ func (r *jobRunner) monitorDuplicateRows(ctx context.Context) {
 	}
 }
 
-// checkDuplicateRows checks the job's topic for duplicates, and publishes the result. A change is also recorded in the job's
+// checkDuplicateRows checks the job's new rows for duplicates, and publishes the result. A change is also recorded in the job's
 // history, from which the status of an ended job takes it.
-func (r *jobRunner) checkDuplicateRows(ctx context.Context, info source.Info) error {
+func (r *jobRunner) checkDuplicateRows(ctx context.Context, monitor *duplicates.Monitor, info source.Info) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	topic, err := source.OpenSpecTopic(ctx, r.t.cfg.Source, &r.spec.Stream)
@@ -61,7 +62,7 @@ func (r *jobRunner) checkDuplicateRows(ctx context.Context, info source.Info) er
 		return err
 	}
 	defer topic.Close()
-	warning, err := duplicates.Check(ctx, topic, info, r.initialCut())
+	warning, err := monitor.Check(ctx, topic, info)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package duplicates
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 )
 
@@ -50,7 +52,7 @@ func warningFor(t *testing.T, all []row, partitions int, begin tidemill.Cut, cel
 	if err != nil {
 		t.Fatal(err)
 	}
-	warning, err := check(t.Context(), topic, info, begin, cells)
+	warning, err := (&Monitor{begin: begin, heldRows: heldRowsOnce, readCells: cells}).Check(t.Context(), topic, info)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,16 +113,66 @@ func TestChanceIsNoRepetition(t *testing.T) {
 func TestCopiesBeforeTheJobsStartAreIgnored(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 1))
 	all := slices.Repeat(draw(1000, func() row { return row{r.Int64(), r.Int64N(9), r.Int64N(2)} }), 2)
-	if warningFor(t, all, 1, tidemill.Cut{2000}, readCells) != "" || warningFor(t, all, 1, tidemill.Cut{1000}, readCells) == "" {
-		t.Error("only the copies that the job trains on must count")
+	if warningFor(t, all, 1, tidemill.Cut{1000}, readCells) != "" || warningFor(t, all, 1, tidemill.Cut{500}, readCells) == "" {
+		t.Error("only the rows that the job trains on must count")
 	}
 }
 
 func TestSampleIsBounded(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 1))
 	s := newSample(schema, 1000)
-	s.add(batchOf(draw(50_000, func() row { return row{r.Int64(), 0, 0} })), func(int) bool { return true })
+	s.add(batchOf(draw(50_000, func() row { return row{r.Int64(), 0, 0} })))
 	if n := len(s.rowsByHash); n > 1000 || n < 400 {
 		t.Errorf("the sample holds %d rows", n)
+	}
+}
+
+// countingTopic counts the rows that its readers return.
+type countingTopic struct {
+	source.Topic
+	read int64
+}
+
+type countingReader struct {
+	source.Reader
+	topic *countingTopic
+}
+
+func (t *countingTopic) Reader(ctx context.Context, p int, offset int64) (source.Reader, error) {
+	r, err := t.Topic.Reader(ctx, p, offset)
+	return countingReader{r, t}, err
+}
+
+func (r countingReader) Next(ctx context.Context, most int) (tidemill.Batch, error) {
+	b, err := r.Reader.Next(ctx, most)
+	r.topic.read += b.Range.Next - b.Range.First
+	return b, err
+}
+
+// A monitor reads each of its job's rows once and no others, holds few of them, and notices copies of rows from earlier checks.
+func TestMonitorReadsOnlyNewRows(t *testing.T) {
+	r := rand.New(rand.NewPCG(testrun.Seed(t), 1))
+	stream := mem.New(mem.Config{})
+	defer stream.Close()
+	created, err := stream.Create(t.Context(), "t", 1, schema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer created.Close()
+	const part = 10_000
+	all := draw(6*part, func() row { return row{r.Int64(), r.Int64N(9), r.Int64N(2)} })
+	topic, m := &countingTopic{Topic: created}, NewMonitor(tidemill.Cut{part})
+	for i, chunk := range slices.Collect(slices.Chunk(append(all, all[part:2*part]...), part)) {
+		if _, err := topic.Append(t.Context(), 0, batchOf(chunk), ""); err != nil {
+			t.Fatal(err)
+		}
+		info, err := topic.Info(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		warning, err := m.Check(t.Context(), topic, info)
+		if err != nil || (warning != "") != (i == 6) || topic.read != int64(i*part) || len(m.sample.rowsByHash) > heldRows {
+			t.Fatalf("part %d: %d rows were read, and %d are held: %q, %v", i, topic.read, len(m.sample.rowsByHash), warning, err)
+		}
 	}
 }

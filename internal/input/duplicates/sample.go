@@ -26,10 +26,9 @@ type sample struct {
 
 // distinctRow describes the occurrences of one row. All occurrences after the first are called copies.
 type distinctRow struct {
-	cellHashes             []uint64
-	occurrences            int
-	trainingDuplicateCount int    // number of this row's copies that are used in training
-	firstPredecessorHash   uint64 // hash of the row before the first occurrence
+	cellHashes           []uint64
+	occurrences          int
+	firstPredecessorHash uint64 // hash of the row before the first occurrence
 	// repeatsAfterSamePredecessor is true if the row has occurred again right after the same row that preceded its first occurrence. That suggests
 	// that a sequence of rows was sent twice.
 	repeatsAfterSamePredecessor bool
@@ -42,8 +41,8 @@ func newSample(schema *arrow.Schema, capacity int) *sample {
 // rate returns the fraction of all distinct rows that the sample keeps.
 func (s *sample) rate() float64 { return 1 / float64(s.hashSamplingMask+1) }
 
-// add adds the rows of a batch. Columns beyond the schema's last are ignored. trains reports whether the job trains on a row.
-func (s *sample) add(rec arrow.RecordBatch, trains func(row int) bool) {
+// add adds the rows of a batch. Columns beyond the schema's last are ignored.
+func (s *sample) add(rec arrow.RecordBatch) {
 	n := int(rec.NumRows())
 	for i, h := range s.hashRows(rec) {
 		previous := s.previousRowHash
@@ -54,9 +53,6 @@ func (s *sample) add(rec arrow.RecordBatch, trains func(row int) bool) {
 		if r := s.rowsByHash[h]; r != nil {
 			r.occurrences++
 			r.repeatsAfterSamePredecessor = r.repeatsAfterSamePredecessor || r.firstPredecessorHash == previous
-			if trains(i) {
-				r.trainingDuplicateCount++
-			}
 			continue
 		}
 		r := s.takeUnusedRow()

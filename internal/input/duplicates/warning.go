@@ -20,7 +20,6 @@ const (
 // A duplicateStats holds the statistics of a sample that decide whether to warn about duplicate rows.
 type duplicateStats struct {
 	rowCount                         int                 // number of sampled rows, including duplicates
-	trainingDuplicateCount           int                 // number of duplicate rows that the job trains on
 	rowsRepeatedAfterSamePredecessor int                 // number of distinct rows that occurred twice right after the same row, as when a batch is sent again
 	rowCountByOccurrences            [mostPasses + 2]int // element k is the number of distinct rows that occur k times
 	distinctValueCountByColumn       []int
@@ -30,7 +29,6 @@ func (s *sample) count() *duplicateStats {
 	t := &duplicateStats{}
 	for _, r := range s.rowsByHash {
 		t.rowCount += r.occurrences
-		t.trainingDuplicateCount += r.trainingDuplicateCount
 		if r.repeatsAfterSamePredecessor {
 			t.rowsRepeatedAfterSamePredecessor++
 		}
@@ -53,12 +51,12 @@ func (s *sample) countValues(t *duplicateStats) {
 	}
 }
 
-// warning returns a message if too many rows are duplicates, and otherwise "". share is the fraction of the topic's rows that were checked.
+// warning returns a message if too many rows are duplicates, and otherwise "". share is the fraction of the job's rows that were checked.
 // A smaller share lowers the threshold, because a duplicate is found only if its original was checked too.
 func (s *sample) warning(share float64) string {
 	t, distinct := s.count(), len(s.rowsByHash)
 	copies, least := t.rowCount-distinct, max(leastCopies, int(share*float64(t.rowCount))/copiesShare)
-	if t.trainingDuplicateCount < least {
+	if copies < least {
 		return ""
 	}
 	s.countValues(t)
