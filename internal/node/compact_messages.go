@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
-// This file decides whether topics may begin to store compact messages, which earlier releases cannot read.
+// This file decides whether topics may begin to store compact messages and folded schemas, which earlier releases cannot read.
 
 const (
 	// rejoinWait is the time that running nodes need to renew their leases after the stream has restarted.
@@ -25,7 +25,7 @@ const (
 	refusalLasts = time.Second
 )
 
-// compactPolicy tells a node's stream whether all nodes can read compact messages.
+// compactPolicy tells a node's stream whether all nodes can read the newest format of topics.
 type compactPolicy struct {
 	n      *Node
 	asking sync.Mutex // held while the leases are read, so that concurrent appends do not all read them
@@ -54,7 +54,7 @@ func (p *compactPolicy) run(ctx context.Context) error {
 	return nil
 }
 
-// allNodesRead reports whether every node can read compact messages. It returns false if that is not certain.
+// allNodesRead reports whether every node can read the newest format of topics. It returns false if that is not certain.
 func (p *compactPolicy) allNodesRead(ctx context.Context) bool {
 	if !p.mayAsk() || !p.asking.TryLock() {
 		return false

@@ -156,7 +156,6 @@ const (
 	KafkaLabels       Capability = 7 // pipe records whose label topic is in Kafka (format 7)
 	EngineGPUServers  Capability = 7 // a parameter server without a GPU holds a job whose gradients TensorFlow computes on GPUs
 	WindowExpressions Capability = 7 // expressions and model files read windowed aggregates
-	CompactReaders    Capability = 7 // compact stream messages (format 2) are read
 )
 
 // In reports whether an edition has the capability.

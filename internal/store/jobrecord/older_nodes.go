@@ -10,16 +10,16 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/lease"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
-// This file remembers the nodes that cannot read compact stream messages. Their leases are not enough, because a node has none
+// This file remembers the nodes that cannot read the newest format of topics. Their leases are not enough, because a node has none
 // while it or the stream restarts.
 
 const (
-	// olderNodesKey is the key of OlderNodes in the records store.
-	olderNodesKey = "older_nodes"
+	// olderNodesKey is the key of OlderNodes in the records store. It names wire.TopicFormat, because each release has
+	// its own idea of which nodes are older.
+	olderNodesKey = "older_nodes_3"
 	// OlderNodeMemory is how long an older node is expected to return.
 	OlderNodeMemory = 10 * time.Minute
 	// olderNodeRenewal is the interval at which the time of a running older node is stored again.
@@ -39,12 +39,12 @@ func (o OlderNodes) Step(leases []wire.SessionLeaseValue, now time.Time) OlderNo
 		}
 	}
 	for _, l := range leases {
-		if edition.CompactReaders.In(l.Knows()) {
+		if l.TopicFormat >= wire.TopicFormat {
 			delete(next, nodeName(l.ID))
 		}
 	}
 	for _, l := range leases {
-		if name := nodeName(l.ID); !edition.CompactReaders.In(l.Knows()) && now.Sub(next[name]) >= olderNodeRenewal {
+		if name := nodeName(l.ID); l.TopicFormat < wire.TopicFormat && now.Sub(next[name]) >= olderNodeRenewal {
 			next[name] = now
 		}
 	}

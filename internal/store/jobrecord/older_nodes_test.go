@@ -9,10 +9,10 @@ import (
 )
 
 func TestOlderNodesAreRemembered(t *testing.T) {
-	member := func(id string, rules int) wire.SessionLeaseValue {
-		return wire.SessionLeaseValue{Session: wire.Session{Member: tidemill.Member{ID: id}, Rules: rules}}
+	member := func(id string, format int) wire.SessionLeaseValue {
+		return wire.SessionLeaseValue{Session: wire.Session{Member: tidemill.Member{ID: id}}, TopicFormat: format}
 	}
-	const older, current = tidemill.RulesGraphs, tidemill.RulesNow
+	const older, current = 0, wire.TopicFormat
 	var nodes OlderNodes
 	for _, c := range []struct {
 		what    string

@@ -39,12 +39,17 @@ func (s *Session) MayTakeOver() bool {
 	return slices.Contains(s.Roles, "trainer") && !s.Leaving && !slices.Contains(s.Unreached, StoreNode)
 }
 
+// TopicFormat is the newest format of a topic's messages and record that this program reads (docs/format/stream-message.md).
+const TopicFormat = 3
+
 // SessionLeaseValue is a Session with the fields that only other nodes read.
 type SessionLeaseValue struct {
 	Session
 
 	// VersionFormat is the newest version format that the process can read; 0 means 2.
 	VersionFormat int `json:"version_format,omitempty"`
+	// TopicFormat is the newest format of topics that the process can read; 0 means 2 or less.
+	TopicFormat int `json:"topic_format,omitempty"`
 	// Room is the memory usage of a parameter server, or nil if the process does not report it.
 	Room *ServerMemory `json:"room,omitempty"`
 	// Cores is the number of cores on which the process can compute lanes at once; 0 if it does not report it.

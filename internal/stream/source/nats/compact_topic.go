@@ -45,8 +45,8 @@ func (t *topic) UseCompactMessages(ctx context.Context) {
 		if err != nil {
 			return err
 		}
-		if r.State == stateReady && !r.isCompact() {
-			r.makeCompact()
+		if r.State == stateReady && !r.Schemas.IsCompact() {
+			r.Schemas = r.Schemas.Compact()
 			if _, err := t.s.storeTopicRecord(ctx, t.name, r, rev); err != nil {
 				return err
 			}

@@ -35,9 +35,9 @@ type Config struct {
 	// FullWait is how long an append to a full stream waits for jobs to train on the stored rows, which frees space.
 	// With 0 the append is refused at once.
 	FullWait time.Duration
-	// AllReadCompact reports whether every process that uses the stream can read compact messages. If so, a topic
-	// becomes compact with its next small append that has no key or that of a request. With nil, only topics that are
-	// compact already get such messages.
+	// AllReadCompact reports whether every process that uses the stream can read compact messages and folded
+	// schemas. If so, a topic becomes compact with its next small append that has no key or that of a request, and a long
+	// history of schemas is folded with the next change. With nil, only topics that are compact already get such messages.
 	AllReadCompact func(context.Context) bool
 	// Rand generates topic identities and the random number that each append stores in its message, in order to
 	// recognize the message after a lost reply. nil means rand.Uint64 of math/rand/v2.

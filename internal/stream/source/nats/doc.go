@@ -7,9 +7,10 @@
 // offset.
 //
 // Invariant: the log is the source of truth. The next offset is read from the last message, and an append is published
-// on the condition that this message is still the last one. A producer that loses this race reads the tail again. Each
-// key prefix has its own subject, whose last message holds the prefix's last key. The stored messages therefore show
-// which appends succeeded, even if the producer crashed. Keys of single requests share subjects (see request_idempotency_keys.go).
+// on the condition that this message is still the last one. A producer that loses this race waits for its turn
+// (take_turns.go), and reads the tail again. Each key prefix has its own subject, whose last message holds the prefix's
+// last key. The stored messages therefore show which appends succeeded, even if the producer crashed.
+// Keys of single requests share subjects (see request_idempotency_keys.go).
 //
 // The message format is described in docs/format/stream-message.md.
 package nats

@@ -41,11 +41,8 @@ func (p *partition) cacheLastAppendKey(prefix string, k lastKeyedAppend) {
 // append lock, p.turn.
 func (p *partition) lastAppendKey(ctx context.Context, prefix string) (lastKeyedAppend, error) {
 	if source.IsRequestPrefix(prefix) {
-		if x, next := p.requestKeyIndex(); next <= p.tail.seq {
-			if err := p.updateRequestKeyIndex(ctx); err != nil {
-				return lastKeyedAppend{}, err
-			}
-			p.skipIndexTo(x, p.tail.seq+1) // the last messages may have been deleted
+		if err := p.indexRequestKeysUpTo(ctx, p.tail.seq); err != nil {
+			return lastKeyedAppend{}, err
 		}
 		return p.indexedRequestKey(prefix), nil
 	}

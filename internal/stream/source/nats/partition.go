@@ -29,6 +29,7 @@ type partition struct {
 	turn        chan struct{} // append lock; holds one token, which a goroutine takes before it appends
 	highestNext atomic.Int64  // highest end offset of the log that this process has seen
 	indexReads  *sharedRead   // reads that update the index of request keys
+	turns       sharedTurns   // order in which this process and others append
 
 	// The following fields are guarded by the append lock, the channel turn.
 	tail    *logEndPosition
@@ -67,6 +68,7 @@ type logEndPosition struct {
 func newPartition(t *topic, p int, st jetstream.Stream) *partition {
 	part := &partition{t: t, p: p, st: st, turn: make(chan struct{}, 1), indexReads: newSharedRead(), cacheLink: t.s.connectionGeneration(), requests: &requestKeyIndex{}}
 	part.turn <- struct{}{}
+	part.turns.heard = make(chan struct{}, 1)
 	return part
 }
 

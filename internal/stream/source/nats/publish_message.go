@@ -60,7 +60,14 @@ func (m *pendingMessage) publishAndAnswer(ctx context.Context) {
 func (m *pendingMessage) publishWithRetry(ctx context.Context) (first int64, err error) {
 	p := m.p
 	wait := retry.Backoff{First: time.Millisecond, Most: time.Second}
-	for len(m.calls) > 0 {
+	defer p.endTurn()
+	for lost := false; len(m.calls) > 0; {
+		if lost || !p.turns.joined {
+			if err := p.awaitTurn(ctx, lost); err != nil {
+				return 0, m.waitError(err)
+			}
+			lost = false
+		}
 		link := p.dropStaleCache()
 		if p.tail == nil || p.link != link {
 			_, indexed := p.requestKeyIndex()
@@ -78,10 +85,12 @@ func (m *pendingMessage) publishWithRetry(ctx context.Context) (first int64, err
 		}
 		// Read the keys after reading the end of the log. If another producer appends a key in between, the conditional
 		// publish then fails.
-		if err := m.answerRepeatedKeys(ctx); err != nil {
+		overtaken, err := m.answerRepeatedKeys(ctx)
+		if err != nil {
 			return 0, err
 		}
 		if len(m.calls) == 0 || p.tail == nil || p.t.s.connectionGeneration() != link {
+			lost = overtaken
 			continue
 		}
 		if m.calls[0].data == nil {
@@ -95,11 +104,22 @@ func (m *pendingMessage) publishWithRetry(ctx context.Context) (first int64, err
 		}
 		expected := p.tail.seq
 		p.tail, p.keys = nil, nil
+		if lost = isConflict(err); !lost {
+			p.endTurn() // the others need not wait while this process waits for space or for the server
+		}
 		if err := m.prepareRetry(ctx, err, len(msg.Data), logPosition{link, expected}, &wait); err != nil {
 			return 0, err
 		}
 	}
 	return 0, nil
+}
+
+// waitError returns the error for an append that failed while it waited for its turn.
+func (m *pendingMessage) waitError(err error) error {
+	if len(m.unacknowledged) > 0 {
+		return fmt.Errorf("append to %v: the rows may or may not be stored: %w: %w", m.p, tidemill.ErrUnavailable, err)
+	}
+	return wrapError(err, "append to %v", m.p)
 }
 
 // logPosition is a sequence of the log, as it was seen on the connection with the number link.
@@ -167,21 +187,20 @@ func (m *pendingMessage) waitForSpace(ctx context.Context) bool {
 }
 
 // answerRepeatedKeys answers and removes the calls whose keys are stored already, or do not follow the stored ones. If it finds a
-// key beyond the cached tail, it only discards that tail.
-func (m *pendingMessage) answerRepeatedKeys(ctx context.Context) error {
+// key beyond the cached tail, it only discards that tail, and reports that another process has overtaken this one.
+func (m *pendingMessage) answerRepeatedKeys(ctx context.Context) (overtaken bool, err error) {
 	p := m.p
 	last := make([]lastKeyedAppend, len(m.calls))
 	for i, c := range m.calls {
 		if c.Key.Number < 0 {
 			continue
 		}
-		var err error
 		if last[i], err = p.lastAppendKey(ctx, c.Key.Prefix); err != nil {
-			return err
+			return false, err
 		}
 		if last[i].seq > p.tail.seq {
 			p.tail, p.keys = nil, nil
-			return nil
+			return true, nil
 		}
 	}
 	var rest []*appendCall
@@ -207,7 +226,7 @@ func (m *pendingMessage) answerRepeatedKeys(ctx context.Context) error {
 		p.tail, p.keys = nil, nil
 	}
 	m.calls = rest
-	return nil
+	return false, nil
 }
 
 // encode returns the message that stores the calls after the cached tail, and its frame.

@@ -142,6 +142,10 @@ func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d 
 	if err != nil {
 		return err
 	}
+	requests, err := p.requestKeysBefore(ctx, keep)
+	if err != nil {
+		return err
+	}
 	announce := func() error {
 		if err := p.raiseRetentionFloor(ctx, floor); err != nil {
 			return err
@@ -157,6 +161,11 @@ func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d 
 		if err := announce(); err != nil {
 			return err
 		}
+		if err := p.saveRequestKeys(ctx, requests); err == nil {
+			requests = nil
+		} else if !errors.Is(err, tidemill.ErrFull) { // without space, the keys are saved after the purge has freed some
+			return err
+		}
 		if now, err := p.retentionFloor(ctx, d.unread); err != nil || now < floor {
 			return errors.Join(err, errHeld)
 		}
@@ -166,8 +175,14 @@ func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d 
 	}
 	p.t.s.cfg.Logger.Info("dropped rows that no job needs", "topic", p.t.name, "partition", p.p, "below", floor)
 	if d.exclusive {
-		return announce()
+		if err := announce(); err != nil {
+			return err
+		}
 	}
+	if err := p.saveRequestKeys(ctx, requests); !errors.Is(err, tidemill.ErrFull) {
+		return err
+	}
+	p.t.s.cfg.Logger.Warn("there is no space for the keys of the dropped requests; a retry of one may be stored again", "topic", p.t.name, "partition", p.p)
 	return nil
 }
 

@@ -2,6 +2,7 @@ package nats
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/frame"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
@@ -29,6 +31,8 @@ type Stream struct {
 	cfg Config
 	nc  *nats.Conn
 	js  jetstream.JetStream
+
+	writer string // name of this process in the queues of writers
 
 	inProcess *inProcessDialer // opens the readers' inboxes if nc's server is in this process; otherwise nil
 
@@ -41,11 +45,13 @@ type Stream struct {
 	reserving chan struct{}      // lock for raising reservations; capacity 1
 
 	mu        sync.Mutex
-	kv        jetstream.KeyValue  // guarded by mu; the topics bucket, or nil until it is first used
-	replicas  int                 // guarded by mu; number of replicas for new partitions, valid once kv is set
-	topics    map[string]*topic   // guarded by mu; open topic handles, shared so that appends to a partition are serialized
-	closed    bool                // guarded by mu; whether the stream has been closed
-	diagnosis outOfSpaceDiagnosis // guarded by mu; cached result of diagnoseOutOfSpace
+	kv        jetstream.KeyValue     // guarded by mu; the topics bucket, or nil until it is first used
+	replicas  int                    // guarded by mu; number of replicas for new partitions, valid once kv is set
+	topics    map[string]*topic      // guarded by mu; open topic handles, shared so that appends to a partition are serialized
+	signals   *nats.Subscription     // guarded by mu; receives the signals of writers, or nil before the first append
+	records   map[string]largeRecord // guarded by mu; the large topic records that were read last, by topic
+	closed    bool                   // guarded by mu; whether the stream has been closed
+	diagnosis outOfSpaceDiagnosis    // guarded by mu; cached result of diagnoseOutOfSpace
 }
 
 var (
@@ -64,6 +70,7 @@ func New(nc *nats.Conn, cfg Config) (*Stream, error) {
 		return nil, wrapError(err, "use JetStream")
 	}
 	s := &Stream{cfg: cfg, nc: nc, js: js, closing: make(chan struct{}), reserving: make(chan struct{}, 1), loads: make(logReadSemaphore, maxLoads), topics: make(map[string]*topic)}
+	s.writer, s.records = rand.Text(), map[string]largeRecord{}
 	if server := nc.Opts.InProcessServer; server != nil {
 		s.inProcess = &inProcessDialer{server: server, writeTimeout: cfg.AttemptTimeout}
 	}
@@ -97,7 +104,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			if schema == nil {
 				return nil, s.topicNotFoundError(ctx, name)
 			}
-			edit, err := newSchemaVersion(schema)
+			schemas, err := frame.SchemaHistory(nil).With(schema)
 			if err != nil {
 				return nil, err
 			}
@@ -105,7 +112,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 				Identity:   strconv.FormatUint(s.cfg.Rand()|1<<63, 36)[:8],
 				Partitions: max(1, partitions),
 				State:      stateMaking,
-				Schemas:    []schemaVersion{edit},
+				Schemas:    schemas,
 			}
 			if rev, err = s.storeTopicRecord(ctx, name, r, 0); errors.Is(err, tidemill.ErrConflict) {
 				continue
@@ -124,7 +131,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			return nil, err
 		}
 		if schema != nil {
-			_, current, err := r.schemas()
+			current, err := r.Schemas.Current()
 			if err != nil {
 				return nil, err
 			}
@@ -155,7 +162,7 @@ func (s *Stream) finishTopicCreation(ctx context.Context, name string, r topicRe
 	if err := g.Wait(); err != nil {
 		return r, err
 	}
-	if r.State == stateGrowing && r.isCompact() && !retry.Sleep(ctx, recordTrustedFor) {
+	if r.State == stateGrowing && r.Schemas.IsCompact() && !retry.Sleep(ctx, recordTrustedFor) {
 		return r, ctx.Err()
 	}
 	r.State = stateReady
@@ -231,19 +238,17 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 
 // sharedTopicHandle returns the shared handle of a topic, and creates it if there is none with this identity.
 func (s *Stream) sharedTopicHandle(ctx context.Context, name string, r topicRecord) (*topic, error) {
-	byPrint, current, err := r.schemas()
-	if err != nil {
-		return nil, fmt.Errorf("topic %q: %w", name, err)
-	}
 	s.mu.Lock()
 	t := s.topics[name]
 	if t == nil || t.identity != r.Identity {
-		t = &topic{s: s, name: name, identity: r.Identity, turn: make(chan struct{}, 1), recordReads: newSharedRead(), indexReads: newSharedRead()}
+		t = &topic{s: s, name: name, identity: r.Identity, schemas: map[uint64]*arrow.Schema{}, turn: make(chan struct{}, 1), recordReads: newSharedRead(), indexReads: newSharedRead()}
 		t.turn <- struct{}{}
 		s.topics[name] = t
 	}
 	s.mu.Unlock()
-	t.updateSchemas(byPrint, current)
+	if err := t.updateSchemas(r.Schemas); err != nil {
+		return nil, err
+	}
 	return t, t.openNewPartitions(ctx, r)
 }
 
@@ -320,7 +325,7 @@ func (s *Stream) finishTopicDeletion(ctx context.Context, name string, r topicRe
 	if err != nil {
 		return err
 	}
-	for _, pattern := range []string{retentionHolderPattern(name, r.Identity), lastAppendBucketPattern(name, r.Identity), logEndPattern(name, r.Identity), formerRetentionHoldersKey(name, r.Identity), retentionPolicyKey(name, r.Identity)} {
+	for _, pattern := range []string{retentionHolderPattern(name, r.Identity), lastAppendBucketPattern(name, r.Identity), logEndPattern(name, r.Identity), topicKeyPagesPattern(name, r.Identity), formerRetentionHoldersKey(name, r.Identity), retentionPolicyKey(name, r.Identity)} {
 		all, err := s.bucketEntries(ctx, pattern)
 		if err != nil {
 			return err
@@ -344,6 +349,7 @@ func (s *Stream) finishTopicDeletion(ctx context.Context, name string, r topicRe
 	}
 	s.mu.Lock()
 	delete(s.topics, name)
+	delete(s.records, name)
 	s.mu.Unlock()
 	return nil
 }
@@ -374,6 +380,9 @@ func (s *Stream) Close() error {
 	if !s.closed {
 		s.closed = true
 		close(s.closing)
+		if s.signals != nil {
+			_ = s.signals.Unsubscribe() // this fails only if the connection is closed, which ends the subscription too
+		}
 	}
 	s.mu.Unlock()
 	s.writers.Wait()

@@ -104,3 +104,16 @@ func lastAppendBucketKey(topic, identity string, p int, token string) string {
 func lastAppendBucketPattern(topic, identity string) string {
 	return "k." + escapeDots(topic) + "." + identity + ".>"
 }
+
+// keyPageKey returns the bucket key for a page of the keys of requests whose messages were purged.
+func keyPageKey(topic, identity string, p, slot int) string {
+	return fmt.Sprintf("r.%s.%s.%d.%d", escapeDots(topic), identity, p, slot)
+}
+
+func keyPagePattern(topic, identity string, p int) string {
+	return fmt.Sprintf("r.%s.%s.%d.*", escapeDots(topic), identity, p)
+}
+
+func topicKeyPagesPattern(topic, identity string) string {
+	return "r." + escapeDots(topic) + "." + identity + ".>"
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/broker/bucket"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/frame"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -35,7 +35,8 @@ type topic struct {
 	mu      sync.Mutex
 	parts   []*partition             // guarded by mu; open partitions, which are only ever added to
 	former  []int                    // guarded by mu; earlier partition counts of the topic, oldest first
-	schemas map[uint64]*arrow.Schema // guarded by mu; all known schema versions, by fingerprint
+	history frame.SchemaHistory      // guarded by mu; all known schemas
+	schemas map[uint64]*arrow.Schema // guarded by mu; the schemas that have been decoded, by fingerprint
 	current *arrow.Schema            // guarded by mu; newest known schema
 	print   uint64                   // guarded by mu; fingerprint of the current schema
 	fitter  *rows.SchemaConverter    // guarded by mu; converts rows to the current schema
@@ -43,16 +44,37 @@ type topic struct {
 
 // updateSchemas adopts the schemas from a topic record, unless the cached ones are at least as new. Schema versions are
 // only ever added.
-func (t *topic) updateSchemas(byPrint map[uint64]*arrow.Schema, current *arrow.Schema) {
+func (t *topic) updateSchemas(h frame.SchemaHistory) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(byPrint) <= len(t.schemas) {
-		return
+	print := h.CurrentFingerprint()
+	if t.current != nil && (print == t.print || t.history.Has(print)) {
+		return nil
 	}
-	// Keep the existing schema pointers, because readers and appenders compare schemas by pointer.
-	maps.Copy(byPrint, t.schemas)
-	t.schemas, t.current, t.print = byPrint, current, rows.SchemaFingerprint(current)
+	current, err := h.Current()
+	if err != nil {
+		return fmt.Errorf("topic %q: %w", t.name, err)
+	}
+	t.history, t.current, t.print = h, current, print
 	t.fitter = rows.NewSchemaConverter(current, t.s.cfg.Mem)
+	return nil
+}
+
+// knownSchema returns the schema with a fingerprint, or nil if the known history has none. A schema that it has returned keeps its
+// pointer, because readers and appenders compare schemas by pointer.
+func (t *topic) knownSchema(print uint64) (s *arrow.Schema, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s = t.schemas[print]; s != nil {
+		return s, nil
+	}
+	if print == t.print {
+		s = t.current
+	} else if s, err = t.history.Find(print); s == nil || err != nil {
+		return nil, wrapError(err, "topic %q", t.name)
+	}
+	t.schemas[print] = s
+	return s, nil
 }
 
 func (t *topic) schema() *arrow.Schema {
@@ -177,19 +199,14 @@ func (t *topic) Grow(ctx context.Context, partitions int) error {
 
 // schemaByFingerprint returns the schema with a fingerprint. It reloads the topic's record if the fingerprint is unknown.
 func (t *topic) schemaByFingerprint(ctx context.Context, print uint64) (*arrow.Schema, error) {
-	known := func() *arrow.Schema {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		return t.schemas[print]
-	}
-	if s := known(); s != nil {
-		return s, nil
+	if s, err := t.knownSchema(print); s != nil || err != nil {
+		return s, err
 	}
 	if err := t.refresh(ctx); err != nil {
 		return nil, err
 	}
-	if s := known(); s != nil {
-		return s, nil
+	if s, err := t.knownSchema(print); s != nil || err != nil {
+		return s, err
 	}
 	return nil, fmt.Errorf("topic %q has no schema %016x: %w", t.name, print, tidemill.ErrCorrupt)
 }
@@ -201,15 +218,13 @@ func (t *topic) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	byPrint, current, err := r.schemas()
-	if err != nil {
-		return fmt.Errorf("topic %q: %w", t.name, err)
+	if err := t.updateSchemas(r.Schemas); err != nil {
+		return err
 	}
-	t.updateSchemas(byPrint, current)
 	if err := t.openNewPartitions(ctx, r); err != nil {
 		return err
 	}
-	seen.compact, seen.ready = r.isCompact(), r.State == stateReady
+	seen.compact, seen.ready = r.Schemas.IsCompact(), r.State == stateReady
 	t.seen.Store(&seen)
 	return nil
 }
@@ -279,7 +294,7 @@ func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 		if err != nil {
 			return err
 		}
-		byPrint, current, err := r.schemas()
+		current, err := r.Schemas.Current()
 		if err != nil {
 			return fmt.Errorf("topic %q: %w", t.name, err)
 		}
@@ -288,23 +303,33 @@ func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 			return fmt.Errorf("topic %q: %w", t.name, err)
 		}
 		if next == current {
-			t.updateSchemas(byPrint, current)
-			return nil
+			return t.updateSchemas(r.Schemas)
 		}
-		edit, err := newSchemaVersion(next)
+		if r.Schemas, err = r.Schemas.With(next); err == nil && t.s.shouldFold(ctx, r.Schemas) {
+			r.Schemas, err = r.Schemas.Folded()
+		}
 		if err != nil {
-			return err
+			return fmt.Errorf("topic %q: %w", t.name, err)
 		}
-		r.Schemas = append(r.Schemas, edit)
 		if _, err = t.s.storeTopicRecord(ctx, t.name, r, rev); errors.Is(err, tidemill.ErrConflict) {
 			continue
 		} else if err != nil {
 			return err
 		}
-		byPrint[rows.SchemaFingerprint(next)] = next
-		t.updateSchemas(byPrint, next)
-		return nil
+		return t.updateSchemas(r.Schemas)
 	}
+}
+
+// shouldFold reports whether a history of schemas is to be stored folded, which earlier releases cannot read. A process that does
+// not know the nodes' releases folds only a history that is about to outgrow a message.
+func (s *Stream) shouldFold(ctx context.Context, h frame.SchemaHistory) bool {
+	switch {
+	case h.IsFolded():
+		return true
+	case s.cfg.AllReadCompact == nil:
+		return h.EarlierBytes() > int(s.nc.MaxPayload())/2
+	}
+	return h.EarlierBytes() > frame.LongHistoryBytes && s.cfg.AllReadCompact(ctx)
 }
 
 func (t *topic) partition(p int) (*partition, error) {

@@ -6,30 +6,24 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
+	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/stream/source/frame"
 )
 
 // topicRecord is a topic's entry in the bucket. It is only changed by compare-and-set.
 type topicRecord struct {
-	Identity   string          `json:"identity"`
-	Partitions int             `json:"partitions"`
-	Former     []int           `json:"former,omitempty"` // earlier partition counts of the topic, oldest first
-	State      string          `json:"state"`
-	Schemas    []schemaVersion `json:"schemas"` // all schema versions, oldest first; the last one is current
+	Identity   string              `json:"identity"`
+	Partitions int                 `json:"partitions"`
+	Former     []int               `json:"former,omitempty"` // earlier partition counts of the topic, oldest first
+	State      string              `json:"state"`
+	Schemas    frame.SchemaHistory `json:"schemas"`
 	// Floor is the lowest offset in each partition that may still be stored. It is raised before rows are purged, so
 	// that a holder that registers concurrently detects the purge.
 	Floor tidemill.Cut `json:"floor,omitempty"`
-}
-
-type schemaVersion struct {
-	Fingerprint string `json:"fingerprint"` // the schema's rows.SchemaFingerprint, in hexadecimal
-	Schema      []byte `json:"schema"`      // an Arrow IPC schema message
 }
 
 // States of a topic. Any process that finds a topic in the middle of creation, growth or deletion completes that
@@ -41,45 +35,25 @@ const (
 	stateDeleting = "deleting"
 )
 
-// compactMarker takes the place of a fingerprint in the first entry of a compact topic's schemas. Earlier releases would take
-// compact messages for foreign ones, skip their rows and reuse their offsets. The entry makes them refuse the topic
-// instead, with this text in their error.
-const compactMarker = "(the topic is intact, but has messages of format 2, which need a newer release)"
+// A record above largeRecordBytes is transferred again only if it has changed, or was read more than largeRecordLasts ago. The time
+// limit covers a bucket that was created again, with lower revisions.
+const (
+	largeRecordBytes = 8 << 10
+	largeRecordLasts = 10 * time.Second
+)
 
-func (r topicRecord) isCompact() bool {
-	return len(r.Schemas) > 0 && r.Schemas[0].Fingerprint == compactMarker
+// largeRecord is a record as it was last transferred.
+type largeRecord struct {
+	topicRecord
+	revision uint64
+	link     uint64 // number of the connection on which it was read
+	at       time.Time
 }
 
-func (r *topicRecord) makeCompact() {
-	r.Schemas = slices.Insert(r.Schemas, 0, schemaVersion{Fingerprint: compactMarker, Schema: r.Schemas[0].Schema})
-}
-
-func newSchemaVersion(s *arrow.Schema) (schemaVersion, error) {
-	b, err := rows.EncodeSchema(s)
-	return schemaVersion{Fingerprint: fmt.Sprintf("%016x", rows.SchemaFingerprint(s)), Schema: b}, err
-}
-
-// schemas decodes all schema versions. It returns them by fingerprint, and also returns the current one.
-func (r topicRecord) schemas() (byPrint map[uint64]*arrow.Schema, current *arrow.Schema, err error) {
-	byPrint = make(map[uint64]*arrow.Schema, len(r.Schemas))
-	for _, e := range r.Schemas {
-		if e.Fingerprint == compactMarker {
-			continue
-		}
-		s, err := rows.DecodeSchema(e.Schema)
-		if err != nil {
-			return nil, nil, err
-		}
-		fp, err := strconv.ParseUint(e.Fingerprint, 16, 64)
-		if err != nil || fp != rows.SchemaFingerprint(s) {
-			return nil, nil, fmt.Errorf("schema %q does not match its fingerprint: %w", e.Fingerprint, tidemill.ErrCorrupt)
-		}
-		byPrint[fp], current = s, s
-	}
-	if current == nil {
-		return nil, nil, fmt.Errorf("the topic's record has no schema: %w", tidemill.ErrCorrupt)
-	}
-	return byPrint, current, nil
+// clone returns a copy of r that the caller may change.
+func (r topicRecord) clone() topicRecord {
+	r.Former, r.Floor = slices.Clone(r.Former), slices.Clone(r.Floor)
+	return r
 }
 
 // loadTopicRecord reads a topic's record and its revision. If there is none, the error wraps jetstream.ErrKeyNotFound.
@@ -87,6 +61,13 @@ func (s *Stream) loadTopicRecord(ctx context.Context, topic string) (topicRecord
 	if _, err := s.ensureBucket(ctx); err != nil {
 		return topicRecord{}, 0, err
 	}
+	s.mu.Lock()
+	known := s.records[topic]
+	s.mu.Unlock()
+	if s.isUnchanged(ctx, topic, known) {
+		return known.clone(), known.revision, nil
+	}
+	link := s.connectionGeneration()
 	b, rev, err := s.bucketValue(ctx, topicRecordKey(topic))
 	if err != nil {
 		return topicRecord{}, 0, wrapError(err, "read the record of topic %q", topic)
@@ -95,7 +76,31 @@ func (s *Stream) loadTopicRecord(ctx context.Context, topic string) (topicRecord
 	if err := json.Unmarshal(b, &r); err != nil || r.Partitions < 1 || r.Identity == "" {
 		return topicRecord{}, 0, fmt.Errorf("the record of topic %q cannot be read: %w", topic, tidemill.ErrCorrupt)
 	}
+	s.rememberIfLarge(topic, largeRecord{r, rev, link, time.Now()}, len(b))
 	return r, rev, nil
+}
+
+// rememberIfLarge keeps a record that takes the given number of bytes, if it is large.
+func (s *Stream) rememberIfLarge(topic string, r largeRecord, bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if bytes <= largeRecordBytes {
+		delete(s.records, topic)
+		return
+	}
+	r.topicRecord = r.clone()
+	s.records[topic] = r
+}
+
+// isUnchanged reports whether the bucket is known to have no later revision of a topic's record.
+func (s *Stream) isUnchanged(ctx context.Context, topic string, known largeRecord) bool {
+	if time.Since(known.at) > largeRecordLasts {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.AttemptTimeout)
+	defer cancel()
+	_, err := s.readMessageFromLeader(ctx, bucketStream, getMessageRequest{Seq: known.revision + 1, NextFor: bucketSubjects + topicRecordKey(topic)})
+	return errors.Is(err, jetstream.ErrMsgNotFound) && known.link == s.connectionGeneration()
 }
 
 // storeTopicRecord replaces a topic's record if it still has revision rev. A rev of 0 creates the record. If another writer was
@@ -110,6 +115,7 @@ func (s *Stream) storeTopicRecord(ctx context.Context, topic string, r topicReco
 		return 0, fmt.Errorf("encode the record of topic %q: %w", topic, err)
 	}
 	var next uint64
+	link := s.connectionGeneration()
 	// If a write succeeds but its reply is lost, the retry fails with a conflict. The caller then reloads the record.
 	err = s.retryBriefly(ctx, func(ctx context.Context) error {
 		if rev == 0 {
@@ -121,6 +127,7 @@ func (s *Stream) storeTopicRecord(ctx context.Context, topic string, r topicReco
 	})
 	switch {
 	case err == nil:
+		s.rememberIfLarge(topic, largeRecord{r, next, link, time.Now()}, len(b))
 		return next, nil
 	case errors.Is(err, jetstream.ErrKeyExists), errors.Is(err, jetstream.ErrKeyRevisionMismatch), isConflict(err):
 		return 0, fmt.Errorf("write the record of topic %q: %w", topic, tidemill.ErrConflict)
