@@ -11,7 +11,7 @@ import (
 const (
 	// idleTimeout limits the wait for a request and its headers. A client may open a spare connection and send its first request
 	// much later. A shorter limit for the headers would fail requests that are sent just as the connection is closed.
-	idleTimeout = 2 * time.Minute
+	idleTimeout = rpc.IdleTimeout
 	// A client must take each writeBytes of a response within writeTimeout. The time allows for the kernel, which accepts more
 	// only after a third of a buffer of several megabytes has been sent.
 	writeBytes   = 64 << 10
@@ -60,7 +60,8 @@ func (w *deadlineWriter) Write(p []byte) (written int, err error) {
 	for part := range slices.Chunk(p, writeBytes) {
 		_ = w.control.SetWriteDeadline(time.Now().Add(writeTimeout))
 		n, err := w.ResponseWriter.Write(part)
-		if written += n; err != nil {
+		written += n
+		if err != nil {
 			return written, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
@@ -49,6 +50,9 @@ var (
 	overLimitStatus = status.Convert(ToStatus(errOverLimit))
 )
 
+// stalledStatus ends a call whose request arrives more slowly than BodyRate.
+var stalledStatus = status.New(codes.DeadlineExceeded, "the request came too slowly")
+
 // Add counts n more bytes, or releases bytes if n is negative. It returns tidemill.ErrUnavailable if the limit is
 // exceeded. The bytes are counted even then, and the caller must release them soon.
 func (b *Bodies) Add(n int64) error {
@@ -72,7 +76,7 @@ func (b *Bodies) abortSlowMessages() {
 	b.mu.Unlock()
 	now := time.Now()
 	for _, c := range all {
-		c.abortWaitingCalls(func(r *memoryMeteredCall) bool {
+		c.abortWaitingCalls(overLimitStatus, func(r *memoryMeteredCall) bool {
 			return now.After(r.began.Add(BodyGrace + time.Duration(c.held)*time.Second/BodyRate))
 		})
 	}
@@ -142,7 +146,7 @@ func (c *memoryMeteredConn) Read(p []byte) (int, error) {
 	if over {
 		c.b.abortSlowMessages()
 		if c.b.held.Load() > c.b.limit {
-			c.abortWaitingCalls(func(*memoryMeteredCall) bool { return true }) // refuse only the calls on the connection that exceeds the limit
+			c.abortWaitingCalls(overLimitStatus, func(*memoryMeteredCall) bool { return true }) // refuse only the calls on the connection that exceeds the limit
 		}
 	}
 	return n, err
@@ -168,14 +172,14 @@ func (c *memoryMeteredConn) releaseBytes(n int64) {
 // abortWaitingCalls aborts each call that is waiting for a message and for which f returns true. The bytes of the aborted calls are
 // removed from the connection's count before the client sees the refusal, so that they do not cause its next call to be
 // refused too.
-func (c *memoryMeteredConn) abortWaitingCalls(f func(*memoryMeteredCall) bool) {
+func (c *memoryMeteredConn) abortWaitingCalls(why *status.Status, f func(*memoryMeteredCall) bool) {
 	c.mu.Lock()
 	var cut []*memoryMeteredCall
 	c.readings = slices.DeleteFunc(c.readings, func(r *memoryMeteredCall) bool {
 		if !f(r) {
 			return false
 		}
-		r.cut.Store(true)
+		r.cut.Store(why)
 		cut = append(cut, r)
 		return true
 	})
@@ -184,7 +188,7 @@ func (c *memoryMeteredConn) abortWaitingCalls(f func(*memoryMeteredCall) bool) {
 	}
 	c.mu.Unlock()
 	for _, r := range cut {
-		_ = r.call.WriteStatus(overLimitStatus) // this fails only if the connection has already ended
+		_ = r.call.WriteStatus(why) // this fails only if the connection has already ended
 	}
 }
 
@@ -195,7 +199,7 @@ type grpcStatusWriter interface{ WriteStatus(*status.Status) error }
 type memoryMeteredCall struct {
 	call grpcStatusWriter
 	conn *memoryMeteredConn
-	cut  atomic.Bool
+	cut  atomic.Pointer[status.Status] // status with which the call was aborted, or nil
 
 	// These fields describe the message that is being received.
 	began time.Time
@@ -268,8 +272,8 @@ func (r *memoryMeteredCall) receive(m any, f func(any) error) (held int64, err e
 		err = ToStatus(r.in.refused)
 	}
 	r.in = memoryMeteredMessage{}
-	if r.cut.Load() {
-		err = overLimitStatus.Err()
+	if why := r.cut.Load(); why != nil {
+		err = why.Err()
 	}
 	if err != nil || size <= SmallBody {
 		c.b.held.Add(-grown)
@@ -280,6 +284,28 @@ func (r *memoryMeteredCall) receive(m any, f func(any) error) (held int64, err e
 		return 0, ToStatus(err)
 	}
 	return size + grown, nil
+}
+
+// abortIfStalled aborts the call once its connection delivers less than BodyRate while the call waits for its message, until stop is
+// called. It is for unary calls, because a stream may rightly wait for long.
+func (r *memoryMeteredCall) abortIfStalled() (stop func() bool) {
+	c := r.conn
+	var timer *time.Timer
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	timer = time.AfterFunc(BodyGrace, func() {
+		c.abortWaitingCalls(stalledStatus, func(waiting *memoryMeteredCall) bool {
+			if waiting != r {
+				return false
+			}
+			left := time.Until(r.began.Add(BodyGrace + time.Duration(c.came-r.from)*time.Second/BodyRate))
+			if left > 0 {
+				timer.Reset(left)
+			}
+			return left <= 0
+		})
+	})
+	return timer.Stop
 }
 
 // MemoryMeteredService returns a copy of a service description whose messages are counted on connections from Bodies.Listen.
@@ -296,6 +322,8 @@ func MemoryMeteredService(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 			var held int64
 			defer func() { r.conn.b.held.Add(-held) }()
 			return handle(srv, ctx, func(m any) (err error) {
+				stop := r.abortIfStalled()
+				defer stop()
 				held, err = r.receive(m, dec)
 				return err
 			}, interceptor)

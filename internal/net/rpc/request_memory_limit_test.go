@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -43,7 +44,7 @@ func TestStalledMessagesGiveWay(t *testing.T) {
 		b.held.Add(n)
 	}
 	come(1<<20, time.Second)
-	if err := b.Add(1); !errors.Is(err, tidemill.ErrUnavailable) || r.cut.Load() {
+	if err := b.Add(1); !errors.Is(err, tidemill.ErrUnavailable) || r.cut.Load() != nil {
 		t.Errorf("a message that comes at a good pace: %v, given up %v", err, r.cut.Load())
 	}
 	come(0, time.Hour)
@@ -90,4 +91,22 @@ func TestTheCallAfterARefusalIsNotRefusedForIt(t *testing.T) {
 	if status.Code(err) != codes.Unavailable || b.Held() != 0 {
 		t.Errorf("the large call ends with %v, and %d bytes are held", err, b.Held())
 	}
+}
+
+// A unary call ends once its message falls below the rate, even if no other request needs its memory.
+func TestStalledCallsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &memoryMeteredConn{Conn: endless{}, b: NewRequestMemoryLimiter(1 << 20)}
+		call := &fakeCall{with: make(chan *status.Status, 1)}
+		r, began := &memoryMeteredCall{call: call, conn: c}, time.Now()
+		stop := r.abortIfStalled()
+		defer stop()
+		_, err := r.receive(nil, func(any) error {
+			c.Read(make([]byte, 5*BodyRate))
+			return (<-call.with).Err()
+		})
+		if took := time.Since(began); status.Code(err) != codes.DeadlineExceeded || took != BodyGrace+5*time.Second || c.b.Held() != 0 {
+			t.Errorf("after %v: %v, with %d bytes held", took, err, c.b.Held())
+		}
+	})
 }

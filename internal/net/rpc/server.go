@@ -25,6 +25,9 @@ import (
 // DefaultMaxMessage is the default size limit, in bytes, for messages that servers and clients receive or send.
 const DefaultMaxMessage = 64 << 20
 
+// IdleTimeout is the time after which a port for predictions closes a connection without requests.
+const IdleTimeout = 2 * time.Minute
+
 // maxHeaders is the limit on a call's uncompressed headers, in bytes.
 const maxHeaders = 64 << 10
 
@@ -93,13 +96,17 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	g := &serverInterceptor{cfg: cfg}
+	alive := keepalive.ServerParameters{Time: 20 * time.Second, Timeout: 10 * time.Second, MaxConnectionAge: cfg.MaxAge}
+	if !cfg.Protocols.Known() { // the callers are not nodes, which keep their connections
+		alive.MaxConnectionIdle = IdleTimeout
+	}
 	opts := []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(cfg.MaxMessage),
 		grpc.MaxSendMsgSize(cfg.MaxMessage),
 		grpc.MaxConcurrentStreams(cfg.MaxStreams),
 		grpc.NumStreamWorkers(cfg.Handlers),
 		grpc.MaxHeaderListSize(maxHeaders),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: 10 * time.Second, MaxConnectionAge: cfg.MaxAge}),
+		grpc.KeepaliveParams(alive),
 		// Allow pings twice as often as clients from Dial send them.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.UnaryInterceptor(g.unary),
