@@ -33,6 +33,8 @@ from ..errors import (
 from . import schema as schemas
 from .ends import End, Notes, after
 from .frame import Frame, parse, parse_key
+from .history import entry, folded_if_long
+from .turns import Turn, Turns
 from .write import HEADER as WRITE_HEADER
 
 T = TypeVar("T")
@@ -117,12 +119,7 @@ class Record:
         return schemas.decode(base64.b64decode(last["schema"])), int(last["fingerprint"], 16)
 
     def add(self, schema: pa.Schema) -> None:
-        self.schemas.append(
-            {
-                "fingerprint": f"{schemas.fingerprint(schema):016x}",
-                "schema": base64.b64encode(schemas.encode(schema)).decode(),
-            }
-        )
+        self.schemas.append(entry(f"{schemas.fingerprint(schema):016x}", schemas.encode(schema)))
 
     def usable(self) -> int:
         """Returns the number of partitions that exist. While the topic is growing, this is the former number."""
@@ -159,6 +156,7 @@ class Stream:
     def __init__(self, nc: Any, url: str) -> None:
         self.nc, self.url = nc, url
         self.notes = Notes(self)
+        self.turns = Turns(nc)
 
     def link(self) -> int:
         """Returns a number that changes with each reconnect. After a reconnect the stream may have been restored from a
@@ -385,7 +383,7 @@ class Stream:
                     await self.store(name, r)
                 for p in range(r.partitions):
                     await self.drop(f"TIDEMILL_{escape(name)}_{p}")
-                for kind in ("h", "k", "e"):
+                for kind in ("h", "k", "e", "r"):
                     await self.forget(f"$KV.{BUCKET}.{kind}.{escape(name)}.{r.identity}.>")
                 await self.send(
                     f"$KV.{BUCKET}.t.{escape(name)}",
@@ -407,7 +405,7 @@ class Stream:
                 raise
 
     async def forget(self, subjects: str) -> None:
-        """Purges the entries of the topics bucket that match `subjects`: a topic's holds, append keys or partition ends."""
+        """Purges the entries of the topics bucket that match `subjects`: a topic's holds, keys or partition ends."""
         info = await self.persist(
             "list a topic's entries in the topics bucket",
             lambda: self.call("STREAM.INFO." + KV_STREAM, {"subjects_filter": subjects}),
@@ -510,6 +508,7 @@ class Topic:
             if want.equals(self.schema):
                 return
             self.record.add(want)
+            self.record.schemas = folded_if_long(self.record.schemas, self.stream.nc.max_payload // 2)
             with contextlib.suppress(ConflictError):
                 await self.stream.store(self.name, self.record)
             await self.refresh()
@@ -594,9 +593,19 @@ class Topic:
         offset after the rows, or None if another writer has advanced the prefix. Without a prefix, the rows have no key and
         are appended unconditionally. `write` is an encoded Write; it is omitted if it would make the message too large."""
         frame = Frame(0, rows, self.print, secrets.randbits(64), f"{prefix}/{number}" if prefix else "", body)
-        unsure: list[int] = []
+        async with self.stream.turns.of(self.subject(p, "").rstrip(".")) as turn:
+            return await self.publish(p, turn, frame, prefix, number, before, timeout, write)
+
+    async def publish(
+        self, p: int, turn: Turn, frame: Frame, prefix: str, number: int, before: int, timeout: float, write: str
+    ) -> int | None:
+        """Tries to store a frame until the outcome is final, as `append` describes."""
+        rows, unsure = frame.rows, list[int]()
         end, wait, growths = time.monotonic() + timeout, 0.001, 0
+        lost = False
         while True:
+            if await turn.wait(lost):
+                self.tails.pop(p, None)  # others have appended meanwhile
             link = self.stream.link()
             if link != self.link:
                 self.link, self.tails = link, {}
@@ -622,8 +631,9 @@ class Topic:
                 return tail.next + rows
             except ApiError as e:
                 self.tails.pop(p, None)
-                if e.code in WRONG_LAST:
+                if lost := e.code in WRONG_LAST:
                     continue
+                await turn.leave()
                 if e.code == TOO_LARGE and write:
                     write = ""
                     continue
@@ -631,9 +641,11 @@ class Topic:
                     growths += 1
                     continue
                 raise (
-                    self.full(p, len(body), e) if e.full else api_error(e, f"append to topic {self.name!r} partition {p}")
+                    self.full(p, len(frame.body), e) if e.full else api_error(e, f"append to topic {self.name!r} partition {p}")
                 ) from e
             except TransientError as e:
+                lost = False
+                await turn.leave()
                 self.tails.pop(p, None)
                 if tail.seq not in unsure:
                     unsure.append(tail.seq)
