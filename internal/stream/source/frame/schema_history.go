@@ -21,7 +21,7 @@ type SchemaHistory []SchemaEntry
 // SchemaEntry is an entry of a SchemaHistory. Earlier releases keep only these two fields when they rewrite a record.
 type SchemaEntry struct {
 	Fingerprint string `json:"fingerprint"` // the schema's rows.SchemaFingerprint in hexadecimal, or a marker
-	Schema      []byte `json:"schema"`      // an Arrow IPC schema message, or the differences of a folded entry
+	Schema      []byte `json:"schema"`      // an Arrow IPC schema message, or the differences of the folded schemas
 }
 
 // Markers take the place of a fingerprint. Earlier releases would skip rows that they cannot decode. A marker makes them refuse the
@@ -30,6 +30,9 @@ const (
 	compactMarker = "(the topic is intact, but has messages of format 2, which need a newer release)"
 	foldedMarker  = "(the topic is intact, but has a record of format 3, which needs a newer release)"
 )
+
+// differencesName takes the place of a fingerprint in the entry of differences, which follows that of foldedMarker.
+const differencesName = "differences"
 
 // LongHistoryBytes is the value of EarlierBytes above which a history should be folded.
 const LongHistoryBytes = 32 << 10
@@ -101,7 +104,7 @@ func (h SchemaHistory) Find(print uint64) (*arrow.Schema, error) {
 	if at < 0 {
 		return nil, nil
 	}
-	later, err := h[h.index(foldedMarker)+1].decode()
+	later, err := h[h.index(differencesName)+1].decode()
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +137,7 @@ type difference struct {
 
 // differences returns the folded schemas, oldest first.
 func (h SchemaHistory) differences() (all []difference) {
-	at := h.index(foldedMarker)
+	at := h.index(differencesName)
 	if at < 0 || at == len(h)-1 {
 		return nil
 	}
@@ -144,7 +147,7 @@ func (h SchemaHistory) differences() (all []difference) {
 	return all
 }
 
-// IsFolded reports whether the history has a folded entry, which earlier releases cannot read.
+// IsFolded reports whether the history has an entry of differences, which earlier releases cannot read.
 func (h SchemaHistory) IsFolded() bool { return h.index(foldedMarker) >= 0 }
 
 // EarlierBytes returns the size of the schemas before the current one.
@@ -157,7 +160,7 @@ func (h SchemaHistory) EarlierBytes() (bytes int) {
 	return bytes
 }
 
-// Folded returns the history with all schemas but the current one in the folded entry.
+// Folded returns the history with all schemas but the current one in the entry of differences.
 func (h SchemaHistory) Folded() (SchemaHistory, error) {
 	var out SchemaHistory
 	var folded []byte
@@ -167,6 +170,7 @@ func (h SchemaHistory) Folded() (SchemaHistory, error) {
 		case compactMarker:
 			out = append(out, e)
 		case foldedMarker:
+		case differencesName:
 			folded = slices.Clone(e.Schema)
 		default:
 			later, err := e.decode()
@@ -179,7 +183,9 @@ func (h SchemaHistory) Folded() (SchemaHistory, error) {
 			earlier = later
 		}
 	}
-	return append(out, SchemaEntry{Fingerprint: foldedMarker, Schema: folded}, h[len(h)-1]), nil
+	// Earlier releases report a marker's text only if its entry has a valid schema.
+	placeholder, err := rows.EncodeSchema(arrow.NewSchema([]arrow.Field{{Name: "-", Type: arrow.FixedWidthTypes.Boolean}}, nil))
+	return append(out, SchemaEntry{foldedMarker, placeholder}, SchemaEntry{differencesName, folded}, h[len(h)-1]), err
 }
 
 func appendDifference(b []byte, earlier, later *arrow.Schema) (_ []byte, err error) {

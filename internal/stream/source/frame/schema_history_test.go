@@ -62,7 +62,7 @@ func TestDamagedDifferenceIsCorrupt(t *testing.T) {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
 	}
-	h[0].Schema[8] = 100 // the number of columns
+	h[1].Schema[8] = 100 // the number of columns
 	if _, err := h.Find(rows.SchemaFingerprint(first)); !errors.Is(err, tidemill.ErrCorrupt) {
 		t.Error(err)
 	}

@@ -2,6 +2,7 @@ package nats_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -10,9 +11,12 @@ import (
 	"time"
 
 	natsgo "github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/net/broker"
+	"github.com/tidemill/tidemill/internal/net/broker/brokertest"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/nats"
@@ -128,5 +132,29 @@ func TestLoneProcessSendsNoSignals(t *testing.T) {
 	}
 	if got, _, err := published.Pending(); got != n || err != nil {
 		t.Errorf("%d messages for %d appends, %v", got, n, err)
+	}
+}
+
+// The leader of a replicated partition also refuses signals, and its refusals reach the clients of all servers.
+func TestTurnsInACluster(t *testing.T) {
+	testrun.SkipUnlessSlow(t, "three NATS servers elect their leaders")
+	c := brokertest.Start(t, 3, "")
+	var streams []source.Stream
+	for range 3 {
+		streams = append(streams, stream(t, dial(t, c.URL("")), compact))
+	}
+	for ctx := within(t, time.Minute); ; { // retry until the cluster has elected a leader
+		if _, err := streams[0].Create(ctx, "t", 1, idSchema); err == nil {
+			break
+		} else if ctx.Err() != nil {
+			t.Fatal(err)
+		}
+	}
+	const n = 600
+	sendEvents(t, produce.Config{}, 0, n, streams...)
+	checkEachIDOnce(t, streams[0], n)
+	_, st := log(t, dial(t, c.URL("")))
+	if _, err := st.GetLastMsgForSubject(t.Context(), "tm.t.*.0.-"); !errors.Is(err, jetstream.ErrMsgNotFound) {
+		t.Errorf("a signal is stored: %v", err)
 	}
 }
