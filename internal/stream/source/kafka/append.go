@@ -419,11 +419,11 @@ func (t *arrowTopic) updateMetadata(ctx context.Context, f func(old *topicMetada
 
 // initMetadata writes the metadata record of a new topic to its index, unless there already is one. The result stale is true
 // if the index belongs to an earlier topic of the same name.
-func (t *arrowTopic) initMetadata(ctx context.Context, data, ix topicMetadata, schema storedArrowSchema) (stale bool, err error) {
+func (t *arrowTopic) initMetadata(ctx context.Context, data, ix topicMetadata, schemas frame.SchemaHistory) (stale bool, err error) {
 	err = t.updateMetadata(ctx, func(old *topicMetadataRecord) (*topicMetadataRecord, error) {
 		switch {
 		case old == nil && len(data.leaders) == len(ix.leaders):
-			return &topicMetadataRecord{Topic: t.newIncarnationID(), Partitions: len(data.leaders), Schemas: []storedArrowSchema{schema}}, nil
+			return &topicMetadataRecord{Topic: t.newIncarnationID(), Partitions: len(data.leaders), Schemas: schemas}, nil
 		case old == nil:
 			stale = true
 			return &topicMetadataRecord{}, errStale
@@ -446,6 +446,10 @@ func (t *arrowTopic) checkAndApplyMetadata(r *topicMetadataRecord) error {
 	return t.applyMetadata(r)
 }
 
+// foldAboveBytes is the size of earlier schemas above which the record is about to outgrow a broker's default message. It is folded
+// only then, because earlier releases cannot read it afterwards.
+const foldAboveBytes = 512 << 10
+
 // Evolve implements source.Topic.
 func (t *arrowTopic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 	return t.updateMetadata(ctx, func(old *topicMetadataRecord) (*topicMetadataRecord, error) {
@@ -460,12 +464,14 @@ func (t *arrowTopic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 		if next == current {
 			return old, nil
 		}
-		edit, err := newStoredArrowSchema(next)
+		r := *old
+		r.Schemas, err = old.Schemas.With(next)
+		if err == nil && (r.Schemas.IsFolded() || r.Schemas.EarlierBytes() > foldAboveBytes) {
+			r.Schemas, err = r.Schemas.Folded()
+		}
 		if err != nil {
 			return nil, err
 		}
-		r := *old
-		r.Schemas = append(slices.Clone(old.Schemas), edit)
 		return &r, nil
 	})
 }

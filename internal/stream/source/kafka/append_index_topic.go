@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source/frame"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
@@ -36,12 +37,7 @@ type topicMetadataRecord struct {
 	Topic      string              `json:"topic"` // the topic's id, which detects an index that has outlived its topic
 	Partitions int                 `json:"partitions"`
 	Former     []int               `json:"former,omitempty"` // earlier partition counts of the topic, oldest first
-	Schemas    []storedArrowSchema `json:"schemas"`          // all schema versions, oldest first; the last one is current
-}
-
-type storedArrowSchema struct {
-	Fingerprint string `json:"fingerprint"` // the schema's rows.SchemaFingerprint, in hexadecimal
-	Schema      []byte `json:"schema"`      // an Arrow IPC schema message
+	Schemas    frame.SchemaHistory `json:"schemas"`
 }
 
 // appendIndexCache caches the contents of one partition of a topic's index: the next row offset and the last append under each key

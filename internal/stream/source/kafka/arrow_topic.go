@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -35,6 +34,7 @@ type arrowTopic struct {
 	deleted bool         // guarded by mu; whether the topic was deleted
 	// guarded by mu; the topic's identifier (topicMetadataRecord.Topic) if the brokers assign no ids; "" until it is known
 	recordName string
+	history    frame.SchemaHistory      // guarded by mu; all known schemas, of which known has those that were decoded
 	known      map[uint64]*arrow.Schema // guarded by mu; all known schema versions, by fingerprint
 	current    *arrow.Schema            // guarded by mu; newest known schema
 	print      uint64                   // guarded by mu; fingerprint of the current schema
@@ -84,11 +84,6 @@ func (t *arrowTopic) closeProducers() {
 
 func (p *partition) String() string { return fmt.Sprintf("topic %q partition %d", p.t.name, p.p) }
 
-func newStoredArrowSchema(s *arrow.Schema) (storedArrowSchema, error) {
-	b, err := rows.EncodeSchema(s)
-	return storedArrowSchema{Fingerprint: fmt.Sprintf("%016x", rows.SchemaFingerprint(s)), Schema: b}, err
-}
-
 // applyMetadata updates the handle's partitions and schemas from the topic's record.
 func (t *arrowTopic) applyMetadata(r *topicMetadataRecord) error {
 	t.mu.Lock()
@@ -100,22 +95,31 @@ func (t *arrowTopic) applyMetadata(r *topicMetadataRecord) error {
 		}
 		t.parts, t.former = parts, r.Former
 	}
-	versions := r.Schemas
-	for _, e := range versions {
-		fp, err := strconv.ParseUint(e.Fingerprint, 16, 64)
-		if err == nil && t.known[fp] != nil {
-			continue // keep the existing pointer, because readers and appenders compare schemas by pointer
-		}
-		s, derr := rows.DecodeSchema(e.Schema)
-		if err != nil || derr != nil || fp != rows.SchemaFingerprint(s) {
-			return fmt.Errorf("schema %q of topic %q does not match its fingerprint: %w", e.Fingerprint, t.name, tidemill.ErrCorrupt)
-		}
-		t.known[fp] = s
-		if e.Fingerprint == versions[len(versions)-1].Fingerprint {
-			t.current, t.print, t.fitter = s, fp, rows.NewSchemaConverter(s, t.s.cfg.Mem)
-		}
+	print := r.Schemas.CurrentFingerprint()
+	if t.current != nil && (print == t.print || t.history.Has(print)) {
+		return nil
 	}
+	s, err := r.Schemas.Current()
+	if err != nil {
+		return fmt.Errorf("topic %q: %w", t.name, err)
+	}
+	t.history, t.known[print] = r.Schemas, s
+	t.current, t.print, t.fitter = s, print, rows.NewSchemaConverter(s, t.s.cfg.Mem)
 	return nil
+}
+
+// knownSchema returns the schema with a fingerprint, or nil if the known history has none. A schema keeps its pointer, because
+// readers and appenders compare schemas by pointer.
+func (t *arrowTopic) knownSchema(print uint64) (s *arrow.Schema, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s = t.known[print]; s == nil {
+		if s, err = t.history.Find(print); err != nil {
+			return nil, fmt.Errorf("topic %q: %w", t.name, err)
+		}
+		t.known[print] = s
+	}
+	return s, nil
 }
 
 func (t *arrowTopic) schema() *arrow.Schema {
@@ -133,11 +137,8 @@ func (t *arrowTopic) currentSchemaConverter() (*rows.SchemaConverter, uint64) {
 // schemaByFingerprint returns the schema with a fingerprint. It reloads the index if the fingerprint is unknown.
 func (t *arrowTopic) schemaByFingerprint(ctx context.Context, print uint64) (*arrow.Schema, error) {
 	for again := false; ; again = true {
-		t.mu.Lock()
-		s := t.known[print]
-		t.mu.Unlock()
-		if s != nil {
-			return s, nil
+		if s, err := t.knownSchema(print); s != nil || err != nil {
+			return s, err
 		}
 		if again {
 			return nil, fmt.Errorf("topic %q has no schema %016x: %w", t.name, print, tidemill.ErrCorrupt)

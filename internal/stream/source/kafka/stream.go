@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/frame"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -165,7 +166,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 
 // createTopicAndIndex creates a topic and its index, or completes a creation that was interrupted.
 func (s *Stream) createTopicAndIndex(ctx context.Context, name string, partitions int, schema *arrow.Schema) (*arrowTopic, error) {
-	edit, err := newStoredArrowSchema(schema)
+	edit, err := frame.SchemaHistory(nil).With(schema)
 	if err != nil {
 		return nil, err
 	}
