@@ -1,16 +1,15 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/modelctl"
+	"github.com/tidemill/tidemill/internal/system/atomicfile"
 )
 
 func newReportCommand(a *app) *cobra.Command {
@@ -70,14 +69,15 @@ rows, except summaries such as the range of a drifting column.`,
 	return cmd
 }
 
-// writeHTMLFileAtomically writes an HTML page to a temporary file and then renames it, so that a partial page never has the final name.
+// writeHTMLFileAtomically writes an HTML page, so that a partial page never has the final name.
 func writeHTMLFileAtomically(name string, page interface{ WriteHTML(io.Writer) error }) error {
-	f, err := os.Create(name + ".part")
+	f, err := atomicfile.Create(name, 0o666)
 	if err != nil {
 		return input.WrapFileError(name, err)
 	}
-	if err := errors.Join(page.WriteHTML(f), f.Close()); err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
+	defer f.Discard()
+	if err := page.WriteHTML(f); err != nil {
+		return err
 	}
-	return os.Rename(f.Name(), name)
+	return f.Commit()
 }

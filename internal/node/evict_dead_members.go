@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/atomicfile"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
@@ -214,9 +215,5 @@ func (n *Node) deletePredecessorLeases(ctx context.Context, member string) error
 			n.log.Info("could not delete the lease of this node's previous process; it will expire", "err", err)
 		}
 	}
-	tmp := name + ".tmp"
-	if err := os.WriteFile(tmp, []byte(member), 0o644); err != nil {
-		return errtext.WithoutPath(err)
-	}
-	return errtext.WithoutPath(os.Rename(tmp, name))
+	return errtext.WithoutPath(atomicfile.WriteFile(name, []byte(member), 0o644))
 }

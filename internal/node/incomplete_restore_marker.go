@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/backup"
 	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/system/atomicfile"
 )
 
 // ErrIncompleteRestore is wrapped by the error for a data directory, stream or store that a restore has not finished writing.
@@ -34,7 +35,7 @@ func CheckRestorable(dir string) error {
 		return dataDirWriteError(err)
 	}
 	isData := func(e os.DirEntry) bool {
-		return !slices.Contains([]string{fileblob.LostAndFound, "LOCK", clusterKey + ".tmp"}, e.Name())
+		return !slices.Contains([]string{fileblob.LostAndFound, "LOCK", clusterKey + ".tmp"}, e.Name()) && !atomicfile.IsTemporary(e.Name(), clusterKey)
 	}
 	if slices.ContainsFunc(entries, isData) && CheckNoIncompleteRestore(dir) == nil {
 		return tidemill.Invalid("data directory %q is not empty", "name a new one: existing data is never overwritten", filepath.Base(dir))

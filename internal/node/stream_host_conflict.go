@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/cluster"
+	"github.com/tidemill/tidemill/internal/system/atomicfile"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
@@ -86,9 +87,8 @@ func writeJSON(dir, name string, v any) error {
 	if err != nil {
 		return err
 	}
-	tmp := filepath.Join(dir, name+".tmp")
-	if err := os.WriteFile(tmp, append(b, '\n'), 0o644); err != nil {
+	if err := atomicfile.WriteFile(filepath.Join(dir, name), append(b, '\n'), 0o644); err != nil {
 		return dataDirWriteError(err)
 	}
-	return os.Rename(tmp, filepath.Join(dir, name))
+	return nil
 }

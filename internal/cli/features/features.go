@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"time"
 
@@ -22,6 +21,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/system/atomicfile"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
@@ -153,17 +153,11 @@ func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *j
 			}
 		}
 	}
-	part := output + ".part"
-	f, err := os.OpenFile(part, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
+	f, err := atomicfile.Create(output, 0o644)
 	if err != nil {
-		return nil, input.WrapFileError(part, err)
+		return nil, input.WrapFileError(output, err)
 	}
-	defer func() {
-		if err != nil {
-			_ = f.Close()
-			_ = os.Remove(part)
-		}
-	}()
+	defer f.Discard()
 	b := bufio.NewWriterSize(f, 1<<20)
 	w, err := file.NewWriter(b, format, made.Schema(feature.WithoutDuplicateCountColumn(plan.Schema())), o.NewParquet)
 	if err != nil {
@@ -198,10 +192,10 @@ func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *j
 		t.out.Forgotten, t.out.Late, t.out.Beyond = t.out.Forgotten+pages.Forgotten, t.out.Late+pages.Late, t.out.Beyond+pages.Beyond
 		t.out.Long += pages.Long
 	}
-	if err := errors.Join(t.flush(ctx), w.Close(), b.Flush(), f.Close()); err != nil {
+	if err := errors.Join(t.flush(ctx), w.Close(), b.Flush()); err != nil {
 		return nil, err
 	}
-	if err := os.Rename(part, output); err != nil {
+	if err := f.Commit(); err != nil {
 		return nil, err
 	}
 	bar.Done()

@@ -2,21 +2,20 @@ package input
 
 import (
 	"errors"
-	"os"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/system/atomicfile"
 )
 
 // OutputTable writes rows with added columns to a temporary file, which Close renames.
 type OutputTable struct {
-	name       string
 	format     file.Format
 	newParquet NewParquetWriterFunc
-	f          *os.File
+	f          *atomicfile.File
 	w          file.Writer // nil until Begin
 	schema     *arrow.Schema
 }
@@ -27,11 +26,11 @@ func CreateOutputTable(name string, newParquet NewParquetWriterFunc) (*OutputTab
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Create(name + ".part")
+	f, err := atomicfile.Create(name, 0o666)
 	if err != nil {
 		return nil, WrapFileError(name, err)
 	}
-	return &OutputTable{name: name, format: format, newParquet: newParquet, f: f}, nil
+	return &OutputTable{format: format, newParquet: newParquet, f: f}, nil
 }
 
 // Schema returns the table's columns, or nil before Begin.
@@ -72,15 +71,9 @@ func (t *OutputTable) Close(err error) error {
 	if t.w != nil {
 		err = errors.Join(err, t.w.Close())
 	}
-	if err == nil {
-		err = t.f.Sync()
-	}
-	err = errors.Join(err, t.f.Close())
-	if err == nil {
-		err = os.Rename(t.f.Name(), t.name)
-	}
 	if err != nil {
-		_ = os.Remove(t.f.Name())
+		t.f.Discard()
+		return err
 	}
-	return err
+	return t.f.Commit()
 }

@@ -22,6 +22,7 @@ import pyarrow as pa
 from . import _deadline
 from ._address import TLS
 from ._deadline import limited
+from ._files import replace_file
 from ._joins import Join, JoinedTable, join_flags, tables_of
 from ._node import Node
 from ._program import SCRIPT, environment, failure, find_binary
@@ -173,7 +174,7 @@ class ExportedModel:
 
     def save(self, path: str | os.PathLike[str]) -> None:
         """Writes the model to a file."""
-        Path(path).write_bytes(self._data)
+        replace_file(path, self._data)
 
     @limited
     def predict(
@@ -241,7 +242,7 @@ class ExportedModel:
 
     @limited
     def contributions(self, rows: Rows, *, words: bool = False, timeout: float | None = None) -> Contributions:
-        """Like `Client.contributions`, with the file's probe rows as the background."""
+        """Like `Client.contributions`, with the file's synthetic probe rows as the background."""
         s = self._server()
         answer = s.predictor.ask(Question(s.model, None, rows, BATCH_ROWS, contributions=True, words=words)).contributions
         assert answer is not None

@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
+from .._files import replace_file
 from . import file, optional, refuse
 
 
@@ -88,7 +89,7 @@ def write(path: str | os.PathLike[str], manifest: dict[str, Any], parts: dict[st
     """Writes a graph file. Empty parts are left out."""
     data = file.pack(manifest, optional(**parts))
     check_size(len(data), bool(parts["rows.bin"]))
-    file.write(path, data)
+    replace_file(path, data)
     named = [name for one in manifest["inputs"] for name in one.get("features", [one.get("feature")]) if name]
     further = manifest.get("outputs", [])
     return Exported(

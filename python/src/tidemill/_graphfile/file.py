@@ -5,8 +5,6 @@ from __future__ import annotations
 import hashlib
 import io
 import json
-import os
-import pathlib
 import zipfile
 from collections.abc import Sequence
 from typing import Any
@@ -83,14 +81,3 @@ def unpack(data: bytes) -> tuple[dict[str, Any], dict[str, bytes]]:
         parts = {name: archive.read(name) for name in archive.namelist()}
     manifest: dict[str, Any] = json.loads(parts.pop("manifest.json"))
     return manifest, parts
-
-
-def write(path: str | os.PathLike[str], data: bytes) -> None:
-    """Writes a file atomically, so that a reader sees either the old or the new contents."""
-    target = pathlib.Path(path)
-    scratch = target.with_name(f".{target.name}.{os.getpid()}")
-    try:
-        scratch.write_bytes(data)
-        scratch.replace(target)
-    finally:
-        scratch.unlink(missing_ok=True)
