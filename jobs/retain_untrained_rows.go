@@ -16,6 +16,11 @@ const holdTries = 10
 // retainUntrainedRows keeps the stream from dropping rows that the job has not trained. A topic with a retention limit may have dropped its oldest rows
 // since findStartOffsets. A job that names no offsets and continues no other job then begins at the oldest row that is left.
 func (j *pendingJob) retainUntrainedRows(ctx context.Context) error {
+	if j.plan == nil { // an earlier job of this name may have left its hold, and moving that would count the rows in between as read
+		if err := j.topic.Retain(ctx, j.a.Job, nil); err != nil {
+			return err
+		}
+	}
 	// Retain already fails for rows that the stream is about to delete, while Info may still list them. So retry with
 	// back-off.
 	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second}

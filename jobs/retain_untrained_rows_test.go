@@ -27,6 +27,9 @@ func (s *shrinking) Info(context.Context) (source.Info, error) {
 }
 
 func (s *shrinking) Retain(_ context.Context, _ string, cut tidemill.Cut) error {
+	if cut == nil {
+		return nil
+	}
 	if s.first = min(s.first+10, 20); cut[0] < s.first {
 		return tidemill.ErrNotFound
 	}

@@ -59,8 +59,13 @@ func (o *versionMaker) updateRetention(ctx context.Context) {
 				capCutOffsets(cut, u.cut)
 			}
 		}
-		if was, ok := o.sentCuts[topic]; ok && slices.Equal(was, cut) {
+		was, sent := o.sentCuts[topic]
+		if sent && slices.Equal(was, cut) {
 			continue
+		}
+		if !sent && topic != own {
+			// A submit holds only the job's own topic. The call fails if the first rows are gone, and they then need no record.
+			_ = o.r.retainRows(ctx, topic, o.r.firstOffsetsIn(topic))
 		}
 		o.unchanged = false
 		if err := o.r.retainRows(ctx, topic, cut); err == nil {
@@ -139,6 +144,16 @@ func (r *jobRunner) retainRows(ctx context.Context, topic string, cut tidemill.C
 	}
 	defer t.Close()
 	return t.Retain(ctx, r.job, cut)
+}
+
+// firstOffsetsIn returns the offsets at which the job began to read a topic other than its own.
+func (r *jobRunner) firstOffsetsIn(topic string) tidemill.Cut {
+	origins := r.partitionSources()
+	first := make(tidemill.Cut, len(origins))
+	for p, o := range origins {
+		first[p] = o.First
+	}
+	return first.OfTopic(topic, r.spec.Stream.Topic, origins)
 }
 
 // inputTopics returns the topics that the job reads.

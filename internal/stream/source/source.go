@@ -73,7 +73,8 @@ type Topic interface {
 	OffsetAt(ctx context.Context, partition int, t time.Time) (int64, error)
 	// Retain records that the named holder, such as a job, no longer needs the rows below cut. Rows that any holder
 	// still needs are never dropped. A nil cut removes the holder. If cut has fewer entries than the topic has
-	// partitions, the holder needs all rows of the remaining partitions.
+	// partitions, the holder needs all rows of the remaining partitions. A holder's first cut is where it starts to read:
+	// the rows before it do not count as read.
 	Retain(ctx context.Context, holder string, cut tidemill.Cut) error
 	Close() error
 }

@@ -15,11 +15,11 @@ type Claims struct {
 	// the partition.
 	Job   string
 	Needs int64
-	// Read is the offset up to which ended jobs have read, or 0 if none has read a row.
+	// Read is the offset of the oldest stored row that no job has read; see FirstUnread.
 	Read int64
 	// Yields is set if the operator allows unread rows to be deleted (source.Keep.Room).
 	Yields bool
-	// Keep limits the rows that no job has read. It is set only if no live job reads the partition.
+	// Keep limits the rows that no job has read.
 	Keep KeepLimits
 }
 
@@ -33,12 +33,43 @@ type KeepLimits struct {
 // on are always kept. Rows that no job has read are deleted only if the operator allows it.
 func (c Claims) Floor() int64 {
 	switch {
-	case c.Job != "":
+	case c.heldByJob():
 		return c.Needs
 	case c.Yields:
 		return math.MaxInt64
 	}
 	return c.Read
+}
+
+// heldByJob reports whether it is a live job that keeps the oldest row that must stay. A job that started late is not the reason why
+// the rows before its start stay.
+func (c Claims) heldByJob() bool { return c.Job != "" && (c.Yields || c.Needs <= c.Read) }
+
+// A Span is the range of offsets [From, To) that a job has read in a partition.
+type Span struct {
+	From int64 `json:"from"`
+	To   int64 `json:"to"`
+}
+
+// MergeSpans returns the union of spans as a sorted list of spans that neither overlap nor touch. It reorders its argument.
+func MergeSpans(spans []Span) (merged []Span) {
+	slices.SortFunc(spans, func(a, b Span) int { return cmp.Compare(a.From, b.From) })
+	for _, s := range spans {
+		switch last := len(merged) - 1; {
+		case s.To <= s.From:
+		case last >= 0 && s.From <= merged[last].To:
+			merged[last].To = max(merged[last].To, s.To)
+		default:
+			merged = append(merged, s)
+		}
+	}
+	return merged
+}
+
+// FirstUnread returns the lowest offset from first on that lies in none of the spans. A partition loses rows only at its oldest
+// end, so an unread row also keeps all later ones.
+func FirstUnread(first int64, spans []Span) int64 {
+	return MergeSpans(append([]Span{{-1, first}}, spans...))[0].To
 }
 
 // Part is the disk usage of one partition.
@@ -158,7 +189,10 @@ func UsageByTopic(parts []Part) []TopicUsage {
 		stays := p.Bytes - p.Free()
 		t.Stay += stays
 		if stays > most[p.Topic] {
-			most[p.Topic], t.Job = stays, p.Job
+			most[p.Topic], t.Job = stays, ""
+			if p.heldByJob() {
+				t.Job = p.Job
+			}
 		}
 		if p.Bytes > 0 && (t.Oldest.IsZero() || p.Oldest.Before(t.Oldest)) {
 			t.Oldest = p.Oldest

@@ -2,6 +2,7 @@ package diskspace
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -83,7 +84,7 @@ func TestClaims(t *testing.T) {
 		c := Claims{Read: rapid.Int64Range(0, 100).Draw(t, "read"), Yields: rapid.Bool().Draw(t, "yields")}
 		held := c
 		held.Job, held.Needs = "job", rapid.Int64Range(0, 100).Draw(t, "needs")
-		if held.Floor() != held.Needs {
+		if held.Floor() != min(held.Needs, c.Floor()) {
 			t.Fatalf("%+v: rows below %d may go", held, held.Floor())
 		}
 		if !c.Yields && c.Floor() != c.Read {
@@ -92,11 +93,27 @@ func TestClaims(t *testing.T) {
 	})
 }
 
+func TestFirstUnread(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		offset := rapid.Int64Range(0, 20)
+		spans := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Span { return Span{offset.Draw(t, "from"), offset.Draw(t, "to")} }), 0, 6).Draw(t, "spans")
+		first := offset.Draw(t, "first")
+		want := first
+		for slices.ContainsFunc(spans, func(s Span) bool { return s.From <= want && want < s.To }) {
+			want++
+		}
+		if got := FirstUnread(first, spans); got != want {
+			t.Fatalf("offset %d, want %d", got, want)
+		}
+	})
+}
+
 func TestTopics(t *testing.T) {
 	const mb = 1 << 20
 	all := UsageByTopic([]Part{
-		{Topic: "read", Bytes: 90 * mb, Next: 100, Oldest: day, Claims: Claims{Job: "j", Needs: 100}},
-		{Topic: "lagging", Bytes: 20 * mb, Next: 100, Oldest: day, Claims: Claims{Job: "slow", Needs: 50}},
+		{Topic: "read", Bytes: 90 * mb, Next: 100, Oldest: day, Claims: Claims{Job: "j", Needs: 100, Read: 100}},
+		{Topic: "lagging", Bytes: 20 * mb, Next: 100, Oldest: day, Claims: Claims{Job: "slow", Needs: 50, Read: 50}},
+		{Topic: "skipped", Bytes: 5 * mb, Next: 100, Oldest: day, Claims: Claims{Job: "late", Needs: 100}},
 		{Topic: "unread", Bytes: 20 * mb, Next: 100, Oldest: day.Add(time.Hour)},
 		{Topic: "unread", Partition: 1, Bytes: 30 * mb, Next: 100, Oldest: day},
 		{Topic: "yields", Bytes: 70 * mb, Next: 100, Oldest: day, Claims: Claims{Yields: true}},
@@ -105,7 +122,7 @@ func TestTopics(t *testing.T) {
 	for _, u := range all {
 		got = append(got, fmt.Sprintf("%s %d/%d %s", u.Topic, u.Stay/mb, u.Bytes/mb, u.Why()))
 	}
-	want := []string{"unread 50/50 no job has read them", "lagging 10/20 job slow has yet to train on them or use them for evaluation", "read 0/90 ", "yields 0/70 "}
+	want := []string{"unread 50/50 no job has read them", "lagging 10/20 job slow has yet to train on them or use them for evaluation", "skipped 5/5 no job has read them", "read 0/90 ", "yields 0/70 "}
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("%q, want %q", got, want)
 	}

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/stream/source/nats"
 )
@@ -30,7 +29,7 @@ func TestBackupHold(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := errors.Join(s.SuspendRetention(ctx, "b", time.Hour, nil), old.Retain(ctx, "job", tidemill.Cut{next}), old.Retain(ctx, "job", nil)); err != nil {
+			if err := errors.Join(s.SuspendRetention(ctx, "b", time.Hour, nil), readRange(t, old, "job", 0, next), old.Retain(ctx, "job", nil)); err != nil {
 				t.Fatal(err)
 			}
 			if n, err := s.DropRowsToFreeSpace(ctx, 1<<20, false); n != 0 || err != nil {

@@ -53,7 +53,7 @@ func TestRelieve(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(old.Retain(t.Context(), "job", tidemill.Cut{next / 2}), old.Retain(t.Context(), "job", nil)); err != nil {
+	if err := errors.Join(readRange(t, old, "job", 0, next/2), old.Retain(t.Context(), "job", nil)); err != nil {
 		t.Fatal(err)
 	}
 	n, err := s.DropRowsToFreeSpace(t.Context(), 1<<20, false)
@@ -151,7 +151,7 @@ func TestSmallerLimit(t *testing.T) {
 	if _, err := top.Append(t.Context(), 0, ids(make([]int64, 8000)...), ""); !errors.Is(err, tidemill.ErrFull) {
 		t.Fatalf("an append beyond the limit: %v", err)
 	}
-	if err := top.Retain(t.Context(), "job", tidemill.Cut{next}); err != nil {
+	if err := readRange(t, top, "job", 0, next); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := s.DropRowsToFreeSpace(t.Context(), 7<<20, false); err != nil || n < 6<<20 {

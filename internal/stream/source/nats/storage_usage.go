@@ -119,8 +119,9 @@ func (s *Stream) fillRetentionClaims(ctx context.Context, name string, parts []*
 // retentionHolders describes the current and former retention holders of a topic.
 type retentionHolders struct {
 	holders map[string]tidemill.Cut // each holder's cut, by job name
-	done    tidemill.Cut            // furthest cut that former holders reached; set only if there are no holders
-	keep    source.Keep             // the topic's retention policy; set only if there are no holders
+	history *readHistory
+	floor   tidemill.Cut // the offsets below which rows have been dropped
+	keep    source.Keep  // the topic's retention policy
 }
 
 func (s *Stream) readRetentionHolders(ctx context.Context, name, identity string) (retentionHolders, error) {
@@ -137,12 +138,14 @@ func (s *Stream) readRetentionHolders(ctx context.Context, name, identity string
 		}
 		r.holders[holder] = cut
 	}
-	if len(all) > 0 {
-		return r, nil
-	}
-	if r.done, _, err = s.formerRetentionHoldersCut(ctx, name, identity); err != nil {
+	if r.history, _, err = s.loadReadHistory(ctx, name, identity); err != nil {
 		return r, err
 	}
+	record, _, err := s.loadTopicRecord(ctx, name)
+	if err != nil {
+		return r, wrapError(err, "read the record of topic %q", name)
+	}
+	r.floor = record.Floor
 	r.keep, err = s.readRetentionPolicy(ctx, name, identity)
 	return r, err
 }
@@ -150,10 +153,12 @@ func (s *Stream) readRetentionHolders(ctx context.Context, name, identity string
 // retentionClaims returns the constraints that retention holders and the retention policy put on dropping rows of partition p.
 func (r retentionHolders) retentionClaims(p int) diskspace.Claims {
 	c := diskspace.Claims{Yields: r.keep.Room, Keep: diskspace.KeepLimits{Age: r.keep.Age, Bytes: r.keep.Bytes}}
-	if p < len(r.done) {
-		c.Read = r.done[p]
+	var read []diskspace.Span
+	if p < len(r.history.Ended) {
+		read = slices.Clone(r.history.Ended[p])
 	}
 	for job, cut := range r.holders {
+		read = append(read, r.history.spanOf(job, cut, p))
 		from := int64(0) // a holder that registered before the topic grew needs all of this partition
 		if p < len(cut) {
 			from = cut[p]
@@ -162,6 +167,11 @@ func (r retentionHolders) retentionClaims(p int) diskspace.Claims {
 			c.Job, c.Needs = job, from
 		}
 	}
+	first := int64(0)
+	if p < len(r.floor) {
+		first = r.floor[p]
+	}
+	c.Read = diskspace.FirstUnread(first, read)
 	return c
 }
 

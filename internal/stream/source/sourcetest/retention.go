@@ -100,6 +100,7 @@ func testFullStreamWithRetention(e *env) {
 	e.append(t, 0, 0, 8, "other/8")
 	held := 8 + e.appendUntilFull(t, 8)
 	cut := held / 2
+	e.must(t.Retain(e.ctx, "job", tidemill.Cut{0}))
 	e.must(t.Retain(e.ctx, "job", tidemill.Cut{cut}))
 	more := e.appendUntilFull(t, held)
 	if more == 0 {
