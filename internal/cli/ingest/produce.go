@@ -88,6 +88,7 @@ func countRefusal(ctx context.Context, stream source.Stream, topic string, err e
 
 // appendRows runs cfg against the stream. If check is set, it validates all files first.
 func appendRows(ctx context.Context, con display.Console, stream source.Stream, cfg produce.Config, check bool) (*Result, error) {
+	cfg.Read.Growing = true
 	if check && cfg.Stdin == nil {
 		cfg.Read.Spool = new(file.ParsedRowSpool)
 		defer cfg.Read.Spool.Close()

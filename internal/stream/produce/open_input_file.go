@@ -28,6 +28,9 @@ type input struct {
 	prefix   string // prefix of the input's append keys
 	settings string // part of the prefix that encodes the settings by which rows are numbered and partitioned
 	hashed   bool   // true if the key prefix is derived from the content and the settings instead of an ID
+
+	options   file.Options   // the options with which the input is read
+	completed []progressMark // the marks that acceptCompletedLine has accepted
 }
 
 // openInput opens the i-th input of cfg.

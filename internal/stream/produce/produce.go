@@ -88,6 +88,7 @@ func (r *runner) appendInput(ctx context.Context, i int, opts file.Options) (err
 	}
 	opts.Sums, opts.Empty, opts.AddColumns = true, true, true
 	opts.Widen, opts.Key = opts.Schema == nil && len(r.cfg.Read.Types) == 0, r.cfg.KeyColumn
+	r.in.options = opts
 	rs, err := file.OpenRows(r.in.name, r.in.r, opts)
 	if err != nil {
 		return err
@@ -121,7 +122,7 @@ func (r *runner) appendInput(ctx context.Context, i int, opts file.Options) (err
 			return err
 		}
 	}
-	if err := r.findResumePoint(ctx, rs, opts); err != nil {
+	if err := r.findResumePoint(ctx, rs); err != nil {
 		return err
 	}
 	r.at, r.seen = slices.Clone(r.from), 0
@@ -386,6 +387,10 @@ func (r *runner) writeDeadLetter(b file.BadRow) error {
 			return nil
 		}
 	}
+	return r.encodeDeadLetter(b)
+}
+
+func (r *runner) encodeDeadLetter(b file.BadRow) error {
 	line, err := json.Marshal(struct {
 		File   string `json:"file"`
 		Line   int    `json:"line"`

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
@@ -34,14 +35,18 @@ func (r *runner) decodeProgressMark(number int64) progressMark {
 func (r *runner) progressMarkAfterRow(c file.Chunk, i int) progressMark {
 	row := c.First + int64(i) + 1
 	if r.sums {
-		return progressMark{row: row, number: row<<sumBits | int64(c.Sums[i]&(1<<sumBits-1))}
+		return markWithSum(row, c.Sums[i])
 	}
 	return progressMark{row: row, number: row}
 }
 
+func markWithSum(row int64, sum uint64) progressMark {
+	return progressMark{row: row, number: row<<sumBits | int64(sum&(1<<sumBits-1))}
+}
+
 // findResumePoint determines how much of the input the topic already holds. Earlier releases identified an input by its whole
 // content or its ID, and used no checksums. An input that they began is resumed in the same way.
-func (r *runner) findResumePoint(ctx context.Context, rs file.Rows, opts file.Options) error {
+func (r *runner) findResumePoint(ctx context.Context, rs file.Rows) error {
 	r.sums = false
 	prefix := r.in.prefix
 	begun, err := r.findStoredProgress(ctx, prefix)
@@ -57,12 +62,12 @@ func (r *runner) findResumePoint(ctx context.Context, rs file.Rows, opts file.Op
 	for n := 0; ; n++ {
 		begun, err := r.findStoredProgress(ctx, growingFilePrefix(r.in.format, rs, n, r.in.settings))
 		if !begun || err != nil {
-			if err == nil && n > 0 && r.cfg.Warn != nil && file.DetectedLayoutOf(rs).IsLog() {
-				r.cfg.Warn(r.in.name, "the log begins like one in the topic and then differs, perhaps in a line that was half written; all its lines are appended")
+			if err == nil && n > 0 {
+				r.in.options.Warn("the file begins like one in the topic and then differs or ends earlier, so it counts as another file, and all its rows are appended")
 			}
 			return err
 		}
-		if there, err := r.continuesEarlierRun(opts); there || err != nil {
+		if there, err := r.continuesEarlierRun(); there || err != nil {
 			return err
 		}
 	}
@@ -90,12 +95,13 @@ func (r *runner) wasBegunWithPrefixes(ctx context.Context, rs file.Rows) (bool, 
 
 // continuesEarlierRun reports whether the input file is the one that an earlier run began to append. It rereads the file as far
 // as that run got (r.from), and compares the checksums.
-func (r *runner) continuesEarlierRun(opts file.Options) (bool, error) {
+func (r *runner) continuesEarlierRun() (bool, error) {
 	f, err := os.Open(r.in.name)
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
+	opts := r.in.options
 	opts.Bad = func(file.BadRow) error { return nil }
 	rs, err := file.OpenRows(r.in.name, f, opts)
 	if err != nil {
@@ -113,8 +119,11 @@ func (r *runner) continuesEarlierRun(opts file.Options) (bool, error) {
 		r.seen = c.First + c.Rows.NumRows()
 		err = r.verifyRowChecksums(c)
 		c.Rows.Release()
+		if errors.As(err, new(*otherInputError)) {
+			return false, nil
+		}
 		if err != nil || r.seen >= r.furthestAppendedInputRow() {
-			return err == nil, nil
+			return err == nil, err
 		}
 	}
 }
@@ -135,9 +144,48 @@ func (r *runner) verifyRowChecksums(c file.Chunk) error {
 	}
 	for _, m := range r.from {
 		if i := m.row - 1 - c.First; m.row > 0 && m.number >= 0 && i >= 0 && i < c.Rows.NumRows() && r.progressMarkAfterRow(c, int(i)) != m {
-			return r.differentInputError(fmt.Sprintf("its first %d rows differ", m.row))
+			if err := r.acceptCompletedLine(m); err != nil {
+				return err
+			}
 		}
 	}
+	return nil
+}
+
+// acceptCompletedLine is called if the input does not match the mark m. It returns an otherInputError unless the only difference is
+// that the mark's row was half written. The topic then has a wrong row, which cannot be replaced. The run stops, unless the complete
+// line can go to Config.DeadLetter or an earlier run has got past it.
+func (r *runner) acceptCompletedLine(m progressMark) error {
+	if slices.Contains(r.in.completed, m) {
+		return nil
+	}
+	differs := r.differentInputError(fmt.Sprintf("its first %d rows differ", m.row))
+	if r.in.pipe {
+		return differs
+	}
+	f, err := os.Open(r.in.name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	line, err := file.FindCompletedLine(r.in.name, f, r.in.options, m.row-1, func(sum uint64) bool { return markWithSum(m.row, sum) == m })
+	switch {
+	case err != nil:
+		return err
+	case line == nil:
+		return differs
+	case m.row < r.furthestAppendedInputRow():
+	case r.cfg.DeadLetter == nil:
+		line.Err.Remedy = fmt.Sprintf("to correct that row, delete the topic (tidemill delete topic %s) and produce its files again; to keep it and add the later rows, run once with --dead-letter FILE", r.cfg.Topic)
+		return line.Err
+	default:
+		r.res.Bad++
+		r.in.options.Warn(fmt.Sprintf("line %d: %s; that row stays, and the complete line is a dead letter", line.Err.Place.Line, line.Err.What))
+		if err := r.encodeDeadLetter(*line); err != nil {
+			return err
+		}
+	}
+	r.in.completed = append(r.in.completed, m)
 	return nil
 }
 
@@ -170,6 +218,11 @@ func (r *runner) checkInputNotShorter() error {
 	return nil
 }
 
+// otherInputError means that the input is not the one whose rows the topic holds under the same key prefix.
+type otherInputError struct{ error }
+
+func (e *otherInputError) Unwrap() error { return e.error }
+
 func (r *runner) differentInputError(why string) error {
-	return tidemill.Invalid("%s is not the input that is in topic %q under this ID: %s", "give it an ID of its own", r.in.name, r.cfg.Topic, why)
+	return &otherInputError{tidemill.Invalid("%s is not the input that is in topic %q under this ID: %s", "give it an ID of its own, which appends all its rows", r.in.name, r.cfg.Topic, why)}
 }

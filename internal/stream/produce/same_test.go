@@ -182,15 +182,3 @@ func TestLogThatChanges(t *testing.T) {
 		}
 	}
 }
-
-func TestHalfWrittenLineIsNoted(t *testing.T) {
-	s := mem.New(mem.Config{})
-	const half = "2024-05-01 10:00:00 INFO up\n2024-05-01 10:00:01 INFO do"
-	for want, text := range []string{half, half + "wn\n"} {
-		notes := 0
-		_, err := Run(t.Context(), s, Config{Topic: "t", Files: []string{write(t, "app.log", text)}, Warn: func(_, _ string) { notes++ }})
-		if err != nil || notes != want {
-			t.Errorf("%d notes, %v; want %d", notes, err, want)
-		}
-	}
-}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 	"unicode/utf8"
 )
@@ -79,6 +80,7 @@ func (s *logLines) isTooFarBack(e *logEntry) bool { return s.position-e.position
 // readLine reads a line, and adds it to the last record of its source or begins a record with it.
 func (s *logLines) readLine() {
 	line, err := s.reader.next()
+	unterminated := !bytes.HasSuffix(line, []byte("\n")) && s.reader.wrapping == (wrapping{})
 	line = trimLineEnding(line)
 	if err == nil && len(bytes.TrimLeft(line, " \t")) == 0 {
 		return
@@ -104,6 +106,8 @@ func (s *logLines) readLine() {
 			waiting.complete = true
 		}
 		clear(s.last)
+	case fits && unterminated && beginsLike(text, last.recordText) && s.continues(last, text, e.prefix):
+		e.err = &recordError{what: "the last line ends within its time", remedy: "read the log again once the line is complete", uncounted: true}
 	case fits && s.continues(last, text, e.prefix):
 		last.recordText = append(append(last.recordText, '\n'), text...)
 		last.waited = e.waited
@@ -149,6 +153,12 @@ func trimDamage(line []byte) []byte {
 		}
 	}
 	return line
+}
+
+// beginsLike reports whether text equals the beginning of record, except in the values of digits.
+func beginsLike(text, record []byte) bool {
+	digit := func(c byte) bool { return '0' <= c && c <= '9' }
+	return len(text) <= len(record) && slices.EqualFunc(text, record[:len(text)], func(a, b byte) bool { return a == b || (digit(a) && digit(b)) })
 }
 
 func isIndented(line []byte) bool { return len(line) > 0 && (line[0] == ' ' || line[0] == '\t') }

@@ -89,6 +89,9 @@ type Options struct {
 	Empty bool
 	// Plain disables decompression and unpacking, regardless of the input's first bytes.
 	Plain bool
+	// Growing is for an uncompressed text file that a program may still be writing. Reading ends where the file ended when it was
+	// opened, and before a last line that is half written. DetectedLayout.Warnings then says so.
+	Growing bool
 	// Sums enables the computation of Chunk.Sums. A Spool enables it too.
 	Sums bool
 	// Missing lists words that stand for a missing value in CSV and TSV files, such as NA. An empty field is always a

@@ -1,6 +1,7 @@
 package file
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"errors"
@@ -87,6 +88,8 @@ type textFileRows struct {
 	spooling readerSpoolState
 	ahead    chunkResizer      // rows parsed in blocks, which come before the scanner's rows
 	kept     *rawRecordsToHash // receives the records instead of the running hash; nil unless this is a block's parser
+	// beforeHash, unless it is nil, is called with each record before the running hash includes it.
+	beforeHash func(record []byte)
 }
 
 func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
@@ -98,6 +101,14 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 		return nil, err
 	}
 	sheet, _ := in.(Sheet)
+	unfinished := false
+	if _, uncompressed := in.(*bufio.Reader); opts.Growing && info != nil && uncompressed {
+		size, err := finishedSize(name, info, opts.MaxLine)
+		if err != nil {
+			return nil, wrapReadError(name, err)
+		}
+		in, unfinished = io.LimitReader(in, size), size < info.Size()
+	}
 	var live *pipeReader
 	if opts.Wait > 0 {
 		live = newPipeReader(in)
@@ -141,6 +152,10 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 	}
 	if sheet != nil {
 		d.Sheet, d.Warnings = sheet.Name(), slices.Concat(sheet.Notices(), d.Warnings)
+	}
+	if unfinished {
+		d.Warnings = append(d.Warnings, "a program is still writing the last line, so it is left for the next run")
+		opts.Spool = nil // the same bytes have one more row once the writer has ended
 	}
 	t := &textFileRows{name: name, opts: opts, decision: d, live: live, sheet: sheet, mayWait: info == nil}
 	d.warn = opts.Warn
@@ -406,6 +421,9 @@ func (t *textFileRows) hashedText() []byte {
 
 // hashRecord adds a record to the running hash, if Options.Sums is set.
 func (t *textFileRows) hashRecord(record []byte) {
+	if t.beforeHash != nil {
+		t.beforeHash(record)
+	}
 	switch k := t.kept; {
 	case k != nil:
 		k.text = append(k.text, record...)

@@ -1,0 +1,120 @@
+package file
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/zeebo/xxh3"
+)
+
+// This file handles the last line of a file that a program is still writing. The text alone cannot tell such a line from the last
+// line of a finished file without a final line ending, so the evidence is the writer.
+
+// settleTime is how long a file without a final line ending must be unchanged before it counts as finished.
+const settleTime = time.Second
+
+// finishedSize returns the number of bytes of the named file that can be read without meeting a half-written line. info describes
+// the file when it was opened. The call may wait for settleTime.
+func finishedSize(name string, info fs.FileInfo, maxLine int) (int64, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	tail := make([]byte, min(info.Size(), int64(maxLine)))
+	from := info.Size() - int64(len(tail))
+	if _, err := f.ReadAt(tail, from); err != nil {
+		return 0, err
+	}
+	end := bytes.LastIndexAny(tail, "\r\n") + 1
+	if end > 0 && end < len(tail) && tail[end] == 0 && (from+int64(end))%2 == 1 { // the second byte of a line ending in UTF-16
+		end++
+	}
+	if end == len(tail) || end == 0 || (!isOpenForWriting(name) && staysUnchanged(f, info)) {
+		return info.Size(), nil
+	}
+	return from + int64(end), nil
+}
+
+// staysUnchanged reports whether f is still as info describes it, settleTime after its last change.
+func staysUnchanged(f *os.File, info fs.FileInfo) bool {
+	<-time.After(min(settleTime, settleTime-time.Since(info.ModTime())))
+	now, err := f.Stat()
+	return err == nil && isFileUnchanged(info, now)
+}
+
+// isOpenForWriting reports whether a process has the named file open for writing. It sees only the processes whose files Linux shows
+// to this user.
+func isOpenForWriting(name string) bool {
+	path, err := filepath.Abs(name)
+	if err == nil {
+		path, err = filepath.EvalSymlinks(path)
+	}
+	if err != nil {
+		return false
+	}
+	links, _ := filepath.Glob("/proc/[0-9]*/fd/*")
+	for _, link := range links {
+		if target, _ := os.Readlink(link); target != path {
+			continue
+		}
+		if info, err := os.Lstat(link); err == nil && info.Mode()&0o200 != 0 { // the link's mode is that of the descriptor
+			return true
+		}
+	}
+	return false
+}
+
+// maxCompletedLine is the length up to which FindCompletedLine tries the beginnings of a line. Its work grows with the square.
+const maxCompletedLine = 64 << 10
+
+// FindCompletedLine finds out whether the row with the given index was shorter when an earlier reader computed its Chunk.Sums, and
+// all rows before it were the same. isSum recognizes that sum. The result is the row as it is now, or nil.
+func FindCompletedLine(name string, r io.Reader, opts Options, index int64, isSum func(uint64) bool) (found *BadRow, err error) {
+	opts.Sums, opts.Spool, opts.Warn, opts.Bad = true, nil, nil, func(BadRow) error { return nil }
+	rs, err := OpenRows(name, r, opts)
+	if err != nil {
+		return nil, err
+	}
+	defer rs.Close()
+	t, ok := rs.(*textFileRows)
+	if !ok {
+		return nil, nil
+	}
+	t.ahead.from = nil // only the sequential parser knows the line of each record
+	t.beforeHash = func(record []byte) {
+		for n := 1; t.index == index && found == nil && n < min(len(record), maxCompletedLine); n++ {
+			if isSum(xxh3.HashSeed(record[:n], t.sum)) {
+				raw, line := t.sc.record()
+				cut := recordError{what: "the line was half written when an earlier run stored it as " + quoteEnd(record[:n])}
+				found = &BadRow{Index: index, Err: cut.toInputError(name, raw, line), Raw: bytes.Clone(raw)}
+			}
+		}
+	}
+	for t.index <= index {
+		c, err := t.Next(4096)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		c.Rows.Release()
+	}
+	return found, nil
+}
+
+// quoteEnd quotes the last bytes of a line for a message.
+func quoteEnd(line []byte) string {
+	const most = 60
+	if len(line) > most {
+		return "…" + strconv.Quote(string(line[len(line)-most:]))
+	}
+	return strconv.Quote(string(line))
+}
