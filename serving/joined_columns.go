@@ -13,13 +13,11 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
-	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
-// This file adds the columns that a version looks up in other topics to a request, and hides them from callers that may not read these.
+// This file adds the columns that a version looks up in other topics to a request.
 
 // versionLookups describes the look-ups of a version.
 type versionLookups struct {
@@ -27,8 +25,6 @@ type versionLookups struct {
 	tables *tables.Set // nil if the server has no tables, so that requests must send the columns
 	// outputs and keys hold, for each look-up, the indices of its columns and of its keys in version.columns.
 	outputs, keys [][]int
-	// topics maps each column that is looked up, or is computed from such columns, to the topics that it reveals.
-	topics map[string][]string
 }
 
 // openTables returns the tables that a version's requests need, or nil. The caller must close the Set.
@@ -63,41 +59,20 @@ func (s *Server) loadTables(ctx context.Context, m *predict.Model) (*tables.Set,
 
 // newVersionLookups returns the look-ups of a version whose columns are set, or nil if it has none.
 func newVersionLookups(v *version, set *tables.Set) *versionLookups {
-	j := &versionLookups{all: v.model.Lookups(), tables: set, topics: map[string][]string{}}
+	j := &versionLookups{all: v.model.Lookups(), tables: set}
 	if len(j.all) == 0 {
 		return nil
-	}
-	reveals := func(names []string) (topics []string) {
-		for _, name := range names {
-			name, _ = v.model.ColumnNames().Find(name)
-			topics = append(topics, j.topics[name]...)
-		}
-		return topics
 	}
 	for i := range j.all {
 		l := &j.all[i]
 		var outputs, keys []int
 		for _, c := range l.Columns {
-			outputs, j.topics[c.Name] = append(outputs, v.columnIndex(c.Name)), append(reveals(l.By), l.Topic)
+			outputs = append(outputs, v.columnIndex(c.Name))
 		}
 		for _, name := range l.By {
 			keys = append(keys, v.columnIndex(name))
 		}
 		j.outputs, j.keys = append(j.outputs, outputs), append(j.keys, keys)
-	}
-	s := v.model.Spec()
-	for _, m := range windowed.Columns(s) {
-		if topics := reveals(windowed.InputColumns(s, &m, nil)); len(topics) > 0 {
-			j.topics[m.Name] = append(j.topics[m.Name], topics...)
-		}
-	}
-	for _, m := range s.Columns { // an expression may read any of the windows
-		if topics := reveals(v.model.Features().Sources(m.Name)); m.Expr != "" && len(topics) > 0 {
-			j.topics[m.Name] = append(j.topics[m.Name], topics...)
-		}
-	}
-	if !slices.ContainsFunc(windowed.Columns(s), func(m tidemill.MemorySpec) bool { return m.Name == task.WhyOutput }) {
-		j.topics[task.WhyOutput] = lookup.Topics(j.all) // the reasons quote values
 	}
 	return j
 }
@@ -178,29 +153,3 @@ func bringsColumns(rows arrow.RecordBatch, row int, columns []tidemill.LookupCol
 
 // looksUp reports whether the request needs a look-up.
 func (c *Call) looksUp() bool { return slices.Contains(c.skippedLookups, false) }
-
-// readCheck returns an error if an output of a version would show values of a topic that the caller may not read.
-type readCheck func(output string) error
-
-// readCheckFor returns the readCheck for the caller in ctx.
-func (s *Server) readCheckFor(ctx context.Context, v *version) readCheck {
-	if v.lookups == nil || s.cfg.MayRead == nil {
-		return func(string) error { return nil }
-	}
-	return func(output string) error {
-		for _, topic := range v.lookups.topics[output] {
-			if err := s.cfg.MayRead(ctx, topic); err != nil {
-				return fmt.Errorf("output %s shows values of topic %s: %w", Quote(output), topic, err)
-			}
-		}
-		return nil
-	}
-}
-
-// allowed returns the outputs that pass the check.
-func (check readCheck) allowed(outputs []Field) []Field {
-	if !slices.ContainsFunc(outputs, func(f Field) bool { return check(f.Name) != nil }) {
-		return outputs
-	}
-	return slices.DeleteFunc(slices.Clone(outputs), func(f Field) bool { return check(f.Name) != nil })
-}

@@ -119,7 +119,7 @@ func (s *Server) Troubles() map[string]string {
 }
 
 // Example returns one of the champion's probe rows, as a JSON value for each input column. The result is empty if the
-// version has no probe rows.
+// version has no probe rows. The caller needs the right to read the topics that the row comes from.
 func (s *Server) Example(ctx context.Context, model string) (map[string]json.RawMessage, error) {
 	m, err := s.authorizedModel(ctx, Describe, model)
 	if err != nil {
@@ -130,6 +130,9 @@ func (s *Server) Example(ctx context.Context, model string) (map[string]json.Raw
 		return nil, err
 	}
 	defer v.release()
+	if err := s.readCheckFor(ctx, v)(exampleRow); err != nil {
+		return nil, err
+	}
 	batch, err := v.model.Probe()
 	if err != nil || batch == nil {
 		return nil, err

@@ -77,10 +77,12 @@ type version struct {
 	schema     *arrow.Schema   // schema of the decoded columns
 	windows    *windowState    // provides the windowed aggregates that requests lack; nil if there is no window state
 	lookups    *versionLookups // nil if the version reads no joined column
-	rows       int             // maximum number of rows in a request
-	classes    []string        // class labels; see Description.Classes
-	made       []Field         // derived columns; see Description.Made
-	outputs    []graphOutput   // nil unless the model is a graph with several outputs
+	// shownTopics is the result of topicsShownByOutputs.
+	shownTopics map[string][]string
+	rows        int           // maximum number of rows in a request
+	classes     []string      // class labels; see Description.Classes
+	made        []Field       // derived columns; see Description.Made
+	outputs     []graphOutput // nil unless the model is a graph with several outputs
 	// computes is true if the model has computed columns, which are cached with the batch that they were computed from.
 	computes   bool
 	workspaces sync.Pool // pool of *workspace
@@ -98,7 +100,7 @@ type version struct {
 // newConstantVersion returns a version that accepts the same requests as v, but answers with the baseline: values, unless the
 // model supplies its own. It takes over one reference to v.
 func newConstantVersion(v *version, values []float32) *version {
-	c := &version{model: v.model, columns: v.columns, schema: v.schema, windows: v.windows, lookups: v.lookups, rows: v.rows, classes: v.classes, made: v.made, outputs: v.outputs, constant: values, free: v.release}
+	c := &version{model: v.model, columns: v.columns, schema: v.schema, windows: v.windows, lookups: v.lookups, shownTopics: v.shownTopics, rows: v.rows, classes: v.classes, made: v.made, outputs: v.outputs, constant: values, free: v.release}
 	c.workspaces.New = func() any { return new(requestBuffers) }
 	if task.HasOwnBaseline(v.model.Spec()) {
 		c.computes, c.workspaces.New = v.computes, v.workspaces.New
@@ -137,6 +139,7 @@ func newVersion(m *predict.Model, replaced *tidemill.Spec, f *windowState, joine
 	}
 	v.outputs = graphOutputsOf(m.Spec(), replaced)
 	v.made = slices.DeleteFunc(v.made, func(f Field) bool { return v.graphOutputNamed(f.Name) != nil })
+	v.shownTopics = v.topicsShownByOutputs()
 	v.workspaces.New = func() any { return &requestBuffers{scorer: m.NewScorer()} }
 	v.refs.Store(1)
 	return v, nil

@@ -80,7 +80,7 @@ type Config struct {
 	// May returns an error unless the caller identified by ctx is authorized for the verb v on a model. The empty model
 	// name means the server itself. If May is nil, everything is allowed.
 	May func(ctx context.Context, v Verb, model string) error
-	// MayRead returns an error unless the caller identified by ctx may see the values of a joined topic. If it is nil, everyone may.
+	// MayRead returns an error unless the caller identified by ctx may see the values of a topic's rows. If it is nil, everyone may.
 	MayRead func(ctx context.Context, topic string) error
 	// MaxStaleness is the greatest age of a version's training data. Answers of an older version are marked as stale,
 	// or refused as unavailable if RefuseStale is set. 0 means no limit.

@@ -13,7 +13,6 @@ from .columns import array, as_mapping, is_row, one_value, to_table
 from .errors import InvalidError
 from .predict import HISTORY, Predictor, Question, spelling
 
-OUTPUTS = ("items", "probabilities", "why")
 BATCH_ROWS = 256
 
 
@@ -31,7 +30,8 @@ class Recommendations:
     probabilities: list[list[float]]
     """The probability that each item is the user's next one."""
     why: list[list[str]]
-    """The reason for each item: "seen before", "popular", or "follows" and an item of the history."""
+    """The reason for each item: "seen before", "popular", or "follows" and an item of the history. It is "" for a client
+    that may not read the topic."""
 
     def __len__(self) -> int:
         return len(self.items)
@@ -91,7 +91,9 @@ def recommend(
     answer = predictor.ask(Question(model, version, table, BATCH_ROWS, context=filters))
     assert answer.outputs is not None
     given = [c for name in keys if (c := spelling(name, table.column_names, keys)) is not None]
-    return Recommendations(model, answer.version, table.select(given), *(answer.outputs[name].to_pylist() for name in OUTPUTS))
+    found, probabilities = answer.outputs["items"].to_pylist(), answer.outputs["probabilities"].to_pylist()
+    why = answer.outputs["why"].to_pylist() if "why" in answer.outputs.column_names else [[""] * len(row) for row in found]
+    return Recommendations(model, answer.version, table.select(given), found, probabilities, why)
 
 
 def request_table(users: Any, keys: Sequence[str]) -> pa.Table:

@@ -78,15 +78,15 @@ function formatPrediction(values, classes) {
 // formatItems returns a list of the recommended items with their reasons, or undefined if the answer has no such output.
 function formatItems(outputs) {
   const [items, probabilities, why] = ["items", "probabilities", "why"].map((name) => outputs.find((o) => o.name === name)?.data);
-  if (!items || !probabilities || !why) return undefined;
-  const line = (item, i) => element("li", {}, element("b", {}, String(item)), `: ${short(100 * probabilities[i])} %, ${why[i]}`);
+  if (!items || !probabilities) return undefined;
+  const line = (item, i) => element("li", {}, element("b", {}, String(item)), `: ${short(100 * probabilities[i])} %${why ? `, ${why[i]}` : ""}`);
   return [element("ol", {}, ...items.map(line))];
 }
 
 // formatFinding returns paragraphs for the further outputs of a model without a label: whether the row is an alert, and why.
 function formatFinding(outputs) {
   const [tail, alert, why] = ["tail", "alert", "why"].map((name) => outputs.find((o) => o.name === name)?.data[0]);
-  if (why === undefined) return [];
-  const reasons = JSON.parse(why).map((r) => `${r.column} ${JSON.stringify(r.value)}: ${r.reason} (${r.contribution})`);
+  if (alert === undefined) return [];
+  const reasons = JSON.parse(why ?? "[]").map((r) => `${r.column} ${JSON.stringify(r.value)}: ${r.reason} (${r.contribution})`);
   return [`${alert ? "An alert" : "No alert"}; ${short(100 * tail)} % of recent rows scored as high.`, ...reasons].map((s) => element("p", {}, s));
 }
