@@ -23,8 +23,8 @@ label; the default is the serving version, without its live updates.
 predict and evaluate take the file in place of a model's name, serve answers requests with it, and
 import adds it to another cluster. Python and Go programs can load it.
 
-The file contains up to 16 rows of the topic, the version's probe rows. They verify the predictions
-when the file is loaded, and explanations compare with them. --no-probes leaves them out.`,
+The file holds no row of the topic. It has 16 synthetic probe rows, which verify the predictions
+when the file is loaded, and with which explanations compare. --no-probes leaves them out.`,
 		Example: `  tidemill export clicks clicks.tidemill
   tidemill export clicks@7 clicks.tidemill --no-probes
   tidemill predict clicks.tidemill --file new.csv`,
@@ -40,7 +40,7 @@ when the file is loaded, and explanations compare with them. --no-probes leaves 
 	}
 	addTargetNodeFlags(cmd, &f.Target)
 	cmd.Flags().StringVar(&f.Store, "store", "", "URL of the object store, to read it directly (default: through the node, which must host it)")
-	cmd.Flags().BoolVar(&f.NoProbes, "no-probes", false, "leave out the version's sample of the topic's rows")
+	cmd.Flags().BoolVar(&f.NoProbes, "no-probes", false, "leave out the synthetic probe rows, and do not load the version")
 	cmd.ValidArgsFunction = jobNameCompleter(&f.Target)
 	return cmd
 }
@@ -56,8 +56,8 @@ func showExportedModelSummary(w io.Writer, e *modelctl.Exported) {
 	if format := otherFormats[strings.ToLower(filepath.Ext(e.File))]; format != "" {
 		fmt.Fprintf(w, "despite its name, the file is not %s: it has Tidemill's own format, which only Tidemill reads\n", format)
 	}
-	if e.Probes {
-		fmt.Fprintln(w, "it contains up to 16 rows of the topic; --no-probes leaves them out")
+	if !e.Probes {
+		fmt.Fprintln(w, "it has no probe rows, so its predictions are not verified when it is loaded, and cannot be explained")
 	}
 	if len(e.Windows) > 0 {
 		fmt.Fprintf(w, "requests must contain its windowed aggregates (%s); predict --replay computes them from earlier rows\n", display.TruncateWithEllipsis(strings.Join(e.Windows, ", "), 80))

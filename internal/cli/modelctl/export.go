@@ -35,7 +35,7 @@ type ExportOptions struct {
 	Path     string
 	Target   connect.Target
 	Store    string // URL of the object store; empty to read it through the node
-	NoProbes bool   // whether to leave out the version's probe rows
+	NoProbes bool   // whether to leave out the synthetic probe rows
 }
 
 // Export writes a version to one self-contained file.
@@ -71,8 +71,9 @@ func export(ctx context.Context, c *connect.Cluster, f *ExportOptions) (*Exporte
 	if f.NoProbes {
 		exported.DropProbeRows(m)
 	}
+	size, err := exported.WriteFile(ctx, f.Path, store, m)
 	out := describeExport(m, f.Path)
-	out.Bytes, err = exported.WriteFile(ctx, f.Path, store, m)
+	out.Bytes = size
 	return out, err
 }
 

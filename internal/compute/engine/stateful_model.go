@@ -24,6 +24,12 @@ type StatefulModel interface {
 	ConvertRow(table int, dst, src []float32)
 }
 
+// SamplingModel is a StatefulModel whose learned state holds values of recent rows that only training needs.
+type SamplingModel interface {
+	// WithoutSamples returns the part of an encoded state that StatefulStepper.Use reads.
+	WithoutSamples(state []byte) ([]byte, error)
+}
+
 // Learned is the state that a StatefulModel keeps in addition to its parameters. It lives in one parameter shard, the home
 // shard, and has one writer at a time.
 type Learned interface {

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/apache/arrow-go/v18/arrow/array"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/model/predict"
@@ -48,6 +50,37 @@ func TestDamageIsRefused(t *testing.T) {
 	data[len(magic)]++
 	if _, err := Decode(t.Context(), sealed(data[:len(data)-sha256.Size])); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a newer format: %v", err)
+	}
+}
+
+// The sample has real probe rows, as earlier releases wrote them.
+func TestProbeRowsBecomeSynthetic(t *testing.T) {
+	ctx := t.Context()
+	f := must(Open(ctx, sample))
+	defer f.Close()
+	before := must(predict.ReadAndLoad(ctx, nil, f.Store, "fraud", f.Version.Number))
+	defer before.Close()
+	var file bytes.Buffer
+	if err := Write(ctx, &file, f.Store, f.VersionManifest); err != nil {
+		t.Fatal(err)
+	}
+	back := must(Decode(ctx, file.Bytes()))
+	defer back.Close()
+	after := must(predict.ReadAndLoad(ctx, nil, back.Store, "fraud", f.Version.Number))
+	defer after.Close()
+	if rows, diff, err := after.CheckProbeRows(); rows != 16 || diff != 0 || err != nil {
+		t.Errorf("%d probe rows differ by %v: %v", rows, diff, err)
+	}
+	stored, synthetic := must(before.Probe()), must(after.Probe())
+	for i := range stored.NumRows() {
+		for k := range synthetic.NumRows() {
+			if array.RecordEqual(stored.NewSlice(i, i+1), synthetic.NewSlice(k, k+1)) {
+				t.Errorf("probe row %d is row %d of the topic", k, i)
+			}
+		}
+	}
+	if got, want := must(after.PredictProbes(stored)), must(before.PredictProbes(stored)); !slices.Equal(got, want) {
+		t.Errorf("the file predicts %v, and the version %v", got, want)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -17,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/system/atomicfile"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
@@ -56,21 +56,27 @@ func resolveVersionNumber(ctx context.Context, b *blob.Bucket, model, label stri
 	}
 }
 
-// DropProbeRows removes the probe rows and their expected predictions from a manifest, so that Write leaves them out.
-// Probe rows are sample rows that serving uses to verify a version after loading it.
-func DropProbeRows(m *snapshot.VersionManifest) {
-	m.Blobs = slices.DeleteFunc(m.Blobs, func(b snapshot.Blob) bool { return b.Kind == snapshot.KindProbes || b.Kind == snapshot.KindExpected })
-}
+// DropProbeRows removes the probe rows and their expected predictions from a manifest, so that Write makes no synthetic ones.
+func DropProbeRows(m *snapshot.VersionManifest) { m.Blobs = slices.DeleteFunc(m.Blobs, isProbeBlob) }
 
-// Write exports a version of store b. It verifies each blob, and holds one in memory at a time. The same version gives the same bytes.
-func Write(ctx context.Context, w io.Writer, b *blob.Bucket, version *snapshot.VersionManifest) error {
-	m := *version
+// Write exports a version of store b, without any row of its topic, and changes m to the manifest that it has written. It verifies each
+// blob. If the version has probe rows, Write loads it to predict synthetic ones; otherwise it holds one blob in memory at a time.
+func Write(ctx context.Context, w io.Writer, b *blob.Bucket, m *snapshot.VersionManifest) error {
+	replaced, err := snapshot.OpenBucket(ctx, "mem://")
+	if err != nil {
+		return err
+	}
+	defer replaced.Close()
+	if err := replaceRows(ctx, replaced, b, m); err != nil {
+		return cmp.Or(snapshot.CheckNotRetired(ctx, b, m.Version.Model, m.Version.Number), err)
+	}
 	m.Spec.Stream.Kafka = nil // these settings refer to data outside the exported file
+	m.Spec.Choice = withoutNotes(m.Spec.Choice)
 	dir, err := snapshot.VersionPrefix(m.Version.Model, m.Version.Number)
 	if err != nil {
 		return err
 	}
-	record, err := snapshot.EncodeChecksummed(&m)
+	record, err := snapshot.EncodeChecksummed(m)
 	if err != nil {
 		return err
 	}
@@ -83,7 +89,11 @@ func Write(ctx context.Context, w io.Writer, b *blob.Bucket, version *snapshot.V
 		return err
 	}
 	for _, info := range m.Files() {
-		data, err := snapshot.ReadBlob(ctx, b, info)
+		from := b
+		if holdsRows(info) {
+			from = replaced
+		}
+		data, err := snapshot.ReadBlob(ctx, from, info)
 		if err != nil {
 			return cmp.Or(snapshot.CheckNotRetired(ctx, b, m.Version.Model, m.Version.Number), err)
 		}
@@ -119,18 +129,20 @@ func WriteFile(ctx context.Context, path string, b *blob.Bucket, m *snapshot.Ver
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return 0, tidemill.Invalid("%s is not a regular file", "name the file to write, such as model"+Extension, path)
 	}
-	f, err := os.Create(fmt.Sprintf("%s.%d.part", path, os.Getpid()))
+	f, err := atomicfile.Create(path, 0o666)
 	if err != nil {
 		return 0, tidemill.Invalid("%s cannot be written: %v", "choose a folder that exists and is writable", path, errtext.WithoutPath(err))
 	}
-	if err = Write(ctx, f, b, m); err == nil {
-		size, err = f.Seek(0, io.SeekCurrent)
+	defer f.Discard()
+	if err := Write(ctx, f, b, m); err != nil {
+		return 0, err
 	}
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
+	if err := f.Commit(); err != nil {
+		return 0, err
 	}
+	info, err := os.Stat(path)
 	if err != nil {
-		_ = os.Remove(f.Name())
+		return 0, err
 	}
-	return size, err
+	return info.Size(), nil
 }

@@ -158,9 +158,9 @@ class Learned:
         return cluster
 
     def __getstate__(self) -> dict[str, Any]:
-        """Returns the state to pickle. It contains the serving version, so that the pickle needs no node, but not `scores`
-        or `incidents`."""
-        return {**self.__dict__, "client": NoClient(), "scores": None, "incidents": (), "_file": self._exported()}
+        """Returns the state to pickle. It contains the serving version, so that the pickle needs no node, but not `scores`,
+        `incidents` or `notes`, which may quote rows."""
+        return {**self.__dict__, "client": NoClient(), "scores": None, "incidents": (), "notes": [], "_file": self._exported()}
 
     def __copy__(self) -> Learned:
         return replace(self)
@@ -173,7 +173,7 @@ class Learned:
 
     @limited
     def save(self, path: str | os.PathLike[str], *, timeout: float | None = None) -> None:
-        """Exports the serving version to a file for `tidemill.load`. The file contains up to 16 rows of the table."""
+        """Exports the serving version to a file for `tidemill.load`. The file holds no row of the table."""
         self._exported().save(path)
 
     @property

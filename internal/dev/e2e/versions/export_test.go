@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/model/exported"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/serving/modelfile"
 )
 
@@ -72,6 +73,11 @@ func TestExportsGiveTheServedBits(t *testing.T) {
 			var file bytes.Buffer
 			if err := exported.Write(ctx, &file, s.Bucket(), must(exported.FindManifest(ctx, s.Bucket(), kind, version))); err != nil {
 				t.Fatal(err)
+			}
+			written := must(exported.Decode(ctx, file.Bytes()))
+			defer written.Close()
+			if probes := must(snapshot.ReadVersion(ctx, written.Store, kind, champion)).Probes; len(probes.Expected) < 16 {
+				t.Errorf("the file has %d predictions of probe rows", len(probes.Expected))
 			}
 			m := must(modelfile.Decode(ctx, file.Bytes()))
 			defer m.Close()

@@ -1,7 +1,9 @@
 package auto
 
 import (
+	"bytes"
 	"math"
+	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
@@ -47,6 +49,20 @@ func (m *Model) NewLearned() engine.Learned { return newLearnedState(m.plan) }
 // LoadLearned implements engine.StatefulModel.
 func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
 	return decodeLearnedState(m.plan, data)
+}
+
+// WithoutSamples implements engine.SamplingModel. The whole state begins with its public part.
+func (m *Model) WithoutSamples(state []byte) ([]byte, error) {
+	c, public := codec{data: state}, newStateForSteppers(m.plan)
+	public.encodeOrDecodeErrorHistograms(&c)
+	m.plan.encodeOrDecodeFormat(&c, formatState)
+	public.encodeOrDecode(&c, 0)
+	// Predictions need the labels of new series, but not their order, which would tell the series.
+	inOrder, sorted := codec{writing: true}, codec{writing: true}
+	public.newSeries.encodeOrDecode(&inOrder)
+	slices.Sort(public.newSeries.labels)
+	public.newSeries.encodeOrDecode(&sorted)
+	return bytes.Replace(state[:len(state)-len(c.data)], inOrder.data, sorted.data, 1), c.err
 }
 
 // memory is the number of examples beyond which old ones fade from a table row (optim.Tally.Memory). For the averages
