@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/compute/foreign"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -34,6 +35,12 @@ func replaceRows(ctx context.Context, to, from *blob.Bucket, m *snapshot.Version
 				return err
 			}
 		}
+	}
+	err := foreign.CacheModelsUsedBySpec(ctx, &m.Spec, func(ctx context.Context, sum string) ([]byte, error) {
+		return snapshot.ReadGraphFile(ctx, from, sum)
+	})
+	if err != nil {
+		return err
 	}
 	state, err := stateWithoutSamples(&m.Spec, data[snapshot.KindSchema], data[snapshot.KindTransforms])
 	if err != nil {

@@ -132,6 +132,16 @@ func TestGoesOnAfterAStoredHalfLine(t *testing.T) {
 	}
 }
 
+func TestHalfWrittenFirstRow(t *testing.T) {
+	for first, want := range map[string]error{"id,amount\n0,1": tidemill.ErrInvalid, "id,amount\n0,100": nil} {
+		s := mem.New(mem.Config{})
+		_, _ = Run(t.Context(), s, Config{Topic: "t", Files: []string{write(t, "a.csv", first)}})
+		if _, err := Run(t.Context(), s, Config{Topic: "t", Files: []string{write(t, "a.csv", "id,amount\n0,100\n1,200\n")}}); !errors.Is(err, want) {
+			t.Errorf("after %q: %v, want %v", first, err, want)
+		}
+	}
+}
+
 func TestChangedFileIsNoted(t *testing.T) {
 	s := mem.New(mem.Config{})
 	for want, text := range []string{"id,n\n0,1\n1,2\n", "id,n\n0,1\n1,3\n"} {

@@ -58,9 +58,12 @@ func (r *runner) findResumePoint(ctx context.Context, rs file.Rows) error {
 		_, err := r.findStoredProgress(ctx, prefix+":rows")
 		return err
 	}
+	if err := r.checkOnlyRowWasWhole(ctx, rs); err != nil {
+		return err
+	}
 	// Different files with the same beginning get consecutive numbers, and are distinguished by their checksums.
 	for n := 0; ; n++ {
-		begun, err := r.findStoredProgress(ctx, growingFilePrefix(r.in.format, rs, n, r.in.settings))
+		begun, err := r.findStoredProgress(ctx, growingFilePrefix(r.in.format, file.HashThroughFirstRow(rs), n, r.in.settings))
 		if !begun || err != nil {
 			if err == nil && n > 0 {
 				r.in.options.Warn("the file begins like one in the topic and then differs or ends earlier, so it counts as another file, and all its rows are appended")
@@ -73,9 +76,26 @@ func (r *runner) findResumePoint(ctx context.Context, rs file.Rows) error {
 	}
 }
 
-// growingFilePrefix returns the key prefix of the n-th file that begins like rs.
-func growingFilePrefix(format file.Format, rs file.Rows, n int, settings string) string {
-	return fmt.Sprintf("%s:from=%016x:%d%s", format, file.HashThroughFirstRow(rs), n, settings)
+// checkOnlyRowWasWhole returns an error if the topic's only row is the half-written first row of the input. The input's key prefix has
+// changed with that row, so no mark would show it.
+func (r *runner) checkOnlyRowWasWhole(ctx context.Context, rs file.Rows) error {
+	if r.info.Next.Rows() != 1 {
+		return nil
+	}
+	for _, beginning := range file.HashesOfShorterFirstRows(rs) {
+		if begun, err := r.findStoredProgress(ctx, growingFilePrefix(r.in.format, beginning, 0, r.in.settings)); err != nil {
+			return err
+		} else if begun {
+			return tidemill.Invalid("the first row of %s was half written when an earlier run stored it as the only row of topic %q",
+				"delete the topic (tidemill delete topic "+r.cfg.Topic+") and produce the file again, or give the file an --id if it is another one", r.in.name, r.cfg.Topic)
+		}
+	}
+	return nil
+}
+
+// growingFilePrefix returns the key prefix of the n-th file whose first lines have the hash beginning.
+func growingFilePrefix(format file.Format, beginning uint64, n int, settings string) string {
+	return fmt.Sprintf("%s:from=%016x:%d%s", format, beginning, n, settings)
 }
 
 // wasBegunWithPrefixes reports whether rs is a container's log that an earlier run has read with its prefixes, as earlier releases did.
@@ -86,7 +106,7 @@ func (r *runner) wasBegunWithPrefixes(ctx context.Context, rs file.Rows) (bool, 
 	}
 	defer func(prefix string) { r.in.prefix = prefix }(r.in.prefix) // findStoredProgress sets it
 	for _, format := range []file.Format{file.GeneralLog, file.AccessLog, file.Logfmt, file.Syslog} {
-		if begun, err := r.findStoredProgress(ctx, growingFilePrefix(format, rs, 0, keyColumnSetting(&r.cfg))); begun || err != nil {
+		if begun, err := r.findStoredProgress(ctx, growingFilePrefix(format, file.HashThroughFirstRow(rs), 0, keyColumnSetting(&r.cfg))); begun || err != nil {
 			return begun, err
 		}
 	}

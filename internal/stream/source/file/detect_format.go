@@ -38,10 +38,11 @@ type DetectedLayout struct {
 	members  map[string]string // maps a column name to its JSON member name, if the two are spelled differently
 	leftOut  []string          // JSON members that cannot be columns
 
-	list      bool   // whether the JSON objects are in a list or span lines, instead of one per line
-	part      bool   // whether the sample is only a part of the file
-	beginning uint64 // hash of the text up to and including its first row
-	year      int    // year of the first line of a log
+	list       bool   // whether the JSON objects are in a list or span lines, instead of one per line
+	part       bool   // whether the sample is only a part of the file
+	beginning  uint64 // hash of the text up to and including its first row
+	firstLines []byte // the lines that beginning covers; nil if it covers something else
+	year       int    // year of the first line of a log
 
 	general  logTimeLayout
 	log      bool // whether the file is a log, which may also be in JSON
@@ -135,13 +136,12 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 	return d, nil
 }
 
-// begin returns a hash of the file's first lines, up to and including its first row.
+// begin returns a hash of the file's first lines, up to and including its first row, and sets d.firstLines.
 func (d *DetectedLayout) begin(text []byte) uint64 {
 	lines := 1
 	if d.Dialect != nil {
 		lines += d.Dialect.Skip + boolToInt(d.Dialect.Header) + boolToInt(d.Dialect.Units)
 	}
-	sum := xxh3.New()
 	if d.list {
 		s := &jsonScanner{l: lineReaderForText(text, len(text)), list: true}
 		_ = s.nextListObject() // a malformed element is reported later, when the rows are read
@@ -156,12 +156,11 @@ func (d *DetectedLayout) begin(text []byte) uint64 {
 		var line []byte
 		line, rest, _ = bytes.Cut(rest, []byte{'\n'})
 		if line = bytes.TrimSpace(line); len(line) > 0 || d.Dialect != nil && lines > 2 {
-			_, _ = sum.Write(line)
-			_, _ = sum.Write([]byte{'\n'})
+			d.firstLines = append(append(d.firstLines, line...), '\n')
 			lines--
 		}
 	}
-	return max(sum.Sum64(), 1)
+	return max(xxh3.Hash(d.firstLines), 1)
 }
 
 // sampleTooShortError means that a sample ends before its first row is complete.

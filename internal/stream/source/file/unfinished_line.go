@@ -110,6 +110,17 @@ func FindCompletedLine(name string, r io.Reader, opts Options, index int64, isSu
 	return found, nil
 }
 
+// HashesOfShorterFirstRows returns the results that HashThroughFirstRow had while the first row was half written, for its first
+// kilobyte.
+func HashesOfShorterFirstRows(rs Rows) (all []uint64) {
+	text := bytes.TrimSuffix(DetectedLayoutOf(rs).firstLines, []byte("\n"))
+	row := bytes.LastIndexByte(text, '\n') + 1
+	for n := row + 1; n < min(len(text), row+1024); n++ {
+		all = append(all, xxh3.Hash(append(text[:n:n], '\n')))
+	}
+	return all
+}
+
 // quoteEnd quotes the last bytes of a line for a message.
 func quoteEnd(line []byte) string {
 	const most = 60
