@@ -1,34 +1,24 @@
-"""Replacing files atomically and durably."""
+"""Reads the files that are held in memory whole. Each kind has a size limit."""
 
 from __future__ import annotations
 
-import contextlib
+import errno
 import os
-import pathlib
-import uuid
+from pathlib import Path
+
+JOB_LIMIT = 2 << 20  # largest job file, in bytes
+MODEL_LIMIT = 512 << 20  # largest graph file or model file, in bytes
 
 
-def replace_file(path: str | os.PathLike[str], data: bytes) -> None:
-    """Writes a file. A reader, or a process that starts after a power failure, finds either the old or the new contents."""
-    target = pathlib.Path(path)
-    if target.exists() and not target.is_file():  # a pipe or a device must stay what it is
-        target.write_bytes(data)
-        return
-    target = target.resolve()
-    scratch = target.with_name(f".{target.name}.{uuid.uuid4().hex}")
-    try:
-        with scratch.open("xb") as f:
-            with contextlib.suppress(FileNotFoundError):
-                scratch.chmod(target.stat().st_mode)
-            f.write(data)
-            f.flush()
-            os.fsync(f.fileno())
-        scratch.replace(target)
-    finally:
-        scratch.unlink(missing_ok=True)
-    with contextlib.suppress(OSError):  # not every system can sync a directory
-        folder = os.open(target.parent, os.O_RDONLY)
-        try:
-            os.fsync(folder)
-        finally:
-            os.close(folder)
+def read_whole(path: Path, limit: int) -> bytes:
+    """Returns a file of at most `limit` bytes. A larger regular file is refused unread, and a pipe or a device as soon as it
+    passes the limit; the error is an OSError with EFBIG."""
+    with path.open("rb") as f:
+        if os.fstat(f.fileno()).st_size <= limit:
+            parts, size = [], 0
+            while size <= limit and (part := f.read(1 << 20)):
+                parts.append(part)
+                size += len(part)
+            if size <= limit:
+                return b"".join(parts)
+    raise OSError(errno.EFBIG, f"it has more than {limit >> 20} MiB")

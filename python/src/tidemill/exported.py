@@ -22,10 +22,10 @@ import pyarrow as pa
 from . import _deadline
 from ._address import TLS
 from ._deadline import limited
-from ._files import replace_file
 from ._joins import Join, JoinedTable, join_flags, tables_of
 from ._node import Node
 from ._program import SCRIPT, environment, failure, find_binary
+from ._replace_file import replace_file
 from .columns import Rows, is_row
 from .contributions import BATCH_ROWS, Contributions
 from .errors import CorruptError, InvalidError, NotFoundError

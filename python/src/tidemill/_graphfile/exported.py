@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
-from .._files import replace_file
+from .._replace_file import replace_file
 from . import file, optional, refuse
 
 
