@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/atomicfile"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
@@ -82,11 +83,10 @@ func writeClusterIdentity(dir string, i clusterIdentity) error {
 }
 
 func writeClusterNameFile(dir string, b []byte) error {
-	tmp := filepath.Join(dir, clusterKey+".tmp")
-	if err := os.WriteFile(tmp, b, 0o600); err != nil {
+	if err := atomicfile.WriteFile(filepath.Join(dir, clusterKey), b, 0o600); err != nil {
 		return dataDirWriteError(err)
 	}
-	return os.Rename(tmp, filepath.Join(dir, clusterKey))
+	return nil
 }
 
 // CheckStreamBelongsToCluster returns an error if the stream belongs to a different cluster than the node in the data directory dir. If

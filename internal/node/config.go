@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/system/atomicfile"
 	"github.com/tidemill/tidemill/internal/system/cores"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 	"github.com/tidemill/tidemill/internal/text/errtext"
@@ -325,11 +326,7 @@ func writeInfoFile(dir string, i Info) error {
 	if err != nil {
 		return err
 	}
-	tmp := filepath.Join(dir, infoName+".tmp")
-	if err := os.WriteFile(tmp, append(b, '\n'), 0o644); err != nil {
-		return err
-	}
-	return os.Rename(tmp, filepath.Join(dir, infoName))
+	return atomicfile.WriteFile(filepath.Join(dir, infoName), append(b, '\n'), 0o644)
 }
 
 // advertisedAddress returns the address that other nodes dial to reach a listener.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/owner"
+	"github.com/tidemill/tidemill/internal/system/atomicfile"
 )
 
 // Access holds the credentials for an external NATS server. Only one authentication method may be set. Files are reread
@@ -204,18 +205,7 @@ func WriteCredentials(dir string, a Access) error {
 	if err != nil {
 		return fmt.Errorf("encode the stream's credentials: %w", err)
 	}
-	f, err := os.CreateTemp(dir, accessName+".*") // CreateTemp creates the file with mode 0600
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(append(b, '\n'))
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
-		_ = os.Remove(f.Name())
-	}
-	return err
+	return atomicfile.WriteFile(name, append(b, '\n'), 0o600)
 }
 
 // ReadCredentials reads the credentials that WriteCredentials stored. It returns the zero Access if the file does not exist or

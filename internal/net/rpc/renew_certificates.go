@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rights"
+	"github.com/tidemill/tidemill/internal/system/atomicfile"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
@@ -189,16 +190,10 @@ func (f certFile) signAndReplace(dir string, ca *x509.Certificate, caKey crypto.
 	if err != nil {
 		return err
 	}
-	next, err := os.CreateTemp(filepath.Dir(path), ".renewal-*")
-	if err != nil {
+	if err := atomicfile.WriteFile(path, append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), f.rest...), old.Mode().Perm()); err != nil {
 		return err
 	}
-	defer os.Remove(next.Name()) // the file is gone if the rename has succeeded
-	_, err = next.Write(append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), f.rest...))
-	if err := errors.Join(err, next.Chmod(old.Mode().Perm()), next.Sync(), next.Close()); err != nil {
-		return err
-	}
-	return os.Rename(next.Name(), path)
+	return os.Chmod(path, old.Mode().Perm()) // the umask must not hide the certificate from its readers
 }
 
 func (f certFile) describe() Certificate {

@@ -198,68 +198,6 @@ func (p *partition) retentionFloor(ctx context.Context, unread bool) (int64, err
 	return c.Floor(), nil
 }
 
-// formerRetentionHoldersCut returns the highest offsets that a topic's former retention holders, such as finished jobs, had reached, or nil
-// if there were none. It also returns the revision of the bucket entry that stores them.
-func (s *Stream) formerRetentionHoldersCut(ctx context.Context, name, identity string) (tidemill.Cut, uint64, error) {
-	data, rev, err := s.bucketValue(ctx, formerRetentionHoldersKey(name, identity))
-	if errors.Is(err, jetstream.ErrKeyNotFound) {
-		return nil, 0, nil
-	}
-	if err != nil {
-		return nil, 0, wrapError(err, "read the progress of former readers of topic %q", name)
-	}
-	var cut tidemill.Cut
-	if err := json.Unmarshal(data, &cut); err != nil {
-		return nil, rev, nil // treat a corrupt entry as no progress, which keeps more rows
-	}
-	return cut, rev, nil
-}
-
-// saveFormerRetentionOffsets saves the offsets of a retention holder that is about to be removed. It merges them into the highest
-// offsets that the topic's former holders reached.
-func (t *topic) saveFormerRetentionOffsets(ctx context.Context, key string) error {
-	data, _, err := t.s.bucketValue(ctx, key)
-	if errors.Is(err, jetstream.ErrKeyNotFound) {
-		return nil
-	}
-	if err != nil {
-		return wrapError(err, "read a retention hold on topic %q", t.name)
-	}
-	var cut tidemill.Cut
-	if json.Unmarshal(data, &cut) != nil {
-		return nil
-	}
-	kv, err := t.s.ensureBucket(ctx)
-	if err != nil {
-		return err
-	}
-	for {
-		old, rev, err := t.s.formerRetentionHoldersCut(ctx, t.name, t.identity)
-		if err != nil {
-			return err
-		}
-		next := append(old.Clone(), make(tidemill.Cut, max(0, len(cut)-len(old)))...)
-		for i, n := range cut {
-			next[i] = max(next[i], n)
-		}
-		if slices.Equal(next, old) {
-			return nil
-		}
-		b, err := json.Marshal(next)
-		if err != nil {
-			return fmt.Errorf("encode a cut: %w", err)
-		}
-		if rev == 0 {
-			_, err = kv.Create(ctx, formerRetentionHoldersKey(t.name, t.identity), b)
-		} else {
-			_, err = kv.Update(ctx, formerRetentionHoldersKey(t.name, t.identity), b, rev)
-		}
-		if !errors.Is(err, jetstream.ErrKeyExists) && !errors.Is(err, jetstream.ErrKeyRevisionMismatch) && !isConflict(err) {
-			return wrapError(err, "record how far topic %q was read", t.name)
-		}
-	}
-}
-
 // storedRetentionPolicy is the JSON form of a topic's source.Keep in the bucket.
 type storedRetentionPolicy struct {
 	Seconds float64 `json:"seconds,omitempty"`

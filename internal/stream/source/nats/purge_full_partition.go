@@ -15,8 +15,8 @@ import (
 )
 
 // Retain implements source.Topic. It records that a holder, such as a job, needs the rows from the offsets in cut on.
-// Rows below the lowest cut of all holders may be dropped. If no holders are left, rows below the cut that former
-// holders reached may be dropped. Rows are dropped only when space is short: when a partition is above 80 % of its
+// Rows below the lowest cut of all holders may be dropped, if a current or former holder has read them (see readHistory).
+// Rows are dropped only when space is short: when a partition is above 80 % of its
 // limit, or the server is nearly full. If rows at or after cut were already dropped, the error is tidemill.ErrNotFound.
 func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) error {
 	if err := source.CheckName("holder", holder); err != nil {
@@ -31,13 +31,7 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 	}
 	key := retentionHolderKey(t.name, t.identity, holder)
 	if cut == nil {
-		if err := t.saveFormerRetentionOffsets(ctx, key); err != nil {
-			return err
-		}
-		if err := t.s.retryBriefly(ctx, func(ctx context.Context) error { return kv.Delete(ctx, key) }); err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
-			return wrapError(err, "release holder %q of topic %q", holder, t.name)
-		}
-		return nil
+		return t.removeHolder(ctx, holder)
 	}
 	if err := source.CheckCut(t.name, cut, len(t.partitions())); err != nil {
 		return err
@@ -49,16 +43,24 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 	if err := t.checkNoRowsDroppedSince(ctx, cut); err != nil {
 		return err
 	}
+	before, err := t.storedHold(ctx, holder)
+	if err == nil && before == nil {
+		err = t.recordHolderStart(ctx, holder, cut)
+	}
+	if err != nil {
+		return err
+	}
 	if err := t.s.retryBriefly(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, key, b); return err }); err != nil {
 		return wrapError(err, "hold topic %q for %q", t.name, holder)
 	}
 	// A purge records the new lowest offset (the floor) and then rechecks the retention holders. Retain writes the
 	// holder and then rechecks the floor. In a race, at least one of the two sees the other's write.
 	if err := t.checkNoRowsDroppedSince(ctx, cut); err != nil {
-		if derr := kv.Delete(ctx, key); derr != nil {
-			return errors.Join(err, wrapError(derr, "release holder %q of topic %q", holder, t.name))
+		if before == nil {
+			return errors.Join(err, t.removeHolder(ctx, holder))
 		}
-		return err
+		_, undo := kv.Put(ctx, key, before)
+		return errors.Join(err, wrapError(undo, "restore the hold of %q on topic %q", holder, t.name))
 	}
 	for _, p := range t.partitions() {
 		if err := p.purgeIfNearLimit(ctx); err != nil {
