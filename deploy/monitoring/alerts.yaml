@@ -29,6 +29,10 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "The stream refuses new rows."}
+      - alert: TidemillDataLost
+        expr: tidemill_lost_rows
+        labels: {severity: critical}
+        annotations: {summary: "Damage on the stream's disk has destroyed {{ with $labels.topic }}rows of topic {{ . }}{{ else }}records{{ end }}: tidemill doctor says which."}
       - alert: TidemillDiskNearlyFull
         expr: tidemill_disk_free_bytes < 0.05 * tidemill_disk_total_bytes
         for: 5m

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/owner"
 	"github.com/tidemill/tidemill/internal/store/backup"
 	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
 	"github.com/tidemill/tidemill/internal/system/atomicfile"
@@ -35,7 +36,7 @@ func CheckRestorable(dir string) error {
 		return dataDirWriteError(err)
 	}
 	isData := func(e os.DirEntry) bool {
-		return !slices.Contains([]string{fileblob.LostAndFound, "LOCK", clusterKey + ".tmp"}, e.Name()) && !atomicfile.IsTemporary(e.Name(), clusterKey)
+		return !slices.Contains([]string{fileblob.LostAndFound, "LOCK", owner.FileName, clusterKey + ".tmp"}, e.Name()) && !atomicfile.IsTemporary(e.Name(), clusterKey)
 	}
 	if slices.ContainsFunc(entries, isData) && CheckNoIncompleteRestore(dir) == nil {
 		return tidemill.Invalid("data directory %q is not empty", "name a new one: existing data is never overwritten", filepath.Base(dir))

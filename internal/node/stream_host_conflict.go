@@ -27,7 +27,7 @@ type streamHostRecord struct {
 // returns now.
 func streamHostedSince(dir, url string, now time.Time) (int64, error) {
 	var c streamHostRecord
-	if err := readJSON(dir, hostingFile, &c); err != nil {
+	if err := readJSON(dir, hostingFile, &c); err != nil && !errors.Is(err, tidemill.ErrCorrupt) { // a damaged file is written again
 		return 0, err
 	}
 	if c.Stream == url && c.Since != 0 {

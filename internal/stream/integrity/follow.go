@@ -72,7 +72,9 @@ func (w *witness) followBucket(nc *nats.Conn, bucket jetstream.StreamConfig) err
 		if err != nil {
 			return
 		}
-		w.put(storefile.Message{Seq: meta.Sequence.Stream, Time: meta.Timestamp.UnixNano(), Subject: []byte(m.Subject), Header: storefile.EncodeHeader(m.Header), Data: m.Data})
+		if !natsource.IsKeyPageSubject(m.Subject) {
+			w.put(storefile.Message{Seq: meta.Sequence.Stream, Time: meta.Timestamp.UnixNano(), Subject: []byte(m.Subject), Header: storefile.EncodeHeader(m.Header), Data: m.Data})
+		}
 		if seen != nil {
 			seen[strings.TrimPrefix(m.Subject, prefix)] = true
 		}

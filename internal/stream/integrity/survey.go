@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/broker/storefile"
 	"github.com/tidemill/tidemill/internal/stream/source/frame"
+	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 )
 
 const (
@@ -158,7 +159,9 @@ func (b *blockSurvey) describe(codec *storefile.Codec, file []byte, isBucket boo
 	b.damage.TailData = slices.Clone(b.damage.TailData)
 	b.records = make(map[string]storefile.Message, len(latest))
 	for subject, m := range latest {
-		b.records[subject] = m.Clone()
+		if !natsource.IsKeyPageSubject(subject) {
+			b.records[subject] = m.Clone()
+		}
 	}
 }
 

@@ -591,7 +591,8 @@ class Client:
         timeout: float | None = None,
     ) -> int:
         """Writes a version, by default the serving one, to a file for `tidemill.load`, and returns its number. The file contains
-        up to 16 rows of the topic unless `probes` is false. `store` is the object store's URL, if the node does not host it."""
+        no row of the topic, and synthetic probe rows unless `probes` is false.
+        `store` is the object store's URL, if the node does not host it."""
         return export(self, model, path, version, probes, store)
 
     @limited

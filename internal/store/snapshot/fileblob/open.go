@@ -137,7 +137,8 @@ func containsStore(root string) (found bool, err error) {
 	case err != nil || n < 1 || !whole || strconv.Itoa(n) != digits:
 		return false, fmt.Errorf("store directory %q is %w: its file FORMAT holds no number", filepath.Base(root), tidemill.ErrCorrupt)
 	case n > Format:
-		return false, tidemill.Invalid("store directory %q has format %d, but this program reads formats up to %d", "use the program that wrote it, or a newer one", filepath.Base(root), n, Format)
+		return false, tidemill.Invalid("store directory %q has format %d, but this program reads formats up to %d",
+			"use the program that wrote it, or a newer one; if no newer program has used a node's store, delete its file FORMAT and run: tidemill repair", filepath.Base(root), n, Format)
 	}
 	return true, nil
 }

@@ -10,9 +10,6 @@ import (
 // The bucket learns a partition's end with a delay. The embedded server's process has to know it as soon as an append is acknowledged, to
 // tell later which rows a damaged file held. A producer in that process calls Config.Witness, and any other sends a message.
 
-// LogEnd is the end of a partition: after the message with sequence Seq, the next row gets the offset Next.
-type LogEnd = logEndRecord
-
 // endSuffix follows a partition's subject in the subject of such a message. It has two tokens, so no stream stores the message.
 const endSuffix = ".end.known"
 

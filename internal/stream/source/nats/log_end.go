@@ -14,10 +14,10 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
-// logEndRecord records the end of a log: after the message with sequence Seq, the next row gets the offset Next. Normally the
+// LogEnd records the end of a log: after the message with sequence Seq, the next row gets the offset Next. Normally the
 // last message provides this information. An age limit or an operator may delete that message, but offsets must still
 // continue from it. The bucket therefore stores each partition's end, slightly behind the log.
-type logEndRecord struct {
+type LogEnd struct {
 	Seq  uint64 `json:"seq"`
 	Next int64  `json:"next"`
 }
@@ -34,7 +34,7 @@ const (
 
 // unsavedLogEndAndAppendKeys holds the end and the last keys of a partition that have yet to be written to the bucket.
 type unsavedLogEndAndAppendKeys struct {
-	end     logEndRecord
+	end     LogEnd
 	keys    map[string]lastKeyedAppend // last keys, by key prefix
 	writing bool                       // whether a goroutine is writing to the bucket
 }
@@ -44,14 +44,14 @@ func (p *partition) recordLogEnd(seq uint64, next int64) {
 	p.raiseKnownEndOffset(next)
 	p.mu.Lock()
 	if seq > p.known.Seq {
-		p.known = logEndRecord{seq, next}
+		p.known = LogEnd{seq, next}
 	}
 	p.mu.Unlock()
 }
 
 // scheduleLogEndSave announces the log's end, and schedules a background write of it and a prefix's last key to the bucket. link is the
 // connection on which the append was acknowledged.
-func (p *partition) scheduleLogEndSave(link uint64, at logEndRecord, prefix string, k lastKeyedAppend) {
+func (p *partition) scheduleLogEndSave(link uint64, at LogEnd, prefix string, k lastKeyedAppend) {
 	p.announceLogEnd(link, at)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,11 +75,11 @@ func (p *partition) scheduleLogEndSave(link uint64, at logEndRecord, prefix stri
 func (p *partition) flushLogEndAndAppendKeys() {
 	s := p.t.s
 	defer s.writers.Done()
-	for written := (logEndRecord{}); ; {
+	for written := (LogEnd{}); ; {
 		p.mu.Lock()
 		link, at, keys := p.cacheLink, p.pending.end, p.pending.keys
 		p.pending.keys = nil
-		if at == written || at == (logEndRecord{}) {
+		if at == written || at == (LogEnd{}) {
 			p.pending.writing = false
 			p.mu.Unlock()
 			return
@@ -100,7 +100,7 @@ func (p *partition) flushLogEndAndAppendKeys() {
 	}
 }
 
-func (p *partition) storeLogEndAndAppendKeys(ctx context.Context, link uint64, at logEndRecord, keys map[string]lastKeyedAppend) error {
+func (p *partition) storeLogEndAndAppendKeys(ctx context.Context, link uint64, at LogEnd, keys map[string]lastKeyedAppend) error {
 	for prefix, k := range keys {
 		err := putInBucketIfNewer(ctx, p.t.s, link, lastAppendBucketKey(p.t.name, p.t.identity, p.p, subjectTokenForKeyPrefix(prefix)), purgedAppendKey{prefix, k.number, k.rows},
 			func(old purgedAppendKey) bool { return old.Number >= k.number })
@@ -108,7 +108,7 @@ func (p *partition) storeLogEndAndAppendKeys(ctx context.Context, link uint64, a
 			return err
 		}
 	}
-	return putInBucketIfNewer(ctx, p.t.s, link, logEndKey(p.t.name, p.t.identity, p.p), at, func(old logEndRecord) bool { return old.Seq >= at.Seq })
+	return putInBucketIfNewer(ctx, p.t.s, link, logEndKey(p.t.name, p.t.identity, p.p), at, func(old LogEnd) bool { return old.Seq >= at.Seq })
 }
 
 // putInBucketIfNewer writes v under key in the key-value bucket, unless the stored value is at least as new, which the callback
@@ -146,15 +146,15 @@ func putInBucketIfNewer[T any](ctx context.Context, s *Stream, link uint64, key 
 }
 
 // storedLogEnd returns the partition's end as stored in the bucket, or the zero end if there is none.
-func (p *partition) storedLogEnd(ctx context.Context) (e logEndRecord, err error) {
+func (p *partition) storedLogEnd(ctx context.Context) (e LogEnd, err error) {
 	data, _, err := p.t.s.bucketValue(ctx, logEndKey(p.t.name, p.t.identity, p.p))
 	switch {
 	case errors.Is(err, jetstream.ErrKeyNotFound):
-		return logEndRecord{}, nil
+		return LogEnd{}, nil
 	case err != nil:
-		return logEndRecord{}, wrapError(err, "read the end offset of %v", p)
+		return LogEnd{}, wrapError(err, "read the end offset of %v", p)
 	case json.Unmarshal(data, &e) != nil:
-		return logEndRecord{}, nil
+		return LogEnd{}, nil
 	}
 	return e, nil
 }
@@ -162,14 +162,14 @@ func (p *partition) storedLogEnd(ctx context.Context) (e logEndRecord, err error
 // newestKnownLogEnd returns the newest known end of the log, from the cache or the bucket, up to the given sequence.
 // It waits briefly for the end at exactly that sequence, which its producer may be about to store. If this process has appended a later
 // message meanwhile, it returns that end.
-func (p *partition) newestKnownLogEnd(ctx context.Context, last uint64) (logEndRecord, error) {
+func (p *partition) newestKnownLogEnd(ctx context.Context, last uint64) (LogEnd, error) {
 	p.mu.Lock()
 	best := p.known
 	p.mu.Unlock()
 	for until := time.Now().Add(noteWait); best.Seq < last; {
 		e, err := p.storedLogEnd(ctx)
 		if err != nil {
-			return logEndRecord{}, err
+			return LogEnd{}, err
 		}
 		if e.Seq > best.Seq && e.Seq <= last {
 			best = e
@@ -178,7 +178,7 @@ func (p *partition) newestKnownLogEnd(ctx context.Context, last uint64) (logEndR
 			break
 		}
 		if !retry.Sleep(ctx, noteEvery/10) {
-			return logEndRecord{}, wrapError(ctx.Err(), "read the end offset of %v", p)
+			return LogEnd{}, wrapError(ctx.Err(), "read the end offset of %v", p)
 		}
 	}
 	return best, nil

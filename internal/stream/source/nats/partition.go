@@ -42,7 +42,7 @@ type partition struct {
 	cacheLink uint64                     // guarded by mu; number of the connection on which the fields below were read
 	firstSeq  uint64                     // guarded by mu; first stored sequence when last read; 0 if never read
 	cached    cachedPartitionBounds      // guarded by mu; the partition's bounds when they were last read
-	known     logEndRecord               // guarded by mu; newest end of the log that this process has seen
+	known     LogEnd                     // guarded by mu; newest end of the log that this process has seen
 	pending   unsavedLogEndAndAppendKeys // guarded by mu; the end and the keys that have yet to be written to the bucket
 	requests  *requestKeyIndex           // guarded by mu; the keys of recent requests
 	queue     []queuedCall               // guarded by mu; the appends that wait for the append lock, oldest first
@@ -83,7 +83,7 @@ func (p *partition) dropStaleCache() (link uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if link = p.t.s.connectionGeneration(); link != p.cacheLink {
-		p.cacheLink, p.firstSeq, p.cached, p.known = link, 0, cachedPartitionBounds{}, logEndRecord{}
+		p.cacheLink, p.firstSeq, p.cached, p.known = link, 0, cachedPartitionBounds{}, LogEnd{}
 		p.pending = unsavedLogEndAndAppendKeys{writing: p.pending.writing}
 		p.requests = &requestKeyIndex{}
 		p.highestNext.Store(0)

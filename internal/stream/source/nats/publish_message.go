@@ -292,7 +292,7 @@ func (p *partition) recordAppended(link uint64, m storedMessage) {
 		last = lastKeyedAppend{number: key.Number, rows: tidemill.Range{First: m.First, Next: m.Next()}, seq: m.seq}
 		p.cacheLastAppendKey(key.Prefix, last)
 	}
-	p.scheduleLogEndSave(link, logEndRecord{m.seq, m.Next()}, key.Prefix, last)
+	p.scheduleLogEndSave(link, LogEnd{m.seq, m.Next()}, key.Prefix, last)
 }
 
 // findStoredAttempt checks whether an unacknowledged try was stored, and returns the offset of its first row. Its message can

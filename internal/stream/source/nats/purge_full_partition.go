@@ -72,7 +72,7 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 		if err != nil {
 			return err
 		}
-		p.scheduleLogEndSave(link, logEndRecord{b.lastSeq, b.next}, "", lastKeyedAppend{number: -1})
+		p.scheduleLogEndSave(link, LogEnd{b.lastSeq, b.next}, "", lastKeyedAppend{number: -1})
 	}
 	return nil
 }

@@ -108,7 +108,7 @@ func (s *Stream) fillRetentionClaims(ctx context.Context, name string, parts []*
 		if err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
 			return wrapError(err, "read where partition %d of topic %q ends", p.Partition, name)
 		}
-		var e logEndRecord
+		var e LogEnd
 		if err == nil && json.Unmarshal(data, &e) == nil {
 			p.Next = e.Next
 		}

@@ -84,3 +84,9 @@ func TopicsBucketConfig() jetstream.StreamConfig {
 		Discard: jetstream.DiscardNew, Duplicates: 2 * time.Minute, AllowRollup: true, DenyDelete: true, AllowDirect: true,
 	}
 }
+
+// IsKeyPageSubject reports whether a subject of the topics bucket is that of a page of purged requests' keys. Such pages are large, and no
+// row depends on them.
+func IsKeyPageSubject(subject string) bool {
+	return strings.HasPrefix(subject, "$KV."+TopicsBucket+"."+keyPagePrefix)
+}

@@ -1,6 +1,7 @@
 package nats
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -11,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/nats-io/nats.go"
@@ -175,25 +175,7 @@ func (s *Stream) createPartitionStream(ctx context.Context, name, identity strin
 	if err != nil {
 		return err
 	}
-	cfg := jetstream.StreamConfig{
-		Name:        streamName(name, p),
-		Description: fmt.Sprintf("Tidemill topic %s, partition %d", name, p),
-		Subjects:    []string{partitionSubject(name, identity, p, "*")},
-		Retention:   jetstream.LimitsPolicy,
-		Discard:     jetstream.DiscardNew,
-		Storage:     jetstream.FileStorage,
-		Replicas:    replicas,
-		MaxMsgs:     -1,
-		MaxBytes:    s.cfg.MaxPartitionBytes,
-		// Append keys already make appends idempotent, so the server's duplicate window would only cost memory.
-		Duplicates:  100 * time.Millisecond,
-		AllowDirect: replicas == 1,
-		Metadata:    map[string]string{metaTopic: name, metaIdentity: identity, metaPartition: strconv.Itoa(p)},
-	}
-	if cfg.MaxBytes == 0 {
-		cfg.MaxBytes = reserve
-	}
-	err = s.createStream(ctx, cfg)
+	err = s.createStream(ctx, partitionConfig(name, identity, p, replicas, cmp.Or(s.cfg.MaxPartitionBytes, reserve)))
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 		return s.adoptExistingPartition(ctx, name, identity, p)
 	}

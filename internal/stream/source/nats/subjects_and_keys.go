@@ -61,11 +61,13 @@ func subjectTokenForKeyPrefix(prefix string) string {
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// Prefixes of the bucket's keys for retention holders, for the progress of former holders, and for running backups.
+// Prefixes of the bucket's keys for retention holders, for the progress of former holders, for running backups, and for the keys of
+// purged requests.
 const (
-	holderPrefix = "h."
-	donePrefix   = "d."
-	backupPrefix = "b."
+	holderPrefix  = "h."
+	donePrefix    = "d."
+	backupPrefix  = "b."
+	keyPagePrefix = "r."
 )
 
 // topicRecordKey returns the bucket key of a topic's record.
@@ -107,13 +109,13 @@ func lastAppendBucketPattern(topic, identity string) string {
 
 // keyPageKey returns the bucket key for a page of the keys of requests whose messages were purged.
 func keyPageKey(topic, identity string, p, slot int) string {
-	return fmt.Sprintf("r.%s.%s.%d.%d", escapeDots(topic), identity, p, slot)
+	return fmt.Sprintf(keyPagePrefix+"%s.%s.%d.%d", escapeDots(topic), identity, p, slot)
 }
 
 func keyPagePattern(topic, identity string, p int) string {
-	return fmt.Sprintf("r.%s.%s.%d.*", escapeDots(topic), identity, p)
+	return fmt.Sprintf(keyPagePrefix+"%s.%s.%d.*", escapeDots(topic), identity, p)
 }
 
 func topicKeyPagesPattern(topic, identity string) string {
-	return "r." + escapeDots(topic) + "." + identity + ".>"
+	return keyPagePrefix + escapeDots(topic) + "." + identity + ".>"
 }

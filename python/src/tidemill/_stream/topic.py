@@ -519,6 +519,12 @@ class Topic:
     def subject(self, p: int, of: str) -> str:
         return f"tm.{escape(self.name)}.{self.record.identity}.{p}.{of}"
 
+    async def announce(self, link: int, p: int, end: End) -> None:
+        """Tells an embedded server's process the end of a partition, unless connection `link` was lost."""
+        if link == self.stream.link() and self.stream.nc.is_connected:
+            with contextlib.suppress(nats.errors.Error, OSError):  # the bucket still gets the end
+                await self.stream.nc.publish(self.subject(p, "end.known"), json.dumps({"seq": end.seq, "next": end.next}).encode())
+
     async def stored(self, p: int, request: dict[str, Any]) -> Stored | None:
         got = await self.stream.message(self.stream_name(p), request)
         if got is None:
@@ -627,7 +633,9 @@ class Topic:
             try:
                 ack = await self.stream.send(self.subject(p, token(prefix)), data, headers)
                 self.tails[p] = Tail(int(ack["seq"]), tail.next + rows)
-                self.stream.notes.record(link, self, p, End(int(ack["seq"]), tail.next + rows), prefix, number, rows)
+                end = End(int(ack["seq"]), tail.next + rows)
+                self.stream.notes.record(link, self, p, end, prefix, number, rows)
+                await self.announce(link, p, end)
                 return tail.next + rows
             except ApiError as e:
                 self.tails.pop(p, None)
