@@ -69,7 +69,8 @@ func (v *version) topicsShownByOutputs() map[string][]string {
 	return shown
 }
 
-// readCheck returns an error if an output of a version would show values of a topic that the caller may not read.
+// readCheck returns an error if an output of a version would show values of a topic that the caller may not read. It is not safe for
+// concurrent use.
 type readCheck func(output string) error
 
 // readCheckFor returns the readCheck for the caller in ctx.
@@ -77,9 +78,18 @@ func (s *Server) readCheckFor(ctx context.Context, v *version) readCheck {
 	if s.cfg.MayRead == nil {
 		return func(string) error { return nil }
 	}
+	var answers map[string]error // several outputs show the same topic, and an answer may take a system call
 	return func(output string) error {
 		for _, topic := range v.shownTopics[output] {
-			if err := s.cfg.MayRead(ctx, topic); err != nil {
+			err, asked := answers[topic]
+			if !asked {
+				if answers == nil {
+					answers = map[string]error{}
+				}
+				err = s.cfg.MayRead(ctx, topic)
+				answers[topic] = err
+			}
+			if err != nil {
 				return fmt.Errorf("output %s shows values of topic %s: %w", Quote(output), topic, err)
 			}
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/stream/integrity"
+	"github.com/tidemill/tidemill/internal/stream/source/nats/integrity"
 )
 
 func newRepairCommand(a *app) *cobra.Command {

@@ -58,7 +58,7 @@ func allEntrances() []entrance {
 // taskIndependentCommands lists the commands that do the same for every task.
 var taskIndependentCommands = []string{
 	"backups", "bench", "certs", "delete", "demo", "doctor", "events", "inspect", "jobs", "label", "nodes", "produce",
-	"recover", "start", "token", "topic", "topics", "version",
+	"recover", "repair", "start", "token", "topic", "topics", "version",
 }
 
 // Every task has a fixture, and every command is an entrance or does not depend on the task.

@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/internal/net/lease/natskv"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
-	"github.com/tidemill/tidemill/internal/stream/integrity"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
+	"github.com/tidemill/tidemill/internal/stream/source/nats/integrity"
 	"github.com/tidemill/tidemill/internal/system/atomicfile"
 )
 

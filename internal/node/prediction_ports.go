@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	"github.com/tidemill/tidemill/internal/net/httpbody"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/serving"
@@ -107,13 +108,7 @@ func (n *Node) listenHTTP(ctx context.Context, servers *errgroup.Group, routes f
 // after grace.
 func serveHTTP(ctx context.Context, hs *http.Server, lis net.Listener, grace time.Duration) error {
 	done := make(chan error, 1)
-	go func() {
-		if hs.TLSConfig != nil {
-			done <- hs.ServeTLS(lis, "", "")
-			return
-		}
-		done <- hs.Serve(lis)
-	}()
+	go func() { done <- httpbody.Serve(hs, lis) }()
 	select {
 	case err := <-done:
 		return err

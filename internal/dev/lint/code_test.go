@@ -24,7 +24,7 @@ var banned = []struct {
 	{"os", "Exit", []string{"cmd", "internal/dev/testreport", "internal/dev/fuzz", "internal/dev/gatebench/rules", "internal/dev/sim/mutants", "internal/dev/sim/schedules", "internal/model/engines/tensorflow/setup", "internal/store/snapshot/cloudblob/servers", "internal/model/engines/cuda/check", "examples"}, true, "return an error; main alone ends the process"},
 	// The object store has its own protocol of commits, the check for damage moves folders, and the other two move a directory or a compiler's
 	// output into a cache.
-	{"os", "Rename", []string{"internal/store/snapshot/fileblob", "internal/stream/integrity", "internal/model/engines/tensorflow/setup", "internal/model/engines/cuda/cudatest"}, true, "replace a file with internal/system/atomicfile, which syncs it"},
+	{"os", "Rename", []string{"internal/store/snapshot/fileblob", "internal/stream/source/nats/integrity", "internal/model/engines/tensorflow/setup", "internal/model/engines/cuda/cudatest"}, true, "replace a file with internal/system/atomicfile, which syncs it"},
 	{"slog", "Default", nil, false, "loggers come in by constructor"},
 	{"slog", "SetDefault", nil, false, "loggers come in by constructor"},
 	{"log", "Print", nil, false, "loggers come in by constructor"},

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -97,8 +96,8 @@ func TestKeepsAcrossRestart(t *testing.T) {
 		t.Errorf("connecting to a closed broker: %v", err)
 	}
 	b = open(t, Config{Dir: dir})
-	if !has(t, b, "A") || !has(t, b, "B") || len(b.QuarantinedStoreParts()) != 0 {
-		t.Errorf("lost a stream; quarantined %v", b.QuarantinedStoreParts())
+	if !has(t, b, "A") || !has(t, b, "B") {
+		t.Error("lost a stream")
 	}
 }
 

@@ -1,6 +1,7 @@
 package httpbody
 
 import (
+	"net"
 	"net/http"
 	"slices"
 	"time"
@@ -9,9 +10,11 @@ import (
 )
 
 const (
-	// idleTimeout limits the wait for a request and its headers. A client may open a spare connection and send its first request
-	// much later. A shorter limit for the headers would fail requests that are sent just as the connection is closed.
+	// idleTimeout limits the wait for a request. A client may open a spare connection and send its first request much later. A shorter
+	// limit would fail requests that are sent just as the connection is closed.
 	idleTimeout = rpc.IdleTimeout
+	// headerTimeout limits the wait for a request's headers, from their first byte.
+	headerTimeout = rpc.BodyGrace
 	// A client must take each writeBytes of a response within writeTimeout. The time allows for the kernel, which accepts more
 	// only after a third of a buffer of several megabytes has been sent.
 	writeBytes   = 64 << 10
@@ -29,6 +32,53 @@ func NewServer(h http.Handler) *http.Server {
 		// The server's handler of "OPTIONS *" would bypass withDeadlines.
 		DisableGeneralOptionsHandler: true,
 	}
+}
+
+// Serve runs a server from NewServer on lis, with TLS if it has a configuration for that.
+func Serve(hs *http.Server, lis net.Listener) error {
+	if hs.TLSConfig != nil { // a spare connection has sent its handshake, so its first byte says nothing about a request
+		return hs.ServeTLS(lis, "", "")
+	}
+	hs.ReadHeaderTimeout = headerTimeout
+	return hs.Serve(spareConnListener{lis})
+}
+
+// spareConnListener accepts connections whose time for the first headers starts with their first byte. The server would count it from
+// the connection's beginning.
+type spareConnListener struct{ net.Listener }
+
+func (l spareConnListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &spareConn{Conn: conn}, nil
+}
+
+type spareConn struct {
+	net.Conn
+	used bool // whether Read has been called
+}
+
+func (c *spareConn) Read(p []byte) (int, error) {
+	if c.used {
+		return c.Conn.Read(p)
+	}
+	c.used = true
+	_ = c.SetReadDeadline(time.Now().Add(idleTimeout)) // if the connection is closed, the read fails too
+	n, err := c.Conn.Read(p)
+	if err == nil {
+		err = c.SetReadDeadline(time.Now().Add(headerTimeout))
+	}
+	return n, err
+}
+
+// CloseWrite lets the server end a connection without a reset, which could destroy its response to an unread request.
+func (c *spareConn) CloseWrite() error {
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		return tcp.CloseWrite()
+	}
+	return nil
 }
 
 // withDeadlines limits the time for a body that h leaves unread, and for each part of the response. Errors of the deadlines are

@@ -59,7 +59,7 @@ func serveOne(t *testing.T) (net.Conn, chan struct{}) {
 	watched := &watchedConn{Conn: server, closed: make(chan struct{})}
 	lis := &pipeListener{conns: make(chan net.Conn, 1)}
 	lis.conns <- watched
-	go hs.Serve(lis)
+	go Serve(hs, lis)
 	t.Cleanup(func() {
 		client.Close()
 		hs.Close()
@@ -87,22 +87,23 @@ func TestStalledClientsAreDisconnected(t *testing.T) {
 		reads  bool
 		within time.Duration
 	}{
-		"small body":          {"POST /read" + head + part, true, body},
-		"chunked body":        {"POST /read" + head + chunk, true, body},
-		"refused encoding":    {"POST /read" + head + "Content-Encoding: br\r\n" + part, true, body},
-		"malformed gzip":      {"POST /read" + head + "Content-Encoding: gzip\r\n" + part + strings.Repeat(" ", 20), true, body},
-		"unread body":         {"POST /unknown" + head + part, true, body},
-		"unread chunks":       {"GET /unknown" + head + chunk, true, body},
-		"expected body":       {"POST /read" + head + "Expect: 100-continue\r\n" + part, true, body},
-		"OPTIONS *":           {"OPTIONS *" + head + part, true, body},
-		"unknown expectation": {"POST /read" + head + "Expect: more\r\n" + part, true, headers + body},
-		"nothing":             {"", true, headers},
-		"half of the headers": {"GET /" + head, true, headers},
-		"idle":                {"GET /" + head + "\r\n", true, headers},
-		"unread response":     {"GET /large" + head + "\r\n", false, writeTimeout},
-		"unread short answer": {"GET /" + head + "\r\n", false, writeTimeout},
-		"unread refusal":      {"this is no request\r\n\r\n", false, writeTimeout},
-		"unread HTTP/2":       {"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", false, writeTimeout},
+		"small body":            {"POST /read" + head + part, true, body},
+		"chunked body":          {"POST /read" + head + chunk, true, body},
+		"refused encoding":      {"POST /read" + head + "Content-Encoding: br\r\n" + part, true, body},
+		"malformed gzip":        {"POST /read" + head + "Content-Encoding: gzip\r\n" + part + strings.Repeat(" ", 20), true, body},
+		"unread body":           {"POST /unknown" + head + part, true, body},
+		"unread chunks":         {"GET /unknown" + head + chunk, true, body},
+		"expected body":         {"POST /read" + head + "Expect: 100-continue\r\n" + part, true, body},
+		"OPTIONS *":             {"OPTIONS *" + head + part, true, body},
+		"unknown expectation":   {"POST /read" + head + "Expect: more\r\n" + part, true, headers + body},
+		"nothing":               {"", true, headers},
+		"half of the headers":   {"GET /" + head, true, headerTimeout},
+		"half of the next ones": {"GET /" + head + "\r\nGET /" + head, true, headerTimeout},
+		"idle":                  {"GET /" + head + "\r\n", true, headers},
+		"unread response":       {"GET /large" + head + "\r\n", false, writeTimeout},
+		"unread short answer":   {"GET /" + head + "\r\n", false, writeTimeout},
+		"unread refusal":        {"this is no request\r\n\r\n", false, writeTimeout},
+		"unread HTTP/2":         {"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", false, writeTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -136,6 +137,7 @@ func forBothProtocols(t *testing.T, f func(t *testing.T, c *http.Client, closed 
 
 func TestSlowHandlersAndSteadyClientsAreServed(t *testing.T) {
 	forBothProtocols(t, func(t *testing.T, c *http.Client, _ chan struct{}) {
+		retry.Sleep(t.Context(), idleTimeout-time.Second) // the connection is a spare one
 		for _, body := range []string{"", "{}"} {
 			resp, err := c.Post("http://x/slow", "", strings.NewReader(body))
 			if err != nil {

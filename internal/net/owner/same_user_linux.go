@@ -3,6 +3,7 @@ package owner
 import (
 	"encoding/binary"
 	"net"
+	"net/netip"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -35,8 +36,7 @@ type socketAnswer struct {
 // IsSameUser reports whether a process of this user has the other end of an accepted TCP connection. It serves browsers and curl, which
 // cannot read a token by themselves.
 func IsSameUser(local, remote net.Addr) bool {
-	here, _ := local.(*net.TCPAddr)
-	there, _ := remote.(*net.TCPAddr)
+	here, there := tcpAddr(local), tcpAddr(remote)
 	if here == nil || there == nil {
 		return false
 	}
@@ -53,6 +53,18 @@ func IsSameUser(local, remote net.Addr) bool {
 	a, err := q.ask()
 	// The kernel may answer with a listener on the same port, or with a closed socket, whose user reads as root.
 	return err == nil && a.Header.Type == unix.SOCK_DIAG_BY_FAMILY && a.State == unix.BPF_TCP_ESTABLISHED && a.Inode != 0 && int(a.UID) == os.Geteuid()
+}
+
+// tcpAddr returns the TCP address that a stands for, or nil. A listener may have wrapped it in another type.
+func tcpAddr(a net.Addr) *net.TCPAddr {
+	if a == nil {
+		return nil
+	}
+	parsed, err := netip.ParseAddrPort(a.String())
+	if err != nil {
+		return nil
+	}
+	return net.TCPAddrFromAddrPort(parsed)
 }
 
 func (q socketQuery) ask() (a socketAnswer, err error) {

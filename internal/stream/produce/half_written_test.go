@@ -105,6 +105,24 @@ func TestFinishedFileWithoutLineEnding(t *testing.T) {
 	}
 }
 
+// A writer that has closed the file for the moment leaves only the text as evidence.
+func TestLastValueThatIsCutShort(t *testing.T) {
+	lines := "id,amount\n" + strings.Repeat("1,1000\n", 1000)
+	for _, c := range []struct {
+		last string
+		age  time.Duration
+		want int64
+	}{{"2,10", 5 * time.Second, 1000}, {"2,1000", 5 * time.Second, 1001}, {`2,"1"`, 5 * time.Second, 1001}, {"2,10", time.Hour, 1001}} {
+		path, changed := write(t, "a.csv", lines+c.last), time.Now().Add(-c.age)
+		if err := os.Chtimes(path, changed, changed); err != nil {
+			t.Fatal(err)
+		}
+		if res, err := Run(t.Context(), mem.New(mem.Config{}), Config{Topic: "t", Files: []string{path}, Read: file.Options{Growing: true}}); err != nil || res.Rows != c.want {
+			t.Errorf("%+v: %+v, %v", c, res, err)
+		}
+	}
+}
+
 // After a half-written line was stored, one run with dead letters gets past it for good.
 func TestGoesOnAfterAStoredHalfLine(t *testing.T) {
 	for _, cfg := range []Config{{}, {ID: "sales"}, {Partitions: 3}} {

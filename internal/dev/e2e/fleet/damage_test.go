@@ -66,7 +66,8 @@ func (d *damagedNode) send(r *rand.Rand, requests int) {
 		}
 		answer, err := http.Post("http://"+d.node.Info().HTTP+"/v1/topics/ev/rows?partitions=3", "application/x-ndjson", &lines)
 		d.must(err)
-		if answer.Body.Close(); answer.StatusCode != http.StatusOK {
+		answer.Body.Close()
+		if answer.StatusCode != http.StatusOK {
 			d.t.Fatalf("an append got the status %s", answer.Status)
 		}
 	}
@@ -130,7 +131,8 @@ func (d *damagedNode) missingIDs(topic string) int64 {
 	seen := map[int]bool{}
 	for line := range bytes.Lines(out) {
 		var row struct{ ID int }
-		if d.must(json.Unmarshal(line, &row)); seen[row.ID] {
+		d.must(json.Unmarshal(line, &row))
+		if seen[row.ID] {
 			d.t.Fatalf("topic %s has event %d twice", topic, row.ID)
 		}
 		seen[row.ID] = true

@@ -7,14 +7,15 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/zeebo/xxh3"
 )
 
-// This file handles the last line of a file that a program is still writing. The text alone cannot tell such a line from the last
-// line of a finished file without a final line ending, so the evidence is the writer.
+// This file handles the last line of a file that a program is still writing. The text alone seldom tells such a line from the last
+// line of a finished file without a final line ending, so the main evidence is the writer.
 
 // settleTime is how long a file without a final line ending must be unchanged before it counts as finished.
 const settleTime = time.Second
@@ -36,10 +37,24 @@ func finishedSize(name string, info fs.FileInfo, maxLine int) (int64, error) {
 	if end > 0 && end < len(tail) && tail[end] == 0 && (from+int64(end))%2 == 1 { // the second byte of a line ending in UTF-16
 		end++
 	}
-	if end == len(tail) || end == 0 || (!isOpenForWriting(name) && staysUnchanged(f, info)) {
+	if end == len(tail) || end == 0 || (!isOpenForWriting(name) && !isFreshAndCutShort(tail, info) && staysUnchanged(f, info)) {
 		return info.Size(), nil
 	}
 	return from + int64(end), nil
+}
+
+// isFreshAndCutShort reports whether a file has changed within a minute, and its last value is shorter than that of each of the 1,000
+// lines before. In a finished file with lines in any order, the chance of that is below 0.1 %. tail is the end of the file.
+func isFreshAndCutShort(tail []byte, info fs.FileInfo) bool {
+	const compared = 1000
+	lastValue := func(line []byte) []byte { return line[bytes.LastIndexAny(line, ",;|\t ")+1:] }
+	lines := bytes.FieldsFunc(tail, func(r rune) bool { return r == '\r' || r == '\n' })
+	if time.Since(info.ModTime()) > time.Minute || len(lines) <= compared {
+		return false
+	}
+	value := lastValue(lines[len(lines)-1])
+	isClosed := len(value) > 0 && bytes.ContainsAny(value[len(value)-1:], `"]}`)
+	return !isClosed && !slices.ContainsFunc(lines[len(lines)-1-compared:len(lines)-1], func(line []byte) bool { return len(lastValue(line)) <= len(value) })
 }
 
 // staysUnchanged reports whether f is still as info describes it, settleTime after its last change.

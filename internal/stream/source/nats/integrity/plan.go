@@ -70,7 +70,8 @@ func planPartition(s *survey, e partitionEvidence, now int64) plan {
 		if !r.rows.Empty() && (begun || e.witnessed || s.isDamaged()) {
 			lose(r.block, r.first-1, r.rows.First)
 		}
-		if expected = r.last + 1; !r.rows.Empty() {
+		expected = r.last + 1
+		if !r.rows.Empty() {
 			offset, begun = r.rows.Next, true
 		}
 		if r.last < purged {

@@ -45,9 +45,10 @@ func (s *store) fill(large bool) {
 	_, updateErr := s.records.Update(ctx, "changed", []byte("new value"), changed)
 	must(s.t, errors.Join(keptErr, changedErr, goneErr, updateErr, s.records.Delete(ctx, "gone", gone)))
 	if large {
-		must(s.t, s.topic.Retain(ctx, "job", tidemill.Cut{9, 0}))
+		must(s.t, errors.Join(s.topic.Retain(ctx, "job", tidemill.Cut{0, 0}), s.topic.Retain(ctx, "job", tidemill.Cut{9, 0})))
 		_, err := s.stream.DropRowsToFreeSpace(ctx, 1<<30, false)
-		if must(s.t, err); s.info().First[0] != 9 {
+		must(s.t, err)
+		if s.info().First[0] != 9 {
 			s.t.Fatalf("after the purge the topic begins at %v", s.info().First)
 		}
 	}
@@ -180,7 +181,8 @@ func TestFormatsMatchTheServer(t *testing.T) {
 		if len(want.Metadata) == 0 {
 			want.Metadata = nil
 		}
-		if want.FirstSeq = 0; !p.isBucket() {
+		want.FirstSeq = 0
+		if !p.isBucket() {
 			got.MaxBytes, got.MaxConsumers, got.MaxMsgsPerSubject, got.MaxMsgSize = want.MaxBytes, -1, -1, -1
 		}
 		if !reflect.DeepEqual(got, want) {
@@ -396,7 +398,8 @@ func TestWitnessFile(t *testing.T) {
 		t.Fatalf("the file is %+v: %v", info, err)
 	}
 	must(t, w.file.Close())
-	if w.raiseEnd("p", natsource.LogEnd{Seq: 60_000, Next: 7}); readWitness(dir).intact {
+	w.raiseEnd("p", natsource.LogEnd{Seq: 60_000, Next: 7})
+	if readWitness(dir).intact {
 		t.Fatal("the witness lacks an entry, and counts as intact")
 	}
 	w.failedAt = time.Time{}
@@ -419,7 +422,8 @@ func (r badSector) ReadAt(b []byte, at int64) (int, error) {
 func TestReadAroundErrors(t *testing.T) {
 	want := bytes.Repeat([]byte{1}, 10_000)
 	got, whole := readAroundErrors(badSector{bytes.NewReader(want)}, 10_000)
-	if clear(want[4096:8192]); whole || !bytes.Equal(got, want) {
+	clear(want[4096:8192])
+	if whole || !bytes.Equal(got, want) {
 		t.Errorf("whole is %t, and %d bytes were read", whole, bytes.Count(got, []byte{1}))
 	}
 }
