@@ -113,11 +113,11 @@ func TestProcessesTakeTurns(t *testing.T) {
 	}
 }
 
-// A process that appends alone sends one message to the server for each append.
+// A process that appends alone sends one message to the partition for each append.
 func TestLoneProcessSendsNoSignals(t *testing.T) {
 	b := start(t, broker.Config{Unsynced: true})
 	top, watcher := make1(t, stream(t, connect(t, b), compact)), connect(t, b)
-	published, err := watcher.SubscribeSync(nats.Subjects)
+	published, err := watcher.SubscribeSync("tm.*.*.*.*")
 	if err != nil || watcher.Flush() != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"syscall"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/tidemill/tidemill/internal/net/broker/storefile"
 )
 
@@ -20,18 +22,20 @@ const linksDir = "starting"
 // linkStreams links the files of all streams. It does nothing on a file system without hard links, and nothing on Windows, which cannot
 // remove a link to an open file.
 func linkStreams(dir string) error {
-	from, to := storefile.StreamsDir(dir), storefile.StreamsDir(filepath.Join(dir, linksDir))
-	if runtime.GOOS == "windows" || !exists(from) {
+	if runtime.GOOS == "windows" {
 		return nil
 	}
-	err := fs.WalkDir(os.DirFS(from), ".", func(name string, entry fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case entry.IsDir():
-			return os.MkdirAll(filepath.Join(to, name), 0o700)
-		}
-		return os.Link(filepath.Join(from, name), filepath.Join(to, name))
+	err := forEachStream(dir, func(s storefile.Stream) error {
+		to := filepath.Join(storefile.StreamsDir(filepath.Join(dir, linksDir)), s.Name())
+		return fs.WalkDir(os.DirFS(string(s)), ".", func(name string, entry fs.DirEntry, err error) error {
+			switch {
+			case err != nil:
+				return err
+			case entry.IsDir():
+				return os.MkdirAll(filepath.Join(to, name), 0o700)
+			}
+			return os.Link(s.Path(name), filepath.Join(to, name))
+		})
 	})
 	switch {
 	case err == nil:
@@ -60,4 +64,18 @@ func restoreDeletedStreams(dir string) error {
 	return removeLinks(dir)
 }
 
-func removeLinks(dir string) error { return os.RemoveAll(filepath.Join(dir, linksDir)) }
+func removeLinks(dir string) error {
+	links := filepath.Join(dir, linksDir)
+	return errors.Join(forEachStream(links, func(s storefile.Stream) error { return os.RemoveAll(string(s)) }), os.RemoveAll(links))
+}
+
+// forEachStream calls f concurrently for the streams of a broker's directory. Their links take half of a large store's start.
+func forEachStream(dir string, f func(storefile.Stream) error) error {
+	streams, err := storefile.List(storefile.StreamsDir(dir))
+	var g errgroup.Group
+	g.SetLimit(maxConcurrentFiles)
+	for _, s := range streams {
+		g.Go(func() error { return f(s) })
+	}
+	return errors.Join(err, g.Wait())
+}

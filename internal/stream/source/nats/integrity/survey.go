@@ -23,8 +23,8 @@ import (
 const (
 	bucketPrefix = "KV_" // begins the name of a bucket's stream
 	// maxBlockBytes bounds the memory for one block. The server writes at most 8 MiB and one message to a file.
-	maxBlockBytes = 32 << 20
-	maxReaders    = 4
+	maxBlockBytes      = 32 << 20
+	maxConcurrentFiles = 4
 )
 
 // span is the sequences from first to last, both included.
@@ -97,7 +97,7 @@ func (s *survey) bytes() (n int64) {
 func readBlocks(streams []*survey) error {
 	buffers := sync.Pool{New: func() any { return new(bytes.Buffer) }}
 	var g errgroup.Group
-	g.SetLimit(min(maxReaders, runtime.GOMAXPROCS(0)))
+	g.SetLimit(min(maxConcurrentFiles, runtime.GOMAXPROCS(0)))
 	for _, s := range streams {
 		for i := range s.blocks {
 			g.Go(func() error {
