@@ -66,7 +66,6 @@ func (m *pendingMessage) publishWithRetry(ctx context.Context) (first int64, err
 			if err := p.awaitTurn(ctx, lost); err != nil {
 				return 0, m.waitError(err)
 			}
-			lost = false
 		}
 		link := p.dropStaleCache()
 		if p.tail == nil || p.link != link {

@@ -9,7 +9,7 @@ import (
 func TestWriterQueue(t *testing.T) {
 	var q writerQueue
 	for _, c := range []struct {
-		tenths               time.Duration // time in tenths of longestTurn
+		tenths               int // time in tenths of longestTurn
 		writer, signal, want string
 	}{
 		{0, "a", signalJoin, "a"},
@@ -23,7 +23,7 @@ func TestWriterQueue(t *testing.T) {
 		{31, "a", signalJoin, "da"},
 		{99, "b", signalJoin, "b"},
 	} {
-		q = q.step(c.writer, c.signal, time.Unix(0, 0).Add(c.tenths*longestTurn/10))
+		q = q.step(c.writer, c.signal, time.Unix(0, 0).Add(time.Duration(c.tenths)*longestTurn/10))
 		if got := strings.Join(q.writers, ""); got != c.want {
 			t.Fatalf("%+v: the queue is %q", c, got)
 		}

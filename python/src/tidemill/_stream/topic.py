@@ -522,8 +522,9 @@ class Topic:
     async def announce(self, link: int, p: int, end: End) -> None:
         """Tells an embedded server's process the end of a partition, unless connection `link` was lost."""
         if link == self.stream.link() and self.stream.nc.is_connected:
+            data = json.dumps({"seq": end.seq, "next": end.next}).encode()
             with contextlib.suppress(nats.errors.Error, OSError):  # the bucket still gets the end
-                await self.stream.nc.publish(self.subject(p, "end.known"), json.dumps({"seq": end.seq, "next": end.next}).encode())
+                await self.stream.nc.publish(self.subject(p, "end.known"), data)
 
     async def stored(self, p: int, request: dict[str, Any]) -> Stored | None:
         got = await self.stream.message(self.stream_name(p), request)

@@ -44,11 +44,11 @@ func (w *witness) follow(nc *nats.Conn, buckets []jetstream.StreamConfig, served
 	})
 	_, createdErr := nc.Subscribe(createdStreams+"*", func(m *nats.Msg) {
 		stream := strings.TrimPrefix(m.Subject, createdStreams)
-		if _, known := served[stream]; known && strings.HasPrefix(stream, bucketPrefix) {
-			return // the server also announces the streams that it has opened
+		if _, isFollowed := served[stream]; !strings.HasPrefix(stream, bucketPrefix) {
+			w.setPurgedBelow(stream, 1)
+		} else if !isFollowed {
+			followBucket(stream)
 		}
-		w.setPurgedBelow(stream, 0)
-		followBucket(stream)
 	})
 	for stream := range served {
 		followBucket(stream)

@@ -102,9 +102,7 @@ func (g *Guard) Opened(nc *nats.Conn, firstSeqs map[string]uint64, fail func(err
 	}
 	w := g.witness.Load()
 	for _, part := range g.found.partitions {
-		if first := firstSeqs[part.Config.Name]; first > 1 || w.purgedBelow(part.Config.Name) > 1 {
-			w.setPurgedBelow(part.Config.Name, first)
-		}
+		w.setPurgedBelow(part.Config.Name, max(1, firstSeqs[part.Config.Name]))
 	}
 	if err := w.follow(nc, g.buckets, firstSeqs, g.log); err != nil {
 		return err

@@ -322,6 +322,37 @@ func TestRefusalAndRepair(t *testing.T) {
 	}
 }
 
+// A missing first block is a loss, unless a purge has removed it. A purge on a full disk may not get to store the topic's floor.
+func TestMissingFirstBlock(t *testing.T) {
+	for _, purged := range []bool{false, true} {
+		s := open(t, newDir(t))
+		for i := range int64(12) {
+			s.append(0, i, 1, 800_000)
+		}
+		w, files := s.guard.witness.Load(), streamIn(s.dir, partition0)
+		want := uint64(1)
+		if purged {
+			js, err := jetstream.New(s.nc)
+			must(t, err)
+			stream, err := js.Stream(t.Context(), partition0)
+			must(t, err)
+			want = 12
+			must(t, stream.Purge(t.Context(), jetstream.WithPurgeSequence(want)))
+		}
+		proctest.Until(t, time.Minute, "the witness", func() bool { return w.purgedBelow(partition0) == want })
+		s.awaitWitness()
+		dir := copyDir(t, s.dir)
+		if exists(files.BlockPath(1)) == purged {
+			t.Fatalf("with purged %t, the first block exists: %t", purged, !purged)
+		}
+		must(t, removeIfExists(streamIn(dir, partition0).BlockPath(1)))
+		s = open(t, dir)
+		if lost := s.reportedOffsets(0); (len(lost) == 0) != purged || !slices.Equal(lost, s.lostOffsets(0)) {
+			t.Errorf("with purged %t, the partition has lost %v and reports %v", purged, s.lostOffsets(0), lost)
+		}
+	}
+}
+
 // If the process ends after the server has deleted a stream, the next start puts it back.
 func TestInterruptedStartLosesNoStream(t *testing.T) {
 	if runtime.GOOS == "windows" {

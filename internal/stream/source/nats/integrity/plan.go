@@ -45,7 +45,7 @@ type partitionEvidence struct {
 	natsource.StoredPartition // its End is the later of the bucket's and the witness's
 	// witnessed is true if the witness is intact. End then covers every acknowledged append.
 	witnessed bool
-	// purgedBelow is the sequence below which a purge may have removed messages.
+	// purgedBelow is the sequence below which a purge may have removed messages. It is 0 if that is not known.
 	purgedBelow uint64
 }
 
@@ -66,8 +66,8 @@ func planPartition(s *survey, e partitionEvidence, now int64) plan {
 		}
 	}
 	for _, r := range s.runs() {
-		// Without the witness, a purge whose floor was not stored looks like a missing first block.
-		if !r.rows.Empty() && (begun || e.witnessed || s.isDamaged()) {
+		// If purges are not known, one whose floor was not stored looks like a missing first block.
+		if !r.rows.Empty() && (begun || e.purgedBelow > 0 || s.isDamaged()) {
 			lose(r.block, r.first-1, r.rows.First)
 		}
 		expected = r.last + 1

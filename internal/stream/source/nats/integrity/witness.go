@@ -99,7 +99,7 @@ func (w *witness) raiseEnd(partition string, end natsource.LogEnd) {
 	}
 }
 
-// purgedBelow returns the sequence below which a purge may have removed the messages of a stream.
+// purgedBelow returns the sequence below which a purge may have removed the messages of a stream, or 0 if that is not known.
 func (w *witness) purgedBelow(stream string) uint64 { return w.get(purgePrefix + stream).Seq }
 
 func (w *witness) setPurgedBelow(stream string, seq uint64) {
