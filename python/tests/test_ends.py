@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from pathlib import Path
 
 import pytest
@@ -28,6 +29,15 @@ def test_a_purged_partition_goes_on(node: tidemill.LocalNode, topic: str) -> Non
         with pytest.warns(UserWarning, match="700 of 800 rows were in topic"):
             again = c.produce(topic, {"i": range(800)}, id="a")
         assert (again.rows, again.skipped, again.next) == (100, 700, [802])
+
+
+def test_the_node_learns_the_end_at_once(node: tidemill.LocalNode, topic: str) -> None:
+    with direct(node) as c:
+        c.append(topic, {"i": range(5)})
+        deadline = time.monotonic() + 30
+        while f"end.tm.{topic}.".encode() not in (node.data_dir / "stream" / "witness.1").read_bytes():
+            assert time.monotonic() < deadline
+            c.topics()  # a round trip, instead of a pause
 
 
 def test_offsets_of_unrecorded_rows_are_skipped(node: tidemill.LocalNode, topic: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -204,15 +204,24 @@ func TestDamagedBytesAreKept(t *testing.T) {
 	edit(t, block, flipIn("row-31;"))
 	damaged, err := os.ReadFile(block)
 	must(t, err)
-	open(t, dir)
+	s := open(t, dir)
 	if !slices.ContainsFunc(filesIn(t, QuarantineDir(dir)), func(f string) bool { kept, _ := os.ReadFile(f); return bytes.Equal(kept, damaged) }) {
 		t.Error("the damaged block is not in the quarantine")
 	}
-	incidents, err := ReadIncidents(dir)
-	want := map[string]string{"ev": "topic ev has lost 3 of its rows to damage on the stream's disk: offsets [30,33) of partition 1"}
-	if got := incidents.Describe(); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("the losses are %v, want %v: %v", got, want, err)
+	checkLosses := func(want string) {
+		t.Helper()
+		incidents, err := ReadIncidents(dir)
+		if got := incidents.Describe(); err != nil || !reflect.DeepEqual(got, map[string]string{"ev": want}) {
+			t.Errorf("the losses are %v, want %q: %v", got, want, err)
+		}
 	}
+	checkLosses("topic ev has lost 3 of its rows to damage on the stream's disk: offsets [30,33) of partition 1")
+
+	// A second incident covers the same offsets, which count once.
+	s.close()
+	must(t, os.Remove(block))
+	open(t, dir)
+	checkLosses("topic ev has lost 120 of its rows to damage on the stream's disk: offsets [0,120) of partition 1")
 }
 
 // A write that a kill or a full disk has interrupted is no damage, with or without the witness.

@@ -1,6 +1,7 @@
 package integrity
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -49,13 +50,28 @@ func ReadIncidents(dir string) (all Incidents, err error) {
 		if err == nil && json.Unmarshal(data, &losses) != nil {
 			losses = []Loss{{AtLeast: true}}
 		}
-		for _, l := range losses {
-			if !slices.Contains(all.Losses, l) { // an interrupted repair lists its losses again
-				all.Losses = append(all.Losses, l)
-			}
-		}
+		all.Losses = append(all.Losses, losses...)
 	}
+	all.Losses = mergeLosses(all.Losses)
 	return all, err
+}
+
+// mergeLosses sorts losses, and joins those that overlap. A later incident may cover the offsets of an earlier one, and an interrupted
+// repair lists its losses again.
+func mergeLosses(losses []Loss) (merged []Loss) {
+	slices.SortFunc(losses, func(a, b Loss) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offsets.First, b.Offsets.First))
+	})
+	for _, l := range losses {
+		n := len(merged)
+		if n == 0 || merged[n-1].Topic != l.Topic || merged[n-1].Partition != l.Partition || merged[n-1].Offsets.Next < l.Offsets.First {
+			merged = append(merged, l)
+			continue
+		}
+		last := &merged[n-1]
+		last.Offsets.Next, last.AtLeast = max(last.Offsets.Next, l.Offsets.Next), last.AtLeast || l.AtLeast
+	}
+	return merged
 }
 
 // LostRows returns the number of lost rows by topic. The topic "" is present if records were lost.
