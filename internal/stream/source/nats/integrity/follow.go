@@ -44,7 +44,8 @@ func (w *witness) follow(nc *nats.Conn, buckets []jetstream.StreamConfig, served
 	})
 	_, createdErr := nc.Subscribe(createdStreams+"*", func(m *nats.Msg) {
 		stream := strings.TrimPrefix(m.Subject, createdStreams)
-		if _, isFollowed := served[stream]; !strings.HasPrefix(stream, bucketPrefix) {
+		_, isFollowed := served[stream]
+		if !strings.HasPrefix(stream, bucketPrefix) {
 			w.setPurgedBelow(stream, 1)
 		} else if !isFollowed {
 			followBucket(stream)
