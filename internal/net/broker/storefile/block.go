@@ -169,7 +169,9 @@ func (c *Codec) decodeRecord(b []byte, withHeader bool) (m Message, ok bool) {
 		return m, false
 	}
 	m.Subject, m.Data = body[:subject], body[subject:]
-	if _, deletes := m.Deletes(); !isSubject(m.Subject) && !(deletes && len(body) == 0) {
+	_, deletes := m.Deletes()
+	isErased := m.Seq>>56 == erasedBit>>56 && m.Time == 0 && subject == 0 // its data is random
+	if !isSubject(m.Subject) && !isErased && !(deletes && len(body) == 0) {
 		return m, false
 	}
 	if withHeader {

@@ -163,6 +163,11 @@ func TestDamageCostsOnlyTheDamagedMessages(t *testing.T) {
 func TestFormatsMatchTheServer(t *testing.T) {
 	s := open(t, newDir(t))
 	s.fill(true)
+	js, err := jetstream.New(s.nc)
+	must(t, err)
+	stream, err := js.Stream(t.Context(), partition1)
+	must(t, err)
+	must(t, errors.Join(stream.DeleteMsg(t.Context(), 5), stream.SecureDeleteMsg(t.Context(), 9))) // an operator's deletion is no damage
 	s.close()
 	f, err := check(s.dir, buckets, readWitness(s.dir), true)
 	must(t, err)
