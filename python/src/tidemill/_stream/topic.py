@@ -634,9 +634,9 @@ class Topic:
             try:
                 ack = await self.stream.send(self.subject(p, token(prefix)), data, headers)
                 self.tails[p] = Tail(int(ack["seq"]), tail.next + rows)
-                end = End(int(ack["seq"]), tail.next + rows)
-                self.stream.notes.record(link, self, p, end, prefix, number, rows)
-                await self.announce(link, p, end)
+                reached = End(int(ack["seq"]), tail.next + rows)
+                self.stream.notes.record(link, self, p, reached, prefix, number, rows)
+                await self.announce(link, p, reached)
                 return tail.next + rows
             except ApiError as e:
                 self.tails.pop(p, None)

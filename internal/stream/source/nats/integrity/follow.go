@@ -1,18 +1,21 @@
 package integrity
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidemill/tidemill/internal/net/broker/storefile"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // Subjects on which the server gets requests to purge a stream, and announces a new one. Each ends with the stream's name.
@@ -24,9 +27,19 @@ const (
 // follow keeps the witness up to date until nc is closed.
 func (w *witness) follow(nc *nats.Conn, buckets []jetstream.StreamConfig, served map[string]uint64, log *slog.Logger) error {
 	followBucket := func(name string) {
-		if i := slices.IndexFunc(buckets, func(b jetstream.StreamConfig) bool { return b.Name == name }); i >= 0 {
-			if err := w.followBucket(nc, buckets[i]); err != nil && !nc.IsDraining() && !nc.IsClosed() {
+		i := slices.IndexFunc(buckets, func(b jetstream.StreamConfig) bool { return b.Name == name })
+		if i < 0 {
+			return
+		}
+		// The server announces a new stream a moment before it can be found.
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		for wait := (retry.Backoff{First: time.Millisecond, Most: 100 * time.Millisecond}); nc.IsConnected() && !nc.IsDraining(); {
+			if err := w.followBucket(nc, buckets[i]); err == nil {
+				return
+			} else if !wait.Wait(ctx) {
 				log.Warn("no copy of a bucket's records can be kept", "bucket", name, "err", err)
+				return
 			}
 		}
 	}
