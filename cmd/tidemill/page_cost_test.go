@@ -40,6 +40,7 @@ func newRequestMeter(t *testing.T, addr string) *requestMeter {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
+		r.Header["X-Forwarded-For"] = nil // the proxy then omits that header, and the node takes the browser for its owner's
 		before := processorTime(t)
 		proxy.ServeHTTP(w, r)
 		m.spent += processorTime(t) - before

@@ -206,14 +206,22 @@ func keyFilter(prefix string) string {
 }
 
 // close ends the subscription without waiting, because the server may be unreachable. The library's callback may be
-// blocked on delivering an entry, so close drains the channel until the library closes it.
+// blocked on delivering an entry, so close drains the channel. It cannot wait for the library to close the channel, which never
+// happens if the context ended during the subscription's setup.
 func (r *subscription) close() {
 	r.cancel()
+	stopped := make(chan struct{})
 	go func() {
-		_ = r.watcher.Stop() // fails only if the connection is gone, which has already stopped the watcher
+		defer close(stopped)
+		_ = r.watcher.Stop() // fails only if the watcher has already stopped
 	}()
 	go func() {
-		for range r.updates {
+		for open := true; open; {
+			select {
+			case _, open = <-r.updates:
+			case <-stopped:
+				open = len(r.updates) > 0 // a last callback then finds room
+			}
 		}
 	}()
 }
