@@ -17,20 +17,22 @@ async def connect_to(*versions: str) -> None:
     remaining = list(versions)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(b"INFO %s\r\n" % json.dumps({"version": remaining.pop(0), "max_payload": 1 << 20}).encode())
+        writer.write(b"INFO %s\r\n" % json.dumps({"version": remaining[0], "max_payload": 1 << 20}).encode())
         while (line := await reader.readline()) and not line.startswith(b"PUB"):
             if line.startswith(b"PING"):
                 writer.write(b"PONG\r\n")
+        if line:
+            del remaining[0]
         writer.close()
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         nc = await dial(f"nats://127.0.0.1:{server.sockets[0].getsockname()[1]}", TLS(), {})
-        if remaining:
+        if len(versions) > 1:
             await nc.publish("end")
             while not nc.is_closed:
                 await asyncio.sleep(0.01)
         await nc.close()
-    assert not remaining
+    assert remaining == [versions[-1]]
 
 
 @pytest.mark.parametrize("version", ["2.10.29", "2.11.0", "2.11.1-binary", "2.11.2-RC.1"])
