@@ -870,6 +870,8 @@ async def dial(url: str, tls: TLS, access: dict[str, str]) -> Any:
             ),
             DIAL_TIMEOUT,
         )
+    except DeniedError:  # it is an OSError, and already says what to do
+        raise
     except (OSError, nats.errors.Error, asyncio.TimeoutError) as e:
         with contextlib.suppress(Exception):  # versions of nats-py raise different errors for a half-open connection
             await asyncio.wait_for(nc.close(), 1.0)
