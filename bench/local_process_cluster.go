@@ -196,7 +196,8 @@ func (f *fleet) launch(s *fleetNode, flags ...string) error {
 		c.Wrapper = append(c.Wrapper, "nice", "-n", "15")
 	}
 	if s == f.nodes[0] && f.disk != nil {
-		c.Wrapper = append(c.Wrapper, f.disk.enter()...)
+		// The other nodes read this node's tokens, so its data directory needs a path that they can open too.
+		c.DataDir, c.Wrapper = f.disk.outside(), append(c.Wrapper, f.disk.enter()...)
 	}
 	p, err := launch.StartChild(c)
 	if err != nil {
