@@ -69,9 +69,6 @@ linters:
         linters: [errcheck] # h is a hash, whose writes never fail
       - source: '\b(Stop|Shutdown|unlockDir|in\.close)\('
         linters: [errcheck] # releasing a resource during shutdown or cleanup
-      - path: deprecated\.go
-        text: SA1019 # released names refer to each other
-        linters: [staticcheck]
       - path: _unix\.go
         linters: [unconvert] # the field types of system calls differ between operating systems
 

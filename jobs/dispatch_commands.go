@@ -39,17 +39,6 @@ const (
 	VerbDeleteSavepoint = "delete-savepoint" // deletes a savepoint; argument: label
 )
 
-// Reads reports whether a verb is read-only.
-//
-// Deprecated: Nodes no longer use it, and it returns false for verbs that are added later.
-func Reads(verb string) bool {
-	switch verb {
-	case VerbJobs, VerbJob, VerbSpec, VerbMembers, VerbVersions, VerbExplain, VerbRivals, VerbEvents, VerbSavepoints, history.VerbJudged, history.VerbMatters, history.VerbLearned:
-		return true
-	}
-	return false
-}
-
 // Command executes a verb on a job (or on args["model"]) on behalf of the user args["by"], and returns the result as
 // JSON.
 func (svc *Service) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {

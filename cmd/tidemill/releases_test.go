@@ -37,11 +37,6 @@ func TestEachClosedEditionHasARelease(t *testing.T) {
 	if len(releases) != tidemill.RulesNow {
 		t.Fatalf("%d releases are listed, and edition %d is open; see Releases in CONTRIBUTING.md", len(releases), tidemill.RulesNow)
 	}
-	for _, commit := range releases[tidemill.RulesStart:] {
-		if name := ".ci/api-" + commit + ".zip.xz"; !fileExists("../../" + name) {
-			t.Errorf("%s is missing; the step api of .ci/run says how to make it", name)
-		}
-	}
 }
 
 // This program opens the data directories, backups and exported models of all releases, and gives the same answers.

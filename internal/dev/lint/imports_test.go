@@ -48,8 +48,6 @@ func TestRolesDoNotKnowEachOther(t *testing.T) {
 			to := roleOf(dir)
 			switch from := roleOf(s.dir); {
 			case to == "" || to == from:
-			// trainer/deprecated.go is exempt, because it keeps released names whose code has moved to other roles.
-			case from == "trainer" && path.Base(s.name) == "deprecated.go":
 			// jobs/api is exempt, because one gRPC service of the first release handles both the workers' links and the
 			// users' commands.
 			case s.dir == "jobs/api" && (dir == "trainer/link" || s.test):
