@@ -8,15 +8,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/model/engines/native"
 )
 
-// Processors round differently. These are the relative differences that may result.
 const (
-	modelTolerance    = 1e-5 // in the outputs of one stored model
-	trainingTolerance = 1e-3 // in the loss of a job that is trained under another numeric profile
+	modelTolerance = 1e-5 // the relative difference in the outputs of one stored model, because processors round differently
+	maxLossRise    = 0.03 // the share by which the loss after new training may exceed that of the release
 )
 
 func decodeObjects(text string) ([]map[string]any, error) {
@@ -41,14 +37,6 @@ func sameAnswers(subcommand string, want, got []map[string]any) error {
 		if subcommand == "predict" || subcommand == "topic" { // a topic can hold a pipe's predictions
 			tolerance = modelTolerance
 		}
-		if profile, trained := w["trained_under"].(string); trained {
-			w = maps.Clone(w)
-			delete(w, "trained_under")
-			tolerance = trainingTolerance
-			if !slices.Contains(model.CPUNumericProfiles(), profile) {
-				delete(w, "digest")
-			}
-		}
 		if subcommand == "topic" { // the rows of several partitions have no fixed order
 			next := slices.IndexFunc(got[i:], func(g map[string]any) bool { return differs(w, g, tolerance) == "" })
 			match := i + max(next, 0)
@@ -59,6 +47,31 @@ func sameAnswers(subcommand string, want, got []map[string]any) error {
 		}
 	}
 	return nil
+}
+
+// compatibleAnswers compares the answers that follow new training with the recorded ones. Each recorded answer must be
+// among them, but its loss may be lower, or slightly higher.
+func compatibleAnswers(want, got []map[string]any) error {
+	for _, w := range want {
+		exact := maps.Clone(w)
+		delete(exact, "progress")
+		i := slices.IndexFunc(got, func(g map[string]any) bool { return differs(exact, g, 0) == "" })
+		if i < 0 {
+			return fmt.Errorf("the answer %v is not among %v", exact, got)
+		}
+		was, recorded := progressiveLoss(w)
+		is, reported := progressiveLoss(got[i])
+		if recorded && (!reported || is > was*(1+maxLossRise)) {
+			return fmt.Errorf("the loss was %v, and is %v", was, is)
+		}
+	}
+	return nil
+}
+
+func progressiveLoss(status map[string]any) (loss float64, ok bool) {
+	progress, _ := status["progress"].(map[string]any)
+	loss, ok = progress["loss"].(float64)
+	return loss, ok
 }
 
 // differs returns the path of a JSON value of want that is missing or different in got, or "" if there is none. Numbers
@@ -108,7 +121,6 @@ func differs(want, got any, tolerance float64) string {
 }
 
 func TestSameAnswers(t *testing.T) {
-	here := `{"trained_under":"` + native.Profiles()[0] + `",`
 	for _, c := range []struct {
 		subcommand, want, got string
 		same                  bool
@@ -117,11 +129,6 @@ func TestSameAnswers(t *testing.T) {
 		{"job", `{"a":1,"b":2}`, `{"a":1}`, false},
 		{"job", ``, `{}`, false},
 		{"job", `{"loss":0.5}`, `{"loss":0.500001}`, false},
-		{"job", here + `"digest":"a"}`, `{"digest":"a"}`, true},
-		{"job", here + `"digest":"a"}`, `{"digest":"b"}`, false},
-		{"job", `{"trained_under":"other","digest":"a","loss":0.5}`, `{"digest":"b","loss":0.5001}`, true},
-		{"job", `{"trained_under":"other","loss":0.5}`, `{"loss":0.51}`, false},
-		{"job", `{"trained_under":"other","examples":9000}`, `{"examples":9001}`, false},
 		{"predict", `{"p":[0.5]}`, `{"p":[0.500001]}`, true},
 		{"predict", `{"p":[0.5]}`, `{"p":[0.5001]}`, false},
 		{"predict", `{"why":"[{\"x\":0.5}]"}`, `{"why":"[{\"x\":0.500001}]"}`, true},
@@ -130,13 +137,36 @@ func TestSameAnswers(t *testing.T) {
 		{"topic", `{"a":1}{"a":2}`, `{"a":2}{"a":1}`, true},
 		{"topic", `{"a":1}{"a":1}`, `{"a":2}{"a":1}`, false},
 	} {
-		want, wantErr := decodeObjects(c.want)
-		got, gotErr := decodeObjects(c.got)
-		if wantErr != nil || gotErr != nil {
-			t.Fatal(wantErr, gotErr)
-		}
-		if err := sameAnswers(c.subcommand, want, got); (err == nil) != c.same {
+		if err := sameAnswers(c.subcommand, mustDecodeObjects(t, c.want), mustDecodeObjects(t, c.got)); (err == nil) != c.same {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
+}
+
+func TestCompatibleAnswers(t *testing.T) {
+	for _, c := range []struct {
+		want, got  string
+		compatible bool
+	}{
+		{`{"progress":{"loss":0.5}}`, `{"progress":{"loss":0.514}}`, true},
+		{`{"progress":{"loss":0.5}}`, `{"progress":{"loss":0.1}}`, true},
+		{`{"progress":{"loss":0.5}}`, `{"progress":{"loss":0.516}}`, false},
+		{`{"progress":{"loss":0.5}}`, `{}`, false},
+		{`{"examples":9000}`, `{"examples":9001}`, false},
+		{`{"name":"a"}`, `{"name":"b"}{"name":"a"}`, true},
+		{`{"name":"a"}`, `{"name":"b"}`, false},
+	} {
+		if err := compatibleAnswers(mustDecodeObjects(t, c.want), mustDecodeObjects(t, c.got)); (err == nil) != c.compatible {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func mustDecodeObjects(t *testing.T, text string) []map[string]any {
+	t.Helper()
+	objects, err := decodeObjects(text)
+	if err != nil {
+		t.Fatalf("%v: %s", err, text)
+	}
+	return objects
 }

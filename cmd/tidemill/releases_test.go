@@ -11,13 +11,12 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/model/engines/tensorflow"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// releases has the commit of each release, indexed by the edition that it closed.
+// releases has the commit of each release, oldest first.
 var releases = []string{"003b3d8", "fa0ba31", "abc007f", "32a3f23", "0303431", "9552c59", "d24762f"}
 
 func lastRelease() string { return releases[len(releases)-1] }
@@ -30,13 +29,6 @@ func releaseFile(commit, name string) string {
 func fileExists(name string) bool {
 	_, err := os.Stat(name)
 	return err == nil
-}
-
-// Only the newest edition is open. Each earlier one has a release with which the tests and CI compare this program.
-func TestEachClosedEditionHasARelease(t *testing.T) {
-	if len(releases) != tidemill.RulesNow {
-		t.Fatalf("%d releases are listed, and edition %d is open; see Releases in CONTRIBUTING.md", len(releases), tidemill.RulesNow)
-	}
 }
 
 // This program opens the data directories, backups and exported models of all releases, and gives the same answers.
@@ -86,19 +78,11 @@ func continueDirectoryAndBackup(t *testing.T, commit, files, folder, transcript 
 	}
 }
 
-// continueRelease runs a node on a release's data. Afterwards, each job must still have its snapshot format, and every
-// checksum must match.
+// continueRelease runs a node on a release's data. Afterwards, every checksum must match.
 func continueRelease(t *testing.T, r *transcriptReplayer, transcript string) {
-	began := manifestFormats(t, r.dataDir)
 	r.startNode()
 	r.replay(transcript)
 	r.stopNode()
-	now := manifestFormats(t, r.dataDir)
-	for job, format := range began {
-		if now[job] != format {
-			t.Errorf("job %s began with snapshots of format %d, and now writes format %d", job, format, now[job])
-		}
-	}
 	r.mustRun("inspect", r.dataDir, "--verify")
 }
 

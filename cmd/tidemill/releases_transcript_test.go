@@ -56,16 +56,22 @@ func (r *transcriptReplayer) replay(name string) {
 				_, err := r.run(r.arguments(command)...)
 				return err
 			})
-		case "?":
+		case "?", "~":
 			first := i + 1
 			for i+1 < len(lines) && strings.HasPrefix(lines[i+1], "{") {
 				i++
 			}
-			want, err := decodeObjects(strings.Join(lines[first:i+1], "\n"))
-			if err != nil {
-				r.t.Fatalf("%s: %v", where, err)
-			}
-			r.insist(where, func() error { return r.ask(command, want) })
+			want := mustDecodeObjects(r.t, strings.Join(lines[first:i+1], "\n"))
+			r.insist(where, func() error {
+				got, err := r.run(r.arguments(command)...)
+				switch {
+				case err != nil:
+					return err
+				case verb == "~":
+					return compatibleAnswers(want, got)
+				}
+				return sameAnswers(strings.Fields(command)[0], want, got)
+			})
 		default:
 			r.t.Fatalf("%s: the line is neither a command nor the answer to a question", where)
 		}
@@ -111,13 +117,4 @@ func (r *transcriptReplayer) mustRun(args ...string) {
 	if _, err := r.run(args...); err != nil {
 		r.t.Fatalf("%v: %v", args, err)
 	}
-}
-
-// ask runs a command, and returns an error unless it gives the wanted answers.
-func (r *transcriptReplayer) ask(command string, want []map[string]any) error {
-	got, err := r.run(r.arguments(command)...)
-	if err != nil {
-		return err
-	}
-	return sameAnswers(strings.Fields(command)[0], want, got)
 }

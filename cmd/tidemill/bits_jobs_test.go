@@ -7,15 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// A pinnedJob is a job whose results are recorded for each release, from the edition since on.
+// A pinnedJob is a job whose result is recorded in bitsFile.
 type pinnedJob struct {
 	name  string
-	since int
 	topic *pinnedTopic
 	keys  string // the keys of the job file that are specific to the job
 	train string // further keys of the section train
@@ -80,31 +78,30 @@ architecture: {kind: auto}
 	sales := &pinnedTopic{name: "sales", csv: pinnedSales}
 	return []pinnedJob{
 		// The default optimizers.
-		{"logistic", tidemill.RulesBare, few, binary + features + "architecture: {kind: logistic}", smallBatches},
-		{"deepfm", tidemill.RulesBare, few, binary + features + "architecture: {kind: deepfm, dropout: 0.1}", smallBatches},
-		{"linear", tidemill.RulesBare, few, regression + features + "architecture: {kind: linear}", smallBatches},
+		{"logistic", few, binary + features + "architecture: {kind: logistic}", smallBatches},
+		{"deepfm", few, binary + features + "architecture: {kind: deepfm, dropout: 0.1}", smallBatches},
+		{"linear", few, regression + features + "architecture: {kind: linear}", smallBatches},
 
 		// The other optimizers, each with another architecture.
-		{"softmax", tidemill.RulesBare, few, multiclass + features + "architecture: {kind: softmax}\noptimizer: {sparse: {ftrl: {l1: 0.01, l2: 0.1}}, dense: sgd}", smallBatches},
-		{"fm", tidemill.RulesBare, keyed, binary + features + "architecture: {kind: fm}\noptimizer: {sparse: rmsprop, dense: momentum}", smallBatches},
-		{"dcn", tidemill.RulesBare, few, binary + features + "architecture: {kind: dcn, hidden: [8], rank: 4, layer_norm: true}\noptimizer: {sparse: adam, dense: adam, clip_norm: 1}", smallBatches},
+		{"softmax", few, multiclass + features + "architecture: {kind: softmax}\noptimizer: {sparse: {ftrl: {l1: 0.01, l2: 0.1}}, dense: sgd}", smallBatches},
+		{"fm", keyed, binary + features + "architecture: {kind: fm}\noptimizer: {sparse: rmsprop, dense: momentum}", smallBatches},
+		{"dcn", few, binary + features + "architecture: {kind: dcn, hidden: [8], rank: 4, layer_norm: true}\noptimizer: {sparse: adam, dense: adam, clip_norm: 1}", smallBatches},
 
-		{"auto", tidemill.RulesStart, many, binary + auto, ""},
-		{"auto-regression", tidemill.RulesStart, many, regression + auto, equalBatches},
-		{"auto-classes", tidemill.RulesStart, few, multiclass + auto, equalBatches},
-		// The first release that inferred features chose other ones than all later releases.
-		{"inferred", tidemill.RulesTrees, few, binary + "ignore: [minutes, team]", equalBatches},
+		{"auto", many, binary + auto, ""},
+		{"auto-regression", many, regression + auto, equalBatches},
+		{"auto-classes", few, multiclass + auto, equalBatches},
+		{"inferred", few, binary + "ignore: [minutes, team]", equalBatches},
 
-		{"windows", tidemill.RulesStart, few, binary + timed + windows, equalBatches},
-		{"more-windows", tidemill.RulesTrees, few, binary + timed + moreWindows, equalBatches},
-		{"earlier-labels", tidemill.RulesLanes, few, timed + earlierLabels, equalBatches},
-		{"history", tidemill.RulesLanes, few, binary + timed + history, equalBatches},
-		{"lanes", tidemill.RulesLanes, keyed, binary + timed + features + "architecture: {kind: dlrm, dim: 2, bottom: [4], hidden: [4]}", "batch: 1, lanes: 2"}, // both lanes train from row 1,024 on
-		{"windows-in-lanes", tidemill.RulesRequests, keyed, binary + timed + windows, "batch: 16, first_batch: 32, lanes: 2"},
+		{"windows", few, binary + timed + windows, equalBatches},
+		{"more-windows", few, binary + timed + moreWindows, equalBatches},
+		{"earlier-labels", few, timed + earlierLabels, equalBatches},
+		{"history", few, binary + timed + history, equalBatches},
+		{"lanes", keyed, binary + timed + features + "architecture: {kind: dlrm, dim: 2, bottom: [4], hidden: [4]}", "batch: 1, lanes: 2"}, // both lanes train from row 1,024 on
+		{"windows-in-lanes", keyed, binary + timed + windows, "batch: 16, first_batch: 32, lanes: 2"},
 
-		{"forecast", tidemill.RulesRequests, sales, series, ""},
-		{"anomalies", tidemill.RulesRequests, many, timed + "anomalies: {by: [user], alerts: 1 in 100}", equalBatches},
-		{"recommend", tidemill.RulesJoins, many, timed + "recommend: {column: item, by: [user]}", equalBatches},
+		{"forecast", sales, series, ""},
+		{"anomalies", many, timed + "anomalies: {by: [user], alerts: 1 in 100}", equalBatches},
+		{"recommend", many, timed + "recommend: {column: item, by: [user]}", equalBatches},
 	}
 }
 
@@ -154,7 +151,7 @@ func pinnedPayments(rows int) string {
 		}
 		item := (3*user + r.IntN(1+r.IntN(30))) % 80
 		shop := r.IntN(1 + r.IntN(14))
-		quarters := 4 + r.IntN(1+r.IntN(1600)) // the sums of quarters are exact in the windows of every release
+		quarters := 4 + r.IntN(1+r.IntN(1600))
 		years := 18 + r.IntN(60)
 		age := fmt.Sprint(years)
 		if i%17 == 16 {
