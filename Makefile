@@ -3,7 +3,7 @@
 SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 
-VERSION := $(shell sed -n 's/^const release = "\(.*\)"$$/\1/p' cmd/tidemill/program_version.go)
+VERSION := $(shell sed -n 's/^const Release = "\(.*\)"$$/\1/p' release.go)
 PLATFORMS := linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 BIN := tidemill
 DIST := dist

@@ -1,8 +1,12 @@
 package tidemill
 
+import "encoding/json"
+
 // Assignment is a job's record: it lists the owners of the job's partitions and shards. Only the leading trainer writes
 // it, by compare-and-set. All other processes take their work from this record alone.
 type Assignment struct {
+	Format AssignmentFormat `json:"format"`
+
 	Job  string `json:"job"`
 	Spec Spec   `json:"spec"`
 	// Schema is the topic's schema at the time the job was validated, encoded as an Arrow IPC stream without batches.
@@ -56,12 +60,26 @@ type Assignment struct {
 	// Pardon holds the operator's decisions about the job's bad rows.
 	Pardon  Pardon            `json:"pardon,omitzero"`
 	Members map[string]Member `json:"members"` // the owners in Partitions and Shards, by member ID
+	// Unconverted is true if an earlier release has trained the job by other rules. Such a job is converted before it trains another row.
+	Unconverted bool `json:"unconverted,omitempty"`
 	// Program identifies the kind of program that last wrote the record:
 	//   - 0: an old program that drops unknown fields (commit fa0ba31 or older)
 	//   - 1: a later program, for a job that keeps the formats of the old programs
 	//   - 2: a later program, for any other job
 	Program int `json:"program,omitempty"`
 }
+
+// JobRecordFormat is the format of an encoded Assignment (docs/format/snapshot.md).
+const JobRecordFormat = 1
+
+// AssignmentFormat puts JobRecordFormat into every encoded Assignment. Package jobrecord reads the number.
+type AssignmentFormat struct{}
+
+// MarshalJSON returns JobRecordFormat.
+func (AssignmentFormat) MarshalJSON() ([]byte, error) { return json.Marshal(JobRecordFormat) }
+
+// UnmarshalJSON accepts any value.
+func (*AssignmentFormat) UnmarshalJSON([]byte) error { return nil }
 
 // Competes reports whether the job competes to serve under another model's name (RivalOf). A finished job still
 // competes, with its last version.

@@ -23,5 +23,6 @@ type PipeStep struct {
 	// Delay is how long a row waits in the pipe for its label. It is 0 if the pipe joins no labels.
 	Delay   time.Duration `json:"delay,omitempty"`
 	MaxRows int64         `json:"max_rows,omitempty"` // limit on the pipe's windowed aggregates, as TrainSpec.MaxRows
+	Former  Former        `json:"former,omitzero"`    // that of the pipe
 	Rules   int           `json:"rules,omitempty"`    // edition of the pipe, as Spec.Rules
 }

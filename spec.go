@@ -67,6 +67,9 @@ type Spec struct {
 	// CPUReason explains why a job with "device: auto" stays on CPUs: its model is small. Otherwise it is empty. It is
 	// set at submit, for jobs with Rules of RulesLanes or later.
 	CPUReason string `json:"cpu_reason,omitempty" yaml:"-"`
+	// Former is set only in a spec whose state an earlier release has trained.
+	Former Former `json:"former,omitzero" yaml:"-"`
+
 	// Rules is the edition of the learning rules, which fixes the training behaviour that has no job key of its own. A
 	// job file that omits it gets RulesNow. The job's record stores the number, so later editions do not change an
 	// existing job.

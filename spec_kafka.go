@@ -72,6 +72,9 @@ type KafkaSpec struct {
 
 	// Submit sets the following fields.
 
+	// PlainRecords is true in the spec of a job or pipe that an early release has begun. Its records have no columns for their key and
+	// headers, Protobuf fields are matched by name, Avro defaults are not applied, and unused columns are read too. See Former.
+	PlainRecords bool `json:"plain_records,omitempty" yaml:"-"`
 	// Rules is the edition by which records are read. It is 0 for all editions before 4.
 	Rules int `json:"rules,omitempty" yaml:"-"`
 	// KeySchema is true if the records' keys are written with a schema from the registry.

@@ -44,9 +44,9 @@ func (svc *Service) resetFailedJobToSubmitted(ctx context.Context, job string, b
 	if err := jobrecord.CheckKnownFields(e.Value); err != nil {
 		return tidemill.Invalid("the leading trainer's release does not support job %q: %v", "upgrade all nodes with role trainer", job, err)
 	}
-	var a tidemill.Assignment
-	if err := json.Unmarshal(e.Value, &a); err != nil {
-		return fmt.Errorf("the record of job %q: %w: %w", job, tidemill.ErrCorrupt, err)
+	a, err := jobrecord.Decode(e.Value)
+	if err != nil {
+		return fmt.Errorf("the record of job %q: %w", job, err)
 	}
 	if a.State != tidemill.JobFailed {
 		return nil // a concurrent command has already resumed the job

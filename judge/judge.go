@@ -288,8 +288,8 @@ func (j *Judge) onJobRecordChange(e lease.Entry) {
 		j.deliverToModelJudge(modelJudgeRequest{model: rivalOf})
 		return
 	}
-	var a tidemill.Assignment
-	if err := json.Unmarshal(e.Value, &a); err != nil {
+	a, err := jobrecord.Decode(e.Value)
+	if err != nil {
 		return // ignore an invalid record; the trainer logs it
 	}
 	now := summarizeJob(&a)

@@ -3,7 +3,6 @@ package judge
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -254,12 +253,7 @@ func (j *Judge) versionSpecWithPipes(ctx context.Context, m *snapshot.VersionMan
 
 // readJobRecord reads a job's record.
 func (j *Judge) readJobRecord(ctx context.Context, job string) (tidemill.Assignment, error) {
-	var a tidemill.Assignment
-	e, err := j.cfg.Records.Get(ctx, wire.JobPrefix+job)
-	if err == nil {
-		err = json.Unmarshal(e.Value, &a)
-	}
-	return a, err
+	return jobrecord.Read(ctx, j.cfg.Records, job)
 }
 
 // Verbs of the trainer's Command that the judge answers.

@@ -2,7 +2,6 @@ package pipe
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -18,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -182,7 +182,7 @@ func (s *submission) readModelSpec(ctx context.Context, i int, name string) (*ti
 		}
 		var a tidemill.Assignment
 		if err == nil {
-			err = json.Unmarshal(e.Value, &a)
+			a, err = jobrecord.Decode(e.Value)
 		}
 		if err != nil {
 			return nil, err

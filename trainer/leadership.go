@@ -2,7 +2,6 @@ package trainer
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -148,14 +147,14 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 		t.mu.Unlock()
 		return
 	}
-	var a tidemill.Assignment
 	if e.Deleted {
 		t.mu.Lock()
 		delete(t.states, strings.TrimPrefix(e.Key, wire.JobPrefix))
 		t.mu.Unlock()
 		return
 	}
-	if err := json.Unmarshal(e.Value, &a); err != nil {
+	a, err := jobrecord.Decode(e.Value)
+	if err != nil {
 		t.log.Error("a job record cannot be read", "key", e.Key, "err", err)
 		return
 	}

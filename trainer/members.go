@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/numerics"
-	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/trainer/core"
 )
@@ -100,7 +99,7 @@ func (m *members) allCanReadThinVersions() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, l := range m.leases {
-		if l.VersionFormat < snapshot.ThinFormat && (slices.Contains(l.Roles, "serving") || slices.Contains(l.Roles, "trainer")) {
+		if l.VersionFormat < 3 && (slices.Contains(l.Roles, "serving") || slices.Contains(l.Roles, "trainer")) {
 			return false
 		}
 	}

@@ -146,7 +146,7 @@ func TestThinVersionsWaitForOlderReaders(t *testing.T) {
 		value, _ := json.Marshal(wire.SessionLeaseValue{VersionFormat: format, Session: wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{role}}})
 		m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + id, Value: value})
 	}
-	join("new", "serving", snapshot.ThinFormat)
+	join("new", "serving", 3)
 	join("worker", "worker", 0)
 	before := m.allCanReadThinVersions()
 	join("old", "serving", 0)

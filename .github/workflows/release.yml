@@ -25,7 +25,7 @@ jobs:
           python-version: "3.12"
       - name: Check that the source has the tag's version
         run: |
-          grep -Fx "const release = \"${GITHUB_REF_NAME#v}\"" cmd/tidemill/program_version.go
+          grep -Fx "const Release = \"${GITHUB_REF_NAME#v}\"" release.go
           go test -run '^TestOneVersionNumber$' ./cmd/tidemill
       - run: make wheels
       - name: Train a model with the wheel, outside the checkout

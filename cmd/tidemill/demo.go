@@ -65,7 +65,7 @@ example in a script, the demo exits after the last event unless you pass --exit=
 			if !cmd.Flags().Changed("exit") {
 				exit = width == 0 // without a terminal, no user could press Ctrl-C
 			}
-			return a.demo(cmd.Context(), demo.Config{Workload: w, Rows: rows, Rate: rate, Version: release, Logger: log}, exit)
+			return a.demo(cmd.Context(), demo.Config{Workload: w, Rows: rows, Rate: rate, Version: tidemill.Release, Logger: log}, exit)
 		},
 	}
 	fl := cmd.Flags()

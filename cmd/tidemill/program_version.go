@@ -8,13 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
-
-// release is the program's version number. The Makefile reads it from this line. The Helm chart and the Python package repeat it, which
-// TestOneVersionNumber checks.
-const release = "0.2.0"
 
 // buildInfo describes this binary.
 type buildInfo struct {
@@ -29,7 +26,7 @@ type buildInfo struct {
 
 func buildVersion() buildInfo {
 	b := buildInfo{
-		Version: release, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
+		Version: tidemill.Release, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 		Protocol: node.Protocol, Format: snapshot.Format,
 	}
 	info, ok := debug.ReadBuildInfo()

@@ -5,12 +5,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/tidemill/tidemill"
 )
 
 // The program, the Helm chart, the images and the Python package have the same version. The script version.txtar checks the web page.
 func TestOneVersionNumber(t *testing.T) {
-	if !regexp.MustCompile(`^\d+\.\d+\.\d+$`).MatchString(release) {
-		t.Errorf("the version %q is not MAJOR.MINOR.PATCH, which both Helm and pip accept", release)
+	if !regexp.MustCompile(`^\d+\.\d+\.\d+$`).MatchString(tidemill.Release) {
+		t.Errorf("the version %q is not MAJOR.MINOR.PATCH, which both Helm and pip accept", tidemill.Release)
 	}
 	if got := help(t, "version"); !strings.HasPrefix(got, "tidemill "+release+" (") {
 		t.Errorf("tidemill version prints %q", got)
@@ -31,8 +33,8 @@ func TestOneVersionNumber(t *testing.T) {
 			t.Errorf("nothing in %s matches %s", c.file, c.pattern)
 		}
 		for _, m := range found {
-			if string(m[1]) != release {
-				t.Errorf("%s has %q, but the program's version is %s", c.file, m[0], release)
+			if string(m[1]) != tidemill.Release {
+				t.Errorf("%s has %q, but the program's version is %s", c.file, m[0], tidemill.Release)
 			}
 		}
 	}

@@ -39,7 +39,7 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
   tidemill start                              start a node with all roles
   tidemill produce clicks clicks.csv          append rows to a topic
   tidemill submit job.yaml --watch            train a model on the topic`,
-		Version:       release,
+		Version:       tidemill.Release,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		PersistentPreRun: func(cmd *cobra.Command, _ []string) {

@@ -121,7 +121,7 @@ func printNodeInfo(w io.Writer, i node.Info) {
 // applyNodeOptionDefaults fills in the node options that the command's flags did not set. At a terminal the default log level is
 // warn, because a fuller log would bury the output of other commands.
 func (a *app) applyNodeOptionDefaults(cmd *cobra.Command, o *start.Options) {
-	o.Node.Version, o.Logs = release, a.err
+	o.Node.Version, o.Logs = tidemill.Release, a.err
 	if o.LogLevel != "" || cmd.Flags().Changed("log-level") {
 		return
 	}

@@ -539,7 +539,7 @@ func fullVersionBlobs(ctx context.Context, cfg *Config, stored *snapshot.Version
 	if err != nil {
 		return nil, err
 	}
-	if m.Format != snapshot.ThinFormat {
+	if !m.Thin {
 		return m.Blobs, nil
 	}
 	whole := *stored

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
@@ -39,9 +40,36 @@ func ReadAll(ctx context.Context, records lease.Store) ([]tidemill.Assignment, e
 	return all, nil
 }
 
-func decode(e *lease.Entry, a *tidemill.Assignment) error {
-	if err := json.Unmarshal(e.Value, a); err != nil {
-		return fmt.Errorf("the record of job %q: %w: %w", strings.TrimPrefix(e.Key, wire.JobPrefix), tidemill.ErrCorrupt, err)
+// Decode returns the record that a value of the records store holds, upgraded if an earlier release has written it. The error wraps
+// tidemill.ErrCorrupt, or tidemill.ErrInvalid if the format is too new.
+func Decode(value []byte) (tidemill.Assignment, error) {
+	a, _, err := decodeWithFormat(value)
+	return a, err
+}
+
+func decodeWithFormat(value []byte) (tidemill.Assignment, int, error) {
+	var stored struct {
+		tidemill.Assignment
+
+		Format int `json:"format"`
+	}
+	err := json.Unmarshal(value, &stored)
+	if stored.Format > tidemill.JobRecordFormat {
+		return stored.Assignment, stored.Format, tidemill.Invalid("the job's record has format %d, but this program reads formats up to %d",
+			"use the program that wrote it, or a newer one", stored.Format, tidemill.JobRecordFormat)
+	}
+	if err == nil {
+		err = upgrade.Job(value, stored.Format, &stored.Assignment)
+	}
+	if err != nil {
+		err = fmt.Errorf("%w: %w", tidemill.ErrCorrupt, err)
+	}
+	return stored.Assignment, stored.Format, err
+}
+
+func decode(e *lease.Entry, a *tidemill.Assignment) (err error) {
+	if *a, err = Decode(e.Value); err != nil {
+		return fmt.Errorf("the record of job %q: %w", strings.TrimPrefix(e.Key, wire.JobPrefix), err)
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package jobrecord
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"log/slog"
 
 	"github.com/tidemill/tidemill"
@@ -35,8 +34,8 @@ func Follow(ctx context.Context, entries <-chan lease.Entry, member string, all 
 		if !all && !named[e.Key] && !bytes.Contains(e.Value, name) {
 			continue
 		}
-		var a tidemill.Assignment
-		if err := json.Unmarshal(e.Value, &a); err != nil {
+		a, err := Decode(e.Value)
+		if err != nil {
 			log.Error("a job record cannot be read", "key", e.Key, "err", err)
 			continue
 		}

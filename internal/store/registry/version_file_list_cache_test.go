@@ -16,7 +16,7 @@ import (
 // the versions that wrote those files.
 func storeThin(t *testing.T, b *blob.Bucket, number, bytes int64, writers ...int64) {
 	t.Helper()
-	m := snapshot.VersionManifest{Format: snapshot.ThinFormat, Version: version(number).Version, Tables: []tidemill.TableSpec{{Name: "wide", Dim: 1}}}
+	m := snapshot.VersionManifest{Format: 4, Thin: true, Version: version(number).Version, Tables: []tidemill.TableSpec{{Name: "wide", Dim: 1}}}
 	for _, w := range writers {
 		l := snapshot.Layer{Table: "wide", Version: w}
 		for k := range max(1, bytes>>25) {

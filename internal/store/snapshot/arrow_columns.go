@@ -16,22 +16,12 @@ import (
 	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
-// Format is the highest manifest format that this package writes. A manifest has format 7 if a tensor has its own block
-// size, and 6 if the job merges its partitions into one log (it has lanes). It has format 5 or WholeSumsFormat if the job
-// has windowed aggregates, 3 if table rows track their use in order to expire, and 2 otherwise. The package also reads
-// format 1, in which a snapshot shared no blobs with older ones.
-const Format = smallBlocksFormat
+// Format is the format of the manifests that this package writes. It reads all earlier ones too. In format 1, a snapshot shared no blobs
+// with older ones.
+const Format = 8
 
-// WholeSumsFormat is the first format with tables for windowed aggregates. It stores windowed sums as integer multiples
-// of a unit. A job that started with this format keeps it, so that the program which started the job can still continue
-// it.
+// WholeSumsFormat is about to go.
 const WholeSumsFormat = 4
-
-const (
-	pagesFormat       = 5
-	lanesFormat       = 6
-	smallBlocksFormat = 7
-)
 
 // fileFormat is the format number stored in the metadata of every Arrow file.
 const fileFormat = 1

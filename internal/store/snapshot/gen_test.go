@@ -350,7 +350,7 @@ func (s state) write(t testing.TB, b *blob.Bucket, number int64, n int, order *r
 // manifest returns a manifest that commits the given parts of s.
 func (s state) manifest(number int64, parts []Part) *Manifest {
 	m := &Manifest{
-		Format: s.layout.minManifestFormat(), Job: "job", Model: "model", Lineage: "lineage-1", Number: number, Generation: 2,
+		Format: Format, Release: tidemill.Release, Job: "job", Model: "model", Lineage: "lineage-1", Number: number, Generation: 2,
 		StreamTopic: "topic", StreamIdentity: "identity", Cut: tidemill.Cut{10, 20}, Round: 5, Examples: 1 << 62,
 		Schedule: Schedule{}.Append(1, []Step{{0, 0, 5, 5}}).Append(2, []Step{{0, 5, 10, 5}}),
 		BadRows:  []BadRow{{Partition: 1, Offset: 3, Reason: "not Finite"}},

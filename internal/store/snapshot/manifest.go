@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,15 +10,17 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
 )
 
 // Manifest is the record that commits a snapshot. Together with the blobs that it lists, it holds everything that a
 // restore needs. It is a create-only record in the job's chain, so writing it is the commit.
 //
 // A manifest with Fence set commits nothing. It only occupies the number, so that a stalled former leader cannot commit
-// it later. Its only other fields are Format, Job, Number, Generation and Created.
+// it later. Its only other fields are Format, Release, Job, Number, Generation and Created.
 type Manifest struct {
 	Format     int          `json:"format"`
+	Release    string       `json:"release,omitempty"` // the release that can train the rounds since the parent snapshot again, to the same bits
 	Fence      *FenceRecord `json:"fence,omitempty"`
 	Job        string       `json:"job"`
 	Model      string       `json:"model,omitempty"`
@@ -298,24 +301,11 @@ func DigestOfParts(parts []Part) Digest {
 	return d
 }
 
-// minFormat returns the lowest format that can hold m. The layout does not show whether windowed sums are stored as
-// integers, so the writer indicates that by setting Format to WholeSumsFormat.
-func (m *Manifest) minFormat() int {
-	n := m.Layout.minManifestFormat()
-	switch {
-	case len(m.Lanes) > 0:
-		return max(n, lanesFormat)
-	case n == pagesFormat && m.Format == WholeSumsFormat:
-		return WholeSumsFormat
-	}
-	return n
-}
-
-// Encode returns m as a record with a checksum and with Format set. Equal manifests give equal bytes. It fails if
+// Encode returns m as a record with a checksum, and with Format and Release set. Equal manifests give equal bytes. It fails if
 // Validate fails, and does not modify m.
 func (m *Manifest) Encode() ([]byte, error) {
 	out := *m
-	out.Format = m.minFormat()
+	out.Format, out.Release = Format, cmp.Or(m.Release, tidemill.Release)
 	out.Created = m.Created.Round(0).UTC()
 	if err := out.Validate(); err != nil {
 		return nil, err
@@ -357,7 +347,10 @@ func DecodeManifest(data []byte) (*Manifest, error) {
 	if err != nil {
 		return nil, fmt.Errorf("manifest: %w", err)
 	}
-	if err := m.Validate(); err != nil {
+	if err = m.Validate(); err == nil && m.Fence == nil {
+		err = upgrade.Snapshot(data, m.Format, &m.Spec, &m.Release)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("manifest is %w: %v", tidemill.ErrCorrupt, err)
 	}
 	return m, nil

@@ -129,26 +129,6 @@ type Layout struct {
 	Tensors []TensorLayout `json:"tensors"`
 }
 
-// minManifestFormat returns the lowest manifest format for this layout. Older programs must reject the newer layouts, because they
-// would misread small blocks and rows that track their use, and would serve the tables of windowed aggregates as weights.
-func (l Layout) minManifestFormat() int {
-	for _, t := range l.Tensors {
-		if t.BlockSize > 0 {
-			return smallBlocksFormat
-		}
-	}
-	n := 2
-	for _, t := range l.Tables {
-		switch {
-		case t.Lasts > 0:
-			return pagesFormat
-		case t.Uses:
-			n = 3
-		}
-	}
-	return n
-}
-
 // maxValues bounds dimensions read from a manifest, so that sums of them cannot overflow.
 const maxValues = 1 << 40
 

@@ -81,7 +81,7 @@ func NewSavepoint(ctx context.Context, b *blob.Bucket, m *Manifest, name, by, wh
 		return Savepoint{}, tidemill.Invalid("record %d of job %s is a fence, not a snapshot", "choose a snapshot", m.Number, m.Job)
 	}
 	s := Savepoint{
-		Format: m.minFormat(), Job: m.Job, Name: name, Snapshot: m.Number, Lineage: m.Lineage, Model: m.Model, SpecHash: m.SpecHash,
+		Format: Format, Job: m.Job, Name: name, Snapshot: m.Number, Lineage: m.Lineage, Model: m.Model, SpecHash: m.SpecHash,
 		Cut: m.Cut.Clone(), Examples: m.Examples, Digest: m.Digest, By: by, Why: why, Created: at.Round(0).UTC(),
 	}
 	key, err := savepointBlobName(s.Job, s.Name)

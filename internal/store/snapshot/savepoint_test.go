@@ -35,10 +35,6 @@ func TestSavepoints(t *testing.T) {
 	if early.Snapshot != 1 || early.Digest != all[0].Digest || early.Lineage != all[0].Lineage || !early.Created.Equal(at) {
 		t.Errorf("savepoint %+v", early)
 	}
-	// An older program that can read the snapshot must be able to list its savepoints.
-	if want := all[0].minFormat(); early.Format != want || want == Format {
-		t.Errorf("the savepoint has format %d, its snapshot %d, and the newest is %d", early.Format, want, Format)
-	}
 	if _, err := NewSavepoint(ctx, b, all[1], "a-late", "bob", "", at); !errors.Is(err, tidemill.ErrExists) {
 		t.Errorf("a taken name: %v", err)
 	}

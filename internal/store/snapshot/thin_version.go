@@ -44,7 +44,7 @@ func (l *Layer) cacheKey() string { return l.Blobs[0].Name + l.Blobs[0].SHA256 }
 
 // checkLayers rejects layers that are inconsistent with the manifest's format or tables.
 func (v *VersionManifest) checkLayers() error {
-	if len(v.Layers) > 0 && (v.Format != ThinFormat || slices.ContainsFunc(v.Blobs, func(b Blob) bool { return b.Kind == KindTable })) {
+	if len(v.Layers) > 0 && (!v.Thin || slices.ContainsFunc(v.Blobs, func(b Blob) bool { return b.Kind == KindTable })) {
 		return fmt.Errorf("manifest is %w: it has layers, but is not a thin version", tidemill.ErrCorrupt)
 	}
 	for _, l := range v.Layers {
@@ -70,7 +70,7 @@ func (v *VersionManifest) checkLayers() error {
 // tableLayers returns the layers in which a version's tables are loaded. If the version stores its tables whole, each is one
 // layer, unless they are too small to be shared.
 func (v *VersionManifest) tableLayers() []Layer {
-	if v.Format == ThinFormat || v.TableBytes() < LargeTables {
+	if v.Thin || v.TableBytes() < LargeTables {
 		return v.Layers
 	}
 	var layers []Layer

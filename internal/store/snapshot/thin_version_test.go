@@ -338,8 +338,8 @@ func TestDetachedCopy(t *testing.T) {
 	must(t, err)
 	m, err = ReadVersionManifest(ctx, b, "other", 2)
 	must(t, err)
-	if m.Format != ThinFormat || !sameRows(&got.Tables[0], &want.Tables[0]) {
-		t.Errorf("the copy has format %d, or other rows", m.Format)
+	if !m.Thin || !sameRows(&got.Tables[0], &want.Tables[0]) {
+		t.Error("the copy is not thin, or has other rows")
 	}
 }
 

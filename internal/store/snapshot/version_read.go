@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/sparse"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
 )
 
 // VersionBlobs returns the files that a version's manifest lists, with their checksums.
@@ -39,7 +40,7 @@ func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int6
 
 // ReadFlatVersion is like ReadVersion, for the version that manifest m describes.
 func ReadFlatVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest) (*VersionFiles, error) {
-	if m.Format == ThinFormat {
+	if m.Thin {
 		v, err := (*Cache)(nil).ReadFiles(ctx, b, m, nil)
 		if err != nil {
 			return nil, err
@@ -80,8 +81,11 @@ func decodeVersionManifest(record []byte) (*VersionManifest, error) {
 	if err := DecodeChecksummed(record, m); err != nil {
 		return nil, err
 	}
-	if m.Format < versionFormat || m.Format > ThinFormat {
-		return nil, tidemill.Invalid("version has format %d, but this program reads formats up to %d", "use the program that wrote it, or a newer one", m.Format, ThinFormat)
+	if m.Format < 1 || m.Format > versionFormat {
+		return nil, tidemill.Invalid("version has format %d, but this program reads formats up to %d", "use the program that wrote it, or a newer one", m.Format, versionFormat)
+	}
+	if err := upgrade.Version(record, m.Format, &m.Spec, &m.Thin); err != nil {
+		return nil, fmt.Errorf("manifest is %w: %v", tidemill.ErrCorrupt, err)
 	}
 	if err := m.layout().Validate(); err != nil {
 		return nil, fmt.Errorf("manifest is %w: %v", tidemill.ErrCorrupt, err)

@@ -138,7 +138,7 @@ func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifes
 	}
 	v, err := c.readVersion(ctx, b, &rest, pause)
 	if err == nil {
-		v.Thin = m.Format == ThinFormat
+		v.Thin = m.Thin
 		err = c.readLayers(ctx, b, layers, v)
 	}
 	if err != nil {

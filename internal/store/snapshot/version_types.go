@@ -7,12 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/sparse"
 )
 
-// Format numbers of version manifests. Older programs reject the higher ones.
-const (
-	versionFormat = 1
-	splitFormat   = 2 // a table is split across several blobs
-	ThinFormat    = 3 // tables consist of layers that are shared between versions
-)
+// versionFormat is the format of the version manifests that this package writes. It reads all earlier ones too.
+const versionFormat = 4
 
 // A version's table is split into at most splitFiles blobs of at least splitBytes each. The blobs are written and read
 // concurrently. On a CPU without SHA instructions they are also hashed together.
@@ -103,8 +99,8 @@ type VersionManifest struct {
 	Tables  []tidemill.TableSpec  `json:"tables"`
 	Tensors []tidemill.TensorSpec `json:"tensors"`
 	Blobs   []Blob                `json:"blobs"`
-	// Layers is set if the version's tables are stored as layers that versions share (a thin version). It is ordered by
-	// table, and then oldest first.
+	// Thin is true if the version's tables are stored as Layers that versions share. These are ordered by table, and then oldest first.
+	Thin   bool    `json:"thin,omitempty"`
 	Layers []Layer `json:"layers,omitempty"`
 }
 

@@ -340,8 +340,8 @@ func TestVersionWithLargeTable(t *testing.T) {
 			parts = append(parts, i)
 		}
 	}
-	if len(parts) != 3 || m.Format != splitFormat {
-		t.Fatalf("the table lies in %d blobs of a version of format %d", len(parts), m.Format)
+	if len(parts) != 3 {
+		t.Fatalf("the table lies in %d blobs", len(parts))
 	}
 	got, err := ReadVersion(ctx, b, "model", 1)
 	must(t, err)

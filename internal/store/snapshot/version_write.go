@@ -121,9 +121,6 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 			return err
 		}
 		n := min(max(1, len(t.IDs)*(8+4*t.Dim)/splitBytes), splitFiles)
-		if n > 1 {
-			m.Format = splitFormat
-		}
 		for k := range n {
 			lo, hi := k*len(t.IDs)/n, (k+1)*len(t.IDs)/n
 			pieces = append(pieces, piece{Frozen{TableSpec: t.TableSpec, IDs: t.IDs[lo:hi], Weights: t.Weights[lo*t.Dim : hi*t.Dim]}, prefix + versionBlobSuffix(i, k, t.Name)})
@@ -131,7 +128,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 	}
 	var tops []*sparse.Table
 	if v.Thin {
-		m.Format = ThinFormat
+		m.Thin = true
 		if m.Layers, tops, err = v.writeLayers(ctx, b); err != nil {
 			return err
 		}

@@ -30,7 +30,7 @@ func (r *Relay) isPassingGap(err error) bool {
 // maxDeltaBytes returns the maximum size in bytes of the changes that live updates carry on top of a version.
 func maxDeltaBytes(m *snapshot.VersionManifest) int64 {
 	switch size := m.Weights(); {
-	case m.Format != snapshot.ThinFormat || m.Spec.Gate.Every > 0:
+	case !m.Thin || m.Spec.Gate.Every > 0:
 		return delta.MaxBytes
 	// A small model gets a higher limit, because its changes do not trigger an early version and the buffered deltas
 	// may hold each row more than once.

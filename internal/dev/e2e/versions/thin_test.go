@@ -122,7 +122,7 @@ func (w *wideRun) nextVersion() *snapshot.VersionManifest {
 		return v != nil && v.Version.Examples == w.total
 	})
 	whole := w.answers(snapshot.BuildVersion(w.Ctx, w.Bucket(), m))
-	if v.Format != snapshot.ThinFormat || !sameAnswers(w.answers(new(snapshot.Cache).ReadFiles(w.Ctx, w.Bucket(), v, nil)), whole) {
+	if !v.Thin || !sameAnswers(w.answers(new(snapshot.Cache).ReadFiles(w.Ctx, w.Bucket(), v, nil)), whole) {
 		w.T.Fatalf("version %d has format %d, or predicts other bits than its snapshot", v.Version.Number, v.Format)
 	}
 	return v
