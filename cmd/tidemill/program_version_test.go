@@ -14,7 +14,7 @@ func TestOneVersionNumber(t *testing.T) {
 	if !regexp.MustCompile(`^\d+\.\d+\.\d+$`).MatchString(tidemill.Release) {
 		t.Errorf("the version %q is not MAJOR.MINOR.PATCH, which both Helm and pip accept", tidemill.Release)
 	}
-	if got := help(t, "version"); !strings.HasPrefix(got, "tidemill "+release+" (") {
+	if got := help(t, "version"); !strings.HasPrefix(got, "tidemill "+tidemill.Release+" (") {
 		t.Errorf("tidemill version prints %q", got)
 	}
 	for _, c := range []struct{ file, pattern string }{
