@@ -44,7 +44,7 @@ func (l *largeModelRun) fill(ctx context.Context) error {
 	if err := l.feed.appendRowsWithNewIDs(ctx, rows); err != nil {
 		return err
 	}
-	if _, err := l.job.leader.Command(ctx, "", jobs.VerbSubmit, map[string]string{"yaml": l.spec(), "file": "job.yaml"}); err != nil {
+	if _, err := l.job.leader.Submit(ctx, &jobs.Submission{YAML: []byte(l.spec()), File: "job.yaml"}); err != nil {
 		return err
 	}
 	var failed error

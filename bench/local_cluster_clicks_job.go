@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -18,14 +17,14 @@ import (
 	"github.com/tidemill/tidemill/internal/system/process"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/trainer/link"
+	"github.com/tidemill/tidemill/jobs/api"
 )
 
 // fleetJob is a job in which a fleet makes one pass over a topic of clicks.
 type fleetJob struct {
 	fleet  *fleet
 	rows   int64 // number of rows in the topic
-	leader link.Commander
+	leader *api.Client
 	close  func()    // closes the connection to the leader
 	begin  time.Time // when the job was submitted
 }
@@ -52,7 +51,7 @@ func (f *fleet) connectToLeader(rows int64) (*fleetJob, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &fleetJob{fleet: f, rows: rows, leader: link.NewCommander(conn), close: func() { _ = conn.Close() }}, nil
+	return &fleetJob{fleet: f, rows: rows, leader: api.NewClient(conn, ""), close: func() { _ = conn.Close() }}, nil
 }
 
 // openTopic opens the fleet's topic, and creates it if necessary. The caller must call the returned function to close
@@ -105,7 +104,7 @@ func (f *fleet) fillTopicWithClicks(ctx context.Context, seed uint64, rows int64
 // submit starts a job made by ClicksJob. The job ends at the topic's last row.
 func (j *fleetJob) submit(ctx context.Context, yaml []byte) error {
 	j.begin = time.Now()
-	_, err := j.leader.Command(ctx, "", jobs.VerbSubmit, map[string]string{"yaml": string(yaml), "file": "job.yaml", "until_end": "true"})
+	_, err := j.leader.Submit(ctx, &jobs.Submission{YAML: yaml, File: "job.yaml", UntilEnd: true})
 	return err
 }
 
@@ -116,12 +115,8 @@ func (j *fleetJob) status(ctx context.Context) (jobs.Status, error) {
 
 // statusOf is like status, for a job of any name.
 func (j *fleetJob) statusOf(ctx context.Context, job string) (st jobs.Status, err error) {
-	out, err := j.leader.Command(ctx, job, jobs.VerbJob, nil)
-	if err != nil {
+	if st, err = j.leader.Get(ctx, job); err != nil {
 		return st, err
-	}
-	if err := json.Unmarshal(out, &st); err != nil {
-		return st, fmt.Errorf("the job's state cannot be read: %w: %w", tidemill.ErrCorrupt, err)
 	}
 	if st.State == tidemill.JobFailed || st.State == tidemill.JobPaused || st.State == tidemill.JobFinished && st.Examples != j.rows {
 		return st, fmt.Errorf("the job is %s (%s) with %d rows of %d: %w", st.State, st.Reason, st.Examples, j.rows, tidemill.ErrUnavailable)

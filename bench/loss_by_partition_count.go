@@ -291,7 +291,7 @@ func (r *partitionsRun) finish(ctx context.Context, n *launch.InProcessNode, job
 		case st.State == tidemill.JobFinished, st.State == tidemill.JobFailed:
 			return st, fmt.Errorf("it is %s (%s) after %d of %d rows: %w", st.State, st.Reason, st.Examples, rows, tidemill.ErrCorrupt)
 		case endless && st.Examples == rows:
-			if _, err := svc.Command(ctx, job, jobs.VerbFinish, nil); err != nil {
+			if _, err := svc.End(ctx, job, "", false); err != nil {
 				return st, err
 			}
 			endless = false

@@ -170,7 +170,7 @@ type passCounters struct {
 func (m *costMeter) measure(ctx context.Context, model, yaml, plain string) (pass measuredPass, err error) {
 	submit := func(model, from, yaml string) error {
 		head := fmt.Sprintf("model: %s\nstream: {topic: %s, from: %s}\n", model, topicName, from)
-		_, err := m.leader.Command(ctx, "", jobs.VerbSubmit, map[string]string{"yaml": head + yaml, "file": "job.yaml"})
+		_, err := m.leader.Submit(ctx, &jobs.Submission{YAML: []byte(head + yaml), File: "job.yaml"})
 		return err
 	}
 	var c passCounters
@@ -180,7 +180,7 @@ func (m *costMeter) measure(ctx context.Context, model, yaml, plain string) (pas
 	if err := submit(model+"-empty", "latest", plain); err != nil {
 		return pass, err
 	}
-	if _, err := m.leader.Command(ctx, model+"-empty", jobs.VerbCancel, nil); err != nil {
+	if _, err := m.leader.Cancel(ctx, model+"-empty"); err != nil {
 		return pass, err
 	}
 	if c.submitted, err = m.fleet.readCounters(); err != nil {
@@ -264,7 +264,7 @@ func (m *costMeter) awaitRows(ctx context.Context, model string, from fleetCount
 
 // finish ends a job after a snapshot, and waits until the trainer has no more work for it.
 func (m *costMeter) finish(ctx context.Context, model string) (st jobs.Status, err error) {
-	if _, err := m.leader.Command(ctx, model, jobs.VerbFinish, nil); err != nil {
+	if _, err := m.leader.Finish(ctx, model); err != nil {
 		return st, err
 	}
 	for st.State != tidemill.JobFinished || st.Judging {

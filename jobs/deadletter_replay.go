@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -33,20 +32,16 @@ type ReplayStatus struct {
 }
 
 // ReplayDead sends rows from a job's dead-letter topic to training again. It selects the letters whose cause equals
-// reason or whose reason contains it, up to limit letters. An empty reason matches all letters, and an empty limit
+// reason or whose reason contains it, up to limit letters. An empty reason matches all letters, and a limit of 0
 // means no limit.
 //
 // The rows are copied to the replay topic, which the job reads as an additional partition. Each letter has a
 // deduplication key, so repeating the command never trains a row twice.
-func (svc *Service) ReplayDead(ctx context.Context, job, reason, limit string) (out ReplayStatus, err error) {
-	out.Partition = -1
-	most := 0
-	if limit != "" {
-		if most, err = strconv.Atoi(limit); err != nil || most < 1 {
-			return out, tidemill.Invalid("limit %q", "give a number of rows of at least 1", limit)
-		}
+func (svc *Service) ReplayDead(ctx context.Context, job, reason string, limit int) (ReplayStatus, error) {
+	if limit < 0 {
+		return ReplayStatus{Partition: -1}, tidemill.Invalid("limit %d", "give a number of rows of at least 1", limit)
 	}
-	return svc.replayLetters(ctx, job, most, func(l *deadletter.Letter) bool { return l.Cause == reason || strings.Contains(l.Reason, reason) })
+	return svc.replayLetters(ctx, job, limit, func(l *deadletter.Letter) bool { return l.Cause == reason || strings.Contains(l.Reason, reason) })
 }
 
 // replayLetters sends to training again the dead letters for which the callback matches returns true. The argument most

@@ -12,5 +12,4 @@
 //	pause_resume_end.go   pause, resume, finish, cancel; savepoint.go, delete_job_or_model.go, deadletter_replay.go
 //	status.go             a job's status; list_job_events.go has its history, watch_job_status.go streams changes
 //	pipe.go               the same for jobs without a model
-//	dispatch_commands.go  the same commands by name, for clients that predate package api
 package jobs

@@ -45,12 +45,10 @@ type Leader interface {
 	Live(job string) (live *wire.JobLive, unknown string)
 }
 
-// Judge handles the commands and queries on model versions.
+// Judge decides which versions serve.
 type Judge interface {
 	// Offered notifies the judge that a version of the model is in the store. It does not block.
 	Offered(model string)
-	// Answer executes a verb, for clients that use Command.
-	Answer(ctx context.Context, verb string, args map[string]string) (any, error)
 }
 
 // Config configures a Service.
@@ -65,7 +63,7 @@ type Config struct {
 	PS      func(ctx context.Context, m tidemill.Member) (wire.PS, error)
 	Leader  Leader
 	Logger  *slog.Logger
-	// Judge handles the commands on versions. It is nil if this process has no judge.
+	// Judge is told of new and deleted versions. It is nil if this process has no judge.
 	Judge Judge
 	// Pipes manages the jobs without a model. It is nil if this process runs no pipes.
 	Pipes Pipes

@@ -30,7 +30,7 @@ type grpcClient struct{ judge judgepb.JudgeClient }
 func (c *grpcClient) Versions(ctx context.Context, model string, evidence bool) ([]VersionStatus, error) {
 	m, err := c.judge.Versions(ctx, &judgepb.VersionsRequest{Model: model, Evidence: evidence})
 	if err != nil {
-		return nil, rpc.Failed(VerbVersions, err)
+		return nil, rpc.Failed("versions", err)
 	}
 	var out []VersionStatus
 	for _, v := range m.GetVersions() {
@@ -43,7 +43,7 @@ func (c *grpcClient) Versions(ctx context.Context, model string, evidence bool) 
 func (c *grpcClient) Explain(ctx context.Context, model string, version int64) (Explanation, error) {
 	m, err := c.judge.Explain(ctx, &judgepb.ExplainRequest{Model: model, Version: version})
 	if err != nil {
-		return Explanation{}, rpc.Failed(VerbExplain, err)
+		return Explanation{}, rpc.Failed("explain", err)
 	}
 	e := Explanation{VersionStatus: decodeVersion(m.GetVersion()), Champion: decodeChampion(m.GetChampion())}
 	for _, d := range m.GetDecisions() {

@@ -6,18 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/follow"
-	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
-	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/internal/record"
 )
 
@@ -256,55 +253,9 @@ func (j *Judge) readJobRecord(ctx context.Context, job string) (tidemill.Assignm
 	return jobrecord.Read(ctx, j.cfg.Records, job)
 }
 
-// Verbs of the trainer's Command that the judge answers.
+// The names of the operations that change what serves, in the audit log and on the command line.
 const (
-	VerbVersions = "versions" // arguments: model, evidence, newest (number of versions)
-	VerbExplain  = "explain"  // arguments: model, version ("" or "champion" for the serving version)
-	VerbRivals   = "rivals"   // argument: model ("" for all models)
-	VerbPromote  = "promote"  // arguments: model, version, why
-	VerbRollback = "rollback" // arguments: model, version ("" for the last good one), why
-	VerbLabel    = "label"    // arguments: model, name, version ("" removes the label), why
+	VerbPromote  = "promote"
+	VerbRollback = "rollback"
+	VerbLabel    = "label"
 )
-
-// Answers reports whether Judge.Answer handles a verb.
-func Answers(verb string) bool {
-	switch verb {
-	case VerbVersions, VerbExplain, VerbRivals, VerbPromote, VerbRollback, VerbLabel, history.VerbJudged, history.VerbMatters:
-		return true
-	}
-	return false
-}
-
-// Answer carries out a verb on behalf of the user args["by"].
-func (j *Judge) Answer(ctx context.Context, verb string, args map[string]string) (any, error) {
-	model := args["model"]
-	version, err := registry.ParseVersion(args["version"])
-	if err != nil {
-		return nil, err
-	}
-	switch verb {
-	case VerbVersions:
-		n, _ := strconv.Atoi(args["newest"]) // an empty argument selects all versions
-		return j.Newest(ctx, model, n, args["evidence"] == "true")
-	case VerbExplain:
-		return j.Explain(ctx, model, version)
-	case VerbRivals:
-		return j.Contenders(ctx, model)
-	case history.VerbJudged:
-		after, _ := strconv.ParseInt(args["versions_after"], 10, 64) // an empty argument selects all versions
-		since, _ := strconv.ParseInt(args["changes_after"], 10, 64)
-		return j.History(ctx, model, after, since)
-	case history.VerbMatters:
-		return j.Importance(ctx, model)
-	case VerbPromote:
-		return j.ByHand(ctx, Order{gate.KindPromote, model, version, args["by"], args["why"]})
-	case VerbRollback:
-		return j.ByHand(ctx, Order{gate.KindRollback, model, version, args["by"], args["why"]})
-	case VerbLabel:
-		if version == 0 && args["version"] != "" {
-			return nil, tidemill.Invalid("a label cannot point to \"champion\"", "give a version number; requests without a label already get the serving version")
-		}
-		return j.Label(ctx, Label{model, args["name"], version, args["by"], args["why"]})
-	}
-	return nil, tidemill.Invalid("unknown command %q", "", verb)
-}

@@ -34,15 +34,16 @@ func TestLabel(t *testing.T) {
 	if !versions[0].Serves || versions[1].Serves || !slices.Equal(versions[1].Labels, []string{"canary"}) || versions[0].Labels != nil {
 		t.Errorf("%+v", versions)
 	}
-	if got, err := j.Answer(t.Context(), VerbLabel, map[string]string{"model": "m", "name": "canary", "by": "me"}); err != nil {
+	if got, err := j.Label(t.Context(), Label{Model: "m", Name: "canary", By: "me"}); err != nil || len(got) != 0 {
 		t.Errorf("taking it away: %v, %v", got, err)
 	}
 	for _, c := range []struct {
-		version, name string
-		want          error
-	}{{"3", "canary", tidemill.ErrInvalid}, {"9", "canary", tidemill.ErrNotFound}, {"2", "previous", tidemill.ErrInvalid}, {"champion", "canary", tidemill.ErrInvalid}} {
-		if _, err := j.Answer(t.Context(), VerbLabel, map[string]string{"model": "m", "name": c.name, "version": c.version}); !errors.Is(err, c.want) {
-			t.Errorf("version %s as %s: %v, want %v", c.version, c.name, err, c.want)
+		version int64
+		name    string
+		want    error
+	}{{3, "canary", tidemill.ErrInvalid}, {9, "canary", tidemill.ErrNotFound}, {2, "previous", tidemill.ErrInvalid}} {
+		if _, err := j.Label(t.Context(), Label{Model: "m", Name: c.name, Version: c.version}); !errors.Is(err, c.want) {
+			t.Errorf("version %d as %s: %v, want %v", c.version, c.name, err, c.want)
 		}
 	}
 }

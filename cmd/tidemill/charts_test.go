@@ -172,7 +172,7 @@ func (n *liveNode) lastValues(model string, want map[string]string) {
 			n.t.Fatal(err)
 		}
 		defer conn.Close()
-		e, err := history.NewClient(conn, nil).Curves(n.ctx, model)
+		e, err := history.NewClient(conn).Curves(n.ctx, model)
 		if err != nil {
 			n.t.Fatal(err)
 		}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -11,13 +10,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/parse"
-	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/text/numtext"
@@ -122,12 +119,8 @@ func (a *app) watchModel(ctx context.Context, c *connect.Cluster, model string) 
 		}
 		return nil
 	})
-	var wire *rpc.Error
-	switch {
-	case ctx.Err() != nil:
+	if ctx.Err() != nil {
 		return nil
-	case errors.As(err, &wire) && wire.Code == codes.Unimplemented:
-		return tidemill.Invalid("the node at %s is older than this program and cannot be watched", "upgrade the node, or poll it with: tidemill versions "+model, c.Addr)
 	}
 	return c.AddHintIfUnreachable(ctx, err)
 }

@@ -11,13 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/internal/net/protomap"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/jobs/api"
@@ -89,26 +88,26 @@ func TestInterrupted(t *testing.T) {
 	}
 }
 
-// answers is a fake connection to a node that runs the first release. It answers each Command call with the next job
-// status in the list.
-type answers []jobs.Status
-
-func (a *answers) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
-	return nil, status.Error(codes.Unimplemented, "unknown service")
+// watchedJob is a fake connection to a node. Its streams repeat one job status.
+type watchedJob struct {
+	grpc.ClientConnInterface
+	grpc.ClientStream
+	status jobs.Status
 }
 
-func (a *answers) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc.CallOption) (err error) {
-	st := (*a)[0]
-	*a = (*a)[1:]
-	reply.(*trainerpb.CommandReply).Json, err = json.Marshal(st)
-	return err
+func (w *watchedJob) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
+	return w, nil
 }
+
+func (w *watchedJob) SendMsg(any) error   { return nil }
+func (w *watchedJob) CloseSend() error    { return nil }
+func (w *watchedJob) RecvMsg(m any) error { return protomap.Fill(m.(*trainerpb.Job), w.status) }
 
 func TestWatchSaysWhyAJobStands(t *testing.T) {
 	paused := jobs.Status{Job: "stars", State: tidemill.JobPaused, Reason: "11 rows were put aside", Recent: progress.Report{Examples: 5, Loss: 0.25}}
 	var out, errs strings.Builder
 	a := &app{out: &out, err: &errs}
-	err := a.watchJob(t.Context(), &connect.Cluster{Jobs: api.NewClient(&answers{paused}, "somebody")}, "stars")
+	err := a.watchJob(t.Context(), &connect.Cluster{Jobs: api.NewClient(&watchedJob{status: paused}, "somebody")}, "stars")
 	if err == nil || !strings.HasPrefix(err.Error(), "job stars is paused: 11 rows were put aside") {
 		t.Errorf("watch says %q, %v", errs.String(), err)
 	}

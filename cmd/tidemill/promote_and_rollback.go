@@ -76,8 +76,7 @@ func (a *app) initPromoteOrRollbackCommand(verb string, cmd *cobra.Command) *cob
 			return err
 		}
 		order := judge.Order{Kind: verb, Model: model, Version: n, By: connect.UserName(), Why: why}
-		rec, err := connect.CallJudgeService(cmd.Context(), c, verb, map[string]string{"model": model, "version": version, "why": why},
-			func(ctx context.Context) (tidemill.Champion, error) { return c.Judge.ByHand(ctx, order) })
+		rec, err := connect.CallWithRetry(cmd.Context(), c, func(ctx context.Context) (tidemill.Champion, error) { return c.Judge.ByHand(ctx, order) })
 		if err != nil {
 			return err
 		}

@@ -3,7 +3,6 @@ package node
 import (
 	"github.com/tidemill/tidemill/internal/net/rights"
 	"github.com/tidemill/tidemill/internal/net/rpc"
-	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
 )
@@ -130,36 +129,15 @@ var callTable = map[string]callPolicy{
 	topicsAPI + "Refusals":  {readOnly, "", admins, nil},
 	topicsAPI + "LastKey":   {readOnly, "", admins, requireTopicRight(rights.Produce)},
 
-	// The entries below are the verbs of the Command method. A caller that has only rights may use a verb only if
-	// clients with rights have ever sent it through Command. Such clients use dedicated gRPC methods for the other
-	// operations. No verb may be added: a new operation gets its own gRPC method.
-	verbKey + jobs.VerbSubmit:          {effect: changes},
-	verbKey + jobs.VerbImport:          {effect: changes},
-	verbKey + jobs.VerbUpload:          {effect: changes},
-	verbKey + jobs.VerbPause:           {effect: changes},
-	verbKey + jobs.VerbResume:          {effect: changes},
-	verbKey + jobs.VerbCancel:          {effect: changes},
-	verbKey + jobs.VerbFinish:          {effect: changes},
-	verbKey + jobs.VerbReplayDead:      {effect: changes},
-	verbKey + jobs.VerbSavepoint:       {effect: changes},
-	verbKey + jobs.VerbDeleteSavepoint: {effect: changes},
-	verbKey + jobs.VerbDelete:          {effect: changes},
-	verbKey + judge.VerbPromote:        {effect: changes, need: requireRightOnModelArg(rights.Manage)},
-	verbKey + judge.VerbRollback:       {effect: changes, need: requireRightOnModelArg(rights.Manage)},
-	verbKey + judge.VerbLabel:          {effect: changes, need: requireRightOnModelArg(rights.Manage)},
-	verbKey + jobs.VerbNeeds:           {effect: readOnly},
-	verbKey + jobs.VerbMembers:         {effect: readOnly},
-	verbKey + jobs.VerbJobs:            {effect: readOnly, need: allowEveryCall},
-	verbKey + jobs.VerbJob:             {effect: readOnly, need: requireJobRight(rights.View)},
-	verbKey + jobs.VerbSpec:            {effect: readOnly, need: requireJobRight(rights.View)},
-	verbKey + jobs.VerbEvents:          {effect: readOnly, need: requireJobRight(rights.View)},
-	verbKey + jobs.VerbSavepoints:      {effect: readOnly, need: requireJobRight(rights.View)},
-	verbKey + history.VerbLearned:      {effect: readOnly, need: requireJobRight(rights.View)},
-	verbKey + judge.VerbVersions:       {effect: readOnly, need: requireRightOnModelArg(rights.View)},
-	verbKey + judge.VerbExplain:        {effect: readOnly, need: requireRightOnModelArg(rights.View)},
-	verbKey + judge.VerbRivals:         {effect: readOnly, need: requireRightOnModelArg(rights.View)},
-	verbKey + history.VerbJudged:       {effect: readOnly, need: requireRightOnModelArg(rights.View)},
-	verbKey + history.VerbMatters:      {effect: readOnly, need: requireRightOnModelArg(rights.View)},
+	// The verbs of the Command method (untyped_commands.go). A new operation gets its own gRPC method.
+	verbKey + judge.VerbPromote:  {effect: changes, need: requireRightOnModelArg(rights.Manage)},
+	verbKey + judge.VerbRollback: {effect: changes, need: requireRightOnModelArg(rights.Manage)},
+	verbKey + judge.VerbLabel:    {effect: changes, need: requireRightOnModelArg(rights.Manage)},
+	verbKey + "versions":         {effect: readOnly, need: requireRightOnModelArg(rights.View)},
+	verbKey + "explain":          {effect: readOnly, need: requireRightOnModelArg(rights.View)},
+	verbKey + "jobs":             {effect: readOnly, need: allowEveryCall},
+	verbKey + "spec":             {effect: readOnly, need: requireJobRight(rights.View)},
+	verbKey + "members":          {effect: readOnly},
 
 	routeKey + appendRoute: {effect: appends, verb: "produce", roles: admins}, // mayAppend authorizes this route
 

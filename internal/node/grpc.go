@@ -94,13 +94,7 @@ func (r *auditRecord) fillByRequestType(request, reply any) {
 	case *trainerpb.CommandRequest:
 		args := m.GetArgs()
 		r.verb, r.model, r.version = m.GetVerb(), args["model"], args["version"]
-		r.name, r.why = cmp.Or(args["name"], args["label"], args["file"]), cmp.Or(args["why"], args["reason"])
-		switch r.verb {
-		case jobs.VerbSubmit:
-			r.job = submittedJobName([]byte(args["yaml"]), args["file"])
-		case jobs.VerbDelete:
-			r.noteDeleteTarget(args["kind"], m.GetJob(), args["dry"] == "true")
-		}
+		r.name, r.why = args["name"], args["why"]
 	}
 }
 

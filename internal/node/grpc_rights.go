@@ -139,13 +139,13 @@ func rightsFallbackAuthorizer() func(ctx context.Context, method string, refusal
 type callRightsChecker struct {
 	rights    rights.Set
 	method    string
-	listsJobs bool // whether the call is a Command with the verb jobs.VerbJobs
+	listsJobs bool // whether the call is a Command with the verb "jobs"
 }
 
 // Request implements rpc.Limit.
 func (l *callRightsChecker) Request(m any) error {
 	if c, ok := m.(*trainerpb.CommandRequest); ok {
-		l.listsJobs = c.GetVerb() == jobs.VerbJobs
+		l.listsJobs = c.GetVerb() == "jobs"
 	}
 	if need := callPolicyFor(l.method, m).need; need != nil {
 		return need(l.rights, m)

@@ -10,7 +10,6 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/judge"
-	"github.com/tidemill/tidemill/trainer/link"
 )
 
 // qualityServiceProxy implements history.Service for gRPC callers and for the web page. Any judge can answer the calls about a
@@ -33,7 +32,7 @@ func callLocalJudgeOrLeader[T any](ctx context.Context, n *Node, local func(cont
 		case own != nil || rpc.IsForwarded(ctx): // a leader lacks its judge only while its session begins or ends
 			return zero, errLeaderChanged
 		}
-		return remote(rpc.WithForwardedFlag(ctx), history.NewClient(conn, link.NewCommander(conn)))
+		return remote(rpc.WithForwardedFlag(ctx), history.NewClient(conn))
 	})
 }
 
@@ -84,6 +83,6 @@ func (s qualityServiceProxy) Learned(ctx context.Context, job string) (progress.
 		case rpc.IsForwarded(ctx):
 			return progress.Curve{}, errLeaderChanged
 		}
-		return history.NewClient(conn, link.NewCommander(conn)).Learned(rpc.WithForwardedFlag(ctx), job)
+		return history.NewClient(conn).Learned(rpc.WithForwardedFlag(ctx), job)
 	})
 }

@@ -83,7 +83,7 @@ func TestEveryNeedChecksItsName(t *testing.T) {
 // A caller with rights to a name pattern may send a command only for names that match the pattern. The right to view is
 // not enough for a command that changes state.
 func TestEveryVerbChecksItsName(t *testing.T) {
-	for _, verb := range append(verbs(t), "unknown") {
+	for _, verb := range append([]string{"unknown"}, verbs...) {
 		checkVerb := func(s rights.Set, name string) error {
 			return (&callRightsChecker{rights: s, method: commandMethod}).Request(&trainerpb.CommandRequest{Verb: verb, Job: name, Args: map[string]string{"model": name}})
 		}

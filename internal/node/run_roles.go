@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -490,8 +489,7 @@ func (n *Node) leaderJobService(ctx context.Context) (*jobs.Service, grpc.Client
 	return nil, conn, nil
 }
 
-// trainerProxy serves the current session's trainer over gRPC. Commands may arrive at any node; a node whose trainer
-// does not lead forwards them to the leader.
+// trainerProxy serves the current session's trainer over gRPC.
 type trainerProxy struct{ n *Node }
 
 func (s trainerProxy) Connect(ctx context.Context, member string) (wire.Link, error) {
@@ -500,41 +498,4 @@ func (s trainerProxy) Connect(ctx context.Context, member string) (wire.Link, er
 		return nil, fmt.Errorf("this node runs no trainer at present: %w", tidemill.ErrNotReady)
 	}
 	return t.Connect(ctx, member)
-}
-
-// Command executes a command, locally or on the leader. Commands about versions can be handled by any judge.
-func (s trainerProxy) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
-	carryOut := func(ctx context.Context) ([]byte, error) { return s.dispatchCommand(ctx, job, verb, args) }
-	switch e, ok := callTable[verbKey+verb]; {
-	case !ok:
-		return nil, tidemill.Invalid("unknown command %q", "", verb)
-	case e.effect == readOnly:
-		return runUnlessStorageOutage(ctx, s.n, carryOut)
-	}
-	return carryOut(ctx)
-}
-
-func (s trainerProxy) dispatchCommand(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
-	if j := s.n.local.judge.Load(); j != nil && judge.Answers(verb) {
-		answer, err := j.Answer(ctx, verb, args)
-		if err != nil {
-			return nil, err
-		}
-		return json.Marshal(answer)
-	}
-	t, conn, err := s.n.leaderJobService(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if t != nil {
-		return t.Command(ctx, job, verb, args)
-	}
-	if args["forwarded"] != "" {
-		return nil, errLeaderChanged
-	}
-	if args == nil {
-		args = map[string]string{}
-	}
-	args["forwarded"] = "1"
-	return link.NewCommander(conn).Command(ctx, job, verb, args)
 }

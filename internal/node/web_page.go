@@ -4,20 +4,17 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/tidemill/tidemill/internal/model/incident"
-	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node/page"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
-	"github.com/tidemill/tidemill/jobs/api"
 	"github.com/tidemill/tidemill/serving"
 )
 
 // newWebPage returns the node's web page.
 func (n *Node) newWebPage() *page.Page {
 	return page.New(page.Config{
-		Node: page.NodeInfo{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Command: trainerProxy{n}, History: qualityServiceProxy{n}, Serving: n.serving,
+		Node: page.NodeInfo{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Cluster: clusterQueries{n}, History: qualityServiceProxy{n}, Serving: n.serving,
 		Store: n.bucket, Stream: n.source,
 		TrainerRefuses: n.checkMayForwardCommands() != nil,
 		Leader: func(ctx context.Context) error {
@@ -30,7 +27,7 @@ func (n *Node) newWebPage() *page.Page {
 		},
 		Pipes:     n.listPipes,
 		OutageKey: n.lackingRows.key,
-		Incidents: n.incidentsOfJob,
+		Incidents: clusterQueries{n}.Incidents,
 		Topics: func(ctx context.Context) ([]diskspace.TopicUsage, error) {
 			parts, err := n.topics.Use(ctx, 0)
 			return diskspace.UsageByTopic(parts), err
@@ -45,21 +42,9 @@ func (n *Node) newWebPage() *page.Page {
 				return page.ViewerRights{Jobs: true, Predictions: true, Rows: func(string) bool { return isOwner }, MaySignIn: !isOwner}
 			}
 			return page.ViewerRights{
-				Jobs:        n.hasRole(r, callTable[commandMethod].roles) == nil,
+				Jobs:        n.hasRole(r, operators) == nil,
 				Predictions: n.hasRole(r, n.rolesAllowedModelAction(serving.Describe)) == nil,
 			}
 		},
 	})
-}
-
-// incidentsOfJob asks the leading trainer for the newest incidents of a job.
-func (n *Node) incidentsOfJob(ctx context.Context, job string) ([]incident.Incident, error) {
-	own, conn, err := n.leaderJobService(ctx)
-	switch {
-	case err != nil:
-		return nil, err
-	case own != nil:
-		return own.Incidents(ctx, job)
-	}
-	return api.NewClient(conn, "").Incidents(rpc.WithForwardedFlag(ctx), job)
 }

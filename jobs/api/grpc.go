@@ -5,12 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
-	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/tidemill/tidemill"
@@ -32,19 +28,6 @@ const maxTextBytes = 1 << 14
 type Server struct {
 	// Lead returns this process's job service if its trainer leads, and otherwise a connection to the leader.
 	Lead func(ctx context.Context) (*jobs.Service, grpc.ClientConnInterface, error)
-	// Own returns this process's job service, whether or not its trainer leads, or nil if there is none. That service
-	// answers calls that a leader of an older release does not implement, if they need only the job records and the
-	// store. The field may be nil.
-	Own func() *jobs.Service
-	// Done is called after every call that may have changed something, with the order and its outcome.
-	Done func(ctx context.Context, o Order, took time.Duration, err error)
-}
-
-// Order describes a user's request to change something.
-type Order struct {
-	Verb    string // a verb of package jobs, such as jobs.VerbPause
-	Name    string // name of the job or model that the order applies to
-	By, Why string
 }
 
 // Register registers the API with r. r must be a server from internal/net/rpc, which maps errors to status codes and
@@ -86,18 +69,11 @@ func queryLeader[Q, A any](ctx context.Context, s *grpcService, m *Q, there func
 		return here(t)
 	}
 	a, err := there(to, out, m)
-	if rpc.IsUnimplemented(err) {
-		return nil, errOlder
-	}
 	if errors.Is(err, tidemill.ErrUnavailable) && ctx.Err() == nil {
 		err = errLeaderUnreachable(err)
 	}
 	return a, err
 }
-
-// errOlder makes a client fall back to Trainer.Command. It is returned if this node supports the call but the leader
-// does not yet.
-var errOlder = status.Error(codes.Unimplemented, "the leading trainer is of an older release, which has no such call")
 
 // errLeaderUnreachable returns the retryable error for a query that the leader did not answer. Another trainer will
 // lead soon.
@@ -106,17 +82,11 @@ func errLeaderUnreachable(err error) error {
 }
 
 // runMutationOnLeader runs a call that changes state on the leading trainer, either in this process or by forwarding it. Its errors
-// are not marked as retryable. The node that first received the call reports it to Server.Done.
-func runMutationOnLeader[Q, A any](ctx context.Context, s *grpcService, o Order, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (a *A, err error) {
-	if len(o.By) > maxTextBytes || len(o.Why) > maxTextBytes {
-		return nil, tidemill.Invalid("the user name has %d bytes, and the reason has %d", "use at most 16384 for each", len(o.By), len(o.Why))
+// are not marked as retryable. by and why are the order's user name and reason.
+func runMutationOnLeader[Q, A any](ctx context.Context, s *grpcService, by, why string, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (*A, error) {
+	if len(by) > maxTextBytes || len(why) > maxTextBytes {
+		return nil, tidemill.Invalid("the user name has %d bytes, and the reason has %d", "use at most 16384 for each", len(by), len(why))
 	}
-	began := time.Now()
-	defer func() {
-		if s.Done != nil && !rpc.IsForwarded(ctx) {
-			s.Done(ctx, o, time.Since(began), err)
-		}
-	}()
 	out, t, to, err := s.leader(ctx)
 	if err != nil {
 		return nil, err
@@ -124,10 +94,7 @@ func runMutationOnLeader[Q, A any](ctx context.Context, s *grpcService, o Order,
 	if t != nil {
 		return here(t)
 	}
-	if a, err = there(to, out, m); rpc.IsUnimplemented(err) {
-		err = errOlder
-	}
-	return a, err
+	return there(to, out, m)
 }
 
 func checkJobName(name string) error { return snapshot.CheckName("job", name) }
@@ -137,7 +104,7 @@ func (s *grpcService) Submit(ctx context.Context, m *trainerpb.SubmitRequest) (*
 	if err := upload.CheckJobFileSize(m.GetYaml()); err != nil { // check before forwarding the request to the leader
 		return nil, err
 	}
-	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbSubmit, By: m.GetBy()}, m, trainerpb.JobsClient.Submit, func(t *jobs.Service) (*trainerpb.Submitted, error) {
+	return runMutationOnLeader(ctx, s, m.GetBy(), "", m, trainerpb.JobsClient.Submit, func(t *jobs.Service) (*trainerpb.Submitted, error) {
 		st, err := t.Accept(ctx, &jobs.Submission{
 			YAML: m.GetYaml(), File: m.GetFile(), UntilEnd: m.GetUntilEnd(), Graph: m.GetGraph(), Files: m.GetFiles(), From: jobs.From{Name: m.GetFrom(), Yes: m.GetYes()},
 			RivalOf: m.GetRivalOf(), FewVersions: m.GetFewVersions(),
@@ -149,12 +116,15 @@ func (s *grpcService) Submit(ctx context.Context, m *trainerpb.SubmitRequest) (*
 	})
 }
 
-// fillResponseWithJobStatus fills a response message that embeds a job's status. It copies st to the message's job field, and
-// takes the other fields from the Go response struct in the second argument.
-func fillResponseWithJobStatus[M interface {
+// responseWithJobStatus is a response message that embeds a job's status.
+type responseWithJobStatus interface {
 	proto.Message
 	GetJob() *trainerpb.Job
-}](m M, all any, st jobs.Status) (M, error) {
+}
+
+// fillResponseWithJobStatus fills a response message that embeds a job's status. It copies st to the message's job field, and
+// takes the other fields from the Go response struct in the second argument.
+func fillResponseWithJobStatus[M responseWithJobStatus](m M, all any, st jobs.Status) (M, error) {
 	if err := protomap.Fill(m.GetJob(), st); err != nil {
 		return m, err
 	}
@@ -163,7 +133,7 @@ func fillResponseWithJobStatus[M interface {
 
 // Import implements trainerpb.JobsServer.
 func (s *grpcService) Import(ctx context.Context, m *trainerpb.ImportRequest) (*trainerpb.Imported, error) {
-	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbImport, Name: m.GetModel(), By: m.GetBy()}, m, trainerpb.JobsClient.Import, func(svc *jobs.Service) (*trainerpb.Imported, error) {
+	return runMutationOnLeader(ctx, s, m.GetBy(), "", m, trainerpb.JobsClient.Import, func(svc *jobs.Service) (*trainerpb.Imported, error) {
 		return protomap.Message[trainerpb.Imported](svc.Import(ctx, decodeImport(m)))
 	})
 }
@@ -240,9 +210,6 @@ func forwardUpload(ctx context.Context, to trainerpb.JobsClient, first *trainerp
 		m = &trainerpb.GraphPiece{Data: data}
 	}
 	done, err := up.CloseAndRecv()
-	if rpc.IsUnimplemented(err) {
-		return errOlder
-	}
 	if err != nil {
 		return err
 	}
@@ -301,10 +268,7 @@ func (s *grpcService) Watch(m *trainerpb.JobRequest, stream grpc.ServerStreaming
 			err = stream.Send(j)
 		}
 	}
-	switch {
-	case rpc.IsUnimplemented(err):
-		err = errOlder
-	case (errors.Is(err, io.EOF) || errors.Is(err, tidemill.ErrUnavailable)) && ctx.Err() == nil:
+	if (errors.Is(err, io.EOF) || errors.Is(err, tidemill.ErrUnavailable)) && ctx.Err() == nil {
 		err = errLeaderUnreachable(err)
 	}
 	return err
@@ -326,17 +290,10 @@ func (s *grpcService) Events(ctx context.Context, m *trainerpb.JobRequest) (*tra
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	events := func(t *jobs.Service) (*trainerpb.EventList, error) {
+	return queryLeader(ctx, s, m, trainerpb.JobsClient.Events, func(t *jobs.Service) (*trainerpb.EventList, error) {
 		all, err := t.Events(ctx, m.GetJob())
 		return protomap.Message[trainerpb.EventList](listResponse{Events: all}, err)
-	}
-	a, err := queryLeader(ctx, s, m, trainerpb.JobsClient.Events, events)
-	if errors.Is(err, errOlder) && s.Own != nil {
-		if t := s.Own(); t != nil {
-			return events(t)
-		}
-	}
-	return a, err
+	})
 }
 
 // Incidents implements trainerpb.JobsServer.
@@ -355,7 +312,7 @@ func (s *grpcService) Pause(ctx context.Context, m *trainerpb.Order) (*trainerpb
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbPause, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Pause, func(t *jobs.Service) (*trainerpb.Job, error) {
+	return runMutationOnLeader(ctx, s, m.GetBy(), "", m, trainerpb.JobsClient.Pause, func(t *jobs.Service) (*trainerpb.Job, error) {
 		return protomap.Message[trainerpb.Job](t.Pause(ctx, m.GetJob(), m.GetBy()))
 	})
 }
@@ -365,7 +322,7 @@ func (s *grpcService) Resume(ctx context.Context, m *trainerpb.ResumeOrder) (*tr
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbResume, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Resume, func(t *jobs.Service) (*trainerpb.Job, error) {
+	return runMutationOnLeader(ctx, s, m.GetBy(), "", m, trainerpb.JobsClient.Resume, func(t *jobs.Service) (*trainerpb.Job, error) {
 		return protomap.Message[trainerpb.Job](t.Resume(ctx, m.GetJob(), m.GetMaxBadRows()))
 	})
 }
@@ -375,11 +332,7 @@ func (s *grpcService) Stop(ctx context.Context, m *trainerpb.StopOrder) (*traine
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	verb := jobs.VerbFinish
-	if m.GetCancel() {
-		verb = jobs.VerbCancel
-	}
-	return runMutationOnLeader(ctx, s, Order{Verb: verb, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Stop, func(t *jobs.Service) (*trainerpb.Job, error) {
+	return runMutationOnLeader(ctx, s, m.GetBy(), "", m, trainerpb.JobsClient.Stop, func(t *jobs.Service) (*trainerpb.Job, error) {
 		return protomap.Message[trainerpb.Job](t.End(ctx, m.GetJob(), m.GetBy(), m.GetCancel()))
 	})
 }
@@ -389,7 +342,7 @@ func (s *grpcService) Delete(ctx context.Context, m *trainerpb.DeleteOrder) (*tr
 	if err := checkJobName(m.GetName()); err != nil {
 		return nil, err
 	}
-	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbDelete, Name: m.GetName(), By: m.GetBy()}, m, trainerpb.JobsClient.Delete, func(t *jobs.Service) (*trainerpb.Deletion, error) {
+	return runMutationOnLeader(ctx, s, m.GetBy(), "", m, trainerpb.JobsClient.Delete, func(t *jobs.Service) (*trainerpb.Deletion, error) {
 		return protomap.Message[trainerpb.Deletion](t.Delete(ctx, m.GetKind(), m.GetName(), m.GetDry(), m.GetBy()))
 	})
 }
@@ -399,12 +352,8 @@ func (s *grpcService) Replay(ctx context.Context, m *trainerpb.ReplayOrder) (*tr
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbReplayDead, Name: m.GetJob(), By: m.GetBy(), Why: m.GetReason()}, m, trainerpb.JobsClient.Replay, func(t *jobs.Service) (*trainerpb.Replayed, error) {
-		limit := ""
-		if m.GetLimit() != 0 {
-			limit = strconv.FormatInt(m.GetLimit(), 10)
-		}
-		st, err := t.ReplayDead(ctx, m.GetJob(), m.GetReason(), limit)
+	return runMutationOnLeader(ctx, s, m.GetBy(), m.GetReason(), m, trainerpb.JobsClient.Replay, func(t *jobs.Service) (*trainerpb.Replayed, error) {
+		st, err := t.ReplayDead(ctx, m.GetJob(), m.GetReason(), int(m.GetLimit()))
 		if err != nil {
 			return nil, err
 		}
@@ -417,7 +366,7 @@ func (s *grpcService) Savepoint(ctx context.Context, m *trainerpb.SavepointOrder
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.Savepoint, func(t *jobs.Service) (*trainerpb.Savepointed, error) {
+	return runMutationOnLeader(ctx, s, m.GetBy(), m.GetWhy(), m, trainerpb.JobsClient.Savepoint, func(t *jobs.Service) (*trainerpb.Savepointed, error) {
 		st, err := t.Savepoint(ctx, m.GetJob(), m.GetLabel(), m.GetBy(), m.GetWhy())
 		if err != nil {
 			return nil, err
@@ -442,7 +391,7 @@ func (s *grpcService) DeleteSavepoint(ctx context.Context, m *trainerpb.Savepoin
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return runMutationOnLeader(ctx, s, Order{Verb: jobs.VerbDeleteSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.DeleteSavepoint, func(t *jobs.Service) (*trainerpb.SavepointRecord, error) {
+	return runMutationOnLeader(ctx, s, m.GetBy(), m.GetWhy(), m, trainerpb.JobsClient.DeleteSavepoint, func(t *jobs.Service) (*trainerpb.SavepointRecord, error) {
 		return protomap.Message[trainerpb.SavepointRecord](t.DeleteSavepoint(ctx, m.GetJob(), m.GetLabel()))
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,7 +22,6 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer"
-	"github.com/tidemill/tidemill/trainer/link"
 )
 
 func must(t testing.TB, err error) {
@@ -74,37 +72,20 @@ func records(t testing.TB) (*jobs.Service, jobs.Config) {
 	return jobs.New(cfg), cfg
 }
 
-// Queries and commands give the same results when sent to the leader, through a node that does not lead, or to a node
-// of the first release, which supports only Trainer.Command.
+// Queries and commands give the same results when sent to the leader or through a node that does not lead.
 func TestClientOfAnyNode(t *testing.T) {
 	graph, err := os.ReadFile("../../internal/model/graphfile/testdata/ratings.graph")
 	must(t, err)
-	for _, where := range []string{"leader", "relay", "first release", "relay to first release"} {
+	for _, where := range []string{"leader", "relay"} {
 		t.Run(where, func(t *testing.T) {
 			ctx := t.Context()
 			tr, cfg := records(t)
-			var noted []string
-			note := func(at string) func(context.Context, Order, time.Duration, error) {
-				return func(_ context.Context, o Order, _ time.Duration, err error) {
-					if err == nil {
-						t.Errorf("%s worked on a job that is over", o.Verb)
-					}
-					noted = append(noted, at+" "+o.Verb+" by "+o.By)
-				}
-			}
 			leads := func(context.Context) (*jobs.Service, grpc.ClientConnInterface, error) { return tr, nil, nil }
-			conn := serve(t, func(r grpc.ServiceRegistrar) {
-				if strings.HasSuffix(where, "first release") {
-					link.Register(r, nil, tr)
-					return
-				}
-				Register(r, Server{Lead: leads, Done: note("leader")})
-			})
+			conn := serve(t, func(r grpc.ServiceRegistrar) { Register(r, Server{Lead: leads}) })
 			leader := conn
-			if strings.HasPrefix(where, "relay") {
+			if where == "relay" {
 				conn = serve(t, func(r grpc.ServiceRegistrar) {
-					link.Register(r, nil, tr) // a node also forwards Trainer.Command
-					Register(r, Server{Lead: func(context.Context) (*jobs.Service, grpc.ClientConnInterface, error) { return nil, leader, nil }, Own: func() *jobs.Service { return tr }, Done: note("relay")})
+					Register(r, Server{Lead: func(context.Context) (*jobs.Service, grpc.ClientConnInterface, error) { return nil, leader, nil }})
 				})
 			}
 			c := NewClient(conn, "me")
@@ -142,10 +123,6 @@ func TestClientOfAnyNode(t *testing.T) {
 			}
 			if _, err := c.Upload(ctx, make([]byte, 3<<20), "zeros.graph"); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "zeros.graph") {
 				t.Errorf("a file that is no graph: %v", err)
-			}
-			at := where
-			if want := []string{at + " pause by me", at + " resume by me", at + " submit by me"}; !strings.HasSuffix(where, "first release") && !slices.Equal(noted, want) {
-				t.Errorf("noted %q", noted)
 			}
 		})
 	}

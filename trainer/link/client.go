@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"strings"
 	"sync"
 
@@ -22,12 +21,6 @@ import (
 // is safe for concurrent use. tidemill.ErrNotReady means that another trainer leads, and tidemill.ErrUnavailable that
 // this one cannot be reached.
 func NewClient(conn grpc.ClientConnInterface) wire.Coordinator {
-	return &grpcClient{trainerpb.NewTrainerClient(conn)}
-}
-
-// NewCommander returns an operator's client of the trainer at the other end of conn. The caller still owns conn. The
-// client is safe for concurrent use. After tidemill.ErrUnavailable, a command may or may not have been carried out.
-func NewCommander(conn grpc.ClientConnInterface) Commander {
 	return &grpcClient{trainerpb.NewTrainerClient(conn)}
 }
 
@@ -166,15 +159,4 @@ func decodeGrant(m *trainerpb.Grant) (wire.Grant, error) {
 		g.Floor = m.GetFloor()
 	}
 	return g, nil
-}
-
-// Command implements Commander.
-func (c *grpcClient) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
-	m := &trainerpb.CommandRequest{Job: job, Verb: verb, Args: maps.Clone(args), By: args[argBy]}
-	delete(m.Args, argBy)
-	reply, err := c.trainer.Command(ctx, m)
-	if err != nil {
-		return nil, rpc.Failed(verb, err)
-	}
-	return reply.GetJson(), nil
 }

@@ -2,9 +2,9 @@ package link
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
-	"maps"
 	"time"
 
 	"google.golang.org/grpc"
@@ -20,21 +20,10 @@ const (
 	maxPartitions = 1 << 16
 	maxOffers     = 1 << 16
 	maxFault      = 1 << 14 // maximum length of a report's fault, in bytes
-	maxArgs       = 64
-	maxArg        = 1 << 21 // maximum bytes of an argument's name and value; the largest argument is a spec
 )
 
-// Commander carries out users' commands. job may be empty if the verb needs none, and args["by"] names the user. The
-// answer is JSON, in a form that depends on the verb.
-//
-// It returns ErrInvalid for an unknown verb or bad arguments, ErrNotFound for a missing job or model, and ErrNotReady
-// if another trainer leads. In the last case, send the command to that trainer.
-type Commander interface {
-	Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error)
-}
-
-// argBy is the argument that names the user who gives a command.
-const argBy = "by"
+// A Commander answers the untyped call Command, which the previous release still sends. Its result is encoded as JSON.
+type Commander func(context.Context, *trainerpb.CommandRequest) (any, error)
 
 // Register serves workers' links with c and commands with cmd, over gRPC. r must be a server of internal/net/rpc, which
 // maps errors to status codes and authorizes callers.
@@ -188,44 +177,10 @@ func encodeGrant(g *wire.Grant) *trainerpb.Grant {
 
 // Command implements trainerpb.TrainerServer.
 func (s *grpcService) Command(ctx context.Context, m *trainerpb.CommandRequest) (*trainerpb.CommandReply, error) {
-	args, err := decodeCommand(m)
+	answer, err := s.commands(ctx, m)
 	if err != nil {
 		return nil, err
 	}
-	data, err := s.commands.Command(ctx, m.GetJob(), m.GetVerb(), args)
-	if err != nil {
-		return nil, err
-	}
-	return &trainerpb.CommandReply{Json: data}, nil
-}
-
-// decodeCommand checks a command against the limits, and returns its arguments.
-func decodeCommand(m *trainerpb.CommandRequest) (map[string]string, error) {
-	if m.GetJob() != "" { // some verbs take no job
-		if err := snapshot.CheckName("job", m.GetJob()); err != nil {
-			return nil, err
-		}
-	}
-	if err := snapshot.CheckName("command", m.GetVerb()); err != nil {
-		return nil, err
-	}
-	if len(m.GetArgs()) > maxArgs || len(m.GetBy()) > maxArg {
-		return nil, tidemill.Invalid("the command is too large: %d arguments and a user name of %d bytes", "give at most 64 arguments, of at most 2 MiB each", len(m.GetArgs()), len(m.GetBy()))
-	}
-	if _, twice := m.GetArgs()[argBy]; twice {
-		return nil, tidemill.Invalid("the command has %q among its arguments", "put the user name in the request's own field for it", argBy)
-	}
-	args := maps.Clone(m.GetArgs())
-	if args == nil {
-		args = map[string]string{}
-	}
-	for name, value := range args {
-		if len(name)+len(value) > maxArg {
-			return nil, tidemill.Invalid("a command has an argument of %d bytes", "give at most 2 MiB", len(name)+len(value))
-		}
-	}
-	if m.GetBy() != "" {
-		args[argBy] = m.GetBy()
-	}
-	return args, nil
+	data, err := json.Marshal(answer)
+	return &trainerpb.CommandReply{Json: data}, err
 }

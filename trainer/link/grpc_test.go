@@ -2,10 +2,8 @@ package link
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"reflect"
 	"strings"
@@ -83,19 +81,12 @@ func (l *fakeLink) Recv() (wire.Grant, error) {
 
 func (l *fakeLink) Close() { l.end() }
 
-func (d *fakeTrainer) Command(_ context.Context, job, verb string, args map[string]string) ([]byte, error) {
-	if d.refuse != nil {
-		return nil, d.refuse
-	}
-	return json.Marshal(map[string]any{"job": job, "verb": verb, "args": args})
-}
-
 // dial serves d until the test ends.
 func dial(t testing.TB, d *fakeTrainer) (conn *grpc.ClientConn, stop func()) {
 	t.Helper()
 	lis := bufconn.Listen(1 << 20)
 	srv := rpc.NewServer(rpc.ServerConfig{Authorize: func(context.Context, string) error { return nil }})
-	Register(srv, d, d)
+	Register(srv, d, nil)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -322,60 +313,6 @@ func TestLongFault(t *testing.T) {
 	}
 }
 
-func TestCommands(t *testing.T) {
-	d := &fakeTrainer{}
-	conn, stop := dial(t, d)
-	c := NewCommander(conn)
-	ctx := context.Background()
-	args := map[string]string{"version": "7", "by": "ada", "why": "it is better: ✓"}
-	before := maps.Clone(args)
-	for _, job := range []string{"elec2", ""} {
-		want, err := d.Command(ctx, job, "promote", args)
-		check(t, err)
-		got, err := c.Command(ctx, job, "promote", args)
-		if err != nil || string(got) != string(want) {
-			t.Errorf("answer %s, %v, want %s", got, err, want)
-		}
-	}
-	if !maps.Equal(args, before) {
-		t.Errorf("the caller's arguments became %v", args)
-	}
-	if got, err := c.Command(ctx, "elec2", "pause", nil); err != nil || !strings.Contains(string(got), `"args":{}`) {
-		t.Errorf("no arguments: %s, %v", got, err)
-	}
-	many := map[string]string{}
-	for i := range maxArgs + 1 {
-		many[fmt.Sprint(i)] = ""
-	}
-	for name, err := range map[string]error{
-		"bad job":        failure(c.Command(ctx, "a/b", "pause", nil)),
-		"no verb":        failure(c.Command(ctx, "a", "", nil)),
-		"many arguments": failure(c.Command(ctx, "a", "pause", many)),
-		"long argument":  failure(c.Command(ctx, "a", "pause", map[string]string{"x": strings.Repeat("x", maxArg)})),
-		"by twice": failure(trainerpb.NewTrainerClient(conn).Command(ctx,
-			&trainerpb.CommandRequest{Job: "a", Verb: "pause", By: "a", Args: map[string]string{"by": "b"}})),
-	} {
-		if !errors.Is(err, tidemill.ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	for _, kind := range []error{tidemill.ErrNotFound, tidemill.ErrNotReady, tidemill.ErrInvalid, tidemill.ErrConflict} {
-		d.refuse = fmt.Errorf("no: %w", kind)
-		if err := failure(c.Command(ctx, "a", "pause", nil)); !errors.Is(err, kind) {
-			t.Errorf("%v arrived as %v", kind, err)
-		}
-	}
-	cancelled, cancel := context.WithCancel(ctx)
-	cancel()
-	if err := failure(c.Command(cancelled, "a", "pause", nil)); !errors.Is(err, tidemill.ErrUnavailable) {
-		t.Errorf("without time: %v", err)
-	}
-	stop()
-	if err := failure(c.Command(ctx, "a", "pause", nil)); !errors.Is(err, tidemill.ErrUnavailable) {
-		t.Errorf("no server: %v", err)
-	}
-}
-
 func failure[T any](_ T, err error) error { return err }
 
 // Any message is either refused, or decodes to a value that survives another round trip unchanged.
@@ -383,7 +320,6 @@ func FuzzMessages(f *testing.F) {
 	for _, m := range []proto.Message{
 		encodeReport("job", &wire.Report{Joined: true, Next: 3, Offers: []wire.Offer{{First: 1, Step: 2, Count: 3}}, Fault: "x"}),
 		encodeGrant(&wire.Grant{Job: "job", Run: tidemill.Run{Round: 1, Count: 2, Parts: []tidemill.PartRun{{First: 1, Step: 2}, {Partition: 3, Step: 1}}}, Next: 9}),
-		&trainerpb.CommandRequest{Job: "job", Verb: "promote", Args: map[string]string{"version": "3"}, By: "ada"},
 	} {
 		b, err := proto.Marshal(m)
 		check(f, err)
@@ -405,12 +341,6 @@ func FuzzMessages(f *testing.F) {
 				if g2, err := decodeGrant(encodeGrant(&g)); err != nil || !reflect.DeepEqual(g, g2) {
 					t.Fatalf("%+v became %+v, %v", g, g2, err)
 				}
-			}
-		}
-		var cmd trainerpb.CommandRequest
-		if proto.Unmarshal(data, &cmd) == nil {
-			if args, err := decodeCommand(&cmd); err == nil && (args == nil || args[argBy] != cmd.By) {
-				t.Fatalf("arguments %v by %q", args, cmd.By)
 			}
 		}
 	})

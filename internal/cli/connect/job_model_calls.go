@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strconv"
 	"strings"
 	"time"
 
@@ -73,10 +72,9 @@ func (e generatedJobError) Unwrap() error { return e.error }
 
 // Versions lists a model's versions.
 func (c *Cluster) Versions(ctx context.Context, model string, evidence bool) ([]judge.VersionStatus, error) {
-	return CallJudgeService(ctx, c, judge.VerbVersions, map[string]string{"model": model, "evidence": strconv.FormatBool(evidence)},
-		func(ctx context.Context) ([]judge.VersionStatus, error) {
-			return c.Judge.Versions(ctx, model, evidence)
-		})
+	return CallWithRetry(ctx, c, func(ctx context.Context) ([]judge.VersionStatus, error) {
+		return c.Judge.Versions(ctx, model, evidence)
+	})
 }
 
 // ChampionOrNewestVersion returns the number of a model's champion, or of its newest version if none serves.
@@ -129,6 +127,5 @@ func (p *Target) JobNames(ctx context.Context) []string {
 
 // Explain returns the record of a version and the gate's decisions on it.
 func (c *Cluster) Explain(ctx context.Context, model string, version int64) (judge.Explanation, error) {
-	return CallJudgeService(ctx, c, judge.VerbExplain, map[string]string{"model": model, "version": strconv.FormatInt(version, 10)},
-		func(ctx context.Context) (judge.Explanation, error) { return c.Judge.Explain(ctx, model, version) })
+	return CallWithRetry(ctx, c, func(ctx context.Context) (judge.Explanation, error) { return c.Judge.Explain(ctx, model, version) })
 }

@@ -5,9 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rights"
 	"github.com/tidemill/tidemill/internal/net/rpc"
@@ -39,7 +36,7 @@ func (p *Target) OpenStreamForWriting(ctx context.Context, url string) (stream s
 }
 
 // changeTopicViaNodeOrDirectly changes a topic of stream through the node, which records that in its audit log. It calls direct instead if the node cannot
-// make the change: it is down, uses another stream, has no role that may change topics, or is of an earlier release.
+// make the change: it is down, uses another stream, or has no role that may change topics.
 func (p *Target) changeTopicViaNodeOrDirectly(ctx context.Context, stream source.Stream, topic source.Info, byNode func(*topics.Client) error, direct func() error) error {
 	if node, ok := stream.(*topics.Client); ok {
 		return byNode(node)
@@ -53,7 +50,7 @@ func (p *Target) changeTopicViaNodeOrDirectly(ctx context.Context, stream source
 	if !nodeHasSameTopic(ctx, node, topic) {
 		return direct()
 	}
-	if err := byNode(node); !errors.Is(err, tidemill.ErrDenied) && status.Code(err) != codes.Unimplemented {
+	if err := byNode(node); !errors.Is(err, tidemill.ErrDenied) {
 		return err
 	}
 	return direct()

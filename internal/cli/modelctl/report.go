@@ -90,8 +90,8 @@ func modelQualityOverTime(ctx context.Context, c *connect.Cluster, model string)
 		return nil, "", err
 	}
 	m := &history.Model{Judged: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
-	var list []jobs.Status
-	if err := c.Command(ctx, "", jobs.VerbJobs, nil, &list); err != nil {
+	list, err := connect.CallWithRetry(ctx, c, c.Jobs.List)
+	if err != nil {
 		return nil, "", err
 	}
 	serves := "No version serves"

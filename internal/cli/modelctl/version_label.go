@@ -5,12 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"google.golang.org/grpc/codes"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/net/oipclient"
-	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/judge"
 )
@@ -52,9 +49,6 @@ func SetVersionLabel(ctx context.Context, p *connect.Target, l judge.Label) (map
 	all, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (map[string]int64, error) {
 		return c.Judge.Label(ctx, l)
 	})
-	if wire := (*rpc.Error)(nil); errors.As(err, &wire) && wire.Code == codes.Unimplemented {
-		return nil, tidemill.Invalid("the node at %s is older than this program and does not support labels", "upgrade the node", c.Addr)
-	}
 	if err != nil {
 		return nil, c.AddHintIfUnreachable(ctx, err)
 	}

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
 	"testing"
 	"time"
@@ -65,22 +64,45 @@ func (s *System) SubmitWarmStart(doc *spec.Document, from string, yes bool) (job
 	return s.Jobs().SubmitFrom(s.Ctx, doc, jobs.From{Name: from, Yes: yes})
 }
 
-// Command runs a job command and returns its JSON reply. It fails the test if the command is refused.
-func (s *System) Command(job, verb string, args map[string]string) []byte {
+// user is the name under which a test gives orders.
+const user = "ann"
+
+// check fails the test if a call has returned an error.
+func (s *System) check(_ any, err error) {
 	s.T.Helper()
-	answer, err := s.Jobs().Command(s.Ctx, job, verb, args)
 	if err != nil {
-		s.T.Fatalf("%s %s %v: %v", verb, job, args, err)
+		s.T.Fatal(err)
 	}
-	return answer
 }
 
-// Decode parses a command's JSON reply into v.
-func (s *System) Decode(answer []byte, v any) {
+// Pause pauses a job.
+func (s *System) Pause(job string) {
 	s.T.Helper()
-	if err := json.Unmarshal(answer, v); err != nil {
-		s.T.Fatalf("%v: %s", err, answer)
-	}
+	s.check(s.Jobs().Pause(s.Ctx, job, user))
+}
+
+// Resume resumes a job.
+func (s *System) Resume(job string) {
+	s.T.Helper()
+	s.check(s.Jobs().Resume(s.Ctx, job, ""))
+}
+
+// End tells a job to end after a last snapshot. Finish waits for that.
+func (s *System) End(job string) {
+	s.T.Helper()
+	s.check(s.Jobs().End(s.Ctx, job, user, false))
+}
+
+// Cancel ends a job without a last snapshot.
+func (s *System) Cancel(job string) {
+	s.T.Helper()
+	s.check(s.Jobs().End(s.Ctx, job, user, true))
+}
+
+// Savepoint takes a savepoint of a job.
+func (s *System) Savepoint(job, label string) {
+	s.T.Helper()
+	s.check(s.Jobs().Savepoint(s.Ctx, job, label, user, ""))
 }
 
 // Status returns the status of a job.

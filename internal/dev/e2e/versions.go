@@ -10,15 +10,28 @@ import (
 	"github.com/tidemill/tidemill/internal/node/rebuild"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
 )
 
-// Versions returns the versions of a model, oldest first.
-func (s *System) Versions(model string) (all []judge.VersionStatus) {
+// Judge returns the judge of the node's current session. Like Jobs, it waits for one.
+func (s *System) Judge() (j *judge.Judge) {
 	s.T.Helper()
-	s.Decode(s.Command("", jobs.VerbVersions, map[string]string{"model": model}), &all)
+	s.Until("the node has a judge", func() bool { j = s.Node.Judge(); return j != nil })
+	return j
+}
+
+// Versions returns the versions of a model, oldest first.
+func (s *System) Versions(model string) []judge.VersionStatus {
+	s.T.Helper()
+	all, err := s.Judge().Versions(s.Ctx, model, false)
+	s.check(all, err)
 	return all
+}
+
+// Promote makes a version the champion. Version 0 means the newest, and returns control to the gate.
+func (s *System) Promote(model string, version int64, why string) {
+	s.T.Helper()
+	s.check(s.Judge().ByHand(s.Ctx, judge.Order{Kind: judge.VerbPromote, Model: model, Version: version, By: user, Why: why}))
 }
 
 // Rebuild rebuilds a version in a scratch bucket.

@@ -48,9 +48,8 @@ func TestRolesDoNotKnowEachOther(t *testing.T) {
 			to := roleOf(dir)
 			switch from := roleOf(s.dir); {
 			case to == "" || to == from:
-			// jobs/api is exempt, because one gRPC service of the first release handles both the workers' links and the
-			// users' commands.
-			case s.dir == "jobs/api" && (dir == "trainer/link" || s.test):
+			// The tests of jobs/api run a real trainer.
+			case s.dir == "jobs/api" && s.test:
 			case from != "":
 				t.Errorf("%s imports %s: role %s must not know role %s; declare what it calls, or put it in internal/store/wire", s.name, p, from, to)
 			case !underAny(s.dir, joiners):

@@ -27,9 +27,8 @@ import (
 
 // Limits on uploads of graph files.
 const (
-	PartBytes  = 1 << 20 // size of every part but the last, and maximum size of a streamed chunk
-	maxParts   = graphfile.MaxBytes / PartBytes
-	maxUploads = 2 // maximum number of files in memory; a further multi-part upload evicts the oldest
+	PartBytes  = 1 << 20 // maximum size of a streamed chunk
+	maxUploads = 2       // maximum number of files in memory
 	maxRecent  = 64
 )
 
@@ -47,9 +46,8 @@ type Config struct {
 
 // Desk receives and stores uploaded files. Create one with New; it is safe for concurrent use.
 type Desk struct {
-	cfg     Config
-	slots   chan struct{} // semaphore that limits concurrent streaming uploads
-	partial partialUploads
+	cfg   Config
+	slots chan struct{} // semaphore that limits concurrent streaming uploads
 
 	mu sync.Mutex
 	// recent lists the most recently uploaded or submitted graphs, whose job records may not exist yet. It is guarded

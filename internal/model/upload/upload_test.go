@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"gocloud.dev/blob/memblob"
-	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -24,51 +23,6 @@ func newDesk(t *testing.T) *Desk {
 	b := memblob.OpenBucket(nil)
 	t.Cleanup(func() { b.Close() })
 	return New(Config{Bucket: b, Logger: slog.New(slog.DiscardHandler), Named: func(context.Context) (map[string]bool, error) { return map[string]bool{}, nil }})
-}
-
-// sending returns a Caller that passes parts to d, as a client would. If broken returns an error, that error replaces
-// the response.
-func sending(d *Desk, broken func(args map[string]string) error) Caller {
-	return func(ctx context.Context, verb string, args map[string]string, answer any) error {
-		if verb != Verb {
-			return fmt.Errorf("verb %q", verb)
-		}
-		if err := broken(args); err != nil {
-			return err
-		}
-		st, err := d.Part(ctx, args)
-		if err == nil {
-			*answer.(*Status) = st
-		}
-		return err
-	}
-}
-
-func fine(map[string]string) error { return nil }
-
-func TestUploadGraph(t *testing.T) {
-	ctx := t.Context()
-	data, err := os.ReadFile("../graphfile/testdata/ratings.graph")
-	if err != nil {
-		t.Fatal(err)
-	}
-	tr := newDesk(t)
-	calls := 0
-	count := func(map[string]string) error { calls++; return nil }
-	graph, err := Send(ctx, sending(tr, count), data, "ratings.graph")
-	if err != nil || calls != 2 {
-		t.Fatalf("uploaded in %d calls: %v", calls, err)
-	}
-	if got, err := snapshot.ReadGraphFile(ctx, tr.cfg.Bucket, graph); err != nil || string(got) != string(data) {
-		t.Fatalf("the store has %d bytes: %v", len(got), err)
-	}
-	calls = 0
-	if again, err := Send(ctx, sending(tr, count), data, "ratings.graph"); err != nil || again != graph || calls != 1 {
-		t.Fatalf("a second time in %d calls: %v", calls, err)
-	}
-	if len(tr.partial.open) != 0 {
-		t.Errorf("%d uploads are kept", len(tr.partial.open))
-	}
 }
 
 // An upload deletes old graph files, unless a job refers to them.
@@ -86,7 +40,7 @@ func TestUploadCollects(t *testing.T) {
 		}
 	}
 	tr.cfg.Named = func(context.Context) (map[string]bool, error) { return map[string]bool{old[1]: true}, nil }
-	if _, err := Send(ctx, sending(tr, fine), data, "ratings.graph"); err != nil {
+	if _, err := take(ctx, tr, data, "ratings.graph"); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []bool{false, true} {
@@ -96,99 +50,28 @@ func TestUploadCollects(t *testing.T) {
 	}
 }
 
-// A multi-part file that is not a graph is received in full and then rejected. The error names the file, and nothing is
-// stored.
-func TestUploadRefuses(t *testing.T) {
-	ctx := t.Context()
-	tr := newDesk(t)
-	long := make([]byte, 2*PartBytes+5)
-	_, err := Send(ctx, sending(tr, fine), long, "long.graph")
-	if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "long.graph") {
-		t.Errorf("error %v", err)
-	}
-	if len(tr.partial.open) != 0 {
-		t.Errorf("%d uploads are kept", len(tr.partial.open))
-	}
-	graph := strings.Repeat("ab", 32)
-	for what, args := range map[string]map[string]string{
-		"name":         {"graph": "ratings"},
-		"path":         {"graph": "../../" + graph[6:]},
-		"no parts":     {"graph": graph, "part": "0", "data": ""},
-		"part":         {"graph": graph, "part": "3", "parts": "3", "data": ""},
-		"negative":     {"graph": graph, "part": "-1", "parts": "3", "data": ""},
-		"many":         {"graph": graph, "part": "0", "parts": fmt.Sprint(maxParts + 1), "data": ""},
-		"base64":       {"graph": graph, "part": "0", "parts": "1", "data": "*"},
-		"short":        {"graph": graph, "part": "0", "parts": "2", "data": "AAAA"},
-		"another hash": {"graph": graph, "part": "0", "parts": "1", "data": "AAAA"},
-	} {
-		if _, err := tr.Part(ctx, args); !errors.Is(err, tidemill.ErrInvalid) || strings.Contains(err.Error(), "%!") {
-			t.Errorf("%s: error %v", what, err)
+// take streams a file to d in the largest pieces that it accepts, and returns the file's SHA-256.
+func take(ctx context.Context, d *Desk, data []byte, file string) (string, error) {
+	graph := fmt.Sprintf("%x", sha256.Sum256(data))
+	return graph, d.Take(ctx, graph, file, int64(len(data)), func() ([]byte, error) {
+		if len(data) == 0 {
+			return nil, io.EOF
 		}
-	}
-	if _, err := tr.Part(ctx, map[string]string{"graph": graph, "part": "1", "parts": "2", "data": "AAAA"}); !errors.Is(err, tidemill.ErrConflict) {
-		t.Errorf("a second part first: %v", err)
-	}
-}
-
-// A completed upload has exactly the file's parts in order, even if parts are lost or repeated or other clients restart
-// the upload.
-func TestUploadParts(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		var u partialUploads
-		type file struct{ parts, next int }
-		files := map[string]*file{}
-		for range rapid.IntRange(1, 60).Draw(t, "calls") {
-			name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "file")
-			f := files[name]
-			if f == nil {
-				f = &file{parts: rapid.IntRange(1, 4).Draw(t, "parts")}
-				files[name] = f
-			}
-			part := min(f.next, f.parts-1)
-			if rapid.Bool().Draw(t, "odd") {
-				part = rapid.IntRange(0, f.parts-1).Draw(t, "part")
-			}
-			next, whole, err := u.add(name, part, f.parts, []byte(fmt.Sprint(name, part, " ")))
-			if len(u.open) > maxUploads {
-				t.Fatalf("%d uploads are open", len(u.open))
-			}
-			f.next = next
-			if err != nil {
-				if !errors.Is(err, tidemill.ErrConflict) {
-					t.Fatal(err)
-				}
-				f.next = 0
-			}
-			if whole == nil {
-				continue
-			}
-			want := ""
-			for k := range f.parts {
-				want += fmt.Sprint(name, k, " ")
-			}
-			if string(whole) != want {
-				t.Fatalf("file %q, want %q", whole, want)
-			}
-			f.next = 0
-		}
+		piece := data[:min(PartBytes, len(data))]
+		data = data[len(piece):]
+		return piece, nil
 	})
 }
 
-// If another trainer takes over during an upload, the client starts again from the first part.
-func TestUploadMovesOn(t *testing.T) {
-	first, second := newDesk(t), newDesk(t)
-	calls := 0
-	data := make([]byte, 3*PartBytes)
-	_, err := Send(t.Context(), func(ctx context.Context, verb string, args map[string]string, answer any) error {
-		calls++
-		if calls <= 3 {
-			return sending(first, fine)(ctx, verb, args, answer)
-		}
-		return sending(second, fine)(ctx, verb, args, answer)
-	}, data, "long.graph")
-	// 3 calls to the first trainer (status, two parts), 1 rejected part, then all 3 parts again
-	if !errors.Is(err, tidemill.ErrInvalid) || calls != 3+1+3 {
-		t.Errorf("%d calls, then %v", calls, err)
+// A file that is not a graph is received in full and then rejected. The error names the file, and nothing is stored.
+func TestUploadRefuses(t *testing.T) {
+	d := newDesk(t)
+	graph, err := take(t.Context(), d, make([]byte, 2*PartBytes+5), "long.graph")
+	if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "long.graph") {
+		t.Errorf("error %v", err)
+	}
+	if has, err := d.Has(t.Context(), graph); has || err != nil {
+		t.Errorf("the store has the file: %t, error %v", has, err)
 	}
 }
 

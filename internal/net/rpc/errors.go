@@ -195,12 +195,6 @@ func Failed(op string, err error) error {
 	return fmt.Errorf("%s: %w", op, err)
 }
 
-// IsUnimplemented reports whether err means that the server's release lacks the method.
-func IsUnimplemented(err error) bool {
-	e, ok := errors.AsType[*Error](FromStatus(err))
-	return ok && e.Code == codes.Unimplemented
-}
-
 // publicErrorText returns the message of err without directories and addresses, so that it can be sent to callers.
 func publicErrorText(err error) string {
 	msg := err.Error()

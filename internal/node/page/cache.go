@@ -2,11 +2,8 @@ package page
 
 import (
 	"context"
-	"encoding/json"
 	"sync"
 	"time"
-
-	"github.com/tidemill/tidemill/trainer/link"
 )
 
 // cache holds one result for a limited time, so that many viewers cost no more than one.
@@ -83,14 +80,9 @@ func detachContext(ctx context.Context, timeout time.Duration) (context.Context,
 	return context.WithTimeout(context.WithoutCancel(ctx), timeout)
 }
 
-// queryLeader sends a command to the leading trainer and decodes its result.
-func queryLeader[T any](ctx context.Context, c link.Commander, verb string, args map[string]string) (T, error) {
-	var v T
+// queryLeader runs a query of Cluster, whose result other requests may be waiting for.
+func queryLeader[T any](ctx context.Context, query func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := detachContext(ctx, fetchTimeout)
 	defer cancel()
-	data, err := c.Command(ctx, "", verb, args)
-	if err == nil {
-		err = json.Unmarshal(data, &v)
-	}
-	return v, err
+	return query(ctx)
 }

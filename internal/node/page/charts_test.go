@@ -20,7 +20,7 @@ func TestTimeRange(t *testing.T) {
 	c := newCluster()
 	ago := func(d time.Duration) int64 { return time.Now().Add(-d).UnixMilli() }
 	c.judged.Versions = []history.Version{{Number: 3, Examples: 333, Made: ago(5 * time.Hour)}, {Number: 4, Examples: 777, Made: ago(30 * time.Minute)}}
-	p := New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
+	p := New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
 	for timeRange, want := range map[string][2]bool{"all": {true, true}, "6h": {true, true}, "1h": {false, true}, "5m": {false, false}} {
 		code, body := get(t, p, "/page/charts/clicks?range="+timeRange, nil)
 		got := [2]bool{strings.Contains(body, "<td>333<"), strings.Contains(body, "<td>777<")}
@@ -40,7 +40,7 @@ func TestTimeRange(t *testing.T) {
 func TestCurvesAreComputedOnRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
-		p := New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
+		p := New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
 		get(t, p, "/page/state", nil)
 		if len(c.calls) != 3 {
 			t.Errorf("the state needs the commands %v", c.calls)
@@ -83,7 +83,7 @@ func TestStateMarksPipes(t *testing.T) {
 	c := newCluster()
 	c.jobs = append(c.jobs, jobs.Status{Job: "ato.rows", Topic: "logins", State: tidemill.JobRunning, Pipe: &jobs.PipeStatus{Into: "ato.rows", Written: 7}})
 	var st State
-	get(t, New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }}), "/page/state?form=", &st)
+	get(t, New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }}), "/page/state?form=", &st)
 	if m := st.Models; len(m) != 2 || m[0].Pipe != nil || m[0].Version != 4 || m[1].Pipe == nil || m[1].Pipe.Written != 7 || m[1].Topic != "logins" {
 		t.Errorf("%+v", m)
 	}
@@ -93,7 +93,7 @@ func TestStateListsLabelJoins(t *testing.T) {
 	c := newCluster()
 	c.jobs[0].LabelJoins = []jobs.LabelJoinStatus{{Pipe: "ato.rows", Waiting: 5, LeftOut: map[string]int64{"untimed": 3}}}
 	var st State
-	get(t, New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }}), "/page/state?form=", &st)
+	get(t, New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }}), "/page/state?form=", &st)
 	if j := st.Models[0].LabelJoins; len(j) != 1 || j[0].Waiting != 5 || len(j[0].Reasons) != 1 || j[0].Reasons[0] != "3 rows without a time" {
 		t.Errorf("%+v", j)
 	}

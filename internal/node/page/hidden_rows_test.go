@@ -16,7 +16,7 @@ func TestValuesOfRowsNeedTheRightToTheirTopic(t *testing.T) {
 		j.Topic, j.Reason = "views", `"person-7" is not a number`
 		j.Served.Series = &tidemill.SeriesErrors{Worst: []tidemill.SeriesError{{Key: "person-7"}}}
 		j.Problems = []wire.Problem{{Kind: wire.ProblemPaused, What: j.Reason}, {Kind: wire.ProblemBehind, What: "rows have waited"}}
-		p := New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights {
+		p := New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights {
 			return ViewerRights{Jobs: true, Rows: func(name string) bool { return name == topic }}
 		}})
 		if _, body := get(t, p, "/page/state", nil); strings.Contains(body, "person-7") != visible || !strings.Contains(body, "Rows have waited") {

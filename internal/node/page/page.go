@@ -20,14 +20,21 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/serving"
-	"github.com/tidemill/tidemill/trainer/link"
 )
+
+// Cluster answers the page's queries to the leading trainer.
+type Cluster interface {
+	Jobs(ctx context.Context) ([]jobs.Status, error)
+	Members(ctx context.Context) ([]wire.Session, error)
+	Spec(ctx context.Context, job string) (string, error)
+	Versions(ctx context.Context, model string, evidence bool) ([]judge.VersionStatus, error)
+}
 
 // Config has the data sources of a Page and its access rule.
 type Config struct {
 	Node NodeInfo
-	// Command sends commands to the leading trainer.
-	Command link.Commander
+	// Cluster provides the jobs, the members and the versions.
+	Cluster Cluster
 	// TrainerRefuses is set if this node's certificate does not allow it to ask the trainer. The page then has no jobs.
 	TrainerRefuses bool
 	// Leader returns an error unless a trainer holds the leader's lease: tidemill.ErrNotReady if none does. It may be nil.

@@ -41,40 +41,44 @@ type cluster struct {
 	calls      map[string]int
 }
 
-func (c *cluster) Command(_ context.Context, _, verb string, args map[string]string) ([]byte, error) {
-	c.calls[verb+args["model"]]++
+func (c *cluster) Jobs(context.Context) ([]jobs.Status, error) {
+	c.calls["jobs"]++
 	if c.err != nil {
 		return nil, c.err
 	}
-	switch verb {
-	case jobs.VerbJobs:
-		return json.Marshal(c.jobs)
-	case jobs.VerbMembers:
-		return json.Marshal(c.members)
-	case jobs.VerbVersions:
-		return json.Marshal(c.versions)
-	}
-	return nil, fmt.Errorf("unexpected command %s", verb)
+	return slices.Clone(c.jobs), nil
+}
+
+func (c *cluster) Members(context.Context) ([]wire.Session, error) {
+	c.calls["members"]++
+	return slices.Clone(c.members), c.err
+}
+
+func (c *cluster) Spec(context.Context, string) (string, error) { return "", tidemill.ErrNotFound }
+
+func (c *cluster) Versions(_ context.Context, model string, _ bool) ([]judge.VersionStatus, error) {
+	c.calls["versions"+model]++
+	return slices.Clone(c.versions), c.err
 }
 
 func (c *cluster) Rivals(_ context.Context, model string) ([]wire.Contender, error) {
-	c.calls[history.VerbRivals+model]++
+	c.calls["rivals"+model]++
 	return c.contenders, c.err
 }
 
 func (c *cluster) Judged(_ context.Context, model string, _, _ int64) (*history.Judged, error) {
-	c.calls[history.VerbJudged+model]++
+	c.calls["judged"+model]++
 	judged := c.judged
 	return &judged, c.err
 }
 
 func (c *cluster) Learned(context.Context, string) (progress.Curve, error) {
-	c.calls[history.VerbLearned]++
+	c.calls["learned"]++
 	return progress.Curve{Windows: []progress.Window{{Until: 900, Loss: 0.31, Constant: 0.62}}}, c.err
 }
 
 func (c *cluster) Matters(_ context.Context, model string) (*history.Matters, error) {
-	c.calls[history.VerbMatters+model]++
+	c.calls["matters"+model]++
 	return &history.Matters{Version: 3, Importance: &attribution.Importance{Loss: "log_loss", Value: 0.4, Rows: 900, Columns: []attribution.Column{{Name: "city", Importance: 0.25}}}}, c.err
 }
 
@@ -127,7 +131,7 @@ func TestStateListsContenders(t *testing.T) {
 		{Model: "churn", Kind: wire.ContenderImport, Name: "churn.json", Version: 1, Serves: true},
 	}
 	var st State
-	get(t, New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }}), "/page/state", &st)
+	get(t, New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }}), "/page/state", &st)
 	if len(st.Models) != 2 || len(st.Models[0].Contenders) != 1 || st.Models[0].Contenders[0].Recent.Loss != 0.25 || st.Models[1].Serves != "version 1" {
 		t.Errorf("%+v", st.Models)
 	}
@@ -136,15 +140,15 @@ func TestStateListsContenders(t *testing.T) {
 func TestStateListsJobsAndMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
-		p := New(Config{Node: NodeInfo{ID: "n1"}, Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true, Predictions: true} }})
+		p := New(Config{Node: NodeInfo{ID: "n1"}, Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true, Predictions: true} }})
 		var st State
 		for range 3 {
 			if code, body := get(t, p, "/page/state", &st); code != http.StatusOK {
 				t.Fatal(body)
 			}
 		}
-		if c.calls[jobs.VerbJobs] != 1 {
-			t.Errorf("three requests within a second called the trainer %d times", c.calls[jobs.VerbJobs])
+		if c.calls["jobs"] != 1 {
+			t.Errorf("three requests within a second called the trainer %d times", c.calls["jobs"])
 		}
 		m := st.Models[0]
 		if m.Serves != "version 4" || m.Behind != 43 || m.Live == nil || m.Live.Loss != 0.2 || m.Live.Constant != 0.6 || m.Served.Basis != "on 4,000 unseen rows, at the label delay of 7d" || len(m.Waits) != 1 {
@@ -167,7 +171,7 @@ func TestStateListsJobsAndMembers(t *testing.T) {
 // A client that may not list jobs does not see them on the page either.
 func TestStateKeepsToRights(t *testing.T) {
 	c := newCluster()
-	p := New(Config{Node: NodeInfo{ID: "n1"}, Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Predictions: true} }})
+	p := New(Config{Node: NodeInfo{ID: "n1"}, Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Predictions: true} }})
 	var st State
 	_, body := get(t, p, "/page/state", &st)
 	if strings.Contains(body, "clicks") || len(st.Members) != 0 || st.Limits == "" || len(c.calls) != 0 {
@@ -181,7 +185,7 @@ func TestStateKeepsToScope(t *testing.T) {
 	c.jobs = append(c.jobs, jobs.Status{Job: "shop", Model: "shop", State: tidemill.JobRunning})
 	c.contenders = []wire.Contender{{Model: "churn", Kind: wire.ContenderImport}}
 	rights := ViewerRights{Jobs: true, Model: func(name string) bool { return name == "shop" }}
-	p := New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return rights }})
+	p := New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return rights }})
 	var st State
 	if _, body := get(t, p, "/page/state", &st); strings.Contains(body, "clicks") || strings.Contains(body, "churn") || len(st.Models) != 1 {
 		t.Errorf("a caller limited to shop gets %s", body)
@@ -196,7 +200,7 @@ func TestStateKeepsToScope(t *testing.T) {
 func TestUnreachableTrainerIsReported(t *testing.T) {
 	c := newCluster()
 	c.err = fmt.Errorf("dial 10.1.2.3:7947: %w", tidemill.ErrUnavailable)
-	p := New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
+	p := New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
 	var st State
 	get(t, p, "/page/state", &st)
 	if len(st.Wrong) != 1 || strings.Contains(st.Wrong[0].What, "10.1") || !strings.Contains(st.Wrong[0].What, "does not answer") {
@@ -281,14 +285,14 @@ func TestCharts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
 		c.judged = history.Judged{Model: "clicks", Versions: []history.Version{{Number: 4, Examples: 800, Made: 1e12}}}
-		p := New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
+		p := New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
 		for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
 			code, body := get(t, p, "/page/charts/clicks"+query, nil)
 			if code != http.StatusOK || !strings.Contains(body, "<td>4<td>0.2<td>0.31<td>0.6<") || !strings.Contains(body, "Now: 43.") {
 				t.Errorf("%q: %d %.500s", query, code, body)
 			}
 		}
-		if n := c.calls[history.VerbJudged+"clicks"]; n != 1 {
+		if n := c.calls["judgedclicks"]; n != 1 {
 			t.Errorf("the judge was asked %d times", n)
 		}
 		for range 3 {
@@ -296,7 +300,7 @@ func TestCharts(t *testing.T) {
 				t.Errorf("importance: %d %.300s", code, body)
 			}
 		}
-		if n := c.calls[history.VerbMatters+"clicks"]; n != 1 {
+		if n := c.calls["mattersclicks"]; n != 1 {
 			t.Errorf("importance was measured %d times", n)
 		}
 		if code, _ := get(t, p, "/page/charts/..%2Fx", nil); code != http.StatusServiceUnavailable {
@@ -307,7 +311,7 @@ func TestCharts(t *testing.T) {
 
 // The page is one document with all style sheets and scripts. Its policy allows them, and it loads no external resources.
 func TestPageStandsAlone(t *testing.T) {
-	p := New(Config{Command: newCluster(), History: newCluster(), Sees: func(*http.Request) ViewerRights { return ViewerRights{} }})
+	p := New(Config{Cluster: newCluster(), History: newCluster(), Sees: func(*http.Request) ViewerRights { return ViewerRights{} }})
 	w := httptest.NewRecorder()
 	p.Routes()["/{$}"](w, httptest.NewRequest(http.MethodGet, "/", nil))
 	index, allowed := w.Body.String(), w.Header().Get("Content-Security-Policy")

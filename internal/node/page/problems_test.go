@@ -38,7 +38,7 @@ func TestThePartThatFailed(t *testing.T) {
 	} {
 		trainer := newCluster()
 		trainer.err = c.list
-		p := New(Config{Command: trainer, History: trainer, Sees: seesAll, TrainerRefuses: c.refuses, Leader: func(context.Context) error { return c.leader }})
+		p := New(Config{Cluster: trainer, History: trainer, Sees: seesAll, TrainerRefuses: c.refuses, Leader: func(context.Context) error { return c.leader }})
 		var st State
 		get(t, p, "/page/state", &st)
 		if titles(st.Wrong) != c.want || (st.Limits != "") != c.refuses || len(trainer.calls) > 1 {

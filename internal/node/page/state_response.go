@@ -226,7 +226,7 @@ func (p *Page) checkLeader(ctx context.Context) error {
 // addMembers adds the processes of the cluster, with their work on the given jobs.
 func (p *Page) addMembers(ctx context.Context, st *State, all []jobs.Status) {
 	members, err := p.sessions.get("", stateTTL, func() ([]wire.Session, error) {
-		return queryLeader[[]wire.Session](ctx, p.cfg.Command, jobs.VerbMembers, nil)
+		return queryLeader(ctx, p.cfg.Cluster.Members)
 	})
 	if err == nil {
 		st.Members = p.memberWorkloads(members, all)
@@ -417,7 +417,7 @@ func (p *Page) jobStatuses(ctx context.Context) ([]jobs.Status, error) {
 		key = p.cfg.OutageKey()
 	}
 	return p.jobs.get(key, stateTTL, func() ([]jobs.Status, error) {
-		return queryLeader[[]jobs.Status](ctx, p.cfg.Command, jobs.VerbJobs, nil)
+		return queryLeader(ctx, p.cfg.Cluster.Jobs)
 	})
 }
 

@@ -2,7 +2,6 @@ package page
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"slices"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
 )
 
@@ -51,7 +49,9 @@ func (p *Page) recentVersions(ctx context.Context, model string) ([]Version, err
 		}
 	}
 	all, err := p.versions.forModel(model).get(key, versionsTTL, func() ([]judge.VersionStatus, error) {
-		all, err := queryLeader[[]judge.VersionStatus](ctx, p.cfg.Command, jobs.VerbVersions, map[string]string{"model": model, "evidence": "true"})
+		ctx, cancel := detachContext(ctx, fetchTimeout)
+		defer cancel()
+		all, err := p.cfg.Cluster.Versions(ctx, model, true)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			return nil, nil // the job has not created a version yet
 		}
@@ -97,10 +97,10 @@ func (p *Page) serveJobYAML(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := detachContext(r.Context(), fetchTimeout)
 	defer cancel()
-	text, err := p.cfg.Command.Command(ctx, job, jobs.VerbSpec, nil)
+	text, err := p.cfg.Cluster.Spec(ctx, job)
 	if err != nil {
 		writeUnavailable(w, err)
 		return
 	}
-	writeJSON(w, json.RawMessage(text))
+	writeJSON(w, text)
 }

@@ -3,7 +3,6 @@ package history
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net"
 	"reflect"
 	"strconv"
@@ -12,7 +11,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/attribution"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -50,8 +48,7 @@ func fill(v reflect.Value, n *int) {
 	}
 }
 
-// fixed is a stub that answers both the Service methods and the older Command RPC with the values of its fields. Its
-// Judged method also echoes its arguments.
+// fixed is a stub that answers with the values of its fields. Its Judged method also echoes its arguments.
 type fixed struct {
 	History    Judged
 	Curve      progress.Curve
@@ -75,23 +72,14 @@ func (f *fixed) Curves(context.Context, string) (*Evaluation, error) {
 }
 func (f *fixed) Rivals(context.Context, string) ([]wire.Contender, error) { return f.Contenders, nil }
 
-func (f *fixed) Command(ctx context.Context, _, verb string, args map[string]string) ([]byte, error) {
-	versionsAfter, _ := strconv.ParseInt(args["versions_after"], 10, 64)
-	changesAfter, _ := strconv.ParseInt(args["changes_after"], 10, 64)
-	judged, _ := f.Judged(ctx, args["model"], versionsAfter, changesAfter)
-	return json.Marshal(map[string]any{VerbJudged: judged, VerbLearned: f.Curve, VerbMatters: f.Importance, VerbRivals: f.Contenders}[verb])
-}
-
-// dial returns a connection to a server of s. If s is nil, the server lacks the service, as an older node does.
+// dial returns a connection to a server of s.
 func dial(t *testing.T, s Service) *grpc.ClientConn {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	srv := grpc.NewServer()
-	if s != nil {
-		Register(srv, s)
-	}
+	Register(srv, s)
 	go func() { _ = srv.Serve(lis) }()
 	t.Cleanup(srv.Stop)
 	conn, err := grpc.NewClient(lis.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -102,8 +90,7 @@ func dial(t *testing.T, s Service) *grpc.ClientConn {
 	return conn
 }
 
-// Every field of a reply reaches the client, both through the History service and through the Command RPC of an older
-// node. A field that is added to a reply must also be added to history.proto.
+// Every field of a reply reaches the client. A field that is added to a reply must also be added to history.proto.
 func TestClientGetsEveryField(t *testing.T) {
 	f := new(fixed)
 	fill(reflect.ValueOf(f).Elem(), new(int))
@@ -122,21 +109,16 @@ func TestClientGetsEveryField(t *testing.T) {
 		}
 		return string(data)
 	}
-	typed, old := NewClient(dial(t, f), nil), NewClient(dial(t, nil), f)
+	client := NewClient(dial(t, f))
 	for name, call := range map[string]func(Service) string{
 		"judged":  func(s Service) string { return encode(s.Judged(ctx, "m", 3, 4)) },
 		"learned": func(s Service) string { return encode(s.Learned(ctx, "m")) },
 		"matters": func(s Service) string { return encode(s.Matters(ctx, "m")) },
 		"rivals":  func(s Service) string { return encode(s.Rivals(ctx, "")) },
+		"curves":  func(s Service) string { return encode(s.Curves(ctx, "m")) },
 	} {
-		if want, got, verb := call(f), call(typed), call(old); got != want || verb != want {
-			t.Errorf("%s: want\n%s\nthe typed call gives\n%s\nthe verb gives\n%s", name, want, got, verb)
+		if want, got := call(f), call(client); got != want {
+			t.Errorf("%s: want\n%s\ngot\n%s", name, want, got)
 		}
-	}
-	if want, got := encode(f.Curves(ctx, "m")), encode(typed.Curves(ctx, "m")); got != want {
-		t.Errorf("curves: want\n%s\ngot\n%s", want, got)
-	}
-	if _, err := old.Curves(ctx, "m"); !errors.Is(err, tidemill.ErrInvalid) {
-		t.Errorf("curves from an older node: %v", err)
 	}
 }

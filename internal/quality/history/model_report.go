@@ -9,15 +9,6 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/attribution"
 )
 
-// Command names (verbs) for the trainer's Command RPC that are equivalent to the methods of Service. Only older clients
-// and nodes need them.
-const (
-	VerbJudged  = "judged"  // takes the arguments model, versions_after and changes_after; the reply has type Judged
-	VerbLearned = "learned" // returns a job's progress.Curve
-	VerbMatters = "matters" // takes the argument model; the reply has type Matters
-	VerbRivals  = "rivals"  // takes the argument model; the reply is a list of wire.Contender
-)
-
 // Limits on the length of a history. The newest entries are kept; the records of older ones are eventually merged or deleted.
 const (
 	MostVersions = 200

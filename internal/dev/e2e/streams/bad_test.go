@@ -17,7 +17,6 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/jobs"
 )
 
 const badJob = `
@@ -139,9 +138,7 @@ func TestTooManyBadRowsPause(t *testing.T) {
 	if st.Examples >= n-12 || st.BadRows != 12 {
 		t.Errorf("a paused job has %d examples, %d bad rows", st.Examples, st.BadRows)
 	}
-	if _, err := s.Jobs().Command(s.Ctx, "bad", jobs.VerbResume, map[string]string{"by": "test"}); err != nil {
-		t.Fatal(err)
-	}
+	s.Resume("bad")
 	if st = s.Finish("bad"); st.Examples != n-12 {
 		t.Errorf("%d examples", st.Examples)
 	}

@@ -171,9 +171,9 @@ func TestDeadLettersOnce(t *testing.T) {
 }
 
 // replay sends a job's dead letters back to training.
-func replay(s *e2e.System, job string, args map[string]string) jobs.ReplayStatus {
+func replay(s *e2e.System, job, reason string, limit int) jobs.ReplayStatus {
 	s.T.Helper()
-	st, err := s.Jobs().ReplayDead(s.Ctx, job, args["reason"], args["limit"])
+	st, err := s.Jobs().ReplayDead(s.Ctx, job, reason, limit)
 	if err != nil {
 		s.T.Fatal(err)
 	}
@@ -195,9 +195,7 @@ func TestReplayAfterAFix(t *testing.T) {
 	fillBad(s, 2, n, labels, numbers)
 	s.Submit(e2e.Parse(t, fmt.Appendf(nil, badJob, 4, 5), nil))
 	s.AwaitState("bad", tidemill.JobPaused)
-	if _, err := s.Jobs().Command(s.Ctx, "bad", jobs.VerbCancel, map[string]string{"by": "test"}); err != nil {
-		t.Fatal(err)
-	}
+	s.Cancel("bad")
 	s.Until("the job is over", func() bool { return !s.Jobs().Busy("bad") })
 	st := s.Status("bad")
 	dead := len(s.AwaitDeadLetters("bad"))
@@ -214,7 +212,7 @@ func TestReplayAfterAFix(t *testing.T) {
 	if _, err := s.Jobs().SubmitFrom(s.Ctx, fixed(), jobs.From{Name: from}); err != nil {
 		t.Fatal(err)
 	}
-	one := replay(s, "bad", map[string]string{"reason": "label", "limit": "2"})
+	one := replay(s, "bad", "label", 2)
 	if one.Replayed != 2 || one.Before != 0 || one.Partition != 2 || one.Left == 0 {
 		t.Errorf("two of them: %+v", one)
 	}
@@ -223,17 +221,17 @@ func TestReplayAfterAFix(t *testing.T) {
 	var all jobs.ReplayStatus
 	s.Until("the job takes commands again", func() bool {
 		var err error
-		all, err = s.Jobs().ReplayDead(s.Ctx, "bad", "label", "")
+		all, err = s.Jobs().ReplayDead(s.Ctx, "bad", "label", 0)
 		return err == nil
 	})
 	unknown := int(st.Bad.Counts[tidemill.BadLabel])
 	if all.Replayed+2 != unknown || all.Before != 2 || all.Letters != unknown {
 		t.Errorf("all of them, %d: %+v", unknown, all)
 	}
-	if again := replay(s, "bad", map[string]string{"reason": tidemill.BadLabel}); again.Replayed != 0 || again.Before != unknown {
+	if again := replay(s, "bad", tidemill.BadLabel, 0); again.Replayed != 0 || again.Before != unknown {
 		t.Errorf("a second time: %+v", again)
 	}
-	hopeless := replay(s, "bad", map[string]string{"reason": "not a finite number"})
+	hopeless := replay(s, "bad", "not a finite number", 0)
 	if hopeless.Replayed < 1 || hopeless.Replayed > len(numbers) {
 		t.Errorf("rows that are bad for ever: %+v", hopeless)
 	}
@@ -242,9 +240,7 @@ func TestReplayAfterAFix(t *testing.T) {
 	s.Until("all is put aside", func() bool {
 		return s.Status("bad").BadRows == int64(unknown+len(numbers)+hopeless.Replayed)
 	})
-	if _, err := s.Jobs().Command(s.Ctx, "bad", jobs.VerbFinish, map[string]string{"by": "test"}); err != nil {
-		t.Fatal(err)
-	}
+	s.End("bad")
 	st = s.Finish("bad")
 	if st.Examples != n-int64(len(numbers)) {
 		t.Errorf("%d examples of %d rows, %d of which are bad", st.Examples, n, len(numbers))
@@ -283,13 +279,13 @@ func TestReplayBeforeTheEnd(t *testing.T) {
 	if st.Examples != n-dead || len(s.AwaitDeadLetters("bad")) != dead {
 		t.Fatalf("paused after %d examples with %d letters", st.Examples, len(s.AwaitDeadLetters("bad")))
 	}
-	if r := replay(s, "bad", nil); r.Replayed != dead || r.State != tidemill.JobPaused {
+	if r := replay(s, "bad", "", 0); r.Replayed != dead || r.State != tidemill.JobPaused {
 		t.Errorf("%+v", r)
 	}
 	s.Until("the job is over", func() bool {
 		if st = s.Status("bad"); st.State == tidemill.JobPaused {
 			// Ignore the error, because the job may finish before it is resumed.
-			_, _ = s.Jobs().Command(s.Ctx, "bad", jobs.VerbResume, map[string]string{"by": "test"})
+			_, _ = s.Jobs().Resume(s.Ctx, "bad", "")
 		}
 		return st.State == tidemill.JobFinished
 	})
@@ -335,9 +331,7 @@ func TestPartitionsJoin(t *testing.T) {
 	s.Stop()
 	s = e2e.Start(t, dir, node.Config{})
 	s.Until("all partitions are trained", func() bool { return s.Status("dead").Examples == 2*n-bad })
-	if _, err := s.Jobs().Command(s.Ctx, "dead", jobs.VerbFinish, map[string]string{"by": "test"}); err != nil {
-		t.Fatal(err)
-	}
+	s.End("dead")
 	st := s.Finish("dead")
 	if st.Examples != 2*n-bad || st.BadRows != bad || st.Cut.Rows() != 2*n || len(st.Cut) != 4 || int64(len(s.AwaitDeadLetters("dead"))) != bad {
 		t.Errorf("%d examples, %d bad rows, cut %v, %d letters; want %d and %d", st.Examples, st.BadRows, st.Cut, len(s.AwaitDeadLetters("dead")), 2*n-bad, bad)

@@ -17,7 +17,6 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
-	"github.com/tidemill/tidemill/jobs"
 )
 
 // A node stays within its disk limit. It keeps rows that no job has read or that a paused job needs. It refuses new
@@ -82,9 +81,7 @@ train: {batch: 4096, snapshot: {every: 500ms, keep: 2}}
 gate: {mode: off}
 `), func(sp *tidemill.Spec) { sp.Train.UntilEnd = false }))
 	s.Until("some rows are in a snapshot", func() bool { return s.Status("m").SnapshotExamples > 0 })
-	if _, err := s.Jobs().Command(t.Context(), "m", jobs.VerbPause, nil); err != nil {
-		t.Fatal(err)
-	}
+	s.Pause("m")
 	s.AwaitState("m", tidemill.JobPaused)
 	refused("job m has yet to train", "tidemill job m cancel")
 	s.Until("the job's events say so", func() bool {
@@ -94,8 +91,6 @@ gate: {mode: off}
 		}
 		return slices.ContainsFunc(all, func(h jobrecord.Event) bool { return h.Kind == "room" && strings.Contains(h.What, "topic clicks") })
 	})
-	if _, err := s.Jobs().Command(t.Context(), "m", jobs.VerbResume, nil); err != nil {
-		t.Fatal(err)
-	}
+	s.Resume("m")
 	goesOn()
 }

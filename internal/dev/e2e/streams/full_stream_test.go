@@ -114,12 +114,12 @@ func TestFullStreamDrains(t *testing.T) {
 			for _, statement := range c.statements {
 				s.submit(statement)
 			}
-			s.Command("m", jobs.VerbPause, nil)
+			s.Pause("m")
 			s.AwaitState("m", tidemill.JobPaused)
 			s.badEvery = c.badEvery
 			first, burst := s.carts, time.Now()
 			s.Until("the stream is full", func() bool { return !s.send(burst, 200, 2000) && s.spaceProblem("m").Title == "Stream full" })
-			s.Command("m", jobs.VerbResume, nil)
+			s.Resume("m")
 			want := s.carts + smallStore/2/2000
 			s.Until("the stream has taken further rows", func() bool { return s.send(time.Now(), 200, 2000) && s.carts >= want })
 			s.Until("the job has trained on all rows", func() bool {

@@ -202,14 +202,14 @@ func TestTombstonesOfTopicThatWasEmpty(t *testing.T) {
 					SELECT id AS k, tier, updated AS t, false AS __deleted FROM customers`
 				mustSubmitPipe(t, c.System, fmt.Sprintf(form, c.broker))
 				if paused {
-					c.Command("copied", jobs.VerbPause, nil)
+					c.Pause("copied")
 				}
 				for id := 1; id <= 3; id++ {
 					c.put(key(id), customer(id, "a", "eu", 1), march(1))
 				}
 				c.put(key(2), "", march(3))
 				if paused {
-					c.Command("copied", jobs.VerbResume, nil)
+					c.Resume("copied")
 				}
 				c.checkTiers("copied", "a a a a - a a - a")
 				if st := c.Status("copied"); len(st.Problems) > 0 || len(c.Rows("copied", "k")) != 4 {

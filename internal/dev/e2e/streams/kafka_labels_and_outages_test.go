@@ -152,9 +152,9 @@ func TestOutageEndsOnQuietTopic(t *testing.T) {
 	c.Put("payments", paymentsJSON(0, 10)...)
 	mustSubmitPipe(t, s, "INSERT INTO payments "+kafkaOption(c, "")+"SELECT * FROM payments")
 	s.Until("the rows", func() bool { return s.Status("payments").Examples == 10 })
-	s.Command("payments", jobs.VerbPause, nil)
+	s.Pause("payments")
 	c.Set(brokertest.Frozen)
-	s.Command("payments", jobs.VerbResume, nil)
+	s.Resume("payments")
 	s.Until("the problem", func() bool { return hasProblem(s, "payments", wire.ProblemTopic) })
 	c.Set(brokertest.Healthy)
 	s.Until("the end of the problem", func() bool { return len(s.Status("payments").Problems) == 0 })
@@ -180,12 +180,12 @@ func TestNoZerosWhileRowsAreInKafka(t *testing.T) {
 	filled := s.Status("m").Topic
 	s.Until("the history", func() bool { return len(s.Rows(filled, "sold")) == 40 })
 
-	s.Command("sales", jobs.VerbPause, nil)
+	s.Pause("sales")
 	retry.Sleep(s.Ctx, time.Second)
 	put(21, "b")
 	s.Add("sales", "ts,shop,sold\n"+march(21).Format(time.RFC3339)+",a,5\n")
 	retry.Sleep(s.Ctx, 8*time.Second)
-	s.Command("sales", jobs.VerbResume, nil)
+	s.Resume("sales")
 	s.Until("the last day", func() bool { return len(s.Rows(filled, "sold")) >= 42 })
 	if sold := s.Rows(filled, "sold"); slices.Contains(sold, "0") {
 		t.Errorf("got %v", sold)

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
-	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/judge"
 )
 
 // journal captures a node's log for a test to read.
@@ -58,24 +58,16 @@ func TestTheLogTellsAJobsLife(t *testing.T) {
 	}))
 	s.Until("the last of four versions serves", func() bool { return s.Status("power").Champion == 4 })
 	s.Until("it is known how far behind the job is", func() bool { return len(s.Status("power").Lag) == 1 })
-	do := func(verb string, args map[string]string) {
-		t.Helper()
-		if args == nil {
-			args = map[string]string{}
-		}
-		args["by"], args["model"] = "operator", "power"
-		if _, err := s.Jobs().Command(s.Ctx, "power", verb, args); err != nil {
-			t.Fatal(err)
-		}
+	s.Savepoint("power", "good")
+	s.Pause("power")
+	s.Resume("power")
+	if _, err := s.Judge().ByHand(s.Ctx, judge.Order{Kind: judge.VerbRollback, Model: "power", By: "ann", Why: "a try"}); err != nil {
+		t.Fatal(err)
 	}
-	do(jobs.VerbSavepoint, map[string]string{"label": "good"})
-	do(jobs.VerbPause, nil)
-	do(jobs.VerbResume, nil)
-	do(jobs.VerbRollback, map[string]string{"why": "a try"})
-	do(jobs.VerbCancel, nil)
+	s.Cancel("power")
 	for _, line := range [][]string{
 		{"submitted", "power"}, {"running", "power"}, {"snapshot is committed", "examples=400"}, {"version=4", "published"},
-		{"savepoint", "good"}, {"paused by operator"}, {"running", "was paused"}, {"operator", "a try"}, {"cancelled by operator"},
+		{"savepoint", "good"}, {"paused by ann"}, {"running", "was paused"}, {"ann", "a try"}, {"cancelled by ann"},
 	} {
 		s.Until(fmt.Sprintf("the log has a line with %q", line), func() bool { return log.has(line...) })
 	}

@@ -135,9 +135,7 @@ func TestUndecodableRecords(t *testing.T) {
 		}
 		return st.Examples >= int64(rows-bad)
 	})
-	if _, err := s.Jobs().Command(s.Ctx, "torn", jobs.VerbSavepoint, map[string]string{"label": "all", "by": "test"}); err != nil {
-		t.Fatal(err)
-	}
+	s.Savepoint("torn", "all")
 	s.Until("all bad records are put aside", func() bool { st = s.Status("torn"); return st.BadRows >= int64(bad) })
 	if want := map[string]int64{tidemill.BadDecode: int64(bad)}; st.Examples != int64(rows-bad) || st.BadRows != int64(bad) || !maps.Equal(st.Bad.Counts, want) {
 		t.Errorf("%d examples and %d bad rows %v, want %d and %v", st.Examples, st.BadRows, st.Bad.Counts, rows-bad, want)
@@ -155,7 +153,7 @@ func TestUndecodableRecords(t *testing.T) {
 	if len(letters) != bad {
 		t.Errorf("%d letters of %d bad records", len(letters), bad)
 	}
-	if again := replay(s, "torn", nil); again.Replayed != 0 || again.Undecoded != bad {
+	if again := replay(s, "torn", "", 0); again.Replayed != 0 || again.Undecoded != bad {
 		t.Errorf("replayed: %+v; %d records cannot be decoded", again, bad)
 	}
 	s.Stop()
@@ -210,9 +208,7 @@ func TestBrokerAway(t *testing.T) {
 		}
 		return st.Examples >= good(2*half)
 	})
-	if _, err := s.Jobs().Command(s.Ctx, "torn", jobs.VerbSavepoint, map[string]string{"label": "all", "by": "test"}); err != nil {
-		t.Fatal(err)
-	}
+	s.Savepoint("torn", "all")
 	st = s.Status("torn")
 	if want := 2*half - good(2*half); st.Examples != good(2*half) || st.BadRows != want || st.Bad.Counts[tidemill.BadDecode] != want {
 		t.Errorf("%d examples and %d bad rows %v; only the %d that cannot be decoded may be put aside", st.Examples, st.BadRows, st.Bad.Counts, want)

@@ -29,7 +29,6 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
-	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/serving/servingpb"
 	"github.com/tidemill/tidemill/trainer"
 )
@@ -292,7 +291,7 @@ func TestLimitsOfNewClasses(t *testing.T) {
 	}
 
 	for job, label := range map[string]string{"full": ", max_classes: 9", "closed": ", classes: [laptop, phone, tablet, tv]"} {
-		s.Command(job, jobs.VerbFinish, nil)
+		s.End(job)
 		from := fmt.Sprintf("%s/%d", job, s.Finish(job).Snapshot)
 		if _, err := s.SubmitWarmStart(deviceJob(t, job, label, rest), from, false); err != nil {
 			t.Fatal(err)

@@ -65,7 +65,7 @@ func TestEarlierLabels(t *testing.T) {
 	}
 
 	// A warm start that keeps the earlier labels as inputs must also keep the label delay.
-	s.Command("joined", "savepoint", map[string]string{"label": "end"})
+	s.Savepoint("joined", "end")
 	_, err := s.SubmitWarmStart(e2e.Parse(t, []byte("model: next\nstream: {topic: levels}\nlabel: {column: level}\n"), nil), "joined/end", false)
 	if err == nil || !strings.Contains(err.Error(), "add label.delay") {
 		t.Errorf("a warm start without a delay: %v", err)

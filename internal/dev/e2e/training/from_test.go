@@ -21,7 +21,7 @@ func trainToSavepoint(s *e2e.System, doc *spec.Document, label string) snapshot.
 	s.Submit(doc)
 	job := doc.Spec.Model
 	s.Finish(job)
-	s.Command(job, jobs.VerbSavepoint, map[string]string{"label": label, "by": "ann"})
+	s.Savepoint(job, label)
 	kept, err := snapshot.ReadSavepoint(s.Ctx, s.Bucket(), job, label)
 	if err != nil {
 		s.T.Fatal(err)
@@ -158,7 +158,7 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 	}
 	// The job records retired features, because price with other bucket edges would otherwise reuse its old parameter
 	// rows.
-	s.Command("changed", jobs.VerbSavepoint, map[string]string{"label": "later", "by": "ann"})
+	s.Savepoint("changed", "later")
 	_, err = s.SubmitWarmStart(changed(func(sp *tidemill.Spec) {
 		sp.Model = "again"
 		sp.Features[0].Bucketize.Geometric = []float64{0.01, 0.3, 20}

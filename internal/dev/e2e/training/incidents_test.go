@@ -163,9 +163,7 @@ func TestPipeFillsTopicWithoutIncidentColumns(t *testing.T) {
 		s.Submit(e2e.Parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: logins}\nanomalies: {by: [user]}\nrules: %d\n", name, rules), nil))
 	}
 	submitPipe(t, s, scoringPipe("alerts", "earlier", "logins"))
-	if _, err := s.Jobs().Command(s.Ctx, "alerts", jobs.VerbCancel, nil); err != nil {
-		t.Fatal(err)
-	}
+	s.Cancel("alerts")
 	if notes := submitPipe(t, s, scoringPipe("alerts", "later", "logins")); !strings.Contains(notes, "lacks columns for the incidents") {
 		t.Errorf("the notes are %q", notes)
 	}

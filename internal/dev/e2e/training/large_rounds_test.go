@@ -32,7 +32,7 @@ func TestWarmStartWithLargerBatchBeginsWithSmallerRounds(t *testing.T) {
 	byShop(s, "later", "0", 1, e2e.Lines(text, first, rows))
 	s.Submit(shopJob(t, "old", "t", shopDeepFM+"train: {first_batch: 512}\n", e2e.OnlyFirstAndLastVersions))
 	s.Finish("old")
-	s.Command("old", "savepoint", map[string]string{"label": "end", "by": "ann"})
+	s.Savepoint("old", "end")
 
 	st, err := s.SubmitWarmStart(shopJob(t, "new", "later, from: earliest", shopDeepFM+"train: {batch: 16384}\n", nil), "old/end", true)
 	if err != nil {

@@ -62,7 +62,7 @@ func TestRebuildVersions(t *testing.T) {
 		}
 	}
 	same("power")
-	s.Command("power", "savepoint", map[string]string{"label": "end", "by": "ann"})
+	s.Savepoint("power", "end")
 	kept, err := snapshot.ListSavepoints(s.Ctx, s.Bucket(), "power")
 	if err != nil || len(kept) != 1 { // rebuild must have deleted its temporary savepoints
 		t.Fatalf("savepoints %v, %v", kept, err)

@@ -61,7 +61,7 @@ func TestDecimalsLater(t *testing.T) {
 	if st := s.Status("fraud"); st.State != tidemill.JobRunning || st.BadRows != 0 {
 		t.Errorf("%+v", st)
 	}
-	s.Command("fraud", jobs.VerbFinish, nil)
+	s.End("fraud")
 	s.Finish("fraud")
 
 	// The job's windowed aggregates must equal those of a plan that had the decimal type from the first row on.

@@ -62,7 +62,7 @@ func TestMissingStepsAreZero(t *testing.T) {
 	}
 	forecasts := func(model string) []float64 {
 		s.Until("all rows of "+model, func() bool { return s.Status(model).Examples == (days+2)*rareItems })
-		s.Command(model, "finish", nil)
+		s.End(model)
 		path := fmt.Sprintf("/v1/models/%s/versions/%d:predict", model, s.Finish(model).Champion)
 		var answer struct{ Predictions []float64 }
 		s.Until("a forecast of "+model, func() bool {

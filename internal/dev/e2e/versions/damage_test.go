@@ -17,7 +17,6 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/jobs"
 )
 
 // flip changes one bit in the middle of a file.
@@ -89,8 +88,7 @@ func TestDamagedSnapshotIsNotTrainedOn(t *testing.T) {
 			t.Errorf("from %s: digest %s of %d examples, undamaged %s of %d", advice[1], st.Digest, st.Examples, want.Digest, want.Examples)
 		}
 	}
-	var all []jobs.Status
-	s.Decode(s.Command("", jobs.VerbJobs, nil), &all)
+	all := must(s.Jobs().Statuses(s.Ctx))
 	if len(all) != 1+2*len(hurt) {
 		t.Errorf("%d jobs are listed: %+v", len(all), all)
 	}
@@ -268,17 +266,15 @@ func TestDamagedSavepointIsDeleted(t *testing.T) {
 	s.Produce("power", 1, csv)
 	s.Submit(e2e.Parse(t, yaml, nil))
 	s.Finish("power")
-	label := map[string]string{"label": "kept"}
-	s.Command("power", jobs.VerbSavepoint, label)
+	s.Savepoint("power", "kept")
 	flip(t, filepath.Join(dir, "store", "jobs", "power", "savepoint", "kept.json"))
 
-	var all []snapshot.Savepoint
-	s.Decode(s.Command("power", jobs.VerbSavepoints, nil), &all)
+	all := must(s.Jobs().Savepoints(s.Ctx, "power"))
 	if len(all) != 1 || all[0].Name != "kept" || all[0].Problem == "" {
 		t.Errorf("listed are %+v", all)
 	}
-	s.Command("power", jobs.VerbDeleteSavepoint, label)
-	s.Decode(s.Command("power", jobs.VerbSavepoints, nil), &all)
+	must(s.Jobs().DeleteSavepoint(s.Ctx, "power", "kept"))
+	all = must(s.Jobs().Savepoints(s.Ctx, "power"))
 	if len(all) != 0 {
 		t.Errorf("still listed are %+v", all)
 	}
@@ -299,4 +295,11 @@ func newest(t *testing.T, chain, end string) string {
 	}
 	t.Fatalf("no file *%s in %s", end, chain)
 	return ""
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
 }

@@ -39,9 +39,7 @@ func TestDeleteJobAndModel(t *testing.T) {
 			t.Errorf("a %s that is in use: %v", kind, err)
 		}
 	}
-	if _, err := s.Jobs().Command(t.Context(), "power", jobs.VerbFinish, nil); err != nil {
-		t.Fatal(err)
-	}
+	s.End("power")
 	s.Finish("power")
 	before := versions()
 	would, err := s.Jobs().Delete(t.Context(), jobs.DeletesModel, "power", true, "me")

@@ -25,7 +25,6 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/system/retry"
-	"github.com/tidemill/tidemill/jobs"
 )
 
 // deltaData generates words that appear and disappear, so that parameter rows are created, expire, and are refused by a
@@ -339,7 +338,7 @@ func TestDeltasChangeNoBit(t *testing.T) {
 		add()
 		s.Until("all rows are trained", func() bool { return s.Status("followed").Examples == rows })
 	}
-	s.Command("followed", jobs.VerbFinish, nil)
+	s.End("followed")
 	got := s.Finish("followed")
 
 	job("alone", func(s *tidemill.Spec) {

@@ -92,7 +92,7 @@ train: {batch: 2, snapshot: {every: 2 rows}}
 	s.Produce("rows", 1, []byte(text(5)))
 	s.Submit(e2e.Parse(t, fmt.Appendf(nil, job, "m"), e2e.MakeJobUnbounded))
 	s.CheckExactlyOnce("m", rows)
-	s.Command("m", "savepoint", map[string]string{"label": "early"})
+	s.Savepoint("m", "early")
 	saved := s.Manifest("m")
 	s.Stop()
 	s = e2e.Start(t, dir, node.Config{})
@@ -106,7 +106,7 @@ train: {batch: 2, snapshot: {every: 2 rows}}
 		chosen = all[len(all)-1].Number
 		return true
 	})
-	s.Command("", jobs.VerbPromote, map[string]string{"model": "m", "version": fmt.Sprint(chosen), "why": "to hold it", "by": "ann"})
+	s.Promote("m", chosen, "to hold it")
 
 	for range 50 {
 		train(100)

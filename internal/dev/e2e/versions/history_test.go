@@ -10,12 +10,10 @@ import (
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/quality/history"
-	"github.com/tidemill/tidemill/trainer/link"
 )
 
-// Each typed call of the History service gives the same answer as the equivalent untyped command, on the leader and on
-// a node that forwards it.
-func TestHistoryCallsEqualTheirVerbs(t *testing.T) {
+// Each call of the History service gives the leader's own answer, on the leader and on a node that forwards it.
+func TestHistoryCallsOnEveryNode(t *testing.T) {
 	s := e2e.Start(t, t.TempDir(), node.Config{Gossip: "127.0.0.1:0", Stream: "127.0.0.1:0"})
 	yaml, csv := e2e.PowerExampleJobAndRows(t, 3000)
 	doc := e2e.Parse(t, yaml, nil)
@@ -41,24 +39,21 @@ func TestHistoryCallsEqualTheirVerbs(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = conn.Close() })
-		c := history.NewClient(conn, nil) // without a Commander, the client cannot fall back to untyped commands
-		for verb, typed := range map[string]func() string{
-			history.VerbJudged:  func() string { return encode(c.Judged(s.Ctx, model, 0, 0)) },
-			history.VerbLearned: func() string { return encode(c.Learned(s.Ctx, model)) },
-			history.VerbMatters: func() string { return encode(c.Matters(s.Ctx, model)) },
-			history.VerbRivals:  func() string { return encode(c.Rivals(s.Ctx, model)) },
+		c := history.NewClient(conn)
+		for name, calls := range map[string][2]func() (any, error){
+			"judged":  {func() (any, error) { return s.Judge().History(s.Ctx, model, 0, 0) }, func() (any, error) { return c.Judged(s.Ctx, model, 0, 0) }},
+			"learned": {func() (any, error) { return s.Jobs().LearningCurve(s.Ctx, model) }, func() (any, error) { return c.Learned(s.Ctx, model) }},
+			"matters": {func() (any, error) { return s.Judge().Importance(s.Ctx, model) }, func() (any, error) { return c.Matters(s.Ctx, model) }},
+			"rivals":  {func() (any, error) { return s.Judge().Contenders(s.Ctx, model) }, func() (any, error) { return c.Rivals(s.Ctx, model) }},
 		} {
-			untyped := func() string {
-				data, err := link.NewCommander(conn).Command(s.Ctx, model, verb, map[string]string{"model": model})
-				return encode(json.RawMessage(data), err)
-			}
+			local, remote := calls[0], calls[1]
 			var want, got string
 			s.Until("the judge makes no decision between the calls", func() bool {
-				want, got = untyped(), typed()
-				return want == untyped()
+				want, got = encode(local()), encode(remote())
+				return want == encode(local())
 			})
 			if got != want {
-				t.Errorf("%s: the typed call gives\n%s\nthe verb gives\n%s", verb, got, want)
+				t.Errorf("%s: the client gets\n%s\nthe node has\n%s", name, got, want)
 			}
 		}
 		if e, err := c.Curves(s.Ctx, model); err != nil || e.Rows == 0 {

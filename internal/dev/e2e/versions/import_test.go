@@ -210,7 +210,7 @@ func TestFollowed(t *testing.T) {
 	s.Add("rows", text)
 	s.Submit(e2e.Parse(t, []byte(`{model: m, stream: {topic: rows}, label: {column: y}, features: [{column: score}], architecture: {kind: logistic}}`), nil))
 	own := s.Finish("m").Champion
-	s.Command("", "promote", map[string]string{"model": "m", "version": fmt.Sprint(own), "by": "tester", "why": "no import is to serve"})
+	s.Promote("m", own, "no import is to serve")
 	made := imports(s, "m", "lightgbm_binary.txt", jobs.Import{})
 	s.Until("the file is followed", func() bool { return len(contenders(s, "m")) == 2 })
 	text, places, labels := drawnFrom(t, rng, truth, two, 1500)
@@ -339,18 +339,18 @@ func TestNightlyFiles(t *testing.T) {
 		s.Until("the job has learned all rows", func() bool { return s.Status("m").Examples >= int64(rows) })
 		add(300)
 		from.Name = fmt.Sprint("night", night)
-		s.Command("m", jobs.VerbSavepoint, map[string]string{"label": from.Name, "by": "tester"})
+		s.Savepoint("m", from.Name)
 		if got := s.Manifest("m").Spec.Files["model.txt"]; got != sum {
 			t.Errorf("night %d: the snapshot names file %s, want %s", night, got, sum)
 		}
 		add(100) // the current job may learn these rows after its savepoint
 		if night < nights-1 {
-			s.Command("m", jobs.VerbCancel, nil)
+			s.Cancel("m")
 			add(50)
 		}
 	}
 	s.Until("the job has learned all rows", func() bool { return s.Status("m").Examples >= int64(rows) })
-	s.Command("m", jobs.VerbFinish, nil)
+	s.End("m")
 	s.AwaitState("m", tidemill.JobFinished)
 	if m := s.Manifest("m"); m.Examples != int64(rows) || m.Cut.Rows() != int64(rows) {
 		t.Errorf("of %d rows, %d are learned up to %v", rows, m.Examples, m.Cut)

@@ -60,9 +60,9 @@ func (s *shop) accept(text string, change func(*jobs.Submission)) jobs.SubmitSta
 
 // finish ends the job, and keeps its last snapshot as the savepoint "upgrade".
 func (s *shop) finish() {
-	s.Command("fraud", jobs.VerbFinish, nil)
+	s.End("fraud")
 	s.Finish("fraud")
-	s.Command("fraud", jobs.VerbSavepoint, map[string]string{"label": "upgrade"})
+	s.Savepoint("fraud", "upgrade")
 }
 
 func (s *shop) serves(model string) {
@@ -159,7 +159,7 @@ func TestTakeoverWaitsForAColumn(t *testing.T) {
 	send := func(s *shop) { s.ask(150, map[string]any{"shop": "s1", "refunded": "kept"}) }
 	promote := func(model string) func(*shop) {
 		return func(s *shop) {
-			s.Command("", jobs.VerbPromote, map[string]string{"model": model, "by": "ann", "why": "clients follow"})
+			s.Promote(model, 0, "clients follow")
 		}
 	}
 	for i, c := range []struct {
@@ -237,8 +237,7 @@ func TestStepsToTheNewEdition(t *testing.T) {
 		t.Fatalf("the notice is %q", got)
 	}
 	s.Until("the rows are trained", func() bool { return s.Status("fraud").Examples == 600 })
-	var file string
-	s.Decode(s.Command("fraud", jobs.VerbSpec, nil), &file)
+	file := must(s.Jobs().Spec(s.Ctx, "fraud"))
 	s.finish()
 	s.accept(strings.Replace(file, "rules: 3", "rules: 4", 1), func(o *jobs.Submission) { o.From.Name, o.UntilEnd = "upgrade", true })
 	if st := s.Finish("fraud"); st.Examples != 600 || len(st.Notices) > 0 || s.Manifest("fraud").Spec.Rules != tidemill.RulesRequests {
@@ -260,7 +259,7 @@ func TestWarmStartFromEdition4(t *testing.T) {
 	if before.Examples != 600 || len(before.Notices) > 0 || skew.MayHaveOldEditionNotices(&s.Manifest("fraud").Spec) {
 		t.Fatalf("%+v", before)
 	}
-	s.Command("fraud", jobs.VerbSavepoint, map[string]string{"label": "upgrade"})
+	s.Savepoint("fraud", "upgrade")
 	s.accept(fmt.Sprintf(job, tidemill.RulesNow), func(o *jobs.Submission) { o.From.Name, o.UntilEnd = "upgrade", true })
 	if st := s.Finish("fraud"); st.Examples != 600 || st.Digest != before.Digest || len(st.Notices) > 0 || s.Manifest("fraud").Spec.Rules != tidemill.RulesNow {
 		t.Errorf("%+v, want the digest %s", st, before.Digest)

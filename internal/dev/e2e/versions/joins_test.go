@@ -86,7 +86,7 @@ func TestOtherModelsOnJoinedRows(t *testing.T) {
 	submitStatement(s, fmt.Sprintf(joinedModel, "rival", "c.age"), "m")
 	submitStatement(s, `{model: file, stream: {topic: m.rows}, label: {column: y}, architecture: {kind: logistic}, gate: {mode: "off"}}`, "")
 	imports(s, "imported", "sklearn_forest.onnx", jobs.Import{Topic: "m.rows", Label: "y", Columns: []string{"amount", "c.age", "c.score"}, Positive: "attack"})
-	s.Command("", jobs.VerbPromote, map[string]string{"model": "imported", "version": "1", "by": "tester", "why": "to try it"})
+	s.Promote("imported", 1, "to try it")
 	models := []string{"rival", "file", "imported"}
 
 	for _, age := range []float64{7, 70} {

@@ -35,10 +35,8 @@ architecture: {kind: logistic}
 train: {batch: 16, linger: 20ms, snapshot: {every: 500 rows}}
 `
 
-func contenders(s *e2e.System, model string) (all []wire.Contender) {
-	s.T.Helper()
-	s.Decode(s.Command("", jobs.VerbRivals, map[string]string{"model": model}), &all)
-	return all
+func contenders(s *e2e.System, model string) []wire.Contender {
+	return must(s.Judge().Contenders(s.Ctx, model))
 }
 
 // champion returns the serving version. Its number is 0 if no version serves.
@@ -166,7 +164,7 @@ func rivalTakesOver(t *testing.T, partitions int) {
 		want, werr := c.Predict(s.Ctx, "fraud-rival", "", columns, next)
 		return err == nil && werr == nil && slices.Equal(got.Predictions, want.Predictions) && slices.Min(got.Predictions) < slices.Max(got.Predictions)
 	})
-	s.Command("fraud", jobs.VerbFinish, nil)
+	s.End("fraud")
 	s.Finish("fraud")
 	follows()
 	s.Stop()
@@ -175,7 +173,7 @@ func rivalTakesOver(t *testing.T, partitions int) {
 	more()
 	follows()
 
-	s.Command("fraud-rival", jobs.VerbCancel, nil)
+	s.Cancel("fraud-rival")
 	s.Until("a cancelled rival has left", func() bool { return len(contenders(s, "fraud")) == 0 })
 	if v := champion(s, "fraud"); v.CopyOf == 0 {
 		t.Errorf("its last version does not serve on: %+v", v)

@@ -32,7 +32,7 @@ func TestWarmStartWithTheSameLabel(t *testing.T) {
 			s.Add("payments", s.payments(200))
 			s.accept("{model: fraud, "+job+c.before+"}", nil)
 			s.Finish("fraud")
-			s.Command("fraud", jobs.VerbSavepoint, map[string]string{"label": "upgrade"})
+			s.Savepoint("fraud", "upgrade")
 			_, err := s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: []byte("{model: next, " + job + c.after + "}"), File: "job", From: jobs.From{Name: "fraud/upgrade", Yes: true}})
 			if (err != nil) != (c.refusal != "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
 				t.Error(err)
@@ -83,7 +83,7 @@ func TestTakeoverWaitsForQuantiles(t *testing.T) {
 		more()
 	}
 	ask()
-	s.Command("", jobs.VerbPromote, map[string]string{"model": "fraud-rival", "by": "ann", "why": "clients follow"})
+	s.Promote("fraud-rival", 0, "clients follow")
 	s.Until("the rival takes over", func() bool {
 		more()
 		d, err := s.Serving().Describe(s.Ctx, "fraud", "")
