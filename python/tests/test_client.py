@@ -229,8 +229,6 @@ def test_unknown_things(client: tidemill.Client) -> None:
         client.predict("clickz", {"a": [1]})
     with pytest.raises(tidemill.NotFoundError, match='model "clickz" has no version'):
         client.versions("clickz")
-    with pytest.raises(tidemill.InvalidError, match='unknown command "dance"'):
-        client.command("dance")
 
 
 def test_addresses(tmp_path: Path, node: tidemill.LocalNode, monkeypatch: pytest.MonkeyPatch) -> None:

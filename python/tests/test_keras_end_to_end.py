@@ -139,7 +139,7 @@ def test_a_model_is_trained_gated_and_served(victim: str, cluster: Cluster, tmp_
         for k in (1, 2):
             cluster.start(f"{role}{k}", "--role", role, "--join", main["gossip"])
     with tidemill.connect(tmp_path / "main") as client:
-        cluster.until(lambda: len(client.command("members")) == 5, "five nodes are known")
+        cluster.until(lambda: len(client._jobs.members()) == 5, "five nodes are known")
         client.produce("ratings", rows, partitions=2)
         job = client.submit(
             {

@@ -149,8 +149,6 @@ def test_submit_says_what_becomes_of_the_trained_weights(
     client.job("notes").wait(timeout=PATIENCE)
     assert "its trained rows are not used" in said("submit", "--until-end", "--from", "notes@1", model="warm")
     assert client.job("warm").wait(timeout=PATIENCE).examples == 500
-    features = [{"column": "user", "hash": {}}, {"column": "item", "hash": {}}, {"column": "price"}]
-    assert "rules: 5" in said("submit", model="old", rules=5, features=features)
     pyarrow.csv.write_csv(events(500, 5), tmp_path / "rows.csv")
     assert "cannot start from the trained embeddings" in said("backtest", str(tmp_path / "rows.csv"))
 

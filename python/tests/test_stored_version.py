@@ -45,7 +45,7 @@ def train(node: tidemill.LocalNode, name: str, values: str, rows: int, to: Path)
 def test_a_version_has_the_weights_of_its_snapshot(node: tidemill.LocalNode, tmp_path: Path, values: str, rows: int) -> None:
     store = train(node, f"stored-{values}-{rows}", values, rows, tmp_path)
     version, snapshot = tidemill.load_version(store), tidemill.load_snapshot(store)
-    assert (version.examples, version.manifest["format"]) == (rows, 1 if rows == 100 else 3)
+    assert (version.examples, "layers" in version.manifest) == (rows, rows != 100)
     for name, (ids, weights) in version.tables.items():
         want_ids, want = snapshot.table_weights(name)
         assert np.array_equal(ids, want_ids)

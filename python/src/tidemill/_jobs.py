@@ -1,7 +1,4 @@
-"""The client of the Jobs RPC service.
-
-Nodes of the first release lack that service. For them, each call falls back to the equivalent trainer command.
-"""
+"""The clients of the Jobs, History and Judge RPC services."""
 
 from __future__ import annotations
 
@@ -10,23 +7,22 @@ import logging
 import queue
 import re
 import threading
-import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
 import grpc
+import numpy as np
 
 from . import _rpc
-from ._pb import history_pb2
+from ._pb import history_pb2, judge_pb2
 from ._pb import trainer_pb2 as pb
-from .errors import ConflictError, InvalidError, MissingError, NotReadyError, TidemillError, UnavailableError
+from .errors import NotReadyError, TidemillError, UnavailableError
 
 PART = 1 << 20  # size of one uploaded piece of a file, in bytes, as the trainer expects it
-POLL_INTERVAL = 0.25  # seconds between status requests to a node that lacks the Watch call
 
 
-def method(name: str, request: Any, answer: Any) -> tuple[str, Any, Any]:
-    return f"/tidemill.trainer.v1.Jobs/{name}", request.SerializeToString, answer.FromString
+def method(name: str, request: Any, answer: Any, service: str = "trainer.v1.Jobs") -> tuple[str, Any, Any]:
+    return f"/tidemill.{service}/{name}", request.SerializeToString, answer.FromString
 
 
 SUBMIT = method("Submit", pb.SubmitRequest, pb.Submitted)
@@ -45,16 +41,27 @@ DELETE = method("Delete", pb.DeleteOrder, pb.Deletion)
 SAVEPOINT = method("Savepoint", pb.SavepointOrder, pb.Savepointed)
 SAVEPOINTS = method("Savepoints", pb.JobRequest, pb.SavepointList)
 DELETE_SAVEPOINT = method("DeleteSavepoint", pb.SavepointOrder, pb.SavepointRecord)
-RIVALS = ("/tidemill.history.v1.History/Rivals", history_pb2.ModelRequest.SerializeToString, history_pb2.ContenderList.FromString)
+MEMBERS = method("Members", pb.MembersRequest, pb.MemberList)
+RIVALS = method("Rivals", history_pb2.ModelRequest, history_pb2.ContenderList, "history.v1.History")
+JUDGE = "judge.v1.Judge"
+VERSIONS = method("Versions", judge_pb2.VersionsRequest, judge_pb2.VersionsReply, JUDGE)
+EXPLAIN = method("Explain", judge_pb2.ExplainRequest, judge_pb2.Explanation, JUDGE)
+PROMOTE = method("Promote", judge_pb2.Order, judge_pb2.Champion, JUDGE)
+ROLLBACK = method("Rollback", judge_pb2.Order, judge_pb2.Champion, JUDGE)
+LABEL = method("Label", judge_pb2.LabelOrder, judge_pb2.Labels, JUDGE)
 
 
 def plain(m: Any) -> dict[str, Any]:
-    """Converts a protobuf message to a dict like the JSON replies of commands. Unset optional fields are omitted."""
+    """Converts a protobuf message to a dict like the command line's JSON. Unset optional fields are omitted."""
     out: dict[str, Any] = {}
     for f in m.DESCRIPTOR.fields:
         value = getattr(m, f.name)
         if f.message_type is not None and f.message_type.GetOptions().map_entry:
             out[f.name] = dict(value)
+        elif f.message_type is not None and f.message_type.full_name == "google.protobuf.Timestamp":
+            out[f.name] = value.ToJsonString() if m.HasField(f.name) else ""
+        elif f.type == f.TYPE_FLOAT and hasattr(value, "append"):
+            out[f.name] = [float(str(np.float32(v))) for v in value]  # 0.1, not 0.10000000149
         elif hasattr(value, "append") or hasattr(value, "add"):
             out[f.name] = [plain(v) for v in value] if f.message_type is not None else list(value)
         elif not f.has_presence or m.HasField(f.name):
@@ -63,23 +70,13 @@ def plain(m: Any) -> dict[str, Any]:
 
 
 class Jobs:
-    """Manages a cluster's jobs through any of its nodes. Results have the form of the JSON replies of commands."""
+    """Manages a cluster's jobs and versions through any of its nodes. Results are dicts, as `plain` returns them."""
 
-    def __init__(self, line: Callable[[], _rpc.Line], command: Callable[..., Any], by: Callable[[], str]) -> None:
-        self.line, self.command, self.by = line, command, by
-        self.old = False
-        """Whether the node is of the first release, which lacks the Jobs service."""
+    def __init__(self, line: Callable[[], _rpc.Line], by: Callable[[], str]) -> None:
+        self.line, self.by = line, by
 
-    def call(self, m: tuple[str, Any, Any], request: Any, verb: str, **args: str) -> Any:
-        """Calls method `m`. If the node lacks it, runs the equivalent command `verb` with `args` instead."""
-        # A model with late labels and an end starts only once its pipe has written all rows, which can take any time.
-        unlimited = m is SUBMIT and re.search(r"\bexists\s*\(", args["yaml"], re.IGNORECASE) is not None
-        if not self.old:
-            try:
-                return plain(self.line().call(m, request, unlimited=unlimited))
-            except MissingError:
-                self.old = True
-        return self.command(verb, **args)
+    def call(self, m: tuple[str, Any, Any], request: Any, unlimited: bool = False) -> dict[str, Any]:
+        return plain(self.line().call(m, request, unlimited=unlimited))
 
     def submit(
         self, yaml: str, file: str, until_end: bool, graph: str, start_from: str, yes: bool, files: dict[str, str], rival_of: str
@@ -96,40 +93,31 @@ class Jobs:
             by=self.by(),
         )
         setattr(request, "from", start_from)  # the field's name is a keyword
-        flags = {"from": start_from, "until_end": str(until_end).lower(), "yes": str(yes).lower()}
-        answer = self.call(SUBMIT, request, "submit", yaml=yaml, file=file, graph=graph, rival_of=rival_of, **flags)
+        # A model with late labels and an end starts only once its pipe has written all rows, which can take any time.
+        answer = self.call(SUBMIT, request, unlimited=re.search(r"\bexists\s*\(", yaml, re.IGNORECASE) is not None)
         for note in answer.get("notes") or ():
             logging.getLogger("tidemill").warning("note: %s", note)
-        name = answer["job"]
-        return str(name["job"] if isinstance(name, dict) else name)
+        return str(answer["job"]["job"])
 
     def rivals(self, model: str) -> list[dict[str, Any]]:
         """Returns a model's contenders."""
-        try:
-            return list(plain(self.line().call(RIVALS, history_pb2.ModelRequest(model=model)))["contenders"])
-        except MissingError:  # the node may still have the Jobs service, so `old` stays unchanged
-            return list(self.command("rivals", model=model))
+        return list(self.call(RIVALS, history_pb2.ModelRequest(model=model))["contenders"])
 
     def needs(self, yaml: str, file: str) -> dict[str, Any]:
         """Returns the files that a spec refers to, which must be uploaded with it."""
-        return dict(self.call(NEEDS, pb.NeedsRequest(yaml=yaml.encode(), file=file), "needs", yaml=yaml, file=file))
+        return self.call(NEEDS, pb.NeedsRequest(yaml=yaml.encode(), file=file))
 
     def upload(self, data: bytes, file: str) -> str:
         """Uploads a graph or model file unless the cluster has it, and returns the SHA-256 by which requests name it."""
         graph = hashlib.sha256(data).hexdigest()
-        if not self.old:
 
-            def pieces() -> Iterator[Any]:
-                yield pb.GraphPiece(graph=graph, file=file, size=len(data))
-                for at in range(0, len(data), PART):
-                    yield pb.GraphPiece(data=data[at : at + PART])
+        def pieces() -> Iterator[Any]:
+            yield pb.GraphPiece(graph=graph, file=file, size=len(data))
+            for at in range(0, len(data), PART):
+                yield pb.GraphPiece(data=data[at : at + PART])
 
-            try:
-                self.line().send(UPLOAD, pieces)
-                return graph
-            except MissingError:
-                self.old = True
-        return upload_parts(self.command, graph, data, file)
+        self.line().send(UPLOAD, pieces)
+        return graph
 
     def preview_import(self, fields: dict[str, Any], rows_of: str = "") -> pb.ImportPreview:
         """Matches an import's inputs to topic columns. The result includes sample rows if `rows_of` names the model's topic."""
@@ -138,20 +126,15 @@ class Jobs:
 
     def import_model(self, fields: dict[str, Any]) -> dict[str, Any]:
         """Creates a version from an uploaded file. `fields` are the fields of an ImportRequest."""
-        request = pb.ImportRequest(**fields, by=self.by())
-        try:
-            return plain(self.line().call(IMPORT, request))
-        except MissingError as e:
-            raise InvalidError("the leading trainer runs an older release, which cannot import models (upgrade it)") from e
+        return self.call(IMPORT, pb.ImportRequest(**fields, by=self.by()))
 
     def jobs(self) -> list[dict[str, Any]]:
         """Returns the status of every job."""
-        all_ = self.call(LIST, pb.ListRequest(), "jobs")
-        return list(all_["jobs"] if isinstance(all_, dict) else all_ or [])
+        return list(self.call(LIST, pb.ListRequest())["jobs"])
 
     def get(self, job: str) -> dict[str, Any]:
         """Returns a job's status."""
-        return dict(self.call(GET, pb.JobRequest(job=job), "job", job=job))
+        return self.call(GET, pb.JobRequest(job=job))
 
     def watch(self, job: str) -> News:
         """Returns a subscription to changes of a job's status."""
@@ -159,40 +142,53 @@ class Jobs:
 
     def spec(self, job: str) -> str:
         """Returns a job's spec as YAML, with all defaults and automatic choices filled in."""
-        text = self.call(SPEC, pb.JobRequest(job=job), "spec", job=job)
-        return str(text["yaml"] if isinstance(text, dict) else text)
+        return str(self.call(SPEC, pb.JobRequest(job=job))["yaml"])
 
     def pause(self, job: str) -> dict[str, Any]:
-        return dict(self.call(PAUSE, pb.Order(job=job, by=self.by()), "pause", job=job))
+        return self.call(PAUSE, pb.Order(job=job, by=self.by()))
 
     def resume(self, job: str, max_bad_rows: str) -> dict[str, Any]:
-        request = pb.ResumeOrder(job=job, by=self.by(), max_bad_rows=max_bad_rows)
-        return dict(self.call(RESUME, request, "resume", job=job, max_bad_rows=max_bad_rows))
+        return self.call(RESUME, pb.ResumeOrder(job=job, by=self.by(), max_bad_rows=max_bad_rows))
 
     def stop(self, job: str, cancel: bool) -> dict[str, Any]:
         """Ends a job. It takes a final snapshot unless `cancel` is set."""
-        return dict(
-            self.call(STOP, pb.StopOrder(job=job, by=self.by(), cancel=cancel), "cancel" if cancel else "finish", job=job)
-        )
+        return self.call(STOP, pb.StopOrder(job=job, by=self.by(), cancel=cancel))
 
     def delete(self, kind: str, name: str) -> dict[str, Any]:
         """Deletes a job or a model, and returns a summary of the deleted data."""
-        return dict(self.call(DELETE, pb.DeleteOrder(name=name, kind=kind, by=self.by()), "delete", job=name, kind=kind))
+        return self.call(DELETE, pb.DeleteOrder(name=name, kind=kind, by=self.by()))
 
     def savepoint(self, job: str, label: str, why: str) -> dict[str, Any]:
         """Takes a savepoint. Returns the job's status, with the savepoint's record under the key "savepoint"."""
-        request = pb.SavepointOrder(job=job, by=self.by(), label=label, why=why)
-        out = dict(self.call(SAVEPOINT, request, "savepoint", job=job, label=label, why=why))
-        return out["job"] | {"savepoint": out["savepoint"]} if isinstance(out["job"], dict) else out
+        out = self.call(SAVEPOINT, pb.SavepointOrder(job=job, by=self.by(), label=label, why=why))
+        return dict(out["job"], savepoint=out["savepoint"])
 
     def savepoints(self, job: str) -> list[dict[str, Any]]:
-        all_ = self.call(SAVEPOINTS, pb.JobRequest(job=job), "savepoints", job=job)
-        return list(all_["savepoints"] if isinstance(all_, dict) else all_ or [])
+        return list(self.call(SAVEPOINTS, pb.JobRequest(job=job))["savepoints"])
 
     def delete_savepoint(self, job: str, label: str) -> None:
-        self.call(
-            DELETE_SAVEPOINT, pb.SavepointOrder(job=job, by=self.by(), label=label), "delete-savepoint", job=job, label=label
-        )
+        self.call(DELETE_SAVEPOINT, pb.SavepointOrder(job=job, by=self.by(), label=label))
+
+    def members(self) -> list[dict[str, Any]]:
+        """Returns the processes of the cluster. It waits for a leading trainer."""
+        return list(self.call(MEMBERS, pb.MembersRequest())["members"])
+
+    def versions(self, model: str, evidence: bool) -> list[dict[str, Any]]:
+        return list(self.call(VERSIONS, judge_pb2.VersionsRequest(model=model, evidence=evidence))["versions"])
+
+    def explain(self, model: str, version: int) -> dict[str, Any]:
+        """Returns a version's fields, its decisions and its champion record. Version 0 is the serving version."""
+        out = self.call(EXPLAIN, judge_pb2.ExplainRequest(model=model, version=version))
+        return dict(out.pop("version"), **out)
+
+    def set_champion(self, m: tuple[str, Any, Any], model: str, version: int, why: str) -> dict[str, Any]:
+        """Calls PROMOTE or ROLLBACK, and returns the new champion record."""
+        return self.call(m, judge_pb2.Order(model=model, version=version, by=self.by(), why=why))
+
+    def label(self, model: str, name: str, version: int, why: str) -> dict[str, int]:
+        """Sets a label, or removes it if `version` is 0. Returns the version of each label."""
+        order = judge_pb2.LabelOrder(model=model, name=name, version=version, by=self.by(), why=why)
+        return dict(self.call(LABEL, order)["versions"])
 
 
 class News:
@@ -212,9 +208,6 @@ class News:
 
     def next(self, most: float) -> dict[str, Any] | None:
         """Waits up to `most` seconds for a change. Returns the new status, or None if nothing changed."""
-        if self.jobs.old:
-            time.sleep(min(most, POLL_INTERVAL))
-            return self.jobs.get(self.job)
         if self.call is None:
             self.updates = queue.SimpleQueue()
             self.call = self.jobs.line().follow(WATCH, pb.JobRequest(job=self.job))
@@ -226,9 +219,7 @@ class News:
         if not isinstance(news, TidemillError):
             return news
         self.call = None  # the next call opens a new stream
-        if isinstance(news, MissingError):
-            self.jobs.old = True
-        elif not isinstance(news, (NotReadyError, UnavailableError)):
+        if not isinstance(news, (NotReadyError, UnavailableError)):
             raise news
         return self.jobs.get(self.job)  # waits for a leading trainer, or raises the underlying error
 
@@ -241,21 +232,3 @@ def pump(call: Any, line: _rpc.Line, updates: queue.SimpleQueue[Any]) -> None:
         updates.put(UnavailableError(f"the {line.who} at {line.address} has stopped sending status updates"))
     except grpc.RpcError as e:
         updates.put(_rpc.error_of(e, line.who, line.address))
-
-
-def upload_parts(command: Callable[..., Any], graph: str, data: bytes, file: str) -> str:
-    """Uploads a graph file through trainer commands. Commands carry only text, so the pieces are sent as base64."""
-    import base64
-
-    if command("upload", graph=graph)["done"]:
-        return graph
-    parts = max(1, -(-len(data) // PART))
-    for _ in range(4):
-        try:
-            for k in range(parts):
-                piece = base64.b64encode(data[k * PART : (k + 1) * PART]).decode()
-                if command("upload", graph=graph, file=file, part=str(k), parts=str(parts), data=piece)["done"]:
-                    return graph
-        except ConflictError:  # a new trainer has become leader and lacks the earlier pieces
-            continue
-    raise UnavailableError(f"graph file {file} was uploaded, but the trainer does not have it (try again)")

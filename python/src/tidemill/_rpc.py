@@ -16,7 +16,7 @@ import grpc.aio
 
 from . import _deadline, _owner
 from ._address import TLS
-from ._pb import inference_pb2, status_pb2, trainer_pb2
+from ._pb import inference_pb2, status_pb2
 from .errors import (
     KINDS,
     ConflictError,
@@ -25,7 +25,6 @@ from .errors import (
     ExistsError,
     FullError,
     InvalidError,
-    MissingError,
     NotFoundError,
     NotReadyError,
     TidemillError,
@@ -51,11 +50,6 @@ OPTIONS = [
     ("grpc.max_reconnect_backoff_ms", 2_000),
 ]
 
-COMMAND = (
-    "/tidemill.trainer.v1.Trainer/Command",
-    trainer_pb2.CommandRequest.SerializeToString,
-    trainer_pb2.CommandReply.FromString,
-)
 METADATA = (
     "/inference.GRPCInferenceService/ModelMetadata",
     inference_pb2.ModelMetadataRequest.SerializeToString,
@@ -70,7 +64,7 @@ INFER = (
 BY_CODE: dict[grpc.StatusCode, type[TidemillError]] = {
     grpc.StatusCode.INVALID_ARGUMENT: InvalidError,
     grpc.StatusCode.OUT_OF_RANGE: InvalidError,
-    grpc.StatusCode.UNIMPLEMENTED: MissingError,
+    grpc.StatusCode.UNIMPLEMENTED: InvalidError,
     grpc.StatusCode.NOT_FOUND: NotFoundError,
     grpc.StatusCode.ALREADY_EXISTS: ExistsError,
     grpc.StatusCode.ABORTED: ConflictError,

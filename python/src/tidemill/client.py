@@ -8,7 +8,6 @@ import contextlib
 import errno
 import getpass
 import io
-import json
 import os
 import threading
 import warnings
@@ -30,11 +29,10 @@ from ._address import TLS, Addresses, announced, resolve, sign_in, stamp
 from ._deadline import checked, limited, within
 from ._files import JOB_LIMIT, read_whole
 from ._graph import graph_of, models_of
-from ._jobs import Jobs
+from ._jobs import PROMOTE, ROLLBACK, Jobs
 from ._joins import Join, tables_of
 from ._loop import Loop
 from ._next import next_steps
-from ._pb import trainer_pb2
 from ._stream import owner_token
 from ._stream.append import Appender, as_rows
 from ._stream.node import Sending
@@ -45,7 +43,7 @@ from ._stream.topic import Stream as Topics
 from .backtests import Backtest, Contenders, backtest
 from .columns import Rows
 from .contributions import BATCH_ROWS, Contributions
-from .errors import DeniedError, InvalidError, MissingError, NotFoundError, NotReadyError, TidemillError, UnavailableError
+from .errors import DeniedError, InvalidError, NotFoundError, NotReadyError, TidemillError, UnavailableError
 from .evaluated import Evaluation, Importance, evaluate, importance
 from .exported import export
 from .imported import Imported, import_model
@@ -132,7 +130,7 @@ class Client:
         self._pid = os.getpid()
         self._loop = Loop()
         self._node: _rpc.Line | None = None
-        self._jobs = Jobs(self._line, self.command, operator)
+        self._jobs = Jobs(self._line, operator)
         self._hosted = Hosted(self._line)
         self._nc: Any = None
         self._topics: Topics | None = None
@@ -188,11 +186,6 @@ class Client:
             self._node.close()
         self._loop.close()
         self._reset_connections()
-
-    def command(self, verb: str, job: str = "", **args: str) -> Any:
-        """Runs the trainer command `verb` and returns its parsed JSON reply. Common commands have their own methods."""
-        reply = self._line().call(_rpc.COMMAND, trainer_pb2.CommandRequest(job=job, verb=verb, args=args, by=operator()))
-        return json.loads(reply.json) if reply.json else None
 
     def _line(self) -> _rpc.Line:
         """Returns the connection to the node."""
@@ -252,11 +245,10 @@ class Client:
         append, or a bool that turns the progress line on or off. By default the line is shown on a terminal only.
         """
         source = as_input(rows, id, key)
-        run: Sending | Run | None = None
+        run: Sending | Run
         if self._by_node():
-            with self._fall_back_to_stream():
-                run = Sending(self._hosted, topic, source, partitions, key)
-        if run is None:
+            run = Sending(self._hosted, topic, source, partitions, key)
+        else:
             run = Run(self._loop, self._stream(), topic, source, partitions, key)
         bar = None
         call = progress if callable(progress) else None
@@ -289,8 +281,7 @@ class Client:
 
     def _append(self, topic: str, table: pa.Table, partitions: int, key: str | None) -> Produced:
         if self._by_node():
-            with self._fall_back_to_stream():
-                return self._hosted.append(topic, table, partitions, key)
+            return self._hosted.append(topic, table, partitions, key)
         stream = self._stream()
         if self._appender is None:
             self._appender = Appender(stream)
@@ -299,14 +290,6 @@ class Client:
     def _by_node(self) -> bool:
         """Reports whether rows are currently sent through the node, not directly to the stream."""
         return bool(self.addresses) and self._through
-
-    @contextlib.contextmanager
-    def _fall_back_to_stream(self) -> Iterator[None]:
-        """Catches the error of a node that lacks the Topics service, and switches the client to using the stream directly."""
-        try:
-            yield
-        except MissingError:
-            self._through = False
 
     @limited
     def read(self, topic: str, *, timeout: float | None = None) -> pa.Table:
@@ -317,17 +300,15 @@ class Client:
     def topics(self, *, timeout: float | None = None) -> list[str]:
         """Returns the names of all topics."""
         if self._by_node():
-            with self._fall_back_to_stream():
-                return self._hosted.names()
+            return self._hosted.names()
         return self._loop.run(self._stream().names())
 
     @limited
     def delete_topic(self, topic: str, *, timeout: float | None = None) -> None:
         """Deletes a topic with all its rows, even if jobs are reading it."""
         if self._by_node():
-            with self._fall_back_to_stream():
-                self._hosted.delete(topic)
-                return
+            self._hosted.delete(topic)
+            return
         self._loop.run(self._stream().delete(topic))
 
     def _stream(self) -> Topics:
@@ -437,7 +418,7 @@ class Client:
     @limited
     def versions(self, model: str, *, evidence: bool = False, timeout: float | None = None) -> list[Version]:
         """Returns a model's versions with the last decision on each, oldest first."""
-        return [Version.of(o) for o in self.command("versions", model=model, evidence=str(evidence).lower())]
+        return [Version.of(o) for o in self._jobs.versions(model, evidence)]
 
     @limited
     def rivals(self, model: str, *, timeout: float | None = None) -> list[Contender]:
@@ -447,28 +428,28 @@ class Client:
     @limited
     def explain(self, model: str, version: int | None = None, *, timeout: float | None = None) -> Explanation:
         """Explains why a version is or is not live. The default is the serving version."""
-        return Explanation.of(self.command("explain", model=model, version=digits(version)))
+        return Explanation.of(self._jobs.explain(model, version_number(version)))
 
     @limited
     def promote(self, model: str, version: int, *, why: str, timeout: float | None = None) -> Champion:
         """Makes a version serve, regardless of the gate's decision. The user's name and `why` are recorded."""
-        return self._set_champion("promote", model, version, why)
+        return self._set_champion(PROMOTE, model, version, why)
 
     @limited
     def rollback(self, model: str, version: int | None = None, *, why: str, timeout: float | None = None) -> Champion:
         """Makes an earlier version serve again: `version`, or by default the version that served before the current one."""
-        return self._set_champion("rollback", model, version, why)
+        return self._set_champion(ROLLBACK, model, version, why)
 
-    def _set_champion(self, verb: str, model: str, version: int | None, why: str) -> Champion:
+    def _set_champion(self, method: tuple[str, Any, Any], model: str, version: int | None, why: str) -> Champion:
         if not why.strip():
             raise InvalidError("why is missing (give a reason; it is stored with the decision)")
-        return Champion.of(self.command(verb, model=model, version=digits(version), why=why))
+        return Champion.of(self._jobs.set_champion(method, model, version_number(version), why))
 
     @limited
     def label(self, model: str, name: str, version: int | None, *, why: str = "", timeout: float | None = None) -> dict[str, int]:
         """Gives a version the label `name`, by which requests can select it. With `version` None, removes the label. Returns
         the version number of each label."""
-        return dict(self.command("label", model=model, name=name, version=digits(version), why=why))
+        return self._jobs.label(model, name, version_number(version), why)
 
     # Methods that create a model from a table or a file.
 
@@ -804,12 +785,13 @@ def operator() -> str:
         return "python"
 
 
-def digits(version: int | None) -> str:
+def version_number(version: int | None) -> int:
+    """Checks a version, and returns 0 for None."""
     if version is None:
-        return ""
-    if isinstance(version, bool) or not isinstance(version, int) or version < 1:
+        return 0
+    if isinstance(version, bool) or not isinstance(version, int) or not 1 <= version < 2**63:
         raise InvalidError(f"version {version!r} is invalid (give a number of 1 or more)")
-    return str(version)
+    return version
 
 
 def read_spec(spec: Spec | os.PathLike[str]) -> tuple[Spec, str, Path]:

@@ -23,12 +23,6 @@ class InvalidError(TidemillError, ValueError):
         self.problems = tuple(problems)
 
 
-class MissingError(InvalidError):
-    """The node runs an older release that lacks this call."""
-
-    reason = ""
-
-
 class NotFoundError(TidemillError, LookupError):
     """No such topic, job, model or version. Check the name, or wait for it."""
 

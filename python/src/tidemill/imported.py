@@ -15,7 +15,7 @@ from ._fitted.export import export
 from ._fitted.model import Exported
 from ._fitted.verify import with_predictions
 from ._jobs import Jobs
-from .errors import DeniedError, InvalidError, MissingError
+from .errors import DeniedError, InvalidError
 
 
 @dataclass(frozen=True)
@@ -60,14 +60,7 @@ def import_model(
         file, data, given = fitted.file, fitted.data, fitted.facts | {"columns": fitted.columns} | given
     fields = given | {"model": model, "file": file, "sum": jobs.upload(data, file), "positive": positive}
     fields |= {"topic": topic, "label": label, "unseen_from": unseen_from, "no_check": not check}
-    notes = []
-    try:
-        if check and fitted:
-            notes = _add_check(jobs, fitted, fields)
-        elif given.keys() & {"scale", "missing", "categorical"} or facts.get("classes"):
-            jobs.preview_import(fields)  # fails on an older leader, which would silently ignore these fields
-    except MissingError as e:
-        raise InvalidError("the leading trainer runs an older release, which cannot check imports (upgrade it)") from e
+    notes = _add_check(jobs, fitted, fields) if check and fitted else []
     a = jobs.import_model(fields)
     joins = {str(j["input"] or i + 1): str(j["column"]) for i, j in enumerate(a["joins"])}
     return Imported(a["model"], a["version"], joins, list(a["answers"]), a["against"], notes + list(a["notes"]))
@@ -94,34 +87,3 @@ def _add_check(jobs: Jobs, fitted: Exported, fields: dict[str, Any]) -> list[str
         if left
         else []
     )
-
-
-def written(model: Any) -> tuple[str, bytes, list[str]]:
-    """Returns a fitted model's file name and content, and its input columns if the file does not name them."""
-    fitted = export(model, [])
-    return fitted.file, fitted.data, fitted.columns
-
-
-def onnx(model: Any) -> tuple[bytes, list[str]]:
-    """Returns a fitted scikit-learn model in ONNX, and its columns."""
-    return written(model)[1:]
-
-
-def named_inputs(model: Any, names: list[str]) -> dict[str, str]:
-    """Returns the type (String, Int64 or Float) of each column that a pipeline's first step reads, if that step is a
-    ColumnTransformer. For other models, which take a matrix of numbers, the result is empty.
-
-    Deprecated: imports no longer use it.
-    """
-    first = model.steps[0][1] if hasattr(model, "steps") else None
-    kinds: dict[str, str] = {}
-    for _, transformer, chosen in getattr(first, "transformers_", []) if names else []:
-        if transformer == "drop":
-            continue
-        steps = [step for _, step in getattr(transformer, "steps", [("", transformer)])]
-        categories = next((step.categories_ for step in steps if hasattr(step, "categories_")), None)
-        for i, column in enumerate(chosen):
-            kind = categories[i].dtype.kind if categories else "f"
-            name = column if isinstance(column, str) else names[column]
-            kinds[name] = {"O": "String", "U": "String", "i": "Int64"}.get(kind, "Float")
-    return {name: kinds[name] for name in names if name in kinds}

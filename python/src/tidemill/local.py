@@ -58,7 +58,7 @@ def adopt(folder: str) -> None:
         if _shared.get(os.getpid()) is None:
             with contextlib.suppress(TidemillError):
                 client = connect(Path(folder))
-                client.command("members")
+                client._jobs.members()
                 _shared[os.getpid()] = client
 
 
@@ -159,7 +159,7 @@ class LocalNode:
                 raise UnavailableError(f"the node exited during startup: {reason}{taken}")
             if stamp(info) not in (None, self._before):
                 try:
-                    self.client.command("members")
+                    self.client._jobs.members()
                     return
                 except UnavailableError:
                     pass

@@ -247,7 +247,7 @@ class Version:
     def fields(cls, o: Mapping[str, Any]) -> dict[str, Any]:
         return {
             "model": o["model"],
-            "number": o["version"],
+            "number": o["number"],
             "decision": o["decision"],
             "reason": o.get("reason", ""),
             "serves": o.get("serves", False),

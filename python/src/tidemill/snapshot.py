@@ -23,7 +23,7 @@ from . import transforms
 from .errors import CorruptError, InvalidError, NotFoundError
 from .transforms import Start
 
-FORMATS = (1, 2, 3, 4, 5, 6, 7)  # supported manifest formats
+FORMATS = (1, 2, 3, 4, 5, 6, 7, 8)  # supported manifest formats
 BEGIN = b'{"checksum":"'
 MASK = (1 << 64) - 1
 
@@ -73,7 +73,11 @@ class Snapshot:
     def ids(self, feature: str, values: Sequence[Any]) -> npt.NDArray[np.uint64]:
         """Returns the table ids for values of a feature. For a cross, each value is a tuple."""
         features = {f["name"]: f for f in self.spec.get("features") or ()}
-        if int(self.spec.get("rules", 0)) >= 2:  # composed and decomposed accents get the same id
+        if self.manifest["format"] <= 7:  # these formats have the number of an edition instead of `former`
+            raw_accents = self.spec.get("rules", 0) < 2
+        else:
+            raw_accents = self.spec.get("former", {}).get("raw_accents", False)
+        if not raw_accents:  # composed and decomposed accents get the same id
             values = [transforms.composed(v) for v in values]
         return np.array([transforms.id_in(features, self.transforms, feature, v) for v in values], dtype=np.uint64)
 
@@ -207,7 +211,7 @@ def manifest(folder: Path, job: str, number: int) -> dict[str, Any]:
     m = read_record(path, f"manifest of snapshot {number} of job {job!r}")
     if m.get("format") not in FORMATS:
         raise InvalidError(
-            f"snapshot {number} of job {job!r} has format {m.get('format')}, and this package reads 1 to 7 (upgrade it)"
+            f"snapshot {number} of job {job!r} has format {m.get('format')}, and this package reads 1 to 8 (upgrade it)"
         )
     if archived:  # an archived manifest names the originals of its files
         for part in m.get("parts") or ():

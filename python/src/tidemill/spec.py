@@ -17,7 +17,6 @@ from typing import Any, TypeAlias
 
 import numpy as np
 
-from . import _orders
 from .errors import InvalidError, Problem, problems_of
 
 Optimizer: TypeAlias = str | Mapping[str, Mapping[str, Any] | None]
@@ -115,28 +114,6 @@ class Memory:
     period: str | None = None
 
 
-@_orders.released(
-    ("column", "name", "impute", "clip", "log1p", "standardize", "bucketize", "hash", "vocabulary", "multi_hot", "cross"),
-    (
-        *("column", "name", "impute", "subtract", "clip", "log1p", "standardize"),
-        *("raw", "bucketize", "hash", "vocabulary", "multi_hot", "part", "cross"),
-    ),
-    {
-        "name": _orders.text,
-        "impute": _orders.number,
-        "subtract": _orders.number,
-        "clip": _orders.several,
-        "log1p": _orders.flag,
-        "standardize": lambda v: _orders.flag(v) or _orders.keys()(v),
-        "raw": _orders.flag,
-        "bucketize": _orders.keys("edges", "geometric", "uniform", "quantiles", "learn_rows", least=1),
-        "hash": _orders.keys("buckets"),
-        "vocabulary": _orders.keys("values", "learn_rows", "max_size"),
-        "multi_hot": _orders.keys("separator", "max", "words", "attend", "padding"),
-        "part": _orders.text,
-        "cross": _orders.several,
-    },
-)
 @dataclass
 class Feature:
     """One input of the model. Without a transform a number is used as it is, and text is hashed.
@@ -207,31 +184,6 @@ class Optimizers:
     _: KW_ONLY
 
 
-@_orders.released(
-    (
-        *("batch", "linger", "reduction", "staleness", "hot_rows", "hot_batches"),
-        *("snapshot", "max_rows", "max_bad_rows", "parallelism", "ps", "until_end"),
-    ),
-    (
-        *("batch", "first_batch", "linger", "reduction", "staleness", "hot_rows", "hot_batches"),
-        *("snapshot", "max_rows", "max_bad_rows", "parallelism", "ps", "until_end"),
-    ),
-    {
-        "batch": _orders.number,
-        "first_batch": _orders.number,
-        "linger": lambda v: _orders.text(v) and v not in ("mean", "sum"),
-        "reduction": _orders.one_of("mean", "sum"),
-        "staleness": _orders.number,
-        "hot_rows": _orders.number,
-        "hot_batches": _orders.number,
-        "snapshot": lambda v: isinstance(v, Mapping),
-        "max_rows": _orders.number,
-        "max_bad_rows": lambda v: _orders.number(v) or _orders.text(v),
-        "parallelism": _orders.number,
-        "ps": _orders.number,
-        "until_end": _orders.flag,
-    },
-)
 @dataclass
 class Train:
     """The training settings of a job."""
@@ -315,7 +267,7 @@ class JobSpec:
     ignore: Sequence[str] | None = None
     """The columns to leave out when features are inferred."""
     rules: int | None = None
-    """The edition of the built-in learning defaults. The default is the newest edition; see docs/cluster/upgrading.md."""
+    """Has no effect: leave it out. The number 7, which job files of release 85f9f36 have, is accepted."""
     device: str | None = None
     """The device that computes gradients: cpu (the default), cuda, cuda:N or auto."""
     columns: Sequence[Memory] | None = None

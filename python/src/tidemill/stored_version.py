@@ -15,7 +15,7 @@ import pyarrow.compute as pc
 from .errors import CorruptError, InvalidError, NotFoundError
 from .snapshot import find_store, matrix, read_blob, read_record, row_ids, tensor
 
-FORMATS = (1, 2, 3)
+FORMATS = (1, 2, 3, 4)
 
 Ids = npt.NDArray[np.uint64]
 Weights = npt.NDArray[np.float32]
@@ -56,7 +56,7 @@ def load_version(path: Any, *, model: str = "", number: int | None = None) -> St
     what = f"version {number} of model {model!r}"
     m = read_record(folder / f"{number:09d}" / "manifest.json", f"manifest of {what}")
     if m.get("format") not in FORMATS:
-        raise InvalidError(f"{what} has format {m.get('format')}, and this package reads 1 to 3 (upgrade it)")
+        raise InvalidError(f"{what} has format {m.get('format')}, and this package reads 1 to 4 (upgrade it)")
     try:
         return assemble(root, m)
     except CorruptError as e:
