@@ -215,7 +215,9 @@ func (svc *Service) setPipeState(ctx context.Context, name, state, reason string
 		return st, true, err
 	}
 	now, err := svc.pipeStatus(ctx, name)
-	return statusOfPipe(&now), true, err
+	st = statusOfPipe(&now)
+	st.Problems = problemsOf(&st, &problemListInputs{})
+	return st, true, err
 }
 
 // cancelJobLabelJoin cancels the pipe that a job's statement has created to join its labels or tables, and returns a note for the user.

@@ -55,14 +55,6 @@ type sharedStatusInputs struct {
 	err      error             // the error that kept some facts from being read
 }
 
-// ListProblems returns st.Problems. For a status from an earlier release, it derives them from the other fields.
-func (st *Status) ListProblems() []wire.Problem {
-	if len(st.Problems) > 0 {
-		return st.Problems
-	}
-	return problemsOf(st, &problemListInputs{})
-}
-
 // problemList collects the problems of one job or pipe.
 type problemList struct {
 	st *Status

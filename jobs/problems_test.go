@@ -140,3 +140,31 @@ func TestOutageIsNotDamage(t *testing.T) {
 		}
 	}
 }
+
+// A status alone is enough to name these problems.
+func TestProblemsOfAStatusAlone(t *testing.T) {
+	for name, c := range map[string]struct {
+		job   Status
+		want  string // part of the expected problem; "" if none is expected
+		minor bool
+	}{
+		"well":      {Status{State: tidemill.JobRunning, Champion: 1}, "", false},
+		"young":     {Status{State: tidemill.JobRunning}, "", false},
+		"paused":    {Status{Job: "j", State: tidemill.JobPaused, Reason: "too many bad rows", Champion: 1}, "too many bad rows", false},
+		"failed":    {Status{State: tidemill.JobFailed, Reason: "no rows", Champion: 1}, "no rows", false},
+		"constant":  {Status{State: tidemill.JobRunning, Champion: 1, Constant: []float32{0.5}}, "the baseline serves", false},
+		"behind it": {Status{State: tidemill.JobRunning, Champion: 3, Live: &gate.Reign{Version: 3, Rows: 200, Loss: 2, Constant: 1}}, "the serving version 3 does worse", false},
+		"too late":  {Status{State: tidemill.JobFinished}, "no more will be made", false},
+		"judged":    {Status{State: tidemill.JobFinished, Judging: true}, "", false},
+		"notice":    {Status{State: tidemill.JobRunning, Champion: 1, Notices: []wire.Notice{{What: "column x stopped coming"}}}, "column x", true},
+		"slow":      {Status{State: tidemill.JobRunning, Champion: 1, Lag: []wire.Lag{{Rows: 7, Seconds: 90}}}, "7 rows wait", true},
+	} {
+		got := problemsOf(&c.job, &problemListInputs{})
+		switch {
+		case c.want == "" && len(got) > 0:
+			t.Errorf("%s: %+v", name, got)
+		case c.want != "" && (len(got) != 1 || !strings.Contains(got[0].What, c.want) || got[0].Remedy == "" || got[0].Title == "" || (got[0].Severity == wire.SeverityNotice) != c.minor):
+			t.Errorf("%s: %+v, want one that contains %q", name, got, c.want)
+		}
+	}
+}

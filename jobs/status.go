@@ -239,7 +239,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	live, unknown := svc.cfg.Leader.Live(a.Job)
 	if unknown != "" {
 		st.Trouble = unknown
-		st.Problems = st.ListProblems()
+		st.Problems = problemsOf(&st, &problemListInputs{})
 		return st, nil
 	}
 	st.Partitions, st.Lanes = partitionAndLaneStatus(a)

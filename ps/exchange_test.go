@@ -79,7 +79,6 @@ type exchangeSite struct {
 	ps       *scriptedPS
 	server   *grpc.Server
 	listener *countingListener
-	raw      pspb.PSClient
 	busy     atomic.Bool // the lane has work
 }
 
@@ -107,7 +106,6 @@ func newExchangeSite(t *testing.T, most int, earlierRelease bool) *exchangeSite 
 		conn.Close()
 		s.server.Stop()
 	})
-	s.raw = pspb.NewPSClient(conn)
 	s.Exchanger = NewClientWithin(conn, most).(wire.RemotePS).Exchanges(t.Context(), s.busy.Load)
 	return s
 }
@@ -118,23 +116,6 @@ func randomIDs(r *rand.Rand, n int) []uint64 {
 		ids[i] = r.Uint64N(1 << 20)
 	}
 	return ids
-}
-
-// Workers of earlier releases send their pushes with PushAll, which stops at the first that fails.
-func TestPushAll(t *testing.T) {
-	s := newExchangeSite(t, rpc.DefaultMaxMessage, false)
-	var all pspb.PushAllRequest
-	for i, job := range []string{"job", "job", "refused", "job"} {
-		push, err := encodePushRequest(pushOf(job, [][]uint64{{uint64(i)}})[0], new([]byte))
-		must(t, err)
-		all.Pushes = append(all.Pushes, push)
-	}
-	if _, err := s.raw.PushAll(t.Context(), &all); !errors.Is(err, tidemill.ErrNotReady) {
-		t.Errorf("PushAll returned %v, want the error of the third push", err)
-	}
-	if want := [][][]uint64{{{0}}, {{1}}}; !reflect.DeepEqual(s.ps.pushed, want) {
-		t.Errorf("pushed %v, want %v", s.ps.pushed, want)
-	}
 }
 
 // The server gets the ids that were pushed, whatever the stream has pulled before, and however the request travels.

@@ -77,16 +77,6 @@ func (s *service) Push(ctx context.Context, m *pspb.PushRequest) (*pspb.PushRepl
 	return &pspb.PushReply{}, nil
 }
 
-// PushAll implements pspb.PSServer.
-func (s *service) PushAll(ctx context.Context, m *pspb.PushAllRequest) (*pspb.PushReply, error) {
-	for _, push := range m.GetPushes() {
-		if err := s.push(ctx, push, nil); err != nil {
-			return nil, err
-		}
-	}
-	return &pspb.PushReply{}, nil
-}
-
 // push decodes a push and passes it to the server. pulled holds the ids that the push may omit, indexed by table.
 func (s *service) push(ctx context.Context, m *pspb.PushRequest, pulled [][]uint64) error {
 	req := pushes.Get().(*wire.PushRequest)

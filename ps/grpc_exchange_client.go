@@ -37,8 +37,8 @@ type exchanger struct {
 	*client
 	streamContext func() (context.Context, context.CancelFunc)
 	busy          func() bool // reports whether the lane has work, so that its streams will be used again
-	// unaryLeft is the number of further exchanges that use unary calls. The server is of an earlier release, or it or a
-	// proxy has refused an exchange, for example because of its size.
+	// unaryLeft is the number of further exchanges that use unary calls. The server or a proxy has refused an
+	// exchange because of its size.
 	unaryLeft atomic.Int64
 
 	mu       sync.Mutex
@@ -72,14 +72,14 @@ func (e *exchanger) Exchange(ctx context.Context, pushes []*wire.PushRequest, pu
 		return e.exchangeInUnaryCalls(ctx, pushes, pull, into)
 	}
 	err := e.exchangeOnStream(ctx, pushes, pull, into)
-	if code := status.Code(err); code != codes.Unimplemented && code != codes.ResourceExhausted {
+	if status.Code(err) != codes.ResourceExhausted {
 		return err
 	}
 	e.unaryLeft.Store(unaryExchanges)
 	return e.exchangeInUnaryCalls(ctx, pushes, pull, into)
 }
 
-// exchangeInUnaryCalls uses the calls that every release has. They split large requests and replies into parts.
+// exchangeInUnaryCalls uses the calls that split large requests and replies into parts.
 func (e *exchanger) exchangeInUnaryCalls(ctx context.Context, pushes []*wire.PushRequest, pull *wire.PullRequest, into *wire.PullReply) error {
 	for _, push := range pushes {
 		if err := e.client.Push(ctx, push); err != nil {

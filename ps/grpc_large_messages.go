@@ -3,13 +3,10 @@ package ps
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/tidemill/tidemill"
@@ -139,7 +136,7 @@ func (c *client) pullInParts(ctx context.Context, m *pspb.PullRequest, req *wire
 	}
 	reply := new(pspb.PullReply)
 	if err := receiveInParts(stream.Recv, reply); err != nil {
-		return convertMultipartError("pull", err)
+		return convertRPCError("pull", err)
 	}
 	return decodePullReply(reply, req, into)
 }
@@ -155,7 +152,7 @@ func (c *client) pushInParts(ctx context.Context, m *pspb.PushRequest) error {
 		return convertRPCError("push", err)
 	}
 	if _, err := stream.CloseAndRecv(); err != nil {
-		return convertMultipartError("push", err)
+		return convertRPCError("push", err)
 	}
 	return nil
 }
@@ -180,13 +177,4 @@ func (c *client) sendMessageInParts(m proto.Message, to partSender) error {
 		return err
 	}
 	return to.CloseSend()
-}
-
-// convertMultipartError converts the gRPC error of a call that is sent in parts. If the server is too old to implement such
-// calls, the error says so and gives the remedy.
-func convertMultipartError(op string, err error) error {
-	if status.Code(err) == codes.Unimplemented {
-		return fmt.Errorf("%s: the batch exceeds the message size limit, and a parameter server of an earlier release does not accept split messages (upgrade it, or use smaller batches): %w", op, tidemill.ErrInvalid)
-	}
-	return convertRPCError(op, err)
 }

@@ -28,8 +28,6 @@ func RegisterWithin(r grpc.ServiceRegistrar, p wire.PS, most int) {
 			m.Handler = unaryHandler(pspb.PS_Pull_FullMethodName, (*service).pullWithPooledBuffers)
 		case "Push":
 			m.Handler = unaryHandler(pspb.PS_Push_FullMethodName, (*service).Push)
-		case "PushAll":
-			m.Handler = unaryHandler(pspb.PS_PushAll_FullMethodName, (*service).PushAll)
 		}
 	}
 	r.RegisterService(&desc, &service{ps: p, maxMessage: most})

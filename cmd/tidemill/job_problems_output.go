@@ -28,7 +28,7 @@ func showJobProblems(w io.Writer, problems []wire.Problem) {
 func printAllJobProblems(w io.Writer, list []jobs.Status) {
 	gap := "\n"
 	for i := range list {
-		for _, p := range list[i].ListProblems() {
+		for _, p := range list[i].Problems {
 			fmt.Fprintf(w, "%s%s in %s: %s\n", gap, p.Severity, list[i].Job, p.What)
 			gap = ""
 		}
@@ -37,8 +37,8 @@ func printAllJobProblems(w io.Writer, list []jobs.Status) {
 
 // jobStateReasonText returns the entry of a job in the column REASON.
 func jobStateReasonText(j *jobs.Status) string {
-	if problems := j.ListProblems(); j.Reason == "" && len(problems) > 0 {
-		return strings.ToLower(problems[0].Title)
+	if j.Reason == "" && len(j.Problems) > 0 {
+		return strings.ToLower(j.Problems[0].Title)
 	}
 	return errtext.StripErrorKinds(j.Reason)
 }

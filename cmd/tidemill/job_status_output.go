@@ -22,7 +22,7 @@ func showJob(w io.Writer, st jobs.Status) {
 	}
 	fmt.Fprintln(w)
 	row := newNameValuePrinter(w, 11)
-	problems := st.ListProblems()
+	problems := st.Problems
 	showJobProblems(w, problems)
 	if st.Pipe != nil {
 		showPipe(row, st)

@@ -49,7 +49,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Live updates of job {{ or $labels.exported_job $labels.job }} do not reach its replicas: tidemill job says why."}
       - alert: TidemillMemoryNearLimit
-        # The limit is GOMEMLIMIT; without it this never fires. Older programs lack the first metric. The last line selects Tidemill's processes.
+        # The limit is GOMEMLIMIT; without it this never fires. Not every system has the first metric. The last line selects Tidemill's processes.
         expr: >-
           (tidemill_memory_own_bytes or process_resident_memory_bytes) > 0.9 * go_gc_gomemlimit_bytes
           and on (instance) tidemill_nodes_unreached

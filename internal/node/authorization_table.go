@@ -69,7 +69,6 @@ var callTable = map[string]callPolicy{
 
 	psAPI + "Pull":      {internode, "", workers, nil},
 	psAPI + "Push":      {internode, "", workers, nil},
-	psAPI + "PushAll":   {internode, "", workers, nil},
 	psAPI + "Exchange":  {internode, "", workers, nil},
 	psAPI + "PullParts": {internode, "", workers, nil},
 	psAPI + "PushParts": {internode, "", workers, nil},

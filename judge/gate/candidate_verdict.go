@@ -89,10 +89,6 @@ type Facts struct {
 	Prior, Champion, Anchor Rival
 	// Lagging is true if the champion has fallen behind the baseline on recent rows.
 	Lagging bool
-	// Doubted is the former name of Lagging.
-	//
-	// Deprecated: Use Lagging.
-	Doubted bool
 	// OwnBaseline is as in Config.
 	OwnBaseline string
 }
@@ -217,7 +213,7 @@ func minTestRows(spec tidemill.GateSpec) int64 {
 // canServeProvisionally reports whether a candidate may serve before it is proven. It may only if there is no champion, or the
 // champion has fallen behind the baseline.
 func (f *Facts) canServeProvisionally(spec tidemill.GateSpec) bool {
-	return (!f.Champion.There || f.Lagging || f.Doubted) && f.Rows >= minRowsToServeProvisionally(spec) && f.Events >= leastEvents &&
+	return (!f.Champion.There || f.Lagging) && f.Rows >= minRowsToServeProvisionally(spec) && f.Events >= leastEvents &&
 		f.Prior.lossLeadIfReliable() > provisionalLead && (!f.Champion.There || f.Loss < f.Champion.Loss)
 }
 

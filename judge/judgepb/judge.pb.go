@@ -932,8 +932,7 @@ type Explanation struct {
 	Decisions []*Decision            `protobuf:"bytes,2,rep,name=decisions,proto3" json:"decisions,omitempty"` // decisions on the version, oldest first
 	Champion  *Champion              `protobuf:"bytes,3,opt,name=champion,proto3" json:"champion,omitempty"`   // newest champion record that made the version serve
 	Choice    []byte                 `protobuf:"bytes,4,opt,name=choice,proto3" json:"choice,omitempty"`       // inferred use of each column, as JSON; empty if the job listed its features
-	// spec is the JSON spec of the job that made the version. It is empty if the version's files have been deleted, and
-	// in replies from older releases.
+	// spec is the JSON spec of the job that made the version. It is empty if the version's files have been deleted.
 	Spec          []byte `protobuf:"bytes,5,opt,name=spec,proto3" json:"spec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

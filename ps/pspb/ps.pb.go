@@ -500,50 +500,6 @@ func (x *PushRequest) GetPulled() []int32 {
 	return nil
 }
 
-type PushAllRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pushes        []*PushRequest         `protobuf:"bytes,1,rep,name=pushes,proto3" json:"pushes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *PushAllRequest) Reset() {
-	*x = PushAllRequest{}
-	mi := &file_ps_proto_msgTypes[5]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *PushAllRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*PushAllRequest) ProtoMessage() {}
-
-func (x *PushAllRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[5]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use PushAllRequest.ProtoReflect.Descriptor instead.
-func (*PushAllRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{5}
-}
-
-func (x *PushAllRequest) GetPushes() []*PushRequest {
-	if x != nil {
-		return x.Pushes
-	}
-	return nil
-}
-
 // ExchangeRequest has the effect of a Push for each of its pushes, and then of a Pull. Without a pull, the reply is
 // empty.
 type ExchangeRequest struct {
@@ -556,7 +512,7 @@ type ExchangeRequest struct {
 
 func (x *ExchangeRequest) Reset() {
 	*x = ExchangeRequest{}
-	mi := &file_ps_proto_msgTypes[6]
+	mi := &file_ps_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -568,7 +524,7 @@ func (x *ExchangeRequest) String() string {
 func (*ExchangeRequest) ProtoMessage() {}
 
 func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[6]
+	mi := &file_ps_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -581,7 +537,7 @@ func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{6}
+	return file_ps_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ExchangeRequest) GetPushes() []*PushRequest {
@@ -609,7 +565,7 @@ type Detached struct {
 
 func (x *Detached) Reset() {
 	*x = Detached{}
-	mi := &file_ps_proto_msgTypes[7]
+	mi := &file_ps_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -621,7 +577,7 @@ func (x *Detached) String() string {
 func (*Detached) ProtoMessage() {}
 
 func (x *Detached) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[7]
+	mi := &file_ps_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -634,7 +590,7 @@ func (x *Detached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detached.ProtoReflect.Descriptor instead.
 func (*Detached) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{7}
+	return file_ps_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Detached) GetMessage() []byte {
@@ -666,7 +622,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_ps_proto_msgTypes[8]
+	mi := &file_ps_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -678,7 +634,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[8]
+	mi := &file_ps_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -691,7 +647,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{8}
+	return file_ps_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Tag) GetTransforms() []byte {
@@ -751,7 +707,7 @@ type PushReply struct {
 
 func (x *PushReply) Reset() {
 	*x = PushReply{}
-	mi := &file_ps_proto_msgTypes[9]
+	mi := &file_ps_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -763,7 +719,7 @@ func (x *PushReply) String() string {
 func (*PushReply) ProtoMessage() {}
 
 func (x *PushReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[9]
+	mi := &file_ps_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -776,7 +732,7 @@ func (x *PushReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushReply.ProtoReflect.Descriptor instead.
 func (*PushReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{9}
+	return file_ps_proto_rawDescGZIP(), []int{8}
 }
 
 // Part carries the next bytes of an encoded message. The first part has the message's total length in size.
@@ -790,7 +746,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_ps_proto_msgTypes[10]
+	mi := &file_ps_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +758,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[10]
+	mi := &file_ps_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +771,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{10}
+	return file_ps_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Part) GetOf() []byte {
@@ -845,7 +801,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_ps_proto_msgTypes[11]
+	mi := &file_ps_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +813,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[11]
+	mi := &file_ps_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +826,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{11}
+	return file_ps_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FenceRequest) GetJob() string {
@@ -920,7 +876,7 @@ type FenceReply struct {
 
 func (x *FenceReply) Reset() {
 	*x = FenceReply{}
-	mi := &file_ps_proto_msgTypes[12]
+	mi := &file_ps_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -932,7 +888,7 @@ func (x *FenceReply) String() string {
 func (*FenceReply) ProtoMessage() {}
 
 func (x *FenceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[12]
+	mi := &file_ps_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,7 +901,7 @@ func (x *FenceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceReply.ProtoReflect.Descriptor instead.
 func (*FenceReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{12}
+	return file_ps_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FenceReply) GetRound() int64 {
@@ -992,7 +948,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_ps_proto_msgTypes[13]
+	mi := &file_ps_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1004,7 +960,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[13]
+	mi := &file_ps_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1017,7 +973,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{13}
+	return file_ps_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SnapshotRequest) GetJob() string {
@@ -1085,7 +1041,7 @@ type SnapshotReply struct {
 
 func (x *SnapshotReply) Reset() {
 	*x = SnapshotReply{}
-	mi := &file_ps_proto_msgTypes[14]
+	mi := &file_ps_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1097,7 +1053,7 @@ func (x *SnapshotReply) String() string {
 func (*SnapshotReply) ProtoMessage() {}
 
 func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[14]
+	mi := &file_ps_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1110,7 +1066,7 @@ func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
 func (*SnapshotReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{14}
+	return file_ps_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotReply) GetWritten() []byte {
@@ -1130,14 +1086,14 @@ type ChangesRequest struct {
 	Since         int64                  `protobuf:"varint,6,opt,name=since,proto3" json:"since,omitempty"` // number of the last snapshot; used if base is 0
 	Round         int64                  `protobuf:"varint,7,opt,name=round,proto3" json:"round,omitempty"`
 	Cut           []int64                `protobuf:"varint,8,rep,packed,name=cut,proto3" json:"cut,omitempty"`
-	MaxBytes      int64                  `protobuf:"varint,9,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // limit on the size of the table rows; 0 means none. Servers of earlier releases ignore it
+	MaxBytes      int64                  `protobuf:"varint,9,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // limit on the size of the table rows; 0 means none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_ps_proto_msgTypes[15]
+	mi := &file_ps_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1149,7 +1105,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[15]
+	mi := &file_ps_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1162,7 +1118,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{15}
+	return file_ps_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChangesRequest) GetJob() string {
@@ -1231,8 +1187,7 @@ func (x *ChangesRequest) GetMaxBytes() int64 {
 type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Job   string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	// If without_progress is set, the reply omits the progressive validation state. Servers of earlier releases ignore
-	// this field.
+	// If without_progress is set, the reply omits the progressive validation state.
 	WithoutProgress bool `protobuf:"varint,2,opt,name=without_progress,json=withoutProgress,proto3" json:"without_progress,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1240,7 +1195,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_ps_proto_msgTypes[16]
+	mi := &file_ps_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1207,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[16]
+	mi := &file_ps_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1220,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{16}
+	return file_ps_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StatusRequest) GetJob() string {
@@ -1291,7 +1246,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_ps_proto_msgTypes[17]
+	mi := &file_ps_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1303,7 +1258,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[17]
+	mi := &file_ps_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1316,7 +1271,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{17}
+	return file_ps_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StatusReply) GetStatus() []byte {
@@ -1341,7 +1296,7 @@ type AdoptRequest struct {
 
 func (x *AdoptRequest) Reset() {
 	*x = AdoptRequest{}
-	mi := &file_ps_proto_msgTypes[18]
+	mi := &file_ps_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1308,7 @@ func (x *AdoptRequest) String() string {
 func (*AdoptRequest) ProtoMessage() {}
 
 func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[18]
+	mi := &file_ps_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1321,7 @@ func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptRequest.ProtoReflect.Descriptor instead.
 func (*AdoptRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{18}
+	return file_ps_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AdoptRequest) GetJob() string {
@@ -1426,7 +1381,7 @@ type AdoptReply struct {
 
 func (x *AdoptReply) Reset() {
 	*x = AdoptReply{}
-	mi := &file_ps_proto_msgTypes[19]
+	mi := &file_ps_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1393,7 @@ func (x *AdoptReply) String() string {
 func (*AdoptReply) ProtoMessage() {}
 
 func (x *AdoptReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[19]
+	mi := &file_ps_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1406,7 @@ func (x *AdoptReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptReply.ProtoReflect.Descriptor instead.
 func (*AdoptReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{19}
+	return file_ps_proto_rawDescGZIP(), []int{18}
 }
 
 type CopyRequest struct {
@@ -1470,7 +1425,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_ps_proto_msgTypes[20]
+	mi := &file_ps_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1482,7 +1437,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[20]
+	mi := &file_ps_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1495,7 +1450,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{20}
+	return file_ps_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CopyRequest) GetJob() string {
@@ -1573,7 +1528,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_ps_proto_msgTypes[21]
+	mi := &file_ps_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1540,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[21]
+	mi := &file_ps_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1553,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{21}
+	return file_ps_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Piece) GetCopy() uint64 {
@@ -1692,7 +1647,7 @@ type Since struct {
 
 func (x *Since) Reset() {
 	*x = Since{}
-	mi := &file_ps_proto_msgTypes[22]
+	mi := &file_ps_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1704,7 +1659,7 @@ func (x *Since) String() string {
 func (*Since) ProtoMessage() {}
 
 func (x *Since) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[22]
+	mi := &file_ps_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1717,7 +1672,7 @@ func (x *Since) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Since.ProtoReflect.Descriptor instead.
 func (*Since) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{22}
+	return file_ps_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Since) GetRows() []byte {
@@ -1770,7 +1725,7 @@ type BlockState struct {
 
 func (x *BlockState) Reset() {
 	*x = BlockState{}
-	mi := &file_ps_proto_msgTypes[23]
+	mi := &file_ps_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +1737,7 @@ func (x *BlockState) String() string {
 func (*BlockState) ProtoMessage() {}
 
 func (x *BlockState) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[23]
+	mi := &file_ps_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +1750,7 @@ func (x *BlockState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockState.ProtoReflect.Descriptor instead.
 func (*BlockState) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{23}
+	return file_ps_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BlockState) GetTensor() int32 {
@@ -1890,9 +1845,7 @@ const file_ps_proto_rawDesc = "" +
 	"\x06packed\x18\f \x01(\x05R\x06packed\x12\x1f\n" +
 	"\vearliest_ms\x18\r \x01(\x03R\n" +
 	"earliestMs\x12\x16\n" +
-	"\x06pulled\x18\x0e \x03(\x05R\x06pulled\"E\n" +
-	"\x0ePushAllRequest\x123\n" +
-	"\x06pushes\x18\x01 \x03(\v2\x1b.tidemill.ps.v1.PushRequestR\x06pushes\"w\n" +
+	"\x06pulled\x18\x0e \x03(\x05R\x06pulled\"w\n" +
 	"\x0fExchangeRequest\x123\n" +
 	"\x06pushes\x18\x01 \x03(\v2\x1b.tidemill.ps.v1.PushRequestR\x06pushes\x12/\n" +
 	"\x04pull\x18\x02 \x01(\v2\x1b.tidemill.ps.v1.PullRequestR\x04pull\"M\n" +
@@ -2014,11 +1967,10 @@ const file_ps_proto_rawDesc = "" +
 	"\x06weight\x18\x03 \x01(\fR\x06weight\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\fR\x05state\x12\x18\n" +
 	"\aaverage\x18\x05 \x01(\fR\aaverage\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x04R\x02at2\xa6\x06\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at2\xe0\x05\n" +
 	"\x02PS\x12>\n" +
 	"\x04Pull\x12\x1b.tidemill.ps.v1.PullRequest\x1a\x19.tidemill.ps.v1.PullReply\x12>\n" +
-	"\x04Push\x12\x1b.tidemill.ps.v1.PushRequest\x1a\x19.tidemill.ps.v1.PushReply\x12D\n" +
-	"\aPushAll\x12\x1e.tidemill.ps.v1.PushAllRequest\x1a\x19.tidemill.ps.v1.PushReply\x12B\n" +
+	"\x04Push\x12\x1b.tidemill.ps.v1.PushRequest\x1a\x19.tidemill.ps.v1.PushReply\x12B\n" +
 	"\bExchange\x12\x18.tidemill.ps.v1.Detached\x1a\x18.tidemill.ps.v1.Detached(\x010\x01\x12;\n" +
 	"\tPullParts\x12\x14.tidemill.ps.v1.Part\x1a\x14.tidemill.ps.v1.Part(\x010\x01\x12>\n" +
 	"\tPushParts\x12\x14.tidemill.ps.v1.Part\x1a\x19.tidemill.ps.v1.PushReply(\x01\x12A\n" +
@@ -2041,75 +1993,71 @@ func file_ps_proto_rawDescGZIP() []byte {
 	return file_ps_proto_rawDescData
 }
 
-var file_ps_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_ps_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_ps_proto_goTypes = []any{
 	(*Header)(nil),          // 0: tidemill.ps.v1.Header
 	(*Block)(nil),           // 1: tidemill.ps.v1.Block
 	(*PullRequest)(nil),     // 2: tidemill.ps.v1.PullRequest
 	(*PullReply)(nil),       // 3: tidemill.ps.v1.PullReply
 	(*PushRequest)(nil),     // 4: tidemill.ps.v1.PushRequest
-	(*PushAllRequest)(nil),  // 5: tidemill.ps.v1.PushAllRequest
-	(*ExchangeRequest)(nil), // 6: tidemill.ps.v1.ExchangeRequest
-	(*Detached)(nil),        // 7: tidemill.ps.v1.Detached
-	(*Tag)(nil),             // 8: tidemill.ps.v1.Tag
-	(*PushReply)(nil),       // 9: tidemill.ps.v1.PushReply
-	(*Part)(nil),            // 10: tidemill.ps.v1.Part
-	(*FenceRequest)(nil),    // 11: tidemill.ps.v1.FenceRequest
-	(*FenceReply)(nil),      // 12: tidemill.ps.v1.FenceReply
-	(*SnapshotRequest)(nil), // 13: tidemill.ps.v1.SnapshotRequest
-	(*SnapshotReply)(nil),   // 14: tidemill.ps.v1.SnapshotReply
-	(*ChangesRequest)(nil),  // 15: tidemill.ps.v1.ChangesRequest
-	(*StatusRequest)(nil),   // 16: tidemill.ps.v1.StatusRequest
-	(*StatusReply)(nil),     // 17: tidemill.ps.v1.StatusReply
-	(*AdoptRequest)(nil),    // 18: tidemill.ps.v1.AdoptRequest
-	(*AdoptReply)(nil),      // 19: tidemill.ps.v1.AdoptReply
-	(*CopyRequest)(nil),     // 20: tidemill.ps.v1.CopyRequest
-	(*Piece)(nil),           // 21: tidemill.ps.v1.Piece
-	(*Since)(nil),           // 22: tidemill.ps.v1.Since
-	(*BlockState)(nil),      // 23: tidemill.ps.v1.BlockState
-	nil,                     // 24: tidemill.ps.v1.Piece.AuxEntry
+	(*ExchangeRequest)(nil), // 5: tidemill.ps.v1.ExchangeRequest
+	(*Detached)(nil),        // 6: tidemill.ps.v1.Detached
+	(*Tag)(nil),             // 7: tidemill.ps.v1.Tag
+	(*PushReply)(nil),       // 8: tidemill.ps.v1.PushReply
+	(*Part)(nil),            // 9: tidemill.ps.v1.Part
+	(*FenceRequest)(nil),    // 10: tidemill.ps.v1.FenceRequest
+	(*FenceReply)(nil),      // 11: tidemill.ps.v1.FenceReply
+	(*SnapshotRequest)(nil), // 12: tidemill.ps.v1.SnapshotRequest
+	(*SnapshotReply)(nil),   // 13: tidemill.ps.v1.SnapshotReply
+	(*ChangesRequest)(nil),  // 14: tidemill.ps.v1.ChangesRequest
+	(*StatusRequest)(nil),   // 15: tidemill.ps.v1.StatusRequest
+	(*StatusReply)(nil),     // 16: tidemill.ps.v1.StatusReply
+	(*AdoptRequest)(nil),    // 17: tidemill.ps.v1.AdoptRequest
+	(*AdoptReply)(nil),      // 18: tidemill.ps.v1.AdoptReply
+	(*CopyRequest)(nil),     // 19: tidemill.ps.v1.CopyRequest
+	(*Piece)(nil),           // 20: tidemill.ps.v1.Piece
+	(*Since)(nil),           // 21: tidemill.ps.v1.Since
+	(*BlockState)(nil),      // 22: tidemill.ps.v1.BlockState
+	nil,                     // 23: tidemill.ps.v1.Piece.AuxEntry
 }
 var file_ps_proto_depIdxs = []int32{
 	0,  // 0: tidemill.ps.v1.PullRequest.header:type_name -> tidemill.ps.v1.Header
 	1,  // 1: tidemill.ps.v1.PullReply.blocks:type_name -> tidemill.ps.v1.Block
 	0,  // 2: tidemill.ps.v1.PushRequest.header:type_name -> tidemill.ps.v1.Header
 	1,  // 3: tidemill.ps.v1.PushRequest.blocks:type_name -> tidemill.ps.v1.Block
-	8,  // 4: tidemill.ps.v1.PushRequest.tag:type_name -> tidemill.ps.v1.Tag
-	4,  // 5: tidemill.ps.v1.PushAllRequest.pushes:type_name -> tidemill.ps.v1.PushRequest
-	4,  // 6: tidemill.ps.v1.ExchangeRequest.pushes:type_name -> tidemill.ps.v1.PushRequest
-	2,  // 7: tidemill.ps.v1.ExchangeRequest.pull:type_name -> tidemill.ps.v1.PullRequest
-	23, // 8: tidemill.ps.v1.Piece.blocks:type_name -> tidemill.ps.v1.BlockState
-	24, // 9: tidemill.ps.v1.Piece.aux:type_name -> tidemill.ps.v1.Piece.AuxEntry
-	22, // 10: tidemill.ps.v1.Piece.since:type_name -> tidemill.ps.v1.Since
-	2,  // 11: tidemill.ps.v1.PS.Pull:input_type -> tidemill.ps.v1.PullRequest
-	4,  // 12: tidemill.ps.v1.PS.Push:input_type -> tidemill.ps.v1.PushRequest
-	5,  // 13: tidemill.ps.v1.PS.PushAll:input_type -> tidemill.ps.v1.PushAllRequest
-	7,  // 14: tidemill.ps.v1.PS.Exchange:input_type -> tidemill.ps.v1.Detached
-	10, // 15: tidemill.ps.v1.PS.PullParts:input_type -> tidemill.ps.v1.Part
-	10, // 16: tidemill.ps.v1.PS.PushParts:input_type -> tidemill.ps.v1.Part
-	11, // 17: tidemill.ps.v1.PS.Fence:input_type -> tidemill.ps.v1.FenceRequest
-	13, // 18: tidemill.ps.v1.PS.Snapshot:input_type -> tidemill.ps.v1.SnapshotRequest
-	16, // 19: tidemill.ps.v1.PS.Status:input_type -> tidemill.ps.v1.StatusRequest
-	18, // 20: tidemill.ps.v1.PS.Adopt:input_type -> tidemill.ps.v1.AdoptRequest
-	20, // 21: tidemill.ps.v1.PS.Copy:input_type -> tidemill.ps.v1.CopyRequest
-	15, // 22: tidemill.ps.v1.PS.Changes:input_type -> tidemill.ps.v1.ChangesRequest
-	3,  // 23: tidemill.ps.v1.PS.Pull:output_type -> tidemill.ps.v1.PullReply
-	9,  // 24: tidemill.ps.v1.PS.Push:output_type -> tidemill.ps.v1.PushReply
-	9,  // 25: tidemill.ps.v1.PS.PushAll:output_type -> tidemill.ps.v1.PushReply
-	7,  // 26: tidemill.ps.v1.PS.Exchange:output_type -> tidemill.ps.v1.Detached
-	10, // 27: tidemill.ps.v1.PS.PullParts:output_type -> tidemill.ps.v1.Part
-	9,  // 28: tidemill.ps.v1.PS.PushParts:output_type -> tidemill.ps.v1.PushReply
-	12, // 29: tidemill.ps.v1.PS.Fence:output_type -> tidemill.ps.v1.FenceReply
-	14, // 30: tidemill.ps.v1.PS.Snapshot:output_type -> tidemill.ps.v1.SnapshotReply
-	17, // 31: tidemill.ps.v1.PS.Status:output_type -> tidemill.ps.v1.StatusReply
-	19, // 32: tidemill.ps.v1.PS.Adopt:output_type -> tidemill.ps.v1.AdoptReply
-	21, // 33: tidemill.ps.v1.PS.Copy:output_type -> tidemill.ps.v1.Piece
-	10, // 34: tidemill.ps.v1.PS.Changes:output_type -> tidemill.ps.v1.Part
-	23, // [23:35] is the sub-list for method output_type
-	11, // [11:23] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	7,  // 4: tidemill.ps.v1.PushRequest.tag:type_name -> tidemill.ps.v1.Tag
+	4,  // 5: tidemill.ps.v1.ExchangeRequest.pushes:type_name -> tidemill.ps.v1.PushRequest
+	2,  // 6: tidemill.ps.v1.ExchangeRequest.pull:type_name -> tidemill.ps.v1.PullRequest
+	22, // 7: tidemill.ps.v1.Piece.blocks:type_name -> tidemill.ps.v1.BlockState
+	23, // 8: tidemill.ps.v1.Piece.aux:type_name -> tidemill.ps.v1.Piece.AuxEntry
+	21, // 9: tidemill.ps.v1.Piece.since:type_name -> tidemill.ps.v1.Since
+	2,  // 10: tidemill.ps.v1.PS.Pull:input_type -> tidemill.ps.v1.PullRequest
+	4,  // 11: tidemill.ps.v1.PS.Push:input_type -> tidemill.ps.v1.PushRequest
+	6,  // 12: tidemill.ps.v1.PS.Exchange:input_type -> tidemill.ps.v1.Detached
+	9,  // 13: tidemill.ps.v1.PS.PullParts:input_type -> tidemill.ps.v1.Part
+	9,  // 14: tidemill.ps.v1.PS.PushParts:input_type -> tidemill.ps.v1.Part
+	10, // 15: tidemill.ps.v1.PS.Fence:input_type -> tidemill.ps.v1.FenceRequest
+	12, // 16: tidemill.ps.v1.PS.Snapshot:input_type -> tidemill.ps.v1.SnapshotRequest
+	15, // 17: tidemill.ps.v1.PS.Status:input_type -> tidemill.ps.v1.StatusRequest
+	17, // 18: tidemill.ps.v1.PS.Adopt:input_type -> tidemill.ps.v1.AdoptRequest
+	19, // 19: tidemill.ps.v1.PS.Copy:input_type -> tidemill.ps.v1.CopyRequest
+	14, // 20: tidemill.ps.v1.PS.Changes:input_type -> tidemill.ps.v1.ChangesRequest
+	3,  // 21: tidemill.ps.v1.PS.Pull:output_type -> tidemill.ps.v1.PullReply
+	8,  // 22: tidemill.ps.v1.PS.Push:output_type -> tidemill.ps.v1.PushReply
+	6,  // 23: tidemill.ps.v1.PS.Exchange:output_type -> tidemill.ps.v1.Detached
+	9,  // 24: tidemill.ps.v1.PS.PullParts:output_type -> tidemill.ps.v1.Part
+	8,  // 25: tidemill.ps.v1.PS.PushParts:output_type -> tidemill.ps.v1.PushReply
+	11, // 26: tidemill.ps.v1.PS.Fence:output_type -> tidemill.ps.v1.FenceReply
+	13, // 27: tidemill.ps.v1.PS.Snapshot:output_type -> tidemill.ps.v1.SnapshotReply
+	16, // 28: tidemill.ps.v1.PS.Status:output_type -> tidemill.ps.v1.StatusReply
+	18, // 29: tidemill.ps.v1.PS.Adopt:output_type -> tidemill.ps.v1.AdoptReply
+	20, // 30: tidemill.ps.v1.PS.Copy:output_type -> tidemill.ps.v1.Piece
+	9,  // 31: tidemill.ps.v1.PS.Changes:output_type -> tidemill.ps.v1.Part
+	21, // [21:32] is the sub-list for method output_type
+	10, // [10:21] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_ps_proto_init() }
@@ -2118,14 +2066,14 @@ func file_ps_proto_init() {
 		return
 	}
 	file_ps_proto_msgTypes[3].OneofWrappers = []any{}
-	file_ps_proto_msgTypes[7].OneofWrappers = []any{}
+	file_ps_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ps_proto_rawDesc), len(file_ps_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,7 +25,6 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	PS_Pull_FullMethodName      = "/tidemill.ps.v1.PS/Pull"
 	PS_Push_FullMethodName      = "/tidemill.ps.v1.PS/Push"
-	PS_PushAll_FullMethodName   = "/tidemill.ps.v1.PS/PushAll"
 	PS_Exchange_FullMethodName  = "/tidemill.ps.v1.PS/Exchange"
 	PS_PullParts_FullMethodName = "/tidemill.ps.v1.PS/PullParts"
 	PS_PushParts_FullMethodName = "/tidemill.ps.v1.PS/PushParts"
@@ -43,8 +42,6 @@ const (
 type PSClient interface {
 	Pull(ctx context.Context, in *PullRequest, opts ...grpc.CallOption) (*PullReply, error)
 	Push(ctx context.Context, in *PushRequest, opts ...grpc.CallOption) (*PushReply, error)
-	// PushAll has the effect of a Push for each request, up to the first that fails. Workers of earlier releases call it.
-	PushAll(ctx context.Context, in *PushAllRequest, opts ...grpc.CallOption) (*PushReply, error)
 	// Exchange answers each ExchangeRequest with one PullReply, in order. The first error ends the stream.
 	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Detached, Detached], error)
 	// PullParts and PushParts are the forms of Pull and Push for data above the message size limit. They split one
@@ -87,16 +84,6 @@ func (c *pSClient) Push(ctx context.Context, in *PushRequest, opts ...grpc.CallO
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PushReply)
 	err := c.cc.Invoke(ctx, PS_Push_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *pSClient) PushAll(ctx context.Context, in *PushAllRequest, opts ...grpc.CallOption) (*PushReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(PushReply)
-	err := c.cc.Invoke(ctx, PS_PushAll_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -235,8 +222,6 @@ type PS_ChangesClient = grpc.ServerStreamingClient[Part]
 type PSServer interface {
 	Pull(context.Context, *PullRequest) (*PullReply, error)
 	Push(context.Context, *PushRequest) (*PushReply, error)
-	// PushAll has the effect of a Push for each request, up to the first that fails. Workers of earlier releases call it.
-	PushAll(context.Context, *PushAllRequest) (*PushReply, error)
 	// Exchange answers each ExchangeRequest with one PullReply, in order. The first error ends the stream.
 	Exchange(grpc.BidiStreamingServer[Detached, Detached]) error
 	// PullParts and PushParts are the forms of Pull and Push for data above the message size limit. They split one
@@ -270,9 +255,6 @@ func (UnimplementedPSServer) Pull(context.Context, *PullRequest) (*PullReply, er
 }
 func (UnimplementedPSServer) Push(context.Context, *PushRequest) (*PushReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Push not implemented")
-}
-func (UnimplementedPSServer) PushAll(context.Context, *PushAllRequest) (*PushReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method PushAll not implemented")
 }
 func (UnimplementedPSServer) Exchange(grpc.BidiStreamingServer[Detached, Detached]) error {
 	return status.Error(codes.Unimplemented, "method Exchange not implemented")
@@ -354,24 +336,6 @@ func _PS_Push_Handler(srv interface{}, ctx context.Context, dec func(interface{}
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PSServer).Push(ctx, req.(*PushRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _PS_PushAll_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(PushAllRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(PSServer).PushAll(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: PS_PushAll_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(PSServer).PushAll(ctx, req.(*PushAllRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -498,10 +462,6 @@ var PS_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Push",
 			Handler:    _PS_Push_Handler,
-		},
-		{
-			MethodName: "PushAll",
-			Handler:    _PS_PushAll_Handler,
 		},
 		{
 			MethodName: "Fence",

@@ -12,7 +12,6 @@ type Config struct {
 	Window     int64   // maximum number of granted rows that are not acknowledged yet; at least two batches
 	Every      int64   // rows between cuts; with 0, cuts are taken only on request
 	Proofs     []int64 // sums of the offsets at which a cut is always taken, ascending
-	Proof      int64   // Deprecated: Use Proofs, to which New adds this sum.
 	Partitions int     // number of partitions that the job reads, whether or not it has lanes
 	Shards     int
 	End        tidemill.Cut       // the cut at which a bounded job ends; nil for an unbounded job

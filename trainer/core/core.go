@@ -80,10 +80,6 @@ type pendingSnapshot struct {
 
 // New returns a core that does not lead yet.
 func New(cfg Config) *Core {
-	if cfg.Proof != 0 {
-		cfg.Proofs, cfg.Proof = append(slices.Clone(cfg.Proofs), cfg.Proof), 0
-		slices.Sort(cfg.Proofs)
-	}
 	cfg.Window = max(cfg.Window, 2*cfg.Batch)
 	return &Core{cfg: cfg, workerSlots: map[string]int{}}
 }

@@ -75,7 +75,7 @@ func (s *grpcService) Link(stream grpc.BidiStreamingServer[trainerpb.Up, trainer
 	var parcels rowsEncoder
 	for {
 		g, err := link.Recv()
-		if err == nil && g.Pack != nil && up.GetHello().GetTakesRows() {
+		if err == nil && g.Pack != nil {
 			err = sendGrantRows(stream, &parcels, &g)
 		}
 		if err == nil {

@@ -73,19 +73,6 @@ func TestGrantsCarryTheirRows(t *testing.T) {
 	})
 }
 
-// A worker of an earlier release takes every message for a grant, so it must get no parcel.
-func TestEarlierWorkersGetNoRows(t *testing.T) {
-	d := &fakeTrainer{links: make(chan *fakeLink, 1)}
-	conn, _ := dial(t, d)
-	stream, err := trainerpb.NewTrainerClient(conn).Link(t.Context())
-	check(t, err)
-	check(t, stream.Send(&trainerpb.Up{Kind: &trainerpb.Up_Hello{Hello: &trainerpb.Hello{Member: "w1"}}}))
-	(<-d.links).grants <- wire.Grant{Job: "job", Pack: slices.Values([]wire.GrantBatch{{Batch: batchOf("a", 0, []int{0})}})}
-	if m, err := stream.Recv(); err != nil || m.GetGrant().GetJob() != "job" {
-		t.Errorf("the first message is %v, %v", m, err)
-	}
-}
-
 func FuzzParcel(f *testing.F) {
 	seed, err := proto.Marshal(new(rowsEncoder).encode(wire.GrantBatch{Batch: batchOf("a", 5, []int{0, 1, 0, 2})}).Message)
 	check(f, err)

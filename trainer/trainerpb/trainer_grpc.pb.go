@@ -32,8 +32,8 @@ type TrainerClient interface {
 	// Link carries a worker's reports to the trainer and the trainer's grants to the worker, for as long as both run. The
 	// worker's first message is a Hello, and all later ones are Reports.
 	Link(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Up, Down], error)
-	// Command runs an operation that is given as a verb with text arguments. The Jobs service has typed calls for the
-	// operations on jobs.
+	// Command answers the few verbs that the previous release sends during an upgrade. Programs use the services Jobs and
+	// Judge.
 	Command(ctx context.Context, in *CommandRequest, opts ...grpc.CallOption) (*CommandReply, error)
 }
 
@@ -75,8 +75,8 @@ type TrainerServer interface {
 	// Link carries a worker's reports to the trainer and the trainer's grants to the worker, for as long as both run. The
 	// worker's first message is a Hello, and all later ones are Reports.
 	Link(grpc.BidiStreamingServer[Up, Down]) error
-	// Command runs an operation that is given as a verb with text arguments. The Jobs service has typed calls for the
-	// operations on jobs.
+	// Command answers the few verbs that the previous release sends during an upgrade. Programs use the services Jobs and
+	// Judge.
 	Command(context.Context, *CommandRequest) (*CommandReply, error)
 	mustEmbedUnimplementedTrainerServer()
 }

@@ -186,7 +186,7 @@ func (e *checker) checkConnectivity(members []wire.Session) {
 // checkJob reports the problems of a job or pipe.
 func (e *checker) checkJob(j *jobs.Status) {
 	check := "job " + j.Job
-	problems := j.ListProblems()
+	problems := j.Problems
 	if len(problems) == 0 {
 		e.addFinding(check, OK, "%s", "", j.State)
 	}

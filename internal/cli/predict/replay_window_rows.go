@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot/remoteblob"
@@ -27,39 +25,17 @@ import (
 // record and the spec of the newest version.
 func pinnedVersionAndSpec(ctx context.Context, c *connect.Cluster, q *modelSession) (judge.Explanation, error) {
 	number, err := q.pinned.Version, error(nil)
-	switch number {
-	case 0:
+	if number == 0 {
 		number, err = c.ChampionOrNewestVersion(ctx, q.model)
-	case oipclient.Unresolved:
-		number, err = resolveVersion(ctx, c, q)
 	}
 	if err != nil {
 		return judge.Explanation{}, err
 	}
 	e, err := c.Explain(ctx, q.model, number)
 	if err == nil && e.Spec == nil {
-		err = fmt.Errorf("the job of version %d of %s is not known: its files are gone, or the node is older than this program: %w", number, q.model, tidemill.ErrNotFound)
+		err = fmt.Errorf("the job of version %d of %s is not known: its files are gone: %w", number, q.model, tidemill.ErrNotFound)
 	}
 	return e, err
-}
-
-// resolveVersion finds and pins the session's version. It is needed for replicas of an earlier release, which do not
-// report version numbers. If the baseline serves, it returns the newest version.
-func resolveVersion(ctx context.Context, c *connect.Cluster, q *modelSession) (int64, error) {
-	versions, err := c.Versions(ctx, q.model, false)
-	if err != nil {
-		return 0, err
-	}
-	for _, v := range versions {
-		if q.version == "" && v.Serves || q.version == strconv.FormatInt(v.Number, 10) || slices.Contains(v.Labels, q.version) {
-			return v.Number, q.pinned.CheckResponseVersion(v.Number)
-		}
-	}
-	if q.version != "" || len(versions) == 0 {
-		return 0, tidemill.Invalid("the serving node is older than this program, and does not report the number of %s@%s",
-			"give the version's number, which `tidemill versions "+q.model+"` lists", q.model, q.version)
-	}
-	return versions[len(versions)-1].Number, q.pinned.CheckResponseVersion(0)
 }
 
 // openReplay returns the pinned version, a Replay for its job, and the function that closes the Replay's connections.

@@ -68,8 +68,8 @@ type ModelMetadata struct {
 	Wants []Input // columns that a request must contain
 	Fills []Input // optional columns, which the replica fills in if a request lacks them
 	Makes []Input // computed columns that the replica can return; see Explain
-	// Version and MaxRows are set only if the request asked the replica to hold the version in memory. Otherwise
-	// Version is Unresolved and MaxRows is 0. Version 0 is the constant baseline.
+	// Version and MaxRows are set only if the request asked the replica to hold the version in memory. Version 0
+	// is the constant baseline.
 	Version int64
 	MaxRows int
 	// Time names the optional input column that holds the event time. It is "" if there is no such column.
@@ -108,15 +108,12 @@ func (c *Client) Describe(ctx context.Context, model, version string) (ModelMeta
 		}
 		return in
 	}
-	d := ModelMetadata{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param()), "", m.Parameters["watermark_ms"].GetInt64Param(), nil, ""}
+	d := ModelMetadata{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), m.Parameters["version"].GetInt64Param(), int(m.Parameters["max_rows"].GetInt64Param()), "", m.Parameters["watermark_ms"].GetInt64Param(), nil, ""}
 	if len(m.Outputs) > 0 {
 		d.LabelUnit = of(m.Outputs)[0].LogUnit
 	}
 	for _, out := range m.Outputs[min(1, len(m.Outputs)):] {
 		d.Further = append(d.Further, out.Name)
-	}
-	if v := m.Parameters["version"]; v != nil {
-		d.Version = v.GetInt64Param()
 	}
 	d.Wants = slices.DeleteFunc(d.Wants, func(i Input) bool { // the event-time column is listed as both required and optional
 		both := slices.ContainsFunc(d.Fills, func(o Input) bool { return o.Name == i.Name })

@@ -17,7 +17,7 @@ type Contributions struct {
 	Columns []string
 	Values  []float64 // contributions, [rows × columns+1 × outputs]; each row's last entry is the base value
 	// Classes holds the class labels in the order of the outputs, or the negative and the positive label of a binary
-	// model. It is nil for regression, and if the replica runs an earlier release.
+	// model. It is nil for regression.
 	Classes []string
 	// Background names the rows that contributions are relative to: "recent" for a sample of recent rows, or "probes"
 	// for the few sample rows that are stored with the version.

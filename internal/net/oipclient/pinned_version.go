@@ -14,7 +14,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
@@ -29,21 +28,15 @@ const (
 	requestRows    = 256
 )
 
-// Unresolved stands for an unknown version number. A replica of an earlier release reveals the number only in its first
-// answer.
-const Unresolved = -1
-
 // PinnedVersion sends any number of requests to one stored version of a model, without its live updates. It is safe for concurrent use.
-//
-// A replica of an earlier release cannot hold a version. Requests then fail once that replica has unloaded it.
 type PinnedVersion struct {
 	ModelMetadata
 	client *Client
 	model  string
+	name   string // version name that requests use
 	stop   func()
 
-	mu       sync.Mutex          // guards the fields below, and ModelMetadata.Version
-	name     string              // version name that requests use
+	mu       sync.Mutex          // guards constant
 	constant *PredictionResponse // cached answer for one row, if the pinned version is the constant baseline
 }
 
@@ -52,18 +45,11 @@ func (c *Client) PinVersion(ctx context.Context, model, version string) (*Pinned
 	if version == "" {
 		version = "champion"
 	}
-	p := &PinnedVersion{client: c, model: model, name: version, stop: func() {}}
-	var err error
-	p.ModelMetadata, err = c.Describe(ctx, model, holdPrefix+version)
-	// either the replica runs an earlier release without holds, or the name is invalid anyway
-	if errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) {
-		p.ModelMetadata, err = c.Describe(ctx, model, version)
-		return p, err
-	}
+	d, err := c.Describe(ctx, model, holdPrefix+version)
 	if err != nil {
 		return nil, err
 	}
-	name := holdPrefix + strconv.FormatInt(p.ModelMetadata.Version, 10)
+	name := holdPrefix + strconv.FormatInt(d.Version, 10)
 	ctx, cancel := context.WithCancel(ctx)
 	var renewing sync.WaitGroup
 	renewing.Go(func() {
@@ -71,31 +57,17 @@ func (c *Client) PinVersion(ctx context.Context, model, version string) (*Pinned
 			_, _ = c.Describe(ctx, model, name) // if renewal fails, the next prediction reports the error
 		}
 	})
-	p.name, p.stop = name, func() { cancel(); renewing.Wait() }
-	return p, nil
+	return &PinnedVersion{ModelMetadata: d, client: c, model: model, name: name, stop: func() { cancel(); renewing.Wait() }}, nil
 }
 
 // Close lets the replica release the version.
 func (p *PinnedVersion) Close() { p.stop() }
 
 // Name returns the version name to use in a request.
-func (p *PinnedVersion) Name() string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.name
-}
+func (p *PinnedVersion) Name() string { return p.name }
 
-// CheckResponseVersion returns an error if an answer came from a version other than the pinned one. If the version is still
-// Unresolved, the first answer determines it.
+// CheckResponseVersion returns an error if an answer came from a version other than the pinned one.
 func (p *PinnedVersion) CheckResponseVersion(version int64) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.Version == Unresolved {
-		p.Version = version
-		if version > 0 {
-			p.name = strconv.FormatInt(version, 10)
-		}
-	}
 	if version != p.Version {
 		return fmt.Errorf("version %d of model %s answered in place of version %d; run the command again: %w", version, p.model, p.Version, tidemill.ErrConflict)
 	}
@@ -134,7 +106,7 @@ func (p *PinnedVersion) Predict(ctx context.Context, rows arrow.RecordBatch, nam
 func (p *PinnedVersion) requestPredictions(ctx context.Context, columns []string, rows arrow.RecordBatch, named []string) (PredictionResponse, error) {
 	n := int(rows.NumRows())
 	p.mu.Lock()
-	name, constant := p.name, p.constant
+	constant := p.constant
 	p.mu.Unlock()
 	if constant != nil && named == nil { // reuse the first answer, because the replica's constant baseline may have changed since
 		return PredictionResponse{Outputs: constant.Outputs, Predictions: slices.Repeat(constant.Predictions, n), Wide: slices.Repeat(constant.Wide, n)}, nil
@@ -142,9 +114,9 @@ func (p *PinnedVersion) requestPredictions(ctx context.Context, columns []string
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	begin, wait := time.Now(), retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}
-	a, err := p.client.Predict(ctx, p.model, name, columns, rows, named...)
+	a, err := p.client.Predict(ctx, p.model, p.name, columns, rows, named...)
 	for errors.Is(err, tidemill.ErrNotReady) && time.Since(begin) < readyTimeout && wait.Wait(ctx) {
-		a, err = p.client.Predict(ctx, p.model, name, columns, rows, named...)
+		a, err = p.client.Predict(ctx, p.model, p.name, columns, rows, named...)
 	}
 	if err != nil {
 		return a, err
@@ -194,10 +166,7 @@ func (d *ModelMetadata) ServerComputedAggregates(schema *arrow.Schema) []string 
 
 // RowsPerRequest returns the number of rows to send in one request.
 func (d *ModelMetadata) RowsPerRequest() int {
-	switch {
-	case slices.ContainsFunc(d.Wants, func(in Input) bool { return in.List }):
-		return 1 // a replica of an earlier release takes only equally long lists in a request
-	case d.MaxRows > 0:
+	if d.MaxRows > 0 {
 		return min(d.MaxRows, requestRows)
 	}
 	return requestRows

@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -25,22 +24,16 @@ import (
 // the prediction.
 type replica struct {
 	grpc.ClientConnInterface
-	holds    bool // whether the replica supports holding a version; false imitates an earlier release
 	versions []int64
 	asked    []string
 	renewals atomic.Int64
 }
 
 func (r *replica) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
-	if req, ok := request.(*servingpb.ModelMetadataRequest); ok {
-		if !r.holds && strings.HasPrefix(req.Version, holdPrefix) {
-			return tidemill.Invalid("version %q", "give a number", req.Version)
-		}
+	if _, ok := request.(*servingpb.ModelMetadataRequest); ok {
 		r.renewals.Add(1)
-		if r.holds {
-			reply.(*servingpb.ModelMetadataResponse).Parameters = map[string]*servingpb.InferParameter{
-				"version": {ParameterChoice: &servingpb.InferParameter_Int64Param{Int64Param: r.versions[0]}},
-			}
+		reply.(*servingpb.ModelMetadataResponse).Parameters = map[string]*servingpb.InferParameter{
+			"version": {ParameterChoice: &servingpb.InferParameter_Int64Param{Int64Param: r.versions[0]}},
 		}
 		return nil
 	}
@@ -59,11 +52,9 @@ func TestPinned(t *testing.T) {
 		asked   []string
 		last    float32 // expected last prediction; 0 means that an error is expected
 	}{
-		"a held version":                    {&replica{holds: true, versions: []int64{7, 7}}, []string{"hold:7", "hold:7"}, 2},
-		"a constant":                        {&replica{holds: true, versions: []int64{0, 0}}, []string{"hold:0"}, 1},
-		"an earlier release":                {&replica{versions: []int64{7, 7}}, []string{"champion", "7"}, 2},
-		"an earlier release and a constant": {&replica{versions: []int64{0, 8}}, []string{"champion"}, 1},
-		"another version answers":           {&replica{versions: []int64{7, 8}}, []string{"champion", "7"}, 0},
+		"a held version":          {&replica{versions: []int64{7, 7}}, []string{"hold:7", "hold:7"}, 2},
+		"a constant":              {&replica{versions: []int64{0, 0}}, []string{"hold:0"}, 1},
+		"another version answers": {&replica{versions: []int64{7, 8}}, []string{"hold:7", "hold:7"}, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p, err := New(test.replica).PinVersion(t.Context(), "m", "")
@@ -72,7 +63,7 @@ func TestPinned(t *testing.T) {
 			}
 			defer p.Close()
 			<-time.After(time.Minute)
-			if n := test.replica.renewals.Load(); test.replica.holds && n < 60 {
+			if n := test.replica.renewals.Load(); n < 60 {
 				t.Errorf("%s: %d renewals in a minute", name, n)
 			}
 			a, err := p.Predict(t.Context(), rows)

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -213,29 +214,16 @@ func TestUnreachableTrainerIsReported(t *testing.T) {
 }
 
 func TestProblems(t *testing.T) {
-	for name, c := range map[string]struct {
-		job   jobs.Status
-		want  string // part of the expected problem; "" if none is expected
-		minor bool
-	}{
-		"well":      {jobs.Status{State: tidemill.JobRunning, Champion: 1}, "", false},
-		"young":     {jobs.Status{State: tidemill.JobRunning}, "", false},
-		"paused":    {jobs.Status{Job: "j", State: tidemill.JobPaused, Reason: "too many bad rows", Champion: 1}, "too many bad rows", false},
-		"failed":    {jobs.Status{State: tidemill.JobFailed, Reason: "no rows", Champion: 1}, "no rows", false},
-		"constant":  {jobs.Status{State: tidemill.JobRunning, Champion: 1, Constant: []float32{0.5}}, "The baseline serves", false},
-		"behind it": {jobs.Status{State: tidemill.JobRunning, Champion: 3, Live: &gate.Reign{Version: 3, Rows: 200, Loss: 2, Constant: 1}}, "The serving version 3 does worse", false},
-		"too late":  {jobs.Status{State: tidemill.JobFinished}, "no more will be made", false},
-		"judged":    {jobs.Status{State: tidemill.JobFinished, Judging: true}, "", false},
-		"notice":    {jobs.Status{State: tidemill.JobRunning, Champion: 1, Notices: []wire.Notice{{What: "column x stopped coming"}}}, "Column x", true},
-		"slow":      {jobs.Status{State: tidemill.JobRunning, Champion: 1, Lag: []wire.Lag{{Rows: 7, Seconds: 90}}}, "7 rows wait", true},
-	} {
-		got := jobProblems(&c.job, "m")
-		switch {
-		case c.want == "" && len(got) > 0:
-			t.Errorf("%s: %+v", name, got)
-		case c.want != "" && (len(got) != 1 || !strings.Contains(got[0].What, c.want) || got[0].Do == "" || got[0].Title == "" || got[0].Minor != c.minor):
-			t.Errorf("%s: %+v, want one that contains %q", name, got, c.want)
-		}
+	job := jobs.Status{Problems: []wire.Problem{
+		{Severity: wire.SeverityError, Title: "Paused", What: "too many bad rows", Remedy: "Resume it."},
+		{Severity: wire.SeverityNotice, Title: "Behind", What: "7 rows wait", Remedy: "Add workers."},
+	}}
+	want := []Problem{
+		{Model: "m", Title: "Paused", What: "Too many bad rows", Do: "Resume it."},
+		{Model: "m", Title: "Behind", What: "7 rows wait", Do: "Add workers.", Minor: true},
+	}
+	if got := jobProblems(&job, "m"); !reflect.DeepEqual(got, want) {
+		t.Errorf("%+v, want %+v", got, want)
 	}
 	refused := servingProblems(&Model{Name: "m", Traffic: &TrafficRates{Seconds: 9, Answered: 90, Refused: 10}}, "")
 	if len(refused) != 1 || !strings.Contains(refused[0].What, "10 %") {

@@ -63,7 +63,7 @@ func certificateProblems(expiry time.Time, has bool) []Problem {
 // jobProblems returns the problems of a job or pipe. model is the name under which the page lists it.
 func jobProblems(j *jobs.Status, model string) []Problem {
 	var out []Problem
-	for _, p := range j.ListProblems() {
+	for _, p := range j.Problems {
 		out = append(out, Problem{
 			kind: p.Kind, Model: model, Title: p.Title, What: capitalize(p.What), Do: p.Remedy, Minor: p.Severity == wire.SeverityNotice,
 			Drift: p.Kind == wire.NoticeDrift || p.Kind == columnstats.Column,

@@ -20,7 +20,7 @@ type timeline []history.Version
 // trained rows falls, as it does when a job is submitted again or is warm-started from an earlier snapshot.
 func newTimeline(versions []history.Version) (t timeline, restarted bool) {
 	for _, v := range versions {
-		if v.Outside || v.Examples == 0 { // older nodes do not set Outside on imports, so also skip versions without examples
+		if v.Outside || v.Examples == 0 {
 			continue
 		}
 		if n := len(t); n > 0 && v.Examples < t[n-1].Examples {

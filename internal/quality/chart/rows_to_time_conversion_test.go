@@ -30,16 +30,16 @@ func TestChartsStayInOrder(t *testing.T) {
 		versions  int // number of versions in the charts
 		restarted bool
 	}{
-		"import last":               {outside(9, 0), 9, false},
-		"import in the middle":      {outside(4, 0), 9, false},
-		"import from an older node": {func(m *history.Model) { m.Versions[9].Examples, m.Versions[9].Watermark = 0, 0 }, 9, false},
-		"rival with more rows":      {outside(4, 1e6), 9, false},
-		"rival with fewer rows":     {outside(8, 500), 9, false},
-		"job submitted again":       {restart(6, 200), 4, true},
-		"warm start from earlier":   {restart(7, 3000), 3, true},
-		"warm start without rows":   {restart(7, 7000), 10, false},
-		"rewind":                    {func(m *history.Model) { m.Now.Examples = 40 }, 10, false},
-		"clock set back":            {func(m *history.Model) { m.Versions[5].Made -= 200_000 }, 10, false},
+		"import last":              {outside(9, 0), 9, false},
+		"import in the middle":     {outside(4, 0), 9, false},
+		"version without examples": {func(m *history.Model) { m.Versions[9].Examples, m.Versions[9].Watermark = 0, 0 }, 9, false},
+		"rival with more rows":     {outside(4, 1e6), 9, false},
+		"rival with fewer rows":    {outside(8, 500), 9, false},
+		"job submitted again":      {restart(6, 200), 4, true},
+		"warm start from earlier":  {restart(7, 3000), 3, true},
+		"warm start without rows":  {restart(7, 7000), 10, false},
+		"rewind":                   {func(m *history.Model) { m.Now.Examples = 40 }, 10, false},
+		"clock set back":           {func(m *history.Model) { m.Versions[5].Made -= 200_000 }, 10, false},
 	} {
 		m := model(10)
 		c.change(m)

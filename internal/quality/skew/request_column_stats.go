@@ -20,7 +20,7 @@ type RequestColumnStats struct {
 	Total   float64           `json:"total"`  // total weight of all requests
 	Reads   []string          `json:"reads"`  // columns that the serving version needs from requests
 	Columns map[string]Counts `json:"columns"`
-	// Squares is like Weight, with each request's weight squared. It is 0 in the reports of older replicas.
+	// Squares is like Weight, with each request's weight squared.
 	Squares float64 `json:"squares,omitempty"`
 	// StaleRows is the number of rows that were beyond the label delay, and Stale their part of Weight.
 	StaleRows int64   `json:"stale_rows,omitempty"`

@@ -44,7 +44,7 @@ type PipeLeaseValue struct {
 	Joins []JoinStatus `json:"joins,omitempty"`
 	// LacksRows describes the rows that a joined table has lost, or is empty.
 	LacksRows string `json:"lacks_rows,omitempty"`
-	// Outage says why the pipe lacks rows of a topic in Kafka, or is empty. Trouble repeats it, for earlier releases.
+	// Outage says why the pipe lacks rows of a topic in Kafka, or is empty. Trouble repeats it.
 	Outage string `json:"outage,omitempty"`
 	// Trouble describes why the pipe is currently stalled, or is empty.
 	Trouble string `json:"trouble,omitempty"`

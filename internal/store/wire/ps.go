@@ -175,9 +175,8 @@ type Status struct {
 	BadCounts  map[string]int64 // number of rows skipped so far, by cause; set only by the owner of the home shard
 	Pulled     int64            // rows read for workers since this server got the job, including shards that it no longer owns
 	Pushed     int64            // rows whose gradients were applied, counted in the same way as Pulled
-	Load       []ShardLoad      // load of each shard on this server, sorted by shard; nil from older releases
-	// Serial is the time for which the job has held this server's lock, less the work that several cores can share. It is 0
-	// from older releases.
+	Load       []ShardLoad      // load of each shard on this server, sorted by shard
+	// Serial is the time for which the job has held this server's lock, less the work that several cores can share.
 	Serial time.Duration
 }
 
