@@ -36,6 +36,7 @@ type Former struct {
 	VisibleTies         bool `json:"visible_ties,omitempty"`          // it holds the labels of rows with the current row's key and time
 	VisibleLabelSources bool `json:"visible_label_sources,omitempty"` // a window over a source of the label holds the row's own value
 	LagByPosition       bool `json:"lag_by_position,omitempty"`       // lag and since go by the position in the log, not by event time
+	OnlyLaterRepeats    bool `json:"only_later_repeats,omitempty"`    // dedup misses a repeat whose time is before that of its original
 
 	// RetainByCount keeps a job's versions and snapshots by their number alone, whatever their size.
 	RetainByCount bool `json:"retain_by_count,omitempty"`

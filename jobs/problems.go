@@ -452,8 +452,8 @@ func (l *problemList) addNoticeProblems() {
 			title, remedy = "Missing inputs", "Check whether a client has changed."
 		case wire.NoticeOutputs:
 			title, remedy = "Missing outputs", "Train the other model with architecture auto, or stop asking for quantiles."
-		case wire.NoticeEdition:
-			title, remedy = "Older edition", "Follow these steps; docs/cluster/upgrading.md explains them."
+		case wire.NoticeOldWindows:
+			title, remedy = "Windows of an earlier release", "Follow these steps; docs/cluster/upgrading.md explains them."
 		case wire.NoticeGap:
 			title, remedy = "Live updates", "Until live updates resume, replicas serve the stored version."
 		}

@@ -187,7 +187,7 @@ func (l *Labels) stream() *tidemill.StreamSpec {
 // labelJoinQuery returns the query of the pipe's label join.
 func (r *Reads) labelJoinQuery() join.Query {
 	l := r.Labels
-	q := join.Query{Rules: r.Rules, Where: l.Where, Function: join.Function(l.Function), Value: l.Value, Negate: l.Negate}
+	q := join.Query{Former: r.equivalentJobSpec().Former, Where: l.Where, Function: join.Function(l.Function), Value: l.Value, Negate: l.Negate}
 	if l.Default != nil {
 		q.Default, q.HasDefault = *l.Default, true
 	}

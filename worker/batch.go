@@ -12,7 +12,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/progress"
-	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/worker/core"
@@ -54,7 +53,6 @@ type batchProcessor struct {
 	pages          [][]float32
 	early          precomputePlan
 	raw            feature.RawNumbers // the current batch's part of its blocks' raw numbers
-	wholeSums      bool               // windowed sums are rounded; see jobrecord.UsesWholeWindowSums
 }
 
 // preparedBatch holds the parts of a batch that can be computed before its parameters are pulled.
@@ -105,7 +103,6 @@ func newBatchProcessor(o *trainingLoop, a *tidemill.Assignment) *batchProcessor 
 	b.pool = o.w.slots.forJob(&a.Spec, b.m.Engine.Profile())
 	tables, tensors := b.m.Layout.Tables, b.m.Layout.Tensors
 	b.tables = len(b.m.Engine.Tables())
-	b.wholeSums = jobrecord.UsesWholeWindowSums(a)
 	b.pages = make([][]float32, len(tables)-b.tables)
 	b.params.Rows = make([][]float32, b.tables)
 	b.params.Dense = make([][]float32, len(tensors))

@@ -43,7 +43,7 @@ func (b *batchProcessor) needsWindows() bool { return b.m.Memory != nil && !b.ba
 // listNeededWindowPages determines which state rows of the windowed aggregates (pages) the batch needs. Every row of the batch must
 // have an event time.
 func (b *batchProcessor) listNeededWindowPages() (err error) {
-	b.asked.WholeSums, b.asked.Earlier = b.wholeSums, nil
+	b.asked.Earlier = nil
 	owner := b.loop.partition
 	if b.loop.log != nil {
 		owner = 0

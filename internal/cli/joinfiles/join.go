@@ -146,7 +146,7 @@ func (fs *Files) resolveDeclared(ctx context.Context, statements []*sql.Rows, al
 		if l, err = lookup.Resolve(l, arrow.NewSchema(append(events.Fields(), added...), nil), table); err != nil {
 			return nil, fmt.Errorf("the key joins of the job: %w", err)
 		}
-		lookup.MarkLocalDates(&l, events, table, tidemill.RulesNow)
+		lookup.MarkLocalDates(&l, events, table)
 		if err := fs.addOnce(ctx, j, l); err != nil {
 			return nil, err
 		}

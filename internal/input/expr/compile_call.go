@@ -3,7 +3,7 @@ package expr
 import (
 	"fmt"
 
-	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/text/logtemplate"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
@@ -68,12 +68,8 @@ func timeZoneInstruction(x, to int, of *zone.Converter, f func(*zone.Converter, 
 	}
 }
 
-// compileLogFunction compiles a function that needs edition.LogFunctions. A cluster accepts an edition only if all its members
-// know it, so no older member gets such a call.
+// compileLogFunction compiles REGEXP_EXTRACT, REGEXP_MATCHES or LOG_TEMPLATE.
 func (b *programBuilder) compileLogFunction(n *Node) typedRegister {
-	if need := edition.LogFunctions; !need.In(b.p.rules) {
-		fail(n.At, need.RulesKeyAdvice(), "%s needs rules: %d, and the job has rules: %d", n.Name, need.Since(), b.p.rules)
-	}
 	b.p.slow = true
 	switch n.Name {
 	case "REGEXP_EXTRACT":
@@ -82,16 +78,16 @@ func (b *programBuilder) compileLogFunction(n *Node) typedRegister {
 		return b.compileRegexpMatches(n)
 	}
 	v := b.compileTextOperand(n.Args[0], n.Name)
-	template := LogTemplateFunction(b.p.rules)
+	template := LogTemplateFunction(b.p.former)
 	return b.addInstruction(n, VarChar, func(to int) instruction { return mapTextsInstruction(v.reg, to, template) })
 }
 
-// LogTemplateFunction returns the function that LOG_TEMPLATE computes in an edition.
-func LogTemplateFunction(rules int) func(message string) string {
-	if edition.Tracebacks.In(rules) {
-		return logtemplate.WithException
+// LogTemplateFunction returns the function that LOG_TEMPLATE computes.
+func LogTemplateFunction(former tidemill.Former) func(message string) string {
+	if former.CutTracebacks {
+		return logtemplate.Of
 	}
-	return logtemplate.Of
+	return logtemplate.WithException
 }
 
 func (b *programBuilder) compileCall(n *Node) typedRegister {

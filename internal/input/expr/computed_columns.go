@@ -109,7 +109,7 @@ func compileSpecExpressions(s *tidemill.Spec, schema *arrow.Schema, report bool)
 		n, err := Parse(text, s.Stream.Topic)
 		var p *Program
 		if err == nil && inputs != nil {
-			p, err = compileWithFiles(n, inputs, s.Rules, f, report)
+			p, err = compileWithFiles(n, inputs, s.Former, f, report)
 		}
 		if e := (*Error)(nil); report && errors.As(err, &e) {
 			remedy := e.Remedy

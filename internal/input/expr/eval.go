@@ -10,7 +10,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -104,7 +103,7 @@ func (e *Evaluator) run(rows arrow.RecordBatch) (*vector, error) {
 // loadInputColumn reads a column as input i of the program. It reports false if the column has an incompatible type.
 func (e *Evaluator) loadInputColumn(i int, col arrow.Array) bool {
 	typ := e.p.inputs[i].typ
-	if typ == VarChar && edition.EmptyIsNull.In(e.p.rules) {
+	if typ == VarChar && !e.p.former.EmptyIsText {
 		col = rows.EmptyAsNull(col)
 		defer col.Release()
 	}

@@ -125,7 +125,7 @@ func failUnknownFunction(t Token, up string) {
 	fail(t.At, remedy, "there is no function %s", t)
 }
 
-// isLogFunction reports whether the function with a name in upper case needs edition.LogFunctions.
+// isLogFunction reports whether the function with a name in upper case is compiled by compileLogFunction.
 func isLogFunction(name string) bool {
 	return name == "REGEXP_EXTRACT" || name == "REGEXP_MATCHES" || name == "LOG_TEMPLATE"
 }

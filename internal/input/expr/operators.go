@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 func (b *programBuilder) compileArithmetic(n *Node) typedRegister {
@@ -56,10 +54,10 @@ func (b *programBuilder) compileComparison(n *Node, x, y typedRegister, op strin
 	})
 }
 
-// nullAsEmptyForEquality prepares v for a test of equality with other. In editions that read an empty text as null, the test
-// against the empty literal could never be true. A null then counts as empty, so the test finds the missing texts.
+// nullAsEmptyForEquality prepares v for a test of equality with other. An empty text is read as null, so the test
+// against the empty literal could never be true. A null then counts as empty, and the test finds the missing texts.
 func (b *programBuilder) nullAsEmptyForEquality(n *Node, v, other typedRegister) typedRegister {
-	if !edition.EmptyIsNull.In(b.p.rules) || v.typ != VarChar || v.n.Op == OpNull || other.n.Op != OpText || other.n.Name != "" {
+	if b.p.former.EmptyIsText || v.typ != VarChar || v.n.Op == OpNull || other.n.Op != OpText || other.n.Name != "" {
 		return v
 	}
 	return b.addInstruction(n, VarChar, func(to int) instruction { return coalesce(v.reg, other.reg, to, VarChar) })

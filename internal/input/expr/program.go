@@ -1,6 +1,10 @@
 package expr
 
-import "github.com/apache/arrow-go/v18/arrow"
+import (
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+)
 
 // Program computes an expression. It is immutable and safe for concurrent use.
 type Program struct {
@@ -14,7 +18,7 @@ type Program struct {
 	node     *Node
 	schema   *arrow.Schema
 	files    *modelFiles
-	rules    int  // edition of the job or pipe
+	former   tidemill.Former
 	slow     bool // true if the program evaluates a model with SCORE, a pattern or a template
 	inlines  bool // true if SCORE reads a computed column, whose expression is then part of the program
 }
@@ -36,7 +40,7 @@ func (p *Program) recompileForWidenedInts(rows *arrow.Schema) *Program {
 		}
 		fields[i].Type = rows.Field(at[0]).Type
 	}
-	again, err := compileWithFiles(p.node, arrow.NewSchema(fields, nil), p.rules, p.files, false)
+	again, err := compileWithFiles(p.node, arrow.NewSchema(fields, nil), p.former, p.files, false)
 	if err != nil {
 		return nil
 	}
@@ -57,17 +61,16 @@ type inputColumn struct {
 func (p *Program) Columns() []string { return p.columns }
 
 // Compile type-checks an expression against the columns of a topic. The error is an *Error. If a column name in n
-// differs from the topic's only in case, Compile changes it to the topic's spelling. rules is the edition of the job
-// or pipe.
-func Compile(n *Node, schema *arrow.Schema, rules int) (p *Program, err error) {
-	return compileWithFiles(n, schema, rules, nil, true)
+// differs from the topic's only in case, Compile changes it to the topic's spelling. former is that of the job or pipe.
+func Compile(n *Node, schema *arrow.Schema, former tidemill.Former) (p *Program, err error) {
+	return compileWithFiles(n, schema, former, nil, true)
 }
 
 // compileWithFiles is like Compile, but lets SCORE use the model files in f. If f is nil, SCORE is not allowed. Unless
 // suggest is set, the error for an unknown column has no remedy, which saves a search of the whole schema.
-func compileWithFiles(n *Node, schema *arrow.Schema, rules int, f *modelFiles, suggest bool) (p *Program, err error) {
+func compileWithFiles(n *Node, schema *arrow.Schema, former tidemill.Former, f *modelFiles, suggest bool) (p *Program, err error) {
 	defer RecoverParseError(&err)
-	b := programBuilder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f, rules: rules}}
+	b := programBuilder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f, former: former}}
 	v := b.compile(n)
 	if v.typ == Null {
 		fail(n.At, "cast it: CAST(NULL AS DOUBLE)", "%s is always null", truncateForMessage(n.String()))

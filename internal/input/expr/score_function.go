@@ -12,7 +12,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	trained "github.com/tidemill/tidemill/internal/compute/foreign"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // SCORE('model.txt') is the prediction for the row by a model that another library trained: the log-odds of a class, or
@@ -38,7 +37,7 @@ type modelFiles struct {
 }
 
 func modelFilesOf(s *tidemill.Spec) *modelFiles {
-	f := &modelFiles{job: s, sums: s.Files, except: []string{s.Label.Column, s.Weight, s.Time.Column}, label: s.Label.Positive, former: !edition.ModelFileRules.In(s.Rules)}
+	f := &modelFiles{job: s, sums: s.Files, except: []string{s.Label.Column, s.Weight, s.Time.Column}, label: s.Label.Positive, former: s.Former.LooseModelFiles}
 	f.columns = sync.OnceValue(func() []tidemill.MemorySpec { return ColumnsForModelFiles(s) })
 	if s.Import != nil {
 		f.former, f.facts = false, *s.Import

@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -78,11 +77,11 @@ func (c *Clock) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 	return columnToUnixMillisInZone(dst, col, c.zone)
 }
 
-// TimeConversionForColumn returns how a job's inputs are converted for a column of its topic. The editions without edition.LocalTimes
-// read a time without an offset as UTC if the column holds instants.
+// TimeConversionForColumn returns how a job's inputs are converted for a column of its topic. With Former.NoLocalTimes,
+// a time without an offset is read as UTC if the column holds instants.
 func TimeConversionForColumn(s *tidemill.Spec, f arrow.Field) zone.Column {
 	c := zone.Column{Local: zone.IsLocalTimeColumn(f)}
-	if f.Type.ID() == arrow.TIMESTAMP && (c.Local || edition.LocalTimes.In(s.Rules)) {
+	if f.Type.ID() == arrow.TIMESTAMP && (c.Local || !s.Former.NoLocalTimes) {
 		c.Clock, _ = zone.New(s.Time.Zone) // submit has checked the zone
 	}
 	return c

@@ -3,7 +3,6 @@ package feature
 import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // labelMemory is the effective number of rows in the label statistics. It exceeds momentRows because rare classes need
@@ -34,7 +33,7 @@ func (l *labelStats) merge(b *labelStats) {
 // initializesFromLabelStats reports whether a model of s is initialized from label statistics and has its numeric features standardized by
 // default. Two architectures are exempt: "graph" has its own initialization, and "auto" does both things itself.
 func initializesFromLabelStats(s *tidemill.Spec) bool {
-	return edition.BaselineStart.In(s.Rules) && s.Architecture.Kind != tidemill.Graph && s.Architecture.Kind != tidemill.Auto
+	return !s.Former.ZeroStart && s.Architecture.Kind != tidemill.Graph && s.Architecture.Kind != tidemill.Auto
 }
 
 // Starts reports whether the plan's models are initialized from label statistics (engine.BaselineStartModel).

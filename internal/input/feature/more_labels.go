@@ -8,7 +8,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // compileMoreLabels adds an encoder for each additional label of a model with several outputs.
@@ -99,9 +98,6 @@ func (c *specChecker) checkMoreLabels() {
 		return
 	case c.s.Architecture.Kind != tidemill.Graph:
 		c.addProblem("more_labels", "leave it out, or train a Keras or PyTorch model with several outputs", "only a graph can have several labels")
-		return
-	case !edition.GraphOutputs.In(c.s.Rules):
-		c.addProblem("more_labels", edition.GraphOutputs.RulesKeyAdvice(), "rules: %d does not support more_labels", c.s.Rules)
 		return
 	}
 	var names []string

@@ -14,7 +14,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // sparseFieldIDs holds one sparse field of a batch. offs is empty when each row has exactly one id;
@@ -40,7 +39,7 @@ type multiHotEncoder struct {
 
 // readsListsByPosition reports whether the model of s gives a meaning to the position of each element of a list.
 func readsListsByPosition(s *tidemill.Spec) bool {
-	return s.Architecture.Kind == tidemill.Graph && edition.GraphPositions.In(s.Rules)
+	return s.Architecture.Kind == tidemill.Graph && !s.Former.ListsAsSets
 }
 
 // keepPositions makes every element of a list keep its position. t is the type of the list's column.

@@ -58,7 +58,7 @@ func stepOfDistance(distance, spread float64) float64 {
 	return min(max(math.RoundToEven(stepsPerSpread*math.Asinh(distance)/spread)+MiddleStep, 0), Steps-1)
 }
 
-// scaleForSteps takes the place of the transform steps with edition.Incidents. The engine then gets the numbers in units of the
+// scaleForSteps takes the place of the transform steps. The engine gets the numbers in units of the
 // scale, and calls StepOfScaled.
 func scaleForSteps(setting []float64) func([]float64) {
 	const largest = 1e37
@@ -79,7 +79,7 @@ func originOfSteps(setting []float64) float64 {
 	return 0
 }
 
-// StepOfScaled returns the step of a dense number of a job with edition.Incidents. x must not be NaN.
+// StepOfScaled returns the step of a number that scaleForSteps has scaled. x must not be NaN.
 func StepOfScaled(setting []float64, x float64) byte {
 	centre := float32((setting[0] - originOfSteps(setting)) / setting[1]) // rounded as x is
 	return byte(stepOfDistance(x-float64(centre), setting[2]))

@@ -16,7 +16,6 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/series"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
@@ -61,7 +60,7 @@ type Plan struct {
 	vocabs       []vocabSettings
 	fingerprint  uint64
 	blanks       bool // true if missing and infinite numbers are passed to the engine as NaN
-	starts       bool // true if the model is initialized from label statistics (edition.BaselineStart)
+	starts       bool // true if the model is initialized from label statistics
 	weighs       bool // true if learned statistics use the row weights
 	moving       bool // true if some ids depend on running moments, which never freeze
 
@@ -135,12 +134,12 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	if task.Catalogue.In(s) {
 		p.addCatalogueColumns(s, schema)
 	}
-	p.scalesSteps = edition.Incidents.In(s.Rules)
+	p.scalesSteps = s.Former.AnomalyState != 1 // a detector with the first format of state gets the steps themselves
 	byName := make(map[string]int)
 	for _, f := range WithSeriesFeatures(s) { // f is a copy, so that the spec is not modified
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)
 		SetDefaults(&f)
-		if v := f.Vocabulary; v != nil && edition.ComposedAccents.In(s.Rules) {
+		if v := f.Vocabulary; v != nil && !s.Former.RawAccents {
 			v.Values = slices.Clone(v.Values)
 			for k, w := range v.Values {
 				v.Values[k] = string(toNFC([]byte(w)))
@@ -171,10 +170,10 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		if ids := f.calendarIDs(f.part); ids != nil {
 			p.shape.Calendars = append(p.shape.Calendars, engine.Calendar{Field: i, IDs: ids})
 		}
-		f.composed = edition.ComposedAccents.In(s.Rules)
+		f.composed = !s.Former.RawAccents
 		p.moving = p.moving || f.role == roleBucket && f.moments >= 0
 	}
-	if edition.EmptyIsMissing.In(s.Rules) {
+	if !s.Former.EmptyIsCategory {
 		for i := range p.fields {
 			p.fields[i].treatEmptyTextAsNull()
 		}

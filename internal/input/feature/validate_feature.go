@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/internal/text/zone"
@@ -270,23 +269,16 @@ func (c *specChecker) checkCategorical(path string, f *tidemill.FeatureSpec, cl 
 	if m := f.MultiHot; m != nil && (m.Max < 0 || m.Max > maxMultiHot) {
 		c.addProblem(path+".multi_hot.max", "", "max must be 1 to %d entries, not %d", maxMultiHot, m.Max)
 	}
-	const cutKeys = "keep_last, pad_front and strip_punctuation"
 	switch m := f.MultiHot; {
 	case m == nil || (m.KeepLast == nil && m.PadFront == nil && !m.StripPunctuation):
 	case c.s.Architecture.Kind != tidemill.Graph:
-		c.addProblem(path+".multi_hot", "leave them out", "%s apply only to a list that a graph reads", cutKeys)
-	case !edition.CompiledGraphs.In(c.s.Rules):
-		c.addProblem(path+".multi_hot", edition.CompiledGraphs.RulesKeyAdvice(), "rules: %d does not support %s", c.s.Rules, cutKeys)
+		c.addProblem(path+".multi_hot", "leave them out", "keep_last, pad_front and strip_punctuation apply only to a list that a graph reads")
 	case m.Words && m.KeepLast != nil && *m.KeepLast:
 		c.addProblem(path+".multi_hot.words", "use strip_punctuation instead", "words cannot be combined with keep_last")
 	case m.StripPunctuation && cmp.Or(m.Separator, " ") != " ":
 		c.addProblem(path+".multi_hot.separator", "leave it out", "strip_punctuation splits a text at white space")
 	}
-	switch m := f.MultiHot; {
-	case m == nil || m.Padding == "":
-	case c.s.Architecture.Kind != tidemill.Graph:
+	if m := f.MultiHot; m != nil && m.Padding != "" && c.s.Architecture.Kind != tidemill.Graph {
 		c.addProblem(path+".multi_hot.padding", "leave it out, and remove the padding from the lists", "only a graph reads lists with padding")
-	case !readsListsByPosition(c.s):
-		c.addProblem(path+".multi_hot.padding", edition.GraphPositions.RulesKeyAdvice(), "rules: %d does not support padding", c.s.Rules)
 	}
 }

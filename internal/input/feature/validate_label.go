@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // checkLabel validates the label that the job file has at path.
@@ -86,8 +85,6 @@ func (c *specChecker) checkMaxClasses() {
 	case l.MaxClasses == 0:
 	case kind != tidemill.Multiclass:
 		c.addProblem(path, "leave it out, or set type: multiclass", "max_classes has no meaning for a %s label", kind)
-	case !edition.GrowingClasses.In(c.s.Rules):
-		c.addProblem(path, edition.GrowingClasses.RulesKeyAdvice(), "rules: %d does not support max_classes", c.s.Rules)
 	case c.s.Architecture.Kind == tidemill.Graph:
 		c.addProblem(path, "leave it out", "a graph has a fixed number of outputs, so classes cannot be added")
 	case l.MaxClasses < max(2, len(l.Classes)):

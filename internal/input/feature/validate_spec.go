@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
@@ -57,8 +56,8 @@ func SetDefaults(f *tidemill.FeatureSpec) {
 	}
 }
 
-// SetDefaultsByColumnType fills in the defaults that depend on column types. If the spec's rules edition is tidemill.RulesStart or
-// later, numeric features are standardized unless they set Raw. SetDefaultsByColumnType does nothing if schema is nil.
+// SetDefaultsByColumnType fills in the defaults that depend on column types: numeric features are standardized unless they set Raw.
+// SetDefaultsByColumnType does nothing if schema is nil.
 func SetDefaultsByColumnType(s *tidemill.Spec, schema *arrow.Schema) {
 	if !initializesFromLabelStats(s) || schema == nil {
 		return
@@ -213,8 +212,7 @@ func suggestName(name string, valid []string) string {
 func (c *specChecker) checkFeatures() {
 	s := c.s
 	// Submit takes the features of a graph from its file, and reports the inputs that have none.
-	fromGraph := s.Architecture.Kind == tidemill.Graph && edition.GraphDefaults.In(s.Rules)
-	if len(s.Features) == 0 && !task.Catalogue.In(s) && !fromGraph {
+	if len(s.Features) == 0 && !task.Catalogue.In(s) && s.Architecture.Kind != tidemill.Graph {
 		c.addProblem("features", "list at least one, e.g. - {column: price}", "the job has no features")
 	}
 	roles := make(map[string]modelInputKind, len(s.Features))

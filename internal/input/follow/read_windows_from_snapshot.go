@@ -87,9 +87,7 @@ func isSnapshotLost(err error) bool {
 func readWindowSnapshot(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidemill.Cut, plan *windowed.Plan) (*WindowSnapshot, error) {
 	r := windowPageSink{m: m, past: &WindowSnapshot{Cut: cut}}
 	for range cut {
-		pages := plan.FollowerPages()
-		pages.WholeSums = m.Format == snapshot.WholeSumsFormat
-		r.past.Pages = append(r.past.Pages, pages)
+		r.past.Pages = append(r.past.Pages, plan.FollowerPages())
 		if m.Spec.Train.Lanes > 0 {
 			break
 		}

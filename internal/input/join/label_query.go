@@ -11,7 +11,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	sourcerows "github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -46,9 +45,8 @@ func (f Function) Type() arrow.DataType {
 // A Query specifies which rows of the label topic count, and how the label is computed from them. The zero Query is a
 // plain EXISTS.
 type Query struct {
-	// Rules is the edition of the pipe or job. It decides whether an empty text is null.
-	Rules    int
-	Where    string // a condition on the label's columns; "" accepts all rows
+	Former   tidemill.Former // that of the pipe or job
+	Where    string          // a condition on the label's columns; "" accepts all rows
 	Function Function
 	Value    string // an expression over the label's columns; "" for Exists and for a Count of rows
 
@@ -113,14 +111,14 @@ type Reader struct {
 	where, value *expr.Evaluator // the query's condition and value; each is nil if the query has none
 	numeric      bool            // whether the value itself is needed, rather than only whether it is null
 	columns      feature.Reader
-	rules        int
+	emptyIsText  bool
 }
 
 // NewReader checks a query against the columns of the label topic.
 func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
-	r := &Reader{numeric: q.Function != Count, rules: q.Rules}
+	r := &Reader{numeric: q.Function != Count, emptyIsText: q.Former.EmptyIsText}
 	if q.Where != "" {
-		p, err := compileExpression(q.Where, schema, q.Rules)
+		p, err := compileExpression(q.Where, schema, q.Former)
 		if err != nil {
 			return nil, err
 		}
@@ -130,7 +128,7 @@ func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 		r.where = p.NewEvaluator()
 	}
 	if q.Value != "" {
-		p, err := compileExpression(q.Value, schema, q.Rules)
+		p, err := compileExpression(q.Value, schema, q.Former)
 		if err != nil {
 			return nil, err
 		}
@@ -142,10 +140,10 @@ func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 	return r, nil
 }
 
-func compileExpression(text string, schema *arrow.Schema, rules int) (p *expr.Program, err error) {
+func compileExpression(text string, schema *arrow.Schema, former tidemill.Former) (p *expr.Program, err error) {
 	n, err := expr.Parse(text)
 	if err == nil {
-		p, err = expr.Compile(n, schema, rules)
+		p, err = expr.Compile(n, schema, former)
 	}
 	if e := (*expr.Error)(nil); errors.As(err, &e) {
 		return nil, &tidemill.InputError{What: "in the subquery's topic, " + e.What, Remedy: e.Remedy}
@@ -155,7 +153,7 @@ func compileExpression(text string, schema *arrow.Schema, rules int) (p *expr.Pr
 
 // Labels returns the labels in rows, given their key column and their times. Rows without a time are omitted.
 func (r *Reader) Labels(rows arrow.RecordBatch, key arrow.Array, times []int64) ([]Label, error) {
-	if edition.EmptyIsNull.In(r.rules) { // a label with a null key matches no row
+	if !r.emptyIsText { // a label with a null key matches no row
 		key = sourcerows.EmptyAsNull(key)
 		defer key.Release()
 	}

@@ -289,7 +289,7 @@ func (j *Joiner) times(b *joinedBatch, l *tidemill.Lookup) ([]int64, error) {
 }
 
 func queryOf(a *tidemill.LookupAggregate) join.Query {
-	q := join.Query{Rules: aggregateRules, Where: a.Where, Function: join.Function(a.Function), Value: a.Value, Negate: a.Negate}
+	q := join.Query{Where: a.Where, Function: join.Function(a.Function), Value: a.Value, Negate: a.Negate}
 	if a.Default != nil {
 		q.Default, q.HasDefault = *a.Default, true
 	}

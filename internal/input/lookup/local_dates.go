@@ -7,19 +7,18 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/colname"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // MarkLocalDates sets l.LocalDates if the look-up has a zone, and compares a column of dates with a time of another type. Dates that are
-// compared only with dates need no zone. rules is the edition, or 0 for the newest.
-func MarkLocalDates(l *tidemill.Lookup, events, table *arrow.Schema, rules int) {
+// compared only with dates need no zone.
+func MarkLocalDates(l *tidemill.Lookup, events, table *arrow.Schema) {
 	at, _ := colname.Field(events, l.At)
 	start, _ := colname.Field(table, l.Time)
 	end, _ := colname.Field(table, cmp.Or(l.End.Column, l.Time))
 	isMixed := l.Time != "" && (isDate(at) != isDate(start) || isDate(start) != isDate(end))
-	l.LocalDates = isMixed && l.Zone != "" && edition.LocalDates.In(cmp.Or(rules, tidemill.RulesNow))
+	l.LocalDates = isMixed && l.Zone != ""
 }
 
 func isDate(f arrow.Field) bool {

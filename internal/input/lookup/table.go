@@ -2,7 +2,9 @@ package lookup
 
 import (
 	"encoding/binary"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"sort"
@@ -31,7 +33,7 @@ type Definition struct {
 	Zone    string   `json:"zone,omitempty"`
 	Columns []string `json:"columns,omitempty"` // the columns that are kept
 	// Query selects the rows and the value of an aggregate. It is nil for a table.
-	Query *join.Query `json:"query,omitempty"`
+	Query *AggregateQuery `json:"query,omitempty"`
 	// Reach is how long before an event's time its look-ups may read.
 	Reach time.Duration `json:"reach,omitempty"`
 	// End is the look-up's End less its Back, so that both ends of a row are compared with the same time.
@@ -42,15 +44,34 @@ type Definition struct {
 
 func (d *Definition) rowsEnd() bool { return d.End.Column != "" }
 
-// aggregateRules is the edition by which the expressions of aggregates are read. It is part of a Definition, whose hash names
-// checkpoints and holds on topics, so it must not follow the program's newest edition.
-const aggregateRules = tidemill.RulesJoins
+// An AggregateQuery is the part of a tidemill.LookupAggregate that determines the contents of its Table.
+type AggregateQuery struct {
+	Where    string
+	Function join.Function
+	Value    string
+}
+
+// MarshalJSON implements json.Marshaler. The text is frozen, because its hash names checkpoints and holds on topics.
+func (q AggregateQuery) MarshalJSON() ([]byte, error) {
+	type plain AggregateQuery
+	members, err := json.Marshal(plain(q))
+	if err != nil {
+		return nil, err
+	}
+	return fmt.Appendf(nil, `{"Rules":5,%s,"Default":0,"HasDefault":false,"Negate":false}`, members[1:len(members)-1]), nil
+}
+
+// joinQuery returns the query that reads the table's rows. A checkpoint serves jobs and versions of any age, so LOG_TEMPLATE
+// gives the same result for all of them.
+func (q *AggregateQuery) joinQuery() *join.Query {
+	return &join.Query{Former: tidemill.Former{CutTracebacks: true}, Where: q.Where, Function: q.Function, Value: q.Value}
+}
 
 // DefinitionOf returns the definition of the Table that l reads.
 func DefinitionOf(l *tidemill.Lookup) Definition {
 	d := Definition{Topic: l.Topic, Keys: l.Keys, Time: l.Time, Zone: l.Zone, LocalDates: l.LocalDates, Reach: l.Back + l.History}
 	if a := l.Aggregate; a != nil {
-		d.Query = &join.Query{Rules: aggregateRules, Where: a.Where, Value: a.Value, Function: join.Function(a.Function)}
+		d.Query = &AggregateQuery{Where: a.Where, Value: a.Value, Function: join.Function(a.Function)}
 		d.Reach += a.Within
 		return d
 	}
@@ -313,7 +334,7 @@ func (t *Table) aggregateInputs(batch arrow.RecordBatch) (numbers []float64, acc
 		return nil, nil, nil
 	}
 	if t.schema == nil || !rows.Same(t.schema, batch.Schema()) {
-		if t.reader, err = join.NewReader(t.def.Query, batch.Schema()); err != nil {
+		if t.reader, err = join.NewReader(t.def.Query.joinQuery(), batch.Schema()); err != nil {
 			return nil, nil, err
 		}
 		t.schema = batch.Schema()

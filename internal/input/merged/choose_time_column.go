@@ -10,13 +10,12 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // UsesTimeOrder reports whether a job merges its topic's partitions into one log in time order.
 func UsesTimeOrder(s *tidemill.Spec) bool {
-	return edition.TimeOrder.In(s.Rules) && s.Train.Order != tidemill.OrderOff
+	return s.Train.Order != tidemill.OrderOff
 }
 
 const (

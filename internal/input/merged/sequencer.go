@@ -12,7 +12,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
@@ -56,7 +55,7 @@ type Config struct {
 // ConfigForJob returns the Config by which a job merges a topic of this schema.
 func ConfigForJob(s *tidemill.Spec, schema *arrow.Schema, merge order.MergeConfig) Config {
 	cfg := Config{MergeConfig: merge, Hold: min(s.Train.Linger/2, 100*time.Millisecond)}
-	cfg.CheckStamps = s.Stream.Kafka != nil && edition.CheckedStamps.In(s.Rules) // any producer may set a record's timestamp
+	cfg.CheckStamps = s.Stream.Kafka != nil // any producer may set a record's timestamp
 	if s.Train.OrderBy != "" && feature.SchemaWithComputedColumns(s, schema).HasField(s.Train.OrderBy) {
 		by := *s
 		by.Time.Column = s.Train.OrderBy

@@ -53,7 +53,7 @@ func Compile(steps []tidemill.PipeStep, schema *arrow.Schema) (*CompiledPipeline
 // jobSpecForPipe returns a partial job spec that computes the same columns as a pipe.
 func jobSpecForPipe(p *tidemill.PipeStep) *tidemill.Spec {
 	return &tidemill.Spec{
-		Stream: tidemill.StreamSpec{Topic: p.Topic}, Time: p.Time, Columns: p.Columns, Where: p.Where, Rules: p.Rules, Train: tidemill.TrainSpec{MaxRows: p.MaxRows},
+		Stream: tidemill.StreamSpec{Topic: p.Topic}, Time: p.Time, Columns: p.Columns, Where: p.Where, Former: p.Former, Train: tidemill.TrainSpec{MaxRows: p.MaxRows},
 	}
 }
 

@@ -13,8 +13,7 @@ import (
 //
 // If a row is less than a horizon after the newest label, it also gets a second set of these inputs, computed from all labels including the
 // newest. The extra inputs are called near columns. The number of time steps from the newest label to the row is called the distance. For
-// example, with a horizon of 7 days, a forecast for the day after the newest label has near columns with the distance 1. Only jobs with
-// edition.NearSteps (edition 6 and later) have near columns.
+// example, with a horizon of 7 days, a forecast for the day after the newest label has near columns with the distance 1.
 
 const (
 	// Distance is a column index in a series summary, like [IdleSteps], which it replaces in the summary of the near columns. The column

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// From edition 5 on, a row also gets a summary of its own series: the baseline, and how large the series' errors are.
+// A row also gets a summary of its own series: the baseline, and how large the series' errors are.
 
 // Indexes of the columns of a summary. They follow the simple forecasts.
 const (

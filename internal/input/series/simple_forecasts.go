@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -78,13 +77,13 @@ func SimpleForecastsOf(s *tidemill.Spec) *SimpleForecasts {
 		names = append(names, text+"_mean", text+"_mean_moved", text+"_mean_lifted", text+"_moved")
 	}
 	l.forecasts = len(names)
-	if edition.SeriesScales.In(s.Rules) {
+	if !s.Former.OneSeriesScale {
 		names = append(append(names, "history_mean"), summaryNames[:]...)
 		l.forecasts++
 		l.season, l.offset = l.SeasonalNaivePeriod(), s.Label.Offset
 		l.history = l.historySteps()
 	}
-	if edition.NearSteps.In(s.Rules) && l.delay > 0 {
+	if !s.Former.NoNearSteps && l.delay > 0 {
 		names = l.addNearColumns(names)
 	}
 	for _, name := range names {

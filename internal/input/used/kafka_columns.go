@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -42,7 +41,7 @@ func Columns(job *tidemill.Spec) []string {
 // MarkKafkaColumns returns a copy of k whose columns are marked by whether the job uses them. A job without features may use
 // any column that it does not ignore. k may be nil.
 func MarkKafkaColumns(k *tidemill.KafkaSpec, job *tidemill.Spec) *tidemill.KafkaSpec {
-	if k == nil || !edition.RecordSchemas.In(k.Rules) {
+	if k == nil || k.PlainRecords {
 		return k
 	}
 	marked, named := *k, map[string]bool{}

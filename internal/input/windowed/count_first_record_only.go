@@ -273,7 +273,7 @@ func (c *checker) checkUpdatesSettings() {
 	if len(u.ID) > 0 && c.s.Time.Column == "" && c.schema != nil {
 		c.addProblem("updates.id", "name the column in time.column", "updates.id needs a column with the rows' event time")
 	}
-	for _, p := range expr.Problems(&tidemill.Spec{Stream: c.s.Stream, Where: u.Where, Rules: c.s.Rules}, c.schema) {
+	for _, p := range expr.Problems(&tidemill.Spec{Stream: c.s.Stream, Where: u.Where, Former: c.s.Former}, c.schema) {
 		c.problems = append(c.problems, feature.SpecProblem{Path: "updates.where", What: p.What, Remedy: p.Remedy, Line: p.Line, Column: p.Column})
 	}
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // A job with dedup has an extra windowed column, feature.CopiesColumn, which counts the rows of each id. It is the
@@ -22,7 +21,7 @@ func KeepsStatePerKey(s *tidemill.Spec) bool { return s.Remembers() || s.Dedup.C
 
 // NeedsOneLane reports whether a job keeps state per key that several lanes cannot share.
 func NeedsOneLane(s *tidemill.Spec) bool {
-	return KeepsStatePerKey(s) && (!edition.SharedPages.In(s.Rules) || s.Train.Staleness != 0)
+	return KeepsStatePerKey(s) && s.Train.Staleness != 0
 }
 
 // columnsWithDedup returns the columns that Columns returns, preceded by the id count if the job has dedup.
@@ -95,7 +94,7 @@ func (c *checker) checkDedupSettings() {
 	}
 	if d.Within <= 0 {
 		c.addProblem("dedup.within", "write a duration such as 1h", "the window must be longer than 0, not %v", d.Within)
-	} else if tile, near := DefaultTileInEdition(d.Within, c.s.Rules); tile == 0 {
+	} else if tile, near := DefaultTileLength(d.Within); tile == 0 {
 		c.addProblem("dedup.within", "write "+Span(near), "a window of %s cannot be divided into tiles", Span(d.Within))
 	}
 }

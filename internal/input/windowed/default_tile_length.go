@@ -4,9 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"time"
-
-	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 const day = 24 * time.Hour
@@ -24,12 +21,7 @@ const (
 // DefaultTileLength returns the default tile of a window: its listedTile, or else its evenTile. If it has neither, tile is 0, and near is
 // a similar window length that has one.
 func DefaultTileLength(within time.Duration) (tile, near time.Duration) {
-	return DefaultTileInEdition(within, tidemill.RulesNow)
-}
-
-// DefaultTileInEdition is like DefaultTileLength, but finds only the tiles that the programs of an edition know.
-func DefaultTileInEdition(within time.Duration, rules int) (tile, near time.Duration) {
-	if tile, near = listedTile(within); tile == 0 && edition.EvenTiles.In(rules) {
+	if tile, near = listedTile(within); tile == 0 {
 		tile = evenTile(within)
 	}
 	return tile, near

@@ -50,7 +50,6 @@ func (p *Plan) listPagesForEarlierLaneRows(a *Asked, rows arrow.RecordBatch) err
 	e := &a.earlier
 	rows = feature.DropRows(rows, p.RowsSkippedByWindows(rows))
 	defer rows.Release()
-	e.WholeSums = a.WholeSums
 	if err := p.extractInputs(&e.batchState, rows); err != nil {
 		return err
 	}

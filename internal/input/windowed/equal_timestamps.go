@@ -1,9 +1,6 @@
 package windowed
 
-import (
-	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
-)
+import "github.com/tidemill/tidemill"
 
 // Rows with the same key and time, such as the items of one page, are predicted in one request. None of their labels is
 // known then. Without a label delay, a page of a group over the label therefore ends with:
@@ -23,7 +20,7 @@ const (
 // excludesTiedTimes reports whether the job's windows over the label omit the rows that have the current row's time. With a
 // label delay, the delay decides which labels are known.
 func excludesTiedTimes(s *tidemill.Spec) bool {
-	return edition.HiddenTies.In(s.Rules) && s.Label.Delay.IsZero() && s.Time.Column != ""
+	return !s.Former.VisibleTies && s.Label.Delay.IsZero() && s.Time.Column != ""
 }
 
 // reserveWordsForTiedTimes appends the words that hide rows with equal times to the group's page.

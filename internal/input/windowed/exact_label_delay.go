@@ -1,7 +1,5 @@
 package windowed
 
-import "github.com/tidemill/tidemill/internal/rules/edition"
-
 // A window over the label ends with the newest tile that is entirely older than the delay. That alone would hide a label that
 // is exactly one delay old, such as yesterday's in daily rows. The next tile cannot be read whole, because in training it may
 // hold younger labels. A page therefore keeps apart the rows that have the first time that was added to each tile:
@@ -14,7 +12,7 @@ import "github.com/tidemill/tidemill/internal/rules/edition"
 // needsFirstTimes reports whether the pages of a group keep the rows of each tile's first time apart.
 func (p *Plan) needsFirstTimes(g *aggregateGroup) bool {
 	tiled := g.label && g.ring == 0 && g.history == nil && !g.series && !g.isSeasonal()
-	return tiled && edition.ExactDelay.In(p.spec.Rules) && p.labels.age > 0 && !p.tileHoldsOneStep(g)
+	return tiled && !p.spec.Former.InexactDelay && p.labels.age > 0 && !p.tileHoldsOneStep(g)
 }
 
 // tileHoldsOneStep reports whether the job has series whose steps are at least as long as the group's tiles.

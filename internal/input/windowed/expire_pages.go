@@ -3,8 +3,6 @@ package windowed
 import (
 	"math"
 	"time"
-
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // expiryBlock is the number of rows for which an expired page of a window stays. Parameter servers keep it at most about as long, and
@@ -14,14 +12,11 @@ const expiryBlock = 1 << 18
 // readClockEvery is the number of rows between two readings of the clock for expireWindowPages.
 const readClockEvery = 1 << 12
 
-// FollowerPages is like Pages, for a reader that follows a topic for long. Its pages expire in every edition. If the job's parameter
-// servers remove pages by a watermark, so does the reader, because a slow topic takes long to fill a block of rows.
+// FollowerPages is like Pages, for a reader that follows a topic for long. It also removes pages by a watermark, as the job's parameter
+// servers do, because a slow topic takes long to fill a block of rows.
 func (p *Plan) FollowerPages() *Pages {
 	m := p.Pages()
-	m.Expires = true
-	if edition.PromptExpiry.In(p.spec.Rules) {
-		m.watermark = &watermark{current: math.MaxInt64, previous: minTime}
-	}
+	m.watermark = &watermark{current: math.MaxInt64, previous: minTime}
 	return m
 }
 

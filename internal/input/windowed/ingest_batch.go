@@ -1,8 +1,6 @@
 package windowed
 
 import (
-	"math"
-
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
@@ -35,10 +33,6 @@ func (c *Counts) Add(others Counts) {
 // batchState holds the inputs read from a batch, and the columns being computed from them.
 type batchState struct {
 	Counts
-	// WholeSums rounds each summed value to an integer, after floats are scaled by the constant units, and limits a
-	// tile's sum to 2⁴⁸ units. Jobs whose snapshots have format 4 need it, because older programs read such sums as
-	// integers.
-	WholeSums bool
 
 	times   []int64
 	groups  []groupInput
@@ -120,8 +114,6 @@ type groupInput struct {
 
 	history historyValues
 	text    []byte // backing memory for the texts in groupInput.history
-
-	wholeSums bool // copy of batchState.WholeSums
 }
 
 // outputColumn is a column being computed: its integers or floats, and which rows have a value.
@@ -172,9 +164,7 @@ func (p *Plan) addRowsAndAggregate(m *Pages, rows arrow.RecordBatch) error {
 		if m.clock.rows%expireIDsEvery == 0 {
 			p.expireIDPages(m)
 		}
-		if m.Expires {
-			p.expireAtRow(m, ms)
-		}
+		p.expireAtRow(m, ms)
 		if updates {
 			p.classifyFirstOrUpdate(m, i)
 		}
@@ -251,7 +241,7 @@ func (p *Plan) extractKeysAndValues(m *batchState, rows arrow.RecordBatch) error
 	if m.outputs == nil {
 		m.outputs, m.groups, m.spans = make([]outputColumn, len(p.columns)), make([]groupInput, len(p.groups)), make([]pageRange, len(p.groups))
 		for i := range m.groups {
-			m.groups[i].reader.rules = p.spec.Rules
+			m.groups[i].reader.emptyIsText = p.spec.Former.EmptyIsText
 			if g := &p.groups[i]; g.series || g.isSeasonal() {
 				m.groups[i].zone, _ = zone.New(p.spec.Time.Zone) // Compile has checked the zone
 			}
@@ -279,7 +269,6 @@ func (p *Plan) extractKeysAndValues(m *batchState, rows arrow.RecordBatch) error
 		} else if !g.ids {
 			r.omitted = m.records.later
 		}
-		r.wholeSums = m.WholeSums
 		if i > 0 && p.hasDedup() {
 			r.copies = &m.outputs[0]
 		}
@@ -434,7 +423,7 @@ func (g *aggregateGroup) add(page []float32, tile int, r *groupInput, i int) (be
 				continue
 			}
 		}
-		if !m.addToTile(page[m.at:], tile, x, r.wholeSums) {
+		if !m.addToTile(page[m.at:], tile, x) {
 			beyond++
 		}
 	}
@@ -443,7 +432,7 @@ func (g *aggregateGroup) add(page []float32, tile int, r *groupInput, i int) (be
 
 // addToTile adds x to a tile in the measure's part of a page. It reports false if that would overflow the tile's count or
 // sum.
-func (m *pageSection) addToTile(page []float32, tile int, x float64, wholeSums bool) bool {
+func (m *pageSection) addToTile(page []float32, tile int, x float64) bool {
 	count := &page[tile]
 	if *count >= maxCount {
 		return false
@@ -451,10 +440,7 @@ func (m *pageSection) addToTile(page []float32, tile int, x float64, wholeSums b
 	if m.summed {
 		w := page[pageTiles+2*tile:][:2]
 		most := maxReal
-		switch {
-		case wholeSums:
-			x, most = math.RoundToEven(x), maxExact
-		case m.whole:
+		if m.whole {
 			most = maxWhole
 		}
 		s := readSum(w) + x

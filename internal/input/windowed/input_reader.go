@@ -8,7 +8,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -18,18 +17,18 @@ var missingValue = math.NaN()
 // inputReader reads keys and numbers from rows. A returned slice is valid until the next call of the same method.
 type inputReader struct {
 	feature.Reader
-	rules     int // edition of the job
-	all, part []uint64
-	amounts   [][]float64
-	wholes    []int64
-	computing []*expr.Evaluator // expression evaluators, indexed by measure
+	emptyIsText bool // see tidemill.Former
+	all, part   []uint64
+	amounts     [][]float64
+	wholes      []int64
+	computing   []*expr.Evaluator // expression evaluators, indexed by measure
 
 	keyEvaluators map[*expr.Program]*expr.Evaluator // evaluators of computed keys
 }
 
-// normalizeMissing returns a column with the missing values that the job's edition sees in it. The caller releases the result.
+// normalizeMissing returns a column with its empty texts as missing values. The caller releases the result.
 func (r *inputReader) normalizeMissing(col arrow.Array) arrow.Array {
-	if edition.EmptyIsNull.In(r.rules) {
+	if !r.emptyIsText {
 		return rows.EmptyAsNull(col)
 	}
 	col.Retain()

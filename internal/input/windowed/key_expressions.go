@@ -11,7 +11,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/series"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/zone"
@@ -20,7 +19,7 @@ import (
 // keyExpression returns the expression behind a part of a window's key, which may be an expression or the name of a
 // computed column. It returns nil for a column of the topic. schema may be nil.
 func keyExpression(s *tidemill.Spec, by string, schema *arrow.Schema) *expr.Node {
-	if !edition.SeasonalWindows.In(s.Rules) || schema != nil && schema.HasField(by) {
+	if schema != nil && schema.HasField(by) {
 		return nil
 	}
 	at := slices.IndexFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == by && m.Expr != "" })
@@ -56,7 +55,7 @@ func (g *aggregateGroup) compileKeys(s *tidemill.Spec, schema *arrow.Schema) (er
 		if g.computed == nil {
 			g.computed = make([]*expr.Program, len(g.by))
 		}
-		if g.computed[k], err = expr.Compile(n, schema, s.Rules); err != nil {
+		if g.computed[k], err = expr.Compile(n, schema, s.Former); err != nil {
 			return err
 		}
 	}
@@ -167,7 +166,7 @@ func NewSeriesKeyReader(s *tidemill.Spec, schema *arrow.Schema) (*SeriesKeyReade
 			return nil, missingColumnError(name)
 		}
 	}
-	r := &SeriesKeyReader{key: aggregateGroup{by: by}, reader: inputReader{rules: s.Rules}}
+	r := &SeriesKeyReader{key: aggregateGroup{by: by}, reader: inputReader{emptyIsText: s.Former.EmptyIsText}}
 	if feature.SchemaWithComputedColumns(s, schema).HasField(s.Time.Column) {
 		r.clock = feature.NewEventTimeReader(s, schema)
 	}
@@ -232,7 +231,7 @@ func (c *checker) keyPartType(path, name string) arrow.DataType {
 	for _, column := range KeyColumns(c.s, []string{name}, c.schema) {
 		switch {
 		case name == c.s.Label.Column:
-		case edition.LabelSources.In(c.s.Rules) && isSoleLabelSource(c.s, column):
+		case !c.s.Former.VisibleLabelSources && isSoleLabelSource(c.s, column):
 			c.addProblem(path, leak, "the label is computed from column %q, which is not known when predicting", column)
 			return nil
 		case n != nil && strings.EqualFold(column, c.s.Label.Column):
@@ -246,7 +245,7 @@ func (c *checker) keyPartType(path, name string) arrow.DataType {
 	case c.schema == nil:
 		return nil
 	}
-	p, bad := compileArgument(n, path, name, c.schema, c.s.Rules)
+	p, bad := compileArgument(n, path, name, c.schema, c.s.Former)
 	if bad != nil {
 		c.addProblem(path, bad.Remedy, "%s", bad.What)
 		return nil

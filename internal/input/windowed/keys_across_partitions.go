@@ -36,7 +36,7 @@ type groupKeyPartitionTracker struct {
 
 // Spread returns a Spread that has seen no rows.
 func (p *Plan) Spread(topic string) *Spread {
-	s := &Spread{topic: topic, reader: inputReader{rules: p.spec.Rules}}
+	s := &Spread{topic: topic, reader: inputReader{emptyIsText: p.spec.Former.EmptyIsText}}
 	for i := range p.groups {
 		g, column := &p.groups[i], p.columns[0].name
 		if len(g.columns) > 0 {

@@ -12,7 +12,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/series"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
@@ -34,7 +33,7 @@ func DependsOnLabel(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
 	if m.Recent != "" {
 		return readsLabel(s, m.Recent)
 	}
-	return aggregatesLabelItself(s, m) || edition.LabelSources.In(s.Rules) && ReadsLabelSource(s, m)
+	return aggregatesLabelItself(s, m) || !s.Former.VisibleLabelSources && readsLabelSource(s, m)
 }
 
 // aggregatesLabelItself reports whether a column of s aggregates the label itself. A history never does, because it keeps the
@@ -43,9 +42,9 @@ func aggregatesLabelItself(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
 	return m.Recent == "" && s.Label.Column != "" && slices.ContainsFunc(m.Measures(), func(x tidemill.Measure) bool { return x.Of == s.Label.Column })
 }
 
-// ReadsLabelSource reports whether a windowed column other than a history reads a column that the label is computed
+// readsLabelSource reports whether a windowed column other than a history reads a column that the label is computed
 // from.
-func ReadsLabelSource(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
+func readsLabelSource(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
 	return m.Recent == "" && !aggregatesLabelItself(s, m) && slices.ContainsFunc(m.Measures(), func(x tidemill.Measure) bool { return x.Of != AllRows && readsLabel(s, x.Of) })
 }
 
@@ -89,7 +88,7 @@ func readsLabel(s *tidemill.Spec, of string) bool {
 		names = append(names, n.Columns()...)
 	}
 	sources := LabelSourceColumns(s)
-	if len(sources) > 1 && edition.LabelSources.In(s.Rules) { // an expression may spell a column in another case
+	if len(sources) > 1 && !s.Former.VisibleLabelSources { // an expression may spell a column in another case
 		columns := colname.NewSet(sources[1:]...)
 		if slices.ContainsFunc(names, func(name string) bool { _, found := columns.Find(name); return found }) {
 			return true
@@ -119,7 +118,7 @@ func newLabelReader(s *tidemill.Spec, schema *arrow.Schema) (*labelReader, error
 	for _, m := range own.Columns {
 		l.sources, l.meaning = expr.ReferencedColumns(m.Expr), l.meaning+" "+m.Expr
 	}
-	if edition.LabelSources.In(s.Rules) {
+	if !s.Former.VisibleLabelSources {
 		for i, name := range l.sources {
 			if f, ok := colname.Field(schema, name); ok {
 				l.sources[i] = f.Name

@@ -3,8 +3,7 @@ package windowed
 import "math"
 
 // This file computes the aggregates "lag" (a key's previous value) and "since" (the time since its previous row) in
-// event-time order, as edition 3 of the learning rules and later ones require. Earlier editions use log order within a
-// tile.
+// event-time order. With Former.LagByPosition, they use log order within a tile instead.
 //
 // A tile holds its latest rows by event time, newest first, each as a value and a time. The tile's count is the number
 // of rows that it has seen, capped at latestRows+1.

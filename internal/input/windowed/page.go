@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 const (
@@ -30,10 +29,7 @@ type Pages struct {
 	tables []pageTable // page storage, one entry per table of the plan
 	clock  medianEventTimeClock
 
-	// Expires makes the pages of windows expire although there is space; see expireWindowPages. It is set from edition 5 on,
-	// and by FollowerPages.
-	Expires   bool
-	earliest  int64      // lowest value of the clock in the current block of rows
+	earliest  int64      // lowest value of the clock in the current block of rows; see expireWindowPages
 	watermark *watermark // nil unless pages also expire by a watermark; see FollowerPages
 
 	// skipsHistories is set while rows are added whose aggregates are not read. Listing a history costs far more than adding to it.
@@ -61,7 +57,7 @@ func (p *Plan) Pages() *Pages { return p.NewPagesWithLimit(Limit(p.spec)) }
 // NewPagesWithLimit is like Pages, but with another limit. The aggregates may then differ from the job's.
 func (p *Plan) NewPagesWithLimit(most int) *Pages {
 	m := &Pages{series: slices.IndexFunc(p.tables, func(t Table) bool { return t.Name == seriesTable })}
-	m.Expires, m.earliest = edition.PromptExpiry.In(p.spec.Rules), math.MaxInt64
+	m.earliest = math.MaxInt64
 	for i := range p.tables {
 		limit := most
 		if p.tables[i].Lasts == ringLasts {

@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/series"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // Plan is a job's windowed aggregates, compiled against a topic's schema. It is immutable and safe for concurrent use.
@@ -75,6 +74,7 @@ type aggregateGroup struct {
 	ahead    int64           // as in window; only a group that counts ids looks ahead
 	horizon  int64           // how long after its end a page is still read, in milliseconds
 	seed     uint64
+	reads    string // what the pages depend on apart from the seed, for comparing plans (former_meanings.go)
 	measures []pageSection
 	words    int // number of float32 words per page, excluding the two at its end that hold the expiry time and the owner
 	table    int // index into the plan's tables
@@ -168,6 +168,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	if CountsFirstRecordOnly(s) && p.Aggregates() {
 		p.addFirstRecordGroup()
 	}
+	p.describeFormerMeanings()
 	p.assignTables()
 	p.horizon = p.staleCheckGroupIndex()
 	return p, nil
@@ -289,7 +290,7 @@ func (p *Plan) addAggregateColumn(m *tidemill.MemorySpec, topic string, schema *
 	case itself:
 	case n != nil:
 		var err error
-		if computed, err = expr.Compile(n, schema, p.spec.Rules); err != nil {
+		if computed, err = expr.Compile(n, schema, p.spec.Former); err != nil {
 			return err
 		}
 		of = "(" + n.String() + ")" // name the expression canonically: the same for all spellings, and unlike any column name
@@ -302,7 +303,7 @@ func (p *Plan) addAggregateColumn(m *tidemill.MemorySpec, topic string, schema *
 		p.groups = append(p.groups, aggregateGroup{by: m.By, tile: tile.Milliseconds(), label: label, ids: ids, skipped: skipped})
 	}
 	g := &p.groups[c.group]
-	if m.Name == feature.CopiesColumn && edition.EarlierRepeats.In(p.spec.Rules) {
+	if m.Name == feature.CopiesColumn && !p.spec.Former.OnlyLaterRepeats {
 		g.ahead = c.tiles
 	}
 	if c.measure = found.indexOf(len(g.measures), "measure %d %q %d %v", c.group, of, keeps, x.Known); c.measure == len(g.measures) {
@@ -344,7 +345,7 @@ func (p *Plan) layOutGroupPage(g *aggregateGroup) {
 	}
 	for i := range g.measures {
 		m := &g.measures[i]
-		m.at, m.ordered = g.words, m.keep.excludesCurrentRow() && !g.readsPagesBeforeAddingRow() && edition.OrderedLag.In(p.spec.Rules)
+		m.at, m.ordered = g.words, m.keep.excludesCurrentRow() && !g.readsPagesBeforeAddingRow() && !p.spec.Former.LagByPosition
 		g.words += pageTiles
 		if m.summed {
 			g.words += 2 * pageTiles

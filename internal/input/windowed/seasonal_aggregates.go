@@ -5,7 +5,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/series"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // A seasonal window holds the rows that lie a whole number of periods before the current row, in local time. Its tiles
@@ -34,8 +33,6 @@ func (r *groupInput) mixSeasonPhaseIntoKeys(g *aggregateGroup, times []int64) {
 func (c *checker) seasonalWindow(path string, m *tidemill.MemorySpec) {
 	at := path + ".period"
 	switch measures := m.Measures(); {
-	case !edition.SeasonalWindows.In(c.s.Rules):
-		c.addProblem(at, edition.SeasonalWindows.RulesKeyAdvice(), "window %q has a period, which needs rules: %d", m.Name, edition.SeasonalWindows.Since())
 	case m.Period < time.Second || m.Period%time.Millisecond != 0:
 		c.addProblem(at, "write a duration such as 1d or 7d", "a period of %v is invalid", m.Period)
 	case m.Rows != 0 || m.Tile != 0:

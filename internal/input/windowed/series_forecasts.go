@@ -11,8 +11,8 @@ import (
 )
 
 // The labels of a job's series are a group over the label whose tiles are steps. A later row for a step corrects its label;
-// before edition 5 the step had their mean. The group's columns are the simple forecasts of package series, which read scattered pages. A page ends with
-// its own number, from which a restored state learns its newest label (stale_series_rows.go).
+// with Former.OneSeriesScale the step has their mean. The group's columns are the simple forecasts of package series, which read
+// scattered pages. A page ends with its own number, from which a restored state learns its newest label (stale_series_rows.go).
 
 const (
 	seriesTable     = labelTable + "series"

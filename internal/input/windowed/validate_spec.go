@@ -12,7 +12,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -171,11 +170,7 @@ func (c *checker) checkHistory(path string, m *tidemill.MemorySpec) {
 	if t := c.columnOrExprType(at, m.Recent); t != nil && !feature.IsSummable(t) && !isText(t) {
 		c.addProblem(at, "name a column of numbers or text", "column %q is %s and has no history", m.Recent, feature.DescribeType(t))
 	}
-	switch {
-	case !DependsOnLabel(c.s, m):
-	case !edition.LabelWindows.In(c.s.Rules):
-		c.addProblem(at, edition.LabelWindows.RulesKeyAdvice(), "history %q reads the label, which needs rules: %d", m.Name, edition.LabelWindows.Since())
-	case c.s.Label.Delay.Rows > 0:
+	if DependsOnLabel(c.s, m) && c.s.Label.Delay.Rows > 0 {
 		c.addProblem(at, "state label.delay as a duration", "history %q reads the label in event time, and label.delay is in rows", m.Name)
 	}
 }
@@ -185,8 +180,6 @@ func (c *checker) checkLabelWindow(path string, m *tidemill.MemorySpec, kind str
 	label, at := &c.s.Label, path+"."+kind
 	picks := slices.Contains([]string{tidemill.MeasureLag, tidemill.MeasureLast, tidemill.MeasureFirst, tidemill.MeasureCount}, kind)
 	switch {
-	case !edition.LabelWindows.In(c.s.Rules):
-		c.addProblem(at, edition.LabelWindows.RulesKeyAdvice(), "column %q is the label, and a window over the label needs rules: %d", label.Column, edition.LabelWindows.Since())
 	case kind == tidemill.MeasureSince || kind == tidemill.MeasureDistinct:
 		c.addProblem(at, "use lag, last, first, count, mean, sum, min or max", "%s cannot read the label", kind)
 	case label.Type == tidemill.Multiclass && !picks:
@@ -220,7 +213,7 @@ func (c *checker) columnOrExprType(path, of string) arrow.DataType {
 	if n == nil || c.schema == nil {
 		return c.topicColumnType(path, of)
 	}
-	p, bad := compileArgument(n, path, of, c.schema, c.s.Rules)
+	p, bad := compileArgument(n, path, of, c.schema, c.s.Former)
 	if bad != nil {
 		c.problems = append(c.problems, *bad)
 		return nil
@@ -252,7 +245,7 @@ func (c *checker) checkWindowLength(path string, m *tidemill.MemorySpec) {
 		c.addProblem(path+".within", "write whole milliseconds", "a window of %v is invalid", m.Within)
 	case m.Recent != "":
 	case m.Tile == 0:
-		if tile, near := DefaultTileInEdition(m.Within, c.s.Rules); tile == 0 {
+		if tile, near := DefaultTileLength(m.Within); tile == 0 {
 			c.addProblem(path+".within", fmt.Sprintf("write %s, or give a tile: that divides it", Span(near)), "a window of %s has no default tile", Span(m.Within))
 		}
 	case m.Tile < time.Millisecond || m.Tile%time.Millisecond != 0 || m.Within%m.Tile != 0:

@@ -93,10 +93,10 @@ func (c *Chooser) candidatesOf(ctx context.Context, t *tableSample) (all []candi
 
 // markLocalDates applies [lookup.MarkLocalDates] to the clauses of a candidate.
 func (c *Chooser) markLocalDates(t *tableSample, r *candidateJoin) {
-	lookup.MarkLocalDates(&r.clause, c.unjoinedEventSchema, t.Rows.Schema, c.job.Rules)
+	lookup.MarkLocalDates(&r.clause, c.unjoinedEventSchema, t.Rows.Schema)
 	for _, later := range r.laterTimes {
 		if later.clause != nil {
-			lookup.MarkLocalDates(later.clause, c.unjoinedEventSchema, t.Rows.Schema, c.job.Rules)
+			lookup.MarkLocalDates(later.clause, c.unjoinedEventSchema, t.Rows.Schema)
 		}
 	}
 }

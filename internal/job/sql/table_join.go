@@ -179,7 +179,7 @@ func (p *Pipe) ResolveJoins(events *arrow.Schema, input *tidemill.Spec, schemaOf
 			err = tidemill.Invalid("column %q is not a time of the events themselves", "join each table as of the event's time", l.At)
 		}
 		if err == nil {
-			lookup.MarkLocalDates(&l, events, table, input.Rules)
+			lookup.MarkLocalDates(&l, events, table)
 			events, err = lookup.Extend(events, &l, table)
 		}
 		if in := (*tidemill.InputError)(nil); errors.As(err, &in) && in.Place.File == "" {

@@ -39,7 +39,7 @@ var kindsWithoutValues = []string{
 	wire.ProblemWaits, wire.ProblemBlocked, wire.ProblemBehind, wire.ProblemSkips, wire.ProblemHeld, wire.ProblemPinned,
 	wire.ProblemBaseline, wire.ProblemWorse, wire.ProblemOutput, wire.ProblemUnserved, wire.ProblemReplica, wire.ProblemReleases,
 	wire.ProblemSpace, wire.ProblemLeftOut, wire.NoticeLoss, wire.NoticeMemory, wire.NoticeGap, wire.NoticeRequests,
-	wire.NoticeOutputs, wire.NoticeEdition,
+	wire.NoticeOutputs, wire.NoticeOldWindows,
 }
 
 // hideRowValues removes the keys of series, and the texts that can quote a row, from a job's entry and its problems.

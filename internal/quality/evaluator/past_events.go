@@ -56,7 +56,7 @@ func (r *Replay) openWholeEvents(ctx context.Context, own *OpenedTopic, events s
 	s := *r.Spec
 	pipes := slices.Clone(s.Stream.Pipes)
 	if len(pipes) == 0 && events != "" {
-		pipes = []tidemill.PipeStep{{Name: s.Stream.Topic, Topic: events, Rules: s.Rules}}
+		pipes = []tidemill.PipeStep{{Name: s.Stream.Topic, Topic: events, Former: s.Former}}
 	}
 	if len(pipes) == 0 && !follow.HasSeparateEventTopic(&s) {
 		return own, nil
@@ -183,7 +183,7 @@ func (s *pastSearch) run(ctx context.Context) error {
 	case len(spec.Stream.Pipes) > 0 && len(spec.Stream.Pipes[0].Lookups) > 0:
 		own = whole
 	case own == nil:
-		own, err = windowed.Compile(&tidemill.Spec{Rules: spec.Rules}, schema, nil)
+		own, err = windowed.Compile(&tidemill.Spec{Former: spec.Former}, schema, nil)
 	}
 	if err != nil {
 		return err

@@ -81,7 +81,7 @@ func (r *Replay) newExcludedRowFinder(name string, schema *arrow.Schema, plan *w
 	if plan != nil {
 		text = windowed.InputRowCondition(r.Spec)
 	}
-	where, err := expr.CompileSpec(&tidemill.Spec{Stream: r.Spec.Stream, Where: text, Rules: r.Spec.Rules}, schema)
+	where, err := expr.CompileSpec(&tidemill.Spec{Stream: r.Spec.Stream, Where: text, Former: r.Spec.Former}, schema)
 	if err != nil {
 		if at := slices.IndexFunc(expr.ReferencedColumns(text), func(c string) bool { return !schema.HasField(c) }); at >= 0 {
 			err = fmt.Errorf("it has no column %q", expr.ReferencedColumns(text)[at])

@@ -5,7 +5,7 @@
 //   - Replicas count the columns that requests have ([RequestColumnCounter]), and publish the counts ([PublishReplicaReport]). [RequestColumnStats.MissingColumns]
 //     compares them with the topic's newest rows ([MeasureColumnPresence]).
 //   - [CompareWindowedAggregates] computes the windowed aggregates of the newest rows twice, as training does and as a replica does.
-//   - [OldEditionNotices] lists the differences that a job keeps because of its edition.
+//   - formerWindowsNotice names the windows that an upgrade could not compute again.
 //
 // A [Monitor] runs them for a job's status. The judge runs the first before it lets another model take over.
 // docs/design/skew.md has the reasons for the thresholds.

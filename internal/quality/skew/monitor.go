@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/text/numtext"
@@ -52,16 +51,15 @@ type Result struct {
 // monitoredJob is the state of one job.
 type monitoredJob struct {
 	lineage string
-	// The field running is held during a check, and guards the next three fields.
-	running   sync.Mutex
-	next      time.Time // earliest time of the next check
-	rows      int64     // end of the topic at the last complete check
-	faultRows int64     // end of the topic at the last call of OldEditionNotices
+	// The field running is held during a check, and guards the next two fields.
+	running sync.Mutex
+	next    time.Time // earliest time of the next check
+	rows    int64     // end of the topic at the last complete check
 
 	mu       sync.Mutex // guards the fields below
 	windows  *wire.WindowParityCheck
-	leftOut  string // the result of describeLeftOutRows at the time of the comparison
-	faults   []wire.Notice
+	leftOut  string        // the result of describeLeftOutRows at the time of the comparison
+	former   []wire.Notice // the result of formerWindowsNotice
 	presence *ColumnPresence
 }
 
@@ -90,7 +88,7 @@ func (m *Monitor) jobState(a *tidemill.Assignment) *monitoredJob {
 // first request if the spec gives no reason to expect a difference, or if the job only learns a finished file.
 func shouldCompareWindows(a *tidemill.Assignment, requested bool) bool {
 	s := &a.Spec
-	direct := edition.FollowedPipes.In(s.Rules) && s.Stream.Follow == "" && len(s.Stream.Pipes) == 0 && s.Label.Delay.IsZero()
+	direct := s.Stream.Follow == "" && len(s.Stream.Pipes) == 0 && s.Label.Delay.IsZero()
 	mayDiffer := !direct && !a.FewVersions
 	return s.Remembers() && windowed.NeedsEventTime(s) && (requested || mayDiffer)
 }
@@ -105,7 +103,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	if requests != nil && requests.BeyondData {
 		out.Notices = append(out.Notices, wire.Notice{Kind: wire.NoticeRequests, Column: s.Time.Column, What: beyondDataNotice})
 	}
-	if !incomplete && !MayHaveOldEditionNotices(s) && !shouldCompareWindows(a, requests != nil) {
+	if !incomplete && !mayHaveFormerWindows(a) && !shouldCompareWindows(a, requests != nil) {
 		return out
 	}
 	w := m.jobState(a)
@@ -119,7 +117,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	out.Windows, out.Notices = w.windows, append(out.Notices, w.faults...)
+	out.Windows, out.Notices = w.windows, append(out.Notices, w.former...)
 	if c := w.windows; c != nil && c.Share >= MaxDiffering {
 		out.Notices = append(out.Notices, windowMismatchNotice(s, c, w.leftOut))
 	}
@@ -222,6 +220,8 @@ func (m *Monitor) run(ctx context.Context, w *monitoredJob, a *tidemill.Assignme
 		defer w.mu.Unlock()
 		f()
 	}
+	former := formerWindowsNotice(a, l.Info.Schema)
+	set(func() { w.former = former })
 	if !needsPresence {
 		set(func() { w.presence = nil })
 	} else if w.presence == nil || rows != w.rows {
@@ -237,14 +237,6 @@ func (m *Monitor) run(ctx context.Context, w *monitoredJob, a *tidemill.Assignme
 	pipes, err := m.Pipes(ctx)
 	if err != nil {
 		return err
-	}
-	if rows > 2*w.faultRows {
-		faults, err := OldEditionNotices(ctx, m.Stream, a.Job, s, pipes)
-		if err != nil {
-			return err
-		}
-		w.faultRows = rows
-		set(func() { w.faults = faults })
 	}
 	if s.Remembers() {
 		windows, err := CompareWindowedAggregates(ctx, m.Stream, m.Tables, s, pipes)

@@ -37,6 +37,7 @@ func (e edition) former() tidemill.Former {
 		NoLocalTimes:        e < of0303431,
 		VisibleTies:         e < of0303431,
 		VisibleLabelSources: e < of0303431,
+		OnlyLaterRepeats:    e < of0303431,
 
 		NoGroupIntervals:  e < of9552c59,
 		NoSecondAverages:  e < of9552c59,

@@ -228,10 +228,10 @@ const (
 	NoticeRepeats  = "repeats"  // many rows are duplicates
 	NoticeUnusable = "unusable" // the job has read rows, but could not train on any of them
 
-	NoticeWindows  = "windows"  // requests get other windowed aggregates than training
-	NoticeRequests = "requests" // requests lack a column that the topic's rows have
-	NoticeOutputs  = "outputs"  // a contender lacks an output that requests ask for
-	NoticeEdition  = "edition"  // training and requests differ in a way that a newer edition corrects
+	NoticeWindows    = "windows"  // requests get other windowed aggregates than training
+	NoticeRequests   = "requests" // requests lack a column that the topic's rows have
+	NoticeOutputs    = "outputs"  // a contender lacks an output that requests ask for
+	NoticeOldWindows = "edition"  // an upgrade could not compute a window again
 )
 
 // ShardRate is the latest measurement of one shard's size and traffic.
@@ -279,7 +279,7 @@ func (l *JobLive) Trained(a *tidemill.Assignment, s *Status) tidemill.Cut {
 
 // OfInputs reports whether the notice says that requests get other inputs than training, or do not fit a contender.
 func (n *Notice) OfInputs() bool {
-	return n.Kind == NoticeWindows || n.Kind == NoticeRequests || n.Kind == NoticeOutputs || n.Kind == NoticeEdition
+	return n.Kind == NoticeWindows || n.Kind == NoticeRequests || n.Kind == NoticeOutputs || n.Kind == NoticeOldWindows
 }
 
 // String describes the result.

@@ -4,15 +4,14 @@ import (
 	"cmp"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // turnRows applies to training rounds that are too small to use all of a job's lanes. After this many rows, such rounds
 // move on to the next group of lanes.
 const turnRows = 4096
 
-// worthALaneRows is the number of rows from which a batch is worth the fixed cost of its push. With edition.WideRounds,
-// batches grow beyond it only when a round uses all lanes.
+// worthALaneRows is the number of rows from which a batch is worth the fixed cost of its push. Batches
+// grow beyond it only when a round uses all lanes.
 const worthALaneRows = 512
 
 // MaxRoundRows returns the maximum number of rows in a round of a job with lanes.
@@ -45,12 +44,12 @@ func RoundSizeAt(s *tidemill.Spec, rows int64) (size, count int64) {
 
 // scheduledRoundSizeAt is like RoundSizeAt, for a job without short rounds. The rounds equal the batches that a single-partition topic
 // would have with a train.batch of MaxRoundRows. If the job's batches do not grow, the first round has the size of one
-// batch. With edition.SteppedRounds, rounds of several lanes grow by one lane at a time instead of doubling.
+// batch. Rounds of several lanes grow by one lane at a time instead of doubling.
 func scheduledRoundSizeAt(s *tidemill.Spec, rows int64) (size, count int64) {
 	t, most := &s.Train, MaxRoundRows(&s.Train)
 	whole := tidemill.TrainSpec{Batch: int(most), FirstBatch: cmp.Or(t.FirstBatch, t.Batch), Growth: t.Growth, Rest: t.Rest}
 	size, count = whole.BatchesAt(rows)
-	if !edition.SteppedRounds.In(s.Rules) || t.Lanes < 2 || t.Growth > 0 || rows < 0 || size == most || size < maxLaneRowsPerRound(t) {
+	if t.Lanes < 2 || t.Growth > 0 || rows < 0 || size == most || size < maxLaneRowsPerRound(t) {
 		return size, count
 	}
 	share := maxLaneRowsPerRound(t)
@@ -66,11 +65,7 @@ func maxLaneRowsPerRound(t *tidemill.TrainSpec) int64 {
 
 // rowsBeforeNextLane returns the number of rows that a lane takes before a round uses a further lane.
 func rowsBeforeNextLane(s *tidemill.Spec) int64 {
-	most := maxLaneRowsPerRound(&s.Train)
-	if !edition.WideRounds.In(s.Rules) {
-		return most
-	}
-	return min(most, int64(max(worthALaneRows, s.Train.MinBatch)))
+	return min(maxLaneRowsPerRound(&s.Train), int64(max(worthALaneRows, s.Train.MinBatch)))
 }
 
 // laneCountForRoundSize returns the number of lanes that share a round of the given size.
@@ -79,8 +74,8 @@ func laneCountForRoundSize(s *tidemill.Spec, size int64) int {
 	return min(s.Train.Lanes, int((size+each-1)/each))
 }
 
-// NextAlignedBatchSizes returns the size of the next batches after the given number of rows, and how many have that size, for a job
-// with edition.AlignedBatches. Unlike TrainSpec.BatchesAt, after a short batch it returns the rest of the
+// NextAlignedBatchSizes returns the size of the next batches after the given number of rows, and how many have that size.
+// Unlike TrainSpec.BatchesAt, after a short batch it returns the rest of the
 // batch that was interrupted. Later batches therefore have the same boundaries whether or not the stream paused.
 func NextAlignedBatchSizes(t *tidemill.TrainSpec, rows int64) (size, count int64) {
 	return alignToBatchBoundaries(t, rows, t.BatchesAt)

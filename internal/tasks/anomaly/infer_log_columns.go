@@ -136,7 +136,7 @@ func (l logColumns) chooseTextUse(f arrow.Field, facts autospec.ColumnFacts) (us
 		return asItIs, ""
 	}
 	templates := map[string]bool{}
-	template := expr.LogTemplateFunction(l.s.Rules)
+	template := expr.LogTemplateFunction(l.s.Former)
 	for text := range l.c.ValueCounts(f) {
 		templates[template(text)] = true
 	}

@@ -7,7 +7,7 @@
 // same place share a mask: a host name and an IP address, or a decimal and a hexadecimal number. Otherwise a hexadecimal id
 // that happens to have no letter would make a rare template, and so an alert.
 //
-// Models store hashes of templates. A change to a result therefore needs a new edition of the rules.
+// Models store hashes of templates. A change to a result therefore needs a field in tidemill.Former.
 package logtemplate
 
 import (
