@@ -90,7 +90,7 @@ func TestCallsWithoutAnEntryAreRefused(t *testing.T) {
 	if err := n.rolesByMethod().Authorize(t.Context(), jobsAPI+"New"); !errors.Is(err, tidemill.ErrDenied) {
 		t.Errorf("a method: %v", err)
 	}
-	if _, err := n.answerCommand(t.Context(), &trainerpb.CommandRequest{Job: "j", Verb: "new"}); !errors.Is(err, tidemill.ErrInvalid) {
+	if _, err := n.answerCommand(t.Context(), "new", "j", "", nil); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a verb: %v", err)
 	}
 	w := httptest.NewRecorder()

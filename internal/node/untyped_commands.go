@@ -3,40 +3,31 @@ package node
 import (
 	"context"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/judge"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
-
-// maxCommandBytes limits the size of a command, whose user name and reason are stored.
-const maxCommandBytes = 1 << 15
 
 // answerCommand answers the verbs of the call Command that the previous release sends without trying a typed call: from
 // its web page, its command report and its Python package. They keep working while a cluster is upgraded. Nothing in
 // this release sends a command.
-func (n *Node) answerCommand(ctx context.Context, m *trainerpb.CommandRequest) (any, error) {
-	if _, ok := callTable[verbKey+m.GetVerb()]; !ok {
-		return nil, tidemill.Invalid("unknown command %q", "upgrade the program that sent it", m.GetVerb())
+func (n *Node) answerCommand(ctx context.Context, verb, job, by string, args map[string]string) (any, error) {
+	if _, ok := callTable[verbKey+verb]; !ok {
+		return nil, tidemill.Invalid("unknown command %q", "upgrade the program that sent it", verb)
 	}
-	if size := proto.Size(m); size > maxCommandBytes {
-		return nil, tidemill.Invalid("the command has %d bytes", "use at most 32768", size)
-	}
-	switch q := (clusterQueries{n}); m.GetVerb() {
+	switch q := (clusterQueries{n}); verb {
 	case "jobs":
 		return q.Jobs(ctx)
 	case "members":
 		return q.Members(ctx)
 	case "spec":
-		if err := snapshot.CheckName("job", m.GetJob()); err != nil {
+		if err := snapshot.CheckName("job", job); err != nil {
 			return nil, err
 		}
-		return q.Spec(ctx, m.GetJob())
+		return q.Spec(ctx, job)
 	}
-	return n.answerModelCommand(ctx, m.GetVerb(), m.GetBy(), m.GetArgs())
+	return n.answerModelCommand(ctx, verb, by, args)
 }
 
 func (n *Node) answerModelCommand(ctx context.Context, verb, by string, args map[string]string) (any, error) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -20,10 +21,11 @@ const (
 	maxPartitions = 1 << 16
 	maxOffers     = 1 << 16
 	maxFault      = 1 << 14 // maximum length of a report's fault, in bytes
+	maxCommand    = 1 << 15 // maximum size of a command, in bytes
 )
 
 // A Commander answers the untyped call Command, which the previous release still sends. Its result is encoded as JSON.
-type Commander func(context.Context, *trainerpb.CommandRequest) (any, error)
+type Commander func(ctx context.Context, verb, job, by string, args map[string]string) (any, error)
 
 // Register serves workers' links with c and commands with cmd, over gRPC. r must be a server of internal/net/rpc, which
 // maps errors to status codes and authorizes callers.
@@ -177,7 +179,10 @@ func encodeGrant(g *wire.Grant) *trainerpb.Grant {
 
 // Command implements trainerpb.TrainerServer.
 func (s *grpcService) Command(ctx context.Context, m *trainerpb.CommandRequest) (*trainerpb.CommandReply, error) {
-	answer, err := s.commands(ctx, m)
+	if size := proto.Size(m); size > maxCommand {
+		return nil, tidemill.Invalid("the command has %d bytes", "use at most 32768", size)
+	}
+	answer, err := s.commands(ctx, m.GetVerb(), m.GetJob(), m.GetBy(), m.GetArgs())
 	if err != nil {
 		return nil, err
 	}
