@@ -57,7 +57,7 @@ def plain(m: Any) -> dict[str, Any]:
     for f in m.DESCRIPTOR.fields:
         value = getattr(m, f.name)
         if f.message_type is not None and f.message_type.GetOptions().map_entry:
-            out[f.name] = dict(value)
+            out[f.name] = dict(sorted(value.items()))
         elif f.message_type is not None and f.message_type.full_name == "google.protobuf.Timestamp":
             out[f.name] = value.ToJsonString() if m.HasField(f.name) else ""
         elif f.type == f.TYPE_FLOAT and hasattr(value, "append"):
