@@ -25,15 +25,14 @@ const smallGraph, largeGraph = 50_000, 100_000_000
 type graphJob struct {
 	*world
 	judge       *Judge
-	rules       int
 	minExamples int64
 	version     int64
 	evaluated   atomic.Int64 // number of rows that the engine has scored
 }
 
-func newGraphJob(t *testing.T, rowCost int64, rules int) *graphJob {
+func newGraphJob(t *testing.T, rowCost int64) *graphJob {
 	t.Helper()
-	j := &graphJob{world: newWorld(t, 1, mem.Config{}), rules: rules}
+	j := &graphJob{world: newWorld(t, 1, mem.Config{})}
 	j.isolator = predicttest.StandIn{RowCost: rowCost, OnEvaluate: func(rows int) { j.evaluated.Add(int64(rows)) }}
 	j.trainsLine(tidemill.JobRunning, 0)
 	judge, stop := j.judges("a", nil)
@@ -47,7 +46,7 @@ func (j *graphJob) offer(cut int64) (s gate.LineState) {
 	j.t.Helper()
 	j.version++
 	f := lined(j.t, j.version, tidemill.Cut{cut}, tidemill.Cut{cut})
-	f.Spec.Engine, f.Spec.Architecture.Kind, f.Spec.Rules = "tensorflow", tidemill.Graph, j.rules
+	f.Spec.Engine, f.Spec.Architecture.Kind = "tensorflow", tidemill.Graph
 	f.Spec.Gate.MinExamples = max(f.Spec.Gate.MinExamples, j.minExamples)
 	f.Version.SpecHash = f.Spec.Hash()
 	must(j.t, snapshot.WriteVersion(j.t.Context(), j.b, f))
@@ -79,11 +78,10 @@ func TestTheBudgetOfALargeGraph(t *testing.T) {
 	} {
 		for _, c := range []struct {
 			rowCost int64
-			rules   int
 			want    int64
-		}{{largeGraph, 7, 250 + (rows-250)/8}, {largeGraph, 6, rows}, {smallGraph, 7, rows}} {
+		}{{largeGraph, 250 + (rows-250)/8}, {smallGraph, rows}} {
 			synctest.Test(t, func(t *testing.T) {
-				j := newGraphJob(t, c.rowCost, c.rules)
+				j := newGraphJob(t, c.rowCost)
 				j.offer(0)
 				j.appendRows(first)
 				if s := j.offer(first); s.Judged != first {
@@ -103,7 +101,7 @@ func TestTheBudgetOfALargeGraph(t *testing.T) {
 func TestTheGateGetsTheRowsForItsFirstDecision(t *testing.T) {
 	for minExamples, whole := range map[int64]int{0: 10_000, 12_000: 12_000} {
 		synctest.Test(t, func(t *testing.T) {
-			j := newGraphJob(t, largeGraph, 7)
+			j := newGraphJob(t, largeGraph)
 			j.minExamples = minExamples
 			j.offer(0)
 			for _, n := range []int{whole, 1000} {
@@ -122,7 +120,7 @@ func TestTheGateGetsTheRowsForItsFirstDecision(t *testing.T) {
 // A version is compared with its predecessor by the losses that the predecessor has already given.
 func TestKnownLossesAreReused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := newGraphJob(t, smallGraph, 7)
+		j := newGraphJob(t, smallGraph)
 		j.offer(0)
 		j.appendRows(400)
 		retry.Sleep(t.Context(), 10*time.Second)

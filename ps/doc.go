@@ -12,7 +12,7 @@
 // which workers may push (generations and epochs), which ranges were applied (the ledger), and
 // which requests wait (pulls of the next round, pushes of an incomplete round, a snapshot whose cut
 // is not reached). At staleness 0 a round is applied in partition order once all its pushes have
-// arrived, so the result does not depend on arrival order. From edition 3 of the rules on, the
+// arrived, so the result does not depend on arrival order. The
 // gradients of a round are summed and the optimizer takes one step (round_sum.go). A pull inserts
 // nothing: an unknown id reads as its initial values, and only a push creates its row.
 //

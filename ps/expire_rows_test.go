@@ -295,8 +295,8 @@ func TestFadedRowsAreRemoved(t *testing.T) {
 	}
 }
 
-// Faded rows are also removed if no newer row shares their slice: from a small table, and from one that is full of them. The
-// rule of edition 4, whose results depend on such rows, keeps them.
+// Faded rows are also removed if no newer row shares their slice: from a small table, and from one that is full of them. A
+// rule that adds to its rows, whose results depend on faded ones, keeps them.
 func TestFadedRowsAreRemovedWithoutNewerRows(t *testing.T) {
 	const batch, oldRows = 1024, 40
 	for _, c := range []struct {
@@ -307,7 +307,7 @@ func TestFadedRowsAreRemovedWithoutNewerRows(t *testing.T) {
 	}{
 		{"small", true, 0, false},
 		{"full", true, oldRows, false},
-		{"edition 4", false, 0, true},
+		{"adding", false, 0, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := engine.DecayingCountRule{Replaces: c.replaces}

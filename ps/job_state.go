@@ -17,7 +17,6 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/progress"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/watermark"
@@ -90,8 +89,7 @@ type homeState struct {
 // eventTimesAndBadRows holds the event times and bad rows of a job. It is stored in snapshots.
 type eventTimesAndBadRows struct {
 	EventMax []int64 `json:"event_max,omitempty"` // newest event time, indexed by partition
-	// EventTrials lets later batches undo an advance of the newest event time (EventMax). Only jobs with
-	// edition.RobustWatermark have it.
+	// EventTrials lets later batches undo an advance of the newest event time (EventMax).
 	EventTrials map[int]watermark.UnconfirmedNewestTime `json:"event_trials,omitempty"`
 	// Bad lists the skipped bad rows that are not yet known to be in the dead-letter topic.
 	Bad []snapshot.BadRow `json:"bad,omitempty"`
@@ -104,8 +102,7 @@ func (n *eventTimesAndBadRows) recordEventTime(s *tidemill.Spec, p int, ms int64
 	for len(n.EventMax) <= p {
 		n.EventMax = append(n.EventMax, 0)
 	}
-	if !edition.RobustWatermark.In(s.Rules) || ms == 0 {
-		n.EventMax[p] = max(n.EventMax[p], ms)
+	if ms == 0 {
 		return
 	}
 	if n.EventTrials == nil {
@@ -456,7 +453,7 @@ func (j *job) homeShard() *homeState {
 // applyRound applies the pushes of a round, given as their Apply effects. At a staleness other than 0, each push is its
 // own round. The caller holds mu, and the pushes have passed check.
 func (j *job) applyRound(round []core.Effect) {
-	summed := len(round) > 1 && edition.SummedRounds.In(j.model.Spec.Rules)
+	summed := len(round) > 1
 	if summed {
 		if j.sum == nil || j.sum.model != j.model {
 			j.sum = newRoundSum(j)

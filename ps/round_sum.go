@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// All pushes of a round were computed from the same parameters. With edition.SummedRounds, their gradients are summed and
+// All pushes of a round were computed from the same parameters. Their gradients are summed and
 // the optimizer takes one step, as it would for one batch of all their rows. For pushes of n₁, n₂, … examples:
 //
 //	G = Σ gᵢ             reduction sum, and architecture auto, whose engine sums over rows

@@ -28,17 +28,16 @@ var sumSchema = arrow.NewSchema([]arrow.Field{
 	{Name: "a", Type: arrow.BinaryTypes.String}, {Name: "b", Type: arrow.BinaryTypes.String}, {Name: "y", Type: arrow.PrimitiveTypes.Int64},
 }, nil)
 
-// sumModel compiles a job of the given edition with two hashed features and the given further keys.
-func sumModel(t testing.TB, rules int, keys string) *model.Model {
+// sumModel compiles a job with two hashed features and the given further keys.
+func sumModel(t testing.TB, keys string) *model.Model {
 	t.Helper()
 	doc, err := spec.Parse(fmt.Appendf(nil, `
 model: test
-rules: %d
 stream: {topic: test}
 label: {column: y, positive: 1}
 features: [{column: a, hash: {}}, {column: b, hash: {}}]
 %s
-`, rules, keys), "test.yaml")
+`, keys), "test.yaml")
 	must(t, err)
 	m, err := model.Compile(doc.Spec, sumSchema)
 	must(t, err)
@@ -214,7 +213,7 @@ func TestSumHasTheBitsOfTheReference(t *testing.T) {
 			for _, c := range []struct{ v, ids, procs int }{{1, 500, 2}, {7, 10, 1}, {7, 500, 4}, {64, 700, 1}, {64, 700, 3}} {
 				t.Run(fmt.Sprint(i, reduction, c), func(t *testing.T) {
 					runtime.GOMAXPROCS(c.procs)
-					m := sumModel(t, 3, keys)
+					m := sumModel(t, keys)
 					m.Spec.Train.Reduction = reduction
 					got, want := sumJob(m, c.v), sumJob(m, c.v)
 					for r := range int64(5) {
@@ -312,11 +311,7 @@ func TestRoundEqualsOneBatch(t *testing.T) {
 	for _, kind := range optim.Kinds() {
 		for _, reduction := range []string{tidemill.ReduceSum, tidemill.ReduceMean} {
 			t.Run(kind+"/"+reduction, func(t *testing.T) {
-				rules := tidemill.RulesLanes
-				if kind == tidemill.Frozen {
-					rules = tidemill.RulesNow
-				}
-				m := sumModel(t, rules, fmt.Sprintf("architecture: {kind: deepfm, dim: 3, hidden: [4]}\ntrain: {reduction: %s}\n"+
+				m := sumModel(t, fmt.Sprintf("architecture: {kind: deepfm, dim: 3, hidden: [4]}\ntrain: {reduction: %s}\n"+
 					"optimizer: {sparse: {%s: {}}, dense: {%[2]s: {}}, average: {decay: 0.99}}", reduction, kind))
 				split, whole := sumJob(m, 4), sumJob(m, 4)
 				for before := int64(0); before < rounds*rows; before += rows {
@@ -338,41 +333,25 @@ func TestRoundEqualsOneBatch(t *testing.T) {
 	}
 }
 
-// With real parameter servers, each edition of the learning rules gives bit-identical results on one server and on
-// several. The editions agree with each other only if there is one partition.
+// With real parameter servers, the results have the same bits on one server and on several.
 func TestSumOnSeveralServers(t *testing.T) {
 	for seed := range uint64(seeds) {
 		w := randomWork(t, 300+seed, 0)
-		digest := func(rules, servers int) snapshot.Digest {
-			w.spec.Rules = rules
+		digest := func(servers int) snapshot.Digest {
 			remote := servers > 1
 			c := start(t, w.assignment(min(servers, w.spec.Shards)), store(t), remote)
 			must(t, w.train(t.Context(), c, 0, w.last(), remote))
 			return w.end(t, c, 1).digest
 		}
-		each, summed := digest(2, 1), digest(3, 1)
-		if digest(2, 3) != each || digest(3, 2) != summed || digest(3, 5) != summed {
+		if one := digest(1); digest(2) != one || digest(5) != one {
 			t.Errorf("seed %d: the digest depends on the number of servers", seed)
-		}
-		if (each == summed) != (len(w.rows) == 1) {
-			t.Errorf("seed %d, %d partitions: digest %s in edition 2 and %s in edition 3", seed, len(w.rows), each, summed)
 		}
 		w.release()
 	}
 }
 
-func TestEdition2StepsPerPush(t *testing.T) {
-	m := sumModel(t, 2, "architecture: {kind: deepfm, dim: 3, hidden: [4]}")
-	got, want := sumJob(m, 4), sumJob(m, 4)
-	round := randomRound(1, m, 4, 50, 3, 0, 7)
-	got.applyRound(applyEffects(got, 9, round))
-	applyEach(want, 9, round...)
-	sameTables(t, got, want)
-	sameBlocks(t, got, want)
-}
-
 func TestRoundWithoutExamplesTakesNoStep(t *testing.T) {
-	m := sumModel(t, 3, "architecture: {kind: deepfm, dim: 3, hidden: [4]}")
+	m := sumModel(t, "architecture: {kind: deepfm, dim: 3, hidden: [4]}")
 	got, want := sumJob(m, 4), sumJob(m, 4)
 	got.applyRound(applyEffects(got, 0, randomRound(1, m, 4, 50, 0, 0)))
 	sameTables(t, got, want)
@@ -392,7 +371,7 @@ func (e withTensorRule) TensorRule(int) optim.Rule { return e.rule }
 func TestSumByRule(t *testing.T) {
 	for _, rule := range []optim.Rule{nil, optim.Moving{Rule: optim.SGD{}, Momentum: 0.9}, optim.Latest{}} {
 		t.Run(fmt.Sprintf("%T", rule), func(t *testing.T) {
-			m := sumModel(t, 3, "architecture: {kind: auto}")
+			m := sumModel(t, "architecture: {kind: auto}")
 			if rule != nil {
 				m.Engine = withTensorRule{m.Engine.(engine.StatefulModel), rule}
 			}
@@ -427,7 +406,7 @@ func TestSumByRule(t *testing.T) {
 // The state of windowed aggregates (pages) is written and expired push by push, even by pushes without examples. The
 // weights take one step per round.
 func TestPagesAreNotSummed(t *testing.T) {
-	m := sumModel(t, 3, "architecture: {kind: logistic}")
+	m := sumModel(t, "architecture: {kind: logistic}")
 	m.Sparse = append(m.Sparse, model.Optimizer{Rule: optim.Latest{}})
 	m.Layout.Tables = append(m.Layout.Tables, snapshot.TableLayout{TableSpec: tidemill.TableSpec{Name: "pages", Dim: 4}, State: 1, Lasts: 10})
 	pages := len(m.Sparse) - 1
@@ -458,27 +437,25 @@ func TestPagesAreNotSummed(t *testing.T) {
 }
 
 func TestAdmissionCountsRounds(t *testing.T) {
-	for rules, want := range map[int][]int{2: {1, 1, 1}, 3: {0, 0, 1}} {
-		m := sumModel(t, rules, "architecture: {kind: logistic}\ntables: {weights: {admit: {after: 3}}}")
-		j, rng := sumJob(m, 1), rand.New(rand.NewPCG(1, 1))
-		var rows []int
-		for r := range int64(3) {
-			var round []*wire.PushRequest
-			for p := range 4 {
-				round = append(round, randomPush(rng, m, p, 1, []uint64{7}))
-			}
-			j.applyRound(applyEffects(j, 4*r, round))
-			rows = append(rows, j.shards[0].tables[0].rowCount())
+	m := sumModel(t, "architecture: {kind: logistic}\ntables: {weights: {admit: {after: 3}}}")
+	j, rng := sumJob(m, 1), rand.New(rand.NewPCG(1, 1))
+	var rows []int
+	for r := range int64(3) {
+		var round []*wire.PushRequest
+		for p := range 4 {
+			round = append(round, randomPush(rng, m, p, 1, []uint64{7}))
 		}
-		if !slices.Equal(rows, want) {
-			t.Errorf("edition %d: %v rows after each round, want %v", rules, rows, want)
-		}
+		j.applyRound(applyEffects(j, 4*r, round))
+		rows = append(rows, j.shards[0].tables[0].rowCount())
+	}
+	if want := []int{0, 0, 1}; !slices.Equal(rows, want) {
+		t.Errorf("%v rows after each round, want %v", rows, want)
 	}
 }
 
 // A push that omits the moving statistics has no share in them, and a round of such pushes leaves them unchanged.
 func TestOmittedStatistics(t *testing.T) {
-	m := sumModel(t, tidemill.RulesNow, "architecture: {kind: auto}")
+	m := sumModel(t, "architecture: {kind: auto}")
 	m.Engine = withTensorRule{m.Engine.(engine.StatefulModel), optim.Moving{Rule: optim.SGD{}, Momentum: 0.9}}
 	got, want := sumJob(m, 4), sumJob(m, 4)
 	round := randomRound(1, m, 4, 50, 40, 3, 50)

@@ -12,9 +12,9 @@ import (
 	"github.com/tidemill/tidemill/ps/core"
 )
 
-// BenchmarkRound applies rounds push by push (edition 2) and summed (edition 3), in turns, to two jobs with default optimizers.
+// BenchmarkRound applies rounds push by push and summed, in turns, to two jobs with default optimizers.
 // A row has 30 ids, each from a column of its own with a Zipf law; the columns have 16 to 262,144 values. Every push follows its
-// pull, which is not timed. The benchmark reports the processor time of a round in both editions, their ratio, and the share of
+// pull, which is not timed. The benchmark reports the processor time of a round in both ways, their ratio, and the share of
 // the pushed ids that are distinct in their round.
 func BenchmarkRound(b *testing.B) {
 	for _, m := range []struct{ name, keys string }{
@@ -29,7 +29,7 @@ func BenchmarkRound(b *testing.B) {
 }
 
 func benchRound(b *testing.B, keys string, pushes, rows int) {
-	jobs := [2]*job{sumJob(sumModel(b, 2, keys), tidemill.DefaultShards), sumJob(sumModel(b, 3, keys), tidemill.DefaultShards)}
+	jobs := [2]*job{sumJob(sumModel(b, keys), tidemill.DefaultShards), sumJob(sumModel(b, keys), tidemill.DefaultShards)}
 	rng := rand.New(rand.NewPCG(1, 2))
 	var columns []*rand.Zipf
 	for c := range 30 {
@@ -66,7 +66,10 @@ func benchRound(b *testing.B, keys string, pushes, rows int) {
 				pullFor(b, j, e.Payload.(*Pushed).PushRequest, &reply)
 			}
 			start := cpu(b)
-			j.applyRound(round)
+			step := [...]int{1, len(round)}[i]
+			for pushes := range slices.Chunk(round, step) {
+				j.applyRound(pushes)
+			}
 			spent[i] += cpu(b) - start
 		}
 	}

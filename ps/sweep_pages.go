@@ -7,12 +7,11 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/ps/core"
 )
 
-// This file removes the pages of windows soon after a log's event time has passed them (edition.PromptExpiry).
+// This file removes the pages of windows soon after a log's event time has passed them.
 //
 // A log is divided into blocks of rows. The earliest event time of a block is its watermark: late rows lower it, and
 // wrong times in the future do not raise it. During the next block, a sweep removes the pages that expired before the
@@ -77,9 +76,6 @@ type sweepInput struct {
 
 // sweepInputs summarizes a round for each log that it advances. The lanes of a job share the log of owner 0. The caller holds mu.
 func (j *job) sweepInputs(round []core.Effect) (inputs []sweepInput) {
-	if !edition.PromptExpiry.In(j.model.Spec.Rules) {
-		return nil
-	}
 	for i := range round {
 		p := round[i].Payload.(*Pushed)
 		if p.Clock == 0 {

@@ -18,16 +18,16 @@ const (
 
 // sweptLog describes a log in which each row writes a page of its own, which expires two hours later.
 type sweptLog struct {
-	rules, shards int
-	table         string
-	batch         int64
-	hour          func(row int64) int64 // the row's event time; nil means that rows are in order
-	restarts      bool                  // the sweep clocks are stored and loaded after each batch
+	shards   int
+	table    string
+	batch    int64
+	hour     func(row int64) int64 // the row's event time; nil means that rows are in order
+	restarts bool                  // the sweep clocks are stored and loaded after each batch
 }
 
 // pagesLeft applies the first rows of the log, and returns the rows whose pages are left.
 func (l sweptLog) pagesLeft(t *testing.T, rows int64) (left []int64) {
-	m := sumModel(t, l.rules, "architecture: {kind: logistic}")
+	m := sumModel(t, "architecture: {kind: logistic}")
 	m.Sparse = append(m.Sparse, model.Optimizer{Rule: optim.Latest{}})
 	m.Layout.Tables = append(m.Layout.Tables, snapshot.TableLayout{TableSpec: tidemill.TableSpec{Name: l.table, Dim: 4}, State: 1, Lasts: 3})
 	pages, j := len(m.Sparse)-1, sumJob(m, l.shards)
@@ -66,7 +66,7 @@ func inOrder(row int64) int64 { return firstHour + row/rowsPerHour }
 func TestSweepsRemoveExpiredPages(t *testing.T) {
 	const rows, live = 30_000, 2 * rowsPerHour
 	for _, batch := range []int64{1, 100, 1500} {
-		l := sweptLog{rules: 5, shards: 1, table: "memory.2", batch: batch}
+		l := sweptLog{shards: 1, table: "memory.2", batch: batch}
 		left := l.pagesLeft(t, rows)
 		if left[0] < rows-3*sweepBlock-2*live || len(left) < live || left[len(left)-live] != rows-live {
 			t.Errorf("batches of %d: %d pages are left, from row %d on", batch, len(left), left[0])
@@ -81,20 +81,19 @@ func TestSweepsRemoveExpiredPages(t *testing.T) {
 func TestSweepsSparePagesThatRowsMayRead(t *testing.T) {
 	const rows = 30_000
 	for name, l := range map[string]sweptLog{
-		"edition 4": {rules: 4, table: "memory.2"},
-		"ids":       {rules: 5, table: "dedup"},
-		"updates":   {rules: 5, table: "updates.2"},
-		"series":    {rules: 5, table: "labels.series"},
-		"shuffled rows": {rules: 5, table: "memory.2", hour: func(row int64) int64 {
+		"ids":     {table: "dedup"},
+		"updates": {table: "updates.2"},
+		"series":  {table: "labels.series"},
+		"shuffled rows": {table: "memory.2", hour: func(row int64) int64 {
 			return inOrder(int64(tidemill.Mix(uint64(row)) % rows))
 		}},
-		"one late row in a thousand": {rules: 5, table: "memory.2", hour: func(row int64) int64 {
+		"one late row in a thousand": {table: "memory.2", hour: func(row int64) int64 {
 			return inOrder(row * min(1, row%1000))
 		}},
-		"a clock that is days ahead for less than a block": {rules: 5, table: "memory.2", hour: func(row int64) int64 {
+		"a clock that is days ahead for less than a block": {table: "memory.2", hour: func(row int64) int64 {
 			return firstHour + 100*(row%sweepBlock/(sweepBlock/2))
 		}},
-		"a clock that is years ahead": {rules: 5, table: "memory.2", hour: func(row int64) int64 {
+		"a clock that is years ahead": {table: "memory.2", hour: func(row int64) int64 {
 			return firstHour + 100_000*min(1, row/1000)
 		}},
 	} {

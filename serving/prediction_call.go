@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -219,10 +218,7 @@ func (v *version) freshness() (created, watermark time.Time) {
 // expectedWatermarkLag returns how far a job's watermark trails the present even if the job is caught up, that is, has trained
 // on every row whose label can have arrived.
 func expectedWatermarkLag(s *tidemill.Spec) time.Duration {
-	switch {
-	case !edition.ExpectedLag.In(s.Rules):
-		return 0
-	case s.Label.Delay.Time > 0: // a label join waits for late rows too
+	if s.Label.Delay.Time > 0 { // a label join waits for late rows too
 		return s.Label.Delay.Time + 2*s.Time.MaxOutOfOrder
 	}
 	return s.Time.MaxOutOfOrder

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/stream/watermark"
 )
 
 // usePrecomputedInputs builds the batch's inputs from the precomputed inputs of its blocks. If the job has windowed aggregates, it
@@ -22,7 +23,7 @@ func (b *batchProcessor) usePrecomputedInputs() (err error) {
 			b.times = append(b.times, p.times[p.lo:p.hi]...)
 		}
 	}
-	b.newest = newestEventTime(b.m.Spec, b.times)
+	b.newest = watermark.NewestPlausibleTime(b.times, b.m.Spec.Time.MaxOutOfOrder)
 	if len(b.parts) == 1 {
 		b.in = &b.shared
 		b.parts[0].viewInputs(b.in, &b.offsets)

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/watermark"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/worker/core"
 )
@@ -295,7 +296,7 @@ func (b *batchProcessor) buildPushTag() error {
 		b.tag.EventMax = b.newest
 	} else if b.in.N > 0 {
 		b.times = clearFutureTimes(b.m.Plan.Times(b.times, b.rec), b.arrived)
-		b.tag.EventMax = newestEventTime(b.m.Spec, b.times)
+		b.tag.EventMax = watermark.NewestPlausibleTime(b.times, b.m.Spec.Time.MaxOutOfOrder)
 	}
 	b.tag.Bad = append([]snapshot.BadRow(nil), b.bad...)
 	slices.SortFunc(b.tag.Bad, func(x, y snapshot.BadRow) int { return cmp.Compare(x.Offset, y.Offset) })

@@ -11,9 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
-	"github.com/tidemill/tidemill/internal/stream/watermark"
 )
 
 // rowBlock holds rows as they were read. If the feature inputs depend only on the rows, it holds those too. A batch is
@@ -120,22 +118,6 @@ type rowBlockSlice struct {
 
 // rowsAsBatch returns the part's rows; the caller releases them.
 func (p *rowBlockSlice) rowsAsBatch() tidemill.Batch { return p.Slice(p.rng) }
-
-// newestEventTime returns the newest of a batch's event times, or 0 if it has none. From edition 3 of the learning rules on, it
-// ignores an isolated time far ahead of the following ones.
-func newestEventTime(s *tidemill.Spec, times []int64) int64 {
-	if edition.RobustWatermark.In(s.Rules) {
-		return watermark.NewestPlausibleTime(times, s.Time.MaxOutOfOrder)
-	}
-	most := int64(feature.NoTime)
-	for _, ms := range times {
-		most = max(most, ms)
-	}
-	if most == feature.NoTime {
-		return 0
-	}
-	return most
-}
 
 // viewInputs fills its first argument with the inputs of the part. The slices alias those of the block, with two exceptions:
 // Keys, and Offsets if the rows have varying numbers of ids. Offsets then uses the given buffer.

@@ -77,7 +77,7 @@ architecture: {kind: logistic}
 		if err != nil {
 			t.Fatal(err)
 		}
-		doc.Spec.Rules = rapid.IntRange(0, tidemill.RulesNow).Draw(t, "edition")
+		doc.Spec.Former.ZeroStart = rapid.Bool().Draw(t, "zero start")
 		m, err := model.Compile(doc.Spec, schema)
 		if err != nil {
 			t.Fatal(err)

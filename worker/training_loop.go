@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -373,7 +372,7 @@ func (o *trainingLoop) offerReadableBatches() (time.Duration, error) {
 		end = min(end, last)
 	}
 	for {
-		size, most := o.nextBatchesToOffer()
+		size, most := order.NextAlignedBatchSizes(&o.m.Spec.Train, o.upTo-o.first)
 		n := min((end-o.upTo)/size, most)
 		if n <= 0 {
 			break
@@ -405,14 +404,6 @@ func (o *trainingLoop) offerReadableBatches() (time.Duration, error) {
 	o.extendOffers(wire.Offer{First: o.upTo, Step: rest, Count: 1})
 	o.pending = time.Time{}
 	return idle, nil
-}
-
-// nextBatchesToOffer returns the size and the number of the batches that follow the offered ones.
-func (o *trainingLoop) nextBatchesToOffer() (size, count int64) {
-	if s := o.m.Spec; edition.AlignedBatches.In(s.Rules) {
-		return order.NextAlignedBatchSizes(&s.Train, o.upTo-o.first)
-	}
-	return o.m.Spec.Train.BatchesAt(o.upTo - o.first)
 }
 
 func (o *trainingLoop) extendOffers(f wire.Offer) {

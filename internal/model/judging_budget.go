@@ -1,9 +1,5 @@
 package model
 
-import (
-	"github.com/tidemill/tidemill/internal/rules/edition"
-)
-
 // A Budget limits what the versions of a large graph and their scoring cost, so that both take a share of its training. It
 // depends on the model's size alone, and so not on the machine. The zero value sets no limit.
 type Budget struct {
@@ -31,7 +27,7 @@ const (
 // Budget returns the model's budget for versions and their scoring.
 func (m *Model) Budget() Budget {
 	cost := m.RowCost()
-	if cost <= smallRowCost || !edition.GraphBudgets.In(m.Spec.Rules) {
+	if cost <= smallRowCost {
 		return Budget{}
 	}
 	return Budget{

@@ -21,7 +21,7 @@ import (
 // lack, each from the rows before it. The windows start empty in each call: begin one window before the first row of
 // interest. Rows that are not in time order are replayed by time, and the results keep the order of the arguments.
 //
-// A model with anomalies, of edition 5 or later, counts each row before it scores the next, and so finds bursts. Rows that begin with
+// A model with anomalies counts each row before it scores the next, and so finds bursts. Rows that begin with
 // the job's first rows get the job's scores.
 func (m *Model) Replay(ctx context.Context, rows ...Row) ([][]float64, error) {
 	return m.replayThroughWindows(ctx, rows, nil)

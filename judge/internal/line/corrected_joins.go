@@ -7,14 +7,13 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/used"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // correctedColumnOfAnchor returns a joined column that the anchor reads and the job of version v has corrected, or "". A job that goes on
 // must first have trained as many rows as the anchor, so that a model is not withdrawn before its successor has had a chance.
 func (p *Driver) correctedColumnOfAnchor(v *tidemill.Version) string {
 	s, job := p.models.Scorer(p.line.Anchor().Version), &p.rows.Spec
-	if s == nil || !edition.CorrectedJoins.In(job.Rules) {
+	if s == nil {
 		return ""
 	}
 	anchor := s.Model().Version()

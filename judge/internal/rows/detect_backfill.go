@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -37,7 +36,7 @@ type backfillDetector struct {
 
 // gateIgnoresBackfill reports whether a job's gate excludes old events from its evidence.
 func gateIgnoresBackfill(s *tidemill.Spec) bool {
-	return edition.HeldHistory.In(s.Rules) && s.Train.End == nil && s.Gate.Mode != tidemill.GateOff && s.Gate.History != tidemill.HistoryServe
+	return s.Train.End == nil && s.Gate.Mode != tidemill.GateOff && s.Gate.History != tidemill.HistoryServe
 }
 
 // AdvanceCurrentEventTime advances the topic's current event time (Reader.Present) from the last rows that a version was trained
