@@ -312,7 +312,7 @@ func (b *batchProcessor) buildPushTag() error {
 func (b *batchProcessor) sumOutcomes() (err error) {
 	b.tag.Sums = b.tag.Sums[:0]
 	shared := len(b.cur.Members) > 1
-	if shared && len(b.outs) > 0 && b.peers[b.home].reply.Sums && progress.CanSumBatches(b.m.Spec, len(b.outWeights) > 0) {
+	if shared && len(b.outs) > 0 && b.peers[b.home].reply.Sums && progress.CanSumBatches(b.m.Spec) {
 		b.tag.Sums, err = progress.AppendBatchSums(b.tag.Sums, b.m.Spec, b.outs, b.outWeights)
 	}
 	return err

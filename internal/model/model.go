@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/ps/optim"
@@ -159,7 +158,7 @@ func (m *Model) chooseUpdateRules() (err error) {
 	spec, eng := m.Spec, m.Engine
 	learner := m.statefulEngine()
 	if learner == nil {
-		if m.Dense, err = newOptimizer("optimizer.dense", spec.Optimizer.Dense, spec.Rules); err != nil {
+		if m.Dense, err = newOptimizer("optimizer.dense", spec.Optimizer.Dense); err != nil {
 			return err
 		}
 	} else {
@@ -180,7 +179,7 @@ func (m *Model) chooseUpdateRules() (err error) {
 		var rule Optimizer
 		if learner != nil {
 			rule.Rule = learner.TableRule(i)
-		} else if rule, err = newOptimizer(path, choice, spec.Rules); err != nil {
+		} else if rule, err = newOptimizer(path, choice); err != nil {
 			return err
 		}
 		t.MaxRows = spec.Train.MaxRows
@@ -208,7 +207,7 @@ func (m *Model) chooseUpdateRules() (err error) {
 	}
 	for _, t := range eng.Tensors() {
 		l := snapshot.TensorLayout{TensorSpec: t, Average: average}
-		if learner == nil && edition.SmallBlocks.In(spec.Rules) { // an engine's own rules may treat a block as a whole
+		if learner == nil && !spec.Former.WholeTensorBlocks { // an engine's own rules may treat a block as a whole
 			l.BlockSize = snapshot.SpreadingBlockSize(t.Len())
 		}
 		m.Layout.Tensors = append(m.Layout.Tensors, l)

@@ -5,7 +5,6 @@ import (
 	"math"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -24,12 +23,12 @@ type Optimizer struct {
 	limitsLargeSteps bool // whether largeStepScale applies
 }
 
-func newOptimizer(path string, c tidemill.OptimizerChoice, rules int) (Optimizer, error) {
+func newOptimizer(path string, c tidemill.OptimizerChoice) (Optimizer, error) {
 	r, err := optim.New(c)
 	if err != nil {
 		return Optimizer{}, fmt.Errorf("%s: %w", path, err)
 	}
-	return Optimizer{Rule: r, Schedule: c.Schedule, limitsLargeSteps: c.Memory > 0 && edition.LargeRounds.In(rules)}, nil
+	return Optimizer{Rule: r, Schedule: c.Schedule, limitsLargeSteps: c.Memory > 0}, nil
 }
 
 // Scale returns the factor for the learning rate of one step. The step has the gradients of the given number of

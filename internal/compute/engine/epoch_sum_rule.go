@@ -3,7 +3,6 @@ package engine
 import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/kernel"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -41,7 +40,7 @@ func updatedSinceEpoch(row, stamp float32) bool {
 
 // HasLaggedAverages reports whether the rule of a job of architecture auto is Lagged.
 func HasLaggedAverages(s *tidemill.Spec) bool {
-	return edition.LaggedAverages.In(s.Rules) && s.Label.Delay.Time > 0 && s.Label.Type != tidemill.Regression
+	return !s.Former.NoLaggedAverages && s.Label.Delay.Time > 0 && s.Label.Type != tidemill.Regression
 }
 
 // Copies returns the number of sets of sums in a row.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/kernel"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // Names of the loss functions.
@@ -205,7 +204,7 @@ func NewPlan(s *tidemill.Spec, shape Shape) (*Plan, error) {
 	default:
 		return nil, unknownNameError("distribution", a.Init, []string{tidemill.Normal, tidemill.Uniform})
 	}
-	b := planBuilder{Plan: p, maxRows: s.Train.MaxRows, initial: initial, norm: a.LayerNorm, dropout: float32(a.Dropout), zeroOutput: edition.BaselineStart.In(s.Rules)}
+	b := planBuilder{Plan: p, maxRows: s.Train.MaxRows, initial: initial, norm: a.LayerNorm, dropout: float32(a.Dropout), zeroOutput: !s.Former.ZeroStart}
 	switch a.Kind {
 	case tidemill.Linear, tidemill.Logistic, tidemill.Softmax:
 		b.addWideWeights("weights")
@@ -342,7 +341,7 @@ type planBuilder struct {
 	maxRows    int64
 	initial    tidemill.Init // initializer of factors and embeddings
 	norm       bool          // true if hidden layers use layer norm
-	zeroOutput bool          // true if output weights start at 0, so that a new model predicts the baseline (edition.BaselineStart)
+	zeroOutput bool          // true if output weights start at 0, so that a new model predicts the baseline
 	dropout    float32
 }
 

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/ps/optim"
 )
@@ -82,7 +81,7 @@ type StatefulStepper interface {
 
 // CanPredictQuantiles reports whether a job's model can give quantiles of the label. Its Stepper is then a QuantileStepper.
 func CanPredictQuantiles(s *tidemill.Spec) bool {
-	return task.Quantiles.In(s) && s.Architecture.Kind == tidemill.Auto && edition.Quantiles.In(s.Rules)
+	return task.Quantiles.In(s) && s.Architecture.Kind == tidemill.Auto && !s.Former.NoQuantiles
 }
 
 // QuantileStepper is a Stepper that knows the distribution of its errors.

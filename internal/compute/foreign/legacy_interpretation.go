@@ -11,8 +11,8 @@ import (
 // Earlier releases guessed some facts about a file's inputs and outputs. Their jobs and imports must keep giving the
 // same answers, so each reader also builds the model as those releases interpreted it.
 
-// AsReadByOldReleases returns the model as earlier releases interpreted its file. Jobs without
-// edition.ModelFileRules use that interpretation, as do imports without a tidemill.ImportSpec.
+// AsReadByOldReleases returns the model as earlier releases interpreted its file. Specs with
+// tidemill.Former.LooseModelFiles use that interpretation, as do imports without a tidemill.ImportSpec.
 func (m *Model) AsReadByOldReleases() *Model { return m.former }
 
 // saveLegacyInterpretation saves a copy of m as its legacy interpretation and returns the copy. In the copy, inputs whose name is

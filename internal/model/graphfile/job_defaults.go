@@ -12,7 +12,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // defaultMinBatch is the default of train.min_batch, and the default batch size of Keras.
@@ -23,17 +22,7 @@ const defaultMinBatch = 32
 func (f *File) CompleteJob(s *tidemill.Spec, schema *arrow.Schema) (notes []string, err error) {
 	m := &f.Manifest
 	f.freezeTables(s)
-	if edition.CompiledGraphs.In(s.Rules) {
-		f.completeLoss(&s.Architecture)
-	} else if m.cutsLists() {
-		return nil, tidemill.Invalid("the graph cuts a list or a text in a way that rules: %d does not support", edition.CompiledGraphs.RulesKeyAdvice(), s.Rules)
-	}
-	if !edition.GraphDefaults.In(s.Rules) {
-		if len(m.Outputs) > 0 {
-			return nil, tidemill.Invalid("the graph has several outputs, which rules: %d does not support", edition.GraphOutputs.RulesKeyAdvice(), s.Rules)
-		}
-		return nil, nil
-	}
+	f.completeLoss(&s.Architecture)
 	s.Architecture.Outputs, s.Architecture.Trained = m.NamedOutputs(), m.Trained
 	if err := f.completeLabels(s, schema); err != nil {
 		return nil, err

@@ -25,7 +25,7 @@ type Status struct {
 	UsualRows int64     `json:"usual_rows,omitempty"`
 }
 
-// Row is a row of an incident. With edition.UsualPeaks the detector names its incident. Earlier editions set the fields from
+// Row is a row of an incident. From format 3 of its state on, the detector names the incident. Format 2 sets the fields from
 // KeyID to Vague instead, by which a Log groups the rows.
 type Row struct {
 	Number int64     `json:"number"` // the job's examples are numbered from 1
@@ -60,7 +60,7 @@ type Row struct {
 // Incident is one event for an analyst to review: a burst, or a run of unusual rows. Its texts hold values of rows. It is a
 // comparable value of bounded size, and a copy shares nothing that changes.
 //
-// ID, UsualRows, Messages and Lines are zero before edition.UsualPeaks.
+// ID, UsualRows, Messages and Lines are zero for a detector of format 2.
 type Incident struct {
 	// ID is also the output incident of its rows.
 	ID string `json:"id,omitempty"`
@@ -80,7 +80,7 @@ type Incident struct {
 	// Tail is the tail of its most unusual row, and Why has the reasons of its most unusual alert.
 	Tail float64 `json:"tail"`
 	Why  string  `json:"why"`
-	// Surprise is −ln(Tail). Before edition.UsualPeaks, it is the sum of −ln(tail) over its alerts.
+	// Surprise is −ln(Tail). For a detector of format 2, it is the sum of −ln(tail) over its alerts.
 	Surprise float64 `json:"surprise"`
 	// UsualRows is the number of rows that the key usually has in its busiest ten minutes. It is 0 unless Burst is set.
 	UsualRows int64    `json:"usual_rows,omitempty"`

@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // ConstantBaseline is the constant baseline, which every version has to beat. It predicts the class frequencies or the mean
@@ -31,7 +30,7 @@ const fitRows = 10_000
 
 // fitsConstant reports whether a job's best constant differs from the mean label.
 func fitsConstant(s *tidemill.Spec) bool {
-	return edition.BestConstants.In(s.Rules) && engine.OtherLossName(s) != "" && engine.Loss(s) != engine.LossSquared
+	return engine.OtherLossName(s) != "" && engine.Loss(s) != engine.LossSquared
 }
 
 // BaselineNeedsLabels reports whether a job's baseline must learn the labels themselves, because it does not follow from their mean.

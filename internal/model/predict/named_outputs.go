@@ -15,7 +15,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
@@ -112,7 +111,7 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 	case s.Architecture.Kind != tidemill.Auto:
 		return nil, tidemill.Invalid("model %s has no quantiles, because its architecture is %s", "train it with architecture auto", s.Model, s.Architecture.Kind)
 	case !engine.CanPredictQuantiles(s):
-		return nil, tidemill.Invalid("model %s has no quantiles, because it has rules: %d", "submit the job again without that key", s.Model, s.Rules)
+		return nil, tidemill.Invalid("model %s has no quantiles, because an earlier release trained it", "train a new version", s.Model)
 	}
 	return arrow.PrimitiveTypes.Float64, nil
 }
@@ -133,7 +132,7 @@ func ErrNoGraphOutput(s *tidemill.Spec, name string) error {
 // UsualOutputs returns the named outputs that accompany each prediction of a job's model, unless a request names its outputs. The
 // caller must not modify them.
 func UsualOutputs(s *tidemill.Spec) []arrow.Field {
-	if task.SimpleForecasts.In(s) && edition.SeriesScales.In(s.Rules) {
+	if task.SimpleForecasts.In(s) && !s.Former.OneSeriesScale {
 		return seriesOutputs
 	}
 	return append(task.UsualOutputs(s), GraphOutputFields(s)...)

@@ -93,7 +93,7 @@ type AnomalyAlertStats struct {
 	Alerts int64                `json:"alerts"` // number of alerts among the newest Rows rows
 	Rows   int64                `json:"rows"`
 	Budget tidemill.AlertBudget `json:"budget"`
-	// AllAlerts and AllIncidents cover all rows that the job has trained. Earlier editions have no incidents.
+	// AllAlerts and AllIncidents cover all rows that the job has trained. A detector of format 1 has no incidents.
 	AllAlerts    int64 `json:"all_alerts"`
 	AllIncidents int64 `json:"all_incidents,omitempty"`
 	// Reasons counts the newest alerts, at most 256, by their largest reason. The commonest comes first.

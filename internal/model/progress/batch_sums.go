@@ -6,7 +6,6 @@ import (
 	"math"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // When several workers train batches in parallel, each sums the losses and labels of its own batch. The parameter server
@@ -17,19 +16,8 @@ import (
 const firstOutcomeBytes = outcomeBytes + 4
 
 // CanSumBatches reports whether workers may send a job's training metrics as totals per batch (AddBatchSums) instead of row by row.
-// weighted is true if the job has a weight column.
-//
-// Summing per batch rounds differently from summing row by row. Switching a running job to sums per batch would therefore change the
-// baseline that its versions must beat. A job that was created before edition.BatchSums qualifies only if its sums are exact, which means
-// that its labels are classes and it has no weight column.
-func CanSumBatches(s *tidemill.Spec, weighted bool) bool {
-	kind := Kind(s)
-	if kind == Anomalies { // anomaly detection reports each alert individually, so it needs the result of every row
-		return false
-	}
-	hasClasses := kind == tidemill.Binary || kind == tidemill.Multiclass
-	return edition.BatchSums.In(s.Rules) || (hasClasses && !weighted)
-}
+// Anomaly detection reports each alert, so it needs the result of every row.
+func CanSumBatches(s *tidemill.Spec) bool { return Kind(s) != Anomalies }
 
 // AppendBatchSums encodes the outcomes of a batch for AddBatchSums, and appends them to dst. The encoding is the first
 // outcome, its weight, and a State with the totals of the other outcomes. outs must not be empty. weights is empty if all

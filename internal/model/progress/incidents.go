@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/incident"
 )
 
-// This file keeps the incidents of a job with edition.Incidents, and the exact numbers of its alerts.
+// This file keeps the incidents of a job with task.HasIncidents, and the exact numbers of its alerts.
 
 // An IncidentStepper is the stepper of a job with incidents.
 type IncidentStepper interface {

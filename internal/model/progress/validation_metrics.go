@@ -49,7 +49,7 @@ type State struct {
 	classes   map[float32]float64
 	weighted  bool           // true once any example has had a weight other than 1
 	log       alertLog       // only for Anomalies
-	incidents *incidentState // only for Anomalies with edition.Incidents
+	incidents *incidentState // only for jobs with task.HasIncidents
 	otherLoss *tidemill.Spec // the job, if it has classes and another loss than log loss; not stored
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
@@ -46,12 +45,10 @@ func (p *Plan) addClasses() {
 	a, b := p.from.Spec, p.to.Spec
 	added := b.Label.Classes[len(a.Label.Classes):]
 	switch {
-	case !edition.GrowingClasses.In(b.Rules):
-		p.addDecision(Refused, "label", "the classes %q are new, and edition %d cannot add classes; write rules: %d", added, b.Rules, edition.GrowingClasses.Since())
 	case a.Architecture.Kind == tidemill.Graph || b.Architecture.Kind == tidemill.Graph:
 		p.addDecision(Refused, "label", "the classes %q are new, and a graph has a fixed number of outputs; train it from the start", added)
 	case p.from.Solves() && p.holdsLabelsBackDifferently():
-		p.addDecision(Refused, "label", "architecture auto cannot add classes while it gains or loses label.delay, or changes its kind or the edition; change one, and then the other")
+		p.addDecision(Refused, "label", "architecture auto cannot add classes while it gains or loses label.delay, changes its kind, or starts from a snapshot of an earlier release; change one, and then the other")
 	default:
 		p.oldClasses = len(a.Label.Classes)
 		p.addDecision(Initialised, "new classes", "%q are appended to the %d existing classes, which keep their positions", added, p.oldClasses)

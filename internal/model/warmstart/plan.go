@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/text/numtext"
@@ -338,10 +337,6 @@ func (p *Plan) planEngineState() {
 		}
 		p.addDecision(Refused, what, "architecture %s fits all columns together, and this job %s; train it from the start, or use the snapshot's features: %s",
 			p.to.Spec.Architecture.Kind, strings.Join(differ, " and "), strings.Join(was, ", "))
-		return
-	}
-	if edition.Trees.In(p.from.Spec.Rules) && !edition.Trees.In(p.to.Spec.Rules) {
-		p.addDecision(Refused, what, "the snapshot has trees, but the edition in this job's rules key does not; remove that key")
 		return
 	}
 	p.keepLearned = true

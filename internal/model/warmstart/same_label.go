@@ -41,8 +41,6 @@ func (p *Plan) checkSameLabel() {
 		p.addDecision(Refused, "recommend.type", "it was %s and is %s, which cannot hold all learned items; %s", a.Recommend.Type, b.Recommend.Type, remedy)
 	case task.Catalogue.In(a) && task.MaxItemBytes(b) < task.MaxItemBytes(a):
 		p.addDecision(Refused, "max_bytes of "+task.HistoryColumn, "it was %d and is %d, which cannot hold all learned items; keep it or raise it", task.MaxItemBytes(a), task.MaxItemBytes(b))
-	case !task.SameCountLayout(a, b):
-		p.addDecision(Refused, "rules", "it was %d and is %d, and the two editions keep different counts; leave the key out, or train from the start", a.Rules, b.Rules)
 	case task.ValueCounts.In(a) && a.Seed != b.Seed:
 		p.addDecision(Refused, "seed", "it was %d and is %d, and decides which columns are counted together; keep it as it was", a.Seed, b.Seed)
 	case a.Label.Type != b.Label.Type:

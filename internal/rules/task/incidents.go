@@ -1,17 +1,17 @@
 package task
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // These constants name the output columns that describe a row's incident. An incident is a group of related anomalous rows. The columns
-// show its state at the time when the row was scored. They are null for a row outside any incident, and in jobs from releases before
-// edition.UsualPeaks.
+// show its state at the time when the row was scored. They are null for a row outside any incident, and in jobs without
+// HasIncidentIDs.
 const (
 	IncidentOutput      = "incident" // the incident's id
 	IncidentStartOutput = "incident_start"
@@ -28,21 +28,27 @@ var incidentOutputs = []arrow.Field{
 	{Name: IncidentUsualRowsOutput, Type: arrow.PrimitiveTypes.Int64, Nullable: true},
 }
 
+// The formats of a detector's state (docs/format/anomaly-state.md). A detector learns even when it replays rows, so each format keeps
+// the rules that go with it.
+const (
+	BatchFormat     = 1 + iota // a whole batch is scored and then counted
+	SequenceFormat             // each row is scored and then counted; it adds ranges, bursts and incidents
+	PeakFormat                 // bursts are found by usual peaks, and incidents have ids
+	ShortPeakFormat            // it adds short bursts, incidents that keys share, and repeated values
+)
+
+// AnomalyFormat returns the format of the state of a job that finds anomalies.
+func AnomalyFormat(s *tidemill.Spec) int { return cmp.Or(s.Former.AnomalyState, ShortPeakFormat) }
+
+// HasIncidents reports whether a job scores each row after all earlier rows, and groups its alerts into incidents.
+func HasIncidents(s *tidemill.Spec) bool {
+	return ValueCounts.In(s) && AnomalyFormat(s) >= SequenceFormat
+}
+
 // HasIncidentIDs reports whether a job's model groups anomalous rows into incidents. Such a model does not alert on every anomalous row,
 // but only when an incident begins or doubles in size.
 func HasIncidentIDs(s *tidemill.Spec) bool {
-	return ValueCounts.In(s) && edition.UsualPeaks.In(s.Rules)
-}
-
-// SameCountLayout reports whether the editions of two jobs store the counts of anomalies in the same way, so that one job can continue
-// the other. It is true for jobs of other tasks.
-func SameCountLayout(a, b *tidemill.Spec) bool {
-	for _, c := range []edition.Capability{edition.Incidents, edition.UsualPeaks, edition.RepeatedValues} {
-		if ValueCounts.In(a) && c.In(a.Rules) != c.In(b.Rules) {
-			return false
-		}
-	}
-	return true
+	return ValueCounts.In(s) && AnomalyFormat(s) >= PeakFormat
 }
 
 // IncidentOutputs returns the columns that describe a scored row's incident (its group of anomalous rows), beginning with the incident's

@@ -14,7 +14,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // Capability is a property that some tasks have. Capabilities combine with |.
@@ -54,9 +53,8 @@ type Task struct {
 	// Baseline names the prediction that the gate tests against, and that serves while no version does. It is empty
 	// for a task without a gate.
 	Baseline string
-	// ownBaseline is the edition from which the task's model supplies that baseline (engine.BaselineStepper). Earlier
-	// editions, and tasks for which it is 0, have the constant baseline.
-	ownBaseline edition.Capability
+	// ownBaseline is true if the task's model supplies that baseline (engine.BaselineStepper). Other tasks have the constant baseline.
+	ownBaseline bool
 	// outputs are the named outputs that accompany each prediction unless a request names its outputs, and furtherOutputs
 	// those that it must name. The model's stepper computes them.
 	outputs, furtherOutputs []arrow.Field
@@ -99,7 +97,7 @@ var (
 	Regress  = &Task{Name: "regress", does: "predicts a number", has: supervised | Quantiles, loss: SquaredError, Baseline: constantBaseline}
 	Forecast = &Task{
 		Name: "forecast", does: "forecasts series", has: supervised | Quantiles | SimpleForecasts | Horizon, loss: SquaredError,
-		Baseline: "simple forecast of each series", ownBaseline: edition.SeriesScales,
+		Baseline: "simple forecast of each series", ownBaseline: true,
 		key: func(s *tidemill.Spec) []string { return s.Series.By },
 	}
 	Anomalies = &Task{
@@ -121,7 +119,7 @@ var (
 	}
 	Recommend = &Task{
 		Name: "recommend", does: "recommends items", has: Gate | Backtests | WarmStarts | Catalogue | FadingRows, loss: OutcomeLogLoss,
-		Baseline: "recent popularity", ownBaseline: edition.Recommend,
+		Baseline: "recent popularity", ownBaseline: true,
 		key:    func(s *tidemill.Spec) []string { return s.Recommend.By },
 		inputs: catalogueInputs, outcome: func(s *tidemill.Spec) string { return s.Recommend.Column },
 		outputs: []arrow.Field{
@@ -182,8 +180,7 @@ func Key(s *tidemill.Spec) []string {
 
 // HasOwnBaseline reports whether a job's model supplies its baseline.
 func HasOwnBaseline(s *tidemill.Spec) bool {
-	since := Of(s).ownBaseline
-	return edition.IsSpecified(since.Since()) && since.In(s.Rules)
+	return Of(s).ownBaseline && (!SimpleForecasts.In(s) || !s.Former.OneSeriesScale)
 }
 
 // OwnBaselineName returns the name of the baseline that a job's model supplies, or "" if it supplies none.
@@ -277,9 +274,6 @@ func (t *Task) refuse(subject, lacks, advice string) error {
 // OmittedInputAdvice is the advice for a row that omits an input of a model with a Horizon. Such a row is refused, because a
 // forgotten price must not be answered like an unknown one.
 const OmittedInputAdvice = "a forecast needs the key and the planned columns of each row; write null for an unknown planned value"
-
-// HasIncidents reports whether a job scores each row after all earlier rows, and groups its alerts into incidents.
-func HasIncidents(s *tidemill.Spec) bool { return ValueCounts.In(s) && edition.Incidents.In(s.Rules) }
 
 // MinHalfLife is the smallest number of rows in which ValueCounts halve, however much event time passes.
 const MinHalfLife = 10_000

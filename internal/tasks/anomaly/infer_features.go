@@ -3,25 +3,18 @@ package anomaly
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"reflect"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
-
-// burstWindow is the length of the window in which a job with a key counts the key's rows.
-const burstWindow = 10 * time.Minute
 
 // InferFeatures completes the features of a job, whether its file lists them or not.
 func (Task) InferFeatures(ctx context.Context, j *autospec.Job) error {
@@ -63,12 +56,11 @@ func (Task) InferFeatures(ctx context.Context, j *autospec.Job) error {
 // keepRowsInSequence resets the keys with which a job would score a row before it has counted all earlier rows.
 func keepRowsInSequence(j *autospec.Job, s *tidemill.Spec) {
 	t := &s.Train
-	if !task.HasIncidents(s) || t.Lanes <= 1 && t.Staleness == 0 && t.Order != tidemill.OrderOff {
+	if t.Lanes <= 1 && t.Staleness == 0 && t.Order != tidemill.OrderOff {
 		return
 	}
 	t.Lanes, t.Round, t.Staleness, t.HotRows, t.HotBatches, t.Order = 0, 0, 0, 0, 0, ""
-	j.Note(fmt.Sprintf("the job scores each row after all earlier rows, so it has one lane, no staleness and one order of rows; "+
-		"for parallel training without incidents, write rules: %d", edition.Anomalies.Since()))
+	j.Note("the job scores each row after all earlier rows, so it has one lane, no staleness and one order of rows")
 }
 
 // chooseFeatures infers the features of s if it lists none. Otherwise it replaces each plain time by its half hour and
@@ -157,15 +149,8 @@ func adaptUse(c *autospec.Chooser, u *autospec.Use, facts autospec.ColumnFacts) 
 	}
 }
 
-// addWindowFeatures makes a feature of each of the job's windowed aggregates, and of each expression over one. Before edition.Incidents, a job with a key
-// and a time that has none gets the count of the key's recent rows, which shows bursts.
+// addWindowFeatures makes a feature of each of the job's windowed aggregates, and of each expression over one.
 func addWindowFeatures(c *autospec.Chooser, s *tidemill.Spec, schema *arrow.Schema) {
-	by := s.Anomalies.By
-	name := strings.Join(by, "_") + "_" + windowed.Span(burstWindow)
-	if !task.HasIncidents(s) && len(by) > 0 && len(by) <= windowed.MaxBy && s.Time.Column != "" && !s.Remembers() && autospec.IsValidFeatureName(name) && !schema.HasField(name) {
-		s.Columns = append(slices.Clip(s.Columns), tidemill.MemorySpec{Name: name, Count: windowed.AllRows, By: by, Within: burstWindow})
-		c.Record(name, tidemill.AsCount, fmt.Sprintf("rows with the same %s within %s", autospec.JoinWithAnd(by), windowed.Span(burstWindow)))
-	}
 	perRow := feature.SchemaWithComputedColumns(s, schema)
 	for _, m := range s.Columns {
 		if m.Recent == "" && !perRow.HasField(m.Name) {

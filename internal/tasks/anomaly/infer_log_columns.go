@@ -15,7 +15,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // This file infers the use of the columns that logs have: messages, addresses, status codes, and ids of processes and connections.
@@ -26,7 +25,7 @@ const (
 	firstUserPort    = 1024 // clients get their ports from this number on
 )
 
-// logColumns infers the use of such columns for the job s. Its methods do nothing before edition.Incidents.
+// logColumns infers the use of such columns for the job s.
 type logColumns struct {
 	c      *autospec.Chooser
 	s      *tidemill.Spec
@@ -35,9 +34,6 @@ type logColumns struct {
 
 // inferUse records the use of a column, and reports whether the column is one of a log.
 func (l logColumns) inferUse(f arrow.Field, facts autospec.ColumnFacts) bool {
-	if !edition.Incidents.In(l.s.Rules) {
-		return false
-	}
 	column := f.Name
 	switch use, why := l.chooseTextUse(f, facts); {
 	case use == asProse:
@@ -72,9 +68,6 @@ func (l logColumns) addCategory(column, source, why string) {
 // adaptListedTexts replaces each plain message among the job's listed features by its template, and drops plain prose. If the
 // job starts from a job with the spec was, a column keeps the use that it had there.
 func (l logColumns) adaptListedTexts(was *tidemill.Spec, note func(string)) error {
-	if !edition.Incidents.In(l.s.Rules) {
-		return nil
-	}
 	var refusal error
 	kept := []tidemill.FeatureSpec{}
 	for _, f := range l.s.Features {

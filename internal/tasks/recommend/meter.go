@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/tasks/recommend/mixture"
 )
@@ -97,7 +96,7 @@ func (m measure) rowsWithoutHistory(rows arrow.RecordBatch) []bool {
 		without[i] = histories.IsNull(i) || from == to
 	}
 	lists, _ := columnOf(rows, task.HistoryTimesColumn).(array.ListLike)
-	if lists == nil || !edition.NextVisits.In(m.spec.Rules) {
+	if lists == nil || m.spec.Former.BasketsInHistory {
 		return without
 	}
 	times, _ := lists.ListValues().(*array.Int64)

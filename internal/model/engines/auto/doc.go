@@ -24,16 +24,17 @@
 // tree_budget.go, forest_builder.go, gradient_boosting.go), and identifies the active trees by a fingerprint (active_forests.go). A job that ends grows its
 // trees once more (final_version_trees.go), and a long job drops pairs that do not help (prune_column_pairs.go).
 //
-// From edition 3 on, a rise of the loss makes a job adapt as quickly as a young one (job_age_reset.go, column_reset.go), and the
+// A rise of the loss makes a job adapt as quickly as a young one (job_age_reset.go, column_reset.go), and the
 // ensembles also take earlier labels as inputs (earlier_labels.go). A job with a label delay has no fast weights and only the
 // served ensemble, and its table rows hold back their newest labels (label_delay.go, label_delay_epochs.go).
 //
-// From edition 4 on, a regression keeps histograms of its errors (error_quantiles.go), and a job with series learns the
-// difference from a blend of simple forecasts (forecast.go). From edition 5 on, quantiles follow the noise of groups
-// (group_noise.go), and each series has its own unit (series_scale.go, new_series.go) and baseline (series_baseline.go).
-// In a job of edition 5 without series, categories have a second label average (second_averages.go), and weeks and
-// months resemble their neighbours (nearby_weeks.go). From edition 6 on, a forecast is corrected by the labels that are newer
-// than the horizon (near_steps.go), and its quantiles allow for labels of 0 (zero_shares.go).
+// A regression keeps histograms of its errors (error_quantiles.go), and its quantiles follow the noise of groups (group_noise.go).
+// A job with series learns the difference from a blend of simple forecasts (forecast.go). Each series has its own unit
+// (series_scale.go, new_series.go) and baseline (series_baseline.go). A forecast is corrected by the labels that are newer than the
+// horizon (near_steps.go), and its quantiles allow for labels of 0 (zero_shares.go). In a job without series, categories have a second
+// label average (second_averages.go), and weeks and months resemble their neighbours (nearby_weeks.go).
+//
+// A stored model may lack some of these parts; tidemill.Former says which.
 //
 // param_layout.go lays out a model. state_for_steppers.go defines the public part of the state, and learned_state.go the whole state. learner_inputs.go
 // builds x, stepper.go computes a batch, and state_update.go defines the update that a batch sends. numeric_kernels.go holds the

@@ -23,9 +23,7 @@ func (l *learnedState) markPartitionEnded() {
 		by = l.plan.periodicTreeBudget
 	}
 	g := l.prepareForestBuild(s.seen, s.capacity, by)
-	if l.plan.renews {
-		g.effort.totalRate = min(g.effort.totalRate, s.finalLearningRateLimit())
-	}
+	g.effort.totalRate = min(g.effort.totalRate, s.finalLearningRateLimit())
 	g.buildForests()
 	l.activateForests(g.forests, false)
 	s.growth, s.begun, s.made = nil, 0, s.seen

@@ -10,7 +10,7 @@ import (
 // In a job with series, the last dense numbers are a row's simple forecasts and one spare number. The forecasts are
 // blended into a base. The learner sees each forecast minus the base, and the base in the spare number; it learns the
 // label minus the base. A row whose series has no recent label gets the base alone, and is not trained on.
-// series_scale.go has what edition 5 adds.
+// series_scale.go gives each series its own unit.
 
 // forecastBlendState is the part of the learned state from which the base is computed.
 type forecastBlendState struct {

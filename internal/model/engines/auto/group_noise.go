@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// From edition 5 on, a regression learns how much noisier than the average row those with each category, and with each bucket of
+// A regression learns how much noisier than the average row those with each category, and with each bucket of
 // a number, are. A row's noise is the product of these factors, raised to a power that allows for columns that say the same.
 // Errors are divided by it before the histograms count them (error_quantiles.go).
 

@@ -36,8 +36,8 @@ func (l *learnedState) encodeOrDecode(c *codec) {
 }
 
 // Every encoded state and delta begins with one of these format numbers. Their names show what they add. "Grown"
-// formats are for jobs with trees, and "Dated" formats for jobs with a label delay. A job that can reset its age after
-// drift (job_age_reset.go) writes the "Aged" formats, and also reads the others. Once it has reset the statistics of a column
+// formats are for jobs with trees, and "Dated" formats for jobs with a label delay. A job with trees writes the "Aged"
+// formats, which hold its age (job_age_reset.go), and also reads the others. Once it has reset the statistics of a column
 // or a column pair (column_reset.go), it writes the "Restarted" formats.
 const (
 	formatState       = 1
@@ -108,10 +108,7 @@ func (p *paramLayout) encodeOrDecodeFormat(c *codec, format uint64) {
 	case p.parts > boosted:
 		format += formatGrownState - formatState
 	}
-	newest := format
-	if p.renews {
-		newest = formatNumberWithJobAge(format)
-	}
+	newest := formatNumberWithJobAge(format)
 	is := newest
 	if c.restarted {
 		is = formatNumberWithResets(newest)

@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/series"
 )
 
-// This file improves short-range forecasts, in jobs that have edition.NearSteps (edition 6 and later). A forecast has two stages:
+// This file improves short-range forecasts. A forecast has two stages:
 //   - The model forecasts the row as if it lay a whole horizon ahead. For example, with a horizon of 7 days, the model sees only labels
 //     that are at least 7 days older than the row, and the inputs that are known in advance.
 //   - If the series has newer labels, a small learned correction uses these labels to adjust the forecast.

@@ -8,7 +8,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/series"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // Fixed hyperparameters of the learner. None needs a setting: scaling one by a factor between 1/4 and 10 changes the
@@ -47,7 +46,7 @@ type paramLayout struct {
 	wide            int // number of inputs of the network: the slow learner's except the second averages, plus one per pair
 	classes         int // number of one-vs-rest learners: the number of classes for a multiclass label, otherwise 1
 	regression      bool
-	// parts is the number of base learners: four, one more with trees (edition.Trees), and another if such a job
+	// parts is the number of base learners: four, one more with trees, and another if such a job
 	// has text columns. nowSize is the number of inputs of the online ensemble: a bias, all base learners and the
 	// earlier labels. servedSize is that of the served ensemble, which omits the fast learner.
 	parts, nowSize, servedSize int
@@ -59,11 +58,8 @@ type paramLayout struct {
 	bucketIDs                  []uint64 // table id of each bucket, [numbers × codes]
 	// plain, if true, disables the safeguards against few or unusual rows. Tests set it to compare with a reference
 	// implementation that lacks them.
-	plain bool
-	delay tidemill.Delay // the job's label.delay
-	// renews is true from edition 3 of the training rules on. A rise of the loss then makes the job adapt as quickly as
-	// a young one (job_age_reset.go), and the total learning rate of its final trees is limited (final_version_trees.go).
-	renews    bool
+	plain     bool
+	delay     tidemill.Delay        // the job's label.delay
 	forecasts int                   // number of simple forecasts among the dense numbers (forecast.go); 0 without series
 	halfLife  int64                 // half-life of the forecasts' errors, in milliseconds
 	quantiles bool                  // true if the job keeps histograms of its errors (error_quantiles.go)
@@ -81,7 +77,6 @@ type paramLayout struct {
 	calendars []engine.Calendar // fields whose values resemble their neighbours in the year (nearby_weeks.go)
 
 	numberOfCopy map[int]int // for each sparse field that is the categorical copy of a dense number, that number
-	lastingPairs bool        // true if passing columns get no pairs (passing_columns.go)
 	lagged       bool        // true if training reads label averages that are at least one label delay old (label_delay.go)
 }
 
@@ -125,7 +120,7 @@ func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) 
 		return nil, tidemill.Invalid("the label has %d classes, but with %d inputs architecture auto supports at most %d", "use architecture: {kind: softmax}", p.classes, p.inputs, max(2, most))
 	}
 	p.parts = boosted
-	if edition.Trees.In(s.Rules) {
+	if !s.Former.NoTrees {
 		p.parts++
 		p.numberOfCopy = map[int]int{}
 		for i, end := range s.Train.End {
@@ -151,27 +146,20 @@ func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) 
 			p.parts++
 		}
 	}
-	if edition.LabelDelay.In(s.Rules) {
-		p.delay = s.Label.Delay
-	}
-	if edition.LabelWindows.In(s.Rules) {
-		p.earlier = earlierLabelFeatures(s, shape)
-	}
+	p.delay, p.earlier = s.Label.Delay, earlierLabelFeatures(s, shape)
 	if layout != nil {
 		p.forecasts, p.halfLife, p.scaled = layout.ForecastCount(), layout.BlendHalfLife(), layout.HasSummary()
-		p.unseen, p.nearSteps, p.distanceClasses = unseen, edition.NearSteps.In(s.Rules), layout.DistanceClasses()
+		p.unseen, p.nearSteps, p.distanceClasses = unseen, !s.Former.NoNearSteps, layout.DistanceClasses()
 	}
-	if edition.SecondAverages.In(s.Rules) && layout == nil && p.hasRoomForSecondAverages() {
+	if !s.Former.NoSecondAverages && layout == nil && p.hasRoomForSecondAverages() {
 		p = p.withSecondAverages(p.groups)
 	}
-	if edition.NearbyWeeks.In(s.Rules) && layout == nil { // the simple forecasts of a series already follow the season
+	if !s.Former.NoNearbyWeeks && layout == nil { // the simple forecasts of a series already follow the season
 		p.calendars = shape.Calendars
 	}
 	p.lagged = engine.HasLaggedAverages(s)
-	p.lastingPairs = edition.LastingPairs.In(s.Rules) && layout == nil
 	p.quantiles, p.offset = engine.CanPredictQuantiles(s), s.Label.Offset
-	p.groupNoise = p.quantiles && edition.GroupIntervals.In(s.Rules)
-	p.renews = edition.Renewal.In(s.Rules)
+	p.groupNoise = p.quantiles && !s.Former.NoGroupIntervals
 	p.nowSize, p.servedSize = p.parts+1+len(p.earlier), p.parts+len(p.earlier)
 	for _, name := range append(append([]string(nil), shape.DenseNames...), shape.FieldNames...) {
 		p.seeds = append(p.seeds, tidemill.Hash("auto "+name))
@@ -184,14 +172,14 @@ func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) 
 	return p, nil
 }
 
-// withoutTrees returns the plan that the job would have in an edition without trees. It returns nil if p has no trees.
+// withoutTrees returns the plan that the job would have with tidemill.Former.NoTrees. It returns nil if p has no trees.
 func (p *paramLayout) withoutTrees() *paramLayout {
 	if p.parts == boosted {
 		return nil
 	}
 	was := *p
 	was.parts, was.nowSize, was.servedSize, was.treeGroups, was.texts = boosted, boosted+1, boosted, nil, nil
-	was.renews, was.earlier = false, nil
+	was.earlier = nil
 	return &was
 }
 

@@ -7,7 +7,7 @@ import (
 
 // A column is passing if it has changed its value at most once, as the month does in a job's first weeks. A client with late labels may
 // then send a value that the version has never seen. All pairs with that column are empty at once, which the pairs learner and the
-// network have hardly experienced. So a job with a label delay makes no pairs with such a column.
+// network have hardly experienced. So a job with a label delay and no series makes no pairs with such a column.
 
 const (
 	passingValues = 2

@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/series"
 )
 
-// From edition 5 on, the summary of a row's series follows the numbers that the learner sees. The blend, the learner and the
+// The summary of a row's series follows the numbers that the learner sees. The blend, the learner and the
 // histograms all work in the row's unit, which comes from that summary. Series of all sizes then count equally.
 
 // mostUnits limits an error that is learned from, so that a spike in one series does not change the others.

@@ -143,10 +143,7 @@ func (s *treeSchedule) scheduleNextBuild() {
 	}
 	for s.due <= s.seen {
 		next := s.born + int64(float64(s.due-s.born)*by) + 1
-		if s.plan.renews {
-			next = min(next, s.seen+maxTreeInterval)
-		}
-		s.due = next
+		s.due = min(next, s.seen+maxTreeInterval)
 	}
 }
 

@@ -3,7 +3,7 @@ package auto
 import "math"
 
 // In a series of small counts, many labels are exactly 0. A histogram of errors spreads these labels over a range, so its low quantiles lie
-// a little above 0. From edition 6 on (edition.NearSteps), a job with series therefore also counts how often the label was 0.
+// a little above 0. A job with series therefore also counts how often the label was 0.
 
 const (
 	// zeroBins is the number of bins of a zeroShares. Each bin covers a range of prediction sizes. The ranges begin at smallestSize, and

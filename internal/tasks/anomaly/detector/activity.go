@@ -6,7 +6,7 @@ import (
 )
 
 // This file decides whether a substream (a key, a category value or the whole stream) sends far more rows than usual. It also encodes the
-// state of a substream as a row of the table "rates". Only jobs with edition.UsualPeaks (edition 6 and later) use it.
+// state of a substream as a row of the table "rates". Jobs use it from format 3 on.
 
 const (
 	dayMillis = 24 * 60 * 60 * 1000
@@ -38,7 +38,7 @@ type activity struct {
 	halfDaysOfHistory  float64 // number of the 12-hour windows that have ended, up to maxHalfDays
 
 	rate            // measured over recentMillis
-	short shortRate // measured over shortMillis; stored only with edition.ShortBursts
+	short shortRate // measured over shortMillis; stored only in format 4
 	// These parts of recentRowCount serve shared_incidents.go. They count the rows that have joined the incident of a shared value, and the
 	// rows whose key, or another finer substream, was above its usual peak.
 	sharedRowCount, raisedRowCount float64
@@ -63,7 +63,7 @@ func (r *rate) endHalfDay(halfDays float64) {
 	r.halfDayPeakLogRate = 0
 }
 
-// activityLen is the number of values in a row of the table rates that holds an activity. With edition.ShortBursts, the row has
+// activityLen is the number of values in a row of the table rates that holds an activity. In format 4, the row has
 // extraFloats more.
 const activityLen = engine.FadingHead + 1 + activityFloats + 2*activityIntegers
 

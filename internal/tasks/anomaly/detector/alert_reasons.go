@@ -12,7 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -31,9 +31,9 @@ const (
 
 var kindNames = [...]string{"rare combination", "high", "low", "new", "unusual for key", "burst"}
 
-// kindCount returns the number of values of Kind that a job uses. Jobs before edition.Incidents lack Burst.
+// kindCount returns the number of values of Kind that a job uses. Jobs of format 1 lack Burst.
 func kindCount(s *tidemill.Spec) int {
-	if edition.Incidents.In(s.Rules) {
+	if task.HasIncidents(s) {
 		return len(kindNames)
 	}
 	return int(Burst)
@@ -47,7 +47,7 @@ const ratePart = "rate"
 // event time and to the key's first column.
 func termFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
 	all := slices.Clip(s.Features)
-	if edition.Incidents.In(s.Rules) && s.Time.Column != "" {
+	if task.HasIncidents(s) && s.Time.Column != "" {
 		all = append(all, tidemill.FeatureSpec{Column: s.Time.Column, Part: ratePart})
 		if by := s.Anomalies.By; len(by) > 0 {
 			all = append(all, tidemill.FeatureSpec{Column: by[0]})

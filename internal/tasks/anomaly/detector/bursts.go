@@ -7,9 +7,9 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file checks whether a row is part of a burst, a sudden rise in the rate of rows. With edition.UsualPeaks, a job with a key watches
-// only the rate of each key. A job without a key watches the rate of each category value and the rate of the whole stream. With
-// edition.SharedIncidents, a job with a key counts the rates of category values too, but only to group incidents.
+// This file checks whether a row is part of a burst, a sudden rise in the rate of rows. From format 3 on, a job with a key watches
+// only the rate of each key. A job without a key watches the rate of each category value and the rate of the whole stream. In
+// format 4, a job with a key counts the rates of category values too, but only to group incidents.
 
 // docs/design/anomalies.md has the measurements behind these constants.
 const (
@@ -36,7 +36,7 @@ const (
 // anyRow is the index of the stream's entry in substreamsOfRow.byColumn and in similar lists. The next entry is for the key, if the job has
 // one. The remaining entries are for the categorical columns whose rates are watched.
 //
-// The stream's entry does not count the rows in a burst of a key or of a category value. In a job with edition.UsualPeaks and a key, it
+// The stream's entry does not count the rows in a burst of a key or of a category value. From format 3 on, in a job with a key, it
 // counts only the rows whose key is missing.
 const anyRow = 0
 
@@ -48,11 +48,11 @@ const keySubstream = 1
 type burstState struct {
 	lastTwoEventMillis [2]int64 // event times of the last two rows that had one, the newest first
 	rowsWithEventTime  float64  // number of the rows so far that had an event time
-	// These lists have one entry each for the whole stream, the key and every watched categorical column. Jobs with edition.UsualPeaks use
+	// These lists have one entry each for the whole stream, the key and every watched categorical column. Formats 3 and 4 use
 	// newSubstreamPeaksByColumn, and older jobs use rateStatsByColumn.
 	newSubstreamPeaksByColumn []newSubstreamPeakRates
 	rateStatsByColumn         []columnRateStats
-	// newSubstreamShortPeaksByColumn is like newSubstreamPeaksByColumn, for the rates over shortMillis. It needs edition.ShortBursts.
+	// newSubstreamShortPeaksByColumn is like newSubstreamPeaksByColumn, for the rates over shortMillis. It needs format 4.
 	newSubstreamShortPeaksByColumn []newSubstreamPeakRates
 }
 

@@ -1,17 +1,19 @@
 // Package detector is the engine of a job that finds anomalies. It counts the values that the rows usually hold, and scores how unusual
 // each row is. docs/design/anomalies.md has the formulas and their reasons.
 //
-// # Editions
+// # Rules
 //
-// A job keeps the rules of the edition in which it was submitted, so this package has three generations of rules:
+// Each row is scored and then counted (sequence.go). A number is also compared with the range of its key's earlier values (ranges.go), and
+// a value stays unusual when its key repeats it (repeated_values.go). A row in a burst scores higher (activity.go, bursts.go,
+// short_bursts.go), and time series have a rule of their own (metrics.go). A row is an alert if it opens an incident or doubles the
+// incident's number of rows (open_incident.go). Many keys may share one incident (shared_incidents.go).
 //
-//   - The oldest jobs score a whole batch, and then count it (stepper.go).
-//   - With edition.Incidents (edition 5), each row is scored and then counted (sequence.go). A number is also compared with the range of
-//     its key's earlier values (ranges.go), and a row in a burst scores higher (edition5_*.go).
-//   - With edition.UsualPeaks (edition 6), a simpler rule finds bursts (activity.go, bursts.go), and time series have a rule of their own
-//     (metrics.go). A row is an alert if it opens an incident or doubles the incident's number of rows (open_incident.go).
-//     Edition 7 adds to these rules: bursts of a few seconds (short_bursts.go), one incident for many keys (shared_incidents.go), and
-//     unusual values that a key repeats (repeated_values.go).
+// These are the rules of format 4 of the state (task.AnomalyFormat), which every new job has. A stored detector learns when it replays
+// rows, so the rules of the earlier formats stay, and must not change:
+//
+//   - Format 3 lacks short bursts, shared incidents and repeated values.
+//   - Format 2 finds bursts and incidents in another way (format2_*.go), and has no rule for time series.
+//   - Format 1 scores a whole batch, and then counts it (stepper.go). It has no ranges, bursts or incidents.
 //
 // # Scores
 //

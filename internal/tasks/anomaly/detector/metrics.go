@@ -6,7 +6,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file detects spikes and jumps in numeric time series (metrics). It applies to jobs with edition.UsualPeaks that have an event time
+// This file detects spikes and jumps in numeric time series (metrics). From format 3 on, it applies to jobs that have an event time
 // and numbers, but no key and no category.
 
 const (

@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file decides, with edition.UsualPeaks, which rows form an incident and which of them are alerts.
+// This file decides which rows form an incident and which of them are alerts.
 
 const (
 	// An incident ends when no row has joined it for quietMillis. It also ends after a series of normal rows in its substream. The required

@@ -3,7 +3,7 @@ package detector
 import "github.com/tidemill/tidemill/internal/compute/engine"
 
 // Each row is counted before the next is scored, so the first row of a session would make an unusual value look usual in the session's
-// other rows. With edition.RepeatedValues, a row of the table "key_cells" therefore remembers how unusual its bin was when the key last
+// other rows. In format 4, a row of the table "key_cells" therefore remembers how unusual its bin was when the key last
 // had it. After its count, it holds these odds and the event time.
 
 const (

@@ -28,14 +28,14 @@ const (
 	// farWeight to its score.
 	farWeight, farSteps  = 0.5, 16
 	keySurpriseThreshold = 1
-	// With edition.Incidents, these are the weight and the threshold of the score component for a value that is unusual for its key.
+	// From format 2 on, these are the weight and the threshold of the score component for a value that is unusual for its key.
 	rowByRowKeyWeight, rowByRowKeyThreshold = 1.5, 1.3
 	// An alert calls a rare number high or low, rather than new, if it lies at least outlyingSteps quantization levels from the centre.
 	outlyingSteps = 8
 	// To a new job, every hour and every weekday would look rare. A calendar feature therefore adds no score during its first quietCycles
 	// cycles (days for the hour, weeks for the weekday). Its weight then rises to 1 over risingCycles more cycles.
 	quietCycles, risingCycles = 2, 4
-	// Before edition.Incidents, the hour adds nothing on the first day, and the weekday nothing in the first week. This applies
+	// In format 1, the hour adds nothing on the first day, and the weekday nothing in the first week. This applies
 	// only once the job has busyRows rows.
 	busyRows = 4096
 )
@@ -144,8 +144,8 @@ type exampleScratch struct {
 	continuesOutlierRun bool              // a number is beyond its range, and its previous value was too
 	hitFullTable        bool              // a table had no space for one of the example's ids
 	timesAlreadyCounted float64           // 1 if the tables have already counted this example, and otherwise 0
-	// scoreForCalibration is the score that is added to the histogram of recent scores, which turns scores into tail probabilities. With
-	// edition.UsualPeaks, it excludes the components for bursts and for spikes in time series.
+	// scoreForCalibration is the score that is added to the histogram of recent scores, which turns scores into tail probabilities. From
+	// format 3 on, it excludes the components for bursts and for spikes in time series.
 	scoreForCalibration float32
 }
 

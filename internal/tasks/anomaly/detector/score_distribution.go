@@ -26,7 +26,7 @@ const (
 // YoungRows is the number of rows that a job counts before it knows the distribution of its scores.
 const YoungRows = 320
 
-// These constants apply with edition.Incidents.
+// These constants apply from format 2 on.
 const (
 	// Until the histogram has its first scores, the tail probability is taken to be exp(youngScore − score), and at most 1.
 	youngScore = 2
@@ -98,7 +98,7 @@ func (t *scoreDistribution) tailProbability(score float32) float64 {
 	return t.tailProbabilityAtBin((float64(score) - lowestScore) * binsPerUnit)
 }
 
-// cautiousTail returns the tail probability of a score in a job with edition.Incidents. To avoid false alerts, it overestimates the
+// cautiousTail returns the tail probability of a score from format 2 on. To avoid false alerts, it overestimates the
 // probability in three ways:
 //
 //   - A new job, whose scores have not settled, doubles a small probability. The factor falls towards 1 as the job sees more rows.

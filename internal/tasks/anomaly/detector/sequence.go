@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file trains a job with edition.Incidents. Each row is scored and then counted, before the next row is scored. Scores
+// This file trains a job from format 2 on. Each row is scored and then counted, before the next row is scored. Scores
 // therefore depend on the order of the rows, but not on the batches.
 
 const (
@@ -23,7 +23,7 @@ const (
 	countedBurstRows = 32
 )
 
-// stepInSequence implements Step for jobs that learn each row before they score the next (edition.Incidents). The result has the updated
+// stepInSequence implements Step for jobs that learn each row before they score the next. The result has the updated
 // table rows in place of gradients, and the whole new state as its Delta.
 func (s *Stepper) stepInSequence(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	for t := range s.model.cumulativeIDCountByTable {

@@ -2,7 +2,7 @@ package detector
 
 import "github.com/tidemill/tidemill/internal/compute/engine"
 
-// This file decides, with edition.SharedIncidents, whether a row belongs to an event that many keys share, such as an outage that makes all
+// This file decides whether a row belongs to an event that many keys share, such as an outage that makes all
 // hosts log one message. Such a row joins the incident of that value, and not the incident of its own key. No score is raised for it.
 
 const (

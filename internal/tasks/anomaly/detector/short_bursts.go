@@ -2,7 +2,7 @@ package detector
 
 import "github.com/tidemill/tidemill/internal/compute/kernel"
 
-// A busy key sends as many rows in ten minutes as a short attack does in all. With edition.ShortBursts, each substream's rate is therefore
+// A busy key sends as many rows in ten minutes as a short attack does in all. In format 4, each substream's rate is therefore
 // also measured over shortMillis, and compared with its usual peak on that time scale.
 
 // shortMillis is the time constant of the count of recent rows in a shortRate.

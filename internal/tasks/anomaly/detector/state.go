@@ -77,7 +77,7 @@ type state struct {
 
 	scoreDistribution
 
-	// These fields are used only with edition.Incidents.
+	// These fields are used only from format 2 on.
 	firstRowsHash   uint64 // hash of the first openingRows rows
 	pendingStats    pendingStats
 	numericFeatures []numericFeatureStats

@@ -9,22 +9,15 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // This file encodes the learned state and its updates; see docs/format/anomaly-state.md.
 
-// The first byte of an encoded state.
-const (
-	batchFormat     = 1
-	sequenceFormat  = 2 // the format of jobs with edition.Incidents
-	peakFormat      = 3 // the format of jobs with edition.UsualPeaks
-	shortPeakFormat = 4 // the format of jobs with edition.ShortBursts
-)
-
 // missingStep is the quantized value of a missing number.
 const missingStep = 255
 
-// stateUpdate holds the sums that one batch adds to the state. Only jobs before edition.Incidents use it; later jobs send the whole new
+// stateUpdate holds the sums that one batch adds to the state. Only jobs of format 1 use it; others send the whole new
 // state.
 type stateUpdate struct {
 	medianEventMillis        int64     // the median event time of the rows, or engine.NoTime
@@ -126,19 +119,10 @@ func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	return append(dst, s.pendingStats.quantizedNumericFeatures...), nil
 }
 
-func (s *state) format() byte {
-	switch {
-	case s.model.findsShortBursts:
-		return shortPeakFormat
-	case s.model.usesPeakRateRules:
-		return peakFormat
-	case s.model.learnsRowByRow:
-		return sequenceFormat
-	}
-	return batchFormat
-}
+// format returns the first byte of the encoded state.
+func (s *state) format() byte { return byte(task.AnomalyFormat(s.model.spec)) }
 
-// eachSequenceValue calls f for each float of the state that only jobs with edition.Incidents store. The calls come in the stored order, so
+// eachSequenceValue calls f for each float of the state that format 1 lacks. The calls come in the stored order, so
 // the encoder and the decoder both use this method. signed is true if the value may be negative.
 func (s *state) eachSequenceValue(f func(x *float64, signed bool)) {
 	for _, x := range [...]*float64{&s.pendingStats.rowWeightSum, &s.pendingStats.rawScoreSumOfSquares, &s.bursts.rowsWithEventTime} {
@@ -247,7 +231,7 @@ func (s *state) decode(data []byte) error {
 	return nil
 }
 
-// decodeSequenceValues reads and validates the last part of an encoded state, which only jobs with edition.Incidents have.
+// decodeSequenceValues reads and validates the last part of an encoded state, which format 1 lacks.
 func (s *state) decodeSequenceValues(data []byte) error {
 	valid := true
 	s.firstRowsHash, data = order.Uint64(data), data[8:]

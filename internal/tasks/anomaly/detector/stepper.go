@@ -15,7 +15,7 @@ import (
 type Stepper struct {
 	model *Model
 	state *state
-	// savedStateBytes is the encoded state that Use last loaded. With edition.Incidents, Step modifies the state in place and sets
+	// savedStateBytes is the encoded state that Use last loaded. From format 2 on, Step modifies the state in place and sets
 	// stateChanged. The next batch then restores the state from savedStateBytes.
 	savedStateBytes []byte
 	stateChanged    bool
@@ -30,11 +30,11 @@ type Stepper struct {
 	currentExample      exampleScratch
 	scoreComponents     []FeatureContribution // the components that add up to each row's score, [rows × components]
 	tailProbabilities   []float64
-	burstByExample      []burst // the burst that each example is in; zero with edition.UsualPeaks
+	burstByExample      []burst // the burst that each example is in; zero from format 3 on
 
-	incidentByExample []incidentMembership // the incident that each example is in; only with edition.UsualPeaks
-	currentSubstreams substreamsOfRow      // the row rates of the current example's substreams; only with edition.UsualPeaks
-	burstFinder       burstFinder          // finds the current example's burst in jobs without edition.UsualPeaks
+	incidentByExample []incidentMembership // the incident that each example is in; only from format 3 on
+	currentSubstreams substreamsOfRow      // the row rates of the current example's substreams; only from format 3 on
+	burstFinder       burstFinder          // finds the current example's burst in jobs of format 2
 	// ratesOfScoredRows counts the rows that Evaluate has scored, so that it finds bursts among them. It is nil until Follow is called.
 	ratesOfScoredRows *ratesOverlay
 	batchUpdate       stateUpdate
@@ -139,7 +139,7 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 		rates[0], rates[1+c] = allRows, noSubstream
 		switch {
 		case term == m.rateTerm() && keyed && m.usesPeakRateRules:
-			// With edition.UsualPeaks and a key, the entry at anyRow counts only rows whose key is missing. This row has a key, so the
+			// From format 3 on, in a job with a key, the entry at anyRow counts only rows whose key is missing. This row has a key, so the
 			// entry is unused. Fill it with the id allRows, which is looked up anyway, to avoid creating another table row.
 			rates[1+c] = allRows
 		case term == m.rateTerm():
@@ -161,7 +161,7 @@ const (
 	noSubstream = 3 // a placeholder for a missing key or category value, whose rate is not counted
 )
 
-// stepOfNumber quantizes a number to one of feature.Steps levels, or to missingStep. Before edition.Incidents, x is already quantized.
+// stepOfNumber quantizes a number to one of feature.Steps levels, or to missingStep. In format 1, x is already quantized.
 func (m *Model) stepOfNumber(in *featureInput, x float32) byte {
 	switch {
 	case m.learnsRowByRow && x == x:
@@ -233,7 +233,7 @@ func (s *Stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 }
 
 // Step implements engine.Stepper. The detector has no real gradients, so the result's RowGrads hold the amounts to add to the counts in the
-// tables. Jobs with edition.Incidents return whole table rows instead; see stepInSequence.
+// tables. Later formats return whole table rows instead; see stepInSequence.
 func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	m, d := s.model, &s.batchUpdate
 	if m.learnsRowByRow {
@@ -299,7 +299,7 @@ func (s *Stepper) readCounts() {
 	}
 }
 
-// countOfRow returns the count of a table row, decayed to the current tick. With edition.Incidents, a count below engine.Forgotten
+// countOfRow returns the count of a table row, decayed to the current tick. From format 2 on, a count below engine.Forgotten
 // reads as 0, so that scores do not depend on when a server removes such a row.
 func (s *Stepper) countOfRow(row []float32) float64 {
 	count := engine.DecayedCountAt(row, s.state.decayTick)

@@ -12,8 +12,7 @@ import (
 //
 // Several events of a user may share a timestamp, such as the items of one shopping basket. They are called a visit. A request that is made
 // before a visit cannot know any of its items, so an example's history omits the other events of its visit. Training adds a copy of the
-// example whose history does include them, so that the model also learns to complete a basket. Jobs of older editions do neither (see
-// Model.historyOmitsSameTimeEvents).
+// example whose history does include them, so that the model also learns to complete a basket.
 type example struct {
 	targetItemID uint64     // the item that came next; 0 if the row has no item
 	seenItems    []seenItem // the distinct items of the history, newest first

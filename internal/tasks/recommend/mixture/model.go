@@ -6,7 +6,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/ps/optim"
 )
@@ -29,7 +28,7 @@ type Model struct {
 	nameTableRowLen int           // number of float32 values in a row of the table that stores the items' names
 	historyWindow   time.Duration // how far a history reaches back; 0 if the job sets no limit
 	// historyOmitsSameTimeEvents is true if events with the same timestamp, such as the items of one shopping basket, are left out of each
-	// other's histories. It is false for jobs that follow the rules from before edition.NextVisits.
+	// other's histories. It is false with tidemill.Former.BasketsInHistory.
 	historyOmitsSameTimeEvents bool
 }
 
@@ -38,7 +37,7 @@ type Model struct {
 func Compile(s *tidemill.Spec, profile string) *Model {
 	m := &Model{
 		spec: s, numericProfile: profile, maxHistoryLen: windowed.MaxRecent,
-		nameTableRowLen: nameRowLen(task.MaxItemBytes(s)), historyOmitsSameTimeEvents: edition.NextVisits.In(s.Rules),
+		nameTableRowLen: nameRowLen(task.MaxItemBytes(s)), historyOmitsSameTimeEvents: !s.Former.BasketsInHistory,
 	}
 	if h := task.History(s); h != nil && h.N > 0 {
 		m.maxHistoryLen, m.historyWindow = h.N, h.Within

@@ -100,8 +100,8 @@ func (s *Stepper) rank(i int) []recommendation {
 	}
 }
 
-// excludeWholeHistory adds every item of row i's history to the excluded ids, if the row asks for no repeats. It does nothing for jobs that
-// follow the rules from before edition.NextVisits.
+// excludeWholeHistory adds every item of row i's history to the excluded ids, if the row asks for no repeats. It does nothing for a version with
+// tidemill.Former.BasketsInHistory.
 //
 // A history is limited in length or in time, so the user may have had older items that are not excluded. In that case excludeWholeHistory
 // returns the limit as text, such as "256 events". Otherwise it returns "".

@@ -24,7 +24,7 @@ type state struct {
 	// rowsPerTick trained rows. Its sum is the size of the catalogue.
 	expiryHistogram [maxTicksToExpiry]uint32
 	// oldestEventMillis is the time of the earliest event that was trained on, in Unix milliseconds. It is engine.NoTime if no time has
-	// been recorded. Jobs that follow the rules from before edition.NextVisits do not record it.
+	// been recorded.
 	oldestEventMillis int64
 }
 

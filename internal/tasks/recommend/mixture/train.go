@@ -50,10 +50,8 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 		s.countPairs(s.batch.examples[i].indexOfCopyWithBasket)
 	}
 	c.stateUpdate.oldestEventMillis = engine.NoTime
-	if s.model.historyOmitsSameTimeEvents {
-		for _, ms := range s.batchInputs.Times {
-			c.stateUpdate.oldestEventMillis = earlier(c.stateUpdate.oldestEventMillis, ms)
-		}
+	for _, ms := range s.batchInputs.Times {
+		c.stateUpdate.oldestEventMillis = earlier(c.stateUpdate.oldestEventMillis, ms)
 	}
 	s.result.Delta = c.stateUpdate.appendEncoded(s.result.Delta[:0])
 	return &s.result

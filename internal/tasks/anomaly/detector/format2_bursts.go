@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-// This file finds bursts in jobs that have edition.Incidents but not edition.UsualPeaks. A substream (a key, a category value or the whole
+// This file finds bursts in jobs of format 2. A substream (a key, a category value or the whole
 // stream) is in a burst if it has many more recent rows than its own past and the current rate of the other rows predict.
 
 const (
@@ -119,7 +119,7 @@ type burst struct {
 	recentRowCount   float64 // count of the substream's recent rows
 }
 
-// burstFinder finds the burst of one row at a time, in jobs before edition.UsualPeaks. It holds working copies of the row's
+// burstFinder finds the burst of one row at a time, in jobs of format 2. It holds working copies of the row's
 // substreams. Only learn writes them back to the table, so a row that is only scored changes nothing.
 type burstFinder struct {
 	eventMillis        int64            // event time of the current row

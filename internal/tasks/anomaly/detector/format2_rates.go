@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
-// This file reads and writes the rows of the table "rates" for edition5_bursts.go. Each table row describes one substream: a category
+// This file reads and writes the rows of the table "rates" for format2_bursts.go. Each table row describes one substream: a category
 // value, a key, or the whole stream.
 
 // timeScales holds the two time scales at which rates are measured: a short one for bursts, and a long one for slow attacks. Each is

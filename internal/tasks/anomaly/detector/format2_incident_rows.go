@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/incident"
 )
 
-// rowsToGroup does the work of IncidentRows for jobs without edition.UsualPeaks. It returns the batch's alerts and all its rows that are in
+// rowsToGroup does the work of IncidentRows for jobs of format 2. It returns the batch's alerts and all its rows that are in
 // a burst. An incident.Log later groups these rows into incidents by key and cause.
 func (e *AlertExplainer) rowsToGroup() (all []incident.Row) {
 	s := e.stepper

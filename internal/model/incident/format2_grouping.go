@@ -7,7 +7,7 @@ import (
 )
 
 // This file groups anomalous rows into incidents. A row joins an open incident that has the same key (Row.KeyID) or the same cause
-// (Row.CauseID). Only jobs of edition 5 and earlier need this grouping. With edition.UsualPeaks, the detector assigns each row to its
+// (Row.CauseID). Only detectors of format 2 need this grouping. From format 3 on, the detector assigns each row to its
 // incident.
 
 const (
