@@ -51,7 +51,6 @@ type PartitionsConfig struct {
 	Arrivals []string
 	Rows     int // number of rows to train on, from the start of Elec2; default 20,000
 	Rate     int // rows per second of live topics; default 1,000
-	Rules    int // edition of the jobs, from 1; default tidemill.RulesNow
 	// Round is the number of rows in every round, so that all lanes share the rounds from the first row on.
 	// With 0 the jobs have default settings.
 	Round  int
@@ -64,7 +63,6 @@ type PartitionsResult struct {
 	Layout     string  `json:"layout"`
 	Model      string  `json:"model"`
 	Partitions int     `json:"partitions"`
-	Rules      int     `json:"rules"`
 	Rows       int64   `json:"rows"`
 	Loss       float64 `json:"loss"`
 	OneLoss    float64 `json:"loss_one_partition"`
@@ -104,7 +102,7 @@ func Partitions(ctx context.Context, cfg PartitionsConfig) ([]PartitionsResult, 
 				for i, n := range cfg.Partitions {
 					one, many := &runs[0].ended[m], &runs[i+1].ended[m]
 					out = append(out, PartitionsResult{
-						Arrival: arrival, Layout: layout, Model: model, Partitions: n, Rules: cfg.Rules, Rows: many.Examples, Rate: runs[i+1].rate,
+						Arrival: arrival, Layout: layout, Model: model, Partitions: n, Rows: many.Examples, Rate: runs[i+1].rate,
 						Loss: many.Progress.Loss, OneLoss: one.Progress.Loss, Ratio: many.Progress.Loss / one.Progress.Loss, SameDigest: many.Digest == one.Digest,
 					})
 				}
@@ -132,7 +130,6 @@ func partitionsReport(ctx context.Context, cfg PartitionsConfig) (*report.Report
 func (cfg *PartitionsConfig) applyDefaults() error {
 	setDefault(&cfg.Rows, 20_000)
 	setDefault(&cfg.Rate, 1000)
-	setDefault(&cfg.Rules, tidemill.RulesNow)
 	setDefaultIfEmpty(&cfg.Partitions, 4, 16, 64, 256)
 	for _, list := range []struct {
 		what   string
@@ -260,14 +257,13 @@ func (r *partitionsRun) jobYAML(model string) string {
 		"{name: price, column: nswprice, bucketize: {geometric: [0.01, 0.3, 19]}}, {name: hour, column: period, bucketize: {uniform: [0, 1, 48]}}"
 	rounds := ClicksJobConfig{Round: r.cfg.Round}
 	text := fmt.Sprintf(`model: %s
-rules: %d
 stream: {topic: elec2, from: earliest}
 label: %s
 features: [%s]
 architecture: {kind: %[1]s}
-train: {until_end: %[5]t%[6]s}
+train: {until_end: %[4]t%[5]s}
 gate: {mode: off}
-`, model, r.cfg.Rules, label, features, !r.live, rounds.lanesRoundAndPSYAML())
+`, model, label, features, !r.live, rounds.lanesRoundAndPSYAML())
 	if r.keyed {
 		text += "time: {column: ts}\n"
 	}

@@ -41,9 +41,6 @@ type ScaleConfig struct {
 	Jobs []string
 	// TrainerCores is the number of cores that projections assume for the trainer, and for the stream; default 8.
 	TrainerCores int
-	// Edition is the value of the projected jobs' key rules, such as "4"; default the newest that Binary has. The
-	// digests of two programs are comparable only in the same edition.
-	Edition string
 }
 
 // Scale measures training by several processes over gRPC on this machine, and projects the rates of default jobs on as

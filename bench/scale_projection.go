@@ -335,8 +335,5 @@ func (p *scaleProjection) yaml(job *scaleProjectionJob, lanes int) string {
 	batch := cmp.Or(p.cfg.Batch, projectedBatch)
 	fmt.Fprintf(&b, "]\narchitecture: {kind: %s}\ngate: {mode: off, every: 1h}\n", architecture)
 	fmt.Fprintf(&b, "train: {lanes: %d, batch: %d, round: %d, first_batch: %[3]d, snapshot: {every: 1h}}\n", lanes, batch, lanes*batch)
-	if p.cfg.Edition != "" {
-		fmt.Fprintf(&b, "rules: %s\n", p.cfg.Edition)
-	}
 	return b.String()
 }

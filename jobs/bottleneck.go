@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/order"
 )
@@ -100,11 +99,8 @@ func describeIdleWorkers(a *tidemill.Assignment, workers, most int) string {
 func adviseMoreLanes(a *tidemill.Assignment, workers int) string {
 	s := &a.Spec
 	lanes := fmt.Sprintf("train.lanes: %d", workers)
-	switch {
-	case s.Train.Order == tidemill.OrderOff:
+	if s.Train.Order == tidemill.OrderOff {
 		return "Add partitions to the topic, or submit the job without train.order and with " + lanes
-	case !edition.TimeOrder.In(s.Rules), windowed.KeepsStatePerKey(s) && !edition.SharedPages.In(s.Rules):
-		lanes = fmt.Sprintf("rules: %d and %s", edition.SharedPages.Since(), lanes)
 	}
 	if windowed.KeepsStatePerKey(s) && s.Train.Staleness != 0 {
 		lanes += ", and without train.staleness"

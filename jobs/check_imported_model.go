@@ -22,8 +22,6 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
-	"github.com/tidemill/tidemill/internal/rules/edition"
-	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/numtext"
@@ -62,29 +60,20 @@ func (c *pendingImport) addUserNote(format string, args ...any) {
 
 // newPendingImport matches the inputs of a loaded model file to the columns of the topic or of the job base, and adds the file to s.
 // The caller must release the candidate's sample.
-func (svc *Service) newPendingImport(ctx context.Context, o *Import, s, base *tidemill.Spec, topic source.Topic, info source.Info) (*pendingImport, error) {
-	oldest, err := jobrecord.FindOldestRelease(ctx, svc.cfg.Sessions)
-	if err != nil {
-		return nil, err
+func (svc *Service) newPendingImport(ctx context.Context, o *Import, s, base *tidemill.Spec, topic source.Topic, info source.Info) (_ *pendingImport, err error) {
+	facts := o.ImportSpec
+	if facts.Missing != nil && (math.IsNaN(*facts.Missing) || math.IsInf(*facts.Missing, 0)) {
+		return nil, importError(o, "leave --missing out", "the marker for missing values is not a finite number")
 	}
 	c := &pendingImport{svc: svc, o: o, spec: s, topic: info.Schema}
-	switch facts := o.ImportSpec; {
-	case facts.Missing != nil && (math.IsNaN(*facts.Missing) || math.IsInf(*facts.Missing, 0)):
-		return nil, importError(o, "leave --missing out", "the marker for missing values is not a finite number")
-	case !oldest.LacksCapability(edition.ImportFacts):
-		s.Import = &facts
-	case facts.Missing != nil || facts.Categorical != nil:
-		return nil, importError(o, "upgrade these nodes first", "the older programs on %s know neither --missing nor --categorical", strings.Join(oldest.Members, ", "))
-	default:
-		c.addUserNote("the file is read as the older programs on %s read it; import it again after their upgrade", strings.Join(oldest.Members, ", "))
-	}
+	s.Import = &facts
 	s.Files = map[string]string{o.File: o.Sum}
 	c.file = expr.LoadedModelFile(s, o.File)
 	if c.sample, err = sampleRowsAcrossTopic(ctx, topic, info, int64(min(importRows, importCells/max(1, info.Schema.NumFields())))); err != nil {
 		return nil, err
 	}
 	err = c.matchInputs()
-	if err != nil && len(base.Columns) > 0 && !oldest.LacksCapability(edition.WindowExpressions) {
+	if err != nil && len(base.Columns) > 0 {
 		err = c.matchInputsToFeatures(base, err)
 	} else if err == nil {
 		c.noteReplacedColumns(base)

@@ -5,12 +5,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // chooseDevice decides whether a job with device: auto may use GPUs, and adds a note about the choice. The job record
-// stores the choice, so the model's bits depend neither on timing nor on the thresholds of a later release. Jobs of
-// earlier editions use GPUs regardless of their size.
+// stores the choice, so the model's bits depend neither on timing nor on the thresholds of a later release.
 func (j *pendingJob) chooseDevice(context.Context) error {
 	s := j.doc.Spec
 	s.CPUReason = ""
@@ -19,9 +17,6 @@ func (j *pendingJob) chooseDevice(context.Context) error {
 	}
 	if why := engine.WhyUnsupportedOnGPU(s); why != "" {
 		j.addUserNote("device: auto chose CPUs: " + why)
-		return nil
-	}
-	if !edition.GPUChoice.In(s.Rules) {
 		return nil
 	}
 	plan, err := engine.NewPlan(s, j.shape)

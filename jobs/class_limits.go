@@ -12,7 +12,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/classes"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/deadletter"
 )
 
@@ -33,7 +32,7 @@ func (j *pendingJob) setDefaultMaxClasses(context.Context) error {
 	switch {
 	case written.MaxClasses != 0 || j.doc.Says("label.max_classes"):
 		l.MaxClasses = written.MaxClasses
-	case len(written.Classes) > 0 || l.Type != tidemill.Multiclass || !edition.GrowingClasses.In(s.Rules) || s.Architecture.Kind == tidemill.Graph:
+	case len(written.Classes) > 0 || l.Type != tidemill.Multiclass || s.Architecture.Kind == tidemill.Graph:
 		l.MaxClasses = 0
 	case other == nil:
 		l.MaxClasses = max(defaultMaxClasses, 2*len(l.Classes))

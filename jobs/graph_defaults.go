@@ -3,7 +3,6 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"fmt"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
@@ -11,7 +10,6 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model/graphfile"
 	"github.com/tidemill/tidemill/internal/model/progress"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // applyGraphSettings adds the settings that follow from the job's graph file: the features, the labels, the minimum batch size, which
@@ -32,10 +30,6 @@ func (j *pendingJob) applyGraphSettings(ctx context.Context) error {
 		j.useCompiledOptimizer(s, f.Manifest.Optimizer)
 		return err
 	})
-	if m := &f.Manifest; (m.Optimizer != nil || m.Prediction.Objective != nil) && !edition.CompiledGraphs.In(s.Rules) {
-		j.addUserNote(fmt.Sprintf("with rules: %d, the job does not use the optimizer of compile, and the gate does not judge by the model's own loss. For both, write rules: %d",
-			s.Rules, edition.CompiledGraphs.Since()))
-	}
 	if s = j.doc.Spec; s.Architecture.UnknownLoss != "" && s.Gate.Mode != tidemill.GateOff {
 		j.addUserNote(progress.UnknownLossAdvice(s))
 	}
@@ -44,7 +38,7 @@ func (j *pendingJob) applyGraphSettings(ctx context.Context) error {
 
 // useCompiledOptimizer adds the optimizer of a graph file to s, where the job file has no settings of its own. compiled may be nil.
 func (j *pendingJob) useCompiledOptimizer(s *tidemill.Spec, compiled *graphfile.Optimizer) {
-	if compiled == nil || s.Optimizer.Dense.Kind != "" || !edition.CompiledGraphs.In(s.Rules) {
+	if compiled == nil || s.Optimizer.Dense.Kind != "" {
 		return
 	}
 	spec.UseCompiledOptimizer(s, compiled.Dense)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -70,13 +69,6 @@ func (svc *Service) convertExportedVersion(ctx context.Context, o *Import, f *ex
 	s := &v.Spec
 	if _, err := model.Driver(s); err != nil {
 		return nil, err
-	}
-	oldest, err := jobrecord.FindOldestRelease(ctx, svc.cfg.Sessions)
-	if err != nil {
-		return nil, err
-	}
-	if !oldest.KnowsEdition(s.Rules) {
-		return nil, tidemill.Invalid("%s has rules: %d, which the older programs on %s do not know", "upgrade these nodes first", o.File, s.Rules, strings.Join(oldest.Members, ", "))
 	}
 	trained := s.Stream
 	if err := svc.adaptExportedSpec(ctx, o, s); err != nil {

@@ -61,7 +61,7 @@ func featureTable(job *tidemill.Spec, sample arrow.RecordBatch) (arrow.RecordBat
 func (c *pendingImport) addColumnsOfJob() {
 	s, job := c.spec, c.job
 	s.Columns = append(expr.ColumnsForModelFiles(job), s.Columns...)
-	s.Rules, s.Where, s.Dedup, s.Updates = job.Rules, job.Where, job.Dedup, job.Updates
+	s.Where, s.Dedup, s.Updates = job.Where, job.Dedup, job.Updates
 	s.Train.Lanes, s.Train.Order, s.Train.OrderBy, s.Train.MaxRows = job.Train.Lanes, job.Train.Order, job.Train.OrderBy, job.Train.MaxRows
 }
 

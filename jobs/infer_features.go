@@ -12,7 +12,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/tasks"
@@ -60,9 +59,6 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 				}
 				if needsEventTime(s) && s.Time.Column == "" {
 					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
-				}
-				if !doc.Says("rules") || !edition.StableFeatures.In(s.Rules) || !edition.StableFeatures.In(was.Rules) {
-					s.Rules = was.Rules
 				}
 				autospec.InheritDerivedColumns(s, was)
 				if !doc.Says("series") && s.Label.Delay.Time > 0 {
@@ -113,9 +109,6 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 				return err
 			}
 		}
-		if j.oldest.LacksCapability(edition.InferredKeys) {
-			s.Features = slices.DeleteFunc(s.Features, extractsWeekOrMonth)
-		}
 		perRow := feature.SchemaWithComputedColumns(s, schema)
 		for _, m := range s.Columns { // each declared windowed aggregate becomes a feature, and so does each expression over one
 			if !perRow.HasField(m.Name) {
@@ -141,7 +134,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 // computeTimeFromPeriods gives a job with a label delay a computed time column, if its topic names periods such as 2024-01 in place of times.
 func (j *pendingJob) computeTimeFromPeriods(ctx context.Context) error {
 	s := j.doc.Spec
-	if s.Label.Delay.Time <= 0 || !edition.LooseSteps.In(j.effectiveEdition()) {
+	if s.Label.Delay.Time <= 0 {
 		return nil
 	}
 	if _, err := j.doc.Columns(j.info.Schema); err != nil {

@@ -9,13 +9,12 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 )
 
 // inferIntegerIDs decides how to read the listed features that hold integer ids and have no transform. A new statement reads them as
-// categories. A job file, a job of an earlier edition and a job whose predecessor read numbers keep the numbers. Each gets a note.
+// categories. A job file, and a job whose predecessor read numbers, keep the numbers. Each gets a note.
 func (j *pendingJob) inferIntegerIDs(ctx context.Context) error {
 	doc, s := j.doc, j.doc.Spec
 	if doc.Open() || !task.Label.In(s) || s.Architecture.Kind == tidemill.Graph {
@@ -44,7 +43,7 @@ func (j *pendingJob) inferIntegerIDs(ctx context.Context) error {
 			continue
 		case !doc.IsStatement:
 			j.addUserNote(fmt.Sprintf("%s, but is used as a number; add hash: {} to its feature for a category, or %s: true to confirm the number", what, number))
-		case !edition.IntegerIDs.In(s.Rules) || readsAsNumber(was, s, f):
+		case readsAsNumber(was, s, f):
 			j.addUserNote(fmt.Sprintf("%s, but is still used as a number; for a category, write CAST(%s AS VARCHAR) AS %s", what, sourceOfColumn(s, f.Column), name))
 		case hasLateLabelsByKey(s, f.Column):
 			j.addUserNote(fmt.Sprintf("%s over late labels, and is used as a number; leave it out of the SELECT list, "+
@@ -54,7 +53,7 @@ func (j *pendingJob) inferIntegerIDs(ctx context.Context) error {
 			doc.Change(func(s *tidemill.Spec) { s.Features[i].Hash = &tidemill.HashSpec{} })
 			continue
 		}
-		if edition.IntegerIDs.In(s.Rules) && s.Architecture.Kind == tidemill.Auto { // so that the job's printed statement also has a number
+		if s.Architecture.Kind == tidemill.Auto { // so that the job's printed statement also has a number
 			doc.Change(func(s *tidemill.Spec) { s.Features[i].Raw = true })
 		}
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
@@ -50,7 +49,7 @@ func (j *pendingJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 	switch {
 	case !task.Label.In(doc.Spec):
 		return nil
-	case j.host != nil && edition.LabelDelay.In(j.host.Rules):
+	case j.host != nil:
 		implied = impliedLabelDelay{j.host.Label.Delay, j.host.Time.Column, "that of model " + j.rivalOf}
 	case implied.delay.IsZero():
 		if implied, err = j.svc.labelDelayOfTopic(ctx, &doc.Spec.Stream); err != nil {
@@ -63,8 +62,6 @@ func (j *pendingJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 	}
 	switch {
 	case doc.Says("label.delay") || !delay.IsZero() || implied.delay.IsZero():
-	case !edition.LabelDelay.In(j.effectiveEdition()):
-		j.addUserNote(fmt.Sprintf("labels arrive %s late, and a job with rules: %d cannot take that into account: its reported losses may be lower than clients will see", implied.delay, j.effectiveEdition()))
 	case implied.delay.Time > 0 && column == "":
 		j.addUserNote(fmt.Sprintf("labels arrive %s late, and the job has no time column: name one in time.column, or state label.delay in rows", implied.delay))
 	default:
@@ -91,19 +88,10 @@ func (j *pendingJob) topicColumn(name string) string {
 	return f.Name
 }
 
-// effectiveEdition returns the edition of the learning rules (Spec.Rules) that the job will have. A job that inherits the features
-// of a snapshot without edition.StableFeatures keeps that snapshot's edition, even if its file names another.
-func (j *pendingJob) effectiveEdition() int {
-	if j.origin != nil && j.doc.Open() && !edition.StableFeatures.In(j.origin.Spec.Rules) {
-		return j.origin.Spec.Rules
-	}
-	return j.doc.Spec.Rules
-}
-
 // specYAML returns a job's spec as YAML. If the job has no label delay although a label join would imply one, the YAML
 // states a delay of 0 explicitly.
 func (svc *Service) specYAML(ctx context.Context, s *tidemill.Spec) ([]byte, error) {
-	if !task.Label.In(s) || !s.Label.Delay.IsZero() || !edition.LabelDelay.In(s.Rules) {
+	if !task.Label.In(s) || !s.Label.Delay.IsZero() {
 		return spec.Write(s), nil
 	}
 	implied, err := svc.labelDelayOfTopic(ctx, &s.Stream)

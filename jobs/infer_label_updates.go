@@ -5,13 +5,12 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/updates"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // inferLabelUpdates sets the key updates if a later record brings a row's label, unless the job file sets it.
 func (j *pendingJob) inferLabelUpdates(ctx context.Context) error {
 	s := j.doc.Spec
-	if !edition.UpdatedRows.In(j.effectiveEdition()) || j.doc.Says("updates") || s.Series.Missing != "" || !s.Remembers() && !j.doc.Open() {
+	if j.doc.Says("updates") || s.Series.Missing != "" || !s.Remembers() && !j.doc.Open() {
 		return nil
 	}
 	u, note, err := updates.InferSettings(s, j.info.Schema, updates.TopicSampler(ctx, j.topic, j.info))

@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/route"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/numtext"
@@ -64,33 +63,21 @@ func (j *pendingJob) addWindowedCounts(ctx context.Context, s *tidemill.Spec) er
 // read their events from a topic other than the job's, that topic must have the key and time columns with the same
 // types.
 func (svc *Service) dropUnservableWindowKeys(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, schema *arrow.Schema) error {
-	if edition.FollowedPipes.In(s.Rules) {
-		pipes, err := svc.listPipes(ctx)
-		if err != nil {
-			return err
-		}
-		followed := false // whether pipes lead from the followed topic to the job's
-		keys.All = slices.DeleteFunc(keys.All, func(k autospec.Key) bool {
-			steps, err := route.FindPipes(autospec.WithWindowedCounts(s, keys.Time, []autospec.Key{k}), schema, pipes)
-			followed = followed || len(steps) > 0
-			return err != nil
-		})
-		if followed || s.Stream.Follow == "" {
-			return nil
-		}
+	pipes, err := svc.listPipes(ctx)
+	if err != nil {
+		return err
 	}
-	name := s.Stream.Follow
-	if name == "" && s.Stream.Kafka == nil {
-		var err error
-		if name, err = svc.labelJoinInputTopic(ctx, s.Stream.Topic); err != nil {
-			return err
-		}
-	}
-	if name == "" {
+	followed := false // whether pipes lead from the followed topic to the job's
+	keys.All = slices.DeleteFunc(keys.All, func(k autospec.Key) bool {
+		steps, err := route.FindPipes(autospec.WithWindowedCounts(s, keys.Time, []autospec.Key{k}), schema, pipes)
+		followed = followed || len(steps) > 0
+		return err != nil
+	})
+	if followed || s.Stream.Follow == "" {
 		return nil
 	}
 	events := s.Stream
-	events.Topic = name
+	events.Topic = s.Stream.Follow
 	topic, err := source.OpenSpecTopic(ctx, svc.cfg.Source, &events)
 	if err != nil {
 		return err

@@ -13,13 +13,11 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/route"
 	"github.com/tidemill/tidemill/internal/job/sql"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/deadletter"
-	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // Pipes manages the jobs that have no model and fill topics. Package pipe runs them. The leading trainer accepts the
@@ -91,24 +89,14 @@ func (j *pendingJob) setWindowSourceBeforeJoin(ctx context.Context) error {
 		return j.doc.ErrorAt("columns", err)
 	}
 	j.out.Notes = append(j.out.Notes, notes...)
-	if len(steps) == 0 {
-		return nil
-	}
-	if edition.FollowedPipes.In(s.Rules) {
+	if len(steps) > 0 {
 		j.doc.Change(func(s *tidemill.Spec) { s.Stream.Follow, s.Stream.Pipes = steps[0].Topic, steps })
-		return nil
 	}
-	// The programs of earlier editions refuse a record that lists pipes, so replicas look them up. Such programs can
-	// follow the input of a join that copies its rows.
-	topic, err := j.svc.labelJoinInputTopic(ctx, s.Stream.Topic)
-	if s.Stream.Follow == "" && topic == steps[0].Topic && steps[0].Kafka == nil {
-		j.doc.Change(func(s *tidemill.Spec) { s.Stream.Follow = topic })
-	}
-	return err
+	return nil
 }
 
-// pipesForReplicaWindows returns the pipes that replicas apply for the windows of s, and notes for the user. If replicas cannot compute
-// the windows, a job of a current edition is refused, and an earlier one gets a note.
+// pipesForReplicaWindows returns the pipes that replicas apply for the windows of s, and notes for the user. It fails if replicas cannot
+// compute the windows.
 func (svc *Service) pipesForReplicaWindows(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) (steps []tidemill.PipeStep, notes []string, err error) {
 	pipes, err := svc.listPipes(ctx)
 	if err != nil {
@@ -116,10 +104,7 @@ func (svc *Service) pipesForReplicaWindows(ctx context.Context, s *tidemill.Spec
 	}
 	steps, err = route.FindPipes(s, schema, pipes)
 	if err = cmp.Or(err, route.CheckNoLabelLeak(s, pipes)); err != nil {
-		if edition.FollowedPipes.In(s.Rules) {
-			return nil, nil, err
-		}
-		notes = append(notes, "requests will get other windows than training: "+errtext.StripErrorKinds(err.Error()))
+		return nil, nil, err
 	}
 	if len(steps) > 0 && s.Stream.Follow == "" {
 		notes = append(notes, fmt.Sprintf("rows reach topic %s only once their labels are final, so replicas follow topic %s to keep the windowed aggregates current (stream.follow)", s.Stream.Topic, steps[0].Topic))

@@ -10,7 +10,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/route"
 	"github.com/tidemill/tidemill/internal/quality/columnstats"
 	"github.com/tidemill/tidemill/internal/quality/outputloss"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/deadletter"
@@ -255,10 +254,6 @@ func (l *problemList) addJudgeProblems() {
 		"The serving version stays. The log of the leading trainer has the details.")
 	l.add(wire.SeverityNotice, wire.ProblemSkips, "Judge behind", l.judging.Behind, "Raise gate.every, or give the trainer more cores.")
 	for _, m := range l.members {
-		if rules := l.st.Rules; rules != nil && !edition.ProgramCanRun(m.Knows(), *rules) {
-			l.addOlderReplicaProblem(&m)
-			continue
-		}
 		why := m.Unloaded[l.st.Model]
 		if errtext.ReportsUnreadStore(why) {
 			l.add(wire.SeverityError, wire.ProblemReplica, "No store", "replica "+m.ID+" "+why, errtext.UnreadStoreRemedy)
@@ -355,19 +350,6 @@ func withoutLease(nodes []tidemill.Member, leases []wire.SessionLeaseValue) []ti
 	return slices.DeleteFunc(nodes, func(m tidemill.Member) bool {
 		return slices.ContainsFunc(leases, func(l wire.SessionLeaseValue) bool { return l.Addr == m.Addr })
 	})
-}
-
-// addOlderReplicaProblem adds a problem if a member that does not know the job's edition cannot serve the model. The member's own reason
-// is left out, because it calls the unknown parts of a version corrupt.
-func (l *problemList) addOlderReplicaProblem(m *wire.SessionLeaseValue) {
-	what := fmt.Sprintf("the model has rules: %d, and replica %s runs an older program, which ", *l.st.Rules, m.ID)
-	const remedy = "Upgrade the replica, or send this model's requests to the others."
-	switch {
-	case m.Unloaded[l.st.Model] != "":
-		l.add(wire.SeverityError, wire.ProblemReplica, "Older replica", what+"cannot load the serving version", remedy)
-	case slices.Contains(m.Roles, "serving") && l.st.Champion > 0 && !edition.ReportedLoads.In(m.Knows()):
-		l.add(wire.SeverityWarning, wire.ProblemReplica, "Older replica", what+"may be unable to load it and does not report that", remedy)
-	}
 }
 
 // addChampionProblems adds the reasons why clients do not get the job's newest model.

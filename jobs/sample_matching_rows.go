@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
@@ -34,7 +33,7 @@ type whereSurvey struct {
 // surveyWhere samples more and more rows until sampleRows of them satisfy the job's where. It returns nil if the job needs no
 // larger samples.
 func (j *pendingJob) surveyWhere(ctx context.Context, s *tidemill.Spec) (*whereSurvey, error) {
-	if s.Where == "" || !edition.MatchingSamples.In(j.effectiveEdition()) {
+	if s.Where == "" {
 		return nil, nil
 	}
 	if j.survey.topic != j.info.Name || j.survey.where != s.Where {

@@ -107,8 +107,6 @@ type Status struct {
 	// Problems lists what keeps the job from training, or its model from being judged or updated, the most severe first.
 	// It covers the fields Trouble, Notices, Blocked and Waits.
 	Problems []wire.Problem `json:"problems,omitempty"`
-	// Rules is the job's edition of the rules. It is nil for a pipe.
-	Rules *int `json:"rules,omitempty"`
 	// Regression is true if the progressive losses are half the squared error.
 	Regression bool `json:"regression,omitempty"`
 	// Pipe is set if the job is a pipe, which has no model and fills a topic. Examples is then the number of rows read.
@@ -229,7 +227,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	f.inKafka = a.Spec.Stream.Kafka != nil
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
-		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice, Rules: new(a.Spec.Rules),
+		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice,
 		Regression: progress.Kind(&a.Spec) == tidemill.Regression,
 	}
 	if !f.inKafka {

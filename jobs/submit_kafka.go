@@ -7,9 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/used"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
-	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // inferKafkaColumns infers the columns of a Kafka topic, and verifies them on a sample of its records.
@@ -25,8 +23,8 @@ func (j *pendingJob) inferKafkaColumns(ctx context.Context) error {
 		if own.Schema == nil {
 			own.Schema = host.Schema
 		}
-		if own.Format == host.Format && own.Proto == host.Proto && edition.RecordSchemas.In(host.Rules) { // submit may have set these
-			own.Message, own.Avro, own.KeySchema, own.Rules = cmp.Or(own.Message, host.Message), cmp.Or(own.Avro, host.Avro), host.KeySchema, host.Rules
+		if own.Format == host.Format && own.Proto == host.Proto { // submit may have set these
+			own.Message, own.Avro, own.KeySchema, own.PlainRecords = cmp.Or(own.Message, host.Message), cmp.Or(own.Avro, host.Avro), host.KeySchema, host.PlainRecords
 			given := *k
 			given.Message, given.Avro, job.Stream.Kafka = own.Message, own.Avro, &given
 		}
@@ -34,15 +32,12 @@ func (j *pendingJob) inferKafkaColumns(ctx context.Context) error {
 			own.Updates = cmp.Or(own.Updates, host.Updates)
 		}
 		if reflect.DeepEqual(&own, host) {
-			job.Stream.Kafka, job.Rules = &own, j.host.Rules
+			job.Stream.Kafka = &own
 		}
 	}
 	k, notes, err := source.CompleteJobKafkaSpec(ctx, j.svc.cfg.Source, &job)
 	if err != nil {
 		return openTopicError(j.doc, err)
-	}
-	if key := kafkaKeyNeedingNewerEdition(k); key != "" && j.oldest.LacksCapability(edition.KafkaKeys) {
-		return j.errUnsupportedSpecKey("stream.kafka." + key)
 	}
 	j.out.Notes = append(j.out.Notes, notes...)
 	j.doc.Change(func(s *tidemill.Spec) { s.Stream.Kafka = k })
@@ -54,23 +49,4 @@ func (j *pendingJob) markUnusedKafkaColumns(context.Context) error {
 	s := j.doc.Spec
 	s.Stream.Kafka = used.MarkKafkaColumns(s.Stream.Kafka, s)
 	return nil
-}
-
-// kafkaKeyNeedingNewerEdition returns a Kafka setting that k uses and that members without edition.KafkaKeys would reject or
-// ignore, or "".
-func kafkaKeyNeedingNewerEdition(k *tidemill.KafkaSpec) string {
-	switch {
-	case k.Format == tidemill.KafkaProtobuf:
-		return "format"
-	case k.Updates != "":
-		return "updates"
-	case k.Deletes != "":
-		return "deletes"
-	}
-	for _, c := range k.Schema {
-		if c.Unit != "" || rows.TypeOf(c.Type) == nil {
-			return "schema"
-		}
-	}
-	return ""
 }

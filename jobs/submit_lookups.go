@@ -16,7 +16,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/used"
 	"github.com/tidemill/tidemill/internal/job/sql"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -37,10 +36,6 @@ func (j *pendingJob) traceLookups(ctx context.Context) error {
 	}
 	if err := j.checkStatedJoins(lookups); err != nil || len(lookups) == 0 {
 		return err
-	}
-	if !edition.TableJoins.In(j.effectiveEdition()) {
-		j.addUserNote(fmt.Sprintf("with rules: %d replicas look nothing up, so requests must send the joined columns", j.effectiveEdition()))
-		return nil
 	}
 	isLabel := func(c tidemill.LookupColumn) bool { return c.Name == s.Label.Column }
 	for _, l := range lookups {
@@ -84,7 +79,7 @@ func (j *pendingJob) checkStatedJoins(lookups []tidemill.Lookup) error {
 
 // joinsKey returns the value of the key joins for a job's file. It is "" if pipes have renamed a joined column, which the key cannot say.
 func joinsKey(s *tidemill.Spec) string {
-	if len(s.Stream.Lookups) == 0 || !edition.TableKinds.In(s.Rules) {
+	if len(s.Stream.Lookups) == 0 {
 		return ""
 	}
 	for _, l := range s.Stream.Lookups {

@@ -7,7 +7,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/order"
@@ -33,16 +32,16 @@ func (j *pendingJob) widenRoundsOfManyLanes() {
 	s, t := j.doc.Spec, &j.doc.Spec.Train
 	measured := s.Architecture.Kind == tidemill.DeepFM && hasGrowingRounds(s) && t.Staleness == 0 && !j.doc.Says("optimizer")
 	sized := j.doc.Says("train.batch") || t.Batch != spec.DefaultBatch || t.Round > 0
-	if edition.WideRounds.In(s.Rules) && t.Lanes > defaultLanes && measured && !sized {
+	if t.Lanes > defaultLanes && measured && !sized {
 		t.Batch = max(t.Batch, min(wideBatch, wideRoundRows/t.Lanes))
 	}
 }
 
-// continueGrowthOfRounds decides where in the growth of its rounds a warm-started job begins. From edition.LargeRounds
-// on, its first rounds are at most twice as large as those of its snapshot, unless train.first_batch asks for more.
+// continueGrowthOfRounds decides where in the growth of its rounds a warm-started job begins. Its first rounds
+// are at most twice as large as those of its snapshot, unless train.first_batch asks for more.
 func (j *pendingJob) continueGrowthOfRounds(sameStream bool) {
 	s, t := j.doc.Spec, &j.doc.Spec.Train
-	gradual := edition.LargeRounds.In(s.Rules) && hasGrowingRounds(s)
+	gradual := hasGrowingRounds(s)
 	begun, age := t.Begun, int64(0)
 	switch {
 	case sameStream && j.origin.Spec.Train.FirstBatch > 0:
@@ -120,7 +119,7 @@ func (j *pendingJob) warnOfLargeRounds(context.Context) error {
 
 // hasGrowingRounds reports whether a job trains by an optimizer whose rounds grow from one row by default.
 func hasGrowingRounds(s *tidemill.Spec) bool {
-	return task.Label.In(s) && spec.HasTunedDefaults(s)
+	return task.Label.In(s) && s.Architecture.Kind != tidemill.Auto
 }
 
 // topicCutOfSnapshot returns a snapshot's offsets in its job's own topic.

@@ -306,18 +306,20 @@ type labelJoinSpec struct {
 
 // requestedAndExistingLabelJoin returns the join that a statement requests, and the join of an existing pipe.
 func requestedAndExistingLabelJoin(rows *sql.Rows, pipe *wire.PipeStatus, file string) (own, theirs labelJoinSpec, err error) {
-	if own, err = parseLabelJoin(rows.SQL, file); err != nil {
+	stmt, err := sql.TranslatePipe([]byte(rows.SQL), file)
+	if err == nil {
+		own, err = parseLabelJoin(stmt, file)
+	}
+	if err != nil {
 		return own, theirs, rows.Located(err)
 	}
-	theirs, err = parseLabelJoin(pipe.SQL, "pipe "+pipe.Name)
+	if stmt, err = sql.TranslateStoredPipe(pipe.SQL, pipe.Name); err == nil {
+		theirs, err = parseLabelJoin(stmt, "pipe "+pipe.Name)
+	}
 	return own, theirs, err
 }
 
-func parseLabelJoin(statement, file string) (labelJoinSpec, error) {
-	stmt, err := sql.TranslatePipe([]byte(statement), file)
-	if err != nil {
-		return labelJoinSpec{}, err
-	}
+func parseLabelJoin(stmt *sql.Pipe, file string) (labelJoinSpec, error) {
 	doc, err := spec.Parse(stmt.YAML, file)
 	if err != nil {
 		return labelJoinSpec{}, stmt.RemapErrorPositions(err)

@@ -10,7 +10,6 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/graphfile"
 	"github.com/tidemill/tidemill/internal/model/warmstart"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
@@ -39,8 +38,6 @@ func (j *pendingJob) planTrainedGraphStart(m *model.Model) error {
 		j.addUserNote("the job starts from the snapshot's state. The graph file's trained weights are used only for dense parameters that the snapshot lacks, " +
 			"and its trained rows are not used. To start from the file, leave --from out")
 		return nil
-	case !edition.TrainedGraphs.In(s.Rules):
-		return j.doc.ErrorAt("rules", tidemill.Invalid("rules: %d cannot start from the trained weights in the graph file", edition.TrainedGraphs.RulesKeyAdvice(), s.Rules))
 	case j.offline && f.Manifest.HasRows():
 		return j.doc.ErrorAt("architecture.file", tidemill.Invalid("a backtest cannot start from the trained embeddings in the graph file",
 			"submit the job and use tidemill evaluate, or backtest an export of the untrained model"))

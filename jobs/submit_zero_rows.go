@@ -15,7 +15,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/ram"
 )
@@ -114,7 +113,7 @@ func checkReadsWholeTopic(doc *spec.Document) error {
 func (svc *Service) findSparseSeries(ctx context.Context, doc *spec.Document) (_ *tidemill.Spec, notes []string, err error) {
 	j := &pendingJob{svc: svc, doc: doc, writtenLabel: doc.Spec.Label}
 	defer j.close()
-	err = runUntilFirstError(ctx, j.lowerEditionForCluster, j.inferKafkaColumns, j.openTopic, j.traceLookups, j.loadScoreModelFiles, j.chooseFeatures, j.checkEditionSupported, j.compileSpec, j.checkSeriesFit)
+	err = runUntilFirstError(ctx, j.inferKafkaColumns, j.openTopic, j.traceLookups, j.loadScoreModelFiles, j.chooseFeatures, j.compileSpec, j.checkSeriesFit)
 	return doc.Spec, j.out.Notes, err
 }
 
@@ -226,7 +225,7 @@ func repeatedColumns(s *tidemill.Spec, schema *arrow.Schema, offline bool) (repe
 	}
 	_, inputs = lookup.Needed(zerofill.DefinitionOf(s).Lookups, inputs)
 	for _, name := range inputs {
-		isJoined := offline && edition.SummedLines.In(s.Rules) && strings.Contains(name, ".")
+		isJoined := offline && strings.Contains(name, ".")
 		if schema.HasField(name) && name != s.Time.Column && !slices.Contains(s.Series.By, name) && !slices.Contains(repeated, name) && !isJoined {
 			repeated = append(repeated, name)
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/tasks"
@@ -50,7 +49,7 @@ func (j *pendingJob) tryDerivedColumns(ctx context.Context, s *tidemill.Spec) er
 	if err := tasks.Refine(ctx, j.forInference(), s); err != nil || task.SimpleForecasts.In(s) { // the simple forecasts take the place of the trials' columns
 		return err
 	}
-	if err := j.addWindowedCounts(ctx, s); err != nil || !edition.ColumnTrials.In(j.effectiveEdition()) {
+	if err := j.addWindowedCounts(ctx, s); err != nil {
 		return err
 	}
 	if j.info.Partitions > 1 && !merged.UsesTimeOrder(s) { // these trials need a single order over all rows

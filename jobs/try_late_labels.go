@@ -15,7 +15,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/sql"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
@@ -25,7 +24,7 @@ const lateLabelRows = 1 << 26
 
 // tryKeyFeatures chooses among each key's id, its earlier labels and ratios to its means, by the loss at the label delay.
 func (j *pendingJob) tryKeyFeatures(ctx context.Context, s *tidemill.Spec) error {
-	if !edition.LateLabelTrial.In(j.effectiveEdition()) || s.Label.Delay.Time <= 0 {
+	if s.Label.Delay.Time <= 0 {
 		return nil
 	}
 	head, err := j.readFirstTopicRows(ctx, s, earlierRows)

@@ -24,7 +24,6 @@ func (s *submission) lowerEditionForCluster(ctx context.Context) (err error) {
 	if s.oldest.LacksCapability(edition.PipeEditions) {
 		s.oldest.Rules = edition.PipeEditions.Since()
 	}
-	s.doc.Within(s.oldest.Rules, s.oldest.Members)
 	if !edition.PipeEditions.In(s.doc.Spec.Rules) { // the pipe of a model with an earlier edition
 		s.doc.Spec.Rules = edition.PipeEditions.Since()
 	}

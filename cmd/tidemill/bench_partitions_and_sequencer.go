@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
@@ -35,12 +34,12 @@ while they run (live). Live jobs are compared with a live job on one partition.
 With default settings, the rounds of so few rows need only one lane. With --round, all lanes share
 every round.`,
 		Example: `  tidemill bench partitions
-  tidemill bench partitions --arrival backlog --rules 2
+  tidemill bench partitions --arrival backlog
   tidemill bench partitions --model deepfm --partitions 32 --round 64 --json`,
 		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if !edition.IsSpecified(cfg.Rules) || cfg.Rows < 1 || cfg.Rate < 1 {
-				return tidemill.Invalid("--rules, --rows and --rate must be at least 1", "leave them out for their defaults")
+			if cfg.Rows < 1 || cfg.Rate < 1 {
+				return tidemill.Invalid("--rows and --rate must be at least 1", "leave them out for their defaults")
 			}
 			if cfg.Dir, err = benchrun.Dir("", "partitions"); err != nil {
 				return err
@@ -65,7 +64,6 @@ every round.`,
 	f.StringSliceVar(&cfg.Arrivals, "arrival", nil, "when rows are produced: backlog, live (default both)")
 	f.IntVar(&cfg.Rows, "rows", 20_000, "train on the first N of the 45,312 rows")
 	f.IntVar(&cfg.Rate, "rate", 1000, "rows per second of live topics")
-	f.IntVar(&cfg.Rules, "rules", tidemill.RulesNow, "edition of the jobs' rules")
 	f.IntVar(&cfg.Round, "round", 0, "rows of every round (default: rounds grow from one row)")
 	f.Uint64Var(&cfg.Seed, "seed", 1, "seed of the keys")
 	return cmd
@@ -74,7 +72,7 @@ every round.`,
 // writePartitionsTable writes results as Markdown, with a column for each number of partitions.
 func writePartitionsTable(w io.Writer, all []bench.PartitionsResult, cfg *bench.PartitionsConfig) {
 	partitions := cfg.Partitions
-	fmt.Fprintf(w, "Progressive loss divided by that of one partition: %s rows of Elec2, rules %d. * marks the digest of one partition.\n\n", display.Count(all[0].Rows), all[0].Rules)
+	fmt.Fprintf(w, "Progressive loss divided by that of one partition: %s rows of Elec2. * marks the digest of one partition.\n\n", display.Count(all[0].Rows))
 	fmt.Fprint(w, "| arrival | layout | model | loss with 1 |")
 	for _, n := range partitions {
 		fmt.Fprintf(w, " %d |", n)

@@ -60,7 +60,6 @@ eight nodes that are both worker and parameter server, and 8+4 for eight workers
 	fl.StringSliceVar(&cfg.Jobs, "jobs", nil, "jobs to project: "+strings.Join(bench.ProjectedJobs(), ", ")+" (default all)")
 	fl.IntVar(&cfg.TrainerCores, "trainer-cores", 0, "projected cores of the trainer, and of the stream (default 8)")
 	fl.StringVar(&cfg.Binary, "binary", "", "tidemill program that the nodes run, such as an older build (default this one)")
-	fl.StringVar(&cfg.Edition, "rules", "", "edition of the projected jobs' rules, to compare digests (default the newest)")
 	_ = cmd.MarkFlagFilename("binary")
 	return cmd
 }

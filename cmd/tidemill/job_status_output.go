@@ -68,9 +68,6 @@ func showJob(w io.Writer, st jobs.Status) {
 	if st.Digest != "" {
 		row("digest", "%s", st.Digest)
 	}
-	if st.Rules != nil {
-		row("edition", "%d", *st.Rules)
-	}
 	var lanes, partitions []string
 	for i, m := range st.Lanes {
 		lanes = append(lanes, fmt.Sprintf("%d on %s", i, m))

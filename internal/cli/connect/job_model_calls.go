@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strings"
 	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
@@ -33,18 +31,10 @@ func (c *Cluster) Follow(ctx context.Context, job string, f func(jobs.Status) (e
 	}
 }
 
-// taskKeys lists the keys that take the place of the label. A trainer that does not know one would ask for a label.
-var taskKeys = map[string]edition.Capability{"anomalies": edition.Anomalies, "recommend": edition.Recommend, "series.sum": edition.SummedLines}
-
 // Submit starts a job. It has no time limit, for two reasons. A job that lists no features first runs trial trainings,
 // which take longer on a busy node. A bounded job with a label join starts only after all joined rows are written.
 func (c *Cluster) Submit(ctx context.Context, job *jobs.Submission) (jobs.SubmitStatus, error) {
 	st, err := RetryWhileNotReady(ctx, ReadyTimeout, func() (jobs.SubmitStatus, error) { return c.Jobs.Submit(ctx, job) })
-	for key, needs := range taskKeys {
-		if err != nil && strings.Contains(err.Error(), fmt.Sprintf("unknown key %q (", key)) {
-			return st, tidemill.Invalid("%s needs rules: %d, which the older program on the trainer's node does not know", "upgrade the nodes first", key, needs.Since())
-		}
-	}
 	if err != nil {
 		err = c.AddHintIfUnreachable(ctx, err)
 	}

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -92,30 +90,6 @@ func (e *checker) checkCluster(ctx context.Context) {
 			}
 		}
 		e.checkJob(&j)
-	}
-	e.reportJobsByRulesEdition(all)
-}
-
-// reportJobsByRulesEdition lists the jobs by their edition of the rules.
-func (e *checker) reportJobsByRulesEdition(all []jobs.Status) {
-	const mostNamed = 5
-	by := map[string][]string{}
-	for i := range all {
-		if j := &all[i]; j.Rules != nil {
-			name := strconv.Itoa(*j.Rules)
-			by[name] = append(by[name], j.Job)
-		}
-	}
-	var parts []string
-	for _, edition := range slices.Sorted(maps.Keys(by)) {
-		names := strings.Join(by[edition], ", ")
-		if len(by[edition]) > mostNamed {
-			names = fmt.Sprintf("%d jobs", len(by[edition]))
-		}
-		parts = append(parts, fmt.Sprintf("edition %s: %s", edition, names))
-	}
-	if len(parts) > 0 {
-		e.addFinding("editions", OK, "%s; the newest is %d", "", strings.Join(parts, "; "), tidemill.RulesNow)
 	}
 }
 

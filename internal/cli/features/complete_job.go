@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
@@ -57,7 +56,7 @@ func completeJob(ctx context.Context, doc *spec.Document, text []byte, l *jobInp
 
 // mayGetSeries reports whether a submit looks for series, or their anchor, in the rows of a job that lists its features.
 func mayGetSeries(doc *spec.Document) bool {
-	return doc.Spec.Label.Delay.Time > 0 && edition.LooseSteps.In(doc.Spec.Rules) && !doc.Spec.Series.Off
+	return doc.Spec.Label.Delay.Time > 0 && !doc.Spec.Series.Off
 }
 
 // submitOffline returns the spec that a submit would make of a job, if its topic held the rows.
@@ -122,7 +121,7 @@ func inferSettings(ctx context.Context, doc *spec.Document, l *jobInput) (notes 
 			notes = append(notes, "the label is inferred to be "+what)
 		}
 	}
-	if s := doc.Spec; edition.UpdatedRows.In(s.Rules) && !doc.Says("updates") && s.Remembers() && s.Time.Column != "" {
+	if s := doc.Spec; !doc.Says("updates") && s.Remembers() && s.Time.Column != "" {
 		var note string
 		if s.Updates, note, err = updates.InferSettings(s, l.Schema, l.sampler(ctx, false)); note != "" {
 			notes = append(notes, note)

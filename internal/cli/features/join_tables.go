@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/node/backtest"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
@@ -60,7 +59,7 @@ func joinLabels(ctx context.Context, o *Options, statement *sql.Rows, doc *spec.
 		}
 		return nil
 	}
-	if !doc.Says("label.delay") && edition.LabelDelay.In(doc.Spec.Rules) { // as at a submit
+	if !doc.Says("label.delay") { // as at a submit
 		at, _ := colname.Field(l.Schema, statement.Time)
 		doc.Change(func(s *tidemill.Spec) {
 			s.Label.Delay, s.Time.Column = tidemill.Delay{Time: statement.Within}, cmp.Or(s.Time.Column, at.Name)

@@ -1,7 +1,6 @@
 package jobfile
 
 import (
-	"bytes"
 	"cmp"
 	"regexp"
 	"strings"
@@ -108,14 +107,12 @@ func (j *JobFromFlags) AlertBudget() tidemill.AlertBudget {
 	return cmp.Or(budget, tidemill.DefaultAlerts)
 }
 
-// YAML returns the job as a job file. The file omits the key "rules", so that the trainer picks the newest edition that
-// all nodes support.
+// YAML returns the job as a job file.
 func (j *JobFromFlags) YAML() []byte {
-	write := spec.Write
 	if j.Delay.Given && j.Delay.IsZero() {
-		write = spec.WriteYAMLWithZeroLabelDelay
+		return spec.WriteYAMLWithZeroLabelDelay(j.Spec())
 	}
-	return bytes.Replace(write(j.Spec()), []byte("\nrules: 0\n"), []byte("\n"), 1)
+	return spec.Write(j.Spec())
 }
 
 // Spec returns the job as the flags state it, without defaults.

@@ -10,7 +10,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/job/autojoin"
 	"github.com/tidemill/tidemill/internal/job/sql"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // Infer joins each file to the events of a job. It uses the file's ON clause if there is one, and otherwise infers the
@@ -43,15 +42,10 @@ func (fs *Files) addFile(ctx context.Context, j *Join, chooser *autojoin.Chooser
 		LoadForLookup: func(ctx context.Context, l *tidemill.Lookup) (*lookup.Table, error) { return fs.load(ctx, l, f) },
 	}
 	t.Rows.Name = f.Path
-	switch {
-	case f.on != "":
-		err = sql.ParseJoinCondition(&t.StatedJoin, f.on)
-	case edition.IsSpecified(job.Rules) && !edition.TableKinds.In(job.Rules):
-		t.StatedJoin, err = lookup.Infer(t.StatedJoin, j.events, j.Schema, t.Rows.Schema, func(columns []string) (bool, error) { return identifiesRows(ctx, f, columns) })
-		fs.Notes = append(fs.Notes, fmt.Sprintf("%s is joined %s", f.Path, sql.FormatJoinCondition(&t.StatedJoin, "")))
-	}
-	if err != nil {
-		return err
+	if f.on != "" {
+		if err := sql.ParseJoinCondition(&t.StatedJoin, f.on); err != nil {
+			return err
+		}
 	}
 	choice, err := chooser.Join(ctx, t)
 	if err != nil {
@@ -84,14 +78,4 @@ func (fs *Files) inferForJobs(ctx context.Context, jobs []*tidemill.Spec, events
 		return nil, err
 	}
 	return j.withoutKeysAndTimes(jobs)
-}
-
-// identifiesRows reports whether the given columns are a unique key of the file, if exact duplicates of a row count as one row.
-func identifiesRows(ctx context.Context, f *File, columns []string) (bool, error) {
-	def := lookup.Definition{Topic: f.Topic, Keys: columns}
-	for _, field := range f.Table.Schema().Fields() {
-		def.Columns = append(def.Columns, field.Name)
-	}
-	t, err := f.buildTable(ctx, def)
-	return err == nil && t.Stats().Replaced == 0, err
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
@@ -15,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -117,9 +116,7 @@ func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream
 	return st, before, err
 }
 
-// submitJob submits the job. If the cluster refuses the default label delay, start submits the job again without it. That
-// happens if the cluster runs an older release, or the job continues an earlier job whose training rules predate label
-// delays. An older trainer reports the delay only as an unknown key.
+// submitJob submits the job, and keeps the notes about its rows of 0.
 func (l *learnRun) submitJob(ctx context.Context, c *connect.Cluster, job *jobs.Submission) (jobs.Status, error) {
 	job.YAML = l.Job.YAML()
 	sub, err := c.Submit(ctx, job)
@@ -128,23 +125,15 @@ func (l *learnRun) submitJob(ctx context.Context, c *connect.Cluster, job *jobs.
 			l.notes = append(l.notes, note)
 		}
 	}
-	if l.Job.Delay.Given || !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "delay") {
-		return sub.Status, err
-	}
-	l.Job.Delay = jobfile.LabelDelayFlag{}
-	job.YAML = l.Job.YAML()
-	if sub, err = c.Submit(ctx, job); err == nil {
-		l.notes = append(l.notes, "the job uses an older edition of the rules, which assumes no label delay: the model may do worse on later rows than its loss suggests")
-	}
 	return sub.Status, err
 }
 
 // changedSetting names the setting in which an earlier job differs from the requested one, or returns "". Without --delay, a job
-// whose training rules predate label delays has the requested delay.
+// from a release without label delays has the requested one.
 func (l *learnRun) changedSetting(s *tidemill.Spec) string {
 	series := l.Job.Spec().Series
 	switch {
-	case s.Label.Delay != l.Job.Delay.Delay && (l.Job.Delay.Given || edition.LabelDelay.In(s.Rules)):
+	case s.Label.Delay != l.Job.Delay.Delay && (l.Job.Delay.Given || !upgrade.PredatesLabelDelay(s)):
 		return "the label delay"
 	case l.Job.Time != "" && s.Time.Column != l.Job.Time && s.Time.Column != l.table.JobWithTime().Time.Column:
 		return "the time column"

@@ -54,7 +54,7 @@ func (q *modelSession) labelJoin(ctx context.Context, s *tidemill.Spec) (*backte
 	if err != nil {
 		return nil, err
 	}
-	pipe, err := sql.TranslatePipe([]byte(text), "pipe "+s.Stream.Topic)
+	pipe, err := sql.TranslateStoredPipe(text, s.Stream.Topic)
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,6 @@ import (
 // because the newest row comes first. In all other cases Time.Column stays empty.
 func (t *Table) JobWithTime() *tidemill.Spec {
 	job := *t.cfg.Job
-	job.Rules = cmp.Or(job.Rules, tidemill.RulesNow)
 	if periods, ok := autospec.FindPeriodColumn(&job, t.schema, t.sample); ok {
 		periods.SetAsTime(&job)
 	}

@@ -31,7 +31,7 @@ func specForKafkaTopic(ctx context.Context, o *Options) (_ *tidemill.Spec, err e
 			return nil, err
 		}
 		k.Compacted = true // accept a compacted topic, because it is only displayed and not trained on
-		return &tidemill.Spec{Rules: tidemill.RulesNow, Stream: tidemill.StreamSpec{Topic: topic, Kafka: k}}, nil
+		return &tidemill.Spec{Stream: tidemill.StreamSpec{Topic: topic, Kafka: k}}, nil
 	case o.Job == "":
 		return nil, nil
 	}

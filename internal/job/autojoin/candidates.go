@@ -15,7 +15,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/system/ram"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
@@ -105,10 +104,9 @@ func (c *Chooser) markLocalDates(t *tableSample, r *candidateJoin) {
 // A table that can only be a history or a calendar is left to [lookup.Table.HindsightColumns].
 func (c *Chooser) withLaterTimes(ctx context.Context, t *tableSample, k *rowsByJoinKey, candidates []candidateJoin) (kept []candidateJoin, err error) {
 	mayBeDetails := slices.ContainsFunc(candidates, func(r candidateJoin) bool { return r.tableKind == Details })
-	hidesInSingleRows := edition.LaterTimes.In(cmp.Or(c.job.Rules, tidemill.RulesNow))
 	for i, r := range candidates {
 		hasOwnEnd := r.clause.End.Column != "" && !lookup.IsCalendar(&r.clause)
-		if r.tableKind == Details || (hidesInSingleRows && !hasOwnEnd && (mayBeDetails || r.tableKind == Attributes)) {
+		if r.tableKind == Details || (!hasOwnEnd && (mayBeDetails || r.tableKind == Attributes)) {
 			if r.laterTimes, err = k.laterTimesOf(ctx, t, &r); err != nil {
 				return nil, err
 			}

@@ -1,7 +1,6 @@
 package autojoin
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 const (
@@ -36,9 +34,9 @@ func (c *Chooser) joinedSample(lookups []tidemill.Lookup, tables []*lookup.Table
 }
 
 // score trains a model on the sample of the events, with the joined columns of a choice added, and returns its predictions and losses. It
-// returns nil if the job has no usable label or too few rows, or is pinned to an older release that did not test joins by training.
+// returns nil if the job has no usable label or too few rows.
 func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, error) {
-	if !c.unjoinedEventSchema.HasField(c.job.Label.Column) || !edition.TableKinds.In(cmp.Or(c.job.Rules, tidemill.RulesNow)) {
+	if !c.unjoinedEventSchema.HasField(c.job.Label.Column) {
 		return nil, nil
 	}
 	joined, err := c.joinedSample(choice.Lookups, choice.LookupTables)
@@ -53,7 +51,7 @@ func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, 
 	log := []arrow.RecordBatch{array.NewRecordBatch(schema, append(slices.Clip(joined.Columns()), empty), joined.NumRows())}
 	defer log[0].Release()
 
-	s := &tidemill.Spec{Model: "trial", Label: c.job.Label, Time: tidemill.TimeSpec{Zone: c.job.Time.Zone}, Rules: tidemill.RulesNow}
+	s := &tidemill.Spec{Model: "trial", Label: c.job.Label, Time: tidemill.TimeSpec{Zone: c.job.Time.Zone}}
 	s.Architecture.Kind, s.Label.Delay = tidemill.Auto, tidemill.Delay{Forever: true}
 	s.Ignore = slices.Concat(c.ignoredColumns, lookup.NonFeatureColumns(choice.Lookups))
 	s.Ignore = slices.DeleteFunc(s.Ignore, func(name string) bool { return !schema.HasField(name) })

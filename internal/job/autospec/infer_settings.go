@@ -16,7 +16,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/series"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
@@ -100,7 +99,7 @@ func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample TopicRowSample
 		case slices.Contains(s.Ignore, f.Name):
 			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, whyIgnored)
 			continue
-		case format != nil && f.Name == periods && edition.LooseSteps.In(s.Rules):
+		case format != nil && f.Name == periods:
 			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, describePeriodColumn(s, format))
 			continue
 		case f.Name == s.Dedup.Column && f.Name != s.Time.Column:
@@ -110,7 +109,7 @@ func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample TopicRowSample
 			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, "it identifies the row (updates.id)")
 			continue
 		}
-		if feature.IsVector(f.Type) && edition.VectorFeatures.In(cmp.Or(s.Rules, tidemill.RulesNow)) {
+		if feature.IsVector(f.Type) {
 			c.useAsVector(f.Name, parts)
 			continue
 		}
@@ -319,7 +318,7 @@ func (c *settingsChooser) inferTextColumnUse(name string, col *column, f columnS
 			found.as, why = tidemill.AsNamed, fmt.Sprintf("%s, %d distinct values in %d rows", why, f.distinct, f.n)
 		}
 		// A computed column cannot refer to another computed column.
-		found.length = found.as == tidemill.AsWords && edition.TextLengths.In(cmp.Or(c.s.Rules, tidemill.RulesNow)) && !IsComputedColumn(c.s, name)
+		found.length = found.as == tidemill.AsWords && !IsComputedColumn(c.s, name)
 		if most := c.wordsPerText(); f.longest > most {
 			why += fmt.Sprintf("; only the first %d words of each text are used, and the longest has %d", most, f.longest)
 		}

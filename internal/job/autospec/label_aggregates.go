@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // This file tests whether aggregates of recent labels improve a model, both over all rows and per key.
@@ -160,7 +159,7 @@ func candidateLabelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.R
 	clock, times := findSortedTimeColumn(s, schema, log)
 	if delay.Time == 0 {
 		tieClock := "" // windows in rows need a time only to hide the labels of rows with equal times
-		if edition.HiddenTies.In(s.Rules) && delay.IsZero() && hasManyEqualTimes(times) {
+		if delay.IsZero() && hasManyEqualTimes(times) {
 			tieClock = clock
 		}
 		add(tieClock,
@@ -172,7 +171,7 @@ func candidateLabelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.R
 	if delay.Rows > 0 || clock == "" {
 		return sets, nil
 	}
-	if edition.LateLabelTrial.In(s.Rules) && len(times) > 0 && slices.Max(times)-medianTime(times[:min(len(times), endingRows)]) < delay.Time.Milliseconds() {
+	if len(times) > 0 && slices.Max(times)-medianTime(times[:min(len(times), endingRows)]) < delay.Time.Milliseconds() {
 		return sets, nil // no label is old enough for any of these rows
 	}
 	inTime := func(name string, by []string, gap int64) {

@@ -12,7 +12,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
@@ -215,7 +214,7 @@ func (c *settingsChooser) inferLabel(f arrow.Field, l *Labels) error {
 		// The job specifies the label completely.
 	case s.Type == tidemill.Multiclass:
 		return c.setClasses(k, values, l)
-	case !specified && k == number && len(values) == 0 && edition.AssumedLabelType.In(c.s.Rules):
+	case !specified && k == number && len(values) == 0:
 		s.Type = tidemill.Regression
 		if arrow.IsInteger(f.Type.ID()) {
 			s.Type = tidemill.Binary

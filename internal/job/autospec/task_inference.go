@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
@@ -80,7 +79,7 @@ func InheritDerivedColumns(s, was *tidemill.Spec) {
 
 // InheritAnchor gives s the series.anchor of the job that it starts from, if it has the same step and states no anchor.
 func InheritAnchor(s, was *tidemill.Spec) {
-	if s.Series.Anchor == "" && s.Series.Step == was.Series.Step && edition.LooseSteps.In(s.Rules) {
+	if s.Series.Anchor == "" && s.Series.Step == was.Series.Step {
 		s.Series.Anchor = was.Series.Anchor
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -25,8 +24,6 @@ var (
 
 // Defaults and limits of a job without a label.
 const (
-	anomalyBatch    = 64  // before edition.Incidents the rows of a batch do not see each other, which hurts a young job
-	sequenceBatch   = 512 // with that edition the size of a batch changes no score
 	defaultHalfLife = 30 * 24 * time.Hour
 	maxAlertBudget  = 1_000_000_000
 )
@@ -91,12 +88,8 @@ func anomalyDefaults(s *tidemill.Spec) {
 	default:
 		a.Memory.Rows = task.UntimedHalfLife
 	}
-	batch := anomalyBatch
-	if task.HasIncidents(s) {
-		batch = sequenceBatch
-	}
-	setIfZero(&s.Train.Batch, batch)
-	setIfZero(&s.Train.FirstBatch, min(batch, s.Train.Batch))
+	setIfZero(&s.Train.Batch, DefaultBatch) // the size of a batch changes no score
+	setIfZero(&s.Train.FirstBatch, min(DefaultBatch, s.Train.Batch))
 	setIfZero(&s.Train.MaxRows, autoRows)
 }
 
@@ -104,9 +97,6 @@ func anomalyDefaults(s *tidemill.Spec) {
 // infer it.
 func (c *checker) checkAnomalies(withTopic bool) {
 	s, a := c.s, c.s.Anomalies
-	if !edition.Anomalies.In(s.Rules) {
-		c.requireEdition("anomalies", edition.Anomalies)
-	}
 	if !reflect.DeepEqual(s.Label, tidemill.LabelSpec{Type: tidemill.Regression}) {
 		c.addProblem("label", "keep one of them", "a job has either a label or anomalies")
 	}

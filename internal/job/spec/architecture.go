@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
@@ -57,7 +56,7 @@ func architectureDefaults(s *tidemill.Spec) {
 		return
 	}
 	setIfZero(&a.Dim, 8)
-	if edition.TunedDefaults.In(s.Rules) && a.Kind == tidemill.DLRM {
+	if a.Kind == tidemill.DLRM {
 		setIfZero(&a.InitScale, 0.1) // with smaller embeddings the dot products are near 0, so their gradients vanish
 	}
 	setIfZero(&a.InitScale, 0.01)
@@ -105,7 +104,7 @@ func (c *checker) checkArchitecture() {
 		return // feature.FindSpecProblems reports an unknown label type
 	}
 	all := losses
-	if a.Kind == tidemill.Graph && edition.CompiledGraphs.In(c.s.Rules) {
+	if a.Kind == tidemill.Graph {
 		all = slices.Concat(losses, engine.GraphLosses())
 		if label != tidemill.Multiclass {
 			ok = append(ok, engine.GraphLosses()...)
@@ -113,7 +112,7 @@ func (c *checker) checkArchitecture() {
 	}
 	switch {
 	case !slices.Contains(all, a.Loss) && slices.Contains(engine.GraphLosses(), a.Loss):
-		c.addProblem("architecture.loss", "use "+strings.Join(ok, " or "), "loss %s needs kind graph and rules: %d", a.Loss, edition.CompiledGraphs.Since())
+		c.addProblem("architecture.loss", "use "+strings.Join(ok, " or "), "loss %s needs kind graph", a.Loss)
 	case !slices.Contains(all, a.Loss):
 		c.addProblem("architecture.loss", suggestValidName(a.Loss, all), "unknown loss %q", a.Loss)
 	case !slices.Contains(ok, a.Loss):

@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
@@ -68,9 +67,6 @@ func findProblems(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	c.checkGateSection()
 	c.checkServeSection()
 	c.requireInRange("shards", s.Shards, 1, 1<<14)
-	if !edition.IsKnown(s.Rules) {
-		c.addProblem("rules", "", "rules must be %d to %d, not %d", tidemill.RulesBare, tidemill.RulesNow, s.Rules)
-	}
 	if len(s.Ignore) > 0 && len(s.Features) > 0 {
 		c.addProblem("ignore", "remove ignore or features", "ignore cannot be combined with features, which already lists every column that is used")
 	}
@@ -113,11 +109,6 @@ func (c *checker) requireInRange(path string, v, lo, hi int) {
 	if v < lo || v > hi {
 		c.addProblem(path, "", "%s must be %d to %d, not %d", path, lo, hi, v)
 	}
-}
-
-// requireEdition reports a key that the job's edition lacks.
-func (c *checker) requireEdition(path string, what edition.Capability) {
-	c.addProblem(path, what.RulesKeyAdvice(), "%s needs rules: %d, and the job has rules: %d", path, what.Since(), c.s.Rules)
 }
 
 func (c *checker) requireAtLeast(path string, v, lo int64) {

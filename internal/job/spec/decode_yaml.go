@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
 	"github.com/tidemill/tidemill/internal/text/timetext"
 	"github.com/tidemill/tidemill/ps/optim"
 )
@@ -225,7 +226,7 @@ func yamlKeyOfField(f reflect.StructField) string {
 	if k == "-" && f.Type == typeInterval {
 		return strings.ToLower(f.Name)
 	}
-	if k == "-" {
+	if k == "-" || k == upgrade.RulesKey {
 		return ""
 	}
 	return k
@@ -273,6 +274,10 @@ func (d *decoder) forEachPair(path string, pairs []*ast.MappingValueNode, keys [
 		at := s.text
 		if path != "" {
 			at = path + "." + s.text
+		}
+		if at == upgrade.RulesKey {
+			d.checkRulesKey(pair)
+			continue
 		}
 		known := keys == nil
 		for _, k := range keys {

@@ -11,15 +11,9 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// ApplyDefaults fills in every default that s omits. If s names no edition of the learning rules (Spec.Rules), it gets the
-// current one. Calling ApplyDefaults again changes nothing.
+// ApplyDefaults fills in every default that s omits. Calling it again changes nothing.
 func ApplyDefaults(s *tidemill.Spec) {
 	setIfZero(&s.Rules, tidemill.RulesNow)
-	fillDefaults(s)
-}
-
-// fillDefaults fills in the defaults of s. They depend on the edition of the learning rules in s.Rules.
-func fillDefaults(s *tidemill.Spec) {
 	if s.Stream.From == "" && s.Stream.Offsets == nil {
 		s.Stream.From = "earliest"
 	}

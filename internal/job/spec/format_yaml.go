@@ -51,7 +51,7 @@ func formatYAML(s *tidemill.Spec, zeroDelay bool) []byte {
 	v := reflect.ValueOf(c).Elem()
 	for i := range v.NumField() {
 		k := yamlKeyOfField(v.Type().Field(i))
-		if k == "" || k == "features" || v.Field(i).IsZero() && k != "rules" {
+		if k == "" || k == "features" || v.Field(i).IsZero() {
 			if k == "features" {
 				writeFeaturesYAML(&b, c)
 			}
@@ -223,7 +223,7 @@ func JobSettings(s *tidemill.Spec) []Setting {
 		if k == "" || slices.Contains([]string{"model", "joins", "columns", "where", "features"}, k) {
 			continue
 		}
-		out = append(out, flattenSettings([]string{k}, v.Field(i), k == "rules")...)
+		out = append(out, flattenSettings([]string{k}, v.Field(i))...)
 	}
 	return slices.DeleteFunc(out, func(p Setting) bool { return slices.Equal(p.Path, []string{"stream", "topic"}) })
 }
@@ -232,13 +232,12 @@ func JobSettings(s *tidemill.Spec) []Setting {
 func FeatureSettings(f *tidemill.FeatureSpec) []Setting {
 	c := *f
 	c.Name, c.Column = "", ""
-	return flattenSettings(nil, reflect.ValueOf(c), false)
+	return flattenSettings(nil, reflect.ValueOf(c))
 }
 
-// flattenSettings flattens v, the value at path, into one Setting per key, descending into structs. A zero value yields no Setting
-// unless the argument zero is true.
-func flattenSettings(path []string, v reflect.Value, zero bool) []Setting {
-	if v.IsZero() && !zero {
+// flattenSettings flattens v, the value at path, into one Setting per key, descending into structs. A zero value yields no Setting.
+func flattenSettings(path []string, v reflect.Value) []Setting {
+	if v.IsZero() {
 		return nil
 	}
 	if v.Type() == typeAnomalies || v.Type() == typeRecommend {
@@ -261,7 +260,7 @@ func flattenSettings(path []string, v reflect.Value, zero bool) []Setting {
 	var out []Setting
 	for i := range v.NumField() {
 		if k := yamlKeyOfField(v.Type().Field(i)); k != "" {
-			out = append(out, flattenSettings(append(slices.Clone(path), k), v.Field(i), false)...)
+			out = append(out, flattenSettings(append(slices.Clone(path), k), v.Field(i))...)
 		}
 	}
 	return out

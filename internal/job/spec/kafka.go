@@ -9,7 +9,6 @@ import (
 	"strconv"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
@@ -52,9 +51,6 @@ func (c *checker) checkKafka(path string, k *tidemill.KafkaSpec) {
 		}
 	}
 	only("message", k.Message != "", tidemill.KafkaAvro, tidemill.KafkaProtobuf)
-	if k.Message != "" && k.Proto == "" && !edition.RecordSchemas.In(c.s.Rules) {
-		c.requireEdition(path+".message", edition.RecordSchemas)
-	}
 	if u, err := url.Parse(k.Registry); k.Registry != "" && (err != nil || u.Host == "" || u.User != nil) {
 		c.addProblem(path+".registry", "write http://HOST:8081, and put credentials in registry_user and registry_password_file", "this is not a valid schema registry URL")
 	}
@@ -111,15 +107,13 @@ func (c *checker) checkKafkaColumns(path string, columns []tidemill.ColumnSpec) 
 			c.addProblem(at+".zone", "leave it out", "zone has no meaning for type %s", col.Type)
 		case err != nil:
 			c.addProblem(at+".zone", "write one such as Europe/Berlin, America/New_York or UTC", "there is no time zone %q", col.Zone)
-		case !edition.LocalTimes.In(c.s.Rules):
-			c.requireEdition(at+".zone", edition.LocalTimes)
 		}
 	}
 }
 
 // CheckKafka checks Kafka settings that do not come from a spec file, as Check does for a whole spec.
 func CheckKafka(k *tidemill.KafkaSpec) error {
-	c := checker{s: &tidemill.Spec{Rules: tidemill.RulesNow}}
+	c := checker{s: &tidemill.Spec{}}
 	c.checkKafka("kafka", k)
 	var errs []*tidemill.InputError
 	for _, p := range c.problems {

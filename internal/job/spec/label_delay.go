@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/series"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
@@ -50,8 +49,6 @@ func (c *checker) checkLabelDelay(withTopic bool) {
 	case d.IsZero():
 	case d.Time < 0 || d.Rows < 0 || d.Time != 0 && d.Rows != 0 || d.Forever && (d.Time != 0 || d.Rows != 0):
 		c.addProblem(path, delayForms, "label.delay is negative, or has more than one value")
-	case !edition.LabelDelay.In(c.s.Rules):
-		c.requireEdition(path, edition.LabelDelay)
 	case d.Time > 0 && d.Time < time.Millisecond:
 		c.addProblem(path, "write 1ms or more, or 0", "label.delay is %s, and event times are in milliseconds", d)
 	case d.Time > 0 && c.s.Time.Column == "" && withTopic:

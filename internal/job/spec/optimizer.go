@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/ps/optim"
 )
@@ -55,8 +54,7 @@ func optimizerDefaults(s *tidemill.Spec) {
 		dense.Schedule = new(*sparse.Schedule)
 	}
 	kind := s.Architecture.Kind
-	averages := (edition.TunedDefaults.In(s.Rules) && isLinear(kind)) || (edition.GraphDefaults.In(s.Rules) && kind == tidemill.Graph)
-	if o.Average == nil && o.Dense.Kind == "" && averages {
+	if o.Average == nil && o.Dense.Kind == "" && (isLinear(kind) || kind == tidemill.Graph) {
 		// Correlated numeric features need a high learning rate, and a graph gets one that was not tuned for it. Averaging
 		// the weights removes the noise that a high rate causes.
 		o.Average = defaultAverage()
@@ -82,22 +80,14 @@ func defaultOptimizers(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice
 	}
 	tableRate, denseRate := rateForFeatures(0.2, len(s.Features)), rateForFeatures(0.1, len(s.Features))
 	switch {
-	case edition.BoostedRates.In(s.Rules) && isLinear(kind):
-		return boosted(tableRate, 0.5), boosted(0.1, 10)
-	case edition.ProductRates.In(s.Rules) && kind == tidemill.FM:
-		return fading(tableRate, 0.3), fading(denseRate, 1)
-	case edition.ProductRates.In(s.Rules) && (kind == tidemill.DeepFM || kind == tidemill.DCN):
-		return fading(min(0.1, tableRate), 0.3), fading(min(0.05, denseRate), 1)
-	case edition.TunedDefaults.In(s.Rules) && hasHiddenLayers(kind), edition.GraphDefaults.In(s.Rules) && kind == tidemill.Graph:
-		return fading(0.1, 0.3), fading(0.05, 1)
-	case edition.TunedDefaults.In(s.Rules) && kind == tidemill.FM:
-		return fading(0.2, 0.3), fading(0.1, 1)
-	case edition.TunedDefaults.In(s.Rules) && kind != tidemill.Graph:
-		return fading(0.2, 0.3), fading(0.7, 10)
 	case isLinear(kind):
-		return tidemill.OptimizerChoice{Kind: tidemill.FTRL, Alpha: 0.1, Beta: 1}, tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: 0.05}
+		return boosted(tableRate, 0.5), boosted(0.1, 10)
+	case kind == tidemill.FM:
+		return fading(tableRate, 0.3), fading(denseRate, 1)
+	case kind == tidemill.DeepFM || kind == tidemill.DCN:
+		return fading(min(0.1, tableRate), 0.3), fading(min(0.05, denseRate), 1)
 	}
-	return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: 0.05}, tidemill.OptimizerChoice{Kind: tidemill.Adam, LR: 0.001}
+	return fading(0.1, 0.3), fading(0.05, 1)
 }
 
 // rateForFeatures returns a learning rate that is rate for up to four features, and falls with the root of their number
@@ -156,12 +146,6 @@ func (c *checker) checkOptimizer(path string, o *tidemill.OptimizerChoice) {
 	}
 	if o.Kind == tidemill.FTRL && o.LR != 0 && o.Alpha != 0 && o.LR != o.Alpha {
 		c.addProblem(path+".lr", "give alpha alone", "lr and alpha are the same thing for ftrl")
-	}
-	if o.Boost != 0 && !edition.BoostedRates.In(c.s.Rules) {
-		c.requireEdition(path+".boost", edition.BoostedRates)
-	}
-	if o.Kind == tidemill.Frozen && !edition.TrainedGraphs.In(c.s.Rules) {
-		c.requireEdition(path, edition.TrainedGraphs)
 	}
 	if o.Schedule != nil {
 		c.checkLearningRateSchedule(path+".schedule", o.Schedule)

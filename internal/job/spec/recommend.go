@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -27,9 +26,6 @@ func recommendDefaults(s *tidemill.Spec) {
 // checkRecommend checks a job that recommends. The keys that submit infers are required only if withTopic is set.
 func (c *checker) checkRecommend(withTopic bool) {
 	s, r := c.s, c.s.Recommend
-	if !edition.Recommend.In(s.Rules) {
-		c.requireEdition("recommend", edition.Recommend)
-	}
 	if !reflect.DeepEqual(s.Label, tidemill.LabelSpec{Type: tidemill.Binary}) {
 		c.addProblem("label", "keep one of them; to rank the recommended items by a label, train a second model", "a job has either a label or recommend")
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/series"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
@@ -86,8 +85,6 @@ func (c *checker) checkSeriesSection(withTopic bool) {
 	switch {
 	case !statesSeries(&s.Series):
 		return
-	case !edition.Series.In(s.Rules):
-		c.requireEdition(path, edition.Series)
 	case s.Label.Delay.Time <= 0 || s.Label.Delay.Time > longestSpan:
 		c.addProblem(path, "state in label.delay how far ahead to forecast, such as 7d", "series needs a label.delay that is a duration of at most ten years")
 	case !hasStep:
@@ -103,11 +100,7 @@ func (c *checker) checkSeriesSection(withTopic bool) {
 		c.addProblem(path+".step", "write 1s or more, and at most ten years", "a step of %s is out of range", step)
 	}
 
-	switch _, valid := series.ParseAnchor(s.Series.Anchor); {
-	case s.Series.Anchor == "":
-	case !edition.LooseSteps.In(s.Rules):
-		c.requireEdition(path+".anchor", edition.LooseSteps)
-	case !valid:
+	if _, valid := series.ParseAnchor(s.Series.Anchor); s.Series.Anchor != "" && !valid {
 		c.addProblem(path+".anchor", "write the time of one step without an offset, such as 2024-01-01 or 2024-01-01T06:00", "%q is not a local time", s.Series.Anchor)
 	}
 	for i, period := range s.Series.Periods {
@@ -132,14 +125,10 @@ func (c *checker) checkMissingSteps() {
 	})
 	switch {
 	case s.Series.Missing == "":
-	case s.Series.Sum && !edition.SummedLines.In(s.Rules):
-		c.requireEdition("series.sum", edition.SummedLines)
 	case s.Series.Sum && (s.Weight != "" || slices.Contains(expr.ReferencedColumns(s.Where), s.Label.Column)):
 		c.addProblem("series.sum", "filter and weight the rows in a pipe before the job", "a weight, or a condition on the label, could mean a row or a sum")
 	case s.Series.Missing != tidemill.MissingIsZero:
 		c.addProblem(path, "write zero, or leave it out if the label of a step without a row is unknown", "unknown value %q", s.Series.Missing)
-	case !edition.ZeroSteps.In(s.Rules):
-		c.requireEdition(path, edition.ZeroSteps)
 	case s.Label.Type != tidemill.Regression:
 		c.addProblem(path, "write label.type: regression", "series.missing needs a regression")
 	case computed >= 0:

@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // Document is a spec together with the file position of each of its parts.
@@ -28,8 +27,6 @@ type Document struct {
 	written *tidemill.Spec    // the spec as written in the file, without defaults
 	// pending is the spec without defaults while its features have yet to be inferred. Otherwise it is nil.
 	pending *tidemill.Spec
-	// olderNodes has the nodes for which Within has lowered the edition.
-	olderNodes []string
 }
 
 // Open reports whether the spec names no features, so that Fill must choose them from the data.
@@ -57,24 +54,7 @@ func (d *Document) Change(f func(s *tidemill.Spec)) {
 	}
 }
 
-// By reinterprets the file under the given edition of the learning rules (Spec.Rules), with that edition's defaults. It
-// does nothing if the file names its own edition, and reports whether the edition has changed. Call it before Fill,
-// because it keeps only what the file, Change and Label have set.
-func (d *Document) By(rules int) bool {
-	if d.written == nil || d.Says("rules") || edition.Same(d.Spec.Rules, rules) {
-		return false
-	}
-	d.written.Rules = rules
-	if d.pending != nil {
-		d.pending.Rules = rules
-	}
-	s := cloneSpec(d.written)
-	fillDefaults(s)
-	d.Spec = s
-	return true
-}
-
-// Amend applies f to the spec as written, and fills in the defaults again. Like By, it keeps only the settings made by the
+// Amend applies f to the spec as written, and fills in the defaults again. It keeps only the settings made by the
 // file, Change and Label. If f fails, Amend returns the error and changes nothing.
 func (d *Document) Amend(f func(s *tidemill.Spec) error) error {
 	written := cloneSpec(cmp.Or(d.written, d.Spec))
@@ -82,18 +62,8 @@ func (d *Document) Amend(f func(s *tidemill.Spec) error) error {
 		return err
 	}
 	d.written, d.Spec = written, cloneSpec(written)
-	fillDefaults(d.Spec)
+	ApplyDefaults(d.Spec)
 	return nil
-}
-
-// Within calls By if the spec's edition is newer than the given one, which is the newest that olderNodes know. It reports whether it
-// lowered the edition. The errors for keys that need a newer edition then name these nodes.
-func (d *Document) Within(rules int, olderNodes []string) bool {
-	lowered := !edition.ProgramCanRun(rules, d.Spec.Rules) && d.By(rules)
-	if lowered {
-		d.olderNodes = olderNodes
-	}
-	return lowered
 }
 
 // Label replaces the label spec as if the file had contained l, and updates the defaults that depend on it. It keeps
@@ -108,10 +78,10 @@ func (d *Document) Label(l tidemill.LabelSpec) {
 		return
 	}
 	before := cloneSpec(d.written)
-	fillDefaults(before)
+	ApplyDefaults(before)
 	d.written.Label = l
 	after := cloneSpec(d.written)
-	fillDefaults(after)
+	ApplyDefaults(after)
 	was, is, out := reflect.ValueOf(before).Elem(), reflect.ValueOf(after).Elem(), reflect.ValueOf(d.Spec).Elem()
 	for i := range is.NumField() {
 		if !reflect.DeepEqual(was.Field(i).Interface(), is.Field(i).Interface()) {
@@ -127,7 +97,7 @@ func (d *Document) Fill(choose func(s *tidemill.Spec) error) error {
 	if err := choose(s); err != nil {
 		return err
 	}
-	fillDefaults(s)
+	ApplyDefaults(s)
 	d.Spec, d.pending = s, nil
 	return d.Check(nil)
 }
@@ -165,9 +135,7 @@ func Parse(data []byte, file string) (*Document, error) {
 	if p := cmp.Or(findLongList(doc.Spec), limitFeatureValidationCost(doc.Spec, len(data))); p != nil {
 		return nil, joinSortedErrors(append(d.errs, doc.toInputError(*p)))
 	}
-	if !doc.Says("rules") {
-		doc.Spec.Rules = tidemill.RulesNow
-	}
+	doc.Spec.Rules = tidemill.RulesNow
 	if SeriesImplyRegression(doc.Spec) { // small counts would otherwise be taken for classes
 		setTextIfEmpty(&doc.Spec.Label.Type, tidemill.Regression)
 	}
@@ -175,7 +143,7 @@ func Parse(data []byte, file string) (*Document, error) {
 	if needsInferredFeatures(doc.Spec) {
 		doc.pending = cloneSpec(doc.Spec)
 	}
-	fillDefaults(doc.Spec)
+	ApplyDefaults(doc.Spec)
 	problems = append(problems, findProblems(doc.Spec, nil)...)
 	for _, p := range problems {
 		if !d.hasStoppedEarly() && !d.hasProblemAlongPath(p.Path) && !(doc.Open() && isResolvedByInference(doc.Spec, p)) {
@@ -237,10 +205,6 @@ func (d *Document) toInputError(p problem) *tidemill.InputError {
 	if raw := d.texts[p.Path]; raw != "" && p.Line == 1 && at.Column > 0 {
 		at.Column += indexInRawYAML(raw, p.Column-1)
 	}
-	if len(d.olderNodes) > 0 && edition.IsRulesKeyAdvice(p.Remedy) {
-		p.What += ", because older programs run on " + strings.Join(d.olderNodes, ", ")
-		p.Remedy = "upgrade these nodes first"
-	}
 	return &tidemill.InputError{Place: at, What: p.What, Remedy: p.Remedy}
 }
 
@@ -275,11 +239,11 @@ func (d *Document) Columns(schema *arrow.Schema) (*expr.Columns, error) {
 }
 
 // Check checks a spec that has no file. schema is the schema of its topic, and may be nil. Zero fields stand for the
-// defaults of the spec's rules edition; s is not changed. The error joins one *tidemill.InputError per problem, each
+// defaults; s is not changed. The error joins one *tidemill.InputError per problem, each
 // naming the part of the spec.
 func Check(s *tidemill.Spec, schema *arrow.Schema) error {
 	s = cloneSpec(s)
-	fillDefaults(s)
+	ApplyDefaults(s)
 	var errs []*tidemill.InputError
 	for _, p := range findProblems(s, schema) {
 		errs = append(errs, &tidemill.InputError{What: p.Path + ": " + p.What, Remedy: p.Remedy})

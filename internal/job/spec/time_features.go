@@ -27,7 +27,7 @@ func (d *Document) Moments(schema *arrow.Schema) []string {
 		notes = append(notes, fmt.Sprintf("%s: column %q holds times: its weekday is used; write part: hour for the hour", d.Place(fmt.Sprintf("features[%d].column", i)), f.Column))
 	}
 	if notes != nil {
-		fillDefaults(d.Spec)
+		ApplyDefaults(d.Spec)
 	}
 	return notes
 }

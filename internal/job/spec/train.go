@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -16,7 +15,7 @@ const DefaultBatch = 512
 func trainDefaults(s *tidemill.Spec) {
 	t := &s.Train
 	setIfZero(&t.Batch, DefaultBatch)
-	if edition.SmallFirstBatch.In(s.Rules) && HasTunedDefaults(s) {
+	if s.Architecture.Kind != tidemill.Auto { // architecture auto has its own defaults
 		if !s.Architecture.Trained { // a trained model needs no small first batches
 			setIfZero(&t.FirstBatch, 1)
 		}
@@ -33,13 +32,6 @@ func trainDefaults(s *tidemill.Spec) {
 	if t.MaxBadRows.IsZero() {
 		t.MaxBadRows.Fraction = 0.01
 	}
-}
-
-// HasTunedDefaults reports whether the architecture of s has the growing batches and the summed gradients of the built-in models.
-// Architecture auto has its own. So does a graph before edition.GraphDefaults.
-func HasTunedDefaults(s *tidemill.Spec) bool {
-	kind := s.Architecture.Kind
-	return kind != tidemill.Auto && (kind != tidemill.Graph || edition.GraphDefaults.In(s.Rules))
 }
 
 func rejectTrainZeros(t *tidemill.TrainSpec, refuse rejectZeroFunc) {
@@ -65,7 +57,7 @@ func (c *checker) checkTrainSection() {
 	t := &c.s.Train
 	c.requireInRange("train.batch", t.Batch, 1, 1<<20)
 	// The default round depends on the topic's partitions, so submit checks first_batch against it.
-	laterRound := t.Round == 0 && t.Lanes != 1 && edition.TimeOrder.In(c.s.Rules) && t.Order != tidemill.OrderOff
+	laterRound := t.Round == 0 && t.Lanes != 1 && t.Order != tidemill.OrderOff
 	if t.FirstBatch < 0 || t.FirstBatch > max(1, t.Batch, t.Round) && !laterRound {
 		key := "train.batch"
 		if t.Round > t.Batch {
@@ -77,9 +69,6 @@ func (c *checker) checkTrainSection() {
 	c.checkOrderAndLanes()
 	if t.Linger < 0 {
 		c.addProblem("train.linger", "", "train.linger is negative: %v", t.Linger)
-	}
-	if t.Reduction == tidemill.ReduceSumTables && !edition.CompiledGraphs.In(c.s.Rules) {
-		c.requireEdition("train.reduction", edition.CompiledGraphs)
 	}
 	if all := []string{tidemill.ReduceMean, tidemill.ReduceSum, tidemill.ReduceSumTables}; t.Reduction != "" && !slices.Contains(all, t.Reduction) {
 		c.addProblem("train.reduction", suggestValidName(t.Reduction, all), "unknown reduction %q", t.Reduction)
@@ -102,8 +91,6 @@ func (c *checker) checkMinBatch() {
 	case t.MinBatch == 0:
 	case c.s.Architecture.Kind != tidemill.Graph:
 		c.addProblem(path, "leave it out", "min_batch has no meaning for kind %s, which learns from a batch of any size", c.s.Architecture.Kind)
-	case !edition.GraphBatches.In(c.s.Rules):
-		c.requireEdition(path, edition.GraphBatches)
 	case t.MinBatch > t.Batch:
 		c.addProblem(path, "raise train.batch", "the graph needs %d rows in a batch (train.min_batch), and train.batch is %d", t.MinBatch, t.Batch)
 	default:
@@ -123,24 +110,15 @@ func (c *checker) checkOrderAndLanes() {
 	if all := []string{tidemill.OrderTime, tidemill.OrderOff}; t.Order != "" && !slices.Contains(all, t.Order) {
 		c.addProblem("train.order", suggestValidName(t.Order, all), "unknown order %q", t.Order)
 	}
-	for _, k := range []struct {
-		path string
-		set  bool
-	}{{"train.order", t.Order != ""}, {"train.lanes", t.Lanes != 0}, {"train.round", t.Round != 0}} {
-		switch {
-		case !k.set:
-		case !edition.TimeOrder.In(c.s.Rules):
-			c.requireEdition(k.path, edition.TimeOrder)
-		case t.Order == tidemill.OrderOff && k.path != "train.order":
-			c.addProblem(k.path, "leave it out", "%s has no meaning with train.order: off, where a round has a batch of each partition", k.path)
-		}
+	const unordered = "%s has no meaning with train.order: off, where a round has a batch of each partition"
+	if t.Order == tidemill.OrderOff && t.Lanes != 0 {
+		c.addProblem("train.lanes", "leave it out", unordered, "train.lanes")
 	}
-	switch {
-	case t.Lanes <= 1 || !windowed.NeedsOneLane(c.s):
-	case edition.SharedPages.In(c.s.Rules):
+	if t.Order == tidemill.OrderOff && t.Round != 0 {
+		c.addProblem("train.round", "leave it out", unordered, "train.round")
+	}
+	if t.Lanes > 1 && windowed.NeedsOneLane(c.s) {
 		c.addProblem("train.lanes", "leave it out, or leave train.staleness out", "a job with windowed columns or dedup has one lane unless train.staleness is 0")
-	default:
-		c.addProblem("train.lanes", edition.SharedPages.RulesKeyAdvice(), "a job with windowed columns or dedup has one lane before edition %d", edition.SharedPages.Since())
 	}
 }
 

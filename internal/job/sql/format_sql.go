@@ -11,7 +11,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -105,10 +104,7 @@ func jobSemanticHash(s *tidemill.Spec) string {
 // hasDefaultStandardize reports whether a feature's standardize setting only repeats the default for numbers. It returns false for
 // the time column and for ids, where the setting marks them as numbers.
 func hasDefaultStandardize(s *tidemill.Spec, f *tidemill.FeatureSpec) bool {
-	if edition.IntegerIDs.In(s.Rules) && autospec.WhyID(s, f, nil) != "" {
-		return false
-	}
-	return edition.BaselineStart.In(s.Rules) && f.Standardize != nil && f.Bucketize == nil && f.Column != s.Time.Column
+	return f.Standardize != nil && f.Bucketize == nil && f.Column != s.Time.Column && autospec.WhyID(s, f, nil) == ""
 }
 
 func canonicalExpression(text, topic string) string {

@@ -66,7 +66,7 @@ func isLabelJoinOption(o *parsedWithOption) bool {
 }
 
 func appliesToJobAndLabelJoin(o *parsedWithOption) bool {
-	return slices.Contains([]string{"time.max_out_of_order", "time.zone", "rules"}, strings.Join(o.path, "."))
+	return slices.Contains([]string{"time.max_out_of_order", "time.zone"}, strings.Join(o.path, "."))
 }
 
 // needsRowsPipe reports whether a model has a delayed label or joins.

@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
 	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
@@ -90,7 +91,15 @@ var filling = regexp.MustCompile(`(?i)^(\s|--[^\n]*\n|/\*(?s:.*?)\*/)*insert\s`)
 const noLabel = "(none)"
 
 // TranslatePipe parses one statement that fills a topic. Errors are like those of Translate.
-func TranslatePipe(data []byte, file string) (p *Pipe, err error) {
+func TranslatePipe(data []byte, file string) (*Pipe, error) { return translatePipe(data, file, false) }
+
+// TranslateStoredPipe is like TranslatePipe, for the statement of an existing pipe. It ignores upgrade.RulesKey, whose value the
+// pipe's release has accepted.
+func TranslateStoredPipe(statement, name string) (*Pipe, error) {
+	return translatePipe([]byte(statement), "pipe "+name, true)
+}
+
+func translatePipe(data []byte, file string, isStored bool) (p *Pipe, err error) {
 	text := strings.ReplaceAll(string(data), "\r\n", "\n")
 	defer func() {
 		if e := (*expr.Error)(nil); errors.As(err, &e) {
@@ -102,6 +111,9 @@ func TranslatePipe(data []byte, file string) (p *Pipe, err error) {
 	s := r.statement()
 	if !s.into {
 		r.Fail(0, intoForm, "the statement fills no topic")
+	}
+	if isStored {
+		s.options = slices.DeleteFunc(s.options, func(o parsedWithOption) bool { return o.path[0] == upgrade.RulesKey })
 	}
 	p = &Pipe{Translation: &Translation{file: file, text: text}, Name: s.model.text, Into: s.model.text, at: map[string]int{AtName: s.model.at, AtInto: s.model.at}}
 	p.writeYAML(r, r.buildPipeYAMLTree(s, p))
@@ -183,7 +195,7 @@ func (r *parser) tableOfStar(s *statement, it *selectItem) string {
 
 // pipeOptions lists the job keys that a pipe accepts, which control how its input is read. An entry that ends in a dot
 // is a prefix.
-var pipeOptions = []string{"stream.", "time.column", "time.max_out_of_order", "time.zone", "rules", "columns.", "train.until_end", "train.max_rows"}
+var pipeOptions = []string{"stream.", "time.column", "time.max_out_of_order", "time.zone", "columns.", "train.until_end", "train.max_rows", upgrade.RulesKey}
 
 // storePipeOptions stores in p the options of the pipe itself, such as its output's key. It returns the remaining options, which
 // are keys of a job file.

@@ -254,6 +254,9 @@ func findSnapshotRange(ctx context.Context, b *blob.Bucket, last *snapshot.Manif
 		if m.Profile != last.Profile {
 			return nil, notRebuildablef("the numeric profile changed during training: snapshot %d was trained with %s, and the version with %s; start from a later snapshot", m.Number, m.Profile, last.Profile)
 		}
+		if m.Release != tidemill.Release {
+			return nil, errOtherRelease(m, last)
+		}
 		p.manifests = slices.Insert(p.manifests, 0, m)
 		if m.Parent == 0 {
 			if m.Ancestor != nil {
@@ -287,6 +290,15 @@ func findSnapshotRange(ctx context.Context, b *blob.Bucket, last *snapshot.Manif
 		}
 		m = parent
 	}
+}
+
+// errOtherRelease returns the error for snapshot m, whose rounds another release has trained. last is the version's snapshot.
+func errOtherRelease(m, last *snapshot.Manifest) error {
+	if m == last {
+		return notRebuildablef("the release differs: the version was trained by %s, and this is %s; rebuild it with release %[1]s", m.Release, tidemill.Release)
+	}
+	return notRebuildablef("the release changed during training: snapshot %d was trained by %s, and the version by %s; start from that snapshot or a later one",
+		m.Number, m.Release, last.Release)
 }
 
 // hasAllBlobs reports whether all blobs of a snapshot exist, and otherwise names a missing one. Their contents are

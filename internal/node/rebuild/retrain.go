@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/order"
@@ -42,7 +41,6 @@ func retrainRounds(ctx context.Context, cfg *Config, p *snapshotRange) (*snapsho
 	a := tidemill.Assignment{
 		Job: last.Job, Spec: last.Spec, Schema: last.Schema, Seq: 1, Generation: generation, State: tidemill.JobRunning, Lineage: last.Lineage,
 		Leader: me, Cut: from, Identity: last.StreamIdentity, Origins: last.Origins, Profile: last.Profile, Members: map[string]tidemill.Member{self: me},
-		Program: jobrecord.FormatVersionForSnapshot(jobrecord.Program, last),
 	}
 	if p.base != nil {
 		a.Snapshot, a.Round, a.Examples = p.base.Number, p.base.Round, p.base.Examples

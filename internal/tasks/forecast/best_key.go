@@ -12,8 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/autospec"
 )
 
-// This file chooses the key under which the rows are the most regular series. FindSeriesKey, which takes the shortest regular key,
-// serves the jobs without edition.LooseSteps.
+// This file chooses the key under which the rows are the most regular series.
 
 const (
 	// mostCorrections is the share of the rows that may repeat a step of their series. Events that come at random have more

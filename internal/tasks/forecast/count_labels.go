@@ -9,7 +9,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // Small counts, such as sales of 0 to 3, have the values of classes. Only the label's name tells them apart.
@@ -34,7 +33,7 @@ func nameSuggestsCount(label *tidemill.LabelSpec) bool {
 // mayBeCounts reports whether a job with a delay has classes only because its label has few values, all whole numbers from 0.
 func mayBeCounts(j *autospec.Job, s *tidemill.Spec) bool {
 	l := &s.Label
-	if !edition.LooseSteps.In(s.Rules) || l.Type == tidemill.Regression || l.Delay.Time <= 0 || s.Time.Column == "" || s.Series.Off || s.Architecture.Kind != tidemill.Auto {
+	if l.Type == tidemill.Regression || l.Delay.Time <= 0 || s.Time.Column == "" || s.Series.Off || s.Architecture.Kind != tidemill.Auto {
 		return false
 	}
 	if j.Origin != nil || !autospec.NeedsLabelInference(j.Doc) || autospec.IsLabelTypeGiven(s.Choice) {

@@ -21,7 +21,6 @@ const (
 	mostRepeats   = 0.01 // share of the rows that may repeat a time of their series
 	leastRegular  = 0.6  // share of the rows that must come one step after their series' previous row
 	leastSparse   = 0.1  // the same share, for a table that is reported as series with gaps
-	rowsPerValue  = 8    // least number of rows per value of a key column
 	mostColumns   = 12   // number of columns that are tried
 	mostKeyLength = 3
 )
@@ -52,25 +51,6 @@ type detectedSeries struct {
 
 	Consecutive float64 // share of the rows that come one step after their series' previous row
 	Corrections int     // number of rows that repeat a step of their series; 0 if they are few
-}
-
-// findExactSeries is findLooseSeries for the jobs without edition.LooseSteps.
-func (t *table) findExactSeries(stated tidemill.SeriesSpec) (found tidemill.SeriesSpec, key detectedSeries, ok bool) {
-	found = stated
-	if !found.On() {
-		step, ok := t.DetectTimeStep()
-		if !ok {
-			return found, key, false
-		}
-		found.Step = step
-	}
-	if found.By == nil {
-		key, ok = t.FindSeriesKey(found.Step)
-		return found, key, ok
-	}
-	key, ok = t.CheckSeriesKey(found.Step)
-	key.By = found.By
-	return found, key, ok
 }
 
 // DetectTimeStep returns the step on whose grid the table's times lie, and whether there is one.
@@ -170,51 +150,6 @@ func (s *seriesKeySearch) scoreKey(key []column) (regular float64, series int) {
 func (t *table) CheckSeriesKey(step tidemill.Span) (detectedSeries, bool) {
 	regular, series := t.newSeriesKeySearch(step).scoreKey(t.Columns)
 	return detectedSeries{By: columnNames(t.Columns), Series: series, Regular: regular >= leastRegular}, regular >= 0
-}
-
-// FindSeriesKey returns the smallest key under which the table holds regular series. If there is none, it returns the key
-// that comes closest, and reports whether that key is worth a mention.
-func (t *table) FindSeriesKey(step tidemill.Span) (detectedSeries, bool) {
-	s := t.newSeriesKeySearch(step)
-	columns := t.candidateKeyColumns(len(slices.Compact(slices.Sorted(slices.Values(s.steps)))))
-	var found detectedSeries
-	best := 0.0
-	keys := [][]int{nil} // the keys of the current length, as ascending indexes into columns
-	for length := 0; length <= mostKeyLength && !found.Regular; length++ {
-		var longer [][]int
-		for _, indexes := range keys {
-			var key []column
-			next := 0
-			for _, k := range indexes {
-				key, next = append(key, columns[k]), k+1
-			}
-			regular, series := s.scoreKey(key)
-			if regular > best {
-				best, found = regular, detectedSeries{By: t.keyNamesInTableOrder(key), Series: series, Regular: regular >= leastRegular}
-			}
-			// A further column can only split series, so it helps only a key with repeats.
-			for k := next; regular < 0 && k < len(columns); k++ {
-				longer = append(longer, append(slices.Clone(indexes), k))
-			}
-		}
-		keys = longer
-	}
-	return found, best >= leastSparse
-}
-
-// candidateKeyColumns returns the columns whose values repeat, those with the most values first.
-func (t *table) candidateKeyColumns(steps int) []column {
-	values := map[string]int{}
-	var columns []column
-	for _, c := range t.Columns {
-		n := len(slices.Compact(slices.Sorted(slices.Values(c.Values))))
-		if n > 1 && n*min(rowsPerValue, steps/2) <= len(c.Values) {
-			values[c.Name] = n
-			columns = append(columns, c)
-		}
-	}
-	slices.SortStableFunc(columns, func(a, b column) int { return values[b.Name] - values[a.Name] })
-	return columns[:min(len(columns), mostColumns)]
 }
 
 // keyNamesInTableOrder returns the names of a key's columns in the table's order.

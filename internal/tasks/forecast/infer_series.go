@@ -8,7 +8,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -54,9 +53,9 @@ func whySeriesAreImpossible(j *autospec.Job, s *tidemill.Spec) string {
 	switch {
 	case !isDelayedRegression(s) || j.Doc.Says("series"):
 	case s.Architecture.Kind != tidemill.Auto:
-		return noSeriesNote(s, "only architecture auto has them", "write architecture.kind: auto")
+		return noSeriesNote("only architecture auto has them", "write architecture.kind: auto")
 	case !hasOneOrder(j, s):
-		return noSeriesNote(s, "the job does not merge the topic's partitions", "leave train.order out")
+		return noSeriesNote("the job does not merge the topic's partitions", "leave train.order out")
 	}
 	return ""
 }
@@ -74,7 +73,7 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 		return found, nil, err
 	}
 	found, note, err := sample.DetectSeries()
-	longer := edition.LooseSteps.In(s.Rules) && j.Info.Next.Rows()-j.Info.First.Rows() > seriesRows
+	longer := j.Info.Next.Rows()-j.Info.First.Rows() > seriesRows
 	if err == nil && found.On() && s.Series.By == nil && (longer || sample.IsGroupedBySeries(found.Step)) {
 		found, note, err = addMissedSeriesKeyColumns(ctx, j, s, sample, found, note)
 	}
@@ -147,7 +146,7 @@ func addMissedSeriesKeyColumns(ctx context.Context, j *autospec.Job, s *tidemill
 	if first.IsGroupedBySeries(found.Step) {
 		more = first.ConstantColumns(later)
 	}
-	if len(more) == 0 && edition.LooseSteps.In(s.Rules) {
+	if len(more) == 0 {
 		more = laterKeyColumns(later, &found)
 	}
 	if len(more) == 0 {

@@ -10,7 +10,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // InferSeriesOfListedJob looks for series in a regression that lists its features, has a delay, and does not state series.
@@ -18,7 +17,7 @@ import (
 // its series may get an anchor.
 func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 	s := j.Doc.Spec
-	if !edition.LooseSteps.In(s.Rules) || !isDelayedRegression(s) || s.Series.Off || s.Series.Anchor != "" {
+	if !isDelayedRegression(s) || s.Series.Off || s.Series.Anchor != "" {
 		return nil
 	}
 	plain := j.Doc.Clone()

@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // This file infers the time step and the key columns for a job with series.sum. The rows of such a job are single sales, such as the lines
@@ -147,8 +146,8 @@ func isNamedLikeSales(s *tidemill.Spec) bool { return hasWord(wordsOf(s.Label.Co
 // mayBeLines reports whether series.sum might suit a job: its label may be a quantity, and the job has no settings for its series yet.
 func mayBeLines(s *tidemill.Spec) bool {
 	stated := &s.Series
-	isNumber := edition.LinesByValues.In(s.Rules) && s.Architecture.Kind == tidemill.Auto && (s.Label.Type == tidemill.Regression || hasCountsAsClasses(&s.Label))
-	return edition.SummedLines.In(s.Rules) && (isNumber || isNamedLikeSales(s)) && !stated.On() && !stated.Off && !stated.Sum && stated.By == nil
+	isNumber := s.Architecture.Kind == tidemill.Auto && (s.Label.Type == tidemill.Regression || hasCountsAsClasses(&s.Label))
+	return (isNumber || isNamedLikeSales(s)) && !stated.On() && !stated.Off && !stated.Sum && stated.By == nil
 }
 
 // holdsAmounts reports whether the labels may be the amounts of single sales by the given key. Nearly all must be positive, and the

@@ -8,15 +8,11 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
-// noSeriesNote returns the note for a regression with a delay that has no series. It is empty in the editions that had none.
-func noSeriesNote(s *tidemill.Spec, why, remedy string) string {
-	if !edition.LooseSteps.In(s.Rules) {
-		return ""
-	}
+// noSeriesNote returns the note for a regression with a delay that has no series.
+func noSeriesNote(why, remedy string) string {
 	return fmt.Sprintf("no series were found, because %s. To forecast series, %s. If the rows are events, series: off skips the search", why, remedy)
 }
 
@@ -25,11 +21,11 @@ func (x *seriesSample) noStepNote() string {
 	const state = "state them in the job file, such as series: {by: [store], step: 1d}"
 	switch times := len(slices.Compact(slices.Sorted(slices.Values(x.table.Times)))); {
 	case times == 0:
-		return noSeriesNote(x.s, "no row has a label and a time yet", state)
+		return noSeriesNote("no row has a label and a time yet", state)
 	case times < enoughTimes:
-		return noSeriesNote(x.s, fmt.Sprintf("column %q has only %d of the %d different times that show a step", x.s.Time.Column, times, enoughTimes), "add rows, or "+state)
+		return noSeriesNote(fmt.Sprintf("column %q has only %d of the %d different times that show a step", x.s.Time.Column, times, enoughTimes), "add rows, or "+state)
 	}
-	return noSeriesNote(x.s, fmt.Sprintf("the times in column %q do not come at regular steps", x.s.Time.Column), "sum the rows up to one per series and step, or "+state)
+	return noSeriesNote(fmt.Sprintf("the times in column %q do not come at regular steps", x.s.Time.Column), "sum the rows up to one per series and step, or "+state)
 }
 
 // noKeyNote explains a sample whose times fit a step, but whose rows have no key.
@@ -44,14 +40,14 @@ func (x *seriesSample) noKeyNote(step tidemill.Span) string {
 	if measures != nil {
 		why += fmt.Sprintf(" (not tried as a key: %s)", autospec.JoinWithAnd(measures))
 	}
-	return noSeriesNote(x.s, why, "add the column that tells them apart, sum the rows up to one per series and step, or name the key in series.by")
+	return noSeriesNote(why, "add the column that tells them apart, sum the rows up to one per series and step, or name the key in series.by")
 }
 
 // strayDateNote names a date that lies far before or after the other rows of the series that were found, or returns "". It is one of the
 // first or last few steps, beyond a gap that is longer than a month and ten times the usual one.
 func (x *seriesSample) strayDateNote(found *tidemill.SeriesSpec) string {
 	const fewSteps, month = 3, 28 * series.DayMillis
-	if !edition.StrayDates.In(x.s.Rules) || !found.On() {
+	if !found.On() {
 		return ""
 	}
 	times, grid := slices.Clone(x.table.localTimes()), series.GridOf(found)
@@ -79,7 +75,7 @@ func (x *seriesSample) strayDateNote(found *tidemill.SeriesSpec) string {
 
 // furtherNotes returns what the user should know about the series that were found.
 func (x *seriesSample) furtherNotes(found *tidemill.SeriesSpec) (notes []string) {
-	if !edition.LooseSteps.In(x.s.Rules) || !found.On() || len(x.table.Times) == 0 {
+	if !found.On() || len(x.table.Times) == 0 {
 		return nil
 	}
 	if x.corrections > 0 {

@@ -12,14 +12,13 @@ import (
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // shouldDetectSeries reports whether series are looked for in the rows of a job whose features inference has inferred.
 func shouldDetectSeries(s *tidemill.Spec) bool {
-	return edition.Series.In(s.Rules) && !s.Series.Off && s.Label.Type == tidemill.Regression && s.Architecture.Kind == tidemill.Auto
+	return !s.Series.Off && s.Label.Type == tidemill.Regression && s.Architecture.Kind == tidemill.Auto
 }
 
 // seriesSample holds the rows in which series are looked for.
@@ -88,7 +87,7 @@ func seriesKeyCandidates(s *tidemill.Spec, schema *arrow.Schema) (names []string
 			continue
 		}
 		t := fields[0].Type
-		if feature.IsText(t) || feature.IsIntegerOrBool(t) || t.ID() == arrow.BOOL || arrow.IsFloating(t.ID()) && edition.LooseSteps.In(s.Rules) {
+		if feature.IsText(t) || feature.IsIntegerOrBool(t) || t.ID() == arrow.BOOL || arrow.IsFloating(t.ID()) {
 			names = append(names, u.Name)
 		}
 	}
@@ -161,10 +160,7 @@ func (x *seriesSample) Short() bool {
 
 // IsGroupedBySeries reports whether the rows go back to their first times, as those of a table that lists one series after another.
 func (x *seriesSample) IsGroupedBySeries(step tidemill.Span) bool {
-	times, jitter := x.table.Times, int64(0)
-	if edition.LooseSteps.In(x.s.Rules) {
-		jitter = series.SpanMillis(step) / 2
-	}
+	times, jitter := x.table.Times, series.SpanMillis(step)/2
 	for i := 1; i < len(times); i++ {
 		if times[i] <= times[0]+jitter && times[i] < times[i-1]-jitter {
 			return true
@@ -188,11 +184,7 @@ func (x *seriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, e
 		return found, "", nil
 	}
 
-	find := x.table.findExactSeries
-	if edition.LooseSteps.In(x.s.Rules) {
-		find = x.table.findLooseSeries
-	}
-	found, key, ok := find(found)
+	found, key, ok := x.table.findLooseSeries(found)
 	x.corrections = key.Corrections
 	switch {
 	case !found.On():
@@ -224,7 +216,7 @@ func (x *seriesSample) isSingleSeries(step tidemill.Span) bool {
 func (x *seriesSample) ConstantColumns(later *seriesSample) (names []string) {
 	for k, c := range x.table.Columns {
 		differs := func(id uint64) bool { return id != c.Values[0] }
-		measure := edition.LooseSteps.In(x.s.Rules) && later.table.Columns[k].rank(0) == notAKey
+		measure := later.table.Columns[k].rank(0) == notAKey
 		if len(c.Values) > 0 && !measure && !slices.ContainsFunc(c.Values, differs) && slices.ContainsFunc(later.table.Columns[k].Values, differs) {
 			names = append(names, c.Name)
 		}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/series"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
@@ -69,7 +68,7 @@ func (x *seriesSample) detectSparseSeries() (found tidemill.SeriesSpec, note str
 // suggestZeroRows returns a note if the table looks as if its rows of 0 were left out, and otherwise "". found is the result of
 // DetectSeries.
 func (x *seriesSample) suggestZeroRows(found tidemill.SeriesSpec) string {
-	if x.hasZero || found.Missing != "" || !edition.ZeroSteps.In(x.s.Rules) || len(x.table.Times) == 0 {
+	if x.hasZero || found.Missing != "" || len(x.table.Times) == 0 {
 		return ""
 	}
 	x.inferSparseStep(&found)
