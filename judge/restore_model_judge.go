@@ -119,7 +119,7 @@ func (r *modelJudge) loadChampion(ctx context.Context, rec *tidemill.Champion, c
 		cfg.Withdrawn = rec.Version
 		return nil
 	}
-	cfg.Provisional, cfg.ByHand = rec.Provisional, registry.IsOperatorChoice(rec)
+	cfg.Provisional, cfg.ByHand, cfg.LiveUpdates = rec.Provisional, registry.IsOperatorChoice(rec), registry.ChampionAllowsDeltas(rec)
 	if cfg.Champion, err = r.loadVersionIntoCache(ctx, rec.Version); err != nil || rec.Anchor == 0 || rec.Anchor == rec.Version {
 		return err
 	}

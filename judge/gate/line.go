@@ -47,6 +47,7 @@ type Line struct {
 
 	leastLimit   float64 // the lowest threshold for replacing a champion, in nats of summed excess loss
 	incomparable bool    // whether the anchor could not be scored on the last rows
+	interrupted  bool    // whether the previous judge may have died between a decision and its champion record
 }
 
 // NewLine returns a Line that resumes from s, the state stored with the newest decision, and from the champion record
@@ -60,7 +61,7 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	l := &Line{cfg: cfg, logs: logs, cuts: map[int64]tidemill.Cut{}, last: cfg.Champion.Version, leastLimit: lostLimit + math.Log(0.01/cfg.Gate.Alpha)}
 	if s != nil {
 		l.s = *s
-		l.s.Figures = s.Figures.clone()
+		l.s.Figures, l.s.ByHand, l.interrupted = s.Figures.clone(), false, s.Caught
 		l.s.Parked, l.s.Ahead, l.s.Due, l.s.Since, l.s.Between = parkedLossSums{}, 0, false, 0, 0
 		l.s.Counted, l.s.Challengers = s.Counted.Clone(), slices.Clone(s.Challengers)
 		for s.Counted != nil && len(l.s.Counted) < cfg.Partitions { // the topic has gained partitions
@@ -77,7 +78,8 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 		l.s.Kept, l.s.ByHand = c, true
 		l.switchChampion(byKept)
 	case c == l.servingVersion(), l.s.Serves == byNewest && l.s.Newest > c:
-		// Keep the stored state. If the newest version has no champion record yet, it will be offered again.
+		// Keep the stored state. If the newest version has no champion record yet, it is offered again, or
+		// completeInterruptedStep writes the record.
 	case c == 0:
 		l.switchChampion(byConstant)
 	case c == l.s.Newest:
@@ -124,6 +126,7 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	case Release:
 		err = l.endOperatorOverride(e)
 	case End:
+		l.completeInterruptedStep()
 		l.decideRemainingCandidates()
 	default:
 		err = tidemill.Invalid("unknown event %T", "", e)
@@ -396,7 +399,7 @@ func (l *Line) addChampionRecord(kind string, version, anchor int64, why string)
 	l.out[len(l.out)-1].Champion = &tidemill.Champion{
 		Model: l.cfg.Model, Version: version, Anchor: anchor, Kind: kind, By: byGate, Why: why, Frozen: kind == KindGate && (l.s.Label.Stands || l.s.Held > 0),
 	}
-	l.last = l.servingVersion()
+	l.last, l.interrupted = l.servingVersion(), false
 }
 
 // evidence lists the checks of the newest version. The mechanical checks are included only in its first decision.

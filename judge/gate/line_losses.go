@@ -24,6 +24,7 @@ func (l *Line) addScoredRows(e *Answered) error {
 		}
 		l.s.Counted[e.Partition] = e.Range.Next
 	}
+	l.completeInterruptedStep()
 	if n > 0 {
 		l.s.Updated = e.Updated
 	}

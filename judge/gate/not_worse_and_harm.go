@@ -44,6 +44,8 @@ type Config struct {
 	// Provisional is true if Champion is not proven yet. ByHand is true if an operator chose Champion; the gate then
 	// does not withdraw it.
 	Provisional, ByHand bool
+	// LiveUpdates is true if the champion record lets live updates serve on top of Champion.
+	LiveUpdates bool
 	// Withdrawn is the withdrawn version if the constant baseline currently serves in its place. Versions up to that
 	// one are not candidates.
 	Withdrawn int64

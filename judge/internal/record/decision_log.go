@@ -171,12 +171,15 @@ func (l *DecisionLog) Fence(ctx context.Context) (*tidemill.Champion, error) {
 		next := tidemill.Champion{Fence: last, Since: registry.FirstFenceAfterChampion(rec), Kind: registry.ChampionFence}
 		if err != nil {
 			l.Logger.Error("a champion record is damaged; the serving version is taken from the decisions", "err", err)
-			version, derr := l.lastPublishedVersion(ctx, rec)
+			version, byHand, derr := l.lastPublishedVersion(ctx, rec)
 			if derr != nil {
 				return nil, derr
 			}
 			if version != 0 {
 				next = tidemill.Champion{Version: version, Anchor: version, Kind: gate.KindGate, Why: fmt.Sprintf("restored as the serving version, because its champion record is damaged: %v", err)}
+				if byHand {
+					next.Kind = gate.KindPromote
+				}
 				rec = &next
 			}
 		}
@@ -192,26 +195,28 @@ func (l *DecisionLog) Fence(ctx context.Context) (*tidemill.Champion, error) {
 }
 
 // lastPublishedVersion returns the most recently published version, according to the decisions made after the champion record
-// rec. If none of them publishes a version, it returns the version of rec, or 0 if rec is nil.
-func (l *DecisionLog) lastPublishedVersion(ctx context.Context, rec *tidemill.Champion) (version int64, err error) {
+// rec. If none of them publishes a version, it returns the version of rec, or 0 if rec is nil. byHand is true if an
+// operator chose the version.
+func (l *DecisionLog) lastPublishedVersion(ctx context.Context, rec *tidemill.Champion) (version int64, byHand bool, err error) {
 	var at time.Time
 	if rec != nil {
-		version, at = rec.Version, rec.At
+		version, byHand, at = rec.Version, registry.IsOperatorChoice(rec), rec.At
 	}
 	numbers, err := registry.ListVersions(ctx, l.Bucket, l.Model)
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	for _, n := range numbers {
 		d, err := registry.ReadDecision(ctx, l.Bucket, l.Model, n)
 		if err != nil && !retry.IsDataLoss(err) {
-			return 0, err
+			return 0, false, err
 		}
 		if err == nil && d.Decision == tidemill.Published && d.At.After(at) {
-			version, at = n, d.At
+			var state gate.LineState
+			version, byHand, at = n, json.Unmarshal(d.Line, &state) == nil && state.ByHand, d.At
 		}
 	}
-	return version, nil
+	return version, byHand, nil
 }
 
 // RemoveOldVersions removes the files of old versions, as the model's job does while it runs. keep is the job's serve.keep.
