@@ -13,7 +13,7 @@ import (
 type clients struct {
 	produced    map[string]producedBatch // acknowledged appends by key
 	submitted   map[string]bool          // names of the jobs whose submission was acknowledged
-	promoted    map[string]int64         // version of each acknowledged promotion, keyed by its reason
+	promoted    map[string]bool          // reasons of the acknowledged promotions and releases
 	predictions int
 	tries       int
 }
@@ -32,12 +32,8 @@ func (c *clients) submit(w *World) {
 	n := w.nodes["client"]
 	a := tidemill.Assignment{Job: jobName, State: tidemill.JobSubmitted, Lineage: "only", Cut: make(tidemill.Cut, w.cfg.Partitions)}
 	a.Spec.Model, a.Spec.Shards = modelName, w.cfg.Shards
-	a.Spec.Gate = tidemill.GateSpec{Prove: tidemill.ProveHarm, MinExamples: 6, MaxExamples: 60, Alpha: 0.05, Clip: 0.5, Margin: 0.01}
 	a.Spec.Stream.Topic = topicName
 	a.Spec.Train = tidemill.TrainSpec{Batch: int(w.cfg.Batch), Lanes: w.cfg.Lanes, Round: w.cfg.Round, FirstBatch: w.cfg.FirstBatch}
-	if w.cfg.Lanes > 0 {
-		a.Spec.Rules = tidemill.RulesLanes
-	}
 	if order.NeedsMergedLog(&a.Spec.Train, len(w.topic)) {
 		a.Spec.Train.Backlog = w.topicEndOffsets()
 	}
@@ -98,8 +94,8 @@ func (c *clients) produce(w *World, partition, count int) {
 	})
 }
 
-// promote requests the manual promotion of an arbitrary version.
-func (c *clients) promote(w *World) {
+// promote requests the manual promotion of an arbitrary version, or the end of a manual choice if release is true.
+func (c *clients) promote(w *World, release bool) {
 	n := w.nodes["client"]
 	c.tries++
 	why := fmt.Sprintf("try %0*d", 1+c.tries%7, c.tries)
@@ -110,16 +106,16 @@ func (c *clients) promote(w *World) {
 				answer(nil, fmt.Errorf("this trainer is not the leader: %w", tidemill.ErrNotReady))
 				return
 			}
-			n.trainer.val.promote("client", why, answer)
-		}, func(v any) {
+			n.trainer.val.queueOrder(release, "client", why, answer)
+		}, func(any) {
 			if c.promoted == nil {
-				c.promoted = map[string]int64{}
+				c.promoted = map[string]bool{}
 			}
-			c.promoted[why] = v.(int64)
+			c.promoted[why] = true
 		})
 		if left > 1 {
 			w.runOnNode(n, n.incarnation, 2*rpcLimit, func() {
-				if _, ok := c.promoted[why]; !ok {
+				if !c.promoted[why] {
 					try(left - 1)
 				}
 			})

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/order"
@@ -37,24 +36,20 @@ type invariants struct {
 	collected        int                           // number of objects that collectors have deleted
 
 	mergedLogInvariants
+	gateInvariants
 
 	// view is the state of a simulated replica that applies deltas (the rows changed since a snapshot or an earlier
 	// delta). appliedDeltas counts the deltas applied to it. The field missed counts deltas that could not be created,
 	// and the field equal counts comparisons with a snapshot at the same offsets.
 	view                         replicaState
 	appliedDeltas, missed, equal int
-
-	champions      map[int64]string // writer of each champion record, by record number
-	championHolder string           // member that wrote the last fence record, and so is the only one allowed to publish versions
-	published      map[int64]bool   // set of published versions
-	why            map[string]bool  // set of reasons given in champion records
 }
 
 func newInvariants(w *World) invariants {
 	return invariants{
 		owners: map[string]string{}, names: map[string]bool{}, floors: map[partitionGenerationKey]int64{}, refs: map[int64][]shard{0: emptyShards(w.cfg.Shards)}, rounds: map[int64]int64{},
-		champions: map[int64]string{}, published: map[int64]bool{}, why: map[string]bool{}, kept: map[string]*snapshot.Manifest{},
-		mergedLogInvariants: newMergedLogInvariants(),
+		kept:                map[string]*snapshot.Manifest{},
+		mergedLogInvariants: newMergedLogInvariants(), gateInvariants: newGateInvariants(),
 	}
 }
 
@@ -125,11 +120,7 @@ func (c *invariants) checkStoreChanges(w *World, by string) {
 			c.checkVersion(w, n)
 		case parts[0] == "models" && parts[2] == "decision":
 			n, _ := strconv.ParseInt(parts[3], 10, 64)
-			d, err := registry.ReadDecision(ctx, b, modelName, n)
-			if err != nil || len(d.Evidence) == 0 || d.Reason == "" || d.By == "" {
-				_ = w.fail("a decision on version %d without its evidence: %+v %v", n, d, err)
-			}
-			w.tracef("version %d: %s", n, d.Decision)
+			c.checkDecision(w, n, by)
 		case parts[0] == "models" && parts[2] == "champion":
 			n, _ := strconv.ParseInt(strings.TrimSuffix(parts[3], ".json"), 10, 64)
 			c.checkChampion(w, n, by)
@@ -137,6 +128,7 @@ func (c *invariants) checkStoreChanges(w *World, by string) {
 	}
 	for _, name := range deleted {
 		c.checkDeletedBlobs(w, name)
+		c.checkDeletedVersionFile(w, name)
 	}
 }
 
@@ -247,8 +239,8 @@ func (c *invariants) recomputeRounds(w *World, m *snapshot.Manifest, merged merg
 			_ = w.fail("the schedule of snapshot %d goes from round %d to %d", m.Number, round, run.Round)
 		}
 		for k := range run.Rounds {
-			var updates []gradientSum // one update per optimizer step
-			for i, s := range run.Steps {
+			sum := gradientSum{}
+			for _, s := range run.Steps {
 				var ids []uint64
 				p, first := parts.Partition(s.Partition), s.First+k*s.Rows
 				if p >= 0 {
@@ -272,15 +264,10 @@ func (c *invariants) recomputeRounds(w *World, m *snapshot.Manifest, merged merg
 						of(id).storeWindowPage(id, value)
 					}
 				}
-				if i == 0 || !edition.SummedRounds.In(m.Spec.Rules) {
-					updates = append(updates, gradientSum{})
-				}
-				updates[len(updates)-1].add(ids, gradientOf(pulled, first, p))
+				sum.add(ids, gradientOf(pulled, first, p))
 			}
-			for _, u := range updates {
-				for id, row := range u {
-					of(id).optimizerStep(id, row)
-				}
+			for id, row := range sum {
+				of(id).optimizerStep(id, row)
 			}
 		}
 		round = run.Round + run.Rounds - 1
@@ -324,55 +311,6 @@ func (c *invariants) checkVersion(w *World, n int64) {
 	}
 }
 
-// checkChampion checks a new champion record, the record that says which model version serves.
-func (c *invariants) checkChampion(w *World, n int64, by string) {
-	ctx, b := context.Background(), w.disk.bucket
-	chain, _ := registry.ChampionChain(b, modelName)
-	rec, err := registry.ReadChampion(ctx, chain, n)
-	if err != nil {
-		_ = w.fail("champion record %d: %v", n, err)
-		return
-	}
-	c.champions[n] = by
-	if rec.Kind == registry.ChampionFence {
-		w.tracef("%s fences the champions: %d", by, n)
-		c.championHolder = by
-		return
-	}
-	w.tracef("%s publishes version %d", by, rec.Version)
-	if by != c.championHolder {
-		_ = w.fail("%s has published version %d, after %s had fenced it", by, rec.Version, c.championHolder)
-	}
-	if _, err := snapshot.ReadVersion(ctx, b, modelName, rec.Version); err != nil && !w.disk.lied {
-		_ = w.fail("version %d is published and cannot be read: %v", rec.Version, err)
-	}
-	ds, err := registry.ReadDecisions(ctx, b, modelName, rec.Version)
-	if err != nil && !w.disk.lied {
-		_ = w.fail("version %d is published, and its decisions cannot be read: %v", rec.Version, err)
-	}
-	if !slices.ContainsFunc(ds, func(d tidemill.Decision) bool {
-		return d.Decision == tidemill.Published && d.By == rec.By && d.Reason == rec.Why
-	}) && !w.disk.lied {
-		_ = w.fail("version %d is published by %s because of %q, but there is no matching decision", rec.Version, rec.By, rec.Why)
-	}
-	c.published[rec.Version] = true
-	c.why[rec.Why] = true
-}
-
-// checkServedVersion checks that the version that a replica has begun to serve was published.
-func (c *invariants) checkServedVersion(w *World, n *node, version int64) {
-	if !c.published[version] {
-		_ = w.fail("%s serves version %d, which was never published", n.name, version)
-	}
-}
-
-// checkPrediction checks that the version named in a prediction was published.
-func (c *invariants) checkPrediction(w *World, from string, version int64) {
-	if !c.published[version] {
-		_ = w.fail("%s answers from version %d, which was never published", from, version)
-	}
-}
-
 // recordFinalSnapshot records the newest snapshot as the job's result, once the gate has decided on every candidate version. It
 // reports whether the simulation is over.
 func (c *invariants) recordFinalSnapshot(w *World) bool {
@@ -407,7 +345,7 @@ func (c *invariants) checkEndOfRun(w *World) {
 	}
 	for _, why := range sortedKeys(w.clients.promoted) {
 		if !c.why[why] {
-			_ = w.fail("a promotion was acknowledged and is in no champion record: %s", why)
+			_ = w.fail("an operator's order was acknowledged and is in no champion record: %s", why)
 		}
 	}
 	for _, name := range sortedKeys(w.clients.submitted) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"gocloud.dev/blob"
@@ -16,519 +17,280 @@ import (
 )
 
 // simJudge makes model versions from committed snapshots, and carries out the gate's decisions on them. It models both
-// the trainer's code that offers versions and the judge that evaluates them. The decision logic (gate.Book) and the
-// stored files are real; only the losses are synthetic. Package roles tests the real judge with the default gate.
+// the trainer's code that makes versions and the judge that evaluates them. The default gate (gate.Line) and the
+// stored files are real; only the losses are synthetic. Package roles tests the real judge.
+//
+// A simJudge runs as a coroutine, which is suspended whenever it waits for the store, the stream or more work.
 type simJudge struct {
 	t     *trainerNode
-	book  *gate.Book
-	next  int64 // number of the next version
-	last  int64 // number of the last known champion record
-	queue []func(done func())
-	busy  bool
-	final bool // true once no further snapshot will arrive
-	done  bool // true once no further snapshot will arrive and every candidate has a decision
+	yield func(start func(resume func())) bool
+	wake  func() // ends the current pause; nil before the first
 
-	offered  map[int64]bool  // snapshots from which a version was made
-	examples map[int64]int64 // number of training examples, by version
-	scoring  bool
+	line    *gate.Line
+	next    int64                      // number of the next version
+	last    int64                      // number of the last champion record that this judge wrote
+	offered map[int64]bool             // snapshots from which a version was made
+	loaded  map[int64]tidemill.Version // the versions that can score rows
+	orders  []func() error             // operators' orders that wait for their turn
+	final   bool                       // true once no further snapshot will arrive
+	done    bool                       // true once no further snapshot will arrive and every candidate has a decision
 }
 
-func newSimJudge(t *trainerNode) *simJudge {
-	v := &simJudge{t: t, next: 1, offered: map[int64]bool{}, examples: map[int64]int64{}}
-	v.enqueueTask(v.recoverGateState)
-	left := t.left
-	t.left = nil
-	for _, m := range left {
-		v.queueSnapshotForGate(m)
+// startJudge starts a judge, which recovers its state from the store. final is true if the job has ended. After an error
+// a new judge begins.
+func (t *trainerNode) startJudge(final bool) {
+	w, v := t.w, &simJudge{t: t, next: 1, offered: map[int64]bool{}, loaded: map[int64]tidemill.Version{}, final: final}
+	t.val = v
+	var err error
+	next, stop := iter.Pull(func(yield func(func(func())) bool) {
+		v.yield = yield
+		err = v.main()
+	})
+	w.processes = append(w.processes, stop)
+	var resume func()
+	resume = func() {
+		if !v.isCurrentJudge() {
+			return
+		}
+		if start, more := next(); more {
+			start(resume)
+			return
+		}
+		w.tracef("%s: judging begins again: %v", t.n.id(), err)
+		t.val = nil
+		w.runOnNode(t.n, t.n.incarnation, leaseTTL/3, func() {
+			if t.val == nil && t.leads && (t.core != nil || v.final) {
+				t.startJudge(v.final)
+			}
+		})
 	}
-	return v
+	resume()
 }
 
 func (v *simJudge) isCurrentJudge() bool { return v.t.val == v }
 
-// enqueueTask runs f after all previously queued functions.
-func (v *simJudge) enqueueTask(f func(done func())) {
-	v.queue = append(v.queue, f)
-	if !v.busy {
-		v.runNextTask()
+// store runs f on the store until it succeeds or fails permanently.
+func (v *simJudge) store(f func(ctx context.Context, b *blob.Bucket) error) (err error) {
+	var missing error
+	answered := false
+	try := func(ctx context.Context, b *blob.Bucket) error {
+		if answered { // a late copy of the request: a real write has chosen its record number by then, and finds it taken
+			return nil
+		}
+		if missing = f(ctx, b); errors.Is(missing, tidemill.ErrNotFound) {
+			return nil
+		}
+		return missing
 	}
-}
-
-func (v *simJudge) runNextTask() {
-	if len(v.queue) == 0 {
-		v.busy = false
-		v.scheduleEvaluation()
-		return
+	if !v.yield(func(resume func()) {
+		v.t.w.retryOnStore(v.t.n, v.isCurrentJudge, v.t.w.runOnStore, try, func(e error) {
+			if answered, err = true, e; errors.Is(missing, tidemill.ErrNotFound) {
+				err = missing
+			}
+			resume()
+		})
+	}) {
+		return errGone
 	}
-	f := v.queue[0]
-	v.queue, v.busy = v.queue[1:], true
-	f(func() {
-		if v.isCurrentJudge() {
-			v.runNextTask()
-		}
-	})
+	return err
 }
 
-func (v *simJudge) runOnStoreWithRetry(f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
-	v.t.w.retryOnStore(v.t.n, v.isCurrentJudge, v.t.w.runOnStore, f, done)
+// pause waits until notify is called, or the given time has passed.
+func (v *simJudge) pause(d int64) error {
+	if !v.yield(func(resume func()) {
+		over := false
+		wake := func() {
+			if !over {
+				over = true
+				resume()
+			}
+		}
+		v.wake = wake
+		v.t.w.runOnNode(v.t.n, v.t.n.incarnation, d, wake)
+	}) {
+		return errGone
+	}
+	return nil
 }
 
-// restart abandons this validator after an error. A new validator later recovers its state from the store.
-func (v *simJudge) restart(err error) {
-	v.t.w.tracef("%s: validation begins again: %v", v.t.n.id(), err)
-	final := v.final
-	v.t.val = nil
-	t := v.t
-	t.w.runOnNode(t.n, t.n.incarnation, leaseTTL/3, func() {
-		if t.val == nil && t.leads && (t.core != nil || final) {
-			t.val = newSimJudge(t)
-			if final {
-				t.val.submitFinalSnapshotToGate()
-				t.val.markNoMoreSnapshots()
-			}
-		}
-	})
-}
-
-// appendFenceRecord appends a fence record to the chain that records which version serves. A paused predecessor then finds its
-// record number taken, and cannot publish when it resumes.
-func (v *simJudge) appendFenceRecord(then func(rec *tidemill.Champion)) {
-	var last int64
-	var rec *tidemill.Champion
-	v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
-		chain, err := registry.ChampionChain(b, modelName)
-		if err == nil {
-			last, rec, err = registry.LastChampionRecord(ctx, chain)
-		}
-		return err
-	}, func(err error) {
-		if err != nil {
-			v.restart(err)
-			return
-		}
-		v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
-			chain, err := registry.ChampionChain(b, modelName)
-			if err != nil {
-				return err
-			}
-			return registry.AppendChampion(ctx, chain, tidemill.Champion{
-				Model: modelName, Seq: last + 1, Fence: last, Since: registry.FirstFenceAfterChampion(rec), Kind: registry.ChampionFence, By: v.t.n.id(),
-			})
-		}, func(err error) {
-			switch {
-			case errors.Is(err, tidemill.ErrExists):
-				v.appendFenceRecord(then)
-			case err != nil:
-				v.restart(err)
-			default:
-				v.last = last + 1
-				then(rec)
-			}
-		})
-	})
-}
-
-// recoverGateState rebuilds the gate's state (gate.Book) from the records in the store.
-func (v *simJudge) recoverGateState(done func()) {
-	v.appendFenceRecord(func(rec *tidemill.Champion) {
-		type found struct {
-			number  int64
-			version tidemill.Version
-			decided bool // true if the decision is final: rejected or superseded
-			known   bool // true if the version has any decision
-			err     error
-		}
-		var all []found
-		v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
-			all = nil
-			numbers, err := registry.ListVersions(ctx, b, modelName)
-			for _, n := range numbers {
-				f := found{number: n}
-				if files, err := snapshot.ReadVersion(ctx, b, modelName, n); err != nil {
-					f.err = err
-				} else {
-					f.version = files.Version
-				}
-				d, derr := registry.ReadDecision(ctx, b, modelName, n)
-				f.known = derr == nil
-				f.decided = derr == nil && (d.Decision == tidemill.Rejected || d.Decision == tidemill.Superseded)
-				if derr != nil && !errors.Is(derr, tidemill.ErrNotFound) {
-					return derr
-				}
-				all = append(all, f)
-			}
-			return err
-		}, func(err error) {
-			if err != nil {
-				v.restart(err)
-				return
-			}
-			cfg := gate.Config{Model: modelName, Partitions: v.t.w.cfg.Partitions, Gate: v.t.w.records.asg.Spec.Gate}
-			for _, f := range all {
-				v.next = max(v.next, f.number+1)
-				if f.err != nil {
-					continue
-				}
-				v.examples[f.number] = f.version.Examples
-				s := gate.Serving{Version: f.number, Cut: v.cutOfInitialPartitions(f.version.Cut)}
-				if rec != nil && rec.Version == f.number {
-					cfg.Champion = s
-				}
-				if rec != nil && rec.Anchor == f.number && rec.Anchor != rec.Version {
-					cfg.Anchor = s
-				}
-				v.offered[f.version.Snapshot] = true
-			}
-			if v.book, err = gate.NewBook(cfg); err != nil {
-				v.t.w.fail("a gate cannot be made: %v", err)
-				return
-			}
-			present := func() {
-				champion := v.book.Champion().Version
-				for _, f := range all {
-					if f.err != nil || f.decided || f.number <= champion && (f.known || f.number == champion) {
-						continue
-					}
-					v.enqueueTask(func(done func()) { v.submitCandidate(f.version, nil, done) })
-				}
-				done()
-			}
-			if rec != nil && cfg.Champion.Version == 0 {
-				v.replaceDamagedChampion(rec, present)
-				return
-			}
-			present()
-		})
-	})
-}
-
-// replaceDamagedChampion is called if the version that rec names as serving is damaged. It rolls back to the newest intact version
-// that served earlier.
-func (v *simJudge) replaceDamagedChampion(rec *tidemill.Champion, then func()) {
-	var found *tidemill.Version
-	v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
-		found = nil
-		chain, err := registry.ChampionChain(b, modelName)
-		for n, below := rec.Seq-1, rec.Version; err == nil && n > 0 && found == nil; n-- {
-			c, rerr := registry.ReadChampion(ctx, chain, n)
-			if rerr != nil || c.Version == 0 || c.Version >= below {
-				continue
-			}
-			below = c.Version
-			if files, rerr := snapshot.ReadVersion(ctx, b, modelName, c.Version); rerr == nil {
-				found = &files.Version
-			}
-		}
-		return err
-	}, func(err error) {
-		switch {
-		case err != nil:
-			v.restart(err)
-		case found == nil:
-			then()
-		default:
-			fine := gate.FindingOf(nil)
-			v.examples[found.Number] = found.Examples
-			v.stepGate(gate.Fallback{
-				Version: found.Number, Cut: v.cutOfInitialPartitions(found.Cut), Why: fmt.Sprintf("version %d is damaged", rec.Version),
-				Mechanics: gate.Mechanics{Integrity: fine, Loads: fine, Finite: fine, ParityRows: 1},
-			}, func([]gate.Outcome, error) { then() })
-		}
-	})
+// notify tells the judge that there is new work.
+func (v *simJudge) notify() {
+	if v.wake != nil {
+		v.t.w.runOnNode(v.t.n, v.t.n.incarnation, 0, v.wake)
+	}
 }
 
 // queueSnapshotForGate queues a committed snapshot to be offered to the gate.
-func (v *simJudge) queueSnapshotForGate(m *snapshot.Manifest) {
-	v.t.left = append(v.t.left, m)
-	v.enqueueTask(func(done func()) {
-		v.submitSnapshotToGate(m, func() {
-			v.t.left = slices.DeleteFunc(v.t.left, func(x *snapshot.Manifest) bool { return x == m })
-			done()
-		})
-	})
-}
-
-// submitFinalSnapshotToGate offers the last snapshot of a finished job, unless a previous trainer offered it before it died.
-func (v *simJudge) submitFinalSnapshotToGate() {
-	v.enqueueTask(func(done func()) {
-		var m *snapshot.Manifest
-		v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
-			chain, err := snapshot.ManifestChain(b, jobName)
-			if err == nil {
-				_, m, err = snapshot.LatestRecordNumber(ctx, chain)
-			}
-			return err
-		}, func(err error) {
-			switch {
-			case err != nil:
-				v.restart(err)
-			case m == nil:
-				done()
-			default:
-				v.submitSnapshotToGate(m, done)
-			}
-		})
-	})
-}
-
-// markNoMoreSnapshots signals that no further snapshot will arrive.
-func (v *simJudge) markNoMoreSnapshots() {
-	v.final = true
-	v.enqueueTask(func(done func()) { done() })
-}
-
-// submitSnapshotToGate makes a version from a snapshot and submits it to the gate.
-func (v *simJudge) submitSnapshotToGate(m *snapshot.Manifest, done func()) {
-	if v.offered[m.Number] || m.Examples == 0 {
-		done()
-		return
+func (t *trainerNode) queueSnapshotForGate(m *snapshot.Manifest) {
+	t.left = append(t.left, m)
+	if t.val != nil {
+		t.val.notify()
 	}
-	number, taken := v.next, false
-	var read *snapshot.VersionFiles
-	var rerr error
-	v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
+}
+
+// main judges until an error occurs.
+func (v *simJudge) main() error {
+	err := v.recover()
+	for err == nil {
+		switch t := v.t; {
+		case len(v.orders) > 0:
+			order := v.orders[0]
+			v.orders = v.orders[1:]
+			err = order()
+		case len(t.left) > 0:
+			if err = v.offerSnapshot(t.left[0]); err == nil {
+				t.left = t.left[1:]
+			}
+		case v.hasUnscoredRows():
+			err = v.scoreLiveRows(v.topicEnd())
+		case v.final && !v.done:
+			err = v.finish()
+		default:
+			err = v.pause(watchEvery)
+		}
+	}
+	return err
+}
+
+// finish offers the last snapshot of a finished job, unless that was done before, and ends the gate's work.
+func (v *simJudge) finish() error {
+	var m *snapshot.Manifest
+	err := v.store(func(ctx context.Context, b *blob.Bucket) error {
+		chain, err := snapshot.ManifestChain(b, jobName)
+		if err == nil {
+			_, m, err = snapshot.LatestRecordNumber(ctx, chain)
+		}
+		return err
+	})
+	if err == nil && m != nil {
+		err = v.offerSnapshot(m)
+	}
+	if err == nil {
+		err = v.step(gate.End{})
+	}
+	v.done = err == nil
+	return err
+}
+
+// offerSnapshot makes a version from a snapshot and offers it to the gate.
+func (v *simJudge) offerSnapshot(m *snapshot.Manifest) error {
+	if v.offered[m.Number] || m.Examples == 0 {
+		return nil
+	}
+	version := tidemill.Version{
+		Model: modelName, Number: v.next, Job: jobName, Lineage: m.Lineage, Snapshot: m.Number, Cut: m.Cut, Ready: v.topicEnd(),
+		Examples: m.Examples, Digest: m.Digest.String(), Parent: v.line.Champion().Version,
+	}
+	err := v.store(func(ctx context.Context, b *blob.Bucket) error {
 		shards, err := readSnapshotParts(ctx, b, m.Parts, v.t.w.cfg.Shards, acceptAllShards)
 		if err != nil {
 			return err
 		}
-		files := &snapshot.VersionFiles{
-			Version: tidemill.Version{
-				Model: modelName, Number: number, Job: jobName, Lineage: m.Lineage, Snapshot: m.Number, Cut: m.Cut,
-				Examples: m.Examples, Digest: m.Digest.String(), Parent: v.book.Champion().Version,
-			},
-			Spec:   m.Spec,
-			Tables: []snapshot.Frozen{{TableSpec: tidemill.TableSpec{Name: "counts", Dim: 1}}},
-		}
-		t := &files.Tables[0]
+		t := snapshot.Frozen{TableSpec: tidemill.TableSpec{Name: "counts", Dim: 1}}
 		for _, s := range shards {
 			for _, id := range sortedKeys(s.count) { // sort the ids, because the file names depend on their order
 				t.IDs, t.Weights = append(t.IDs, id), append(t.Weights, float32(s.count[id]))
 			}
 		}
-		err = snapshot.WriteVersion(ctx, b, files)
+		err = snapshot.WriteVersion(ctx, b, &snapshot.VersionFiles{Version: version, Spec: m.Spec, Tables: []snapshot.Frozen{t}})
 		if errors.Is(err, tidemill.ErrExists) {
 			// An earlier attempt may have succeeded although its reply was lost.
-			was, rerr := registry.ReadVersionMetadata(ctx, b, modelName, number)
-			if taken = rerr != nil || was.Snapshot != m.Number || was.Digest != m.Digest.String(); taken {
+			was, rerr := registry.ReadVersionMetadata(ctx, b, modelName, version.Number)
+			if rerr == nil && was.Snapshot == m.Number && was.Digest == version.Digest {
 				return nil
 			}
-			err = nil
-		}
-		if err == nil {
-			read, rerr = snapshot.ReadVersion(ctx, b, modelName, number)
 		}
 		return err
-	}, func(err error) {
-		switch {
-		case taken:
-			v.restart(fmt.Errorf("version %d was written by another trainer: %w", number, tidemill.ErrFenced))
-		case err != nil:
-			v.t.w.tracef("%s: snapshot %d could not be made a candidate: %v", v.t.n.id(), m.Number, err)
-			if errors.Is(err, tidemill.ErrCorrupt) {
-				v.t.postEventToCore(v.t.core, trainercore.Event{Kind: trainercore.Damaged, Number: m.Number})
-			}
-			done()
-		default:
-			v.next++
-			v.offered[m.Number] = true
-			version := tidemill.Version{Number: number, Cut: m.Cut, Examples: m.Examples}
-			if read != nil {
-				version = read.Version
-			}
-			v.submitCandidate(version, rerr, done)
-		}
 	})
+	switch {
+	case errors.Is(err, errGone):
+		return err
+	case errors.Is(err, tidemill.ErrExists):
+		return fmt.Errorf("version %d was written by another trainer: %w", version.Number, tidemill.ErrFenced)
+	case err != nil:
+		v.t.w.tracef("%s: snapshot %d could not be made a candidate: %v", v.t.n.id(), m.Number, err)
+		if errors.Is(err, tidemill.ErrCorrupt) {
+			v.t.postEventToCore(v.t.core, trainercore.Event{Kind: trainercore.Damaged, Number: m.Number})
+		}
+		return nil
+	}
+	v.next++
+	v.offered[m.Number] = true
+	damage := v.load(version.Number)
+	if errors.Is(damage, errGone) {
+		return damage
+	}
+	return v.offerVersion(version, damage)
 }
 
-// cutOfInitialPartitions returns the offsets of the partitions that the job started with, which are the only ones that the gate uses.
-func (v *simJudge) cutOfInitialPartitions(cut tidemill.Cut) tidemill.Cut {
-	return cut[:v.t.w.cfg.Partitions]
+// load reads and verifies a version, so that it can score rows.
+func (v *simJudge) load(n int64) error {
+	var files *snapshot.VersionFiles
+	err := v.store(func(ctx context.Context, b *blob.Bucket) (err error) {
+		files, err = snapshot.ReadVersion(ctx, b, modelName, n)
+		return err
+	})
+	if err == nil {
+		v.loaded[n] = files.Version
+	}
+	return err
 }
 
-// submitCandidate submits a stored version to the gate as a candidate.
-func (v *simJudge) submitCandidate(version tidemill.Version, damage error, done func()) {
-	v.examples[version.Number] = version.Examples
+// mechanicsOf returns the results of the checks of a version's files. damage may be nil.
+func mechanicsOf(damage error) gate.Mechanics {
 	fine := gate.FindingOf(nil)
-	mech := gate.Mechanics{Integrity: gate.FindingOf(damage), Loads: fine, Finite: fine, ParityRows: 1}
-	v.stepGate(gate.Offer{Version: version.Number, Cut: v.cutOfInitialPartitions(version.Cut), Mechanics: mech}, func([]gate.Outcome, error) { done() })
+	return gate.Mechanics{Integrity: gate.FindingOf(damage), Loads: fine, Finite: fine, ParityRows: 1}
 }
 
-// stepGate passes an event to the gate and stores the resulting decisions. It writes each decision with its evidence
-// first, and then the champion record, which makes the decision take effect.
-func (v *simJudge) stepGate(e gate.Event, then func([]gate.Outcome, error)) {
-	outs, err := v.book.Step(e)
-	var next func(i int)
-	next = func(i int) {
-		if i == len(outs) {
-			then(outs, err)
-			return
-		}
-		o := outs[i]
-		v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
-			_, err := registry.WriteDecision(ctx, b, o.Decision)
-			return err
-		}, func(err error) {
-			switch {
-			case err != nil:
-				v.restart(err)
-			case o.Champion != nil:
-				v.appendChampion(o.Champion, func() { next(i + 1) })
-			default:
-				next(i + 1)
-			}
-		})
-	}
-	next(0)
-}
-
-// appendChampion appends a champion record after the last one known to this validator. If another writer has appended a
-// record in the meantime, this validator is fenced.
-func (v *simJudge) appendChampion(rec *tidemill.Champion, then func()) {
-	rec.Seq = v.last + 1
-	fenced := false
-	v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
-		chain, err := registry.ChampionChain(b, modelName)
-		if err != nil {
-			return err
-		}
-		err = registry.AppendChampion(ctx, chain, *rec)
-		if errors.Is(err, tidemill.ErrExists) {
-			was, rerr := registry.ReadChampion(ctx, chain, rec.Seq)
-			// The real judge recognizes its own record by the timestamp. The simulation compares the writer instead.
-			fenced = rerr != nil || was.Version != rec.Version || v.t.w.checks.champions[rec.Seq] != v.t.n.id()
-			return nil
+// promote makes an arbitrary version serve at an operator's request.
+func (v *simJudge) promote(by, why string) error {
+	var n int64
+	err := v.store(func(ctx context.Context, b *blob.Bucket) error {
+		numbers, err := registry.ListVersions(ctx, b, modelName)
+		if err == nil && len(numbers) == 0 {
+			return fmt.Errorf("no version: %w", tidemill.ErrInvalid)
+		} else if err == nil {
+			slices.Reverse(numbers)
+			n = numbers[len(why)%7%len(numbers)]
 		}
 		return err
-	}, func(err error) {
-		if err == nil && fenced {
-			err = fmt.Errorf("somebody else publishes: %w", tidemill.ErrFenced)
-		}
-		if err != nil {
-			v.restart(err)
-			return
-		}
-		v.last = rec.Seq
-		then()
+	})
+	if err == nil {
+		err = v.prepareUntestedVersion(n, by)
+	}
+	if err != nil {
+		return err
+	}
+	return v.step(gate.ByHand{Version: n, Cut: v.cutOf(n), Kind: gate.KindPromote, By: by, Why: why, Mechanics: mechanicsOf(nil)})
+}
+
+// prepareUntestedVersion loads a version that is to serve without a test, and protects it from retirement.
+func (v *simJudge) prepareUntestedVersion(n int64, by string) error {
+	if err := v.load(n); err != nil {
+		return err
+	}
+	return v.store(func(ctx context.Context, b *blob.Bucket) error {
+		return registry.ProtectFromRetirement(ctx, b, modelName, n, by, v.t.w.disk.now())
 	})
 }
 
-// promote makes a version serve at an operator's request.
-func (v *simJudge) promote(by, why string, answer func(any, error)) {
-	v.enqueueTask(func(done func()) {
-		var version int64
-		var files *snapshot.VersionFiles
-		v.runOnStoreWithRetry(func(ctx context.Context, b *blob.Bucket) error {
-			numbers, err := registry.ListVersions(ctx, b, modelName)
-			if err != nil {
-				return err
-			}
-			if len(numbers) == 0 {
-				return fmt.Errorf("no version: %w", tidemill.ErrInvalid)
-			}
-			version = numbers[len(why)%len(numbers)]
-			files, err = snapshot.ReadVersion(ctx, b, modelName, version)
+// queueOrder queues an operator's order: a promotion, or the end of a manual choice if release is true. As in the real
+// judge, an order that fails makes the judge begin again only if it was fenced.
+func (v *simJudge) queueOrder(release bool, by, why string, answer func(any, error)) {
+	v.orders = append(v.orders, func() (err error) {
+		if release {
+			err = v.step(gate.Release{By: by, Why: why})
+		} else {
+			err = v.promote(by, why)
+		}
+		if errors.Is(err, errGone) {
 			return err
-		}, func(err error) {
-			if err != nil {
-				answer(nil, err)
-				done()
-				return
-			}
-			fine := gate.FindingOf(nil)
-			mech := gate.Mechanics{Integrity: fine, Loads: fine, Finite: fine, ParityRows: 1}
-			v.examples[version] = files.Version.Examples
-			v.stepGate(gate.ByHand{Version: version, Cut: v.cutOfInitialPartitions(files.Version.Cut), Kind: gate.KindPromote, By: by, Why: why, Mechanics: mech},
-				func(_ []gate.Outcome, err error) {
-					answer(version, err)
-					done()
-				})
-		})
-	})
-}
-
-// scheduleEvaluation schedules the evaluation of the candidate versions on the next rows, as long as the gate needs more rows.
-func (v *simJudge) scheduleEvaluation() {
-	if v.scoring || !v.isCurrentJudge() || v.book == nil {
-		return
-	}
-	if len(v.book.Wants()) == 0 && !v.final {
-		return
-	}
-	v.scoring = true
-	v.t.w.runOnNode(v.t.n, v.t.n.incarnation, 5*ms+v.t.w.messageDelay(), func() {
-		v.scoring = false
-		if !v.isCurrentJudge() || v.busy {
-			return
 		}
-		v.enqueueTask(func(done func()) { v.scoreNextRows(done) })
-	})
-}
-
-func (v *simJudge) scoreNextRows(done func()) {
-	w := v.t.w
-	if w.nodes["log"].up && w.decideMessageDelivery("log", v.t.n.name, "log") {
-		for p := range w.cfg.Partitions {
-			wants := v.book.Wants()
-			from := int64(len(w.log[p]))
-			for _, x := range wants {
-				from = min(from, x.From[p])
-			}
-			next := min(int64(len(w.log[p])), from+16)
-			if from >= next {
-				continue
-			}
-			e := gate.Rows{Partition: p, Range: tidemill.Range{First: from, Next: next}, Losses: map[int64][]float32{}}
-			for o := from; o < next; o++ {
-				e.Prior = append(e.Prior, 0.69)
-			}
-			for _, x := range wants {
-				if x.From[p] >= next {
-					continue
-				}
-				for o := from; o < next; o++ {
-					e.Losses[x.Version] = append(e.Losses[x.Version], syntheticLoss(v.examples[x.Version], p, o))
-				}
-			}
-			v.stepGate(e, func(_ []gate.Outcome, err error) {
-				if err != nil {
-					w.fail("the gate refuses rows: %v", err)
-				}
-				done()
-			})
-			return
+		answer(nil, err)
+		if errors.Is(err, tidemill.ErrFenced) {
+			return err
 		}
-	} else if !w.closing {
-		done()
-		return
-	}
-	if v.final && !v.done {
-		v.stepGate(gate.End{}, func([]gate.Outcome, error) {
-			v.done = true
-			done()
-		})
-		return
-	}
-	v.waitBeforeScoringAgain()
-}
-
-// waitBeforeScoringAgain ends a step that found no rows to score. It waits before trying again, because calling score at once would spin.
-func (v *simJudge) waitBeforeScoringAgain() {
-	v.busy = false
-	if len(v.queue) > 0 {
-		v.runNextTask()
-		return
-	}
-	if len(v.book.Wants()) > 0 {
-		v.t.w.runOnNode(v.t.n, v.t.n.incarnation, watchEvery, func() {
-			if v.isCurrentJudge() && !v.busy {
-				v.scheduleEvaluation()
-			}
-		})
-	}
-}
-
-// syntheticLoss returns a synthetic, noisy loss of a version on a row. The loss falls with the number of training examples.
-func syntheticLoss(examples int64, partition int, offset int64) float32 {
-	noise := float32(tidemill.Mix(uint64(offset)<<8+uint64(partition))%1000) / 1000
-	return 0.1 + 0.4/(1+float32(examples)/100) + 0.1*noise
+		return nil
+	})
+	v.notify()
 }

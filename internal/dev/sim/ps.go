@@ -9,7 +9,6 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	pscore "github.com/tidemill/tidemill/ps/core"
@@ -116,7 +115,7 @@ func (p *psNode) step(ev *pscore.Event) {
 			for id, value := range g.pages {
 				p.updateRow(id, func(s shard) { s.storeWindowPage(id, value) })
 			}
-			if !e.More || !edition.SummedRounds.In(p.asg.Spec.Rules) {
+			if !e.More {
 				p.optimizerStep()
 			}
 		case pscore.Fetch, pscore.FetchRest:

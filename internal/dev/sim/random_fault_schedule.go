@@ -12,7 +12,7 @@ import (
 //   - Two seeds in three append rows while the job runs. The others have a bounded job on a pre-filled stream.
 //   - One seed in four has hot shards, which makes shards move.
 //   - One seed in eight has disks whose fsync lies. The other disks keep all acknowledged data.
-//   - Four seeds in seven have a job of edition 3, with 1 to 4 lanes.
+//   - Four seeds in seven have a job with 1 to 4 lanes. The others train each partition by itself.
 func RandomConfig(seed uint64, staleness, events int) Config {
 	return RandomConfigForRole(seed, staleness, events, "")
 }
@@ -44,7 +44,7 @@ func RandomConfigForRole(seed uint64, staleness, events int, role string) Config
 // get such pauses, which leave time to commit a snapshot.
 const opsPerBreak = 40
 
-// useLanes makes the job merge its partitions into one log (edition 3) with the given number of parallel readers, or
+// useLanes makes the job merge its partitions into one log with the given number of parallel readers, or
 // lanes. It also adapts the fault schedule. The topic of an unbounded job gains partitions. Most bounded jobs get no
 // replayed rows, so that Check can compare their results. The schedule gets pauses that are long enough for a commit,
 // so that the merge restarts from many different offsets.
@@ -161,7 +161,7 @@ func randomOps(r *rand.Rand, c *Config, events int, lies bool, closer string) []
 		case x < 89:
 			o.Verb, o.Args = "grow", []string{fmt.Sprint(1 + r.IntN(40))}
 		case x < 92:
-			o.Verb = "promote"
+			o.Verb, o.For = "promote", ten(int64(x-88)*600)
 		case x < 94:
 			o.Verb, o.Args = "stray", []string{name("p", c.PS), fmt.Sprint(r.IntN(c.Partitions))}
 		case x < 95:
@@ -245,7 +245,7 @@ func (c Config) WithoutFaults() Config {
 }
 
 // Check runs the schedule of a configuration and returns the final state of the World. If the result must not depend on
-// faults, Check compares it with that of a fault-free run. If the job merges its partitions (edition 3), that run reads
+// faults, Check compares it with that of a fault-free run. If the job merges its partitions, that run reads
 // the same rows from one partition, sorted by time.
 func Check(c Config, trace func(format string, args ...any)) (*World, error) {
 	w := New(c)

@@ -31,7 +31,7 @@ import (
 //	heat SEED                   some shards get far more load than others; 0 ends this
 //	grow ROWS                   a new log of ROWS rows joins the job as a partition
 //	widen ROWS                  an unbounded job's topic gains a partition of ROWS rows
-//	promote                     a version is promoted manually
+//	promote [for D]             a version is promoted manually, and the gate decides again after D
 //	predict NODE                a replica gets a prediction request
 //	savepoint, hold, resume     the job takes a snapshot, pauses, or resumes
 //	keep, unkeep                a savepoint is created, or the oldest is deleted
@@ -117,7 +117,8 @@ func (w *World) applyOp(o Op) {
 		w.addTopicPartition(int(o.intArg(0)))
 		return
 	case "promote":
-		w.clients.promote(w)
+		w.clients.promote(w, false)
+		later(func() { w.clients.promote(w, true) })
 		return
 	case "savepoint":
 		w.clients.sendToLeader(w, trainercore.Event{Kind: trainercore.Due})

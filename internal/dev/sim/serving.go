@@ -50,7 +50,11 @@ func (s *servingNode) pollChampion() {
 			if err == nil {
 				s.core.Live(rec)
 				s.serves = version
-				s.w.tracef("%s serves version %d", s.n.name, s.serves)
+				if len(rec.Constant) > 0 {
+					s.w.tracef("%s serves the baseline in place of version %d", s.n.name, s.serves)
+				} else {
+					s.w.tracef("%s serves version %d", s.n.name, s.serves)
+				}
 				s.w.checks.checkServedVersion(s.w, s.n, s.serves)
 			}
 		})

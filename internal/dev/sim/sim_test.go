@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/judge/gate"
 )
 
 var (
@@ -28,6 +29,7 @@ func stalenesses(t *testing.T) []int {
 func TestRandomSchedulesHoldTheInvariants(t *testing.T) {
 	for _, staleness := range stalenesses(t) {
 		var steps, cuts, published, done, layers, collected, moved, based, resumed, widened, begun int
+		outcomes := map[string]int{}
 		for seed := uint64(1); seed <= uint64(*schedules); seed++ {
 			if *onlySeed != 0 {
 				seed = *onlySeed
@@ -45,6 +47,9 @@ func TestRandomSchedulesHoldTheInvariants(t *testing.T) {
 			moved, based = moved+w.moved, based+w.based
 			resumed, widened, begun = resumed+w.checks.resumed, widened+w.checks.widened, begun+w.checks.begun
 			steps, cuts, published = steps+w.EventCount(), cuts+w.SnapshotCount(), published+len(w.checks.published)
+			for name, n := range w.checks.outcomes {
+				outcomes[name] += n
+			}
 			for _, o := range c.Ops {
 				if o.At <= w.now {
 					done++
@@ -57,6 +62,14 @@ func TestRandomSchedulesHoldTheInvariants(t *testing.T) {
 		t.Logf("staleness %d: %d operations, %d steps, %d snapshots with %d blobs of older ones, %d objects collected, %d versions published, %d shards handed over, %d of them with their base",
 			staleness, done, steps, cuts, layers, collected, published, moved, based)
 		t.Logf("staleness %d: %d snapshots with lanes after a rewind, %d after the topic gained partitions, %d after the job began to merge", staleness, resumed, widened, begun)
+		t.Logf("staleness %d: outcomes of the gate: %v", staleness, outcomes)
+		for _, name := range []string{
+			gate.KindGate, gate.KindRollback, gate.KindWithdraw, gate.KindPromote, outcomeRejected, outcomeFrozen, outcomeReleased, outcomeResumed, outcomeRetired,
+		} {
+			if *onlySeed == 0 && outcomes[name] == 0 {
+				t.Errorf("staleness %d: no schedule reached the gate's outcome %q", staleness, name)
+			}
+		}
 		if *onlySeed == 0 && (resumed == 0 || widened == 0 || begun == 0) {
 			t.Errorf("staleness %d: no job with lanes went back to a snapshot, no topic gained partitions, or no running job began to merge", staleness)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"gocloud.dev/blob"
 
+	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
@@ -31,10 +32,31 @@ func (t *trainerNode) collectGarbage() {
 		}
 		return err
 	}, func(error) {
-		t.collecting = false
-		if t.collectMore && t.core != nil {
-			t.collectGarbage()
-		}
+		t.retireVersions(func(error) {
+			t.collecting = false
+			if t.collectMore && t.core != nil {
+				t.collectGarbage()
+			}
+		})
+	})
+}
+
+// retireVersions deletes the files of old versions while the judge works. It keeps as few as the real collector does on
+// a nearly full disk.
+func (t *trainerNode) retireVersions(done func(error)) {
+	var gone []int64
+	t.w.runOnStore(t.n, func(ctx context.Context, b *blob.Bucket) (err error) {
+		gone, err = registry.RetirableVersions(ctx, b, modelName, t.w.retainedSnapshotCount(), 2)
+		return err
+	}, func(error) {
+		t.w.startStoreProcess(t.n, func(ctx context.Context, b *blob.Bucket) error {
+			for _, n := range gone {
+				if err := registry.RetireVersion(ctx, b, modelName, n, t.n.id(), t.w.disk.now()); err != nil {
+					return err
+				}
+			}
+			return nil
+		}, done)
 	})
 }
 

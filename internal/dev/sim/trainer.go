@@ -117,9 +117,7 @@ func (t *trainerNode) takeOverJob() {
 		case !tidemill.JobOver(rec.asg.State):
 			t.lead(rec)
 		case t.val == nil:
-			t.val = newSimJudge(t)
-			t.val.submitFinalSnapshotToGate()
-			t.val.markNoMoreSnapshots()
+			t.startJudge(true)
 		}
 	})
 }
@@ -141,7 +139,7 @@ func (t *trainerNode) lead(rec assignmentRecord) {
 		Partitions: t.w.cfg.Partitions, Shards: t.w.cfg.Shards, End: a.Spec.Train.End, Proofs: []int64{a.Proof},
 	})
 	t.parts = map[int64]map[string]snapshotReply{}
-	t.val = newSimJudge(t)
+	t.startJudge(false)
 	a.Leader = tidemill.Member{ID: t.n.id()}
 	a.Partitions, a.Shards, a.Origins = slices.Clone(a.Partitions), slices.Clone(a.Shards), slices.Clone(a.Origins)
 	t.step(&trainercore.Event{Kind: trainercore.Lead, Assignment: a})
@@ -239,7 +237,8 @@ func (t *trainerNode) step(ev *trainercore.Event) {
 		// Training is over; the last candidates still wait for their decision.
 		t.core, t.queue, t.busy = nil, nil, false
 		if t.val != nil {
-			t.val.markNoMoreSnapshots()
+			t.val.final = true
+			t.val.notify()
 		}
 	}
 }
@@ -299,9 +298,7 @@ func (t *trainerNode) appendFenceRecord(core *trainercore.Core, generation uint6
 			if last != nil {
 				from.Snapshot, from.Cut, from.Lanes, from.Round, from.Examples = last.Number, last.Cut, last.Lanes, last.Round, last.Examples
 				t.parent = last.Number
-				if t.val != nil {
-					t.val.queueSnapshotForGate(last)
-				}
+				t.queueSnapshotForGate(last)
 			}
 			t.postEventToCore(core, trainercore.Event{Kind: trainercore.Recovered, Number: f.Number + 1, Assignment: from})
 			t.collectGarbage()
@@ -484,11 +481,7 @@ func (t *trainerNode) commitSnapshot(core *trainercore.Core, m *snapshot.Manifes
 			t.postEventToCore(core, trainercore.Event{Kind: trainercore.Lost, Number: m.Number})
 		default:
 			t.parent = m.Number
-			if t.val != nil {
-				t.val.queueSnapshotForGate(m)
-			} else {
-				t.left = append(t.left, m)
-			}
+			t.queueSnapshotForGate(m)
 			t.postEventToCore(core, trainercore.Event{Kind: trainercore.Committed, Number: m.Number})
 			t.collectGarbage()
 		}

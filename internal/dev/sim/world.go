@@ -39,9 +39,8 @@ type Config struct {
 	Heat uint64
 	// Deltas makes the trainer request deltas continuously.
 	Deltas bool
-	// If Lanes is above 0, the job's spec has edition 3: the job merges its topic's partitions into one log, and takes
-	// one optimizer step per round. The fields Lanes, Round and FirstBatch have the same meaning as in
-	// tidemill.TrainSpec. Round and FirstBatch need Lanes above 1.
+	// If Lanes is above 0, the job merges its topic's partitions into one log. The fields Lanes, Round and FirstBatch have
+	// the same meaning as in tidemill.TrainSpec. Round and FirstBatch need Lanes above 1.
 	Lanes, Round, FirstBatch int
 }
 
