@@ -82,23 +82,11 @@ type exchangeSite struct {
 	busy     atomic.Bool // the lane has work
 }
 
-// withoutExchange registers services as a release without the method Exchange does.
-type withoutExchange struct{ grpc.ServiceRegistrar }
-
-func (r withoutExchange) RegisterService(desc *grpc.ServiceDesc, impl any) {
-	desc.Streams = slices.DeleteFunc(slices.Clone(desc.Streams), func(s grpc.StreamDesc) bool { return s.StreamName == "Exchange" })
-	r.ServiceRegistrar.RegisterService(desc, impl)
-}
-
-func newExchangeSite(t *testing.T, most int, earlierRelease bool) *exchangeSite {
+func newExchangeSite(t *testing.T, most int) *exchangeSite {
 	lis := bufconn.Listen(1 << 20)
 	s := &exchangeSite{ps: new(scriptedPS), listener: &countingListener{Listener: lis}}
 	s.server = rpc.NewServer(rpc.ServerConfig{MaxMessage: most, Authorize: func(context.Context, string) error { return nil }})
-	var r grpc.ServiceRegistrar = s.server
-	if earlierRelease {
-		r = withoutExchange{r}
-	}
-	RegisterWithin(r, s.ps, most)
+	RegisterWithin(s.server, s.ps, most)
 	go func() { _ = s.server.Serve(s.listener) }()
 	conn, err := rpc.Dial("ps:1", rpc.ClientConfig{MaxMessage: most, Dialer: func(ctx context.Context, _ string) (net.Conn, error) { return lis.DialContext(ctx) }})
 	must(t, err)
@@ -124,7 +112,7 @@ func TestExchangeDeliversIDs(t *testing.T) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := rand.New(rand.NewPCG(seed, 1))
-				s := newExchangeSite(t, []int{rpc.DefaultMaxMessage, 12 << 10}[seed%2], seed%4 == 2)
+				s := newExchangeSite(t, []int{rpc.DefaultMaxMessage, 12 << 10}[seed%2])
 				draw := func() [][]uint64 { return [][]uint64{randomIDs(r, r.IntN(3)), randomIDs(r, r.IntN(1000))} }
 				var want [][][]uint64
 				pulled := draw()
@@ -165,7 +153,7 @@ func TestExchangeDeliversIDs(t *testing.T) {
 func TestExchangeOmitsPulledIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 10_000
-		s, r := newExchangeSite(t, rpc.DefaultMaxMessage, false), rand.New(rand.NewPCG(1, 1))
+		s, r := newExchangeSite(t, rpc.DefaultMaxMessage), rand.New(rand.NewPCG(1, 1))
 		ids := [][]uint64{randomIDs(r, n)}
 		must(t, s.Pull(t.Context(), pullOf("job", ids), new(wire.PullReply)))
 		synctest.Wait()
@@ -181,7 +169,7 @@ func TestExchangeOmitsPulledIDs(t *testing.T) {
 // A stalled exchange delays no other call, and ends with its context. Idle streams do not hold up a server's shutdown.
 func TestStalledExchange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, ids := newExchangeSite(t, rpc.DefaultMaxMessage, false), [][]uint64{{1, 2}}
+		s, ids := newExchangeSite(t, rpc.DefaultMaxMessage), [][]uint64{{1, 2}}
 		ctx, cancel := context.WithCancel(t.Context())
 		stalled := make(chan error)
 		go func() {
@@ -225,7 +213,7 @@ func TestSumsOnTheWire(t *testing.T) {
 // A stream outlasts a slow round, and ends soon after its lane has run out of work.
 func TestStreamStaysOpenWhileItsLaneHasWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, ids := newExchangeSite(t, rpc.DefaultMaxMessage, false), [][]uint64{{1, 2}}
+		s, ids := newExchangeSite(t, rpc.DefaultMaxMessage), [][]uint64{{1, 2}}
 		e := s.Exchanger.(*exchanger)
 		s.busy.Store(true)
 		must(t, s.Pull(t.Context(), pullOf("job", ids), new(wire.PullReply)))

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"reflect"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -181,19 +180,5 @@ func TestCut(t *testing.T) {
 		if string(got) != string(b) {
 			t.Errorf("%d bytes came as %d others", n, len(got))
 		}
-	}
-}
-
-// If a server does not support split messages, the error explains this and gives the remedy.
-func TestPartsOfEarlierServers(t *testing.T) {
-	conn := connect(t, 1000, nil, func(r *grpc.Server) {
-		desc := pspb.PS_ServiceDesc
-		desc.Streams = nil
-		r.RegisterService(&desc, &service{ps: &pushed{}})
-	})
-	c := NewClientWithin(conn, 1000)
-	err := c.Pull(t.Context(), &wire.PullRequest{Header: wire.Header{Job: "j"}, IDs: [][]uint64{make([]uint64, 500)}}, new(wire.PullReply))
-	if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "smaller batches") {
-		t.Errorf("error %v", err)
 	}
 }

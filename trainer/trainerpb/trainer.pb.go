@@ -3453,7 +3453,6 @@ type Job struct {
 	Windows       *WindowCheck `protobuf:"bytes,40,opt,name=windows,proto3" json:"windows,omitempty"`                         // absent if no windowed aggregates were compared
 	Bounds        []*Bound     `protobuf:"bytes,41,rep,name=bounds,proto3" json:"bounds,omitempty"`                           // what limits the rate of a running job
 	Problems      []*Problem   `protobuf:"bytes,42,rep,name=problems,proto3" json:"problems,omitempty"`                       // the most severe first
-	Rules         *int64       `protobuf:"varint,43,opt,name=rules,proto3,oneof" json:"rules,omitempty"`                      // the job's edition of the rules; absent for a pipe
 	Regression    bool         `protobuf:"varint,44,opt,name=regression,proto3" json:"regression,omitempty"`                  // true if the losses are half the squared error
 	Alerts        *Alerts      `protobuf:"bytes,45,opt,name=alerts,proto3" json:"alerts,omitempty"`                           // set for a job without a label
 	LabelJoins    []*LabelJoin `protobuf:"bytes,46,rep,name=label_joins,json=labelJoins,proto3" json:"label_joins,omitempty"` // the pipes that add the labels to the job's rows, directly or through further pipes
@@ -3783,13 +3782,6 @@ func (x *Job) GetProblems() []*Problem {
 		return x.Problems
 	}
 	return nil
-}
-
-func (x *Job) GetRules() int64 {
-	if x != nil && x.Rules != nil {
-		return *x.Rules
-	}
-	return 0
 }
 
 func (x *Job) GetRegression() bool {
@@ -6312,7 +6304,7 @@ const file_trainer_proto_rawDesc = "" +
 	" \x01(\x03R\x05rules\"/\n" +
 	"\tProtocols\x12\x10\n" +
 	"\x03min\x18\x01 \x01(\x03R\x03min\x12\x10\n" +
-	"\x03max\x18\x02 \x01(\x03R\x03max\"\xb9\x0e\n" +
+	"\x03max\x18\x02 \x01(\x03R\x03max\"\x9a\x0e\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05model\x18\x02 \x01(\tR\x05model\x12\x14\n" +
@@ -6363,8 +6355,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\x06served\x18' \x01(\v2\x1f.tidemill.trainer.v1.ServedLossR\x06served\x12:\n" +
 	"\awindows\x18( \x01(\v2 .tidemill.trainer.v1.WindowCheckR\awindows\x122\n" +
 	"\x06bounds\x18) \x03(\v2\x1a.tidemill.trainer.v1.BoundR\x06bounds\x128\n" +
-	"\bproblems\x18* \x03(\v2\x1c.tidemill.trainer.v1.ProblemR\bproblems\x12\x19\n" +
-	"\x05rules\x18+ \x01(\x03H\x00R\x05rules\x88\x01\x01\x12\x1e\n" +
+	"\bproblems\x18* \x03(\v2\x1c.tidemill.trainer.v1.ProblemR\bproblems\x12\x1e\n" +
 	"\n" +
 	"regression\x18, \x01(\bR\n" +
 	"regression\x123\n" +
@@ -6373,8 +6364,7 @@ const file_trainer_proto_rawDesc = "" +
 	"labelJoins\x1a9\n" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\b\n" +
-	"\x06_rules\"\xa7\x03\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01J\x04\b+\x10,\"\xa7\x03\n" +
 	"\tLabelJoin\x12\x12\n" +
 	"\x04pipe\x18\x01 \x01(\tR\x04pipe\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x14\n" +
@@ -6840,7 +6830,6 @@ func file_trainer_proto_init() {
 		(*Up_Report)(nil),
 	}
 	file_trainer_proto_msgTypes[16].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[47].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[70].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[71].OneofWrappers = []any{}
 	type x struct{}
