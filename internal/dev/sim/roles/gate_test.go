@@ -62,6 +62,7 @@ func (f *feeder) feed(ctx context.Context, lasts time.Duration) {
 			b.Field(1).(*array.Int64Builder).Append(y)
 			b.Field(2).(*array.TimestampBuilder).Append(arrow.Timestamp(time.Now().UnixMilli()))
 			b.Field(3).(*array.Int64Builder).Append(int64(p))
+			b.Field(4).(*array.Int64Builder).Append(big)
 		}
 		rec := b.NewRecordBatch()
 		if _, err := f.topic.Append(context.Background(), p, rec, ""); err != nil {

@@ -29,19 +29,23 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
-// The job counts rows. With Huber loss, delta 1 and labels above every prediction, each row's gradient is −1/batch.
-// Plain SGD with a learning rate of batch then adds exactly 1 to the weight of the row's id and to the bias. The job
-// also has a windowed aggregate over all rows, whose state counts the trained rows of each partition.
+// The job counts rows. It is a factorisation machine whose label and two numeric features are the constant big. The
+// product of these features puts every prediction far to one side of the label, so with Huber loss all rows have the same
+// gradient. Plain SGD then adds exactly ±step to the weight of the row's id and to the bias. A job without lanes also has
+// a windowed aggregate over all rows, whose state counts the trained rows of each partition.
 const (
 	jobName    = "counts"
 	batch      = 8
 	partitions = 3
 	rows       = 60 * batch // rows per partition
 	keys       = 50
+	big        = 64
+	step       = 0x1p-39 // the learning rate, which is too small to change a prediction
 )
 
 var schema = arrow.NewSchema([]arrow.Field{{Name: "id", Type: arrow.PrimitiveTypes.Int64}, {Name: "y", Type: arrow.PrimitiveTypes.Int64},
-	{Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms}, {Name: "part", Type: arrow.PrimitiveTypes.Int64}}, nil)
+	{Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms}, {Name: "part", Type: arrow.PrimitiveTypes.Int64},
+	{Name: "x", Type: arrow.PrimitiveTypes.Int64}}, nil)
 
 func idOf(partition, offset int) int64 {
 	return int64(tidemill.Mix(uint64(partition)<<32+uint64(offset)) % keys)
@@ -59,9 +63,10 @@ func (c *cluster) fill() []arrow.RecordBatch {
 		b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
 		for o := range rows {
 			b.Field(0).(*array.Int64Builder).Append(idOf(p, o))
-			b.Field(1).(*array.Int64Builder).Append(1 << 26)
+			b.Field(1).(*array.Int64Builder).Append(big)
 			b.Field(2).(*array.TimestampBuilder).Append(arrow.Timestamp(1e12 + o*60_000))
 			b.Field(3).(*array.Int64Builder).Append(int64(p))
+			b.Field(4).(*array.Int64Builder).Append(big)
 		}
 		rec := b.NewRecordBatch()
 		b.Release()
@@ -73,39 +78,25 @@ func (c *cluster) fill() []arrow.RecordBatch {
 	return out
 }
 
-// lanesJob is the variant of the counting job with edition 3, which merges the partitions into one log. That edition
-// standardizes labels, so the weights are not counts. The job's snapshots are checked by their example counts and ids,
-// and at staleness 0 by the final digest.
-const lanesJob = `
-model: %s
-rules: 3
-stream: {topic: %s, from: earliest}
-label: {column: part, type: regression}
-time: {column: ts}
-features: [{name: id, column: id, hash: {}}]
-architecture: {kind: linear}
-train: {batch: %d, lanes: %d, linger: 1h, staleness: %d, until_end: true, snapshot: {every: 200 rows, keep: 3}}
-gate: {mode: off}
-`
-
-// submit submits the job to the current leader, retrying until the job exists.
+// submit submits the job to the current leader, retrying until the job exists. With 0 lanes, each partition is trained
+// by itself.
 func (c *cluster) submit(staleness, lanes int) {
+	order, columns := fmt.Sprintf("lanes: %d", lanes), ""
+	if lanes == 0 {
+		order, columns = "order: 'off'", `columns: [{name: seen, count: "*", by: [part], within: 1h}]`
+	}
 	text := fmt.Sprintf(`
 model: %s
-rules: 0
-stream: {topic: %s, from: earliest}
+stream: {topic: %[1]s, from: earliest}
 label: {column: y, type: regression}
 time: {column: ts}
-columns: [{name: seen, count: "*", by: [part], within: 1h}]
-features: [{name: id, column: id, hash: {}}]
-architecture: {kind: linear, loss: huber, huber_delta: 1}
-optimizer: {sparse: {sgd: {lr: %d}}, dense: {sgd: {lr: %d}}}
-train: {batch: %d, linger: 1h, staleness: %d, until_end: true, snapshot: {every: 200 rows, keep: 3}}
+%s
+features: [{name: id, column: id, hash: {}}, {name: a, column: x, raw: true}, {name: b, column: x, raw: true}]
+architecture: {kind: fm, dim: 1, init: uniform, init_scale: 1, loss: huber, huber_delta: 1}
+optimizer: {sparse: {sgd: {lr: %g}}, dense: {sgd: {lr: %[3]g}}}
+train: {%s, batch: %d, reduction: sum, linger: 1h, staleness: %d, until_end: true, snapshot: {every: 200 rows, keep: 3}}
 gate: {mode: off}
-`, jobName, jobName, batch, batch, batch, staleness)
-	if lanes > 0 {
-		text = fmt.Sprintf(lanesJob, jobName, jobName, batch, lanes, staleness)
-	}
+`, jobName, columns, step, order, batch, staleness)
 	doc, err := spec.Parse([]byte(text), "job.yaml")
 	if err != nil {
 		c.t.Fatal(err)
@@ -183,13 +174,15 @@ func (s *counts) Rows(_, table int, ids []uint64, values []float32) error {
 		return nil
 	}
 	for i, id := range ids {
-		s.rows[id] = values[i*t.Width()]
+		s.rows[id] = rowsIn(values[i*t.Width()])
 	}
 	return nil
 }
 
 func (s *counts) Block(_ int, b snapshot.Block) error {
-	s.bias += b.Weight[0]
+	if len(b.Weight) == 1 {
+		s.bias += rowsIn(b.Weight[0])
+	}
 	return nil
 }
 
@@ -267,10 +260,8 @@ func (c *cluster) below(s *tidemill.Spec, cut tidemill.Cut, log []arrow.RecordBa
 	return want
 }
 
-// sameIDs reports whether two tables have the same ids, whatever their weights.
-func sameIDs(a, b map[uint64]float32) bool {
-	return maps.EqualFunc(a, b, func(float32, float32) bool { return true })
-}
+// rowsIn returns the number of rows that have added to a weight. The division is exact, because step is a power of two.
+func rowsIn(weight float32) float32 { return max(weight, -weight) / step }
 
 // count checks that a snapshot has counted exactly the rows below its offsets.
 func (c *cluster) count(m *snapshot.Manifest, log []arrow.RecordBatch) {
@@ -279,17 +270,14 @@ func (c *cluster) count(m *snapshot.Manifest, log []arrow.RecordBatch) {
 		return
 	}
 	want := c.below(&m.Spec, m.Cut, log)
-	if len(m.Lanes) > 0 {
-		if n := m.Cut.Rows(); m.Examples != n || m.Lanes.Rows() != n || !sameIDs(got.rows, want) {
-			c.errorf("snapshot %d at %v has the lanes %v, %d examples and %d ids, and its cut has %d ids", m.Number, m.Cut, m.Lanes, m.Examples, len(got.rows), len(want))
-		}
-		return
+	if len(m.Lanes) > 0 && m.Lanes.Rows() != m.Cut.Rows() {
+		c.errorf("snapshot %d at %v has the lanes %v", m.Number, m.Cut, m.Lanes)
 	}
 	if n := m.Cut.Rows(); m.Examples != n || got.bias != float32(n) || !maps.Equal(got.rows, want) {
 		c.errorf("snapshot %d at %v says %d examples, counts %v rows and %d ids, and its cut has %d rows of %d ids",
 			m.Number, m.Cut, m.Examples, got.bias, len(got.rows), n, len(want))
 	}
-	if !slices.Equal(got.pages, m.Cut) {
+	if len(m.Lanes) == 0 && !slices.Equal(got.pages, m.Cut) {
 		c.errorf("snapshot %d at %v remembers %v rows", m.Number, m.Cut, got.pages)
 	}
 }
@@ -347,9 +335,9 @@ func (c *cluster) served(log []arrow.RecordBatch) {
 		}
 		got := map[uint64]float32{}
 		for i, id := range files.Tables[0].IDs {
-			got[id] = files.Tables[0].Weights[i]
+			got[id] = rowsIn(files.Tables[0].Weights[i*files.Tables[0].Dim])
 		}
-		if want := c.below(&files.Spec, files.Version.Cut, log); !sameIDs(got, want) || files.Spec.Train.Lanes == 0 && !maps.Equal(got, want) {
+		if want := c.below(&files.Spec, files.Version.Cut, log); !maps.Equal(got, want) {
 			c.errorf("version %d at %v does not count the rows below its cut", last, files.Version.Cut)
 		}
 		return

@@ -239,6 +239,7 @@ func (s *scale) train(ctx context.Context, n int) {
 		b.Field(1).(*array.Int64Builder).Append(int64(o))
 		b.Field(2).AppendEmptyValue()
 		b.Field(3).AppendEmptyValue()
+		b.Field(4).(*array.Int64Builder).Append(big)
 	}
 	rec := b.NewRecordBatch()
 	defer rec.Release()

@@ -173,13 +173,14 @@ type jobKind struct {
 }
 
 const (
+	train  = "batch: 16, linger: 1h, snapshot: {every: 400 rows}}\n" // the end of the train section
 	linear = "features: [{column: id, hash: {}}]\narchitecture: {kind: linear}\n"
 	auto   = "features: [{column: id}]\narchitecture: {kind: auto}\n"
 )
 
 var jobKinds = []jobKind{
 	{name: "lanes", yaml: linear, pull: "pull"},
-	{name: "partitions", yaml: "rules: 2\n" + linear, pull: "pull"},
+	{name: "partitions", yaml: linear + "train: {order: 'off', " + train, pull: "pull"},
 	{name: "auto", yaml: auto, pull: "second pull"},
 	{name: "windows", pull: "second pull", yaml: `columns: [{name: seen, count: "*", by: [id], within: 1h}]
 features: [{column: seen, bucketize: {edges: [1, 2, 4]}}]
@@ -196,7 +197,10 @@ func (c *cluster) accept(model, yaml, rivalOf string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	yaml += "model: " + model + "\nstream: {topic: counts}\nlabel: {column: part, type: regression}\ntime: {column: ts}\ntrain: {batch: 16, linger: 1h, snapshot: {every: 400 rows}}\n"
+	yaml += "model: " + model + "\nstream: {topic: counts}\nlabel: {column: part, type: regression}\ntime: {column: ts}\n"
+	if !strings.Contains(yaml, train) {
+		yaml += "train: {" + train
+	}
 	c.await("a leader", func() bool { return c.leader() != nil })
 	s := &jobs.Submission{YAML: []byte(yaml), File: "job.yaml", UntilEnd: true, RivalOf: rivalOf, Files: map[string]string{"old.txt": sum}}
 	if _, err := c.leader().Accept(context.Background(), s); err != nil {
