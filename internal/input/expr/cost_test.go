@@ -21,7 +21,7 @@ func evaluatorOf(t *testing.T, text string) *expr.Evaluator {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := expr.Compile(n, schema, tidemill.RulesLanes)
+	p, err := expr.Compile(n, schema, tidemill.Former{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +90,7 @@ func TestLikeAgreesWithRegexp(t *testing.T) {
 		pattern := word("aabä%%_", 7)
 		got, _ := columnOf(t, evaluatorOf(t, "s LIKE '"+pattern+"'"), all)
 		for i, row := range rows {
-			if s := row["s"].(string); got.IsNull(i) || got.(*array.Boolean).Value(i) != matches(s, pattern) {
+			if s := row["s"].(string); got.IsNull(i) != (s == "") || s != "" && got.(*array.Boolean).Value(i) != matches(s, pattern) {
 				t.Fatalf("%q LIKE %q is %s", s, pattern, got.ValueStr(i))
 			}
 		}

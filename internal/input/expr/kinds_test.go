@@ -41,7 +41,7 @@ func TestKinds(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 			continue
 		}
-		p, err := expr.Compile(n, schema, tidemill.RulesLanes)
+		p, err := expr.Compile(n, schema, tidemill.Former{})
 		if err != nil {
 			t.Errorf("%s: %v", text, err)
 			continue

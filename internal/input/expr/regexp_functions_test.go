@@ -9,12 +9,12 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 )
 
-func compileWithRules(text string, rules int) (*expr.Program, error) {
+func compileAs(text string, former tidemill.Former) (*expr.Program, error) {
 	n, err := expr.Parse(text)
 	if err != nil {
 		return nil, err
 	}
-	return expr.Compile(n, schema, rules)
+	return expr.Compile(n, schema, former)
 }
 
 // The results of the functions with patterns are the values that DuckDB 2.0.1 returned. python/tests/test_sql.py compares more.
@@ -30,7 +30,7 @@ func TestLogFunctions(t *testing.T) {
 		"REGEXP_MATCHES(u, 'a.b')": false, "REGEXP_MATCHES(u, 'a.b', 's')": true, "REGEXP_MATCHES(u, 'a.b', 'sp')": false, "REGEXP_MATCHES(u, '^b', 'm')": false,
 		"LOG_TEMPLATE(s || ' port 22')": "abc port <n>", "LOG_TEMPLATE(NULLIF(s, s))": nil,
 	} {
-		p, err := compileWithRules(text, tidemill.RulesNow)
+		p, err := compileAs(text, tidemill.Former{})
 		if err != nil {
 			t.Errorf("%s: %v", text, err)
 			continue
@@ -43,7 +43,7 @@ func TestLogFunctions(t *testing.T) {
 
 // An empty text in a column is null. A text that would take too many steps gives null and is counted.
 func TestPatternsOnEmptyAndLongTexts(t *testing.T) {
-	p, err := compileWithRules("REGEXP_MATCHES(s, '(a?){500}')", tidemill.RulesNow)
+	p, err := compileAs("REGEXP_MATCHES(s, '(a?){500}')", tidemill.Former{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func TestMistakesInPatterns(t *testing.T) {
 		{"REGEXP_EXTRACT(s)", 1, "takes 2 to 4 values, not 1"},
 		{"s ~ 'a'", 3, "REGEXP_MATCHES"},
 	} {
-		_, err := compileWithRules(c.text, tidemill.RulesNow)
+		_, err := compileAs(c.text, tidemill.Former{})
 		var e *expr.Error
 		if !errors.As(err, &e) || e.At+1 != c.column || !strings.Contains(e.Error(), c.want) {
 			t.Errorf("%.50s: %#v; want column %d: %s", c.text, err, c.column, c.want)
@@ -88,26 +88,15 @@ func TestMistakesInPatterns(t *testing.T) {
 	}
 }
 
-func TestTemplateOfATracebackFollowsTheEdition(t *testing.T) {
+func TestTemplateOfATracebackNamesItsException(t *testing.T) {
 	rows := batch([]row{{"s": "failed\n" + strings.Repeat("  in a function\n", 30) + "KeyError"}})
-	for rules, want := range map[int]bool{tidemill.RulesGraphs: false, tidemill.RulesNow: true} {
-		p, err := compileWithRules("LOG_TEMPLATE(s)", rules)
+	for former, want := range map[tidemill.Former]bool{{CutTracebacks: true}: false, {}: true} {
+		p, err := compileAs("LOG_TEMPLATE(s)", former)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got, _ := columnOf(t, p.NewEvaluator(), rows); strings.Contains(value(got, 0).(string), "KeyError") != want {
-			t.Errorf("edition %d gives %q", rules, value(got, 0))
-		}
-	}
-}
-
-func TestLogFunctionsNeedTheirEdition(t *testing.T) {
-	for _, text := range []string{"REGEXP_MATCHES(s, 'a')", "REGEXP_EXTRACT(s, 'a')", "LOG_TEMPLATE(s)"} {
-		if _, err := compileWithRules(text, tidemill.RulesRequests); err == nil || !strings.Contains(err.Error(), "needs rules: 5, and the job has rules: 4") {
-			t.Errorf("%s: %v", text, err)
-		}
-		if !expr.CallsLogFunction("SELECT "+strings.ToLower(text)) || expr.CallsLogFunction("SELECT log_template, "+expr.QuoteText(text)) {
-			t.Errorf("%s: a call is not told from a column and a text", text)
+			t.Errorf("%+v gives %q", former, value(got, 0))
 		}
 	}
 }
@@ -117,7 +106,7 @@ func FuzzPattern(f *testing.F) {
 	f.Add(`(\d+)|(x)?`, "is", "port 22")
 	f.Add(`\Q(`, "lk", "\xff(")
 	f.Fuzz(func(t *testing.T, pattern, options, text string) {
-		p, err := compileWithRules("REGEXP_EXTRACT(s, "+expr.QuoteText(pattern)+", 1, "+expr.QuoteText(options)+")", tidemill.RulesNow)
+		p, err := compileAs("REGEXP_EXTRACT(s, "+expr.QuoteText(pattern)+", 1, "+expr.QuoteText(options)+")", tidemill.Former{})
 		if err != nil {
 			return
 		}

@@ -136,7 +136,7 @@ func TestScoresThatDoNotFit(t *testing.T) {
 		says    []string
 	}{
 		{"SCORE('m')", "lightgbm_binary.txt", fields(number, number), []string{"topic lacks: score, country, plan", "the topic has amount, age"}},
-		{"SCORE('m')", "lightgbm_binary.txt", fields(text, number, number, text, number), []string{"needs a number for amount, which is text", "CAST(amount AS DOUBLE)"}},
+		{"SCORE('m', 'yes')", "sklearn_pipeline.onnx", fields(text, number, number, text), []string{"needs a number for amount, which is text", "CAST(amount AS DOUBLE)"}},
 		{"SCORE('m', amount)", "lightgbm_binary.txt", fields(number), []string{"the model reads 5 columns, not 1", "amount, age, score, country, plan"}},
 		{"SCORE('other')", "lightgbm_binary.txt", fields(number), []string{"the file 'other' was not submitted with the job"}},
 		{"SCORE(amount)", "lightgbm_binary.txt", fields(number), []string{"in single quotes"}},

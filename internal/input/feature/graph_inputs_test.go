@@ -12,13 +12,13 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
-func graphJob(rules int, features ...tidemill.FeatureSpec) *tidemill.Spec {
+func graphJob(features ...tidemill.FeatureSpec) *tidemill.Spec {
 	s := job(features...)
-	s.Rules, s.Architecture.Kind = rules, tidemill.Graph
+	s.Architecture.Kind = tidemill.Graph
 	return s
 }
 
-// A graph gets every element of a list at its position, and no id for nulls and padding. Earlier editions remove repeats.
+// A graph gets every element of a list at its position, and no id for nulls and padding. Former.ListsAsSets removes repeats.
 func TestListsOfAGraphKeepTheirPositions(t *testing.T) {
 	number := arrow.PrimitiveTypes.Int64
 	schema := fields("y", number, "item", number, "seen", arrow.ListOf(number))
@@ -31,7 +31,7 @@ func TestListsOfAGraphKeepTheirPositions(t *testing.T) {
 		item, seen := own, own
 		item.Column = "item"
 		seen.Column, seen.IDs, seen.MultiHot = "seen", "item", &tidemill.MultiHot{Max: 5, Padding: "0"}
-		in := inputs(t, compile(t, graphJob(tidemill.RulesNow, item, seen), schema), rows, nil)
+		in := inputs(t, compile(t, graphJob(item, seen), schema), rows, nil)
 		five, seven := one(t, in, 0, 0), one(t, in, 1, 0)
 		if got, want := at(in, 0, 1), []uint64{engine.NoID, five, five, engine.NoID, seven}; !slices.Equal(got, want) {
 			t.Errorf("%s: the list has the ids %x, want %x", name, got, want)
@@ -40,14 +40,16 @@ func TestListsOfAGraphKeepTheirPositions(t *testing.T) {
 			t.Errorf("%s: a null list has the id %x", name, got)
 		}
 	}
-	in := inputs(t, compile(t, graphJob(tidemill.RulesJoins, tidemill.FeatureSpec{Column: "seen", MultiHot: &tidemill.MultiHot{}}), schema), rows, nil)
+	asSets := graphJob(tidemill.FeatureSpec{Column: "seen", MultiHot: &tidemill.MultiHot{}})
+	asSets.Former.ListsAsSets = true
+	in := inputs(t, compile(t, asSets, schema), rows, nil)
 	if got := at(in, 0, 0); len(got) != 5 || slices.Contains(got, engine.NoID) {
-		t.Errorf("edition 5 has the ids %x", got)
+		t.Errorf("a set has the ids %x", got)
 	}
 }
 
 func twoLabelJob(features ...tidemill.FeatureSpec) (*tidemill.Spec, *arrow.Schema) {
-	s := graphJob(tidemill.RulesNow, features...)
+	s := graphJob(features...)
 	s.Label.Missing = tidemill.MissingSkip
 	s.MoreLabels = []tidemill.OutputLabel{
 		{Name: "bought", Column: "bought", Type: tidemill.Binary},
@@ -96,7 +98,6 @@ func TestProblemsOfFurtherLabels(t *testing.T) {
 		"more_labels[1].at_least": func(s *tidemill.Spec) { s.MoreLabels[1].AtLeast = new(1.0) },
 		"has two labels":          func(s *tidemill.Spec) { s.MoreLabels[1].Name = "bought" },
 		"only a graph":            func(s *tidemill.Spec) { s.Architecture.Kind = tidemill.MLP },
-		"not support more_labels": func(s *tidemill.Spec) { s.Rules = tidemill.RulesJoins },
 	} {
 		s, schema := twoLabelJob(tidemill.FeatureSpec{Column: "x"})
 		spoil(s)
@@ -117,7 +118,7 @@ func TestListsOfAGraphAreCutAtEitherEnd(t *testing.T) {
 	}{{false, false, "d|a bs c|"}, {true, false, "d|bs c d|"}, {false, true, "_ _ d|a bs c|_ _ _"}, {true, true, "_ _ d|bs c d|_ _ _"}} {
 		for _, column := range []string{"list", "text"} {
 			list := &tidemill.MultiHot{Max: 3, KeepLast: &c.keepLast, PadFront: &c.padFront, StripPunctuation: column == "text"}
-			p := compile(t, graphJob(tidemill.RulesNow, tidemill.FeatureSpec{Column: column, MultiHot: list}), schema)
+			p := compile(t, graphJob(tidemill.FeatureSpec{Column: column, MultiHot: list}), schema)
 			keyOf, err := p.KeysOfValues(0)
 			if err != nil {
 				t.Fatal(err)

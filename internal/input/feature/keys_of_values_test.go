@@ -79,7 +79,7 @@ func planOfOneColumn(t *testing.T, column arrow.DataType, f tidemill.FeatureSpec
 	f.Column = "x"
 	schema := arrow.NewSchema([]arrow.Field{{Name: "x", Type: column, Nullable: true}, {Name: "y", Type: arrow.PrimitiveTypes.Int64}}, nil)
 	p, err := Compile(&tidemill.Spec{
-		Rules: tidemill.RulesNow, Label: tidemill.LabelSpec{Column: "y"}, Features: []tidemill.FeatureSpec{f},
+		Label: tidemill.LabelSpec{Column: "y"}, Features: []tidemill.FeatureSpec{f},
 		Architecture: tidemill.Architecture{Kind: tidemill.Graph},
 	}, schema)
 	if err != nil {

@@ -26,7 +26,9 @@ func mustAppend(t interface{ Fatal(...any) }, f func([]byte) ([]byte, error)) []
 // However a batch is split, the merged deltas give the same state: moments up to rounding, and everything else exactly.
 // The same deltas also give the same bits.
 func TestMergeOfSplits(t *testing.T) {
-	p := compile(t, wideSpec(), wideSchema())
+	s := wideSpec()
+	s.Architecture.Kind = tidemill.Graph // its statistics are not weighted, so the bounds below hold
+	p := compile(t, s, wideSchema())
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.IntRange(1, 60).Draw(rt, "rows")
 		text := make([]string, n)
@@ -132,7 +134,7 @@ func TestStateRoundTrip(t *testing.T) {
 func TestQuantilesFreeze(t *testing.T) {
 	schema := fields("x", arrow.PrimitiveTypes.Float64, "y", arrow.PrimitiveTypes.Int8)
 	p := compile(t, job(tidemill.FeatureSpec{Column: "x", Bucketize: &tidemill.Bucketize{Quantiles: 2, LearnRows: 4}}), schema)
-	rows := batch(t, schema, `{"x":1}`, `{"x":null}`, `{"x":2}`, `{"x":3}`, `{"x":4}`, `{"x":1000}`)
+	rows := batch(t, schema, `{"x":1,"y":1}`, `{"x":null,"y":1}`, `{"x":2,"y":1}`, `{"x":3,"y":1}`, `{"x":4,"y":1}`, `{"x":1000,"y":1}`)
 	st := p.NewState()
 	seed := featureHashSeed("x")
 	if p.SparseFrozen(nil) || p.SparseFrozen(st) || st.Frozen() != 0 || !p.Learns() {
@@ -161,9 +163,9 @@ func TestQuantilesFreeze(t *testing.T) {
 	if low == high || one(t, in, 2, 0) != low || one(t, in, 5, 0) != high || low == hashNumber(seed, 0) {
 		t.Errorf("ids %x", in.IDs)
 	}
-	before := mustAppend(t, st.AppendBinary)
+	before := slices.Clone(st.quantiles[0].edges)
 	learn(t, p, st, rows)
-	if !bytes.Equal(before, mustAppend(t, st.AppendBinary)) {
+	if !slices.Equal(before, st.quantiles[0].edges) {
 		t.Error("frozen edges moved")
 	}
 	other := p.NewState()
@@ -177,7 +179,7 @@ func TestQuantilesFreeze(t *testing.T) {
 func TestVocabularyFreezes(t *testing.T) {
 	schema := fields("x", arrow.BinaryTypes.String, "y", arrow.PrimitiveTypes.Int8)
 	p := compile(t, job(tidemill.FeatureSpec{Column: "x", Vocabulary: &tidemill.Vocabulary{LearnRows: 6, MaxSize: 2}}), schema)
-	rows := batch(t, schema, `{"x":"b"}`, `{"x":"a"}`, `{"x":null}`, `{"x":"b"}`, `{"x":"c"}`, `{"x":"a"}`, `{"x":"b"}`, `{"x":"c"}`, `{"x":"c"}`)
+	rows := batch(t, schema, `{"x":"b","y":1}`, `{"x":"a","y":1}`, `{"x":null,"y":1}`, `{"x":"b","y":1}`, `{"x":"c","y":1}`, `{"x":"a","y":1}`, `{"x":"b","y":1}`, `{"x":"c","y":1}`, `{"x":"c","y":1}`)
 	st := p.NewState()
 	learn(t, p, st, rows.NewSlice(0, 6))
 	seed := featureHashSeed("x")
@@ -199,7 +201,7 @@ func TestPartialState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows := batch(t, wideSchema(), `{"f64":1}`)
+	rows := batch(t, wideSchema(), `{"f64":1,"y":1}`)
 	delta, err := p.AppendDelta(nil, p.NewWorkspace(), rows)
 	if err != nil {
 		t.Fatal(err)
@@ -215,7 +217,9 @@ func TestPartialState(t *testing.T) {
 // A plan that learns nothing produces no state bytes, except in a snapshot.
 func TestNothingLearned(t *testing.T) {
 	schema := fields("x", arrow.PrimitiveTypes.Float64, "y", arrow.PrimitiveTypes.Int8)
-	p := compile(t, job(tidemill.FeatureSpec{Column: "x"}), schema)
+	s := job(tidemill.FeatureSpec{Column: "x"})
+	s.Architecture.Kind = tidemill.Graph // it needs no statistics of the label
+	p := compile(t, s, schema)
 	st := p.NewState()
 	delta, err := p.AppendDelta(nil, p.NewWorkspace(), batch(t, schema, `{"x":1}`))
 	if err != nil || len(delta) != 0 || st.Merge(delta) != nil || len(mustAppend(t, st.AppendPublic)) != 0 || !p.SparseFrozen(nil) || p.Learns() {
@@ -233,7 +237,7 @@ func TestDamagedBytes(t *testing.T) {
 	p := compile(t, wideSpec(), wideSchema())
 	var text []string
 	for i := range 12 {
-		text = append(text, fmt.Sprintf(`{"f64":%d,"i64":%d,"text":"t%d","words":"a b%d"}`, i, i*i, i%5, i))
+		text = append(text, fmt.Sprintf(`{"f64":%d,"i64":%d,"text":"t%d","words":"a b%d","y":1}`, i, i*i, i%5, i))
 	}
 	rows := batch(t, wideSchema(), text...)
 	st := p.NewState()
@@ -282,13 +286,13 @@ func FuzzLoadState(f *testing.F) {
 	st := p.NewState()
 	f.Add(mustAppend(f, st.AppendBinary))
 	for i := range 30 {
-		learn(f, p, st, batch(f, wideSchema(), fmt.Sprintf(`{"f64":%d,"i64":%d,"text":"t%d","words":"a b%d"}`, i, i, i%5, i)))
+		learn(f, p, st, batch(f, wideSchema(), fmt.Sprintf(`{"f64":%d,"i64":%d,"text":"t%d","words":"a b%d","y":1}`, i, i, i%5, i)))
 		if i%8 == 0 {
 			f.Add(mustAppend(f, st.AppendBinary))
 			f.Add(mustAppend(f, st.AppendPublic))
 		}
 	}
-	rows := batch(f, wideSchema(), `{"f64":1,"i64":2,"text":"t3","words":"a"}`, `{}`)
+	rows := batch(f, wideSchema(), `{"f64":1,"i64":2,"text":"t3","words":"a","y":1}`, `{"y":0}`)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		st, err := p.LoadState(data)
 		if err != nil {
@@ -322,7 +326,7 @@ func FuzzLoadState(f *testing.F) {
 
 func FuzzMerge(f *testing.F) {
 	p := fuzzPlan(f)
-	for _, row := range []string{`{}`, `{"f64":1,"i64":2,"text":"t3","words":"a b c"}`} {
+	for _, row := range []string{`{"y":0}`, `{"f64":1,"i64":2,"text":"t3","words":"a b c","y":1}`} {
 		delta, err := p.AppendDelta(nil, p.NewWorkspace(), batch(f, wideSchema(), row, row))
 		if err != nil {
 			f.Fatal(err)

@@ -134,7 +134,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	if task.Catalogue.In(s) {
 		p.addCatalogueColumns(s, schema)
 	}
-	p.scalesSteps = s.Former.AnomalyState != 1 // a detector with the first format of state gets the steps themselves
+	p.scalesSteps = task.HasIncidents(s)
 	byName := make(map[string]int)
 	for _, f := range WithSeriesFeatures(s) { // f is a copy, so that the spec is not modified
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)

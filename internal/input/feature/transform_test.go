@@ -266,21 +266,21 @@ func TestPartsOfTimes(t *testing.T) {
 	}
 }
 
-// "ü" equals u with a combining diaeresis in categories, lists and words, if the job's rules edition normalizes text.
+// "ü" equals u with a combining diaeresis in categories, lists and words, unless the job has Former.RawAccents.
 func TestAccents(t *testing.T) {
 	one := "{\"c\":\"Z\u00fcrich\",\"y\":1}"
 	two := "{\"c\":\"Zu\u0308rich\",\"y\":1}"
 	schema := fields("c", arrow.BinaryTypes.String, "y", arrow.PrimitiveTypes.Int8)
 	rows := batch(t, schema, one, two, `{"c":"Zurich","y":1}`)
-	for _, rules := range []int{tidemill.RulesStart, tidemill.RulesTrees} {
+	for _, raw := range []bool{true, false} {
 		s := job(tidemill.FeatureSpec{Name: "name", Column: "c", Hash: &tidemill.HashSpec{}}, tidemill.FeatureSpec{Name: "list", Column: "c", MultiHot: &tidemill.MultiHot{}},
 			tidemill.FeatureSpec{Name: "known", Column: "c", Vocabulary: &tidemill.Vocabulary{Values: []string{"Zu\u0308rich"}}})
-		s.Rules = rules
+		s.Former.RawAccents = raw
 		in := inputs(t, compile(t, s, schema), rows, nil)
 		for field := range 3 {
 			a, b, c := in.IDs[field], in.IDs[3+field], in.IDs[6+field]
-			if (a == b) != (rules == tidemill.RulesTrees) || b == c {
-				t.Errorf("rules %d, field %d: ids %x, %x and %x", rules, field, a, b, c)
+			if (a == b) == raw || b == c {
+				t.Errorf("raw %v, field %d: ids %x, %x and %x", raw, field, a, b, c)
 			}
 		}
 	}
@@ -317,7 +317,7 @@ func TestStandardize(t *testing.T) {
 	schema := fields("x", arrow.PrimitiveTypes.Float64, "c", arrow.PrimitiveTypes.Float64, "y", arrow.PrimitiveTypes.Int8)
 	std := &tidemill.Standardize{}
 	p := compile(t, job(tidemill.FeatureSpec{Column: "x", Standardize: std}, tidemill.FeatureSpec{Column: "c", Standardize: std}), schema)
-	rows := batch(t, schema, `{"x":1,"c":0.1}`, `{"x":null,"c":0.1}`, `{"x":3,"c":0.1}`, `{"x":8,"c":0.1}`)
+	rows := batch(t, schema, `{"x":1,"c":0.1,"y":1}`, `{"x":null,"c":0.1,"y":1}`, `{"x":3,"c":0.1,"y":1}`, `{"x":8,"c":0.1,"y":1}`)
 	st := p.NewState()
 	if in := inputs(t, p, rows, st); slices.Max(in.Dense) != 0 || slices.Min(in.Dense) != 0 {
 		t.Errorf("before any row: %v", in.Dense)
@@ -553,7 +553,7 @@ func TestConcurrentUse(t *testing.T) {
 	}
 }
 
-// An empty text is a missing value in every text layout. In jobs with older rules it is a category.
+// An empty text is a missing value in every text layout. With Former.EmptyIsCategory it is a category.
 func TestEmptyTextIsMissing(t *testing.T) {
 	for _, text := range []arrow.DataType{arrow.BinaryTypes.String, arrow.BinaryTypes.LargeString, &arrow.DictionaryType{IndexType: arrow.PrimitiveTypes.Int32, ValueType: arrow.BinaryTypes.String}} {
 		schema := fields("c", text, "y", arrow.PrimitiveTypes.Int8)
@@ -562,14 +562,14 @@ func TestEmptyTextIsMissing(t *testing.T) {
 			{Name: "h", Column: "c", Hash: &tidemill.HashSpec{}}, {Name: "b", Column: "c", Hash: &tidemill.HashSpec{Buckets: 64}},
 			{Name: "v", Column: "c", Vocabulary: &tidemill.Vocabulary{Values: []string{"", "a"}}},
 		}
-		for _, rules := range []int{tidemill.RulesBare, tidemill.RulesStart} {
+		for _, category := range []bool{true, false} {
 			s := job(features...)
-			s.Rules = rules
+			s.Former.EmptyIsCategory = category
 			in := inputs(t, compile(t, s, schema), rows, nil)
 			for k, f := range features {
 				same := one(t, in, 0, k) == one(t, in, 1, k)
-				if want := rules >= tidemill.RulesStart && f.Vocabulary == nil; same != want {
-					t.Errorf("%s, rules %d, feature %s: the same as null: %v, want %v", text, rules, f.Name, same, want)
+				if want := !category && f.Vocabulary == nil; same != want {
+					t.Errorf("%s, category %v, feature %s: the same as null: %v, want %v", text, category, f.Name, same, want)
 				}
 				if one(t, in, 2, k) == one(t, in, 1, k) {
 					t.Errorf("%s, feature %s: a text is null", text, f.Name)

@@ -19,7 +19,7 @@
 //	values.go      the encoding of a row's values
 //	checkpoint.go  a table as a file
 //	survey.go      finds joins that match little or nothing
-//	infer.go       the key and time of a table without ON, in job files of edition 5
+//	key_names.go   the columns of events whose names refer to a table
 //
 // Package tables fills a Table from a topic. docs/design/joins.md gives the reasons for the rules.
 package lookup

@@ -9,7 +9,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 var date32 = arrow.FixedWidthTypes.Date32
@@ -18,25 +17,22 @@ var date32 = arrow.FixedWidthTypes.Date32
 func TestDatesBeginInTheZone(t *testing.T) {
 	for name, c := range map[string]struct {
 		events, table arrow.DataType
-		rules         int
 		row           string
 		times         []string
 		want          string
 	}{
-		"instants": {millis, date32, 0, "2025-03-09",
+		"instants": {millis, date32, "2025-03-09",
 			[]string{"2025-03-09T04:59:59Z", "2025-03-09T05:00:00Z", "2025-03-10T03:59:59Z", "2025-03-10T04:00:00Z"}, "[(null) 7 7 (null)]"},
-		"local times": {&arrow.TimestampType{Unit: arrow.Second}, date32, 0, "2025-03-09",
+		"local times": {&arrow.TimestampType{Unit: arrow.Second}, date32, "2025-03-09",
 			[]string{"2025-03-08T23:59:59", "2025-03-09T00:00:00", "2025-03-09T23:59:59", "2025-03-10T00:00:00"}, "[(null) 7 7 (null)]"},
-		"dates of events": {date32, millis, 0, "2025-03-09T05:00:00Z", []string{"2025-03-08", "2025-03-09", "2025-03-11"}, "[(null) 7 (null)]"},
-		"only dates":      {date32, date32, 0, "2025-03-09", []string{"2025-03-08", "2025-03-09", "2025-03-10"}, "[(null) 7 (null)]"},
-		"earlier edition": {millis, date32, edition.LocalDates.Since() - 1, "2025-03-09",
-			[]string{"2025-03-08T23:59:59Z", "2025-03-09T00:00:00Z", "2025-03-10T00:00:00Z"}, "[(null) 7 (null)]"},
+		"dates of events": {date32, millis, "2025-03-09T05:00:00Z", []string{"2025-03-08", "2025-03-09", "2025-03-11"}, "[(null) 7 (null)]"},
+		"only dates":      {date32, date32, "2025-03-09", []string{"2025-03-08", "2025-03-09", "2025-03-10"}, "[(null) 7 (null)]"},
 	} {
 		events, schema := schemaOf("ts", c.events), schemaOf("day", c.table, "v", arrow.PrimitiveTypes.Int64)
 		l := tidemill.Lookup{Name: "t", Topic: "t", Time: "day", At: "ts", Zone: "America/New_York"}
 		l.End = tidemill.LookupEnd{Column: "day", Offset: 24 * time.Hour}
 		l = must(Resolve(l, events, schema))
-		MarkLocalDates(&l, events, schema, c.rules)
+		MarkLocalDates(&l, events, schema)
 		table := must(NewTable(DefinitionOf(&l), schema))
 		if err := table.Add(batchOf(t, schema, fmt.Sprintf(`{"day": %q, "v": 7}`, c.row)), Origin{}); err != nil {
 			t.Fatal(err)
@@ -61,7 +57,7 @@ func TestHindsightInAZone(t *testing.T) {
 		schema := schemaOf("id", arrow.PrimitiveTypes.Int64, "first", day, "last", day)
 		l := tidemill.Lookup{Name: "t", Topic: "t", Keys: []string{"id"}, By: []string{"who"}, Time: "first", At: "ts", Zone: "America/New_York"}
 		l = must(Resolve(l, eventSchema, schema))
-		MarkLocalDates(&l, eventSchema, schema, 0)
+		MarkLocalDates(&l, eventSchema, schema)
 		var objects []string
 		for id := range 20 {
 			objects = append(objects,

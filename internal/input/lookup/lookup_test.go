@@ -308,30 +308,3 @@ func FuzzCheckpointFrame(f *testing.F) {
 		}
 	})
 }
-
-func TestInfer(t *testing.T) {
-	whole := arrow.PrimitiveTypes.Int64
-	events := schemaOf("id", whole, "ts", millis, "company_id", whole, "sku", whole, "shop", whole)
-	for _, c := range []struct {
-		topic  string
-		table  *arrow.Schema
-		unique string // the columns that identify the table's rows
-		want   string
-	}{
-		{"companies", schemaOf("id", whole, "since", millis), "", "[id] [company_id] since"},
-		{"prices", schemaOf("id", whole, "sku", whole, "shop", whole), "sku", "[sku] [sku] "},
-		{"prices", schemaOf("sku", whole, "shop", whole), "sku shop", "any of sku, shop"},
-		{"prices", schemaOf("sku", whole, "shop", whole), "", "several rows"},
-		{"notes", schemaOf("id", whole), "", "no column of the events"},
-		{"shops", schemaOf("id", whole, "opened", millis, "closed", millis), "", "opened, closed"},
-	} {
-		l, err := Infer(tidemill.Lookup{Topic: c.topic}, events, events, c.table, func(columns []string) (bool, error) { return strings.Contains(c.unique, columns[0]), nil })
-		got := fmt.Sprint(l.Keys, " ", l.By, " ", l.Time)
-		if err != nil {
-			got = err.Error()
-		}
-		if !strings.Contains(got, c.want) {
-			t.Errorf("table %s gives %q, want %q", c.topic, got, c.want)
-		}
-	}
-}

@@ -16,7 +16,7 @@ import (
 
 // A replica that needs a pipe's expression also computes the window that the expression reads.
 func TestStepWithExpressionOverWindow(t *testing.T) {
-	pipe := wire.PipeStatus{Step: tidemill.PipeStep{Topic: "payments", Rules: tidemill.RulesNow, Time: tidemill.TimeSpec{Column: "ts"}, Columns: []tidemill.MemorySpec{
+	pipe := wire.PipeStatus{Step: tidemill.PipeStep{Topic: "payments", Time: tidemill.TimeSpec{Column: "ts"}, Columns: []tidemill.MemorySpec{
 		{Name: "usual", Mean: "amount", Within: time.Hour},
 		{Name: "unusual", Expr: "amount / usual"},
 	}}}

@@ -22,7 +22,7 @@ func TestDistanceClasses(t *testing.T) {
 func TestNearColumns(t *testing.T) {
 	hourly := tidemill.Span{Time: time.Hour}
 	l := SimpleForecastsOf(&tidemill.Spec{
-		Rules: tidemill.RulesNow, Label: tidemill.LabelSpec{Column: "y", Delay: tidemill.Delay{Time: 60 * time.Hour}},
+		Label:  tidemill.LabelSpec{Column: "y", Delay: tidemill.Delay{Time: 60 * time.Hour}},
 		Series: tidemill.SeriesSpec{Step: hourly, Periods: DefaultPeriods(hourly)},
 	})
 	at, all, listed := StepAndOrigin{Step: 3000, Origin: 2940}, labelsByStep{}, labelsByStep{}

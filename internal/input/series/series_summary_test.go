@@ -13,7 +13,7 @@ import (
 // ForEachInputStepRange lists, and none after the origin.
 func summaryOf(label func(step int64) float64) (*SimpleForecasts, []float64) {
 	l := SimpleForecastsOf(&tidemill.Spec{
-		Rules: tidemill.RulesNow, Label: tidemill.LabelSpec{Column: "y", Delay: tidemill.Delay{Time: 7 * day}},
+		Label:  tidemill.LabelSpec{Column: "y", Delay: tidemill.Delay{Time: 7 * day}},
 		Series: tidemill.SeriesSpec{Step: daily, Periods: DefaultPeriods(daily)},
 	})
 	at, listed := StepAndOrigin{Step: 1006, Origin: 999}, labelsByStep{}

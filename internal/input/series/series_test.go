@@ -14,6 +14,7 @@ func layoutOf(step tidemill.Span, delay time.Duration, place string) *SimpleFore
 	return SimpleForecastsOf(&tidemill.Spec{
 		Label: tidemill.LabelSpec{Column: "y", Delay: tidemill.Delay{Time: delay}}, Time: tidemill.TimeSpec{Zone: place},
 		Series: tidemill.SeriesSpec{Step: step, Periods: DefaultPeriods(step)},
+		Former: tidemill.Former{OneSeriesScale: true, NoNearSteps: true}, // only the simple forecasts, without a summary or near columns
 	})
 }
 

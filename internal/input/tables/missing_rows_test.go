@@ -7,7 +7,6 @@ import (
 
 	"gocloud.dev/blob/memblob"
 
-	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
@@ -31,7 +30,7 @@ func (t purgedTopic) Info(ctx context.Context) (source.Info, error) {
 // A table reports the loss of the topic's first rows, also after a start from a checkpoint. An aggregate reports the loss only while
 // the interval reaches the lost rows. With a checkpoint from before the loss, no rows are missing.
 func TestLostRows(t *testing.T) {
-	count := lookup.Definition{Topic: "table", Keys: []string{"id"}, Time: "at", Reach: time.Second, Query: &join.Query{Function: "count"}}
+	count := lookup.Definition{Topic: "table", Keys: []string{"id"}, Time: "at", Reach: time.Second, Query: &lookup.AggregateQuery{Function: "count"}}
 	for _, d := range []lookup.Definition{lookup.DefinitionOf(&asOf), count} {
 		stream, topic := newTable(t)
 		store := memblob.OpenBucket(nil)

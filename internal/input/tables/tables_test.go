@@ -18,7 +18,6 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/snapshot/storetest"
@@ -246,7 +245,7 @@ func TestUnreadableCheckpointOfAggregate(t *testing.T) {
 	stream, topic := newTable(t)
 	appendRows(t, topic, 0, 0, 10, 10)
 	store, faults := storetest.WithFaults(t, memblob.OpenBucket(nil))
-	d := lookup.Definition{Topic: "table", Keys: []string{"id"}, Time: "at", Reach: time.Hour, Query: &join.Query{Rules: tidemill.RulesNow, Function: "count"}}
+	d := lookup.Definition{Topic: "table", Keys: []string{"id"}, Time: "at", Reach: time.Hour, Query: &lookup.AggregateQuery{Function: "count"}}
 	cfg := Config{Definition: d, Stream: stream, CheckpointStore: store, Logger: slog.New(slog.DiscardHandler)}
 	first := Follow(cfg)
 	defer first.Stop()
@@ -266,5 +265,17 @@ func TestCheckpointKeepsItsReleasedName(t *testing.T) {
 	d := lookup.DefinitionOf(&tidemill.Lookup{Topic: "logins", Keys: []string{"customer"}, Time: "ts", Aggregate: failed})
 	if got, want := checkpointName("", d), "tables/replicas/75c46e3f72b32e45"; got != want {
 		t.Errorf("the name is %s, and was %s", got, want)
+	}
+}
+
+// Stored checkpoints and holds on topics are named by these ids.
+func TestIDsOfDefinitions(t *testing.T) {
+	l := tidemill.Lookup{Topic: "orders", Keys: []string{"id"}, Time: "at"}
+	if got := definitionID(lookup.DefinitionOf(&l)); got != "0c0c8d7bdd76d63f" {
+		t.Errorf("a table has the id %s", got)
+	}
+	l.Aggregate = &tidemill.LookupAggregate{Function: "sum", Value: "amount", Where: "amount > 0 AND note <> 'ü'", Within: time.Hour}
+	if got := definitionID(lookup.DefinitionOf(&l)); got != "26e4bc5bae46886c" {
+		t.Errorf("an aggregate has the id %s", got)
 	}
 }

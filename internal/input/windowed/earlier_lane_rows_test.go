@@ -123,7 +123,6 @@ func TestLanesSharePages(t *testing.T) {
 		for variant, change := range variants {
 			t.Run(name+", "+variant, func(t *testing.T) {
 				r, s := rand.New(rand.NewPCG(testrun.Seed(t), 0)), *job
-				s.Rules = tidemill.RulesNow
 				change(&s)
 				p, log := compile(t, &s), withRepeats(r, 600)
 				one, many, lanes := newFakeServer(p), newFakeServer(p), make([]windowed.Asked, 8)
@@ -156,7 +155,7 @@ func TestRepeatsOnEitherSide(t *testing.T) {
 	for i := range log {
 		log[i].shop, log[i].ms = int64(r.IntN(100)), 1_700_000_000_000+r.Int64N(100*tile)
 	}
-	for rules, ahead := range map[int]int64{tidemill.RulesLanes: 0, tidemill.RulesNow: tiles} {
+	for onlyLater, ahead := range map[bool]int64{true: 0, false: tiles} {
 		var want []int
 		for i, row := range log {
 			if slices.ContainsFunc(log[:i], func(o payment) bool {
@@ -167,7 +166,7 @@ func TestRepeatsOnEitherSide(t *testing.T) {
 			}
 		}
 		s := job()
-		s.Rules, s.Dedup = rules, tidemill.DedupSpec{Column: "shop", Within: time.Hour}
+		s.Former.OnlyLaterRepeats, s.Dedup = onlyLater, tidemill.DedupSpec{Column: "shop", Within: time.Hour}
 		p := compile(t, s)
 		for name, out := range map[string]arrow.RecordBatch{
 			"a reader": remembered(t, p, p.Pages(), r, log),
@@ -181,7 +180,7 @@ func TestRepeatsOnEitherSide(t *testing.T) {
 				}
 			}
 			if !slices.Equal(got, want) {
-				t.Errorf("edition %d, %s: %d repeats, want %d", rules, name, len(got), len(want))
+				t.Errorf("%d tiles ahead, %s: %d repeats, want %d", ahead, name, len(got), len(want))
 			}
 		}
 	}

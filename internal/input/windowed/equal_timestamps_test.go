@@ -41,7 +41,7 @@ func TestTiesAreHidden(t *testing.T) {
 	for _, window := range []tidemill.MemorySpec{{Within: time.Hour, Tile: 5 * time.Minute, By: []string{"card"}}, {Rows: 4}} {
 		r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
 		s := labelJob(tidemill.Delay{}, window)
-		s.Rules, s.Columns = tidemill.RulesNow, s.Columns[:len(s.Columns)-1]
+		s.Columns = s.Columns[:len(s.Columns)-1]
 		log, p := pagesOfItems(r, 600), compile(t, s)
 		want := remembered(t, p, p.Pages(), r, log)
 		sameForWorker(t, p, r, log, want)
@@ -67,7 +67,7 @@ func TestTiesAreHidden(t *testing.T) {
 // A window over a column that the label is computed from holds only earlier rows, and requests need not have it.
 func TestWindowOverTheLabelsSource(t *testing.T) {
 	s := job(tidemill.MemorySpec{Name: "large", Expr: "cents > 500"}, tidemill.MemorySpec{Name: "total", Sum: "cents", By: []string{"card"}, Within: time.Hour})
-	s.Rules, s.Label = tidemill.RulesNow, tidemill.LabelSpec{Column: "large", Type: tidemill.Binary}
+	s.Label = tidemill.LabelSpec{Column: "large", Type: tidemill.Binary}
 	p := compile(t, s)
 	log := []payment{{card: "a", ms: 1, cents: 900}, {card: "a", ms: 2, cents: 20}, {card: "a", ms: 3, cents: 1}}
 	got := remembered(t, p, p.Pages(), rand.New(rand.NewPCG(1, 1)), log)
@@ -92,7 +92,7 @@ func TestUpdatesCountOnce(t *testing.T) {
 		}
 	}
 	s := job(columns[0], columns[2], tidemill.MemorySpec{Name: "seen", Recent: "card", N: 3, Within: time.Hour})
-	s.Rules, s.Label = tidemill.RulesNow, tidemill.LabelSpec{Column: "amount", Type: tidemill.Regression}
+	s.Label = tidemill.LabelSpec{Column: "amount", Type: tidemill.Regression}
 	without := compile(t, s)
 	want := remembered(t, without, without.Pages(), r, firsts)
 	updated := *s

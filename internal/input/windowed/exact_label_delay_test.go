@@ -12,12 +12,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 )
 
-func exactDelayJob(delay time.Duration, window tidemill.MemorySpec) *tidemill.Spec {
-	s := labelJob(tidemill.Delay{Time: delay}, window)
-	s.Rules = tidemill.RulesNow
-	return s
-}
-
 // Regular rows read the label that is exactly one delay old, wherever it lies in its tile.
 func TestLabelOfExactlyOneDelay(t *testing.T) {
 	for _, c := range []struct{ step, phase, tile time.Duration }{
@@ -28,7 +22,7 @@ func TestLabelOfExactlyOneDelay(t *testing.T) {
 			log = append(log, payment{card: "a", ms: aMonday*dayMillis + c.phase.Milliseconds() + k*c.step.Milliseconds(), amount: float64(k)})
 		}
 		for delay, back := range map[time.Duration]int{c.step: 1, c.step + time.Millisecond: 2, 3 * c.step: 3} {
-			p := compile(t, exactDelayJob(delay, tidemill.MemorySpec{Within: 14 * c.tile, Tile: c.tile, By: []string{"card"}}))
+			p := compile(t, labelJob(tidemill.Delay{Time: delay}, tidemill.MemorySpec{Within: 14 * c.tile, Tile: c.tile, By: []string{"card"}}))
 			got := remembered(t, p, p.Pages(), rand.New(rand.NewPCG(1, 2)), log)
 			for i := back; i < len(log); i++ {
 				if lag := valueAt(got, "lag", i); lag != float64(i-back) {
@@ -51,7 +45,7 @@ func TestExactDelayLeaksNoLabel(t *testing.T) {
 			log[i].amount = math.NaN()
 		}
 	}
-	p := compile(t, exactDelayJob(delay, tidemill.MemorySpec{Within: time.Hour, Tile: 5 * time.Minute, By: []string{"card"}}))
+	p := compile(t, labelJob(tidemill.Delay{Time: delay}, tidemill.MemorySpec{Within: time.Hour, Tile: 5 * time.Minute, By: []string{"card"}}))
 	want := remembered(t, p, p.Pages(), r, log)
 	var asked windowed.Asked
 	for s, at := newFakeServer(p), 0; at < len(log); at += 50 {

@@ -15,7 +15,6 @@ func TestPagesExpireBehindTheLog(t *testing.T) {
 	const block, batch, hourMillis = 1 << 18, 1 << 14, 3_600_000
 	p := compile(t, job(tidemill.MemorySpec{Name: "n", Count: "*", By: []string{"shop"}, Within: time.Hour}))
 	expiring, whole := p.Pages(), p.Pages()
-	expiring.Expires, whole.Expires = true, false
 	log := make([]payment, batch)
 	for first := 0; first < 4*block; first += batch {
 		for i := range log {
@@ -28,6 +27,7 @@ func TestPagesExpireBehindTheLog(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		whole.KeepPagesOfThisBlock()
 		want, err := p.Batch(whole, rows)
 		if err != nil {
 			t.Fatal(err)
@@ -45,34 +45,31 @@ func TestPagesExpireBehindTheLog(t *testing.T) {
 // rows, keep their values. A wrong time in the future drops no page.
 func TestFollowerOfSlowTopicExpiresPages(t *testing.T) {
 	const batch, batches, minute = 1000, 100, 60_000
-	for rules, expires := range map[int]bool{4: false, 5: true} {
-		s := job(tidemill.MemorySpec{Name: "n", Count: "*", By: []string{"shop"}, Within: time.Hour})
-		s.Rules = rules
-		p := compile(t, s)
-		follower, whole := p.FollowerPages(), p.Pages()
-		log := make([]payment, batch)
-		for first := 0; first < batches*batch; first += batch {
-			for i := range log {
-				log[i] = payment{shop: int64(i % 10), ms: 1_600_000_000_000 + int64(first+i)/10*minute}
-			}
-			log[7].ms -= 24 * 60 * minute
-			log[9].ms += 1000 * 60 * minute
-			rows := record(log)
-			got, err := p.Batch(follower, rows)
-			if err != nil {
-				t.Fatal(err)
-			}
-			want, err := p.Batch(whole, rows)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if !array.RecordEqual(got, want) {
-				t.Fatalf("edition %d: the windows of the rows from %d on differ", rules, first)
-			}
+	s := job(tidemill.MemorySpec{Name: "n", Count: "*", By: []string{"shop"}, Within: time.Hour})
+	p := compile(t, s)
+	follower, whole := p.FollowerPages(), p.Pages()
+	log := make([]payment, batch)
+	for first := 0; first < batches*batch; first += batch {
+		for i := range log {
+			log[i] = payment{shop: int64(i % 10), ms: 1_600_000_000_000 + int64(first+i)/10*minute}
 		}
-		if kept, all := countPages(follower), countPages(whole); expires && kept > all/3 || !expires && kept != all {
-			t.Errorf("edition %d: %d of %d pages remain", rules, kept, all)
+		log[7].ms -= 24 * 60 * minute
+		log[9].ms += 1000 * 60 * minute
+		rows := record(log)
+		got, err := p.Batch(follower, rows)
+		if err != nil {
+			t.Fatal(err)
 		}
+		want, err := p.Batch(whole, rows)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !array.RecordEqual(got, want) {
+			t.Fatalf("the windows of the rows from %d on differ", first)
+		}
+	}
+	if kept, all := countPages(follower), countPages(whole); kept > all/3 {
+		t.Errorf("%d of %d pages remain", kept, all)
 	}
 }
 

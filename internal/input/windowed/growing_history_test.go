@@ -18,7 +18,7 @@ import (
 func userHistoryJob(n int, within time.Duration) *tidemill.Spec {
 	by := []string{"card"}
 	s := job(tidemill.MemorySpec{Name: task.HistoryColumn, Recent: "cents", N: n, By: by, Within: within})
-	s.Rules, s.Label, s.Recommend = tidemill.RulesNow, tidemill.LabelSpec{}, &tidemill.RecommendSpec{Column: "cents", By: by, Type: tidemill.ItemsInt64}
+	s.Label, s.Recommend = tidemill.LabelSpec{}, &tidemill.RecommendSpec{Column: "cents", By: by, Type: tidemill.ItemsInt64}
 	return s
 }
 

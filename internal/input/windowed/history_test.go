@@ -81,14 +81,17 @@ func TestHistories(t *testing.T) {
 	for _, delay := range []tidemill.Delay{{}, {Time: 30 * time.Minute}, {Forever: true}} {
 		s := job(tidemill.MemorySpec{Name: "seen", Recent: "cents", N: 12, By: by, Within: within},
 			tidemill.MemorySpec{Name: "liked", Recent: "CASE WHEN amount = 0 THEN 'no' ELSE card || CAST(shop AS VARCHAR) END", N: 3, By: by, Within: within})
-		s.Rules, s.Label = tidemill.RulesLanes, tidemill.LabelSpec{Column: "amount", Type: tidemill.Regression, Delay: delay}
+		s.Label = tidemill.LabelSpec{Column: "amount", Type: tidemill.Regression, Delay: delay}
 		p := compile(t, s)
 		table, pages, looker := remembered(t, p, p.Pages(), r, log), p.Pages(), windowed.Looker{Request: true}
 		same(t, "a worker", p, 0, newFakeServer(p).batch(t, &windowed.Asked{}, 0, record(log)), table, 0)
 		for i, row := range log {
 			seen := recent(log, i, 12, row.ms-within.Milliseconds(), row.ms, func(p payment) string { return strings.TrimPrefix(fmt.Sprint(p.cents), "-1") })
 			end := row.ms - delay.Time.Milliseconds()
-			liked := recent(log, i, 3, end-within.Milliseconds(), end, func(p payment) string {
+			if delay.IsZero() { // the labels of the row's own time are not known
+				end--
+			}
+			liked := recent(log, i, 3, row.ms-(delay.Time+within).Milliseconds(), end, func(p payment) string {
 				if delay.Forever {
 					return ""
 				}
@@ -122,7 +125,7 @@ func TestHistories(t *testing.T) {
 func TestHistoryOfABurst(t *testing.T) {
 	s := job(tidemill.MemorySpec{Name: "fraud", Expr: "amount > 0"},
 		tidemill.MemorySpec{Name: "liked", Recent: "CASE WHEN amount > 0 THEN cents END", N: 3, Within: 24 * time.Hour})
-	s.Rules, s.Label.Type, s.Label.Delay = tidemill.RulesLanes, tidemill.Binary, tidemill.Delay{Time: 200 * time.Second}
+	s.Label.Type, s.Label.Delay = tidemill.Binary, tidemill.Delay{Time: 200 * time.Second}
 	log := make([]payment, 600)
 	for i := range log {
 		log[i] = payment{ms: 1000 * int64(i), cents: int64(i), amount: 1}
@@ -153,7 +156,6 @@ func TestTextLikeNumbers(t *testing.T) {
 			by, within := []string{"card"}, 20*time.Minute
 			s.Columns = append(s.Columns, tidemill.MemorySpec{Name: "lag " + of, Lag: of, By: by, Within: within}, tidemill.MemorySpec{Name: "first " + of, First: of, By: by, Within: within})
 		}
-		s.Rules = tidemill.RulesLanes
 		p := compile(t, s)
 		table := remembered(t, p, p.Pages(), r, log)
 		for k := range 2 {
@@ -182,7 +184,7 @@ func TestHistoryTypes(t *testing.T) {
 		{arrow.PrimitiveTypes.Uint64, `["18446744073709551615", null, 1]`, `[18446744073709551615]`},
 		{arrow.PrimitiveTypes.Int8, `[-3, 4, 1]`, `[4 -3]`},
 		{arrow.FixedWidthTypes.Boolean, `[true, false, true]`, `[0 1]`},
-		{arrow.BinaryTypes.LargeString, `["", "größer", "c"]`, `["größer" ""]`},
+		{arrow.BinaryTypes.LargeString, `["", "größer", "c"]`, `["größer"]`},
 		{arrow.BinaryTypes.Binary, `["/wD+AQ==", null, ""]`, `["\xff\x00\xfe\x01"]`},
 		{&arrow.DictionaryType{IndexType: arrow.PrimitiveTypes.Int32, ValueType: arrow.BinaryTypes.String}, `["a", "b", null]`, `["b" "a"]`},
 	} {
@@ -242,11 +244,9 @@ func TestWrongHistories(t *testing.T) {
 		"is a time and has no":       func(_ *tidemill.Spec, m *column) { m.Recent = "ts" },
 		"such as recent: item":       func(_ *tidemill.Spec, m *column) { m.Recent = "*" },
 		`did you mean "card"?`:       func(_ *tidemill.Spec, m *column) { m.Recent = "crd" },
-		"needs rules: 3":             func(s *tidemill.Spec, m *column) { s.Rules, m.Recent = 2, "fraud" },
 		"label.delay is in rows":     func(s *tidemill.Spec, m *column) { s.Label.Delay.Rows, m.Recent = 5, "cents * fraud" },
 	} {
 		s := job(column{Name: "h", Recent: "card", N: 5, Within: time.Hour})
-		s.Rules = tidemill.RulesLanes
 		change(s, &s.Columns[0])
 		if _, err := windowed.Compile(s, schema, nil); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)

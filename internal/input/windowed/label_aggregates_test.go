@@ -19,7 +19,7 @@ import (
 
 // labelJob predicts the amount, with windows over it and one over another column.
 func labelJob(delay tidemill.Delay, window tidemill.MemorySpec) *tidemill.Spec {
-	s := &tidemill.Spec{Rules: tidemill.RulesLanes, Label: tidemill.LabelSpec{Column: "amount", Type: tidemill.Regression, Delay: delay}, Time: tidemill.TimeSpec{Column: "ts"}}
+	s := &tidemill.Spec{Label: tidemill.LabelSpec{Column: "amount", Type: tidemill.Regression, Delay: delay}, Time: tidemill.TimeSpec{Column: "ts"}}
 	for _, name := range []string{"lag", "last", "first", "mean", "count", "sum", "min", "max"} {
 		m := window
 		m.Name = name
@@ -112,15 +112,17 @@ func TestWindowsOverTheLabel(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(c.delay, c.window.By, c.window.Rows), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
-			log, p := random(r, 800), compile(t, labelJob(c.delay, c.window))
+			s := labelJob(c.delay, c.window)
+			s.Former = tidemill.Former{VisibleTies: true, InexactDelay: true} // whole tiles; the tests of ties and of the exact delay cover their ends
+			log, p := random(r, 800), compile(t, s)
 			want := remembered(t, p, p.Pages(), r, log)
 			for i := range log {
 				checkLabels(t, want, i, arrived(log, i, c.delay, &c.window))
 			}
 			var asked windowed.Asked
-			for s, at := newFakeServer(p), 0; at < len(log); {
+			for server, at := newFakeServer(p), 0; at < len(log); {
 				n := min(1+r.IntN(100), len(log)-at)
-				same(t, "worker", p, at, s.batch(t, &asked, 0, record(log[at:at+n])), want, 0)
+				same(t, "worker", p, at, server.batch(t, &asked, 0, record(log[at:at+n])), want, 0)
 				at += n
 			}
 			// A serving replica has read only the rows whose labels have arrived. The last row of a request, of one or
@@ -149,7 +151,7 @@ func TestWindowsOverTheLabel(t *testing.T) {
 // Windows in rows need no time, requests need no label, and a binary label counts as 0 or 1 whatever its values are.
 func TestWindowInRowsOfABinaryLabel(t *testing.T) {
 	p := compile(t, &tidemill.Spec{
-		Rules: tidemill.RulesLanes, Label: tidemill.LabelSpec{Column: "card", Type: tidemill.Binary, Positive: []string{"stolen"}},
+		Label:   tidemill.LabelSpec{Column: "card", Type: tidemill.Binary, Positive: []string{"stolen"}},
 		Columns: []tidemill.MemorySpec{{Name: "share", Mean: "card", Rows: 3}},
 	})
 	if len(p.Needs()) > 0 || len(p.TimeFields()) > 0 {
@@ -166,7 +168,6 @@ func TestWindowInRowsOfABinaryLabel(t *testing.T) {
 
 func TestWrongWindowsOverTheLabel(t *testing.T) {
 	for want, change := range map[string]func(*tidemill.Spec, *tidemill.MemorySpec){
-		"needs rules: 3":                 func(s *tidemill.Spec, _ *tidemill.MemorySpec) { s.Rules = tidemill.RulesTrees },
 		"distinct cannot read the label": func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Mean, m.Distinct = "", "amount" },
 		"is multiclass":                  func(s *tidemill.Spec, _ *tidemill.MemorySpec) { s.Label.Type = tidemill.Multiclass },
 		"label.delay is in event time":   func(s *tidemill.Spec, _ *tidemill.MemorySpec) { s.Label.Delay.Time = time.Hour },

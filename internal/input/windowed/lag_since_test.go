@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 )
 
-// From edition 3 of the learning rules on, the aggregates "lag" and "since" refer to the latest earlier row by event
-// time. They are null if three rows with later times in the same tile arrived first.
+// The aggregates "lag" and "since" refer to the latest earlier row by event time.
+// They are null if three rows with later times in the same tile arrived first.
 func TestLagByEventTime(t *testing.T) {
 	const within, tile = time.Hour, 300_000
 	seed := testrun.Seed(t)
@@ -22,7 +22,6 @@ func TestLagByEventTime(t *testing.T) {
 		log[i] = payment{card: fmt.Sprint(r.IntN(3)), cents: int64(i), ms: (int64(i-450) - r.Int64N(20)*r.Int64N(2)) * 20_000}
 	}
 	s := job(tidemill.MemorySpec{Name: "lag", Lag: "cents", By: []string{"card"}, Within: within}, tidemill.MemorySpec{Name: "gap", Since: "*", By: []string{"card"}, Within: within})
-	s.Rules = tidemill.RulesLanes
 	p := compile(t, s)
 	got, pages, looker := remembered(t, p, p.Pages(), r, log), p.Pages(), windowed.Looker{}
 	tileOf := func(ms int64) int64 { return (ms + 1000*tile) / tile }

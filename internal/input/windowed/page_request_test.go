@@ -89,15 +89,15 @@ func same(t *testing.T, what string, p *windowed.Plan, at int, got, want arrow.R
 // and a prediction request, which only reads pages. The final pages do not depend on batch boundaries. Partitions do
 // not affect each other.
 func TestOneFunction(t *testing.T) {
-	oneFunction(t, tidemill.RulesTrees)
-	oneFunction(t, tidemill.RulesLanes)
+	oneFunction(t, tidemill.Former{LagByPosition: true, EmptyIsText: true})
+	oneFunction(t, tidemill.Former{})
 }
 
-func oneFunction(t *testing.T, rules int) {
+func oneFunction(t *testing.T, former tidemill.Former) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	spec := job(slices.Concat(columns, kept, histories)...)
-	spec.Rules = rules
+	spec.Former = former
 	p := compile(t, spec)
 	logs := [][]payment{random(r, 600), random(r, 900)}
 	var want []arrow.RecordBatch

@@ -345,7 +345,7 @@ func TestProblems(t *testing.T) {
 		"names no time column":            func(s *tidemill.Spec, _ *tidemill.MemorySpec) { s.Time.Column = "" },
 		"has no name":                     func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Name = "" },
 		"has no window":                   func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Within = 0 },
-		"(write 1h, or give a tile":       func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Within = time.Hour + time.Second },
+		"(write 1h, or give a tile":       func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Within = time.Hour + time.Microsecond },
 		"a tile of 7m does not divide":    func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Tile = 7 * time.Minute },
 		"3600 tiles, more than 100":       func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Tile = time.Second },
 		`did you mean "card"?`:            func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.By = []string{"crd"} },
@@ -354,7 +354,6 @@ func TestProblems(t *testing.T) {
 		"is text and has no sum":          func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Count, m.Sum = "", "card" },
 		"is true or false":                func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Count, m.Sum = "", "cents + (shop > 1)" },
 		`"fraud" is the label, w`:         func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Count, m.Sum = "", "cents * fraud" },
-		`"fraud" is the label`:            func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Count, m.Mean = "", "fraud" },
 		"this job computes it":            func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Count = "n" },
 		"is the label, the time or the w": func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Name = "ts" },
 	} {

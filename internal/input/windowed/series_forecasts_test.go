@@ -37,7 +37,7 @@ func dailySeries(r *rand.Rand, days int, has func(day int) bool) (log []payment)
 func seriesJob(delay time.Duration, columns ...tidemill.MemorySpec) *tidemill.Spec {
 	step := tidemill.Span{Time: oneDay}
 	return &tidemill.Spec{
-		Rules: tidemill.RulesNow, Time: tidemill.TimeSpec{Column: "ts"}, Columns: columns,
+		Time: tidemill.TimeSpec{Column: "ts"}, Columns: columns,
 		Label:  tidemill.LabelSpec{Column: "amount", Type: tidemill.Regression, Delay: tidemill.Delay{Time: delay}},
 		Series: tidemill.SeriesSpec{By: []string{"card"}, Step: step, Periods: series.DefaultPeriods(step)},
 	}
@@ -238,20 +238,21 @@ func TestSeasonalWindowsWithoutSchema(t *testing.T) {
 	}
 }
 
-// A later row for a step replaces its label, for a reader of the log and for the lanes of a job. Edition 4 averages the two.
+// A later row for a step replaces its label, for a reader of the log and for the lanes of a job.
+// Former.OneSeriesScale averages the two.
 func TestCorrectedStep(t *testing.T) {
 	r := rand.New(rand.NewPCG(9, 10))
 	row := func(day int64, amount float64) payment {
 		return payment{card: "a", ms: (aMonday + day) * dayMillis, amount: amount}
 	}
 	log := []payment{row(0, 15_000), row(1, 1), row(0, 150), row(7, 1)}
-	for rules, want := range map[int]float64{tidemill.RulesRequests: 7575, tidemill.RulesNow: 150} {
+	for former, want := range map[tidemill.Former]float64{{OneSeriesScale: true, NoNearSteps: true}: 7575, {}: 150} {
 		s := seriesJob(7 * oneDay)
-		s.Rules = rules
+		s.Former = former
 		p := compile(t, s)
 		read, trained := remembered(t, p, p.Pages(), r, log), byLanes(t, p, r, log)
 		if a, b := valueAt(read, "amount.last", 3), valueAt(trained, "amount.last", 3); a != want || b != want {
-			t.Errorf("edition %d: got %v and %v, want %v", rules, a, b, want)
+			t.Errorf("got %v and %v, want %v", a, b, want)
 		}
 	}
 }

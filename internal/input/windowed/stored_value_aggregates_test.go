@@ -94,7 +94,9 @@ func TestKept(t *testing.T) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	log := random(r, 900)
-	p := compile(t, job(kept...))
+	s := job(kept...)
+	s.Former.LagByPosition = true // TestLagByEventTime has the reference for the order by time
+	p := compile(t, s)
 	got := remembered(t, p, p.Pages(), r, log)
 	asks, look := p.Pages(), windowed.Looker{}
 	for i := range log {

@@ -77,7 +77,7 @@ func compared(t *testing.T, r *rand.Rand, partitions int, own, events []payment,
 	stream := mem.New(mem.Config{})
 	defer stream.Close()
 	s := &tidemill.Spec{
-		Rules: tidemill.RulesNow, Stream: tidemill.StreamSpec{Topic: "own", Follow: "own"}, Label: tidemill.LabelSpec{Column: "fraud"},
+		Stream: tidemill.StreamSpec{Topic: "own", Follow: "own"}, Label: tidemill.LabelSpec{Column: "fraud"},
 		Time: tidemill.TimeSpec{Column: "ts", MaxOutOfOrder: time.Minute}, Train: tidemill.TrainSpec{Lanes: 1, OrderBy: "ts"},
 		Columns: []tidemill.MemorySpec{
 			{Name: "n", Count: "*", By: []string{"card"}, Within: time.Hour}, {Name: "spent", Sum: "cents", By: []string{"card"}, Within: 24 * time.Hour},
@@ -153,7 +153,7 @@ func TestSeriesDoNotDiffer(t *testing.T) {
 	}
 	step := tidemill.Span{Time: day}
 	s := &tidemill.Spec{
-		Rules: tidemill.RulesNow, Stream: tidemill.StreamSpec{Topic: "own"}, Time: tidemill.TimeSpec{Column: "ts"}, Train: tidemill.TrainSpec{Lanes: 1, OrderBy: "ts"},
+		Stream: tidemill.StreamSpec{Topic: "own"}, Time: tidemill.TimeSpec{Column: "ts"}, Train: tidemill.TrainSpec{Lanes: 1, OrderBy: "ts"},
 		Label:  tidemill.LabelSpec{Column: "cents", Type: tidemill.Regression, Delay: tidemill.Delay{Time: 7 * day}},
 		Series: tidemill.SeriesSpec{By: []string{"card"}, Step: step, Periods: series.DefaultPeriods(step)},
 	}

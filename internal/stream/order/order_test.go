@@ -220,18 +220,23 @@ func TestQueueAndSpans(t *testing.T) {
 	})
 }
 
-func TestRoundsAreTheBatchesOfOnePartition(t *testing.T) {
+// Rounds follow their schedule, and the lanes share them. The rounds of one lane are the batches of one partition.
+func TestRoundsFollowTheSchedule(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		spec := tidemill.TrainSpec{Batch: rapid.IntRange(1, 600).Draw(t, "batch"), Lanes: rapid.IntRange(1, 9).Draw(t, "lanes"), FirstBatch: 1}
 		spec.Round = rapid.IntRange(0, spec.Batch*spec.Lanes).Draw(t, "round")
 		rows, available := rapid.Int64Range(0, 1<<22).Draw(t, "rows"), rapid.Int64Range(1, 1<<14).Draw(t, "available")
 		one := tidemill.TrainSpec{Batch: int(MaxRoundRows(&spec)), FirstBatch: 1}
-		size, _ := NextAlignedBatchSizes(&one, rows)
-		if r := Next(&tidemill.Spec{Train: spec}, rows, available, false); (r.Count > 0) != (available >= size) {
+		s := &tidemill.Spec{Train: spec}
+		size, _ := RoundSizeAt(s, rows)
+		if batch, _ := NextAlignedBatchSizes(&one, rows); spec.Lanes == 1 && size != batch {
+			t.Fatalf("a round of %d rows, and a batch of %d", size, batch)
+		}
+		if r := Next(s, rows, available, false); (r.Count > 0) != (available >= size) {
 			t.Fatalf("%+v with %d rows for rounds of %d", r, available, size)
 		}
-		r := Next(&tidemill.Spec{Train: spec}, rows, available, true)
-		if last, _ := NextAlignedBatchSizes(&one, rows+(r.Count-1)*r.Rows); r.Count < 1 || r.Rows != min(size, available) || last != size || r.FirstLane+r.Lanes > spec.Lanes {
+		r := Next(s, rows, available, true)
+		if last, _ := RoundSizeAt(s, rows+(r.Count-1)*r.Rows); r.Count < 1 || r.Rows != min(size, available) || last != size || r.FirstLane+r.Lanes > spec.Lanes {
 			t.Fatalf("%+v for rounds of %d", r, size)
 		}
 		sum := int64(0)
@@ -281,14 +286,12 @@ func FuzzDecodeSpan(f *testing.F) {
 	})
 }
 
-// From edition 4 on, rounds of several lanes grow by one lane at a time, and reach their full size at the same row as
-// before. Rounds follow each other without a gap, also after a short one.
+// Rounds of several lanes grow by one lane at a time. Rounds follow each other without a gap, also after a short one.
 func TestRoundsGrowByLanes(t *testing.T) {
-	s := &tidemill.Spec{Rules: tidemill.RulesNow, Train: tidemill.TrainSpec{Batch: 512, FirstBatch: 1, Lanes: 8}}
-	old := &tidemill.Spec{Rules: tidemill.RulesLanes, Train: s.Train}
-	for rows, want := range map[int64][2]int{500_000: {1, 1}, 600_000: {2, 2}, 1_000_000: {3, 2}, 1_900_000: {7, 4}, 2_100_000: {8, 8}} {
-		if got := [2]int{LaneCountAt(s, rows), LaneCountAt(old, rows)}; got != want {
-			t.Errorf("after %d rows, editions 4 and 3 use %v lanes, want %v", rows, got, want)
+	s := &tidemill.Spec{Train: tidemill.TrainSpec{Batch: 512, FirstBatch: 1, Lanes: 8}}
+	for rows, want := range map[int64]int{500_000: 1, 600_000: 2, 1_000_000: 3, 1_900_000: 7, 2_100_000: 8} {
+		if got := LaneCountAt(s, rows); got != want {
+			t.Errorf("after %d rows, a round uses %d lanes, want %d", rows, got, want)
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) {
@@ -312,12 +315,11 @@ func TestRoundsGrowByLanes(t *testing.T) {
 	})
 }
 
-// From edition 6 on, a large batch does not delay the use of all lanes.
+// A large batch does not delay the use of all lanes.
 func TestRoundsUseAllLanesBeforeBatchesGrow(t *testing.T) {
-	train := tidemill.TrainSpec{Batch: 2048, FirstBatch: 1, Lanes: 32}
-	s, old := &tidemill.Spec{Rules: 6, Train: train}, &tidemill.Spec{Rules: 5, Train: train}
-	if got, before := RowsUntilAllLanesUsed(s)>>20, RowsUntilAllLanesUsed(old)>>20; got != 8 || before != 32 {
-		t.Errorf("editions 6 and 5 use all lanes after %d and %d times 2²⁰ rows", got, before)
+	s := &tidemill.Spec{Train: tidemill.TrainSpec{Batch: 2048, FirstBatch: 1, Lanes: 32}}
+	if got := RowsUntilAllLanesUsed(s) >> 20; got != 8 {
+		t.Errorf("all lanes are used after %d times 2²⁰ rows", got)
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		least := rapid.SampledFrom([]int{0, 32, 700}).Draw(t, "min_batch")
@@ -361,7 +363,7 @@ func TestCutAtCountsTheOffsetsBeforeARank(t *testing.T) {
 func TestLanesGetTheirLeastRows(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		least := rapid.IntRange(2, 40).Draw(t, "min_batch")
-		s := &tidemill.Spec{Rules: tidemill.RulesNow, Train: tidemill.TrainSpec{
+		s := &tidemill.Spec{Train: tidemill.TrainSpec{
 			MinBatch: least, FirstBatch: least, Batch: rapid.IntRange(least, 100).Draw(t, "batch"), Lanes: rapid.IntRange(1, 8).Draw(t, "lanes"),
 		}}
 		rows, available := rapid.Int64Range(0, 500_000).Draw(t, "rows"), rapid.Int64Range(1, 1000).Draw(t, "available")

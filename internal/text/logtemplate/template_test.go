@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/text/logtemplate"
 )
 
-// examples maps templates to messages. Models store hashes of templates, so these results must not change within an edition.
+// examples maps templates to messages. Models store hashes of templates, so these results must not change.
 var examples = map[string][]string{
 	"": {"", " \t\n"},
 	"Failed password for invalid user <user> from <address> port <n> ssh2": {
