@@ -73,9 +73,8 @@ func TestPlan(t *testing.T) {
 
 // The jobs that the benchmarks generate are valid specs.
 func TestSpecs(t *testing.T) {
-	old := countingJobSettings{staleness: -1, batch: 8, every: "400 rows"}
-	lanes, unordered := countingJobSettings{batch: 8, every: "1s", lanes: 3}, countingJobSettings{batch: 1, every: "1s", unordered: true}
-	for _, text := range []string{old.yaml(), lanes.yaml(), lanes.likePredictionJobYAML(), unordered.yaml(), unordered.likePredictionJobYAML(), recoveryBenchJobYAML()} {
+	lanes, unordered := countingJobSettings{batch: 8, every: "1s", lanes: 3}, countingJobSettings{staleness: -1, batch: 1, every: "400 rows"}
+	for _, text := range []string{lanes.yaml(), lanes.likePredictionJobYAML(), unordered.yaml(), unordered.likePredictionJobYAML(), recoveryBenchJobYAML()} {
 		if _, err := spec.Parse([]byte(text), "job.yaml"); err != nil {
 			t.Errorf("%v in\n%s", err, text)
 		}
@@ -92,7 +91,7 @@ func TestWriteCounts(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := strings.Split(strings.TrimSpace(string(data)), "\n")
-	if len(lines) != 51 || lines[0] != "id,key,y,big,big2,liked,ts" {
+	if len(lines) != 51 || lines[0] != "id,key,big,big2,liked,ts" {
 		t.Fatalf("%d lines, the first %q", len(lines), lines[0])
 	}
 	for i, l := range lines[1:] {

@@ -170,14 +170,13 @@ func runChaosWithInjector(ctx context.Context, cfg ChaosConfig, inject func(*cha
 			every: []string{"400 rows", "1500 rows", "1s", "3s"}[r.IntN(4)],
 		},
 	}
-	rounds := rand.New(rand.NewPCG(cfg.Seed, 3))
-	c.spec.randomizeLanesAndOrder(rounds)
+	c.spec.randomizeLanesAndOrder(rand.New(rand.NewPCG(cfg.Seed, 3)))
 	if cfg.steady != nil {
 		c.spec = *cfg.steady
 	}
 	unit := countsPartitions * c.spec.batch
 	c.rows = max(1, int(cfg.Lasts.Seconds()*float64(cfg.Rate))/unit) * unit
-	c.chooseJobsAndRequests(rounds)
+	c.jobs, c.queries = []string{c.spec.yaml(), c.spec.likePredictionJobYAML()}, likePredictionJobRequests(int64(c.rows))
 	if cfg.steady == nil {
 		c.companions = extraChaosJobs()
 	}
@@ -234,19 +233,6 @@ func runChaosWithInjector(ctx context.Context, cfg ChaosConfig, inject func(*cha
 		c.res.RecoverySeconds[role] = medianAndMaxDuration(d)
 	}
 	return &c.res, nil
-}
-
-// chooseJobsAndRequests sets the jobs of the run and the clients' requests. In a third of the runs the clients query a job with
-// the oldest learning rules (edition 0), so that jobs with old and new rules share a cluster.
-func (c *chaosRun) chooseJobsAndRequests(r *rand.Rand) {
-	c.jobs, c.queries = []string{c.spec.yaml()}, countingJobPredictRequests(int64(c.rows))
-	switch {
-	case c.spec.usesEdition0():
-	case r.IntN(3) == 0:
-		c.jobs, c.queries.model = append(c.jobs, c.spec.edition0YAML(servedJob)), servedJob
-	default:
-		c.jobs, c.queries = append(c.jobs, c.spec.likePredictionJobYAML()), likePredictionJobRequests(int64(c.rows))
-	}
 }
 
 func setDefault[T comparable](v *T, def T) {

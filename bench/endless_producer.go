@@ -33,11 +33,12 @@ const (
 	endlessText  = 32_000 // bytes of text per row
 )
 
-var endlessJob = countingJobSettings{batch: endlessBlock, every: "1s", keep: 3}.yaml()
+var endlessJobs = countingJobSettings{batch: endlessBlock, every: "1s", keep: 3}
 
 var endlessSchema = arrow.NewSchema([]arrow.Field{
 	{Name: "id", Type: arrow.PrimitiveTypes.Int64}, {Name: "key", Type: arrow.PrimitiveTypes.Int64},
-	{Name: "y", Type: arrow.PrimitiveTypes.Int64}, {Name: "text", Type: arrow.BinaryTypes.String},
+	{Name: "big", Type: arrow.PrimitiveTypes.Int64}, {Name: "big2", Type: arrow.PrimitiveTypes.Int64},
+	{Name: "liked", Type: arrow.PrimitiveTypes.Int64}, {Name: "text", Type: arrow.BinaryTypes.String},
 }, nil)
 
 // endlessProducer appends rows until it is stopped, and counts how often each id was acknowledged.
@@ -160,14 +161,12 @@ func (e *endlessProducer) buildRowBlock(first int) arrow.RecordBatch {
 	b := array.NewRecordBuilder(memory.DefaultAllocator, endlessSchema)
 	defer b.Release()
 	for i := first; i < first+endlessBlock; i++ {
-		id, label := int64(i%endlessSlots), int64(countsLabel)
-		if i%16 == 0 {
-			label = countsFar
-		}
-		for c, v := range []int64{id, id % countsKeys, label} {
+		id := i % endlessSlots
+		key := id % countsKeys
+		for c, v := range []int64{int64(id), int64(key), countsBig, countsBig, likedLabel(key, i%11 == 0)} {
 			b.Field(c).(*array.Int64Builder).Append(v)
 		}
-		b.Field(3).(*array.StringBuilder).Append(e.text)
+		b.Field(5).(*array.StringBuilder).Append(e.text)
 	}
 	return b.NewRecordBatch()
 }
@@ -194,7 +193,9 @@ func (s *smallDiskRun) verifyLastSnapshot(ctx context.Context, rows *endlessProd
 	}
 	s.res.Snapshots = last
 	if err := rows.verifyCounts(ctx, m, func(state *countingJobWeights) error {
-		return snapshot.ReadParts(ctx, bucket, m.Parts, m.Layout, nil, state)
+		err := snapshot.ReadParts(ctx, bucket, m.Parts, m.Layout, nil, state)
+		state.weightsToRowCounts()
+		return err
 	}); err != nil {
 		s.recordProblem("%v", err)
 		return nil

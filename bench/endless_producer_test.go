@@ -13,7 +13,7 @@ import (
 
 // A snapshot passes the check if it counts each acknowledged row once. It fails if a row is missing or counted twice.
 func TestEndlessIsCounted(t *testing.T) {
-	doc, err := spec.Parse([]byte(endlessJob), "job.yaml")
+	doc, err := spec.Parse([]byte(endlessJobs.yaml()), "job.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,8 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
-// On a backlog, a job trains the same model on many partitions as on one. With the rules of edition 2 the models
-// differ, which shows that the test's rows and jobs are sensitive to partitions.
+// On a backlog, a job trains the same model on many partitions as on one.
 func TestPartitions(t *testing.T) {
 	cfg := PartitionsConfig{Dir: t.TempDir(), Rows: 600, Partitions: []int{16}, Arrivals: []string{arrivalBacklog}}
 	cfg.Models = testrun.SlowSize(t, []string{tidemill.Linear}, nil) // nil stands for all four
@@ -21,10 +20,6 @@ func TestPartitions(t *testing.T) {
 		if r.Rows != 600 || r.Loss <= 0 || r.Ratio != 1 || !r.SameDigest {
 			t.Errorf("%+v", r)
 		}
-	}
-	cfg.Rules, cfg.Models, cfg.Layouts = tidemill.RulesTrees, []string{tidemill.Linear}, []string{layoutTurn}
-	if all, err = Partitions(t.Context(), cfg); err != nil || len(all) != 1 || all[0].Ratio < 1.1 || all[0].SameDigest {
-		t.Errorf("edition 2: %+v, %v", all, err)
 	}
 }
 

@@ -226,10 +226,12 @@ func (s *smallDiskRun) run(ctx context.Context) error {
 	}
 	defer rows.close()
 	n, _ := s.process()
-	if err := n.Submit(up, []byte(endlessJob)); err != nil {
-		return err
+	for _, job := range []string{endlessJobs.yaml(), endlessJobs.likePredictionJobYAML()} {
+		if err := n.Submit(up, []byte(job)); err != nil {
+			return err
+		}
 	}
-	questions := countingJobPredictRequests(endlessSlots)
+	questions := likePredictionJobRequests(endlessSlots)
 	client, err := newLoadGenerator([]string{s.grpcAddress()}, questions)
 	if err != nil {
 		return err

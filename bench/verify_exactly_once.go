@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/net/broker"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
@@ -135,9 +134,7 @@ func (l *appendedRowIndex) verifySnapshot(ctx context.Context, b *blob.Bucket, m
 	if err := snapshot.ReadParts(ctx, b, m.Parts, m.Layout, nil, s); err != nil {
 		return fmt.Errorf("snapshot %d: %w", m.Number, err)
 	}
-	if edition.SummedRounds.In(m.Spec.Rules) {
-		s.weightsToRowCounts()
-	}
+	s.weightsToRowCounts()
 	return l.compareCounts(s, m)
 }
 

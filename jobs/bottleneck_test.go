@@ -25,10 +25,6 @@ func TestBounds(t *testing.T) {
 	}{
 		"a single node keeps up": {8, 1, 0, 5, nil, nil, []string{"stream: as fast as they arrive"}},
 		"workers without a lane": {2, 5, old, 0, nil, nil, []string{"lanes: 3 of 5 workers have no lane, because the job has 2. Submit it with train.lanes: 5", "stream: arrive"}},
-		"windows in edition 3": {1, 2, old, far, nil, func(s *tidemill.Spec) {
-			windows(s)
-			s.Rules = tidemill.RulesLanes
-		}, []string{"lanes: with rules: 4 and train.lanes: 2"}},
 		"windows with staleness": {1, 2, old, far, nil, func(s *tidemill.Spec) {
 			windows(s)
 			s.Train.Staleness = 2
@@ -44,7 +40,7 @@ func TestBounds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := &tidemill.Assignment{State: tidemill.JobRunning, Lanes: make(tidemill.Cut, c.lanes)}
-			a.Spec.Rules, a.Spec.Train = tidemill.RulesNow, tidemill.TrainSpec{Batch: 512, FirstBatch: 1, Lanes: c.lanes}
+			a.Spec.Train = tidemill.TrainSpec{Batch: 512, FirstBatch: 1, Lanes: c.lanes}
 			for lane := range c.lanes {
 				a.Partitions = append(a.Partitions, tidemill.Owner{Member: fmt.Sprint(lane % c.workers)})
 			}
@@ -88,7 +84,7 @@ func TestLagForMoreWorkers(t *testing.T) {
 		"paused":                  {tidemill.JobPaused, old, wire.JobLive{Workers: 2}, 0},
 	} {
 		a := &tidemill.Assignment{State: c.state, Lanes: make(tidemill.Cut, 8), Partitions: make([]tidemill.Owner, 8)}
-		a.Spec.Rules, a.Spec.Train = tidemill.RulesNow, tidemill.TrainSpec{Batch: 512, FirstBatch: 1, Lanes: 8}
+		a.Spec.Train = tidemill.TrainSpec{Batch: 512, FirstBatch: 1, Lanes: 8}
 		trained := make(tidemill.Cut, 8)
 		trained[0] = c.rows
 		if got := lagForMoreWorkers(a, &c.live, trained, []int64{300, 400}); got != c.want {

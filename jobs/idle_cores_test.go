@@ -36,7 +36,7 @@ func TestIdleCores(t *testing.T) {
 		"a GPU":              {1, 32, many, func(s *tidemill.Spec) { s.Device = tidemill.DeviceCUDA }, ""},
 	} {
 		a := &tidemill.Assignment{State: tidemill.JobRunning, Partitions: make([]tidemill.Owner, c.lanes)}
-		a.Spec.Rules, a.Spec.Architecture.Kind = tidemill.RulesNow, tidemill.DeepFM
+		a.Spec.Architecture.Kind = tidemill.DeepFM
 		a.Spec.Train = tidemill.TrainSpec{Batch: 512, FirstBatch: 1, Lanes: c.lanes}
 		if c.change != nil {
 			c.change(&a.Spec)

@@ -89,7 +89,6 @@ func TestIntegerIDs(t *testing.T) {
 		{statement("WITH (features.terminal_id.raw = TRUE)", "terminal_id"), "", ""},
 		{statement("WITH (features.terminal_id.log1p = TRUE)", "terminal_id"), "", ""},
 		{statement("", "CAST(terminal_id AS DOUBLE) AS terminal_id"), "", ""},
-		{statement("WITH (rules = 6)", "terminal_id"), "", "CAST(terminal_id AS VARCHAR) AS terminal_id"},
 		{file + "features: [{column: terminal_id}]", "", "add hash: {}"},
 		{file + "features: [{column: terminal_id}]\narchitecture: {kind: logistic}", "", "standardize: true"},
 		{file + "features: [{column: terminal_id}, {name: each, column: terminal_id, hash: {}}]", "each", ""},

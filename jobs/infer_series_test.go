@@ -112,7 +112,6 @@ func TestSearchForSeriesSucceedsOrSaysWhy(t *testing.T) {
 		{"label: {column: churn, delay: 7d}", "churn", 2, tidemill.Binary, false, "--task regression"},
 		{"label: {column: state, delay: 7d}", "state", 4, tidemill.Multiclass, false, "--task regression"},
 		{"label: {column: sold, delay: 7d, type: multiclass}", "sold", 4, tidemill.Multiclass, false, ""},
-		{"label: {column: sold, delay: 7d}\nrules: 4", "sold", 4, tidemill.Multiclass, false, ""},
 		{"label: {column: sold, delay: 7d}\nignore: [store]", "sold", 4, tidemill.Multiclass, false, "learn --sum"},
 		{"label: {column: sold, delay: 7d}\nignore: [store]", "sold", 1000, tidemill.Regression, false, "tells them apart"},
 		{"label: {column: sold, delay: 7d}\narchitecture: {kind: linear}", "sold", 1000, tidemill.Regression, false, "architecture.kind: auto"},
@@ -121,7 +120,6 @@ func TestSearchForSeriesSucceedsOrSaysWhy(t *testing.T) {
 		{fmt.Sprintf(statement, ", series.by = '[store]', series.step = '1d'"), "sold", 2, tidemill.Regression, true, ""},
 		{fmt.Sprintf(statement, ", series.by = '[store]'"), "sold", 1000, tidemill.Regression, true, "daily series"},
 		{"label: {column: state, delay: 7d}\nseries: {by: [store], step: 1d}", "state", 4, tidemill.Regression, true, "3 daily series"},
-		{fmt.Sprintf(statement, ", rules = 4"), "sold", 1000, tidemill.Regression, false, ""},
 		{fmt.Sprintf(statement, ", series = 'off'"), "sold", 1000, tidemill.Regression, false, ""},
 		{byHand, "sold", 1000, tidemill.Regression, false, `series: {by: ["store"], step: 1d}`},
 	} {

@@ -17,9 +17,6 @@ func TestProblems(t *testing.T) {
 	pipe := func(name, topic, into, state string) wire.PipeStatus {
 		return wire.PipeStatus{Name: name, Topic: topic, Into: into, State: state}
 	}
-	replica := func(id string, knows int) wire.SessionLeaseValue {
-		return wire.SessionLeaseValue{Session: wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{"serving"}, Rules: knows}}
-	}
 	for _, c := range []struct {
 		kind, says string
 		change     func(*Status, *problemListInputs)
@@ -104,14 +101,6 @@ func TestProblems(t *testing.T) {
 		{wire.ProblemReplica, "replica r keeps serving, but", func(_ *Status, f *problemListInputs) {
 			f.members = []wire.SessionLeaseValue{{Unloaded: map[string]string{"m": errtext.UnreadStore + ": timed out"}}}
 			f.members[0].ID = "r"
-		}},
-		{wire.ProblemReplica, "replica old runs an older program, which cannot", func(s *Status, f *problemListInputs) {
-			s.Rules = new(tidemill.RulesNow)
-			f.members = []wire.SessionLeaseValue{replica("old", tidemill.RulesRequests), replica("serves", tidemill.RulesRequests), replica("new", tidemill.RulesNow)}
-			f.members[0].Unloaded = map[string]string{"m": "the data is corrupt"}
-		}},
-		{wire.ProblemReplica, "replica silent runs an older program, which may", func(s *Status, f *problemListInputs) {
-			s.Rules, f.members = new(tidemill.RulesNow), []wire.SessionLeaseValue{replica("silent", tidemill.RulesLanes)}
 		}},
 		{wire.ProblemPlaceholders, "3 change records", func(st *Status, _ *problemListInputs) { st.Bad.Counts = map[string]int64{tidemill.Unavailable: 3} }},
 		{wire.ProblemReleases, "mixed", func(_ *Status, f *problemListInputs) { f.mixed = "mixed" }},

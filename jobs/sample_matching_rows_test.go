@@ -41,17 +41,15 @@ func TestSamplesUnderANarrowWhere(t *testing.T) {
 		}
 		for _, c := range []struct {
 			where       string
-			rules       int
 			least, most int64
 		}{
-			{"rest = 7", 5, 400, 400},
-			{"rest < 10", 5, 900, 1000},
-			{"i >= 21000 AND i < 21300", 5, 300, 300},
-			{"i >= 36000", 5, 900, 1000},
-			{"i < 0", 5, 0, 0},
-			{"rest = 7", 4, 1, 20},
+			{"rest = 7", 400, 400},
+			{"rest < 10", 900, 1000},
+			{"i >= 21000 AND i < 21300", 300, 300},
+			{"i >= 36000", 900, 1000},
+			{"i < 0", 0, 0},
 		} {
-			doc, err := spec.Parse(fmt.Appendf(nil, "model: m\nstream: {topic: t}\nlabel: {column: y}\nwhere: %s\nrules: %d", c.where, c.rules), "job.yaml")
+			doc, err := spec.Parse(fmt.Appendf(nil, "model: m\nstream: {topic: t}\nlabel: {column: y}\nwhere: %s", c.where), "job.yaml")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -72,11 +70,9 @@ func TestSamplesUnderANarrowWhere(t *testing.T) {
 			for _, batches := range sample {
 				add("features", batches, nil)
 			}
-			if c.rules == 5 {
-				first, err := j.readFirstTopicRows(t.Context(), doc.Spec, sampleRows)
-				add("first rows", first, err)
-				add("labels", nil, j.sampleEachPartition(t.Context(), sampleRows, func(rec arrow.RecordBatch) { counts["labels"] += rec.NumRows() }))
-			}
+			first, err := j.readFirstTopicRows(t.Context(), doc.Spec, sampleRows)
+			add("first rows", first, err)
+			add("labels", nil, j.sampleEachPartition(t.Context(), sampleRows, func(rec arrow.RecordBatch) { counts["labels"] += rec.NumRows() }))
 			for name, n := range counts {
 				if n < c.least || n > c.most {
 					t.Errorf("%d partitions, %+v: the sample for %s has %d rows", partitions, c, name, n)

@@ -70,7 +70,6 @@ func TestWarmStartAtMostDoublesRounds(t *testing.T) {
 		"no order":           {"train: {order: off}", "train: {order: off, batch: 8192}", old, false, 4096, true},
 		"another stream":     {"train: {lanes: 1}", "train: {lanes: 1, batch: 8192}", old, true, 1024, true},
 		"the default batch":  {"train: {lanes: 1}", "train: {lanes: 1}", 1000, true, 512, false},
-		"edition 4":          {"train: {lanes: 1}", "rules: 4\ntrain: {lanes: 32}", old, false, 16384, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			j, first := warmStartWith(t, snapshotAfter(pendingJobWith(t, c.before), c.rows), c.after, !c.otherStream)
@@ -99,7 +98,6 @@ func TestDefaultBatchOfManyLanes(t *testing.T) {
 		"train: {lanes: 32}":                                        2048,
 		"train: {lanes: 64}":                                        1024,
 		"train: {lanes: 256}":                                       512,
-		"train: {lanes: 32}\nrules: 5":                              512,
 		"train: {lanes: 32, batch: 512}":                            512,
 		"train: {lanes: 32, round: 4096}":                           512,
 		"train: {lanes: 32, staleness: 2}":                          512,

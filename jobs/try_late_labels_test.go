@@ -92,9 +92,6 @@ func TestKeyFeaturesAreChosen(t *testing.T) {
 	if s := inferForPayments(t, 24, false, ""); len(s.Columns) > 0 || !hasFeature(s, "terminal") {
 		t.Errorf("without a signal the columns are %v, and the features %v", s.Columns, s.Features)
 	}
-	if s := inferForPayments(t, 24, true, "rules: 6"); hasFeature(s, "amount_ratio_by_card") {
-		t.Errorf("in edition 6 the features are %v", s.Features)
-	}
 }
 
 // The note on a young topic names a time from which the trial runs.

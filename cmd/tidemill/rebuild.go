@@ -35,8 +35,8 @@ retrains from the start of the job.
 
 The exit code is 0 if the results are identical, and 1 if they differ or the version cannot be
 rebuilt. A rebuild is impossible if the stream no longer holds the rows, the job was not synchronous
-(staleness 0), this machine or binary has a different numeric profile, or the required snapshots
-were garbage-collected. The output names the cause.
+(staleness 0), another release trained the version, this machine or binary has a different numeric
+profile, or the required snapshots were garbage-collected. The output names the cause.
 
 Rows of a Kafka job are read from Kafka again, with the TLS and SASL files that the job's spec
 names.

@@ -81,51 +81,49 @@ func TestKindsComeFromTheRows(t *testing.T) {
 	})
 	for name, c := range map[string]struct {
 		events, file, table string
-		rules               int
 		want                string
 	}{
-		"a birth date":               {orders, "customers", csvOf("id,born", 100, func(i int) []any { return []any{i, dayText(-9000 - 77*i)} }), 0, "features [customers.born]"},
-		"a last login":               {orders, "customers", csvOf("id,seen,x", 100, func(i int) []any { return []any{i, hourText(1500 + i), i} }), 0, "features [customers.x]"},
-		"duplicates":                 {orders, "customers", csvOf("id,x", 105, func(i int) []any { return []any{i % 100, i} }), 0, "several rows for the key"},
-		"a validity":                 {orders, "customers", warehouse, 0, "ts >= customers.a AND (ts < customers.b OR customers.b IS NULL), as a history"},
-		"hindsight":                  {orders, "customers AS c ON c.id = customer AND ts >= c.a", warehouse, 0, "features [c.plan]"},
-		"an end without a successor": {orders, "customers AS c ON c.id = customer AND ts >= c.a", warehouse[:strings.Index(warehouse, "\n0,9,")], 0, "features [c.plan]"},
+		"a birth date":               {orders, "customers", csvOf("id,born", 100, func(i int) []any { return []any{i, dayText(-9000 - 77*i)} }), "features [customers.born]"},
+		"a last login":               {orders, "customers", csvOf("id,seen,x", 100, func(i int) []any { return []any{i, hourText(1500 + i), i} }), "features [customers.x]"},
+		"duplicates":                 {orders, "customers", csvOf("id,x", 105, func(i int) []any { return []any{i % 100, i} }), "several rows for the key"},
+		"a validity":                 {orders, "customers", warehouse, "ts >= customers.a AND (ts < customers.b OR customers.b IS NULL), as a history"},
+		"hindsight":                  {orders, "customers AS c ON c.id = customer AND ts >= c.a", warehouse, "features [c.plan]"},
+		"an end without a successor": {orders, "customers AS c ON c.id = customer AND ts >= c.a", warehouse[:strings.Index(warehouse, "\n0,9,")], "features [c.plan]"},
 		"Unix times": {
-			orders, "customers", csvOf("id,updated_at,x", 200, func(i int) []any { return []any{i / 2, hourOf(i % 2 * 900).Unix(), i} }), 0,
+			orders, "customers", csvOf("id,updated_at,x", 200, func(i int) []any { return []any{i / 2, hourOf(i % 2 * 900).Unix(), i} }),
 			"ts >= customers.updated_at, as a history",
 		},
-		"numbers that are no times": {orders, "customers AS c ON c.id = customer AND ts >= c.day", "id,day\n1,20250101\n", 0, "too small to be Unix times"},
-		"promotions":                {sales, "promos", promotions, 0, "day < promos.day + INTERVAL '1' DAY, as a calendar"},
-		"promotions in edition 5":   {sales, "promos", promotions, tidemill.RulesJoins, "ON promos.product = product AND day >= promos.day\n"},
+		"numbers that are no times": {orders, "customers AS c ON c.id = customer AND ts >= c.day", "id,day\n1,20250101\n", "too small to be Unix times"},
+		"promotions":                {sales, "promos", promotions, "day < promos.day + INTERVAL '1' DAY, as a calendar"},
 		"months of two keys": {
-			sales, "plan", csvOf("month,store,product,x", 36, func(i int) []any { return []any{fmt.Sprintf("2025-%02d-01", 1+i/6), i % 2, i % 3, i} }), 0,
+			sales, "plan", csvOf("month,store,product,x", 36, func(i int) []any { return []any{fmt.Sprintf("2025-%02d-01", 1+i/6), i % 2, i % 3, i} }),
 			"plan.product = product AND plan.store = store AND day >= plan.month AND day < plan.month + INTERVAL '1' MONTH",
 		},
-		"holidays":  {orders, "holidays", "day\n2025-01-01\n2025-01-06\n2025-02-14\n", 0, "features [holidays.count_1d]"},
-		"two kinds": {sales, "prices", csvOf("day,product,x", 12, func(i int) []any { return []any{dayText(20 + i*i), i % 3, i} }), 0, "may hold a calendar or a history"},
+		"holidays":  {orders, "holidays", "day\n2025-01-01\n2025-01-06\n2025-02-14\n", "features [holidays.count_1d]"},
+		"two kinds": {sales, "prices", csvOf("day,product,x", 12, func(i int) []any { return []any{dayText(20 + i*i), i % 3, i} }), "may hold a calendar or a history"},
 		"payments by date": {
-			orders, "payments", csvOf("day,customer,x", 2000, func(i int) []any { return []any{dayText(i / 25), chance(-i, 100), i % 5} }), 0,
+			orders, "payments", csvOf("day,customer,x", 2000, func(i int) []any { return []any{dayText(i / 25), chance(-i, 100), i % 5} }),
 			"p.ts - INTERVAL '1' DAY >= d.day",
 		},
 		"a date among the keys": {
-			sales, "plan USING (product, day)", csvOf("day,product", 900, func(i int) []any { return []any{dayText(i / 6), i % 3} }), 0, "\"plan.count\"\nfeatures",
+			sales, "plan USING (product, day)", csvOf("day,product", 900, func(i int) []any { return []any{dayText(i / 6), i % 3} }), "\"plan.count\"\nfeatures",
 		},
 		"few payments": {
-			orders, "payments", csvOf("paid,customer,x", 400, func(i int) []any { return []any{hourText(3*i + 1), chance(-i, 100), i} }), 0, "holds details",
+			orders, "payments", csvOf("paid,customer,x", 400, func(i int) []any { return []any{hourText(3*i + 1), chance(-i, 100), i} }), "holds details",
 		},
 		"many changes": {
-			orders, "tiers", csvOf("changed,customer,x", 900, func(i int) []any { return []any{dayText(i / 100 * (2 + i%7)), i % 100, chance(i, 3)} }), 0, "as a history",
+			orders, "tiers", csvOf("changed,customer,x", 900, func(i int) []any { return []any{dayText(i / 100 * (2 + i%7)), i % 100, chance(i, 3)} }), "as a history",
 		},
 		"few orders with a second line": {
-			orders, "items", csvOf("order_id,line,x", 610, func(i int) []any { return []any{i % 600, 1 + i/600, i} }), 0,
+			orders, "items", csvOf("order_id,line,x", 610, func(i int) []any { return []any{i % 600, 1 + i/600, i} }),
 			"(SELECT COUNT(*) FROM items d WHERE d.order_id = p.id)",
 		},
-		"outcomes of the same day": {orders, "cancelled", sameDay, 0, "write ON cancelled.order_id = id after"},
-		"the advice for them":      {orders, "cancelled ON cancelled.order_id = id", sameDay, 0, "cancelled.x]"},
-		"outcomes":                 {orders, "returns", csvOf("order_id,day", 100, func(i int) []any { return []any{6 * i, hourText(18*i + 50)} }), 0, "all events are earlier"},
+		"outcomes of the same day": {orders, "cancelled", sameDay, "write ON cancelled.order_id = id after"},
+		"the advice for them":      {orders, "cancelled ON cancelled.order_id = id", sameDay, "cancelled.x]"},
+		"outcomes":                 {orders, "returns", csvOf("order_id,day", 100, func(i int) []any { return []any{6 * i, hourText(18*i + 50)} }), "all events are earlier"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := inferJoin(t, c.events, c.file, c.table, tidemill.Spec{Rules: c.rules}); !strings.Contains(got, c.want) {
+			if got := inferJoin(t, c.events, c.file, c.table, tidemill.Spec{}); !strings.Contains(got, c.want) {
 				t.Errorf("got %s\nwant %s", got, c.want)
 			}
 		})

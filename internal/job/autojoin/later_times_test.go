@@ -10,9 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // reviewHour is the time of the events that the tests compare, and never is later than all rows.
@@ -168,10 +166,6 @@ func TestJoinsWithoutTimesHideLaterValues(t *testing.T) {
 		if !strings.Contains(names, "total") || strings.Contains(names, "refund") || strings.Contains(names, "_at") {
 			t.Errorf("the features are %s", names)
 		}
-	}
-	customers.job.Rules = edition.LaterTimes.Since() - 1
-	if names := lookup.ValueColumns(customers.choose(t).Lookups); !slices.Contains(names, "t.refund") {
-		t.Errorf("the features of an earlier edition have changed to %v", names)
 	}
 }
 

@@ -236,7 +236,7 @@ func TestLabelsFarFromZeroGetAnOffset(t *testing.T) {
 // Without a labelled row, the column's type decides the task, and a note says so.
 func TestLabelOfAnEmptyTopic(t *testing.T) {
 	for want, typ := range map[string]arrow.DataType{tidemill.Binary: arrow.PrimitiveTypes.Int64, tidemill.Regression: arrow.PrimitiveTypes.Float64} {
-		s := tidemill.Spec{Rules: tidemill.RulesNow, Label: tidemill.LabelSpec{Column: "y"}}
+		s := tidemill.Spec{Label: tidemill.LabelSpec{Column: "y"}}
 		schema := arrow.NewSchema([]arrow.Field{{Name: "x", Type: arrow.PrimitiveTypes.Float64}, {Name: "y", Type: typ}}, nil)
 		if err := autospec.InferSettings(&s, schema, nil, nil); err != nil {
 			t.Fatal(err)

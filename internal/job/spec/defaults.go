@@ -13,7 +13,7 @@ import (
 
 // ApplyDefaults fills in every default that s omits. Calling it again changes nothing.
 func ApplyDefaults(s *tidemill.Spec) {
-	setIfZero(&s.Rules, tidemill.RulesNow)
+	s.Rules = tidemill.RulesNow
 	if s.Stream.From == "" && s.Stream.Offsets == nil {
 		s.Stream.From = "earliest"
 	}

@@ -1,7 +1,6 @@
 package spec
 
 import (
-	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -20,16 +19,12 @@ func parseWithArchitecture(t *testing.T, keys string) *Document {
 
 const graphKeys = "architecture: {kind: graph, file: m.graph}\n"
 
-// A graph has the defaults of a built-in network with averaged dense weights, and keeps its own in earlier editions.
+// A graph has the defaults of a built-in network with averaged dense weights.
 func TestDefaultsOfAGraph(t *testing.T) {
 	graph, mlp := parseWithArchitecture(t, graphKeys).Spec, parseWithArchitecture(t, "architecture: {kind: mlp}").Spec
 	mlp.Optimizer.Average = &tidemill.AverageSpec{Decay: 0.9999, Dense: true}
 	if !reflect.DeepEqual(graph.Optimizer, mlp.Optimizer) || !reflect.DeepEqual(graph.Train, mlp.Train) {
 		t.Errorf("a graph has %+v and %+v", graph.Optimizer, graph.Train)
-	}
-	old := parseWithArchitecture(t, graphKeys+"rules: 5").Spec
-	if got := fmt.Sprintf("%s %d %q", old.Optimizer.Dense.Kind, old.Train.FirstBatch, old.Train.Reduction); got != `adam 0 ""` {
-		t.Errorf("edition 5 has %s", got)
 	}
 }
 

@@ -1,9 +1,14 @@
 package spec_test
 
 import (
+	"errors"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/job/spec"
 )
 
 func TestOutdated(t *testing.T) {
@@ -29,5 +34,24 @@ func TestMoments(t *testing.T) {
 	}
 	if f := doc.Spec.Features; f[0].Part != "weekday" || f[1].Part != "hour" || f[2].Part != "" {
 		t.Errorf("parts %q, %q, %q", f[0].Part, f[1].Part, f[2].Part)
+	}
+}
+
+// The value of rules that the previous release wrote means nothing. Any other is refused, and deleting the key helps.
+func TestRulesKey(t *testing.T) {
+	const job = "model: m\nstream: {topic: t}\nlabel: {column: y}\nfeatures: [{column: x}]\n"
+	plain, err := spec.Parse([]byte(job), "job.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	doc, err := spec.Parse([]byte(job+"rules: 7\n"), "job.yaml")
+	if err != nil || !reflect.DeepEqual(doc.Spec, plain.Spec) || len(doc.Outdated()) > 0 || strings.Contains(string(spec.Write(doc.Spec)), "rules") {
+		t.Errorf("rules: 7 gives %+v, %v", doc, err)
+	}
+	for value, want := range map[string]string{"0": "delete this key", "3": "delete this key", "6": "--from", "8": "delete this key", "new": "must be"} {
+		_, err := spec.Parse([]byte(job+"rules: "+value+"\n"), "job.yaml")
+		if !errors.Is(err, tidemill.ErrInvalid) || strings.Count(err.Error(), "job.yaml:5:8: ") != 1 || !strings.Contains(err.Error(), want) {
+			t.Errorf("rules: %s gives %v, want %q", value, err, want)
+		}
 	}
 }

@@ -161,7 +161,7 @@ func ParseJoinCondition(l *tidemill.Lookup, text string) (err error) {
 }
 
 // ResolveJoins checks the pipe's joins against the columns of the events and of each joined topic, which schemaOf returns. It returns the
-// look-ups, and the columns that the events have after them. input has the zone of local times, and the edition.
+// look-ups, and the columns that the events have after them. input has the zone of local times.
 func (p *Pipe) ResolveJoins(events *arrow.Schema, input *tidemill.Spec, schemaOf func(topic string) (*arrow.Schema, error)) ([]tidemill.Lookup, *arrow.Schema, error) {
 	var all []tidemill.Lookup
 	for i := range p.Joins {

@@ -190,3 +190,14 @@ func TestValueOfLaterLabel(t *testing.T) {
 		}
 	}
 }
+
+// The statement of an existing pipe stays readable, whatever value of rules its release accepted.
+func TestStoredPipeIgnoresRules(t *testing.T) {
+	p, err := sql.TranslateStoredPipe("INSERT INTO copy WITH (rules = 3) SELECT * FROM events", "copy")
+	if err == nil {
+		_, err = spec.Parse(p.YAML, "copy")
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}

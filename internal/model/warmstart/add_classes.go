@@ -30,6 +30,7 @@ func AddClasses(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, to *m
 		return nil, err
 	}
 	out := *m
+	out.Release = tidemill.Release
 	out.Ancestor = &snapshot.Ancestor{Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples}
 	if m.Ancestor != nil {
 		out.Ancestor.Retired, out.Ancestor.Lines = m.Ancestor.Retired, m.Ancestor.Lines

@@ -1,8 +1,14 @@
 package rebuild
 
 import (
+	"errors"
 	"math"
+	"strings"
 	"testing"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
 )
 
 // The tolerance must be relative: for a large regression prediction, a difference in the last bit already exceeds 1e-5.
@@ -13,5 +19,18 @@ func TestAnswersOfTwoLevels(t *testing.T) {
 	}
 	if withinTolerance([]float32{0.5}, []float32{0.501}, 1e-5) || withinTolerance([]float32{0.5}, nil, 1e-5) {
 		t.Error("answers that differ are taken for the same")
+	}
+}
+
+// Only the release that trained a snapshot's rounds trains them again.
+func TestOtherReleaseIsNamed(t *testing.T) {
+	last := &snapshot.Manifest{Number: 1, Release: tidemill.Release}
+	if _, err := findSnapshotRange(t.Context(), nil, last, 0); err != nil {
+		t.Fatal(err)
+	}
+	last.Release = upgrade.PreviousRelease
+	_, err := findSnapshotRange(t.Context(), nil, last, 0)
+	if no, ok := errors.AsType[*notRebuildableError](err); !ok || !strings.Contains(no.why, "rebuild it with release 85f9f36") {
+		t.Errorf("the error is %v", err)
 	}
 }

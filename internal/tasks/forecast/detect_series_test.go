@@ -67,13 +67,13 @@ func TestFind(t *testing.T) {
 		if !ok {
 			continue
 		}
-		if found, ok := c.table.FindSeriesKey(step); !ok || found.Regular != c.regular || !slices.Equal(found.By, c.by) {
+		if _, found, ok := c.table.findLooseSeries(tidemill.SeriesSpec{Step: step}); !ok || found.Regular != c.regular || !slices.Equal(found.By, c.by) {
 			t.Errorf("%s: %+v, %v", name, found, ok)
 		}
 	}
 
 	events := panel(slices.Repeat(grid(daily, "2026-01-01", 50, nil), 5), 3, 1, 1)
-	if found, _ := events.FindSeriesKey(daily); found.Regular {
+	if _, found, _ := events.findLooseSeries(tidemill.SeriesSpec{Step: daily}); found.Regular {
 		t.Errorf("events were taken for series: %+v", found)
 	}
 }

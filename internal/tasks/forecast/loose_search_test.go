@@ -103,7 +103,7 @@ func TestLooseSteps(t *testing.T) {
 // dailyRows returns a sample of 100 days. rows returns the rows of a day, each with the values of the named columns. A name
 // that begins with # is that of a column of numbers.
 func dailyRows(names string, rows func(day int) [][]int) *seriesSample {
-	x := &seriesSample{s: &tidemill.Spec{Rules: tidemill.RulesNow, Time: tidemill.TimeSpec{Column: "day"}, Label: tidemill.LabelSpec{Delay: tidemill.Delay{Time: 7 * oneDay}}}}
+	x := &seriesSample{s: &tidemill.Spec{Time: tidemill.TimeSpec{Column: "day"}, Label: tidemill.LabelSpec{Delay: tidemill.Delay{Time: 7 * oneDay}}}}
 	for _, name := range strings.Fields(names) {
 		x.table.Columns = append(x.table.Columns, column{Name: strings.TrimPrefix(name, "#"), Numeric: name[0] == '#', Low: 1e9})
 	}
@@ -167,10 +167,5 @@ func TestBestKey(t *testing.T) {
 	later := dailyRows("store product #cents", each(one, price))
 	if more := laterKeyColumns(later, &tidemill.SeriesSpec{By: []string{"product"}, Step: tidemill.Span{Time: oneDay}}); !slices.Equal(more, []string{"store"}) {
 		t.Errorf("stores that open after the sample add %v to the key", more)
-	}
-	old := dailyRows("store product #cents", each(one, price))
-	old.s.Rules = 4
-	if found, _, _ := old.DetectSeries(); !slices.Equal(found.By, []string{"cents"}) {
-		t.Errorf("edition 4 has the key %v", found.By)
 	}
 }

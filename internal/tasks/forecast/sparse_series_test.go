@@ -35,7 +35,7 @@ func TestSparseSeries(t *testing.T) {
 		"no gaps":      {panel(times(daily, 300), 3, 4, 1), daily, both, false},
 		"working days": {panel(workingDays, 3, 4, 1), daily, both, false},
 	} {
-		x := &seriesSample{s: &tidemill.Spec{Rules: tidemill.RulesNow}, table: *c.table}
+		x := &seriesSample{s: &tidemill.Spec{}, table: *c.table}
 		found, _, _ := x.DetectSeries()
 		if note := x.suggestZeroRows(found); strings.Contains(note, "--fill-zeros") != c.suggested {
 			t.Errorf("%s: the note is %q", name, note)
