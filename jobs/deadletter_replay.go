@@ -38,6 +38,9 @@ type ReplayStatus struct {
 // The rows are copied to the replay topic, which the job reads as an additional partition. Each letter has a
 // deduplication key, so repeating the command never trains a row twice.
 func (svc *Service) ReplayDead(ctx context.Context, job, reason string, limit int) (ReplayStatus, error) {
+	if err := svc.awaitUpgrade(ctx); err != nil {
+		return out, err
+	}
 	if limit < 0 {
 		return ReplayStatus{Partition: -1}, tidemill.Invalid("limit %d", "give a number of rows of at least 1", limit)
 	}

@@ -44,6 +44,9 @@ type Deletion struct {
 // Delete removes an ended job with all its stored data, or a model with all its versions. With dry, it only reports the
 // data that it would remove. It returns tidemill.ErrConflict if a job that has not ended still needs the data.
 func (svc *Service) Delete(ctx context.Context, kind, name string, dry bool, by string) (Deletion, error) {
+	if err := svc.awaitUpgrade(ctx); err != nil {
+		return Deletion{}, err
+	}
 	if !svc.Leads() {
 		return Deletion{}, fmt.Errorf("this trainer is not the leader: %w", tidemill.ErrNotReady)
 	}

@@ -86,6 +86,9 @@ const scoreColumn = "score"
 
 // Import creates a version from a model file. The judge then compares it with the serving version.
 func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
+	if err := svc.awaitUpgrade(ctx); err != nil {
+		return Imported{}, err
+	}
 	out := Imported{Model: o.Model}
 	if err := snapshot.CheckName("model", o.Model); err != nil {
 		return out, err

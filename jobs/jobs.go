@@ -76,6 +76,8 @@ type Config struct {
 	ModelDeleted func(model string)
 	// Replicas returns the serving nodes that are alive according to gossip. It may be nil.
 	Replicas func() []tidemill.Member
+	// AwaitUpgrade returns nil once all nodes run this release. Commands that change jobs, pipes or models call it first. It may be nil.
+	AwaitUpgrade func(ctx context.Context) error
 }
 
 // Service handles users' commands and queries on jobs while its process is the leading trainer. Its methods are safe
@@ -103,6 +105,14 @@ func New(cfg Config) *Service {
 	}
 	svc.uploads = upload.New(uploads)
 	return svc
+}
+
+// awaitUpgrade keeps a command from storing what older nodes cannot read.
+func (svc *Service) awaitUpgrade(ctx context.Context) error {
+	if svc.cfg.AwaitUpgrade == nil {
+		return nil
+	}
+	return svc.cfg.AwaitUpgrade(ctx)
 }
 
 // Leads reports whether the trainer of this process is the leader. If not, requests must go to another trainer.

@@ -30,6 +30,9 @@ type Submission struct {
 
 // Accept validates a whole submission against its topic and starts the job; see SubmitFrom.
 func (svc *Service) Accept(ctx context.Context, s *Submission) (SubmitStatus, error) {
+	if err := svc.awaitUpgrade(ctx); err != nil {
+		return SubmitStatus{}, err
+	}
 	if err := upload.CheckJobFileSize(s.YAML); err != nil {
 		return SubmitStatus{}, err
 	}

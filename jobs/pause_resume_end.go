@@ -38,6 +38,9 @@ func (svc *Service) End(ctx context.Context, job, by string, cancel bool) (Statu
 
 // commandJobAndAwaitState sends an order to a running job and waits until the job's record shows the state want.
 func (svc *Service) commandJobAndAwaitState(ctx context.Context, job string, o wire.JobOrder, want string) (Status, error) {
+	if err := svc.awaitUpgrade(ctx); err != nil {
+		return Status{}, err
+	}
 	a, err := svc.readJobRecord(ctx, job)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		if st, done, err := svc.setPipeState(ctx, job, want, o.Reason()); done {

@@ -20,6 +20,9 @@ type SavepointStatus struct {
 // Savepoint takes a snapshot of everything trained so far and keeps it under label. If label is "", the name is
 // "snapshot-N". For an ended job, it keeps the last snapshot.
 func (svc *Service) Savepoint(ctx context.Context, job, label, by, why string) (SavepointStatus, error) {
+	if err := svc.awaitUpgrade(ctx); err != nil {
+		return SavepointStatus{}, err
+	}
 	var out SavepointStatus
 	a, err := svc.readJobRecord(ctx, job)
 	if err != nil {

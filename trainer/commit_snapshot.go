@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/progress"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/order"
@@ -165,7 +164,7 @@ func (r *jobRunner) setParentSnapshot(m *snapshot.Manifest) {
 }
 
 func (r *jobRunner) commitSnapshot(ctx context.Context, m *snapshot.Manifest, span order.Span, took, stall time.Duration) {
-	m.Format, m.Parent = r.manifestFormat(), r.parent.Load()
+	m.Format, m.Parent = snapshot.Format, r.parent.Load()
 	err := r.retry(ctx, "commit a snapshot", func() error {
 		// The order of the rows serves to rebuild a version from the topic. That is possible only at staleness 0, so
 		// the order is not stored otherwise.
@@ -221,7 +220,7 @@ func (r *jobRunner) commitSnapshot(ctx context.Context, m *snapshot.Manifest, sp
 
 // nothingTrainedReason returns the reason for which a job fails if m is its last snapshot: it has trained on no row. Otherwise it returns "".
 func nothingTrainedReason(s *tidemill.Spec, m *snapshot.Manifest) string {
-	if m.Examples > 0 || m.Ancestor != nil || !edition.FailsWithoutRows.In(s.Rules) {
+	if m.Examples > 0 || m.Ancestor != nil {
 		return ""
 	}
 	return progress.ExplainNoUsableRows(s, m.BadCounts)

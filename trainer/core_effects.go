@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
@@ -66,6 +65,10 @@ func (r *jobRunner) step(ctx context.Context, ev *core.Event) {
 			r.enqueueStoreOp(ctx, func(ctx context.Context) { r.writeAssignment(ctx, a, why) })
 		case core.Grant:
 			a := r.core.Assignment()
+			if a.Unconverted && e.Run.Count > 0 {
+				r.withholdGrant()
+				continue
+			}
 			r.t.sendGrant(e.Member, wire.Grant{
 				Job: r.job, Generation: a.Generation, Partition: e.Partition,
 				Epoch: a.Partitions[e.Partition].Epoch, Routes: a.Routes(), Run: e.Run, Next: e.Next, Order: e.Order, Floor: e.Floor,
@@ -192,7 +195,6 @@ func (r *jobRunner) tryAppendFenceRecord(ctx context.Context, generation uint64)
 		from.Spec = *r.model.Load().Spec
 	}
 	r.setParentSnapshot(m)
-	r.program = jobrecord.FormatVersionForSnapshot(r.program, m)
 	if m != nil {
 		r.origin = m.Ancestor
 		from.Snapshot, from.Cut, from.Lanes, from.Round, from.Examples = m.Number, m.Cut, m.Lanes, m.Round, m.Examples
@@ -232,10 +234,6 @@ func (r *jobRunner) writeAssignment(ctx context.Context, a tidemill.Assignment, 
 				a.Members[o.Member] = m
 			}
 		}
-	}
-	r.setProgramVersionInRecord(&a)
-	if !r.wholeKept { // store a full copy first, because an older release would drop unknown fields from the record
-		r.wholeKept = r.retry(ctx, "store a full copy of the job's record", func() error { return jobrecord.StoreDowngradeBackup(ctx, r.t.cfg.Records, &a) }) == nil
 	}
 	value, err := json.Marshal(&a)
 	if err == nil {

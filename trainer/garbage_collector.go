@@ -13,7 +13,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
@@ -49,10 +48,8 @@ func newGarbageCollector(r *jobRunner) (*garbageCollector, error) {
 		return nil, err
 	}
 	// An archive is a copy, for which a nearly full disk may have no space.
-	c.MayArchive = func() bool {
-		return r.t.members.allCanReadArchivedSnapshots() && !diskspace.IsNearlyFull(r.t.cfg.Bucket)
-	}
-	c.LimitSize = edition.SizedHistory.In(r.spec.Rules) && r.spec.Train.Snapshot.Keep == tidemill.DefaultKeep
+	c.MayArchive = func() bool { return !diskspace.IsNearlyFull(r.t.cfg.Bucket) }
+	c.LimitSize = !r.spec.Former.RetainByCount && r.spec.Train.Snapshot.Keep == tidemill.DefaultKeep
 	return &garbageCollector{
 		r: r, log: r.log, kick: make(chan struct{}, 1), over: make(chan struct{}), offering: map[int64]bool{},
 		collector: c, files: registry.NewFileListCache(r.t.cfg.Bucket, r.spec.Model), parents: map[int64]int64{}, snapshotOf: map[int64]int64{},
@@ -88,7 +85,7 @@ func (k *garbageCollector) finish() { close(k.over) }
 // collectAfterDecisions deletes the snapshots and versions that were held only until the job's last versions had their
 // decisions. It must be called after run has returned.
 func (k *garbageCollector) collectAfterDecisions(ctx context.Context) {
-	if edition.SizedHistory.In(k.r.spec.Rules) {
+	if !k.r.spec.Former.RetainByCount {
 		k.collect(ctx)
 	}
 }
@@ -231,8 +228,8 @@ func (k *garbageCollector) snapshotsInUse(ctx context.Context) ([]int64, error) 
 // hold ends before the snapshot would be archived.
 const mostRecords = snapshot.ArchiveAfter * 9 / 10
 
-// longHistory is the size in bytes up to which versions are retained by their number alone, if a job has an edition
-// without edition.SizedHistory, or keeps more snapshots than the default.
+// longHistory is the size in bytes up to which versions are retained by their number alone, if a job keeps more snapshots than
+// the default.
 const longHistory = 1 << 30
 
 // removeOldVersions removes the files of versions that are no longer retained. It retains fewer if they are large, or if the store's disk is nearly full.
@@ -243,9 +240,10 @@ func (k *garbageCollector) removeOldVersions(ctx context.Context, keep int) (err
 		most = keep
 	}
 	// Small versions cannot reach longHistory, and share no table files (layers).
-	large := edition.ThinVersions.In(k.r.spec.Rules) && k.large.Load()
+	large := k.large.Load()
 	switch {
-	case edition.SizedHistory.In(k.r.spec.Rules) && keep <= tidemill.DefaultKeep:
+	case k.r.spec.Former.RetainByCount:
+	case keep <= tidemill.DefaultKeep:
 		most, err = k.files.CountVersionsThatFit(ctx, most, snapshot.SmallHistory)
 	case large:
 		most, err = k.files.CountVersionsThatFit(ctx, most, longHistory)

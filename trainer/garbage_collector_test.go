@@ -137,9 +137,12 @@ func TestCollectionsTakeTurns(t *testing.T) {
 	})
 }
 
-// From edition 5 on, recent versions are retained by their size, unless the job asks for a longer history.
+// Recent versions are retained by their size, unless the job asks for a longer history or has always kept them by their number.
 func TestVersionsAreRetainedBySize(t *testing.T) {
-	for _, c := range []struct{ rules, keep, want int }{{5, tidemill.DefaultKeep, 5}, {5, 20, 8}, {4, tidemill.DefaultKeep, 8}} {
+	for _, c := range []struct {
+		byCount    bool
+		keep, want int
+	}{{false, tidemill.DefaultKeep, 5}, {false, 20, 8}, {true, tidemill.DefaultKeep, 8}} {
 		b := memblob.OpenBucket(nil)
 		defer b.Close()
 		champions, err := registry.ChampionChain(b, "m")
@@ -151,12 +154,12 @@ func TestVersionsAreRetainedBySize(t *testing.T) {
 			must(t, snapshot.WriteVersion(t.Context(), b, files))
 			must(t, registry.AppendChampion(t.Context(), champions, tidemill.Champion{Model: "m", Seq: n, Version: n, Kind: "gate"}))
 		}
-		k := &garbageCollector{files: registry.NewFileListCache(b, "m"), r: &jobRunner{t: &Trainer{cfg: Config{Bucket: b}}, spec: tidemill.Spec{Model: "m", Rules: c.rules}}}
+		k := &garbageCollector{files: registry.NewFileListCache(b, "m"), r: &jobRunner{t: &Trainer{cfg: Config{Bucket: b}}, spec: tidemill.Spec{Model: "m", Former: tidemill.Former{RetainByCount: c.byCount}}}}
 		must(t, k.removeOldVersions(t.Context(), c.keep))
 		versions, err := registry.ListRetentionStates(t.Context(), b, "m")
 		must(t, err)
 		if kept := slices.DeleteFunc(versions, func(v registry.VersionRetentionState) bool { return v.Gone }); len(kept) != c.want {
-			t.Errorf("edition %d, keep %d: %d versions have their files, want %d", c.rules, c.keep, len(kept), c.want)
+			t.Errorf("%+v: %d versions have their files", c, len(kept))
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
@@ -114,13 +115,18 @@ func (t *Trainer) Between(ctx context.Context, job string, f func(context.Contex
 	}
 }
 
-// Live returns the in-memory status of a job that this trainer runs, or nil if it does not run the job. If this release
-// does not support the job, unknown gives the reason.
+// Live returns the in-memory status of a job that this trainer runs, or nil if it does not run the job. If it cannot
+// run the job, unknown gives the reason.
 func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 	t.mu.Lock()
 	r, unknown := t.runs[job], t.unsupported[job]
 	if r == nil {
 		t.mu.Unlock()
+		if waits := t.cfg.WaitsForUpgrade; waits != nil {
+			if err := waits(); err != nil {
+				return nil, errtext.StripErrorKinds(err.Error())
+			}
+		}
 		return nil, unknown
 	}
 	live = &wire.JobLive{Notices: r.allNotices(), Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue), Snapshot: r.summary, Offsets: r.offsets, OffsetsOf: r.offsetsOf}
@@ -158,7 +164,7 @@ func (t *Trainer) Wrote(job string, revision uint64) (a tidemill.Assignment, ok 
 // awaitRunnerForCommand returns the run of the job that an operator's command addresses. Unlike Trainer.runnerOfJob, it waits until a new leader
 // has taken over the existing jobs.
 func (t *Trainer) awaitRunnerForCommand(ctx context.Context, job string) (*jobRunner, error) {
-	t.awaitWhileLeading(ctx, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] })
+	t.awaitWhileLeading(ctx, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] && !t.converting[job] })
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("trainer: the new leader has not taken over job %q yet: %w: %w", job, tidemill.ErrUnavailable, err)
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -77,6 +76,9 @@ type jobRunner struct {
 	deposed     bool         // the run has ended because another trainer leads the job
 	unsupported bool         // this release does not support the job, and does not change it
 
+	converts          <-chan time.Time // delivers when the job is to be converted; nil until a grant has been withheld
+	endsForConversion bool
+
 	stopSequencer context.CancelFunc
 	sequenced     *merged.Cache // the rows that the sequencer has read; may be nil
 	// Grants carry these columns of a lane's own rows, and of the earlier rows of its rounds.
@@ -86,14 +88,11 @@ type jobRunner struct {
 	// These fields belong to the goroutine that runs the queued store operations. The main goroutine reads the fields
 	// about the job's lineage only after the event that announces them.
 
-	stores    chan func(ctx context.Context) // the queue of operations on the store and the job's record
-	wrote     atomic.Uint64                  // revision of the job's record that this run last wrote, or started from
-	wholeKept bool                           // jobrecord.StoreDowngradeBackup has stored a full copy of the job's record
-	// value of Assignment.Program for the next write of the job's record; it decides the format of snapshots
-	program int
-	parent  atomic.Int64       // number of the newest snapshot
-	from    int64              // number of the snapshot that the job's record named when the run began; 0 if there was none
-	origin  *snapshot.Ancestor // the snapshot from which the lineage was warm-started, if any
+	stores chan func(ctx context.Context) // the queue of operations on the store and the job's record
+	wrote  atomic.Uint64                  // revision of the job's record that this run last wrote, or started from
+	parent atomic.Int64                   // number of the newest snapshot
+	from   int64                          // number of the snapshot that the job's record named when the run began; 0 if there was none
+	origin *snapshot.Ancestor             // the snapshot from which the lineage was warm-started, if any
 
 	parentCut     tidemill.Cut     // the cut of the newest snapshot
 	waitingLabels map[string]int64 // the newest snapshot's label values that are not yet classes
@@ -121,7 +120,7 @@ type jobRunner struct {
 
 func newJobRunner(t *Trainer, a tidemill.Assignment, rev uint64) *jobRunner {
 	r := &jobRunner{
-		t: t, log: t.log.With("job", a.Job), job: a.Job, spec: a.Spec, line: a.Lineage, from: a.Snapshot, program: a.Program, asg: a,
+		t: t, log: t.log.With("job", a.Job), job: a.Job, spec: a.Spec, line: a.Lineage, from: a.Snapshot, asg: a,
 		inbox: make(chan *core.Event, 1024), membersChanged: make(chan struct{}, 1), replies: make(chan *core.Event, 4*queueLen), stores: make(chan func(context.Context), queueLen),
 		done: make(chan struct{}), advice: make(chan string, 1), deltas: make(chan deltaResult, 1), rested: make(chan struct{}),
 		ordered: make(chan *core.Event), stopSequencer: func() {}, rewound: make(chan struct{}, 1),
@@ -199,6 +198,9 @@ func (r *jobRunner) main(ctx context.Context) {
 			all.Go(func() { watch(ctx) })
 		}
 		if !r.runEventLoop(ctx) {
+			if r.endsForConversion {
+				r.finishOldLineage(offered, lettered)
+			}
 			return
 		}
 	}
@@ -246,7 +248,7 @@ func (r *jobRunner) runStoreQueue(ctx context.Context) {
 	}
 }
 
-// runEventLoop feeds events to the core until the job is over. It returns false if this trainer no longer leads the job.
+// runEventLoop feeds events to the core until the job is over. It returns false if this run no longer leads the job.
 func (r *jobRunner) runEventLoop(ctx context.Context) bool {
 	t := &r.spec.Train
 	r.core = core.New(core.Config{
@@ -280,6 +282,9 @@ func (r *jobRunner) runEventLoop(ctx context.Context) bool {
 		}
 		select {
 		case <-ctx.Done():
+			return false
+		case <-r.converts:
+			r.beginConversion()
 			return false
 		case ev := <-ordered:
 			r.step(ctx, ev)
@@ -371,7 +376,7 @@ func (r *jobRunner) waitForEndedJobCleanup(ctx context.Context, was bool, offere
 // fail marks a job that could not start as failed, and removes its run.
 func (r *jobRunner) fail(ctx context.Context, cause error) {
 	a := r.asg
-	a.State, a.Reason, a.Program = tidemill.JobFailed, cause.Error(), jobrecord.Program
+	a.State, a.Reason = tidemill.JobFailed, cause.Error()
 	a.Seq++
 	if value, err := json.Marshal(&a); err == nil {
 		_ = r.retry(ctx, "write the job's record", func() error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -78,13 +79,21 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 		t.log.Error("cannot watch jobs", "err", err)
 		return
 	}
-	caughtUp := false
+	caughtUp, upgraded := false, t.cfg.Upgraded
 	var notified time.Time // time at which the runs were last notified of the member list
 	var backlog []lease.Entry
 	for {
+		if caughtUp && upgraded == nil { // jobs wait until the member list is complete, and all nodes run this release
+			for _, e := range backlog {
+				l.handleRecordChange(e)
+			}
+			backlog = nil
+		}
 		select {
 		case <-ctx.Done():
 			return
+		case <-upgraded:
+			upgraded = nil
 		case e, ok := <-members:
 			if !ok {
 				return
@@ -92,10 +101,6 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 			changed := e.Key == ""
 			if changed {
 				caughtUp = true
-				for _, e := range backlog {
-					l.handleRecordChange(e)
-				}
-				backlog = nil
 			} else {
 				changed = t.members.applyLeaseChange(e)
 			}
@@ -110,12 +115,8 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 			if !ok {
 				return
 			}
-			// Jobs wait until the member list is complete.
-			if caughtUp {
-				l.handleRecordChange(e)
-			} else {
-				backlog = append(backlog, e)
-			}
+			backlog = slices.DeleteFunc(backlog, func(b lease.Entry) bool { return b.Key == e.Key })
+			backlog = append(backlog, e)
 		case r := <-l.ended:
 			l.removeEndedJobRunner(r)
 		case e := <-l.reread:
@@ -154,7 +155,8 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 		return
 	}
 	a, err := jobrecord.Decode(e.Value)
-	if err != nil {
+	isTooNew := errors.Is(err, tidemill.ErrInvalid)
+	if err != nil && !isTooNew {
 		t.log.Error("a job record cannot be read", "key", e.Key, "err", err)
 		return
 	}
@@ -183,21 +185,14 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 	t.mu.Lock()
 	delete(t.unsupported, a.Job)
 	t.mu.Unlock()
-	if err := jobrecord.CheckKnownFields(e.Value); err != nil && !tidemill.JobOver(a.State) {
+	defer func() {
+		t.mu.Lock()
+		delete(t.converting, a.Job)
+		t.mu.Unlock()
+	}()
+	if isTooNew {
 		t.markJobUnsupported(a.Job, err)
 		return
-	}
-	reason := a.Reason
-	revived, err := jobrecord.RestoreFieldsAfterDowngrade(l.ctx, t.cfg.Records, t.cfg.Bucket, &a)
-	if unclear = err != nil && !retry.IsPermanent(err); unclear {
-		l.retryUnfinishedWork(e, &a)
-		return
-	}
-	if err != nil {
-		t.log.Error("cannot determine whether an older release failed this job because it did not support it", "job", a.Job, "err", err)
-	}
-	if revived {
-		t.logEvent(l.ctx, a.Job, a.State, "resumed: an older release had failed the job because it does not support such jobs ("+reason+")")
 	}
 	left, err := unfinishedWorkOf(l.ctx, t.cfg.Bucket, &a)
 	if unclear = err != nil && !retry.IsPermanent(err); unclear {
@@ -219,6 +214,9 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 	l.runs.Go(func() {
 		if r.confirmLeadership(l.ctx, l.lease) {
 			r.main(l.ctx)
+		}
+		if r.endsForConversion {
+			r.convert(l.ctx)
 		}
 		select {
 		case l.ended <- r:
@@ -246,7 +244,7 @@ func (l *leadershipTerm) requeueJobRecord(e lease.Entry) {
 	}
 }
 
-// removeEndedJobRunner removes a run that has ended. If another process deposed the run or has written the job's record since, this
+// removeEndedJobRunner removes a run that has ended. If another process deposed the run, converted the job or has written the job's record since, this
 // trainer takes the job over again, because it still holds the leader's lease.
 func (l *leadershipTerm) removeEndedJobRunner(r *jobRunner) {
 	r.unregister()
@@ -254,7 +252,7 @@ func (l *leadershipTerm) removeEndedJobRunner(r *jobRunner) {
 	if r.unsupported {
 		return // an unsupported job is retried only when its record changes
 	}
-	if !r.deposed && l.seen[key].Revision <= r.wrote.Load() {
+	if !r.deposed && !r.endsForConversion && l.seen[key].Revision <= r.wrote.Load() {
 		return
 	}
 	l.runs.Go(func() {

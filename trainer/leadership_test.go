@@ -374,19 +374,16 @@ func TestSuccessor(t *testing.T) {
 	}
 }
 
-// A member of an older release would not refuse a job with a newer edition of the learning rules, but train it by the
-// old rules. The trainer must therefore assign it no such job.
-func TestOlderMembersGetNoJobOfANewerEdition(t *testing.T) {
-	m := &members{log: slog.New(slog.DiscardHandler), all: map[string]wire.Session{}}
-	for id, rules := range map[string]int{"old": tidemill.RulesTrees, "new": tidemill.RulesLanes} {
-		value, err := json.Marshal(wire.SessionLeaseValue{Session: wire.Session{Rules: rules, Member: tidemill.Member{ID: id}, Roles: []string{"worker", "ps"}}})
+// A member of another release would train by other rules, so it gets no work.
+func TestMembersOfOtherReleasesGetNoWork(t *testing.T) {
+	m := &members{speaks: tidemill.Protocols{Min: 1, Max: 2}, all: map[string]wire.Session{}}
+	for id, p := range map[string]tidemill.Protocols{"older": {Min: 1, Max: 1}, "same": {Min: 2, Max: 2}, "newer": {Min: 2, Max: 3}} {
+		value, err := json.Marshal(wire.Session{Protocols: p, Member: tidemill.Member{ID: id}, Roles: []string{"worker", "ps"}})
 		must(t, err)
 		m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + id, Value: value})
 	}
-	for rules, want := range map[int][]string{tidemill.RulesTrees: {"new", "old"}, tidemill.RulesLanes: {"new"}} {
-		p := m.eligibleFor("leader", requiredCapabilitiesOf(&tidemill.Spec{Rules: rules}))
-		if workers := slices.Sorted(maps.Keys(p.workers)); !slices.Equal(workers, want) || !slices.Equal(p.ps, want) {
-			t.Errorf("rules %d: workers %v and servers %v, want %v", rules, workers, p.ps, want)
-		}
+	p, want := m.eligibleFor("leader", requiredCapabilitiesOf(&tidemill.Spec{})), []string{"same"}
+	if workers := slices.Sorted(maps.Keys(p.workers)); !slices.Equal(workers, want) || !slices.Equal(p.ps, want) {
+		t.Errorf("workers %v and servers %v, want %v", workers, p.ps, want)
 	}
 }

@@ -2,7 +2,6 @@ package trainer
 
 import (
 	"encoding/json"
-	"log/slog"
 	"reflect"
 	"slices"
 	"strings"
@@ -11,22 +10,19 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/net/lease"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/numerics"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
 // members tracks the processes that hold a session lease. It is safe for concurrent use.
 type members struct {
-	log *slog.Logger
-	// speaks is this process's range of protocol versions. A member that supports none of them gets no work. The zero
-	// value accepts all members.
+	// speaks is this process's range of protocol versions. A member of another release gets no work. The zero value accepts all members.
 	speaks tidemill.Protocols
 
-	mu    sync.Mutex
-	all   map[string]wire.Session // each member's session, by ID; guarded by mu
-	rules map[string]int          // the newest edition of the learning rules that each member supports, by ID; guarded by mu
+	mu  sync.Mutex
+	all map[string]wire.Session // each member's session, by ID; guarded by mu
 	// each member's newest lease, by ID; changes of its memory figures do not count as member changes; guarded by mu
 	leases map[string]wire.SessionLeaseValue
 	pools  map[requiredCapabilities]*eligibleMembers // cache of the computed pools, cleared when the member list changes; guarded by mu
@@ -36,7 +32,7 @@ type members struct {
 func (m *members) clear() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.all, m.rules, m.leases, m.pools = map[string]wire.Session{}, nil, nil, nil
+	m.all, m.leases, m.pools = map[string]wire.Session{}, nil, nil
 }
 
 // applyLeaseChange applies a change of a member's lease, and reports whether the member list has changed. Most changes are only
@@ -49,7 +45,6 @@ func (m *members) applyLeaseChange(e lease.Entry) bool {
 	if e.Deleted {
 		if known {
 			delete(m.all, id)
-			delete(m.rules, id)
 			delete(m.leases, id)
 			m.pools = nil
 		}
@@ -65,16 +60,10 @@ func (m *members) applyLeaseChange(e lease.Entry) bool {
 		m.leases[id] = l
 		return false
 	}
-	if m.speaks.Known() && s.Protocols.Known() {
-		if err := m.speaks.Meet("node "+id, s.Protocols); err != nil {
-			m.log.Warn("a node with an incompatible protocol version gets no work", "err", err)
-			return false
-		}
+	if m.leases == nil {
+		m.leases = map[string]wire.SessionLeaseValue{}
 	}
-	if m.rules == nil {
-		m.rules, m.leases = map[string]int{}, map[string]wire.SessionLeaseValue{}
-	}
-	m.all[id], m.rules[id], m.leases[id], m.pools = s, l.Knows(), l, nil
+	m.all[id], m.leases[id], m.pools = s, l, nil
 	return true
 }
 
@@ -91,31 +80,6 @@ func (m *members) isLeaving(id string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.all[id].Leaving
-}
-
-// allCanReadThinVersions reports whether every member that loads versions can read thin versions, which share table files with their
-// predecessors.
-func (m *members) allCanReadThinVersions() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, l := range m.leases {
-		if l.VersionFormat < 3 && (slices.Contains(l.Roles, "serving") || slices.Contains(l.Roles, "trainer")) {
-			return false
-		}
-	}
-	return true
-}
-
-// allCanReadArchivedSnapshots reports whether every member can read a snapshot that has left its job's chain.
-func (m *members) allCanReadArchivedSnapshots() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, l := range m.leases {
-		if !edition.ArchivedSnapshots.In(l.Knows()) {
-			return false
-		}
-	}
-	return true
 }
 
 // availableTableMemory returns the bytes that a parameter server has available for a job's tables, and whether it reports its
@@ -178,7 +142,7 @@ func (m *members) eligibleFor(leader string, n requiredCapabilities) *eligibleMe
 			p.leaving[id] = true
 			continue
 		}
-		if !edition.ProgramCanRun(m.rules[id], n.rules) { // an older release would silently compute different results
+		if !upgrade.SameRelease(m.speaks, s.Protocols) { // it would silently compute different results
 			continue
 		}
 		if slices.Contains(s.Roles, "worker") {
@@ -192,9 +156,7 @@ func (m *members) eligibleFor(leader string, n requiredCapabilities) *eligibleMe
 	p.ps, p.profiles = capableMembers(n, p.workers, p.ps, p.profiles)
 	if able, _ := engine.CapabilitiesOf(n.engine); able.OwnGPU {
 		for _, id := range p.ps { // these servers have the engine, which they need to read the job's graph
-			if edition.EngineGPUServers.In(m.rules[id]) {
-				p.profiles[id] = append(p.profiles[id], tidemill.Holding)
-			}
+			p.profiles[id] = append(p.profiles[id], tidemill.Holding)
 		}
 	}
 	p.workers, p.ps, p.links = core.Within(leader, p.workers, p.ps, m.unreachablePeers())

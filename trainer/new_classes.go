@@ -82,7 +82,6 @@ func (r *jobRunner) syncClassesWithSnapshot(ctx context.Context, m *snapshot.Man
 	name.Member = "classes-" + rand.Text()[:8] // use a fresh name, because an earlier attempt may have left files
 	wide, err := warmstart.AddClasses(ctx, r.t.cfg.Bucket, m, to, name)
 	if err == nil {
-		wide.Format = r.manifestFormat()
 		err = snapshot.CommitManifest(ctx, r.chain, wide)
 	}
 	return cmp.Or(err, tidemill.ErrExists)

@@ -19,12 +19,11 @@ type requiredCapabilities struct {
 	engine string
 	gpus   bool // GPUs may compute the job's gradients
 	only   bool // only GPUs may compute the job's gradients
-	rules  int  // the edition of the learning rules that members must support
 }
 
 func requiredCapabilitiesOf(s *tidemill.Spec) requiredCapabilities {
 	gpus, only := engine.GPUs(s)
-	return requiredCapabilities{model.EngineOf(s), gpus, only, s.Rules}
+	return requiredCapabilities{model.EngineOf(s), gpus, only}
 }
 
 // capableMembers filters the members by a job's needs. It deletes from workers those that cannot compute the job's

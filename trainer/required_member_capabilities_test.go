@@ -2,7 +2,6 @@ package trainer
 
 import (
 	"encoding/json"
-	"log/slog"
 	"maps"
 	"slices"
 	"testing"
@@ -53,24 +52,22 @@ func TestAble(t *testing.T) {
 	}
 }
 
-// A parameter server without a GPU may hold a job whose gradients TensorFlow computes on GPUs. It needs that engine, and a release
-// that accepts such a job.
+// A parameter server without a GPU may hold a job whose gradients TensorFlow computes on GPUs. It needs that engine.
 func TestServersOfAJobOnTensorFlowsGPUs(t *testing.T) {
 	const cpu, gpu = "tensorflow/x/go1/fast/2.22.1", "tensorflow/x/go1/fast/2.22.1/T4/12080/cuda"
-	m := &members{log: slog.New(slog.DiscardHandler), all: map[string]wire.Session{}}
+	m := &members{all: map[string]wire.Session{}}
 	for id, s := range map[string]wire.Session{
-		"new":    {Roles: []string{"ps", "worker"}, Rules: tidemill.RulesNow, Profiles: []string{cpu, tidemill.Holding}},
-		"old":    {Roles: []string{"ps"}, Rules: tidemill.RulesGraphs, Profiles: []string{cpu, tidemill.Holding}},
-		"native": {Roles: []string{"ps"}, Rules: tidemill.RulesNow, Profiles: []string{"native/x/go1/fast", tidemill.Holding}},
-		"gpu":    {Roles: []string{"worker"}, Rules: tidemill.RulesNow, Profiles: []string{tidemill.OnGPUs + "x/sm_75", gpu, tidemill.Holding}},
+		"new":    {Roles: []string{"ps", "worker"}, Profiles: []string{cpu, tidemill.Holding}},
+		"native": {Roles: []string{"ps"}, Profiles: []string{"native/x/go1/fast", tidemill.Holding}},
+		"gpu":    {Roles: []string{"worker"}, Profiles: []string{tidemill.OnGPUs + "x/sm_75", gpu, tidemill.Holding}},
 	} {
 		s.ID = id
 		value, err := json.Marshal(s)
 		must(t, err)
 		m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + id, Value: value})
 	}
-	p := m.eligibleFor("leader", requiredCapabilitiesOf(&tidemill.Spec{Engine: "tensorflow", Rules: tidemill.RulesGraphs}))
-	want := map[string][]string{"new": {cpu, tidemill.Holding}, "old": {cpu}, "gpu": {gpu}}
+	p := m.eligibleFor("leader", requiredCapabilitiesOf(&tidemill.Spec{Engine: "tensorflow"}))
+	want := map[string][]string{"new": {cpu, tidemill.Holding}, "gpu": {gpu}}
 	if !maps.EqualFunc(p.profiles, want, slices.Equal[[]string]) {
 		t.Errorf("the members offer %v, want %v", p.profiles, want)
 	}

@@ -26,6 +26,21 @@ type stepFailure struct {
 	err   error // the last error
 }
 
+// repeated returns the failure after one more attempt has failed. e is zero before the first.
+func (e stepFailure) repeated(err error) stepFailure {
+	return stepFailure{cmp.Or(e.since, time.Now()), err}
+}
+
+// restore adds a failure of an earlier run.
+func (f *failingJobSteps) restore(step string, e stepFailure) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.all == nil {
+		f.all = map[string]stepFailure{}
+	}
+	f.all[step] = e
+}
+
 // recordAttempt records the outcome of an attempt at a step.
 func (f *failingJobSteps) recordAttempt(step string, err error) {
 	f.mu.Lock()
@@ -37,7 +52,7 @@ func (f *failingJobSteps) recordAttempt(step string, err error) {
 	if f.all == nil {
 		f.all = map[string]stepFailure{}
 	}
-	f.all[step] = stepFailure{cmp.Or(f.all[step].since, time.Now()), err}
+	f.all[step] = f.all[step].repeated(err)
 }
 
 // describePersistent describes the steps that have been failing for failsAfter.
@@ -66,6 +81,7 @@ func (r *jobRunner) retry(ctx context.Context, step string, f func() error) erro
 // Steps that are repeated by a loop of their own.
 const (
 	stepCompile  = "read a file of the job"
+	stepConvert  = "convert the job for this release"
 	stepOrder    = "read the topic's rows"
 	stepSnapshot = "write a snapshot"
 	stepVersion  = "make a version from a snapshot"

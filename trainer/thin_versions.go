@@ -11,7 +11,6 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/system/mapped"
 	"github.com/tidemill/tidemill/internal/system/retry"
@@ -21,10 +20,10 @@ import (
 // the job's previous version.
 
 // versionFiles returns the files of a snapshot's version. A large model gets a thin version, which shares table files with
-// its predecessor, if all members can read that format.
+// its predecessor.
 func (o *versionMaker) versionFiles(ctx context.Context, m *snapshot.Manifest) (files *snapshot.VersionFiles, err error) {
 	b := o.r.t.cfg.Bucket
-	thin := edition.ThinVersions.In(o.r.spec.Rules) && m.MaxChangedRowBytes(0) >= snapshot.LargeTables && o.r.t.members.allCanReadThinVersions()
+	thin := m.MaxChangedRowBytes(0) >= snapshot.LargeTables
 	if !thin {
 		o.setBaseForThinVersions(nil)
 	} else if o.last != nil {

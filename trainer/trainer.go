@@ -37,9 +37,15 @@ type Config struct {
 	Events   Events
 	// LeaseTTL returns how long the leader's lease lasts after a renewal. If it is nil, the TTL of Sessions applies.
 	LeaseTTL func() time.Duration
-	// Protocols is the range of protocol versions that this process supports. Members that support none of them get no
+	// Protocols is the range of protocol versions that this process supports. Members of another release get no
 	// work. The zero value accepts all members.
 	Protocols tidemill.Protocols
+	// Upgraded is closed once all nodes run this release. Until then the trainer runs no job, and WaitsForUpgrade may give the reason.
+	// Both are nil if there is nothing to wait for.
+	Upgraded        <-chan struct{}
+	WaitsForUpgrade func() error
+	// Convert converts a job that an earlier release has trained up to the given snapshot, and writes its record.
+	Convert func(ctx context.Context, job string, snapshot int64) error
 	// KeepPlacement disables load balancing: shards stay where placement puts them.
 	KeepPlacement bool
 	// Judge is notified of new versions. If it is nil, judges find the versions by scanning the store.
@@ -103,6 +109,9 @@ type Trainer struct {
 	links           map[string][]*localWorkerLink // workers' links, by member ID
 	changed         chan struct{}                 // closed and replaced whenever leadership or the state of a job changes
 
+	converting         map[string]bool        // jobs whose run has ended for their conversion, until the next run begins
+	conversionFailures map[string]stepFailure // jobs whose last conversion has failed
+
 	lease  *lease.Session          // the leader's lease, while this trainer holds it
 	coming map[string]tidemill.Cut // models that may still get versions, each with a lower bound on their cuts (wire.Leader)
 }
@@ -110,10 +119,11 @@ type Trainer struct {
 // New returns a trainer that does not lead yet.
 func New(cfg Config) *Trainer {
 	return &Trainer{
-		cfg: cfg, log: cfg.Logger, members: &members{log: cfg.Logger, speaks: cfg.Protocols, all: map[string]wire.Session{}},
+		cfg: cfg, log: cfg.Logger, members: &members{speaks: cfg.Protocols, all: map[string]wire.Session{}},
 		collections: newGCRateLimiter(),
 		runs:        map[string]*jobRunner{}, known: map[string]uint64{}, leftoverUnknown: map[string]bool{}, unsupported: map[string]string{}, states: map[string]string{},
 		links: map[string][]*localWorkerLink{}, changed: make(chan struct{}), coming: map[string]tidemill.Cut{},
+		converting: map[string]bool{}, conversionFailures: map[string]stepFailure{},
 	}
 }
 
@@ -227,6 +237,7 @@ func (t *Trainer) setLeading(leads bool) {
 	t.leading, t.jobsLoaded = leads, false
 	clear(t.leftoverUnknown)
 	clear(t.unsupported)
+	clear(t.converting)
 	clear(t.states)
 	t.wakeWaiters()
 	t.mu.Unlock()

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/delta"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -126,11 +125,10 @@ const (
 )
 
 // shouldSkipSnapshot reports whether a job skips a periodic snapshot, because its state is large and few rows were trained since
-// the last one. It applies only to jobs with the default snapshot interval and edition 3 or later of the learning
-// rules.
+// the last one. It applies only to jobs with the default snapshot interval.
 func shouldSkipSnapshot(s *tidemill.Spec, stateBytes, rows int64, since time.Duration) bool {
 	every := s.Train.Snapshot.Time
-	return edition.PacedSnapshots.In(s.Rules) && every == tidemill.DefaultSnapshotTime && stateBytes >= largeState && rows < fewRows && since+every/2 < longestPutOff
+	return every == tidemill.DefaultSnapshotTime && stateBytes >= largeState && rows < fewRows && since+every/2 < longestPutOff
 }
 
 // shouldSkipDueSnapshot reports whether the job should skip the periodic snapshot that is due now; see shouldSkipSnapshot.

@@ -1,15 +1,12 @@
 package trainer
 
 import (
-	"encoding/json"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 func TestVersionsArePacedByTheirSize(t *testing.T) {
@@ -96,12 +93,12 @@ func TestEvaluationCutsAreNotPacedByTheClock(t *testing.T) {
 }
 
 func TestSnapshotsOfLargeQuietJobsArePutOff(t *testing.T) {
-	spec := func(rules int, every time.Duration) *tidemill.Spec {
-		s := &tidemill.Spec{Rules: rules}
+	spec := func(every time.Duration) *tidemill.Spec {
+		s := &tidemill.Spec{}
 		s.Train.Snapshot.Time = every
 		return s
 	}
-	usual := spec(tidemill.RulesLanes, tidemill.DefaultSnapshotTime)
+	usual := spec(tidemill.DefaultSnapshotTime)
 	if !shouldSkipSnapshot(usual, largeState, 10_000, 50*time.Second) {
 		t.Error("a snapshot of few changes is not put off")
 	}
@@ -109,8 +106,7 @@ func TestSnapshotsOfLargeQuietJobsArePutOff(t *testing.T) {
 		"a small state":     shouldSkipSnapshot(usual, largeState-1, 10, 10*time.Second),
 		"many rows":         shouldSkipSnapshot(usual, largeState, fewRows, 10*time.Second),
 		"almost a minute":   shouldSkipSnapshot(usual, largeState, 10, 59*time.Second),
-		"a stated interval": shouldSkipSnapshot(spec(tidemill.RulesLanes, 5*time.Second), largeState, 10, 5*time.Second),
-		"edition 2":         shouldSkipSnapshot(spec(tidemill.RulesTrees, tidemill.DefaultSnapshotTime), largeState, 10, 10*time.Second),
+		"a stated interval": shouldSkipSnapshot(spec(5*time.Second), largeState, 10, 5*time.Second),
 	} {
 		if put {
 			t.Errorf("a snapshot is put off with %s", name)
@@ -137,22 +133,5 @@ func TestAJobWaitsForServersWithRoom(t *testing.T) {
 		if got := memoryShortage(size, c.owners, strings.Fields(c.servers), room); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("with the servers %s and %d owners, the job waits for %q", c.servers, len(c.owners), got)
 		}
-	}
-}
-
-func TestThinVersionsWaitForOlderReaders(t *testing.T) {
-	m := &members{all: map[string]wire.Session{}}
-	join := func(id, role string, format int) {
-		value, _ := json.Marshal(wire.SessionLeaseValue{VersionFormat: format, Session: wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{role}}})
-		m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + id, Value: value})
-	}
-	join("new", "serving", 3)
-	join("worker", "worker", 0)
-	before := m.allCanReadThinVersions()
-	join("old", "serving", 0)
-	during := m.allCanReadThinVersions()
-	m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + "old", Deleted: true})
-	if !before || during || !m.allCanReadThinVersions() {
-		t.Errorf("thin versions before, with and after an older replica: %v, %v, %v", before, during, m.allCanReadThinVersions())
 	}
 }

@@ -82,7 +82,7 @@ func findDamagedFiles(dir string, hasStore bool) (all []damagedFile) {
 	if err == nil {
 		_ = bucket.Close() // nothing was written
 	} else if errors.Is(err, tidemill.ErrCorrupt) || (errors.Is(err, tidemill.ErrNotFound) && nameErr == nil) {
-		all = append(all, damagedFile{filepath.Join("store", "FORMAT"), []byte(strconv.Itoa(fileblob.Format) + "\n")})
+		all = append(all, damagedFile{filepath.Join("store", "FORMAT"), []byte(strconv.Itoa(fileblob.FirstFormat) + "\n")})
 	}
 	_, err = parseClusterIdentity(name, "the object store")
 	isMissing := errors.Is(nameErr, os.ErrNotExist) && jobsErr == nil && own.ID != "" && !own.Telling

@@ -35,7 +35,7 @@ func (n *Node) openStream(ctx context.Context, down *closers) (*nats.Conn, error
 		}
 	}
 	var nc *nats.Conn
-	config := natsource.Config{Logger: n.log, Replicas: n.cfg.StreamReplicas, AllReadCompact: n.compact.allNodesRead}
+	config := natsource.Config{Logger: n.log, Replicas: n.cfg.StreamReplicas, AllReadCompact: n.upgrade.isOpen}
 	var err error
 	if n.cfg.hostsEmbeddedStream() {
 		if err := n.waitUntilSoleStreamHost(ctx); err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
-// Protocol is the version of the protocol between nodes.
-const Protocol = 1
+// Protocol is the version of the protocol between nodes. A release raises it if it learns or stores anything in another way.
+const Protocol = 2
 
 // SupportedProtocolVersions returns the protocol versions that this program supports: its own and the previous one, so that a
 // cluster can be upgraded node by node.

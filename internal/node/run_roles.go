@@ -109,6 +109,7 @@ func (n *Node) runSession(ctx context.Context, s *lease.Session, m tidemill.Memb
 	if n.cfg.hasRole(RoleWorker) {
 		go n.publishGPUProfileChanges(rctx, s, m)
 	}
+	go n.upgrade.refuseOlderNodes(rctx, s, m)
 	err := n.runRoles(rctx, m, s, started)
 	if rctx.Err() != nil && errors.Is(err, context.Canceled) {
 		return nil // the lease was lost before the roles had started
@@ -175,7 +176,14 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 				return jobrecord.AppendEvent(ctx, n.bucket, name, kind, what)
 			},
 		})
-		g.Go(func() error { return pipes.Run(gctx) })
+		g.Go(func() error {
+			select {
+			case <-n.upgrade.opened:
+				return pipes.Run(gctx)
+			case <-gctx.Done():
+				return nil
+			}
+		})
 		var svc *jobs.Service
 		t := trainer.New(trainer.Config{
 			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, PS: n.psOfMember,
@@ -184,12 +192,14 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 			ReplayClasses: func(ctx context.Context, job string, l tidemill.LabelSpec) error {
 				return svc.ReplayClasses(ctx, job, l)
 			},
+			Convert:  func(ctx context.Context, job string, snapshot int64) error { return svc.Convert(ctx, job, snapshot) },
+			Upgraded: n.upgrade.opened, WaitsForUpgrade: n.upgrade.waitsFor,
 		})
 		svc = jobs.New(jobs.Config{
 			Member: m.ID, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Lookups: n.lookups, PS: n.psOfMember, Leader: t,
 			Logger: n.log, Judge: j, Pipes: pipes, TryGraph: n.cfg.TryGraph, Replayed: func(job string, rows int) { n.metrics.replayed.WithLabelValues(job).Add(float64(rows)) },
 			ModelDeleted: func(model string) { n.notifyReplicasOfChampion(tidemill.Champion{Model: model}) },
-			Replicas:     n.replicasInGossip,
+			Replicas:     n.replicasInGossip, AwaitUpgrade: n.upgrade.await,
 		})
 		n.local.jobs.Store(svc)
 		defer n.local.jobs.Store(nil)

@@ -3,7 +3,6 @@
 //   - the order of the groups under internal (groups_test.go)
 //   - few tests for a particular task (tasks_test.go)
 //   - banned calls, and statements hidden in an if, in Go code (code_test.go)
-//   - no comparisons of edition numbers (editions_test.go)
 //   - one way for tests and benchmarks to start a node (nodes_test.go)
 //   - the steps of .ci/run, and its runner (ci_test.go)
 //   - valid links and complete indexes (links_test.go)

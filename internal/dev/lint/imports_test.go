@@ -182,8 +182,8 @@ var pure = []struct {
 	// unexported, so other packages cannot modify that state.
 	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/stream/order", "internal/store/wire", "internal/rules/numerics"}},
 	{"internal/rules/numerics", []string{"strings", "."}},
-	{"internal/stream/order", []string{"cmp", "encoding/binary", "fmt", "iter", "math", "slices", ".", "internal/rules/edition"}},
-	{"internal/rules/edition", []string{"fmt", "."}},
+	{"internal/stream/order", []string{"cmp", "encoding/binary", "fmt", "iter", "math", "slices", "."}},
+	{"internal/store/upgrade", []string{"cmp", "encoding/json", "maps", "slices", "strings", "time", "."}},
 	{"worker/core", []string{"errors", "fmt", "slices", ".", "internal/store/wire"}},
 	{"ps/core", []string{"fmt", "maps", "slices", ".", "internal/store/wire"}},
 	{"pipe/core", []string{"fmt", "slices", "."}},

@@ -113,7 +113,6 @@ func TestTaskTestsAreFound(t *testing.T) {
 		`_ = task.Of(s).Name == "forecast"`:         1,
 		`_ = task.Gate.In(s) && s.Anomalies.By > 0`: 0,
 		`_ = s.Label.Type == tidemill.Regression`:   0,
-		`if edition.Anomalies.In(s.Rules) {}`:       0,
 	} {
 		f, err := parser.ParseFile(token.NewFileSet(), "", "package p; func f() {"+code+"}", parser.SkipObjectResolution)
 		if err != nil {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/lease"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
@@ -97,39 +96,6 @@ func ReadJudgeLeaseStates(ctx context.Context, sessions lease.Store) (map[string
 	return all, err
 }
 
-// OldestRelease identifies the members that run the oldest release.
-type OldestRelease struct {
-	Rules   int      // the newest edition of the rules that every member supports
-	Members []string // members that support no newer edition than Rules, sorted; empty if all members support tidemill.RulesNow
-}
-
-// LacksCapability reports whether the oldest members lack a capability. It is false if no member is older than this program.
-func (o OldestRelease) LacksCapability(c edition.Capability) bool {
-	return len(o.Members) > 0 && !c.In(o.Rules)
-}
-
-// KnowsEdition reports whether the oldest members know an edition. It is true if no member is older than this program.
-func (o OldestRelease) KnowsEdition(rules int) bool {
-	return len(o.Members) == 0 || edition.ProgramCanRun(o.Rules, rules)
-}
-
-// FindOldestRelease returns the newest edition of the rules that all processes with a session support, and the members that
-// limit it.
-func FindOldestRelease(ctx context.Context, sessions lease.Store) (OldestRelease, error) {
-	o := OldestRelease{Rules: tidemill.RulesNow}
-	leases, err := SessionLeases(ctx, sessions)
-	for _, l := range leases {
-		if edition.ProgramCanRun(l.Knows(), tidemill.RulesNow) || !edition.ProgramCanRun(o.Rules, l.Knows()) {
-			continue
-		}
-		if !edition.ProgramCanRun(l.Knows(), o.Rules) {
-			o = OldestRelease{Rules: l.Knows()}
-		}
-		o.Members = append(o.Members, l.ID)
-	}
-	return o, err
-}
-
 // SessionLeases returns the session leases of all members. It skips damaged ones.
 func SessionLeases(ctx context.Context, sessions lease.Store) ([]wire.SessionLeaseValue, error) {
 	entries, err := sessions.List(ctx, wire.MemberPrefix)
@@ -150,7 +116,7 @@ func DescribeMixedReleases(members []wire.Session) string {
 	byRelease := map[string][]string{}
 	for _, m := range members {
 		if m.Protocols.Known() {
-			release := fmt.Sprintf("%s (edition %d, protocol %s)", cmp.Or(m.Version, "an unnamed release"), m.Knows(), m.Protocols)
+			release := fmt.Sprintf("%s (protocol %d)", cmp.Or(m.Version, "an unnamed release"), m.Protocols.Max)
 			byRelease[release] = append(byRelease[release], m.ID)
 		}
 	}

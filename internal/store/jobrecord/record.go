@@ -1,10 +1,8 @@
 package jobrecord
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -113,30 +111,16 @@ func JobNames(ctx context.Context, records lease.Store) ([]string, error) {
 	return names, err
 }
 
-// Delete removes a job's record, and the backup copy that StoreDowngradeBackup stores for clusters with older binaries.
+// Delete removes a job's record.
 func Delete(ctx context.Context, records lease.Store, job string) error {
-	for _, key := range []string{wire.JobPrefix + job, wholePrefix + job} {
-		e, err := records.Get(ctx, key)
-		if errors.Is(err, tidemill.ErrNotFound) && key != wire.JobPrefix+job {
-			return nil
-		}
-		if err == nil {
-			err = records.Delete(ctx, key, e.Revision)
-		}
-		if err != nil {
+	if e, err := records.Get(ctx, upgrade.JobRecordCopy(job)); err == nil {
+		if err := records.Delete(ctx, e.Key, e.Revision); err != nil {
 			return err
 		}
 	}
-	return nil
-}
-
-// CheckKnownFields returns an error if a job's record has a field that this release does not support, and otherwise nil.
-func CheckKnownFields(record []byte) error {
-	d := json.NewDecoder(bytes.NewReader(record))
-	d.DisallowUnknownFields()
-	var a tidemill.Assignment
-	if err := d.Decode(&a); err != nil && strings.Contains(err.Error(), "unknown field") {
-		return tidemill.Invalid("the job's record has an "+strings.TrimPrefix(err.Error(), "json: "), "")
+	e, err := records.Get(ctx, wire.JobPrefix+job)
+	if err != nil {
+		return err
 	}
-	return nil
+	return records.Delete(ctx, e.Key, e.Revision)
 }

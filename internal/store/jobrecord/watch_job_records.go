@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
 )
 
 // Follow decodes the job records that a watch delivers, and sends each to all channels, until the watch or ctx ends.
@@ -34,9 +35,12 @@ func Follow(ctx context.Context, entries <-chan lease.Entry, member string, all 
 		if !all && !named[e.Key] && !bytes.Contains(e.Value, name) {
 			continue
 		}
-		a, err := Decode(e.Value)
+		a, format, err := decodeWithFormat(e.Value)
 		if err != nil {
 			log.Error("a job record cannot be read", "key", e.Key, "err", err)
+			continue
+		}
+		if upgrade.IsTrainedByOtherRules(format, &a) {
 			continue
 		}
 		named[e.Key] = true

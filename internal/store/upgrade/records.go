@@ -57,3 +57,12 @@ func Job(record []byte, format int, a *tidemill.Assignment) error {
 	a.Unconverted = e < of85f9f36
 	return err
 }
+
+// IsTrainedByOtherRules reports whether a leader of an earlier release runs a job by rules that this program lacks. Its workers and
+// parameter servers then take no part in the job. a was decoded from a record of the given format.
+func IsTrainedByOtherRules(format int, a *tidemill.Assignment) bool {
+	return format == 0 && a.Unconverted && !tidemill.JobOver(a.State)
+}
+
+// JobRecordCopy returns the key under which earlier releases kept a copy of a job's record. It is deleted with the job.
+func JobRecordCopy(job string) string { return "whole." + job }

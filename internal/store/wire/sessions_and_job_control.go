@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
 )
 
 // Session is the value of a process's session lease, which is stored under MemberPrefix.
@@ -25,9 +25,6 @@ type Session struct {
 	Leaving bool `json:"leaving,omitempty"`
 	// Version is the version of the tidemill program.
 	Version string `json:"version,omitempty"`
-	// Rules is the newest edition of the job rules (tidemill.Spec.Rules) that the process supports, or 0 if it does not
-	// report one.
-	Rules int `json:"rules,omitempty"`
 	// Unreached lists the ids of members that the process needs to call but has not reached for several seconds. It may
 	// include StoreNode.
 	Unreached []string `json:"unreached,omitempty"`
@@ -39,17 +36,11 @@ func (s *Session) MayTakeOver() bool {
 	return slices.Contains(s.Roles, "trainer") && !s.Leaving && !slices.Contains(s.Unreached, StoreNode)
 }
 
-// TopicFormat is the newest format of a topic's messages and record that this program reads (docs/format/stream-message.md).
-const TopicFormat = 3
-
 // SessionLeaseValue is a Session with the fields that only other nodes read.
 type SessionLeaseValue struct {
 	Session
+	upgrade.Lease
 
-	// VersionFormat is the newest version format that the process can read; 0 means 2.
-	VersionFormat int `json:"version_format,omitempty"`
-	// TopicFormat is the newest format of topics that the process can read; 0 means 2 or less.
-	TopicFormat int `json:"topic_format,omitempty"`
 	// Room is the memory usage of a parameter server, or nil if the process does not report it.
 	Room *ServerMemory `json:"room,omitempty"`
 	// Cores is the number of cores on which the process can compute lanes at once; 0 if it does not report it.
@@ -73,27 +64,13 @@ type StreamWarning struct {
 	Remedy string `json:"remedy"`
 }
 
-// WorkerCores returns the number of lanes that the process can compute at once. An older release has a core for each slot.
+// WorkerCores returns the number of lanes that the process can compute at once. Without a number of cores, each slot counts as one.
 func (l *SessionLeaseValue) WorkerCores() int { return cmp.Or(l.Cores, l.Slots, 1) }
 
 // ServerMemory describes the memory of a parameter server, in bytes.
 type ServerMemory struct {
 	Free   int64            `json:"free"`
 	Tables map[string]int64 `json:"tables,omitempty"` // current memory size of each job's tables; small jobs are omitted
-}
-
-// Knows returns the newest edition of the learning rules (tidemill.Spec.Rules) that the process can train and serve.
-// Older releases report their protocols but no edition, and support at most tidemill.RulesStart. Every released node
-// reports its protocols, so a lease with neither comes from a program that embeds these packages and writes its own
-// Session. It is assumed to be of this release.
-func (s *Session) Knows() int {
-	switch {
-	case edition.IsSpecified(s.Rules):
-		return s.Rules
-	case s.Protocols.Known():
-		return tidemill.RulesStart
-	}
-	return tidemill.RulesNow
 }
 
 // JobOrder is a command for a running job. Exactly one of its fields is set.

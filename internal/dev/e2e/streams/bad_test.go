@@ -159,7 +159,6 @@ func TestOverflowingRowIsPutAside(t *testing.T) {
 	s.Produce("wide", 1, b.Bytes())
 	s.Submit(e2e.Parse(t, []byte(`
 model: wide
-rules: 0
 stream: {topic: wide}
 label: {column: y, type: regression}
 features: [{name: x, column: x}]
@@ -167,7 +166,7 @@ architecture: {kind: linear}
 optimizer: {dense: {adagrad: {lr: 0.1}}}
 train: {batch: 16, linger: 20ms, snapshot: {every: 100 rows}}
 gate: {mode: off}
-`), nil))
+`), func(s *tidemill.Spec) { s.Former.ZeroStart = true })) // without standardization, the gradient overflows
 	st := s.Finish("wide")
 	var at []int64
 	for _, l := range s.AwaitDeadLetters("wide") {

@@ -23,7 +23,6 @@ import (
 
 const deadJob = `
 model: dead
-rules: 0
 stream: {topic: dead}
 label: {column: y, type: regression}
 weight: w

@@ -152,15 +152,14 @@ func TestStartByEventTime(t *testing.T) {
 	}
 }
 
-// A partition without new rows does not hold the watermark back, whether or not the job merges its partitions by time,
-// and also under older training rules.
+// A partition without new rows does not hold the watermark back, whether or not the job merges its partitions by time.
 func TestIdlePartition(t *testing.T) {
 	t.Parallel()
 	r, now := rand.New(rand.NewPCG(3, 0)), time.Now()
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	sendEvents(s, "t", 2, timedEvents(r, 200, now.AddDate(0, 0, -1), time.Second, 1))
 	sendEvents(s, "t", 2, timedEvents(r, 1, now, 0, 1))
-	for name, keys := range map[string]string{"merged": "}", "off": ", order: \"off\"}", "old": "}\nrules: 2"} {
+	for name, keys := range map[string]string{"merged": "}", "off": ", order: \"off\"}"} {
 		submitText(s, "model: %s\nstream: {topic: t}\ntrain: {snapshot: {every: 1s, keep: 100}%s\n"+onX, name, keys)
 		s.Until("all rows are in a snapshot", func() bool { return s.Status(name).SnapshotExamples == 201 })
 		if got := s.Manifest(name).WatermarkMS; got != now.UnixMilli() {

@@ -97,8 +97,7 @@ func TestWarmStartChangesTheDelay(t *testing.T) {
 	}
 }
 
-// A label join implies the label delay and its time column, unless the job states a delay or uses an older edition of
-// the training rules.
+// A label join implies the label delay and its time column, unless the job states a delay.
 func TestLabelJoinImpliesTheDelay(t *testing.T) {
 	t.Parallel()
 	s := e2e.Start(t, t.TempDir(), node.Config{})
@@ -125,7 +124,6 @@ func TestLabelJoinImpliesTheDelay(t *testing.T) {
 		{text: "CREATE MODEL a AS SELECT amount, " + label, want: twoDays, column: "ts", note: "label.delay is 2d"},
 		{text: "CREATE MODEL b WITH (label.delay = 0) AS SELECT amount, " + label},
 		{text: "CREATE MODEL c WITH (label.delay = '1h') AS SELECT amount, " + label, want: tidemill.Delay{Time: time.Hour}, column: "ts"},
-		{text: "CREATE MODEL d WITH (rules = 2) AS SELECT amount, " + label, note: "labels arrive 2d late"},
 		{text: "CREATE MODEL e AS SELECT amount, label FROM renamed", want: twoDays, column: "paid"},
 		{text: "CREATE MODEL f AS SELECT amount, label FROM timeless", note: "no time column"},
 		{text: "CREATE MODEL g AS SELECT id, " + label, rivalOf: "c", want: tidemill.Delay{Time: time.Hour}, column: "ts", note: "that of model c"},

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/node"
@@ -154,13 +155,14 @@ func TestPipeResumesWithTheScoresOfTheJob(t *testing.T) {
 	}
 }
 
-// A statement goes on filling the topic that it created with a model of edition 5, which has no columns for incidents.
+// A statement goes on filling the topic that it created with a model whose state has format 2, and so no columns for incidents.
 func TestPipeFillsTopicWithoutIncidentColumns(t *testing.T) {
 	t.Parallel()
 	s := e2e.Start(t, t.TempDir(), node.Config{Slots: 2})
 	s.Produce("logins", 1, logins(0, 500, ownCountry))
-	for name, rules := range map[string]int{"earlier": 5, "later": 6} {
-		s.Submit(e2e.Parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: logins}\nanomalies: {by: [user]}\nrules: %d\n", name, rules), nil))
+	for name, format := range map[string]int{"earlier": 2, "later": 0} {
+		file := fmt.Appendf(nil, "model: %s\nstream: {topic: logins}\nanomalies: {by: [user]}\n", name)
+		s.Submit(e2e.Parse(t, file, func(s *tidemill.Spec) { s.Former.AnomalyState = format }))
 	}
 	submitPipe(t, s, scoringPipe("alerts", "earlier", "logins"))
 	s.Cancel("alerts")

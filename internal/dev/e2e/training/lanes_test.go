@@ -282,11 +282,9 @@ func TestLaneKeysAreChecked(t *testing.T) {
 	logistic := shopFeatures + "architecture: {kind: logistic}\n"
 	for rest, want := range map[string]string{
 		logistic + "train: {round: 100, batch: 10}":     "4 lanes with a train.batch of 10 hold only 40 rows",
-		logistic + "rules: 2\ntrain: {lanes: 2}":        "train.lanes needs rules: 3",
 		logistic + "train: {order: off, lanes: 2}":      "no meaning with train.order: off",
 		logistic + "train: {order: tmie}":               `unknown order "tmie"`,
 		logistic + "train: {lanes: 0}":                  "train.lanes cannot be 0",
-		shopWindows + "rules: 3\ntrain: {lanes: 2}":     "has one lane before edition 4",
 		shopWindows + "train: {lanes: 2, staleness: 1}": "has one lane unless train.staleness is 0",
 		shopWindows + "train: {order: off}":             "rows of one key in several partitions",
 	} {

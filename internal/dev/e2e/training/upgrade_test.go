@@ -2,7 +2,6 @@ package training
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"path/filepath"
 	"strings"
@@ -86,7 +85,7 @@ func (m *mixed) refused(p tidemill.Protocols) error {
 }
 
 // A cluster is upgraded node by node while a job runs. Each node is restarted with support for the next protocol
-// version. The mixed cluster keeps working, and ends with the same bits as a single undisturbed node of the old
+// version. Training pauses in the mixed cluster, and ends with the same bits as a single undisturbed node of the old
 // version. A node that is two versions away is refused when it joins.
 func TestRollingUpgrade(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "every node is replaced in turn")
@@ -124,32 +123,29 @@ func TestRollingUpgrade(t *testing.T) {
 	s.AwaitLeadership()
 	s.Produce("upgrade", partitions, csv)
 	s.Submit(e2e.Parse(t, []byte(upgradeJob), nil))
+	m.slow.Store(true)
+	s.Until("some rows are trained", func() bool {
+		st, ok := status()
+		return ok && st.examples >= 150
+	})
 	for i, name := range order {
-		least := int64(rows * (i + 1) / (2 * (len(order) + 1)))
-		var last *systemStatus
-		s.Until(fmt.Sprintf("%d examples, to replace %s", least, name), func() bool {
-			st, ok := status()
-			if ok {
-				last = st
-			}
-			return ok && (st.examples >= least || st.over())
-		})
-		if last.over() {
-			t.Fatalf("the job is %s (%s) with %d examples before all nodes are replaced", last.state, last.reason, last.examples)
-		}
-		m.slow.Store(true)
 		before := time.Now()
 		m.run(name, next)
-		t.Logf("%v: %s replaced at %d examples, in %v", before.Sub(began).Round(time.Millisecond), name, last.examples, time.Since(before).Round(time.Millisecond))
+		t.Logf("%v: %s replaced in %v", before.Sub(began).Round(time.Millisecond), name, time.Since(before).Round(time.Millisecond))
 		if i == len(order)/2 {
 			// Midway through the upgrade, some members still speak only version 1.
 			err := m.refused(tidemill.Protocols{Min: 2, Max: 3})
 			if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "speaks protocol version 1 and this node 2-3") {
 				t.Errorf("a node two versions away came in, or was told: %v", err)
 			}
+			s.AwaitLeadership()
+			_, err = s.Jobs().SubmitSpec(t.Context(), e2e.Parse(t, []byte(upgradeJob), func(s *tidemill.Spec) { s.Model = "early" }))
+			if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "while an older release runs") {
+				t.Errorf("a job was submitted to the mixed cluster, or was told: %v", err)
+			}
 		}
-		m.slow.Store(false)
 	}
+	m.slow.Store(false)
 	var st *systemStatus
 	s.Until("the job is finished", func() bool {
 		now, ok := status()

@@ -96,7 +96,6 @@ func TestMissingStepsAreRefused(t *testing.T) {
 	for keys, want := range map[string]string{
 		"stream: {topic: sales}\nseries: {missing: zero}":                    "needs rows in time order",
 		"stream: {topic: sales}\nseries: {missing: none}":                    "unknown value",
-		"stream: {topic: sales}\nseries: {missing: zero}\nrules: 4":          "needs rules: 5",
 		"stream: {topic: sales, from: latest}\nseries: {missing: zero}":      "needs all rows",
 		"stream: {topic: sales}\nseries: {missing: zero}\nignore: [item]":    "one row per series and step",
 		"stream: {topic: sales}\nseries: {missing: zero, by: [day_of_week]}": "day_of_week",

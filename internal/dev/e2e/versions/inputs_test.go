@@ -10,11 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/quality/skew"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/serving"
@@ -224,44 +222,4 @@ func TestWrongTopicToFollow(t *testing.T) {
 	}
 	s.shows("/metrics", `tidemill_windows_differing_ratio{column="n",model="itself"} 0.`)
 	s.shows("/page/state", "Windows differ")
-}
-
-// A job of an earlier edition that keeps a fault says so. Following its steps removes the notice and keeps the weights.
-func TestStepsToTheNewEdition(t *testing.T) {
-	t.Parallel()
-	s := newShop(t)
-	s.Add("payments", s.payments(600))
-	s.accept(fmt.Sprintf(`{rules: %d, model: fraud, stream: {topic: payments}, label: {column: bad}, time: {column: ts}, architecture: {kind: logistic}, gate: {mode: off},
-  columns: [{name: bad, expr: "fraud > 0"}, {name: n, sum: fraud, by: [card], within: 1h}], features: [{column: shop}, {column: n}]}`, tidemill.RulesLanes), nil)
-	if got := s.notice("fraud", wire.NoticeEdition, "n"); !strings.Contains(got, "submit job.yaml --from upgrade") {
-		t.Fatalf("the notice is %q", got)
-	}
-	s.Until("the rows are trained", func() bool { return s.Status("fraud").Examples == 600 })
-	file := must(s.Jobs().Spec(s.Ctx, "fraud"))
-	s.finish()
-	s.accept(strings.Replace(file, "rules: 3", "rules: 4", 1), func(o *jobs.Submission) { o.From.Name, o.UntilEnd = "upgrade", true })
-	if st := s.Finish("fraud"); st.Examples != 600 || len(st.Notices) > 0 || s.Manifest("fraud").Spec.Rules != tidemill.RulesRequests {
-		t.Errorf("%+v", st)
-	}
-}
-
-// A job of edition 4 gets no notice about its edition, and a warm start into the newest edition keeps all of its state. The job
-// names its optimizers, because the state of the default ones is converted, which changes the digest.
-func TestWarmStartFromEdition4(t *testing.T) {
-	t.Parallel()
-	s := newShop(t)
-	s.Add("payments", s.payments(600))
-	const job = `{rules: %d, model: fraud, stream: {topic: payments}, label: {column: bad}, time: {column: ts}, architecture: {kind: logistic}, gate: {mode: off},
-  columns: [{name: bad, expr: "fraud > 0"}, {name: n, sum: fraud, by: [card], within: 1h}], features: [{column: shop}, {column: n}],
-  optimizer: {sparse: {adagrad: {lr: 0.2, memory: 1000}}, dense: {adagrad: {lr: 0.7, memory: 1000}}, average: {decay: 0.9999, dense: true}}}`
-	s.accept(fmt.Sprintf(job, tidemill.RulesRequests), func(o *jobs.Submission) { o.UntilEnd = true })
-	before := s.Finish("fraud")
-	if before.Examples != 600 || len(before.Notices) > 0 || skew.MayHaveOldEditionNotices(&s.Manifest("fraud").Spec) {
-		t.Fatalf("%+v", before)
-	}
-	s.Savepoint("fraud", "upgrade")
-	s.accept(fmt.Sprintf(job, tidemill.RulesNow), func(o *jobs.Submission) { o.From.Name, o.UntilEnd = "upgrade", true })
-	if st := s.Finish("fraud"); st.Examples != 600 || st.Digest != before.Digest || len(st.Notices) > 0 || s.Manifest("fraud").Spec.Rules != tidemill.RulesNow {
-		t.Errorf("%+v, want the digest %s", st, before.Digest)
-	}
 }

@@ -386,6 +386,10 @@ func (b *bucket) SignedURL(context.Context, string, *driver.SignedURLOptions) (s
 // As implements driver.Bucket. If Options.Crowded was set, it stores that function, which reports whether the disk is
 // nearly full, in a *diskspace.NearlyFullFunc.
 func (b *bucket) As(i any) bool {
+	if self, ok := i.(**bucket); ok {
+		*self = b
+		return true
+	}
 	crowded, ok := i.(*diskspace.NearlyFullFunc)
 	if !ok || b.crowded == nil {
 		return false

@@ -14,8 +14,11 @@ import (
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
-// Format is the directory format number that this package reads and writes. A newer format is rejected.
-const Format = 1
+// A directory begins with FirstFormat. RaiseFormat gives it Format, which earlier releases refuse. A newer format is rejected.
+const (
+	FirstFormat = 1
+	Format      = 2
+)
 
 const (
 	formatName = "FORMAT"
@@ -97,9 +100,25 @@ func prepareDirForWriting(root string) error {
 	if found {
 		return nil
 	}
-	// Write the FORMAT file like any blob, so that it is either complete and durable or absent.
-	name := filepath.Join(temp, formatName)
-	err = writeSynced(name, []byte(strconv.Itoa(Format)+"\n"))
+	return writeFormat(root, FirstFormat)
+}
+
+// RaiseFormat gives a store the newest format, if it is a directory.
+func RaiseFormat(store *blob.Bucket) error {
+	var b *bucket
+	if !store.As(&b) {
+		return nil
+	}
+	if data, err := os.ReadFile(filepath.Join(b.root, formatName)); err == nil && string(data) == strconv.Itoa(Format)+"\n" {
+		return nil // a write could fail on a full disk
+	}
+	return writeFormat(b.root, Format)
+}
+
+// writeFormat writes the FORMAT file like any blob, so that it is either complete and durable or as it was.
+func writeFormat(root string, format int) error {
+	name := filepath.Join(root, tempName, formatName)
+	err := writeSynced(name, []byte(strconv.Itoa(format)+"\n"))
 	if err == nil {
 		err = os.Rename(name, filepath.Join(root, formatName))
 	}

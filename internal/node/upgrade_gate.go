@@ -1,0 +1,172 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/cluster"
+	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
+	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/system/retry"
+)
+
+// This file keeps a node from storing anything in a new format while nodes of an older release run (docs/design/cluster.md#upgrades).
+
+const (
+	// protocolKey is the record with the newest protocol version that all nodes of the cluster have had at once.
+	protocolKey = "protocol"
+	// rejoinWait is the time that running nodes need to renew their leases after the stream has restarted.
+	rejoinWait = 5 * time.Second
+	// olderNodesEvery is the interval at which a node looks for older nodes, until there are none.
+	olderNodesEvery = 250 * time.Millisecond
+)
+
+// upgradeGate opens once all nodes run this release, and then stays open.
+type upgradeGate struct {
+	n       *Node
+	opened  chan struct{}
+	running atomic.Pointer[[]string] // names of the older nodes, while there are any
+	refuses atomic.Bool              // whether the node's lease keeps older nodes from joining
+}
+
+func (g *upgradeGate) isOpen(context.Context) bool {
+	select {
+	case <-g.opened:
+		return true
+	default:
+		return false
+	}
+}
+
+// start opens the gate of a cluster that is new, or has been upgraded.
+func (g *upgradeGate) start(ctx context.Context) error {
+	opened, err := g.tryToOpen(ctx, g.n.fresh)
+	g.refuses.Store(opened)
+	return err
+}
+
+// run looks for older nodes until the gate is open or ctx ends.
+func (g *upgradeGate) run(ctx context.Context, nc *nats.Conn) error {
+	var older upgrade.OlderNodes
+	reconnects, complete := nc.Stats().Reconnects, time.Now().Add(rejoinWait)
+	for !g.isOpen(ctx) && retry.Sleep(ctx, olderNodesEvery) {
+		leases, err := jobrecord.SessionLeases(ctx, g.n.sessions)
+		now := time.Now()
+		if count := nc.Stats().Reconnects; count != reconnects || err != nil {
+			reconnects, complete = count, now.Add(rejoinWait)
+			continue
+		}
+		members := map[string]tidemill.Protocols{}
+		for i := range leases {
+			members[leases[i].ID] = leases[i].Protocols
+		}
+		older = older.Step(g.n.cfg.Protocols, members, now)
+		g.running.Store(new(older.Names()))
+		opened, err := g.tryToOpen(ctx, len(older) == 0 && now.After(complete) && g.n.allMembersHaveLeases(leases))
+		if opened {
+			g.n.log.Info("all nodes run this release")
+		} else if err != nil && ctx.Err() == nil {
+			g.n.log.Warn("will try again", "what", "record that all nodes run this release", "err", err)
+			retry.Sleep(ctx, time.Second)
+		}
+	}
+	return nil
+}
+
+// tryToOpen opens the gate if the record says that the cluster is upgraded. If isUpgraded is true, it writes that record.
+func (g *upgradeGate) tryToOpen(ctx context.Context, isUpgraded bool) (bool, error) {
+	records, own := g.n.records, g.n.cfg.Protocols.Max
+	e, err := records.Get(ctx, protocolKey)
+	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
+		return false, err
+	}
+	stored, _ := strconv.Atoi(string(e.Value)) // a missing or damaged record is written anew
+	if stored < own && !isUpgraded {
+		return false, nil
+	}
+	if err := fileblob.RaiseFormat(g.n.bucket); err != nil {
+		return false, err
+	}
+	switch value := []byte(strconv.Itoa(own)); {
+	case stored >= own:
+	case e.Revision == 0:
+		_, err = records.Create(ctx, protocolKey, value)
+	default:
+		_, err = records.Update(ctx, protocolKey, value, e.Revision)
+	}
+	if errors.Is(err, tidemill.ErrExists) || errors.Is(err, tidemill.ErrConflict) { // another node was faster
+		return g.tryToOpen(ctx, isUpgraded)
+	}
+	if err == nil {
+		close(g.opened)
+	}
+	return err == nil, err
+}
+
+// await returns nil once the gate is open. It fails at once if older nodes are known.
+func (g *upgradeGate) await(ctx context.Context) error {
+	for !g.isOpen(ctx) {
+		if err := g.waitsFor(); err != nil {
+			return err
+		}
+		if !retry.Sleep(ctx, olderNodesEvery) {
+			return fmt.Errorf("it is not known yet whether all nodes run this release: %w: %w", tidemill.ErrNotReady, ctx.Err())
+		}
+	}
+	return nil
+}
+
+// waitsFor returns an error that names the older nodes, or nil if the gate is open or none is known.
+func (g *upgradeGate) waitsFor() error {
+	if names := g.running.Load(); names != nil && len(*names) > 0 && !g.isOpen(context.Background()) {
+		return tidemill.Invalid("jobs and pipes wait while an older release runs on %s", "upgrade or stop these nodes", strings.Join(*names, ", "))
+	}
+	return nil
+}
+
+// protocolsForLease returns the protocol versions that the node's lease names. A process refuses to join if it shares none of them.
+func (g *upgradeGate) protocolsForLease() tidemill.Protocols {
+	p := g.n.cfg.Protocols
+	if g.refuses.Load() {
+		p.Min = p.Max
+	}
+	return p
+}
+
+// refuseOlderNodes keeps older nodes from joining an upgraded cluster. A replica that was only cut off during the upgrade first gets
+// the time to return, since it still serves its models.
+func (g *upgradeGate) refuseOlderNodes(ctx context.Context, s *lease.Session, m tidemill.Member) {
+	select {
+	case <-g.opened:
+	case <-ctx.Done():
+	}
+	if g.refuses.Load() || !retry.Sleep(ctx, upgrade.OlderNodeMemory) {
+		return
+	}
+	g.refuses.Store(true)
+	if err := g.n.updateSessionLease(s, m, false); err != nil {
+		g.n.log.Warn("cannot announce that older nodes are refused", "err", err)
+	}
+}
+
+// allMembersHaveLeases reports whether the release of every node in the gossip is known.
+func (n *Node) allMembersHaveLeases(leases []wire.SessionLeaseValue) bool {
+	if n.cluster == nil {
+		return true
+	}
+	return !slices.ContainsFunc(n.cluster.Members(), func(m cluster.Member) bool {
+		return !slices.ContainsFunc(leases, func(l wire.SessionLeaseValue) bool { return l.Addr == m.RPC })
+	})
+}
