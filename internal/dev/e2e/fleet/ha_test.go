@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -35,19 +36,25 @@ const (
 	haRows       = 8 // rows per append and per batch
 )
 
-// haJob counts rows. With Huber loss and labels above every prediction, a row's gradient is −1/batch. SGD with a
-// learning rate of batch then adds exactly 1 to the weight of the row's id. Every row has its own id.
+// haJob counts rows. Its label is constant, and the product of two constant features puts every prediction far to one side of it. With
+// Huber loss, SGD then adds exactly ±haStep to the bias and to the weight of the row's id. Every row has its own id.
 const haJob = `
 model: counts
-rules: 0
 stream: {topic: counts, from: earliest}
 label: {column: y, type: regression}
-features: [{name: id, column: id, hash: {}}]
-architecture: {kind: linear, loss: huber, huber_delta: 1}
-optimizer: {sparse: {sgd: {lr: 8}}, dense: {sgd: {lr: 8}}}
-train: {batch: 8, staleness: 0, snapshot: {every: 2s, keep: 3}}
+columns: [{name: big, expr: "id * 0 + 64"}]
+features: [{name: id, column: id, hash: {}}, {name: a, column: big, raw: true}, {name: b, column: big, raw: true}]
+architecture: {kind: fm, dim: 1, init: uniform, init_scale: 1, loss: huber, huber_delta: 1}
+optimizer: {sparse: {sgd: {lr: 1.8189894035458565e-12}}, dense: {sgd: {lr: 1.8189894035458565e-12}}}
+train: {batch: 8, first_batch: 8, reduction: sum, staleness: 0, snapshot: {every: 2s, keep: 3}}
 gate: {mode: off}
 `
+
+// haStep is the learning rate of haJob, and haLabel the label of every row.
+const (
+	haStep  = 0x1p-39
+	haLabel = 64
+)
 
 var haSchema = arrow.NewSchema([]arrow.Field{{Name: "id", Type: arrow.PrimitiveTypes.Int64}, {Name: "y", Type: arrow.PrimitiveTypes.Int64}}, nil)
 
@@ -257,7 +264,7 @@ func appendUntil(ctx context.Context, topic source.Topic, acked *atomic.Int64, e
 	for n := 0; !enough.Load() && retry.Sleep(ctx, 50*time.Millisecond); n++ {
 		for i := range haRows {
 			b.Field(0).(*array.Int64Builder).Append(int64(n*haRows + i))
-			b.Field(1).(*array.Int64Builder).Append(1 << 26)
+			b.Field(1).(*array.Int64Builder).Append(haLabel)
 		}
 		rec := b.NewRecordBatch()
 		try, cancel := context.WithTimeout(ctx, waitTimeout)
@@ -312,8 +319,9 @@ func (f *fleet) checkCounts(store string, acked int64, models ...string) {
 		if err := snapshot.ReadParts(ctx, bucket, m.Parts, m.Layout, nil, got); err != nil {
 			f.t.Fatal(err)
 		}
-		if m.Cut.Rows() != acked || m.Examples != acked || got.ids[1] != acked || len(got.ids) != 1 || got.bias != float32(acked) {
-			f.t.Errorf("%d rows were acknowledged; the snapshot of %s at %v has %d examples, the bias %v, and ids by their count: %v", acked, model, m.Cut, m.Examples, got.bias, got.ids)
+		step := float32(math.Copysign(haStep, float64(got.bias)))
+		if m.Cut.Rows() != acked || m.Examples != acked || got.ids[step] != acked || len(got.ids) != 1 || got.bias != float32(acked)*step {
+			f.t.Errorf("%d rows were acknowledged; the snapshot of %s at %v has %d examples, the bias %v, and ids by their weight: %v", acked, model, m.Cut, m.Examples, got.bias, got.ids)
 		}
 	}
 }
@@ -333,7 +341,9 @@ func (w *weights) Rows(_, _ int, ids []uint64, values []float32) error {
 }
 
 func (w *weights) Block(_ int, b snapshot.Block) error {
-	w.bias += b.Weight[0]
+	if len(b.Weight) == 1 {
+		w.bias += b.Weight[0]
+	}
 	return nil
 }
 

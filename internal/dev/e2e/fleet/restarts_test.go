@@ -69,7 +69,7 @@ func countThroughRestarts(t *testing.T, flags []string, kafka string, write func
 	writeMore := func() {
 		text := "id,y\n"
 		for end := rows + 400; rows < end; rows++ {
-			text += fmt.Sprintf("%d,1000000\n", rows)
+			text += fmt.Sprintf("%d,%d\n", rows, haLabel)
 		}
 		write(f, writeText(t, fmt.Sprintf("rows%d.csv", rows), text))
 	}
@@ -84,7 +84,7 @@ func countThroughRestarts(t *testing.T, flags []string, kafka string, write func
 	}
 	f.trained("copied", rows)
 	for model, stream := range map[string]string{"direct": stream, "piped": "topic: copied"} {
-		f.submitYAML(strings.NewReplacer("model: counts", "model: "+model, "topic: counts", stream, "lr: 8", "lr: 1", "batch: 8", "batch: 1").Replace(haJob), false)
+		f.submitYAML(strings.NewReplacer("model: counts", "model: "+model, "topic: counts", stream, "batch: 8", "batch: 1").Replace(haJob), false)
 	}
 	for _, restart := range restarts {
 		writeMore()

@@ -161,12 +161,12 @@ func TestOverflowingRowIsPutAside(t *testing.T) {
 model: wide
 stream: {topic: wide}
 label: {column: y, type: regression}
-features: [{name: x, column: x}]
+features: [{name: x, column: x, raw: true}]
 architecture: {kind: linear}
 optimizer: {dense: {adagrad: {lr: 0.1}}}
 train: {batch: 16, linger: 20ms, snapshot: {every: 100 rows}}
 gate: {mode: off}
-`), func(s *tidemill.Spec) { s.Former.ZeroStart = true })) // without standardization, the gradient overflows
+`), nil))
 	st := s.Finish("wide")
 	var at []int64
 	for _, l := range s.AwaitDeadLetters("wide") {

@@ -28,7 +28,7 @@ label: {column: y, type: regression}
 weight: w
 time: {column: at}
 features:
-  - {name: x, column: x}
+  - {name: x, column: x, raw: true}
   - {name: c, column: c, hash: {}}
 architecture: {kind: linear}
 optimizer: {sparse: {adagrad: {lr: 0.1}}, dense: {adagrad: {lr: 0.1}}}
