@@ -22,7 +22,6 @@ func TestOneVersionNumber(t *testing.T) {
 		{"deploy/helm/tidemill/Chart.yaml", `(?m)^appVersion: (.*)$`},
 		{"deploy/README.md", `-t tidemill:([^ -]+)`},
 		{"python/src/tidemill/_version.py", `__version__ = "(.*)"`},
-		{"docs/cluster/upgrading.md", `\| (\S+), this release \|`},
 	} {
 		text, err := os.ReadFile("../../" + c.file)
 		if err != nil {

@@ -66,7 +66,6 @@
     - docs/cluster/failures.md
     - docs/cluster/backup.md
     - docs/cluster/upgrading.md
-    - docs/cluster/differences.md
     - SECURITY.md
     - Deployment:
         - deploy/README.md
