@@ -12,7 +12,6 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/system/cores"
 	"github.com/tidemill/tidemill/ps"
@@ -39,7 +38,7 @@ var budget = engine.NewCoreBudget(cores.Count())
 func New(ctx context.Context, job *tidemill.Spec, schema *arrow.Schema, store *blob.Bucket) (_ *Learner, err error) {
 	owner := []tidemill.Owner{{Member: self, Epoch: 1}}
 	a := tidemill.Assignment{
-		Job: job.Model, Spec: *job, Seq: 1, Generation: 1, State: tidemill.JobRunning, Cut: tidemill.Cut{0}, Program: jobrecord.Program,
+		Job: job.Model, Spec: *job, Seq: 1, Generation: 1, State: tidemill.JobRunning, Cut: tidemill.Cut{0},
 		Partitions: owner, Shards: owner, Members: map[string]tidemill.Member{self: {ID: self}},
 	}
 	s, l := &a.Spec, &Learner{Job: *job}

@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/ps"
 	"github.com/tidemill/tidemill/worker"
@@ -39,7 +38,7 @@ func New(tb testing.TB, yaml string, schema *arrow.Schema) *MemoryTrainer {
 	owner := []tidemill.Owner{{Member: self, Epoch: 1}}
 	a := tidemill.Assignment{
 		Job: doc.Spec.Model, Spec: *doc.Spec, Seq: 1, Generation: 1, State: tidemill.JobRunning, Cut: tidemill.Cut{0},
-		Program: jobrecord.Program, Partitions: owner, Shards: owner, Members: map[string]tidemill.Member{self: {ID: self}},
+		Partitions: owner, Shards: owner, Members: map[string]tidemill.Member{self: {ID: self}},
 	}
 	a.Spec.Shards = 1
 	a.Schema, err = model.EncodeSchema(schema)

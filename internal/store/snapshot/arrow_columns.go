@@ -20,9 +20,6 @@ import (
 // with older ones.
 const Format = 8
 
-// WholeSumsFormat is about to go.
-const WholeSumsFormat = 4
-
 // fileFormat is the format number stored in the metadata of every Arrow file.
 const fileFormat = 1
 
