@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/route"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/used"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
@@ -29,7 +28,7 @@ func (s *submission) withoutJoinedColumns(selected []string) (*tidemill.Spec, []
 	read := slices.DeleteFunc(used.Columns(s.spec), func(name string) bool {
 		return slices.ContainsFunc(s.spec.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
 	})
-	return &tidemill.Spec{Stream: s.spec.Stream, Time: s.spec.Time, Rules: s.spec.Rules}, slices.DeleteFunc(slices.Concat(selected, read), s.stmt.IsJoinedColumn)
+	return &tidemill.Spec{Stream: s.spec.Stream, Time: s.spec.Time, Former: s.spec.Former}, slices.DeleteFunc(slices.Concat(selected, read), s.stmt.IsJoinedColumn)
 }
 
 // joinTables resolves the statement's joins and those of its models, and gives s.from and s.info the joined columns.
@@ -179,9 +178,7 @@ func (s *submission) surveyJoins(ctx context.Context) error {
 			return err
 		}
 		s.notes = append(s.notes, slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(s.notes, note) })...)
-		if edition.TableKinds.In(s.rec.Reads.Rules) {
-			lookup.MarkHindsight(&marked[i], loaded[i].HindsightColumns())
-		}
+		lookup.MarkHindsight(&marked[i], loaded[i].HindsightColumns())
 	}
 	s.rec.Reads.Lookups = marked
 	return nil

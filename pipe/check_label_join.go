@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/job/sql"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
@@ -92,11 +90,7 @@ func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) er
 
 // kafkaSpecOfLabels describes a label topic that is in the same Kafka cluster as the pipe's source.
 func (s *submission) kafkaSpecOfLabels(ctx context.Context, l *sql.DelayedLabel) (*tidemill.KafkaSpec, error) {
-	if s.oldest.LacksCapability(edition.KafkaLabels) {
-		what := fmt.Sprintf("the cluster has no topic %s, and the older programs on %s cannot read labels from Kafka", l.Topic, strings.Join(s.oldest.Members, ", "))
-		return nil, s.stmt.ErrorAtDelayedLabel(l, what, "upgrade these nodes first"+s.orCopyLabels(l))
-	}
-	job := tidemill.Spec{Stream: tidemill.StreamSpec{Topic: l.Topic, Kafka: new(*s.givenKafka)}, Time: tidemill.TimeSpec{Column: l.Time, Zone: s.spec.Time.Zone}, Rules: s.spec.Rules}
+	job := tidemill.Spec{Stream: tidemill.StreamSpec{Topic: l.Topic, Kafka: new(*s.givenKafka)}, Time: tidemill.TimeSpec{Column: l.Time, Zone: s.spec.Time.Zone}}
 	if l.Topic != s.spec.Stream.Topic {
 		job.Stream.Kafka = source.KafkaSpecOfOtherTopic(s.givenKafka)
 	}

@@ -19,7 +19,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -336,7 +335,7 @@ func (h *transformer) restoreWindowsAt(ctx context.Context, m *windowState, of, 
 	}
 	if m.pages == nil || m.next < first {
 		m.pages = plan.Pages()
-		if of != "" && edition.ScoredExpiry.In(h.q.rec.Reads.Rules) { // a scoring model's pages expire as they do in its replicas, and as those from a snapshot do
+		if of != "" { // a scoring model's pages expire as they do in its replicas, and as those from a snapshot do
 			m.pages = plan.FollowerPages()
 		}
 		if m.next, err = follow.NewJobTopic(h.topic, source.Info{}, h.q.spec).WindowBackfillOffset(ctx, plan, h.p, first, offset); err != nil {

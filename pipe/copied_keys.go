@@ -16,7 +16,7 @@ import (
 // row that has the same values in the selected key columns.
 //
 // The set holds hashes, and never shrinks. The pipe's goroutines share it, and restore it from the target topic. It is nil for a pipe
-// without WHERE, and for a pipe created before edition.DatedDeletes.
+// without WHERE, and for one that does not date its deletes.
 type copiedKeys struct {
 	mu                       sync.Mutex
 	hashes                   map[int64]struct{}

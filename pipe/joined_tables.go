@@ -9,7 +9,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
@@ -79,7 +78,7 @@ func (r *pipeRunner) openJoinedSource(ctx context.Context, q *compiledQuery, not
 		return nil, nil, err
 	}
 	joined.SkipsEventsTooOldToJoin = true
-	joined.UsesNowForMissingTimes = len(q.models) > 0 && edition.PipeTimes.In(r.rec.Reads.Rules)
+	joined.UsesNowForMissingTimes = len(q.models) > 0
 	view := *joined
 	view.ReportLookupCounts = r.countLookups
 

@@ -16,7 +16,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -80,11 +79,11 @@ func newLabelJoiner(rec *Record, from, topic source.Topic, log *slog.Logger) *la
 		l: l, query: rec.Reads.labelJoinQuery(), name: rec.Name, log: log, slack: rec.Reads.Time.MaxOutOfOrder.Milliseconds(), from: from, topic: topic,
 		offsets: rec.Reads.Stream.Offsets, bounded: rec.Reads.End != nil, times: map[int]partitionTimes{}, blocked: map[int]bool{}, changed: make(chan struct{}),
 	}
-	if edition.LocalTimes.In(rec.Reads.Rules) {
+	if !rec.Reads.Former.NoLocalTimes {
 		s.zone, _ = zone.New(rec.Reads.Time.Zone) // submit has checked the zone
 	}
 	window := join.Window{Within: l.Within.Milliseconds(), After: l.After.Milliseconds(), Open: l.Open, Own: l.Identity == rec.Reads.Identity && l.Topic == rec.Reads.Stream.Topic}
-	s.join = join.New(join.Config{Window: window, Slack: s.slack, Silence: rec.labelSilenceLimit().Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
+	s.join = join.New(join.Config{Window: window, Slack: s.slack, Silence: l.Silence.Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
 	if rec.FirstTime != nil {
 		s.join.Begin(*rec.FirstTime)
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/join"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/pipe/core"
@@ -300,7 +299,7 @@ func (l *lane) append(ctx context.Context) (core.Event, error) {
 	rest := part.NewSlice(int64(do.Skip), part.NumRows())
 	defer rest.Release()
 	key := source.Key{Prefix: l.q.rec.appendKeyPrefix(l.p), After: do.After, Number: do.Next}
-	if target, ok := l.into.(source.Compactor); ok && rest.NumRows() == 1 && edition.CompactOutput.In(l.q.rec.Reads.Rules) {
+	if target, ok := l.into.(source.Compactor); ok && rest.NumRows() == 1 {
 		target.UseCompactMessages(ctx)
 	}
 	_, err := l.into.Append(ctx, do.Target, rest, key.String())

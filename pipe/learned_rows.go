@@ -12,7 +12,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/used"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -207,8 +206,8 @@ func (s *submission) describeScoresOfCountedRows(ctx context.Context, m *tidemil
 		return fmt.Sprintf("topic %s is no full copy of the job's topic, so the pipe cannot know which rows were counted before each of its rows. The serving "+
 			"version scores them, and scores and alerts can differ from the job's. For the job's own, put PREDICT into a pipe that reads topic %s", read, own), nil
 	case !task.HasIncidents(m):
-		return fmt.Sprintf("a version may have counted later rows than the one that it scores, so scores and alerts can differ from the job's. "+
-			"For the job's own, train the model with rules: %d", edition.Incidents.Since()), nil
+		return "a version may have counted later rows than the one that it scores, so scores and alerts can differ from the job's. " +
+			"For the job's own, train a new model, without --from", nil
 	case champion != nil && registry.IsOperatorChoice(champion):
 		return fmt.Sprintf("version %d was chosen by hand, so it scores the rows, and may have counted later ones. For the job's own scores, run: tidemill promote %s --newest", champion.Version, m.Model), nil
 	}

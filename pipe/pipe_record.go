@@ -5,47 +5,18 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/fnv"
-	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/sql"
-	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
-// Format is the newest format of records; see docs/format/pipe.md.
-const Format = 7
-
-// tableKindsFormat is the format of a pipe that needs edition.TableKinds or edition.DatedDeletes.
-const tableKindsFormat = 6
-
-// tableJoinsFormat is the format of a pipe that needs edition.TableJoins.
-const tableJoinsFormat = 5
-
-// zeroRowsFormat is the format of a pipe for series.missing.
-const zeroRowsFormat = 4
-
-// recordFormatVersion returns the oldest format that can hold a new record for a statement, so that earlier programs can run the pipe if
-// they know its edition.
-func recordFormatVersion(r *Reads) int {
-	hasLocalDates := slices.ContainsFunc(r.Lookups, func(l tidemill.Lookup) bool { return l.LocalDates })
-	if hasLocalDates || (r.Labels != nil && r.Labels.Kafka != nil) {
-		return Format
-	}
-	if r.datesDeletes() || slices.ContainsFunc(r.Lookups, lookup.NeedsTableKinds) {
-		return tableKindsFormat
-	}
-	if r.needsTableJoins() {
-		return tableJoinsFormat
-	}
-	if edition.EmptyIsNull.In(r.Rules) {
-		return 3
-	}
-	return 2
-}
+// Format is the format of records; see docs/format/pipe.md.
+const Format = 8
 
 // topics returns the topics of the cluster's stream that the pipe reads.
 func (r *Reads) topics() []string {
@@ -57,12 +28,6 @@ func (r *Reads) topics() []string {
 		names = append(names, r.Labels.Topic)
 	}
 	return names
-}
-
-// needsTableJoins reports whether the pipe uses a part of edition.TableJoins.
-func (r *Reads) needsTableJoins() bool {
-	l, k := r.Labels, r.Stream.Kafka
-	return len(r.Lookups) > 0 || l != nil && (l.After > 0 || l.Open || l.Negate) || k != nil && k.Tombstones
 }
 
 // Record is the durable description and checkpoint of a pipe. It is updated by compare-and-set: the process that runs
@@ -132,9 +97,8 @@ type Reads struct {
 	Tables  map[string]JoinedTable `json:"tables,omitempty"`
 	// ModelTopics lists the topics, other than the source, from which the pipe's models read their series or histories.
 	ModelTopics []tidemill.StreamSpec `json:"model_topics,omitempty"`
-	// Rules is the edition of the rules for computing windows, like a job's Spec.Rules. It is 0 for pipes whose first
-	// record had format 1.
-	Rules int `json:"rules,omitempty"`
+	// Former is set if an earlier release has begun the target topic, whose further rows keep their meaning.
+	Former tidemill.Former `json:"former,omitzero"`
 }
 
 // JoinedTable describes a topic in which a pipe looks columns up.
@@ -187,27 +151,16 @@ func (l *Labels) stream() *tidemill.StreamSpec {
 // labelJoinQuery returns the query of the pipe's label join.
 func (r *Reads) labelJoinQuery() join.Query {
 	l := r.Labels
-	q := join.Query{Former: r.equivalentJobSpec().Former, Where: l.Where, Function: join.Function(l.Function), Value: l.Value, Negate: l.Negate}
+	q := join.Query{Former: r.Former, Where: l.Where, Function: join.Function(l.Function), Value: l.Value, Negate: l.Negate}
 	if l.Default != nil {
 		q.Default, q.HasDefault = *l.Default, true
 	}
 	return q
 }
 
-// labelSilenceLimit returns the labels.silence that the statement gives, or 0 if it gives none. Records of format 1 store one day
-// in the latter case, so their statement is parsed again.
-func (r *Record) labelSilenceLimit() time.Duration {
-	if r.Format == 1 {
-		if stmt, err := sql.TranslatePipe([]byte(r.SQL), r.Name); err == nil {
-			return stmt.Silence
-		}
-	}
-	return r.Reads.Labels.Silence
-}
-
 // equivalentJobSpec returns a partial job spec that reads the same rows and computes the same columns as r.
 func (r *Reads) equivalentJobSpec() *tidemill.Spec {
-	return &tidemill.Spec{Stream: r.Stream, Time: r.Time, Columns: r.Columns, Where: r.Where, Rules: r.Rules, Train: tidemill.TrainSpec{MaxRows: r.MaxRows}}
+	return &tidemill.Spec{Stream: r.Stream, Time: r.Time, Columns: r.Columns, Where: r.Where, Former: r.Former, Train: tidemill.TrainSpec{MaxRows: r.MaxRows}}
 }
 
 // describeComputedColumns describes the columns that the pipe computes from its input alone. unknown lists its other columns.
@@ -215,7 +168,7 @@ func (r *Record) describeComputedColumns() (step tidemill.PipeStep, unknown []st
 	in := &r.Reads
 	step = tidemill.PipeStep{
 		Name: r.Name, Topic: in.Stream.Topic, Kafka: in.Stream.Kafka, Time: in.Time, Where: in.Where, Columns: in.Columns,
-		Copies: map[string]string{}, MaxRows: in.MaxRows, Rules: in.Rules, Lookups: in.Lookups,
+		Copies: map[string]string{}, MaxRows: in.MaxRows, Former: in.Former, Lookups: in.Lookups,
 	}
 	if in.Dedup != nil {
 		step.Dedup = tidemill.DedupSpec(*in.Dedup)
@@ -283,7 +236,29 @@ func decodeRecord(data []byte) (*Record, error) {
 	if r.Format < 1 || r.Format > Format {
 		return nil, fmt.Errorf("the record of pipe %q has format %d, and this program reads 1 to %d: %w", r.Name, r.Format, Format, tidemill.ErrInvalid)
 	}
+	if err := r.upgrade(data); err != nil {
+		return nil, fmt.Errorf("the record of pipe %q: %w: %w", r.Name, tidemill.ErrCorrupt, err)
+	}
 	return r, nil
+}
+
+// upgrade gives the current format to a record that was decoded from data.
+func (r *Record) upgrade(data []byte) error {
+	parts := upgrade.PipeParts{Former: &r.Reads.Former, Source: &r.Reads.Stream, ModelTopics: r.Reads.ModelTopics}
+	if l := r.Reads.Labels; l != nil {
+		parts.Labels = &upgrade.PipeLabels{Kafka: l.Kafka, Silence: &l.Silence, StatedSilence: func() time.Duration {
+			if stmt, err := sql.TranslatePipe([]byte(r.SQL), r.Name); err == nil {
+				return stmt.Silence
+			}
+			return l.Silence
+		}}
+	}
+	if z := r.Zeros; z != nil {
+		parts.Zeros = &upgrade.PipeZeros{Former: &z.Definition.Former, TrustsAllDates: &z.Definition.TrustsAllDates}
+	}
+	err := upgrade.Pipe(data, r.Format, parts)
+	r.Format = Format
+	return err
 }
 
 // recordKey returns the key of a pipe's record in the record store, which is also the key of its lease in the session store.

@@ -69,7 +69,7 @@ func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int,
 }
 
 // outputsThatTargetTakes returns the outputs of an item without those for which an existing target topic has no column. A
-// statement can thus go on filling a topic that it created with a model of an earlier edition.
+// statement can thus go on filling a topic that it created when the model had fewer outputs.
 func (s *submission) outputsThatTargetTakes(ctx context.Context, item string, outputs []arrow.Field) ([]arrow.Field, error) {
 	name := s.rec.Fills.Topic
 	validName := source.CheckName("topic", name) == nil // prepareTarget reports an invalid one

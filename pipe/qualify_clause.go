@@ -34,7 +34,7 @@ func qualifySchema(selected, source *arrow.Schema) *arrow.Schema {
 
 // qualifySpec returns a partial job spec whose condition is the record's QUALIFY.
 func (r *Record) qualifySpec() *tidemill.Spec {
-	return &tidemill.Spec{Stream: r.Reads.Stream, Time: tidemill.TimeSpec{Zone: r.Reads.Time.Zone}, Where: r.Qualify, Rules: r.Reads.Rules}
+	return &tidemill.Spec{Stream: r.Reads.Stream, Time: tidemill.TimeSpec{Zone: r.Reads.Time.Zone}, Where: r.Qualify, Former: r.Reads.Former}
 }
 
 // checkQualify checks the statement's QUALIFY against the selected columns, and records it.

@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/sql"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
@@ -33,7 +32,7 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 		}
 		s.rec.Select = append(s.rec.Select, it)
 		f := arrow.Field{Name: it.Name, Type: t, Nullable: true}
-		if from, _ := topic.FieldsByName(it.Column); len(from) > 0 && edition.LocalTimes.In(s.rec.Reads.Rules) {
+		if from, _ := topic.FieldsByName(it.Column); len(from) > 0 && !s.rec.Reads.Former.NoLocalTimes {
 			f.Metadata = rows.KeptMetadata(from[0]) // local times stay local, and units are kept
 		}
 		fields = append(fields, f)

@@ -18,7 +18,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
-	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -46,8 +45,8 @@ type submission struct {
 	createdTarget bool // whether this submission created the target topic
 	retainedRows  bool // whether this submission may have retained rows in the topics that the pipe reads
 
-	oldest    jobrecord.OldestRelease // the members that support the oldest edition of the rules
-	continues bool                    // whether the pipe continues an earlier pipe of its name
+	earlier   *Record // the ended pipe of this name, if it has filled the same target from a topic of the same name; or nil
+	continues bool    // whether the pipe starts where an earlier pipe of its name ended
 }
 
 // Submit validates a statement against its topics and models, and starts the pipe. It creates the target topic if
@@ -74,16 +73,14 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if s.doc, err = spec.Parse(s.stmt.YAML, o.File); err != nil {
 		return s.stmt.RemapErrorPositions(err)
 	}
-	if err := s.lowerEditionForCluster(ctx); err != nil {
-		return err
-	}
 	s.spec = s.doc.Spec
 	s.spec.Label = tidemill.LabelSpec{} // a pipe has no label
 	var lineage [8]byte
 	_, _ = rand.Read(lineage[:])
 	s.rec = &Record{
-		Name: s.stmt.Name, SQL: string(bytes.TrimSpace(o.SQL)), Lineage: hex.EncodeToString(lineage[:]), Submitted: time.Now().Round(0).UTC(), State: tidemill.JobRunning,
-		Reads: Reads{Stream: s.spec.Stream, Time: s.spec.Time, Columns: s.spec.Columns, Where: s.spec.Where, MaxRows: s.spec.Train.MaxRows, Rules: s.spec.Rules},
+		Format: Format, Name: s.stmt.Name, SQL: string(bytes.TrimSpace(o.SQL)),
+		Lineage: hex.EncodeToString(lineage[:]), Submitted: time.Now().Round(0).UTC(), State: tidemill.JobRunning,
+		Reads: Reads{Stream: s.spec.Stream, Time: s.spec.Time, Columns: s.spec.Columns, Where: s.spec.Where, MaxRows: s.spec.Train.MaxRows},
 		Fills: Fills{Topic: s.stmt.Into, Key: s.stmt.Key},
 	}
 	if err := snapshot.CheckName("pipe", s.rec.Name); err != nil {
@@ -99,8 +96,8 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := free(ctx, s.rec.Name); err != nil {
 		return err
 	}
-	if was != nil { // a pipe that continues an earlier one keeps its edition
-		s.spec.Rules = was.Reads.Rules
+	if err := s.keepMeaningOf(ctx, was); err != nil {
+		return err
 	}
 	selected, all := s.stmt.SelectedColumns()
 	modelColumns, err := s.readModelSpecs(ctx)
@@ -108,7 +105,6 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 		return err
 	}
 	err = s.completeKafkaSpec(ctx, append(selected, modelColumns...), all)
-	s.spec.Rules = s.rec.Reads.Rules
 	if err == nil {
 		s.from, err = source.OpenSpecTopic(ctx, s.pipes.cfg.Source, &s.spec.Stream)
 	}
@@ -146,9 +142,6 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 		return err
 	}
 	if err := s.noteScoresOfCountedRows(ctx); err != nil {
-		return err
-	}
-	if err := s.noteLoweredEdition(); err != nil {
 		return err
 	}
 	if err := s.surveyJoins(ctx); err != nil {
@@ -206,6 +199,7 @@ func (s *submission) completeKafkaSpec(ctx context.Context, selected []string, a
 	if err != nil {
 		return err
 	}
+	s.keepMetadataColumns(kafka)
 	if copiesTable { // the statement has not asked for this setting, and tombstones delete without it
 		notes = slices.DeleteFunc(notes, func(note string) bool { return strings.HasPrefix(note, "stream.kafka.deletes:") })
 	}
@@ -247,7 +241,6 @@ func (s *submission) undo(ctx context.Context) {
 // that pipe has written a final checkpoint in the meantime.
 func (s *submission) writePipeRecord(ctx context.Context, was *Record, revision uint64) error {
 	for {
-		s.rec.Format = recordFormatVersion(&s.rec.Reads)
 		value, err := json.Marshal(s.rec)
 		if err != nil {
 			return err
@@ -300,8 +293,7 @@ func (s *submission) startAfterPreviousPipe(was *Record) error {
 	if was.State == tidemill.JobFinished && !was.ReadThrough.IsZero() {
 		s.rec.ReadThrough = was.Submitted
 	}
-	s.rec.Written, s.rec.NotNumbers = was.Written, was.NotNumbers
-	s.rec.LeftOut, s.rec.Reads.Rules = was.LeftOut, was.Reads.Rules // all windows in one topic use the same edition of the rules
+	s.rec.Written, s.rec.NotNumbers, s.rec.LeftOut = was.Written, was.NotNumbers, was.LeftOut
 	if begin := s.rec.Cut; !slices.Equal(begin, begin.Max(was.Cut)) {
 		s.rec.Cut = begin.Max(was.Cut)
 		if note := fmt.Sprintf("it continues where pipe %s ended; give it another name to start from the beginning", was.Name); !slices.Contains(s.notes, note) {

@@ -87,10 +87,7 @@ func (t *Pipes) createZeroRows(ctx context.Context, name string, o *wire.PipeOrd
 	if err != nil {
 		return wire.PipeStatus{}, err
 	}
-	def, format, rows := zerofill.DefinitionOf(job), zeroRowsFormat, "the rows"
-	if def.Sum || len(def.Lookups) > 0 {
-		format = tableKindsFormat
-	}
+	def, rows := zerofill.DefinitionOf(job), "the rows"
 	if def.Sum {
 		rows = "the sums of the rows"
 	}
@@ -100,9 +97,9 @@ func (t *Pipes) createZeroRows(ctx context.Context, name string, o *wire.PipeOrd
 	}
 	begin := info.First.Clone()
 	rec := &Record{
-		Format: format, Name: name, Lineage: rand.Text(), Submitted: time.Now().Round(0).UTC(), State: tidemill.JobRunning, Cut: begin,
+		Format: Format, Name: name, Lineage: rand.Text(), Submitted: time.Now().Round(0).UTC(), State: tidemill.JobRunning, Cut: begin,
 		SQL:   fmt.Sprintf("-- series.missing of job %s: %s of topic %s, and a row of 0 for each step in which a series has none", job.Model, rows, info.Name),
-		Reads: Reads{Stream: tidemill.StreamSpec{Topic: job.Stream.Topic, Kafka: job.Stream.Kafka, Offsets: begin}, Schema: schema, Identity: info.Identity, Rules: job.Rules},
+		Reads: Reads{Stream: tidemill.StreamSpec{Topic: job.Stream.Topic, Kafka: job.Stream.Kafka, Offsets: begin}, Schema: schema, Identity: info.Identity},
 		Fills: Fills{Topic: name, Schema: filledSchema, Partitions: 1},
 		Zeros: &zeroFillState{
 			Definition: def, CloseAll: o.UntilEnd,

@@ -34,7 +34,7 @@ func isRowColumn(name string) bool {
 // tableCopySettings holds the settings of a pipe that copies a table from a topic of its inserts, updates and deletes. It is derived from the
 // pipe's Record and the source's schema, and does not change afterwards.
 type tableCopySettings struct {
-	writesDeleteTimeColumn bool     // whether the output has a column for the time of each delete; false for pipes created before edition.DatedDeletes
+	writesDeleteTimeColumn bool     // whether the output has a column for the time of each delete; see Reads.datesDeletes
 	hasTimeZone            bool     // whether a time zone is configured for the pipe's local times (time.zone)
 	selectedTableColumns   []string // the columns of the table's row that the SELECT list reads
 	// deletesRowsFailingWhere is true if a row that stops matching WHERE is deleted from the copy. It is false if WHERE tests none of the

@@ -8,7 +8,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/sql"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
@@ -17,10 +16,19 @@ import (
 // copiesKafkaTable reports whether the pipe copies a table from Kafka.
 func (s *submission) copiesKafkaTable() bool {
 	k := s.spec.Stream.Kafka
-	if k == nil || cmp.Or(k.Format, tidemill.KafkaArrow) == tidemill.KafkaArrow || k.Deletes == tidemill.ChangeSkip || !edition.TableJoins.In(s.spec.Rules) {
+	if k == nil || cmp.Or(k.Format, tidemill.KafkaArrow) == tidemill.KafkaArrow || k.Deletes == tidemill.ChangeSkip {
+		return false
+	}
+	if k.PlainRecords || s.earlier != nil && s.earlier.writesDeletedAsData() {
 		return false
 	}
 	return slices.ContainsFunc(s.stmt.Items, func(it sql.PipeSelectItem) bool { return it.Name == lookup.DeletedColumn })
+}
+
+// writesDeletedAsData reports whether the pipe writes a column __deleted without copying a table, as those of early releases do.
+func (r *Record) writesDeletedAsData() bool {
+	k := r.Reads.Stream.Kafka
+	return k != nil && !k.Tombstones && k.Deletes != tidemill.ChangeSkip && slices.ContainsFunc(r.Select, func(it Item) bool { return it.Name == lookup.DeletedColumn })
 }
 
 // readTombstones makes the source of a pipe that copies a table return tombstones as rows. k must have the column of the records' keys.
@@ -34,9 +42,6 @@ func (s *submission) readTombstones(ctx context.Context, k *tidemill.KafkaSpec) 
 	}
 	k.Tombstones, s.rec.ReadThrough = true, s.rec.Submitted
 	addHidden(tidemill.ColumnSpec{Name: tidemill.TombstoneColumn, Type: "bool", Metadata: true})
-	if !edition.DatedDeletes.In(s.rec.Reads.Rules) {
-		return err
-	}
 	addHidden(tidemill.ColumnSpec{Name: source.OperationColumn, Type: "text", Metadata: true})
 	if k.Format != tidemill.KafkaCSV {
 		for _, name := range changeTimeColumns {
@@ -46,8 +51,8 @@ func (s *submission) readTombstones(ctx context.Context, k *tidemill.KafkaSpec) 
 	return err
 }
 
-// datesDeletes reports whether the pipe copies a table with edition.DatedDeletes. A pipe that continues an older one does, although it
-// keeps that pipe's edition.
+// datesDeletes reports whether the pipe copies a table, and gives each delete its key and its own time. The copy of an early release does
+// so only once it is submitted again.
 func (r *Reads) datesDeletes() bool {
 	k := r.Stream.Kafka
 	return k != nil && slices.ContainsFunc(k.Schema, func(c tidemill.ColumnSpec) bool { return c.Metadata && c.Name == source.OperationColumn })

@@ -15,7 +15,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
@@ -101,12 +100,9 @@ func (c *championCache) addModelTopicWindows(ctx context.Context, v *loadedModel
 
 // defaultEventTime returns the time of a row that has none.
 func (f *modelTopicWindows) defaultEventTime(m *predict.Model) time.Time {
-	now, appended := time.Now(), f.follower.Appended
-	if !edition.PipeTimes.In(m.Spec().Rules) { // no time passes after the newest event
-		appended = now
-	}
+	now := time.Now()
 	return follow.DefaultTime(m.Spec(), now, func() follow.EventTimes {
-		return follow.NewestEvent(m.Spec(), m.Version(), f.follower.Pages, appended, now)
+		return follow.NewestEvent(m.Spec(), m.Version(), f.follower.Pages, f.follower.Appended, now)
 	})
 }
 
@@ -127,7 +123,7 @@ func withDefaultEventTime(s *tidemill.Spec, batch arrow.RecordBatch, at time.Tim
 // fillEventTimes replaces the nulls in the column of a model's event time, as a replica does. The caller releases the result.
 func fillEventTimes(m *predict.Model, batch arrow.RecordBatch, at time.Time) arrow.RecordBatch {
 	columns := slices.Clone(batch.Columns())
-	if c := m.RequestTimeColumn(); c != nil && edition.PipeTimes.In(m.Spec().Rules) {
+	if c := m.RequestTimeColumn(); c != nil {
 		for _, i := range batch.Schema().FieldIndices(c.Name) {
 			if f := batch.Schema().Field(i); follow.CanFillTimes(f.Type) {
 				columns[i].Retain()

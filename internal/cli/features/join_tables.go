@@ -73,7 +73,7 @@ func joinLabels(ctx context.Context, o *Options, statement *sql.Rows, doc *spec.
 		return err
 	}
 	s, from := doc.Spec, backtestinput.Options{Labels: o.Labels, Read: o.Read, Target: o.Target, StreamURL: o.StreamURL, Console: o.Console}
-	labeller, err := backtestinput.JoinLabels(ctx, from, backtest.JoinOfPipe(pipe, statement.Topic, s.Rules), l.Set, s.Time.Zone)
+	labeller, err := backtestinput.JoinLabels(ctx, from, backtest.JoinOfPipe(pipe, statement.Topic, s.Former), l.Set, s.Time.Zone)
 	switch {
 	case err == nil:
 		l.labeller, l.Set = labeller, l.Map(labeller.Schema, labeller.Apply)

@@ -62,5 +62,5 @@ func (q *modelSession) labelJoin(ctx context.Context, s *tidemill.Spec) (*backte
 	if err != nil || doc.Spec.Where != "" || pipe.Qualify != "" || pipe.Dedup != "" {
 		return nil, err
 	}
-	return backtest.JoinOfPipe(pipe, doc.Spec.Stream.Topic, s.Rules), nil
+	return backtest.JoinOfPipe(pipe, doc.Spec.Stream.Topic, s.Former), nil
 }

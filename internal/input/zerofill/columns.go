@@ -11,7 +11,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/series"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -26,7 +25,7 @@ type Tables struct {
 // joinAgain repeats the job's table look-ups for a batch of output rows, so that each row gets the values of its own time step. The caller
 // releases the result, and still owns batch.
 func (f *Filler) joinAgain(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
-	if len(f.Tables.Lookups) == 0 || !edition.SummedLines.In(f.def.Rules) {
+	if len(f.Tables.Lookups) == 0 {
 		batch.Retain()
 		return batch, nil
 	}

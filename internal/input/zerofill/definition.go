@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/used"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // Definition holds the settings of a job that determine its rows of 0.
@@ -26,12 +25,14 @@ type Definition struct {
 	Where  string            `json:"where,omitempty"` // a row that fails this condition belongs to no series
 	// Columns holds the time column if the job computes it from names of periods, such as 2024-01.
 	Columns []tidemill.MemorySpec `json:"columns,omitempty"`
-	Rules   int                   `json:"rules"`
 	// Sum is series.sum. Kept then lists the columns that the job names. A sum has the values of its last line in them.
 	Sum  bool     `json:"sum,omitempty"`
 	Kept []string `json:"kept,omitempty"`
 	// Lookups lists the job's joins, which a pipe repeats for the rows that it writes.
 	Lookups []tidemill.Lookup `json:"lookups,omitempty"`
+	Former  tidemill.Former   `json:"former,omitzero"` // that of the job
+	// TrustsAllDates is true in the pipes of early releases. They take no date for a stray one, and their Progress lacks the counts for that.
+	TrustsAllDates bool `json:"trusts_all_dates,omitempty"`
 }
 
 // Wanted reports whether a job reads a step without a row as 0.
@@ -39,14 +40,14 @@ func Wanted(s *tidemill.Spec) bool { return s.Series.Missing == tidemill.Missing
 
 // DefinitionOf returns the definition of a job whose series are known.
 func DefinitionOf(s *tidemill.Spec) Definition {
-	d := Definition{By: s.Series.By, Step: s.Series.Step, Anchor: s.Series.Anchor, Label: s.Label.Column, Time: s.Time, Where: s.Where, Rules: s.Rules}
+	d := Definition{
+		By: s.Series.By, Step: s.Series.Step, Anchor: s.Series.Anchor, Label: s.Label.Column, Time: s.Time, Where: s.Where,
+		Sum: s.Series.Sum, Lookups: s.Stream.Lookups, Former: s.Former,
+	}
 	for _, m := range s.Columns {
 		if m.Name == s.Time.Column {
 			d.Columns = []tidemill.MemorySpec{m}
 		}
-	}
-	if edition.SummedLines.In(s.Rules) {
-		d.Sum, d.Lookups = s.Series.Sum, s.Stream.Lookups
 	}
 	if d.Sum {
 		stated := *s
@@ -78,7 +79,7 @@ func (d *Definition) storedTime() (string, *series.PeriodFormat) {
 	return cmp.Or(column, d.Time.Column), format
 }
 
-// Equal reports whether two definitions give the same times, keys and labels, whatever their editions.
+// Equal reports whether two definitions give the same times, keys and labels, whatever releases began them.
 func (d *Definition) Equal(o *Definition) bool {
 	sameKey := slices.Equal(slices.Sorted(slices.Values(d.By)), slices.Sorted(slices.Values(o.By)))
 	return sameKey && d.Step == o.Step && d.Anchor == o.Anchor && d.Label == o.Label && d.Time == o.Time && d.Where == o.Where && d.Sum == o.Sum
@@ -86,7 +87,7 @@ func (d *Definition) Equal(o *Definition) bool {
 
 // spec returns a partial job that reads the same labels and times.
 func (d *Definition) spec() *tidemill.Spec {
-	return &tidemill.Spec{Label: tidemill.LabelSpec{Column: d.Label, Type: tidemill.Regression}, Time: d.Time, Columns: d.Columns, Where: d.Where, Rules: d.Rules}
+	return &tidemill.Spec{Label: tidemill.LabelSpec{Column: d.Label, Type: tidemill.Regression}, Time: d.Time, Columns: d.Columns, Where: d.Where, Former: d.Former}
 }
 
 // TopicName returns the name of the topic that holds the rows of another topic with their rows of 0. Jobs with different

@@ -42,7 +42,7 @@ type Progress struct {
 	TooLate    int64 `json:"too_late,omitempty"`
 	Reach      int64 `json:"reach,omitempty"`
 	Incomplete bool  `json:"incomplete,omitempty"`
-	// The following fields are used only with edition.StrayDates. Steps counts the steps with labels up to Newest, and Gaps holds the two
+	// The following fields serve to find stray dates. Steps counts the steps with labels up to Newest, and Gaps holds the two
 	// longest distances between them. LeftOut counts the rows with stray dates that belong to no series, and Waiting those that are held.
 	Steps   int64    `json:"steps,omitempty"`
 	Gaps    [2]int64 `json:"gaps,omitzero"`

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/input/series"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // This file keeps a wrong date from filling the steps between it and the other rows with zeros. A step after an unusually long gap waits
@@ -72,7 +71,7 @@ func (f *Filler) longestUsualGap() int64 { return 3*max(1, f.Gaps[1]) + 3 }
 // isStray reports whether a step is far after the newest one, and not confirmed.
 func (f *Filler) isStray(step int64) bool {
 	usual := f.longestUsualGap()
-	if !edition.StrayDates.In(f.def.Rules) || f.Newest == noStep || step <= max(f.Newest, f.Closed)+usual {
+	if f.def.TrustsAllDates || f.Newest == noStep || step <= max(f.Newest, f.Closed)+usual {
 		return false
 	}
 	nearby, inGap := 0, 0
@@ -97,7 +96,7 @@ func (f *Filler) advance(step int64) {
 		f.dropLeadingStrays(step)
 	}
 	for _, next := range append(slices.Sorted(maps.Keys(f.labelled)), step) {
-		if next <= f.Newest || next > step || !edition.StrayDates.In(f.def.Rules) {
+		if next <= f.Newest || next > step || f.def.TrustsAllDates {
 			continue
 		}
 		if f.Steps > 0 {
@@ -137,7 +136,7 @@ func (f *Filler) dropLeadingStrays(through int64) {
 
 // passFarFuture handles a row for which isTooFarAhead is true. Such a line is no sum, so it is left out.
 func (f *Filler) passFarFuture(r row) {
-	isCounted := edition.StrayDates.In(f.def.Rules) && hasLabel(r)
+	isCounted := !f.def.TrustsAllDates && hasLabel(r)
 	if isCounted {
 		f.LeftOut = Strays{f.LeftOut.Rows + 1, r.ownTime()}
 	}

@@ -152,7 +152,7 @@ func (r *backtestRun) findLabelJoin(context.Context) error {
 		case c.Join == nil:
 		case r.join == nil:
 			r.join, owner = c.Join, c.Name
-		case !r.join.sameDefinition(c.Join):
+		case *r.join != *c.Join:
 			return tidemill.Invalid("%s and %s join rows and labels differently", "give both the same FROM and EXISTS, or backtest them separately", owner, c.Name)
 		}
 	}

@@ -61,7 +61,7 @@ func ContenderFromJob(name, file string, text []byte) (*Contender, error) {
 		c.Stream, c.Pipe = &tidemill.StreamSpec{Topic: joined.Topic, Kafka: input.Stream.Kafka}, joined
 	}
 	if joined != nil && joined.Label != "" {
-		if c.Join, err = labelJoinOf(joined, draft.Rules); err != nil {
+		if c.Join, err = labelJoinOf(joined); err != nil {
 			return nil, err
 		}
 	}

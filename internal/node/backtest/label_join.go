@@ -32,16 +32,16 @@ type Join struct {
 }
 
 // labelJoinOf returns the label join in the query of a SQL job.
-func labelJoinOf(rows *sql.Rows, rules int) (*Join, error) {
+func labelJoinOf(rows *sql.Rows) (*Join, error) {
 	pipe, err := rows.Pipe()
 	if err != nil {
 		return nil, err
 	}
-	return JoinOfPipe(pipe, rows.Topic, rules), nil
+	return JoinOfPipe(pipe, rows.Topic, tidemill.Former{}), nil
 }
 
-// JoinOfPipe returns the label join of a pipe that reads the topic events, or nil if it has none. rules is the job's edition.
-func JoinOfPipe(pipe *sql.Pipe, events string, rules int) *Join {
+// JoinOfPipe returns the label join of a pipe that reads the topic events, or nil if it has none. former is that of the job.
+func JoinOfPipe(pipe *sql.Pipe, events string, former tidemill.Former) *Join {
 	at := slices.IndexFunc(pipe.Items, func(it sql.PipeSelectItem) bool { return it.Later != nil })
 	if at < 0 {
 		return nil
@@ -51,7 +51,7 @@ func JoinOfPipe(pipe *sql.Pipe, events string, rules int) *Join {
 		Rows: events, Labels: l.Topic, column: pipe.Items[at].Name, key: l.Key, time: l.Time, rowKey: l.RowKey, rowTime: l.RowTime,
 		within: l.Within, window: l.Window(events), query: l.Query, warning: l.SelfMatchWarning(events),
 	}
-	j.query.Rules = rules
+	j.query.Former = former
 	return j
 }
 
@@ -136,13 +136,6 @@ func (j *joiner) readLabels() error {
 	}
 	j.newest = times[len(times)-1]
 	return nil
-}
-
-// sameDefinition reports whether two joins are written alike, whatever the editions of their jobs.
-func (j *Join) sameDefinition(other *Join) bool {
-	o := *other
-	o.query.Rules = j.query.Rules
-	return *j == o
 }
 
 // minMissedLabels is the number of labels that the last rows must be expected to have, for their absence to be noted.

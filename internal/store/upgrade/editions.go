@@ -95,13 +95,13 @@ func (old *oldSpec) apply(s *tidemill.Spec) {
 func (old *oldStream) apply(s *tidemill.StreamSpec) {
 	old.Kafka.apply(s.Kafka)
 	for i, p := range old.Pipes[:min(len(old.Pipes), len(s.Pipes))] {
-		s.Pipes[i].Former = p.Rules.former()
+		s.Pipes[i].Former = p.Rules.formerOfPipe()
 		p.Kafka.apply(s.Pipes[i].Kafka)
 	}
 }
 
 func (old oldKafka) apply(k *tidemill.KafkaSpec) {
-	if k != nil {
+	if k != nil && cmp.Or(k.Format, tidemill.KafkaArrow) != tidemill.KafkaArrow { // a spec for Arrow never had an edition
 		k.PlainRecords = old.Rules < of0303431
 	}
 }

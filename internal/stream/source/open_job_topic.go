@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // ExternalTopicOpener is a Stream that can also open external topics, such as a Kafka topic that a job's spec names.
@@ -33,6 +32,9 @@ type KafkaSpecCompleter interface {
 	// spec, so that the job keeps its columns when the records' schema changes. If a large sample has no usable row,
 	// the error is tidemill.ErrInvalid.
 	Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error)
+	// CompleteForPipe is like Complete, with the defaults of a pipe. It leaves Updates and Deletes as they are, accepts any sample, and
+	// takes only the top-level fields of simple types from an Avro schema in the spec.
+	CompleteForPipe(ctx context.Context, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error)
 }
 
 // CompleteJobKafkaSpec calls s.Complete if s is a KafkaSpecCompleter and the job reads from Kafka. Otherwise it returns job.Stream.Kafka
@@ -44,16 +46,14 @@ func CompleteJobKafkaSpec(ctx context.Context, s Stream, job *tidemill.Spec) (*t
 	return job.Stream.Kafka, nil, nil
 }
 
-// CompletePipeKafkaSpec is like Complete, for the topic that a pipe reads. The default columns, and the defaults for change
-// records, are those of the first edition. All else follows the pipe's own edition. selected lists the columns that
-// the pipe writes, or by which it keys rows. If all is true, it may use other columns too.
+// CompletePipeKafkaSpec is like CompleteJobKafkaSpec, for the topic that a pipe reads. selected lists the columns that the pipe writes, or
+// by which it keys rows. If all is true, it may use other columns too.
 func CompletePipeKafkaSpec(ctx context.Context, s Stream, pipe *tidemill.Spec, selected []string, all bool) (*tidemill.KafkaSpec, []string, error) {
-	job := tidemill.Spec{Stream: pipe.Stream, Time: pipe.Time, Columns: pipe.Columns, Where: pipe.Where}
-	if job.Stream.Kafka == nil || !edition.RecordSchemas.In(pipe.Rules) {
-		return CompleteJobKafkaSpec(ctx, s, &job)
+	c, ok := s.(KafkaSpecCompleter)
+	if !ok || pipe.Stream.Kafka == nil {
+		return pipe.Stream.Kafka, nil, nil
 	}
-	given := *job.Stream.Kafka
-	given.Rules, job.Stream.Kafka = pipe.Rules, &given
+	job := tidemill.Spec{Stream: pipe.Stream, Time: pipe.Time, Columns: pipe.Columns, Where: pipe.Where}
 	for _, name := range selected {
 		if all {
 			job.Columns = append(slices.Clip(job.Columns), tidemill.MemorySpec{Inputs: []string{name}})
@@ -61,7 +61,7 @@ func CompletePipeKafkaSpec(ctx context.Context, s Stream, pipe *tidemill.Spec, s
 			job.Features = append(job.Features, tidemill.FeatureSpec{Column: name})
 		}
 	}
-	return CompleteJobKafkaSpec(ctx, s, &job)
+	return c.CompleteForPipe(ctx, &job)
 }
 
 // KafkaSpecOfOtherTopic returns the settings of k that also apply to other topics: the brokers, the credentials, the format and the

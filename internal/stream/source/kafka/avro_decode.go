@@ -31,7 +31,7 @@ type avroReader struct {
 	values  int          // number of values read so far
 	unused  fieldValue   // receives the values that are skipped; its kind stays kindNone
 	slots   []fieldValue // destination values, indexed by fieldSlotBinding.slots
-	current bool         // whether records are read with edition.RecordSchemas
+	current bool         // false with KafkaSpec.PlainRecords
 }
 
 var (

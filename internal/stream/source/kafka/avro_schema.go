@@ -40,7 +40,7 @@ type avroField struct {
 type avroSchema struct {
 	root     *avroType
 	branches []*avroSchema // the alternatives, if root is a union
-	current  bool          // whether records are read with edition.RecordSchemas
+	current  bool          // false with KafkaSpec.PlainRecords
 }
 
 func (s *avroSchema) pick([]byte) (avroOrProtoType, int, error) { return s, 0, nil }

@@ -19,7 +19,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/used"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
@@ -33,6 +32,7 @@ type specCompleter struct {
 	f       *recordFormat
 	records []*kgo.Record // the sample, oldest first
 	unread  bool          // whether the sample could not be read
+	forPipe bool          // whether the defaults are those of a pipe
 	notes   []string
 }
 
@@ -74,36 +74,21 @@ func (c *specCompleter) chooseColumns(ctx context.Context) error {
 
 // inferColumns makes a column of every field that can be one.
 func (c *specCompleter) inferColumns(of *dataType) error {
-	if edition.QuotedNumbers.In(c.k.Rules) {
+	if c.f.current {
 		of.inferKindsOfQuotedValues()
 	}
-	if own, ok := c.f.ownType.(*avroSchema); ok && !edition.KafkaColumns.In(c.job.Rules) {
+	if own, ok := c.f.ownType.(*avroSchema); ok && c.forPipe {
 		c.notes = append(c.notes, omittedFieldNotes(of.leafFields(), own.defaultTopLevelColumns())...)
-		if c.f.current {
-			c.k.Schema = own.defaultTopLevelColumns()
-		}
+		c.k.Schema = own.defaultTopLevelColumns()
 		return nil
 	}
-	named := used.Columns(c.job)
-	if !c.f.current {
-		named = usedColumnsInOldEditions(c.job)
-	}
-	columns, leaves := columnsForType(of, named)
+	columns, leaves := columnsForType(of, used.Columns(c.job))
 	notes := omittedFieldNotes(leaves, columns)
 	if len(columns) == 0 {
 		return tidemill.Invalid("no field of the records can be a column", strings.Join(append(notes, "columns are numbers, texts, times and lists of numbers or texts"), "; "))
 	}
 	c.k.Schema, c.notes = columns, append(c.notes, notes...)
 	return nil
-}
-
-// usedColumnsInOldEditions is like used.Columns, but without the keys that editions before edition.RecordSchemas do not consider.
-func usedColumnsInOldEditions(job *tidemill.Spec) []string {
-	part := tidemill.Spec{Where: job.Where, Label: job.Label, Anomalies: job.Anomalies, Time: job.Time, Weight: job.Weight, Features: job.Features}
-	for i := range job.Columns {
-		part.Columns = append(part.Columns, tidemill.MemorySpec{Expr: job.Columns[i].Expr})
-	}
-	return used.Columns(&part)
 }
 
 // recordTypeCount is the number of sampled records whose type has a name.

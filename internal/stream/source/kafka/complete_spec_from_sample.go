@@ -12,7 +12,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/used"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // This file completes and checks a spec on a sample of its topic, before a job starts.
@@ -28,17 +27,22 @@ const (
 
 // Complete implements source.KafkaSpecCompleter.
 func (r *ExternalTopicRouter) Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error) {
+	return r.complete(ctx, job, false)
+}
+
+// CompleteForPipe implements source.KafkaSpecCompleter.
+func (r *ExternalTopicRouter) CompleteForPipe(ctx context.Context, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error) {
+	return r.complete(ctx, job, true)
+}
+
+func (r *ExternalTopicRouter) complete(ctx context.Context, job *tidemill.Spec, forPipe bool) (*tidemill.KafkaSpec, []string, error) {
 	k, cfg := *job.Stream.Kafka, r.cfg
 	k.Schema = slices.Clone(k.Schema)
 	cfg.Spec = &k
 	if cfg.messageFormat() == tidemill.KafkaArrow {
 		return &k, nil, nil
 	}
-	if edition.RecordSchemas.In(job.Rules) {
-		k.Rules = job.Rules
-	}
-	current := edition.KafkaColumns.In(job.Rules)
-	if current && k.Deletes == "" && k.Format != tidemill.KafkaCSV {
+	if !forPipe && k.Deletes == "" && k.Format != tidemill.KafkaCSV {
 		k.Deletes = tidemill.ChangeSkip
 	}
 	s, err := newStream(cfg)
@@ -54,7 +58,7 @@ func (r *ExternalTopicRouter) Complete(ctx context.Context, job *tidemill.Spec) 
 	if len(k.Schema) == 0 && unread != nil && s.plain.ownType == nil {
 		return nil, nil, unread
 	}
-	c := specCompleter{job: job, k: &k, f: s.plain, records: records, unread: unread != nil}
+	c := specCompleter{job: job, k: &k, f: s.plain, records: records, unread: unread != nil, forPipe: forPipe}
 	if err := c.chooseColumns(ctx); err != nil {
 		return nil, nil, err
 	}
@@ -71,18 +75,18 @@ func (r *ExternalTopicRouter) Complete(ctx context.Context, job *tidemill.Spec) 
 		return nil, nil, err
 	}
 	fromStart := len(job.Stream.Offsets) == 0 && (job.Stream.From == "" || job.Stream.From == "earliest")
-	if current && fromStart && tr.usable == 0 && tr.bad+tr.rows >= enoughToRefuse {
+	if !forPipe && fromStart && tr.usable == 0 && tr.bad+tr.rows >= enoughToRefuse {
 		return nil, nil, tidemill.Invalid("none of the %d first and last records of topic %q is a usable row: %s",
 			"correct stream.kafka; or skip these records with stream.from", len(records), job.Stream.Topic, tr.explainNoUsableRows(f, records))
 	}
 	notes = append(notes, tr.notes(f, records)...)
-	if edition.LocalTimes.In(k.Rules) {
+	if f.current {
 		if k.Schema, err = f.addZonesForLocalTimes(k.Schema, job.Time.Zone, records); err != nil {
 			return nil, nil, err
 		}
 	}
 	// The explicit setting tells package updates that these are change records.
-	if edition.UpdatedRows.In(job.Rules) && k.Updates == "" && (job.Remembers() || job.Features == nil) {
+	if !forPipe && k.Updates == "" && (job.Remembers() || job.Features == nil) {
 		if of, _ := f.dataTypeOfSample(records); of != nil && (of.isDebeziumEnvelope() || of.fieldType("__op") != nil) {
 			k.Updates = tidemill.ChangeKeep
 		}

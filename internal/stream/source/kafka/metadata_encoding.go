@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // This file decides how the bytes of a key or a header without a schema are read. The bytes of one value do not tell: many
@@ -35,7 +34,7 @@ const outlierShare = 0.02
 // chooseMetadataEncoding sets the encoding of a column that is the key or a header, unless it has one.
 func (c *specCompleter) chooseMetadataEncoding(column *tidemill.ColumnSpec) {
 	isKey := column.Name == keyColumn && !c.k.KeySchema
-	if !edition.MetadataEncodings.In(c.k.Rules) || column.Encoding != "" || !isKey && !strings.HasPrefix(column.Name, headerPrefix) {
+	if column.Encoding != "" || !isKey && !strings.HasPrefix(column.Name, headerPrefix) {
 		return
 	}
 	var values [][]byte

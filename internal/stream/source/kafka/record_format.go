@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/zone"
@@ -27,7 +26,7 @@ type recordFormat struct {
 	zones   []*zone.Converter // time zone of each column that holds local times; nil for other columns
 	columns []tidemill.ColumnSpec
 	changes updateDeletePolicy
-	current bool          // whether records are read with edition.RecordSchemas
+	current bool          // false with KafkaSpec.PlainRecords
 	keys    *recordFormat // decodes keys that have a registered schema; nil if they have none
 	// These fields hold KafkaSpec.Tombstones and KafkaSpec.KeyColumns.
 	tombstones bool
@@ -46,7 +45,7 @@ type recordFormat struct {
 func newRecordFormat(spec *tidemill.KafkaSpec, address string) (*recordFormat, error) {
 	f := &recordFormat{name: spec.Format, prefixed: spec.Confluent || spec.Registry != "", changes: updateDeletePolicy{updates: spec.Updates, deletes: spec.Deletes}}
 	f.tombstones, f.keyColumns = spec.Tombstones, spec.KeyColumns
-	if f.current = edition.RecordSchemas.In(spec.Rules); f.current {
+	if f.current = !spec.PlainRecords; f.current {
 		f.message = spec.Message
 	}
 	key := "avro"

@@ -19,7 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
@@ -31,7 +30,7 @@ type schemaRegistry struct {
 	passwordFile string // path of the password file
 	format       string // format of the records, such as tidemill.KafkaAvro
 	http         *http.Client
-	current      bool // whether records are read with edition.RecordSchemas
+	current      bool // false with KafkaSpec.PlainRecords
 	keys         bool // whether the schemas are those of keys, which may have any format
 
 	maxWait time.Duration // how long to wait for a schema that the registry does not have yet
@@ -84,7 +83,7 @@ func newRegistry(spec *tidemill.KafkaSpec, address string) (*schemaRegistry, err
 	g := &schemaRegistry{
 		url: strings.TrimRight(u.String(), "/"), user: spec.RegistryUser, passwordFile: spec.RegistryPasswordFile, format: spec.Format,
 		http: &http.Client{Transport: t, Timeout: 10 * time.Second}, known: map[topicSchemaKey]schemaLookupResult{}, maxWait: registryLag,
-		current: edition.RecordSchemas.In(spec.Rules),
+		current: !spec.PlainRecords,
 	}
 	if g.passwordFile != "" {
 		if _, err := readFile("registry_password_file", g.passwordFile); err != nil {
