@@ -1,20 +1,16 @@
 package pipe
 
 import (
-	"encoding/json"
 	"fmt"
-	"strings"
 	"testing"
-	"time"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/kafka"
 	"github.com/tidemill/tidemill/internal/stream/source/kafka/brokertest"
 )
 
-// An older program would look for the labels in the cluster's stream, so it must never get a record whose labels are in Kafka.
-func TestLabelsInKafkaNeedNewPrograms(t *testing.T) {
+// Labels are read from Kafka if the cluster has no topic of their name.
+func TestLabelsInKafka(t *testing.T) {
 	w := newWorld(t)
 	broker := brokertest.StartFaultyCluster(t, "events", "labels")
 	for _, topic := range []string{"events", "labels"} {
@@ -34,19 +30,8 @@ func TestLabelsInKafkaNeedNewPrograms(t *testing.T) {
 		if err := submit(into, labels); err != nil {
 			t.Fatal(err)
 		}
-		if rec, _, err := pipes.readRecord(t.Context(), into); err != nil || rec.Format != 7 || len(rec.Reads.topics()) > 0 {
+		if rec, _, err := pipes.readRecord(t.Context(), into); err != nil || rec.Reads.Labels.Kafka == nil || len(rec.Reads.topics()) > 0 {
 			t.Errorf("got %+v, %v", rec, err)
 		}
-	}
-
-	older, err := json.Marshal(wire.SessionLeaseValue{Session: wire.Session{Member: tidemill.Member{ID: "older"}, Rules: 6}})
-	if err == nil {
-		_, err = w.cfg.Sessions.Lasting(time.Hour).Create(t.Context(), wire.MemberPrefix+"older", older)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := submit("refused", "labels"); err == nil || !strings.Contains(err.Error(), "older programs on older") {
-		t.Errorf("got %v", err)
 	}
 }

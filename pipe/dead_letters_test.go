@@ -157,7 +157,7 @@ func TestZeroRowsPipeWritesDeadLetters(t *testing.T) {
 	w.cfg.Source = spoiledStream{w.stream}
 	w.fillWithDays("m")
 	job := &tidemill.Spec{
-		Model: "m", Stream: tidemill.StreamSpec{Topic: "m"}, Label: tidemill.LabelSpec{Column: "n"}, Time: tidemill.TimeSpec{Column: "ts"}, Rules: tidemill.RulesNow,
+		Model: "m", Stream: tidemill.StreamSpec{Topic: "m"}, Label: tidemill.LabelSpec{Column: "n"}, Time: tidemill.TimeSpec{Column: "ts"},
 		Series: tidemill.SeriesSpec{By: []string{"shop"}, Step: tidemill.Span{Time: 24 * time.Hour}, Missing: tidemill.MissingIsZero},
 	}
 	st, _, err := New(w.cfg).Submit(t.Context(), &wire.PipeOrder{ZerosOf: job, UntilEnd: true}, nameIsFree)

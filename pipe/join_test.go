@@ -1,7 +1,6 @@
 package pipe
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -110,46 +109,6 @@ func TestRestartCountsNoOddLabels(t *testing.T) {
 	}
 	if odd := x.later.unusedLabelCounts(); !maps.Equal(odd, map[string]int64{"lone": 1}) {
 		t.Errorf("odd labels %v, want only the one without a row", odd)
-	}
-}
-
-// New pipes order LAG by event time. A pipe that began with format 1 keeps the order of the log, also when it is submitted again.
-func TestLagOfOldAndNewPipes(t *testing.T) {
-	w := newWorld(t)
-	w.put("events", 1, 0, stamped{1, march + 10*minute, 30}, stamped{1, march + 5*minute, 20}, stamped{1, march, 10}, stamped{1, march + 15*minute, 40})
-	const query = " SELECT LAG(v) OVER (PARTITION BY id ORDER BY ts) AS before FROM events"
-	w.submit("INSERT INTO fresh WITH (train.until_end = true)" + query)
-	old := w.submit("INSERT INTO old WITH (train.until_end = true)" + query)
-	old.Format, old.Reads.Rules = 1, 0
-	value, err := json.Marshal(old)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := New(w.cfg).updateRecord(t.Context(), "old", func(rec *Record) error { *rec = Record{}; return json.Unmarshal(value, rec) }); err != nil {
-		t.Fatal(err)
-	}
-	p, _ := w.join("a")
-	w.reach(p, "fresh", tidemill.JobFinished)
-	w.reach(p, "old", tidemill.JobFinished)
-	w.put("events", 1, 0, stamped{1, march + minute, 11})
-	for name, want := range map[string]string{"fresh": "(null) (null) (null) 30 (null)", "old": "(null) 30 20 10 40"} {
-		w.submit("INSERT INTO " + name + " WITH (train.until_end = true)" + query)
-		w.reach(p, name, tidemill.JobFinished)
-		if got := strings.Join(w.column(name, "before"), " "); got != want {
-			t.Errorf("%s: LAG is %s, want %s", name, got, want)
-		}
-	}
-}
-
-// Records of format 1 store one day as labels.silence if the statement does not set it. Such a pipe must ignore that
-// value and derive the outage threshold from the labels, as a new pipe does.
-func TestSilenceOfFormat1(t *testing.T) {
-	for with, want := range map[string]time.Duration{"": 0, "WITH (labels.silence = '1d')": 24 * time.Hour} {
-		rec := Record{Format: 1, Reads: Reads{Labels: &Labels{Silence: 24 * time.Hour}}}
-		rec.SQL = "INSERT INTO out " + with + " SELECT EXISTS (SELECT 1 FROM labels l WHERE " + inWindow + ") AS label FROM events e"
-		if got := rec.labelSilenceLimit(); got != want {
-			t.Errorf("%q: %v, want %v", with, got, want)
-		}
 	}
 }
 

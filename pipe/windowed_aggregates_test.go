@@ -22,13 +22,13 @@ func TestScoringWindowsExpire(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec := &tidemill.Spec{Rules: tidemill.RulesNow, Columns: []tidemill.MemorySpec{{Name: "n", Count: "*", By: []string{"id"}, Within: time.Hour}}}
+	spec := &tidemill.Spec{Columns: []tidemill.MemorySpec{{Name: "n", Count: "*", By: []string{"id"}, Within: time.Hour}}}
 	spec.Time.Column = "ts"
 	plan, err := windowed.Compile(spec, info.Schema, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &transformer{q: &compiledQuery{spec: spec, rec: &Record{Reads: Reads{Rules: tidemill.RulesNow}}}, topic: topic, first: func(context.Context) (int64, error) { return 0, nil }}
+	h := &transformer{q: &compiledQuery{spec: spec, rec: &Record{}}, topic: topic, first: func(context.Context) (int64, error) { return 0, nil }}
 	m, err := h.restoreWindowsAt(t.Context(), &windowState{plan: plan, without: excludeNoRows}, "model", "", 0)
 	if err == nil {
 		err = m.addRowsUpToOffset(t.Context(), topic, 0, rows)

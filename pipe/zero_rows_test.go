@@ -92,7 +92,7 @@ func testRestartsOfZeroRows(t *testing.T, sum bool) {
 		}
 	}
 	job := &tidemill.Spec{
-		Model: "m", Stream: tidemill.StreamSpec{Topic: "sales"}, Label: tidemill.LabelSpec{Column: "sold"}, Time: tidemill.TimeSpec{Column: "day"}, Rules: tidemill.RulesNow,
+		Model: "m", Stream: tidemill.StreamSpec{Topic: "sales"}, Label: tidemill.LabelSpec{Column: "sold"}, Time: tidemill.TimeSpec{Column: "day"},
 		Series: tidemill.SeriesSpec{By: []string{"item"}, Step: tidemill.Span{Time: 24 * time.Hour}, Missing: tidemill.MissingIsZero, Sum: sum},
 	}
 	submit := func(untilEnd bool) wire.PipeStatus {

@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	daily = Definition{By: []string{"item"}, Step: tidemill.Span{Time: 24 * time.Hour}, Label: "sold", Time: tidemill.TimeSpec{Column: "at"}, Rules: tidemill.RulesNow}
+	daily = Definition{By: []string{"item"}, Step: tidemill.Span{Time: 24 * time.Hour}, Label: "sold", Time: tidemill.TimeSpec{Column: "at"}}
 	today = time.Date(2024, 6, 1, 12, 0, 0, 0, time.UTC).UnixMilli()
 	text  = arrow.BinaryTypes.String
 )

@@ -6,9 +6,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // salesOn returns two lines of each of two items for every day in a range, which counts from the start of 2022.
@@ -22,10 +19,10 @@ func salesOn(first, end, every int) string {
 }
 
 // sumsOf returns the output for some lines, and the note on stray dates. The input pauses after its last line.
-func sumsOf(t *testing.T, rules int, lines string) (output, string) {
+func sumsOf(t *testing.T, trustsAllDates bool, lines string) (output, string) {
 	t.Helper()
 	d := daily
-	d.Sum, d.Rules = true, rules
+	d.Sum, d.TrustsAllDates = true, trustsAllDates
 	f, out := start(t, d)
 	must(t, f.Add(table(t, text, lines), today))
 	must(t, f.Pause(today))
@@ -35,7 +32,7 @@ func sumsOf(t *testing.T, rules int, lines string) (output, string) {
 
 func TestStrayDatesChangeNoSum(t *testing.T) {
 	sales := salesOn(0, 60, 1)
-	want, _ := sumsOf(t, tidemill.RulesNow, sales)
+	want, _ := sumsOf(t, false, sales)
 	for name, c := range map[string]struct{ lines, named string }{
 		"last":              {sales + "2022-12-03,a,1,5", "2022-12-03"},
 		"a month late":      {sales + "2022-03-30,a,1,5", "2022-03-30"},
@@ -46,14 +43,14 @@ func TestStrayDatesChangeNoSum(t *testing.T) {
 		"first":             {"1970-01-01,a,1,5" + sales, "1970-01-01"},
 		"at both ends":      {"2002-01-05,c,1,5 2021-01-05,a,1,5 2021-01-05,b,1,5" + sales + "2022-12-03,a,1,5", "2002-01-05 and 2022-12-03 (rows with such dates: 4)"},
 	} {
-		got, note := sumsOf(t, tidemill.RulesNow, c.lines)
+		got, note := sumsOf(t, false, c.lines)
 		if !slices.Equal(got, want) || !IsStrayNote(note) || !strings.Contains(note, c.named) {
 			t.Errorf("%s: %d rows, want %d; the note is %q", name, len(got), len(want), note)
 		}
 	}
 }
 
-// Real gaps get their zeros, as in the edition that knows no stray dates.
+// Real gaps get their zeros, as they do if no date counts as stray.
 func TestLongGapsAreFilled(t *testing.T) {
 	for name, lines := range map[string]string{
 		"a closure":               salesOn(0, 60, 1) + salesOn(150, 153, 1),
@@ -62,8 +59,8 @@ func TestLongGapsAreFilled(t *testing.T) {
 		"sales that become rare":  salesOn(0, 60, 1) + salesOn(100, 500, 40),
 		"too few rows to compare": salesOn(0, 3, 1) + salesOn(90, 91, 1),
 	} {
-		got, note := sumsOf(t, tidemill.RulesNow, lines)
-		want, _ := sumsOf(t, edition.StrayDates.Since()-1, lines)
+		got, note := sumsOf(t, false, lines)
+		want, _ := sumsOf(t, true, lines)
 		if !slices.Equal(got, want) || note != "" {
 			t.Errorf("%s: %d rows, want %d; the note is %q", name, len(got), len(want), note)
 		}

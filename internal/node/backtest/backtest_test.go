@@ -311,7 +311,7 @@ func TestLiveStateEqualsItsVersion(t *testing.T) {
 	}
 	binary := head + "label: {column: y}\n" + features
 	for name, job := range map[string]string{
-		"auto": auto, "logistic": logistic, "old rules": logistic + "rules: 0\n", "open": head + "label: {column: y}\nignore: [id]\n",
+		"auto": auto, "logistic": logistic, "open": head + "label: {column: y}\nignore: [id]\n",
 		"deepfm":     binary + "architecture: {kind: deepfm, dropout: 0.2}\n",
 		"averages":   binary + "architecture: {kind: fm}\noptimizer: {average: {decay: 0.99}}\ntrain: {max_rows: 20, staleness: 2, lanes: 4}\n",
 		"proven":     logistic + "gate: {prove: not_worse}\n",

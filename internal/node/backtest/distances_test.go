@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// A random walk is forecast better the nearer the newest label is, with intervals that fit each distance. The horizon keeps the loss that
-// edition 5 has.
+// A random walk is forecast better the nearer the newest label is, with intervals that fit each distance.
 func TestDistances(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var b strings.Builder
@@ -21,10 +20,9 @@ func TestDistances(t *testing.T) {
 			fmt.Fprintf(&b, "%s,s%d,%.1f\n", begin.AddDate(0, 0, day).Format(time.DateOnly), store, 1000+levels[store])
 		}
 	}
-	all := run(t, config(t, fileOf(t, writeFile(t, b.String())), "50%", "", salesJob, salesJob+"rules: 5\n")).All.Contenders
-	now, earlier := all[0], all[1]
-	if len(now.Distances) != 7 || earlier.Distances != nil || now.Loss != earlier.Loss {
-		t.Fatalf("the losses are %v and %v, with the distances %+v and %+v", now.Loss, earlier.Loss, now.Distances, earlier.Distances)
+	now := run(t, config(t, fileOf(t, writeFile(t, b.String())), "50%", "", salesJob)).All.Contenders[0]
+	if len(now.Distances) != 7 {
+		t.Fatalf("the distances are %+v", now.Distances)
 	}
 	for _, d := range now.Distances {
 		least, held := 100*float64(d.StepsAhead), d.Quantiles.Intervals[0].Coverage

@@ -91,15 +91,15 @@ func expect(t *testing.T, k tidemill.KafkaSpec, record []byte, want string) {
 // fuzzDecoder checks that decoding a record deterministically adds one row or returns an error. It uses the columns
 // that submit would choose. The memory for a record must be in proportion to its size.
 func fuzzDecoder(t *testing.T, k tidemill.KafkaSpec, record []byte) {
-	for _, k.Rules = range []int{0, tidemill.RulesNow} {
-		fuzzEdition(t, k, record)
+	for _, k.PlainRecords = range []bool{true, false} {
+		fuzzSpec(t, k, record)
 	}
 }
 
 // perByte is the most that may be allocated in all for each byte of a record.
 const perByte = 256
 
-func fuzzEdition(t *testing.T, k tidemill.KafkaSpec, record []byte) {
+func fuzzSpec(t *testing.T, k tidemill.KafkaSpec, record []byte) {
 	f, err := newRecordFormat(&k, "")
 	if err != nil {
 		return

@@ -59,28 +59,32 @@ func TestComplete(t *testing.T) {
 	id := []tidemill.ColumnSpec{{Name: "id", Type: "int64"}}
 	const decimal = `{"type": "record", "name": "r", "fields": [{"name": "id", "type": "long"}, {"name": "amount", "type": {"type": "bytes", "logicalType": "decimal", "scale": 2}}]}`
 	for _, tc := range []struct {
-		topic string
-		k     tidemill.KafkaSpec
-		rules int
-		want  string // expected columns and setting for deletes, or "refused"
-		says  string // expected substring of a note or of the error
-		read  string // expected record counts by skip cause; the key "" counts rows
+		topic   string
+		k       tidemill.KafkaSpec
+		forPipe bool
+		want    string // expected columns and setting for deletes, or "refused"
+		says    string // expected substring of a note or of the error
+		read    string // expected record counts by skip cause; the key "" counts rows
 	}{
-		{"changes", tidemill.KafkaSpec{Format: "json"}, 3, "[id:int64] skip", "100 of 300 sampled records are updates", "map[:200 deleted:200]"},
-		{"changes", tidemill.KafkaSpec{Format: "json", Updates: "skip", Schema: id}, 2, "[id:int64] ", "", "map[:100 deleted:200 updated:100]"},
-		{"wrapped", tidemill.KafkaSpec{Format: "json", Schema: id}, 3, "refused", `such as "id" (did you mean "data.id"?)`, ""},
-		{"wrapped", tidemill.KafkaSpec{Format: "json", Schema: id}, 2, "[id:int64] ", `no value in any of 1000 sampled records: "id"`, "map[:2000]"},
-		{"sales", tidemill.KafkaSpec{Format: "protobuf", Registry: registry.URL}, 3, "[price.cents:int64] skip", "left out: m (map)", "map[:120]"},
-		{"sales", tidemill.KafkaSpec{Format: "avro", Registry: registry.URL, Schema: id}, 3, "refused", "it is a schema for protobuf", ""},
-		{"empty", tidemill.KafkaSpec{Format: "protobuf", Registry: registry.URL}, 3, "[cents:int64] skip", "", "map[]"},
-		{"empty", tidemill.KafkaSpec{Format: "json"}, 3, "refused", "no records from which to infer its columns", ""},
-		{"empty", tidemill.KafkaSpec{Format: "avro", Avro: decimal}, 3, "[id:int64 amount:float64] skip", "", "map[]"},
-		{"empty", tidemill.KafkaSpec{Format: "avro", Avro: decimal}, 2, "[] ", "lists them: amount", "map[]"},
+		{"changes", tidemill.KafkaSpec{Format: "json"}, false, "[id:int64] skip", "100 of 300 sampled records are updates", "map[:200 deleted:200]"},
+		{"changes", tidemill.KafkaSpec{Format: "json", Updates: "skip", Schema: id}, true, "[id:int64] ", "", "map[:100 deleted:200 updated:100]"},
+		{"wrapped", tidemill.KafkaSpec{Format: "json", Schema: id}, false, "refused", `such as "id" (did you mean "data.id"?)`, ""},
+		{"wrapped", tidemill.KafkaSpec{Format: "json", Schema: id}, true, "[id:int64] ", `no value in any of 1000 sampled records: "id"`, "map[:2000]"},
+		{"sales", tidemill.KafkaSpec{Format: "protobuf", Registry: registry.URL}, false, "[price.cents:int64] skip", "left out: m (map)", "map[:120]"},
+		{"sales", tidemill.KafkaSpec{Format: "avro", Registry: registry.URL, Schema: id}, false, "refused", "it is a schema for protobuf", ""},
+		{"empty", tidemill.KafkaSpec{Format: "protobuf", Registry: registry.URL}, false, "[cents:int64] skip", "", "map[]"},
+		{"empty", tidemill.KafkaSpec{Format: "json"}, false, "refused", "no records from which to infer its columns", ""},
+		{"empty", tidemill.KafkaSpec{Format: "avro", Avro: decimal}, false, "[id:int64 amount:float64] skip", "", "map[]"},
+		{"empty", tidemill.KafkaSpec{Format: "avro", Avro: decimal}, true, "[id:int64] ", "lists them: amount", "map[]"},
 	} {
-		t.Run(fmt.Sprint(tc.topic, " ", tc.k.Format, " ", tc.rules), func(t *testing.T) {
+		t.Run(fmt.Sprint(tc.topic, " ", tc.k.Format, " ", tc.forPipe), func(t *testing.T) {
 			tc.k.Brokers = c.ListenAddrs()
-			job := &tidemill.Spec{Rules: tc.rules, Stream: tidemill.StreamSpec{Topic: tc.topic, Kafka: &tc.k}}
-			k, notes, err := router.Complete(within(t), job)
+			job := &tidemill.Spec{Stream: tidemill.StreamSpec{Topic: tc.topic, Kafka: &tc.k}}
+			complete := router.Complete
+			if tc.forPipe {
+				complete = router.CompleteForPipe
+			}
+			k, notes, err := complete(within(t), job)
 			if tc.want == "refused" {
 				says(t, err, tidemill.ErrInvalid, tc.says)
 				return

@@ -18,7 +18,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/used"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/store/upgrade"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/kafka"
 )
@@ -32,7 +34,7 @@ type contract struct {
 	records []*kgo.Record     // in the topic at submit
 	later   []*kgo.Record
 	want    string // the column types, and then each record as its values, the cause for skipping it, or "bad"
-	earlier string // the same for edition 3; "" if it is not tried
+	plain   string // the same with KafkaSpec.PlainRecords; "" if it is not tried
 	note    string
 }
 
@@ -68,7 +70,7 @@ var contracts = []contract{
 		name: "renamed Protobuf fields", kafka: "format: protobuf",
 		schemas: map[string]string{"1": proto3 + `message Pay { int64 a = 1; int64 b = 2; }`, "2": proto3 + `package v2; message Pay { int64 b = 1; int64 c = 2; }`},
 		records: values(id(1) + "\x00\x08\x01\x10\x02"), later: values(id(2) + "\x00\x08\x03\x10\x04"),
-		want: "int64 int64; 1 2; 3 4", earlier: "int64 int64; 1 2; (null) 3",
+		want: "int64 int64; 1 2; 3 4", plain: "int64 int64; 1 2; (null) 3",
 	},
 	{
 		name: "a table loses a column", kafka: "format: protobuf",
@@ -87,7 +89,7 @@ var contracts = []contract{
 		name: "the most frequent message", kafka: "format: protobuf",
 		schemas: map[string]string{"1": proto3 + `message Refund { int64 n = 1; } message Pay { int64 n = 1; }`},
 		records: values(id(1)+"\x02\x02\x08\x01", id(1)+"\x02\x02\x08\x02", id(1)+"\x00\x08\x09"),
-		want:    "int64; 1; 2; other_type", earlier: "int64; 1; 2; 9", note: "the types Pay (2), Refund (1). Only Pay is read",
+		want:    "int64; 1; 2; other_type", plain: "int64; 1; 2; 9", note: "the types Pay (2), Refund (1). Only Pay is read",
 	},
 	{
 		name: "an Avro union", kafka: "format: avro, message: Refund",
@@ -115,7 +117,7 @@ var contracts = []contract{
 	{
 		name: "a context", kafka: "format: avro",
 		schemas: map[string]string{"1": avro("Other", `{"name": "s", "type": "string"}`), "1?subject=t-value": avro("P", avroN)},
-		records: values(id(1) + "\x02"), want: "int64; 1", earlier: "utf8; bad",
+		records: values(id(1) + "\x02"), want: "int64; 1", plain: "utf8; bad",
 	},
 	{
 		name: "legal values in Avro", kafka: "format: avro",
@@ -129,7 +131,7 @@ var contracts = []contract{
 		records: connect(`{"field": "id", "type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "0", "connect.decimal.precision": "20"}},
 			{"field": "x", "type": "double"}, {"field": "unused", "type": "double"}`,
 			`{"id": "AP//////////", "x": "NaN", "unused": "Infinity"}`, `{"id": "AQ==", "x": 1, "unused": [{}]}`, `{"id": "AQ==", "x": "Infinity", "unused": 1}`),
-		want: "utf8 float64 float64; 18446744073709551615 (null) (null); 1 1 (null); bad", earlier: "int64 float64 float64; bad; bad; bad",
+		want: "utf8 float64 float64; 18446744073709551615 (null) (null); 1 1 (null); bad", plain: "int64 float64 float64; bad; bad; bad",
 	},
 	{
 		name: "inferred and declared numbers", kafka: "format: json",
@@ -141,7 +143,7 @@ var contracts = []contract{
 	{
 		name: "placeholders", kafka: "format: json", job: "ignore: [tags]",
 		records: values(`{"body": "a", "tags": ["b"]}`, `{"body": "`+unavailable+`"}`, `{"body": "c", "tags": ["`+unavailable+`"]}`),
-		want:    `utf8 list; a ["b"]; unavailable; c (null)`, earlier: `utf8 list; a ["b"]; ` + unavailable + ` (null); c ["` + unavailable + `"]`, note: "REPLICA IDENTITY FULL",
+		want:    `utf8 list; a ["b"]; unavailable; c (null)`, plain: `utf8 list; a ["b"]; ` + unavailable + ` (null); c ["` + unavailable + `"]`, note: "REPLICA IDENTITY FULL",
 	},
 	{
 		name: "a placeholder in Avro", kafka: "format: avro", schemas: map[string]string{"1": avro("P", `{"name": "body", "type": "string"}`)},
@@ -174,26 +176,72 @@ var contracts = []contract{
 	},
 }
 
-// What producers write is read as their formats specify. Edition 3 keeps its readings.
+// What producers write is read as their formats specify. A spec with PlainRecords keeps its readings.
 func TestContracts(t *testing.T) {
 	for _, c := range contracts {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			if got, notes := c.read(t, tidemill.RulesNow); got != c.want || !strings.Contains(notes, c.note) {
+			if got, notes := c.read(t, newJob); got != c.want || !strings.Contains(notes, c.note) {
 				t.Errorf("got  %s\nwant %s\nnotes: %s", got, c.want, notes)
 			}
-			if c.earlier == "" {
+			if c.plain == "" {
 				return
 			}
-			if got, _ := c.read(t, tidemill.RulesLanes); got != c.earlier {
-				t.Errorf("edition 3:\ngot  %s\nwant %s", got, c.earlier)
+			if got, _ := c.read(t, plainJob); got != c.plain {
+				t.Errorf("plain records:\ngot  %s\nwant %s", got, c.plain)
+			}
+		})
+	}
+}
+
+// jobAge says whether a job has KafkaSpec.PlainRecords.
+type jobAge int
+
+const (
+	newJob jobAge = iota
+	plainJob
+	convertedJob // submitted with PlainRecords, and then converted
+)
+
+// A converted job has the columns and types that it had, and reads them by today's rules.
+func TestConvertedJobs(t *testing.T) {
+	const own = `message Pay { int64 n = 1; } message Refund { int64 n = 1; }`
+	for _, c := range []contract{
+		{
+			name: "JSON", kafka: "format: json", job: "ignore: [note]", records: values(`{"zip": "10115", "x": 1.5, "body": "a", "note": "b"}`),
+			later: values(`{"zip": "01067", "x": "NaN"}`, `{"body": "`+unavailable+`"}`, `{"x": 2, "note": "`+unavailable+`"}`),
+			want:  "utf8 float64 utf8 utf8; 10115 1.5 a b; 01067 (null) (null) (null); unavailable; (null) 2 (null) (null)",
+		},
+		{
+			name: "CSV", kafka: "format: csv, schema: [{name: n, type: int64}, {name: unused, type: int64}]", job: "ignore: [unused]",
+			records: values("1,2", "3,x"), want: "int64 int64; 1 2; 3 (null)",
+		},
+		{
+			name: "Avro with a message that had no effect", kafka: "format: avro, message: Other",
+			schemas: map[string]string{"1": avro("P", avroN+`, {"name": "amount", "type": "string"}`)},
+			records: values(id(1) + "\x02\x061.5"), later: values(id(1) + "\x04\x38" + unavailable), want: "int64 utf8; 1 1.5; unavailable",
+		},
+		{
+			name: "Protobuf with a registry", kafka: "format: protobuf", schemas: map[string]string{"1": proto3 + `message M { int64 n = 1; repeated float v = 2; }`},
+			records: values(id(1) + "\x00\x08\x01"), want: "int64 list; 1 (null)",
+		},
+		{name: "Protobuf without one", kafka: "format: protobuf, message: Refund, proto: '" + proto3 + own + "'", records: values("\x08\x01"), want: "int64; 1"},
+		{
+			name: "Protobuf whose records have another name", kafka: "format: protobuf, message: Pay, proto: '" + proto3 + own + "'",
+			schemas: map[string]string{"1": proto3 + `message Value { int64 n = 1; }`}, records: values(id(1) + "\x00\x08\x01"), want: "int64; 1",
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			if got, _ := c.read(t, convertedJob); got != c.want {
+				t.Errorf("got  %s\nwant %s", got, c.want)
 			}
 		})
 	}
 }
 
 // read submits the job, stores its settings as JSON, and reads the topic with them.
-func (c *contract) read(t *testing.T, rules int) (got, notes string) {
+func (c *contract) read(t *testing.T, age jobAge) (got, notes string) {
 	t.Helper()
 	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		text := c.schemas[strings.TrimPrefix(r.URL.RequestURI(), "/schemas/ids/")]
@@ -215,12 +263,16 @@ func (c *contract) read(t *testing.T, rules int) (got, notes string) {
 		}
 	}
 	write(c.records)
-	doc, err := spec.Parse(fmt.Appendf(nil, "model: m\nstream: {topic: t, kafka: {brokers: [%s], %s}}\nlabel: {column: y}\narchitecture: {kind: auto}\nrules: %d\n%s", brokers.ListenAddrs()[0], settings, rules, c.job), "job.yaml")
+	doc, err := spec.Parse(fmt.Appendf(nil, "model: m\nstream: {topic: t, kafka: {brokers: [%s], %s}}\nlabel: {column: y}\narchitecture: {kind: auto}\n%s", brokers.ListenAddrs()[0], settings, c.job), "job.yaml")
 	check(t, err)
 	router := kafka.NewExternalTopicRouter(nil, kafka.Config{})
 	defer router.Close()
+	doc.Spec.Stream.Kafka.PlainRecords = age != newJob
 	k, said, err := router.Complete(within(t), doc.Spec)
 	check(t, err)
+	if age == convertedJob {
+		k = used.MarkKafkaColumns(upgrade.KafkaForTraining(k), doc.Spec)
+	}
 	write(c.later)
 	stored, err := json.Marshal(k)
 	check(t, err)

@@ -5,8 +5,6 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
 // keyed returns records whose key and header h are the given bytes.
@@ -24,10 +22,9 @@ func TestKeysAndHeadersAreTypedOnce(t *testing.T) {
 	for _, c := range []contract{
 		{
 			name: "four bytes", records: keyed("\x00\x00\x01\x00", "ABCD", `"ab"`), later: keyed("1234", "abc"),
-			want:    "int64 utf8 int64; 1 256 256; 1 1094861636 1094861636; 1 576807458 576807458; 1 825373492 825373492; bad",
-			earlier: `int64 utf8 utf8; 1 256 256; 1 ABCD ABCD; 1 ab "ab"; 1 1234 1234; 1 abc abc`,
+			want: "int64 utf8 int64; 1 256 256; 1 1094861636 1094861636; 1 576807458 576807458; 1 825373492 825373492; bad",
 		},
-		{name: "two bytes", records: keyed("\xff\xfe", "AB"), want: "int64 utf8 int64; 1 -2 -2; 1 16706 16706", earlier: "int64 utf8 utf8; 1 fffe fffe; 1 AB AB"},
+		{name: "two bytes", records: keyed("\xff\xfe", "AB"), want: "int64 utf8 int64; 1 -2 -2; 1 16706 16706"},
 		{name: "text of four letters", records: keyed("ABCD", "EFGH"), want: "int64 utf8 utf8; 1 ABCD ABCD; 1 EFGH EFGH"},
 		{name: "other bytes", records: keyed("\x00\x10\x01", "\x11\x10\x01"), later: keyed("abc"), want: "int64 utf8 utf8; 1 001001 001001; 1 111001 111001; 1 616263 616263"},
 		{name: "listed digits", kafka: listed("int64"), records: keyed("1234"), want: "int64 int64 int64; 1 1234 1234"},
@@ -39,14 +36,8 @@ func TestKeysAndHeadersAreTypedOnce(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			c.kafka, c.job = "format: json"+c.kafka, "features: [{column: _key}, {column: _headers.h}]"
-			if got, notes := c.read(t, edition.MetadataEncodings.Since()); got != c.want || !strings.Contains(notes, c.note) {
+			if got, notes := c.read(t, newJob); got != c.want || !strings.Contains(notes, c.note) {
 				t.Errorf("got  %s\nwant %s\nnotes: %s", got, c.want, notes)
-			}
-			if c.earlier == "" {
-				return
-			}
-			if got, _ := c.read(t, edition.RecordSchemas.Since()); got != c.earlier {
-				t.Errorf("edition 4:\ngot  %s\nwant %s", got, c.earlier)
 			}
 		})
 	}
