@@ -44,7 +44,7 @@ func isAccessDenied(err error) bool {
 // auditGRPCCall logs a finished gRPC call if its callTable entry requires that, or if the call was refused. A forwarded
 // call is logged by each node that it passes through, because a caller could falsely claim that its call was forwarded.
 func (n *Node) auditGRPCCall(ctx context.Context, c rpc.FinishedCall) {
-	e := callPolicyFor(c.Method, c.Request)
+	e := callTable[c.Method]
 	if e.effect != changes && e.effect != appends && !isAccessDenied(c.Err) {
 		return
 	}

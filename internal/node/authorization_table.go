@@ -17,13 +17,12 @@ const (
 	internode                           // training or serving traffic between nodes; it is not logged
 )
 
-// callPolicy describes one call: a gRPC method, a verb of the method Command, or an HTTP route.
+// callPolicy describes one call: a gRPC method or an HTTP route.
 type callPolicy struct {
 	effect callAuditClass
 	// verb is the method's name in the audit log. If it is empty, the log uses the entry's key.
 	verb string
-	// roles lists the roles that may make the call on any job, model or topic. A verb inherits the roles of the Command
-	// method.
+	// roles lists the roles that may make the call on any job, model or topic.
 	roles []string
 	// need checks the rights of a caller that has none of the allowed roles. If it is nil, no right allows the call.
 	need rightsCheck
@@ -38,12 +37,8 @@ const (
 	judgeAPI   = "/tidemill.judge.v1.Judge/"
 	historyAPI = "/tidemill.history.v1.History/"
 	topicsAPI  = "/tidemill.topics.v1.Topics/"
-	verbKey    = "command "
 	routeKey   = "http "
 )
-
-// commandMethod is the gRPC method through which clients send verbs.
-const commandMethod = trainerAPI + "Command"
 
 // Sets of roles that several calls share.
 var (
@@ -80,7 +75,6 @@ var callTable = map[string]callPolicy{
 	psAPI + "Copy":      {internode, "", []string{RolePS}, nil},
 
 	trainerAPI + "Link": {internode, "", workers, nil},
-	commandMethod:       {changes, "", operators, requireAdmin}, // this entry applies to unknown verbs; see callPolicyFor
 
 	jobsAPI + "Submit":          {changes, jobs.VerbSubmit, operators, maySubmit},
 	jobsAPI + "Import":          {changes, jobs.VerbImport, operators, mayImport},
@@ -127,16 +121,6 @@ var callTable = map[string]callPolicy{
 	topicsAPI + "Describe":  {readOnly, "", operators, rightsCheckForMessage(func(s rights.Set, m requestWithTopicName) error { return mayDescribeTopic(s, m.GetTopic()) })},
 	topicsAPI + "Refusals":  {readOnly, "", admins, nil},
 	topicsAPI + "LastKey":   {readOnly, "", admins, requireTopicRight(rights.Produce)},
-
-	// The verbs of the Command method (untyped_commands.go). A new operation gets its own gRPC method.
-	verbKey + judge.VerbPromote:  {effect: changes, need: requireRightOnModelArg(rights.Manage)},
-	verbKey + judge.VerbRollback: {effect: changes, need: requireRightOnModelArg(rights.Manage)},
-	verbKey + judge.VerbLabel:    {effect: changes, need: requireRightOnModelArg(rights.Manage)},
-	verbKey + "versions":         {effect: readOnly, need: requireRightOnModelArg(rights.View)},
-	verbKey + "explain":          {effect: readOnly, need: requireRightOnModelArg(rights.View)},
-	verbKey + "jobs":             {effect: readOnly, need: allowEveryCall},
-	verbKey + "spec":             {effect: readOnly, need: requireJobRight(rights.View)},
-	verbKey + "members":          {effect: readOnly},
 
 	routeKey + appendRoute: {effect: appends, verb: "produce", roles: admins}, // mayAppend authorizes this route
 

@@ -18,22 +18,17 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/stream/topics/topicspb"
+	"github.com/tidemill/tidemill/judge/judgepb"
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// verbs are the verbs that the previous release sends through the gRPC method Command. No verb is added.
-var verbs = strings.Fields("explain jobs label members promote rollback spec versions")
-
-// Every gRPC method, verb and HTTP route has an entry, and every entry belongs to one of them.
+// Every gRPC method and HTTP route has an entry, and every entry belongs to one of them.
 func TestEveryCallHasAnEntry(t *testing.T) {
 	n := &Node{}
 	predictions := n.rolesByPredictionMethod().Allow
 	keys := slices.DeleteFunc(methods(), func(m string) bool {
 		return predictions[m] != nil || slices.ContainsFunc(foreign, func(f string) bool { return strings.HasPrefix(m, f) })
 	})
-	for _, verb := range verbs {
-		keys = append(keys, verbKey+verb)
-	}
 	for pattern := range n.routes() {
 		keys = append(keys, routeKey+pattern)
 	}
@@ -90,9 +85,6 @@ func TestCallsWithoutAnEntryAreRefused(t *testing.T) {
 	if err := n.rolesByMethod().Authorize(t.Context(), jobsAPI+"New"); !errors.Is(err, tidemill.ErrDenied) {
 		t.Errorf("a method: %v", err)
 	}
-	if _, err := n.answerCommand(t.Context(), "new", "j", "", nil); !errors.Is(err, tidemill.ErrInvalid) {
-		t.Errorf("a verb: %v", err)
-	}
 	w := httptest.NewRecorder()
 	n.authorizeRoute("/new", http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/new", nil))
 	if w.Code != http.StatusForbidden {
@@ -109,7 +101,7 @@ func TestEveryChangeIsLoggedWithItsSubject(t *testing.T) {
 		n := &Node{log: slog.New(throttleLog(log.Handler()))}
 		request := naming(t, method, "shop-a")
 		n.auditGRPCCall(t.Context(), rpc.FinishedCall{Method: method, Request: request})
-		if e := callPolicyFor(method, request); e.effect == readOnly || e.effect == internode {
+		if e := callTable[method]; e.effect == readOnly || e.effect == internode {
 			lines.expect(t, method, nil)
 		} else if len(lines) != 1 {
 			t.Errorf("%s: %d lines", method, len(lines))
@@ -148,13 +140,12 @@ func TestAuditLog(t *testing.T) {
 		{"admin", topicsAPI + "Configure", &topicspb.Settings{Topic: "spare", Partitions: 3}, fields{"verb": "configure-topic", "topic": "spare", "name": "partitions=3"}},
 		{"admin", jobsAPI + "Delete", &trainerpb.DeleteOrder{Kind: "model", Name: "m"}, fields{"verb": "delete", "model": "m"}},
 		{"admin", jobsAPI + "Delete", &trainerpb.DeleteOrder{Kind: "model", Name: "m", Dry: true}, nil},
-		{"admin", commandMethod, &trainerpb.CommandRequest{Verb: "members"}, nil},
-		{"admin", commandMethod, &trainerpb.CommandRequest{Verb: "new", Job: "j"}, fields{"verb": "new", "outcome": "unknown command"}},
+		{"admin", jobsAPI + "Members", &trainerpb.MembersRequest{}, nil},
 		{"viewer", jobsAPI + "Get", &trainerpb.JobRequest{Job: "churn"}, nil},
 		{"viewer", jobsAPI + "Stop", &trainerpb.StopOrder{Job: "churn", Cancel: true}, fields{"verb": "cancel", "job": "churn", "outcome": "refused"}},
 		{"viewer", jobsAPI + "Stop", &trainerpb.StopOrder{Job: "churn", Cancel: true}, fields{"verb": "cancel", "job": "churn", "outcome": "refused"}},
 		{"viewer", topicsAPI + "Produce", &topicspb.Rows{Input: &topicspb.Input{Topic: "t"}}, fields{"verb": "produce", "topic": "t", "outcome": "refused"}},
-		{"viewer", commandMethod, &trainerpb.CommandRequest{Verb: "rollback", Args: fields{"model": "own", "forwarded": "1"}}, fields{"verb": "rollback", "model": "own"}},
+		{"viewer", judgeAPI + "Rollback", &judgepb.Order{Model: "own"}, fields{"verb": "rollback", "model": "own"}},
 		{"client", jobsAPI + "Pause", &trainerpb.Order{Job: "churn"}, fields{"verb": "pause", "job": "churn", "outcome": "refused"}},
 		{"client", jobsAPI + "List", &trainerpb.ListRequest{}, fields{"verb": jobsAPI + "List", "outcome": "refused"}},
 		{"client", jobsAPI + "List", &trainerpb.ListRequest{}, nil}, // a refused poll is logged once a minute

@@ -85,14 +85,14 @@ func TestLawsOfThePolicy(t *testing.T) {
 	n := &Node{cfg: Config{Security: secured("x", "node")}}
 	between, predictions := n.rolesByMethod().Allow, n.rolesByPredictionMethod().Allow
 	only := map[string][]string{
-		"/tidemill.trainer.v1.Trainer/Command": {rpc.RoleAdmin, RoleTrainer}, // a worker may not publish versions
-		"/tidemill.ps.v1.PS/Push":              {RoleWorker},                 // a replica may not push gradients
-		"/tidemill.ps.v1.PS/Fence":             {RoleWorker},
-		"/tidemill.ps.v1.PS/Adopt":             {RoleTrainer}, // only a trainer assigns shards
-		"/tidemill.ps.v1.PS/Copy":              {RolePS},      // only other parameter servers may copy whole shards
-		"/tidemill.trainer.v1.Trainer/Link":    {RoleWorker},
-		"/tidemill.store.v1.Store/Put":         {RolePS, RoleTrainer, RoleStream}, // role stream may write only the cluster's name
-		"/tidemill.store.v1.Store/Delete":      {RoleTrainer},
+		"/tidemill.judge.v1.Judge/Promote":  {rpc.RoleAdmin, RoleTrainer}, // a worker may not publish versions
+		"/tidemill.ps.v1.PS/Push":           {RoleWorker},                 // a replica may not push gradients
+		"/tidemill.ps.v1.PS/Fence":          {RoleWorker},
+		"/tidemill.ps.v1.PS/Adopt":          {RoleTrainer}, // only a trainer assigns shards
+		"/tidemill.ps.v1.PS/Copy":           {RolePS},      // only other parameter servers may copy whole shards
+		"/tidemill.trainer.v1.Trainer/Link": {RoleWorker},
+		"/tidemill.store.v1.Store/Put":      {RolePS, RoleTrainer, RoleStream}, // role stream may write only the cluster's name
+		"/tidemill.store.v1.Store/Delete":   {RoleTrainer},
 	}
 	for m, want := range only {
 		for _, r := range between[m] {

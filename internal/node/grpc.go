@@ -13,18 +13,7 @@ import (
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// This file inspects gRPC requests, to find their entry in callTable and the names to write to the audit log.
-
-// callPolicyFor returns the callTable entry for a gRPC request: the verb's entry for a known command, and otherwise the
-// method's entry.
-func callPolicyFor(method string, request any) callPolicy {
-	if c, ok := request.(*trainerpb.CommandRequest); ok {
-		if e, ok := callTable[verbKey+c.GetVerb()]; ok {
-			return e
-		}
-	}
-	return callTable[method]
-}
+// This file inspects gRPC requests, to find the names to write to the audit log.
 
 // Interfaces of request messages that have a given field.
 type (
@@ -91,10 +80,6 @@ func (r *auditRecord) fillByRequestType(request, reply any) {
 		if c, ok := reply.(*judgepb.Champion); ok { // the request may not name a version, so take it from the reply
 			r.version = strconv.FormatInt(c.GetVersion(), 10)
 		}
-	case *trainerpb.CommandRequest:
-		args := m.GetArgs()
-		r.verb, r.model, r.version = m.GetVerb(), args["model"], args["version"]
-		r.name, r.why = args["name"], args["why"]
 	}
 }
 

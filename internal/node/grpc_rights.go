@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"encoding/json"
-	"errors"
 	"net/http"
 	"slices"
 
@@ -28,8 +26,6 @@ const roleAdmin = "the role " + rpc.RoleAdmin
 func allowEveryCall(rights.Set, any) error { return nil }
 
 func requireAnyManageRight(s rights.Set, _ any) error { return s.CheckVerbOnAnyName(rights.Manage) }
-
-func requireAdmin(s rights.Set, _ any) error { return s.DeniedError(roleAdmin) }
 
 // rightsCheckForMessage converts f into a rights check that refuses messages of any type other than M.
 func rightsCheckForMessage[M any](f func(rights.Set, M) error) rightsCheck {
@@ -59,11 +55,6 @@ func requireModelRight(verb string) rightsCheck {
 }
 func requireTopicRight(verb string) rightsCheck {
 	return requireRight(verb, requestWithTopicName.GetTopic)
-}
-
-// requireRightOnModelArg returns a rights check that requires the given verb for the model in a command's "model" argument.
-func requireRightOnModelArg(verb string) rightsCheck {
-	return requireRight(verb, func(m *trainerpb.CommandRequest) string { return m.GetArgs()["model"] })
 }
 
 func mayProduce(s rights.Set, m *topicspb.Rows) error {
@@ -137,48 +128,24 @@ func rightsFallbackAuthorizer() func(ctx context.Context, method string, refusal
 
 // callRightsChecker checks the messages of one call against the caller's rights.
 type callRightsChecker struct {
-	rights    rights.Set
-	method    string
-	listsJobs bool // whether the call is a Command with the verb "jobs"
+	rights rights.Set
+	method string // its entry in callTable has a rights check
 }
 
 // Request implements rpc.Limit.
 func (l *callRightsChecker) Request(m any) error {
-	if c, ok := m.(*trainerpb.CommandRequest); ok {
-		l.listsJobs = c.GetVerb() == "jobs"
-	}
-	if need := callPolicyFor(l.method, m).need; need != nil {
-		return need(l.rights, m)
-	}
-	return requireAdmin(l.rights, m)
+	return callTable[l.method].need(l.rights, m)
 }
 
 // Reply implements rpc.Limit. It removes the list entries that the caller has no right to see.
-func (l *callRightsChecker) Reply(m any) (err error) {
+func (l *callRightsChecker) Reply(m any) error {
 	switch m := m.(type) {
 	case *trainerpb.JobList:
 		m.Jobs = slices.DeleteFunc(m.Jobs, func(j *trainerpb.Job) bool { return !l.rights.Allows(rights.View, j.GetJob()) })
 	case *topicspb.TopicList:
 		m.Topics = slices.DeleteFunc(m.Topics, func(name string) bool { return mayDescribeTopic(l.rights, name) != nil })
-	case *trainerpb.CommandReply:
-		if l.listsJobs {
-			m.Json, err = l.filterVisibleJobs(m.GetJson())
-		}
 	}
-	return err
-}
-
-// filterVisibleJobs removes the jobs that the caller may not view from a JSON list.
-func (l *callRightsChecker) filterVisibleJobs(list []byte) ([]byte, error) {
-	var all []json.RawMessage
-	err := json.Unmarshal(list, &all)
-	out, merr := json.Marshal(slices.DeleteFunc(all, func(job json.RawMessage) bool {
-		var st struct {
-			Job string `json:"job"`
-		}
-		return json.Unmarshal(job, &st) != nil || !l.rights.Allows(rights.View, st.Job)
-	}))
-	return out, errors.Join(err, merr)
+	return nil
 }
 
 // clientModelRights returns the rights that limit which models a client may use. It returns nil if the client's roles or

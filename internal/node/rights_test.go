@@ -53,8 +53,6 @@ func naming(t *testing.T, method, name string) proto.Message {
 	switch m := m.Interface().(type) {
 	case *topicspb.Rows:
 		m.Input = &topicspb.Input{Topic: name}
-	case *trainerpb.CommandRequest:
-		m.Verb = "spec"
 	case *trainerpb.SubmitRequest:
 		m.Yaml = []byte("{model: " + name + ", stream: {topic: " + name + "}, label: {column: y}}")
 	}
@@ -62,7 +60,7 @@ func naming(t *testing.T, method, name string) proto.Message {
 }
 
 // A caller with rights to a name pattern may call a gRPC method for names that match the pattern, and for no others.
-// The test covers every method that rights can allow.
+// The right to view is not enough for a method that changes state. The test covers every method that rights can allow.
 func TestEveryNeedChecksItsName(t *testing.T) {
 	nameless := map[string]bool{"List": true, "Needs": true, "Upload": true}
 	for method, e := range callTable {
@@ -77,25 +75,9 @@ func TestEveryNeedChecksItsName(t *testing.T) {
 		if !nameless[method[strings.LastIndex(method, "/")+1:]] && (!errors.Is(err, tidemill.ErrDenied) || !strings.Contains(err.Error(), ":bank,")) {
 			t.Errorf("%s of another team: %v", method, err)
 		}
-	}
-}
-
-// A caller with rights to a name pattern may send a command only for names that match the pattern. The right to view is
-// not enough for a command that changes state.
-func TestEveryVerbChecksItsName(t *testing.T) {
-	for _, verb := range append([]string{"unknown"}, verbs...) {
-		checkVerb := func(s rights.Set, name string) error {
-			return (&callRightsChecker{rights: s, method: commandMethod}).Request(&trainerpb.CommandRequest{Verb: verb, Job: name, Args: map[string]string{"model": name}})
-		}
-		e := callTable[verbKey+verb]
-		if err := checkVerb(everythingOn("shop-*"), "shop-a"); (err == nil) != (e.need != nil) {
-			t.Errorf("%s: %v", verb, err)
-		}
-		if err := checkVerb(everythingOn("shop-*"), "bank"); verb != "jobs" && !errors.Is(err, tidemill.ErrDenied) {
-			t.Errorf("%s of another team: %v", verb, err)
-		}
-		if err := checkVerb(rights.Set{{Verb: rights.View, Pattern: "*"}}, "shop-a"); e.effect != readOnly && !errors.Is(err, tidemill.ErrDenied) {
-			t.Errorf("%s with the right to view: %v", verb, err)
+		err = need(rights.Set{{Verb: rights.View, Pattern: "*"}}, naming(t, method, "shop-a"))
+		if e.effect != readOnly && !errors.Is(err, tidemill.ErrDenied) {
+			t.Errorf("%s with the right to view: %v", method, err)
 		}
 	}
 }
@@ -131,11 +113,11 @@ func TestRightsOfASubmission(t *testing.T) {
 	}
 }
 
-func TestListOfJobsByCommandIsFiltered(t *testing.T) {
-	l := &callRightsChecker{rights: everythingOn("shop*"), method: commandMethod}
-	reply := &trainerpb.CommandReply{Json: []byte(`[{"job":"bank"},{"job":"shop","examples":3}]`)}
-	if err := errors.Join(l.Request(&trainerpb.CommandRequest{Verb: "jobs"}), l.Reply(reply)); err != nil || string(reply.GetJson()) != `[{"job":"shop","examples":3}]` {
-		t.Errorf("%s: %v", reply.GetJson(), err)
+func TestListOfJobsIsFiltered(t *testing.T) {
+	l := &callRightsChecker{rights: everythingOn("shop*"), method: jobsAPI + "List"}
+	reply := &trainerpb.JobList{Jobs: []*trainerpb.Job{{Job: "bank"}, {Job: "shop"}}}
+	if err := l.Reply(reply); err != nil || len(reply.GetJobs()) != 1 || reply.GetJobs()[0].GetJob() != "shop" {
+		t.Errorf("%v: %v", reply, err)
 	}
 }
 

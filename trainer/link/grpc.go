@@ -2,13 +2,11 @@ package link
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -16,28 +14,23 @@ import (
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// Limits on one message. They are far above the sizes that workers and operators send.
+// Limits on one message. They are far above the sizes that workers send.
 const (
 	maxPartitions = 1 << 16
 	maxOffers     = 1 << 16
 	maxFault      = 1 << 14 // maximum length of a report's fault, in bytes
-	maxCommand    = 1 << 15 // maximum size of a command, in bytes
 )
 
-// A Commander answers the untyped call Command, which the previous release still sends. Its result is encoded as JSON.
-type Commander func(ctx context.Context, verb, job, by string, args map[string]string) (any, error)
-
-// Register serves workers' links with c and commands with cmd, over gRPC. r must be a server of internal/net/rpc, which
-// maps errors to status codes and authorizes callers.
-func Register(r grpc.ServiceRegistrar, c wire.Coordinator, cmd Commander) {
-	trainerpb.RegisterTrainerServer(r, &grpcService{links: c, commands: cmd})
+// Register serves workers' links with c, over gRPC. r must be a server of internal/net/rpc, which maps errors to status
+// codes and authorizes callers.
+func Register(r grpc.ServiceRegistrar, c wire.Coordinator) {
+	trainerpb.RegisterTrainerServer(r, &grpcService{links: c})
 }
 
 // grpcService converts between protobuf messages and the types of the in-process interfaces.
 type grpcService struct {
 	trainerpb.UnimplementedTrainerServer
-	links    wire.Coordinator
-	commands Commander
+	links wire.Coordinator
 }
 
 // Link implements trainerpb.TrainerServer. It returns when the worker disconnects or the coordinator closes the link.
@@ -175,17 +168,4 @@ func encodeGrant(g *wire.Grant) *trainerpb.Grant {
 		m.Run.Parts = append(m.Run.Parts, &trainerpb.PartRun{Partition: int32(p.Partition), First: p.First, Step: p.Step})
 	}
 	return m
-}
-
-// Command implements trainerpb.TrainerServer.
-func (s *grpcService) Command(ctx context.Context, m *trainerpb.CommandRequest) (*trainerpb.CommandReply, error) {
-	if size := proto.Size(m); size > maxCommand {
-		return nil, tidemill.Invalid("the command has %d bytes", "use at most 32768", size)
-	}
-	answer, err := s.commands(ctx, m.GetVerb(), m.GetJob(), m.GetBy(), m.GetArgs())
-	if err != nil {
-		return nil, err
-	}
-	data, err := json.Marshal(answer)
-	return &trainerpb.CommandReply{Json: data}, err
 }

@@ -86,7 +86,7 @@ func dial(t testing.TB, d *fakeTrainer) (conn *grpc.ClientConn, stop func()) {
 	t.Helper()
 	lis := bufconn.Listen(1 << 20)
 	srv := rpc.NewServer(rpc.ServerConfig{Authorize: func(context.Context, string) error { return nil }})
-	Register(srv, d, nil)
+	Register(srv, d)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

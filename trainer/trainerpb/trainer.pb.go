@@ -832,118 +832,6 @@ func (x *PartRun) GetStep() int64 {
 	return 0
 }
 
-type CommandRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"` // job name; empty if the verb does not apply to a job
-	Verb          string                 `protobuf:"bytes,2,opt,name=verb,proto3" json:"verb,omitempty"`
-	Args          map[string]string      `protobuf:"bytes,3,rep,name=args,proto3" json:"args,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"` // name of the user who made the request
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *CommandRequest) Reset() {
-	*x = CommandRequest{}
-	mi := &file_trainer_proto_msgTypes[10]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *CommandRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*CommandRequest) ProtoMessage() {}
-
-func (x *CommandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[10]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use CommandRequest.ProtoReflect.Descriptor instead.
-func (*CommandRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{10}
-}
-
-func (x *CommandRequest) GetJob() string {
-	if x != nil {
-		return x.Job
-	}
-	return ""
-}
-
-func (x *CommandRequest) GetVerb() string {
-	if x != nil {
-		return x.Verb
-	}
-	return ""
-}
-
-func (x *CommandRequest) GetArgs() map[string]string {
-	if x != nil {
-		return x.Args
-	}
-	return nil
-}
-
-func (x *CommandRequest) GetBy() string {
-	if x != nil {
-		return x.By
-	}
-	return ""
-}
-
-type CommandReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Json          []byte                 `protobuf:"bytes,1,opt,name=json,proto3" json:"json,omitempty"` // result of the command; its structure depends on the verb
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *CommandReply) Reset() {
-	*x = CommandReply{}
-	mi := &file_trainer_proto_msgTypes[11]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *CommandReply) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*CommandReply) ProtoMessage() {}
-
-func (x *CommandReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[11]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use CommandReply.ProtoReflect.Descriptor instead.
-func (*CommandReply) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{11}
-}
-
-func (x *CommandReply) GetJson() []byte {
-	if x != nil {
-		return x.Json
-	}
-	return nil
-}
-
 type JobRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -953,7 +841,7 @@ type JobRequest struct {
 
 func (x *JobRequest) Reset() {
 	*x = JobRequest{}
-	mi := &file_trainer_proto_msgTypes[12]
+	mi := &file_trainer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -965,7 +853,7 @@ func (x *JobRequest) String() string {
 func (*JobRequest) ProtoMessage() {}
 
 func (x *JobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[12]
+	mi := &file_trainer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -978,7 +866,7 @@ func (x *JobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRequest.ProtoReflect.Descriptor instead.
 func (*JobRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{12}
+	return file_trainer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *JobRequest) GetJob() string {
@@ -996,7 +884,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_trainer_proto_msgTypes[13]
+	mi := &file_trainer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1008,7 +896,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[13]
+	mi := &file_trainer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1021,7 +909,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{13}
+	return file_trainer_proto_rawDescGZIP(), []int{11}
 }
 
 type JobList struct {
@@ -1033,7 +921,7 @@ type JobList struct {
 
 func (x *JobList) Reset() {
 	*x = JobList{}
-	mi := &file_trainer_proto_msgTypes[14]
+	mi := &file_trainer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +933,7 @@ func (x *JobList) String() string {
 func (*JobList) ProtoMessage() {}
 
 func (x *JobList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[14]
+	mi := &file_trainer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +946,7 @@ func (x *JobList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobList.ProtoReflect.Descriptor instead.
 func (*JobList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{14}
+	return file_trainer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JobList) GetJobs() []*Job {
@@ -1092,7 +980,7 @@ type SubmitRequest struct {
 
 func (x *SubmitRequest) Reset() {
 	*x = SubmitRequest{}
-	mi := &file_trainer_proto_msgTypes[15]
+	mi := &file_trainer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +992,7 @@ func (x *SubmitRequest) String() string {
 func (*SubmitRequest) ProtoMessage() {}
 
 func (x *SubmitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[15]
+	mi := &file_trainer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1005,7 @@ func (x *SubmitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitRequest.ProtoReflect.Descriptor instead.
 func (*SubmitRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{15}
+	return file_trainer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SubmitRequest) GetYaml() []byte {
@@ -1222,7 +1110,7 @@ type ImportRequest struct {
 
 func (x *ImportRequest) Reset() {
 	*x = ImportRequest{}
-	mi := &file_trainer_proto_msgTypes[16]
+	mi := &file_trainer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1234,7 +1122,7 @@ func (x *ImportRequest) String() string {
 func (*ImportRequest) ProtoMessage() {}
 
 func (x *ImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[16]
+	mi := &file_trainer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1247,7 +1135,7 @@ func (x *ImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
 func (*ImportRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{16}
+	return file_trainer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ImportRequest) GetModel() string {
@@ -1380,7 +1268,7 @@ type ImportPreview struct {
 
 func (x *ImportPreview) Reset() {
 	*x = ImportPreview{}
-	mi := &file_trainer_proto_msgTypes[17]
+	mi := &file_trainer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1392,7 +1280,7 @@ func (x *ImportPreview) String() string {
 func (*ImportPreview) ProtoMessage() {}
 
 func (x *ImportPreview) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[17]
+	mi := &file_trainer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1405,7 +1293,7 @@ func (x *ImportPreview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPreview.ProtoReflect.Descriptor instead.
 func (*ImportPreview) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{17}
+	return file_trainer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ImportPreview) GetTopic() string {
@@ -1443,7 +1331,7 @@ type Imported struct {
 
 func (x *Imported) Reset() {
 	*x = Imported{}
-	mi := &file_trainer_proto_msgTypes[18]
+	mi := &file_trainer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1343,7 @@ func (x *Imported) String() string {
 func (*Imported) ProtoMessage() {}
 
 func (x *Imported) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[18]
+	mi := &file_trainer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1356,7 @@ func (x *Imported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Imported.ProtoReflect.Descriptor instead.
 func (*Imported) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{18}
+	return file_trainer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Imported) GetModel() string {
@@ -1527,7 +1415,7 @@ type Join struct {
 
 func (x *Join) Reset() {
 	*x = Join{}
-	mi := &file_trainer_proto_msgTypes[19]
+	mi := &file_trainer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1539,7 +1427,7 @@ func (x *Join) String() string {
 func (*Join) ProtoMessage() {}
 
 func (x *Join) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[19]
+	mi := &file_trainer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1552,7 +1440,7 @@ func (x *Join) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Join.ProtoReflect.Descriptor instead.
 func (*Join) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{19}
+	return file_trainer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Join) GetInput() string {
@@ -1602,7 +1490,7 @@ type Submitted struct {
 
 func (x *Submitted) Reset() {
 	*x = Submitted{}
-	mi := &file_trainer_proto_msgTypes[20]
+	mi := &file_trainer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +1502,7 @@ func (x *Submitted) String() string {
 func (*Submitted) ProtoMessage() {}
 
 func (x *Submitted) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[20]
+	mi := &file_trainer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +1515,7 @@ func (x *Submitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Submitted.ProtoReflect.Descriptor instead.
 func (*Submitted) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{20}
+	return file_trainer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Submitted) GetJob() *Job {
@@ -1677,7 +1565,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_trainer_proto_msgTypes[21]
+	mi := &file_trainer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1689,7 +1577,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[21]
+	mi := &file_trainer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1702,7 +1590,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{21}
+	return file_trainer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Ancestor) GetJob() string {
@@ -1785,7 +1673,7 @@ type Retired struct {
 
 func (x *Retired) Reset() {
 	*x = Retired{}
-	mi := &file_trainer_proto_msgTypes[22]
+	mi := &file_trainer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +1685,7 @@ func (x *Retired) String() string {
 func (*Retired) ProtoMessage() {}
 
 func (x *Retired) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[22]
+	mi := &file_trainer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +1698,7 @@ func (x *Retired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retired.ProtoReflect.Descriptor instead.
 func (*Retired) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{22}
+	return file_trainer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Retired) GetName() string {
@@ -1838,7 +1726,7 @@ type Line struct {
 
 func (x *Line) Reset() {
 	*x = Line{}
-	mi := &file_trainer_proto_msgTypes[23]
+	mi := &file_trainer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1850,7 +1738,7 @@ func (x *Line) String() string {
 func (*Line) ProtoMessage() {}
 
 func (x *Line) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[23]
+	mi := &file_trainer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1863,7 +1751,7 @@ func (x *Line) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Line.ProtoReflect.Descriptor instead.
 func (*Line) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{23}
+	return file_trainer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Line) GetJob() string {
@@ -1899,7 +1787,7 @@ type Carried struct {
 
 func (x *Carried) Reset() {
 	*x = Carried{}
-	mi := &file_trainer_proto_msgTypes[24]
+	mi := &file_trainer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +1799,7 @@ func (x *Carried) String() string {
 func (*Carried) ProtoMessage() {}
 
 func (x *Carried) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[24]
+	mi := &file_trainer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +1812,7 @@ func (x *Carried) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Carried.ProtoReflect.Descriptor instead.
 func (*Carried) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{24}
+	return file_trainer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Carried) GetWhat() string {
@@ -1965,7 +1853,7 @@ type NeedsRequest struct {
 
 func (x *NeedsRequest) Reset() {
 	*x = NeedsRequest{}
-	mi := &file_trainer_proto_msgTypes[25]
+	mi := &file_trainer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1977,7 +1865,7 @@ func (x *NeedsRequest) String() string {
 func (*NeedsRequest) ProtoMessage() {}
 
 func (x *NeedsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[25]
+	mi := &file_trainer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1990,7 +1878,7 @@ func (x *NeedsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NeedsRequest.ProtoReflect.Descriptor instead.
 func (*NeedsRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{25}
+	return file_trainer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NeedsRequest) GetYaml() []byte {
@@ -2017,7 +1905,7 @@ type Needed struct {
 
 func (x *Needed) Reset() {
 	*x = Needed{}
-	mi := &file_trainer_proto_msgTypes[26]
+	mi := &file_trainer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2029,7 +1917,7 @@ func (x *Needed) String() string {
 func (*Needed) ProtoMessage() {}
 
 func (x *Needed) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[26]
+	mi := &file_trainer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2042,7 +1930,7 @@ func (x *Needed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Needed.ProtoReflect.Descriptor instead.
 func (*Needed) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{26}
+	return file_trainer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Needed) GetGraph() string {
@@ -2071,7 +1959,7 @@ type GraphPiece struct {
 
 func (x *GraphPiece) Reset() {
 	*x = GraphPiece{}
-	mi := &file_trainer_proto_msgTypes[27]
+	mi := &file_trainer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2083,7 +1971,7 @@ func (x *GraphPiece) String() string {
 func (*GraphPiece) ProtoMessage() {}
 
 func (x *GraphPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[27]
+	mi := &file_trainer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2096,7 +1984,7 @@ func (x *GraphPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GraphPiece.ProtoReflect.Descriptor instead.
 func (*GraphPiece) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{27}
+	return file_trainer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GraphPiece) GetGraph() string {
@@ -2136,7 +2024,7 @@ type Uploaded struct {
 
 func (x *Uploaded) Reset() {
 	*x = Uploaded{}
-	mi := &file_trainer_proto_msgTypes[28]
+	mi := &file_trainer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2148,7 +2036,7 @@ func (x *Uploaded) String() string {
 func (*Uploaded) ProtoMessage() {}
 
 func (x *Uploaded) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[28]
+	mi := &file_trainer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2161,7 +2049,7 @@ func (x *Uploaded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uploaded.ProtoReflect.Descriptor instead.
 func (*Uploaded) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{28}
+	return file_trainer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Uploaded) GetGraph() string {
@@ -2180,7 +2068,7 @@ type JobSpec struct {
 
 func (x *JobSpec) Reset() {
 	*x = JobSpec{}
-	mi := &file_trainer_proto_msgTypes[29]
+	mi := &file_trainer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2192,7 +2080,7 @@ func (x *JobSpec) String() string {
 func (*JobSpec) ProtoMessage() {}
 
 func (x *JobSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[29]
+	mi := &file_trainer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2205,7 +2093,7 @@ func (x *JobSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSpec.ProtoReflect.Descriptor instead.
 func (*JobSpec) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{29}
+	return file_trainer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JobSpec) GetYaml() string {
@@ -2224,7 +2112,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_trainer_proto_msgTypes[30]
+	mi := &file_trainer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2124,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[30]
+	mi := &file_trainer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2137,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{30}
+	return file_trainer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EventList) GetEvents() []*Happening {
@@ -2270,7 +2158,7 @@ type Happening struct {
 
 func (x *Happening) Reset() {
 	*x = Happening{}
-	mi := &file_trainer_proto_msgTypes[31]
+	mi := &file_trainer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2282,7 +2170,7 @@ func (x *Happening) String() string {
 func (*Happening) ProtoMessage() {}
 
 func (x *Happening) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[31]
+	mi := &file_trainer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2295,7 +2183,7 @@ func (x *Happening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Happening.ProtoReflect.Descriptor instead.
 func (*Happening) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{31}
+	return file_trainer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Happening) GetAt() string {
@@ -2329,7 +2217,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_trainer_proto_msgTypes[32]
+	mi := &file_trainer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2341,7 +2229,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[32]
+	mi := &file_trainer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2354,7 +2242,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{32}
+	return file_trainer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Order) GetJob() string {
@@ -2382,7 +2270,7 @@ type ResumeOrder struct {
 
 func (x *ResumeOrder) Reset() {
 	*x = ResumeOrder{}
-	mi := &file_trainer_proto_msgTypes[33]
+	mi := &file_trainer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2394,7 +2282,7 @@ func (x *ResumeOrder) String() string {
 func (*ResumeOrder) ProtoMessage() {}
 
 func (x *ResumeOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[33]
+	mi := &file_trainer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2407,7 +2295,7 @@ func (x *ResumeOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeOrder.ProtoReflect.Descriptor instead.
 func (*ResumeOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{33}
+	return file_trainer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ResumeOrder) GetJob() string {
@@ -2442,7 +2330,7 @@ type StopOrder struct {
 
 func (x *StopOrder) Reset() {
 	*x = StopOrder{}
-	mi := &file_trainer_proto_msgTypes[34]
+	mi := &file_trainer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2454,7 +2342,7 @@ func (x *StopOrder) String() string {
 func (*StopOrder) ProtoMessage() {}
 
 func (x *StopOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[34]
+	mi := &file_trainer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2467,7 +2355,7 @@ func (x *StopOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopOrder.ProtoReflect.Descriptor instead.
 func (*StopOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{34}
+	return file_trainer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StopOrder) GetJob() string {
@@ -2503,7 +2391,7 @@ type DeleteOrder struct {
 
 func (x *DeleteOrder) Reset() {
 	*x = DeleteOrder{}
-	mi := &file_trainer_proto_msgTypes[35]
+	mi := &file_trainer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2515,7 +2403,7 @@ func (x *DeleteOrder) String() string {
 func (*DeleteOrder) ProtoMessage() {}
 
 func (x *DeleteOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[35]
+	mi := &file_trainer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2528,7 +2416,7 @@ func (x *DeleteOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOrder.ProtoReflect.Descriptor instead.
 func (*DeleteOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{35}
+	return file_trainer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeleteOrder) GetName() string {
@@ -2577,7 +2465,7 @@ type Deletion struct {
 
 func (x *Deletion) Reset() {
 	*x = Deletion{}
-	mi := &file_trainer_proto_msgTypes[36]
+	mi := &file_trainer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2589,7 +2477,7 @@ func (x *Deletion) String() string {
 func (*Deletion) ProtoMessage() {}
 
 func (x *Deletion) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[36]
+	mi := &file_trainer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2602,7 +2490,7 @@ func (x *Deletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
 func (*Deletion) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{36}
+	return file_trainer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Deletion) GetKind() string {
@@ -2689,7 +2577,7 @@ type ReplayOrder struct {
 
 func (x *ReplayOrder) Reset() {
 	*x = ReplayOrder{}
-	mi := &file_trainer_proto_msgTypes[37]
+	mi := &file_trainer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2701,7 +2589,7 @@ func (x *ReplayOrder) String() string {
 func (*ReplayOrder) ProtoMessage() {}
 
 func (x *ReplayOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[37]
+	mi := &file_trainer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2714,7 +2602,7 @@ func (x *ReplayOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayOrder.ProtoReflect.Descriptor instead.
 func (*ReplayOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{37}
+	return file_trainer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReplayOrder) GetJob() string {
@@ -2761,7 +2649,7 @@ type Replayed struct {
 
 func (x *Replayed) Reset() {
 	*x = Replayed{}
-	mi := &file_trainer_proto_msgTypes[38]
+	mi := &file_trainer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2773,7 +2661,7 @@ func (x *Replayed) String() string {
 func (*Replayed) ProtoMessage() {}
 
 func (x *Replayed) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[38]
+	mi := &file_trainer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2786,7 +2674,7 @@ func (x *Replayed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replayed.ProtoReflect.Descriptor instead.
 func (*Replayed) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{38}
+	return file_trainer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Replayed) GetJob() *Job {
@@ -2857,7 +2745,7 @@ type SavepointOrder struct {
 
 func (x *SavepointOrder) Reset() {
 	*x = SavepointOrder{}
-	mi := &file_trainer_proto_msgTypes[39]
+	mi := &file_trainer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2869,7 +2757,7 @@ func (x *SavepointOrder) String() string {
 func (*SavepointOrder) ProtoMessage() {}
 
 func (x *SavepointOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[39]
+	mi := &file_trainer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2882,7 +2770,7 @@ func (x *SavepointOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavepointOrder.ProtoReflect.Descriptor instead.
 func (*SavepointOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{39}
+	return file_trainer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SavepointOrder) GetJob() string {
@@ -2923,7 +2811,7 @@ type Savepointed struct {
 
 func (x *Savepointed) Reset() {
 	*x = Savepointed{}
-	mi := &file_trainer_proto_msgTypes[40]
+	mi := &file_trainer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2935,7 +2823,7 @@ func (x *Savepointed) String() string {
 func (*Savepointed) ProtoMessage() {}
 
 func (x *Savepointed) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[40]
+	mi := &file_trainer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2948,7 +2836,7 @@ func (x *Savepointed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Savepointed.ProtoReflect.Descriptor instead.
 func (*Savepointed) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{40}
+	return file_trainer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Savepointed) GetJob() *Job {
@@ -2974,7 +2862,7 @@ type SavepointList struct {
 
 func (x *SavepointList) Reset() {
 	*x = SavepointList{}
-	mi := &file_trainer_proto_msgTypes[41]
+	mi := &file_trainer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2986,7 +2874,7 @@ func (x *SavepointList) String() string {
 func (*SavepointList) ProtoMessage() {}
 
 func (x *SavepointList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[41]
+	mi := &file_trainer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2999,7 +2887,7 @@ func (x *SavepointList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavepointList.ProtoReflect.Descriptor instead.
 func (*SavepointList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{41}
+	return file_trainer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SavepointList) GetSavepoints() []*SavepointRecord {
@@ -3031,7 +2919,7 @@ type SavepointRecord struct {
 
 func (x *SavepointRecord) Reset() {
 	*x = SavepointRecord{}
-	mi := &file_trainer_proto_msgTypes[42]
+	mi := &file_trainer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3043,7 +2931,7 @@ func (x *SavepointRecord) String() string {
 func (*SavepointRecord) ProtoMessage() {}
 
 func (x *SavepointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[42]
+	mi := &file_trainer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3056,7 +2944,7 @@ func (x *SavepointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavepointRecord.ProtoReflect.Descriptor instead.
 func (*SavepointRecord) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{42}
+	return file_trainer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SavepointRecord) GetFormat() int64 {
@@ -3165,7 +3053,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_trainer_proto_msgTypes[43]
+	mi := &file_trainer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3177,7 +3065,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[43]
+	mi := &file_trainer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3190,7 +3078,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{43}
+	return file_trainer_proto_rawDescGZIP(), []int{41}
 }
 
 type MemberList struct {
@@ -3202,7 +3090,7 @@ type MemberList struct {
 
 func (x *MemberList) Reset() {
 	*x = MemberList{}
-	mi := &file_trainer_proto_msgTypes[44]
+	mi := &file_trainer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3102,7 @@ func (x *MemberList) String() string {
 func (*MemberList) ProtoMessage() {}
 
 func (x *MemberList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[44]
+	mi := &file_trainer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3115,7 @@ func (x *MemberList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberList.ProtoReflect.Descriptor instead.
 func (*MemberList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{44}
+	return file_trainer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MemberList) GetMembers() []*Member {
@@ -3248,14 +3136,13 @@ type Member struct {
 	Leaving       bool                   `protobuf:"varint,7,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	Unreached     []string               `protobuf:"bytes,8,rep,name=unreached,proto3" json:"unreached,omitempty"` // ids of the members that this process needs to call but cannot connect to
 	Version       string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`     // version of the tidemill program that the member runs
-	Rules         int64                  `protobuf:"varint,10,opt,name=rules,proto3" json:"rules,omitempty"`       // newest edition of the rules that the member supports; 0 if it does not report one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_trainer_proto_msgTypes[45]
+	mi := &file_trainer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3267,7 +3154,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[45]
+	mi := &file_trainer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3280,7 +3167,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{45}
+	return file_trainer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Member) GetId() string {
@@ -3346,13 +3233,6 @@ func (x *Member) GetVersion() string {
 	return ""
 }
 
-func (x *Member) GetRules() int64 {
-	if x != nil {
-		return x.Rules
-	}
-	return 0
-}
-
 type Protocols struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Min           int64                  `protobuf:"varint,1,opt,name=min,proto3" json:"min,omitempty"`
@@ -3363,7 +3243,7 @@ type Protocols struct {
 
 func (x *Protocols) Reset() {
 	*x = Protocols{}
-	mi := &file_trainer_proto_msgTypes[46]
+	mi := &file_trainer_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3375,7 +3255,7 @@ func (x *Protocols) String() string {
 func (*Protocols) ProtoMessage() {}
 
 func (x *Protocols) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[46]
+	mi := &file_trainer_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3388,7 +3268,7 @@ func (x *Protocols) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protocols.ProtoReflect.Descriptor instead.
 func (*Protocols) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{46}
+	return file_trainer_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Protocols) GetMin() int64 {
@@ -3462,7 +3342,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_trainer_proto_msgTypes[47]
+	mi := &file_trainer_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3474,7 +3354,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[47]
+	mi := &file_trainer_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3487,7 +3367,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{47}
+	return file_trainer_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Job) GetJob() string {
@@ -3822,7 +3702,7 @@ type LabelJoin struct {
 
 func (x *LabelJoin) Reset() {
 	*x = LabelJoin{}
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3834,7 +3714,7 @@ func (x *LabelJoin) String() string {
 func (*LabelJoin) ProtoMessage() {}
 
 func (x *LabelJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3847,7 +3727,7 @@ func (x *LabelJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelJoin.ProtoReflect.Descriptor instead.
 func (*LabelJoin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{48}
+	return file_trainer_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LabelJoin) GetPipe() string {
@@ -3922,7 +3802,7 @@ type Alerts struct {
 
 func (x *Alerts) Reset() {
 	*x = Alerts{}
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3934,7 +3814,7 @@ func (x *Alerts) String() string {
 func (*Alerts) ProtoMessage() {}
 
 func (x *Alerts) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3947,7 +3827,7 @@ func (x *Alerts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alerts.ProtoReflect.Descriptor instead.
 func (*Alerts) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{49}
+	return file_trainer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Alerts) GetAlerts() int64 {
@@ -4008,7 +3888,7 @@ type IncidentList struct {
 
 func (x *IncidentList) Reset() {
 	*x = IncidentList{}
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4020,7 +3900,7 @@ func (x *IncidentList) String() string {
 func (*IncidentList) ProtoMessage() {}
 
 func (x *IncidentList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4033,7 +3913,7 @@ func (x *IncidentList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentList.ProtoReflect.Descriptor instead.
 func (*IncidentList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{50}
+	return file_trainer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *IncidentList) GetIncidents() []*Incident {
@@ -4056,8 +3936,8 @@ type Incident struct {
 	Burst      bool                   `protobuf:"varint,8,opt,name=burst,proto3" json:"burst,omitempty"`
 	Tail       float64                `protobuf:"fixed64,9,opt,name=tail,proto3" json:"tail,omitempty"`          // of the most unusual row
 	Why        string                 `protobuf:"bytes,10,opt,name=why,proto3" json:"why,omitempty"`             // the reasons of the most unusual alert, as a sentence
-	Surprise   float64                `protobuf:"fixed64,11,opt,name=surprise,proto3" json:"surprise,omitempty"` // -ln(tail); before edition 6, its sum over the alerts
-	// Jobs before edition 6 lack the other fields.
+	Surprise   float64                `protobuf:"fixed64,11,opt,name=surprise,proto3" json:"surprise,omitempty"` // -ln(tail); its sum over the alerts if the detector's state has format 2 or older
+	// The other fields are unset if the detector's state has format 2 or older.
 	Id            string             `protobuf:"bytes,12,opt,name=id,proto3" json:"id,omitempty"`                                 // also the output incident of its rows
 	UsualRows     int64              `protobuf:"varint,13,opt,name=usual_rows,json=usualRows,proto3" json:"usual_rows,omitempty"` // for a burst, the rows that the key usually has in its busiest ten minutes
 	Messages      []*IncidentMessage `protobuf:"bytes,14,rep,name=messages,proto3" json:"messages,omitempty"`                     // the most frequent first
@@ -4068,7 +3948,7 @@ type Incident struct {
 
 func (x *Incident) Reset() {
 	*x = Incident{}
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4080,7 +3960,7 @@ func (x *Incident) String() string {
 func (*Incident) ProtoMessage() {}
 
 func (x *Incident) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4093,7 +3973,7 @@ func (x *Incident) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Incident.ProtoReflect.Descriptor instead.
 func (*Incident) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{51}
+	return file_trainer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Incident) GetKey() string {
@@ -4212,7 +4092,7 @@ type IncidentMessage struct {
 
 func (x *IncidentMessage) Reset() {
 	*x = IncidentMessage{}
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4224,7 +4104,7 @@ func (x *IncidentMessage) String() string {
 func (*IncidentMessage) ProtoMessage() {}
 
 func (x *IncidentMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4237,7 +4117,7 @@ func (x *IncidentMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentMessage.ProtoReflect.Descriptor instead.
 func (*IncidentMessage) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{52}
+	return file_trainer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *IncidentMessage) GetText() string {
@@ -4266,7 +4146,7 @@ type AlertReason struct {
 
 func (x *AlertReason) Reset() {
 	*x = AlertReason{}
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4278,7 +4158,7 @@ func (x *AlertReason) String() string {
 func (*AlertReason) ProtoMessage() {}
 
 func (x *AlertReason) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4291,7 +4171,7 @@ func (x *AlertReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertReason.ProtoReflect.Descriptor instead.
 func (*AlertReason) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{53}
+	return file_trainer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AlertReason) GetColumn() string {
@@ -4337,7 +4217,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4349,7 +4229,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4362,7 +4242,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{54}
+	return file_trainer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Problem) GetKind() string {
@@ -4411,7 +4291,7 @@ type Bound struct {
 
 func (x *Bound) Reset() {
 	*x = Bound{}
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4423,7 +4303,7 @@ func (x *Bound) String() string {
 func (*Bound) ProtoMessage() {}
 
 func (x *Bound) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4436,7 +4316,7 @@ func (x *Bound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bound.ProtoReflect.Descriptor instead.
 func (*Bound) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{55}
+	return file_trainer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Bound) GetKind() string {
@@ -4466,7 +4346,7 @@ type WindowCheck struct {
 
 func (x *WindowCheck) Reset() {
 	*x = WindowCheck{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4478,7 +4358,7 @@ func (x *WindowCheck) String() string {
 func (*WindowCheck) ProtoMessage() {}
 
 func (x *WindowCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4491,7 +4371,7 @@ func (x *WindowCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowCheck.ProtoReflect.Descriptor instead.
 func (*WindowCheck) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *WindowCheck) GetRows() int64 {
@@ -4539,7 +4419,7 @@ type ServedLoss struct {
 
 func (x *ServedLoss) Reset() {
 	*x = ServedLoss{}
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4551,7 +4431,7 @@ func (x *ServedLoss) String() string {
 func (*ServedLoss) ProtoMessage() {}
 
 func (x *ServedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4564,7 +4444,7 @@ func (x *ServedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedLoss.ProtoReflect.Descriptor instead.
 func (*ServedLoss) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{57}
+	return file_trainer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ServedLoss) GetLoss() float64 {
@@ -4662,7 +4542,7 @@ type TaskMetrics struct {
 
 func (x *TaskMetrics) Reset() {
 	*x = TaskMetrics{}
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4674,7 +4554,7 @@ func (x *TaskMetrics) String() string {
 func (*TaskMetrics) ProtoMessage() {}
 
 func (x *TaskMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4687,7 +4567,7 @@ func (x *TaskMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskMetrics.ProtoReflect.Descriptor instead.
 func (*TaskMetrics) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{58}
+	return file_trainer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TaskMetrics) GetBaseline() string {
@@ -4718,7 +4598,7 @@ type TaskMetric struct {
 
 func (x *TaskMetric) Reset() {
 	*x = TaskMetric{}
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4730,7 +4610,7 @@ func (x *TaskMetric) String() string {
 func (*TaskMetric) ProtoMessage() {}
 
 func (x *TaskMetric) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4743,7 +4623,7 @@ func (x *TaskMetric) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskMetric.ProtoReflect.Descriptor instead.
 func (*TaskMetric) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{59}
+	return file_trainer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TaskMetric) GetName() string {
@@ -4798,7 +4678,7 @@ type SeriesErrors struct {
 
 func (x *SeriesErrors) Reset() {
 	*x = SeriesErrors{}
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4810,7 +4690,7 @@ func (x *SeriesErrors) String() string {
 func (*SeriesErrors) ProtoMessage() {}
 
 func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4823,7 +4703,7 @@ func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesErrors.ProtoReflect.Descriptor instead.
 func (*SeriesErrors) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{60}
+	return file_trainer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SeriesErrors) GetRows() int64 {
@@ -4888,7 +4768,7 @@ type SeriesError struct {
 
 func (x *SeriesError) Reset() {
 	*x = SeriesError{}
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4900,7 +4780,7 @@ func (x *SeriesError) String() string {
 func (*SeriesError) ProtoMessage() {}
 
 func (x *SeriesError) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4913,7 +4793,7 @@ func (x *SeriesError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesError.ProtoReflect.Descriptor instead.
 func (*SeriesError) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{61}
+	return file_trainer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SeriesError) GetKey() string {
@@ -4957,7 +4837,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4969,7 +4849,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4982,7 +4862,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{62}
+	return file_trainer_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -5036,7 +4916,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5048,7 +4928,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5061,7 +4941,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{63}
+	return file_trainer_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Pipe) GetInto() string {
@@ -5148,7 +5028,7 @@ type PipeJoin struct {
 
 func (x *PipeJoin) Reset() {
 	*x = PipeJoin{}
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5160,7 +5040,7 @@ func (x *PipeJoin) String() string {
 func (*PipeJoin) ProtoMessage() {}
 
 func (x *PipeJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5173,7 +5053,7 @@ func (x *PipeJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipeJoin.ProtoReflect.Descriptor instead.
 func (*PipeJoin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{64}
+	return file_trainer_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PipeJoin) GetName() string {
@@ -5273,7 +5153,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5285,7 +5165,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5298,7 +5178,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{65}
+	return file_trainer_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -5344,7 +5224,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[66]
+	mi := &file_trainer_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5356,7 +5236,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[66]
+	mi := &file_trainer_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5369,7 +5249,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{66}
+	return file_trainer_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -5438,7 +5318,7 @@ type Validation struct {
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[67]
+	mi := &file_trainer_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5450,7 +5330,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[67]
+	mi := &file_trainer_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5463,7 +5343,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{67}
+	return file_trainer_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -5532,7 +5412,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[68]
+	mi := &file_trainer_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5544,7 +5424,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[68]
+	mi := &file_trainer_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5557,7 +5437,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{68}
+	return file_trainer_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -5589,7 +5469,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[69]
+	mi := &file_trainer_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5601,7 +5481,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[69]
+	mi := &file_trainer_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5614,7 +5494,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{69}
+	return file_trainer_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Origin) GetTopic() string {
@@ -5671,7 +5551,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[70]
+	mi := &file_trainer_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5683,7 +5563,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[70]
+	mi := &file_trainer_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5696,7 +5576,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{70}
+	return file_trainer_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -5741,7 +5621,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[71]
+	mi := &file_trainer_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5753,7 +5633,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[71]
+	mi := &file_trainer_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5766,7 +5646,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{71}
+	return file_trainer_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -5824,7 +5704,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[72]
+	mi := &file_trainer_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5836,7 +5716,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[72]
+	mi := &file_trainer_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5849,7 +5729,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{72}
+	return file_trainer_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -5892,7 +5772,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[73]
+	mi := &file_trainer_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5904,7 +5784,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[73]
+	mi := &file_trainer_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5917,7 +5797,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{73}
+	return file_trainer_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -5960,7 +5840,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[74]
+	mi := &file_trainer_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5972,7 +5852,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[74]
+	mi := &file_trainer_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5985,7 +5865,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{74}
+	return file_trainer_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Notice) GetKind() string {
@@ -6090,17 +5970,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\aPartRun\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x03R\x05first\x12\x12\n" +
-	"\x04step\x18\x03 \x01(\x03R\x04step\"\xc2\x01\n" +
-	"\x0eCommandRequest\x12\x10\n" +
-	"\x03job\x18\x01 \x01(\tR\x03job\x12\x12\n" +
-	"\x04verb\x18\x02 \x01(\tR\x04verb\x12A\n" +
-	"\x04args\x18\x03 \x03(\v2-.tidemill.trainer.v1.CommandRequest.ArgsEntryR\x04args\x12\x0e\n" +
-	"\x02by\x18\x04 \x01(\tR\x02by\x1a7\n" +
-	"\tArgsEntry\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\"\n" +
-	"\fCommandReply\x12\x12\n" +
-	"\x04json\x18\x01 \x01(\fR\x04json\"\x1e\n" +
+	"\x04step\x18\x03 \x01(\x03R\x04step\"\x1e\n" +
 	"\n" +
 	"JobRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\"\r\n" +
@@ -6289,7 +6159,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\x0eMembersRequest\"C\n" +
 	"\n" +
 	"MemberList\x125\n" +
-	"\amembers\x18\x01 \x03(\v2\x1b.tidemill.trainer.v1.MemberR\amembers\"\x9a\x02\n" +
+	"\amembers\x18\x01 \x03(\v2\x1b.tidemill.trainer.v1.MemberR\amembers\"\x8a\x02\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x14\n" +
@@ -6299,9 +6169,8 @@ const file_trainer_proto_rawDesc = "" +
 	"\tprotocols\x18\x06 \x01(\v2\x1e.tidemill.trainer.v1.ProtocolsR\tprotocols\x12\x18\n" +
 	"\aleaving\x18\a \x01(\bR\aleaving\x12\x1c\n" +
 	"\tunreached\x18\b \x03(\tR\tunreached\x12\x18\n" +
-	"\aversion\x18\t \x01(\tR\aversion\x12\x14\n" +
-	"\x05rules\x18\n" +
-	" \x01(\x03R\x05rules\"/\n" +
+	"\aversion\x18\t \x01(\tR\aversionJ\x04\b\n" +
+	"\x10\v\"/\n" +
 	"\tProtocols\x12\x10\n" +
 	"\x03min\x18\x01 \x01(\x03R\x03min\x12\x10\n" +
 	"\x03max\x18\x02 \x01(\x03R\x03max\"\x9a\x0e\n" +
@@ -6581,10 +6450,9 @@ const file_trainer_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\tR\x06column\x12\x12\n" +
 	"\x04what\x18\x03 \x01(\tR\x04what\x12\x14\n" +
-	"\x05share\x18\x04 \x01(\x01R\x05share2\x9c\x01\n" +
+	"\x05share\x18\x04 \x01(\x01R\x05share2I\n" +
 	"\aTrainer\x12>\n" +
-	"\x04Link\x12\x17.tidemill.trainer.v1.Up\x1a\x19.tidemill.trainer.v1.Down(\x010\x01\x12Q\n" +
-	"\aCommand\x12#.tidemill.trainer.v1.CommandRequest\x1a!.tidemill.trainer.v1.CommandReply2\xf5\v\n" +
+	"\x04Link\x12\x17.tidemill.trainer.v1.Up\x1a\x19.tidemill.trainer.v1.Down(\x010\x012\xf5\v\n" +
 	"\x04Jobs\x12L\n" +
 	"\x06Submit\x12\".tidemill.trainer.v1.SubmitRequest\x1a\x1e.tidemill.trainer.v1.Submitted\x12G\n" +
 	"\x05Needs\x12!.tidemill.trainer.v1.NeedsRequest\x1a\x1b.tidemill.trainer.v1.Needed\x12J\n" +
@@ -6620,7 +6488,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -6632,81 +6500,78 @@ var file_trainer_proto_goTypes = []any{
 	(*Grant)(nil),           // 7: tidemill.trainer.v1.Grant
 	(*Run)(nil),             // 8: tidemill.trainer.v1.Run
 	(*PartRun)(nil),         // 9: tidemill.trainer.v1.PartRun
-	(*CommandRequest)(nil),  // 10: tidemill.trainer.v1.CommandRequest
-	(*CommandReply)(nil),    // 11: tidemill.trainer.v1.CommandReply
-	(*JobRequest)(nil),      // 12: tidemill.trainer.v1.JobRequest
-	(*ListRequest)(nil),     // 13: tidemill.trainer.v1.ListRequest
-	(*JobList)(nil),         // 14: tidemill.trainer.v1.JobList
-	(*SubmitRequest)(nil),   // 15: tidemill.trainer.v1.SubmitRequest
-	(*ImportRequest)(nil),   // 16: tidemill.trainer.v1.ImportRequest
-	(*ImportPreview)(nil),   // 17: tidemill.trainer.v1.ImportPreview
-	(*Imported)(nil),        // 18: tidemill.trainer.v1.Imported
-	(*Join)(nil),            // 19: tidemill.trainer.v1.Join
-	(*Submitted)(nil),       // 20: tidemill.trainer.v1.Submitted
-	(*Ancestor)(nil),        // 21: tidemill.trainer.v1.Ancestor
-	(*Retired)(nil),         // 22: tidemill.trainer.v1.Retired
-	(*Line)(nil),            // 23: tidemill.trainer.v1.Line
-	(*Carried)(nil),         // 24: tidemill.trainer.v1.Carried
-	(*NeedsRequest)(nil),    // 25: tidemill.trainer.v1.NeedsRequest
-	(*Needed)(nil),          // 26: tidemill.trainer.v1.Needed
-	(*GraphPiece)(nil),      // 27: tidemill.trainer.v1.GraphPiece
-	(*Uploaded)(nil),        // 28: tidemill.trainer.v1.Uploaded
-	(*JobSpec)(nil),         // 29: tidemill.trainer.v1.JobSpec
-	(*EventList)(nil),       // 30: tidemill.trainer.v1.EventList
-	(*Happening)(nil),       // 31: tidemill.trainer.v1.Happening
-	(*Order)(nil),           // 32: tidemill.trainer.v1.Order
-	(*ResumeOrder)(nil),     // 33: tidemill.trainer.v1.ResumeOrder
-	(*StopOrder)(nil),       // 34: tidemill.trainer.v1.StopOrder
-	(*DeleteOrder)(nil),     // 35: tidemill.trainer.v1.DeleteOrder
-	(*Deletion)(nil),        // 36: tidemill.trainer.v1.Deletion
-	(*ReplayOrder)(nil),     // 37: tidemill.trainer.v1.ReplayOrder
-	(*Replayed)(nil),        // 38: tidemill.trainer.v1.Replayed
-	(*SavepointOrder)(nil),  // 39: tidemill.trainer.v1.SavepointOrder
-	(*Savepointed)(nil),     // 40: tidemill.trainer.v1.Savepointed
-	(*SavepointList)(nil),   // 41: tidemill.trainer.v1.SavepointList
-	(*SavepointRecord)(nil), // 42: tidemill.trainer.v1.SavepointRecord
-	(*MembersRequest)(nil),  // 43: tidemill.trainer.v1.MembersRequest
-	(*MemberList)(nil),      // 44: tidemill.trainer.v1.MemberList
-	(*Member)(nil),          // 45: tidemill.trainer.v1.Member
-	(*Protocols)(nil),       // 46: tidemill.trainer.v1.Protocols
-	(*Job)(nil),             // 47: tidemill.trainer.v1.Job
-	(*LabelJoin)(nil),       // 48: tidemill.trainer.v1.LabelJoin
-	(*Alerts)(nil),          // 49: tidemill.trainer.v1.Alerts
-	(*IncidentList)(nil),    // 50: tidemill.trainer.v1.IncidentList
-	(*Incident)(nil),        // 51: tidemill.trainer.v1.Incident
-	(*IncidentMessage)(nil), // 52: tidemill.trainer.v1.IncidentMessage
-	(*AlertReason)(nil),     // 53: tidemill.trainer.v1.AlertReason
-	(*Problem)(nil),         // 54: tidemill.trainer.v1.Problem
-	(*Bound)(nil),           // 55: tidemill.trainer.v1.Bound
-	(*WindowCheck)(nil),     // 56: tidemill.trainer.v1.WindowCheck
-	(*ServedLoss)(nil),      // 57: tidemill.trainer.v1.ServedLoss
-	(*TaskMetrics)(nil),     // 58: tidemill.trainer.v1.TaskMetrics
-	(*TaskMetric)(nil),      // 59: tidemill.trainer.v1.TaskMetric
-	(*SeriesErrors)(nil),    // 60: tidemill.trainer.v1.SeriesErrors
-	(*SeriesError)(nil),     // 61: tidemill.trainer.v1.SeriesError
-	(*Blocked)(nil),         // 62: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 63: tidemill.trainer.v1.Pipe
-	(*PipeJoin)(nil),        // 64: tidemill.trainer.v1.PipeJoin
-	(*Reign)(nil),           // 65: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 66: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 67: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 68: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 69: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 70: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 71: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 72: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 73: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 74: tidemill.trainer.v1.Notice
-	nil,                     // 75: tidemill.trainer.v1.CommandRequest.ArgsEntry
-	nil,                     // 76: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 77: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 78: tidemill.trainer.v1.LabelJoin.LeftOutEntry
-	nil,                     // 79: tidemill.trainer.v1.LabelJoin.OddLabelsEntry
-	nil,                     // 80: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 81: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 82: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 83: tidemill.trainer.v1.Pipe.LeftOutEntry
-	nil,                     // 84: tidemill.trainer.v1.Bad.CountsEntry
+	(*JobRequest)(nil),      // 10: tidemill.trainer.v1.JobRequest
+	(*ListRequest)(nil),     // 11: tidemill.trainer.v1.ListRequest
+	(*JobList)(nil),         // 12: tidemill.trainer.v1.JobList
+	(*SubmitRequest)(nil),   // 13: tidemill.trainer.v1.SubmitRequest
+	(*ImportRequest)(nil),   // 14: tidemill.trainer.v1.ImportRequest
+	(*ImportPreview)(nil),   // 15: tidemill.trainer.v1.ImportPreview
+	(*Imported)(nil),        // 16: tidemill.trainer.v1.Imported
+	(*Join)(nil),            // 17: tidemill.trainer.v1.Join
+	(*Submitted)(nil),       // 18: tidemill.trainer.v1.Submitted
+	(*Ancestor)(nil),        // 19: tidemill.trainer.v1.Ancestor
+	(*Retired)(nil),         // 20: tidemill.trainer.v1.Retired
+	(*Line)(nil),            // 21: tidemill.trainer.v1.Line
+	(*Carried)(nil),         // 22: tidemill.trainer.v1.Carried
+	(*NeedsRequest)(nil),    // 23: tidemill.trainer.v1.NeedsRequest
+	(*Needed)(nil),          // 24: tidemill.trainer.v1.Needed
+	(*GraphPiece)(nil),      // 25: tidemill.trainer.v1.GraphPiece
+	(*Uploaded)(nil),        // 26: tidemill.trainer.v1.Uploaded
+	(*JobSpec)(nil),         // 27: tidemill.trainer.v1.JobSpec
+	(*EventList)(nil),       // 28: tidemill.trainer.v1.EventList
+	(*Happening)(nil),       // 29: tidemill.trainer.v1.Happening
+	(*Order)(nil),           // 30: tidemill.trainer.v1.Order
+	(*ResumeOrder)(nil),     // 31: tidemill.trainer.v1.ResumeOrder
+	(*StopOrder)(nil),       // 32: tidemill.trainer.v1.StopOrder
+	(*DeleteOrder)(nil),     // 33: tidemill.trainer.v1.DeleteOrder
+	(*Deletion)(nil),        // 34: tidemill.trainer.v1.Deletion
+	(*ReplayOrder)(nil),     // 35: tidemill.trainer.v1.ReplayOrder
+	(*Replayed)(nil),        // 36: tidemill.trainer.v1.Replayed
+	(*SavepointOrder)(nil),  // 37: tidemill.trainer.v1.SavepointOrder
+	(*Savepointed)(nil),     // 38: tidemill.trainer.v1.Savepointed
+	(*SavepointList)(nil),   // 39: tidemill.trainer.v1.SavepointList
+	(*SavepointRecord)(nil), // 40: tidemill.trainer.v1.SavepointRecord
+	(*MembersRequest)(nil),  // 41: tidemill.trainer.v1.MembersRequest
+	(*MemberList)(nil),      // 42: tidemill.trainer.v1.MemberList
+	(*Member)(nil),          // 43: tidemill.trainer.v1.Member
+	(*Protocols)(nil),       // 44: tidemill.trainer.v1.Protocols
+	(*Job)(nil),             // 45: tidemill.trainer.v1.Job
+	(*LabelJoin)(nil),       // 46: tidemill.trainer.v1.LabelJoin
+	(*Alerts)(nil),          // 47: tidemill.trainer.v1.Alerts
+	(*IncidentList)(nil),    // 48: tidemill.trainer.v1.IncidentList
+	(*Incident)(nil),        // 49: tidemill.trainer.v1.Incident
+	(*IncidentMessage)(nil), // 50: tidemill.trainer.v1.IncidentMessage
+	(*AlertReason)(nil),     // 51: tidemill.trainer.v1.AlertReason
+	(*Problem)(nil),         // 52: tidemill.trainer.v1.Problem
+	(*Bound)(nil),           // 53: tidemill.trainer.v1.Bound
+	(*WindowCheck)(nil),     // 54: tidemill.trainer.v1.WindowCheck
+	(*ServedLoss)(nil),      // 55: tidemill.trainer.v1.ServedLoss
+	(*TaskMetrics)(nil),     // 56: tidemill.trainer.v1.TaskMetrics
+	(*TaskMetric)(nil),      // 57: tidemill.trainer.v1.TaskMetric
+	(*SeriesErrors)(nil),    // 58: tidemill.trainer.v1.SeriesErrors
+	(*SeriesError)(nil),     // 59: tidemill.trainer.v1.SeriesError
+	(*Blocked)(nil),         // 60: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 61: tidemill.trainer.v1.Pipe
+	(*PipeJoin)(nil),        // 62: tidemill.trainer.v1.PipeJoin
+	(*Reign)(nil),           // 63: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 64: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 65: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 66: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 67: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 68: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 69: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 70: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 71: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 72: tidemill.trainer.v1.Notice
+	nil,                     // 73: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 74: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 75: tidemill.trainer.v1.LabelJoin.LeftOutEntry
+	nil,                     // 76: tidemill.trainer.v1.LabelJoin.OddLabelsEntry
+	nil,                     // 77: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 78: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 79: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 80: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 81: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -6717,107 +6582,104 @@ var file_trainer_proto_depIdxs = []int32{
 	6,  // 5: tidemill.trainer.v1.Parcel.skipped:type_name -> tidemill.trainer.v1.SkippedRecord
 	8,  // 6: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
 	9,  // 7: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
-	75, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
-	47, // 9: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	76, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
-	19, // 11: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
-	19, // 12: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
-	47, // 13: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
-	21, // 14: tidemill.trainer.v1.Submitted.from:type_name -> tidemill.trainer.v1.Ancestor
-	24, // 15: tidemill.trainer.v1.Submitted.carried:type_name -> tidemill.trainer.v1.Carried
-	22, // 16: tidemill.trainer.v1.Ancestor.retired:type_name -> tidemill.trainer.v1.Retired
-	23, // 17: tidemill.trainer.v1.Ancestor.lines:type_name -> tidemill.trainer.v1.Line
-	31, // 18: tidemill.trainer.v1.EventList.events:type_name -> tidemill.trainer.v1.Happening
-	47, // 19: tidemill.trainer.v1.Replayed.job:type_name -> tidemill.trainer.v1.Job
-	47, // 20: tidemill.trainer.v1.Savepointed.job:type_name -> tidemill.trainer.v1.Job
-	42, // 21: tidemill.trainer.v1.Savepointed.savepoint:type_name -> tidemill.trainer.v1.SavepointRecord
-	42, // 22: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
-	45, // 23: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
-	46, // 24: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	65, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	66, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	67, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	67, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	68, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	69, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	77, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	70, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	71, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	72, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	74, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	63, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	62, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
-	57, // 38: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
-	56, // 39: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
-	55, // 40: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
-	54, // 41: tidemill.trainer.v1.Job.problems:type_name -> tidemill.trainer.v1.Problem
-	49, // 42: tidemill.trainer.v1.Job.alerts:type_name -> tidemill.trainer.v1.Alerts
-	48, // 43: tidemill.trainer.v1.Job.label_joins:type_name -> tidemill.trainer.v1.LabelJoin
-	78, // 44: tidemill.trainer.v1.LabelJoin.left_out:type_name -> tidemill.trainer.v1.LabelJoin.LeftOutEntry
-	79, // 45: tidemill.trainer.v1.LabelJoin.odd_labels:type_name -> tidemill.trainer.v1.LabelJoin.OddLabelsEntry
-	53, // 46: tidemill.trainer.v1.Alerts.reasons:type_name -> tidemill.trainer.v1.AlertReason
-	51, // 47: tidemill.trainer.v1.IncidentList.incidents:type_name -> tidemill.trainer.v1.Incident
-	52, // 48: tidemill.trainer.v1.Incident.messages:type_name -> tidemill.trainer.v1.IncidentMessage
-	60, // 49: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
-	58, // 50: tidemill.trainer.v1.ServedLoss.metrics:type_name -> tidemill.trainer.v1.TaskMetrics
-	59, // 51: tidemill.trainer.v1.TaskMetrics.values:type_name -> tidemill.trainer.v1.TaskMetric
-	61, // 52: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
-	80, // 53: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	81, // 54: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	82, // 55: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	83, // 56: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
-	64, // 57: tidemill.trainer.v1.Pipe.joins:type_name -> tidemill.trainer.v1.PipeJoin
-	84, // 58: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	73, // 59: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 60: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	10, // 61: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
-	15, // 62: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	25, // 63: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	27, // 64: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	13, // 65: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	12, // 66: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 67: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 68: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 69: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 70: tidemill.trainer.v1.Jobs.Incidents:input_type -> tidemill.trainer.v1.JobRequest
-	32, // 71: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	33, // 72: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	34, // 73: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	35, // 74: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	37, // 75: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	39, // 76: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	12, // 77: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	39, // 78: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	16, // 79: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	16, // 80: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
-	43, // 81: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 82: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	11, // 83: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
-	20, // 84: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	26, // 85: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	28, // 86: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	14, // 87: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	47, // 88: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	47, // 89: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	29, // 90: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	30, // 91: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	50, // 92: tidemill.trainer.v1.Jobs.Incidents:output_type -> tidemill.trainer.v1.IncidentList
-	47, // 93: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	47, // 94: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	47, // 95: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	36, // 96: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	38, // 97: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	40, // 98: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	41, // 99: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	42, // 100: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	18, // 101: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	17, // 102: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
-	44, // 103: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	82, // [82:104] is the sub-list for method output_type
-	60, // [60:82] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	45, // 8: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
+	73, // 9: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	17, // 10: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
+	17, // 11: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
+	45, // 12: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
+	19, // 13: tidemill.trainer.v1.Submitted.from:type_name -> tidemill.trainer.v1.Ancestor
+	22, // 14: tidemill.trainer.v1.Submitted.carried:type_name -> tidemill.trainer.v1.Carried
+	20, // 15: tidemill.trainer.v1.Ancestor.retired:type_name -> tidemill.trainer.v1.Retired
+	21, // 16: tidemill.trainer.v1.Ancestor.lines:type_name -> tidemill.trainer.v1.Line
+	29, // 17: tidemill.trainer.v1.EventList.events:type_name -> tidemill.trainer.v1.Happening
+	45, // 18: tidemill.trainer.v1.Replayed.job:type_name -> tidemill.trainer.v1.Job
+	45, // 19: tidemill.trainer.v1.Savepointed.job:type_name -> tidemill.trainer.v1.Job
+	40, // 20: tidemill.trainer.v1.Savepointed.savepoint:type_name -> tidemill.trainer.v1.SavepointRecord
+	40, // 21: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
+	43, // 22: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
+	44, // 23: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
+	63, // 24: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	64, // 25: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	65, // 26: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	65, // 27: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	66, // 28: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	67, // 29: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	74, // 30: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	68, // 31: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	69, // 32: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	70, // 33: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	72, // 34: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	61, // 35: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	60, // 36: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	55, // 37: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
+	54, // 38: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
+	53, // 39: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
+	52, // 40: tidemill.trainer.v1.Job.problems:type_name -> tidemill.trainer.v1.Problem
+	47, // 41: tidemill.trainer.v1.Job.alerts:type_name -> tidemill.trainer.v1.Alerts
+	46, // 42: tidemill.trainer.v1.Job.label_joins:type_name -> tidemill.trainer.v1.LabelJoin
+	75, // 43: tidemill.trainer.v1.LabelJoin.left_out:type_name -> tidemill.trainer.v1.LabelJoin.LeftOutEntry
+	76, // 44: tidemill.trainer.v1.LabelJoin.odd_labels:type_name -> tidemill.trainer.v1.LabelJoin.OddLabelsEntry
+	51, // 45: tidemill.trainer.v1.Alerts.reasons:type_name -> tidemill.trainer.v1.AlertReason
+	49, // 46: tidemill.trainer.v1.IncidentList.incidents:type_name -> tidemill.trainer.v1.Incident
+	50, // 47: tidemill.trainer.v1.Incident.messages:type_name -> tidemill.trainer.v1.IncidentMessage
+	58, // 48: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
+	56, // 49: tidemill.trainer.v1.ServedLoss.metrics:type_name -> tidemill.trainer.v1.TaskMetrics
+	57, // 50: tidemill.trainer.v1.TaskMetrics.values:type_name -> tidemill.trainer.v1.TaskMetric
+	59, // 51: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
+	77, // 52: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	78, // 53: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	79, // 54: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	80, // 55: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	62, // 56: tidemill.trainer.v1.Pipe.joins:type_name -> tidemill.trainer.v1.PipeJoin
+	81, // 57: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	71, // 58: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 59: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	13, // 60: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	23, // 61: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	25, // 62: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	11, // 63: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	10, // 64: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 65: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 66: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 67: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 68: tidemill.trainer.v1.Jobs.Incidents:input_type -> tidemill.trainer.v1.JobRequest
+	30, // 69: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	31, // 70: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	32, // 71: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	33, // 72: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	35, // 73: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	37, // 74: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	10, // 75: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	37, // 76: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	14, // 77: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	14, // 78: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
+	41, // 79: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 80: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	18, // 81: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	24, // 82: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	26, // 83: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	12, // 84: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	45, // 85: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	45, // 86: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	27, // 87: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	28, // 88: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	48, // 89: tidemill.trainer.v1.Jobs.Incidents:output_type -> tidemill.trainer.v1.IncidentList
+	45, // 90: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	45, // 91: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	45, // 92: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	34, // 93: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	36, // 94: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	38, // 95: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	39, // 96: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	40, // 97: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	16, // 98: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	15, // 99: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
+	42, // 100: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	80, // [80:101] is the sub-list for method output_type
+	59, // [59:80] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -6829,16 +6691,16 @@ func file_trainer_proto_init() {
 		(*Up_Hello)(nil),
 		(*Up_Report)(nil),
 	}
-	file_trainer_proto_msgTypes[16].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[70].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[71].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[14].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[68].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[69].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   85,
+			NumMessages:   82,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

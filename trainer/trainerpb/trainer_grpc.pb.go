@@ -21,8 +21,7 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Trainer_Link_FullMethodName    = "/tidemill.trainer.v1.Trainer/Link"
-	Trainer_Command_FullMethodName = "/tidemill.trainer.v1.Trainer/Command"
+	Trainer_Link_FullMethodName = "/tidemill.trainer.v1.Trainer/Link"
 )
 
 // TrainerClient is the client API for Trainer service.
@@ -32,9 +31,6 @@ type TrainerClient interface {
 	// Link carries a worker's reports to the trainer and the trainer's grants to the worker, for as long as both run. The
 	// worker's first message is a Hello, and all later ones are Reports.
 	Link(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Up, Down], error)
-	// Command answers the few verbs that the previous release sends during an upgrade. Programs use the services Jobs and
-	// Judge.
-	Command(ctx context.Context, in *CommandRequest, opts ...grpc.CallOption) (*CommandReply, error)
 }
 
 type trainerClient struct {
@@ -58,16 +54,6 @@ func (c *trainerClient) Link(ctx context.Context, opts ...grpc.CallOption) (grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Trainer_LinkClient = grpc.BidiStreamingClient[Up, Down]
 
-func (c *trainerClient) Command(ctx context.Context, in *CommandRequest, opts ...grpc.CallOption) (*CommandReply, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(CommandReply)
-	err := c.cc.Invoke(ctx, Trainer_Command_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 // TrainerServer is the server API for Trainer service.
 // All implementations must embed UnimplementedTrainerServer
 // for forward compatibility.
@@ -75,9 +61,6 @@ type TrainerServer interface {
 	// Link carries a worker's reports to the trainer and the trainer's grants to the worker, for as long as both run. The
 	// worker's first message is a Hello, and all later ones are Reports.
 	Link(grpc.BidiStreamingServer[Up, Down]) error
-	// Command answers the few verbs that the previous release sends during an upgrade. Programs use the services Jobs and
-	// Judge.
-	Command(context.Context, *CommandRequest) (*CommandReply, error)
 	mustEmbedUnimplementedTrainerServer()
 }
 
@@ -90,9 +73,6 @@ type UnimplementedTrainerServer struct{}
 
 func (UnimplementedTrainerServer) Link(grpc.BidiStreamingServer[Up, Down]) error {
 	return status.Error(codes.Unimplemented, "method Link not implemented")
-}
-func (UnimplementedTrainerServer) Command(context.Context, *CommandRequest) (*CommandReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Command not implemented")
 }
 func (UnimplementedTrainerServer) mustEmbedUnimplementedTrainerServer() {}
 func (UnimplementedTrainerServer) testEmbeddedByValue()                 {}
@@ -122,36 +102,13 @@ func _Trainer_Link_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Trainer_LinkServer = grpc.BidiStreamingServer[Up, Down]
 
-func _Trainer_Command_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(CommandRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(TrainerServer).Command(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Trainer_Command_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(TrainerServer).Command(ctx, req.(*CommandRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 // Trainer_ServiceDesc is the grpc.ServiceDesc for Trainer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
 var Trainer_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "tidemill.trainer.v1.Trainer",
 	HandlerType: (*TrainerServer)(nil),
-	Methods: []grpc.MethodDesc{
-		{
-			MethodName: "Command",
-			Handler:    _Trainer_Command_Handler,
-		},
-	},
+	Methods:     []grpc.MethodDesc{},
 	Streams: []grpc.StreamDesc{
 		{
 			StreamName:    "Link",

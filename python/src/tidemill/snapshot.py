@@ -73,7 +73,7 @@ class Snapshot:
     def ids(self, feature: str, values: Sequence[Any]) -> npt.NDArray[np.uint64]:
         """Returns the table ids for values of a feature. For a cross, each value is a tuple."""
         features = {f["name"]: f for f in self.spec.get("features") or ()}
-        if self.manifest["format"] <= 7:  # these formats have the number of an edition instead of `former`
+        if self.manifest["format"] <= 7:  # these formats have the number `rules` instead of `former`
             raw_accents = self.spec.get("rules", 0) < 2
         else:
             raw_accents = self.spec.get("former", {}).get("raw_accents", False)

@@ -148,31 +148,6 @@ class PartRun(_message.Message):
     step: int
     def __init__(self, partition: _Optional[int] = ..., first: _Optional[int] = ..., step: _Optional[int] = ...) -> None: ...
 
-class CommandRequest(_message.Message):
-    __slots__ = ("job", "verb", "args", "by")
-    class ArgsEntry(_message.Message):
-        __slots__ = ("key", "value")
-        KEY_FIELD_NUMBER: _ClassVar[int]
-        VALUE_FIELD_NUMBER: _ClassVar[int]
-        key: str
-        value: str
-        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
-    JOB_FIELD_NUMBER: _ClassVar[int]
-    VERB_FIELD_NUMBER: _ClassVar[int]
-    ARGS_FIELD_NUMBER: _ClassVar[int]
-    BY_FIELD_NUMBER: _ClassVar[int]
-    job: str
-    verb: str
-    args: _containers.ScalarMap[str, str]
-    by: str
-    def __init__(self, job: _Optional[str] = ..., verb: _Optional[str] = ..., args: _Optional[_Mapping[str, str]] = ..., by: _Optional[str] = ...) -> None: ...
-
-class CommandReply(_message.Message):
-    __slots__ = ("json",)
-    JSON_FIELD_NUMBER: _ClassVar[int]
-    json: bytes
-    def __init__(self, json: _Optional[bytes] = ...) -> None: ...
-
 class JobRequest(_message.Message):
     __slots__ = ("job",)
     JOB_FIELD_NUMBER: _ClassVar[int]
@@ -583,7 +558,7 @@ class MemberList(_message.Message):
     def __init__(self, members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
 
 class Member(_message.Message):
-    __slots__ = ("id", "addr", "roles", "slots", "profiles", "protocols", "leaving", "unreached", "version", "rules")
+    __slots__ = ("id", "addr", "roles", "slots", "profiles", "protocols", "leaving", "unreached", "version")
     ID_FIELD_NUMBER: _ClassVar[int]
     ADDR_FIELD_NUMBER: _ClassVar[int]
     ROLES_FIELD_NUMBER: _ClassVar[int]
@@ -593,7 +568,6 @@ class Member(_message.Message):
     LEAVING_FIELD_NUMBER: _ClassVar[int]
     UNREACHED_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
-    RULES_FIELD_NUMBER: _ClassVar[int]
     id: str
     addr: str
     roles: _containers.RepeatedScalarFieldContainer[str]
@@ -603,8 +577,7 @@ class Member(_message.Message):
     leaving: bool
     unreached: _containers.RepeatedScalarFieldContainer[str]
     version: str
-    rules: int
-    def __init__(self, id: _Optional[str] = ..., addr: _Optional[str] = ..., roles: _Optional[_Iterable[str]] = ..., slots: _Optional[int] = ..., profiles: _Optional[_Iterable[str]] = ..., protocols: _Optional[_Union[Protocols, _Mapping]] = ..., leaving: bool = ..., unreached: _Optional[_Iterable[str]] = ..., version: _Optional[str] = ..., rules: _Optional[int] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., addr: _Optional[str] = ..., roles: _Optional[_Iterable[str]] = ..., slots: _Optional[int] = ..., profiles: _Optional[_Iterable[str]] = ..., protocols: _Optional[_Union[Protocols, _Mapping]] = ..., leaving: bool = ..., unreached: _Optional[_Iterable[str]] = ..., version: _Optional[str] = ...) -> None: ...
 
 class Protocols(_message.Message):
     __slots__ = ("min", "max")
