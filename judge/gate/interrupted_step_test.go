@@ -43,7 +43,8 @@ func TestResumeBetweenDecisionAndRecord(t *testing.T) {
 			t.Fatal(err)
 		}
 		l = newTestLine(t, Config{Champion: Serving{Version: 2, Cut: one.Cut}}, outs[0].State)
-		if offered(t, l, 3); l.ByHand() || l.Champion().Version != 3 {
+		offered(t, l, 3)
+		if l.ByHand() || l.Champion().Version != 3 {
 			t.Errorf("version %d serves (by hand: %v) after an order that never took effect", l.Champion().Version, l.ByHand())
 		}
 	})

@@ -115,7 +115,7 @@ func (c *invariants) checkStoreChanges(w *World, by string) {
 				return
 			}
 			c.checkSnapshotRecord(w, m, by)
-		case parts[0] == "models" && parts[2] == "version":
+		case parts[0] == "models" && parts[2] == "version" && parts[4] == "manifest.json":
 			n, _ := strconv.ParseInt(parts[3], 10, 64)
 			c.checkVersion(w, n)
 		case parts[0] == "models" && parts[2] == "decision":

@@ -84,7 +84,8 @@ func (v *simJudge) store(f func(ctx context.Context, b *blob.Bucket) error) (err
 	}
 	if !v.yield(func(resume func()) {
 		v.t.w.retryOnStore(v.t.n, v.isCurrentJudge, v.t.w.runOnStore, try, func(e error) {
-			if answered, err = true, e; errors.Is(missing, tidemill.ErrNotFound) {
+			answered, err = true, e
+			if errors.Is(missing, tidemill.ErrNotFound) {
 				err = missing
 			}
 			resume()

@@ -166,7 +166,7 @@ var mutants = []mutant{
 		{"judge/gate/line.go", `checks[slices.IndexFunc(checks, func(c tidemill.Check) bool { return c.Name == CheckLine })] = evidence`, `_ = checks`},
 	}, nil, false},
 	{"interrupted step left incomplete", []sourceEdit{{"judge/gate/interrupted_step.go", `	if !l.interrupted {`, `	if true {`}}, nil, false},
-	{"anchor retired", []sourceEdit{{"internal/store/registry/retention_rule.go", `	stay[anchor] = true`, `	stay[anchor] = false`}}, nil, false},
+	{"anchor retired", []sourceEdit{{"internal/store/registry/retention_rule.go", `	stay[anchor] = true`, `	_ = anchor`}}, nil, false},
 	{"manual choice forgotten in a restart", []sourceEdit{{"judge/gate/line.go",
 		`l.s.Kept, l.s.ByHand = c, true`, `l.s.Kept, l.s.ByHand = c, false`}}, nil, false},
 	{"optimizer step per push", []sourceEdit{{"ps/core/core.go",
