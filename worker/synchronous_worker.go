@@ -20,13 +20,13 @@ type Inline struct {
 	cur   core.Batch
 }
 
-// NewInline returns a worker for the job of a, which begins at offset 0. m is the job's compiled spec.
+// NewInline returns a worker for the job of a, which begins at a.Cut. m is the job's compiled spec.
 func NewInline(ctx context.Context, a *tidemill.Assignment, m *model.Model, server wire.PS) (*Inline, error) {
 	o := newTrainingLoop(New(Config{Member: a.Partitions[0].Member}), a, 0, m, nil, nil, nil)
 	o.ps, o.reader = []wire.PS{server}, &partitionReader{rows: &readAhead{free: make(chan *rowBlock, 2)}}
 	o.remote = false
-	err := o.callServer(ctx, &core.Effect{Kind: core.SendFence}).Err
-	return &Inline{loop: o, cur: core.Batch{Members: []int{0}}}, err
+	at, err := a.Cut[0], o.callServer(ctx, &core.Effect{Kind: core.SendFence}).Err
+	return &Inline{loop: o, added: at, cur: core.Batch{Round: a.Round, Range: tidemill.Range{Next: at}, Members: []int{0}}}, err
 }
 
 // Add appends rows to the partition. The caller still owns them.
@@ -44,7 +44,7 @@ func (w *Inline) Add(rows arrow.RecordBatch) {
 	ahead.have, w.added = append(ahead.have, k), k.Range.Next
 }
 
-// Added returns the number of rows that were added.
+// Added returns the offset after the last row that was added.
 func (w *Inline) Added() int64 { return w.added }
 
 // Train trains on the next n rows in one round. They must have been added. last is true if the job ends with these

@@ -42,7 +42,7 @@ func shopSchema() *arrow.Schema {
 }
 
 func shopJob() *tidemill.Spec {
-	return &tidemill.Spec{Rules: tidemill.RulesNow, Label: tidemill.LabelSpec{Column: "clicked"}, Architecture: tidemill.Architecture{Kind: tidemill.Graph}}
+	return &tidemill.Spec{Label: tidemill.LabelSpec{Column: "clicked"}, Architecture: tidemill.Architecture{Kind: tidemill.Graph}}
 }
 
 // A job that names only its label gets all that the graph needs.
@@ -101,27 +101,12 @@ func TestCompleteJobRefuses(t *testing.T) {
 		"name: rating, column:":   func(_ *tidemill.Spec, m *Manifest) { m.Outputs[0].Name = "rating" },
 		"which is the prediction": func(s *tidemill.Spec, _ *Manifest) { s.MoreLabels = []tidemill.OutputLabel{{Name: "clicked"}} },
 		"use one of stars":        func(s *tidemill.Spec, _ *Manifest) { s.MoreLabels = []tidemill.OutputLabel{{Name: "vector"}} },
-		"write rules: 6":          func(s *tidemill.Spec, _ *Manifest) { s.Rules = tidemill.RulesJoins },
 	} {
 		f, s := shopGraph(), shopJob()
 		spoil(s, &f.Manifest)
 		if _, err := f.CompleteJob(s, shopSchema()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("the error is %v, want one with %q", err, want)
 		}
-	}
-}
-
-// An earlier edition gets nothing from the file.
-func TestCompleteJobOfAnEarlierEdition(t *testing.T) {
-	f, err := Decode(example(t), "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := shopJob()
-	s.Rules = tidemill.RulesJoins
-	before := s.Hash()
-	if _, err := f.CompleteJob(s, shopSchema()); err != nil || s.Hash() != before {
-		t.Errorf("the job has become %+v: %v", s, err)
 	}
 }
 
@@ -147,7 +132,7 @@ func TestFormat2IsChecked(t *testing.T) {
 	}
 }
 
-// The job judges by the file's loss unless it names another one. Edition 6 ignores it.
+// The job judges by the file's loss unless it names another one.
 func TestCompleteJobWithAnObjective(t *testing.T) {
 	f := shopGraph()
 	focal := &tidemill.CrossEntropy{Gamma: 2}
@@ -158,11 +143,6 @@ func TestCompleteJobWithAnObjective(t *testing.T) {
 		if _, err := f.CompleteJob(s, shopSchema()); err != nil || s.Architecture.CrossEntropy != want {
 			t.Errorf("loss %q: the job has %+v, and the error is %v", named, s.Architecture, err)
 		}
-	}
-	s := shopJob()
-	s.Rules = 6
-	if _, err := f.CompleteJob(s, shopSchema()); err != nil || s.Architecture.CrossEntropy != nil {
-		t.Errorf("edition 6 has %+v, and the error is %v", s.Architecture, err)
 	}
 	focal.ClassWeights = []float64{1, 2, 3}
 	if err := checkOutput(f.Manifest.Prediction, &f.Manifest.Label); err == nil {

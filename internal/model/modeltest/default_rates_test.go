@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 )
 
-// On clicks, whose many columns of ids have small effects, default jobs have a lower loss than with the fixed rates of
-// edition 4.
+// On clicks, whose many columns of ids have small effects, default jobs have a lower loss than with rates that
+// ignore the number of features.
 func TestDefaultRatesSuitManyWeakIDs(t *testing.T) {
 	clicks := &workload.Clicks{Seed: 1}
 	rows := clicks.Batch(0, 10_000)
@@ -24,11 +24,13 @@ func TestDefaultRatesSuitManyWeakIDs(t *testing.T) {
 	}
 	job := fmt.Sprintf("model: m\nstream: {topic: t}\nlabel: {column: clicked}\nfeatures: [%s]\n", strings.Join(features, ", "))
 	for kind, share := range map[string]float64{"logistic": 0.95, "fm": 0.8, "deepfm": 0.98} {
-		t.Run(kind, func(t *testing.T) { compareWithEdition4(t, job+"architecture: {kind: "+kind+"}\n", rows, share) })
+		t.Run(kind, func(t *testing.T) {
+			compareWithFixedRates(t, kind, job+"architecture: {kind: "+kind+"}\n", rows, share)
+		})
 	}
 }
 
-// On many numbers that rise and fall together, the architectures that multiply features have a lower loss than in edition 4.
+// On many numbers that rise and fall together, the architectures that multiply features have a lower loss than with fixed rates.
 func TestDefaultRatesSuitManyCorrelatedNumbers(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	rows := make([]row, 3000)
@@ -43,15 +45,17 @@ func TestDefaultRatesSuitManyCorrelatedNumbers(t *testing.T) {
 	s := &Set{Label: "column: y, type: regression"}
 	s.buildFromRows(rows)
 	for _, kind := range []string{"fm", "deepfm", "dcn"} {
-		t.Run(kind, func(t *testing.T) { compareWithEdition4(t, s.JobYAML(kind), s.Rows, 0.9) })
+		t.Run(kind, func(t *testing.T) { compareWithFixedRates(t, kind, s.JobYAML(kind), s.Rows, 0.9) })
 	}
 }
 
-// compareWithEdition4 checks that the job's progressive loss is less than the given share of its loss in edition 4.
-func compareWithEdition4(t *testing.T, job string, rows arrow.RecordBatch, share float64) {
-	before := New(t, job+"rules: 4\n", rows.Schema()).TrainOnePass(rows)
+// compareWithFixedRates checks that the job's progressive loss is less than the given share of its loss with the rates that suit few features.
+func compareWithFixedRates(t *testing.T, kind, job string, rows arrow.RecordBatch, share float64) {
+	rates := map[string][]any{"logistic": {0.2, 0.7, 10}, "fm": {0.2, 0.1, 1}, "deepfm": {0.1, 0.05, 1}, "dcn": {0.1, 0.05, 1}}[kind]
+	fixed := fmt.Sprintf("optimizer: {sparse: {adagrad: {lr: %v, initial: 0.3, memory: 1000}}, dense: {adagrad: {lr: %v, initial: %v, memory: 1000}}}\n", rates...)
+	before := New(t, job+fixed, rows.Schema()).TrainOnePass(rows)
 	ratio := New(t, job, rows.Schema()).TrainOnePass(rows) / before
-	t.Logf("the loss is %.3f times that of edition 4", ratio)
+	t.Logf("the loss is %.3f times that of fixed rates", ratio)
 	if !(ratio < share) {
 		t.Errorf("the limit is %v", share)
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"gocloud.dev/blob"
+	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
@@ -22,21 +24,33 @@ import (
 type MemoryTrainer struct {
 	Model *model.Model
 
-	tb     testing.TB
-	server *ps.Inline
-	worker *worker.Inline
+	tb       testing.TB
+	bucket   *blob.Bucket
+	assigned tidemill.Assignment
+	rounds   int64
+	server   *ps.Inline
+	worker   *worker.Inline
 }
 
 // New compiles the job in yaml for rows of a schema.
 func New(tb testing.TB, yaml string, schema *arrow.Schema) *MemoryTrainer {
 	tb.Helper()
+	return NewWithFormer(tb, yaml, schema, func(*tidemill.Spec) {})
+}
+
+// NewWithFormer is like New, but first lets setFormer give the spec the meanings of an earlier release.
+func NewWithFormer(tb testing.TB, yaml string, schema *arrow.Schema, setFormer func(*tidemill.Spec)) *MemoryTrainer {
+	tb.Helper()
 	const self = "test"
-	p := &MemoryTrainer{tb: tb}
+	p := &MemoryTrainer{tb: tb, bucket: memblob.OpenBucket(nil)}
+	tb.Cleanup(func() { _ = p.bucket.Close() })
 	doc, err := spec.Parse([]byte(yaml), "job.yaml")
 	p.must(err)
+	setFormer(doc.Spec)
 	p.must(doc.Check(schema))
 	owner := []tidemill.Owner{{Member: self, Epoch: 1}}
-	a := tidemill.Assignment{
+	a := &p.assigned
+	*a = tidemill.Assignment{
 		Job: doc.Spec.Model, Spec: *doc.Spec, Seq: 1, Generation: 1, State: tidemill.JobRunning, Cut: tidemill.Cut{0},
 		Partitions: owner, Shards: owner, Members: map[string]tidemill.Member{self: {ID: self}},
 	}
@@ -45,11 +59,19 @@ func New(tb testing.TB, yaml string, schema *arrow.Schema) *MemoryTrainer {
 	p.must(err)
 	p.Model, err = model.Compile(&a.Spec, schema)
 	p.must(err)
-	p.server, err = ps.NewInline(tb.Context(), ps.Config{Member: self, Logger: slog.New(slog.DiscardHandler)}, a)
-	p.must(err)
-	p.worker, err = worker.NewInline(tb.Context(), &a, p.Model, p.server)
-	p.must(err)
+	p.start()
 	return p
+}
+
+// start starts the parameter server and the worker.
+func (p *MemoryTrainer) start() {
+	p.tb.Helper()
+	var err error
+	cfg := ps.Config{Member: p.assigned.Shards[0].Member, Bucket: p.bucket, Logger: slog.New(slog.DiscardHandler)}
+	p.server, err = ps.NewInline(p.tb.Context(), cfg, p.assigned)
+	p.must(err)
+	p.worker, err = worker.NewInline(p.tb.Context(), &p.assigned, p.Model, p.server)
+	p.must(err)
 }
 
 // TrainOnePass trains once on rows, with the job's round sizes. Each round is one batch. It returns the sum of the rows'
@@ -67,6 +89,7 @@ func (p *MemoryTrainer) TrainOnePass(rows arrow.RecordBatch) (loss float64) {
 			loss += float64(l)
 		}
 		at += size
+		p.rounds++
 	}
 	return loss
 }

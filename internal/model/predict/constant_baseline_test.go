@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// The baseline of a quantile loss is that quantile of the recent labels. Edition 6 keeps the mean for every loss.
+// The baseline of a quantile loss is that quantile of the recent labels.
 func TestBaselineMinimizesTheLossOfTheJob(t *testing.T) {
 	labels := make([]float32, 3*fitRows)
 	for i := range labels {
@@ -17,15 +17,14 @@ func TestBaselineMinimizesTheLossOfTheJob(t *testing.T) {
 		}
 	}
 	for _, c := range []struct {
-		rules int
-		a     tidemill.Architecture
-		want  float64
-	}{{7, tidemill.Architecture{Loss: "quantile", Quantile: 0.9}, 89.5}, {7, tidemill.Architecture{Loss: "huber"}, 49.5}, {6, tidemill.Architecture{Loss: "huber"}, 149.5}} {
-		s := &tidemill.Spec{Rules: c.rules, Label: tidemill.LabelSpec{Type: tidemill.Regression}, Architecture: c.a}
+		a    tidemill.Architecture
+		want float64
+	}{{tidemill.Architecture{Loss: "quantile", Quantile: 0.9}, 89.5}, {tidemill.Architecture{Loss: "huber"}, 49.5}} {
+		s := &tidemill.Spec{Label: tidemill.LabelSpec{Type: tidemill.Regression}, Architecture: c.a}
 		baseline := NewBaselineFromValues(s, []float32{0}, 0)
 		baseline.Losses(labels, nil, 0)
 		if got := float64(baseline.Values()[0]); math.Abs(got-c.want) > 0.6 {
-			t.Errorf("edition %d, loss %s: the baseline is %v, want %v", c.rules, c.a.Loss, got, c.want)
+			t.Errorf("loss %s: the baseline is %v, want %v", c.a.Loss, got, c.want)
 		}
 	}
 }

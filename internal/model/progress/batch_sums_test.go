@@ -12,16 +12,16 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-func specWithLabel(labelType string, rules int) *tidemill.Spec {
-	return &tidemill.Spec{Rules: rules, Label: tidemill.LabelSpec{Column: "y", Type: labelType}}
+func specWithLabel(labelType string) *tidemill.Spec {
+	return &tidemill.Spec{Label: tidemill.LabelSpec{Column: "y", Type: labelType}}
 }
 
-// Sums give the metrics of single rows up to rounding. In earlier editions they give the gate the same bits.
+// Sums give the metrics of single rows up to rounding. Classes without weights give the gate the same bits.
 func TestBatchSumsAgreeWithRows(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		labelType := rapid.SampledFrom([]string{tidemill.Binary, tidemill.Multiclass, tidemill.Regression}).Draw(t, "label")
 		weighted := rapid.Bool().Draw(t, "weighted")
-		spec := specWithLabel(labelType, tidemill.RulesNow)
+		spec := specWithLabel(labelType)
 		rows, sums := NewForJob(spec), NewForJob(spec)
 		for batch := range rapid.IntRange(1, 6).Draw(t, "batches") {
 			outs := random(rapid.Uint64().Draw(t, "seed"), rapid.IntRange(1, 700).Draw(t, "rows"))
@@ -59,31 +59,14 @@ func TestBatchSumsAgreeWithRows(t *testing.T) {
 			}
 		}
 		exact := sums.Weight() == rows.Weight() && sums.total.Label == rows.total.Label && slices.Equal(sums.Prior(5), rows.Prior(5))
-		if CanSumBatches(specWithLabel(labelType, 5), weighted) && !exact {
+		if labelType != tidemill.Regression && !weighted && !exact {
 			t.Fatalf("the baseline is %v, and %v with single rows", sums.Prior(5), rows.Prior(5))
 		}
 	})
 }
 
-func TestJobsThatSumBatches(t *testing.T) {
-	for _, c := range []struct {
-		spec           *tidemill.Spec
-		weighted, want bool
-	}{
-		{specWithLabel(tidemill.Binary, 5), false, true},
-		{specWithLabel(tidemill.Binary, 5), true, false},
-		{specWithLabel(tidemill.Regression, 5), false, false},
-		{specWithLabel(tidemill.Regression, 6), true, true},
-		{&tidemill.Spec{Rules: 6, Anomalies: &tidemill.AnomalySpec{}}, false, false},
-	} {
-		if got := CanSumBatches(c.spec, c.weighted); got != c.want {
-			t.Errorf("%s in edition %d, weighted %t: got %t", Kind(c.spec), c.spec.Rules, c.weighted, got)
-		}
-	}
-}
-
 func FuzzAddBatchSums(f *testing.F) {
-	spec := specWithLabel(tidemill.Binary, tidemill.RulesNow)
+	spec := specWithLabel(tidemill.Binary)
 	for _, weights := range [][]float32{nil, {1, 0, 2.5}} {
 		sums, _ := AppendBatchSums(nil, spec, random(5, 3), weights)
 		f.Add(sums)
@@ -99,7 +82,7 @@ func FuzzAddBatchSums(f *testing.F) {
 
 // BenchmarkAddBatch measures the home shard's work for a batch of 512 rows.
 func BenchmarkAddBatch(b *testing.B) {
-	spec, outs := specWithLabel(tidemill.Binary, tidemill.RulesNow), random(1, 512)
+	spec, outs := specWithLabel(tidemill.Binary), random(1, 512)
 	s, rows := NewForJob(spec), AppendEncodedOutcomes(nil, outs)
 	sums, _ := AppendBatchSums(nil, spec, outs, nil)
 	b.Run("rows", func(b *testing.B) {

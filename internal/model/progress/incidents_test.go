@@ -12,7 +12,7 @@ import (
 
 // The count of recent alerts is exact however many there are, and survives a snapshot with the incidents.
 func TestAlertsAreCountedExactly(t *testing.T) {
-	job := &tidemill.Spec{Rules: tidemill.RulesNow, Anomalies: &tidemill.AnomalySpec{Alerts: 1000}}
+	job := &tidemill.Spec{Anomalies: &tidemill.AnomalySpec{Alerts: 1000}}
 	isAlert := func(example int64) bool { return example%100_000 > 90_000 || example%1000 == 7 }
 	s := NewForJob(job)
 	for first := int64(0); first < 300_000; first += 750 {

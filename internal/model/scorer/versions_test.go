@@ -8,7 +8,6 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	versions "github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
@@ -65,10 +64,10 @@ func TestFurtherOutputsComeFromTheChild(t *testing.T) {
 // Versions and their live updates share one child. The child holds tensors only for open states, and receives
 // them again after a restart.
 func TestLiveUpdatesInAChild(t *testing.T) {
-	for _, rules := range []int{0, int(edition.BaselineStart)} { // the later edition wraps the engine
+	for _, zeroStart := range []bool{true, false} { // a start from the baseline wraps the engine
 		files := func(n int64) *snapshot.VersionFiles {
 			spec := predicttest.Spec("m")
-			spec.Rules = rules
+			spec.Former.ZeroStart = zeroStart
 			f := predicttest.RandomVersion(t, spec, n)
 			f.Spec.Engine = "tensorflow"
 			return f
@@ -76,7 +75,7 @@ func TestLiveUpdatesInAChild(t *testing.T) {
 		check := func(m *versions.Model) {
 			t.Helper()
 			if rows, diff, err := m.CheckProbeRows(); err != nil || rows == 0 || diff != 0 {
-				t.Fatalf("rules %d, cut %v: %d probe rows differ by %v: %v", rules, m.Version().Cut, rows, diff, err)
+				t.Fatalf("zero start %t, cut %v: %d probe rows differ by %v: %v", zeroStart, m.Version().Cut, rows, diff, err)
 			}
 		}
 		h := host(t, "stands in", nil)

@@ -11,9 +11,9 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 )
 
-func withClasses(t *testing.T, a tidemill.Architecture, rules int, classes ...string) *model.Model {
+func withClasses(t *testing.T, a tidemill.Architecture, classes ...string) *model.Model {
 	s := base()
-	s.Rules, s.Architecture, s.Label = rules, a, tidemill.LabelSpec{Column: "label", Type: tidemill.Multiclass, Classes: classes}
+	s.Architecture, s.Label = a, tidemill.LabelSpec{Column: "label", Type: tidemill.Multiclass, Classes: classes}
 	return compile(t, s)
 }
 
@@ -25,7 +25,7 @@ func TestAddClasses(t *testing.T) {
 		{Kind: tidemill.DeepFM, Dim: 2, Hidden: []int{3}}, {Kind: tidemill.DCN, Dim: 2, Hidden: []int{3}}, {Kind: tidemill.DLRM, Dim: 2, Hidden: []int{3}},
 	} {
 		t.Run(a.Kind, func(t *testing.T) {
-			old, now := withClasses(t, a, tidemill.RulesLanes, "0", "1"), withClasses(t, a, tidemill.RulesLanes, "0", "1", "2")
+			old, now := withClasses(t, a, "0", "1"), withClasses(t, a, "0", "1", "2")
 			p := New(source(old), target(now))
 			if p.Err() != nil || len(p.Losses()) > 0 {
 				t.Fatalf("%v, %v", p.Err(), p.Losses())
@@ -66,13 +66,9 @@ func TestAddClasses(t *testing.T) {
 
 func TestAddClassesRefuses(t *testing.T) {
 	a := tidemill.Architecture{Kind: tidemill.Softmax}
-	old := withClasses(t, a, tidemill.RulesTrees, "0", "1")
-	for remedy, now := range map[string]*model.Model{
-		"write rules: 3":             withClasses(t, a, tidemill.RulesTrees, "0", "1", "2"),
-		"list the old classes first": withClasses(t, a, tidemill.RulesLanes, "2", "0", "1"),
-	} {
-		if err := New(source(old), target(now)).Err(); err == nil || !strings.Contains(err.Error(), remedy) {
-			t.Errorf("want %q in %v", remedy, err)
-		}
+	old := withClasses(t, a, "0", "1")
+	const remedy = "list the old classes first"
+	if err := New(source(old), target(withClasses(t, a, "2", "0", "1"))).Err(); err == nil || !strings.Contains(err.Error(), remedy) {
+		t.Errorf("want %q in %v", remedy, err)
 	}
 }

@@ -7,15 +7,14 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// A warm start across the edition that made blocks smaller keeps every weight, average and value of Adam's state.
+// A warm start into blocks of another size keeps every weight, average and value of Adam's state.
 func TestWriteOtherBlockSize(t *testing.T) {
-	of := func(rules int) *model.Model {
+	of := func(wholeBlocks bool) *model.Model {
 		s := base()
-		s.Rules, s.Architecture.Hidden = rules, []int{150, 130}
+		s.Former.WholeTensorBlocks, s.Architecture.Hidden = wholeBlocks, []int{150, 130}
 		return compile(t, s)
 	}
 	// whole returns the weights, averages, first moments and second moments of a tensor.
@@ -29,7 +28,7 @@ func TestWriteOtherBlockSize(t *testing.T) {
 		}
 		return slices.Concat(parts[:]...)
 	}
-	large, small := of(edition.SmallBlocks.Since()-1), of(edition.SmallBlocks.Since())
+	large, small := of(true), of(false)
 	for _, pair := range [][2]*model.Model{{large, small}, {small, large}} {
 		b := memblob.OpenBucket(nil)
 		defer b.Close()

@@ -252,14 +252,14 @@ func write(t *testing.T, change func(s *tidemill.Spec, to *TargetJob)) (old, now
 	return old, now, read(t, b, m), is, out
 }
 
-// A linear job of edition 4 continues in edition 5 without a loss of state, although the default optimizers differ.
+// A linear job whose Adagrad has no boost continues with the default optimizer, which has one, without a loss of state.
 func TestDefaultOptimizerKeepsItsAccumulators(t *testing.T) {
-	linear := func(rules int) *model.Model {
+	linear := func(o tidemill.OptimizerChoice) *model.Model {
 		s := base()
-		s.Rules, s.Architecture, s.Optimizer = rules, tidemill.Architecture{Kind: tidemill.Logistic}, tidemill.OptimizerSpec{}
+		s.Architecture, s.Optimizer = tidemill.Architecture{Kind: tidemill.Logistic}, tidemill.OptimizerSpec{Sparse: o, Dense: o}
 		return compile(t, s)
 	}
-	old, now := linear(4), linear(5)
+	old, now := linear(tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: 0.2, Memory: 1000}), linear(tidemill.OptimizerChoice{})
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
 	m := trained(t, b, old, 1)
@@ -288,7 +288,7 @@ func TestDefaultOptimizerKeepsItsAccumulators(t *testing.T) {
 		check(blocks[0].State, is.blocks[name][0].State)
 	}
 	if len(New(source(now), target(old)).Losses()) == 0 {
-		t.Error("the way back to edition 4 reports no loss")
+		t.Error("the way back reports no loss")
 	}
 }
 

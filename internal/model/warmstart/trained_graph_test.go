@@ -77,7 +77,7 @@ func (graphParameters) Profile() string                  { return "test" }
 func compileGraph(t *testing.T, f *graphfile.File, change func(*tidemill.Spec)) *model.Model {
 	t.Helper()
 	s := &tidemill.Spec{
-		Model: "m", Rules: tidemill.RulesNow, Stream: tidemill.StreamSpec{Topic: "t"}, Label: tidemill.LabelSpec{Column: "label"}, Shards: 8,
+		Model: "m", Stream: tidemill.StreamSpec{Topic: "t"}, Label: tidemill.LabelSpec{Column: "label"}, Shards: 8,
 		Features: []tidemill.FeatureSpec{
 			{Name: "item", Column: "item", Hash: &tidemill.HashSpec{}},
 			{Name: "user", Column: "user", Hash: &tidemill.HashSpec{}},

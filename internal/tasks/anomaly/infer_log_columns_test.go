@@ -121,8 +121,6 @@ func TestListedAndComputedMessages(t *testing.T) {
 		{"columns: [{name: message, expr: log_template(line)}]\nfeatures: [{column: line}, {column: message}]", "message=LOG_TEMPLATE(line)", "holds its template"},
 		{"columns: [{name: line_template, expr: pid}]\nfeatures: [{column: line}]", "line_template_=LOG_TEMPLATE(line)", ""},
 		{others + "columns: [{name: kind, expr: log_template(line)}]", "kind=LOG_TEMPLATE(line)", ""},
-		{"rules: 4\nfeatures: [{column: line}, {column: review}]", "line review", ""},
-		{"rules: 4", "msg agent pid id.orig_p id.resp_p port audit.uid transport", ""},
 	} {
 		s, notes, err := infer(t, c.keys, rows, nil)
 		if err != nil {

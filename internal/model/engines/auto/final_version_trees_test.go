@@ -62,7 +62,7 @@ func TestLastVersionHasBetterTrees(t *testing.T) {
 	r := numeric(3000, waves)
 	losses := map[bool]float64{}
 	for _, final := range []bool{false, true} {
-		g := newRigBy(t, tidemill.RulesTrees, tidemill.Regression, r, 1, 1)
+		g := newRigBy(t, tidemill.Former{}, tidemill.Regression, r, 1, 1)
 		g.train(t, r, 0, 2000, final)
 		losses[final] = g.served(t, r, 2000)
 	}
@@ -73,7 +73,7 @@ func TestLastVersionHasBetterTrees(t *testing.T) {
 
 func TestLastTreesWaitForAllPartitions(t *testing.T) {
 	r := numeric(700, waves)
-	g := newRigBy(t, tidemill.RulesTrees, tidemill.Regression, r, 1, 1)
+	g := newRigBy(t, tidemill.Former{}, tidemill.Regression, r, 1, 1)
 	g.m.plan.ends = 2
 	g.train(t, r, 0, 690, true)
 	if s := &g.learned.(*learnedState).schedule; s.made == s.seen {
@@ -91,7 +91,7 @@ func TestLastTreesWaitForAllPartitions(t *testing.T) {
 // the final shift to the trees.
 func TestGoingOnAfterTheEnd(t *testing.T) {
 	r := numeric(1200, waves)
-	g := newRigBy(t, tidemill.RulesTrees, tidemill.Regression, r, 1, 1)
+	g := newRigBy(t, tidemill.Former{}, tidemill.Regression, r, 1, 1)
 	g.train(t, r, 0, 800, true)
 	if l := g.learned.(*learnedState); !(math.Abs(l.heads[0].served[boosted]-1) < 0.95*math.Abs(l.classes[0].served.w[boosted]-1)) {
 		t.Errorf("the last version has the weights %v, and %v were learned", l.heads[0].served, l.classes[0].served.w)
@@ -110,7 +110,7 @@ func TestGoingOnAfterTheEnd(t *testing.T) {
 func TestRunsLeanToTrees(t *testing.T) {
 	lean := func(f func(int, []float32) float64) float64 {
 		r := numeric(2000, f)
-		g := newRigBy(t, tidemill.RulesTrees, tidemill.Regression, r, 1, 1)
+		g := newRigBy(t, tidemill.Former{}, tidemill.Regression, r, 1, 1)
 		g.train(t, r, 0, r.len(), true)
 		return g.learned.(*learnedState).classes[0].lean
 	}
@@ -124,7 +124,7 @@ func TestRunsLeanToTrees(t *testing.T) {
 func TestNoiseGetsFewerTrees(t *testing.T) {
 	trees := func(f func(int, []float32) float64) int {
 		r := numeric(3000, f)
-		g := newRigBy(t, tidemill.RulesTrees, tidemill.Regression, r, 1, 1)
+		g := newRigBy(t, tidemill.Former{}, tidemill.Regression, r, 1, 1)
 		g.train(t, r, 0, r.len(), false)
 		return g.learned.(*learnedState).grown.forClass(0).trees()
 	}

@@ -164,11 +164,11 @@ func TestRenewalsHaveABudget(t *testing.T) {
 }
 
 // A job is restored from snapshots repeatedly while drift resets its age and some of its columns. It ends with the same
-// bits as an uninterrupted job. Under edition 2 of the training rules, the age is never reset.
+// bits as an uninterrupted job.
 func TestRestoredAcrossARenewal(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it trains 150,000 rows")
 	r, delay := changes[0].stream(1, 36_000, 12_000), tidemill.Delay{Rows: 500}
-	g, restored, older := delayedRig(t, delay, tidemill.Binary, r), delayedRig(t, delay, tidemill.Binary, r), newRigBy(t, tidemill.RulesTrees, tidemill.Binary, r, 1, 1)
+	g, restored := delayedRig(t, delay, tidemill.Binary, r), delayedRig(t, delay, tidemill.Binary, r)
 	reload := func(from *rig, p *paramLayout) (*learnedState, []byte) {
 		whole, _ := from.learned.AppendBinary(nil)
 		recent, _ := from.learned.(*learnedState).AppendRecent(nil)
@@ -185,7 +185,7 @@ func TestRestoredAcrossARenewal(t *testing.T) {
 		if b >= 36_000 && b%1000 == 0 {
 			restored.learned, _ = reload(restored, restored.m.plan)
 		}
-		for _, job := range []*rig{g, restored, older} {
+		for _, job := range []*rig{g, restored} {
 			job.round(t, r, [][]int{span(b, b+40)})
 		}
 	}
@@ -201,9 +201,5 @@ func TestRestoredAcrossARenewal(t *testing.T) {
 	// A warm start without the delay keeps the columns' ids.
 	if plain, _ := reload(g, delayedRig(t, tidemill.Delay{}, tidemill.Binary, r).m.plan); !slices.Equal(plain.restarts, l.restarts) {
 		t.Errorf("a warm start has the restarts %v instead of %v", plain.restarts, l.restarts)
-	}
-	// Edition 3 can load the state of edition 2, as it does in a warm start.
-	if l, _ := reload(older, delayedRig(t, tidemill.Delay{}, tidemill.Binary, r).m.plan); l.born != 0 || l.schedule.seen != int64(r.len()) {
-		t.Errorf("born at row %d, %d rows seen", l.born, l.schedule.seen)
 	}
 }

@@ -46,7 +46,7 @@ func delayedRig(t testing.TB, delay tidemill.Delay, label string, r *rows) *rig 
 	if label == tidemill.Multiclass {
 		classes = 3
 	}
-	return newRigOf(t, &tidemill.Spec{Rules: tidemill.RulesLanes, Label: tidemill.LabelSpec{Type: label, Delay: delay}}, r, classes, 1)
+	return newRigOf(t, &tidemill.Spec{Former: tidemill.Former{NoLaggedAverages: true}, Label: tidemill.LabelSpec{Type: label, Delay: delay}}, r, classes, 1)
 }
 
 // clientLoss returns the mean loss of the current version on rows.

@@ -2,7 +2,6 @@ package auto
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"testing"
 
@@ -11,24 +10,21 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
-// forEachEdition runs f as a subtest for each edition (version) of the training rules.
-func forEachEdition(t *testing.T, f func(t *testing.T, rules int)) {
-	for rules := tidemill.RulesStart; rules <= tidemill.RulesNow; rules++ {
-		t.Run(fmt.Sprintf("rules %d", rules), func(t *testing.T) {
-			if rules != tidemill.RulesStart && rules != tidemill.RulesNow {
-				testrun.SkipUnlessSlow(t, "the default run has only the first edition and the newest")
-			}
+// withAndWithoutTrees runs f as a subtest for today's learner, and for the one without trees.
+func withAndWithoutTrees(t *testing.T, f func(t *testing.T, former tidemill.Former)) {
+	for name, former := range map[string]tidemill.Former{"with trees": {}, "without trees": withoutTrees} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f(t, rules)
+			f(t, former)
 		})
 	}
 }
 
 // loss returns the mean progressive loss of the rows, starting at the given row index.
-func loss(t *testing.T, rules int, label string, r *rows, classes, workers, from int) float64 {
+func loss(t *testing.T, former tidemill.Former, label string, r *rows, classes, workers, from int) float64 {
 	t.Helper()
 	sum, n := 0.0, 0
-	newRigBy(t, rules, label, r, classes, workers).learn(t, r, func(_, _ int, at []int, res *engine.Result) {
+	newRigBy(t, former, label, r, classes, workers).learn(t, r, func(_, _ int, at []int, res *engine.Result) {
 		for k, i := range at {
 			if i >= from {
 				sum += float64(res.Losses[k])
@@ -48,47 +44,47 @@ func near(t *testing.T, what string, got, want, share float64) {
 }
 
 // The loss barely depends on the unit of labels, the unit of weights, or the number of concurrent workers.
-func TestWhatDoesNotMatter(t *testing.T) { forEachEdition(t, whatDoesNotMatter) }
+func TestWhatDoesNotMatter(t *testing.T) { withAndWithoutTrees(t, whatDoesNotMatter) }
 
-func whatDoesNotMatter(t *testing.T, rules int) {
+func whatDoesNotMatter(t *testing.T, former tidemill.Former) {
 	const n = 4000
 	binary, amounts := planted(n, 3), planted(n, 3).amounts(4)
-	plain, of := loss(t, rules, tidemill.Binary, binary, 1, 1, 0), loss(t, rules, tidemill.Regression, amounts, 1, 1, 1)
+	plain, of := loss(t, former, tidemill.Binary, binary, 1, 1, 0), loss(t, former, tidemill.Regression, amounts, 1, 1, 1)
 
 	for _, w := range []float32{100, 0.01} {
 		heavy := *binary
 		for range n {
 			heavy.weights = append(heavy.weights, w)
 		}
-		near(t, "each row weighing as many", loss(t, rules, tidemill.Binary, &heavy, 1, 1, 0), plain, 1e-3)
+		near(t, "each row weighing as many", loss(t, former, tidemill.Binary, &heavy, 1, 1, 0), plain, 1e-3)
 	}
 	far := *amounts
 	far.labels = nil
 	for _, y := range amounts.labels {
 		far.labels = append(far.labels, y+1<<20) // at an offset of 2²⁰, a float32 keeps the label to within 1/8
 	}
-	near(t, "labels a million away", loss(t, rules, tidemill.Regression, &far, 1, 1, 1), of, 0.02)
-	near(t, "four at a time", loss(t, rules, tidemill.Binary, binary, 1, 4, 0), plain, 0.05)
-	near(t, "eight at a time", loss(t, rules, tidemill.Regression, amounts, 1, 8, 8), loss(t, rules, tidemill.Regression, amounts, 1, 1, 8), 0.2)
+	near(t, "labels a million away", loss(t, former, tidemill.Regression, &far, 1, 1, 1), of, 0.02)
+	near(t, "four at a time", loss(t, former, tidemill.Binary, binary, 1, 4, 0), plain, 0.05)
+	near(t, "eight at a time", loss(t, former, tidemill.Regression, amounts, 1, 8, 8), loss(t, former, tidemill.Regression, amounts, 1, 1, 8), 0.2)
 }
 
 // If a column's unit changes halfway through the stream, the column soon becomes as useful as before.
-func TestUnitChanges(t *testing.T) { forEachEdition(t, unitChanges) }
+func TestUnitChanges(t *testing.T) { withAndWithoutTrees(t, unitChanges) }
 
-func unitChanges(t *testing.T, rules int) {
+func unitChanges(t *testing.T, former tidemill.Former) {
 	const n = 8000
 	r := planted(n, 5)
-	plain := loss(t, rules, tidemill.Binary, r, 1, 1, 6000)
+	plain := loss(t, former, tidemill.Binary, r, 1, 1, 6000)
 	for i := n / 2; i < n; i++ {
 		r.numbers[i*r.width+1] *= 1000
 	}
-	near(t, "another unit", loss(t, rules, tidemill.Binary, r, 1, 1, 6000), plain, 0.08)
+	near(t, "another unit", loss(t, former, tidemill.Binary, r, 1, 1, 6000), plain, 0.08)
 }
 
 // The one-vs-rest learners beat the class frequencies, and their probabilities sum to 1.
-func TestClasses(t *testing.T) { forEachEdition(t, classes) }
+func TestClasses(t *testing.T) { withAndWithoutTrees(t, classes) }
 
-func classes(t *testing.T, rules int) {
+func classes(t *testing.T, former tidemill.Former) {
 	r := planted(3000, 6)
 	shares := [3]float64{}
 	for i := range r.labels {
@@ -101,14 +97,14 @@ func classes(t *testing.T, rules int) {
 	for _, s := range shares {
 		constant -= s / 3000 * math.Log(s/3000)
 	}
-	newRigBy(t, rules, tidemill.Multiclass, r, 3, 1).learn(t, r, func(_, first int, at []int, res *engine.Result) {
+	newRigBy(t, former, tidemill.Multiclass, r, 3, 1).learn(t, r, func(_, first int, at []int, res *engine.Result) {
 		for i := range at {
 			if p := res.Predictions[i*3 : i*3+3]; math.Abs(float64(p[0]+p[1]+p[2])-1) > 1e-5 {
 				t.Fatalf("row %d: %v", first+i, p)
 			}
 		}
 	})
-	if got := loss(t, rules, tidemill.Multiclass, r, 3, 1, 0); !(got < 0.75*constant) {
+	if got := loss(t, former, tidemill.Multiclass, r, 3, 1, 0); !(got < 0.75*constant) {
 		t.Errorf("loss %.4f, of a constant %.4f", got, constant)
 	}
 }
@@ -159,9 +155,9 @@ func TestState(t *testing.T) {
 // Unusual rows do not destabilize the weights: labels that barely differ at first, an outlier label, a column that
 // begins to vary late, and a column that begins to have missing values. Each case is learned about as well as the
 // ordinary data.
-func TestOddRows(t *testing.T) { forEachEdition(t, oddRows) }
+func TestOddRows(t *testing.T) { withAndWithoutTrees(t, oddRows) }
 
-func oddRows(t *testing.T, rules int) {
+func oddRows(t *testing.T, former tidemill.Former) {
 	const n = 2000
 	for name, change := range map[string]func(r *rows){
 		"first labels alike": func(r *rows) {
@@ -186,7 +182,7 @@ func oddRows(t *testing.T, rules int) {
 				plain := planted(n, seed+20).amounts(seed)
 				odd := planted(n, seed+20).amounts(seed)
 				change(odd)
-				want, got := loss(t, rules, tidemill.Regression, plain, 1, 1, n/2), loss(t, rules, tidemill.Regression, odd, 1, 1, n/2)
+				want, got := loss(t, former, tidemill.Regression, plain, 1, 1, n/2), loss(t, former, tidemill.Regression, odd, 1, 1, n/2)
 				if !(got < 1.3*want) {
 					t.Errorf("seed %d: loss %.4f of the last half, without it %.4f", seed, got, want)
 				}
@@ -196,9 +192,9 @@ func oddRows(t *testing.T, rules int) {
 }
 
 // If the columns carry no signal, the total loss is barely above that of the constant baseline.
-func TestNothingToLearn(t *testing.T) { forEachEdition(t, nothingToLearn) }
+func TestNothingToLearn(t *testing.T) { withAndWithoutTrees(t, nothingToLearn) }
 
-func nothingToLearn(t *testing.T, rules int) {
+func nothingToLearn(t *testing.T, former tidemill.Former) {
 	const n = 600
 	for seed := range uint64(6) {
 		r, other := planted(n, seed+40), planted(n, seed+60)
@@ -214,7 +210,7 @@ func nothingToLearn(t *testing.T, rules int) {
 			mean -= math.Log(math.Abs(1 - float64(y) - q))
 			sum += float64(y)
 		}
-		got := n * loss(t, rules, tidemill.Binary, r, 1, 1, 0)
+		got := n * loss(t, former, tidemill.Binary, r, 1, 1, 0)
 		t.Logf("seed %d: %.1f, of the mean %.1f", seed, got, mean)
 		// The margin of 6 nats has two parts: 2.1 for the initial odds between the model and the baseline, and the cost
 		// of predicting a batch's rows without each other's labels.

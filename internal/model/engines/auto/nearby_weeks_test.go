@@ -86,7 +86,7 @@ func TestUnseenSeasonsResembleTheirNeighbours(t *testing.T) {
 			}
 		}
 		for _, delay := range []tidemill.Delay{{}, {Forever: true}} {
-			s := &tidemill.Spec{Rules: tidemill.RulesNow, Label: tidemill.LabelSpec{Type: tidemill.Regression, Delay: delay}}
+			s := &tidemill.Spec{Label: tidemill.LabelSpec{Type: tidemill.Regression, Delay: delay}}
 			g := newRigOf(t, s, r, 1, 1)
 			g.learn(t, r.shuffled(), nil)
 			check(g, "shuffled, delay "+delay.String(), 0.3, "slow", "pairs", "network", "trees", "served")
@@ -111,7 +111,7 @@ func TestSeasonsDoNotDependOnTheBatch(t *testing.T) {
 			each.texts = append(each.texts, []uint64{tidemill.Mix(uint64(i % 7))})
 		}
 	}
-	g := newRigBy(t, tidemill.RulesNow, tidemill.Multiclass, r, 3, 1)
+	g := newRigBy(t, tidemill.Former{}, tidemill.Multiclass, r, 3, 1)
 	g.learn(t, r, nil)
 	step := g.m.NewStepper().(engine.StatefulStepper)
 	together := slices.Clone(step.Evaluate(g.prepare(t, step, asked.inputs(span(0, asked.len())))).Predictions)
@@ -128,7 +128,7 @@ func TestNeighboursDoNotAffectTheChoiceOfPairs(t *testing.T) {
 	gains := func(seasons []int) []float64 {
 		r := new(rows).addSeasonalRows(t, "2025-01-01", "2025-05-01", 0.5)
 		r.seasons = seasons
-		g := newRigBy(t, tidemill.RulesNow, tidemill.Regression, r, 1, 1)
+		g := newRigBy(t, tidemill.Former{}, tidemill.Regression, r, 1, 1)
 		g.learn(t, r, nil)
 		return g.learned.(*learnedState).gains
 	}

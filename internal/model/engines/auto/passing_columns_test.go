@@ -6,12 +6,11 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/edition"
 )
 
-func rigOfEdition(t *testing.T, rules int, delay tidemill.Delay, r *rows) *rig {
+func binaryRig(t *testing.T, former tidemill.Former, delay tidemill.Delay, r *rows) *rig {
 	t.Helper()
-	return newRigOf(t, &tidemill.Spec{Rules: rules, Label: tidemill.LabelSpec{Type: tidemill.Binary, Delay: delay}}, r, 1, 1)
+	return newRigOf(t, &tidemill.Spec{Former: former, Label: tidemill.LabelSpec{Type: tidemill.Binary, Delay: delay}}, r, 1, 1)
 }
 
 // A column keeps its pairs unless it has changed its value at most once. That holds for numbers and for categories.
@@ -36,7 +35,7 @@ func TestPassingColumnsHaveNoPairs(t *testing.T) {
 			r.ids = append(r.ids, uint64(value), random.Uint64N(5))
 			r.labels = append(r.labels, float32(random.IntN(2)))
 		}
-		g := rigOfEdition(t, edition.LastingPairs.Since(), tidemill.Delay{Forever: true}, r)
+		g := binaryRig(t, tidemill.Former{}, tidemill.Delay{Forever: true}, r)
 		g.learn(t, r, nil)
 		l, pairs := g.learned.(*learnedState), 0
 		for _, pair := range l.pairs[:l.chosen] {
@@ -53,7 +52,7 @@ func TestPassingColumnsHaveNoPairs(t *testing.T) {
 // A burst lasts for 400 s, and labels take 300 s. Without lagged averages, training sees the first labels of a burst, which no client does.
 func TestLaggedAveragesLowerAClientsLoss(t *testing.T) {
 	r, later, delay := bursts(1, 12_000, tidemill.Binary, false), bursts(2, 12_000, tidemill.Binary, false), tidemill.Delay{Time: 5 * time.Minute}
-	plain, lagged := rigOfEdition(t, edition.LaggedAverages.Since()-1, delay, r), rigOfEdition(t, edition.LaggedAverages.Since(), delay, r)
+	plain, lagged := binaryRig(t, tidemill.Former{NoLaggedAverages: true}, delay, r), binaryRig(t, tidemill.Former{}, delay, r)
 	plain.learn(t, r, nil)
 	lagged.learn(t, r, nil)
 	if without, with := plain.clientLoss(t, later), lagged.clientLoss(t, later); with > 0.9*without {

@@ -18,7 +18,7 @@ func TestPairsThatDoNotHelpAreDropped(t *testing.T) {
 		cell := r.ids[4*i]*12 + r.ids[4*i+1]
 		r.labels = append(r.labels, float32(noise(int(cell)+1e6, nil)+noise(int(i), nil)))
 	}
-	g := newRigBy(t, tidemill.RulesTrees, tidemill.Regression, r, 1, 1)
+	g := newRigBy(t, tidemill.Former{}, tidemill.Regression, r, 1, 1)
 	g.train(t, r, 0, 4000, false)
 	before := g.served(t, r, 4500)
 	l := g.learned.(*learnedState)

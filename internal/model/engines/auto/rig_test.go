@@ -60,15 +60,19 @@ func (r *rows) inputs(at []int) *engine.Inputs {
 	return in
 }
 
+// withoutTrees describes the oldest stored models, which have only the learners that oracle.py implements.
+var withoutTrees = tidemill.Former{NoTrees: true, NoQuantiles: true, NoSecondAverages: true, NoNearbyWeeks: true}
+
+// newRig returns a simulated job without trees.
 func newRig(t testing.TB, label string, r *rows, classes, workers int) *rig {
 	t.Helper()
-	return newRigBy(t, tidemill.RulesStart, label, r, classes, workers)
+	return newRigBy(t, withoutTrees, label, r, classes, workers)
 }
 
-// newRigBy returns a simulated job that uses the given edition of the training rules.
-func newRigBy(t testing.TB, rules int, label string, r *rows, classes, workers int) *rig {
+// newRigBy returns a simulated job with the given former meanings.
+func newRigBy(t testing.TB, former tidemill.Former, label string, r *rows, classes, workers int) *rig {
 	t.Helper()
-	return newRigOf(t, &tidemill.Spec{Rules: rules, Label: tidemill.LabelSpec{Type: label}}, r, classes, workers)
+	return newRigOf(t, &tidemill.Spec{Former: former, Label: tidemill.LabelSpec{Type: label}}, r, classes, workers)
 }
 
 // newRigOf returns a simulated job for the spec s.

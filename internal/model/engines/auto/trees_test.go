@@ -70,8 +70,8 @@ func TestTreesSeeInteractions(t *testing.T) {
 					}
 				}
 			}
-			without := loss(t, tidemill.RulesStart, label, r, classes, 1, 5000)
-			with := loss(t, tidemill.RulesTrees, label, r, classes, 1, 5000)
+			without := loss(t, withoutTrees, label, r, classes, 1, 5000)
+			with := loss(t, tidemill.Former{}, label, r, classes, 1, 5000)
 			t.Logf("loss %.4f, without trees %.4f", with, without)
 			if !(with < 0.97*without) {
 				t.Errorf("loss %.4f, without trees %.4f", with, without)
@@ -111,7 +111,7 @@ func TestTreesAfterRestarts(t *testing.T) {
 	const n = 3000
 	r := wide(n, 3, 3, 5)
 	run := func(restarts uint64) (string, string) {
-		g := newRigBy(t, tidemill.RulesTrees, tidemill.Binary, r, 1, 1)
+		g := newRigBy(t, tidemill.Former{}, tidemill.Binary, r, 1, 1)
 		while := 0
 		for b := 0; b < n; {
 			to := min(n, b+size(b))
@@ -143,11 +143,11 @@ func TestTreesAfterRestarts(t *testing.T) {
 	}
 }
 
-// A job without trees that is warm-started with newer rules begins to grow trees, and predicts the same until it has
+// A job without trees that is warm-started as a job with trees begins to grow trees, and predicts the same until it has
 // them.
 func TestTreesForOldJobs(t *testing.T) {
 	r := wide(4000, 4, 4, 8)
-	g := newRigBy(t, tidemill.RulesStart, tidemill.Binary, r, 1, 1)
+	g := newRigBy(t, withoutTrees, tidemill.Binary, r, 1, 1)
 	for b := 0; b < 1500; b += inBatch {
 		g.round(t, r, [][]int{span(b, b+inBatch)})
 	}
@@ -160,7 +160,7 @@ func TestTreesForOldJobs(t *testing.T) {
 	}
 	want := predict()
 	state, _ := store(t, g.learned)
-	now := newRigBy(t, tidemill.RulesTrees, tidemill.Binary, r, 1, 1)
+	now := newRigBy(t, tidemill.Former{}, tidemill.Binary, r, 1, 1)
 	var err error
 	if now.learned, err = now.m.LoadLearned(state); err != nil {
 		t.Fatal(err)
@@ -183,7 +183,7 @@ func TestTreesForOldJobs(t *testing.T) {
 // A stepper that already has the trees is not sent them again, and predicts the same.
 func TestTreesAreSentOnce(t *testing.T) {
 	r := wide(1500, 3, 3, 6)
-	g := newRigBy(t, tidemill.RulesTrees, tidemill.Binary, r, 1, 1)
+	g := newRigBy(t, tidemill.Former{}, tidemill.Binary, r, 1, 1)
 	g.learn(t, r, nil)
 	l := g.learned.(engine.PartlyFrozenState)
 	if l.Frozen() == 0 {
@@ -224,24 +224,26 @@ func TestTreesAreSentOnce(t *testing.T) {
 }
 
 // Any input is either loaded or rejected, and a loaded state can be encoded and trained further.
-func FuzzState(f *testing.F) { fuzzState(f, tidemill.Binary, tidemill.RulesStart, tidemill.RulesTrees) }
+func FuzzState(f *testing.F) { fuzzState(f, tidemill.Binary, withoutTrees) }
 
 // The same holds for a regression, whose state has histograms of errors and the noise of groups.
 func FuzzRegressionState(f *testing.F) {
-	fuzzState(f, tidemill.Regression, tidemill.RulesRequests, tidemill.RulesNow)
+	fuzzState(f, tidemill.Regression, tidemill.Former{NoGroupIntervals: true, NoSecondAverages: true})
 }
 
-func fuzzState(f *testing.F, label string, editions ...int) {
+// fuzzState fuzzes the states of a new job, and of one with the given former meanings.
+func fuzzState(f *testing.F, label string, former tidemill.Former) {
+	formerIfOld := map[bool]tidemill.Former{true: former}
 	r := wide(800, 2, 2, 7)
-	for _, rules := range editions {
-		g := newRigBy(f, rules, label, r, 1, 1)
+	for _, old := range []bool{true, false} {
+		g := newRigBy(f, formerIfOld[old], label, r, 1, 1)
 		var delta []byte
 		g.learn(f, r, func(_, _ int, _ []int, res *engine.Result) { delta = append(delta[:0], res.Delta...) })
 		state, recent := store(f, g.learned)
-		f.Add(rules, state, recent, delta)
+		f.Add(old, state, recent, delta)
 	}
-	f.Fuzz(func(t *testing.T, rules int, state, recent, delta []byte) {
-		g := newRigBy(t, min(max(rules, tidemill.RulesStart), tidemill.RulesNow), label, r, 1, 1)
+	f.Fuzz(func(t *testing.T, old bool, state, recent, delta []byte) {
+		g := newRigBy(t, formerIfOld[old], label, r, 1, 1)
 		l := g.learned
 		refused := func(err error) bool {
 			if err != nil && !errors.Is(err, tidemill.ErrCorrupt) {

@@ -50,12 +50,12 @@ func TestWords(t *testing.T) {
 			for _, text := range r.texts {
 				first.texts = append(first.texts, text[:min(len(text), firstWords)])
 			}
-			without, with := loss(t, tidemill.RulesTrees, label, &first, 1, 1, 3000), loss(t, tidemill.RulesTrees, label, r, 1, 1, 3000)
+			without, with := loss(t, tidemill.Former{}, label, &first, 1, 1, 3000), loss(t, tidemill.Former{}, label, r, 1, 1, 3000)
 			t.Logf("loss %.4f, with the first words alone %.4f", with, without)
 			if !(with < 0.9*without) {
 				t.Errorf("loss %.4f, with the first words alone %.4f", with, without)
 			}
-			if four := loss(t, tidemill.RulesTrees, label, r, 1, 4, 3000); !(four < 1.1*with) {
+			if four := loss(t, tidemill.Former{}, label, r, 1, 4, 3000); !(four < 1.1*with) {
 				t.Errorf("loss %.4f where four learn at a time, %.4f where one does", four, with)
 			}
 		})

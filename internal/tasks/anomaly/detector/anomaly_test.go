@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // login is a row of the tests' job. size is a step.
@@ -41,16 +41,16 @@ type trainer struct {
 	members []incidentMembership
 }
 
-// newTrainer returns the trainer of a job from before edition.Incidents.
+// newTrainer returns the trainer of a job of format 1.
 func newTrainer(t testing.TB) *trainer {
 	t.Helper()
-	return newTrainerOfEdition(t, edition.Anomalies, 100)
+	return newTrainerOfFormat(t, task.BatchFormat, 100)
 }
 
-func newTrainerOfEdition(t testing.TB, of edition.Capability, alerts tidemill.AlertBudget) *trainer {
+func newTrainerOfFormat(t testing.TB, format int, alerts tidemill.AlertBudget) *trainer {
 	t.Helper()
 	s := &tidemill.Spec{
-		Rules:     of.Since(),
+		Former:    tidemill.Former{AnomalyState: format},
 		Anomalies: &tidemill.AnomalySpec{By: []string{"user"}, Alerts: alerts, Memory: tidemill.HalfLife{Time: 30 * 24 * time.Hour}},
 		Time:      tidemill.TimeSpec{Column: "ts"},
 		Features: []tidemill.FeatureSpec{
@@ -281,11 +281,11 @@ func TestFadingEqualsFadingAtEveryTick(t *testing.T) {
 // FuzzState checks that a state and an update are refused, or leave a state that can be written and read again.
 func FuzzState(f *testing.F) { fuzzState(f, newTrainer(f)) }
 
-func FuzzSequenceState(f *testing.F) { fuzzState(f, newTrainerOfEdition(f, edition.Incidents, 100)) }
+func FuzzSequenceState(f *testing.F) { fuzzState(f, newTrainerOfFormat(f, task.SequenceFormat, 100)) }
 
-func FuzzPeakState(f *testing.F) { fuzzState(f, newTrainerOfEdition(f, edition.UsualPeaks, 100)) }
+func FuzzPeakState(f *testing.F) { fuzzState(f, newTrainerOfFormat(f, task.PeakFormat, 100)) }
 
-func FuzzShortPeakState(f *testing.F) { fuzzState(f, newTrainerOfEdition(f, edition.ShortBursts, 100)) }
+func FuzzShortPeakState(f *testing.F) { fuzzState(f, newTrainerOfFormat(f, task.ShortPeakFormat, 100)) }
 
 func fuzzState(f *testing.F, r *trainer) {
 	f.Helper()

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/rules/edition"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // These tests plant rows with the country plantedCountry, or with users from firstStranger on.
@@ -35,9 +35,9 @@ type outcome struct {
 }
 
 // outcomeOf trains a new job on rows, and describes the rows that selects accepts.
-func outcomeOf(t *testing.T, of edition.Capability, rows []login, selects func(login) bool) outcome {
+func outcomeOf(t *testing.T, format int, rows []login, selects func(login) bool) outcome {
 	t.Helper()
-	r := newTrainerOfEdition(t, of, 1000)
+	r := newTrainerOfFormat(t, format, 1000)
 	r.train(t, rows)
 	o := outcome{alertsByUser: map[int]int{}, rowsByIncident: map[int64]int{}}
 	for i, member := range r.members {
@@ -74,11 +74,11 @@ func TestShortBurstsAmongBusyKeys(t *testing.T) {
 				rows = append(rows, run(3000*time.Second+time.Duration(k)*c.apart, c.gap, firstStranger+k, 1, c.rows)...)
 			}
 			rows = inTimeOrder(rows)
-			if o := outcomeOf(t, edition.ShortBursts, rows, isStranger); len(o.alertsByUser) != c.attacks || len(o.rowsByIncident) != c.attacks {
+			if o := outcomeOf(t, task.ShortPeakFormat, rows, isStranger); len(o.alertsByUser) != c.attacks || len(o.rowsByIncident) != c.attacks {
 				t.Errorf("%d of %d attacks have an alert, in %d incidents", len(o.alertsByUser), c.attacks, len(o.rowsByIncident))
 			}
-			if o := outcomeOf(t, edition.UsualPeaks, rows, isStranger); o.alerts > 0 {
-				t.Errorf("edition 6 has %d alerts", o.alerts)
+			if o := outcomeOf(t, task.PeakFormat, rows, isStranger); o.alerts > 0 {
+				t.Errorf("format 3 has %d alerts", o.alerts)
 			}
 		})
 	}
@@ -91,7 +91,7 @@ func TestAttacksInTurnAreSeparateIncidents(t *testing.T) {
 	for k := range 10 {
 		rows = append(rows, run(3000*time.Minute+time.Duration(k)*90*time.Second, time.Second/4, firstStranger+k, plantedCountry, 80)...)
 	}
-	if o := outcomeOf(t, edition.SharedIncidents, inTimeOrder(rows), isStranger); len(o.alertsByUser) != 10 || len(o.rowsByIncident) < 10 {
+	if o := outcomeOf(t, task.ShortPeakFormat, inTimeOrder(rows), isStranger); len(o.alertsByUser) != 10 || len(o.rowsByIncident) < 10 {
 		t.Errorf("the attacks have the alerts %v and the incidents %v", o.alertsByUser, o.rowsByIncident)
 	}
 }
@@ -99,7 +99,7 @@ func TestAttacksInTurnAreSeparateIncidents(t *testing.T) {
 func TestSteadyBusyKeyIsInNoShortBurst(t *testing.T) {
 	t.Parallel()
 	rows := inTimeOrder(usual(rand.New(rand.NewPCG(7, 3)), 0, time.Second, 0, 600), run(0, time.Second/8, firstStranger, 1, 4800))
-	if o := outcomeOf(t, edition.ShortBursts, rows, isStranger); o.largest > 5 {
+	if o := outcomeOf(t, task.ShortPeakFormat, rows, isStranger); o.largest > 5 {
 		t.Errorf("a key with most rows has the incidents %v", o.rowsByIncident)
 	}
 }
@@ -110,7 +110,7 @@ func TestRegularBatchesAreOneShortBurst(t *testing.T) {
 	for at := 5 * time.Minute; at < 100*time.Minute; at += 15 * time.Minute {
 		rows = append(rows, run(at, 10*time.Millisecond, firstStranger, 1, 45)...)
 	}
-	if o := outcomeOf(t, edition.ShortBursts, inTimeOrder(rows), isStranger); len(o.rowsByIncident) != 1 || o.largest > 45 {
+	if o := outcomeOf(t, task.ShortPeakFormat, inTimeOrder(rows), isStranger); len(o.rowsByIncident) != 1 || o.largest > 45 {
 		t.Errorf("seven batches have the incidents %v", o.rowsByIncident)
 	}
 }
@@ -148,11 +148,11 @@ func TestOutageOfManyKeysIsOneIncident(t *testing.T) {
 			rows = inTimeOrder(rows)
 			during := func(l login) bool { return l.at >= from && l.at < from+time.Duration(c.rows)*c.gap }
 			// The first rows come before the value is known to be shared.
-			if o := outcomeOf(t, edition.SharedIncidents, rows, during); len(o.rowsByIncident) > 4 || o.alerts > 16 || 10*o.largest < 9*c.users*c.rows {
+			if o := outcomeOf(t, task.ShortPeakFormat, rows, during); len(o.rowsByIncident) > 4 || o.alerts > 16 || 10*o.largest < 9*c.users*c.rows {
 				t.Errorf("%d alerts, and the incidents %v", o.alerts, o.rowsByIncident)
 			}
-			if o := outcomeOf(t, edition.UsualPeaks, rows, during); 2*len(o.rowsByIncident) < c.users {
-				t.Errorf("edition 6 has only %d incidents", len(o.rowsByIncident))
+			if o := outcomeOf(t, task.PeakFormat, rows, during); 2*len(o.rowsByIncident) < c.users {
+				t.Errorf("format 3 has only %d incidents", len(o.rowsByIncident))
 			}
 		})
 	}
@@ -184,7 +184,7 @@ func TestSharedValueHidesNoAttack(t *testing.T) {
 			for k := range 3 {
 				rows = append(rows, run(change+time.Duration(k+2)*3*time.Minute, time.Second/5, firstStranger+k, c.country, 300)...)
 			}
-			if o := outcomeOf(t, edition.SharedIncidents, inTimeOrder(rows), isStranger); len(o.alertsByUser) != 3 || o.largest > 300 {
+			if o := outcomeOf(t, task.ShortPeakFormat, inTimeOrder(rows), isStranger); len(o.alertsByUser) != 3 || o.largest > 300 {
 				t.Errorf("the attacks have the alerts %v and the incidents %v", o.alertsByUser, o.rowsByIncident)
 			}
 		})
@@ -195,17 +195,17 @@ func TestRepeatedValueStaysUnusualForItsKey(t *testing.T) {
 	t.Parallel()
 	history := usual(rand.New(rand.NewPCG(11, 1)), 0, 5*time.Minute, 0, 4000)
 	for name, c := range map[string]struct {
-		of          edition.Capability
+		format      int
 		gap         time.Duration
 		rows        int
 		least, most float32 // bounds of the last row's score, divided by the first's
 	}{
-		"in one session":   {edition.RepeatedValues, 10 * time.Minute, 3, 0.65, 0.95},
-		"in edition 6":     {edition.UsualPeaks, 10 * time.Minute, 3, 0, 0.45},
-		"hours apart":      {edition.RepeatedValues, 2 * time.Hour, 3, 0, 0.45},
-		"a lasting change": {edition.RepeatedValues, 10 * time.Minute, 20, -0.2, 0.2},
+		"in one session":   {task.ShortPeakFormat, 10 * time.Minute, 3, 0.65, 0.95},
+		"in format 3":      {task.PeakFormat, 10 * time.Minute, 3, 0, 0.45},
+		"hours apart":      {task.ShortPeakFormat, 2 * time.Hour, 3, 0, 0.45},
+		"a lasting change": {task.ShortPeakFormat, 10 * time.Minute, 20, -0.2, 0.2},
 	} {
-		r := newTrainerOfEdition(t, c.of, 1000)
+		r := newTrainerOfFormat(t, c.format, 1000)
 		r.train(t, history)
 		r.train(t, run(4000*5*time.Minute, c.gap, 5, 2, c.rows))
 		scores := r.scores[len(history):]

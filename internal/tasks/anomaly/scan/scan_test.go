@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
@@ -29,9 +30,8 @@ type event struct {
 }
 
 const (
-	byUser   = "by: [user]"
-	withAll  = ""
-	edition5 = "rules: 5"
+	byUser  = "by: [user]"
+	withAll = ""
 )
 
 // job returns a job for the tests' logs, with the given keys under anomalies and further lines.
@@ -80,6 +80,12 @@ var start = time.Date(2026, 1, 3, 5, 0, 0, 0, time.UTC)
 // scanLog scans a log in batches whose sizes next returns.
 func scanLog(t *testing.T, yaml string, log []event, next func() int) ([]Score, *Scanner) {
 	t.Helper()
+	return scanLogInFormat(t, task.ShortPeakFormat, yaml, log, next)
+}
+
+// scanLogInFormat is like scanLog, for a detector whose state has the given format.
+func scanLogInFormat(t *testing.T, format int, yaml string, log []event, next func() int) ([]Score, *Scanner) {
+	t.Helper()
 	text := []byte("ts,user,address,result,size\n")
 	for _, e := range log {
 		text = fmt.Appendf(text, "%s,%s,%s,%s,%.3f\n", start.Add(e.at).Format("2006-01-02T15:04:05.000Z"), e.user, e.address, e.result, e.size)
@@ -96,6 +102,7 @@ func scanLog(t *testing.T, yaml string, log []event, next func() int) ([]Score, 
 	if err != nil {
 		t.Fatal(err)
 	}
+	doc.Spec.Former.AnomalyState = format
 	c, err := New(doc.Spec, rows.Schema(), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -156,7 +163,7 @@ func TestRowHasOneScore(t *testing.T) {
 	}
 }
 
-func TestBurstIsOneIncidentInEdition5(t *testing.T) {
+func TestBurstIsOneIncidentInFormat2(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		rows, at, n   int
@@ -175,7 +182,7 @@ func TestBurstIsOneIncidentInEdition5(t *testing.T) {
 			t.Run(name+" "+key, func(t *testing.T) {
 				t.Parallel()
 				log := withAttack(ordinary(rand.New(rand.NewPCG(2, 2)), c.rows, 20*time.Minute), c.at, c.n, c.gap, c.user, c.address)
-				scores, scanner := scanLog(t, job(key, edition5), log, large)
+				scores, scanner := scanLogInFormat(t, task.SequenceFormat, job(key, ""), log, large)
 				found, others := alerts(log, scores)
 				if len(found) == 0 || found[0] > 25 || len(found) > 1500 || others > 10 {
 					t.Fatalf("%d alerts in the burst, the first at %v, and %d others", len(found), found[:min(len(found), 1)], others)
@@ -193,13 +200,13 @@ func TestBurstIsOneIncidentInEdition5(t *testing.T) {
 	}
 }
 
-func TestBurstsDoNotHideEachOtherInEdition5(t *testing.T) {
+func TestBurstsDoNotHideEachOtherInFormat2(t *testing.T) {
 	t.Parallel()
 	log := ordinary(rand.New(rand.NewPCG(3, 3)), 900, 25*time.Minute)
 	for _, row := range []int{800, 500, 200} {
 		log = withAttack(log, row, 100, 3*time.Second, "u3", "outside")
 	}
-	_, c := scanLog(t, job(byUser, edition5), log, large)
+	_, c := scanLogInFormat(t, task.SequenceFormat, job(byUser, ""), log, large)
 	for _, in := range c.Summary.Incidents()[:3] {
 		if !in.Burst || in.Alerts < 30 {
 			t.Errorf("an incident is %+v", in)

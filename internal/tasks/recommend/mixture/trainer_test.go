@@ -38,7 +38,7 @@ type request struct {
 }
 
 func newTrainer(t testing.TB) *trainer {
-	m := Compile(&tidemill.Spec{Model: "m", Rules: tidemill.RulesNow, Recommend: &tidemill.RecommendSpec{Column: "item", Type: tidemill.ItemsText}}, "")
+	m := Compile(&tidemill.Spec{Model: "m", Recommend: &tidemill.RecommendSpec{Column: "item", Type: tidemill.ItemsText}}, "")
 	x := &trainer{TB: t, model: m, state: newState(), step: m.NewStepper().(*Stepper), histories: map[int][]request{}}
 	for i := range x.tables {
 		x.tables[i] = map[uint64][]float32{}
