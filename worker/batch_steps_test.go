@@ -109,7 +109,7 @@ architecture: {kind: logistic}
 	t.Cleanup(func() { m.Close() })
 	server := &fixedServer{m: m, learned: m.Plan.NewState(), weight: func(uint64) float32 { return 0 }}
 	owners := []tidemill.Owner{{Member: "a"}}
-	worker, err := NewInline(t.Context(), &tidemill.Assignment{Job: "m", Spec: *m.Spec, Shards: owners, Partitions: owners}, m, server)
+	worker, err := NewInline(t.Context(), &tidemill.Assignment{Job: "m", Spec: *m.Spec, Cut: tidemill.Cut{0}, Shards: owners, Partitions: owners}, m, server)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -55,9 +55,10 @@ func TestTrainingGoesOn(t *testing.T) {
 	const (
 		trained, first, further = 3000, 100, 2000
 
-		plain      = "features: [{column: shop}, {column: channel}, {column: price}, {column: note, multi_hot: {separator: ' '}}, {column: ts, name: week, part: week}]\n"
+		plain      = "features: [{column: shop}, {column: price}, {column: note, multi_hot: {separator: ' '}}, {column: ts, name: week, part: week}]\n"
 		accents    = "features: [{column: shop}, {column: town}, {column: price}]\n"
-		vocabulary = "features: [{column: town, vocabulary: {learn_rows: 100}}, {column: channel, vocabulary: {learn_rows: 100}}, {column: price, bucketize: {quantiles: 8}}]\n"
+		empty      = "features: [{column: shop}, {column: channel}, {column: price}]\n"
+		vocabulary = "features: [{column: town, vocabulary: {learn_rows: 100}}, {column: price, bucketize: {quantiles: 8}}]\n"
 		large      = "label: {column: large}\n"
 		amount     = "label: {column: amount, type: regression}\n"
 		size       = "label: {column: size, type: multiclass, classes: [a, b, c]}\n"
@@ -68,26 +69,29 @@ func TestTrainingGoesOn(t *testing.T) {
 		since int // the first edition that has such jobs
 		keys  string
 	}{
-		"logistic":        {0, large + plain + "architecture: {kind: logistic}"},
-		"linear":          {0, amount + plain + "architecture: {kind: linear}"},
-		"softmax":         {0, size + plain + "architecture: {kind: softmax}"},
-		"deepfm":          {0, large + plain + "architecture: {kind: deepfm, hidden: [150, 130]}"},
-		"accents":         {0, large + accents + "architecture: {kind: logistic}"},
-		"vocabularies":    {0, large + vocabulary + "architecture: {kind: logistic}"},
-		"auto accents":    {0, large + accents + auto},
-		"auto binary":     {0, large + plain + auto},
-		"auto regression": {0, amount + plain + auto},
-		"auto classes":    {0, size + plain + auto},
-		"auto delayed":    {3, "label: {column: large, delay: 2d}\n" + plain + auto},
-		"forecast":        {4, "label: {column: amount, type: regression, delay: 7d}\nseries: {by: [shop], step: 1d}\nfeatures: [{column: shop}, {column: price}]\n" + auto},
-		"anomalies":       {4, "anomalies: {by: [shop]}\nfeatures: [{column: channel}, {column: price, steps: [0, 1, 1]}]\n" + auto},
-		"recommender":     {5, "recommend: {column: item, by: [shop], type: text}"},
+		"logistic":         {0, large + plain + "architecture: {kind: logistic}"},
+		"linear":           {0, amount + plain + "architecture: {kind: linear}"},
+		"softmax":          {0, size + plain + "architecture: {kind: softmax}"},
+		"deepfm":           {0, large + plain + "architecture: {kind: deepfm, hidden: [150, 130]}"},
+		"accents":          {0, large + accents + "architecture: {kind: logistic}"},
+		"vocabularies":     {0, large + vocabulary + "architecture: {kind: logistic}"},
+		"auto accents":     {0, large + accents + auto},
+		"empty texts":      {0, amount + empty + "architecture: {kind: linear}"},
+		"auto empty texts": {0, amount + empty + auto},
+		"auto binary":      {0, large + plain + auto},
+		"auto regression":  {0, amount + plain + auto},
+		"auto classes":     {0, size + plain + auto},
+		"auto delayed":     {3, "label: {column: large, delay: 2d}\n" + plain + auto},
+		"forecast":         {4, "label: {column: amount, type: regression, delay: 7d}\nseries: {by: [shop], step: 1d}\nfeatures: [{column: shop}, {column: price}]\n" + auto},
+		"anomalies":        {4, "anomalies: {by: [shop]}\nfeatures: [{column: channel}, {column: price, steps: [0, 1, 1]}]\n" + auto},
+		"recommender":      {5, "recommend: {column: item, by: [shop], type: text}\ncolumns: [{name: history, recent: item, by: [shop], n: 20, within: 365d}]"},
 	} {
 		for edition := c.since; edition < 7; edition++ {
 			t.Run(fmt.Sprint(name, "/", edition), func(t *testing.T) {
 				if edition > c.since {
 					testrun.SkipUnlessSlow(t, "the default run has only the oldest edition of each job")
 				}
+				t.Parallel()
 				old := modeltest.NewWithFormer(t, "model: m\nstream: {topic: t}\ntime: {column: ts}\n"+c.keys, rows.Schema(), func(s *tidemill.Spec) {
 					if err := upgrade.Snapshot(fmt.Appendf(nil, `{"spec": {"rules": %d}}`, edition), 1, s, new(string)); err != nil {
 						t.Fatal(err)
@@ -95,14 +99,18 @@ func TestTrainingGoesOn(t *testing.T) {
 				})
 				old.TrainOnePass(rows.NewSlice(0, trained))
 				converted := old.WarmStart(upgrade.ForTraining(old.Model.Spec))
+				firstLimit := 1.05
+				if strings.Contains(c.keys, accents) || strings.Contains(c.keys, empty) {
+					firstLimit = 1.3 // these values get other ids, which are learned again
+				}
 				for _, part := range []struct {
 					from, to int64
 					limit    float64
-				}{{trained, trained + first, 1.1}, {trained + first, rows.NumRows(), 1.03}} {
+				}{{trained, trained + first, firstLimit}, {trained + first, rows.NumRows(), 1.03}} {
 					next := rows.NewSlice(part.from, part.to)
-					ratio := converted.TrainOnePass(next) / old.TrainOnePass(next)
-					t.Logf("the conversion multiplies the loss of rows %d to %d by %.3f", part.from, part.to, ratio)
-					if !(ratio < part.limit) {
+					with, without := converted.TrainOnePass(next), old.TrainOnePass(next)
+					t.Logf("the conversion multiplies the loss of rows %d to %d by %.3f", part.from, part.to, with/without)
+					if !(with <= part.limit*without) {
 						t.Errorf("the limit is %v", part.limit)
 					}
 				}
