@@ -84,7 +84,7 @@ func TestTrainingGoesOn(t *testing.T) {
 		"auto delayed":     {3, "label: {column: large, delay: 2d}\n" + plain + auto},
 		"forecast":         {4, "label: {column: amount, type: regression, delay: 7d}\nseries: {by: [shop], step: 1d}\nfeatures: [{column: shop}, {column: price}]\n" + auto},
 		"anomalies":        {4, "anomalies: {by: [shop]}\nfeatures: [{column: channel}, {column: price, steps: [0, 1, 1]}]\n" + auto},
-		"recommender":      {5, "recommend: {column: item, by: [shop], type: text}\ncolumns: [{name: history, recent: item, by: [shop], n: 20, within: 365d}]"},
+		"recommender":      {5, "recommend: {column: item, by: [town], type: text}\ncolumns: [{name: history, recent: item, by: [town], n: 20, within: 365d}]"},
 	} {
 		for edition := c.since; edition < 7; edition++ {
 			t.Run(fmt.Sprint(name, "/", edition), func(t *testing.T) {
