@@ -47,6 +47,7 @@ func (j *graphJob) offer(cut int64) (s gate.LineState) {
 	j.version++
 	f := lined(j.t, j.version, tidemill.Cut{cut}, tidemill.Cut{cut})
 	f.Spec.Engine, f.Spec.Architecture.Kind = "tensorflow", tidemill.Graph
+	f.Transforms = nil // a graph keeps no statistics of its labels
 	f.Spec.Gate.MinExamples = max(f.Spec.Gate.MinExamples, j.minExamples)
 	f.Version.SpecHash = f.Spec.Hash()
 	must(j.t, snapshot.WriteVersion(j.t.Context(), j.b, f))

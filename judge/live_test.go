@@ -37,6 +37,7 @@ func (s *script) expect(kind string, version int64) {
 func (s *script) update(from tidemill.Cut, factor float32) tidemill.Cut {
 	d := &delta.Delta{Facts: delta.Facts{Job: "m", Lineage: "1", Generation: 1, From: from, Cut: s.cut.Clone()}}
 	f := s.scaled(factor)
+	d.Transforms = f.Transforms
 	for _, table := range f.Tables {
 		d.Tables = append(d.Tables, delta.Table{Dim: table.Dim, IDs: table.IDs, Weights: table.Weights})
 	}

@@ -89,8 +89,7 @@ func TestPlanDefaultsAndInit(t *testing.T) {
 		t.Errorf("defaults: %+v", p)
 	}
 	for _, spec := range p.Tensors {
-		random := strings.HasPrefix(spec.Name, "hidden") && !strings.HasSuffix(spec.Name, "bias") ||
-			spec.Name == "head" || spec.Name == "dense_factors"
+		random := strings.HasPrefix(spec.Name, "hidden") && !strings.HasSuffix(spec.Name, "bias") || spec.Name == "dense_factors"
 		if (spec.Init.Kind == tidemill.InitNormal) != random {
 			t.Errorf("tensor %s starts as %+v", spec.Name, spec.Init)
 		}

@@ -14,6 +14,7 @@ import (
 // result. For the prediction p, the output "clicked" is p, "bought" is p/2, and "vector" is [p, -p].
 func WithOutputs(f *snapshot.VersionFiles) *snapshot.VersionFiles {
 	f.Spec.Engine = "tensorflow"
+	f.Spec.Former.ZeroStart, f.Transforms = true, nil // like a graph, the model keeps no statistics of its labels
 	f.Spec.Architecture.Outputs = []tidemill.GraphOutput{{Name: "clicked", Width: 1}, {Name: "bought", Width: 1}, {Name: "vector", Width: 2}}
 	f.Version.SpecHash = f.Spec.Hash()
 	return f
