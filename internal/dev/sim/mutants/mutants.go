@@ -159,7 +159,7 @@ var mutants = []mutant{
 		t.insertRow(id, t.initialRow(id, 0))
 		return`}}, nil, true},
 	{"deposed run stays deposed", []sourceEdit{{"trainer/leadership.go",
-		`	if !r.deposed && l.seen`, `	if r.deposed || l.seen`}}, nil, true},
+		`	if !r.deposed && `, `	if r.deposed || `}}, nil, true},
 	{"decision without evidence", []sourceEdit{{"judge/gate/line.go",
 		`By: byGate, Evidence: checks,`, `By: byGate, Evidence: checks[:0],`},
 		// A takeover replaces one check of the evidence, and would panic on an empty list.
