@@ -244,7 +244,7 @@ func TestJSONRecords(t *testing.T) {
 	const noon = "2024-01-31T12:00:00Z"
 	for _, c := range []struct{ columns, record, want string }{
 		{"amount:float64 rate:float64 day:timestamp", connectRecord, "12.34|12.3|2024-01-31T00:00:00Z"},
-		{"payload.amount:float64 day:int64 amount:text", connectRecord, "12.34|19753|BNI="},
+		{"payload.amount:float64 day:int64 amount:text", connectRecord, "12.34|19753|12.34"},
 		{"amount:float64", strings.Replace(connectRecord, `"BNI="`, "12.5", 1), "12.5"},
 		{"amount:float64", strings.Replace(connectRecord, `"BNI="`, "null", 1), "(null)"},
 		{"amount:float64", strings.Replace(connectRecord, `"BNI="`, `"!"`, 1), "error: does not match its schema"},

@@ -128,7 +128,8 @@ func TestAvroTypes(t *testing.T) {
 		{connect("int", "io.debezium.time.Date"), "", long(-1), "1969-12-31T00:00:00Z"},
 		{logical("long", "timestamp-nanos"), "", long(1706702400e9), noon},
 		{logical("long", "local-timestamp-millis"), "", long(1706702400e3), noon},
-		{logical("long", "timestamp-millis"), "", long(math.MaxInt64), "error: out of the range"},
+		{logical("long", "timestamp-millis"), "", long(math.MaxInt64 / 2), "error: out of the range"},
+		{logical("long", "timestamp-millis"), "", long(math.MaxInt64), "(null)"}, // infinity
 		{connect("long", "io.debezium.time.MicroTimestamp"), "", long(1706702400e6), noon},
 		{connect("string", "io.debezium.time.ZonedTimestamp"), "", sized("2024-01-31T13:00:00+01:00"), noon},
 		{`"long"`, "x:timestamp", long(1706702400), noon},
