@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/tidemill/tidemill/internal/dev/testrun"
@@ -17,7 +18,7 @@ import (
 )
 
 // releases has the commit of each release, oldest first.
-var releases = []string{"003b3d8", "fa0ba31", "abc007f", "32a3f23", "0303431", "9552c59", "d24762f"}
+var releases = []string{"003b3d8", "fa0ba31", "abc007f", "32a3f23", "0303431", "9552c59", "d24762f", "85f9f36"}
 
 func lastRelease() string { return releases[len(releases)-1] }
 
@@ -31,12 +32,17 @@ func fileExists(name string) bool {
 	return err == nil
 }
 
+// releasesWith returns the releases whose test data have a file of that name.
+func releasesWith(name string) []string {
+	return slices.DeleteFunc(slices.Clone(releases), func(commit string) bool { return !fileExists(releaseFile(commit, name)) })
+}
+
 // This program opens the data directories, backups and exported models of all releases, and gives the same answers.
 func TestEarlierReleases(t *testing.T) {
-	for _, commit := range releases {
+	for _, commit := range releasesWith("node.txt") {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
-			files := unpackRelease(t, commit)
+			files := unpackRelease(t, commit, "data")
 			if fileExists(filepath.Join(files, "models")) {
 				t.Run("exports", func(t *testing.T) {
 					r := &transcriptReplayer{t: t, commit: commit, unpacked: files, dataDir: filepath.Join(files, "unused")}
@@ -48,17 +54,31 @@ func TestEarlierReleases(t *testing.T) {
 	}
 }
 
+// The versions, exports and pipes of each release keep the meaning that later releases have changed.
+func TestCasesOfEarlierReleases(t *testing.T) {
+	for _, commit := range releasesWith("cases.txt") {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			continueDirectoryAndBackup(t, commit, unpackRelease(t, commit, "cases"), ".", "cases.txt")
+		})
+	}
+}
+
+// The versions that a release has retained by their number are not deleted for their size.
+func TestVersionHistoryOfEarlierRelease(t *testing.T) {
+	const commit = "0303431" // the last release that did so
+	continueDirectoryAndBackup(t, commit, unpackRelease(t, commit, "history"), ".", "history.txt")
+}
+
 // This program continues the Keras jobs of all releases that have stored one.
 func TestGraphsOfEarlierReleases(t *testing.T) {
 	if !tensorflow.Built {
 		t.Skip("it needs the engine tensorflow; run make test-tensorflow")
 	}
-	for _, commit := range releases {
-		if fileExists(releaseFile(commit, "graph.txt")) {
-			t.Run(commit, func(t *testing.T) {
-				continueDirectoryAndBackup(t, commit, unpackRelease(t, commit), "graph", "graph.txt")
-			})
-		}
+	for _, commit := range releasesWith("graph.txt") {
+		t.Run(commit, func(t *testing.T) {
+			continueDirectoryAndBackup(t, commit, unpackRelease(t, commit, "data"), "graph", "graph.txt")
+		})
 	}
 }
 
@@ -108,25 +128,25 @@ func manifestFormats(t *testing.T, data string) map[string]int {
 	return formats
 }
 
-// openReleaseArchive returns the uncompressed tar file of a release. The large archives are compressed with xz, and
-// belong to the slow tier.
-func openReleaseArchive(t *testing.T, commit string) (io.Reader, error) {
-	if large := releaseFile(commit, "data.tar.xz"); fileExists(large) {
+// openReleaseArchive returns one of a release's tar files, uncompressed. The large archives are compressed with xz,
+// and belong to the slow tier.
+func openReleaseArchive(t *testing.T, commit, name string) (io.Reader, error) {
+	if large := releaseFile(commit, name+".tar.xz"); fileExists(large) {
 		testrun.SkipUnlessSlow(t, "it resumes many jobs twice, and needs xz")
 		plain, err := exec.Command("xz", "-dc", large).Output()
 		return bytes.NewReader(plain), err
 	}
-	packed, err := os.ReadFile(releaseFile(commit, "data.tar.gz"))
+	packed, err := os.ReadFile(releaseFile(commit, name+".tar.gz"))
 	if err != nil {
 		return nil, err
 	}
 	return gzip.NewReader(bytes.NewReader(packed))
 }
 
-// unpackRelease returns a temporary directory with the contents of a release's archive.
-func unpackRelease(t *testing.T, commit string) string {
+// unpackRelease returns a temporary directory with the contents of one of a release's archives.
+func unpackRelease(t *testing.T, commit, archiveName string) string {
 	t.Helper()
-	archive, err := openReleaseArchive(t, commit)
+	archive, err := openReleaseArchive(t, commit, archiveName)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -21,6 +22,7 @@ type transcriptReplayer struct {
 	commit   string
 	unpacked string // directory with the contents of the release's archive
 	dataDir  string
+	broker   string // address of a fake of Kafka, if the transcript needs one
 	node     *launch.ChildNode // nil while no node runs
 }
 
@@ -48,6 +50,11 @@ func (r *transcriptReplayer) replay(name string) {
 		where := fmt.Sprintf("%s:%d: %s", name, i+1, lines[i])
 		switch verb, command, _ := strings.Cut(lines[i], " "); verb {
 		case "", "#":
+		case "kafka":
+			topic, file, _ := strings.Cut(command, " ")
+			r.produceToKafka(topic, file)
+		case "start":
+			r.startNode()
 		case "restart":
 			r.stopNode()
 			r.startNode()
@@ -56,6 +63,10 @@ func (r *transcriptReplayer) replay(name string) {
 				_, err := r.run(r.arguments(command)...)
 				return err
 			})
+		case "!":
+			if code := run(r.t.Context(), r.arguments(command), strings.NewReader(""), io.Discard, io.Discard); code != exitBad {
+				r.t.Fatalf("%s\nit must be refused as invalid, but the exit code is %d", where, code)
+			}
 		case "?", "~":
 			first := i + 1
 			for i+1 < len(lines) && strings.HasPrefix(lines[i+1], "{") {
