@@ -91,11 +91,10 @@ func LogTemplateFunction(former tidemill.Former) func(message string) string {
 }
 
 func (b *programBuilder) compileCall(n *Node) typedRegister {
-	if isLogFunction(n.Name) {
-		return b.compileLogFunction(n)
-	}
 	numbers := n.Name + " takes a number"
 	switch n.Name {
+	case "REGEXP_EXTRACT", "REGEXP_MATCHES", "LOG_TEMPLATE":
+		return b.compileLogFunction(n)
 	case "SCORE":
 		return b.compileScore(n)
 	case "COALESCE":

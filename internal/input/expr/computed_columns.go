@@ -31,8 +31,6 @@ type Columns struct {
 	// shared caches the computed columns of recent batches for all of the job's Makers. It is set only if an expression
 	// is slow; if it is nil, each Maker computes its own results.
 	shared *columnCache
-	// derived is true if an expression reads a windowed aggregate, or gives a computed column to a model file.
-	derived bool
 }
 
 type computedColumn struct {
@@ -143,7 +141,6 @@ func compileSpecExpressions(s *tidemill.Spec, schema *arrow.Schema, report bool)
 		}
 		if p := program(path+".expr", m.Name, m.Expr, scored); p != nil {
 			c.add(computedColumn{m.Name, p})
-			c.derived = c.derived || p.inlines || slices.ContainsFunc(p.columns, func(name string) bool { return !topic.HasField(name) })
 			if p.slow && c.shared == nil {
 				c.shared = &columnCache{}
 			}
@@ -175,9 +172,6 @@ func adviceForDerivedInput(s *tidemill.Spec, named map[string]int, n *Node, inpu
 	}
 	return ""
 }
-
-// ReadsDerivedColumns reports whether an expression reads a windowed aggregate, or gives a computed column to a model file.
-func (c *Columns) ReadsDerivedColumns() bool { return c != nil && c.derived }
 
 // schemaWithoutAggregates returns schema without the job's windowed aggregates.
 func schemaWithoutAggregates(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {

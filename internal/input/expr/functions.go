@@ -124,21 +124,3 @@ func failUnknownFunction(t Token, up string) {
 	}
 	fail(t.At, remedy, "there is no function %s", t)
 }
-
-// isLogFunction reports whether the function with a name in upper case is compiled by compileLogFunction.
-func isLogFunction(name string) bool {
-	return name == "REGEXP_EXTRACT" || name == "REGEXP_MATCHES" || name == "LOG_TEMPLATE"
-}
-
-// CallsLogFunction reports whether an expression or a statement calls a function that needs edition.LogFunctions. It returns
-// false for a text that cannot be split into tokens.
-func CallsLogFunction(text string) bool {
-	var err error
-	defer RecoverParseError(&err)
-	for p := NewParser(text); p.Peek().Kind != End; {
-		if t := p.Next(); t.Kind == Word && isLogFunction(strings.ToUpper(t.Text)) && p.Is("(") {
-			return true
-		}
-	}
-	return false
-}

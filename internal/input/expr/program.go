@@ -20,7 +20,6 @@ type Program struct {
 	files    *modelFiles
 	former   tidemill.Former
 	slow     bool // true if the program evaluates a model with SCORE, a pattern or a template
-	inlines  bool // true if SCORE reads a computed column, whose expression is then part of the program
 }
 
 // recompileForWidenedInts recompiles the program for a schema in which some integer columns have been widened to floats. It returns nil

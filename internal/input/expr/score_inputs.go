@@ -54,7 +54,6 @@ func (b *programBuilder) compileModelInputs(inputs []*Node) []typedRegister {
 		definition.Walk(func(n *Node) { n.At = input.At })
 		values[i] = b.compile(definition)
 		values[i].n = input
-		b.p.inlines = true
 	}
 	return values
 }

@@ -235,11 +235,3 @@ func ValueColumns(lookups []tidemill.Lookup) (names []string) {
 
 // IsCalendar reports whether each row of a joined table is valid for a period of fixed length.
 func IsCalendar(l *tidemill.Lookup) bool { return l.Time != "" && l.End.Column == l.Time }
-
-// NeedsTableKinds reports whether a look-up has rows that end, an aggregate without a time or a key, or the time since a row.
-func NeedsTableKinds(l tidemill.Lookup) bool {
-	if a := l.Aggregate; a != nil {
-		return l.Time == "" || len(l.Keys) == 0 || join.Function(a.Function) == join.Since
-	}
-	return l.End.Column != ""
-}

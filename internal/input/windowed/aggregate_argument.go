@@ -73,8 +73,3 @@ func argumentType(of, topic string, schema *arrow.Schema) arrow.DataType {
 func IsAggregate(s *tidemill.Spec, name string) bool {
 	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name && m.Expr == "" })
 }
-
-// HasDerivedInputs reports whether the expressions of s need edition.WindowExpressions on a topic with the given schema.
-func HasDerivedInputs(s *tidemill.Spec, topic *arrow.Schema) bool {
-	return expr.CompileSkippingInvalid(s, ExtendSchema(s, topic)).ReadsDerivedColumns()
-}
