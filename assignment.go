@@ -62,11 +62,6 @@ type Assignment struct {
 	Members map[string]Member `json:"members"` // the owners in Partitions and Shards, by member ID
 	// Unconverted is true if an earlier release has trained the job by other rules. Such a job is converted before it trains another row.
 	Unconverted bool `json:"unconverted,omitempty"`
-	// Program identifies the kind of program that last wrote the record:
-	//   - 0: an old program that drops unknown fields (commit fa0ba31 or older)
-	//   - 1: a later program, for a job that keeps the formats of the old programs
-	//   - 2: a later program, for any other job
-	Program int `json:"program,omitempty"`
 }
 
 // JobRecordFormat is the format of an encoded Assignment (docs/format/snapshot.md).

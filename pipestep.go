@@ -24,5 +24,4 @@ type PipeStep struct {
 	Delay   time.Duration `json:"delay,omitempty"`
 	MaxRows int64         `json:"max_rows,omitempty"` // limit on the pipe's windowed aggregates, as TrainSpec.MaxRows
 	Former  Former        `json:"former,omitzero"`    // that of the pipe
-	Rules   int           `json:"rules,omitempty"`    // edition of the pipe, as Spec.Rules
 }

@@ -65,44 +65,11 @@ type Spec struct {
 	// Choice records how the features were inferred if the job file lists none. Set at submit.
 	Choice *Choice `json:"choice,omitempty" yaml:"-"`
 	// CPUReason explains why a job with "device: auto" stays on CPUs: its model is small. Otherwise it is empty. It is
-	// set at submit, for jobs with Rules of RulesLanes or later.
+	// set at submit.
 	CPUReason string `json:"cpu_reason,omitempty" yaml:"-"`
 	// Former is set only in a spec whose state an earlier release has trained.
 	Former Former `json:"former,omitzero" yaml:"-"`
-
-	// Rules is the edition of the learning rules, which fixes the training behaviour that has no job key of its own. A
-	// job file that omits it gets RulesNow. The job's record stores the number, so later editions do not change an
-	// existing job.
-	Rules int `json:"rules,omitempty" yaml:"rules"`
 }
-
-// Editions of the learning rules (Spec.Rules).
-const (
-	// RulesBare: scores start at 0, a regression learns the unscaled label, and row weights affect only gradients.
-	RulesBare = 0
-	// RulesStart: scores start at the constant baseline of the labels seen so far. Numbers and regression labels are
-	// scaled by their standard deviation and clipped. A row's weight applies wherever rows are counted, and an empty
-	// text is a missing value.
-	RulesStart = 1
-	// RulesTrees: architecture auto also grows trees from its most recent rows, and features treat precomposed and
-	// combining accents in a text as equal.
-	RulesTrees = 2
-	// RulesLanes: a job reads its topic as one log in time order. The rows of each training round are split among
-	// parallel lanes, each trained by one worker. The parameter servers take one optimizer step per round, on the
-	// summed gradient.
-	RulesLanes = 3
-	// RulesRequests: training reads only inputs that a request can have. Windows hide the labels of rows with the same
-	// time, and count an updated row once.
-	RulesRequests = 4
-	// RulesJoins: a job can join tables and recommend items. Each series has its own scale, alerts form incidents, and
-	// the default learning rates depend on the size of rounds and the number of features.
-	RulesJoins = 5
-	// RulesGraphs: a graph gets the defaults of the built-in models, reads lists by position, and may have several labels.
-	RulesGraphs = 6
-
-	// RulesNow is the newest edition, and the default for new jobs.
-	RulesNow = 7
-)
 
 // Remembers reports whether s has a windowed aggregate, that is, a column computed from other rows.
 func (s *Spec) Remembers() bool {

@@ -45,14 +45,14 @@ type KafkaSpec struct {
 	// Avro is the schema of the records as JSON, and Proto the text of their .proto file. Neither is needed with a registry.
 	Avro  string `json:"avro,omitempty" yaml:"avro"`
 	Proto string `json:"proto,omitempty" yaml:"proto"`
-	// Message names the Protobuf message or the Avro record that the job reads. From edition 4 on, records of other
+	// Message names the Protobuf message or the Avro record that the job reads. Records of other
 	// types are skipped and counted, and submit sets Message if it is empty.
 	Message string `json:"message,omitempty" yaml:"message"`
 	// Updates selects whether change records that describe an update are read as rows: ChangeKeep (default) or
 	// ChangeSkip.
 	Updates string `json:"updates,omitempty" yaml:"updates"`
-	// Deletes selects whether change records that describe a delete are read as rows. For jobs with Spec.Rules of
-	// RulesLanes or later, submit sets it to ChangeSkip. If Deletes is empty, a delete is skipped only if the job reads
+	// Deletes selects whether change records that describe a delete are read as rows. For a job, submit sets it to
+	// ChangeSkip. If Deletes is empty, a delete is skipped only if the job reads
 	// a column of the changed row.
 	Deletes string `json:"deletes,omitempty" yaml:"deletes"`
 	// Confluent is true if records begin with a schema registry's prefix. If no registry is configured, the prefix is
@@ -75,8 +75,6 @@ type KafkaSpec struct {
 	// PlainRecords is true in the spec of a job or pipe that an early release has begun. Its records have no columns for their key and
 	// headers, Protobuf fields are matched by name, Avro defaults are not applied, and unused columns are read too. See Former.
 	PlainRecords bool `json:"plain_records,omitempty" yaml:"-"`
-	// Rules is the edition by which records are read. It is 0 for all editions before 4.
-	Rules int `json:"rules,omitempty" yaml:"-"`
 	// KeySchema is true if the records' keys are written with a schema from the registry.
 	KeySchema bool `json:"key_schema,omitempty" yaml:"-"`
 	// Tombstones is true if a tombstone is a row in which TombstoneColumn is true. The row has the fields of the record's key, and the
@@ -93,7 +91,7 @@ func (k *KafkaSpec) readsSameRows(o *KafkaSpec) bool {
 	a, b := *k, *o
 	for _, s := range []*KafkaSpec{&a, &b} {
 		s.Updates, s.Deletes = cmp.Or(s.Updates, ChangeKeep), cmp.Or(s.Deletes, ChangeSkip)
-		s.Rules, s.KeySchema, s.Schema = 0, false, slices.Clone(s.Schema)
+		s.PlainRecords, s.KeySchema, s.Schema = false, false, slices.Clone(s.Schema)
 		for i, c := range s.Schema {
 			s.Schema[i] = ColumnSpec{Name: c.Name, Type: c.Type, Unit: c.Unit}
 		}
@@ -114,14 +112,14 @@ type ColumnSpec struct {
 	// that does have an offset is converted to this zone. If Zone is empty, a time without an offset is in UTC.
 	Zone string `json:"zone,omitempty" yaml:"zone"`
 
-	// Submit sets the following fields, from edition 4 on.
+	// Submit sets the following fields.
 
 	// Numbers holds the Protobuf field number at each level of nesting, such as 2.1. If it is empty, the field is found
 	// by name.
 	Numbers string `json:"numbers,omitempty" yaml:"-"`
 	// Metadata is true if the column is the record's key, timestamp or a header, and not a field of its value.
 	Metadata bool `json:"metadata,omitempty" yaml:"-"`
-	// Encoding says how the bytes of a key or a header without a schema are read, from edition 5 on: integer or float for
+	// Encoding says how the bytes of a key or a header without a schema are read: integer or float for
 	// big-endian numbers, hex for other bytes, and digits_or_integer for integers of unknown form. It is empty for text.
 	Encoding string `json:"encoding,omitempty" yaml:"-"`
 	// Inferred is true if Type was inferred. A text that the type would alter, such as 007, then makes the row bad.

@@ -170,7 +170,7 @@ type Interval struct {
 	Rows int64         `json:"rows,omitempty"`
 	Time time.Duration `json:"time,omitempty"`
 	// Keep is the number of newest snapshots that can be restored; default DefaultKeep. Older snapshots are deleted,
-	// except those of savepoints and of versions that serve or are under test. From edition 5 on, DefaultKeep means
+	// except those of savepoints and of versions that serve or are under test. DefaultKeep means
 	// fewer snapshots if they are large.
 	Keep int `json:"keep,omitempty"`
 }
@@ -196,8 +196,7 @@ const (
 type TrainSpec struct {
 	// Batch is the maximum number of rows in a batch; default 512. A worker pushes one gradient per batch.
 	Batch int `json:"batch,omitempty" yaml:"batch"`
-	// Order selects how the rows of several partitions are ordered for training: OrderTime (default) or OrderOff. The
-	// fields Order, Lanes and Round require Spec.Rules of RulesLanes or later.
+	// Order selects how the rows of several partitions are ordered for training: OrderTime (default) or OrderOff.
 	Order string `json:"order,omitempty" yaml:"order"`
 	// Lanes is the maximum number of batches that are trained in parallel in one round, and thus the maximum number of
 	// workers that train the job. Submit sets the default: the number of the topic's partitions, at most 8, or 1 for a
@@ -345,7 +344,7 @@ type GateSpec struct {
 	// always does.
 	Every time.Duration `json:"every,omitempty" yaml:"every"`
 	// History selects how the gate treats old events that are appended to a live topic: HistoryHold (default) or
-	// HistoryServe. It requires Spec.Rules of RulesLanes or later.
+	// HistoryServe.
 	History string `json:"history,omitempty" yaml:"history"`
 }
 

@@ -13,7 +13,6 @@ import (
 
 // ApplyDefaults fills in every default that s omits. Calling it again changes nothing.
 func ApplyDefaults(s *tidemill.Spec) {
-	s.Rules = tidemill.RulesNow
 	if s.Stream.From == "" && s.Stream.Offsets == nil {
 		s.Stream.From = "earliest"
 	}

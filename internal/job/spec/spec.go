@@ -135,7 +135,6 @@ func Parse(data []byte, file string) (*Document, error) {
 	if p := cmp.Or(findLongList(doc.Spec), limitFeatureValidationCost(doc.Spec, len(data))); p != nil {
 		return nil, joinSortedErrors(append(d.errs, doc.toInputError(*p)))
 	}
-	doc.Spec.Rules = tidemill.RulesNow
 	if SeriesImplyRegression(doc.Spec) { // small counts would otherwise be taken for classes
 		setTextIfEmpty(&doc.Spec.Label.Type, tidemill.Regression)
 	}

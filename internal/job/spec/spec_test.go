@@ -85,7 +85,7 @@ func TestParse(t *testing.T) {
 		Gate: tidemill.GateSpec{Mode: "on", Prove: "line", Margin: 0.01, Alpha: 0.01, Clip: 0.5,
 			MinExamples: 1000, MaxExamples: 20_000},
 		Serve:  tidemill.ServeSpec{MaxBatch: 1024, Keep: 2},
-		Shards: 64, Rules: tidemill.RulesNow,
+		Shards: 64,
 	}
 	if !reflect.DeepEqual(doc.Spec, want) {
 		got, _ := json.MarshalIndent(doc.Spec, "", " ")
