@@ -28,7 +28,6 @@ type Former struct {
 	CutTracebacks   bool `json:"cut_tracebacks,omitempty"`    // LOG_TEMPLATE cuts off the exception of a long traceback
 	LooseModelFiles bool `json:"loose_model_files,omitempty"` // see foreign.Model.AsReadByOldReleases
 	ListsAsSets     bool `json:"lists_as_sets,omitempty"`     // a list that a graph reads loses its repeats, and has no empty positions
-	UndatedDeletes  bool `json:"undated_deletes,omitempty"`   // the copy of a table in Kafka filters deletes, and gives them no time
 
 	// Windows.
 

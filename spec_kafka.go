@@ -91,6 +91,9 @@ func (k *KafkaSpec) readsSameRows(o *KafkaSpec) bool {
 	a, b := *k, *o
 	for _, s := range []*KafkaSpec{&a, &b} {
 		s.Updates, s.Deletes = cmp.Or(s.Updates, ChangeKeep), cmp.Or(s.Deletes, ChangeSkip)
+		if k.PlainRecords || o.PlainRecords { // Message selected no records
+			s.Message = ""
+		}
 		s.PlainRecords, s.KeySchema, s.Schema = false, false, slices.Clone(s.Schema)
 		for i, c := range s.Schema {
 			s.Schema[i] = ColumnSpec{Name: c.Name, Type: c.Type, Unit: c.Unit}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/used"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/warmstart"
@@ -18,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
 // Convert gives today's rules to a job that an earlier release has trained. It keeps the job's last snapshot, which has the given
@@ -32,14 +35,22 @@ func (svc *Service) Convert(ctx context.Context, job string, lastSnapshot int64)
 	if err != nil || !a.Unconverted || tidemill.JobOver(a.State) {
 		return err
 	}
-	what := "it had trained no rows"
-	if a.Snapshot = lastSnapshot; a.Snapshot == 0 {
-		a.Spec = *upgrade.Converted(&a.Spec)
-	} else if a, what, err = svc.convertSnapshot(ctx, &a); err != nil {
+	c := conversion{svc: svc, was: &a}
+	next, err := c.run(ctx, lastSnapshot)
+	kind, what := "converted", fmt.Sprintf("the job trains by the rules of release %s from %d examples on", tidemill.Release, a.Examples)
+	switch {
+	case errors.Is(err, tidemill.ErrInvalid):
+		kind, what = tidemill.JobFailed, errtext.StripErrorKinds(fmt.Sprintf("the job cannot train by today's rules, so submit a corrected job file: %v", err))
+		a.State, a.Reason = tidemill.JobFailed, what
+	case err != nil:
 		return err
+	default:
+		a = next
 	}
-	a.Unconverted, a.Seq = false, a.Seq+1
-	a.Partitions, a.Shards, a.Members = nil, nil, nil
+	if c.savepoint != "" {
+		what += "; savepoint " + c.savepoint + " keeps its state"
+	}
+	a.Seq, a.Partitions, a.Shards, a.Members = a.Seq+1, nil, nil, nil
 	value, err := json.Marshal(&a)
 	if err != nil {
 		return err
@@ -47,41 +58,8 @@ func (svc *Service) Convert(ctx context.Context, job string, lastSnapshot int64)
 	if _, err := svc.cfg.Records.Update(ctx, e.Key, value, e.Revision); err != nil {
 		return err
 	}
-	svc.logEvent(ctx, job, "converted", fmt.Sprintf("the job trains by the rules of release %s from %d examples on; %s", tidemill.Release, a.Examples, what))
+	svc.logEvent(ctx, job, kind, what)
 	return nil
-}
-
-// convertSnapshot commits the first snapshot of the job's new lineage. It returns the record that starts from it, and a description.
-func (svc *Service) convertSnapshot(ctx context.Context, was *tidemill.Assignment) (tidemill.Assignment, string, error) {
-	origin, err := svc.readSnapshotManifest(ctx, was.Job, was.Snapshot)
-	if err != nil {
-		return *was, "", err
-	}
-	label, err := svc.keepUnconvertedSnapshot(ctx, origin)
-	if err != nil {
-		return *was, "", err
-	}
-	topic, err := source.OpenSpecTopic(ctx, svc.cfg.Source, &was.Spec.Stream)
-	if err != nil {
-		return *was, "", err
-	}
-	defer topic.Close()
-	c := conversion{svc: svc, was: was, origin: origin, topic: topic}
-	if c.info, err = topic.Info(ctx); err != nil {
-		return *was, "", err
-	}
-	if c.info.Schema, err = model.DecodeSchema(was.Schema); err != nil { // columns that came later are not the job's
-		return *was, "", err
-	}
-	what := "savepoint " + label + " keeps the state from before"
-	a, plan, err := c.choosePlan(ctx)
-	if errors.Is(err, tidemill.ErrInvalid) {
-		return *was, what + ", which keeps its meaning: " + err.Error(), nil
-	}
-	if err == nil {
-		_, err = svc.writeFirstSnapshot(ctx, &a, origin, label, plan)
-	}
-	return a, what, err
 }
 
 // keepUnconvertedSnapshot returns the name of a savepoint of m. An interrupted conversion may have created it.
@@ -98,47 +76,88 @@ func (svc *Service) keepUnconvertedSnapshot(ctx context.Context, m *snapshot.Man
 	return label, err
 }
 
-// A conversion plans the warm start of a job from its own last snapshot.
+// A conversion is the warm start of a job from its own last snapshot.
 type conversion struct {
-	svc    *Service
-	was    *tidemill.Assignment
-	origin *snapshot.Manifest
-	topic  source.Topic
-	info   source.Info
+	svc       *Service
+	was       *tidemill.Assignment
+	origin    *snapshot.Manifest // nil if the job has no snapshot
+	savepoint string
+	topic     source.Topic
+	info      source.Info
 }
 
-// choosePlan returns the new lineage's record and its warm start. The error wraps tidemill.ErrInvalid if trained state would be lost.
-func (c *conversion) choosePlan(ctx context.Context) (tidemill.Assignment, *warmstart.Plan, error) {
-	a, plan, isComplete, err := c.plan(ctx, upgrade.Converted(&c.was.Spec))
-	if errors.Is(err, tidemill.ErrInvalid) || (err == nil && !isComplete) {
-		a, plan, _, err = c.plan(ctx, upgrade.ConvertedWithStoredWindows(&c.was.Spec))
+// run commits the first snapshot of the job's new lineage, and returns the record that starts from it. The error wraps
+// tidemill.ErrInvalid if today's rules refuse the job.
+func (c *conversion) run(ctx context.Context, lastSnapshot int64) (a tidemill.Assignment, err error) {
+	if lastSnapshot > 0 {
+		if c.origin, err = c.svc.readSnapshotManifest(ctx, c.was.Job, lastSnapshot); err != nil {
+			return a, err
+		}
+		if c.savepoint, err = c.svc.keepUnconvertedSnapshot(ctx, c.origin); err != nil {
+			return a, err
+		}
 	}
-	return a, plan, err
+	if c.topic, err = source.OpenSpecTopic(ctx, c.svc.cfg.Source, &c.was.Spec.Stream); err != nil {
+		return a, err
+	}
+	defer c.topic.Close()
+	if c.info, err = c.topic.Info(ctx); err != nil {
+		return a, err
+	}
+	if c.info.Schema, err = model.DecodeSchema(c.was.Schema); err != nil { // columns that came later are not the job's
+		return a, err
+	}
+	j, err := c.choosePlan(ctx)
+	if err != nil {
+		return a, err
+	}
+	if j.plan != nil {
+		_, err = c.svc.writeFirstSnapshot(ctx, &j.a, c.origin, c.savepoint, j.plan)
+	}
+	return j.a, err
 }
 
-// plan plans the warm start into the spec s, and computes the windows whose meaning changes. isComplete is false if the topic lacks
+// choosePlan returns the best conversion that loses no trained state. Only the first must have complete windows.
+func (c *conversion) choosePlan(ctx context.Context) (j *pendingJob, err error) {
+	for i, s := range upgrade.Conversions(&c.was.Spec) {
+		j, err = c.plan(ctx, &s)
+		if err == nil && (i > 0 || len(j.out.Notes) == 0) || err != nil && !errors.Is(err, tidemill.ErrInvalid) {
+			break
+		}
+	}
+	return j, err
+}
+
+// plan plans the warm start into the spec s, and computes the windows whose meaning changes. The result has a note if the topic lacks
 // some of their rows.
-func (c *conversion) plan(ctx context.Context, s *tidemill.Spec) (a tidemill.Assignment, p *warmstart.Plan, isComplete bool, err error) {
-	s.Train.Begun = startOffsets(c.origin)
-	s.Stream.Offsets = order.ToTopicOffsets(c.was, c.was.Cut)[:len(s.Stream.Offsets)]
-	j := &pendingJob{svc: c.svc, doc: &spec.Document{Spec: s}, topic: c.topic, info: c.info, a: c.nextLineage(s), fewVersions: c.was.FewVersions}
+func (c *conversion) plan(ctx context.Context, s *tidemill.Spec) (j *pendingJob, err error) {
+	s.Stream.Kafka = used.MarkKafkaColumns(s.Stream.Kafka, s)
+	if c.origin != nil {
+		s.Train.Begun = startOffsets(c.origin)
+		s.Stream.Offsets = order.ToTopicOffsets(c.was, c.was.Cut)[:len(s.Stream.Offsets)]
+	}
+	j = &pendingJob{svc: c.svc, doc: &spec.Document{Spec: s}, topic: c.topic, info: c.info, a: c.nextLineage(s), fewVersions: c.was.FewVersions}
+	if err := j.planGateCuts(ctx); err != nil {
+		return nil, err
+	}
+	if c.origin == nil {
+		_, err = model.CompileFromStore(ctx, c.svc.cfg.Bucket, s, c.info.Schema, engine.Options{})
+		return j, err
+	}
 	if j.plan, err = c.svc.planWarmStartFrom(ctx, j.doc, c.info, c.origin, false); err != nil {
-		return a, nil, false, err
+		return nil, err
 	}
 	if i := slices.IndexFunc(j.plan.Items, func(i warmstart.Item) bool { return i.Trained }); i >= 0 {
-		return a, nil, false, tidemill.Invalid("%s", "", j.plan.Items[i])
+		return nil, tidemill.Invalid("%s", "", j.plan.Items[i])
 	}
-	if err := j.planGateCuts(ctx); err != nil {
-		return a, nil, false, err
-	}
-	notes, err := j.backfillMissingWindows(ctx)
-	return j.a, j.plan, len(notes) == 0, err
+	j.out.Notes, err = j.backfillMissingWindows(ctx)
+	return j, err
 }
 
 // nextLineage returns the job's record with the spec s, for a lineage that begins where the last one ends.
 func (c *conversion) nextLineage(s *tidemill.Spec) tidemill.Assignment {
 	a := *c.was
-	a.Spec, a.Lineage, a.Lanes, a.Profile = *s, newLineage(), nil, ""
+	a.Spec, a.Lineage, a.Unconverted, a.Lanes, a.Profile = *s, newLineage(), false, nil, ""
 	a.Proof, a.Proofs, a.ProofRows = evaluationCutPosition(s, c.info.Next), nil, 0
 	a.Origins = slices.Clone(a.Origins)
 	for p := range a.Origins[:min(len(a.Origins), len(a.Cut))] {

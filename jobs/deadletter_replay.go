@@ -39,7 +39,7 @@ type ReplayStatus struct {
 // deduplication key, so repeating the command never trains a row twice.
 func (svc *Service) ReplayDead(ctx context.Context, job, reason string, limit int) (ReplayStatus, error) {
 	if err := svc.awaitUpgrade(ctx); err != nil {
-		return out, err
+		return ReplayStatus{Partition: -1}, err
 	}
 	if limit < 0 {
 		return ReplayStatus{Partition: -1}, tidemill.Invalid("limit %d", "give a number of rows of at least 1", limit)

@@ -41,9 +41,6 @@ func (svc *Service) resetFailedJobToSubmitted(ctx context.Context, job string, b
 	if err != nil {
 		return err
 	}
-	if err := jobrecord.CheckKnownFields(e.Value); err != nil {
-		return tidemill.Invalid("the leading trainer's release does not support job %q: %v", "upgrade all nodes with role trainer", job, err)
-	}
 	a, err := jobrecord.Decode(e.Value)
 	if err != nil {
 		return fmt.Errorf("the record of job %q: %w", job, err)

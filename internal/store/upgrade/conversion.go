@@ -5,20 +5,20 @@ import "github.com/tidemill/tidemill"
 // Savepoint is the name of the savepoint that keeps a job's state from before its conversion.
 const Savepoint = "before-upgrade"
 
-// Converted returns the spec with which a job trains on. It shares its slices and maps with s.
-func Converted(s *tidemill.Spec) *tidemill.Spec {
-	to := *s
-	to.Former, to.Stream.Kafka = ForTraining(s), KafkaForTraining(s.Stream.Kafka)
-	return &to
-}
+// Conversions returns the specs with which a job may train on, best first. They share their slices and maps with s.
+//
+// The second keeps what the pages of windows mean, for a job whose topic lacks the rows to compute them again. The third keeps all
+// that the first would clear. No spec lets a window hold a row's own label: one that is incomplete for a while does less harm.
+func Conversions(s *tidemill.Spec) []tidemill.Spec {
+	was := s.Former
+	best, storedWindows, least := *s, *s, *s
+	best.Former, best.Stream.Kafka = ForTraining(s), KafkaForTraining(s.Stream.Kafka)
 
-// ConvertedWithStoredWindows is Converted for a job whose windows cannot be computed again. It keeps what their pages mean, unless they
-// hold a row's own label: a window that is incomplete for a while does less harm.
-func ConvertedWithStoredWindows(s *tidemill.Spec) *tidemill.Spec {
-	to, was := *s, s.Former
-	to.Former = ForTraining(s)
-	f := &to.Former
-	f.EmptyIsText, f.NoLocalTimes, f.CutTracebacks = was.EmptyIsText, was.NoLocalTimes, was.CutTracebacks
+	storedWindows.Former = best.Former
+	f := &storedWindows.Former
+	f.EmptyIsText, f.CutTracebacks, f.OnlyLaterRepeats = was.EmptyIsText, was.CutTracebacks, was.OnlyLaterRepeats
 	f.InexactDelay, f.LagByPosition = was.InexactDelay, was.LagByPosition
-	return &to
+
+	least.Former.VisibleTies, least.Former.VisibleLabelSources = false, false
+	return []tidemill.Spec{best, storedWindows, least}
 }

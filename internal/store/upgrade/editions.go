@@ -50,7 +50,6 @@ func (e edition) former() tidemill.Former {
 		NoNearSteps:      e < ofD24762f,
 		BasketsInHistory: e < ofD24762f,
 		ListsAsSets:      e < ofD24762f,
-		UndatedDeletes:   e < ofD24762f,
 
 		NoLaggedAverages: e < of85f9f36,
 		CutTracebacks:    e < of85f9f36,

@@ -55,11 +55,12 @@ func TestOnlyOldRecordsAreUpgraded(t *testing.T) {
 	}
 }
 
-// A job whose windows cannot be computed again still loses its leaks.
-func TestStoredWindowsKeepNoLeak(t *testing.T) {
-	f := ConvertedWithStoredWindows(&tidemill.Spec{Former: of32a3f23.former()}).Former
-	if f.VisibleTies || f.VisibleLabelSources || !f.EmptyIsText || !f.InexactDelay {
-		t.Errorf("%+v", f)
+// Each conversion keeps more than the one before, but none keeps a leak.
+func TestNoConversionKeepsALeak(t *testing.T) {
+	for i, s := range Conversions(&tidemill.Spec{Former: of32a3f23.former()}) {
+		if f := s.Former; f.VisibleTies || f.VisibleLabelSources || f.EmptyIsText != (i > 0) || f.NoQuantiles != (i > 1) {
+			t.Errorf("conversion %d: %+v", i, f)
+		}
 	}
 }
 

@@ -132,3 +132,26 @@ func TestConversionWithItsSavepointsNameTaken(t *testing.T) {
 	s.replaceRecord(a)
 	s.trainOnAndCheckConversion("before-upgrade", fmt.Sprint("before-upgrade-", s.record().Snapshot), "mine")
 }
+
+// A job whose leak only another job file can close trains no further. Its state is kept for the corrected job.
+func TestJobThatCannotBeConvertedFails(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.Add("payments", s.payments(100))
+	keyedByLabel := strings.Replace(leakingJob, "sum: fraud, by: [card]", `count: "*", by: [fraud]`, 1)
+	s.Submit(e2e.Parse(t, []byte(keyedByLabel), func(spec *tidemill.Spec) { spec.Former.VisibleLabelSources = true }))
+	s.Until("the rows are trained", func() bool { return s.Status("fraud").Examples == 100 })
+	s.Savepoint("fraud", "mine")
+	a := s.record()
+	a.Unconverted = true
+	s.replaceRecord(a)
+	s.Add("payments", s.payments(100))
+	s.Until("the job has failed", func() bool { return s.Status("fraud").State == tidemill.JobFailed })
+	if st := s.Status("fraud"); st.Examples != 100 || !strings.Contains(st.Reason, "leak the label") {
+		t.Errorf("%+v", st)
+	}
+	s.accept(leakingJob, func(o *jobs.Submission) { o.From, o.UntilEnd = jobs.From{Name: "before-upgrade", Yes: true}, true })
+	if st := s.Finish("fraud"); st.Examples != 200 {
+		t.Errorf("the corrected job: %+v", st)
+	}
+}
