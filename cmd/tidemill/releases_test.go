@@ -14,7 +14,6 @@ import (
 
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/model/engines/tensorflow"
-	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
 // releases has the commit of each release, oldest first.
@@ -104,28 +103,6 @@ func continueRelease(t *testing.T, r *transcriptReplayer, transcript string) {
 	r.replay(transcript)
 	r.stopNode()
 	r.mustRun("inspect", r.dataDir, "--verify")
-}
-
-// manifestFormats returns the highest format among the manifests of each job in a data directory.
-func manifestFormats(t *testing.T, data string) map[string]int {
-	t.Helper()
-	names, err := filepath.Glob(filepath.Join(data, "store/jobs/*/snapshot/*/manifest.json"))
-	if err != nil || len(names) == 0 {
-		t.Fatalf("no manifest in %s: %v", data, err)
-	}
-	formats := map[string]int{}
-	for _, name := range names {
-		record, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		m, err := snapshot.DecodeManifest(record)
-		if err != nil {
-			t.Fatal(err)
-		}
-		formats[m.Job] = max(formats[m.Job], m.Format)
-	}
-	return formats
 }
 
 // openReleaseArchive returns one of a release's tar files, uncompressed. The large archives are compressed with xz,

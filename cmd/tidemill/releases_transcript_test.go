@@ -22,7 +22,7 @@ type transcriptReplayer struct {
 	commit   string
 	unpacked string // directory with the contents of the release's archive
 	dataDir  string
-	broker   string // address of a fake of Kafka, if the transcript needs one
+	broker   string            // address of a fake of Kafka, if the transcript needs one
 	node     *launch.ChildNode // nil while no node runs
 }
 
