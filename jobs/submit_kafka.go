@@ -17,6 +17,7 @@ func (j *pendingJob) inferKafkaColumns(ctx context.Context) error {
 	if k == nil {
 		return nil
 	}
+	isAsHost := false
 	if j.host != nil && j.host.Stream.Kafka != nil { // a rival reads the same rows as its model
 		host, own := j.host.Stream.Kafka, *k
 		own.Deletes = cmp.Or(own.Deletes, host.Deletes)
@@ -31,13 +32,16 @@ func (j *pendingJob) inferKafkaColumns(ctx context.Context) error {
 		if host.Updates == tidemill.ChangeKeep {
 			own.Updates = cmp.Or(own.Updates, host.Updates)
 		}
-		if reflect.DeepEqual(&own, host) {
+		if isAsHost = reflect.DeepEqual(&own, host); isAsHost {
 			job.Stream.Kafka = &own
 		}
 	}
 	k, notes, err := source.CompleteJobKafkaSpec(ctx, j.svc.cfg.Source, &job)
 	if err != nil {
 		return openTopicError(j.doc, err)
+	}
+	if isAsHost { // the model of an early release reads deletes without saying so
+		k.Deletes = j.host.Stream.Kafka.Deletes
 	}
 	j.out.Notes = append(j.out.Notes, notes...)
 	j.doc.Change(func(s *tidemill.Spec) { s.Stream.Kafka = k })
