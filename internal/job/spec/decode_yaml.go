@@ -226,7 +226,7 @@ func yamlKeyOfField(f reflect.StructField) string {
 	if k == "-" && f.Type == typeInterval {
 		return strings.ToLower(f.Name)
 	}
-	if k == "-" || k == upgrade.RulesKey {
+	if k == "-" {
 		return ""
 	}
 	return k
