@@ -55,7 +55,7 @@ func TestEarlierReleases(t *testing.T) {
 
 // The versions, exports and pipes of each release keep the meaning that later releases have changed.
 func TestCasesOfEarlierReleases(t *testing.T) {
-	for _, commit := range releasesWith("cases.txt") {
+	for _, commit := range releases {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			continueDirectoryAndBackup(t, commit, unpackRelease(t, commit, "cases"), ".", "cases.txt")
