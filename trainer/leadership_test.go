@@ -71,7 +71,7 @@ func ended(t *testing.T, b *blob.Bucket, state string) tidemill.Assignment {
 		t.Fatal(err)
 	}
 	a := tidemill.Assignment{Job: "m", Lineage: "1", State: state, Spec: predicttest.Spec("m"), Schema: schema, Cut: tidemill.Cut{10}, Snapshot: 1}
-	a.Spec.Shards = 1
+	a.Spec.Shards, a.Spec.Former.ZeroStart = 1, true // the snapshot holds no statistics of labels
 	compiled, err := model.Compile(&a.Spec, predicttest.Schema())
 	if err != nil {
 		t.Fatal(err)

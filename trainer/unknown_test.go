@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 )
 
-// A job whose record has fields that this release does not support is left unchanged, and its status gives the reason.
+// A job whose record has a format or settings that this release does not support is left unchanged, and its status gives the reason.
 func TestLeavesAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := memblob.OpenBucket(nil)
@@ -23,8 +23,8 @@ func TestLeavesAlone(t *testing.T) {
 		tr, stop := leads(t, Config{Bucket: b, Source: stream})
 		defer stop()
 		for job, record := range map[string]string{
-			"key":  `{"job":"key","state":"running","lineage":"1","spec":{"model":"key","dreams":{"electric":true}}}`,
-			"kind": `{"job":"kind","state":"running","lineage":"1","schema":` + schemaJSON(t) + `,"spec":{"model":"kind","label":{"column":"y","type":"binary"},"architecture":{"kind":"oracle"},"shards":1}}`,
+			"key":  `{"format":2,"job":"key","state":"running","lineage":"1","spec":{"model":"key","dreams":{"electric":true}}}`,
+			"kind": `{"format":1,"job":"kind","state":"running","lineage":"1","schema":` + schemaJSON(t) + `,"spec":{"model":"kind","label":{"column":"y","type":"binary"},"architecture":{"kind":"oracle"},"shards":1}}`,
 		} {
 			_, err := tr.cfg.Records.Create(t.Context(), wire.JobPrefix+job, []byte(record))
 			must(t, err)

@@ -160,3 +160,14 @@ func taskTests(f *ast.File) (found []token.Pos) {
 	}
 	return found
 }
+
+// spelling returns the source text of a name or a qualified name, or "".
+func spelling(e ast.Expr) string {
+	switch e := ast.Unparen(e).(type) {
+	case *ast.Ident:
+		return e.Name
+	case *ast.SelectorExpr:
+		return spelling(e.X) + "." + e.Sel.Name
+	}
+	return ""
+}

@@ -87,7 +87,9 @@ func isSnapshotLost(err error) bool {
 func readWindowSnapshot(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidemill.Cut, plan *windowed.Plan) (*WindowSnapshot, error) {
 	r := windowPageSink{m: m, past: &WindowSnapshot{Cut: cut}}
 	for range cut {
-		r.past.Pages = append(r.past.Pages, plan.FollowerPages())
+		pages := plan.FollowerPages()
+		pages.WholeSums = m.Spec.Former.WholeSums
+		r.past.Pages = append(r.past.Pages, pages)
 		if m.Spec.Train.Lanes > 0 {
 			break
 		}

@@ -1,6 +1,8 @@
 package windowed
 
 import (
+	"math"
+
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
@@ -33,6 +35,9 @@ func (c *Counts) Add(others Counts) {
 // batchState holds the inputs read from a batch, and the columns being computed from them.
 type batchState struct {
 	Counts
+	// WholeSums rounds each summed value to an integer, after floats are scaled by the constant units, and limits a
+	// tile's sum to 2⁴⁸ units. It is set for pages from a snapshot with tidemill.Former.WholeSums.
+	WholeSums bool
 
 	times   []int64
 	groups  []groupInput
@@ -114,6 +119,8 @@ type groupInput struct {
 
 	history historyValues
 	text    []byte // backing memory for the texts in groupInput.history
+
+	wholeSums bool // copy of batchState.WholeSums
 }
 
 // outputColumn is a column being computed: its integers or floats, and which rows have a value.
@@ -269,6 +276,7 @@ func (p *Plan) extractKeysAndValues(m *batchState, rows arrow.RecordBatch) error
 		} else if !g.ids {
 			r.omitted = m.records.later
 		}
+		r.wholeSums = m.WholeSums
 		if i > 0 && p.hasDedup() {
 			r.copies = &m.outputs[0]
 		}
@@ -423,7 +431,7 @@ func (g *aggregateGroup) add(page []float32, tile int, r *groupInput, i int) (be
 				continue
 			}
 		}
-		if !m.addToTile(page[m.at:], tile, x) {
+		if !m.addToTile(page[m.at:], tile, x, r.wholeSums) {
 			beyond++
 		}
 	}
@@ -432,7 +440,7 @@ func (g *aggregateGroup) add(page []float32, tile int, r *groupInput, i int) (be
 
 // addToTile adds x to a tile in the measure's part of a page. It reports false if that would overflow the tile's count or
 // sum.
-func (m *pageSection) addToTile(page []float32, tile int, x float64) bool {
+func (m *pageSection) addToTile(page []float32, tile int, x float64, wholeSums bool) bool {
 	count := &page[tile]
 	if *count >= maxCount {
 		return false
@@ -440,7 +448,10 @@ func (m *pageSection) addToTile(page []float32, tile int, x float64) bool {
 	if m.summed {
 		w := page[pageTiles+2*tile:][:2]
 		most := maxReal
-		if m.whole {
+		switch {
+		case wholeSums:
+			x, most = math.RoundToEven(x), maxExact
+		case m.whole:
 			most = maxWhole
 		}
 		s := readSum(w) + x

@@ -168,7 +168,7 @@ func (w *tileComputeScratch) computeWindowTotals(g *aggregateGroup, k int, x *pa
 		if values != nil {
 			one = values[i]
 		}
-		if one == one && !r.isDuplicateOrUpdate(i) && !m.addToTile(pages[int(at[own])+m.at:], tile, one) {
+		if one == one && !r.isDuplicateOrUpdate(i) && !m.addToTile(pages[int(at[own])+m.at:], tile, one, r.wholeSums) {
 			w.Beyond++
 		}
 		for _, c := range w.cover {

@@ -36,7 +36,7 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 			l.times[i] = now
 		}
 	}
-	l.readOnly = true
+	l.WholeSums, l.readOnly = len(of) > 0 && of[0].WholeSums, true
 	if err := p.extractKeysAndValues(&l.batchState, rows); err != nil {
 		return nil, err
 	}

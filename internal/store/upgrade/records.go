@@ -9,8 +9,9 @@ import (
 // PreviousRelease is the last release that stored editions. It rebuilds the versions of all releases before it, too.
 const PreviousRelease = "85f9f36"
 
-// These are the newest formats that hold an edition, and the format of a thin version among them.
+// These are the newest formats that hold an edition, and the ones among them that have a meaning of their own.
 const (
+	wholeSumsFormat    = 4 // of a snapshot
 	lastSnapshotFormat = 7
 	lastVersionFormat  = 3
 	thinVersionFormat  = 3
@@ -33,8 +34,8 @@ func Snapshot(record []byte, format int, s *tidemill.Spec, release *string) erro
 	if format > lastSnapshotFormat {
 		return nil
 	}
-	*release = PreviousRelease
 	_, err := decodeSpec(record, s)
+	*release, s.Former.WholeSums = PreviousRelease, format == wholeSumsFormat
 	return err
 }
 

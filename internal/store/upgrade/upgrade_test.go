@@ -42,7 +42,8 @@ func TestEditionsOnlyLoseFormerMeanings(t *testing.T) {
 }
 
 func TestOnlyOldRecordsAreUpgraded(t *testing.T) {
-	const record = `{"spec":{"stream":{"kafka":{},"pipes":[{"rules":3,"kafka":{}},{"rules":7,"kafka":{"rules":7}}]}}}`
+	const record = `{"spec":{"stream":{"kafka":{"format":"json"},
+		"pipes":[{"rules":3,"kafka":{"format":"json"}},{"rules":7,"kafka":{"format":"json","rules":7}}]}}}`
 	if a := upgradedJob(t, record, tidemill.JobRecordFormat); a.Unconverted || a.Spec.Former != (tidemill.Former{}) || a.Spec.Stream.Kafka.PlainRecords {
 		t.Errorf("a current record: %+v", a)
 	}

@@ -23,9 +23,7 @@ const leakingJob = `{model: fraud, stream: {topic: payments}, label: {column: ba
 func startUnconvertedJob(t *testing.T) *shop {
 	s := newShop(t)
 	s.Add("payments", s.payments(600)+"-1,c1,s1,kept,2026-09-21T00:00:00Z,0\n")
-	s.Submit(e2e.Parse(t, []byte(leakingJob), func(spec *tidemill.Spec) {
-		spec.Former = tidemill.Former{VisibleLabelSources: true, VisibleTies: true, EmptyIsText: true, WholeTensorBlocks: true, RetainByCount: true}
-	}))
+	s.submitLeakingJob(tidemill.Former{VisibleLabelSources: true, VisibleTies: true, EmptyIsText: true, WholeTensorBlocks: true, RetainByCount: true})
 	s.Until("the rows are trained", func() bool { return s.Status("fraud").Examples == 600 })
 	s.Savepoint("fraud", "mine")
 	s.Pause("fraud")
@@ -33,6 +31,10 @@ func startUnconvertedJob(t *testing.T) *shop {
 	a.Unconverted = true
 	s.replaceRecord(a)
 	return s
+}
+
+func (s *shop) submitLeakingJob(former tidemill.Former) {
+	s.Submit(e2e.Parse(s.T, []byte(leakingJob), func(spec *tidemill.Spec) { spec.Train.UntilEnd, spec.Former = false, former }))
 }
 
 func (s *shop) record() tidemill.Assignment { return must(jobrecord.Read(s.Ctx, s.Records(), "fraud")) }
@@ -123,7 +125,7 @@ func TestConversionWithItsSavepointsNameTaken(t *testing.T) {
 	s.Finish("fraud")
 	s.Savepoint("fraud", "before-upgrade")
 	s.Add("payments", s.payments(500)+"-1,c1,s1,kept,2026-09-21T00:00:00Z,0\n")
-	s.Submit(e2e.Parse(t, []byte(leakingJob), func(spec *tidemill.Spec) { spec.Former.RetainByCount = true }))
+	s.submitLeakingJob(tidemill.Former{RetainByCount: true})
 	s.Until("the rows are trained", func() bool { return s.Status("fraud").Examples == 600 })
 	s.Savepoint("fraud", "mine")
 	s.Pause("fraud")
@@ -138,8 +140,9 @@ func TestJobThatCannotBeConvertedFails(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
 	s.Add("payments", s.payments(100))
-	keyedByLabel := strings.Replace(leakingJob, "sum: fraud, by: [card]", `count: "*", by: [fraud]`, 1)
-	s.Submit(e2e.Parse(t, []byte(keyedByLabel), func(spec *tidemill.Spec) { spec.Former.VisibleLabelSources = true }))
+	s.Submit(e2e.Parse(t, []byte(leakingJob), func(spec *tidemill.Spec) {
+		spec.Train.UntilEnd, spec.Former.VisibleLabelSources, spec.Columns[1].By = false, true, []string{"fraud"}
+	}))
 	s.Until("the rows are trained", func() bool { return s.Status("fraud").Examples == 100 })
 	s.Savepoint("fraud", "mine")
 	a := s.record()
