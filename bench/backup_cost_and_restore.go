@@ -60,7 +60,7 @@ func Backup(ctx context.Context, cfg BackupConfig) (*BackupResult, error) {
 	run := ChaosConfig{
 		Binary: cfg.Binary, Dir: cfg.Dir, Seed: 1, Rate: cfg.Rate, Events: cfg.Events,
 		Lasts:  time.Duration(2*cfg.Pairs)*cfg.Period + backupSpare,
-		steady: &countingJobSettings{batch: 64, every: "3s"},
+		steady: &countingJobSettings{batch: 32, every: "3s"},
 	}
 	var err error
 	res.Run, err = runChaosWithInjector(ctx, run, func(c *chaosRun, ctx context.Context, prog *progressTracker) {

@@ -35,7 +35,7 @@ const (
 // countingJobSettings holds the training settings of the counting job.
 type countingJobSettings struct {
 	staleness int
-	batch     int    // rows per batch; every partition gets a multiple of this number
+	batch     int    // rows per batch; at most 40, because the gradient of 41 rows is rounded. Every partition gets a multiple of it.
 	every     string // interval between snapshots
 	keep      int    // number of snapshots to keep; 0 keeps all
 	lanes     int    // batches per training round (train.lanes); 0 for train.order: off
