@@ -276,7 +276,7 @@ func (n *Node) tryResolveClusterIdentity(ctx context.Context) (raced bool, err e
 func (v storedClusterNames) nameForJoiningNode(anew string, held bool) (string, error) {
 	switch {
 	case v.stream == "" && v.dir == "":
-		return "", nil // the cluster's first node runs a release without cluster names, or has only just started
+		return "", nil // the cluster's first node has only just started
 	case v.stream == "":
 		return "", errWrongCluster(v.dir, "the stream", "")
 	case v.dir != "" && v.dir != v.stream && anew != v.stream:

@@ -275,7 +275,7 @@ func (n *Node) findStreamHost(ctx context.Context) (cluster.Member, error) {
 	if err != nil {
 		return cluster.Member{}, err
 	}
-	// Nodes of earlier releases do not announce their cluster.
+	// A node that has only just started does not announce its cluster.
 	fits := func(m cluster.Member) bool {
 		return m.Stream != "" && (own.ID == "" || m.Cluster == "" || m.Cluster == own.ID)
 	}

@@ -62,7 +62,6 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	if s != nil {
 		l.s = *s
 		l.s.Figures, l.s.ByHand, l.interrupted = s.Figures.clone(), false, s.Caught
-		l.s.Parked, l.s.Ahead, l.s.Due, l.s.Since, l.s.Between = parkedLossSums{}, 0, false, 0, 0
 		l.s.Counted, l.s.Challengers = s.Counted.Clone(), slices.Clone(s.Challengers)
 		for s.Counted != nil && len(l.s.Counted) < cfg.Partitions { // the topic has gained partitions
 			l.s.Counted = append(l.s.Counted, 0)

@@ -2,8 +2,7 @@ package gate
 
 import "github.com/tidemill/tidemill"
 
-// LineState is the state of a Line. It is stored as JSON with each decision, so its fields keep their names. Earlier releases ignore the
-// fields that they do not know, and a missing field is a valid zero.
+// LineState is the state of a Line. It is stored as JSON with each decision, so its fields keep their names. A missing field is a valid zero.
 type LineState struct {
 	Serves int   `json:"serves"`
 	Newest int64 `json:"newest"`         // the job's newest accepted version, whether or not it serves
@@ -57,21 +56,6 @@ type LineState struct {
 	Figures servedLossState  `json:"figures,omitzero"`
 	Present Present          `json:"present,omitzero"`
 	History backfillState    `json:"history,omitzero"`
-
-	// Only earlier releases use these fields.
-	Parked  parkedLossSums `json:"parked,omitzero"`
-	Ahead   float64        `json:"ahead,omitempty"`
-	Due     bool           `json:"due,omitempty"`
-	Since   float64        `json:"since,omitempty"`
-	Between float64        `json:"between,omitempty"`
-}
-
-// parkedLossSums is the type of LineState.Parked.
-type parkedLossSums struct {
-	Lost    [numPredictors]Account              `json:"lost"`
-	Stretch [numPredictors]meanLossesSinceReset `json:"stretch"`
-	Saved   Account                             `json:"saved"`
-	High    [numPredictors]float64              `json:"high"`
 }
 
 // resetExcessLoss restarts the sum of the champion's excess loss over one predictor.

@@ -124,7 +124,7 @@ func Join(parts []*Delta) (*Delta, error) {
 }
 
 // mergeSmallBlocks sorts all blocks of a job, and returns their values in blocks of tidemill.BlockSize. Parameter servers
-// may hold smaller blocks, which replicas of earlier releases would refuse.
+// may hold smaller blocks, which the format of a delta does not have.
 func mergeSmallBlocks(blocks []Block) []Block {
 	slices.SortFunc(blocks, func(a, b Block) int { return cmp.Or(a.Tensor-b.Tensor, a.Block-b.Block) })
 	var out []Block

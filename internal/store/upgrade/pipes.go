@@ -74,5 +74,8 @@ func Pipe(record []byte, format int, p PipeParts) error {
 // formerOfPipe returns the part of former that decides what a pipe writes.
 func (e edition) formerOfPipe() tidemill.Former {
 	all := e.former()
-	return tidemill.Former{EmptyIsText: all.EmptyIsText, NoLocalTimes: all.NoLocalTimes, CutTracebacks: all.CutTracebacks, LagByPosition: all.LagByPosition}
+	return tidemill.Former{
+		EmptyIsText: all.EmptyIsText, NoLocalTimes: all.NoLocalTimes, CutTracebacks: all.CutTracebacks,
+		LagByPosition: all.LagByPosition, OnlyLaterRepeats: all.OnlyLaterRepeats,
+	}
 }

@@ -50,7 +50,7 @@ func (t *topic) UseCompactMessages(ctx context.Context) {
 			if _, err := t.s.storeTopicRecord(ctx, t.name, r, rev); err != nil {
 				return err
 			}
-			t.s.cfg.Logger.Info("the topic now stores small appends compactly; release d24762f and earlier cannot open it", "topic", t.name)
+			t.s.cfg.Logger.Info("the topic now stores small appends compactly", "topic", t.name)
 		}
 		return t.refresh(ctx)
 	})
