@@ -32,7 +32,7 @@ func TestJobHasEveryKey(t *testing.T) {
 		}
 		written[k] = true
 	}
-	var keys []string
+	keys := []string{"rules"} // it sets no field
 	collect(reflect.TypeFor[tidemill.Spec](), "", &keys)
 	for _, k := range keys {
 		if !written[k] {

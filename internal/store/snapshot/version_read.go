@@ -87,6 +87,7 @@ func decodeVersionManifest(record []byte) (*VersionManifest, error) {
 	if err := upgrade.Version(record, m.Format, &m.Spec, &m.Thin); err != nil {
 		return nil, fmt.Errorf("manifest is %w: %v", tidemill.ErrCorrupt, err)
 	}
+	m.Format = versionFormat // an export stores the manifest again
 	if err := m.layout().Validate(); err != nil {
 		return nil, fmt.Errorf("manifest is %w: %v", tidemill.ErrCorrupt, err)
 	}
