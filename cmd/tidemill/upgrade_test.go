@@ -91,9 +91,9 @@ func upgradeInOrder(t *testing.T, old string, order []string) {
 	for _, name := range []string{"third", "second", "first"} {
 		c.stop(name)
 	}
-	out, err := exec.CommandContext(t.Context(), old, "start", "--data-dir", c.data(), "--listen", "127.0.0.1:0").CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "has format 2") {
-		t.Errorf("the release does not refuse the upgraded store: %v\n%s", err, out)
+	err := launchtest.StartChild(t, launch.Command{Program: old, DataDir: c.data()}).Ready(t.Context())
+	if err == nil || !strings.Contains(err.Error(), "has format 2") {
+		t.Errorf("the release does not refuse the upgraded store: %v", err)
 	}
 }
 

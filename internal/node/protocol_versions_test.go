@@ -27,7 +27,7 @@ func TestProtocolsWithoutGossip(t *testing.T) {
 	}
 	start(t, beside(tidemill.Protocols{Min: 1, Max: 2}))
 	err := refusal(t, beside(tidemill.Protocols{Min: 3, Max: 4}))
-	if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "and this node 3-4") || !strings.Contains(err.Error(), "speaks protocol version 1") {
+	if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "and this node 3-4") || !strings.Contains(err.Error(), "speaks protocol version 2") {
 		t.Errorf("it ended with: %v", err)
 	}
 	if err := refusal(t, beside(tidemill.Protocols{Min: 2, Max: 1})); !errors.Is(err, tidemill.ErrInvalid) {

@@ -183,7 +183,7 @@ var pure = []struct {
 	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/stream/order", "internal/store/wire", "internal/rules/numerics"}},
 	{"internal/rules/numerics", []string{"strings", "."}},
 	{"internal/stream/order", []string{"cmp", "encoding/binary", "fmt", "iter", "math", "slices", "."}},
-	{"internal/store/upgrade", []string{"cmp", "encoding/json", "maps", "slices", "strings", "time", "."}},
+	{"internal/store/upgrade", []string{"cmp", "encoding/json", "fmt", "maps", "slices", "strings", "time", ".", "internal/rules/task"}},
 	{"worker/core", []string{"errors", "fmt", "slices", ".", "internal/store/wire"}},
 	{"ps/core", []string{"fmt", "maps", "slices", ".", "internal/store/wire"}},
 	{"pipe/core", []string{"fmt", "slices", "."}},

@@ -8,13 +8,13 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"gocloud.dev/blob"
-	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/ps"
 	"github.com/tidemill/tidemill/worker"
@@ -42,7 +42,10 @@ func New(tb testing.TB, yaml string, schema *arrow.Schema) *MemoryTrainer {
 func NewWithFormer(tb testing.TB, yaml string, schema *arrow.Schema, setFormer func(*tidemill.Spec)) *MemoryTrainer {
 	tb.Helper()
 	const self = "test"
-	p := &MemoryTrainer{tb: tb, bucket: memblob.OpenBucket(nil)}
+	p := &MemoryTrainer{tb: tb}
+	var err error
+	p.bucket, err = snapshot.OpenBucket(tb.Context(), "mem://")
+	p.must(err)
 	tb.Cleanup(func() { _ = p.bucket.Close() })
 	doc, err := spec.Parse([]byte(yaml), "job.yaml")
 	p.must(err)

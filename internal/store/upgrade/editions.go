@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // An edition is the member "rules" of an old record. A record without that member has edition 0.
@@ -82,7 +83,7 @@ type oldKafka struct {
 // apply completes s, which was decoded from the same record as old.
 func (old *oldSpec) apply(s *tidemill.Spec) {
 	s.Former = old.Rules.former()
-	if s.Anomalies != nil {
+	if task.ValueCounts.In(s) {
 		s.Former.AnomalyState = old.Rules.anomalyState()
 	}
 	if old.Rules < of32a3f23 { // partitions were never merged

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // ForTraining returns the former meanings that stay when training goes on from the state of s, by a conversion or a warm start.
@@ -25,7 +26,7 @@ func ForTraining(s *tidemill.Spec) tidemill.Former {
 		// Kafka records and pipes go on reading a time without an offset as UTC, so requests must too.
 		NoLocalTimes: was.NoLocalTimes && s.Time.Zone != "" && (s.Stream.Kafka != nil || len(s.Stream.Pipes) > 0),
 	}
-	if was.OneSeriesScale && s.Series.On() {
+	if was.OneSeriesScale && task.SimpleForecasts.In(s) {
 		// The learner has other inputs and another unit. The other two parts need each series' scale.
 		kept.OneSeriesScale, kept.NoNearSteps, kept.NoGroupIntervals = true, was.NoNearSteps, was.NoGroupIntervals
 	}

@@ -162,7 +162,9 @@ func TestPipeFillsTopicWithoutIncidentColumns(t *testing.T) {
 	s.Produce("logins", 1, logins(0, 500, ownCountry))
 	for name, format := range map[string]int{"earlier": 2, "later": 0} {
 		file := fmt.Appendf(nil, "model: %s\nstream: {topic: logins}\nanomalies: {by: [user]}\n", name)
-		s.Submit(e2e.Parse(t, file, func(s *tidemill.Spec) { s.Former.AnomalyState = format }))
+		doc := e2e.Parse(t, file, nil)
+		doc.Change(func(s *tidemill.Spec) { s.Former.AnomalyState = format })
+		s.Submit(doc)
 	}
 	submitPipe(t, s, scoringPipe("alerts", "earlier", "logins"))
 	s.Cancel("alerts")
