@@ -122,7 +122,7 @@ func TestOpenRefuses(t *testing.T) {
 		name, file, content string
 		kind                error
 	}{
-		{"newer format", formatName, "2\n", tidemill.ErrInvalid},
+		{"newer format", formatName, "3\n", tidemill.ErrInvalid},
 		{"no number", formatName, "one", tidemill.ErrCorrupt},
 		{"other things", "thesis.txt", "precious", tidemill.ErrInvalid},
 	} {
