@@ -298,7 +298,7 @@ func (j *Judge) onJobRecordChange(e lease.Entry) {
 	j.jobs[a.Spec.Model] = now
 	r := j.runs[a.Spec.Model]
 	j.mu.Unlock()
-	if r != nil && was.over != now.over {
+	if r != nil && (was.over != now.over || was.lineage != now.lineage) {
 		r.requestVersionPoll()
 	}
 	if was.rivalOf != now.rivalOf {

@@ -412,6 +412,9 @@ func (r *modelJudge) pollForNewVersions(ctx context.Context) error {
 	if r.j.isJudgedByOtherLeader(r.model) && !r.hasPendingWork() {
 		return errYield
 	}
+	if job, _ := r.j.jobOf(r.model); job.lineage != r.job.lineage { // other versions are candidates now
+		return errMore
+	}
 	// Check this before listing the versions, so that the list is complete if no more will be made.
 	floor, more := r.j.mayGetMoreVersions(r.model)
 	var numbers []int64

@@ -313,8 +313,6 @@ func TestLongFault(t *testing.T) {
 	}
 }
 
-func failure[T any](_ T, err error) error { return err }
-
 // Any message is either refused, or decodes to a value that survives another round trip unchanged.
 func FuzzMessages(f *testing.F) {
 	for _, m := range []proto.Message{

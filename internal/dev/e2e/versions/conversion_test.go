@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/judge"
 )
 
 // The window of this job holds the row's own label as long as the job has VisibleLabelSources.
@@ -65,6 +66,8 @@ func (s *shop) trainOnAndCheckConversion(savepoints ...string) {
 	s.Resume("fraud")
 	s.Add("payments", s.payments(900))
 	s.Until("the rows are trained", func() bool { return s.Status("fraud").Examples == 1500 })
+	s.Savepoint("fraud", "after")
+	s.Until("a new version serves", func() bool { return s.Status("fraud").Champion > versions[len(versions)-1].Number })
 	s.End("fraud")
 	st, a := s.Finish("fraud"), s.record()
 	if a.Unconverted || a.Lineage == lineage || a.Spec.Former != (tidemill.Former{RetainByCount: true}) {
@@ -73,7 +76,7 @@ func (s *shop) trainOnAndCheckConversion(savepoints ...string) {
 	if st.SnapshotExamples != 1500 || st.BadRows != 1 || len(s.AwaitDeadLetters("fraud")) != 1 {
 		t.Errorf("the counts are not kept: %+v", st)
 	}
-	if got := s.savepoints(); !slices.Equal(got, savepoints) {
+	if got := s.savepoints(); !slices.Equal(got[1:], savepoints) {
 		t.Errorf("the savepoints are %v", got)
 	}
 	now := s.Versions("fraud")
@@ -157,4 +160,24 @@ func TestJobThatCannotBeConvertedFails(t *testing.T) {
 	if st := s.Finish("fraud"); st.Examples != 200 {
 		t.Errorf("the corrected job: %+v", st)
 	}
+}
+
+// The gate compares the versions of the converted job with the old champion, and ends the leak without a restart.
+func TestGateJudgesAConvertedJob(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.Add("payments", s.payments(2000))
+	s.Submit(e2e.Parse(t, []byte(strings.Replace(leakingJob, " weight: id, gate: {mode: off},", "", 1)), func(spec *tidemill.Spec) {
+		spec.Train.UntilEnd, spec.Former.VisibleLabelSources = false, true
+	}))
+	s.Until("the leak serves", func() bool { st := s.Status("fraud"); return st.Examples == 2000 && st.Champion > 0 })
+	s.Savepoint("fraud", "mine")
+	a := s.record()
+	a.Unconverted = true
+	s.replaceRecord(a)
+	s.Add("payments", s.payments(4000))
+	s.Until("a version of the converted job serves", func() bool {
+		champion := s.Status("fraud").Champion
+		return slices.ContainsFunc(s.Versions("fraud"), func(v judge.VersionStatus) bool { return v.Number == champion && v.Lineage != a.Lineage })
+	})
 }
