@@ -8,8 +8,12 @@ import (
 // This file has a job of an earlier release converted before it trains another row (tidemill.Assignment.Unconverted). Until then the job
 // runs like any other. Its run withholds the first grant of rows and ends, and a new run continues the converted job.
 
-// convertAgainAfter is the pause after a conversion has failed. The job takes commands meanwhile.
-const convertAgainAfter = 10 * time.Second
+const (
+	// convertAgainAfter is the pause after a conversion has failed. The job takes commands meanwhile.
+	convertAgainAfter = 10 * time.Second
+	// lastDecisionWait limits the wait for the decisions on the old lineage, because a gate may need more rows than the topic has.
+	lastDecisionWait = 10 * time.Second
+)
 
 // withholdGrant schedules the conversion, unless it is scheduled.
 func (r *jobRunner) withholdGrant() {
@@ -35,12 +39,19 @@ func (r *jobRunner) beginConversion() {
 	r.endsForConversion = true
 }
 
-// finishOldLineage waits until the version and the dead letters of the job's last snapshot are stored.
-func (r *jobRunner) finishOldLineage(offered, lettered <-chan struct{}) {
+// finishOldLineage waits until the version and the dead letters of the job's last snapshot are stored, and the judge has seen that version.
+func (r *jobRunner) finishOldLineage(ctx context.Context, offered, lettered <-chan struct{}) {
 	r.offer.finish()
 	r.dead.finish()
 	r.discardEventsUntil(offered)
 	r.discardEventsUntil(lettered)
+	ctx, stop := context.WithTimeout(ctx, lastDecisionWait)
+	defer stop()
+	go func() {
+		defer stop()
+		r.awaitDecisions(ctx)
+	}()
+	r.discardEventsUntil(ctx.Done())
 }
 
 // convert has the job converted. The run must have ended.

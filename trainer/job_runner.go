@@ -199,7 +199,7 @@ func (r *jobRunner) main(ctx context.Context) {
 		}
 		if !r.runEventLoop(ctx) {
 			if r.endsForConversion {
-				r.finishOldLineage(offered, lettered)
+				r.finishOldLineage(ctx, offered, lettered)
 			}
 			return
 		}
