@@ -19,7 +19,7 @@ func (p *Plan) checkSameLabel() {
 	const what = "label"
 	a, b := p.from.Spec, p.to.Spec
 	const remedy = "a different target needs a new model: train it from the start"
-	values := labelValuesOf(p.to)
+	values, recommends := labelValuesOf(p.to), task.Catalogue.In(a)
 	loss := func(s *tidemill.Spec) string {
 		// These losses all predict the label's value, so they are compatible.
 		if s.Architecture.Loss == "huber" || slices.Contains(engine.GraphLosses(), s.Architecture.Loss) {
@@ -35,11 +35,11 @@ func (p *Plan) checkSameLabel() {
 		p.addDecision(Refused, what, "only one of the two jobs has a label; %s", remedy)
 	case !task.Label.In(a) && task.Of(a) != task.Of(b):
 		p.addDecision(Refused, what, "the two jobs have different tasks; %s", remedy)
-	case task.Catalogue.In(a) && a.Recommend.Column != b.Recommend.Column:
+	case recommends && a.Recommend.Column != b.Recommend.Column:
 		p.addDecision(Refused, "recommend.column", "it was %s and is %s; %s", a.Recommend.Column, b.Recommend.Column, remedy)
-	case task.Catalogue.In(a) && a.Recommend.Type != b.Recommend.Type && b.Recommend.Type != tidemill.ItemsText:
+	case recommends && a.Recommend.Type != b.Recommend.Type && b.Recommend.Type != tidemill.ItemsText:
 		p.addDecision(Refused, "recommend.type", "it was %s and is %s, which cannot hold all learned items; %s", a.Recommend.Type, b.Recommend.Type, remedy)
-	case task.Catalogue.In(a) && task.MaxItemBytes(b) < task.MaxItemBytes(a):
+	case recommends && task.MaxItemBytes(b) < task.MaxItemBytes(a):
 		p.addDecision(Refused, "max_bytes of "+task.HistoryColumn, "it was %d and is %d, which cannot hold all learned items; keep it or raise it", task.MaxItemBytes(a), task.MaxItemBytes(b))
 	case task.ValueCounts.In(a) && a.Seed != b.Seed:
 		p.addDecision(Refused, "seed", "it was %d and is %d, and decides which columns are counted together; keep it as it was", a.Seed, b.Seed)

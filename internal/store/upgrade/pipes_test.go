@@ -14,7 +14,7 @@ func TestPipe(t *testing.T) {
 		want                     tidemill.Former
 		plain, trustsDates       bool
 	}{
-		{2, 3, 0, tidemill.Former{EmptyIsText: true, NoLocalTimes: true, CutTracebacks: true}, true, true},
+		{2, 3, 0, tidemill.Former{EmptyIsText: true, NoLocalTimes: true, CutTracebacks: true, OnlyLaterRepeats: true}, true, true},
 		{4, 6, 6, tidemill.Former{CutTracebacks: true}, false, true},
 		{3, 7, 7, tidemill.Former{}, false, false},
 		{8, 0, 0, tidemill.Former{}, false, false},
