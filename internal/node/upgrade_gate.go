@@ -61,6 +61,9 @@ func (g *upgradeGate) start(ctx context.Context) error {
 func (g *upgradeGate) run(ctx context.Context, nc *nats.Conn) error {
 	var older upgrade.OlderNodes
 	reconnects, complete := nc.Stats().Reconnects, time.Now().Add(rejoinWait)
+	if g.n.cfg.isUnknownToOtherNodes() {
+		complete = time.Time{}
+	}
 	for !g.isOpen(ctx) && retry.Sleep(ctx, olderNodesEvery) {
 		leases, err := jobrecord.SessionLeases(ctx, g.n.sessions)
 		now := time.Now()
@@ -159,6 +162,12 @@ func (g *upgradeGate) refuseOlderNodes(ctx context.Context, s *lease.Session, m 
 	if err := g.n.updateSessionLease(s, m, false); err != nil {
 		g.n.log.Warn("cannot announce that older nodes are refused", "err", err)
 	}
+}
+
+// isUnknownToOtherNodes reports whether the node hosts the stream at an address that no running node can know or learn.
+func (c *Config) isUnknownToOtherNodes() bool {
+	isNew := func(addr string) bool { return addr == "-" || strings.HasSuffix(addr, ":0") }
+	return len(c.Join) == 0 && c.StreamURL == "" && isNew(c.Stream) && isNew(c.Gossip)
 }
 
 // allMembersHaveLeases reports whether the release of every node in the gossip is known.
