@@ -12,7 +12,7 @@ const (
 	// convertAgainAfter is the pause after a conversion has failed. The job takes commands meanwhile.
 	convertAgainAfter = 10 * time.Second
 	// lastDecisionWait limits the wait for the decisions on the old lineage, because a gate may need more rows than the topic has.
-	lastDecisionWait = 10 * time.Second
+	lastDecisionWait = 2 * time.Second
 )
 
 // withholdGrant schedules the conversion, unless it is scheduled.
