@@ -175,7 +175,7 @@ def find_store(path: Path) -> tuple[Path, tuple[str, int] | None]:
         if (d / "jobs").is_dir() or (d / "FORMAT").exists() or (d / "models").is_dir():
             fmt = d / "FORMAT"
             if fmt.exists() and fmt.read_text().strip() not in ("1", "2"):
-                raise InvalidError(f"the store has format {fmt.read_text().strip()[:20]!r} and this package reads up to 2 (upgrade it)")
+                raise InvalidError(f"the store has format {fmt.read_text().strip()[:20]!r} and this package reads 2 (upgrade it)")
             return d, None
     p = path.resolve()
     if p.is_dir() and p.name.isdigit() and p.parent.name == "snapshot":
