@@ -25,6 +25,8 @@ type Former struct {
 	EmptyIsCategory bool `json:"empty_is_category,omitempty"` // a feature tells an empty text from a missing one
 	EmptyIsText     bool `json:"empty_is_text,omitempty"`     // so do expressions, windows, ids and the keys of label joins
 	NoLocalTimes    bool `json:"no_local_times,omitempty"`    // time.zone applies only to columns that are marked as local
+	UTCDates        bool `json:"utc_dates,omitempty"`         // a date begins at midnight in UTC, whatever time.zone says
+	DaysAsSeconds   bool `json:"days_as_seconds,omitempty"`   // a time such as 20260301 is a number of seconds
 	CutTracebacks   bool `json:"cut_tracebacks,omitempty"`    // LOG_TEMPLATE cuts off the exception of a long traceback
 	LooseModelFiles bool `json:"loose_model_files,omitempty"` // see foreign.Model.AsReadByOldReleases
 	ListsAsSets     bool `json:"lists_as_sets,omitempty"`     // a list that a graph reads loses its repeats, and has no empty positions

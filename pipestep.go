@@ -10,7 +10,7 @@ type PipeStep struct {
 	Kafka *KafkaSpec `json:"kafka,omitempty"` // set if Topic is in Kafka
 	Time  TimeSpec   `json:"time,omitzero"`
 	Where string     `json:"where,omitempty"`
-	// Dedup defines the repeats that the pipe drops. It finds them within each partition, before it applies Where.
+	// Dedup defines the repeats that the pipe drops. It finds them before it applies Where.
 	Dedup DedupSpec `json:"dedup,omitzero"`
 	// Lookups adds columns to the rows of Topic. The other fields treat them like its own columns.
 	Lookups []Lookup `json:"lookups,omitempty"`

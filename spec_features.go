@@ -21,6 +21,7 @@ type MemorySpec struct {
 	Count  string   `json:"count,omitempty" yaml:"count"` // column or expression whose values are counted, or "*" to count rows
 	Sum    string   `json:"sum,omitempty" yaml:"sum"`     // column or expression to sum, such as amount * rate
 	Mean   string   `json:"mean,omitempty" yaml:"mean"`
+	Stddev string   `json:"stddev,omitempty" yaml:"stddev"` // column or expression whose sample standard deviation is computed
 	Min    string   `json:"min,omitempty" yaml:"min"`
 	Max    string   `json:"max,omitempty" yaml:"max"`
 	First  string   `json:"first,omitempty" yaml:"first"`
@@ -29,7 +30,7 @@ type MemorySpec struct {
 	// Since gives the seconds since the key's previous row if it is "*". If it names a column, it gives the seconds
 	// since the last row with a value in that column.
 	Since    string   `json:"since,omitempty" yaml:"since"`
-	Distinct string   `json:"distinct,omitempty" yaml:"distinct"` // column whose distinct values are counted, approximately
+	Distinct string   `json:"distinct,omitempty" yaml:"distinct"` // column whose distinct values are counted; an estimate unless Exact
 	By       []string `json:"by,omitempty" yaml:"by"`             // key columns or expressions; if empty, all rows share one window
 	// Within is the length of the window in event time. The window may include older rows too, by up to its time
 	// resolution (Tile).
@@ -37,6 +38,11 @@ type MemorySpec struct {
 	// Tile is the time resolution of the window. The default is the largest standard duration that is at most a twelfth
 	// of Within.
 	Tile time.Duration `json:"tile,omitempty" yaml:"tile"`
+	// Exact is true for a window of a pipe, unless the statement asks for an estimate. Such a window has no tiles: it holds exactly
+	// the rows that are at most Within old, or all earlier rows if Within is 0. No job key sets it.
+	Exact bool `json:"exact,omitempty" yaml:"-"`
+	// ExcludeCurrent leaves the current row out of the window.
+	ExcludeCurrent bool `json:"exclude_current,omitempty" yaml:"exclude_current"`
 	// Period makes the window seasonal. It then holds only the rows whose local time is a whole number of periods before
 	// the current row's. Within is one period by default.
 	Period time.Duration `json:"period,omitempty" yaml:"period"`
@@ -55,7 +61,7 @@ type MemorySpec struct {
 const (
 	MeasureCount, MeasureSum, MeasureMean, MeasureMin, MeasureMax        = "count", "sum", "mean", "min", "max"
 	MeasureFirst, MeasureLast, MeasureLag, MeasureSince, MeasureDistinct = "first", "last", "lag", "since", "distinct"
-	MeasureRecent                                                        = "recent"
+	MeasureRecent, MeasureStddev                                         = "recent", "stddev"
 )
 
 // Measure is an aggregate function (Kind) with its argument (Of): a column, an expression, or "*" for all rows. Known
@@ -71,6 +77,7 @@ func (m *MemorySpec) Measures() []Measure {
 	for _, x := range []Measure{
 		{MeasureCount, m.Count, true}, {MeasureSum, m.Sum, true}, {MeasureMean, m.Mean, true}, {MeasureMin, m.Min, true}, {MeasureMax, m.Max, true}, {MeasureFirst, m.First, false}, {MeasureLast, m.Last, false},
 		{MeasureLag, m.Lag, false}, {MeasureSince, m.Since, true}, {MeasureDistinct, m.Distinct, true}, {MeasureRecent, m.Recent, true},
+		{MeasureStddev, m.Stddev, true},
 	} {
 		if x.Of == "" {
 			continue
