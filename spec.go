@@ -207,4 +207,6 @@ type TimeSpec struct {
 	MaxOutOfOrder time.Duration `json:"max_out_of_order,omitempty" yaml:"max_out_of_order"`
 	// Zone is the time zone of times that have no UTC offset, such as Europe/Berlin; "" means UTC.
 	Zone string `json:"zone,omitempty" yaml:"zone"`
+	// Elapsed is true if Column counts from an arbitrary start, so that a number such as 20260301 is no date. The rows decide it.
+	Elapsed bool `json:"elapsed,omitempty" yaml:"-"`
 }
