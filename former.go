@@ -37,6 +37,7 @@ type Former struct {
 	VisibleTies         bool `json:"visible_ties,omitempty"`          // it holds the labels of rows with the current row's key and time
 	VisibleLabelSources bool `json:"visible_label_sources,omitempty"` // a window over a source of the label holds the row's own value
 	WholeSums           bool `json:"whole_sums,omitempty"`            // summed values are rounded to 2⁻¹⁶; only the spec of a snapshot has it
+	RoundedSums         bool `json:"rounded_sums,omitempty"`          // sums and means keep 48 bits per tile, even if an expression reads them
 	LagByPosition       bool `json:"lag_by_position,omitempty"`       // lag and since go by the position in the log, not by event time
 	OnlyLaterRepeats    bool `json:"only_later_repeats,omitempty"`    // dedup misses a repeat whose time is before that of its original
 

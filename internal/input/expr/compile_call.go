@@ -2,6 +2,7 @@ package expr
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/text/logtemplate"
@@ -90,6 +91,26 @@ func LogTemplateFunction(former tidemill.Former) func(message string) string {
 	return logtemplate.WithException
 }
 
+// compileChoice compiles COALESCE, GREATEST or LEAST. Each returns one of its arguments, and null only if all are null.
+func (b *programBuilder) compileChoice(n *Node) typedRegister {
+	vs := make([]typedRegister, len(n.Args))
+	for i, a := range n.Args {
+		vs[i] = b.compile(a)
+	}
+	vs = b.unifyResultTypes(n, vs)
+	out := vs[len(vs)-1]
+	for _, first := range slices.Backward(vs[:len(vs)-1]) {
+		then := out
+		out = b.addInstruction(n, first.typ, func(to int) instruction { return coalesce(first.reg, then.reg, to, first.typ) })
+		if op := map[string]string{"GREATEST": ">", "LEAST": "<"}[n.Name]; op != "" {
+			wins, otherwise := b.compareAlike(n, then, first, op), out
+			out = b.addInstruction(n, first.typ, func(to int) instruction { return ifElseInstruction(wins.reg, then.reg, otherwise.reg, to, first.typ) })
+		}
+		out.timeKind, out.floatKind, out.places = first.timeKind, first.floatKind, first.places
+	}
+	return out
+}
+
 func (b *programBuilder) compileCall(n *Node) typedRegister {
 	numbers := n.Name + " takes a number"
 	switch n.Name {
@@ -97,19 +118,8 @@ func (b *programBuilder) compileCall(n *Node) typedRegister {
 		return b.compileLogFunction(n)
 	case "SCORE":
 		return b.compileScore(n)
-	case "COALESCE":
-		vs := make([]typedRegister, len(n.Args))
-		for i, a := range n.Args {
-			vs[i] = b.compile(a)
-		}
-		vs = b.unifyResultTypes(n, vs)
-		out := vs[len(vs)-1]
-		for i := len(vs) - 2; i >= 0; i-- {
-			first, then := vs[i], out
-			out = b.addInstruction(n, first.typ, func(to int) instruction { return coalesce(first.reg, then.reg, to, first.typ) })
-			out.timeKind, out.floatKind, out.places = first.timeKind, first.floatKind, first.places
-		}
-		return out
+	case "COALESCE", "GREATEST", "LEAST":
+		return b.compileChoice(n)
 	case "NULLIF":
 		x, y := b.compile(n.Args[0]), b.compile(n.Args[1])
 		same := b.compileComparison(n, x, y, "=")

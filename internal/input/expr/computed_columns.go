@@ -136,7 +136,7 @@ func compileSpecExpressions(s *tidemill.Spec, schema *arrow.Schema, report bool)
 		case first < i:
 			add(path+".name", "give one of them another name", "column %q is already defined, as columns[%d]", m.Name, first)
 		}
-		if len(m.Measures()) > 0 || len(m.By) > 0 || m.Within != 0 || m.Tile != 0 || m.Period != 0 || m.Rows != 0 || m.N != 0 || m.MaxBytes != 0 {
+		if len(m.Measures()) > 0 || len(m.By) > 0 || m.Within != 0 || m.Tile != 0 || m.Period != 0 || m.Rows != 0 || m.N != 0 || m.MaxBytes != 0 || m.ExcludeCurrent {
 			add(path+".expr", "keep one of them, and give the other a column of its own", "an expression cannot have count, sum, mean, by, within or tile, but it can read a column that has them")
 		}
 		if p := program(path+".expr", m.Name, m.Expr, scored); p != nil {

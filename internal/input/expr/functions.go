@@ -34,6 +34,7 @@ var functions = map[string]function{
 	"FLOOR": {1, 1, "FLOOR(x)"}, "CEIL": {1, 1, "CEIL(x)"}, "ROUND": {1, 2, "ROUND(x) or ROUND(x, 2)"},
 	"LOWER": {1, 1, "LOWER(name)"}, "UPPER": {1, 1, "UPPER(name)"}, "TRIM": {1, 1, "TRIM(name)"}, "LENGTH": {1, 1, "LENGTH(name)"},
 	"SUBSTRING": {2, 3, "SUBSTRING(name, 1, 3)"}, "COALESCE": {1, 0, "COALESCE(a, b)"}, "NULLIF": {2, 2, "NULLIF(a, b)"},
+	"GREATEST": {1, 0, "GREATEST(a, b)"}, "LEAST": {1, 0, "LEAST(a, b)"},
 	"SCORE":        {1, 0, "SCORE('model.txt')"},
 	"TO_TIMESTAMP": {1, 1, "TO_TIMESTAMP(seconds)"}, "EPOCH_MS": {1, 1, "EPOCH_MS(milliseconds)"},
 	"REGEXP_EXTRACT": {2, 4, `REGEXP_EXTRACT(message, 'port (\d+)', 1)`}, "REGEXP_MATCHES": {2, 3, "REGEXP_MATCHES(message, 'fail|denied')"},
@@ -45,7 +46,6 @@ var alternatives = map[string]string{
 	"LOG": "write LN(x), or for base 10 LN(x) / LN(10)", "LOG10": "write LN(x) / LN(10)", "LOG2": "write LN(x) / LN(2)", "LOG1P": "write LN(1 + x)", "EXPM1": "write EXP(x) - 1",
 	"POW": "write POWER(x, 2)", "SQR": "write x * x", "SQUARE": "write x * x", "CEILING": "write CEIL(x)", "TRUNC": "write FLOOR(x)", "TRUNCATE": "write FLOOR(x)", "INT": "write CAST(x AS BIGINT)",
 	"SIGN": "write CASE WHEN x > 0 THEN 1 WHEN x < 0 THEN -1 ELSE 0 END", "MOD": "write a % b", "DIV": "write FLOOR(a / b)",
-	"GREATEST": "write CASE WHEN a > b THEN a ELSE b END", "LEAST": "write CASE WHEN a < b THEN a ELSE b END",
 	"IF": "write CASE WHEN a > 1 THEN b ELSE c END", "IIF": "write CASE WHEN a > 1 THEN b ELSE c END", "DECODE": "write CASE WHEN a = 1 THEN b ELSE c END",
 	"IFNULL": "write COALESCE(a, b)", "NVL": "write COALESCE(a, b)", "NVL2": "write CASE WHEN a IS NOT NULL THEN b ELSE c END", "ISNULL": "write a IS NULL, or COALESCE(a, b)",
 	"ZEROIFNULL": "write COALESCE(a, 0)", "NULLIFZERO": "write NULLIF(a, 0)", "ISNAN": "write a IS NULL: an invalid result is null",
@@ -85,15 +85,20 @@ var withoutCall = map[string]string{
 // aggregates maps aggregate functions to their remedies. An empty remedy means that the function is supported, as a
 // windowed column of its own.
 var aggregates = map[string]string{
-	"COUNT": "", "SUM": "", "AVG": "", "MEAN": "write AVG(amount) OVER a window", "MIN": "", "MAX": "", "FIRST": "", "LAST": "", "STDDEV": "use AVG(x) and AVG(x * x), each in a column of its own",
-	"MEDIAN": "use AVG", "VARIANCE": "use AVG", "FIRST_VALUE": "", "LAST_VALUE": "", "LAG": "", "LEAD": "leave it out: future rows are not known at prediction time",
+	"COUNT": "", "SUM": "", "AVG": "", "MEAN": "write AVG(amount) OVER a window", "MIN": "", "MAX": "", "FIRST": "", "LAST": "", "STDDEV": "", "STDDEV_SAMP": "",
+	"STDDEV_POP": "write STDDEV(x) OVER w * SQRT(1 - 1 / COUNT(x) OVER w)", "VAR_POP": "write POWER(STDDEV(x) OVER w, 2) * (1 - 1 / COUNT(x) OVER w)",
+	"VARIANCE": forVariance, "VAR_SAMP": forVariance, "STDEV": "write STDDEV(x) OVER a window", "STD": "write STDDEV(x) OVER a window",
+	"MEDIAN": "use AVG", "FIRST_VALUE": "", "LAST_VALUE": "", "LAG": "", "LEAD": "leave it out: future rows are not known at prediction time",
 	"ROW_NUMBER": "write COUNT(*) OVER a window", "RANK": "use COUNT, SUM or AVG", "DENSE_RANK": "use COUNT, SUM or AVG", "NTILE": "use COUNT, SUM or AVG", "APPROX_COUNT_DISTINCT": "", "ANY_VALUE": "use COUNT, SUM or AVG",
 	"COUNTIF": "write COUNT(NULLIF(amount > 1, FALSE))", "COUNT_IF": "write COUNT(NULLIF(amount > 1, FALSE))", "SUMIF": "write SUM(CASE WHEN country = 'de' THEN amount END)",
 	"GROUP_CONCAT": "use COUNT, SUM or AVG", "STRING_AGG": "use COUNT, SUM or AVG", "LISTAGG": "use COUNT, SUM or AVG", "ARRAY_AGG": forHistory, "COLLECT_LIST": forHistory,
 	"LIST": forHistory, "MAX_BY": "", "ARG_MAX": "",
 }
 
-const forHistory = "write MAX_BY(item, ts, 20) OVER a window for the last 20 items"
+const (
+	forHistory  = "write MAX_BY(item, ts, 20) OVER a window for the last 20 items"
+	forVariance = "write POWER(STDDEV(x) OVER w, 2)"
+)
 
 // IsAggregate reports whether word is an aggregate function. If the function is not supported, remedy describes an
 // alternative.

@@ -41,6 +41,11 @@ func (b *programBuilder) compileComparison(n *Node, x, y typedRegister, op strin
 	if op == "=" || op == "<>" {
 		x, y = b.nullAsEmptyForEquality(n, x, y), b.nullAsEmptyForEquality(n, y, x)
 	}
+	return b.compareAlike(n, x, y, op)
+}
+
+// compareAlike makes a comparison of two values of one type.
+func (b *programBuilder) compareAlike(n *Node, x, y typedRegister, op string) typedRegister {
 	return b.addInstruction(n, Boolean, func(to int) instruction {
 		switch x.typ {
 		case Double:

@@ -38,6 +38,10 @@ func (k storedValueKind) excludesCurrentRow() bool {
 	return k == keepLag || k == keepSince || k == keepRecent
 }
 
+// NeverHoldsCurrentRow reports whether a kind of aggregate, such as tidemill.MeasureLag, reads only earlier rows whatever its
+// window is.
+func NeverHoldsCurrentRow(kind string) bool { return keeps[kind].excludesCurrentRow() }
+
 // wordsPerTile returns the number of words that the measure needs per tile, apart from its count and sum. A 64-bit value takes
 // three words, each holding 22 bits as an exact float32. A set takes setWords.
 func (m *pageSection) wordsPerTile() int {

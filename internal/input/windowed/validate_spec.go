@@ -102,7 +102,7 @@ func (c *checker) checkAggregateColumn(i int) {
 func (c *checker) aggregateFunction(path string, m *tidemill.MemorySpec) {
 	measures := m.Measures()
 	if len(measures) != 1 {
-		c.addProblem(path, `write one of count: "*", sum: COLUMN, mean: COLUMN, min, max, first, last, lag, recent, distinct and since`, "column %q needs exactly one aggregate function, not %d", m.Name, len(measures))
+		c.addProblem(path, `write one of count: "*", sum: COLUMN, mean: COLUMN, stddev, min, max, first, last, lag, recent, distinct and since`, "column %q needs exactly one aggregate function, not %d", m.Name, len(measures))
 		return
 	}
 	x := measures[0]
@@ -181,7 +181,7 @@ func (c *checker) checkLabelWindow(path string, m *tidemill.MemorySpec, kind str
 	picks := slices.Contains([]string{tidemill.MeasureLag, tidemill.MeasureLast, tidemill.MeasureFirst, tidemill.MeasureCount}, kind)
 	switch {
 	case kind == tidemill.MeasureSince || kind == tidemill.MeasureDistinct:
-		c.addProblem(at, "use lag, last, first, count, mean, sum, min or max", "%s cannot read the label", kind)
+		c.addProblem(at, "use lag, last, first, count, mean, stddev, sum, min or max", "%s cannot read the label", kind)
 	case label.Type == tidemill.Multiclass && !picks:
 		c.addProblem(at, "use lag, last, first or count", "the label %q is multiclass, so it has no %s", label.Column, kind)
 	case m.Rows == 0 && label.Delay.Rows > 0:
@@ -310,7 +310,7 @@ func ExtendSchema(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 			}
 			switch x.Kind {
 			case tidemill.MeasureCount, tidemill.MeasureDistinct:
-			case tidemill.MeasureMean, tidemill.MeasureSince:
+			case tidemill.MeasureMean, tidemill.MeasureStddev, tidemill.MeasureSince:
 				t = arrow.PrimitiveTypes.Float64
 			default:
 				if of := argumentType(x.Of, s.Stream.Topic, schema); aggregatesLabelItself(s, m) || of != nil && !feature.IsIntegerOrBool(of) {

@@ -79,8 +79,9 @@ func jobSemanticHash(s *tidemill.Spec) string {
 	for i := range c.Columns {
 		m := &c.Columns[i]
 		m.Expr = canonicalExpression(m.Expr, s.Stream.Topic)
-		texts := []*string{&m.Count, &m.Sum, &m.Mean, &m.Min, &m.Max, &m.Distinct, &m.First, &m.Last, &m.Lag, &m.Since, &m.Recent}
+		texts := []*string{&m.Count, &m.Sum, &m.Mean, &m.Stddev, &m.Min, &m.Max, &m.Distinct, &m.First, &m.Last, &m.Lag, &m.Since, &m.Recent}
 		m.By = slices.Clone(m.By)
+		m.ExcludeCurrent = m.ExcludeCurrent && !windowed.NeverHoldsCurrentRow(m.Measures()[0].Kind)
 		for k := range m.By {
 			texts = append(texts, &m.By[k])
 		}
@@ -230,7 +231,7 @@ func (w *statementBuilder) formatColumn(m *tidemill.MemorySpec) string {
 	if by != nil {
 		over = "PARTITION BY " + strings.Join(by, ", ") + " " + over
 	}
-	if m.Recent != "" {
+	if m.Recent != "" || m.ExcludeCurrent {
 		over += " EXCLUDE CURRENT ROW"
 	}
 	at, known := w.numbers[over]
@@ -271,6 +272,7 @@ func (w *statementBuilder) isFeature(column string) bool {
 var functions = map[string]string{
 	tidemill.MeasureCount: "COUNT", tidemill.MeasureSum: "SUM", tidemill.MeasureMean: "AVG", tidemill.MeasureMin: "MIN", tidemill.MeasureMax: "MAX",
 	tidemill.MeasureFirst: "FIRST_VALUE", tidemill.MeasureLast: "LAST_VALUE", tidemill.MeasureLag: "LAG", tidemill.MeasureDistinct: "APPROX_COUNT_DISTINCT",
+	tidemill.MeasureStddev: "STDDEV",
 }
 
 // formatInterval formats a duration as an INTERVAL, in the largest unit that divides it.

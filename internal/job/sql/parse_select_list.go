@@ -130,6 +130,7 @@ func shortenForMessage(s string) string {
 func (r *parser) aggregate(s *statement) selectItem {
 	fn := r.Next()
 	it := selectItem{fn: strings.ToUpper(fn.Text)}
+	it.estimate = it.fn == "APPROX_COUNT_DISTINCT"
 	r.Next()
 	if it.fn == "COUNT" && r.Accept("DISTINCT") {
 		it.fn = "APPROX_COUNT_DISTINCT"

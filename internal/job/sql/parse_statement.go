@@ -54,6 +54,7 @@ type selectItem struct {
 	arg               exprWithByteRange // the aggregate's argument, if it is an expression instead of a column
 	over              *window           // the aggregate's window; nil if fn is empty
 	ignoreNulls       bool              // whether the aggregate has IGNORE NULLS
+	estimate          bool              // whether the statement asks for an estimate by name, as in APPROX_COUNT_DISTINCT
 	n                 identifier        // number of values in a history
 	newest            identifier        // the column that orders a history's values
 	operand           bool              // whether the item is only part of a later item's expression

@@ -107,7 +107,7 @@ func (r *parser) parseWindowFrame(w *window, at int) {
 	if r.Accept("EXCLUDE", "CURRENT", "ROW") {
 		w.exclude = t.At
 	} else if r.Is("EXCLUDE") {
-		r.Fail(t.At, "leave it out; only the window of a history has EXCLUDE CURRENT ROW", "there is no EXCLUDE %s", strings.ToUpper(r.PeekAt(1).Text))
+		r.Fail(t.At, "write EXCLUDE CURRENT ROW, or leave it out", "there is no EXCLUDE %s", strings.ToUpper(r.PeekAt(1).Text))
 	}
 	r.Expect(")", "write "+form+")")
 }
@@ -225,8 +225,6 @@ func (r *parser) resolveWindows(s *statement) {
 			r.Fail(it.over.open-1, "add RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW", "this window has no bound")
 		}
 		switch history := measures[it.fn] == tidemill.MeasureRecent; {
-		case !history && it.over.exclude > 0:
-			r.Fail(it.over.exclude, "leave it out: an aggregate includes the current row", "EXCLUDE is only for the window of MAX_BY")
 		case history && it.over.exclude == 0:
 			r.Fail(it.over.at, "add EXCLUDE CURRENT ROW at the end of the window", "a history holds the values before the row, and this window includes the row")
 		case history && it.newest.text != it.over.order.text:

@@ -266,6 +266,9 @@ func (r *parser) addSelectItem(s *statement, it *selectItem, columns, features, 
 			if w.period > 0 {
 				c.add("period", w.period.String(), w.at)
 			}
+			if w.exclude > 0 && !windowed.NeverHoldsCurrentRow(measures[it.fn]) {
+				c.add("exclude_current", "true", w.exclude)
+			}
 		}
 	}
 	if isLabel {
@@ -346,7 +349,7 @@ var measures = map[string]string{
 	"COUNT": tidemill.MeasureCount, "SUM": tidemill.MeasureSum, "AVG": tidemill.MeasureMean, "MIN": tidemill.MeasureMin, "MAX": tidemill.MeasureMax,
 	"FIRST_VALUE": tidemill.MeasureFirst, "FIRST": tidemill.MeasureFirst, "LAST_VALUE": tidemill.MeasureLast, "LAST": tidemill.MeasureLast,
 	"LAG": tidemill.MeasureLag, "APPROX_COUNT_DISTINCT": tidemill.MeasureDistinct, since: tidemill.MeasureSince,
-	"MAX_BY": tidemill.MeasureRecent, "ARG_MAX": tidemill.MeasureRecent,
+	"MAX_BY": tidemill.MeasureRecent, "ARG_MAX": tidemill.MeasureRecent, "STDDEV": tidemill.MeasureStddev, "STDDEV_SAMP": tidemill.MeasureStddev,
 }
 
 func newlineOrTabToSpace(r rune) rune {

@@ -112,6 +112,10 @@ class Memory:
     max_bytes: int | None = None
     """The longest text that `recent`, `lag`, `first` or `last` keeps, in bytes; 64 by default."""
     period: str | None = None
+    stddev: str | None = None
+    """The column or expression whose sample standard deviation is computed."""
+    exclude_current: bool | None = None
+    """Leaves the current row out of the window."""
 
 
 @dataclass
