@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// partitionSampleRows is the number of rows sampled to check how a topic's keys are spread over its partitions.
-const partitionSampleRows = 1 << 16
+// textSampleRows is the number of rows sampled to check the length of the texts that windows keep.
+const textSampleRows = 1 << 16
 
 // checkSource validates the source topic and the columns computed from it, and sets the pipe's start and end offsets.
 func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error) {
@@ -54,26 +54,21 @@ func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error)
 			return s.errorInStatement(fmt.Sprintf("columns[%d].name", i), fmt.Sprintf("topic %s has a column %q", s.info.Name, m.Name), "give this one another name")
 		}
 	}
-	return s.checkPartitioning(ctx, plan, func(in *tidemill.InputError) error {
+	return s.checkTextLengths(ctx, plan, func(in *tidemill.InputError) error {
 		at := slices.IndexFunc(s.spec.Columns, func(m tidemill.MemorySpec) bool { return strings.HasPrefix(in.What, fmt.Sprintf("column %q ", m.Name)) })
 		return s.errorInStatement(fmt.Sprintf("columns[%d].by", at), in.What, in.Remedy)
 	})
 }
 
-// checkPartitioning rejects a topic whose partitioning splits the keys of the windowed aggregates, or whose texts are
-// too long for them. locate adds the position in the statement to the error.
-func (s *submission) checkPartitioning(ctx context.Context, plan *windowed.Plan, locate func(*tidemill.InputError) error) error {
-	if s.info.Partitions == 1 && !plan.KeepsText() {
+// checkTextLengths rejects a topic whose texts are too long for the windowed aggregates. locate adds the position in the statement
+// to the error.
+func (s *submission) checkTextLengths(ctx context.Context, plan *windowed.Plan, locate func(*tidemill.InputError) error) error {
+	if !plan.KeepsText() {
 		return nil
 	}
-	seen := plan.Spread(s.info.Name)
-	seen.Grown = len(s.info.Former) > 0
 	var bad error
-	err := source.SampleRows(ctx, s.from, s.info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
+	err := source.SampleRows(ctx, s.from, s.info, textSampleRows, func(_ int, rows arrow.RecordBatch) {
 		if bad == nil {
-			bad = seen.See(p, rows)
-		}
-		if bad == nil && plan.KeepsText() {
 			bad = plan.CheckTexts(rows)
 		}
 	})

@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
-	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
@@ -82,13 +81,10 @@ func compileQuery(rec *Record) (*compiledQuery, error) {
 // transformer applies a query to the rows of one partition. It belongs to one goroutine.
 type transformer struct {
 	q              *compiledQuery
-	p, partitions  int // index of the source partition, and number of source partitions
-	topic          source.Topic
-	first          func(ctx context.Context) (int64, error) // returns the oldest offset that the partition still holds
+	p              int // index of the source partition
 	champions      *championCache
-	snapshots      *snapshotWindowCache
+	windows        *windowSet // the windows whose columns the rows have; may be nil
 	where, qualify *expr.Maker
-	own            *windowState                    // state of the statement's windows, or of its repeat detection if it has no windows; nil until loaded
 	models         map[string]*partitionModelState // state of each scoring model, by name
 	counted        map[string]countedScores        // set by the lane for the next batch, by model
 	arrivals       []int64                         // set by the lane if the pipe reads tombstones: the timestamps of the next records
@@ -97,26 +93,15 @@ type transformer struct {
 
 // partitionModelState is the state of one scoring model for one source partition.
 type partitionModelState struct {
-	v          *loadedModelVersion // the version that the scorer was made for; no reference is held between batches
-	number     int64               // number of the serving version
-	scorer     *predict.Scorer
-	times      *evaluator.TimeConverter // converts the source's times to those of the model's topic
-	plan       *windowed.Plan           // the version's windows that are computed from the source; may be nil
-	windows    *windowState
-	windowsKey string // identifies the aggregate definitions for which the window state was built
-	columns    []arrow.Array
+	v      *loadedModelVersion // the version that the scorer was made for; no reference is held between batches
+	number int64               // number of the serving version
+	scorer *predict.Scorer
+	times  *evaluator.TimeConverter // converts the source's times to those of the model's topic
+	plan   *windowed.Plan           // the version's windows that are computed from the source; may be nil
 }
 
-func newTransformer(q *compiledQuery, p, of int, topic source.Topic, champions *championCache, past *snapshotWindowCache) *transformer {
-	h := &transformer{q: q, p: p, partitions: of, topic: topic, champions: champions, snapshots: past, where: q.computed.NewMaker(), qualify: q.qualify.NewMaker(), models: map[string]*partitionModelState{}}
-	h.first = func(ctx context.Context) (int64, error) {
-		info, err := topic.Info(ctx)
-		if err != nil || p >= len(info.First) {
-			return 0, err
-		}
-		return info.First[p], nil
-	}
-	return h
+func newTransformer(q *compiledQuery, p int, champions *championCache, windows *windowSet) *transformer {
+	return &transformer{q: q, p: p, champions: champions, windows: windows, where: q.computed.NewMaker(), qualify: q.qualify.NewMaker(), models: map[string]*partitionModelState{}}
 }
 
 // transformedBatch is the result of transforming one batch.
@@ -132,10 +117,6 @@ type transformedBatch struct {
 // is empty for a pipe without a label join.
 func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels joinResult) (m transformedBatch, err error) {
 	if b.Rows.NumRows() == 0 { // the batch covers only a gap in the offsets
-		for _, x := range h.models {
-			x.windows.skipEmptyRange(b.Range)
-		}
-		h.own.skipEmptyRange(b.Range)
 		return transformedBatch{leftOut: countOmittedRecords(b.Bad)}, nil
 	}
 	pinned := map[string]*loadedModelVersion{}
@@ -143,16 +124,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 		for _, v := range pinned {
 			v.release()
 		}
-		for _, x := range h.models {
-			releaseArrays(x.columns)
-			x.columns = nil
-			if err != nil {
-				x.windows = nil // the state may already include part of the failed batch
-			}
-		}
-		if err != nil {
-			h.own = nil
-		} else if h.arrivals != nil {
+		if err == nil && h.arrivals != nil {
 			h.arrivals = h.arrivals[b.Rows.NumRows():]
 		}
 	}()
@@ -164,17 +136,12 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 		}
 		pinned[name], m.versions[name] = v, v.number
 	}
-	own, repeats, err := h.windowedColumns(ctx, b)
-	if err != nil {
-		return transformedBatch{}, err
-	}
-	defer releaseArrays(own)
 	for _, name := range h.q.models {
 		if h.counted[name].scores != nil {
 			h.models[name] = &partitionModelState{number: pinned[name].number}
 			continue
 		}
-		if err := h.advanceModelWindows(ctx, name, pinned[name], b); err != nil {
+		if err := h.useVersion(name, pinned[name]); err != nil {
 			return transformedBatch{}, err
 		}
 	}
@@ -190,7 +157,13 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	}
 	kept := make([]int, 0, int(b.Rows.NumRows())-len(out))
 	m.leftOut = countOmittedRecords(b.Bad)
-	var results []float64
+	var (
+		results []float64
+		repeats *array.Boolean
+	)
+	if h.q.ids != nil {
+		repeats = addedColumn(b.Rows, repeatColumn).(*array.Boolean)
+	}
 	for i, next := 0, 0; i < int(b.Rows.NumRows()); i++ {
 		if next < len(out) && out[next] == i {
 			next++
@@ -201,7 +174,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 			m.leftOut[source.UnappliedDelete]++
 			continue
 		}
-		if _, is := slices.BinarySearch(repeats, i); is && !deletes(i) {
+		if repeats != nil && repeats.Value(i) && !deletes(i) {
 			m.leftOut[repeatReason]++
 			continue
 		}
@@ -218,7 +191,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	if len(kept) == 0 {
 		return transformedBatch{leftOut: m.leftOut}, nil
 	}
-	m.rows, m.notNumbers, err = h.project(ctx, b.Rows, own, kept, m.offsets, results)
+	m.rows, m.notNumbers, err = h.project(ctx, b.Rows, kept, m.offsets, results)
 	if err == nil && changes != nil {
 		m.rows, err = h.q.table.complete(m.rows, changes, kept)
 	}
@@ -237,123 +210,34 @@ func countOmittedRecords(bad []tidemill.BadRecord) map[string]int64 {
 	return counts
 }
 
-// windowedColumns returns the statement's windowed columns for all rows of b, and the indices of the rows that are repeats.
-func (h *transformer) windowedColumns(ctx context.Context, b tidemill.Batch) (columns []arrow.Array, repeats []int, err error) {
-	plan, without := h.q.windows, h.where.Excluded
-	if plan == nil {
-		plan, without = h.q.ids, excludeNoRows
-	}
-	if plan == nil {
-		return nil, nil, nil
-	}
-	if h.own == nil || h.own.next != b.Range.First {
-		if h.own, err = h.restoreWindowsAt(ctx, &windowState{plan: plan, without: without}, "", "", b.Range.First); err != nil {
-			return nil, nil, err
-		}
-	}
-	if plan == h.q.ids {
-		repeats, err = h.own.findDuplicates(b)
-		return nil, repeats, err
-	}
-	columns, err = h.own.addAndCompute(b)
-	return columns, h.own.repeats, err
-}
-
 func releaseArrays(all []arrow.Array) {
 	for _, a := range all {
 		a.Release()
 	}
 }
 
-// advanceModelWindows brings a model's windowed aggregates up to date through b, and stores their values for the rows of b.
-func (h *transformer) advanceModelWindows(ctx context.Context, name string, v *loadedModelVersion, b tidemill.Batch) (err error) {
-	x := h.models[name]
-	if x == nil {
-		x = &partitionModelState{}
-		h.models[name] = x
-	}
-	if x.v != v {
-		plan := v.model.WindowPlan()
-		if readsModelTopic(v.model.Spec(), &h.q.spec.Stream) {
-			if _, plan, err = splitWindows(v.model); err != nil {
-				return err
-			}
-		}
-		scorer := v.model.NewScorer()
-		scorer.Follow(x.scorer)
-		x.v, x.number, x.plan, x.scorer, x.times = v, v.number, plan, scorer, evaluator.NewTimeConverter(v.model.Spec(), v.model.Schema(), h.q.input)
-	}
-	plan := x.plan
-	if !plan.Aggregates() {
-		x.windows, x.windowsKey = nil, ""
+// useVersion prepares scoring by a version of a model. It returns errRebuild if the rows lack that version's windows.
+func (h *transformer) useVersion(name string, v *loadedModelVersion) error {
+	was := cmp.Or(h.models[name], &partitionModelState{})
+	if was.v == v {
 		return nil
 	}
-	if x.windows == nil || x.windows.next != b.Range.First || x.windowsKey != v.windowsKey {
-		excluded := func(rows arrow.RecordBatch) ([]int, error) {
-			var out []int
-			for _, bad := range plan.RowsFailingCondition(rows) {
-				out = append(out, bad.Row)
-			}
-			return out, nil
-		}
-		job := ""
-		if sameTopic(&v.model.Spec().Stream, &h.q.spec.Stream) {
-			job = v.model.Version().Job
-		}
-		if x.windows, err = h.restoreWindowsAt(ctx, &windowState{plan: plan, without: excluded, times: x.times}, v.windowsKey, job, b.Range.First); err != nil {
-			return err
-		}
-		x.windowsKey = v.windowsKey
-	}
-	x.columns, err = x.windows.addAndCompute(b)
-	return err
-}
-
-// longestWindowPlan returns the plan with the longest window, or nil if neither the statement nor a model has windowed aggregates.
-func (h *transformer) longestWindowPlan() (w *windowed.Plan) {
-	w = h.q.windows
-	for _, x := range h.models {
-		if x.windows != nil && (w == nil || x.windows.plan.Longest() > w.Longest()) {
-			w = x.windows.plan
-		}
-	}
-	return w
-}
-
-// restoreWindowsAt fills m with the windowed aggregates of the rows before offset. It starts from a snapshot of job at or before
-// that offset if there is one, and otherwise rereads one window of rows.
-func (h *transformer) restoreWindowsAt(ctx context.Context, m *windowState, of, job string, offset int64) (*windowState, error) {
-	first, err := h.first(ctx)
+	plan, err := h.q.windowsOfInput(v)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	plan := m.plan
-	if job != "" {
-		if m.pages, m.next, err = h.snapshots.aggregatesBefore(ctx, of, job, plan, h.p, h.partitions, offset); err != nil {
-			return nil, err
-		}
+	if plan != nil && !h.windows.hasWindowsOf(name, v) {
+		return fmt.Errorf("version %d of model %s has new windows: %w", v.number, name, errRebuild)
 	}
-	if m.pages == nil || m.next < first {
-		m.pages = plan.Pages()
-		if of != "" { // a scoring model's pages expire as they do in its replicas, and as those from a snapshot do
-			m.pages = plan.FollowerPages()
-		}
-		if m.next, err = follow.NewJobTopic(h.topic, source.Info{}, h.q.spec).WindowBackfillOffset(ctx, plan, h.p, first, offset); err != nil {
-			return nil, err
-		}
-	}
-	if plan == h.q.windows && h.q.ids != nil {
-		if m.ids, err = h.restoreWindowsAt(ctx, &windowState{plan: h.q.ids, without: excludeNoRows}, "", "", m.next); err != nil {
-			return nil, err
-		}
-	}
-	return m, m.addRowsUpToOffset(ctx, h.topic, h.p, offset)
+	x := &partitionModelState{v: v, number: v.number, plan: plan, scorer: v.model.NewScorer(), times: evaluator.NewTimeConverter(v.model.Spec(), v.model.Schema(), h.q.input)}
+	x.scorer.Follow(was.scorer)
+	h.models[name] = x
+	return nil
 }
 
 // project builds the target's columns for the rows whose indices are in kept, and counts the non-numeric results by
-// column. The argument own holds the statement's windowed columns for all rows, and the arguments offsets and labels
-// hold the offsets and the join results of the kept rows.
-func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []arrow.Array, kept []int, offsets []int64, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
+// column. The arguments offsets and labels hold the offsets and the join results of the kept rows.
+func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, kept []int, offsets []int64, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
 	var remembered []string
 	if h.q.windows != nil {
 		remembered = h.q.windows.Made()
@@ -364,11 +248,8 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 	}
 	defer few.Release()
 	aggregates := make([]arrow.Array, len(remembered))
-	for i := range remembered {
-		if aggregates[i], err = valuesAtIndices(own[i], kept); err != nil {
-			return nil, nil, err
-		}
-		defer aggregates[i].Release()
+	for i, name := range remembered {
+		aggregates[i] = addedColumn(few, windowColumn("", name))
 	}
 	inputs := rows.WithColumns(few, remembered, aggregates)
 	defer inputs.Release()
@@ -412,7 +293,7 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 		case it.Model != "":
 			if answers[it.Model] == nil {
 				request := h.withSelectedInputs(it.Model, few, computed)
-				got, err := h.predict(ctx, it.Model, request, kept, offsets)
+				got, err := h.predict(ctx, it.Model, request, offsets)
 				request.Release()
 				if err != nil {
 					return nil, nil, fmt.Errorf("PREDICT(%s): %w", it.Model, err)
@@ -523,7 +404,7 @@ func (s *predictedRows) column(output string, t arrow.DataType) (arrow.Array, er
 }
 
 // predict scores the kept rows. The caller releases the result's rows.
-func (h *transformer) predict(ctx context.Context, model string, few arrow.RecordBatch, kept []int, offsets []int64) (*predictedRows, error) {
+func (h *transformer) predict(ctx context.Context, model string, few arrow.RecordBatch, offsets []int64) (*predictedRows, error) {
 	x := h.models[model]
 	m := x.v.model
 	few, err := x.times.Convert(few)
@@ -532,17 +413,13 @@ func (h *transformer) predict(ctx context.Context, model string, few arrow.Recor
 	}
 	defer few.Release()
 	input := few
-	if x.windows != nil {
+	if x.plan != nil {
 		fields, columns := few.Schema().Fields(), slices.Clone(few.Columns())
-		for i, name := range x.windows.plan.Made() {
+		for _, name := range x.plan.Made() {
 			if few.Schema().HasField(name) { // if the rows already have this column, their own values are used
 				continue
 			}
-			a, err := valuesAtIndices(x.columns[i], kept)
-			if err != nil {
-				return nil, err
-			}
-			defer a.Release()
+			a := addedColumn(few, windowColumn(model, name))
 			fields, columns = append(fields, arrow.Field{Name: name, Type: a.DataType(), Nullable: true}), append(columns, a)
 		}
 		input = array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, few.NumRows())
@@ -553,7 +430,7 @@ func (h *transformer) predict(ctx context.Context, model string, few arrow.Recor
 			return nil, err
 		}
 		defer input.Release()
-	} else if x.windows == nil { // a row without a time has no place in the windows over the pipe's input
+	} else if x.plan == nil { // a row without a time has no place in the windows over the pipe's input
 		input = fillEventTimes(m, input, time.Now())
 		defer input.Release()
 	}

@@ -44,9 +44,6 @@ func (s *submission) checkDedupOptions() error {
 	if _, err := r.dedupWindowPlan(s.info.Schema); err != nil {
 		return s.stmt.ErrorAt(sql.AtDedup, err.Error(), "")
 	}
-	if s.info.Partitions > 1 {
-		s.notes = append(s.notes, fmt.Sprintf("repeats are found only within a partition, and topic %s has %d: produce it with --key, or repartition it by %s first", s.info.Name, s.info.Partitions, f.Name))
-	}
 	return nil
 }
 
@@ -56,7 +53,7 @@ func excludeNoRows(arrow.RecordBatch) ([]int, error) { return nil, nil }
 // findDuplicates counts the ids of the rows of b, and returns the indices of the duplicates in ascending order. m must use
 // the plan that dedupWindowPlan returns.
 func (m *windowState) findDuplicates(b tidemill.Batch) (repeats []int, err error) {
-	columns, err := m.addAndCompute(b)
+	columns, err := m.addAndCompute(b, nil)
 	if err != nil {
 		return nil, err
 	}

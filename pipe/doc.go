@@ -6,6 +6,9 @@
 // key of each append records how far the source was read and which key it follows, so the target topic itself is the
 // checkpoint. Package core has the protocol.
 //
+// Windows and dedup see the rows of all partitions in one order, that of a job's merged log. All processes follow the same order,
+// because it is stored before the rows are written.
+//
 // A lease per pipe only avoids duplicate work. Its holder runs one lane per source partition:
 //
 //	pipe_manager.go         the pipes that run in this process, and commands to them
@@ -17,7 +20,11 @@
 //	retain_rows.go          its checkpoints, and the rows that the stream keeps for it
 //	lane.go                 one partition: read, transform, append
 //	compiled_query.go       the transformation of rows
-//	windowed_aggregates.go  windowed aggregates as of the lane's position in the log
+//	windowed_topic.go       merges the partitions for windows and dedup, and passes the rows on to the lanes
+//	windowed_reader.go      a lane's reader of these rows
+//	agreed_order.go         stores the merged order of the rows that are being written
+//	window_set.go           the state of all windows, and how a new process rebuilds it
+//	windowed_aggregates.go  the state of one plan
 //	champion_cache.go       predictions by the serving version
 //	counted_scores.go       scores of a model with incidents, by repeating its training
 //	learned_rows.go         which rows such a model counts too

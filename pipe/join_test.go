@@ -132,14 +132,22 @@ func TestRepeatsAndWrongTimesInWindows(t *testing.T) {
 	w.put("events", 1, 0)
 	plain := w.submit("INSERT INTO plain WITH (dedup.column = 'id', time.column = 'ts') SELECT id FROM events")
 	counted := w.submit("INSERT INTO counted WITH (dedup.column = 'id') SELECT id, COUNT(*) OVER (ORDER BY ts RANGE INTERVAL '1' HOUR PRECEDING) AS n FROM events")
-	for len(rows) > 0 {
+	for end := (tidemill.Cut{0}); len(rows) > 0; {
 		n := min(len(rows), 1+r.IntN(5000))
+		end[0] += int64(n)
 		w.put("events", 1, 0, rows[:n]...)
 		rows = rows[n:]
 		for _, rec := range []*Record{plain, counted} {
-			x := w.process(rec, 1+r.IntN(500))
-			x.run()
-			x.kill(rec, r.IntN(2) == 0)
+			into, err := w.stream.Open(t.Context(), rec.Fills.Topic)
+			if err != nil {
+				t.Fatal(err)
+			}
+			o := w.own(r, rec, into)
+			o.finish(end)
+			if r.IntN(2) == 0 {
+				o.checkpoint(rec)
+			}
+			o.kill()
 		}
 	}
 	if !slices.Equal(w.column("plain", "id"), ids) || !slices.Equal(w.column("counted", "id"), ids) {

@@ -8,7 +8,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
-	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
@@ -70,9 +69,9 @@ func (r *pipeRunner) openJoinedSource(ctx context.Context, q *compiledQuery, not
 			return nil, err
 		}
 		r.mu.Lock()
-		plans := slices.DeleteFunc([]*windowed.Plan{r.widest, q.windows, q.ids}, func(p *windowed.Plan) bool { return p == nil })
+		plans, agreed := r.windows.plans(), r.agreed
 		r.mu.Unlock()
-		return r.oldestNeededOffsets(ctx, from, now.Cut, slices.Compact(plans))
+		return r.oldestNeededOffsets(ctx, from, agreed.resumeCut(now.Cut), plans)
 	})
 	if err != nil {
 		return nil, nil, err

@@ -75,7 +75,7 @@ func labelled(t *testing.T, r *rand.Rand) {
 			t.Fatal(err)
 		}
 		s := newLabelJoiner(rec, events, labels, w.cfg.Logger)
-		l := &lane{q: q, p: p, from: events, into: &faulty{Topic: into, r: r, faultsOff: &calm}, transformer: newTransformer(q, p, parts, events, nil, nil), joiner: s, chunk: 1 + r.IntN(20)}
+		l := &lane{q: q, p: p, from: events, into: &faulty{Topic: into, r: r, faultsOff: &calm}, transformer: newTransformer(q, p, nil, nil), joiner: s, chunk: 1 + r.IntN(20)}
 		if _, err := l.findResumeOffset(t.Context(), 0, noted[p], -1); err != nil {
 			t.Fatal(err)
 		}

@@ -212,7 +212,7 @@ func (l *lane) readAndTransform(ctx context.Context) (core.Event, error) {
 
 // noteEventTime sets l.eventMillis from the last row of rec.
 func (l *lane) noteEventTime(rec arrow.RecordBatch) {
-	plan, n := cmp.Or(l.transformer.longestWindowPlan(), l.q.ids), rec.NumRows()
+	plan, n := cmp.Or(l.transformer.windows.plans()...), rec.NumRows()
 	if plan == nil || !plan.Timed() || n == 0 || !rec.Schema().HasField(plan.Clock().Column()) {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -27,7 +28,6 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
-	"github.com/tidemill/tidemill/pipe/core"
 )
 
 func TestMain(m *testing.M) {
@@ -152,12 +152,6 @@ func (f *faulty) Append(ctx context.Context, p int, rows arrow.RecordBatch, key 
 	return got, err
 }
 
-// owner is a process that runs a partition of a pipe.
-type owner struct {
-	lane  *lane
-	score *championCache
-}
-
 // Several owners run at once and are killed at random steps, while responses are lost, the topic fills up, the champion
 // changes and new rows arrive. Each row must be written once and in order, with the aggregates as of its position and
 // the prediction of the version that it names.
@@ -170,8 +164,10 @@ func TestOnceInOrder(t *testing.T) {
 	appends, failures := 0, 0
 	for i := range runs {
 		if !t.Run(fmt.Sprintf("seed %d", seed+uint64(i)), func(t *testing.T) {
-			a, f := once(t, rand.New(rand.NewPCG(seed+uint64(i), 0)), files)
-			appends, failures = appends+a, failures+f
+			synctest.Test(t, func(t *testing.T) {
+				a, f := once(t, rand.New(rand.NewPCG(seed+uint64(i), 0)), files)
+				appends, failures = appends+a, failures+f
+			})
 		}) {
 			t.Fatalf("again: TIDEMILL_TEST_SEED=%d", seed+uint64(i))
 		}
@@ -193,10 +189,10 @@ func once(t *testing.T, r *rand.Rand, files []*snapshot.VersionFiles) (written, 
 		t.Fatal(err)
 	}
 	logs := make([][]arrow.RecordBatch, parts)
-	next := make([]int, parts)
+	next := make(tidemill.Cut, parts)
 	come := func(p int) {
-		rows := randomRows(r, p, next[p], 1+r.IntN(40))
-		next[p] += int(rows.NumRows())
+		rows := randomRows(r, p, int(next[p]), 1+r.IntN(40))
+		next[p] += rows.NumRows()
 		if _, err := from.Append(t.Context(), p, rows, ""); err != nil {
 			t.Fatal(err)
 		}
@@ -212,69 +208,38 @@ func once(t *testing.T, r *rand.Rand, files []*snapshot.VersionFiles) (written, 
 	if err != nil {
 		t.Fatal(err)
 	}
-	calm, noted := false, make(tidemill.Cut, parts)
-	begin := func(p int) *owner {
-		q, err := compileQuery(rec)
-		if err != nil {
-			t.Fatal(err)
-		}
-		o := &owner{score: &championCache{store: w.store, log: w.cfg.Logger, slots: map[string]*championCacheEntry{}}}
-		o.score.retainModel("m")
-		o.lane = &lane{q: q, p: p, from: from, into: &faulty{Topic: into, r: r, faultsOff: &calm}, transformer: newTransformer(q, p, parts, from, o.score, &snapshotWindowCache{store: w.store}), chunk: 1 + r.IntN(30)}
-		if _, err := o.lane.findResumeOffset(t.Context(), 0, noted[p], -1); err != nil {
-			t.Fatal(err)
-		}
-		return o
+	calm := false
+	target := &faulty{Topic: into, r: r, faultsOff: &calm}
+	owners := make([]*owner, 1+r.IntN(3))
+	for i := range owners {
+		owners[i] = w.own(r, rec, target)
 	}
-	end := func(o *owner) {
-		failures += o.lane.into.(*faulty).fails
-		o.lane.close()
-		o.score.releaseModel("m")
-	}
-	var owners []*owner
-	for p := range parts {
-		for range 1 + r.IntN(3) {
-			owners = append(owners, begin(p))
-		}
-	}
-	idle := func(o *owner) bool {
-		return o.lane.todo.Kind == core.Fetch && o.lane.held == nil && o.lane.core.Position() == int64(next[o.lane.p])
-	}
-	for step := 0; ; step++ {
-		calm = step > 400
+	for range 400 {
 		i := r.IntN(len(owners))
-		if calm {
-			if i = slices.IndexFunc(owners, func(o *owner) bool { return !idle(o) }); i < 0 {
-				break
-			}
-		}
-		o := owners[i]
-		switch fate := r.IntN(30); {
-		case calm:
-		case fate == 0:
-			end(o)
-			owners[i] = begin(o.lane.p)
-			continue
+		switch o, fate := owners[i], r.IntN(30); {
+		case fate == 0 || o.mustRebuild():
+			o.kill()
+			owners[i] = w.own(r, rec, target)
 		case fate == 1:
-			noted[o.lane.p] = max(noted[o.lane.p], o.lane.core.Position())
+			o.checkpoint(rec)
 		case fate == 2:
 			w.setChampion("m", 1+r.Int64N(int64(len(files))))
 		case fate == 3:
-			o.score.slots["m"].checkedAt = time.Time{} // expire the cached champion, as if a second had passed
+			o.champions.slots["m"].checkedAt = time.Time{} // expire the cached champion, as if a second had passed
 		case fate == 4:
 			come(r.IntN(parts))
-		}
-		if idle(o) {
-			continue
-		}
-		if _, err := o.lane.runNextEffect(t.Context()); err != nil && (calm || stateAfterError(err) != "") {
-			t.Fatal(err)
+		default:
+			o.step(o.lanes[r.IntN(parts)])
 		}
 	}
 	for _, o := range owners {
-		end(o)
+		o.kill()
 	}
-	return compare(t, w, rec, logs, files), failures
+	calm = true
+	last := w.own(r, rec, target)
+	last.finish(next)
+	last.kill()
+	return compare(t, w, rec, logs, files), target.fails
 }
 
 // compare checks that the target equals the result of a single sequential pass over the source logs.

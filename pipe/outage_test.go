@@ -103,7 +103,7 @@ func (w *world) process(rec *Record, chunk int) *process {
 		x.later = newLabelJoiner(rec, from, open(l.Topic), w.cfg.Logger)
 	}
 	for p, at := range rec.Cut {
-		l := &lane{q: q, p: p, from: from, into: open(rec.Fills.Topic), transformer: newTransformer(q, p, len(rec.Cut), from, nil, nil), joiner: x.later, chunk: chunk}
+		l := &lane{q: q, p: p, from: from, into: open(rec.Fills.Topic), transformer: newTransformer(q, p, nil, nil), joiner: x.later, chunk: chunk}
 		end := int64(-1)
 		if rec.Reads.End != nil {
 			end = rec.Reads.End[p]

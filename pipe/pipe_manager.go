@@ -435,7 +435,9 @@ func (t *Pipes) Delete(ctx context.Context, name string, dry bool) error {
 			return nil
 		}
 		t.releaseRetention(ctx, rec)
-		err = t.cfg.Records.Delete(ctx, recordKey(name), revision)
+		if err = deleteAgreedOrder(ctx, t.cfg.Records, name); err == nil {
+			err = t.cfg.Records.Delete(ctx, recordKey(name), revision)
+		}
 		if !errors.Is(err, tidemill.ErrConflict) { // a conflict means that the pipe's last owner has just written a checkpoint, so retry
 			return err
 		}

@@ -176,9 +176,6 @@ func (r *Record) describeComputedColumns() (step tidemill.PipeStep, unknown []st
 	if l := in.Labels; l != nil {
 		step.Delay, step.Time.Column = l.Within, cmp.Or(in.Time.Column, l.RowTime)
 	}
-	if r.Fills.Key == "" {
-		step.Partitions = r.Fills.Partitions
-	}
 	for _, it := range r.Select {
 		switch {
 		case it.Label || it.Change || it.Model != "":

@@ -16,7 +16,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/tables"
-	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -57,11 +56,11 @@ type pipeRunner struct {
 	notNumbers   map[string]int64 // approximate total of non-numeric results, by column
 	leftOut      map[string]int64 // approximate total of rows that were not written, by reason
 	remainder    map[string]int64 // number of rows left unread at the ends of the partitions, by reason
-	ids          *windowed.Plan   // plan that detects repeats; nil if the pipe keeps repeats
 	versions     map[string]int64
 	trouble      map[int]string    // current error of each partition; the key -1 is for the whole pipe
 	outages      map[string]string // why the pipe lacks rows of a topic in Kafka, by topic
-	widest       *windowed.Plan    // plan with the longest window; nil if there are no windowed aggregates
+	windows      *windowSet        // nil if the pipe needs no earlier rows
+	agreed       *agreedOrder      // nil if windows is
 	eventMillis  int64             // event time of the last row that a plan has read; 0 if unknown
 	published    wire.PipeLeaseValue
 	joiner       *labelJoiner      // label join; nil if the pipe has no delayed labels
@@ -114,6 +113,9 @@ func (r *pipeRunner) runWhileLeased(ctx context.Context) {
 			_ = r.checkpoint(last, "", "") // if this fails, the next owner recovers the position from the target's keys
 			over()
 			return
+		case errors.Is(err, errRebuild):
+			r.log.Info("the pipe starts again", "reason", err)
+			_ = r.checkpoint(ctx, "", "") // if this fails, the target's keys have the position
 		case err == nil || state != "":
 			reason := ""
 			if err != nil {
@@ -200,6 +202,17 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 		err := r.writeZeroRows(ctx, noted.Zeros, from, into)
 		return stateAfterError(err), err
 	}
+	windows, err := newWindowSet(ctx, q, r.t.champions)
+	var agreed *agreedOrder
+	if windows != nil {
+		agreed, noted.Cut, err = readAgreedOrder(ctx, r.t.cfg.Records, noted)
+	}
+	if err != nil {
+		return stateAfterError(err), err
+	}
+	r.mu.Lock()
+	r.windows, r.agreed = windows, agreed
+	r.mu.Unlock()
 	counted, unjoined := from, from
 	var joined *tables.JoinedTopic
 	if len(r.rec.Reads.Lookups) > 0 {
@@ -223,7 +236,6 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	left := make(chan error)
-	snapshots := &snapshotWindowCache{store: r.t.cfg.Bucket}
 	running := 0
 	var later *labelJoiner
 	if l := r.rec.Reads.Labels; l != nil {
@@ -254,10 +266,15 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 			}
 		})
 	}
+	var ordered *windowedTopic
+	if windows != nil {
+		ordered = newWindowedTopic(counted, from, windows, agreed, noted.Cut.Max(make(tidemill.Cut, parts))[:parts], func(err error) { r.setPartitionError(-1, err) })
+		counted = ordered
+	}
 	copied, keySearch := newCopiedKeys(&r.rec.Reads), r.newKeyColumnSearch()
 	begin := func(p int) {
 		running++
-		l := &lane{q: q, p: p, from: counted, into: into, stream: r.t.cfg.Source, transformer: newTransformer(q, p, info.Partitions, from, r.t.champions, snapshots), joiner: later, scorers: scorers, moved: r.recordProgress}
+		l := &lane{q: q, p: p, from: counted, into: into, stream: r.t.cfg.Source, transformer: newTransformer(q, p, r.t.champions, windows), joiner: later, scorers: scorers, moved: r.recordProgress}
 		l.transformer.copied, l.keySearch = copied, keySearch
 		at, end := int64(0), int64(-1)
 		if p < len(noted.Cut) {
@@ -270,6 +287,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 		lanes.Go(func() {
 			err := r.processPartition(ctx, l, first, at, end)
 			l.close()
+			ordered.laneEnded(p)
 			select {
 			case left <- err:
 			case <-ctx.Done():
@@ -279,7 +297,7 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	r.mu.Lock()
 	r.cut, r.ends, r.trouble, r.lastAppended = make(tidemill.Cut, info.Partitions), info.Next.Clone(), map[int]string{}, make([]time.Time, info.Partitions)
 	r.joiner, r.written = later, max(r.written, noted.Written)
-	r.notNumbers, r.leftOut, r.remainder, r.ids = mergeCountsByMax(r.notNumbers, noted.NotNumbers), mergeCountsByMax(r.leftOut, noted.LeftOut), map[string]int64{}, q.ids
+	r.notNumbers, r.leftOut, r.remainder = mergeCountsByMax(r.notNumbers, noted.NotNumbers), mergeCountsByMax(r.leftOut, noted.LeftOut), map[string]int64{}
 	copy(r.cut, noted.Cut)
 	r.mu.Unlock()
 	var tombstones tombstoneExpiryCheck
@@ -288,6 +306,16 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	}
 	for p := range parts {
 		begin(p)
+	}
+	if ordered != nil {
+		lanes.Go(func() {
+			if err := ordered.run(ctx); err != nil {
+				select {
+				case left <- err:
+				case <-ctx.Done():
+				}
+			}
+		})
 	}
 	publishTick, growTick := time.NewTicker(publishEvery), time.NewTicker(growEvery)
 	defer publishTick.Stop()
@@ -320,6 +348,9 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 			if err != nil {
 				r.log.Debug("cannot read the topic's partitions", "err", err)
 				continue
+			}
+			if ordered != nil && now.Partitions > parts {
+				return "", errPartitionAdded
 			}
 			if err := r.checkTombstones(ctx, &tombstones, unjoined, now.Next); err != nil {
 				r.log.Warn("cannot check whether tombstones have expired", "err", err)
@@ -387,7 +418,7 @@ func (r *pipeRunner) processPartition(ctx context.Context, l *lane, first, noted
 				return nil
 			}
 			continue
-		case stateAfterError(err) != "", errors.Is(err, errGone):
+		case stateAfterError(err) != "", errors.Is(err, errGone), errors.Is(err, errRebuild):
 			return fmt.Errorf("partition %d: %w", l.p, err)
 		}
 		troubled = true
@@ -453,7 +484,7 @@ func (r *pipeRunner) recordProgress(l *lane, read, written int64) {
 	if l.versions != nil {
 		r.versions = l.versions
 	}
-	r.widest, r.eventMillis = l.transformer.longestWindowPlan(), cmp.Or(l.eventMillis, r.eventMillis)
+	r.eventMillis = cmp.Or(l.eventMillis, r.eventMillis)
 	r.mu.Unlock()
 	if f := r.t.cfg.Events.Moved; f != nil {
 		f(r.rec.Name, read, written)
@@ -479,8 +510,12 @@ func (r *pipeRunner) publishStatus() {
 	}
 	if r.joiner != nil {
 		s.Trouble, s.Odd = cmp.Or(s.Trouble, r.joiner.silenceWarning()), r.joiner.unusedLabelCounts()
+		allWait := false // with windows, a row that waits holds up the later rows of all partitions
+		for p := range s.Lag {
+			allWait = allWait || (r.windows != nil && r.joiner.isWaitingForLabels(p))
+		}
 		for p := range s.Lag { // rows that wait for labels do not count as lag
-			if r.joiner.isWaitingForLabels(p) {
+			if allWait || r.joiner.isWaitingForLabels(p) {
 				s.Waiting += s.Lag[p].Rows
 				s.Lag[p] = wire.Lag{}
 			}

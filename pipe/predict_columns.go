@@ -208,16 +208,15 @@ func (s *submission) expectedVersion(ctx context.Context, model string, newest i
 	return snapshot.ReadVersionManifest(ctx, bucket, model, champion.Version)
 }
 
-// checkModelInputs checks that the source has the columns and the partitioning that the model of item i needs.
+// checkModelInputs checks that the source has the columns that the model of item i needs.
 func (s *submission) checkModelInputs(ctx context.Context, i int, name string) error {
 	wrong := func(remedy, what string, args ...any) error {
 		return s.stmt.ErrorAtSelectItem(i, fmt.Sprintf(what, args...), remedy)
 	}
 	m := s.models[name]
-	// A job that sets train.lanes computes its windows over all partitions, but a pipe computes them per partition.
 	own := specWithInputWindowsOnly(m, &s.spec.Stream)
-	if plan, err := windowed.Compile(own, s.info.Schema, nil); err == nil && own.Remembers() && m.Train.Lanes > 0 {
-		if err := s.checkPartitioning(ctx, plan, func(in *tidemill.InputError) error { return wrong(in.Remedy, "model %s: %s", name, in.What) }); err != nil {
+	if plan, err := windowed.Compile(own, s.info.Schema, nil); err == nil && own.Remembers() {
+		if err := s.checkTextLengths(ctx, plan, func(in *tidemill.InputError) error { return wrong(in.Remedy, "model %s: %s", name, in.What) }); err != nil {
 			return err
 		}
 	}

@@ -29,7 +29,7 @@ type checkpointer struct {
 func (k *checkpointer) runIfDue(ctx context.Context) error {
 	r := k.r
 	r.mu.Lock()
-	cut, plans, space := r.cut.Clone(), r.windowPlans(), r.spaceUse()
+	cut, plans, space := r.cut.Clone(), r.windows.plans(), r.spaceUse()
 	r.mu.Unlock()
 	if time.Since(k.savedAt) >= checkpointEvery && !slices.Equal(cut, k.saved) {
 		k.savedAt = time.Now()
@@ -61,7 +61,7 @@ func releaseInterval(space wire.PipeSpace) time.Duration {
 // releaseRows lets the stream drop the rows that a restart at the last checkpoint would not read.
 func (k *checkpointer) releaseRows(ctx context.Context, plans []*windowed.Plan) error {
 	r := k.r
-	needed, err := r.oldestNeededOffsets(ctx, k.from, k.saved, plans)
+	needed, err := r.oldestNeededOffsets(ctx, k.from, r.agreed.resumeCut(k.saved), plans)
 	if err == nil && !slices.Equal(needed, k.kept) {
 		err = k.from.Retain(ctx, r.rec.Name, needed)
 	}
@@ -72,11 +72,6 @@ func (k *checkpointer) releaseRows(ctx context.Context, plans []*windowed.Plan) 
 		k.released, k.kept = k.saved, needed
 	}
 	return err
-}
-
-// windowPlans returns the plans whose state a restart rebuilds from earlier rows. The caller holds mu.
-func (r *pipeRunner) windowPlans() []*windowed.Plan {
-	return slices.DeleteFunc([]*windowed.Plan{r.widest, r.ids}, func(p *windowed.Plan) bool { return p == nil })
 }
 
 // oldestNeededOffsets returns the oldest offsets that the pipe would need to rebuild its windowed aggregates if it restarted at cut.
@@ -103,7 +98,7 @@ func (r *pipeRunner) oldestNeededOffsets(ctx context.Context, from source.Topic,
 
 // spaceUse describes how the pipe uses the stream's space. The caller holds mu.
 func (r *pipeRunner) spaceUse() wire.PipeSpace {
-	in, plans := &r.rec.Reads, r.windowPlans()
+	in, plans := &r.rec.Reads, r.windows.plans()
 	s := wire.PipeSpace{Target: r.rec.Fills.Topic, Waits: len(plans) > 0 || in.Labels != nil || r.rec.Zeros != nil, EventMillis: r.eventMillis}
 	if in.Stream.Kafka == nil {
 		s.Source = in.Stream.Topic

@@ -2,47 +2,33 @@ package pipe
 
 import (
 	"context"
-	"fmt"
-	"math"
 	"slices"
-	"sync"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
-	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
-	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// windowState holds the windowed aggregates of one partition, up to the next row to read. Each partition has one for
-// the statement's own windows and one for each scoring model. The pipe computes a model's aggregates itself, because
-// those of the model's job may include rows after the pipe's position.
+// windowState holds the windowed aggregates of one plan, over the merged log of a pipe's source up to the next row to read.
 type windowState struct {
 	plan *windowed.Plan
 	// without is a filter that returns the indices of the rows to leave out of the aggregates, in ascending order.
 	without func(arrow.RecordBatch) ([]int, error)
 	times   *evaluator.TimeConverter // converts the times before the plan reads them; may be nil
 	pages   *windowed.Pages
-	next    int64 // offset of the next row to read
 	looker  windowed.Looker
-
-	ids     *windowState // detects repeats, which are excluded from the aggregates; nil if the pipe keeps repeats
-	repeats []int        // indices of the repeats in the last batch
-	recent  int          // number of rows since old state was last expired; used only to detect duplicates
+	recent  int // number of rows since old state was last expired; used only to detect duplicates
 }
 
 // addAndCompute adds the rows of b to the aggregates and returns their windowed columns, in the order of plan.Made. Excluded
-// rows are not added, but still get the aggregates' current values. Rows without a time use their append time. The
-// caller releases the columns.
-func (m *windowState) addAndCompute(b tidemill.Batch) ([]arrow.Array, error) {
-	if b.Range.First != m.next {
-		return nil, fmt.Errorf("read rows %v, but expected rows from offset %d: %w", b.Range, m.next, tidemill.ErrCorrupt)
-	}
+// rows and the given repeats are not added, but still get the aggregates' current values. Rows without a time use their append
+// time. The caller releases the columns.
+func (m *windowState) addAndCompute(b tidemill.Batch, repeats []int) ([]arrow.Array, error) {
 	converted, err := m.times.Convert(b.Rows)
 	if err != nil {
 		return nil, err
@@ -53,12 +39,7 @@ func (m *windowState) addAndCompute(b tidemill.Batch) ([]arrow.Array, error) {
 	if err != nil {
 		return nil, err
 	}
-	if m.ids != nil {
-		if m.repeats, err = m.ids.findDuplicates(b); err != nil {
-			return nil, err
-		}
-	}
-	out = slices.Concat(out, m.repeats)
+	out = slices.Concat(out, repeats)
 	for _, bad := range m.plan.Check(b.Rows) {
 		out = append(out, bad.Row)
 	}
@@ -112,7 +93,6 @@ func (m *windowState) addAndCompute(b tidemill.Batch) ([]arrow.Array, error) {
 		}
 		lo = hi
 	}
-	m.next = b.Range.Next
 	all := make([]arrow.Array, len(names))
 	for i, p := range parts {
 		if len(p) == 1 {
@@ -125,63 +105,15 @@ func (m *windowState) addAndCompute(b tidemill.Batch) ([]arrow.Array, error) {
 	return all, nil
 }
 
-// skipEmptyRange advances past a range of offsets that has no rows. m may be nil.
-func (m *windowState) skipEmptyRange(r tidemill.Range) {
-	if m != nil {
-		m.next = r.Next
-		m.ids.skipEmptyRange(r)
+// clearAndFindStart empties the state, and returns the offsets from which rows must be added for it to be complete at a cut. m may
+// be nil.
+func (m *windowState) clearAndFindStart(ctx context.Context, topic *follow.JobTopic, at tidemill.Cut) (from tidemill.Cut, err error) {
+	if from = at.Clone(); m == nil {
+		return from, nil
 	}
-}
-
-// addRowsUpToOffset reads partition p up to the given offset, and adds the rows to the aggregates.
-func (m *windowState) addRowsUpToOffset(ctx context.Context, topic source.Topic, p int, to int64) error {
-	for b, err := range source.Scan(ctx, topic, p, tidemill.Range{First: m.next, Next: to}, chunkRows) {
-		if err != nil {
-			return err
-		}
-		if b.Rows.NumRows() == 0 {
-			m.skipEmptyRange(b.Range)
-			continue
-		}
-		made, err := m.addAndCompute(b)
-		releaseArrays(made)
-		if err != nil {
-			return err
-		}
+	m.pages = m.plan.Pages()
+	for p := 0; p < len(at) && err == nil; p++ {
+		from[p], err = topic.WindowBackfillOffset(ctx, m.plan, p, topic.Info.First[p], at[p])
 	}
-	return nil
-}
-
-// snapshotWindowCache caches the windowed aggregates that were read from a snapshot for all partitions at once, until each
-// partition's goroutine has taken its part.
-type snapshotWindowCache struct {
-	store      *blob.Bucket
-	mu         sync.Mutex
-	windowsKey string
-	past       *follow.WindowSnapshot
-}
-
-// aggregatesBefore returns a job's windowed aggregates for partition p from a snapshot at or before offset, and that snapshot's
-// offset. It returns nil if there is no such snapshot.
-func (s *snapshotWindowCache) aggregatesBefore(ctx context.Context, of, job string, plan *windowed.Plan, p, partitions int, offset int64) (*windowed.Pages, int64, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	fits := func() bool {
-		return s.past != nil && s.windowsKey == of && p < len(s.past.Pages) && s.past.Pages[p] != nil && s.past.Cut[p] <= offset
-	}
-	if !fits() {
-		until := slices.Repeat(tidemill.Cut{math.MaxInt64}, max(partitions, p+1))
-		until[p] = offset
-		var err error
-		if s.past, err = follow.ReadWindowsFromSnapshot(ctx, s.store, job, plan, false, until); err != nil {
-			return nil, 0, err
-		}
-		s.windowsKey = of
-		if !fits() {
-			return nil, 0, nil
-		}
-	}
-	pages := s.past.Pages[p]
-	s.past.Pages[p] = nil
-	return pages, s.past.Cut[p], nil
+	return from, err
 }

@@ -1,12 +1,12 @@
 package pipe
 
 import (
-	"context"
 	"testing"
 	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // A pipe that scores a slow topic drops the expired pages of the model's windows, also if it did not start from a snapshot.
@@ -28,10 +28,13 @@ func TestScoringWindowsExpire(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &transformer{q: &compiledQuery{spec: spec, rec: &Record{}}, topic: topic, first: func(context.Context) (int64, error) { return 0, nil }}
-	m, err := h.restoreWindowsAt(t.Context(), &windowState{plan: plan, without: excludeNoRows}, "model", "", 0)
-	if err == nil {
-		err = m.addRowsUpToOffset(t.Context(), topic, 0, rows)
+	m := &modelWindows{windowState: windowState{plan: plan, without: excludeNoRows}, spec: spec}
+	set := &windowSet{q: &compiledQuery{spec: spec}, models: []*modelWindows{m}}
+	err = set.restore(t.Context(), topic, info, tidemill.Cut{0})
+	for b := range source.Scan(t.Context(), topic, 0, tidemill.Range{Next: rows}, chunkRows) {
+		if err == nil {
+			_, err = set.addColumns(b)
+		}
 	}
 	if err != nil {
 		t.Fatal(err)

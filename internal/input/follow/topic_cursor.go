@@ -56,7 +56,7 @@ func (c *Cursor) Read(ctx context.Context, to tidemill.Cut, most int) iter.Seq2[
 		}
 		err := read(ctx, to, most, func(p TopicBatch) (more bool, err error) {
 			if c.run != nil {
-				if p.Rows, err = c.run.Apply(p.Rows, partitionsOf(p)); err != nil {
+				if p.Rows, err = c.run.Apply(p.Rows); err != nil {
 					return false, err
 				}
 				defer p.Rows.Release()
@@ -129,23 +129,4 @@ func (c *Cursor) readMerged(ctx context.Context, to tidemill.Cut, most int, f fu
 			return err
 		}
 	}
-}
-
-// partitionsOf returns the partition of each row of a piece.
-func partitionsOf(p TopicBatch) []int64 {
-	all := make([]int64, p.Rows.NumRows())
-	for i := range all {
-		all[i] = int64(p.Partition)
-		if p.Span != nil {
-			all[i] = p.Offset(i)
-		}
-	}
-	if p.Span == nil {
-		return all
-	}
-	partitions := make([]int64, 0, len(all))
-	for partition := range p.Span.Locate(all) {
-		partitions = append(partitions, int64(partition))
-	}
-	return partitions
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
@@ -36,9 +35,6 @@ type compiledPipe struct {
 	sources  []string       // the name of each copied column in the pipe's input
 }
 
-// partitionColumn holds each row's partition while repeats are counted.
-const partitionColumn = "(partition)"
-
 // Compile checks that the pipes can read rows of a schema, and returns their CompiledPipeline.
 func Compile(steps []tidemill.PipeStep, schema *arrow.Schema) (*CompiledPipeline, error) {
 	r := &CompiledPipeline{schema: schema}
@@ -63,8 +59,7 @@ func (r *CompiledPipeline) compileAndAddPipe(p *tidemill.PipeStep) (err error) {
 		return err
 	}
 	if p.Dedup.Column != "" {
-		withPartition := arrow.NewSchema(append(all.Fields(), arrow.Field{Name: partitionColumn, Type: arrow.PrimitiveTypes.Int64}), nil)
-		if st.ids, err = windowed.CompileDedupPlan(*s, p.Dedup, withPartition, partitionColumn); err != nil {
+		if st.ids, err = windowed.CompileDedupPlan(*s, p.Dedup, all); err != nil {
 			return err
 		}
 		r.reach += st.ids.Longest()
@@ -146,11 +141,11 @@ func (r *CompiledPipeline) Start() *Run {
 	return run
 }
 
-// Apply returns the rows that the last pipe will write for the next rows of the topic. partitions holds each row's
-// partition, and is overwritten. The caller releases the result, and still owns rows.
-func (r *Run) Apply(rows arrow.RecordBatch, partitions []int64) (arrow.RecordBatch, error) {
+// Apply returns the rows that the last pipe will write for the next rows of the topic's merged log. The caller releases the result,
+// and still owns rows.
+func (r *Run) Apply(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	rows.Retain()
-	b := partitionedRows{rows, partitions}
+	b := passingRows{rows}
 	for i := range r.states {
 		st := &r.route.stages[i]
 		if err := st.apply(&r.states[i], &b); err != nil {
@@ -161,28 +156,19 @@ func (r *Run) Apply(rows arrow.RecordBatch, partitions []int64) (arrow.RecordBat
 	return b.rows, nil
 }
 
-// partitionedRows holds rows and the partition of each.
-type partitionedRows struct {
-	rows       arrow.RecordBatch
-	partitions []int64
-}
+// passingRows holds the rows that have passed the pipes so far.
+type passingRows struct{ rows arrow.RecordBatch }
 
 // replaceRows replaces the rows, and takes over the reference to the new ones.
-func (b *partitionedRows) replaceRows(rows arrow.RecordBatch) {
+func (b *passingRows) replaceRows(rows arrow.RecordBatch) {
 	b.rows.Release()
 	b.rows = rows
 }
 
 // dropRows removes rows, which are listed in ascending order.
-func (b *partitionedRows) dropRows(bad []feature.BadRow) {
-	for _, row := range bad {
-		b.partitions[row.Row] = -1
-	}
-	b.partitions = slices.DeleteFunc(b.partitions, func(p int64) bool { return p < 0 })
-	b.replaceRows(feature.DropRows(b.rows, bad))
-}
+func (b *passingRows) dropRows(bad []feature.BadRow) { b.replaceRows(feature.DropRows(b.rows, bad)) }
 
-func (s *compiledPipe) apply(st *pipeRunState, b *partitionedRows) error {
+func (s *compiledPipe) apply(st *pipeRunState, b *passingRows) error {
 	if s.ids != nil {
 		if err := s.dropDuplicateIDs(st.ids, b); err != nil {
 			return err
@@ -227,24 +213,13 @@ func (s *compiledPipe) apply(st *pipeRunState, b *partitionedRows) error {
 		add(name, made[i])
 	}
 	b.replaceRows(array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, b.rows.NumRows()))
-	for i := range b.partitions {
-		b.partitions[i] %= int64(max(1, s.Partitions)) // a key sends all copies of a row to one partition
-	}
 	return nil
 }
 
-// dropDuplicateIDs removes the rows whose id has occurred in their partition before, and the rows without a time.
-func (s *compiledPipe) dropDuplicateIDs(pages *windowed.Pages, b *partitionedRows) error {
+// dropDuplicateIDs removes the rows whose id has occurred before, and the rows without a time.
+func (s *compiledPipe) dropDuplicateIDs(pages *windowed.Pages, b *passingRows) error {
 	b.dropRows(s.ids.Check(b.rows))
-	builder := array.NewInt64Builder(memory.DefaultAllocator)
-	defer builder.Release()
-	builder.AppendValues(b.partitions, nil)
-	partitions := builder.NewArray()
-	defer partitions.Release()
-	schema := arrow.NewSchema(append(b.rows.Schema().Fields(), arrow.Field{Name: partitionColumn, Type: partitions.DataType()}), nil)
-	keyed := array.NewRecordBatch(schema, append(slices.Clone(b.rows.Columns()), partitions), b.rows.NumRows())
-	defer keyed.Release()
-	counted, err := s.ids.Batch(pages, keyed)
+	counted, err := s.ids.Batch(pages, b.rows)
 	if err != nil {
 		return err
 	}

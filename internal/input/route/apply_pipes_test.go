@@ -34,7 +34,7 @@ func TestStepWithExpressionOverWindow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, err := compiled.Start().Apply(events, make([]int64, 2))
+	out, err := compiled.Start().Apply(events)
 	if err != nil {
 		t.Fatal(err)
 	}

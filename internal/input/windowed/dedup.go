@@ -47,11 +47,11 @@ func (p *Plan) IDColumns() (names []string) {
 // hasAggregates reports whether the group computes aggregates for the model, and does not only recognize ids.
 func (g *aggregateGroup) hasAggregates() bool { return !g.ids && g.wait == 0 }
 
-// CompileDedupPlan returns the plan by which a pipe finds repeats: it counts the values of the column d.Column within each
-// group of the further key columns. It counts all rows, whatever the condition of s.
-func CompileDedupPlan(s tidemill.Spec, d tidemill.DedupSpec, schema *arrow.Schema, further ...string) (*Plan, error) {
+// CompileDedupPlan returns the plan by which a pipe finds repeats: it counts the values of the column d.Column.
+// It counts all rows, whatever the condition of s.
+func CompileDedupPlan(s tidemill.Spec, d tidemill.DedupSpec, schema *arrow.Schema) (*Plan, error) {
 	s.Where, s.Series = "", tidemill.SeriesSpec{}
-	s.Columns = []tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: d.Column, By: append([]string{d.Column}, further...), Within: d.Within}}
+	s.Columns = []tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: d.Column, By: []string{d.Column}, Within: d.Within}}
 	return Compile(&s, schema, nil)
 }
 

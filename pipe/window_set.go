@@ -1,0 +1,287 @@
+package pipe
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/quality/evaluator"
+	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
+)
+
+// Names of columns that a windowedTopic adds to its rows.
+const (
+	repeatColumn  = "__pipe/repeat"  // whether dedup drops the row
+	arrivalColumn = "__pipe/arrival" // timestamp of the row's record in Kafka
+)
+
+// windowColumn returns the name under which a windowedTopic adds an aggregate of a model, or of the statement if model is "".
+func windowColumn(model, name string) string { return "__pipe/" + model + "/" + name }
+
+// addedColumn returns a column that a windowedTopic has added to rec.
+func addedColumn(rec arrow.RecordBatch, name string) arrow.Array {
+	return rec.Column(rec.Schema().FieldIndices(name)[0])
+}
+
+// windowSet holds all that a pipe remembers of earlier rows, for all partitions together. Its plans are immutable. Its state belongs
+// to the goroutine of the windowedTopic.
+type windowSet struct {
+	q      *compiledQuery
+	store  *blob.Bucket
+	ids    *windowState    // detects repeats; nil if the pipe keeps them
+	own    *windowState    // the statement's windows; may be nil
+	models []*modelWindows // the models that have windows over the pipe's input
+	order  tidemill.Spec   // a job that merges the partitions as the pipe does; set by restore
+}
+
+// modelWindows holds the windows of a scoring model. The pipe computes them itself, because those of the model's job may include rows
+// after the pipe's position.
+type modelWindows struct {
+	windowState
+	name string
+	key  string // loadedModelVersion.windowsKey
+	spec *tidemill.Spec
+	job  string // the job whose snapshots hold these windows; "" if it reads another topic
+}
+
+// newWindowSet returns the empty windows of a query and of its models' champions, or nil if the pipe needs no earlier rows.
+func newWindowSet(ctx context.Context, q *compiledQuery, champions *championCache) (*windowSet, error) {
+	w := &windowSet{q: q, store: champions.store}
+	if q.ids != nil {
+		w.ids = &windowState{plan: q.ids, without: excludeNoRows}
+	}
+	if q.windows != nil {
+		w.own = &windowState{plan: q.windows, without: q.computed.NewMaker().Excluded}
+	}
+	for _, name := range q.models {
+		v, err := champions.pin(ctx, name)
+		if err != nil {
+			continue // the lanes report the error and wait for a champion, and then ask for its windows
+		}
+		err = w.addModel(name, v)
+		v.release()
+		if err != nil {
+			return nil, err
+		}
+	}
+	if w.ids == nil && w.own == nil && w.models == nil {
+		return nil, nil
+	}
+	return w, nil
+}
+
+func (w *windowSet) addModel(name string, v *loadedModelVersion) error {
+	plan, err := w.q.windowsOfInput(v)
+	if plan == nil {
+		return err
+	}
+	m := &modelWindows{name: name, key: v.windowsKey, spec: v.model.Spec()}
+	m.plan, m.times = plan, evaluator.NewTimeConverter(m.spec, v.model.Schema(), w.q.input)
+	m.without = func(rows arrow.RecordBatch) (out []int, _ error) {
+		for _, bad := range plan.RowsFailingCondition(rows) {
+			out = append(out, bad.Row)
+		}
+		return out, nil
+	}
+	if sameTopic(&m.spec.Stream, &w.q.spec.Stream) {
+		m.job = v.model.Version().Job
+	}
+	w.models = append(w.models, m)
+	return nil
+}
+
+// windowsOfInput returns the windows of a version that the pipe computes from its input, or nil.
+func (q *compiledQuery) windowsOfInput(v *loadedModelVersion) (plan *windowed.Plan, err error) {
+	plan = v.model.WindowPlan()
+	if readsModelTopic(v.model.Spec(), &q.spec.Stream) {
+		_, plan, err = splitWindows(v.model)
+	}
+	if err != nil || !plan.Aggregates() {
+		return nil, err
+	}
+	return plan, nil
+}
+
+// hasWindowsOf reports whether w computes the windows of a model's version. w may be nil.
+func (w *windowSet) hasWindowsOf(model string, v *loadedModelVersion) bool {
+	return w != nil && slices.ContainsFunc(w.models, func(m *modelWindows) bool { return m.name == model && m.key == v.windowsKey })
+}
+
+// plans returns the plan with the longest window and the plan that detects repeats, as far as they exist. w may be nil.
+func (w *windowSet) plans() []*windowed.Plan {
+	if w == nil {
+		return nil
+	}
+	widest := w.q.windows
+	for _, m := range w.models {
+		if widest == nil || m.plan.Longest() > widest.Longest() {
+			widest = m.plan
+		}
+	}
+	return slices.DeleteFunc([]*windowed.Plan{widest, w.q.ids}, func(p *windowed.Plan) bool { return p == nil })
+}
+
+// addColumns adds the next rows of the merged log to the state, and returns them with the columns that depend on it. The caller
+// releases the result.
+func (w *windowSet) addColumns(b tidemill.Batch) (arrow.RecordBatch, error) {
+	if b.Rows.NumRows() == 0 {
+		return rows.Retained(b.Rows), nil
+	}
+	columns, repeats, err := w.addToStatement(b)
+	defer func() { releaseArrays(columns) }()
+	if err != nil {
+		return nil, err
+	}
+	var names []string
+	nameAggregates := func(model string, plan *windowed.Plan) {
+		for _, name := range plan.Made() {
+			names = append(names, windowColumn(model, name))
+		}
+	}
+	if w.own != nil {
+		nameAggregates("", w.own.plan)
+	}
+	for _, m := range w.models {
+		made, err := m.addAndCompute(b, nil)
+		if err != nil {
+			return nil, err
+		}
+		columns = append(columns, made...)
+		nameAggregates(m.name, m.plan)
+	}
+	if w.ids != nil {
+		flags := make([]bool, b.Rows.NumRows())
+		for _, i := range repeats {
+			flags[i] = true
+		}
+		builder := array.NewBooleanBuilder(memory.DefaultAllocator)
+		defer builder.Release()
+		builder.AppendValues(flags, nil)
+		names, columns = append(names, repeatColumn), append(columns, builder.NewArray())
+	}
+	return rows.WithColumns(b.Rows, names, columns), nil
+}
+
+// addToStatement adds rows to the statement's state. It returns their windowed columns, and the indices of the repeats.
+func (w *windowSet) addToStatement(b tidemill.Batch) (columns []arrow.Array, repeats []int, err error) {
+	if w.ids != nil {
+		repeats, err = w.ids.findDuplicates(b)
+	}
+	if w.own != nil && err == nil {
+		columns, err = w.own.addAndCompute(b, repeats)
+	}
+	return columns, repeats, err
+}
+
+// liveHold is how long a new row waits for earlier rows of other partitions, unless its producer has stamped it.
+const liveHold = 100 * time.Millisecond
+
+// chooseOrder sets w.order. The partitions are merged by the statement's time, or else by that of the first model.
+func (w *windowSet) chooseOrder(ctx context.Context, topic source.Topic, info source.Info) (err error) {
+	w.order = *w.q.spec
+	if w.ids == nil && w.own == nil {
+		w.order = *w.models[0].spec
+	}
+	w.order.Stream, w.order.Train = tidemill.StreamSpec{Kafka: w.q.spec.Stream.Kafka}, tidemill.TrainSpec{Lanes: 1, Linger: 2 * liveHold}
+	if info.Partitions > 1 {
+		w.order.Train.OrderBy, err = merged.Column(ctx, &w.order, topic, info)
+	}
+	return err
+}
+
+// cursor returns a reader of the merged log that starts at a cut.
+func (w *windowSet) cursor(topic source.Topic, info source.Info, from tidemill.Cut) *follow.Cursor {
+	return follow.NewJobTopic(topic, info, &w.order).Cursor(from, true)
+}
+
+// alignInTime moves a cut back until no partition is ahead of the earliest row that follows it.
+func (w *windowSet) alignInTime(ctx context.Context, topic source.Topic, info source.Info, cut tidemill.Cut) (tidemill.Cut, error) {
+	const firstRows = 8
+	plan, earliest := w.plans()[0], int64(math.MaxInt64)
+	if len(cut) == 1 || !plan.Timed() || isAtOrBefore(cut, info.First) {
+		return cut, nil
+	}
+	for p, at := range cut {
+		for b, err := range source.ScanFirstRows(ctx, topic, p, tidemill.Range{First: at, Next: info.Next[p]}, firstRows, firstRows) {
+			if err != nil {
+				return nil, err
+			}
+			for _, t := range plan.Times(nil, b.Rows) {
+				if t != feature.NoTime {
+					earliest = min(earliest, t)
+				}
+			}
+		}
+	}
+	if earliest == math.MaxInt64 {
+		return cut, nil
+	}
+	before, err := follow.NewJobTopic(topic, info, w.q.spec).Seek(ctx, plan, earliest)
+	return lowerCut(cut, before), err
+}
+
+// restore rebuilds the state from the rows before a cut. It rereads one window of rows, or a model's rows since a snapshot of its job.
+func (w *windowSet) restore(ctx context.Context, topic source.Topic, info source.Info, at tidemill.Cut) error {
+	if err := w.chooseOrder(ctx, topic, info); err != nil {
+		return err
+	}
+	replay := func(from, to tidemill.Cut, add func(tidemill.Batch) ([]arrow.Array, error)) error {
+		for b, err := range w.cursor(topic, info, from).Read(ctx, to, chunkRows) {
+			if err == nil && b.Rows.NumRows() > 0 {
+				var made []arrow.Array
+				made, err = add(b.Batch)
+				releaseArrays(made)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	for _, m := range w.models {
+		f, err := follow.NewJobTopic(topic, info, m.spec).RestoreFollower(ctx, m.plan, follow.Start{Store: w.store, Job: m.job, At: at, Merge: true})
+		if err != nil {
+			return err
+		}
+		m.pages = f.Pages[0]
+		if err := replay(f.Next, at, func(b tidemill.Batch) ([]arrow.Array, error) { return m.addAndCompute(b, nil) }); err != nil {
+			return err
+		}
+	}
+	if cmp.Or(w.own, w.ids) == nil {
+		return nil
+	}
+	statement := follow.NewJobTopic(topic, info, w.q.spec)
+	from, err := w.own.clearAndFindStart(ctx, statement, at)
+	if err != nil {
+		return err
+	}
+	idsFrom, err := w.ids.clearAndFindStart(ctx, statement, from) // the rows of the window may be repeats of earlier ones
+	if err != nil {
+		return err
+	}
+	err = replay(idsFrom, from, func(b tidemill.Batch) ([]arrow.Array, error) {
+		_, err := w.ids.findDuplicates(b)
+		return nil, err
+	})
+	if err != nil {
+		return err
+	}
+	return replay(from, at, func(b tidemill.Batch) ([]arrow.Array, error) {
+		made, _, err := w.addToStatement(b)
+		return made, err
+	})
+}
