@@ -2,6 +2,7 @@ package expr
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -76,6 +77,14 @@ func truncateForMessage(s string) string {
 // quote them whole.
 var symbols = []string{"<=>", "<=", ">=", "<>", "!=", "==", "=<", "=>", "||", "&&", "::", "//", "**", "->", ":="}
 
+// codeFence matches a line that opens or closes a block of code in Markdown.
+var codeFence = regexp.MustCompile("^```+[ \t]*[A-Za-z]*[ \t\r]*(\n|$)")
+
+// isCodeFence reports whether a line with only a code fence begins at a byte offset. Statements are often copied with theirs.
+func isCodeFence(text string, at int) bool {
+	return text[at] == '`' && (at == 0 || text[at-1] == '\n') && codeFence.MatchString(text[at:])
+}
+
 // lex cuts text into tokens; the last is End.
 func lex(text string) []Token {
 	var out []Token
@@ -94,7 +103,7 @@ func lex(text string) []Token {
 		switch {
 		case unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b':
 			at += size
-		case strings.HasPrefix(rest, "--"):
+		case strings.HasPrefix(rest, "--"), isCodeFence(text, at):
 			if end := strings.IndexByte(rest, '\n'); end >= 0 {
 				at += end
 			} else {

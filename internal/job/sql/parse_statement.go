@@ -69,14 +69,15 @@ type selectItem struct {
 
 // window is the window definition of an aggregate.
 type window struct {
-	open    int // for a window without a bound, its byte offset plus 1; otherwise 0
-	at      int
-	by      []identifier
-	order   identifier
-	within  time.Duration
-	period  time.Duration // how long before the row the frame ends; 0 if it ends at the row
-	exclude int           // byte offset of EXCLUDE CURRENT ROW; 0 if the window includes the row
-	key     string        // the PARTITION BY columns as a YAML list, cached on first use
+	open      int // for a window without a bound, its byte offset plus 1; otherwise 0
+	unbounded int // byte offset of UNBOUNDED; 0 if the frame lacks that word
+	at        int
+	by        []identifier
+	order     identifier
+	within    time.Duration
+	period    time.Duration // how long before the row the frame ends; 0 if it ends at the row
+	exclude   int           // byte offset of EXCLUDE CURRENT ROW; 0 if the window includes the row
+	key       string        // the PARTITION BY columns as a YAML list, cached on first use
 }
 
 // example is a complete window definition, for error messages.

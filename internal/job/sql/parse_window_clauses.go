@@ -76,6 +76,7 @@ func (r *parser) parseWindowFrame(w *window, at int) {
 	case r.Accept(")"):
 		w.open = at + 1
 		return
+	case r.Is("ROWS", "UNBOUNDED") || r.Is("ROWS", "BETWEEN", "UNBOUNDED"): // the same as RANGE, because a row never sees later ones
 	case r.Is("ROWS") || r.Is("GROUPS"):
 		r.Fail(t.At, "write "+form, "a window's length must be a time interval, not a number of rows")
 	case !r.Is("RANGE"):
@@ -84,16 +85,16 @@ func (r *parser) parseWindowFrame(w *window, at int) {
 	r.Next()
 	between := r.Accept("BETWEEN")
 	t = r.Peek()
-	if r.Is("UNBOUNDED") {
-		r.Fail(t.At, "write INTERVAL '7' DAY PRECEDING, or as far as it matters", "a window without a bound would keep every row forever")
-	}
-	if r.Is("CURRENT") {
+	switch {
+	case r.Accept("UNBOUNDED"):
+		w.open, w.unbounded = at+1, t.At
+	case r.Is("CURRENT"):
 		r.Fail(t.At, "write "+form, "the window would hold only the current row")
-	}
-	if !r.Is("INTERVAL") {
+	case r.Is("INTERVAL"):
+		w.within = r.interval()
+	default:
 		r.Fail(t.At, "write INTERVAL '1' HOUR", "a window's length must be a time interval, not %s", t)
 	}
-	w.within = r.interval()
 	t = r.Peek()
 	if r.Is("FOLLOWING") {
 		r.Fail(t.At, "write PRECEDING", "a window cannot include future rows")
@@ -221,7 +222,11 @@ func (r *parser) resolveWindows(s *statement) {
 		if it.operand && it.fn == "LAG" && it.of.text == it.over.order.text {
 			r.Fail(it.at, sinceForm, "the time of the row before cannot be part of an expression")
 		}
-		if it.over.open > 0 && it.fn != "LAG" && it.fn != since {
+		switch {
+		case s.into && !it.estimate: // an exact window needs no bound
+		case it.over.unbounded > 0:
+			r.Fail(it.over.unbounded, "write RANGE BETWEEN INTERVAL '7' DAY PRECEDING, or as far as it matters", "a window without a bound would keep every row forever")
+		case it.over.open > 0 && it.fn != "LAG" && it.fn != since:
 			r.Fail(it.over.open-1, "add RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW", "this window has no bound")
 		}
 		switch history := measures[it.fn] == tidemill.MeasureRecent; {

@@ -85,7 +85,7 @@ const (
 // IsInsert reports whether a text begins with INSERT, and so is a statement that fills a topic.
 func IsInsert(data []byte) bool { return filling.Match(data) }
 
-var filling = regexp.MustCompile(`(?i)^(\s|--[^\n]*\n|/\*(?s:.*?)\*/)*insert\s`)
+var filling = regexp.MustCompile(`(?i)^(\s|(--|\x60{3})[^\n]*\n|/\*(?s:.*?)\*/)*insert\s`)
 
 // noLabel is the placeholder label column in a pipe's YAML, because a job must name a label.
 const noLabel = "(none)"

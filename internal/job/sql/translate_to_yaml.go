@@ -30,7 +30,7 @@ func Is(file string, data []byte) bool {
 // LooksLikeStatement reports whether a text begins like a statement, and not like YAML.
 func LooksLikeStatement(data []byte) bool { return first.Match(data) }
 
-var first = regexp.MustCompile(`(?i)^(\s|--[^\n]*\n|/\*(?s:.*?)\*/)*(create|select|insert)\s`)
+var first = regexp.MustCompile(`(?i)^(\s|(--|\x60{3})[^\n]*\n|/\*(?s:.*?)\*/)*(create|select|insert)\s`)
 
 // Translation holds the YAML job that is equivalent to a statement.
 type Translation struct {
