@@ -25,6 +25,8 @@ const (
 	ClockRows = 15
 	// Lookahead is the number of following rows that are examined to decide whether a row's time is wrong.
 	Lookahead = 32
+	// LastEventsOfBounded is the number of last events among which a bounded join looks for the newest.
+	LastEventsOfBounded = 4096
 )
 
 func clampTime(t int64) int64 { return min(max(t, -farthest), farthest) }

@@ -1,8 +1,14 @@
 package join
 
 import (
+	"maps"
 	"math"
 	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
 // An EventVerdict determines whether an event waits, is written or is left out.
@@ -17,11 +23,13 @@ const (
 	Ahead                       // the event's time is so far ahead that it would hold up the other events
 	Late                        // the event arrived after the labels for its time were dropped
 	Untimed                     // the event has no time
+	Lost                        // the event's label may be among records that have expired or cannot be read
+	Undated                     // a label has the event's key but no time
 )
 
 // String returns the name under which events with the verdict are counted.
 func (v EventVerdict) String() string {
-	return [...]string{"wait", "write", "outage", "young", "ahead", "late", "untimed"}[v]
+	return [...]string{"wait", "write", "outage", "young", "ahead", "late", "untimed", "lost", "undated"}[v]
 }
 
 // Config configures a Join. Durations are in milliseconds.
@@ -39,8 +47,12 @@ type Config struct {
 type Join struct {
 	Labels Set
 
-	cfg     Config
-	line    labelTimeline
+	cfg  Config
+	line labelTimeline
+	lost lostLabels
+	// undated holds the keys of the labels without a time, each with the latest time that such a label can have.
+	undated map[uint64]int64
+	untimed int64               // number of labels without a time
 	sources []eventPartition    // state of each partition of the event topic
 	feeds   []labelPartition    // state of each partition of the label topic
 	newest  latestDistinctTimes // latest times, used to find the end of a bounded join
@@ -57,6 +69,7 @@ type Join struct {
 	passed  int64 // latest time of any event that was written
 	started int64 // event time at the first call to Advance
 	resumed bool
+	first   int64 // earliest time of any event that was labelled
 }
 
 // An eventPartition is a partition of the event topic.
@@ -82,7 +95,7 @@ type labelPartition struct {
 func New(cfg Config) *Join {
 	return &Join{
 		Labels: Set{Window: cfg.Window, Function: cfg.Function}, cfg: cfg, line: newLabelTimeline(cfg.Within, cfg.Silence),
-		clock: -farthest, origin: farthest, passed: -farthest, reached: -farthest,
+		clock: -farthest, origin: farthest, passed: -farthest, reached: -farthest, first: farthest, undated: map[uint64]int64{},
 	}
 }
 
@@ -101,6 +114,14 @@ func (j *Join) Resume() { j.resumed = true }
 // counts as an outage.
 func (j *Join) Begin(t int64) { j.origin = min(j.origin, clampTime(t)) }
 
+// BeginWith calls Begin with the median of the ClockRows earliest times, if there are more than two.
+func (j *Join) BeginWith(times []int64) {
+	sorted := sortedValidTimes(times)
+	if t, n := MedianTime(sorted[:min(len(sorted), ClockRows)]); n > 2 {
+		j.Begin(t)
+	}
+}
+
 // EarliestBeginTime returns the earliest time given to Begin; ok is false if there was none.
 func (j *Join) EarliestBeginTime() (t int64, ok bool) { return j.origin, j.origin < farthest }
 
@@ -113,14 +134,19 @@ func (j *Join) AddLatestEventTimes(p int, times []int64) { j.ensureEventPartitio
 
 // AddLabels adds the next labels of a partition. now is the wall clock time.
 func (j *Join) AddLabels(p int, labels []Label, now int64) {
-	if len(labels) == 0 {
-		return
-	}
 	limit := j.maxPlausibleTime(now)
 	var last []int64
-	for i, l := range labels {
+	for _, l := range labels {
+		if l.Time == NoTime {
+			j.untimed++
+			if l.Match {
+				j.undated[l.Key] = now + LabelClockSkew
+			}
+			continue
+		}
 		l.Time = clampTime(l.Time)
 		j.line.add(l.Time)
+		j.lost.add(p, l.Time)
 		if j.cfg.Bounded && l.Time <= limit {
 			j.newest.add(l.Time)
 		}
@@ -129,9 +155,10 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 			j.Labels.odd.Late++
 		}
 		j.Labels.add(l, late)
-		if i >= len(labels)-ClockRows {
-			last = append(last, l.Time)
-		}
+		last = append(last[max(0, len(last)-ClockRows+1):], l.Time)
+	}
+	if len(last) == 0 {
+		return
 	}
 	for len(j.feeds) <= p {
 		j.feeds = append(j.feeds, labelPartition{
@@ -182,6 +209,7 @@ func (j *Join) Advance(now int64) {
 		f.earlier = [patience]int64(append(f.earlier[1:], f.time))
 	}
 	j.advanceLabelTopicAliveTime()
+	j.lost.update()
 	j.dropUnneededLabels()
 	j.line.mergeTicksAndSetNow(j.origin, j.clock)
 	j.silent = j.line.inOutage()
@@ -242,7 +270,10 @@ func (j *Join) dropUnneededLabels() {
 	if j.resumed {
 		uncounted = j.started
 	}
-	j.Labels.dropLabelsBefore(t, uncounted)
+	if j.Labels.dropLabelsBefore(t, uncounted) {
+		maps.DeleteFunc(j.undated, func(_ uint64, latest int64) bool { return latest < t })
+		j.lost.dropBefore(t)
+	}
 	j.line.dropCountsBefore(t)
 }
 
@@ -267,13 +298,16 @@ func (j *Join) VerdictForEventTime(t int64) EventVerdict {
 	if j.Labels.hasDroppedLabelsAt(t) {
 		return Late
 	}
+	if j.lost.touches(t+j.cfg.After-j.cfg.Slack, t+j.cfg.Within+j.cfg.Slack) {
+		return Lost
+	}
 	// Look for an outage in the gaps between labels that overlap the event's window, and in one more gap on each side.
 	// The label next to the window may be a stray one in the middle of an outage.
 	l := &j.line
 	first, last := l.gapAt(l.tickOf(t)-1)-1, l.gapAt(l.tickOf(end))+1
 	k, out := l.firstOutage(first, last, l.tickOf(t))
 	switch {
-	case j.cfg.Bounded && (out || len(l.ticks) == 0):
+	case j.cfg.Bounded && (out || len(l.ticks) == 0 || l.isBeforeLabels(t) || l.isAfterLabels(end)):
 		return Outage
 	case j.cfg.Bounded:
 		return Write
@@ -281,8 +315,52 @@ func (j *Join) VerdictForEventTime(t int64) EventVerdict {
 		return Outage
 	case out, end >= j.horizon, last >= l.n && (j.frequent || j.silent), l.hasUnconfirmedOutage(first, last):
 		return Wait
+	case l.isBeforeLabels(t):
+		return Outage
 	}
 	return Write
+}
+
+// EventLabels returns the labels of the first len(verdicts) events, given their key column and their times. A null key matches no
+// label. It changes the verdict Write to Undated where that applies. Such events are left out even if they have another label,
+// because keeping only those would make all events of the key positive.
+func (j *Join) EventLabels(key arrow.Array, times []int64, verdicts []EventVerdict) ([]float64, error) {
+	key = array.NewSlice(key, 0, int64(len(verdicts)))
+	defer key.Release()
+	keys, results := make([]uint64, len(verdicts)), make([]float64, len(verdicts))
+	if err := new(feature.Reader).Keys(keys, 1, key); err != nil {
+		return nil, err
+	}
+	none := (&Set{Function: j.cfg.Function}).AggregateLabelsInWindow(0, 0)
+	for i, t := range times[:len(verdicts)] {
+		if results[i] = none; key.IsNull(i) || t == NoTime {
+			continue
+		}
+		j.first = min(j.first, clampTime(t))
+		results[i] = j.Labels.AggregateLabelsInWindow(keys[i], t)
+		if latest, ok := j.undated[keys[i]]; ok && verdicts[i] == Write && (t <= latest || j.cfg.Bounded) {
+			verdicts[i] = Undated
+		}
+	}
+	return results, nil
+}
+
+// UnusedLabels counts the labels that had no effect, by reason: early, outside, late, lone or untimed. ended means that EventLabels
+// has seen all events, so that the labels in memory count too.
+func (j *Join) UnusedLabels(ended bool) map[string]int64 {
+	odd := j.Labels.odd
+	if ended {
+		uncounted := int64(math.MinInt64)
+		if j.resumed {
+			uncounted = j.first + j.cfg.Within
+		}
+		for _, all := range j.Labels.byKey {
+			odd.add(all, uncounted)
+		}
+	}
+	out := map[string]int64{"early": odd.Early, "outside": odd.Outside, "late": odd.Late, "lone": odd.Lone, Untimed.String(): j.untimed}
+	maps.DeleteFunc(out, func(_ string, n int64) bool { return n == 0 || j.cfg.Own })
+	return out
 }
 
 // isOutageOver reports whether the label topic has resumed after the outage in gap k, and its partitions have caught up. More

@@ -27,6 +27,9 @@ const (
 	frequentGap = 10 * minute
 	// fewLabelsSilence is the shortest silence that holds events back while the label rate is unknown.
 	fewLabelsSilence = day
+	// The labels begin late if the time before the first one exceeds the window by lateBeginFactor typical gaps. They end early if
+	// the time after the last one does so by earlyEndFactor typical gaps, and at least earlyEndTicks ticks have a label.
+	lateBeginFactor, earlyEndFactor, earlyEndTicks = 2, 6, 5
 
 	// history is how long before the earliest waiting event the timeline still remembers label times. Regardless of
 	// that duration, it keeps at least minKept and at most maxKept entries from before that event.
@@ -40,6 +43,7 @@ const (
 type labelTimeline struct {
 	tick     int64 // length of a tick, in milliseconds
 	shortest int64 // gaps of up to this many ticks are never outages
+	within   int64 // length of the window, in ticks
 	fixed    bool  // true if every gap of more than l.shortest ticks is an outage, regardless of the label rate
 
 	ticks []int64 // ticks that have a label, in ascending order
@@ -52,6 +56,9 @@ type labelTimeline struct {
 	// These fields cache the outage test for gap 0, the time between the first event and the first label. They hold the
 	// longest length of that gap that was found normal, and the shortest that was found to be an outage.
 	plausibleStart, lateStart int64
+
+	typical   int64             // result of typicalGap; 0 if it has not been computed
+	recurring map[timeSpan]bool // results of isRecurringGap for the gaps at both ends
 }
 
 type labelGap struct {
@@ -66,7 +73,8 @@ func newLabelTimeline(within, silence int64) labelTimeline {
 		tick := max(1, min(shortest, silence)/resolution)
 		return labelTimeline{tick: tick, shortest: silence/tick + 1, fixed: true}
 	}
-	return labelTimeline{tick: shortest / resolution, shortest: resolution}
+	tick := shortest / resolution
+	return labelTimeline{tick: tick, shortest: resolution, within: within / tick}
 }
 
 func (l *labelTimeline) tickOf(t int64) int64 {
@@ -93,6 +101,7 @@ func (l *labelTimeline) mergeTicksAndSetNow(begin, end int64) {
 	l.begin, l.end = l.tickOf(begin), l.tickOf(end)
 	l.n, _ = slices.BinarySearch(l.ticks, l.end+1)
 	l.long, l.plausibleStart, l.lateStart = l.long[:0], l.shortest, math.MaxInt64
+	l.typical, l.recurring = 0, map[timeSpan]bool{}
 	for k := 1; k <= l.n; k++ {
 		if from, to := l.gapBounds(k); to-from > l.shortest {
 			l.long = append(l.long, labelGap{k: k})
@@ -158,6 +167,54 @@ func (l *labelTimeline) startsWithOutage(from int64) bool {
 		return false
 	}
 	return true
+}
+
+// isBeforeLabels reports whether time t precedes the first label, and the labels begin late. Unlike isOutage, this needs no known
+// rate, and it accepts more false alarms: they cost only the events before one label.
+func (l *labelTimeline) isBeforeLabels(t int64) bool {
+	return l.n > 0 && l.tickOf(t) <= l.ticks[0] && l.isUnusualAtEdge(timeSpan{min(l.begin, l.tickOf(t)), l.ticks[0]}, lateBeginFactor)
+}
+
+// isAfterLabels reports whether time t follows the last label of a bounded join, and the labels end early.
+func (l *labelTimeline) isAfterLabels(t int64) bool {
+	return l.n >= earlyEndTicks && l.tickOf(t) >= l.ticks[l.n-1] && l.isUnusualAtEdge(timeSpan{l.ticks[l.n-1], l.end}, earlyEndFactor)
+}
+
+// isUnusualAtEdge reports whether a gap, in ticks, exceeds the window by factor typical gaps, and does not recur.
+func (l *labelTimeline) isUnusualAtEdge(gap timeSpan, factor int64) bool {
+	excess := gap.to - gap.from - l.within
+	if l.fixed || excess <= l.shortest || excess <= factor*l.typicalGap() {
+		return false
+	}
+	recurring, ok := l.recurring[gap]
+	if !ok {
+		recurring = l.isRecurringGap(gap.from, gap.to)
+		l.recurring[gap] = recurring
+	}
+	return !recurring
+}
+
+// typicalGap returns the median length of the gaps between labels, weighted by their lengths so that bursts do not shorten it. With
+// very few labels, the time since the last one counts as a gap.
+func (l *labelTimeline) typicalGap() int64 {
+	if l.typical > 0 {
+		return l.typical
+	}
+	first, _ := slices.BinarySearch(l.ticks, l.begin) // a label before the events may have a wrong time
+	gaps := l.sortedGapLengths(first+1, l.n-1)
+	if l.n < earlyEndTicks {
+		gaps = append(gaps, l.end-l.ticks[l.n-1])
+		slices.Sort(gaps)
+	}
+	var total, sum int64
+	for _, g := range gaps {
+		total += g
+	}
+	l.typical = 1
+	for i := 0; 2*sum < total; i++ {
+		sum, l.typical = sum+gaps[i], gaps[i]
+	}
+	return l.typical
 }
 
 // isOutage reports whether gap k, which lies between the two given ticks, is far longer than the label rate makes

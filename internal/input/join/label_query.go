@@ -106,6 +106,34 @@ func (s *Set) EventLabels(key arrow.Array, times []int64) ([]float64, error) {
 	return results, nil
 }
 
+// CheckSelfMatch refuses a label that is the same for all events, because each is among its own labels. sameColumns says whether
+// both sides name the same key and time.
+func CheckSelfMatch(w Window, q *Query, sameColumns bool) error {
+	if !w.Own || !sameColumns || w.After > 0 || q.Function != Exists || q.Where != "" {
+		return nil
+	}
+	return tidemill.Invalid("each row matches itself, because the label's interval includes the row's own time, so all rows would get the same label",
+		"to see only later rows, compare the times with > instead of BETWEEN or >=")
+}
+
+// Readers reads labels from batches whose schema may change, as when a column's type is widened.
+type Readers struct {
+	Query  *Query
+	reader *Reader
+	schema *arrow.Schema
+}
+
+// Labels is like Reader.Labels.
+func (r *Readers) Labels(rows arrow.RecordBatch, key arrow.Array, times []int64) (_ []Label, err error) {
+	if r.schema == nil || !sourcerows.Same(rows.Schema(), r.schema) {
+		if r.reader, err = NewReader(r.Query, rows.Schema()); err != nil {
+			return nil, err
+		}
+		r.schema = rows.Schema()
+	}
+	return r.reader.Labels(rows, key, times)
+}
+
 // A Reader converts the rows of a label topic into Labels. It belongs to one goroutine.
 type Reader struct {
 	where, value *expr.Evaluator // the query's condition and value; each is nil if the query has none
@@ -151,7 +179,7 @@ func compileExpression(text string, schema *arrow.Schema, former tidemill.Former
 	return p, err
 }
 
-// Labels returns the labels in rows, given their key column and their times. Rows without a time are omitted.
+// Labels returns a label for each row, given the key column and the times.
 func (r *Reader) Labels(rows arrow.RecordBatch, key arrow.Array, times []int64) ([]Label, error) {
 	if !r.emptyIsText { // a label with a null key matches no row
 		key = sourcerows.EmptyAsNull(key)
@@ -165,11 +193,9 @@ func (r *Reader) Labels(rows arrow.RecordBatch, key arrow.Array, times []int64) 
 	if err != nil {
 		return nil, err
 	}
-	labels := make([]Label, 0, len(times))
+	labels := make([]Label, len(times))
 	for i, t := range times {
-		if t != NoTime {
-			labels = append(labels, Label{Key: keys[i], Time: t, Value: values[i], Match: key.IsValid(i) && accepted[i]})
-		}
+		labels[i] = Label{Key: keys[i], Time: t, Value: values[i], Match: key.IsValid(i) && accepted[i], Keyless: key.IsNull(i) && accepted[i]}
 	}
 	return labels, nil
 }

@@ -10,11 +10,16 @@ import (
 // A Label is a row of the label topic.
 type Label struct {
 	Key   uint64
-	Time  int64
+	Time  int64   // may be NoTime
 	Value float64 // NaN represents null
 	// Match is false if the row has no key or fails the query's condition. Such a row only shows that the topic was receiving rows.
 	Match bool
+	// Keyless is true if the row meets the condition but has no key.
+	Keyless bool
 }
+
+// CompareLabels orders labels by their time.
+func CompareLabels(a, b Label) int { return cmp.Compare(a.Time, b.Time) }
 
 // UnusedLabelCounts counts labels that no event has used.
 type UnusedLabelCounts struct {
@@ -22,6 +27,21 @@ type UnusedLabelCounts struct {
 	Outside int64 // labels with a time after the end of their event's window
 	Late    int64 // labels that were read after their event was decided
 	Lone    int64 // labels without a matching event
+}
+
+// add counts those labels that are unused, and later than the time uncounted.
+func (c *UnusedLabelCounts) add(labels []storedLabel, uncounted int64) {
+	for _, h := range labels {
+		switch {
+		case h.accounted || h.time <= uncounted:
+		case h.early:
+			c.Early++
+		case h.outside:
+			c.Outside++
+		default:
+			c.Lone++
+		}
+	}
 }
 
 // A Window is the interval after an event in which its labels count, in milliseconds.
@@ -118,31 +138,22 @@ func (s *Set) AggregateLabelsInWindow(key uint64, t int64) float64 {
 func (s *Set) DropLabelsBefore(t int64) { s.dropLabelsBefore(t, math.MinInt64) }
 
 // dropLabelsBefore drops the labels before time t, and counts the unused ones whose time is after the second argument. It does
-// nothing until t has advanced by a sixteenth of the window.
-func (s *Set) dropLabelsBefore(t, uncounted int64) {
+// nothing, and returns false, until t has advanced by a sixteenth of the window.
+func (s *Set) dropLabelsBefore(t, uncounted int64) bool {
 	if s.hasForgot && t < s.forgotten+s.Within/16 {
-		return
+		return false
 	}
 	s.forgotten, s.hasForgot = t, true
 	for key, all := range s.byKey {
-		n := 0
-		for ; n < len(all) && all[n].time < t; n++ {
-			switch h := &all[n]; {
-			case h.accounted || h.time <= uncounted:
-			case h.early:
-				s.odd.Early++
-			case h.outside:
-				s.odd.Outside++
-			default:
-				s.odd.Lone++
-			}
-		}
+		n := sort.Search(len(all), func(i int) bool { return all[i].time >= t })
+		s.odd.add(all[:n], uncounted)
 		if n == len(all) {
 			delete(s.byKey, key)
 		} else if n > 0 {
 			s.byKey[key] = slices.Delete(all, 0, n)
 		}
 	}
+	return true
 }
 
 // UnusedLabelCounts returns the counts of unused labels.
