@@ -36,7 +36,7 @@ taken as a file, as is a quoted pattern, or a folder with a slash. The windows o
 in time order are computed by time. The table keeps the file's order, unless it gets rows of 0.
 
 If the statement takes its label from another topic, rows that lack the label get it from that topic
-or from --labels. It is null if the data ends before the row's interval does.
+or from --labels. It is null if the job's pipe would leave the row out, because its label cannot be known.
 
 The extension of --output selects Parquet, Arrow or CSV. If the input already has a column with the
 name of a count, sum or mean, that column is kept. An expression replaces an input column of the

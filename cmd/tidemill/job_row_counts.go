@@ -107,10 +107,7 @@ func showWaitingAndLeftOut(row func(name, format string, args ...any), waiting i
 	for _, text := range wire.DescribeOmittedRows(leftOut) {
 		row("left out", "%s", text)
 	}
-	for _, why := range slices.Sorted(maps.Keys(oddLabels)) {
-		row("odd labels", "%s %s", display.Count(oddLabels[why]), map[string]string{
-			"early": "arrived before their row", "outside": "arrived after the join's interval", "late": "arrived after their row was written", "lone": "have no row",
-			wire.UntimedLabels: "have no time", wire.UnreadableLabels: "cannot be read",
-		}[why])
+	for _, text := range wire.DescribeOddLabels(oddLabels) {
+		row("odd labels", "%s", text)
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/rowset"
-	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
@@ -57,9 +56,11 @@ func (m *Model) addReplayedWindows(ctx context.Context, columns map[string][]any
 		return err
 	}
 	defer batch.Release()
-	table := rowset.OfBatch("the input", batch)
-	r := evaluator.Replay{Spec: m.spec, Schema: m.schema}
-	return r.ReplayAllTableRows(ctx, table, func(with arrow.RecordBatch) error {
+	prepared, err := rowset.Prepare(ctx, m.spec, rowset.OfBatch("the input", batch), rowset.Options{Use: rowset.Requests})
+	if err != nil {
+		return err
+	}
+	return prepared.Scan(ctx, func(with arrow.RecordBatch) error {
 		for c, f := range with.Schema().Fields() {
 			// The loop skips the columns that the caller supplied, which already have a value for every row.
 			for i := 0; i < int(with.NumRows()) && len(columns[f.Name]) < rows; i++ {

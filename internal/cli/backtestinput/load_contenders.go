@@ -129,7 +129,7 @@ func (in *resolver) contenderFromClusterJob(ctx context.Context, name string) (*
 		return nil, err
 	}
 	if c.Stream.Kafka == nil {
-		if topic, _, err := in.streamTopicSource(ctx, c.Stream); err == nil { // without the topic, a file's types are inferred
+		if topic, _, err := in.streamTopicSource(ctx, c.Stream.Topic, tidemill.Spec{}); err == nil { // without the topic, a file's types are inferred
 			in.Read.AddExisting(topic.Schema)
 		}
 	}

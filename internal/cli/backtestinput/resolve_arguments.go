@@ -103,7 +103,7 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 		} else if rows == "" && c.Stream.Topic != first.Stream.Topic {
 			return tidemill.Invalid("%s reads topic %s, and %s reads topic %s", "name the file or topic to replay as the last argument", first.Name, first.Stream.Topic, c.Name, c.Stream.Topic)
 		}
-		if c.Join != nil {
+		if c.Join != nil && joined == nil {
 			joined = c
 		}
 	}
@@ -116,13 +116,13 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 	case joined == nil && in.Labels != "":
 		return tidemill.Invalid("--labels is for a statement with a label join, and no JOB is one", "leave it out")
 	case first != nil && first.Stream.Kafka != nil && (rows == "" || rows == first.Stream.Topic && !input.IsFileArgument(rows)):
-		cfg.Rows, cfg.Appended, err = in.kafkaTopicSource(ctx, first.SpecBeforeDefaults())
+		cfg.Rows, cfg.Appended, err = in.kafkaTopicSource(ctx, first)
 	case rows == "":
-		cfg.Rows, cfg.Appended, err = in.streamTopicSource(ctx, first.Stream)
+		cfg.Rows, cfg.Appended, err = in.streamTopicSource(ctx, first.Stream.Topic, first.MergeOrder())
 	case input.IsFileArgument(rows):
 		err = in.readEvents(ctx, rows, first, cfg)
 	default:
-		cfg.Rows, cfg.Appended, err = in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: rows})
+		cfg.Rows, cfg.Appended, err = in.streamTopicSource(ctx, rows, first.MergeOrder())
 	}
 	if err == nil && joined != nil {
 		cfg.Labels, err = in.labelsOf(ctx, joined.Name, joined.Join, cfg.Rows)
@@ -133,7 +133,7 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 	return in.joinTables(ctx, cfg)
 }
 
-// joinTables gives the rows the columns of the jobs' tables.
+// joinTables reads the jobs' tables.
 func (in *resolver) joinTables(ctx context.Context, cfg *backtest.Config) error {
 	files, err := joinfiles.Parse(in.Join, &in.Read)
 	if err != nil {
@@ -166,7 +166,7 @@ func (in *resolver) joinTables(ctx context.Context, cfg *backtest.Config) error 
 		return err
 	}
 	in.Console.NoteAll(files.Notes)
-	cfg.Rows, cfg.Tables = join.Rows(cfg.Rows), join.ForZeroRows()
+	cfg.Tables = join.Loaded()
 	return nil
 }
 
@@ -219,40 +219,37 @@ func (in *resolver) readEvents(ctx context.Context, name string, first *backtest
 	return nil
 }
 
-// JoinLabels prepares the labels that a join gives events, outside a backtest. Of the options it needs those that find the labels. zone is
-// the job's time.zone.
-func JoinLabels(ctx context.Context, o Options, j *backtest.Join, events rowset.Set, zone string) (*backtest.Labeller, error) {
+// OpenLabels opens the labels that a join gives events, outside a backtest. Of the options it needs those that find the labels. The caller
+// calls done after their last scan, also after an error.
+func OpenLabels(ctx context.Context, o Options, j *backtest.Join, events rowset.Set) (_ *rowset.Labels, done func(), err error) {
 	in := &resolver{Options: o}
 	in.Read.Format = "" // --format describes the events
-	defer in.close()
 	labels, err := in.labelsOf(ctx, events.Name, j, events)
 	if err != nil {
-		return nil, err
+		return nil, in.close, err
 	}
-	return j.NewLabeller(ctx, events, labels, zone)
+	return &rowset.Labels{Rows: labels, Join: j.LabelJoin}, in.close, nil
 }
 
-// labelsOf returns the rows from which a join takes the labels of events. name is that of their owner in messages.
+// labelsOf returns the rows from which a join takes the labels of events, and sets j.Trimmed. name is that of their owner in messages.
 func (in *resolver) labelsOf(ctx context.Context, name string, j *backtest.Join, events rowset.Set) (rowset.Set, error) {
 	switch {
-	case in.Labels != "":
+	case in.Labels != "" && input.IsFileArgument(in.Labels):
 		return in.readLabels(ctx)
-	case j.Labels == j.Rows:
+	case in.Labels == "" && j.Labels == j.Rows:
 		return events, nil
 	}
-	labels, _, err := in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: j.Labels})
+	topic, err := in.openTopic(ctx, cmp.Or(in.Labels, j.Labels))
 	if err != nil {
-		err = fmt.Errorf("the labels of %s (--labels names a file with them): %w", name, err)
+		return rowset.Set{}, fmt.Errorf("the labels of %s (--labels names a file with them): %w", name, err)
 	}
-	return labels, err
+	info, err := topic.Info(ctx)
+	j.Trimmed = info.First.Rows() > 0
+	return rowset.OfTopic(topic, info, info.Next, tidemill.Spec{}), err
 }
 
-// readLabels returns the rows of the file or topic in --labels.
+// readLabels returns the rows of the file in --labels.
 func (in *resolver) readLabels(ctx context.Context) (rowset.Set, error) {
-	if !input.IsFileArgument(in.Labels) {
-		labels, _, err := in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: in.Labels})
-		return labels, err
-	}
 	files := tableload.Config{Files: []string{in.Labels}, Read: in.Read, KeepOrder: true}
 	files.Read.Columns = nil // --schema describes the events
 	table, err := in.readTable(ctx, files)
@@ -273,30 +270,39 @@ func (in *resolver) readTable(ctx context.Context, files tableload.Config) (*tab
 }
 
 // kafkaTopicSource returns the rows of a job's topic in Kafka.
-func (in *resolver) kafkaTopicSource(ctx context.Context, job *tidemill.Spec) (rowset.Set, backtest.AppendCounter, error) {
-	topic, disconnect, err := in.Target.OpenKafkaTopic(ctx, in.Console, job)
+func (in *resolver) kafkaTopicSource(ctx context.Context, job *backtest.Contender) (rowset.Set, backtest.AppendCounter, error) {
+	topic, disconnect, err := in.Target.OpenKafkaTopic(ctx, in.Console, job.SpecBeforeDefaults())
 	if err != nil {
 		return rowset.Set{}, nil, err
 	}
 	in.closers = append(in.closers, disconnect)
-	return backtest.TopicSource(ctx, topic)
+	return backtest.TopicSource(ctx, topic, job.MergeOrder())
 }
 
-// streamTopicSource returns the rows of a topic in the cluster's stream.
-func (in *resolver) streamTopicSource(ctx context.Context, s *tidemill.StreamSpec) (rowset.Set, backtest.AppendCounter, error) {
-	stream, err := in.openStream(ctx)
-	if err != nil {
-		return rowset.Set{}, nil, fmt.Errorf("read topic %s (to replay a file, name it as the last argument): %w", s.Topic, err)
-	}
-	topic, err := stream.Open(ctx, s.Topic)
-	if errors.Is(err, tidemill.ErrNotFound) {
-		return rowset.Set{}, nil, &tidemill.InputError{What: err.Error(), Remedy: "name a file or a topic with labelled rows"}
-	}
+// streamTopicSource returns the rows of a topic in the cluster's stream. order is as for backtest.TopicSource.
+func (in *resolver) streamTopicSource(ctx context.Context, name string, order tidemill.Spec) (rowset.Set, backtest.AppendCounter, error) {
+	topic, err := in.openTopic(ctx, name)
 	if err != nil {
 		return rowset.Set{}, nil, err
 	}
+	return backtest.TopicSource(ctx, topic, order)
+}
+
+// openTopic opens a topic in the cluster's stream.
+func (in *resolver) openTopic(ctx context.Context, name string) (source.Topic, error) {
+	stream, err := in.openStream(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read topic %s (to replay a file, name it as the last argument): %w", name, err)
+	}
+	topic, err := stream.Open(ctx, name)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return nil, &tidemill.InputError{What: err.Error(), Remedy: "name a file or a topic with labelled rows"}
+	}
+	if err != nil {
+		return nil, err
+	}
 	in.closers = append(in.closers, func() { _ = topic.Close() })
-	return backtest.TopicSource(ctx, topic)
+	return topic, nil
 }
 
 // openStream returns the cluster's stream.

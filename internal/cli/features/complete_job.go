@@ -26,7 +26,7 @@ const sampleRows, sampleBytes = 200_000, 64 << 20
 
 // completeJob gives a job the columns and settings that a submit would infer from the rows. text is the job's YAML. It returns
 // notes for the user.
-func completeJob(ctx context.Context, doc *spec.Document, text []byte, l *jobInput) (notes []string, err error) {
+func completeJob(ctx context.Context, doc *spec.Document, text []byte, l *sampleSource) (notes []string, err error) {
 	if !doc.Open() && !mayGetSeries(doc) {
 		return inferSettings(ctx, doc, l)
 	}
@@ -60,7 +60,7 @@ func mayGetSeries(doc *spec.Document) bool {
 }
 
 // submitOffline returns the spec that a submit would make of a job, if its topic held the rows.
-func submitOffline(ctx context.Context, doc *spec.Document, text []byte, l *jobInput) (*tidemill.Spec, error) {
+func submitOffline(ctx context.Context, doc *spec.Document, text []byte, l *sampleSource) (*tidemill.Spec, error) {
 	store, err := snapshot.OpenBucket(ctx, "mem://")
 	if err != nil {
 		return nil, err
@@ -76,7 +76,7 @@ func submitOffline(ctx context.Context, doc *spec.Document, text []byte, l *jobI
 		}
 	}
 	topic := l.topic
-	if topic == nil || l.join != nil || l.labeller != nil {
+	if topic == nil {
 		stream := mem.New(mem.Config{})
 		defer stream.Close()
 		if topic, err = copyFirstRows(ctx, stream, l); err != nil {
@@ -92,7 +92,7 @@ func submitOffline(ctx context.Context, doc *spec.Document, text []byte, l *jobI
 }
 
 // copyFirstRows returns a new topic with the first rows of a file.
-func copyFirstRows(ctx context.Context, stream source.Stream, l *jobInput) (source.Topic, error) {
+func copyFirstRows(ctx context.Context, stream source.Stream, l *sampleSource) (source.Topic, error) {
 	topic, err := stream.Create(ctx, "sample", 1, l.Schema)
 	if err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func copyFirstRows(ctx context.Context, stream source.Stream, l *jobInput) (sour
 }
 
 // inferSettings completes the settings that windowed aggregates depend on, as a submit does. It returns notes for the user.
-func inferSettings(ctx context.Context, doc *spec.Document, l *jobInput) (notes []string, err error) {
+func inferSettings(ctx context.Context, doc *spec.Document, l *sampleSource) (notes []string, err error) {
 	overLabel := func(m tidemill.MemorySpec) bool { return windowed.DependsOnLabel(doc.Spec, &m) }
 	if autospec.NeedsLabelInference(doc) && slices.ContainsFunc(doc.Spec.Columns, overLabel) {
 		what, err := autospec.InferLabelType(doc, l.Schema, l.sampler(ctx, true))

@@ -1,27 +1,22 @@
 package features
 
 import (
-	"bufio"
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"time"
-
-	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/rowset"
-	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
-	"github.com/tidemill/tidemill/internal/system/atomicfile"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
@@ -48,24 +43,11 @@ type Result struct {
 	Output string   `json:"output"`
 	Rows   int64    `json:"rows"`
 	Made   []string `json:"made"` // names of the joined and the computed columns
-	// Untimed counts the rows that were left out because they have no time. Future counts the rows whose time is in the
-	// future.
-	Untimed int64 `json:"untimed,omitempty"`
-	// Excluded counts rows for which the job's condition is not true; they are left out.
-	Excluded int64 `json:"excluded,omitempty"`
-	// Repeated counts the rows that the job's dedup leaves out.
-	Repeated int64 `json:"repeated,omitempty"`
+	// Counts includes the rows whose joined label is unknown. The table has these, with a null label.
+	rowset.Counts
 	// NotNumbers counts, per column, the values that are missing because they were not numbers or could not be parsed.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
-	Future     int64            `json:"future,omitempty"`
-	// These fields count the problems of the windowed aggregates, as in windowed.Counts. Forgotten counts values that
-	// are null because there was no space for their key. Late counts rows that arrived after part of their window may
-	// have been evicted. Beyond counts numbers that were not finite or too large, and Long counts texts that were too
-	// long.
-	Forgotten int64 `json:"forgotten,omitempty"`
-	Late      int64 `json:"late,omitempty"`
-	Beyond    int64 `json:"beyond,omitempty"`
-	Long      int64 `json:"long,omitempty"`
+	Future     int64            `json:"future,omitempty"` // number of rows whose time is in the future
 	// WholeFrom is the time from which all windows lie within the rows that the topic still holds. It is nil if no rows
 	// were deleted.
 	WholeFrom *time.Time `json:"whole_from,omitempty"`
@@ -104,101 +86,48 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	defer l.close()
+	report := &rowset.Report{Notes: l.notes}
+	how := rowset.Options{Use: rowset.Listing, Ordered: true, Places: l.places, Place: doc.Place, Report: report}
 	join, notes, err := readJoins(ctx, &o, statement, doc.Spec, l.Set)
 	if err != nil {
 		return nil, err
 	}
-	var joined []string
-	if join != nil {
-		joined = colname.ListFromSchema(join.Schema)[l.Schema.NumFields():]
-		l.join, l.Set = join, join.Rows(l.Set)
-	}
-	if err := joinLabels(ctx, &o, statement, doc, l); err != nil {
+	how.Tables, report.Notes = join.Loaded(), append(report.Notes, notes...)
+	if how.Labels, err = l.openLabels(ctx, &o, statement, doc, report); err != nil {
 		return nil, err
 	}
-	if l.labeller != nil {
-		joined = append(joined, statement.Label)
+	if l.topicInfo.Partitions > 1 {
+		how.Partition, how.Regrown = func() int { return l.partition }, len(l.topicInfo.Former) > 0
 	}
-	inferred, err := completeJob(ctx, doc, data, l)
-	if err != nil {
-		return nil, err
-	}
-	if err := l.preparePartitions(doc.Spec); err != nil {
-		return nil, err
-	}
-	out, err := writeFeatureTable(ctx, &o, doc, l, to)
-	if err == nil {
-		out.Made, out.Notes = slices.Insert(out.Made, 0, joined...), slices.Concat(l.userNotes, notes, inferred, out.Notes)
-	}
-	return out, err
-}
-
-// writeFeatureTable writes the rows of l to o.Output. An existing file is replaced only once the new table is complete.
-func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *jobInput, format file.Format) (_ *Result, err error) {
-	output := o.Output
-	made, err := doc.Columns(l.Schema)
-	if err != nil {
-		return nil, err
-	}
-	plan, err := windowed.Compile(doc.Spec, l.Schema, doc.Place)
-	if err != nil {
-		return nil, err
-	}
-	spread := plan.Spread(l.Name)
-	spread.Grown = len(l.topicInfo.Former) > 0
-	if len(l.partitions) > 1 { // sample every partition, to detect keys spread over partitions before reading the first one in full
-		for p := range l.partitions {
-			if err := l.partitions[p].Head(input.ChunkRows).Scan(ctx, func(rows arrow.RecordBatch) error { return spread.See(p, rows) }); err != nil {
-				return nil, err
-			}
-		}
-	}
-	f, err := atomicfile.Create(output, 0o644)
-	if err != nil {
-		return nil, input.WrapFileError(output, err)
-	}
-	defer f.Discard()
-	b := bufio.NewWriterSize(f, 1<<20)
-	w, err := file.NewWriter(b, format, made.Schema(feature.WithoutDuplicateCountColumn(plan.Schema())), o.NewParquet)
-	if err != nil {
-		return nil, err
-	}
-	t := tableWriter{plan: plan, computed: made, maker: made.NewMaker(), table: w, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
-	t.out.Made = slices.DeleteFunc(t.out.Made, func(name string) bool { return name == feature.CopiesColumn })
-	if l.partitions[0].rowIndexesInFile != nil {
-		if t.held, err = rowset.NewSorter(); err != nil {
-			return nil, err
-		}
-		defer t.held.Close()
-	}
-	bar := o.Console.NewBar()
-	defer bar.Done()
-	for p := range l.partitions {
-		pages := plan.Pages()
-		var read int64
-		err := l.partitions[p].Scan(ctx, func(rows arrow.RecordBatch) error {
-			bar.Show(-1, fmt.Sprintf("%s rows", display.Count(t.out.Rows)))
-			if len(l.partitions) > 1 {
-				if err := spread.See(p, rows); err != nil {
-					return err
-				}
-			}
-			read += rows.NumRows()
-			return t.add(&l.partitions[p], read-rows.NumRows(), pages, rows)
-		})
+	var (
+		joined []string
+		made   *expr.Columns
+	)
+	how.Infer = func(rows rowset.Set) error {
+		joined = slices.DeleteFunc(colname.ListFromSchema(rows.Schema), l.Schema.HasField)
+		inferred, err := completeJob(ctx, doc, data, l.sample(rows, join != nil || how.Labels != nil))
 		if err != nil {
-			return nil, err
+			return err
 		}
-		t.out.Forgotten, t.out.Late, t.out.Beyond = t.out.Forgotten+pages.Forgotten, t.out.Late+pages.Late, t.out.Beyond+pages.Beyond
-		t.out.Long += pages.Long
+		report.Notes = append(report.Notes, inferred...)
+		if err := l.orderAs(doc.Spec); err != nil {
+			return err
+		}
+		summed := zerofill.DefinitionOf(doc.Spec)
+		made, err = doc.Columns(summed.Schema(rows.Schema))
+		return err
 	}
-	if err := errors.Join(t.flush(ctx), w.Close(), b.Flush()); err != nil {
+	prepared, err := rowset.Prepare(ctx, doc.Spec, l.Set, how)
+	if err != nil {
 		return nil, err
 	}
-	if err := f.Commit(); err != nil {
+	t := &tableWriter{rows: prepared, computed: made, maker: made.NewMaker(), now: time.Now(), incomplete: l.topicInfo.First.Rows() > 0}
+	t.out = Result{Output: o.Output, Made: slices.Concat(joined, made.Names())}
+	if prepared.Plan != nil {
+		t.out.Made = append(t.out.Made, slices.DeleteFunc(prepared.Plan.Made(), func(name string) bool { return name == feature.CopiesColumn })...)
+	}
+	if err := t.write(ctx, &o, to); err != nil {
 		return nil, err
 	}
-	bar.Done()
-	t.noteOmittedRowsAndValues(spread.Strays())
-	return &t.out, nil
+	return t.result(), nil
 }

@@ -50,14 +50,14 @@ func readJoins(ctx context.Context, o *Options, statement *sql.Rows, job *tidemi
 	return j, files.Notes, err
 }
 
-// joinLabels gives the rows the label of the statement's label join, unless they have it and o.Labels is empty. If the label topic cannot be
-// read and no window needs the label, it only adds a note.
-func joinLabels(ctx context.Context, o *Options, statement *sql.Rows, doc *spec.Document, l *jobInput) error {
+// openLabels returns the labels of the statement's label join. The result is nil if it has none, or if the rows have their label and
+// o.Labels is empty. If the label topic cannot be read and no window needs the label, it only adds a note.
+func (l *jobInput) openLabels(ctx context.Context, o *Options, statement *sql.Rows, doc *spec.Document, report *rowset.Report) (*rowset.Labels, error) {
 	if statement == nil || statement.Label == "" {
 		if o.Labels != "" {
-			return tidemill.Invalid("--labels is for a statement with a label join, and %s is none", "leave it out", o.Job)
+			return nil, tidemill.Invalid("--labels is for a statement with a label join, and %s is none", "leave it out", o.Job)
 		}
-		return nil
+		return nil, nil
 	}
 	if !doc.Says("label.delay") { // as at a submit
 		at, _ := colname.Field(l.Schema, statement.Time)
@@ -66,22 +66,18 @@ func joinLabels(ctx context.Context, o *Options, statement *sql.Rows, doc *spec.
 		})
 	}
 	if o.Labels == "" && l.Schema.HasField(statement.Label) {
-		return nil
+		return nil, nil
 	}
 	pipe, err := statement.Pipe()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	s, from := doc.Spec, backtestinput.Options{Labels: o.Labels, Read: o.Read, Target: o.Target, StreamURL: o.StreamURL, Console: o.Console}
-	labeller, err := backtestinput.JoinLabels(ctx, from, backtest.JoinOfPipe(pipe, statement.Topic, s.Former), l.Set, s.Time.Zone)
-	switch {
-	case err == nil:
-		l.labeller, l.Set = labeller, l.Map(labeller.Schema, labeller.Apply)
-		l.userNotes = append(l.userNotes, labeller.Notes...)
-	case o.Labels == "" && !slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return windowed.DependsOnLabel(s, &m) }):
-		l.userNotes = append(l.userNotes, "the table lacks the label: "+err.Error())
-	default:
-		return err
+	labels, done, err := backtestinput.OpenLabels(ctx, from, backtest.JoinOfPipe(pipe, statement.Topic, s.Time, s.Former), l.Set)
+	l.closers = append(l.closers, done)
+	if err != nil && o.Labels == "" && !slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return windowed.DependsOnLabel(s, &m) }) {
+		report.AddNote("the table lacks the label: %v", err)
+		return nil, nil
 	}
-	return nil
+	return labels, err
 }

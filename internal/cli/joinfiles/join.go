@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -19,19 +18,16 @@ import (
 	"github.com/tidemill/tidemill/internal/job/sql"
 )
 
-// A Join adds the columns of tables to rows. A nil Join adds nothing. It belongs to one goroutine.
+// A Join holds the tables whose columns rows get. A nil Join has none.
 type Join struct {
 	Lookups []tidemill.Lookup
 	Tables  []*lookup.Table // the table of each look-up
 	// Schema holds the columns of the joined rows.
 	Schema *arrow.Schema
-	// Now is the time of rows without one. If it is zero, such rows match no row with a time.
-	Now time.Time
 	// Useless lists the columns of the tables that did not lower the loss in the trials of Files.Infer.
 	Useless []string
 
 	events  *arrow.Schema
-	joiner  *lookup.Joiner
 	choices map[*File]*autojoin.Choice // set by Files.Infer
 }
 
@@ -48,21 +44,8 @@ func (j *Join) add(l tidemill.Lookup, t *lookup.Table) (err error) {
 	return err
 }
 
-// Apply returns rows with the joined columns. The caller releases the result, and still owns rows.
-func (j *Join) Apply(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
-	if j == nil {
-		rows.Retain()
-		return rows, nil
-	}
-	if j.joiner == nil {
-		j.joiner = lookup.NewJoiner(j.Lookups, j.events)
-	}
-	joined, _, err := j.joiner.Join(j.Tables, lookup.Events{Rows: rows, Now: j.Now}) // the tables have their whole history
-	return joined, err
-}
-
-// ForZeroRows returns the tables for a job with series.missing.
-func (j *Join) ForZeroRows() zerofill.Tables {
+// Loaded returns the tables for rowset.Prepare.
+func (j *Join) Loaded() zerofill.Tables {
 	if j == nil {
 		return zerofill.Tables{}
 	}

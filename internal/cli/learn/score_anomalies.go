@@ -80,11 +80,18 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 		scored += rows.NumRows()
 		return scanner.Add(rows)
 	}
+	table := l.table.Set()
 	if l.output != nil {
+		table = l.table.InFileOrder()
+	}
+	joined, err := rowset.Prepare(ctx, s, table, rowset.Options{Tables: l.join.Loaded(), OnlyPipe: true})
+	switch {
+	case err != nil:
+	case l.output != nil:
 		write := func(batch arrow.RecordBatch, scores []scan.Score) error { return l.writeScoredRows(s, batch, scores) }
-		err = rowset.ComputeInOrder(ctx, l.join.Rows(l.table.InFileOrder()), places, score, write)
-	} else {
-		err = l.join.Rows(l.table.Set()).Scan(ctx, func(rows arrow.RecordBatch) error {
+		err = rowset.ComputeInOrder(ctx, joined.Set, places, score, write)
+	default:
+		err = joined.Scan(ctx, func(rows arrow.RecordBatch) error {
 			_, err := score(rows)
 			return err
 		})

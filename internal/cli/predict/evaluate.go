@@ -120,12 +120,11 @@ func (q *evaluationRun) evaluate(ctx, requests context.Context) (*evaluator.Eval
 			return ans.Less(r.Spec.Label.Offset), ans.Named, q.explainUnreachable(ctx, err)
 		},
 	}
-	e.Join = func(t rowset.Set) (rowset.Set, error) {
-		j, err := q.readJoins(ctx, &e.Replay, t, true, e.By)
-		if err != nil || e.Label != "" {
-			return j.Rows(t), err
+	e.Joins = func(t rowset.Set) (o rowset.Options, err error) {
+		if o.Tables, err = q.readJoins(ctx, &e.Replay, t, true, e.By); err == nil && e.Label == "" {
+			o.Labels, err = q.readLabels(ctx, e.Spec, t)
 		}
-		return q.joinLabels(ctx, &e.Replay, j.Rows(t))
+		return o, err
 	}
 	if task.HasIncidents(r.Spec) {
 		if err := q.scoreForEvaluation(ctx, &e); err != nil {

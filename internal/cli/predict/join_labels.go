@@ -1,6 +1,7 @@
 package predict
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -11,30 +12,25 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/node/backtest"
-	"github.com/tidemill/tidemill/internal/quality/evaluator"
 )
 
-// joinLabels returns rows with the label that the job's label join gives them. It returns rows unchanged if the job has no such join, or if
-// they have the label and --labels is not given.
-func (q *modelSession) joinLabels(ctx context.Context, r *evaluator.Replay, rows rowset.Set) (rowset.Set, error) {
-	if q.Labels == "" && rows.Schema.HasField(r.Spec.Label.Column) {
-		return rows, nil
+// readLabels returns the labels that the job's label join gives rows. They are valid until the session is closed. The result is nil if the
+// job has no such join, or if the rows have the label and --labels is not given.
+func (q *modelSession) readLabels(ctx context.Context, job *tidemill.Spec, rows rowset.Set) (*rowset.Labels, error) {
+	if q.Labels == "" && rows.Schema.HasField(job.Label.Column) {
+		return nil, nil
 	}
-	j, err := q.labelJoin(ctx, r.Spec)
+	j, err := q.labelJoin(ctx, job)
 	if err == nil && j == nil && q.Labels != "" {
-		err = tidemill.Invalid("--labels is for a model of a cluster whose job has a label join", "leave it out, and give rows with the column "+r.Spec.Label.Column)
+		err = tidemill.Invalid("--labels is for a model of a cluster whose job has a label join", "leave it out, and give rows with the column "+job.Label.Column)
 	}
 	if err != nil || j == nil {
-		return rows, err
+		return nil, err
 	}
-	labelled, err := backtestinput.JoinLabels(ctx, backtestinput.Options{Labels: q.Labels, Read: q.Read, Target: q.Target, StreamURL: q.StreamURL, Console: q.Console}, j, rows, r.Spec.Time.Zone)
-	if err != nil {
-		return rows, err
-	}
-	for _, note := range labelled.Notes {
-		r.AddNote("%s", note)
-	}
-	return rows.Map(labelled.Schema, labelled.Apply), nil
+	from := backtestinput.Options{Labels: q.Labels, Read: q.Read, Target: q.Target, StreamURL: q.StreamURL, Console: q.Console}
+	labels, done, err := backtestinput.OpenLabels(ctx, from, j, rows)
+	q.closers = append(q.closers, done)
+	return labels, err
 }
 
 // labelJoin returns the label join of the pipe that copies all events to a job's topic, or nil if there is none.
@@ -62,5 +58,6 @@ func (q *modelSession) labelJoin(ctx context.Context, s *tidemill.Spec) (*backte
 	if err != nil || doc.Spec.Where != "" || pipe.Qualify != "" || pipe.Dedup != "" {
 		return nil, err
 	}
-	return backtest.JoinOfPipe(pipe, doc.Spec.Stream.Topic, s.Former), nil
+	doc.Spec.Time.Zone = cmp.Or(doc.Spec.Time.Zone, s.Time.Zone)
+	return backtest.JoinOfPipe(pipe, doc.Spec.Stream.Topic, doc.Spec.Time, s.Former), nil
 }

@@ -253,6 +253,7 @@ func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns 
 			return err
 		}
 		defer disconnect()
+		defer func() { q.Console.NoteAll(r.Lines()) }()
 		if rows, err = q.joinRequests(ctx, &r, rows); err != nil {
 			return err
 		}

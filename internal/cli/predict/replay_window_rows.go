@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -121,6 +122,7 @@ func (q *modelSession) replayInputThroughWindows(ctx context.Context, send func(
 		return err
 	}
 	defer disconnect()
+	defer func() { q.Console.NoteAll(r.Lines()) }()
 	switch {
 	case !task.HasIncidents(r.Spec):
 	case q.predicted != nil:
@@ -136,13 +138,14 @@ func (q *modelSession) replayInputThroughWindows(ctx context.Context, send func(
 	if err != nil {
 		return err
 	}
-	if t, err = q.joinRequests(ctx, &r, t); err != nil {
+	o := rowset.Options{Use: rowset.Requests}
+	if o.Tables, err = q.readJoins(ctx, &r, t, false); err != nil {
 		return err
 	}
 	if q.Labels != "" || slices.ContainsFunc(windowed.Columns(r.Spec), func(m tidemill.MemorySpec) bool {
 		return windowed.DependsOnLabel(r.Spec, &m) && !t.Schema.HasField(m.Name)
 	}) {
-		t, err = q.joinLabels(ctx, &r, t)
+		o.Labels, err = q.readLabels(ctx, r.Spec, t)
 	}
 	if err != nil && q.Labels != "" {
 		return err
@@ -150,7 +153,10 @@ func (q *modelSession) replayInputThroughWindows(ctx context.Context, send func(
 	if err != nil {
 		r.AddNote("the rows have no labels, so they do not count in windows over the label: %v", err)
 	}
-	err = r.ReplayAllTableRows(ctx, t, numberRows(send))
-	q.Console.NoteAll(r.Notes)
-	return err
+	prepared, done, err := r.Prepare(ctx, t, o)
+	if err != nil {
+		return err
+	}
+	defer done()
+	return prepared.Scan(ctx, numberRows(send))
 }

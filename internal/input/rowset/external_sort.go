@@ -21,12 +21,15 @@ const (
 	// sortBytes limits the size of the rows that are sorted in memory. Sorted rows are written in pieces of sortedRows
 	// rows, because a reader keeps one piece of each run in memory.
 	sortBytes, sortedRows = 32 << 20, 512
+	// headBytes is the size of the sorted rows that stay in memory, so that a few rows need no file.
+	headBytes = 4 << 20
 )
 
 // A Sorter sorts rows by time in a temporary file: an external merge sort. Rows of equal time keep their order. Input that is sorted
 // already makes a single run. Call Add for all rows, then Flush, then any other method.
 type Sorter struct {
-	file   *os.File
+	head   []byte   // the first sorted rows
+	file   *os.File // the sorted rows after head; nil until there are any
 	size   int64
 	schema *arrow.Schema // schema of the newest rows, which have the widest types
 	rows   int64
@@ -53,15 +56,23 @@ type sortKey struct {
 }
 
 // NewSorter returns an empty Sorter, which the caller closes.
-func NewSorter() (*Sorter, error) {
-	f, err := os.CreateTemp("", "tidemill-sorted-")
-	if err != nil {
-		return nil, tempFileError(err)
+func NewSorter() *Sorter { return &Sorter{limit: sortBytes} }
+
+// store appends bytes to the sorted rows.
+func (s *Sorter) store(data []byte) (err error) {
+	if s.file == nil && len(s.head)+len(data) <= min(headBytes, s.limit) {
+		s.head = append(s.head, data...)
+		return nil
 	}
-	// Remove the name now, so that a crash leaves no file behind. On systems that cannot remove an open file, Close
-	// does it.
-	_ = os.Remove(f.Name())
-	return &Sorter{file: f, limit: sortBytes}, nil
+	if s.file == nil {
+		if s.file, err = os.CreateTemp("", "tidemill-sorted-"); err != nil {
+			return err
+		}
+		// Remove the name now, so that a crash leaves no file behind. On systems that cannot remove an open file, Close does it.
+		_ = os.Remove(s.file.Name())
+	}
+	_, err = s.file.Write(data)
+	return err
 }
 
 func tempFileError(err error) error {
@@ -96,8 +107,10 @@ func (s *Sorter) Set(name string) Set {
 // Close deletes the temporary file.
 func (s *Sorter) Close() {
 	s.release()
-	_ = s.file.Close()
-	_ = os.Remove(s.file.Name())
+	if s.file != nil {
+		_ = s.file.Close()
+		_ = os.Remove(s.file.Name())
+	}
 }
 
 func (s *Sorter) release() {
@@ -173,7 +186,7 @@ func (s *Sorter) write(rec arrow.RecordBatch, times []int64) (err error) {
 	if s.buffer, err = rows.AppendIPCMessage(append(s.buffer[:0], arrow.Int64Traits.CastToBytes(times)...), rec, nil); err != nil {
 		return err
 	}
-	if _, err := s.file.Write(s.buffer); err != nil {
+	if err := s.store(s.buffer); err != nil {
 		return tempFileError(err)
 	}
 	if len(s.runs) == 0 || times[0] < s.lastWrittenTime() {
@@ -193,7 +206,9 @@ func (s *Sorter) loadTimes(p *sortedRunFileSegment, columns bool) (times []int64
 	}
 	words := make([]int64, (n+7)/8)
 	data := arrow.Int64Traits.CastToBytes(words)[:n]
-	if _, err := s.file.ReadAt(data, p.at); err != nil {
+	if p.at < int64(len(s.head)) {
+		copy(data, s.head[p.at:])
+	} else if _, err := s.file.ReadAt(data, p.at-int64(len(s.head))); err != nil {
 		return nil, nil, tempFileError(err)
 	}
 	return words[:p.rows], data[8*p.rows:], nil

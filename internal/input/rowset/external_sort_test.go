@@ -38,8 +38,7 @@ func TestSpoolSorts(t *testing.T) {
 		"shuffled":      func(int) int64 { return r.Int64N(500) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, err := NewSorter()
-			check(t, err)
+			s := NewSorter()
 			defer s.Close()
 			s.limit = 64 << 10
 			var times []int64

@@ -19,6 +19,8 @@ const lateBlock = 20
 // order when the file grows.
 type Lateness struct {
 	Job *tidemill.Spec
+	// InTopic is true for the rows of a topic, which a job reads as they come. Only a run of late rows then causes a sort.
+	InTopic bool
 
 	rowsWithTime, lateRows int64 // numbers of rows with a time, and of the late ones among them
 	newestTimeMillis       int64
@@ -51,7 +53,7 @@ func (l *Lateness) Add(times []int64) {
 // rows are late. If the job fills missing time steps with zeros (series.missing), one late row suffices, because its step would already
 // have been filled.
 func (l *Lateness) NeedsSort() bool {
-	return 10*l.lateRows > l.rowsWithTime || l.maxConsecutiveLateRows >= lateBlock || (l.lateRows > 0 && zerofill.Wanted(l.Job))
+	return (10*l.lateRows > l.rowsWithTime && !l.InTopic) || l.maxConsecutiveLateRows >= lateBlock || (l.lateRows > 0 && zerofill.Wanted(l.Job))
 }
 
 // Note returns a message that tells the user whether the rows of the named file were sorted. It returns "" if no row is late.

@@ -91,10 +91,7 @@ func (s Set) Reorder(ctx context.Context, order Order) (_ Set, done func(), err 
 	for rank, row := range order {
 		ranks[row] = int64(rank)
 	}
-	sorter, err := NewSorter()
-	if err != nil {
-		return s, nil, err
-	}
+	sorter := NewSorter()
 	err = s.InBatchesOf(batchRows).Scan(ctx, func(batch arrow.RecordBatch) error {
 		first, next := sorter.Rows(), sorter.Rows()+batch.NumRows()
 		if next > int64(len(ranks)) {
@@ -148,4 +145,29 @@ func ComputeInOrder[T any](ctx context.Context, s Set, order Order, compute func
 		held = held[len(results):]
 		return emit(batch, results)
 	})
+}
+
+// A rankedVisitor receives some rows of a Set, with the index of each in that Set.
+type rankedVisitor = func(batch arrow.RecordBatch, ranks []int64) error
+
+// restoreOrder undoes Reorder. It calls f with the rows that scan passes on, in the order that they had before. s is the reordered set.
+func restoreOrder(ctx context.Context, s Set, order Order, f Visitor, scan func(rankedVisitor) error) error {
+	sorter := NewSorter()
+	defer sorter.Close()
+	err := scan(func(batch arrow.RecordBatch, ranks []int64) error {
+		for i, rank := range ranks {
+			if rank >= int64(len(order)) {
+				return s.ChangedError()
+			}
+			ranks[i] = int64(order[rank])
+		}
+		return sorter.Add(batch, ranks)
+	})
+	if err != nil || sorter.Rows() == 0 {
+		return err
+	}
+	if err := sorter.Flush(); err != nil {
+		return err
+	}
+	return sorter.Set(s.Name).Scan(ctx, f)
 }

@@ -73,3 +73,31 @@ func (s Set) InBatchesOf(n int64) Set {
 		})
 	}}
 }
+
+// counting returns the same rows. Each complete scan stores their number in n.
+func (s Set) counting(n *int64) Set {
+	return Set{s.Name, s.Schema, func(ctx context.Context, f Visitor) error {
+		var rows int64
+		err := s.Scan(ctx, func(batch arrow.RecordBatch) error {
+			rows += batch.NumRows()
+			return f(batch)
+		})
+		if err == nil {
+			*n = rows
+		}
+		return err
+	}}
+}
+
+// visitFirstRows returns a Visitor that passes on only the first n rows.
+func visitFirstRows(n int64, next Visitor) Visitor {
+	return func(batch arrow.RecordBatch) error {
+		if n <= 0 {
+			return nil
+		}
+		part := batch.NewSlice(0, min(n, batch.NumRows()))
+		defer part.Release()
+		n -= part.NumRows()
+		return next(part)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -25,8 +26,8 @@ type Config struct {
 	Contenders []*Contender // jobs and model files to compare; there is at least one, and all predict the same label
 	Rows       rowset.Set
 	Labels     rowset.Set      // label topic; needed only if a contender has a label join
-	Tables     zerofill.Tables // the tables that have given Rows some of its columns
-	// Appended is set if Rows is a topic, whose partitions are always sorted by time.
+	Tables     zerofill.Tables // the tables to join
+	// Appended is set if Rows is a topic.
 	Appended AppendCounter
 	// InferredTime, unless nil, defines the time column for the case that neither Time nor a job names one.
 	InferredTime *tidemill.Spec
@@ -55,14 +56,13 @@ type Config struct {
 type backtestRun struct {
 	cfg     Config
 	history *pastRows
-	join    *Join     // label join of the contenders; nil if none has one
-	labels  *pastRows // the rows of the label topic, for a label join
+	join    *Join // label join of the contenders; nil if none has one
 	schema  *arrow.Schema
 	delay   tidemill.Delay
 	// A row is scored if its rank, its position in time order, is in [from, until). When the first such row is
 	// predicted, the labels of all rows with a rank below backlog have arrived.
 	backlog, from, until int64
-	notes                []string
+	report               rowset.Report
 }
 
 // Run replays the history. Errors caused by the input wrap tidemill.ErrInvalid.
@@ -132,15 +132,9 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 }
 
 func (r *backtestRun) close() {
-	for _, h := range []*pastRows{r.history, r.labels} {
-		if h != nil {
-			h.Close()
-		}
+	if r.history != nil {
+		r.history.Close()
 	}
-}
-
-func (r *backtestRun) note(format string, args ...any) {
-	r.notes = append(r.notes, fmt.Sprintf(format, args...))
 }
 
 // findLabelJoin sets r.join if a compared job gets its labels by a join with another topic. All compared jobs and model
@@ -152,7 +146,7 @@ func (r *backtestRun) findLabelJoin(context.Context) error {
 		case c.Join == nil:
 		case r.join == nil:
 			r.join, owner = c.Join, c.Name
-		case *r.join != *c.Join:
+		case !r.join.joinsLike(*c.Join):
 			return tidemill.Invalid("%s and %s join rows and labels differently", "give both the same FROM and EXISTS, or backtest them separately", owner, c.Name)
 		}
 	}
@@ -190,7 +184,7 @@ func (r *backtestRun) eventTimeSpec() (s tidemill.Spec) {
 		}
 	}
 	if r.join != nil {
-		s.Time.Column = r.join.rowTime
+		s.Time.Column = r.join.RowTime
 	}
 	s.Time.Column = cmp.Or(r.cfg.Time, s.Time.Column)
 	if inferred := r.cfg.InferredTime; inferred != nil && s.Time.Column == "" {
@@ -202,18 +196,24 @@ func (r *backtestRun) eventTimeSpec() (s tidemill.Spec) {
 	return s
 }
 
-// loadSortedRows loads the rows and sorts them by time. It does the same for the label topic of a join.
+// loadSortedRows joins the rows with their tables and labels, and stores them in the order of the replay.
 func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
-	cfg := &r.cfg
+	cfg, clock := &r.cfg, r.eventTimeSpec()
+	o := rowset.Options{Tables: cfg.Tables, OnlyPipe: true, Report: &r.report}
+	if r.join != nil {
+		o.Labels = &rowset.Labels{Rows: cfg.Labels, Join: r.join.LabelJoin}
+		o.Labels.Join.RowTime = clock.Time.Column
+	}
+	joined, err := rowset.Prepare(ctx, &clock, cfg.Rows, o)
+	if err != nil {
+		return err
+	}
 	use := timeOptional
 	if r.delay.Time > 0 || cfg.Period.Time > 0 || cfg.From.isTime() || cfg.Until.isTime() {
 		use = timeNeeded
 	}
-	if r.join != nil {
-		use = timeOfJoin
-	}
 	progress := func(rows int64) { cfg.Progress(rows, 0) }
-	if r.history, err = readPastRows(ctx, cfg.Rows, r.eventTimeSpec(), use, progress); err != nil {
+	if r.history, err = readPastRows(ctx, joined.Set, clock, use, progress); err != nil {
 		return err
 	}
 	if err := r.keepLateRowsInPlace(ctx, progress); err != nil {
@@ -222,54 +222,32 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	h := r.history
 	h.appended = cfg.Appended
 	switch r.schema = h.Schema(); {
+	case h.Rows() == 0 && r.report.LeftOut != nil:
+		return tidemill.Invalid("no row of %s has a known label; %s", "use a longer history", cfg.Rows.Name, strings.Join(r.report.Describe(), "; "))
 	case h.Rows() == 0:
 		return tidemill.Invalid("%s has no rows", "name a file or topic with labelled rows", cfg.Rows.Name)
 	case h.timeColumn() == "" && r.delay.Time > 0:
 		return h.noTimeColumnError(fmt.Sprintf("labels arrive %s late", r.delay), "give --delay in rows, such as 50 rows")
-	case h.undated > 0 && r.join != nil:
-		r.note("%d rows have no readable time in column %q; the label join leaves them out", h.undated, h.timeColumn())
 	case h.undated > 0:
-		r.note("%d rows have no readable time in column %q; each is replayed after the row that was written before it", h.undated, h.timeColumn())
+		r.report.AddNote("%d rows have no readable time in column %q; each is replayed after the row that was written before it", h.undated, h.timeColumn())
 	}
-	if r.join == nil {
-		return nil
-	}
-	if r.join.warning != "" {
-		r.note("%s", r.join.warning)
-	}
-	if r.labels, err = readPastRows(ctx, cfg.Labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: r.join.time, Zone: h.clock.Time.Zone}}, timeOfJoin, progress); err != nil {
-		return err
-	}
-	if n := r.labels.undated; n > 0 {
-		r.note("%d labels have no readable time in column %q; the label join ignores them", n, r.labels.timeColumn())
-	}
-	if r.labels.Rows() == 0 {
-		return tidemill.Invalid("%s has no rows, so every label would be false", "name the labels in --labels", cfg.Labels.Name)
-	}
-	j, err := newJoiner(r.join, h.Set(h.source.Name), r.labels)
-	if err == nil {
-		r.schema = j.schema
-	}
-	return err
+	return nil
 }
 
-// keepLateRowsInPlace restores the order of a file that rowset.Lateness does not sort, and notes how a file is ordered. The rows of a
-// label join stay sorted, because it needs their own times.
+// keepLateRowsInPlace restores the order of rows that rowset.Lateness does not sort, and notes how they are ordered. A topic stays sorted
+// unless a job has windows, whose values depend on the order in which it reads the rows.
 func (r *backtestRun) keepLateRowsInPlace(ctx context.Context, progress func(rows int64)) (err error) {
-	sorted, name := r.history, filepath.Base(r.cfg.Rows.Name)
-	if !sorted.moved || r.cfg.Appended != nil {
+	sorted, isTopic := r.history, r.cfg.Appended != nil
+	if !sorted.moved || (isTopic && !slices.ContainsFunc(r.cfg.Contenders, (*Contender).keepsWindows)) {
 		return nil
 	}
-	if r.join != nil {
-		r.note("the rows of %s were sorted by %q for the label join", name, sorted.timeColumn())
-		return nil
-	}
-	if note := sorted.lateness.Note(name); note != "" {
-		r.note("%s", note)
+	sorted.lateness.InTopic = isTopic
+	if note := sorted.lateness.Note(filepath.Base(r.cfg.Rows.Name)); note != "" {
+		r.report.AddNote("%s", note)
 	}
 	if !sorted.lateness.NeedsSort() {
 		sorted.Close()
-		r.history, err = readPastRows(ctx, r.cfg.Rows, sorted.clock, timeOfArrival, progress)
+		r.history, err = readPastRows(ctx, sorted.source, sorted.clock, timeOfArrival, progress)
 	}
 	return err
 }
@@ -282,9 +260,6 @@ func (r *backtestRun) findScoredRange(ctx context.Context) (err error) {
 		if r.until, err = h.countRowsBefore(ctx, r.cfg.Until); err != nil {
 			return err
 		}
-	}
-	if err := r.excludeRowsAwaitingLabels(); err != nil {
-		return err
 	}
 	switch {
 	case r.cfg.From != RowOrTimePosition{}:
@@ -312,50 +287,12 @@ func (r *backtestRun) findScoredRange(ctx context.Context) (err error) {
 	return nil
 }
 
-// excludeRowsAwaitingLabels ends the replay before the rows whose interval for joining a label extends past the end of the
-// data. A label may still arrive for those rows, so scoring them as negative would favour a model that predicts too few
-// positives.
-func (r *backtestRun) excludeRowsAwaitingLabels() error {
-	if r.join == nil {
-		return nil
-	}
-	lastRow, err := r.history.TimeAtRank(r.history.Rows() - 1)
-	if err != nil {
-		return err
-	}
-	lastLabel, err := r.labels.TimeAtRank(r.labels.Rows() - 1)
-	if err != nil {
-		return err
-	}
-	if err := r.noteLabelsEndEarly(lastRow, lastLabel); err != nil {
-		return err
-	}
-	within := tidemill.Delay{Time: r.join.within}
-	settled, err := r.history.CountOlderThan(max(lastRow, lastLabel) - within.Time.Milliseconds() + 1)
-	switch {
-	case err != nil || settled >= r.until:
-		return err
-	case settled == 0:
-		return tidemill.Invalid("no label is settled: the join waits for %s, and %s", "use a longer history", within, r.history.describe())
-	}
-	r.note("the last %d rows are left out: the data ends less than %s after them, so their labels may still come", r.until-settled, within)
-	r.until = settled
-	return nil
-}
-
-// scanFirstRows calls f with the first n rows of the history, with their labels and times. f returns io.EOF to stop early.
+// scanFirstRows calls f with the first n rows of the history, with their times. f returns io.EOF to stop early.
 func (r *backtestRun) scanFirstRows(ctx context.Context, n int64, f func(arrow.RecordBatch, []int64) error) (err error) {
-	var labels *joiner
-	if r.join != nil {
-		labels, err = newJoiner(r.join, r.history.Set(r.history.source.Name), r.labels)
-	}
 	for reader := r.history.Reader(); n > 0 && err == nil; {
 		var rec arrow.RecordBatch
 		var times []int64
-		if rec, times, err = reader.Next(); err == nil && labels != nil {
-			rec, err = labels.join(rec, times, nil)
-		}
-		if err == nil {
+		if rec, times, err = reader.Next(); err == nil {
 			k := min(n, rec.NumRows())
 			err, n = cmp.Or(ctx.Err(), f(rec.NewSlice(0, k), times[:k])), n-k
 		}

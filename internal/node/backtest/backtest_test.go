@@ -204,7 +204,7 @@ func TestOrderAndPartitionsDoNotMatter(t *testing.T) {
 	check(t, err)
 	topic, err := stream.Open(t.Context(), "t")
 	check(t, err)
-	partitions, appended, err := TopicSource(t.Context(), topic)
+	partitions, appended, err := TopicSource(t.Context(), topic, tidemill.Spec{})
 	check(t, err)
 	for at, want := range map[time.Duration]int{-time.Hour: 0, time.Hour: len(rows)} {
 		if n, err := appended(t.Context(), time.Now().Add(at)); err != nil || n != int64(want) {
@@ -215,6 +215,31 @@ func TestOrderAndPartitionsDoNotMatter(t *testing.T) {
 		if got := run(t, config(t, source, minute(2000), "3h", job)); !reflect.DeepEqual(got.Periods, want.Periods) {
 			t.Errorf("%s: %+v, want %+v", name, got.All, want.All)
 		}
+	}
+}
+
+// A job reads the late rows of a topic where they are, so they get the same windows as those of a file.
+func TestLateRowsOfATopicStayInPlace(t *testing.T) {
+	rows := events(1500)
+	job := head + "label: {column: y}\ncolumns: [{name: n, count: \"*\", by: [card], within: 2h}]\nfeatures: [{column: x}, {column: n}]\narchitecture: {kind: logistic}\ngate: {mode: off}\n"
+	inOrder := run(t, config(t, fileOf(t, csvOf(t, rows)), "500 rows", "", job))
+	for i := 100; i < len(rows); i += 50 {
+		late := rows[i-40]
+		copy(rows[i-40:], rows[i-39:i+1])
+		rows[i] = late
+	}
+	path, stream := csvOf(t, rows), mem.New(mem.Config{})
+	defer stream.Close()
+	_, err := produce.Run(t.Context(), stream, produce.Config{Topic: "t", Files: []string{path}, Partitions: 1})
+	check(t, err)
+	topic, err := stream.Open(t.Context(), "t")
+	check(t, err)
+	cfg := config(t, fileOf(t, path), "500 rows", "", job)
+	want := run(t, cfg).All.Contenders[0].Loss
+	cfg.Rows, cfg.Appended, err = TopicSource(t.Context(), topic, cfg.Contenders[0].MergeOrder())
+	check(t, err)
+	if got := run(t, cfg).All.Contenders[0].Loss; got != want || got == inOrder.All.Contenders[0].Loss {
+		t.Errorf("the topic gives the loss %v, its file %v, and the sorted file %v", got, want, inOrder.All.Contenders[0].Loss)
 	}
 }
 
@@ -234,7 +259,7 @@ func TestLabelJoin(t *testing.T) {
 	const statement = `CREATE MODEL m WITH (architecture.kind = 'auto') AS SELECT x, card,
 		EXISTS (SELECT 1 FROM l WHERE l.event = t.id AND l.kind = 'fraud' AND l.at BETWEEN t.ts AND t.ts + INTERVAL '2' HOUR) AS label FROM t`
 	source := fileOf(t, csvOf(t, rows))
-	cfg := config(t, source, "25%", "", statement)
+	cfg := config(t, source, "1000 rows", "", statement)
 	cfg.Labels = fileOf(t, writeFile(t, labels))
 	got := run(t, cfg)
 	cfg = config(t, source, "25%", "", strings.Replace(auto, "{column: y}", "{column: y, delay: 2h}", 1))
@@ -248,14 +273,14 @@ func TestLabelJoin(t *testing.T) {
 	check(t, err)
 	header, timed, _ := strings.Cut(string(text), "\n")
 	untimed := strings.Repeat(",7,c1,0.5,1\n", chunkRows+10)
-	cfg = config(t, fileOf(t, writeFile(t, header+"\n"+untimed+timed+untimed)), "25%", "", statement)
+	cfg = config(t, fileOf(t, writeFile(t, header+"\n"+untimed+timed+untimed)), "1000 rows", "", statement)
 	cfg.Labels = fileOf(t, writeFile(t, labels+",3799,fraud\n,3798,fraud\n"))
 	with := run(t, cfg)
 	notes := strings.Join(with.Notes, "\n")
 	if with.All.Rows != got.All.Rows || with.All.Contenders[0].Loss != got.All.Contenders[0].Loss {
 		t.Errorf("with rows that have no time: %+v, want %+v", with.All, got.All)
 	}
-	if !strings.Contains(notes, "4116 rows have no readable time") || !strings.Contains(notes, "2 labels have no readable time") {
+	if !strings.Contains(notes, "left out: 4116 rows without a time") || !strings.Contains(notes, "odd labels: 2 have no time") {
 		t.Errorf("the notes lack the counts: %s", notes)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/model/modelkind"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -61,9 +62,11 @@ func ContenderFromJob(name, file string, text []byte) (*Contender, error) {
 		c.Stream, c.Pipe = &tidemill.StreamSpec{Topic: joined.Topic, Kafka: input.Stream.Kafka}, joined
 	}
 	if joined != nil && joined.Label != "" {
-		if c.Join, err = labelJoinOf(joined); err != nil {
+		pipe, err := joined.Pipe()
+		if err != nil {
 			return nil, err
 		}
+		c.Join = JoinOfPipe(pipe, joined.Topic, draft.Time, draft.Former)
 	}
 	return c, nil
 }
@@ -71,6 +74,19 @@ func ContenderFromJob(name, file string, text []byte) (*Contender, error) {
 // SpecBeforeDefaults returns the job's spec before defaults and inferred settings are added, or nil for a model file. The caller
 // must not modify it.
 func (c *Contender) SpecBeforeDefaults() *tidemill.Spec { return c.draft }
+
+// MergeOrder returns a partial job that merges the partitions of a topic as c does. c may be nil.
+func (c *Contender) MergeOrder() (s tidemill.Spec) {
+	if c.keepsWindows() {
+		s = tidemill.Spec{Time: c.draft.Time, Columns: c.draft.Columns, Former: c.draft.Former}
+	}
+	return s
+}
+
+// keepsWindows reports whether c is a job whose values depend on the order of the rows. c may be nil.
+func (c *Contender) keepsWindows() bool {
+	return c != nil && c.draft != nil && windowed.KeepsStatePerKey(c.draft)
+}
 
 // AttachModelFile adds a model file that a job's columns refer to by name. If name is "", data is the job's graph file.
 func (c *Contender) AttachModelFile(name string, data []byte) {

@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
@@ -29,8 +30,7 @@ type contenderRun struct {
 	r         *backtestRun
 	objective task.Objective
 	plan      *feature.Plan
-	windows   *windowed.Plan // plan of the job's windowed aggregates; nil if it has none
-	pages     *windowed.Pages
+	windows   *rowset.Windows
 	learner   *learner       // trains the job; nil if the contender is a model file
 	fixed     *predict.Model // the model of a contender that is a model file
 	updates   bool           // true if the job's replicas would get live updates
@@ -54,7 +54,7 @@ type contenderRun struct {
 	now, rank, updatedAt, versionAt int64
 
 	out       chunkLosses
-	skipped   map[string]int64 // number of rows in the scored range that the job cannot use, by cause
+	report    rowset.Report // counts the rows in the scored range that the job cannot use
 	takeovers []ChampionChange
 	changes   int64 // total number of changes of the serving predictor, including those that the result does not list
 
@@ -104,14 +104,16 @@ const (
 )
 
 func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, store *blob.Bucket) (_ *contenderRun, err error) {
-	p := &contenderRun{preparedContender: e, r: r, objective: task.ObjectiveOf(e.spec), skipped: map[string]int64{}, pace: labelBatchSizer{step: max(1, r.cfg.Step), fixed: r.cfg.Step > 0}, predicted: math.MaxInt64}
-	if p.plan, p.windows, err = model.CompileFeaturesAndWindows(e.spec, r.schema); err != nil {
+	p := &contenderRun{preparedContender: e, r: r, objective: task.ObjectiveOf(e.spec), pace: labelBatchSizer{step: max(1, r.cfg.Step), fixed: r.cfg.Step > 0}, predicted: math.MaxInt64}
+	var plan *windowed.Plan
+	if p.plan, plan, err = model.CompileFeaturesAndWindows(e.spec, r.schema); err != nil {
 		return nil, err
 	}
+	p.windows = rowset.NewWindows(e.spec, plan, r.history.Set(r.cfg.Rows.Name), &p.report)
 	schema := r.schema
-	if p.windows != nil {
-		schema, p.pages = p.windows.Schema(), p.windows.Pages()
-		p.pages.Trains, p.near.stepsAheadToMeasure = true, series.SimpleForecastsOf(e.spec).ReportedDistances()
+	if plan != nil {
+		schema = plan.Schema()
+		p.windows.Pages.Trains, p.near.stepsAheadToMeasure = true, series.SimpleForecastsOf(e.spec).ReportedDistances()
 	}
 	if e.file != nil {
 		p.fixed, err = predict.Load(e.file)
@@ -180,33 +182,30 @@ func (p *contenderRun) runChunk(ctx context.Context, c *pastRowChunk) error {
 }
 
 // enqueueChunk computes the windowed aggregates of a chunk, and appends its usable rows to the queue.
-func (p *contenderRun) enqueueChunk(c *pastRowChunk) (err error) {
-	rows, ranks := c.rows, p.out.ranks[:0]
+func (p *contenderRun) enqueueChunk(c *pastRowChunk) error {
+	ranks := p.out.ranks[:0]
 	for rank := c.first; rank < c.end(); rank++ {
 		ranks = append(ranks, rank)
 	}
 	drop := func(bad []feature.BadRow) {
 		for _, b := range bad {
 			if ranks[b.Row] >= p.r.from {
-				p.skipped[b.Cause]++
+				p.report.LeaveOut(b.Cause, 1)
 			}
 			ranks[b.Row] = -1
 		}
-		rows, ranks = feature.DropRows(rows, bad), slices.DeleteFunc(ranks, func(rank int64) bool { return rank < 0 })
+		ranks = slices.DeleteFunc(ranks, func(rank int64) bool { return rank < 0 })
 	}
-	if p.windows != nil { // As in a worker, unlabelled rows count in the windows, and rows that fail the job's condition do not.
-		drop(p.windows.RowsFailingCondition(rows))
-		drop(p.windows.Check(rows))
-		if rows, err = p.windows.Batch(p.pages, rows); err != nil {
-			return err
-		}
-	}
-	drop(p.plan.Check(rows, true))
-	if err := p.prepareNearRows(rows, ranks); err != nil {
+	rows, omitted, err := p.windows.Add(c.rows)
+	if err != nil {
 		return err
 	}
-	if p.windows != nil && p.spec.Time.Column == p.r.history.timeColumn() {
-		p.pages.Expire(c.times[len(c.times)-1])
+	drop(omitted)
+	unusable := p.plan.Check(rows, true)
+	drop(unusable)
+	rows = feature.DropRows(rows, unusable)
+	if err := p.prepareNearRows(rows, ranks); err != nil {
+		return err
 	}
 	if err := p.plan.Labels(&p.in, rows); err != nil {
 		return err

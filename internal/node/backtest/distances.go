@@ -46,7 +46,7 @@ type shortRangeForecast struct {
 }
 
 // prepareNearRows picks the rows on which short-range forecasts are measured, and computes the inputs that they would have at each number
-// of steps ahead. Call it after the rows are added to the windowed aggregates (p.pages), and before they are queued for scoring.
+// of steps ahead. Call it after the rows are added to the windowed aggregates (p.windows.Pages), and before they are queued for scoring.
 func (p *contenderRun) prepareNearRows(usable arrow.RecordBatch, ranks []int64) error {
 	n := &p.near
 	n.scoringQueuePositions, n.batchesByStepsAhead = nil, nil
@@ -75,7 +75,7 @@ func (p *contenderRun) prepareNearRows(usable arrow.RecordBatch, ranks []int64) 
 	}
 	requests := array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, sample.NumRows())
 	for _, n.windowAggregateReader.Distance = range n.stepsAheadToMeasure {
-		batch, err := p.windows.Look(&n.windowAggregateReader, []*windowed.Pages{p.pages}, requests, 0)
+		batch, err := p.windows.Plan.Look(&n.windowAggregateReader, []*windowed.Pages{p.windows.Pages}, requests, 0)
 		if err != nil {
 			return err
 		}

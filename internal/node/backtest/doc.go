@@ -5,13 +5,11 @@
 //
 // Each job is treated as if it had been submitted at Config.From. The labels known by then are its backlog. From there on each row is
 // predicted by the gate's champion, and its label reaches the gate and the trainer one delay later. The package has no learning code of
-// its own: it drives worker.Inline, ps.Inline, windowed, predict and gate.Line.
+// its own: it drives worker.Inline, ps.Inline, rowset, predict and gate.Line.
 //
 //	row_source.go           reads a file or a topic
-//	external_sort.go        sorts rows by time on disk
 //	past_rows.go            the sorted rows, their time column, and positions in them
-//	label_join.go           adds labels from another topic
-//	label_rows.go           the same join for the other commands
+//	label_join.go           describes the join with another topic's labels
 //	contender.go            completes jobs and model files as submit and import do
 //	backtest.go             the replay
 //	contender_run.go        replays one contender; row_queue.go holds its rows until their labels arrive
@@ -25,5 +23,5 @@
 //	distances.go            measures a forecast at each distance from the newest label
 //	result.go               the result; render_result.go draws it
 //
-// Memory holds the models, their windows, and the rows of one delay. It does not grow with the length of the history.
+// Memory holds the models, their windows, the rows of one delay, and the labels of a label join.
 package backtest

@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"math"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
@@ -32,7 +30,6 @@ const (
 	timeOptional  timeUse = iota // sort by the time, if a column is known to hold it
 	timeNeeded                   // also take a lone timestamp column for the time, whatever its order
 	timeOfArrival                // keep the order, and give each row the newest time so far
-	timeOfJoin                   // like timeNeeded, but leave out the rows without a time, as a label join does
 )
 
 // A pastRows is the rows of a file or topic in time order. The rank of a row is the number of rows before it. Without a time column the rows
@@ -41,7 +38,7 @@ type pastRows struct {
 	*rowset.Sorter
 	source   rowset.Set
 	clock    tidemill.Spec // partial spec: Time names the time column, and Columns holds its expression if a job computes it
-	undated  int64         // number of rows without a readable time; each gets the time of the row written before it, except with timeOfJoin
+	undated  int64         // number of rows without a readable time; each gets the time of the row written before it
 	lateness rowset.Lateness
 	moved    bool          // whether sorting has changed the order of the rows
 	appended AppendCounter // nil for a file
@@ -50,11 +47,8 @@ type pastRows struct {
 // readPastRows reads a source and sorts it by the time column that the argument clock names. If clock names none, it
 // uses a timestamp column whose values rise.
 func readPastRows(ctx context.Context, src rowset.Set, clock tidemill.Spec, use timeUse, progress func(rows int64)) (_ *pastRows, err error) {
-	h := &pastRows{source: src, clock: clock}
+	h := &pastRows{Sorter: rowset.NewSorter(), source: src, clock: clock}
 	h.lateness.Job = &h.clock
-	if h.Sorter, err = rowset.NewSorter(); err != nil {
-		return nil, err
-	}
 	var (
 		reader *feature.Clock
 		times  []int64
@@ -62,7 +56,7 @@ func readPastRows(ctx context.Context, src rowset.Set, clock tidemill.Spec, use 
 	)
 	err = src.InBatchesOf(chunkRows).Scan(ctx, func(rec arrow.RecordBatch) (err error) {
 		if h.Schema() == nil || !rows.Same(h.Schema(), rec.Schema()) {
-			if reader, err = h.eventTimeReader(rec, use == timeNeeded || use == timeOfJoin); err != nil {
+			if reader, err = h.eventTimeReader(rec, use == timeNeeded); err != nil {
 				return err
 			}
 		}
@@ -74,15 +68,6 @@ func readPastRows(ctx context.Context, src rowset.Set, clock tidemill.Spec, use 
 		} else {
 			times = reader.Times(times, rec)
 			h.lateness.Add(times)
-			if use == timeOfJoin && slices.Contains(times, feature.NoTime) {
-				if rec, times, err = h.dropUndated(rec, times); err != nil {
-					return err
-				}
-				defer rec.Release()
-				if len(times) == 0 {
-					return nil
-				}
-			}
 			h.undated += rowset.FillTimes(times, last)
 			if len(times) == 0 || times[0] == feature.NoTime {
 				return tidemill.Invalid("column %q of %s has no readable time in its first %d rows", "name the column with the event time in --time", h.timeColumn(), src.Name, rec.NumRows())
@@ -98,32 +83,14 @@ func readPastRows(ctx context.Context, src rowset.Set, clock tidemill.Spec, use 
 		progress(h.Rows())
 		return h.Add(rec, times)
 	})
-	switch {
-	case err != nil:
-	case h.Rows() > 0:
+	if err == nil && h.Rows() > 0 {
 		err = h.Flush()
-	case h.undated > 0:
-		err = tidemill.Invalid("column %q of %s has no readable time", "the label join needs the time of each row and label", h.timeColumn(), src.Name)
 	}
 	if err != nil {
 		h.Close()
 		return nil, err
 	}
 	return h, nil
-}
-
-// dropUndated returns the rows of rec that have a time, with their times, and counts the others. The caller releases the rows.
-func (h *pastRows) dropUndated(rec arrow.RecordBatch, times []int64) (arrow.RecordBatch, []int64, error) {
-	var dated []int
-	for i, t := range times {
-		if t != feature.NoTime {
-			times[len(dated)] = t
-			dated = append(dated, i)
-		}
-	}
-	h.undated += int64(len(times) - len(dated))
-	rec, err := rows.TakeByIndex(rec, dated, memory.DefaultAllocator)
-	return rec, times[:len(dated)], err
 }
 
 // timeColumn returns the name of the time column, or "".

@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
@@ -29,6 +28,8 @@ type Result struct {
 	Periods []MeanLosses          `json:"periods"`
 	Replays []ContenderRunSummary `json:"replays"` // details of the replay, one per contender
 	Notes   []string              `json:"notes,omitempty"`
+	// Counts holds the rows that the label join has left out for all contenders, and the labels without effect.
+	rowset.Counts
 	// BySeries is set if the last known label is that of the row's own series.
 	BySeries bool `json:"by_series,omitempty"`
 	// BaselineName is set if the jobs' objective has no constant. Its baseline then takes the place of the constant and the last label.
@@ -178,36 +179,37 @@ func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Resul
 	out := &Result{
 		Source: filepath.Base(r.cfg.Rows.Name), TimeColumn: r.history.timeColumn(), Label: players[0].objective.Outcome.Column, Metric: LogLoss,
 		Delay: formatDelay(r.delay), Period: formatDelay(board.period), Backlog: r.backlog, Periods: board.periods, BaselineName: board.baselineName,
+		Counts: r.report.Counts,
 	}
 	if players[0].objective.Loss == task.SquaredError {
 		out.Metric = SquaredError
 	}
 	for _, p := range players {
-		one := ContenderRunSummary{Name: p.name, Skipped: p.skipped, Takeovers: p.takeovers, TakeoverCount: p.changes}
+		one := ContenderRunSummary{Name: p.name, Skipped: p.report.LeftOut, Takeovers: p.takeovers, TakeoverCount: p.changes}
 		if p.pace.updates > 0 {
 			one.Step = float64(p.pace.labels) / float64(p.pace.updates)
 		}
 		out.Replays = append(out.Replays, one)
 		for _, note := range append(p.notes, p.caveats()...) {
-			r.note("%s: %s", p.name, note)
+			r.report.AddNote("%s: %s", p.name, note)
 		}
 	}
 	if !(board.all.weight > 0) {
 		return nil, &tidemill.InputError{
-			What:   strings.Join(append([]string{"no row between --from and --until can be scored"}, r.notes...), "; "),
+			What:   strings.Join(append([]string{"no row between --from and --until can be scored"}, r.report.Lines()...), "; "),
 			Remedy: "check the label, the weight and the condition of each job",
 		}
 	}
 	if r.delay.IsZero() && r.cfg.Delay == nil && out.BaselineName == "" {
-		r.note("no delay is given, so each label is known before the next row is predicted; if labels arrive later, set --delay")
+		r.report.AddNote("no delay is given, so each label is known before the next row is predicted; if labels arrive later, set --delay")
 	}
 	if r.backlog == 0 {
-		r.note("no label is known at --from, so the first rows are answered by the %s", cmp.Or(out.BaselineName, "constant baseline"))
+		r.report.AddNote("no label is known at --from, so the first rows are answered by the %s", cmp.Or(out.BaselineName, "constant baseline"))
 	}
 	if b := board.baselines.series; b != nil {
 		out.BySeries, out.Tracks = true, b.Tracks()
 	}
-	out.All, out.Notes = board.meanLosses(board.all), r.notes
+	out.All, out.Notes = board.meanLosses(board.all), r.report.Lines()
 	for k := range out.All.Contenders {
 		out.All.Contenders[k].Series = board.series[k].Result()
 		out.All.Contenders[k].Distances = distanceLosses(board.distances[k])
@@ -220,16 +222,10 @@ func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Resul
 
 // caveats returns the facts that a reader needs to interpret a contender's loss.
 func (p *contenderRun) caveats() (notes []string) {
-	var skipped []string
-	for _, cause := range slices.Sorted(maps.Keys(p.skipped)) {
-		skipped = append(skipped, fmt.Sprintf("%d %s", p.skipped[cause], cause))
+	if p.windows.Plan != nil {
+		p.report.NoteWindowLimits(p.windows.Pages.Counts)
 	}
-	if skipped != nil {
-		notes = append(notes, "rows that it cannot use are not scored: "+strings.Join(skipped, ", "))
-	}
-	if p.pages != nil && p.pages.Forgotten > 0 {
-		notes = append(notes, fmt.Sprintf("%d windowed values are missing, because there were more keys than train.max_rows allows", p.pages.Forgotten))
-	}
+	notes = p.report.Lines()
 	if task.SimpleForecasts.In(p.spec) {
 		s := &p.spec.Series
 		notes = append(notes, fmt.Sprintf("it forecasts with series: {by: [%s], step: %s}", strings.Join(s.By, ", "), s.Step))
@@ -241,7 +237,7 @@ func (p *contenderRun) caveats() (notes []string) {
 	if !p.usesJobLabelDelay() {
 		notes = append(notes, fmt.Sprintf("the job has a label.delay of %s, and is replayed with a delay of %s", s.Label.Delay, delay))
 	}
-	if p.windows.HasNonLabelAggregates() && !delay.IsZero() && !delay.Forever && !p.follows {
+	if p.windows.Plan.HasNonLabelAggregates() && !delay.IsZero() && !delay.Forever && !p.follows {
 		notes = append(notes, "its windowed aggregates count each row at once, before its label arrives; in a cluster this needs stream.follow or a label join")
 	}
 	if c := &p.pace; p.updates && !c.fixed && !c.exact && c.labels > 2*c.updates*max(1, c.least) {

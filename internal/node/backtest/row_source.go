@@ -7,30 +7,20 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/input/rowset"
-	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // An AppendCounter returns the number of rows that were appended to a topic before a time.
 type AppendCounter func(ctx context.Context, t time.Time) (int64, error)
 
-// TopicSource returns the rows that a topic holds now, from all partitions. The caller closes the topic after the backtest.
-func TopicSource(ctx context.Context, topic source.Topic) (rowset.Set, AppendCounter, error) {
+// TopicSource returns the rows that a topic holds now, from all partitions, in the order of a job (see rowset.OfTopic).
+// The caller closes the topic after the backtest.
+func TopicSource(ctx context.Context, topic source.Topic, job tidemill.Spec) (rowset.Set, AppendCounter, error) {
 	info, err := topic.Info(ctx)
 	if err != nil {
 		return rowset.Set{}, nil, err
 	}
-	s := rowset.Set{Name: info.Name, Schema: info.Schema}
-	readTo := func(ctx context.Context, end tidemill.Cut, f func(arrow.RecordBatch) error) error {
-		asWritten := &tidemill.Spec{Stream: tidemill.StreamSpec{Offsets: info.First}, Train: tidemill.TrainSpec{Backlog: end}}
-		return merged.Scan(ctx, topic, info, asWritten, info.First, end, func(b tidemill.Batch, _ order.Span) (bool, error) {
-			defer b.Rows.Release()
-			return true, f(b.Rows)
-		})
-	}
-	s.Scan = func(ctx context.Context, f func(arrow.RecordBatch) error) error { return readTo(ctx, info.Next, f) }
 	appended := func(ctx context.Context, t time.Time) (n int64, err error) {
 		end := info.First.Clone()
 		for p := range end {
@@ -41,8 +31,8 @@ func TopicSource(ctx context.Context, topic source.Topic) (rowset.Set, AppendCou
 			end[p] = max(end[p], min(at, info.Next[p]))
 		}
 		// The rows are counted, since an offset in Kafka may hold a delete or a transaction's marker instead.
-		err = readTo(ctx, end, func(rec arrow.RecordBatch) error { n += rec.NumRows(); return nil })
+		err = rowset.OfTopic(topic, info, end, tidemill.Spec{}).Scan(ctx, func(rec arrow.RecordBatch) error { n += rec.NumRows(); return nil })
 		return n, err
 	}
-	return s, appended, nil
+	return rowset.OfTopic(topic, info, info.Next, job), appended, nil
 }

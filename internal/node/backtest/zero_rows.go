@@ -2,6 +2,7 @@ package backtest
 
 import (
 	"context"
+	"path/filepath"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
@@ -33,7 +34,7 @@ func (r *backtestRun) addZeroRows(ctx context.Context, entries []preparedContend
 		return false, tidemill.Invalid("%s has series.missing, which does not work with a label join", "backtest it on rows that have their labels", owner)
 	}
 	sparse := r.history
-	src := sparse.Set(sparse.source.Name).WithZeroRows(def, r.cfg.Tables, r.note)
+	src := sparse.Set(filepath.Base(sparse.source.Name)).WithZeroRows(def, r.cfg.Tables, r.report.AddNote)
 	clock := sparse.clock
 	clock.Time, clock.Columns = def.Time, def.Columns
 	filled, err := readPastRows(ctx, src, clock, timeNeeded, func(rows int64) { r.cfg.Progress(rows, 0) })
@@ -47,12 +48,7 @@ func (r *backtestRun) addZeroRows(ctx context.Context, entries []preparedContend
 			return false, tidemill.Invalid("%s has no complete step of %s", "use a longer history", src.Name, def.Step)
 		}
 		r.schema = filled.Schema()
-		r.note("%d rows were summed to %d, because %s has series.sum; all predictors are trained and scored on the sums", sparse.Rows(), filled.Rows(), owner)
 		return true, nil
 	}
-	if filled.Rows() == sparse.Rows() {
-		return false, nil
-	}
-	r.note("%d rows of 0 were added, because %s has series.missing: zero; all predictors are trained and scored on them", filled.Rows()-sparse.Rows(), owner)
-	return true, nil
+	return filled.Rows() > sparse.Rows(), nil
 }

@@ -1,7 +1,7 @@
 // Package evaluator evaluates a version by replaying labelled rows in order.
 //
-// A [Replay] reads a topic or a table as the version's job would. It leaves out the rows that the job's condition excludes, and gives
-// each other row the windowed aggregates that it had when it happened. An [Evaluator] has one stored version predict these rows, and
+// A [Replay] reads a topic or a table as the version's job would. It gives package rowset the topic's earlier rows, so that
+// each row gets the windowed aggregates that it had when it happened. An [Evaluator] has one stored version predict these rows, and
 // computes the metrics of package evalmetrics and the importance of package attribution. A [History] gives single past events the values
 // that they had.
 //

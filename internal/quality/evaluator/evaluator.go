@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -70,7 +71,7 @@ type Evaluation struct {
 	// Unlabelled counts the rows with a missing or unknown label. Like the skipped and the refused rows, they are not
 	// in Result.
 	Unlabelled int64 `json:"unlabelled"`
-	SkipCounts
+	rowset.Counts
 	// TooRecent counts the labelled rows that were left out because they come less than LabelDelay after the version's newest label.
 	TooRecent  int64  `json:"too_recent,omitempty"`
 	LabelDelay string `json:"label_delay,omitempty"` // set if the metrics are those at the job's label delay
@@ -90,7 +91,7 @@ type Evaluation struct {
 // SkipMessagesAndNotes returns a sentence for each kind of row that was left out, followed by the notes. count formats a number of
 // rows.
 func (e *Evaluation) SkipMessagesAndNotes(count func(int64) string) []string {
-	var out []string
+	out := e.Describe()
 	add := func(rows int64, text string) {
 		if rows > 0 {
 			out = append(out, count(rows)+" more "+text)
@@ -102,9 +103,6 @@ func (e *Evaluation) SkipMessagesAndNotes(count func(int64) string) []string {
 		add(e.Unlabelled, "have no label that the model knows")
 	}
 	add(e.TooRecent, "are left out: the version's newest label had not arrived at their time (label delay "+e.LabelDelay+"); --all includes them")
-	add(e.Excluded, "are excluded by the job's condition: "+e.Where)
-	add(e.Untimed, "have no time, which the model's windows need")
-	add(e.Repeated, "repeat the id of an earlier row")
 	add(e.Refused, "have a value that the model cannot take")
 	if e.Stale > 0 {
 		out = append(out, "the metrics include "+count(e.Stale)+" rows beyond the horizon, which a request would have refused: no label was known that was just label.delay older")
@@ -130,8 +128,8 @@ type Evaluator struct {
 	CountsRows bool
 	// NewMeter is that of the job's task: tasks.Of(Spec).NewMeter.
 	NewMeter func(*Evaluator) (Meter, error)
-	// Join returns a table with the joined columns that the job reads, and with its joined label. It may be nil.
-	Join func(rowset.Set) (rowset.Set, error)
+	// Joins returns the options of rowset.Prepare that give a table its joined columns and its joined label. It may be nil.
+	Joins func(rowset.Set) (rowset.Options, error)
 	// Inputs returns the columns that Predict reads from rows with the given schema.
 	Inputs func(*arrow.Schema) []string
 	// Format formats a value of the By column.
@@ -206,21 +204,11 @@ func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation
 
 // EvaluateTable evaluates the version on the rows of a table.
 func (e *Evaluator) EvaluateTable(ctx context.Context, t rowset.Set) (_ *Evaluation, err error) {
-	if e.Join != nil {
-		if t, err = e.Join(t); err != nil {
+	var joins rowset.Options
+	if e.Joins != nil {
+		if joins, err = e.Joins(t); err != nil {
 			return nil, err
 		}
-	}
-	if e.CountsRows {
-		order, err := e.timeOrder(ctx, t)
-		if err != nil {
-			return nil, err
-		}
-		var done func()
-		if t, done, err = t.Reorder(ctx, order); err != nil {
-			return nil, err
-		}
-		defer done()
 	}
 	e.resolveColumnNames(t.Schema)
 	if zerofill.Wanted(e.Spec) && e.Label != "" && e.Label != e.Spec.Label.Column {
@@ -229,11 +217,16 @@ func (e *Evaluator) EvaluateTable(ctx context.Context, t rowset.Set) (_ *Evaluat
 	if e.Label != "" && task.Label.In(e.Spec) { // the job's condition and windows may read the label
 		t = withColumnAlias(t, e.Label, e.measuredLabel().Column)
 	}
-	if e.Version.Watermark > 0 && !e.Constant && hasEventTimes(e.Spec, t.Schema) {
-		e.clock = feature.NewEventTimeReader(e.Spec, t.Schema)
+	prepared, done, err := e.Prepare(ctx, t, joins)
+	if err != nil {
+		return nil, err
 	}
-	e.applyLabelDelay(t.Schema, -1)
-	return e.evaluateReplay(ctx, func(f rowset.Visitor) error { return e.Rows(ctx, t, f) })
+	defer done()
+	if e.Version.Watermark > 0 && !e.Constant && hasEventTimes(e.Spec, prepared.Schema) {
+		e.clock = feature.NewEventTimeReader(e.Spec, prepared.Schema)
+	}
+	e.applyLabelDelay(prepared.Schema, -1)
+	return e.evaluateReplay(ctx, func(f rowset.Visitor) error { return prepared.Scan(ctx, f) })
 }
 
 func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(rowset.Visitor) error) (_ *Evaluation, err error) {
@@ -440,7 +433,7 @@ func (e *Evaluator) recordPredictions(ctx context.Context, batch arrow.RecordBat
 		}
 	}
 	if e.sample != nil {
-		inputs := selectColumns(batch, func(name string) bool { return slices.Contains(e.inputs, name) })
+		inputs := rowset.SelectColumns(batch, func(name string) bool { return slices.Contains(e.inputs, name) })
 		defer inputs.Release()
 		if err := e.sample.Add(inputs, labels, weights); err != nil {
 			return err
@@ -504,10 +497,10 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 		return nil, tidemill.Invalid("%s", "evaluate on rows like those of the job's topic", e.Notes[len(e.Notes)-1])
 	case out.TooRecent > 0:
 		return nil, e.errTooRecent()
-	case out.Unlabelled == 0 && e.Excluded > 0:
+	case out.Unlabelled == 0 && len(e.LeftOut) == 1 && e.LeftOut[tidemill.Excluded] > 0:
 		return nil, tidemill.Invalid("the job's condition (%s) excludes all rows", "evaluate on rows for which it is true", e.Spec.Where)
-	case out.Unlabelled == 0 && e.Untimed > 0:
-		return nil, tidemill.Invalid("no row has a time in column %q", "the model's windows need one", e.Spec.Time.Column)
+	case out.Unlabelled == 0 && len(e.LeftOut) > 0:
+		return nil, tidemill.Invalid("no row remains; %s", "evaluate on rows that the job would train on", strings.Join(e.Describe(), "; "))
 	case e.objective.Loss == task.OutcomeLogLoss:
 		return nil, tidemill.Invalid("no row has a value in column %q, which %s predicts", "evaluate on rows that have one", out.Label, out.Model)
 	default:
@@ -516,7 +509,7 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 	if e.delayed != nil {
 		out.LabelDelay = e.Spec.Label.Delay.String()
 	}
-	out.Result, out.SkipCounts = e.predictions.Result(), e.SkipCounts
+	out.Result, out.Counts = e.predictions.Result(), e.Counts
 	if m, ok := e.meter.(BaselineMeter); ok {
 		e.predictions.SetBaseline(m.Baseline())
 		out.BaselineRMSE, out.BaselineLogLoss = e.predictions.BaselineLoss()

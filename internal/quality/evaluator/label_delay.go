@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 )
 
 // A version exists only once its newest label has arrived, one label delay after that label's row. It cannot have answered the rows
@@ -84,7 +85,7 @@ func (e *Evaluator) applyLabelDelay(schema *arrow.Schema, rank int64) {
 // hasEventTimes reports whether rows have a job's event time, or the columns from which it is computed.
 func hasEventTimes(s *tidemill.Spec, schema *arrow.Schema) bool {
 	return s.Time.Column != "" && feature.SchemaWithComputedColumns(s, schema).HasField(s.Time.Column) &&
-		!slices.ContainsFunc(timeColumns(s), func(name string) bool { return !schema.HasField(name) })
+		!slices.ContainsFunc(rowset.TimeColumns(s), func(name string) bool { return !schema.HasField(name) })
 }
 
 // positions returns the position of each of the next rows. A nil filter returns nil.

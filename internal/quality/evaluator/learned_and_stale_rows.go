@@ -6,6 +6,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
@@ -45,7 +46,7 @@ func (e *Evaluator) countStaleRowsAndDropFlag(batch arrow.RecordBatch) arrow.Rec
 			e.out.Stale++
 		}
 	}
-	return selectColumns(batch, func(name string) bool { return !e.isStaleRowFlagColumn(name) })
+	return rowset.SelectColumns(batch, func(name string) bool { return !e.isStaleRowFlagColumn(name) })
 }
 
 func (e *Evaluator) isStaleRowFlagColumn(column string) bool {

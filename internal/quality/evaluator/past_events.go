@@ -98,7 +98,7 @@ func (h *History) Close() {
 
 // eventTimes returns the event times of rows, or nil if they have none.
 func (h *History) eventTimes(batch arrow.RecordBatch) []int64 {
-	if slices.ContainsFunc(timeColumns(&h.timed), func(name string) bool { return !batch.Schema().HasField(name) }) {
+	if slices.ContainsFunc(rowset.TimeColumns(&h.timed), func(name string) bool { return !batch.Schema().HasField(name) }) {
 		return nil
 	}
 	return feature.NewEventTimeReader(&h.timed, batch.Schema()).Times(nil, batch)

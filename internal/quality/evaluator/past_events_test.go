@@ -19,7 +19,7 @@ func pastCounts(t *testing.T, r *Replay, events []payment, lacks ...string) ([]i
 	h, err := r.OpenHistory(t.Context(), "")
 	must(t, err)
 	defer h.Close()
-	given := selectColumns(batchOf(events), func(name string) bool { return !slices.Contains(lacks, name) })
+	given := rowset.SelectColumns(batchOf(events), func(name string) bool { return !slices.Contains(lacks, name) })
 	with, past, err := h.WithPastValues(t.Context(), given, func(s rowset.Set) (rowset.Set, error) { return s, nil })
 	got := slices.Repeat([]int64{-1}, len(past))
 	for i := range past {

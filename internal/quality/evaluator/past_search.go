@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
@@ -74,7 +75,7 @@ func (s *pastSearch) scan(ctx context.Context, l *OpenedTopic, plan *windowed.Pl
 	if err := p.askBefore(math.MaxInt64); err != nil {
 		return err
 	}
-	s.replay.noteWindowKeyOverflow(p.pages)
+	s.replay.NoteWindowLimits(p.pages.Counts)
 	return p.finish(l)
 }
 
@@ -231,7 +232,7 @@ func (p *topicPass) finish(l *OpenedTopic) error {
 		return err
 	}
 	defer values.Release()
-	others := selectColumns(p.rows, func(name string) bool { return !slices.Contains(p.columns, name) })
+	others := rowset.SelectColumns(p.rows, func(name string) bool { return !slices.Contains(p.columns, name) })
 	defer others.Release()
 	p.rows.Release()
 	schema := arrow.NewSchema(append(others.Schema().Fields(), values.Schema().Fields()...), nil)
@@ -240,8 +241,8 @@ func (p *topicPass) finish(l *OpenedTopic) error {
 }
 
 func (p *topicPass) release() {
-	releaseBatches(slices.DeleteFunc(p.asked, func(b arrow.RecordBatch) bool { return b == nil }))
+	rows.ReleaseAll(slices.DeleteFunc(p.asked, func(b arrow.RecordBatch) bool { return b == nil }))
 	for _, found := range p.found {
-		releaseBatches(found)
+		rows.ReleaseAll(found)
 	}
 }

@@ -90,9 +90,9 @@ func batchOf(all []payment) arrow.RecordBatch {
 // tableOf returns a table of rows, without the named columns.
 func tableOf(all []payment, lacks ...string) rowset.Set {
 	keep := func(name string) bool { return !slices.Contains(lacks, name) }
-	return rowset.Set{Name: "rows.csv", Schema: selectColumns(batchOf(nil), keep).Schema(), Scan: func(_ context.Context, f rowset.Visitor) error {
+	return rowset.Set{Name: "rows.csv", Schema: rowset.SelectColumns(batchOf(nil), keep).Schema(), Scan: func(_ context.Context, f rowset.Visitor) error {
 		for part := range slices.Chunk(all, 700) {
-			if err := f(selectColumns(batchOf(part), keep)); err != nil {
+			if err := f(rowset.SelectColumns(batchOf(part), keep)); err != nil {
 				return err
 			}
 		}
@@ -128,6 +128,16 @@ func newReplay(t *testing.T, text string) Replay {
 	doc, err := spec.Parse([]byte(text), "job.yaml")
 	must(t, err)
 	return Replay{Spec: doc.Spec, Stream: mem.New(mem.Config{})}
+}
+
+// replay prepares a table, and scans it.
+func replay(t *testing.T, r *Replay, use rowset.Use, table rowset.Set, f rowset.Visitor) error {
+	prepared, done, err := r.Prepare(t.Context(), table, rowset.Options{Use: use})
+	if err != nil {
+		return err
+	}
+	defer done()
+	return prepared.Scan(t.Context(), f)
 }
 
 func ints(batch arrow.RecordBatch, name string) []int64 {
@@ -178,10 +188,10 @@ func TestTableStartsFromTheTopicsHistory(t *testing.T) {
 					fill(t, r.Stream, "t", partitions, all[:inTopic])
 					var got seen
 					table := all[4000:9500]
-					must(t, r.Rows(t.Context(), tableOf(table), got.visit))
+					must(t, replay(t, &r, rowset.Examples, tableOf(table), got.visit))
 					got.check(t, included(table), all)
-					if want := int64(len(table) - len(got.ids)); r.Excluded != want || r.Notes != nil {
-						t.Errorf("%d rows are excluded, want %d; notes %q", r.Excluded, want, r.Notes)
+					if want := int64(len(table) - len(got.ids)); r.LeftOut[tidemill.Excluded] != want || r.Notes != nil {
+						t.Errorf("%d rows are excluded, want %d; notes %q", r.LeftOut[tidemill.Excluded], want, r.Notes)
 					}
 				})
 			}
@@ -193,9 +203,9 @@ func TestAllRowsKeepsExcludedRows(t *testing.T) {
 	all, r := payments(6000, 3), newReplay(t, job)
 	fill(t, r.Stream, "t", 2, all)
 	var got seen
-	must(t, r.ReplayAllTableRows(t.Context(), tableOf(all[900:]), got.visit))
+	must(t, replay(t, &r, rowset.Requests, tableOf(all[900:]), got.visit))
 	got.check(t, all[900:], all)
-	if err := r.ReplayAllTableRows(t.Context(), tableOf(all, "ts"), got.visit); !errors.Is(err, tidemill.ErrInvalid) {
+	if err := replay(t, &r, rowset.Requests, tableOf(all, "ts"), got.visit); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("without times: %v", err)
 	}
 }
@@ -206,8 +216,11 @@ func TestTableOutOfTimeOrder(t *testing.T) {
 	table := slices.Clone(all[1000:])
 	slices.Reverse(table)
 	var got seen
-	must(t, r.Rows(t.Context(), tableOf(table), got.visit))
-	got.check(t, included(table), all)
+	must(t, replay(t, &r, rowset.Examples, tableOf(table), got.visit))
+	got.check(t, included(all[1000:]), all)
+	got = seen{}
+	must(t, replay(t, &r, rowset.Requests, tableOf(table), got.visit))
+	got.check(t, table, all)
 	if len(r.Notes) != 1 || !strings.Contains(r.Notes[0], "were sorted") {
 		t.Errorf("notes %q", r.Notes)
 	}
@@ -220,7 +233,7 @@ func TestHistoryComesFromTheFollowedTopic(t *testing.T) {
 	fill(t, r.Stream, "t", 1, all[:500])
 	fill(t, r.Stream, "events", 3, all[:2500])
 	var got seen
-	must(t, r.Rows(t.Context(), tableOf(all[2000:]), got.visit))
+	must(t, replay(t, &r, rowset.Examples, tableOf(all[2000:]), got.visit))
 	got.check(t, included(all[2000:]), all)
 }
 
@@ -230,7 +243,7 @@ func TestHistoryWithEarlyAppends(t *testing.T) {
 	r.Stream = mem.New(mem.Config{Now: func() time.Time { return time.Unix(1e9, 0) }})
 	fill(t, r.Stream, "t", 2, all[:2000])
 	var got seen
-	must(t, r.Rows(t.Context(), tableOf(all[2000:]), got.visit))
+	must(t, replay(t, &r, rowset.Examples, tableOf(all[2000:]), got.visit))
 	got.check(t, included(all[2000:]), all)
 }
 
@@ -242,8 +255,8 @@ func TestNotesSayWhatIsMissing(t *testing.T) {
 			fill(t, r.Stream, "t", 1, all)
 		}
 		rows := 0
-		must(t, r.Rows(t.Context(), tableOf(all, lacks), func(b arrow.RecordBatch) error { rows += int(b.NumRows()); return nil }))
-		if len(r.Notes) != 1 || !strings.Contains(r.Notes[0], want) || rows+int(r.Excluded) != len(all) {
+		must(t, replay(t, &r, rowset.Examples, tableOf(all, lacks), func(b arrow.RecordBatch) error { rows += int(b.NumRows()); return nil }))
+		if len(r.Notes) != 1 || !strings.Contains(r.Notes[0], want) || rows+int(r.LeftOut[tidemill.Excluded]) != len(all) {
 			t.Errorf("without column %q: %d rows, notes %q", lacks, rows, r.Notes)
 		}
 	}
@@ -281,8 +294,8 @@ func TestTopicCountsOnlyUnseenRows(t *testing.T) {
 		out, err := e.EvaluateTopic(t.Context(), "t")
 		must(t, err)
 		got.check(t, included(all[3001:]), all)
-		if out.Rows != int64(len(got.ids)) || out.Rows+out.Excluded != 5999 || out.Version != 3 {
-			t.Errorf("%d partitions: version %d on %d rows, %d excluded", partitions, out.Version, out.Rows, out.Excluded)
+		if out.Rows != int64(len(got.ids)) || out.Rows+out.LeftOut[tidemill.Excluded] != 5999 || out.Version != 3 {
+			t.Errorf("%d partitions: version %d on %d rows, %d excluded", partitions, out.Version, out.Rows, out.LeftOut[tidemill.Excluded])
 		}
 
 		// Another topic is treated as a table, with the job's own topic as its history.

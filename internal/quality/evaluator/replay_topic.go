@@ -34,9 +34,20 @@ func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, fr
 	if err != nil {
 		return err
 	}
-	keep := r.newExcludedRowFinder("topic "+l.Info.Name, l.Info.Schema, plan)
+	w := rowset.NewWindows(r.Spec, plan, r.Table(l), &r.Report)
+	visit := func(batch arrow.RecordBatch) error {
+		out, omitted, err := w.Add(batch)
+		if err != nil {
+			return err
+		}
+		defer out.Release()
+		if r.Count(omitted); out.NumRows() == 0 {
+			return nil
+		}
+		return f(out)
+	}
 	if plan == nil {
-		return r.scanBetweenCuts(ctx, l, from, to, keep.wrapVisitor(&r.SkipCounts, f))
+		return r.scanBetweenCuts(ctx, l, from, to, visit)
 	}
 	follower, err := r.restoreWindowFollower(ctx, l, plan, from, warm)
 	if err == nil {
@@ -45,16 +56,10 @@ func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, fr
 	if err != nil {
 		return err
 	}
-	pages := follower.Pages[0]
-	defer r.noteWindowKeyOverflow(pages)
-	return visitUpToCut(ctx, follower.Cursor, to, keep.wrapVisitor(&r.SkipCounts, func(batch arrow.RecordBatch) error {
-		out, err := plan.Batch(pages, batch)
-		if err != nil {
-			return err
-		}
-		defer out.Release()
-		return r.dropRowsTrainingSkips(plan, f)(out)
-	}))
+	w.Pages = follower.Pages[0]
+	err = visitUpToCut(ctx, follower.Cursor, to, visit)
+	r.NoteWindowLimits(w.Pages.Counts)
+	return err
 }
 
 // restoreWindowFollower is like restoreWindows, and adds a note if the windows lack rows.

@@ -59,7 +59,7 @@ func (r *Replay) SampleRecentRows(ctx context.Context, features *feature.Plan, c
 		// Rows are subsampled while they are read, so that long texts take little memory.
 		share = min(1, 128*SampleRows/float64(max(1, to.Rows()-from.Rows())))
 	)
-	defer func() { releaseBatches(kept) }()
+	defer func() { rows.ReleaseAll(kept) }()
 	err = r.ReplayTopic(ctx, l, warmUpRows, from, to, func(batch arrow.RecordBatch) error {
 		return visitExceptBadRows(batch, features.Check(batch, false), func(good arrow.RecordBatch) error {
 			var chosen []rows.RowRef

@@ -14,8 +14,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -28,27 +28,23 @@ import (
 // time and values.
 type windowBackfill struct {
 	r       *Replay
-	log     *OpenedTopic // the topic with the earlier rows; nil if it cannot be read
+	log     *OpenedTopic // the topic with the earlier rows
 	plan    *windowed.Plan
 	columns []string // columns whose values, together with the time, identify a row
 	// inTable counts the table's rows by fingerprint. It covers only rows whose time is not later than that of the
 	// table's first row.
 	inTable map[uint64]int
-	// first and newest are the times of the table's first and of its newest row, or feature.NoTime.
-	first, newest int64
-	buffer        []byte
+	first   int64 // the time of the table's first row, or feature.NoTime
+	buffer  []byte
 }
 
 func newWindowBackfill(r *Replay, l *OpenedTopic, plan *windowed.Plan, table *arrow.Schema) *windowBackfill {
-	h := &windowBackfill{r: r, log: l, plan: plan, inTable: map[uint64]int{}, first: feature.NoTime, newest: feature.NoTime}
-	if l == nil {
-		return h
-	}
+	h := &windowBackfill{r: r, log: l, plan: plan, inTable: map[uint64]int{}, first: feature.NoTime}
 	number := func(t arrow.DataType) bool { return arrow.IsInteger(t.ID()) || t.ID() == arrow.FLOAT64 }
 	for _, f := range l.Schema().Fields() {
 		other, _ := table.FieldsByName(f.Name)
 		// the label does not identify a row, because it may have been corrected
-		if len(other) == 0 || slices.Contains(windowed.LabelSourceColumns(r.Spec), f.Name) || slices.Contains(timeColumns(r.Spec), f.Name) {
+		if len(other) == 0 || slices.Contains(windowed.LabelSourceColumns(r.Spec), f.Name) || slices.Contains(rowset.TimeColumns(r.Spec), f.Name) {
 			continue
 		}
 		if arrow.TypeEqual(f.Type, other[0].Type) || number(f.Type) && number(other[0].Type) {
@@ -56,16 +52,6 @@ func newWindowBackfill(r *Replay, l *OpenedTopic, plan *windowed.Plan, table *ar
 		}
 	}
 	return h
-}
-
-// timeColumns returns the columns of the topic from which a job's event times are computed.
-func timeColumns(s *tidemill.Spec) []string {
-	for i := range s.Columns {
-		if m := &s.Columns[i]; m.Name == s.Time.Column && m.Expr != "" {
-			return expr.ReferencedColumns(m.Expr)
-		}
-	}
-	return []string{s.Time.Column}
 }
 
 func (h *windowBackfill) rowFingerprint(batch arrow.RecordBatch, i int, ms int64) uint64 {
@@ -81,20 +67,15 @@ func (h *windowBackfill) excludeTableRow(batch arrow.RecordBatch, i int, ms int6
 	if h.first == feature.NoTime {
 		h.first = ms
 	}
-	h.newest = max(h.newest, ms)
-	if ms <= h.first && h.log != nil {
+	if ms <= h.first {
 		h.inTable[h.rowFingerprint(batch, i, ms)]++
 	}
 }
 
-// aggregatesBefore returns the windowed aggregates of the topic's rows up to the time begin, which must not be later than the
-// table's first row.
-func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*windowed.Pages, error) {
-	r, l := h.r, h.log
+// aggregatesBefore returns the windowed aggregates of the topic's rows up to the time of the table's first row.
+func (h *windowBackfill) aggregatesBefore(ctx context.Context) (*windowed.Pages, error) {
+	r, l, begin := h.r, h.log, h.first
 	pages := h.plan.Pages()
-	if l == nil {
-		return pages, nil
-	}
 	// A window can reach back by its length plus one time bucket, and a bucket is no longer than the window.
 	since := begin - (2*h.plan.Longest() + r.Spec.Time.MaxOutOfOrder).Milliseconds()
 	start, err := h.cutBeforeTime(ctx, since-2*l.UpstreamPipeLookback().Milliseconds())

@@ -126,6 +126,8 @@ var leftOutReasons = map[string]string{
 	"untimed": "without a time",
 	"repeat":  "with a duplicate id",
 
+	tidemill.Excluded:    "for which the job's condition is not true",
+	tidemill.Unlabelled:  "without a label",
 	"unapplied":          "with a delete that names no selected key",
 	HistoryDropped:       "that arrived after the joined tables had dropped the history for their time (to keep more, raise time.max_out_of_order)",
 	TooLateToSum:         "that arrived too late to be added to the sum of their step",
@@ -142,6 +144,20 @@ func DescribeOmittedRows(counts map[string]int64) (phrases []string) {
 			rows = "row"
 		}
 		phrases = append(phrases, fmt.Sprintf("%d %s %s", counts[reason], rows, cmp.Or(leftOutReasons[reason], "("+reason+")")))
+	}
+	return phrases
+}
+
+// oddLabelReasons describes the keys of PipeLeaseValue.Odd.
+var oddLabelReasons = map[string]string{
+	"early": "arrived before their row", "outside": "arrived after the join's interval", "late": "arrived after their row was written", "lone": "have no row",
+	UntimedLabels: "have no time", UnreadableLabels: "cannot be read",
+}
+
+// DescribeOddLabels returns a phrase for each count of PipeLeaseValue.Odd, such as "3 have no row".
+func DescribeOddLabels(counts map[string]int64) (phrases []string) {
+	for _, reason := range slices.Sorted(maps.Keys(counts)) {
+		phrases = append(phrases, fmt.Sprintf("%d %s", counts[reason], cmp.Or(oddLabelReasons[reason], "("+reason+")")))
 	}
 	return phrases
 }
