@@ -131,15 +131,14 @@ func (svc *Service) submitPipe(ctx context.Context, s *Submission) (SubmitStatus
 	if svc.cfg.Pipes == nil {
 		return SubmitStatus{}, errNoPipes
 	}
-	waited, err := svc.awaitTables(ctx, s.YAML, s.File)
-	if err != nil {
+	if err := svc.awaitTables(ctx, s.YAML, s.File); err != nil {
 		return SubmitStatus{}, err
 	}
 	st, notes, err := svc.startPipe(ctx, &wire.PipeOrder{SQL: s.YAML, File: s.File, UntilEnd: s.UntilEnd})
 	if err != nil {
 		return SubmitStatus{}, err
 	}
-	return SubmitStatus{Status: statusOfPipe(&st), Notes: append(waited, notes...)}, nil
+	return SubmitStatus{Status: statusOfPipe(&st), Notes: notes}, nil
 }
 
 // startPipe starts a pipe, unless a job has its name.

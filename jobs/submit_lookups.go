@@ -37,14 +37,12 @@ func (j *pendingJob) traceLookups(ctx context.Context) error {
 	if err := j.checkStatedJoins(lookups); err != nil || len(lookups) == 0 {
 		return err
 	}
-	isLabel := func(c tidemill.LookupColumn) bool { return c.Name == s.Label.Column }
-	for _, l := range lookups {
-		if l.Aggregate != nil && l.Time == "" && slices.ContainsFunc(l.Columns, isLabel) {
-			j.addUserNote(fmt.Sprintf("label %s comes from a subquery without a time, so a new event does not wait for its rows in topic %s; "+
-				"if they arrive later, bound their time, as in c.ts BETWEEN p.ts AND p.ts + INTERVAL '7' DAY", s.Label.Column, l.Topic))
+	named := used.Columns(s)
+	for i := range lookups {
+		if err := j.checkJoinedColumns(&lookups[i], named); err != nil {
+			return err
 		}
 	}
-	named := used.Columns(s)
 	j.doc.Change(func(s *tidemill.Spec) {
 		s.Stream.Lookups = lookups
 		for _, name := range lookup.NonFeatureColumns(lookups) {
@@ -53,6 +51,24 @@ func (j *pendingJob) traceLookups(ctx context.Context) error {
 			}
 		}
 	})
+	return nil
+}
+
+// checkJoinedColumns refuses a label that would not wait for its rows, and a column that no request can know. named lists the columns
+// that the job reads.
+func (j *pendingJob) checkJoinedColumns(l *tidemill.Lookup, named []string) error {
+	s := j.doc.Spec
+	isUnbounded := l.Aggregate != nil && (l.Aggregate.Within == lookup.Ever || (l.Time == "" && !l.Current && !s.Train.UntilEnd))
+	for _, c := range l.Columns {
+		switch isLabel := c.Name == s.Label.Column; {
+		case isLabel && isUnbounded:
+			return tidemill.Invalid("label %s comes from a subquery without a time, so an event does not wait for its rows in topic %s",
+				"bound their time, as in c.ts BETWEEN p.ts AND p.ts + INTERVAL '7' DAY; if they exist before the event, write "+l.Topic+" "+lookup.CurrentClause, c.Name, l.Topic)
+		case !isLabel && c.Hindsight && slices.Contains(named, c.Name):
+			return tidemill.Invalid("the job reads %s, which table %s fills in only when a row is replaced or ends, so no request can know it",
+				"leave the column out", c.Name, l.Topic)
+		}
+	}
 	return nil
 }
 
@@ -67,6 +83,14 @@ func (j *pendingJob) checkStatedJoins(lookups []tidemill.Lookup) error {
 		return err
 	}
 	j.doc.Change(func(s *tidemill.Spec) { s.Joins = "" })
+	for i := range stated[:min(len(stated), len(lookups))] {
+		if l := &stated[i]; l.At == "" && !l.Current { // the pipe has chosen the times of a plain join
+			l.Time, l.At, l.Current = lookups[i].Time, lookups[i].At, lookups[i].Current
+			if l.Aggregate != nil && l.Time != "" {
+				l.Aggregate.Within = lookup.Ever
+			}
+		}
+	}
 	if j.offline || strings.EqualFold(sql.FormatJoins("", stated), sql.FormatJoins("", lookups)) {
 		return nil
 	}
@@ -151,15 +175,15 @@ func (svc *Service) setImportLookups(ctx context.Context, s *tidemill.Spec, sche
 const tableWait = 2 * time.Minute
 
 // awaitTables waits until the pipes that fill the joined topics of a statement have read their sources to the present end. Rows that reached a
-// table later would count as arriving after the events. It returns notes for the user.
-func (svc *Service) awaitTables(ctx context.Context, statement []byte, file string) (notes []string, err error) {
+// table later would count as arriving after the events.
+func (svc *Service) awaitTables(ctx context.Context, statement []byte, file string) error {
 	stmt, err := sql.TranslatePipe(statement, file)
 	if err != nil || len(stmt.Joins) == 0 {
-		return nil, err
+		return err
 	}
 	pipes, err := svc.listPipes(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, tableWait)
 	defer cancel()
@@ -171,14 +195,15 @@ func (svc *Service) awaitTables(ctx context.Context, statement []byte, file stri
 		now, err := svc.awaitPipeAtEnd(limited, p)
 		switch {
 		case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
-			return nil, tidemill.Invalid("pipe %s is still filling table %s", "submit again once tidemill job "+p.Name+" shows that it is not behind", p.Name, p.Into)
+			return tidemill.Invalid("pipe %s is still filling table %s", "submit again once tidemill job "+p.Name+" shows that it is not behind", p.Name, p.Into)
 		case err != nil:
-			return nil, fmt.Errorf("pipe %s, which fills table %s: %w", p.Name, p.Into, err)
+			return fmt.Errorf("pipe %s, which fills table %s: %w", p.Name, p.Into, err)
 		case now.State == tidemill.JobPaused:
-			notes = append(notes, fmt.Sprintf("pipe %s, which fills table %s, is paused; the events that exist now will not see the rows that it writes later", p.Name, p.Into))
+			return tidemill.Invalid("pipe %s, which fills table %s, is paused, so the events that exist now would not see the rows that it writes later",
+				"resume it with tidemill job "+p.Name+" resume, or cancel it", p.Name, p.Into)
 		}
 	}
-	return notes, nil
+	return nil
 }
 
 // awaitPipeAtEnd waits until a pipe has read the rows that its source holds now, or no longer runs.

@@ -184,10 +184,10 @@ func (svc *Service) createPlaceholderPipeTopic(ctx context.Context, scratch sour
 	if err != nil {
 		return nil, nil, err
 	}
-	lookups, schema, err := pipe.ResolveJoins(info.Schema, input, func(name string) (*arrow.Schema, error) {
-		table, err := tables.Describe(ctx, svc.cfg.Source, name)
-		return table.Schema, err
-	})
+	lookups, schema, err := pipe.ResolveJoins(&lookup.Resolver{Events: tables.InputOf(ctx, events, info), Job: input, Open: func(name string) (lookup.Input, error) {
+		table, _, err := tables.OpenInput(ctx, svc.cfg.Source, name)
+		return table, err
+	}})
 	if err != nil {
 		return nil, nil, rows.Located(err)
 	}

@@ -34,10 +34,10 @@ func (s *submission) withoutJoinedColumns(selected []string) (*tidemill.Spec, []
 // joinTables resolves the statement's joins and those of its models, and gives s.from and s.info the joined columns.
 func (s *submission) joinTables(ctx context.Context) (err error) {
 	r := &s.rec.Reads
-	schemaOf := func(name string) (*arrow.Schema, error) {
-		info, err := tables.Describe(ctx, s.pipes.cfg.Source, name)
+	open := func(name string) (lookup.Input, error) {
+		table, info, err := tables.OpenInput(ctx, s.pipes.cfg.Source, name)
 		if err != nil {
-			return nil, err
+			return table, err
 		}
 		if r.Tables == nil {
 			r.Tables = map[string]JoinedTable{}
@@ -46,13 +46,15 @@ func (s *submission) joinTables(ctx context.Context) (err error) {
 		if note := fmt.Sprintf("topic %s no longer holds its first %d rows, so the join lacks them", name, info.First.Rows()); info.First.Rows() > 0 && !slices.Contains(s.notes, note) {
 			s.notes = append(s.notes, note)
 		}
-		return info.Schema, nil
+		return table, nil
 	}
 	var schema *arrow.Schema
-	if r.Lookups, schema, err = s.stmt.ResolveJoins(s.info.Schema, s.spec, schemaOf); err != nil {
+	resolver := lookup.Resolver{Events: tables.InputOf(ctx, s.from, s.info), Open: open, Job: s.spec}
+	if r.Lookups, schema, err = s.stmt.ResolveJoins(&resolver); err != nil {
 		return err
 	}
-	if err := s.addLookupsOfModels(schema, schemaOf); err != nil || len(r.Lookups) == 0 {
+	s.notes = append(s.notes, resolver.Notes...)
+	if err := s.addLookupsOfModels(schema, open); err != nil || len(r.Lookups) == 0 {
 		return err
 	}
 	if err := s.checkPipesThatFillTables(ctx); err != nil {
@@ -76,7 +78,7 @@ func (s *submission) waitingOffsets(context.Context) (tidemill.Cut, error) {
 
 // addLookupsOfModels adds the look-ups whose columns the models in PREDICT have and the rows lack. It adds all their columns, because a
 // later version may read others.
-func (s *submission) addLookupsOfModels(schema *arrow.Schema, schemaOf func(string) (*arrow.Schema, error)) error {
+func (s *submission) addLookupsOfModels(schema *arrow.Schema, open func(string) (lookup.Input, error)) error {
 	r := &s.rec.Reads
 	own := len(r.Lookups)
 	for i, it := range s.stmt.Items {
@@ -102,12 +104,12 @@ func (s *submission) addLookupsOfModels(schema *arrow.Schema, schemaOf func(stri
 						"read a topic that has the keys and the time, or the joined columns")
 				}
 			}
-			table, err := schemaOf(l.Topic)
+			table, err := open(l.Topic)
 			if err != nil {
 				return fmt.Errorf("model %s: %w", it.Model, err)
 			}
 			before := schema.NumFields()
-			if schema, err = lookup.Extend(schema, &l, table); err != nil {
+			if schema, err = lookup.Extend(schema, &l, table.Schema); err != nil {
 				return err
 			}
 			r.Lookups, s.hidden = append(r.Lookups, l), append(s.hidden, colname.ListFromSchema(schema)[before:]...)
@@ -144,8 +146,8 @@ func (s *submission) checkPipesThatFillTables(ctx context.Context) error {
 	return nil
 }
 
-// surveyJoins reads the tables and joins a sample of the events. It refuses a table beyond memory, and a pipe with an end in which a join
-// finds nothing. Other findings become notes.
+// surveyJoins reads the tables and joins a sample of the events. It refuses a table beyond memory, and a join that finds nothing, unless
+// rows that are still to come may explain that. Other findings become notes.
 func (s *submission) surveyJoins(ctx context.Context) error {
 	if s.joined == nil {
 		return nil
@@ -170,7 +172,7 @@ func (s *submission) surveyJoins(ctx context.Context) error {
 		if note := survey.LaterTimesNote(i); note != "" {
 			notes = append(notes, note)
 		}
-		if in := (*tidemill.InputError)(nil); errors.As(err, &in) && s.rec.Reads.End != nil && !s.continues {
+		if in := (*tidemill.InputError)(nil); errors.As(err, &in) && (s.rec.Reads.End != nil || survey.IsConclusive(i)) && !s.continues {
 			return s.stmt.ErrorAtJoin(i, in.What, in.Remedy)
 		} else if in != nil {
 			notes = append(notes, in.What+"; "+in.Remedy)

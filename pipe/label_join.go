@@ -20,22 +20,21 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/system/retry"
-	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // A labelJoiner reads the label topic into a join.Join, which all source partitions of a pipe share. Rows wait in the
 // source topic until their labels are final.
 type labelJoiner struct {
-	l       *Labels
-	query   join.Query
-	name    string // name of the pipe
-	log     *slog.Logger
-	slack   int64
-	from    source.Topic // source topic, which holds the rows
-	topic   source.Topic // topic that holds the labels
-	offsets []int64      // the pipe's start offsets in the source topic
-	bounded bool
-	zone    *zone.Converter // zone of local times in both topics; nil means UTC
+	l        *Labels
+	query    join.Query
+	name     string // name of the pipe
+	log      *slog.Logger
+	slack    int64
+	from     source.Topic // source topic, which holds the rows
+	topic    source.Topic // topic that holds the labels
+	offsets  []int64      // the pipe's start offsets in the source topic
+	bounded  bool
+	timeRule feature.TimeRule
 	// awaitUpstream calls pipeRunner.awaitUpstreamPipes for the label topic. It may be nil.
 	awaitUpstream func(context.Context) (fromKafka bool, err error)
 
@@ -79,8 +78,8 @@ func newLabelJoiner(rec *Record, from, topic source.Topic, log *slog.Logger) *la
 		l: l, query: rec.Reads.labelJoinQuery(), name: rec.Name, log: log, slack: rec.Reads.Time.MaxOutOfOrder.Milliseconds(), from: from, topic: topic,
 		offsets: rec.Reads.Stream.Offsets, bounded: rec.Reads.End != nil, times: map[int]partitionTimes{}, blocked: map[int]bool{}, changed: make(chan struct{}),
 	}
-	if !rec.Reads.Former.NoLocalTimes {
-		s.zone, _ = zone.New(rec.Reads.Time.Zone) // submit has checked the zone
+	if s.timeRule = feature.TimeRuleOf(rec.Reads.Time, rec.Reads.Former); rec.Reads.Former.NoLocalTimes {
+		s.timeRule.Zone = nil
 	}
 	window := join.Window{Within: l.Within.Milliseconds(), After: l.After.Milliseconds(), Open: l.Open, Own: l.Identity == rec.Reads.Identity && l.Topic == rec.Reads.Stream.Topic}
 	s.join = join.New(join.Config{Window: window, Slack: s.slack, Silence: l.Silence.Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
@@ -97,7 +96,7 @@ func (s *labelJoiner) keysAndTimes(rows arrow.RecordBatch, key, time string) (ar
 			return nil, nil, tidemill.Invalid("there is no column %q any more", "submit the pipe again", name)
 		}
 	}
-	return rows.Column(rows.Schema().FieldIndices(key)[0]), feature.NamedColumnToUnixMillis(rows, time, s.zone), nil
+	return rows.Column(rows.Schema().FieldIndices(key)[0]), s.timeRule.NamedColumn(rows, time), nil
 }
 
 // run polls the label topic until ctx ends or a permanent error occurs. A pipe with an end reads the labels only once.

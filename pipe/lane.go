@@ -218,7 +218,9 @@ func (l *lane) noteEventTime(rec arrow.RecordBatch) {
 	}
 	last := rec.NewSlice(n-1, n)
 	defer last.Release()
-	l.eventMillis = max(0, feature.NamedColumnToUnixMillis(last, plan.Clock().Column(), nil)[0])
+	for _, at := range plan.Clock().Times(nil, last) {
+		l.eventMillis = max(0, at)
+	}
 }
 
 // awaitLabels blocks until the join has decided the first rows of l.held, and moves the undecided rows to l.rest.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
@@ -119,6 +120,10 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if s.info, err = s.from.Info(ctx); err != nil {
 		return err
 	}
+	if _, err := feature.SettleTimeNumbers(s.spec, s.info.Schema, source.Sampler(ctx, s.from, s.info)); err != nil {
+		return err
+	}
+	s.rec.Reads.Time.Elapsed = s.spec.Time.Elapsed
 	if err := s.joinTables(ctx); err != nil {
 		return err
 	}

@@ -86,7 +86,7 @@ func (fs *Files) ForJobs(ctx context.Context, statements []*sql.Rows, jobs []*ti
 		return nil, nil // the rows were joined already
 	}
 
-	j, err := fs.resolveDeclared(ctx, statements, declared, declared[ofStatements:], events.Schema)
+	j, err := fs.resolveDeclared(ctx, statements, declared, declared[ofStatements:], events)
 	if err != nil {
 		if unused := fs.checkAllUsed(declared); unused != nil && !slices.ContainsFunc(fs.All, func(f *File) bool { return f.on != "" }) {
 			return nil, unused // a misnamed file explains why a table is missing
@@ -100,7 +100,7 @@ func (fs *Files) ForJobs(ctx context.Context, statements []*sql.Rows, jobs []*ti
 }
 
 // Declared returns the Join of look-ups that have no columns yet. Each must have a file, and each file a look-up.
-func (fs *Files) Declared(ctx context.Context, lookups []tidemill.Lookup, events *arrow.Schema) (*Join, error) {
+func (fs *Files) Declared(ctx context.Context, lookups []tidemill.Lookup, events rowset.Set) (*Join, error) {
 	if err := fs.checkAllUsed(lookups); err != nil {
 		return nil, err
 	}
@@ -108,10 +108,15 @@ func (fs *Files) Declared(ctx context.Context, lookups []tidemill.Lookup, events
 }
 
 // resolveDeclared returns the Join of statements and of further look-ups. all holds the look-ups of both.
-func (fs *Files) resolveDeclared(ctx context.Context, statements []*sql.Rows, all, further []tidemill.Lookup, events *arrow.Schema) (*Join, error) {
+func (fs *Files) resolveDeclared(ctx context.Context, statements []*sql.Rows, all, further []tidemill.Lookup, rows rowset.Set) (*Join, error) {
+	events := rows.Schema
 	j := &Join{Schema: events, events: events}
+	r := lookup.Resolver{
+		Events: lookup.Input{Schema: events, Sample: rows.Sampler(ctx)},
+		Open:   func(topic string) (lookup.Input, error) { return fs.openInput(ctx, all, topic) },
+	}
 	for _, s := range statements {
-		lookups, _, err := s.ResolveJoins(events, func(topic string) (*arrow.Schema, error) { return fs.schemaOf(ctx, all, topic) })
+		lookups, _, err := s.ResolveJoins(&r)
 		for i := 0; i < len(lookups) && err == nil; i++ {
 			err = fs.addOnce(ctx, j, lookups[i])
 		}
@@ -120,41 +125,41 @@ func (fs *Files) resolveDeclared(ctx context.Context, statements []*sql.Rows, al
 		}
 	}
 	for _, l := range further {
-		table, err := fs.schemaOf(ctx, all, l.Topic)
+		r.Job = &tidemill.Spec{Time: tidemill.TimeSpec{Column: fs.EventTime, Zone: l.Zone}}
+		table, err := r.Open(l.Topic)
 		if err != nil {
 			return nil, err
 		}
 		added := j.Schema.Fields()[events.NumFields():]
 		added = slices.DeleteFunc(added, func(f arrow.Field) bool { return lookup.MayGive(&l, f.Name) }) // another job may have the same join
-		if l, err = lookup.Resolve(l, arrow.NewSchema(append(events.Fields(), added...), nil), table); err != nil {
+		if l, err = r.Resolve(l, arrow.NewSchema(append(events.Fields(), added...), nil), table); err != nil {
 			return nil, fmt.Errorf("the key joins of the job: %w", err)
 		}
-		lookup.MarkLocalDates(&l, events, table)
 		if err := fs.addOnce(ctx, j, l); err != nil {
 			return nil, err
 		}
 	}
+	fs.Notes = append(fs.Notes, slices.Compact(r.Notes)...)
 	for i, t := range j.Tables {
 		lookup.MarkHindsight(&j.Lookups[i], t.HindsightColumns())
 	}
 	return j, nil
 }
 
-// schemaOf returns the columns of a declared table.
-func (fs *Files) schemaOf(ctx context.Context, declared []tidemill.Lookup, topic string) (*arrow.Schema, error) {
+// openInput returns a declared table.
+func (fs *Files) openInput(ctx context.Context, declared []tidemill.Lookup, topic string) (table lookup.Input, err error) {
 	at := slices.IndexFunc(declared, func(l tidemill.Lookup) bool { return l.Topic == topic })
 	if f := fs.FileFor(&declared[at]); f != nil {
 		if err := fs.read(ctx, f, nil); err != nil {
-			return nil, err
+			return table, err
 		}
-		return f.Table.Schema(), nil
+		return lookup.Input{Schema: f.Table.Schema(), Sample: f.Table.Set().Sampler(ctx)}, nil
 	}
 	stream, err := fs.openStream(ctx, topic)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		table, _, err = tables.OpenInput(ctx, stream, topic)
 	}
-	info, err := tables.Describe(ctx, stream, topic)
-	return info.Schema, err
+	return table, err
 }
 
 // addOnce adds a declared look-up to j, unless another statement has added it.

@@ -100,7 +100,7 @@ func (l *learnRun) keepEarlierJoins(ctx context.Context, c *connect.Cluster) err
 		return nil
 	}
 	if differs {
-		earlier, err := l.files.Declared(ctx, lookups, l.table.Schema())
+		earlier, err := l.files.Declared(ctx, lookups, l.table.Set())
 		if err != nil {
 			return err
 		}

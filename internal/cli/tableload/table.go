@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
@@ -151,6 +152,9 @@ func read(ctx context.Context, cfg Config, needsLabel bool) (_ *Table, err error
 	if inDoubt && t.cfg.Read.Encoding != cfg.Read.Encoding {
 		t.cfg = cfg
 		err = t.firstPass(ctx, needsLabel)
+	}
+	if err == nil && t.schema != nil {
+		_, err = feature.SettleTimeNumbers(cfg.Job, t.schema, t.InFileOrder().Sampler(ctx))
 	}
 	if err != nil {
 		t.Close()

@@ -63,27 +63,13 @@ func UTF8(t arrow.DataType) bool { return isUTF8(t) }
 // ColumnToUnixMillis returns the times in arr as Unix milliseconds, with NoTime for a null or unparsable value. Times without
 // a zone are taken as UTC.
 func ColumnToUnixMillis(dst []int64, arr arrow.Array) []int64 {
-	return columnToUnixMillisInZone(dst, arr, nil)
+	return TimeRule{}.UnixMillis(dst, arrow.Field{}, arr)
 }
 
 // NamedColumnToUnixMillis returns the times in the named column of rows, as ColumnToUnixMillis does. If the column holds local times, they are
 // in the zone of clock.
 func NamedColumnToUnixMillis(rows arrow.RecordBatch, column string, clock *zone.Converter) []int64 {
-	at := rows.Schema().FieldIndices(column)[0]
-	return FieldToUnixMillis(rows.Schema().Field(at), rows.Column(at), clock)
-}
-
-// FieldToUnixMillis is like NamedColumnToUnixMillis, for the values of column f.
-func FieldToUnixMillis(f arrow.Field, values arrow.Array, clock *zone.Converter) []int64 {
-	if !timesMayLackZone(f) {
-		clock = nil
-	}
-	return columnToUnixMillisInZone(nil, values, clock)
-}
-
-// timesMayLackZone reports whether the times in a column may lack a zone.
-func timesMayLackZone(f arrow.Field) bool {
-	return columnTypeClassOf(f.Type) == classText || zone.IsLocalTimeColumn(f)
+	return TimeRule{Zone: clock}.NamedColumn(rows, column)
 }
 
 // FillNulls overwrites with v each element of dst whose row is null in arr.

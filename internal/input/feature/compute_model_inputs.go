@@ -144,8 +144,8 @@ func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 		case roleCategory:
 			ids := grow(&out.ids, n)
 			if f.part != "" {
-				w.millis = columnToUnixMillisInZone(w.millis, arr, p.columns[f.col].clock)
-				moveToNominalTimes(w.millis, f.grid, p.clock)
+				w.millis = p.timeRule.UnixMillis(w.millis, p.columns[f.col].field, arr)
+				moveToNominalTimes(w.millis, f.grid, p.timeRule.Zone)
 				f.categoryEncoder.writeTimePartIDs(ids, w.millis, f.part, f.clock.Again())
 			} else if err = f.categoryEncoder.hashRawIDs(ids, w, arr, 0); err == nil {
 				f.categoryEncoder.toTableKeys(ids, st)

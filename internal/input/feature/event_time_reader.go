@@ -14,16 +14,17 @@ import (
 // Clock reads the event times of a topic's rows, from a column of the topic or from a computed column. It is safe for
 // concurrent use.
 type Clock struct {
-	fields   []arrow.Field   // the topic's columns from which the times are derived
-	zone     *zone.Converter // time zone for times that are written without a zone
-	computed *expr.Columns   // computes the time column; nil if it is a column of the topic
+	fields   []arrow.Field // the topic's columns from which the times are derived
+	rule     TimeRule
+	field    arrow.Field   // the time column
+	computed *expr.Columns // computes the time column; nil if it is a column of the topic
 	column   string
 	makers   sync.Pool
 }
 
 // NewEventTimeReader returns the Clock of a job. The job's time column must be valid.
 func NewEventTimeReader(s *tidemill.Spec, schema *arrow.Schema) *Clock {
-	c := &Clock{column: s.Time.Column}
+	c := &Clock{column: s.Time.Column, rule: TimeRuleOf(s.Time, s.Former)}
 	times := *s
 	times.Where = ""
 	times.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Expr == "" || m.Name != s.Time.Column })
@@ -39,9 +40,7 @@ func NewEventTimeReader(s *tidemill.Spec, schema *arrow.Schema) *Clock {
 		c.fields = append(c.fields, schema.Field(findColumn(schema, name, 0)))
 	}
 	all := c.computed.Schema(schema)
-	if timesMayLackZone(all.Field(findColumn(all, s.Time.Column, 0))) {
-		c.zone, _ = zone.New(s.Time.Zone)
-	}
+	c.field = all.Field(findColumn(all, s.Time.Column, 0))
 	return c
 }
 
@@ -53,7 +52,7 @@ func (c *Clock) Fields() []arrow.Field { return c.fields }
 
 // TimeIsLocal reports whether the job's event times may lack a time zone, judging by the type of their column.
 func (p *Plan) TimeIsLocal() bool {
-	return p.time >= 0 && (p.columns[p.time].class == classText || p.columns[p.time].local)
+	return p.time >= 0 && (p.columns[p.time].class == classText || zone.IsLocalTimeColumn(p.columns[p.time].field))
 }
 
 // Times returns each row's time in Unix milliseconds, or NoTime for a row without a time. It reuses dst if that is
@@ -65,7 +64,7 @@ func (c *Clock) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 		}
 	}
 	if c.computed == nil {
-		return columnToUnixMillisInZone(dst, rows.Column(rows.Schema().FieldIndices(c.column)[0]), c.zone)
+		return c.rule.UnixMillis(dst, c.field, rows.Column(rows.Schema().FieldIndices(c.column)[0]))
 	}
 	m := c.makers.Get().(*expr.Maker)
 	defer c.makers.Put(m)
@@ -74,15 +73,16 @@ func (c *Clock) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 		return dst[:0]
 	}
 	defer col.Release()
-	return columnToUnixMillisInZone(dst, col, c.zone)
+	return c.rule.UnixMillis(dst, c.field, col)
 }
 
 // TimeConversionForColumn returns how a job's inputs are converted for a column of its topic. With Former.NoLocalTimes,
 // a time without an offset is read as UTC if the column holds instants.
 func TimeConversionForColumn(s *tidemill.Spec, f arrow.Field) zone.Column {
-	c := zone.Column{Local: zone.IsLocalTimeColumn(f)}
-	if f.Type.ID() == arrow.TIMESTAMP && (c.Local || !s.Former.NoLocalTimes) {
-		c.Clock, _ = zone.New(s.Time.Zone) // submit has checked the zone
+	rule := TimeRuleOf(s.Time, s.Former)
+	c := zone.Column{Local: rule.IsLocal(f)}
+	if c.Local || (f.Type.ID() == arrow.TIMESTAMP && !s.Former.NoLocalTimes) {
+		c.Clock = rule.Zone
 	}
 	return c
 }

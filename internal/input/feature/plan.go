@@ -48,11 +48,11 @@ type Plan struct {
 	timed  bool           // true if the engine needs the examples' event times
 	// scalesSteps is true if the engine computes the steps of numbers; see scaleForSteps.
 	scalesSteps bool
-	clock       *zone.Converter // the job's time zone
-	grid        series.Grid     // the steps of the job's series
-	gridColumn  string          // name of the column whose times lie on grid
-	from        time.Time       // value of stream.from_event_time; zero if the spec does not set it
-	dedup       bool            // true if the job skips duplicate rows
+	timeRule    TimeRule
+	grid        series.Grid // the steps of the job's series
+	gridColumn  string      // name of the column whose times lie on grid
+	from        time.Time   // value of stream.from_event_time; zero if the spec does not set it
+	dedup       bool        // true if the job skips duplicate rows
 
 	// The transforms that learn from rows, in feature order.
 	standardized []numberTransform // standardized numbers, indexed by numberTransform.moments
@@ -78,9 +78,8 @@ type planColumn struct {
 	// bounded is set if the column's values must fit a float32, because a feature uses them without clip or log1p. A
 	// larger value then makes the row bad.
 	bounded bool
-	clock   *zone.Converter // time zone of the column's local times; nil if they are in UTC or the column has no local times
-	local   bool            // true if the column's times were written without a zone
-	length  int             // number of elements per row for a vector; 0 for other columns
+	field   arrow.Field // the column in the schema
+	length  int         // number of elements per row for a vector; 0 for other columns
 }
 
 // sparseField is one sparse field.
@@ -113,7 +112,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		return nil, joinProblems(problems)
 	}
 	p := &Plan{weight: -1, time: -1, blanks: s.Architecture.Kind == tidemill.Auto, topic: schema, computed: expr.CompileSkippingInvalid(s, schema)}
-	p.clock, _ = zone.New(s.Time.Zone)
+	p.timeRule = TimeRuleOf(s.Time, s.Former)
 	p.grid, p.gridColumn = series.GridOf(&s.Series), s.Time.Column
 	schema = p.computed.Schema(schema)
 	p.label.col = noColumn
@@ -203,10 +202,7 @@ func (p *Plan) findOrAddColumn(schema *arrow.Schema, name string) int {
 	p.used[name] = len(p.columns)
 	hint := findColumn(schema, name, 0)
 	t := schema.Field(hint).Type
-	c := planColumn{Column: Column{Name: name, Type: t}, hint: hint, class: columnTypeClassOf(t), utf8: isUTF8(t)}
-	if c.local = zone.IsLocalTimeColumn(schema.Field(hint)); c.local || c.class == classText {
-		c.clock = p.clock
-	}
+	c := planColumn{Column: Column{Name: name, Type: t}, hint: hint, field: schema.Field(hint), class: columnTypeClassOf(t), utf8: isUTF8(t)}
 	p.columns = append(p.columns, c)
 	return len(p.columns) - 1
 }
@@ -263,7 +259,7 @@ func (p *Plan) compileFeature(schema *arrow.Schema, f *tidemill.FeatureSpec, byN
 	default:
 		c.text = c.text || c.utf8
 		fd.categoryEncoder = newCategoryEncoder(fd.seed)
-		fd.part, fd.clock = f.Part, p.clock
+		fd.part, fd.clock = f.Part, p.timeRule.Zone
 		if f.Zone != "" {
 			fd.clock, _ = zone.New(f.Zone)
 		}

@@ -34,15 +34,20 @@ func EncodeTime(column arrow.DataType, times zone.Column, t time.Time) (int64, s
 		}
 		return t.UnixNano(), ""
 	case *arrow.Date32Type:
-		return int64(math.Floor(float64(t.Unix()) / 86400)), ""
+		return localDay(times, t), ""
 	case *arrow.Date64Type:
-		return t.Truncate(24 * time.Hour).UnixMilli(), ""
+		return localDay(times, t) * 86_400_000, ""
 	case *arrow.Float64Type:
 		return int64(math.Float64bits(float64(t.UnixMilli()) / 1000)), ""
 	case *arrow.StringType:
 		return 0, t.UTC().Format(time.RFC3339)
 	}
 	return t.UnixMilli(), ""
+}
+
+// localDay returns the number of days from 1970 to the date that a column of dates has for t.
+func localDay(times zone.Column, t time.Time) int64 {
+	return int64(math.Floor(float64(times.Again().ToStoredTime(t.Unix(), arrow.Second, true)) / 86400))
 }
 
 // FillTimes replaces the nulls in a column of event times with now. It takes ownership of arr, and the caller

@@ -6,6 +6,8 @@
 // arrival, so only the first condition binds them. Table.find has this rule for every caller.
 //
 //	resolve.go     checks a Lookup against the columns of both sides
+//	plain_joins.go chooses the times of a look-up that states none
+//	time_sample.go the samples from which they are chosen
 //	table.go       the rows of each key, in order
 //	key_index.go   a hash table that takes less memory than a map
 //	row.go         the encoding of a row

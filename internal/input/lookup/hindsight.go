@@ -91,7 +91,7 @@ func (t *Table) HindsightColumns() (names []string) {
 		values := keyTexts(a)
 		var times []int64
 		if isTime(f) || isNumber(f) {
-			times = t.times(f, a)
+			times = t.timeRule().UnixMillis(nil, f, a)
 		}
 		mark, marks := s.markOfCurrentRows(values, isTime(f))
 		if open, ok := s.holdsExpiryTimes(times, values); ok {

@@ -12,39 +12,30 @@ import (
 )
 
 // MarkLocalDates sets l.LocalDates if the look-up has a zone, and compares a column of dates with a time of another type. Dates that are
-// compared only with dates need no zone.
+// compared only with dates need no zone. It sets l.DigitDates if a time is a number or a text.
 func MarkLocalDates(l *tidemill.Lookup, events, table *arrow.Schema) {
+	if l.Time == "" {
+		l.LocalDates, l.DigitDates = false, false
+		return
+	}
 	at, _ := colname.Field(events, l.At)
 	start, _ := colname.Field(table, l.Time)
 	end, _ := colname.Field(table, cmp.Or(l.End.Column, l.Time))
-	isMixed := l.Time != "" && (isDate(at) != isDate(start) || isDate(start) != isDate(end))
+	isMixed := feature.IsDate(at) != feature.IsDate(start) || feature.IsDate(start) != feature.IsDate(end)
 	l.LocalDates = isMixed && l.Zone != ""
-}
-
-func isDate(f arrow.Field) bool {
-	return f.Type != nil && (f.Type.ID() == arrow.DATE32 || f.Type.ID() == arrow.DATE64)
-}
-
-// timeColumn describes column f as a look-up reads it. With localDates, a date is the local time at which its day begins.
-func timeColumn(f arrow.Field, localDates bool) arrow.Field {
-	if localDates && isDate(f) {
-		return zone.MarkColumnAsLocalTime(arrow.Field{Name: f.Name, Type: arrow.FixedWidthTypes.Timestamp_ms})
-	}
-	return f
+	l.DigitDates = (at.Type != nil && !isTime(at)) || !isTime(start) || isNumber(end)
 }
 
 // EventTimes returns the times as of which l joins the events whose column f has the given values. clock has the zone of l.
 func EventTimes(l *tidemill.Lookup, f arrow.Field, values arrow.Array, clock *zone.Converter) []int64 {
-	return feature.FieldToUnixMillis(timeColumn(f, l.LocalDates), values, clock)
+	return feature.TimeRule{Zone: clock, UTCDates: !l.LocalDates, NoDigits: !l.DigitDates}.UnixMillis(nil, f, values)
 }
 
-// times returns the times in the table's column f.
-func (t *Table) times(f arrow.Field, values arrow.Array) []int64 {
-	return feature.FieldToUnixMillis(timeColumn(f, t.def.LocalDates), values, t.zone)
+func (t *Table) timeRule() feature.TimeRule {
+	return feature.TimeRule{Zone: t.zone, UTCDates: !t.def.LocalDates, NoDigits: !t.def.DigitDates}
 }
 
 // timesIn returns the times in the named column of a batch of the table.
 func (t *Table) timesIn(batch arrow.RecordBatch, name string) []int64 {
-	at := batch.Schema().FieldIndices(name)[0]
-	return t.times(batch.Schema().Field(at), batch.Column(at))
+	return t.timeRule().NamedColumn(batch, name)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
@@ -74,7 +75,7 @@ func resolvePair(l *tidemill.Lookup, theirs, own *string, table, events *arrow.S
 			return tidemill.Invalid("column %q is of type %s, which cannot be a key", "join by numbers, texts or times", f.Name, f.Type)
 		}
 		isEnd := f.Name == l.End.Column && !IsCalendar(l) // a column that is still empty is read as text
-		if times && !isTime(f) && !isNumber(f) && !isEnd {
+		if times && !isTime(f) && !isNumber(f) && !isEnd && !(feature.IsText(f.Type) && namesTime(f.Name)) {
 			return tidemill.Invalid("column %q is not a timestamp", "name a column of dates, timestamps or Unix times", f.Name)
 		}
 	}

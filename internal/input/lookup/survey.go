@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/text/colname"
 	"github.com/tidemill/tidemill/internal/text/zone"
@@ -55,9 +56,6 @@ func (s *Survey) Add(events arrow.RecordBatch) {
 // notableShare is the share of events from which an outcome gets a note.
 const notableShare = 0.05
 
-// EarliestUnixTime is the start of 1980, in milliseconds. Smaller numbers are more likely dates such as 20240131, or no times at all.
-const EarliestUnixTime = 315_532_800_000
-
 // Findings returns notes on look-up i. The error is a *tidemill.InputError if no event has found a row.
 func (s *Survey) Findings(i int) (notes []string, err error) {
 	l, c, stats := &s.joiner.lookups[i], &s.counts[i], s.tables[i].Stats()
@@ -69,16 +67,11 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 		return stats.Rows == stats.Keys && stats.Keys > 1 && stats.HistoryBytes == 0 && !s.tables[i].hasDropped()
 	}
 
-	if l.Aggregate == nil && l.End.Column == "" && (l.Time == "" || hasOneRowPerKey()) {
+	if l.Aggregate == nil && l.End.Column == "" && !l.Current && (l.Time == "" || hasOneRowPerKey()) {
 		note("table %s has no history: past events see today's values, which may hold their outcome", l.Topic)
 	}
 	if l.Aggregate == nil && l.Time == "" && stats.Replaced > 0 {
-		note("table %s has several rows for the key %q, and every past event gets the last one; if the table has a time, join it ASOF", l.Topic, stats.ReplacedKey)
-	}
-	isKey := func(column string) bool { return slices.Contains(l.Keys, column) }
-	if times := s.tables[i].timeColumns; l.Aggregate != nil && l.Time == "" && len(times) > 0 && !slices.ContainsFunc(times, isKey) {
-		note("a subquery without a time also reads the rows of topic %s that are later than the event; unless they exist at its time, compare %s with that time",
-			l.Topic, strings.Join(times, " or "))
+		note("table %s has several rows for the key %q, and every past event gets the last one", l.Topic, stats.ReplacedKey)
 	}
 	if lacking, other := s.timeWithoutZone(i); lacking != "" {
 		note("%s has no time zone, unlike %s, and is read as UTC. If it is local time, events may see later rows; name its zone with learn --zone or in time.zone", lacking, other)
@@ -97,7 +90,7 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 		return notes, nil
 	case stats.Keys == 0:
 		return notes, tidemill.Invalid("topic %s has no row that an event could find", "produce the table first", l.Topic)
-	case l.Time != "" && !slices.Contains(s.tables[i].timeColumns, l.Time) && stats.Newest < EarliestUnixTime:
+	case l.DigitDates && isNumber(s.tables[i].timeField) && stats.Newest < feature.EarliestUnixTime && stats.Oldest >= 0:
 		return notes, tidemill.Invalid("column %q of table %s holds numbers that are too small to be Unix times", "name a column of dates, timestamps or Unix times", l.Time, l.Topic)
 	case c.Found == 0 && c.Ended > 0:
 		return notes, tidemill.Invalid("no row of table %s is valid at the time of an event", "check the end of the rows in ON, or leave it out so that a row holds until the next one", l.Topic)
@@ -131,6 +124,12 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 	return notes, nil
 }
 
+// IsConclusive reports whether look-up i has met so many events and rows that an error of Findings will hold for later rows too.
+func (s *Survey) IsConclusive(i int) bool {
+	const enough = 100
+	return s.joiner.lookups[i].Aggregate == nil && s.counts[i].Events() >= enough && s.tables[i].Stats().Keys >= enough
+}
+
 // LaterTimesNote warns that aggregate i of a statement may read values that its rows get at another time. It returns "" if the
 // aggregate reads no value, or the table has no other time.
 func (s *Survey) LaterTimesNote(i int) string {
@@ -152,9 +151,9 @@ func (s *Survey) timeWithoutZone(i int) (lacking, other string) {
 	}
 	ofEvents, ofTable := "column "+l.At+" of the events", "column "+l.Time+" of table "+l.Topic
 	switch own := s.tables[i].timeField; {
-	case zone.IsLocalTimeColumn(timeColumn(own, true)) && HasZone(at):
+	case feature.TimeRule{}.IsLocal(own) && HasZone(at):
 		return ofTable, ofEvents
-	case zone.IsLocalTimeColumn(timeColumn(at, true)) && HasZone(own):
+	case feature.TimeRule{}.IsLocal(at) && HasZone(own):
 		return ofEvents, ofTable
 	}
 	return "", ""

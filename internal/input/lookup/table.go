@@ -38,8 +38,9 @@ type Definition struct {
 	Reach time.Duration `json:"reach,omitempty"`
 	// End is the look-up's End less its Back, so that both ends of a row are compared with the same time.
 	End tidemill.LookupEnd `json:"end,omitzero"`
-	// LocalDates is that of the look-up.
+	// LocalDates and DigitDates are those of the look-up.
 	LocalDates bool `json:"local_dates,omitempty"`
+	DigitDates bool `json:"digit_dates,omitempty"`
 }
 
 func (d *Definition) rowsEnd() bool { return d.End.Column != "" }
@@ -69,7 +70,7 @@ func (q *AggregateQuery) joinQuery() *join.Query {
 
 // DefinitionOf returns the definition of the Table that l reads.
 func DefinitionOf(l *tidemill.Lookup) Definition {
-	d := Definition{Topic: l.Topic, Keys: l.Keys, Time: l.Time, Zone: l.Zone, LocalDates: l.LocalDates, Reach: l.Back + l.History}
+	d := Definition{Topic: l.Topic, Keys: l.Keys, Time: l.Time, Zone: l.Zone, LocalDates: l.LocalDates, DigitDates: l.DigitDates, Reach: l.Back + l.History}
 	if a := l.Aggregate; a != nil {
 		d.Query = &AggregateQuery{Where: a.Where, Value: a.Value, Function: join.Function(a.Function)}
 		d.Reach += a.Within

@@ -19,7 +19,7 @@ func (t *Table) endsOf(batch arrow.RecordBatch) []int64 {
 	// If the column holds local times, clock converts to and from the wall clock, so that added days respect daylight saving time.
 	// Otherwise clock stays nil, and converts nothing.
 	var clock *zone.Converter
-	if fields, _ := batch.Schema().FieldsByName(e.Column); zone.IsLocalTimeColumn(timeColumn(fields[0], t.def.LocalDates)) {
+	if fields, _ := batch.Schema().FieldsByName(e.Column); t.timeRule().IsLocal(fields[0]) {
 		clock = t.zone
 	}
 	ends := t.timesIn(batch, e.Column)

@@ -101,3 +101,13 @@ func visitFirstRows(n int64, next Visitor) Visitor {
 		return next(part)
 	}
 }
+
+// Sampler returns a function that visits the first rows of s.
+func (s Set) Sampler(ctx context.Context) func(rows int64, visit func(arrow.RecordBatch)) error {
+	return func(rows int64, visit func(arrow.RecordBatch)) error {
+		return s.Head(rows).Scan(ctx, func(batch arrow.RecordBatch) error {
+			visit(batch)
+			return nil
+		})
+	}
+}

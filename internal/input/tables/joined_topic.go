@@ -70,6 +70,24 @@ func Describe(ctx context.Context, stream source.Stream, name string) (source.In
 	return topic.Info(ctx)
 }
 
+// InputOf returns an open topic as a side of a join.
+func InputOf(ctx context.Context, topic source.Topic, info source.Info) lookup.Input {
+	return lookup.Input{Schema: info.Schema, Sample: source.Sampler(ctx, topic, info)}
+}
+
+// OpenInput returns a topic as the table of a join, and its description. Each sample opens the topic anew.
+func OpenInput(ctx context.Context, stream source.Stream, name string) (lookup.Input, source.Info, error) {
+	info, err := Describe(ctx, stream, name)
+	return lookup.Input{Schema: info.Schema, Sample: func(rows int64, visit func(arrow.RecordBatch)) error {
+		topic, err := stream.Open(ctx, name)
+		if err != nil {
+			return err
+		}
+		defer topic.Close()
+		return source.Sampler(ctx, topic, info)(rows, visit)
+	}}, info, err
+}
+
 // Tables returns the tables, and starts to read them if no row has been read yet.
 func (t *JoinedTopic) Tables() *Set { return t.openTablesOnce() }
 

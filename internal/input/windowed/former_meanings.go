@@ -22,7 +22,7 @@ func (p *Plan) describeFormerMeanings() {
 		computed[s.Columns[i].Name] = s.Columns[i].Expr
 	}
 	missesRepeats := s.Former.OnlyLaterRepeats && p.hasDedup() && p.Aggregates()
-	p.counts += fmt.Sprint(p.formerMeanings(s.Where, computed[s.Time.Column], s.Dedup.Column), missesRepeats)
+	p.counts += fmt.Sprint(p.formerMeanings(s.Where, computed[s.Time.Column], s.Dedup.Column), missesRepeats, s.Former.DaysAsSeconds && s.Time.Column != "")
 	for i := range p.groups {
 		g := &p.groups[i]
 		inputs := slices.Clone(g.by)

@@ -50,6 +50,8 @@ func timeTexts(t arrow.DataType, local, instant int64, unit time.Duration) []str
 		return []string{format(local, time.DateOnly), format(local+series.DayMillis, time.DateOnly)}
 	case feature.IsText(t):
 		return []string{format(local, time.DateOnly), format(instant, time.RFC3339Nano)}
+	case unit == 0:
+		return []string{format(local, "20060102"), format(local, "20060102150405"), strconv.FormatInt(instant, 10)}
 	case unit == time.Second:
 		return []string{strconv.FormatInt(series.FloorDiv(instant, 1000), 10)}
 	}

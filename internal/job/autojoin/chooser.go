@@ -72,6 +72,7 @@ func (c *Choice) add(ctx context.Context, t *tableSample, l tidemill.Lookup) err
 	if slices.ContainsFunc(c.Lookups, func(o tidemill.Lookup) bool { return strings.EqualFold(o.Name, l.Name) }) {
 		return nil
 	}
+	l.Current = l.Time == "" && slices.ContainsFunc(t.timeColumns, func(name string) bool { return !slices.Contains(l.Keys, name) })
 	table, err := t.LoadForLookup(ctx, &l)
 	c.Lookups = append(slices.Clip(c.Lookups), l)
 	c.LookupTables = append(slices.Clip(c.LookupTables), table)

@@ -79,10 +79,7 @@ func readHashedRows(ctx context.Context, set rowset.Set, keys, times []string, c
 }
 
 func wallTimes(f arrow.Field, a arrow.Array, clock *zone.Converter) []int64 {
-	times := feature.ColumnToUnixMillis(nil, a)
-	if zone.IsLocalTimeColumn(f) || f.Type.ID() == arrow.DATE32 || f.Type.ID() == arrow.DATE64 {
-		return times
-	}
+	times := feature.TimeRule{Zone: clock}.UnixMillis(nil, f, a)
 	for i, t := range times {
 		if t != feature.NoTime {
 			times[i] = clock.ToWallClock(t*1000) / 1000
@@ -218,7 +215,7 @@ func holdsUnixTimes(sample []arrow.RecordBatch, c int) bool {
 	for _, batch := range sample {
 		for _, t := range feature.ColumnToUnixMillis(nil, batch.Column(c)) {
 			if t != feature.NoTime && t != 0 {
-				recent.add(t >= lookup.EarliestUnixTime)
+				recent.add(t >= feature.EarliestUnixTime)
 			}
 		}
 	}

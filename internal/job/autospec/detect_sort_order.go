@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
 // SortDetector detects whether a table is sorted in a way that reveals its labels but is not time order. Examples are blocks
@@ -311,6 +312,9 @@ func (m *columnSortStats) isRowNumber(rows int) bool {
 
 // isTimeColumn reports whether the column's values are times.
 func (m *columnSortStats) isTimeColumn() bool {
+	if m.kind == number && nameSuggestsTimeOrder(m.name) && (feature.TimeNumbers{m.low, m.high}).AreDates() {
+		return true
+	}
 	return m.kind == moment || m.kind == text && m.times > 0 && m.times == m.tried || m.kind == number && nameSuggestsTime(m.name) && m.low >= 315_532_800
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // TopicRowSample holds some rows of a topic. For each partition it has record batches in offset order.
@@ -250,6 +251,10 @@ func (c *settingsChooser) inferColumnUse(f arrow.Field, col *column) {
 			return
 		}
 	}
+	if col.digitsPerDay > 0 {
+		c.chooseTimeParts(f.Name, col, facts, "dates")
+		return
+	}
 	switch col.kind {
 	case other:
 		c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, fmt.Sprintf("the type %s is not supported as a feature", f.Type))
@@ -335,6 +340,10 @@ func (c *settingsChooser) inferTextColumnUse(name string, col *column, f columnS
 
 // unixSeconds returns the Unix time of row i. unit is the column's units per second, or 0 for a text column.
 func (c *column) unixSeconds(i int, unit float64) float64 {
+	if c.digitsPerDay > 0 {
+		ms, _ := zone.ParseDigits(c.digitsAt(i))
+		return float64(ms / 1000)
+	}
 	if c.kind == text {
 		t, _ := tidemill.ParseTime(strings.TrimSpace(c.texts[i]))
 		return float64(t.Unix())
@@ -382,7 +391,7 @@ func (c *settingsChooser) chooseTimeParts(name string, col *column, f columnSumm
 	}
 	why := fmt.Sprintf("%s: uses the %s", what, JoinWithAnd(found.parts))
 	if !own && high-low >= minYears*year {
-		found.as, found.years = tidemill.AsDate, yearsSince1970Expr(name, col.kind, f.unit)
+		found.as, found.years = tidemill.AsDate, yearsSince1970Expr(col, f.unit)
 		why += ", and the time as a number of years, because the rows are not sorted by it"
 	} else {
 		why += PartsOnly
@@ -424,9 +433,13 @@ func TimeColumns(schema *arrow.Schema, sample []arrow.RecordBatch) (names []stri
 const minYears = 2
 
 // yearsSince1970Expr returns the expression that converts a time column to years since 1970.
-func yearsSince1970Expr(name string, k columnKind, unit float64) string {
-	seconds := quoteColumn(name)
-	switch k {
+func yearsSince1970Expr(col *column, unit float64) string {
+	seconds := quoteColumn(col.name)
+	if col.digitsPerDay > 0 {
+		date := fmt.Sprintf("(CAST(%s AS DOUBLE) / %.0f)", seconds, col.digitsPerDay)
+		return fmt.Sprintf("FLOOR(%[1]s / 10000) - 1970 + (FLOOR(%[1]s / 100) %% 100 - 1) / 12 + (%[1]s %% 100 - 1) / 372", date)
+	}
+	switch col.kind {
 	case text:
 		seconds = "EXTRACT(EPOCH FROM CAST(" + seconds + " AS TIMESTAMP))"
 	case moment:

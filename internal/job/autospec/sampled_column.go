@@ -3,7 +3,9 @@ package autospec
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +15,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/colname"
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // columnKind classifies a column by its Arrow type.
@@ -58,6 +62,8 @@ type column struct {
 	texts   []string
 	present []bool
 	exact   map[int]string // digits of the integers that are too large for a float64, keyed by row
+	// digitsPerDay is 1, 1e4 or 1e6 if all values are times such as 20260301, 202603011230 or 20260301123000. Otherwise it is 0.
+	digitsPerDay float64
 }
 
 func (c *column) len() int { return len(c.present) }
@@ -75,7 +81,32 @@ func readColumn(f arrow.Field, parts []arrow.RecordBatch) *column {
 			c.add(c.arrayValueAt(part.Column(at[0]), i))
 		}
 	}
+	c.findDigitDates()
 	return c
+}
+
+// digitsAt returns the value of row i as an integer, or 0 if it is none.
+func (c *column) digitsAt(i int) int64 {
+	n, _ := strconv.ParseInt(c.formatValue(i), 10, 64)
+	return n
+}
+
+// findDigitDates sets c.digitsPerDay. Unless the name suggests a time, the column must have many values, and not be named like an id.
+func (c *column) findDigitDates() {
+	distinct := map[int64]bool{}
+	for i, ok := range c.present {
+		if !ok {
+			continue
+		}
+		if _, isDate := zone.ParseDigits(c.digitsAt(i)); !isDate {
+			return
+		}
+		distinct[c.digitsAt(i)] = true
+	}
+	isNamed := nameSuggestsTime(c.name) || slices.Contains(colname.Words(c.name), "day")
+	if (isNamed && len(distinct) > 0) || (len(distinct) >= minRising && !NameSuggestsID(c.name)) {
+		c.digitsPerDay = math.Pow10(len(strconv.FormatInt(slices.Max(slices.Collect(maps.Keys(distinct))), 10)) - len("20060102"))
+	}
 }
 
 func (c *column) add(x float64, s string, present bool) {

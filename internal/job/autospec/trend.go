@@ -103,7 +103,7 @@ func candidateTimeTrend(s *tidemill.Spec, schema *arrow.Schema, sample []arrow.R
 	}
 	const millisPerYear = 31_556_952_000
 	begin := math.Round(float64(times[len(times)/2])/millisPerYear*1000) / 1000
-	return &TimeTrendFeature{Time: name, Column: tidemill.MemorySpec{Name: made, Expr: yearsSince1970Expr(name, col.kind, unit)}, begin: begin}
+	return &TimeTrendFeature{Time: name, Column: tidemill.MemorySpec{Name: made, Expr: yearsSince1970Expr(col, unit)}, begin: begin}
 }
 
 // sumLosses adds the losses that are not NaN.

@@ -31,13 +31,21 @@ func FormatJoins(topic string, lookups []tidemill.Lookup) string {
 		if l.Time != "" {
 			kind = "ASOF " + kind
 		}
-		fmt.Fprintf(&tables, "\n%s %s AS %s %s", kind, expr.QuoteIdentifier(l.Topic), expr.QuoteIdentifier(l.Name), FormatJoinCondition(l, own+"."))
+		fmt.Fprintf(&tables, "\n%s %s AS %s %s", kind, formatTable(l), expr.QuoteIdentifier(l.Name), FormatJoinCondition(l, own+"."))
 	}
 	separator := " "
 	if items.Len() > 0 {
 		separator = "\n"
 	}
 	return "SELECT *" + items.String() + separator + "FROM " + expr.QuoteIdentifier(topic) + " AS " + own + tables.String()
+}
+
+// formatTable returns the topic of a join, as it follows JOIN or FROM.
+func formatTable(l *tidemill.Lookup) string {
+	if l.Current {
+		return expr.QuoteIdentifier(l.Topic) + " " + lookup.CurrentClause
+	}
+	return expr.QuoteIdentifier(l.Topic)
 }
 
 // ParseJoins returns the joins in a query that FormatJoins has written. Their Columns are not set. An empty query has no joins. zone is
@@ -79,7 +87,7 @@ func FormatAggregate(l *tidemill.Lookup, prefix string) string {
 	if a.Where != "" {
 		terms = append(terms, a.Where)
 	}
-	rows := "FROM " + expr.QuoteIdentifier(l.Topic) + " d WHERE " + strings.Join(terms, " AND ")
+	rows := "FROM " + formatTable(l) + " d WHERE " + strings.Join(terms, " AND ")
 	rowTime := "d." + expr.QuoteIdentifier(l.Time)
 	var text string
 	switch join.Function(a.Function) {

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 )
@@ -39,7 +40,7 @@ func readFor(text string, topic *arrow.Schema) (*spec.Document, error) {
 		return nil, err
 	}
 	if rows := t.Rows(); rows != nil { // add the label column, which the pipe that joins rows with their delayed labels would add
-		if _, topic, err = rows.ResolveJoins(topic, func(string) (*arrow.Schema, error) { return joinedTable, nil }); err != nil {
+		if _, topic, err = rows.ResolveJoins(&lookup.Resolver{Events: withoutRows(topic), Open: func(string) (lookup.Input, error) { return withoutRows(joinedTable), nil }}); err != nil {
 			return nil, err
 		}
 		topic = arrow.NewSchema(append(topic.Fields(), arrow.Field{Name: rows.Label, Type: arrow.FixedWidthTypes.Boolean}), nil)
@@ -312,4 +313,8 @@ func TestMistakes(t *testing.T) {
 			t.Errorf("%s\n   says %v\n   want %s… %s", text, first, place, m.want)
 		}
 	}
+}
+
+func withoutRows(schema *arrow.Schema) lookup.Input {
+	return lookup.Input{Schema: schema, Sample: func(int64, func(arrow.RecordBatch)) error { return nil }}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/spec"
 )
 
@@ -98,6 +99,10 @@ func (r *parser) generateRowsPipe(s *statement) *Rows {
 			open = ", "
 		}
 	}
+	if at := s.eventTimeForPlainJoins(); at != "" {
+		b.WriteString(open + "time.column = " + expr.QuoteText(at))
+		open = ", "
+	}
 	if open == ", " {
 		b.WriteString(")")
 	}
@@ -121,17 +126,16 @@ func (w *Rows) Pipe() (*Pipe, error) {
 	return pipe, w.Located(err)
 }
 
-// ResolveJoins is like Pipe.ResolveJoins, with errors positioned in the model's statement.
-func (w *Rows) ResolveJoins(events *arrow.Schema, schemaOf func(topic string) (*arrow.Schema, error)) ([]tidemill.Lookup, *arrow.Schema, error) {
+// ResolveJoins is like Pipe.ResolveJoins, with errors positioned in the model's statement. It sets r.Job.
+func (w *Rows) ResolveJoins(r *lookup.Resolver) ([]tidemill.Lookup, *arrow.Schema, error) {
 	pipe, err := w.Pipe()
 	if err != nil {
 		return nil, nil, err
 	}
-	input, err := w.EventInputSpec()
-	if err != nil {
+	if r.Job, err = w.EventInputSpec(); err != nil {
 		return nil, nil, err
 	}
-	lookups, schema, err := pipe.ResolveJoins(events, input, schemaOf)
+	lookups, schema, err := pipe.ResolveJoins(r)
 	return lookups, schema, w.Located(err)
 }
 

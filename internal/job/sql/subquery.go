@@ -37,9 +37,10 @@ var laterFunctions = map[string]join.Function{"COUNT": join.Count, "SUM": join.S
 // delayed label, and one before the event an aggregate. Without an interval, it aggregates all rows of the key.
 type subquery struct {
 	relation
-	at    int // byte offset of the subquery
-	topic identifier
-	query join.Query
+	at      int // byte offset of the subquery
+	topic   identifier
+	query   join.Query
+	current bool // whether the topic has lookup.CurrentClause
 }
 
 // atSubquery reports whether the next tokens begin a subquery.
@@ -255,6 +256,8 @@ func (r *parser) subquery() *subquery {
 	}
 	r.Expect("FROM", "write "+laterForm)
 	n := r.parseName("the topic", "write "+laterForm)
+	var current bool
+	r.acceptCurrent(&current)
 	own := n.text // an alias, if present, replaces the topic's name
 	if r.Accept("AS") || r.Peek().Kind == expr.Word && !r.Is("WHERE") && !canFollowTopicName(r.Peek()) {
 		own = r.parseName("the topic", "write "+laterForm).text
@@ -263,7 +266,7 @@ func (r *parser) subquery() *subquery {
 		r.Fail(t.At, "name one topic", "only one topic can be read here")
 	}
 	r.Expect("WHERE", "write "+laterForm)
-	l := &subquery{relation: relation{alias: own, form: laterForm}, at: exists.At, topic: n, query: q}
+	l := &subquery{relation: relation{alias: own, form: laterForm}, at: exists.At, topic: n, query: q, current: current}
 	var conditions []string
 	for more := true; more; more = r.Accept("AND") {
 		if _, found := r.findOtherTopicColumn([]string{own}); found {
@@ -302,7 +305,7 @@ func (q *subquery) aggregate(from, to time.Duration) *Join {
 	if q.query.HasDefault {
 		a.Default = &q.query.Default
 	}
-	return &Join{tidemill.Lookup{Topic: q.topic.text, Keys: q.keys, By: q.by, Time: q.time, At: q.rowAt, Back: -to, Aggregate: a}, q.topic.at}
+	return &Join{tidemill.Lookup{Topic: q.topic.text, Keys: q.keys, By: q.by, Time: q.time, At: q.rowAt, Back: -to, Current: q.current && q.time == "", Aggregate: a}, q.topic.at}
 }
 
 // sinceRowForm is an example of the time since another topic's last row, for error messages.

@@ -55,7 +55,7 @@ func (r *parser) parseJoin(s *statement) {
 
 	on := r.parseJoinCondition(j.Name)
 	switch timed := on.time != ""; {
-	case timed && j.At != "":
+	case timed && (j.At != "" || j.Current):
 		r.Fail(first.At, "keep one of them", "the join has both FOR SYSTEM_TIME AS OF and a comparison of times")
 	case timed && !asOf && (on.lower == nil || on.upper == nil):
 		r.Fail(first.At, "write ASOF LEFT JOIN, which takes the newest", "a comparison of times matches several rows of %s", j.Name)
@@ -73,10 +73,16 @@ func (r *parser) refuseOwnTopic(s *statement, j *Join) {
 	}
 }
 
+// acceptCurrent parses lookup.CurrentClause if it comes next, and then sets *current. It returns *current.
+func (r *parser) acceptCurrent(current *bool) bool {
+	*current = *current || r.Accept(strings.Fields(lookup.CurrentClause)...)
+	return *current
+}
+
 // parseSystemTime parses FOR SYSTEM_TIME AS OF, if it comes next.
 func (r *parser) parseSystemTime(j *Join) {
 	const form = "LEFT JOIN customers FOR SYSTEM_TIME AS OF p.ts c ON c.id = p.customer"
-	if j.At != "" || !r.Accept("FOR") {
+	if j.At != "" || j.Current || r.acceptCurrent(&j.Current) || !r.Accept("FOR") {
 		return
 	}
 	for _, word := range []string{"SYSTEM_TIME", "AS", "OF"} {
@@ -160,27 +166,25 @@ func ParseJoinCondition(l *tidemill.Lookup, text string) (err error) {
 	return nil
 }
 
-// ResolveJoins checks the pipe's joins against the columns of the events and of each joined topic, which schemaOf returns. It returns the
-// look-ups, and the columns that the events have after them. input has the zone of local times.
-func (p *Pipe) ResolveJoins(events *arrow.Schema, input *tidemill.Spec, schemaOf func(topic string) (*arrow.Schema, error)) ([]tidemill.Lookup, *arrow.Schema, error) {
+// ResolveJoins completes the pipe's joins. It returns the look-ups, and the columns that the events have after them.
+func (p *Pipe) ResolveJoins(r *lookup.Resolver) ([]tidemill.Lookup, *arrow.Schema, error) {
 	var all []tidemill.Lookup
+	events := r.Events.Schema
 	for i := range p.Joins {
 		l := p.Joins[i].Lookup
-		l.Zone = input.Time.Zone
-		table, err := schemaOf(l.Topic)
+		table, err := r.Open(l.Topic)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			err = &tidemill.InputError{What: err.Error(), Remedy: "produce the table first; a topic in Kafka must be copied by a pipe: INSERT INTO " +
 				expr.QuoteIdentifier(l.Topic) + " WITH (stream.kafka.brokers = …) SELECT …, op = 'd' AS __deleted FROM …"}
 		}
 		if err == nil {
-			l, err = lookup.Resolve(l, events, table)
+			l, err = r.Resolve(l, events, table)
 		}
 		if err == nil && lookup.Giving(all, l.At) != nil {
 			err = tidemill.Invalid("column %q is not a time of the events themselves", "join each table as of the event's time", l.At)
 		}
 		if err == nil {
-			lookup.MarkLocalDates(&l, events, table)
-			events, err = lookup.Extend(events, &l, table)
+			events, err = lookup.Extend(events, &l, table.Schema)
 		}
 		if in := (*tidemill.InputError)(nil); errors.As(err, &in) && in.Place.File == "" {
 			return nil, nil, p.ErrorAtJoin(i, in.What, in.Remedy)
@@ -216,6 +220,28 @@ func (s *statement) eventTimeOfJoins() identifier {
 		}
 	}
 	return identifier{}
+}
+
+// eventTimeForPlainJoins returns the column of the events that an option or a window of a model names as its time. It returns "" if there
+// is none, or if no join needs it.
+func (s *statement) eventTimeForPlainJoins() (column string) {
+	for _, it := range s.items {
+		if it.over != nil {
+			column = it.over.order.text
+		}
+	}
+	for _, o := range s.options {
+		if strings.Join(o.path, ".") == "time.column" {
+			column = strings.Trim(o.value, `"'`)
+		}
+	}
+	isComputed := slices.ContainsFunc(s.items, func(it selectItem) bool {
+		return strings.EqualFold(it.name.text, column) && (it.node == nil || it.node.Op != expr.OpColumn || !strings.EqualFold(it.node.Name, column))
+	})
+	if isComputed || !slices.ContainsFunc(s.lookups(), func(j Join) bool { return j.At == "" && !j.Current }) {
+		return ""
+	}
+	return column
 }
 
 // IsJoinedColumn reports whether the pipe's joins may give a column of this name.

@@ -54,6 +54,9 @@ func (e edition) former() tidemill.Former {
 
 		NoLaggedAverages: e < of85f9f36,
 		CutTracebacks:    e < of85f9f36,
+
+		UTCDates:      true,
+		DaysAsSeconds: true,
 	}
 }
 

@@ -76,6 +76,6 @@ func (e edition) formerOfPipe() tidemill.Former {
 	all := e.former()
 	return tidemill.Former{
 		EmptyIsText: all.EmptyIsText, NoLocalTimes: all.NoLocalTimes, CutTracebacks: all.CutTracebacks,
-		LagByPosition: all.LagByPosition, OnlyLaterRepeats: all.OnlyLaterRepeats,
+		LagByPosition: all.LagByPosition, OnlyLaterRepeats: all.OnlyLaterRepeats, UTCDates: all.UTCDates, DaysAsSeconds: all.DaysAsSeconds,
 	}
 }

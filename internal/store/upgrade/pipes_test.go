@@ -14,9 +14,9 @@ func TestPipe(t *testing.T) {
 		want                     tidemill.Former
 		plain, trustsDates       bool
 	}{
-		{2, 3, 0, tidemill.Former{EmptyIsText: true, NoLocalTimes: true, CutTracebacks: true, OnlyLaterRepeats: true}, true, true},
-		{4, 6, 6, tidemill.Former{CutTracebacks: true}, false, true},
-		{3, 7, 7, tidemill.Former{}, false, false},
+		{2, 3, 0, tidemill.Former{EmptyIsText: true, NoLocalTimes: true, CutTracebacks: true, OnlyLaterRepeats: true, UTCDates: true, DaysAsSeconds: true}, true, true},
+		{4, 6, 6, tidemill.Former{CutTracebacks: true, UTCDates: true, DaysAsSeconds: true}, false, true},
+		{3, 7, 7, tidemill.Former{UTCDates: true, DaysAsSeconds: true}, false, false},
 		{8, 0, 0, tidemill.Former{}, false, false},
 	} {
 		var (

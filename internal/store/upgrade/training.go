@@ -25,6 +25,10 @@ func ForTraining(s *tidemill.Spec) tidemill.Former {
 		LooseModelFiles: was.LooseModelFiles && len(s.Files) > 0,
 		// Kafka records and pipes go on reading a time without an offset as UTC, so requests must too.
 		NoLocalTimes: was.NoLocalTimes && s.Time.Zone != "" && (s.Stream.Kafka != nil || len(s.Stream.Pipes) > 0),
+		// Weekdays, the steps of series and the tiles of windows would move. Without a zone both meanings are the same.
+		UTCDates: was.UTCDates && s.Time.Zone != "",
+		// Only the rows show whether the numbers are dates. A submit reads them, and then clears this field.
+		DaysAsSeconds: was.DaysAsSeconds && (s.Time.Column != "" || slices.ContainsFunc(s.Features, readsTime)),
 	}
 	if was.OneSeriesScale && task.SimpleForecasts.In(s) {
 		// The learner has other inputs and another unit. The other two parts need each series' scale.
@@ -38,3 +42,5 @@ func learnsVocabulary(f tidemill.FeatureSpec) bool {
 }
 
 func isList(f tidemill.FeatureSpec) bool { return f.MultiHot != nil }
+
+func readsTime(f tidemill.FeatureSpec) bool { return f.Part != "" }

@@ -138,3 +138,17 @@ func TestForTrainingKeepsWhatInputsNeed(t *testing.T) {
 		}
 	}
 }
+
+// A job of the last release trains on as it is. A warm start keeps a former meaning of dates only if its state may depend on it.
+func TestForTrainingKeepsDatesThatStateDependsOn(t *testing.T) {
+	was := tidemill.Former{UTCDates: true, DaysAsSeconds: true}
+	for time, want := range map[tidemill.TimeSpec]tidemill.Former{
+		{}:                                    {},
+		{Column: "ts"}:                        {DaysAsSeconds: true},
+		{Column: "ts", Zone: "Europe/Berlin"}: was,
+	} {
+		if got := upgrade.ForTraining(&tidemill.Spec{Time: time, Former: was}); got != want {
+			t.Errorf("%+v: %+v stays, want %+v", time, got, want)
+		}
+	}
+}

@@ -23,9 +23,9 @@ func upgradedJob(t *testing.T, record string, format int) tidemill.Assignment {
 	return a
 }
 
-// Each edition has the former meanings of all later ones, and more. The last one has none, and needs no conversion.
+// Each edition has the former meanings of all later ones, and more. The last one has only those of dates, and needs no conversion.
 func TestEditionsOnlyLoseFormerMeanings(t *testing.T) {
-	var later tidemill.Former
+	later := tidemill.Former{UTCDates: true, DaysAsSeconds: true}
 	for e := of85f9f36; e >= 0; e-- {
 		a := upgradedJob(t, fmt.Sprintf(`{"spec":{"rules":%d}}`, e), 0)
 		if isLast := e == of85f9f36; a.Unconverted == isLast || (a.Spec.Former == later) != isLast {
@@ -51,7 +51,7 @@ func TestOnlyOldRecordsAreUpgraded(t *testing.T) {
 	if !s.Former.ZeroStart || s.Train.Order != tidemill.OrderOff || !s.Stream.Kafka.PlainRecords {
 		t.Errorf("a record without an edition: %+v", s)
 	}
-	if old, last := s.Stream.Pipes[0], s.Stream.Pipes[1]; !old.Former.EmptyIsText || !old.Kafka.PlainRecords || last.Former != (tidemill.Former{}) || last.Kafka.PlainRecords {
+	if old, last := s.Stream.Pipes[0], s.Stream.Pipes[1]; !old.Former.EmptyIsText || !old.Kafka.PlainRecords || last.Former != (tidemill.Former{UTCDates: true, DaysAsSeconds: true}) || last.Kafka.PlainRecords {
 		t.Errorf("its pipes: %+v", s.Stream.Pipes)
 	}
 }

@@ -83,3 +83,10 @@ type offsetRange struct {
 	partition int
 	tidemill.Range
 }
+
+// Sampler returns a function that calls SampleRows for a topic.
+func Sampler(ctx context.Context, topic Topic, info Info) func(most int64, visit func(arrow.RecordBatch)) error {
+	return func(most int64, visit func(arrow.RecordBatch)) error {
+		return SampleRows(ctx, topic, info, most, func(_ int, rows arrow.RecordBatch) { visit(rows) })
+	}
+}

@@ -23,13 +23,16 @@ const localTimeLayout = "2006-01-02T15:04:05.999"
 
 // spellingsFor returns the spellings to try for a column's type. The first is used if none fits.
 func spellingsFor(t arrow.DataType) []spelling {
-	if t.ID() == arrow.DATE32 || t.ID() == arrow.DATE64 { // a date is a midnight in UTC, which a change of the local clocks moves
-		return []spelling{func(t time.Time) string { return t.UTC().Round(24 * time.Hour).Format(time.DateOnly) }}
+	if t.ID() == arrow.DATE32 || t.ID() == arrow.DATE64 {
+		return []spelling{
+			func(t time.Time) string { return t.Format(time.DateOnly) },
+			func(t time.Time) string { return t.UTC().Round(24 * time.Hour).Format(time.DateOnly) }, // with Former.UTCDates
+		}
 	}
 	var all []spelling
 	for _, layout := range []string{
 		time.RFC3339Nano, localTimeLayout, "2006-01-02 15:04:05.999", "2006-01-02 15:04:05Z07:00", "2006-01-02T15:04", "2006-01-02 15:04",
-		time.DateOnly, "2006/01/02", "02.01.2006", "02/01/2006", "01/02/2006", "1/2/2006", "20060102", "2006010215",
+		time.DateOnly, "2006/01/02", "02.01.2006", "02/01/2006", "01/02/2006", "1/2/2006", "20060102", "2006010215", "200601021504", "20060102150405",
 		"2006-01", "2006/01", "200601", "2006", "1", "01", "2", "02", "15:04:05", "15:04", "15",
 	} {
 		all = append(all, func(t time.Time) string { return t.Format(layout) }, func(t time.Time) string { return t.UTC().Format(layout) })

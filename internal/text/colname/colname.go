@@ -6,6 +6,7 @@
 package colname
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -94,4 +95,11 @@ func Field(schema *arrow.Schema, name string) (f arrow.Field, ok bool) {
 		}
 	}
 	return schema.Field(schema.FieldIndices(name)[0]), true
+}
+
+var wordPattern = regexp.MustCompile(`\p{Lu}?\p{Ll}+|\p{Lu}+`)
+
+// Words returns the words of a name such as signup_date or TransactionDT, in lower case.
+func Words(name string) []string {
+	return strings.Fields(strings.ToLower(strings.Join(wordPattern.FindAllString(name, -1), " ")))
 }
