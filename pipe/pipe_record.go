@@ -151,7 +151,7 @@ func (l *Labels) stream() *tidemill.StreamSpec {
 // labelJoinQuery returns the query of the pipe's label join.
 func (r *Reads) labelJoinQuery() join.Query {
 	l := r.Labels
-	q := join.Query{Former: r.Former, Where: l.Where, Function: join.Function(l.Function), Value: l.Value, Negate: l.Negate}
+	q := join.Query{Former: r.Former, Zone: r.Time.Zone, Where: l.Where, Function: join.Function(l.Function), Value: l.Value, Negate: l.Negate}
 	if l.Default != nil {
 		q.Default, q.HasDefault = *l.Default, true
 	}

@@ -218,11 +218,15 @@ func (b *programBuilder) failUnknownColumn(n *Node) {
 
 // compileTimeLiteral compiles a time literal.
 func (b *programBuilder) compileTimeLiteral(n *Node) typedRegister {
-	t, err := tidemill.ParseTime(strings.TrimSpace(n.Name))
+	t, zoned, err := tidemill.ParseClock(strings.TrimSpace(n.Name))
 	if err != nil {
 		fail(n.At, "write '2026-01-31' or '2026-01-31 12:00:00'", "%s is not a valid time", QuoteText(truncateForMessage(n.Name)))
 	}
-	return constantRegister(b, n, Timestamp, t.UnixMicro(), vectorInts)
+	v := constantRegister(b, n, Timestamp, t.UnixMicro(), vectorInts)
+	if zoned && b.hasZone() {
+		v.timeKind = utcTime
+	}
+	return v
 }
 
 func (b *programBuilder) compileNumericOperand(n *Node, what string) typedRegister {

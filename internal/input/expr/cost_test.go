@@ -21,7 +21,7 @@ func evaluatorOf(t *testing.T, text string) *expr.Evaluator {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := expr.Compile(n, schema, tidemill.Former{})
+	p, err := expr.Compile(n, schema, tidemill.Former{}, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -124,7 +124,7 @@ func TestPlain(t *testing.T) {
 		if err != nil || again.String() != n.String() {
 			t.Fatalf("%s is written as %s: %v", text, n, err)
 		}
-		p, err := expr.Compile(n, schema, tidemill.Former{EmptyIsText: true}) // the reference is plain SQL
+		p, err := expr.Compile(n, schema, tidemill.Former{EmptyIsText: true}, "") // the reference is plain SQL
 		if err != nil {
 			if !strings.Contains(err.Error(), "types") && !strings.Contains(err.Error(), " is ") && !strings.Contains(err.Error(), "always null") {
 				t.Fatalf("%s: %v", text, err)
@@ -144,7 +144,7 @@ func TestPlain(t *testing.T) {
 		types := map[*expr.Node]expr.Type{}
 		typed := func(n *expr.Node) expr.Type {
 			if _, known := types[n]; !known {
-				if p, err := expr.Compile(n, schema, tidemill.Former{}); err == nil {
+				if p, err := expr.Compile(n, schema, tidemill.Former{}, ""); err == nil {
 					types[n] = p.Type
 				} else {
 					types[n] = expr.Null
@@ -189,7 +189,7 @@ func one(t *testing.T, text string, of row) (any, int) {
 	if err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
-	p, err := expr.Compile(n, schema, tidemill.Former{})
+	p, err := expr.Compile(n, schema, tidemill.Former{}, "")
 	if err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
@@ -300,7 +300,7 @@ func TestMistakes(t *testing.T) {
 	} {
 		n, err := expr.Parse(c.text)
 		if err == nil {
-			_, err = expr.Compile(n, schema, tidemill.Former{})
+			_, err = expr.Compile(n, schema, tidemill.Former{}, "")
 		}
 		var e *expr.Error
 		if !errors.As(err, &e) {
@@ -395,7 +395,7 @@ func TestTypes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, err := expr.Compile(n, schema, tidemill.Former{})
+		p, err := expr.Compile(n, schema, tidemill.Former{}, "")
 		if err != nil {
 			t.Errorf("%s: %v", c.typ, err)
 			continue
@@ -430,7 +430,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil || again.String() != n.String() {
 			t.Fatalf("%q is written as %q, and that as %v: %v", text, n, again, err)
 		}
-		if p, err := expr.Compile(n, schema, tidemill.Former{}); err == nil {
+		if p, err := expr.Compile(n, schema, tidemill.Former{}, ""); err == nil {
 			if _, _, err := p.NewEvaluator().Column(batch([]row{{}, {"i": int64(3), "x": 1.5, "s": "a", "b": true, "t": int64(5)}})); err != nil {
 				t.Fatal(err)
 			}
@@ -451,7 +451,7 @@ func BenchmarkColumn(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			p, err := expr.Compile(n, schema, tidemill.Former{})
+			p, err := expr.Compile(n, schema, tidemill.Former{}, "")
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -74,7 +74,7 @@ func (f *modelFiles) matchInputs(s *tidemill.Spec, sample arrow.RecordBatch, fil
 	if err != nil {
 		return nil, err
 	}
-	p, err := compileWithFiles(n, sample.Schema(), s.Former, f, true)
+	p, err := compileWithFiles(n, sample.Schema(), s.Former, s.Time.Zone, f, true)
 	if err == nil && sample.NumRows() > 0 {
 		_, err = p.NewEvaluator().run(sample)
 	}

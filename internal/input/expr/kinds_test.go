@@ -41,7 +41,7 @@ func TestKinds(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 			continue
 		}
-		p, err := expr.Compile(n, schema, tidemill.Former{})
+		p, err := expr.Compile(n, schema, tidemill.Former{}, "")
 		if err != nil {
 			t.Errorf("%s: %v", text, err)
 			continue
@@ -49,6 +49,23 @@ func TestKinds(t *testing.T) {
 		col, _, err := p.NewEvaluator().Column(rows)
 		if err != nil || value(col, 0) != want {
 			t.Errorf("%s is %v, want %v (%v)", text, value(col, 0), want, err)
+		}
+	}
+
+	// A date or local time that meets an instant is in the job's zone. Jobs of earlier releases read it as UTC.
+	for _, text := range []string{
+		"tz < '2026-07-01 02:00'", "tz < ts", "ts > '2026-07-01T15:00:00Z'", "day = '2026-01-01T08:00:00Z'", "GREATEST(tz, ts) > tz",
+		"TO_TIMESTAMP(1767229200) < day", "EPOCH_MS(1767229200000) < DATE '2026-01-01'",
+	} {
+		for _, former := range []tidemill.Former{{}, {UTCDates: true}} {
+			n, _ := expr.Parse(text)
+			p, err := expr.Compile(n, schema, former, "America/Los_Angeles")
+			if err != nil {
+				t.Fatalf("%s: %v", text, err)
+			}
+			if col, _, err := p.NewEvaluator().Column(rows); err != nil || value(col, 0) != !former.UTCDates {
+				t.Errorf("%s is %v with %+v (%v)", text, value(col, 0), former, err)
+			}
 		}
 	}
 }

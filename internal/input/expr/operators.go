@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 func (b *programBuilder) compileArithmetic(n *Node) typedRegister {
@@ -83,6 +85,8 @@ func (b *programBuilder) toCommonType(n *Node, x, y typedRegister, comparing boo
 		}
 	}
 	switch {
+	case x.typ == Timestamp && y.typ == Timestamp:
+		return b.toCommonTimeKind(x, y)
 	case x.typ == y.typ && x.typ != Null && (x.typ != Double || x.floatKind == y.floatKind && x.places == y.places):
 		return x, y
 	case x.typ == Null && y.typ == Null:
@@ -95,9 +99,9 @@ func (b *programBuilder) toCommonType(n *Node, x, y typedRegister, comparing boo
 		as, to := commonFloatKind(x, y), max(x.places, y.places)
 		return b.toFloatKind(x, as, to), b.toFloatKind(y, as, to)
 	case x.typ == Timestamp && y.n.Op == OpText:
-		return x, b.compileTimeLiteral(y.n)
+		return b.toCommonTimeKind(x, b.compileTimeLiteral(y.n))
 	case y.typ == Timestamp && x.n.Op == OpText:
-		return b.compileTimeLiteral(x.n), y
+		return b.toCommonTimeKind(b.compileTimeLiteral(x.n), y)
 	case comparing && x.typ == Boolean && y.typ.isNumeric():
 		return b.compileCast(x.n, x, y.typ), y
 	case comparing && y.typ == Boolean && x.typ.isNumeric():
@@ -129,6 +133,27 @@ func (b *programBuilder) toCommonType(n *Node, x, y typedRegister, comparing boo
 	fail(n.At, remedy, what, truncateForMessage(x.n.String()), x.typ.describe(), truncateForMessage(y.n.String()), y.typ.describe())
 	return x, y
 }
+
+// toCommonTimeKind converts a date or local time to an instant in the job's zone if the other time is an instant. A cast text stays as
+// it is, because it may have had an offset.
+func (b *programBuilder) toCommonTimeKind(x, y typedRegister) (typedRegister, typedRegister) {
+	if !b.hasZone() || x.timeKind.isInstant() == y.timeKind.isInstant() {
+		return x, y
+	}
+	clock, _ := zone.New(b.p.timeZone) // the check of the job reports an unknown zone
+	toInstant := func(v typedRegister) typedRegister {
+		if v.timeKind.isInstant() || v.n.Op == OpCast {
+			return v
+		}
+		return b.addInstruction(v.n, Timestamp, func(to int) instruction {
+			return timeZoneInstruction(v.reg, to, clock, (*zone.Converter).ToInstant)
+		}).withType(Timestamp, absoluteTime)
+	}
+	return toInstant(x), toInstant(y)
+}
+
+// hasZone reports whether local times differ from instants.
+func (b *programBuilder) hasZone() bool { return b.p.timeZone != "" && !b.p.former.UTCDates }
 
 func (b *programBuilder) compileIn(n *Node) typedRegister {
 	x := b.compile(n.Args[0])

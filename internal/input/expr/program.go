@@ -19,6 +19,7 @@ type Program struct {
 	schema   *arrow.Schema
 	files    *modelFiles
 	former   tidemill.Former
+	timeZone string // zone of local times; "" means UTC
 	slow     bool // true if the program evaluates a model with SCORE, a pattern or a template
 }
 
@@ -39,7 +40,7 @@ func (p *Program) recompileForWidenedInts(rows *arrow.Schema) *Program {
 		}
 		fields[i].Type = rows.Field(at[0]).Type
 	}
-	again, err := compileWithFiles(p.node, arrow.NewSchema(fields, nil), p.former, p.files, false)
+	again, err := compileWithFiles(p.node, arrow.NewSchema(fields, nil), p.former, p.timeZone, p.files, false)
 	if err != nil {
 		return nil
 	}
@@ -60,16 +61,16 @@ type inputColumn struct {
 func (p *Program) Columns() []string { return p.columns }
 
 // Compile type-checks an expression against the columns of a topic. The error is an *Error. If a column name in n
-// differs from the topic's only in case, Compile changes it to the topic's spelling. former is that of the job or pipe.
-func Compile(n *Node, schema *arrow.Schema, former tidemill.Former) (p *Program, err error) {
-	return compileWithFiles(n, schema, former, nil, true)
+// differs from the topic's only in case, Compile changes it to the topic's spelling. former and timeZone are those of the job or pipe.
+func Compile(n *Node, schema *arrow.Schema, former tidemill.Former, timeZone string) (p *Program, err error) {
+	return compileWithFiles(n, schema, former, timeZone, nil, true)
 }
 
 // compileWithFiles is like Compile, but lets SCORE use the model files in f. If f is nil, SCORE is not allowed. Unless
 // suggest is set, the error for an unknown column has no remedy, which saves a search of the whole schema.
-func compileWithFiles(n *Node, schema *arrow.Schema, former tidemill.Former, f *modelFiles, suggest bool) (p *Program, err error) {
+func compileWithFiles(n *Node, schema *arrow.Schema, former tidemill.Former, timeZone string, f *modelFiles, suggest bool) (p *Program, err error) {
 	defer RecoverParseError(&err)
-	b := programBuilder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f, former: former}}
+	b := programBuilder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f, former: former, timeZone: timeZone}}
 	v := b.compile(n)
 	if v.typ == Null {
 		fail(n.At, "cast it: CAST(NULL AS DOUBLE)", "%s is always null", truncateForMessage(n.String()))

@@ -14,7 +14,7 @@ func compileAs(text string, former tidemill.Former) (*expr.Program, error) {
 	if err != nil {
 		return nil, err
 	}
-	return expr.Compile(n, schema, former)
+	return expr.Compile(n, schema, former, "")
 }
 
 // The results of the functions with patterns are the values that DuckDB 2.0.1 returned. python/tests/test_sql.py compares more.

@@ -69,3 +69,5 @@ const (
 	utcTime                           // a TIMESTAMP without a zone that is known to be in UTC
 	absoluteTime                      // an absolute time: TIMESTAMP WITH TIME ZONE
 )
+
+func (k timestampKind) isInstant() bool { return k == utcTime || k == absoluteTime }

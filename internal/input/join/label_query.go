@@ -46,6 +46,7 @@ func (f Function) Type() arrow.DataType {
 // plain EXISTS.
 type Query struct {
 	Former   tidemill.Former // that of the pipe or job
+	Zone     string          // zone of the local times in Where and Value
 	Where    string          // a condition on the label's columns; "" accepts all rows
 	Function Function
 	Value    string // an expression over the label's columns; "" for Exists and for a Count of rows
@@ -146,7 +147,7 @@ type Reader struct {
 func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 	r := &Reader{numeric: q.Function != Count, emptyIsText: q.Former.EmptyIsText}
 	if q.Where != "" {
-		p, err := compileExpression(q.Where, schema, q.Former)
+		p, err := compileExpression(q.Where, schema, q)
 		if err != nil {
 			return nil, err
 		}
@@ -156,7 +157,7 @@ func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 		r.where = p.NewEvaluator()
 	}
 	if q.Value != "" {
-		p, err := compileExpression(q.Value, schema, q.Former)
+		p, err := compileExpression(q.Value, schema, q)
 		if err != nil {
 			return nil, err
 		}
@@ -168,10 +169,10 @@ func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 	return r, nil
 }
 
-func compileExpression(text string, schema *arrow.Schema, former tidemill.Former) (p *expr.Program, err error) {
+func compileExpression(text string, schema *arrow.Schema, q *Query) (p *expr.Program, err error) {
 	n, err := expr.Parse(text)
 	if err == nil {
-		p, err = expr.Compile(n, schema, former)
+		p, err = expr.Compile(n, schema, q.Former, q.Zone)
 	}
 	if e := (*expr.Error)(nil); errors.As(err, &e) {
 		return nil, &tidemill.InputError{What: "in the subquery's topic, " + e.What, Remedy: e.Remedy}

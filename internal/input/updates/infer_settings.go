@@ -136,7 +136,7 @@ func newTopicSample(s *tidemill.Spec, schema *arrow.Schema) *topicSample {
 			t.changes = t.changes || envelope
 			c.ofUpdate = c.ofUpdate || envelope || slices.Contains(labels, name)
 		}
-		c.maker = expr.CompileSkippingInvalid(&tidemill.Spec{Stream: s.Stream, Where: c.text, Former: s.Former}, schema).NewMaker()
+		c.maker = expr.CompileSkippingInvalid(&tidemill.Spec{Stream: s.Stream, Time: s.Time, Where: c.text, Former: s.Former}, schema).NewMaker()
 		t.conditions = append(t.conditions, c)
 	}
 	if len(t.conditions) > maxConditions {

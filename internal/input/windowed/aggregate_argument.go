@@ -40,8 +40,8 @@ func InputColumns(s *tidemill.Spec, m *tidemill.MemorySpec, schema *arrow.Schema
 }
 
 // compileArgument compiles the argument expression of an aggregate, or returns its problem.
-func compileArgument(n *expr.Node, path, text string, schema *arrow.Schema, former tidemill.Former) (*expr.Program, *feature.SpecProblem) {
-	p, err := expr.Compile(n, schema, former)
+func compileArgument(n *expr.Node, path, text string, schema *arrow.Schema, s *tidemill.Spec) (*expr.Program, *feature.SpecProblem) {
+	p, err := expr.Compile(n, schema, s.Former, s.Time.Zone)
 	if e := (*expr.Error)(nil); errors.As(err, &e) {
 		line, column := expr.LineAndColumn(text, e.At)
 		return nil, &feature.SpecProblem{Path: path, What: e.What, Remedy: e.Remedy, Line: line, Column: column}
@@ -58,7 +58,7 @@ func argumentType(of, topic string, schema *arrow.Schema) arrow.DataType {
 		return nil
 	}
 	if n := ParseArgument(of, topic, schema); n != nil {
-		if p, err := expr.Compile(n, schema, tidemill.Former{}); err == nil { // no former meaning changes a type
+		if p, err := expr.Compile(n, schema, tidemill.Former{}, ""); err == nil { // no former meaning changes a type
 			return p.Type.ArrowType()
 		}
 		return nil

@@ -96,7 +96,7 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 	h.ofUser = m.Name == task.HistoryColumn && task.Catalogue.In(p.spec)
 	if n := ParseArgument(x.Of, topic, schema); n != nil {
 		var err error
-		if h.of.of, err = expr.Compile(n, schema, p.spec.Former); err != nil {
+		if h.of.of, err = expr.Compile(n, schema, p.spec.Former, p.spec.Time.Zone); err != nil {
 			return err
 		}
 		h.of.column = "(" + n.String() + ")"

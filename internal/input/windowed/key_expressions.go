@@ -55,7 +55,7 @@ func (g *aggregateGroup) compileKeys(s *tidemill.Spec, schema *arrow.Schema) (er
 		if g.computed == nil {
 			g.computed = make([]*expr.Program, len(g.by))
 		}
-		if g.computed[k], err = expr.Compile(n, schema, s.Former); err != nil {
+		if g.computed[k], err = expr.Compile(n, schema, s.Former, s.Time.Zone); err != nil {
 			return err
 		}
 	}
@@ -245,7 +245,7 @@ func (c *checker) keyPartType(path, name string) arrow.DataType {
 	case c.schema == nil:
 		return nil
 	}
-	p, bad := compileArgument(n, path, name, c.schema, c.s.Former)
+	p, bad := compileArgument(n, path, name, c.schema, c.s)
 	if bad != nil {
 		c.addProblem(path, bad.Remedy, "%s", bad.What)
 		return nil

@@ -290,7 +290,7 @@ func (p *Plan) addAggregateColumn(m *tidemill.MemorySpec, topic string, schema *
 	case itself:
 	case n != nil:
 		var err error
-		if computed, err = expr.Compile(n, schema, p.spec.Former); err != nil {
+		if computed, err = expr.Compile(n, schema, p.spec.Former, p.spec.Time.Zone); err != nil {
 			return err
 		}
 		of = "(" + n.String() + ")" // name the expression canonically: the same for all spellings, and unlike any column name

@@ -18,7 +18,7 @@ type rowFilter struct {
 }
 
 func newRowFilter(s *tidemill.Spec, where string, schema *arrow.Schema) *rowFilter {
-	compiled := expr.CompileSkippingInvalid(&tidemill.Spec{Stream: s.Stream, Where: where, Former: s.Former}, schema)
+	compiled := expr.CompileSkippingInvalid(&tidemill.Spec{Stream: s.Stream, Time: s.Time, Where: where, Former: s.Former}, schema)
 	if compiled == nil {
 		return nil
 	}

@@ -213,7 +213,7 @@ func (c *checker) columnOrExprType(path, of string) arrow.DataType {
 	if n == nil || c.schema == nil {
 		return c.topicColumnType(path, of)
 	}
-	p, bad := compileArgument(n, path, of, c.schema, c.s.Former)
+	p, bad := compileArgument(n, path, of, c.schema, c.s)
 	if bad != nil {
 		c.problems = append(c.problems, *bad)
 		return nil

@@ -38,7 +38,7 @@ func (x *rowReader) compile(schema *arrow.Schema) (err error) {
 		}
 	}
 	s := d.spec()
-	where, err := expr.CompileSpec(&tidemill.Spec{Where: d.Where, Former: d.Former}, schema)
+	where, err := expr.CompileSpec(&tidemill.Spec{Time: d.Time, Where: d.Where, Former: d.Former}, schema)
 	if err != nil {
 		return err
 	}

@@ -133,7 +133,7 @@ func compute(text string, rows arrow.RecordBatch) error {
 		return err
 	}
 	_, _ = n.String(), n.Columns()
-	p, err := expr.Compile(n, rows.Schema(), tidemill.Former{})
+	p, err := expr.Compile(n, rows.Schema(), tidemill.Former{}, "")
 	if err == nil {
 		_, _, err = p.NewEvaluator().Column(rows)
 	}

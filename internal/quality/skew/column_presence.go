@@ -45,7 +45,7 @@ func MeasureColumnPresence(ctx context.Context, stream source.Stream, s *tidemil
 
 // scanNewestRows calls f with the newest rows of a job's topic that satisfy its condition. If few do, it reads further back.
 func scanNewestRows(ctx context.Context, l *follow.JobTopic, s *tidemill.Spec, f func(arrow.RecordBatch)) error {
-	where := expr.CompileSkippingInvalid(&tidemill.Spec{Stream: s.Stream, Where: s.Where, Former: s.Former}, l.Info.Schema).NewMaker()
+	where := expr.CompileSkippingInvalid(&tidemill.Spec{Stream: s.Stream, Time: s.Time, Where: s.Where, Former: s.Former}, l.Info.Schema).NewMaker()
 	to, found := l.Info.Next, int64(0)
 	for back := int64(sampleRows); back <= mostOwnRows && found < sampleRows/4; back *= 7 {
 		from := follow.MoveOffsetsBack(l.Info.First, l.Info.Next, back)
