@@ -93,7 +93,7 @@ func TestKindsComeFromTheRows(t *testing.T) {
 			orders, "customers", csvOf("id,updated_at,x", 200, func(i int) []any { return []any{i / 2, hourOf(i % 2 * 900).Unix(), i} }),
 			"ts >= customers.updated_at, as a history",
 		},
-		"numbers that are no times": {orders, "customers AS c ON c.id = customer AND ts >= c.day", "id,day\n1,20250101\n", "too small to be Unix times"},
+		"numbers that are no times": {orders, "customers AS c ON c.id = customer AND ts >= c.day", "id,day\n1,45658\n", "too small to be Unix times"},
 		"promotions":                {sales, "promos", promotions, "day < promos.day + INTERVAL '1' DAY, as a calendar"},
 		"months of two keys": {
 			sales, "plan", csvOf("month,store,product,x", 36, func(i int) []any { return []any{fmt.Sprintf("2025-%02d-01", 1+i/6), i % 2, i % 3, i} }),

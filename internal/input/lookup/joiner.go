@@ -166,7 +166,10 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 	if err != nil {
 		return err
 	}
-	keys := HashKeys(parts, n)
+	keys, clock := HashKeys(parts, n), j.zones[l.Zone]
+	if f, _ := colname.Field(j.events, l.At); feature.IsDate(f) && !l.LocalDates {
+		clock = nil
+	}
 
 	var values []string
 	var results []float64
@@ -184,7 +187,7 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 		if times != nil && times[i] == feature.NoTime {
 			key = NoKey
 		} else if times != nil {
-			at = times[i] - l.Back.Milliseconds()
+			at = clock.AddMillis(times[i], -l.Back.Milliseconds())
 		}
 		var (
 			r, missed row
@@ -194,12 +197,12 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 		switch {
 		case key == NoKey:
 		case l.Aggregate != nil:
-			s, missed, o = t.summarize(key, at-l.Aggregate.Within.Milliseconds(), at, arrival)
+			s, missed, o = t.summarize(key, clock.AddMillis(at, -l.Aggregate.Within.Milliseconds()), at, arrival)
 		default:
 			r, missed, o = t.find(key, at, arrival)
 		}
 		if l.Aggregate != nil {
-			results[i] = s.result(join.Function(l.Aggregate.Function), at+l.Back.Milliseconds())
+			results[i] = s.result(join.Function(l.Aggregate.Function), clock.AddMillis(at, l.Back.Milliseconds()))
 		} else if r != "" {
 			values[i] = r.values()
 		}

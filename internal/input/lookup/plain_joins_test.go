@@ -1,9 +1,9 @@
 package lookup
 
 import (
-	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -15,7 +15,10 @@ import (
 // inputOf returns the rows of a text such as "id ts:date; 1 2026-01-31". A column holds integers unless it has a type, and - is null.
 func inputOf(t *testing.T, text string) Input {
 	t.Helper()
-	types := map[string]arrow.DataType{"": arrow.PrimitiveTypes.Int64, "date": arrow.FixedWidthTypes.Date32, "text": arrow.BinaryTypes.String}
+	types := map[string]arrow.DataType{
+		"": arrow.PrimitiveTypes.Int64, "date": arrow.FixedWidthTypes.Date32, "text": arrow.BinaryTypes.String,
+		"instant": arrow.FixedWidthTypes.Timestamp_ms, "local": &arrow.TimestampType{Unit: arrow.Millisecond},
+	}
 	lines := strings.Split(text, ";")
 	var fields []arrow.Field
 	for word := range strings.FieldsSeq(lines[0]) {
@@ -79,33 +82,43 @@ func TestPlainJoinsAreMadeAsOfTheEvent(t *testing.T) {
 	}
 }
 
-func TestASubqueryWithoutATimeCountsNoLaterRows(t *testing.T) {
-	for _, c := range []struct{ events, table string }{
-		{"customer ts; 1 20260301; 1 20260310", "id at:date; 1 2026-02-28; 1 2026-03-01; 1 2026-03-02"},
-		{"customer ts; 1 20260301; 1 20260399; 2 5; 2 6", "id ts; 1 7; 1 20260300; 1 20260302"}, // seconds from an arbitrary start
+// loadLookup resolves a look-up, and returns it with the events and its table. inputOf describes the texts.
+func loadLookup(t *testing.T, l tidemill.Lookup, at tidemill.TimeSpec, events, table string) (_ tidemill.Lookup, rows arrow.RecordBatch, loaded *Table) {
+	t.Helper()
+	r, theirs := Resolver{Events: inputOf(t, events), Job: &tidemill.Spec{Time: at}}, inputOf(t, table)
+	l = must(r.Resolve(l, r.Events.Schema, theirs))
+	loaded = must(NewTable(DefinitionOf(&l), theirs.Schema))
+	_ = theirs.Sample(0, func(batch arrow.RecordBatch) {
+		if err := loaded.Add(batch, Origin{}); err != nil {
+			t.Fatal(err)
+		}
+	})
+	_ = r.Events.Sample(0, func(batch arrow.RecordBatch) { rows = batch })
+	return l, rows, loaded
+}
+
+func TestSubqueriesCountTheRowsOfTheirDays(t *testing.T) {
+	const week = 7 * 24 * time.Hour // the clocks of London go back on 25 October 2026
+	for _, c := range []struct {
+		events, table string
+		within        time.Duration // 0 for a subquery without a time
+	}{
+		{"customer ts; 1 20260301; 1 20260310", "id at:date; 1 2026-02-28; 1 2026-03-01; 1 2026-03-02", 0},
+		{"customer ts; 1 20260301; 1 20260399; 2 5; 2 6", "id ts; 1 7; 1 20260300; 1 20260302", 0}, // seconds from an arbitrary start
+		{"customer ts; 1 20261026; 1 20261027", "id at; 1 20261018; 1 20261019; 1 20261020; 1 20261027; 1 20261027", week},
+		{"customer ts:date; 1 2026-03-30; 1 2026-03-31", "id at:date; 1 2026-03-23; 1 2026-03-24; 1 2026-03-31; 1 2026-03-31", week},
 	} {
-		events, rows := inputOf(t, c.events), inputOf(t, c.table)
-		r := Resolver{Events: events, Job: &tidemill.Spec{Time: tidemill.TimeSpec{Column: "ts", Zone: "Asia/Tokyo"}}}
-		count := tidemill.Lookup{Name: "n", Topic: "logins", Keys: []string{"id"}, By: []string{"customer"}, Aggregate: &tidemill.LookupAggregate{Function: "count"}}
-		l, err := r.Resolve(count, events.Schema, rows)
+		l := tidemill.Lookup{Name: "n", Topic: "logins", Keys: []string{"id"}, By: []string{"customer"}, Aggregate: &tidemill.LookupAggregate{Function: "count", Within: c.within}}
+		if c.within > 0 {
+			l.Time, l.At = "at", "ts"
+		}
+		l, rows, table := loadLookup(t, l, tidemill.TimeSpec{Column: "ts", Zone: "Europe/London"}, c.events, c.table)
+		joined, _, err := NewJoiner([]tidemill.Lookup{l}, rows.Schema()).Join([]*Table{table}, Events{Rows: rows})
 		if err != nil {
 			t.Fatal(err)
 		}
-		table, err := NewTable(DefinitionOf(&l), rows.Schema)
-		if err != nil {
-			t.Fatal(err)
+		if n := column(joined, "n"); n.ValueStr(0) != "2" || n.ValueStr(1) != "3" {
+			t.Errorf("%s: the counts are %v, want 2 and 3", c.events, n)
 		}
-		_ = rows.Sample(0, func(batch arrow.RecordBatch) { err = table.Add(batch, Origin{}) })
-		_ = events.Sample(0, func(batch arrow.RecordBatch) {
-			joined, _, failure := NewJoiner([]tidemill.Lookup{l}, events.Schema).Join([]*Table{table}, Events{Rows: batch})
-			if err != nil || failure != nil {
-				t.Fatal(err, failure)
-			}
-			for i, want := range []int{2, 3} {
-				if got := column(joined, "n").ValueStr(i); got != strconv.Itoa(want) {
-					t.Errorf("%s: event %d counts %s rows, want %d", c.events, i, got, want)
-				}
-			}
-		})
 	}
 }

@@ -3,6 +3,8 @@ package lookup
 import (
 	"math"
 	"slices"
+
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // MaxHistoryBytes is the memory that a table may spend on old rows that no expected event needs. If the table's history is larger, Prune
@@ -53,6 +55,9 @@ func (t *Table) pruneTo(f Floor, most int64) {
 			f.Time = min(f.Time, t.stats.Newest)
 		}
 		reach := t.def.Reach.Milliseconds()
+		if t.zone != nil && reach > 0 {
+			reach += zone.MaxDayShift
+		}
 		t.floor = Floor{max(f.Time, math.MinInt64+reach) - reach, f.Arrival}
 		f.Time = min(t.floor.Time, t.timeQuantile(1-0.75*float64(most)/float64(held)))
 		switch {

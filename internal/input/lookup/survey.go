@@ -10,8 +10,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/text/colname"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
@@ -22,12 +24,15 @@ type Survey struct {
 	tables []*Table
 	counts []Counts
 	keys   []string // for each look-up, the key of some event
-	err    error
+	// hasTimeOfDay is true for each look-up in which the time of some event is no date.
+	hasTimeOfDay []bool
+	err          error
 }
 
 // NewSurvey returns a Survey of events with the given schema. tables holds the table of each look-up.
 func NewSurvey(lookups []tidemill.Lookup, tables []*Table, events *arrow.Schema) *Survey {
-	return &Survey{joiner: NewJoiner(lookups, events), tables: tables, counts: make([]Counts, len(lookups)), keys: make([]string, len(lookups))}
+	n := len(lookups)
+	return &Survey{joiner: NewJoiner(lookups, events), tables: tables, counts: make([]Counts, n), keys: make([]string, n), hasTimeOfDay: make([]bool, n)}
 }
 
 // Add joins events.
@@ -40,6 +45,9 @@ func (s *Survey) Add(events arrow.RecordBatch) {
 	defer joined.Release()
 	for i := range s.counts {
 		s.counts[i].Add(s.joiner.Counts[i])
+		if at := column(joined, s.joiner.lookups[i].At); at != nil && !s.hasTimeOfDay[i] {
+			s.hasTimeOfDay[i] = slices.ContainsFunc(feature.ColumnToUnixMillis(nil, at), func(t int64) bool { return t != feature.NoTime && t%series.DayMillis != 0 })
+		}
 		var parts []arrow.Array
 		for _, name := range s.joiner.lookups[i].By {
 			parts = append(parts, column(joined, name))
@@ -56,7 +64,7 @@ func (s *Survey) Add(events arrow.RecordBatch) {
 // notableShare is the share of events from which an outcome gets a note.
 const notableShare = 0.05
 
-// Findings returns notes on look-up i. The error is a *tidemill.InputError if no event has found a row.
+// Findings returns notes on look-up i. The error is a *tidemill.InputError if no event has found a row, or if the join may read later values.
 func (s *Survey) Findings(i int) (notes []string, err error) {
 	l, c, stats := &s.joiner.lookups[i], &s.counts[i], s.tables[i].Stats()
 	note := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
@@ -70,14 +78,17 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 	if l.Aggregate == nil && l.End.Column == "" && !l.Current && (l.Time == "" || hasOneRowPerKey()) {
 		note("table %s has no history: past events see today's values, which may hold their outcome", l.Topic)
 	}
+	if err := s.ambiguity(i); err != nil {
+		return notes, err
+	}
 	if l.Aggregate == nil && l.Time == "" && stats.Replaced > 0 {
 		note("table %s has several rows for the key %q, and every past event gets the last one", l.Topic, stats.ReplacedKey)
 	}
-	if lacking, other := s.timeWithoutZone(i); lacking != "" {
-		note("%s has no time zone, unlike %s, and is read as UTC. If it is local time, events may see later rows; name its zone with learn --zone or in time.zone", lacking, other)
+	if lacking, _, _ := s.timeWithoutZone(i); lacking != "" {
+		note("the dates in %s begin at midnight in UTC; learn --zone or time.zone names another zone", lacking)
 	}
 	if names := s.tables[i].HindsightColumns(); len(names) > 0 {
-		note("table %s fills in %s when a row is replaced or ends, which a request cannot know; inferred features leave that out, and a list of features should too", l.Topic, strings.Join(names, ", "))
+		note("table %s fills in %s when a row is replaced or ends, which a request cannot know; a model does not read that", l.Topic, strings.Join(names, ", "))
 	}
 	if stats.Unusable > 0 && l.Aggregate == nil {
 		note("%d rows of table %s lack a key or a time, and match no event", stats.Unusable, l.Topic)
@@ -124,10 +135,23 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 	return notes, nil
 }
 
-// IsConclusive reports whether look-up i has met so many events and rows that an error of Findings will hold for later rows too.
+// ambiguity returns a *tidemill.InputError if look-up i has two readings, one of which lets events see later values.
+func (s *Survey) ambiguity(i int) error {
+	l, stats := &s.joiner.lookups[i], s.tables[i].Stats()
+	if l.Aggregate == nil && l.Time == "" && !l.Current && float64(stats.Replaced) > notableShare*float64(stats.Keys) {
+		return tidemill.Invalid("table %s has different rows for keys such as %q, and no time that says which one a past event should get",
+			"add a further key to ON, or give the table a time; for the last row of each key, write "+expr.QuoteIdentifier(l.Topic)+" "+CurrentClause, l.Topic, stats.ReplacedKey)
+	}
+	if lacking, other, areDates := s.timeWithoutZone(i); lacking != "" && !areDates {
+		return tidemill.Invalid("%s has no time zone, unlike %s", "name its zone, which may be UTC, with learn --zone or in time.zone", lacking, other)
+	}
+	return nil
+}
+
+// IsConclusive reports whether an error of Findings for look-up i will hold for later rows too.
 func (s *Survey) IsConclusive(i int) bool {
 	const enough = 100
-	return s.joiner.lookups[i].Aggregate == nil && s.counts[i].Events() >= enough && s.tables[i].Stats().Keys >= enough
+	return s.ambiguity(i) != nil || (s.joiner.lookups[i].Aggregate == nil && s.counts[i].Events() >= enough && s.tables[i].Stats().Keys >= enough)
 }
 
 // LaterTimesNote warns that aggregate i of a statement may read values that its rows get at another time. It returns "" if the
@@ -143,20 +167,23 @@ func (s *Survey) LaterTimesNote(i int) string {
 }
 
 // timeWithoutZone describes the two times that look-up i compares, if only one has a zone and the job names none. Otherwise it returns "".
-func (s *Survey) timeWithoutZone(i int) (lacking, other string) {
+// areDates is true if the one without a zone holds only dates.
+func (s *Survey) timeWithoutZone(i int) (lacking, other string, areDates bool) {
 	l := &s.joiner.lookups[i]
 	at, found := colname.Field(s.joiner.events, l.At)
 	if !found || l.Time == "" || l.Zone != "" {
-		return "", ""
+		return "", "", false
 	}
+	stats, own := s.tables[i].Stats(), s.tables[i].timeField
 	ofEvents, ofTable := "column "+l.At+" of the events", "column "+l.Time+" of table "+l.Topic
-	switch own := s.tables[i].timeField; {
-	case feature.TimeRule{}.IsLocal(own) && HasZone(at):
-		return ofTable, ofEvents
-	case feature.TimeRule{}.IsLocal(at) && HasZone(own):
-		return ofEvents, ofTable
+	tableHasDates := stats.Oldest%series.DayMillis == 0 && stats.Newest%series.DayMillis == 0
+	switch {
+	case feature.TimeRule{}.IsLocal(own) && HasZone(at) && !(isNumber(at) && !s.hasTimeOfDay[i]):
+		return ofTable, ofEvents, tableHasDates || stats.Keys == 0
+	case feature.TimeRule{}.IsLocal(at) && HasZone(own) && !(isNumber(own) && tableHasDates):
+		return ofEvents, ofTable, !s.hasTimeOfDay[i]
 	}
-	return "", ""
+	return "", "", false
 }
 
 // HasZone reports whether a time column holds instants: timestamps with a zone, or Unix times.

@@ -87,6 +87,23 @@ func (c *Converter) ToInstant(shown int64) int64 {
 	return shown - second*after
 }
 
+// MaxDayShift is the most by which the result of AddMillis differs from a plain sum, in milliseconds.
+const MaxDayShift = 3_600_000
+
+// AddMillis adds an interval to an instant, both in milliseconds. Whole days lead from one local midnight to another, so that an
+// interval between dates is the same when the clocks change.
+func (c *Converter) AddMillis(t, interval int64) int64 {
+	const day, far = 86_400_000, 1 << 50
+	if c == nil || interval == 0 || interval%day != 0 || max(t, -t, interval, -interval) > far {
+		return t + interval
+	}
+	wall := c.ToWallClock(t*1000) / 1000
+	if wall%day != 0 {
+		return t + interval
+	}
+	return min(max(c.ToInstant((wall+interval)*1000)/1000, t+interval-MaxDayShift), t+interval+MaxDayShift)
+}
+
 func floorToSeconds(micros int64) int64 {
 	s := micros / second
 	if micros%second < 0 {
