@@ -287,7 +287,7 @@ func (j *Join) VerdictForEventTime(t int64) EventVerdict {
 		return Untimed
 	}
 	t = clampTime(t)
-	end := t + j.cfg.Within
+	end := j.cfg.Zone.AddMillis(t, j.cfg.Within)
 	if j.cfg.Bounded {
 		if end > j.clock {
 			return Young

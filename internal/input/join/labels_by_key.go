@@ -51,6 +51,8 @@ type Window struct {
 	Open   bool  // whether the interval excludes its end
 	// Own is true if the labels are the events themselves. Many are then of no use to any event, so unused labels are not counted.
 	Own bool
+	// Zone is the zone in which whole days are counted. nil means that each has 24 hours.
+	Zone *zone.Converter
 }
 
 // A Set holds labels by key. Window and Function must be set before the first call.
@@ -96,8 +98,9 @@ func (s *Set) hasDroppedLabelsAt(t int64) bool { return s.hasForgot && t < s.for
 func (s *Set) AggregateLabelsInWindow(key uint64, t int64) float64 {
 	result, n := math.NaN(), 0
 	all := s.byKey[key]
-	from := sort.Search(len(all), func(i int) bool { return all[i].time-s.After >= t })
-	end := sort.Search(len(all), func(i int) bool { return all[i].time-s.Within > t || s.Open && all[i].time-s.Within == t })
+	after, within := s.Zone.AddMillis(t, s.After)-t, s.Zone.AddMillis(t, s.Within)-t
+	from := sort.Search(len(all), func(i int) bool { return all[i].time-after >= t })
+	end := sort.Search(len(all), func(i int) bool { return all[i].time-within > t || s.Open && all[i].time-within == t })
 	for i := 0; i < len(all) && !s.Own; i++ {
 		all[i].early = all[i].early || i < from
 		all[i].outside = all[i].outside || i >= end
