@@ -82,7 +82,7 @@ func newLabelJoiner(rec *Record, from, topic source.Topic, log *slog.Logger) *la
 		s.timeRule.Zone = nil
 	}
 	window := join.Window{Within: l.Within.Milliseconds(), After: l.After.Milliseconds(), Open: l.Open, Own: l.Identity == rec.Reads.Identity && l.Topic == rec.Reads.Stream.Topic}
-	s.join = join.New(join.Config{Window: window, Slack: s.slack, Silence: l.Silence.Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
+	s.join = join.New(join.Config{Window: window, Times: s.timeRule, Slack: s.slack, Silence: l.Silence.Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
 	if rec.FirstTime != nil {
 		s.join.Begin(*rec.FirstTime)
 	}

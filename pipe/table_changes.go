@@ -121,7 +121,7 @@ func changeTimes(batch arrow.RecordBatch, arrivals []int64) []int64 {
 		if !batch.Schema().HasField(name) {
 			continue
 		}
-		for i, at := range feature.NamedColumnToUnixMillis(batch, name, nil) {
+		for i, at := range feature.ColumnToUnixMillis(nil, columnByName(batch, name)) {
 			if at > 0 {
 				times[i] = at
 			}

@@ -20,7 +20,7 @@ type Program struct {
 	files    *modelFiles
 	former   tidemill.Former
 	timeZone string // zone of local times; "" means UTC
-	slow     bool // true if the program evaluates a model with SCORE, a pattern or a template
+	slow     bool   // true if the program evaluates a model with SCORE, a pattern or a template
 }
 
 // recompileForWidenedInts recompiles the program for a schema in which some integer columns have been widened to floats. It returns nil

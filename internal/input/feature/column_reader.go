@@ -3,8 +3,6 @@ package feature
 import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
-
-	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // Reader reads single columns in the same way as transforms do, for callers that have no Plan. It is not safe for
@@ -64,12 +62,6 @@ func UTF8(t arrow.DataType) bool { return isUTF8(t) }
 // a zone are taken as UTC.
 func ColumnToUnixMillis(dst []int64, arr arrow.Array) []int64 {
 	return TimeRule{}.UnixMillis(dst, arrow.Field{}, arr)
-}
-
-// NamedColumnToUnixMillis returns the times in the named column of rows, as ColumnToUnixMillis does. If the column holds local times, they are
-// in the zone of clock.
-func NamedColumnToUnixMillis(rows arrow.RecordBatch, column string, clock *zone.Converter) []int64 {
-	return TimeRule{Zone: clock}.NamedColumn(rows, column)
 }
 
 // FillNulls overwrites with v each element of dst whose row is null in arr.

@@ -24,6 +24,14 @@ func TimeRuleOf(t tidemill.TimeSpec, former tidemill.Former) TimeRule {
 	return TimeRule{Zone: clock, UTCDates: former.UTCDates, NoDigits: t.Elapsed || former.DaysAsSeconds}
 }
 
+// DayZone returns a new Converter for the zone in which dates begin.
+func (r TimeRule) DayZone() *zone.Converter {
+	if r.UTCDates {
+		return nil
+	}
+	return r.Zone.Again()
+}
+
 // IsDate reports whether a column has a type for dates.
 func IsDate(f arrow.Field) bool {
 	return f.Type != nil && (f.Type.ID() == arrow.DATE32 || f.Type.ID() == arrow.DATE64)

@@ -38,6 +38,7 @@ type Config struct {
 	Slack    int64 // maximum time by which events and labels may be out of order
 	Silence  int64 // a longer gap between labels is an outage; 0 derives this limit from the labels
 	Function Function
+	Times    feature.TimeRule // the rule by which the times were read
 	// Bounded means that no more events or labels will arrive. Advance is then called once, and no event waits after
 	// it.
 	Bounded bool
@@ -94,7 +95,7 @@ type labelPartition struct {
 // New returns a Join without labels, in which all events wait.
 func New(cfg Config) *Join {
 	return &Join{
-		Labels: Set{Window: cfg.Window, Function: cfg.Function}, cfg: cfg, line: newLabelTimeline(cfg.Within, cfg.Silence),
+		Labels: Set{Window: cfg.Window, Function: cfg.Function, Zone: cfg.Times.DayZone()}, cfg: cfg, line: newLabelTimeline(cfg.Within, cfg.Silence),
 		clock: -farthest, origin: farthest, passed: -farthest, reached: -farthest, first: farthest, undated: map[uint64]int64{},
 	}
 }
@@ -287,7 +288,7 @@ func (j *Join) VerdictForEventTime(t int64) EventVerdict {
 		return Untimed
 	}
 	t = clampTime(t)
-	end := j.cfg.Zone.AddMillis(t, j.cfg.Within)
+	end := j.Labels.Zone.AddMillis(t, j.cfg.Within)
 	if j.cfg.Bounded {
 		if end > j.clock {
 			return Young

@@ -46,7 +46,7 @@ func (f Function) Type() arrow.DataType {
 // plain EXISTS.
 type Query struct {
 	Former   tidemill.Former // that of the pipe or job
-	Zone     string          // zone of the local times in Where and Value
+	Zone     string          // its time.zone
 	Where    string          // a condition on the label's columns; "" accepts all rows
 	Function Function
 	Value    string // an expression over the label's columns; "" for Exists and for a Count of rows

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"sort"
+
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // A Label is a row of the label topic.
@@ -51,14 +53,13 @@ type Window struct {
 	Open   bool  // whether the interval excludes its end
 	// Own is true if the labels are the events themselves. Many are then of no use to any event, so unused labels are not counted.
 	Own bool
-	// Zone is the zone in which whole days are counted. nil means that each has 24 hours.
-	Zone *zone.Converter
 }
 
 // A Set holds labels by key. Window and Function must be set before the first call.
 type Set struct {
 	Window
 	Function Function
+	Zone     *zone.Converter // the zone in which whole days are counted; nil means UTC
 
 	byKey     map[uint64][]storedLabel // labels of each key, sorted by time and then by value
 	forgotten int64                    // if hasForgot is set, labels before this time have been dropped

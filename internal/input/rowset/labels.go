@@ -17,7 +17,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
-	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // A LabelJoin describes how the rows of a Set get their label from another Set.
@@ -25,7 +24,6 @@ type LabelJoin struct {
 	Column          string // name of the label column
 	Key, Time       string // columns of the labels
 	RowKey, RowTime string // columns of the rows
-	Zone            string // the job's time.zone
 	Window          join.Window
 	Query           join.Query
 	Silence, Slack  time.Duration // labels.silence and time.max_out_of_order
@@ -52,7 +50,7 @@ type labeller struct {
 	LabelJoin
 	join  *join.Join
 	keys  join.KeyCheck
-	zone  *zone.Converter
+	times feature.TimeRule
 	now   int64
 	names []string // columns of the result, except for the label
 }
@@ -64,10 +62,14 @@ func (s Set) WithLabels(ctx context.Context, labels Set, j LabelJoin) (Labelled,
 	if err := l.findColumns(s, labels); err != nil {
 		return Labelled{}, err
 	}
-	if !j.Query.Former.NoLocalTimes {
-		l.zone, _ = zone.New(j.Zone) // the job's zone has been checked
+	pipe := tidemill.Spec{Time: tidemill.TimeSpec{Column: l.RowTime, Zone: j.Query.Zone}}
+	if _, err := feature.SettleTimeNumbers(&pipe, s.Schema, s.Sampler(ctx)); err != nil {
+		return Labelled{}, err
 	}
-	l.join = join.New(join.Config{Window: j.Window, Slack: j.Slack.Milliseconds(), Silence: j.Silence.Milliseconds(), Function: j.Query.Function, Bounded: true})
+	if l.times = feature.TimeRuleOf(pipe.Time, j.Query.Former); j.Query.Former.NoLocalTimes {
+		l.times.Zone = nil
+	}
+	l.join = join.New(join.Config{Window: j.Window, Times: l.times, Slack: j.Slack.Milliseconds(), Silence: j.Silence.Milliseconds(), Function: j.Query.Function, Bounded: true})
 	l.keys = join.KeyCheck{Window: j.Window, Labels: fmt.Sprintf("column %q of %s", l.Key, labels.Name), Events: fmt.Sprintf("column %q of %s", l.RowKey, s.Name)}
 	if err := l.read(ctx, s, labels); err != nil {
 		return Labelled{}, err
@@ -116,7 +118,7 @@ func (l *labeller) findColumns(events, labels Set) error {
 }
 
 func (l *labeller) keysAndTimes(batch arrow.RecordBatch, key, time string) (arrow.Array, []int64) {
-	return batch.Column(batch.Schema().FieldIndices(key)[0]), feature.NamedColumnToUnixMillis(batch, time, l.zone)
+	return batch.Column(batch.Schema().FieldIndices(key)[0]), l.times.NamedColumn(batch, time)
 }
 
 // read passes all labels, and the keys and times of the events, to the join and to the check of the keys.

@@ -36,7 +36,7 @@ func NewWindows(job *tidemill.Spec, plan *windowed.Plan, s Set, report *Report) 
 	if plan != nil {
 		w.Pages, text = plan.Pages(), windowed.InputRowCondition(job)
 	}
-	where, err := expr.CompileSpec(&tidemill.Spec{Stream: job.Stream, Where: text, Former: job.Former}, s.Schema)
+	where, err := expr.CompileSpec(&tidemill.Spec{Stream: job.Stream, Time: job.Time, Where: text, Former: job.Former}, s.Schema)
 	if err != nil {
 		columns := expr.ReferencedColumns(text)
 		if at := slices.IndexFunc(columns, func(c string) bool { return !s.Schema.HasField(c) }); at >= 0 {

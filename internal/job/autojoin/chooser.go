@@ -138,7 +138,7 @@ func NewChooser(ctx context.Context, events rowset.Set, job *tidemill.Spec, at s
 }
 
 func (c *Chooser) isUnsorted(column string) bool {
-	times := feature.NamedColumnToUnixMillis(c.eventSample, column, nil)
+	times := feature.TimeRule{}.NamedColumn(c.eventSample, column)
 	return !slices.IsSorted(times) || times[0] == times[len(times)-1]
 }
 

@@ -27,10 +27,10 @@ func JoinOfPipe(pipe *sql.Pipe, events string, times tidemill.TimeSpec, former t
 	}
 	l := pipe.Items[at].Later
 	j := &Join{Rows: events, Labels: l.Topic, within: l.Within, LabelJoin: rowset.LabelJoin{
-		Column: pipe.Items[at].Name, Key: l.Key, Time: l.Time, RowKey: l.RowKey, RowTime: l.RowTime, Zone: times.Zone,
+		Column: pipe.Items[at].Name, Key: l.Key, Time: l.Time, RowKey: l.RowKey, RowTime: l.RowTime,
 		Window: l.Window(events), Query: l.Query, Silence: pipe.Silence, Slack: times.MaxOutOfOrder,
 	}}
-	j.Query.Former = former
+	j.Query.Former, j.Query.Zone = former, times.Zone
 	return j
 }
 
