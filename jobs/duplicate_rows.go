@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/duplicates"
+	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
@@ -14,7 +15,7 @@ import (
 func (j *pendingJob) warnOfDuplicateRows(ctx context.Context) (err error) {
 	s := j.doc.Spec
 	if s.Dedup.Column != "" {
-		return nil
+		return j.checkDedupRemembers(ctx)
 	}
 	j.repeats, err = duplicates.Check(ctx, j.topic, j.info, s.Stream.Offsets)
 	if j.repeats != "" && s.Choice != nil && j.origin == nil {
@@ -23,6 +24,26 @@ func (j *pendingJob) warnOfDuplicateRows(ctx context.Context) (err error) {
 		j.addUserNote(j.repeats)
 	}
 	return err
+}
+
+// rememberedRows is the number of rows for which a job's dedup keeps an id, whatever their times (ps/sweep_pages.go).
+const rememberedRows = 1 << 13
+
+// checkDedupRemembers refuses a topic whose duplicates come after the job has forgotten their ids, such as a history that was appended twice.
+func (j *pendingJob) checkDedupRemembers(ctx context.Context) error {
+	s, begin := j.doc.Spec, j.info.First.Max(j.doc.Spec.Stream.Offsets)
+	if j.origin != nil || j.info.Next.Rows()-begin.Rows() <= rememberedRows {
+		return nil
+	}
+	back, err := follow.NewJobTopic(j.topic, j.info, s).TimesGoBack(ctx, begin, 2*s.Dedup.Within+s.Time.MaxOutOfOrder)
+	if !back {
+		return err
+	}
+	if repeats, err := duplicates.Check(ctx, j.topic, j.info, begin); repeats == "" {
+		return err
+	}
+	return j.doc.ErrorAt("dedup", tidemill.Invalid("topic %s has repeated rows and its times go back, so the job would forget ids before their repeats come",
+		"append each row once and in time order to a new topic, or train on the output of a pipe with dedup.column", j.info.Name))
 }
 
 // recordDuplicateRows stores the warning of duplicate rows, if there is one, so that the job's status can show it later.

@@ -9,7 +9,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/input/route"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
@@ -21,7 +20,7 @@ import (
 // addWindowedCounts adds windowed counts per key to a job whose features were inferred for architecture auto. It does so only
 // if the topic has a time column and repeating keys, and the counts lower the loss in a trial.
 func (j *pendingJob) addWindowedCounts(ctx context.Context, s *tidemill.Spec) error {
-	svc, topic, info := j.svc, j.topic, j.info
+	svc, info := j.svc, j.info
 	if s.Remembers() || s.Train.Lanes > 1 || !autospec.HasTimeColumn(s) {
 		return nil
 	}
@@ -35,9 +34,6 @@ func (j *pendingJob) addWindowedCounts(ctx context.Context, s *tidemill.Spec) er
 		return err
 	}
 	if err := svc.dropUnservableWindowKeys(ctx, s, keys, info.Schema); err != nil {
-		return err
-	}
-	if err := dropKeysSpanningPartitions(ctx, s, keys, topic, info); err != nil {
 		return err
 	}
 	helpful, gain, err := keys.SelectLossReducingKeys(ctx, s, info.Schema, log)
@@ -92,36 +88,5 @@ func (svc *Service) dropUnservableWindowKeys(ctx context.Context, s *tidemill.Sp
 		return len(there) > 0 && arrow.TypeEqual(schema.Field(own[0]).Type, info.Schema.Field(there[0]).Type)
 	}
 	keys.All = slices.DeleteFunc(keys.All, func(k autospec.Key) bool { return !has(keys.Time) || !has(k.Column) })
-	return nil
-}
-
-// dropKeysSpanningPartitions removes each key column whose equal values are spread over several partitions, and adds a note
-// about it.
-func dropKeysSpanningPartitions(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, topic source.Topic, info source.Info) error {
-	if info.Partitions == 1 || merged.UsesTimeOrder(s) {
-		return nil
-	}
-	kept := keys.All[:0]
-	for _, k := range keys.All {
-		plan, err := windowed.Compile(autospec.WithWindowedCounts(s, keys.Time, []autospec.Key{k}), info.Schema, nil)
-		if err != nil {
-			return err
-		}
-		seen, apart := plan.Spread(info.Name), error(nil)
-		seen.Grown = len(info.Former) > 0
-		if err := source.SampleRows(ctx, topic, info, partitionSampleRows, func(p int, rec arrow.RecordBatch) {
-			if apart == nil {
-				apart = seen.See(p, rec)
-			}
-		}); err != nil {
-			return err
-		}
-		if apart == nil {
-			kept = append(kept, k)
-			continue
-		}
-		s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("each value of %q occurs %.0f times on average: produce the rows with --key %s to allow windowed counts by it", k.Column, k.Again, k.Column))
-	}
-	keys.All = kept
 	return nil
 }

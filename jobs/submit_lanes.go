@@ -19,11 +19,11 @@ const defaultLanes = 8
 // time column by which the topic's partitions are merged into one log.
 func (j *pendingJob) setLanes(ctx context.Context) (err error) {
 	s, t := j.doc.Spec, &j.doc.Spec.Train
-	disorder, err := merged.TimeDisorderNote(ctx, s, j.topic, j.info)
-	if err != nil {
-		return err
+	// No check can show that future rows keep each key in one partition, so a job file cannot ask for state per partition.
+	if !merged.UsesTimeOrder(s) && windowed.KeepsStatePerKey(s) && j.doc.Says("train.order") {
+		t.Order = tidemill.OrderTime
+		j.addUserNote("train.order: off has no effect, because windows and dedup need the rows of all partitions in time order")
 	}
-	j.addUserNote(disorder)
 	t.OrderBy, t.Backlog = "", nil
 	if !merged.UsesTimeOrder(s) {
 		return nil
@@ -69,7 +69,7 @@ func (j *pendingJob) setLanes(ctx context.Context) (err error) {
 		t.OrderBy = s.Time.Column // the order column is needed if partitions are added later
 		return nil
 	}
-	if t.OrderBy, err = merged.Column(ctx, s, j.topic, j.info); err == nil && t.OrderBy == "" && s.Time.Column != "" && disorder == "" {
+	if t.OrderBy, err = merged.Column(ctx, s, j.topic, j.info); err == nil && t.OrderBy == "" && s.Time.Column != "" {
 		j.addUserNote(fmt.Sprintf("the times in column %q do not rise within the topic's partitions, so rows are trained in the order in which they were written", s.Time.Column))
 	}
 	return err

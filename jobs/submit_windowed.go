@@ -19,11 +19,11 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// partitionSampleRows is the number of rows sampled to check how a topic's keys are spread over its partitions.
-const partitionSampleRows = 1 << 16
+// textSampleRows is the number of rows sampled to check the length of the texts that windows keep.
+const textSampleRows = 1 << 16
 
-// checkTopicSuitsWindows checks that the topic suits the job's windowed aggregates: the rows of each key must be in one
-// partition, and texts must not be too long. If the job starts in the middle of the log, checkTopicSuitsWindows moves its start
+// checkTopicSuitsWindows checks that the topic suits the job's windowed aggregates: its rows must be in time
+// order, and texts must not be too long. If the job starts in the middle of the log, checkTopicSuitsWindows moves its start
 // offsets back by one window. The extra rows fill the aggregates but are not trained on. It returns notes for the user.
 func checkTopicSuitsWindows(ctx context.Context, stream source.Stream, doc *spec.Document, topic source.Topic, info source.Info, carried bool) ([]string, error) {
 	s := doc.Spec
@@ -34,15 +34,10 @@ func checkTopicSuitsWindows(ctx context.Context, stream source.Stream, doc *spec
 	if err != nil || len(plan.Made()) == 0 {
 		return nil, err
 	}
-	if spread := info.Partitions > 1 && !merged.UsesTimeOrder(s); spread || plan.KeepsText() {
-		seen := plan.Spread(info.Name)
-		seen.Grown = len(info.Former) > 0
+	if plan.KeepsText() {
 		var bad error
-		if err := source.SampleRows(ctx, topic, info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
-			if bad == nil && spread {
-				bad = seen.See(p, rows)
-			}
-			if bad == nil && plan.KeepsText() {
+		if err := source.SampleRows(ctx, topic, info, textSampleRows, func(_ int, rows arrow.RecordBatch) {
+			if bad == nil {
 				bad = plan.CheckTexts(rows)
 			}
 		}); err != nil {
@@ -59,6 +54,9 @@ func checkTopicSuitsWindows(ctx context.Context, stream source.Stream, doc *spec
 	}
 	if carried { // the warm start also carries over the windowed aggregates
 		return nil, nil
+	}
+	if err := merged.CheckTimeOrder(ctx, s, topic, info, s.Stream.Offsets); err != nil {
+		return nil, doc.ErrorAt("time.column", err)
 	}
 	begin, cut := tidemill.Cut(s.Stream.Offsets).Clone(), false
 	for p, first := range begin {

@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -52,6 +53,11 @@ func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error)
 	for i, m := range s.spec.Columns {
 		if m.Expr == "" && s.info.Schema.HasField(m.Name) {
 			return s.errorInStatement(fmt.Sprintf("columns[%d].name", i), fmt.Sprintf("topic %s has a column %q", s.info.Name, m.Name), "give this one another name")
+		}
+	}
+	if s.earlier == nil { // a pipe that continues has passed the first rows
+		if err := merged.CheckTimeOrder(ctx, s.spec, s.from, s.info, s.rec.Cut); err != nil {
+			return s.stmt.RemapErrorPositions(s.doc.ErrorAt("time.column", err))
 		}
 	}
 	return s.checkTextLengths(ctx, plan, func(in *tidemill.InputError) error {

@@ -204,7 +204,9 @@ func (w *windowSet) chooseOrder(ctx context.Context, topic source.Topic, info so
 
 // cursor returns a reader of the merged log that starts at a cut.
 func (w *windowSet) cursor(topic source.Topic, info source.Info, from tidemill.Cut) *follow.Cursor {
-	return follow.NewJobTopic(topic, info, &w.order).Cursor(from, true)
+	c := follow.NewJobTopic(topic, info, &w.order).Cursor(from, true)
+	c.AwaitLoads = true
+	return c
 }
 
 // alignInTime moves a cut back until no partition is ahead of the earliest row that follows it.

@@ -7,14 +7,16 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
-	"github.com/tidemill/tidemill/pipe/core"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // owner is a process that runs a pipe with windows. The test steps its lanes, in a bubble of package synctest.
@@ -94,10 +96,8 @@ func (o *owner) finish(end tidemill.Cut) {
 		}
 		busy = false
 		for p, l := range o.lanes {
-			if l.todo.Kind != core.Fetch || l.core.Position() < end[p] {
-				o.step(l)
-				busy = true
-			}
+			o.step(l) // also a lane at its end, which reports its position when it asks for rows
+			busy = busy || l.core.Position() < end[p]
 		}
 	}
 }
@@ -190,7 +190,7 @@ func acrossPartitions(t *testing.T, r *rand.Rand) {
 			if end = append(end, 0); events.Grow(t.Context(), len(end)) != nil {
 				t.Fatal("the topic does not grow")
 			}
-			time.Sleep(partitionCheckEvery) // no producer uses a partition sooner
+			retry.Sleep(t.Context(), partitionCheckEvery) // no producer uses a partition sooner
 		case fate == 21 && inOrder: // earlier releases have stored no order
 			for _, o := range owners {
 				o.kill()
@@ -243,10 +243,10 @@ func TestWindowsOfLiveRows(t *testing.T) {
 		events := w.put("events", 3, 0)
 		w.submit("INSERT INTO out WITH (partitions = 1) SELECT COUNT(*) OVER (ORDER BY ts RANGE INTERVAL '1' DAY PRECEDING) AS n FROM events")
 		w.join("a")
-		time.Sleep(time.Second)
+		retry.Sleep(t.Context(), time.Second)
 		for i, p := range []int{0, 1, 1, 0} {
 			w.put("events", 3, p, stamped{ts: now + int64(i)})
-			time.Sleep(2 * liveHold)
+			retry.Sleep(t.Context(), 2*liveHold)
 			if got := w.column("out", "n"); len(got) != i+1 || got[i] != strconv.Itoa(i+1) {
 				t.Fatalf("after %d rows the counts are %v", i+1, got)
 			}
@@ -256,7 +256,7 @@ func TestWindowsOfLiveRows(t *testing.T) {
 		}
 		w.put("events", 4, 3, stamped{ts: now + 10})
 		w.put("events", 4, 0, stamped{ts: now + 11})
-		time.Sleep(time.Second)
+		retry.Sleep(t.Context(), time.Second)
 		if got := w.column("out", "n"); !slices.Equal(slices.Sorted(slices.Values(got)), []string{"1", "2", "3", "4", "5", "6"}) {
 			t.Errorf("with the new partition the counts are %v", got)
 		}
@@ -276,7 +276,7 @@ func TestWindowsAcrossPartitionsWithLabels(t *testing.T) {
 			}
 			w.submit(`INSERT INTO out WITH (train.until_end = TRUE) SELECT id, COUNT(*) OVER (ORDER BY ts RANGE INTERVAL '12' MINUTE PRECEDING) AS n,
 				EXISTS (SELECT 1 FROM labels l WHERE l.id = events.id AND l.ts BETWEEN events.ts AND events.ts + INTERVAL '1' HOUR) AS label FROM events`)
-			time.Sleep(time.Minute)
+			retry.Sleep(t.Context(), time.Minute)
 			w.reach(p, "out", tidemill.JobFinished)
 		}
 		ids, counts := w.column("out", "id"), w.column("out", "n")
@@ -289,4 +289,36 @@ func TestWindowsAcrossPartitionsWithLabels(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Windows over rows that come newest first are refused, and the remedies work. Rows that are sorted by key and time are accepted.
+func TestWindowsNeedTimeOrder(t *testing.T) {
+	w := newWorld(t)
+	var falling, byKey []stamped
+	for i := range int64(400) {
+		falling, byKey = append(falling, stamped{id: i % 4, ts: march - i*minute}), append(byKey, stamped{id: i / 10, ts: march + (i%10-i/10)*minute})
+	}
+	w.put("falling", 1, 0, falling...)
+	w.put("by_key", 1, 0, byKey...)
+	const counts = " SELECT COUNT(*) OVER (PARTITION BY id ORDER BY ts RANGE INTERVAL '1' HOUR PRECEDING) AS n FROM "
+	_, _, err := New(w.cfg).Submit(t.Context(), &wire.PipeOrder{SQL: []byte("INSERT INTO a" + counts + "falling")}, nameIsFree)
+	if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), `not in the order of column "ts"`) {
+		t.Errorf("rows in falling order: %v", err)
+	}
+	w.submit("INSERT INTO b WITH (stream.from = 'latest')" + counts + "falling")
+	w.submit("INSERT INTO c" + counts + "by_key")
+	w.submit("INSERT INTO d WITH (time.max_out_of_order = '1h')" + counts + "falling")
+
+	// A pipe that repartitions a backlog appends long runs from each of its partitions. Their times rise, and overlap.
+	for p := range int64(4) {
+		var run []stamped
+		for i := range int64(1000) {
+			run = append(run, stamped{id: i % 3, ts: march + i*minute + p})
+		}
+		w.put("mixed", 1, 0, run...)
+	}
+	_, _, err = New(w.cfg).Submit(t.Context(), &wire.PipeOrder{SQL: []byte("INSERT INTO e" + counts + "mixed")}, nameIsFree)
+	if !errors.Is(err, tidemill.ErrInvalid) {
+		t.Errorf("runs that overlap in time: %v", err)
+	}
 }

@@ -96,9 +96,6 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if how.Labels, err = l.openLabels(ctx, &o, statement, doc, report); err != nil {
 		return nil, err
 	}
-	if l.topicInfo.Partitions > 1 {
-		how.Partition, how.Regrown = func() int { return l.partition }, len(l.topicInfo.Former) > 0
-	}
 	var (
 		joined []string
 		made   *expr.Columns

@@ -34,7 +34,6 @@ type jobInput struct {
 	topic     source.Topic // the topic that is read; nil if the input is a file
 	topicInfo source.Info  // the topic's schema and offsets when it was opened
 	merged    *rowset.Set  // the topic's rows in the job's order; nil if they are read by partition
-	partition int          // the partition that is being scanned; 0 for merged rows
 	notes     []string     // notes for the user on how the file was read and sorted
 	closers   []func()
 }
@@ -108,16 +107,13 @@ func openTopicRows(ctx context.Context, con display.Console, p *connect.Target, 
 		return nil, err
 	}
 	info, err := t.Info(ctx)
+	if err == nil {
+		err = merged.CheckTimeOrder(ctx, doc.Spec, t, info, nil)
+	}
 	if err != nil {
 		t.Close()
 		disconnect()
 		return nil, err
-	}
-	// An error is ignored here, because reading the rows reports it again.
-	if disorder, err := merged.TimeDisorderNote(ctx, doc.Spec, t, info); err == nil && disorder != "" {
-		t.Close()
-		disconnect()
-		return nil, tidemill.Invalid("topic %s: %s", "a file in place of the topic is sorted first", name, disorder)
 	}
 	l := &jobInput{topic: t, topicInfo: info, closers: []func(){disconnect, func() { t.Close() }}}
 	l.Set = rowset.Set{Name: name, Schema: info.Schema, Scan: l.scanTopic}
@@ -126,12 +122,12 @@ func openTopicRows(ctx context.Context, con display.Console, p *connect.Target, 
 
 // scanTopic calls f with all rows of the topic.
 func (l *jobInput) scanTopic(ctx context.Context, f rowset.Visitor) error {
-	if l.partition = 0; l.merged != nil {
+	if l.merged != nil {
 		return l.merged.Scan(ctx, f)
 	}
-	for l.partition = range l.topicInfo.Partitions {
-		stored := tidemill.Range{First: l.topicInfo.First[l.partition], Next: l.topicInfo.Next[l.partition]}
-		for b, err := range source.Scan(ctx, l.topic, l.partition, stored, input.ChunkRows) {
+	for p := range l.topicInfo.Partitions {
+		stored := tidemill.Range{First: l.topicInfo.First[p], Next: l.topicInfo.Next[p]}
+		for b, err := range source.Scan(ctx, l.topic, p, stored, input.ChunkRows) {
 			if err == nil && b.Rows.NumRows() > 0 {
 				err = f(b.Rows)
 			}
@@ -147,7 +143,7 @@ func (l *jobInput) scanTopic(ctx context.Context, f rowset.Visitor) error {
 func (l *jobInput) orderAs(s *tidemill.Spec) error {
 	switch {
 	case l.topicInfo.Partitions <= 1:
-	case (windowed.KeepsStatePerKey(s) || zerofill.Wanted(s)) && merged.UsesTimeOrder(s):
+	case windowed.KeepsStatePerKey(s), zerofill.Wanted(s) && merged.UsesTimeOrder(s):
 		l.merged = new(rowset.OfTopic(l.topic, l.topicInfo, l.topicInfo.Next, *s))
 	case zerofill.Wanted(s):
 		return tidemill.Invalid("series.missing needs the partitions of topic %s in one order", "leave out train.order", l.Name)

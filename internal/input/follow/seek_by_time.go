@@ -125,6 +125,31 @@ func (l *JobTopic) MedianEventTimeAt(ctx context.Context, clock *feature.Clock, 
 	return times[len(times)/2], true, nil
 }
 
+// TimesGoBack reports whether the event time falls by more than a duration after a cut. It compares evenly spaced places of the first
+// partition that has at least the average number of rows.
+func (l *JobTopic) TimesGoBack(ctx context.Context, from tidemill.Cut, by time.Duration) (bool, error) {
+	const places, rowsEach = 64, 9
+	clock, newest := feature.NewEventTimeReader(l.spec, l.Info.Schema), int64(feature.NoTime)
+	for p, end := range l.Info.Next {
+		length := end - from[p]
+		if length < rowsEach || length*int64(l.Info.Partitions) < l.Info.Next.Rows()-from.Rows() {
+			continue
+		}
+		for i := range int64(places + 1) {
+			at := from[p] + (length-rowsEach)*i/places
+			ms, known, err := l.MedianEventTimeAt(ctx, clock, p, at, at+rowsEach)
+			if err != nil || (known && ms+by.Milliseconds() < newest) {
+				return err == nil, err
+			}
+			if known {
+				newest = max(newest, ms)
+			}
+		}
+		break
+	}
+	return false, nil
+}
+
 // topicPosition is a place in a topic.
 type topicPosition struct {
 	partition int

@@ -21,6 +21,8 @@ type Cursor struct {
 	Next tidemill.Cut
 	// Prompt returns rows as soon as they arrive, although the job waits a moment for those of other partitions.
 	Prompt bool
+	// AwaitLoads is as in merged.Config.
+	AwaitLoads bool
 
 	log    *JobTopic
 	merged bool       // whether partitions must be merged by time
@@ -106,6 +108,7 @@ func (c *Cursor) readMerged(ctx context.Context, to tidemill.Cut, most int, f fu
 		to = c.Next.Max(to)
 	}
 	cfg := merged.ConfigToReproduceOrder(&s, l.Info.Schema, c.Next.Clone(), to)
+	cfg.AwaitLoads = c.AwaitLoads && to == nil
 	if l.route != nil {
 		cfg.Clock = l.route.EventTimeReader(s.Time, l.Info.Schema)
 	}

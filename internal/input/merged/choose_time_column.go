@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 
@@ -49,19 +48,6 @@ func Column(ctx context.Context, s *tidemill.Spec, topic source.Topic, info sour
 		}
 	}
 	return "", nil
-}
-
-// TimeDisorderNote returns a note if a job's windows need rows in time order, and the times do not rise within the topic's
-// partitions. Otherwise it returns "".
-func TimeDisorderNote(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) (string, error) {
-	if s.Time.Column == "" || !s.Remembers() && s.Dedup.Column == "" {
-		return "", nil
-	}
-	if column, err := Column(ctx, s, topic, info); err != nil || column != "" {
-		return "", err
-	}
-	return fmt.Sprintf("the times in column %q do not rise within the topic's partitions, so windows count too few rows. "+
-		"Produce the rows in time order; Debezium's snapshot.select.statement.overrides can sort a snapshot", s.Time.Column), nil
 }
 
 // countOutOfOrderPairs compares the times of distant rows in a sample of the longest partitions, and counts the pairs in which the later row is older.

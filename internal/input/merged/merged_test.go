@@ -151,6 +151,43 @@ func TestLiveRowsWaitForTheOtherPartitions(t *testing.T) {
 	}
 }
 
+// Past events that are loaded one partition after the other come out in time order. A partition that stays empty delays them once.
+func TestLoadsAreAwaited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		topic := must(mem.New(mem.Config{}).Create(ctx, "t", 3, schema))
+		info := must(topic.Info(ctx))
+		cfg := ConfigToReproduceOrder(&byTime, schema, info.First, nil)
+		cfg.AwaitLoads = true
+		r := must(NewReader(ctx, topic, info, cfg))
+		defer r.Close()
+		const pieces = 6
+		put := func(p, piece int) {
+			var times []int64
+			for i := range loadRows {
+				times = append(times, int64(2*(piece*loadRows+i)+p))
+			}
+			must(topic.Append(ctx, p, record(times...), ""))
+		}
+		for piece := range pieces {
+			put(0, piece)
+			time.AfterFunc(time.Duration(piece+1)*time.Second, func() { put(1, piece) })
+		}
+		began := time.Now()
+		var got []int64
+		for len(got) < 2*pieces*loadRows {
+			b, _, err := r.Next(ctx, 1000)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, timesOf(b)...)
+		}
+		if !slices.IsSorted(got) || time.Since(began) > pieces*time.Second+writeTimeout {
+			t.Errorf("after %v the rows are %v", time.Since(began), got)
+		}
+	})
+}
+
 func TestCompleteWriteWaitsForAnEarlierOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()

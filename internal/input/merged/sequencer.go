@@ -48,6 +48,8 @@ type Config struct {
 	// Hold is how long a new row that belongs to no source.Write waits for earlier rows to arrive in other partitions.
 	// The rows of a Write wait until all of them have arrived.
 	Hold time.Duration
+	// AwaitLoads makes the rows of all partitions wait for a partition into which past events are being loaded (history_loads.go).
+	AwaitLoads bool
 	// Cache receives the rows that the Sequencer reads; it may be nil.
 	Cache *Cache
 }
@@ -90,6 +92,7 @@ type Sequencer struct {
 	turns    []chan struct{}          // one channel per partition; a send lets its goroutine read one more batch
 	waiting  []int                    // partitions whose goroutine is waiting for permission to read
 
+	loads  historyLoads
 	held   []offsetsAwaitingMerge
 	writes map[int64]*writeArrivalCount // writes whose rows have not all arrived, keyed by source.Write.Time
 	oldest time.Time                    // arrival time of the oldest row that is released but not yet returned; zero if there is none
@@ -145,7 +148,7 @@ func NewSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg
 	ctx, cancel := context.WithCancel(ctx)
 	s := &Sequencer{
 		cfg: cfg, merge: order.NewMerge(cfg.MergeConfig, info.Next), initialEnd: info.Next, cancel: cancel,
-		arrivals: make(chan partitionReadResult, len(cfg.From)), writes: map[int64]*writeArrivalCount{},
+		arrivals: make(chan partitionReadResult, len(cfg.From)), writes: map[int64]*writeArrivalCount{}, loads: make(historyLoads, len(cfg.From)),
 	}
 	slots := make(chan struct{}, maxConcurrentOpens)
 	for p := range cfg.From {
@@ -268,7 +271,7 @@ func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Sequ
 			}
 		}
 		now := time.Now()
-		wake := s.releaseExpiredHolds(now)
+		wake := earlierDeadline(s.releaseExpiredHolds(now), s.loads.await(s.merge, now))
 		var n int64
 		out.Picks, n = s.merge.Take(out.Picks, most-out.Rows)
 		out.Rows, out.CaughtUp = out.Rows+n, s.merge.CaughtUp()
@@ -322,6 +325,10 @@ func (s *Sequencer) addBatch(a partitionReadResult) error {
 	}
 	p, now := a.Partition, time.Now()
 	s.merge.Add(p, a.rows, a.Range.Next, a.end)
+	isNew := a.Range.Next > s.initialEnd[p] || now.Sub(a.Appended) < writeTimeout
+	if s.cfg.AwaitLoads && isNew && a.isHistory(now) {
+		s.loads.extend(p, now)
+	}
 	for _, part := range a.writes {
 		h := offsetsAwaitingMerge{partition: p, next: part.next, since: now}
 		if part.Of > 0 {

@@ -40,10 +40,6 @@ type Options struct {
 	// Ordered is true if the rows are in the job's order already. Places then has the position of each in the input, or is nil.
 	Ordered bool
 	Places  Order
-	// Partition, unless nil, returns the partition of the batch that is being scanned. Each partition has its own windows.
-	Partition func() int
-	// Regrown is true if the partitions were added to the topic over time, so that keys have moved between them.
-	Regrown bool
 
 	History *History                         // nil if the windows start empty
 	Place   func(path string) tidemill.Place // finds a key of the job in its file, for errors; may be nil

@@ -76,15 +76,8 @@ func (p *Prepared) orderOfJob(ctx context.Context, s Set, always bool) (order Or
 
 // scanWindows passes rows that are in the job's order through w, and counts those that are left out.
 func (p *Prepared) scanWindows(ctx context.Context, s Set, w *Windows, f rankedVisitor) error {
-	var (
-		read      int64
-		known     = p.known
-		partition = newPartitionCheck(p)
-	)
+	read, known := int64(0), p.known
 	err := s.InBatchesOf(2*batchRows).Scan(ctx, func(batch arrow.RecordBatch) (err error) {
-		if err := partition.enter(w, batch); err != nil {
-			return err
-		}
 		var (
 			out     arrow.RecordBatch
 			omitted []feature.BadRow
@@ -105,7 +98,7 @@ func (p *Prepared) scanWindows(ctx context.Context, s Set, w *Windows, f rankedV
 		return f(out, ranks)
 	})
 	if p.Plan != nil {
-		partition.finish(w)
+		p.Report.NoteWindowLimits(w.Pages.Counts)
 	}
 	return err
 }

@@ -368,37 +368,6 @@ func TestProblems(t *testing.T) {
 	}
 }
 
-// A topic that is not partitioned by an aggregate's key is rejected. A few stray rows are tolerated.
-func TestSpread(t *testing.T) {
-	p := compile(t, job(tidemill.MemorySpec{Name: "n", Count: "*", By: []string{"card"}, Within: time.Hour}))
-	parts := func(home func(i, card int) int) error {
-		var logs [4][]payment
-		for i := range 4000 {
-			card := i * 7 % 500
-			k := home(i, card)
-			logs[k] = append(logs[k], payment{card: fmt.Sprint("c", card)})
-		}
-		s := p.Spread("payments")
-		for k, log := range logs {
-			if err := s.See(k, record(log)); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	if err := parts(func(i, _ int) int { return i / 2 % 4 }); err == nil || !strings.Contains(err.Error(), "--key card") {
-		t.Errorf("dealt in turn: %v", err)
-	}
-	if err := parts(func(i, card int) int {
-		if i%50 == 0 {
-			return 3
-		}
-		return card % 4
-	}); err != nil {
-		t.Errorf("dealt by card, with strays: %v", err)
-	}
-}
-
 // Rows that already have an aggregate column keep it.
 func TestBrought(t *testing.T) {
 	s := job(tidemill.MemorySpec{Name: "shop", Count: "*", By: []string{"card"}, Within: time.Hour})

@@ -76,6 +76,7 @@ type partition struct {
 	from, to                  int64 // range of offsets relative to which a row's position is measured
 	time, written             int64 // the times by which rows[0] is compared
 	position                  float64
+	awaited                   bool // see Merge.Await
 }
 
 // NewMerge returns a Merge that has no rows yet. end is the current end of each partition.
@@ -115,6 +116,9 @@ func (m *Merge) Add(p int, rows []Row, read, end int64) {
 // they sort before a released row.
 func (m *Merge) Release(p int, next int64) { m.parts[p].released = max(m.parts[p].released, next) }
 
+// Await sets whether Take waits for new rows of partition p when it has merged all of them. By default it does not.
+func (m *Merge) Await(p int, awaited bool) { m.parts[p].awaited = awaited }
+
 // Buffered returns the number of rows that were added and are not in the merged log yet.
 func (m *Merge) Buffered() int { return m.buffered }
 
@@ -141,6 +145,9 @@ func (q *partition) hasUnmergedOffsets() bool { return q.next < min(q.released, 
 // needsMoreRows reports whether the partition needs more rows from Add before its first row can be ordered. The sort key of
 // that row depends on the rows that follow it.
 func (q *partition) needsMoreRows() bool {
+	if q.awaited && len(q.rows) == 0 {
+		return q.read < q.limit
+	}
 	return len(q.rows) <= lookahead && q.read < min(q.end, q.limit)
 }
 

@@ -217,6 +217,24 @@ train: {until_end: true, batch: 1, lanes: 1}
 	})
 }
 
+// A job forgets ids as event time passes, so its dedup is refused on a history that was appended twice.
+func TestDedupOfRepeatedHistory(t *testing.T) {
+	history := timedEvents(rand.New(rand.NewPCG(1, 0)), 5000, time.Now().AddDate(0, -1, 0), time.Minute, 3)
+	s := e2e.Start(t, t.TempDir(), node.Config{})
+	sendEvents(s, "twice", 2, slices.Concat(history, history))
+	job := "model: m\nstream: {topic: %s}\ndedup: {column: id}\n" + onX
+	_, err := s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: fmt.Appendf(nil, job, "twice"), File: "job"})
+	if err == nil || !strings.Contains(err.Error(), "would forget ids") {
+		t.Errorf("a history that was appended twice: %v", err)
+	}
+	var retried []string
+	for _, line := range history {
+		retried = append(retried, line, line)
+	}
+	sendEvents(s, "retried", 2, retried)
+	submitText(s, job, "retried")
+}
+
 // A broken column raises a drift alarm before its rows have labels, both in the job's own topic and in the input of a
 // label join.
 func TestDriftWithoutLabels(t *testing.T) {

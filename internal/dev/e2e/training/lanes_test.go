@@ -286,7 +286,6 @@ func TestLaneKeysAreChecked(t *testing.T) {
 		logistic + "train: {order: tmie}":               `unknown order "tmie"`,
 		logistic + "train: {lanes: 0}":                  "train.lanes cannot be 0",
 		shopWindows + "train: {lanes: 2, staleness: 1}": "has one lane unless train.staleness is 0",
-		shopWindows + "train: {order: off}":             "rows of one key in several partitions",
 	} {
 		doc, err := spec.Parse([]byte("model: m\nstream: {topic: t}\nlabel: {column: fraud}\n"+rest), "job.yaml")
 		if err == nil {

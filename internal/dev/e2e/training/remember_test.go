@@ -235,9 +235,6 @@ func TestRememberedAlike(t *testing.T) {
 	asks(s)
 }
 
-// unordered makes a job train each partition separately.
-func unordered(s *tidemill.Spec) { s.Train.Order = tidemill.OrderOff }
-
 // request returns a copy of a template row, with the given card and time.
 func request(card string, like arrow.RecordBatch, at arrow.Timestamp) arrow.RecordBatch {
 	b := array.NewRecordBuilder(memory.DefaultAllocator, e2e.Payments)
@@ -320,23 +317,26 @@ func compiledPlan(t *testing.T) *windowed.Plan {
 	return p
 }
 
-// Without time order, a key whose rows span several partitions is refused, and the error suggests a remedy.
-func TestRememberedElsewhere(t *testing.T) {
+// A job file with windows cannot turn the time order off, because the rows of a key may be in any partition.
+func TestWindowsKeepTheTimeOrder(t *testing.T) {
 	r := rand.New(rand.NewPCG(42, 0))
 	s := e2e.Start(t, t.TempDir(), node.Config{Slots: 1})
 	fill(s, "fraud", []arrow.RecordBatch{e2e.RandomPayments(r, 0, 300), e2e.RandomPayments(r, 0, 300)})
-	_, err := s.Jobs().SubmitFrom(s.Ctx, e2e.Parse(t, fmt.Appendf(nil, fraudJob, "fraud", "fraud"), unordered), jobs.From{})
-	if err == nil || !strings.Contains(err.Error(), "produce the rows into a topic of their own with --key card") {
-		t.Errorf("%v", err)
+	doc := e2e.Parse(t, []byte(`{model: m, stream: {topic: fraud}, label: {column: fraud}, time: {column: ts}, features: [{column: n}],
+  columns: [{name: n, count: "*", by: [card], within: 1h}], train: {order: "off", until_end: true}}`), e2e.OnlyFirstAndLastVersions)
+	st, err := s.Jobs().SubmitFrom(s.Ctx, doc, jobs.From{})
+	if err != nil || doc.Spec.Train.Lanes == 0 || !strings.Contains(strings.Join(st.Notes, "\n"), "train.order: off has no effect") {
+		t.Fatalf("%d lanes: %v", doc.Spec.Train.Lanes, err)
 	}
+	s.Finish("m")
 }
 
-// A job without listed features adds windowed counts for the keys where they help, and reports that. If a key's rows
-// span partitions and time order is off, it explains how to enable the counts.
+// A job without listed features adds windowed counts for the keys where they help, and reports that, also if a key's rows span
+// partitions.
 func TestRecalled(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "auto tries windows by each key")
 	s := e2e.Start(t, t.TempDir(), node.Config{Slots: 1})
-	for topic, parts := range map[string][]int{"together": {0, 1}, "apart": {0, 0}, "merged": {0, 0}} {
+	for topic, parts := range map[string][]int{"together": {0, 1}, "merged": {0, 0}} {
 		r := rand.New(rand.NewPCG(43, 0))
 		var logs []arrow.RecordBatch
 		for _, p := range parts {
@@ -344,19 +344,13 @@ func TestRecalled(t *testing.T) {
 		}
 		fill(s, topic, logs)
 		doc := e2e.Parse(t, fmt.Appendf(nil, "{model: %s, stream: {topic: %s}, label: {column: fraud}, train: {until_end: true}}", topic, topic), e2e.OnlyFirstAndLastVersions)
-		if topic == "apart" {
-			doc.Change(unordered)
-		}
 		st, err := s.Jobs().SubmitFrom(s.Ctx, doc, jobs.From{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		counts := slices.ContainsFunc(st.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsCount })
 		told, want := strings.Join(st.Choice.Notes, "\n"), "added windowed counts of earlier rows"
-		if topic == "apart" {
-			want = "produce the rows with --key card to allow windowed counts by it"
-		}
-		if counts != (topic != "apart") || doc.Spec.Remembers() != counts || !strings.Contains(told, want) {
+		if !counts || !doc.Spec.Remembers() || !strings.Contains(told, want) {
 			t.Errorf("%s: %+v", topic, st.Choice)
 		}
 		s.Finish(topic)

@@ -1,0 +1,83 @@
+package windowed
+
+import (
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/input/feature"
+)
+
+// minMissedRows is the number of rows that windows must lack, in total, before the order of a log counts as wrong.
+const minMissedRows = 20
+
+// An OrderCheck counts the rows that windows lack because they come later in the log than the row whose window they belong to.
+type OrderCheck struct {
+	plan    *Plan
+	reader  inputReader
+	windows []checkedWindow
+}
+
+// checkedWindow is the state of an OrderCheck for one window.
+type checkedWindow struct {
+	column        string
+	key           *aggregateGroup
+	reach         int64              // length of the window, in milliseconds
+	times         map[uint64][]int64 // the distinct times of each key so far, in ascending order
+	found, missed int                // pairs of rows within one window, whose earlier row came first or last
+}
+
+// NewOrderCheck returns an OrderCheck that has seen no rows, or nil if no window of the plan depends on the order of times.
+func (p *Plan) NewOrderCheck() *OrderCheck {
+	c := &OrderCheck{plan: p, reader: inputReader{emptyIsText: p.spec.Former.EmptyIsText}}
+	for k := range p.groups {
+		if g := &p.groups[k]; g.hasAggregates() && g.ring == 0 && len(g.columns) > 0 {
+			c.windows = append(c.windows, checkedWindow{column: p.columns[g.columns[0]].name, key: g, reach: p.lookbackMillis(g), times: map[uint64][]int64{}})
+		}
+	}
+	if len(c.windows) == 0 || !p.Timed() || CountsFirstRecordOnly(p.spec) { // an update may have the time of its first record
+		return nil
+	}
+	return c
+}
+
+// Add adds the next rows of the log. It returns a column whose windows lack over a quarter of their rows so far, or "". A row that is
+// late by at most time.max_out_of_order does not count as lacking.
+func (c *OrderCheck) Add(rows arrow.RecordBatch) (column string, err error) {
+	times, slack := c.plan.Times(nil, rows), c.plan.slack.Milliseconds()
+	for _, bad := range c.plan.RowsFailingCondition(rows) {
+		times[bad.Row] = feature.NoTime
+	}
+	for k := range c.windows {
+		w := &c.windows[k]
+		keys, err := c.reader.hashKeys(w.key, 0, rows)
+		if err != nil {
+			return "", err
+		}
+		for i, t := range times {
+			if t != feature.NoTime {
+				w.add(keys[i], t, min(slack, w.reach))
+			}
+		}
+		if w.missed >= minMissedRows && 3*w.missed > w.found {
+			return w.column, nil
+		}
+	}
+	return "", nil
+}
+
+func (w *checkedWindow) add(key uint64, t, slack int64) {
+	earlier := w.times[key]
+	at, isTie := slices.BinarySearch(earlier, t)
+	if isTie {
+		return
+	}
+	upTo := func(t int64) int {
+		n, _ := slices.BinarySearch(earlier, t+1)
+		return n
+	}
+	inTime := upTo(t + slack)
+	w.found += inTime - upTo(t-w.reach)
+	w.missed += upTo(t+w.reach) - inTime
+	w.times[key] = slices.Insert(earlier, at, t)
+}
