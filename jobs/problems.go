@@ -298,7 +298,7 @@ func (l *problemList) addMissingRowProblems() {
 				"For the reasons: tidemill topic "+deadletter.TopicName(p.Name)+" --tail 10")
 		}
 		if n := p.Odd[wire.UnreadableLabels]; n > 0 {
-			l.add(wire.SeverityWarning, wire.ProblemBadRows, "Bad labels", fmt.Sprintf("pipe %s could not read %d records of topic %s, so rows may lack their labels", p.Name, n, p.Labels),
+			l.add(wire.SeverityWarning, wire.ProblemBadRows, "Bad labels", fmt.Sprintf("pipe %s could not read %d records of topic %s, and leaves out the rows whose labels they may be", p.Name, n, p.Labels),
 				"To get the reasons as dead letters, copy that topic with a pipe.")
 		}
 		if p.Zeros != nil && p.Zeros.LateLines > 0 {

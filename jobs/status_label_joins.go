@@ -50,7 +50,7 @@ func (l *problemList) addLabelJoinProblems() {
 	for _, j := range joins {
 		if n := j.OddLabels[wire.UntimedLabels]; n > 0 {
 			l.add(wire.SeverityWarning, wire.ProblemBadRows, "Bad labels",
-				fmt.Sprintf("pipe %s ignores the labels in topic %s that have no time, so rows may lack their labels: %d so far", j.Pipe, j.Labels, n),
+				fmt.Sprintf("pipe %s leaves out the rows whose labels in topic %s have no time, so too few rows have a label: %d labels so far", j.Pipe, j.Labels, n),
 				"Check that the topic's producer sends a time with each label.")
 		}
 		lost := maps.Clone(j.LeftOut)

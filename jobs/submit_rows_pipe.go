@@ -201,7 +201,7 @@ func (svc *Service) createPlaceholderPipeTopic(ctx context.Context, scratch sour
 }
 
 // waitForPipeToFinish waits until a pipe with until_end has written all its rows. It returns notes on the rows that the pipe left
-// out.
+// out, and on the labels without effect.
 func (svc *Service) waitForPipeToFinish(ctx context.Context, name string) (notes []string, err error) {
 	var now wire.PipeStatus
 	err = svc.waitUntil(ctx, func() (done bool, err error) {
@@ -216,6 +216,9 @@ func (svc *Service) waitForPipeToFinish(ctx context.Context, name string) (notes
 	}
 	if err == nil && now.Written == 0 && len(notes) > 0 {
 		err = tidemill.Invalid("no row has a final label: %s", "produce a longer history, shorten the interval, or submit without --until-end", strings.Join(notes, "; "))
+	}
+	if unused := wire.DescribeOddLabels(now.Odd); len(unused) > 0 {
+		notes = append(notes, fmt.Sprintf("some labels in topic %s had no effect: %s", now.Labels, strings.Join(unused, ", ")))
 	}
 	return notes, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
@@ -19,6 +20,12 @@ import (
 func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) error {
 	wrong := func(remedy, what string, args ...any) error {
 		return s.stmt.ErrorAtDelayedLabel(l, fmt.Sprintf(what, args...), remedy)
+	}
+	located := func(err error) error {
+		if in, ok := errors.AsType[*tidemill.InputError](err); ok {
+			return wrong(in.Remedy, "%s", in.What)
+		}
+		return err
 	}
 	out := &Labels{Topic: l.Topic, Within: l.Within, Silence: s.stmt.Silence, Where: l.Query.Where, Function: string(l.Query.Function), Value: l.Query.Value}
 	topic, err := s.pipes.cfg.Source.Open(ctx, l.Topic)
@@ -41,17 +48,11 @@ func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) er
 	}
 	out.Topic, out.Identity = info.Name, info.Identity
 	out.After, out.Open, out.Negate = l.After, l.Open, l.Query.Negate
-	if note := l.SelfMatchWarning(s.info.Name); note != "" {
-		s.notes = append(s.notes, note)
-	}
 	if l.Query.HasDefault {
 		out.Default = &l.Query.Default
 	}
 	if _, err := join.NewReader(&l.Query, info.Schema); err != nil {
-		if in := (*tidemill.InputError)(nil); errors.As(err, &in) {
-			return wrong(in.Remedy, "%s", in.What)
-		}
-		return err
+		return located(err)
 	}
 	var types [4]expr.Type
 	for i, c := range []struct {
@@ -73,6 +74,9 @@ func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) er
 	if types[0] != types[1] {
 		return wrong("produce both as one type"+s.orCopyLabels(l), "%s.%s is %s and %s.%s is %s: no label would be found", l.Topic, out.Key, types[0], s.info.Name, out.RowKey, types[1])
 	}
+	if err := join.CheckSelfMatch(l.Window(s.info.Name), &l.Query, out.Key == out.RowKey && out.Time == out.RowTime); err != nil {
+		return located(err)
+	}
 	s.rec.Reads.Labels = out
 	if s.rec.Reads.End != nil {
 		return nil
@@ -86,6 +90,41 @@ func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) er
 	}
 	s.notes = append(s.notes, note)
 	return nil
+}
+
+// maxRowsCheckedAtSubmit is the number of rows and labels up to which submit compares their keys. The pipe checks a longer history
+// itself, before it writes a row.
+const maxRowsCheckedAtSubmit = 2 << 20
+
+// retainAndCheckLabels makes the label topic keep the labels that the pipe needs, if it has a label join. It refuses the pipe if these
+// fail to name the rows.
+func (s *submission) retainAndCheckLabels(ctx context.Context) error {
+	if s.rec.Reads.Labels == nil {
+		return nil
+	}
+	topic, err := source.OpenSpecTopic(ctx, s.pipes.cfg.Source, s.rec.Reads.Labels.stream())
+	if err != nil {
+		return err
+	}
+	defer topic.Close()
+	j := newLabelJoiner(s.rec, s.from, topic, s.pipes.log)
+	if err := j.retainLabelsForResume(ctx, s.rec.Cut); err != nil {
+		return err
+	}
+	j.saveProgress(s.rec)
+	if err := j.findFirstOffsets(ctx, s.rec.Cut); err != nil {
+		return err
+	}
+	labels, err := topic.Info(ctx)
+	unread := labels.Next.Rows() - j.next.Max(labels.First).Rows() + s.info.Next.Rows() - s.rec.Cut.Rows()
+	if _, needsTables := j.keyed.(*tables.JoinedTopic); err != nil || needsTables || j.keys.Own || unread > maxRowsCheckedAtSubmit {
+		return err
+	}
+	j.keys.Live = false
+	if err := j.readLabels(ctx, labels); err != nil {
+		return err
+	}
+	return j.checkKeys(ctx, s.info)
 }
 
 // kafkaSpecOfLabels describes a label topic that is in the same Kafka cluster as the pipe's source.

@@ -21,7 +21,7 @@ func TestLabelsInKafka(t *testing.T) {
 	w.cfg.Source = router
 	pipes := New(w.cfg)
 	const form = `INSERT INTO %s WITH (stream.kafka = '{brokers: [%q], format: json}') SELECT id, EXISTS (SELECT 1 FROM %s l
-		WHERE l.id = events.id AND l.ts BETWEEN events.ts AND events.ts + INTERVAL '1' HOUR) AS label FROM events`
+		WHERE l.id = events.id AND l.ts > events.ts AND l.ts <= events.ts + INTERVAL '1' HOUR) AS label FROM events`
 	submit := func(into, labels string) error {
 		_, _, err := pipes.Submit(t.Context(), &wire.PipeOrder{SQL: fmt.Appendf(nil, form, into, broker.Addr, labels)}, nameIsFree)
 		return err

@@ -46,7 +46,7 @@ func TestRetentionInKafkaCoversTheWait(t *testing.T) {
 	w.cfg.Source = router
 	pipes := New(w.cfg)
 	const form = `INSERT INTO out%d WITH (stream.kafka = '{brokers: [%q], format: json, compacted: true}', time.max_out_of_order = '0s')
-		SELECT id, EXISTS (SELECT 1 FROM %s l WHERE l.id = e.id AND l.ts BETWEEN e.ts AND e.ts + INTERVAL '30' DAY) AS label FROM %s e`
+		SELECT id, EXISTS (SELECT 1 FROM %s l WHERE l.id = e.id AND l.ts > e.ts AND l.ts <= e.ts + INTERVAL '30' DAY) AS label FROM %s e`
 	for i, c := range []struct {
 		events, labels  string
 		denied, refused bool

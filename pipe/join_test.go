@@ -51,6 +51,7 @@ func TestConditionsAndValuesOfLabels(t *testing.T) {
 		"INSERT INTO a WITH (dedup.column = 'id') SELECT * FROM events":                                                  "add time.column",
 		"INSERT INTO a WITH (dedup.column = 'idd', time.column = 'ts') SELECT * FROM events":                             "did you mean id?",
 		"INSERT INTO a WITH (dedup.column = 'id', time.column = 'tss') SELECT * FROM events":                             "tss",
+		"INSERT INTO a SELECT EXISTS (SELECT 1 FROM events l WHERE " + inWindow + ") AS label FROM events e":             "each row matches itself",
 		"INSERT INTO a WITH (dedup.within = '1h') SELECT * FROM events":                                                  "add dedup.column",
 	} {
 		if _, _, err := New(w.cfg).Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "a.sql"}, nameIsFree); err == nil || !strings.Contains(err.Error(), want) {
@@ -107,7 +108,7 @@ func TestRestartCountsNoOddLabels(t *testing.T) {
 	for range 6 {
 		x.run()
 	}
-	if odd := x.later.unusedLabelCounts(); !maps.Equal(odd, map[string]int64{"lone": 1}) {
+	if odd := x.later.unusedLabelCounts(false); !maps.Equal(odd, map[string]int64{"lone": 1}) {
 		t.Errorf("odd labels %v, want only the one without a row", odd)
 	}
 }

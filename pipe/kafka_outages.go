@@ -114,11 +114,9 @@ func (r *pipeRunner) awaitUpstreamPipes(ctx context.Context, s *tidemill.StreamS
 		}
 		var end tidemill.Cut
 		if p.Labels == "" { // a label join never reaches the end of its source
-			info, err := source.SpecTopicInfo(ctx, r.t.cfg.Source, &tidemill.StreamSpec{Topic: p.Topic, Kafka: p.Step.Kafka})
-			if err != nil { // the cause is not wrapped, because it must not end this pipe
+			if end, err = r.writtenEnd(ctx, &tidemill.StreamSpec{Topic: p.Topic, Kafka: p.Step.Kafka}); err != nil { // the cause is not wrapped, because it must not end this pipe
 				return true, fmt.Errorf("the source of pipe %s: %v: %w", p.Name, err, tidemill.ErrUnavailable)
 			}
-			end = info.Next
 		}
 		isBehind := func(now wire.PipeStatus) bool {
 			ended := now.State == tidemill.JobFinished || now.State == tidemill.JobCancelled
@@ -129,6 +127,20 @@ func (r *pipeRunner) awaitUpstreamPipes(ctx context.Context, s *tidemill.StreamS
 		}
 	}
 	return true, nil
+}
+
+// writtenEnd returns the end of a topic, including the rows behind open transactions.
+func (r *pipeRunner) writtenEnd(ctx context.Context, spec *tidemill.StreamSpec) (tidemill.Cut, error) {
+	topic, err := source.OpenSpecTopic(ctx, r.t.cfg.Source, spec)
+	if err != nil {
+		return nil, err
+	}
+	defer topic.Close()
+	if t, ok := topic.(source.TransactionalTopic); ok {
+		return t.WrittenEnd(ctx)
+	}
+	info, err := topic.Info(ctx)
+	return info.Next, err
 }
 
 // awaitStatuses returns the statuses of all pipes, once they are known and meet a condition.

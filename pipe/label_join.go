@@ -16,54 +16,54 @@ import (
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
-	"github.com/tidemill/tidemill/internal/stream/source/rows"
-	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // A labelJoiner reads the label topic into a join.Join, which all source partitions of a pipe share. Rows wait in the
 // source topic until their labels are final.
 type labelJoiner struct {
-	l        *Labels
-	query    join.Query
-	name     string // name of the pipe
-	log      *slog.Logger
-	slack    int64
-	from     source.Topic // source topic, which holds the rows
-	topic    source.Topic // topic that holds the labels
-	offsets  []int64      // the pipe's start offsets in the source topic
-	bounded  bool
-	timeRule feature.TimeRule
+	l       *Labels
+	query   join.Query
+	name    string // name of the pipe
+	log     *slog.Logger
+	slack   int64
+	from    source.Topic // source topic, which holds the rows
+	keyed   source.Topic // the source topic, without the joined tables unless the key or the time comes from them
+	topic   source.Topic // topic that holds the labels
+	offsets []int64      // the pipe's start offsets in the source topic
+	bounded bool
 	// awaitUpstream calls pipeRunner.awaitUpstreamPipes for the label topic. It may be nil.
 	awaitUpstream func(context.Context) (fromKafka bool, err error)
 
 	// These fields belong to the goroutine that calls run.
-	next   tidemill.Cut           // the offsets of the next labels to read
-	times  map[int]partitionTimes // the times that the join has received, by source partition
-	reader *join.Reader
-	schema *arrow.Schema // the label topic's schema when the join reader was built
-	failed bool          // whether the last attempt to read the labels has met an outage
+	next    tidemill.Cut           // the offsets of the next labels to read
+	times   map[int]partitionTimes // the times that the join has received, by source partition
+	keys    join.KeyCheck
+	checked tidemill.Cut // the offsets of the next source rows for the check of the keys
+	failed  bool         // whether the last attempt to read the labels has met an outage
 
 	mu      sync.Mutex
 	join    *join.Join
+	feed    join.Feed
 	seen    tidemill.Cut // end of the source topic just before the labels were last read; later rows wait for the next poll
 	blocked map[int]bool // source partitions whose rows are waiting for labels
 	ages    labelAges
 	changed chan struct{} // closed and replaced after each poll, to wake the waiting lanes
-	// unreadable counts the records of the label topic that this process could not decode, and untimed the labels without a time.
-	unreadable, untimed int64
+	// needed holds the offsets from which a restart needs the labels; see Record.LabelCut.
+	needed tidemill.Cut
+	held   string // why no rows are decided for now, apart from an outage; or ""
 }
 
 const (
 	settleEvery = time.Second
 	// slowAnswer is the time after which a topic's answer counts as an outage.
 	slowAnswer = time.Second
+	// longTransaction is the time after which a pipe reports that it waits for a transaction.
+	longTransaction = 5 * time.Second
 	// producersReconnectWithin is how long the join waits after an outage of Kafka, for the labels that producers have buffered. It is
 	// librdkafka's default for reconnect.backoff.max.ms.
 	producersReconnectWithin = 10 * time.Second
-	// labelClockSkew is how far the clock of a label's producer may be ahead.
-	labelClockSkew = time.Hour
+	labelClockSkew           = join.LabelClockSkew * time.Millisecond
 	// historyRows is the number of earlier labels that a new process reads to estimate the rate of the label topic. The
 	// topic has to retain only retainedRows of them in each partition.
 	historyRows, retainedRows = 1 << 18, 256
@@ -71,32 +71,40 @@ const (
 
 func newLabelJoiner(rec *Record, from, topic source.Topic, log *slog.Logger) *labelJoiner {
 	l := rec.Reads.Labels
-	if joined, ok := from.(*tables.JoinedTopic); ok && lookup.Giving(rec.Reads.Lookups, l.RowTime) == nil && rec.Reads.End == nil {
-		from = joined.Topic // the joiner reads only the times of the waiting rows
+	keyed := from
+	if joined, ok := from.(*tables.JoinedTopic); ok && lookup.Giving(rec.Reads.Lookups, l.RowTime) == nil {
+		if lookup.Giving(rec.Reads.Lookups, l.RowKey) == nil {
+			keyed = joined.Topic
+		}
+		if rec.Reads.End == nil {
+			from = joined.Topic // the joiner reads only the times of the waiting rows
+		}
 	}
 	s := &labelJoiner{
 		l: l, query: rec.Reads.labelJoinQuery(), name: rec.Name, log: log, slack: rec.Reads.Time.MaxOutOfOrder.Milliseconds(), from: from, topic: topic,
 		offsets: rec.Reads.Stream.Offsets, bounded: rec.Reads.End != nil, times: map[int]partitionTimes{}, blocked: map[int]bool{}, changed: make(chan struct{}),
+		keyed: keyed, needed: rec.LabelCut.Clone(),
 	}
-	if s.timeRule = feature.TimeRuleOf(rec.Reads.Time, rec.Reads.Former); rec.Reads.Former.NoLocalTimes {
-		s.timeRule.Zone = nil
+	times := feature.TimeRuleOf(rec.Reads.Time, rec.Reads.Former)
+	if rec.Reads.Former.NoLocalTimes {
+		times.Zone = nil
 	}
 	window := join.Window{Within: l.Within.Milliseconds(), After: l.After.Milliseconds(), Open: l.Open, Own: l.Identity == rec.Reads.Identity && l.Topic == rec.Reads.Stream.Topic}
-	s.join = join.New(join.Config{Window: window, Times: s.timeRule, Slack: s.slack, Silence: l.Silence.Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
+	s.join = join.New(join.Config{Window: window, Times: times, Slack: s.slack, Silence: l.Silence.Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
+	s.keys = join.KeyCheck{
+		Window: window, Live: !s.bounded, Proven: rec.Written > 0,
+		Labels: fmt.Sprintf("column %q of topic %s", l.Key, l.Topic), Events: fmt.Sprintf("column %q of topic %s", l.RowKey, rec.Reads.Stream.Topic),
+	}
+	s.feed = join.Feed{Join: s.join, Keys: &s.keys, Query: &s.query, Key: l.Key, Time: l.Time}
 	if rec.FirstTime != nil {
 		s.join.Begin(*rec.FirstTime)
 	}
 	return s
 }
 
-// keysAndTimes returns the named key column of rows, and the values of the named time column.
-func (s *labelJoiner) keysAndTimes(rows arrow.RecordBatch, key, time string) (arrow.Array, []int64, error) {
-	for _, name := range []string{key, time} {
-		if !rows.Schema().HasField(name) {
-			return nil, nil, tidemill.Invalid("there is no column %q any more", "submit the pipe again", name)
-		}
-	}
-	return rows.Column(rows.Schema().FieldIndices(key)[0]), s.timeRule.NamedColumn(rows, time), nil
+// keysAndTimes returns the key column and the times of source rows.
+func (s *labelJoiner) keysAndTimes(rows arrow.RecordBatch) (arrow.Array, []int64, error) {
+	return s.join.KeysAndTimes(rows, s.l.RowKey, s.l.RowTime)
 }
 
 // run polls the label topic until ctx ends or a permanent error occurs. A pipe with an end reads the labels only once.
@@ -126,96 +134,35 @@ func (s *labelJoiner) run(ctx context.Context, cut tidemill.Cut) error {
 // readNewLabels reads the source's event time first, and then the labels to their end. This order guarantees that it sees every
 // label that was appended before those rows. cut is the position at which this process started.
 func (s *labelJoiner) readNewLabels(ctx context.Context, cut tidemill.Cut) (err error) {
-	if s.next == nil {
-		if s.next, err = s.labelTopicStartOffsets(ctx, cut, func(partitions int) int64 { return max(retainedRows, int64(historyRows/partitions)) }); err != nil {
-			return err
-		}
+	if err := s.findFirstOffsets(ctx, cut); err != nil {
+		return err
 	}
 	info, err := s.describe(ctx, s.from)
 	if err != nil {
 		return err
 	}
-	for p, end := range info.Next {
-		if p >= len(s.seen) || s.seen[p] != end {
-			if err := s.readFirstAndLastTimes(ctx, p, info.First[p], end); err != nil {
-				return err
-			}
-		}
+	if err := s.readFirstAndLastTimes(ctx, info); err != nil {
+		return err
 	}
 	labels, err := s.awaitLabelTopicEnd(ctx)
 	if err != nil {
 		return err
 	}
-	for len(s.next) < labels.Partitions {
-		s.next = append(s.next, 0)
+	if err := s.readLabels(ctx, labels); err != nil {
+		return err
 	}
-	for p, end := range labels.Next {
-		for b, err := range source.Scan(ctx, s.topic, p, tidemill.Range{First: max(s.next[p], labels.First[p]), Next: end}, chunkRows) {
-			if err != nil {
-				return err
-			}
-			if err := s.addLabelBatch(p, b); err != nil {
-				return err
-			}
-		}
+	if err := s.checkKeys(ctx, info); err != nil {
+		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.held = s.keys.Warning(); s.held != "" {
+		return nil
+	}
 	s.join.Advance(time.Now().UnixMilli())
 	s.seen = info.Next
 	close(s.changed)
 	s.changed = make(chan struct{})
-	return nil
-}
-
-// describe returns a topic's Info. A slow answer counts as an outage, because Info waits for a broker that is starting.
-func (s *labelJoiner) describe(ctx context.Context, topic source.Topic) (source.Info, error) {
-	began := time.Now()
-	info, err := topic.Info(ctx)
-	s.failed = s.failed || time.Since(began) > slowAnswer
-	return info, err
-}
-
-// awaitLabelTopicEnd describes the label topic once it has all labels that have been sent so far.
-func (s *labelJoiner) awaitLabelTopicEnd(ctx context.Context) (_ source.Info, err error) {
-	for waited := false; ; waited = true {
-		fromKafka := false
-		if s.awaitUpstream != nil {
-			if fromKafka, err = s.awaitUpstream(ctx); err != nil {
-				return source.Info{}, err
-			}
-		}
-		info, err := s.describe(ctx, s.topic)
-		if err != nil || !fromKafka || !s.failed || waited {
-			return info, err
-		}
-		retry.Sleep(ctx, producersReconnectWithin)
-	}
-}
-
-// addLabelBatch passes a batch from partition p of the label topic to the join.
-func (s *labelJoiner) addLabelBatch(p int, b tidemill.Batch) error {
-	key, times, err := s.keysAndTimes(b.Rows, s.l.Key, s.l.Time)
-	if err != nil {
-		return err
-	}
-	if schema := b.Rows.Schema(); s.schema == nil || !rows.Same(schema, s.schema) { // a column's type may have been widened
-		if s.reader, err = join.NewReader(&s.query, schema); err != nil {
-			return err
-		}
-		s.schema = schema
-	}
-	labels, err := s.reader.Labels(b.Rows, key, times)
-	if err != nil {
-		return err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.join.AddLabels(p, labels, time.Now().UnixMilli())
-	s.next[p] = b.Range.Next
-	s.ages.add(p, b.Range.Next, times, s.l.Within.Milliseconds()/labelMarks)
-	s.unreadable += countOmittedRecords(b.Bad)[tidemill.BadDecode]
-	s.untimed += int64(len(times) - len(labels))
 	return nil
 }
 
@@ -227,7 +174,7 @@ type joinResult struct {
 
 // awaitJoinResult waits until the join has decided the first rows of a batch of partition p.
 func (s *labelJoiner) awaitJoinResult(ctx context.Context, p int, b tidemill.Batch) (out joinResult, err error) {
-	key, own, err := s.keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
+	key, own, err := s.keysAndTimes(b.Rows)
 	if err != nil {
 		return out, err
 	}
@@ -242,7 +189,7 @@ func (s *labelJoiner) awaitJoinResult(ctx context.Context, p int, b tidemill.Bat
 			n--
 		}
 		if out.verdicts = s.join.NextEventVerdicts(p, times[:known], n, next >= seen); len(out.verdicts) > 0 {
-			out.labels, err = s.join.Labels.EventLabels(key, own[:len(out.verdicts)])
+			out.labels, err = s.join.EventLabels(key, own, out.verdicts)
 		}
 		s.blocked[p] = len(out.verdicts) == 0
 		s.mu.Unlock()
@@ -285,7 +232,7 @@ func (s *labelJoiner) findTailTooRecentToLabel(ctx context.Context, p int, from,
 		if err != nil {
 			return nil, err
 		}
-		_, times, err := s.keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
+		key, times, err := s.keysAndTimes(b.Rows)
 		if err != nil {
 			return nil, err
 		}
@@ -294,15 +241,19 @@ func (s *labelJoiner) findTailTooRecentToLabel(ctx context.Context, p int, from,
 			return nil, err
 		}
 		s.mu.Lock()
-		for i, t := range times {
-			if v := s.join.VerdictForEventTime(t); v == join.Write {
+		verdicts, _, err := s.join.Decide(key, times)
+		s.mu.Unlock()
+		if err != nil {
+			return nil, err
+		}
+		for i, v := range verdicts {
+			if v == join.Write {
 				r.from = b.Offset(i) + 1
 				clear(r.counts)
 			} else if _, is := slices.BinarySearch(out, i); !is {
 				r.counts[v.String()]++
 			}
 		}
-		s.mu.Unlock()
 	}
 	return r, nil
 }
@@ -314,14 +265,14 @@ func (s *labelJoiner) resume() {
 	s.join.Resume()
 }
 
-// timeOfFirstRows returns the time of the pipe's first rows, or nil if that is unknown.
-func (s *labelJoiner) timeOfFirstRows() *int64 {
+// saveProgress stores in the pipe's record what a later process needs to know about the join.
+func (s *labelJoiner) saveProgress(rec *Record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t, ok := s.join.EarliestBeginTime(); ok {
-		return &t
+		rec.FirstTime = &t
 	}
-	return nil
+	rec.LabelCut = rec.LabelCut.Max(s.needed)
 }
 
 // eventClock returns the current event time of the join, or 0 if it is unknown.
@@ -338,29 +289,20 @@ func (s *labelJoiner) isWaitingForLabels(p int) bool {
 	return s.blocked[p]
 }
 
-// unusedLabelCounts counts the labels that no row has used, by reason.
-func (s *labelJoiner) unusedLabelCounts() map[string]int64 {
+// unusedLabelCounts counts the labels that no row has used, by reason. finished means that the pipe has decided all its rows.
+func (s *labelJoiner) unusedLabelCounts(finished bool) map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out, odd := map[string]int64{}, s.join.Labels.UnusedLabelCounts()
-	if s.join.Labels.Own {
-		return out
-	}
-	for why, n := range map[string]int64{"early": odd.Early, "outside": odd.Outside, "late": odd.Late, "lone": odd.Lone, wire.UnreadableLabels: s.unreadable, wire.UntimedLabels: s.untimed} {
-		if n > 0 {
-			out[why] = n
-		}
-	}
-	return out
+	return s.join.UnusedLabels(finished)
 }
 
-// silenceWarning returns a message if rows are waiting because the label topic is silent.
-func (s *labelJoiner) silenceWarning() string {
+// waitWarning returns a message if rows are waiting for labels that should have come.
+func (s *labelJoiner) waitWarning() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	since, out := s.join.CurrentLabelOutage()
-	if !out {
-		return ""
+	if !out || s.held != "" {
+		return s.held
 	}
 	how := "has no labels yet for these rows"
 	if since != join.NoTime {

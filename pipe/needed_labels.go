@@ -75,16 +75,33 @@ func (s *labelJoiner) oldestWaitingTime(ctx context.Context, cut tidemill.Cut) (
 	return oldest, nil
 }
 
-// labelTopicStartOffsets returns the offsets at which to start reading the label topic, so that all source rows from the given
-// offsets on find their labels. It then moves each result back by a number of labels that the callback chooses.
-func (s *labelJoiner) labelTopicStartOffsets(ctx context.Context, cut tidemill.Cut, earlier func(partitions int) int64) (tidemill.Cut, error) {
+// findFirstOffsets sets the offsets at which this process begins to read both topics, unless it has begun. cut is its position in the
+// source.
+func (s *labelJoiner) findFirstOffsets(ctx context.Context, cut tidemill.Cut) error {
+	if s.next != nil {
+		return nil
+	}
+	needed, first, err := s.updateNeededLabels(ctx, cut)
+	if err != nil {
+		return err
+	}
+	s.next, s.checked = make(tidemill.Cut, len(first)), cut.Clone()
+	for p := range first { // an offset below the first one tells readLabels of the loss
+		s.next[p] = min(needed[p], max(first[p], needed[p]-max(retainedRows, int64(historyRows/len(first)))))
+	}
+	return nil
+}
+
+// updateNeededLabels returns the offsets from which the source rows from cut on need the labels, and the first offsets that the label
+// topic still has. An offset moves only over labels that are known to be too old, so it is below the first if needed ones may have expired.
+func (s *labelJoiner) updateNeededLabels(ctx context.Context, cut tidemill.Cut) (needed, first tidemill.Cut, err error) {
 	waiting, err := s.oldestWaitingTime(ctx, cut)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	labels, err := s.topic.Info(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	within := s.l.Within.Milliseconds()
 	// Rows that have not arrived yet may have times in the past. A label is appended after its event time, unless its producer's
@@ -93,25 +110,37 @@ func (s *labelJoiner) labelTopicStartOffsets(ctx context.Context, cut tidemill.C
 	from := make(tidemill.Cut, labels.Partitions)
 	for p := range from {
 		if from[p], err = s.topic.OffsetAt(ctx, p, time.UnixMilli(max(0, oldest))); err != nil {
-			return nil, err
+			return nil, nil, err
+		}
+	}
+	after, err := s.topic.Info(ctx) // records may have expired meanwhile
+	if err != nil {
+		return nil, nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for p := range from {
+		if from[p] <= after.First[p] {
+			from[p] = 0
 		}
 		// The labels of a replay are all appended long after their event times. Those that the join has read are known by their
 		// own times, and are kept for one more interval, as in its memory.
 		if waiting != math.MaxInt64 {
-			s.mu.Lock()
 			from[p] = max(from[p], s.ages.olderThan(p, oldest-within))
-			s.mu.Unlock()
 		}
-		from[p] -= earlier(labels.Partitions)
 	}
-	return from.Max(labels.First), nil
+	s.needed = from.Max(s.needed)
+	return s.needed[:len(from)].Clone(), after.First[:len(from)], nil
 }
 
 // retainLabelsForResume makes the label topic keep the labels that a process would need to resume at cut.
 func (s *labelJoiner) retainLabelsForResume(ctx context.Context, cut tidemill.Cut) error {
-	from, err := s.labelTopicStartOffsets(ctx, cut, func(int) int64 { return retainedRows })
+	from, first, err := s.updateNeededLabels(ctx, cut)
 	if err != nil {
 		return err
 	}
-	return s.topic.Retain(ctx, s.name, from)
+	for p := range from {
+		from[p] -= retainedRows
+	}
+	return s.topic.Retain(ctx, s.name, from.Max(first))
 }

@@ -144,7 +144,7 @@ func (x *process) kill(rec *Record, note bool) {
 		}
 	}
 	if note && x.later != nil {
-		rec.FirstTime = x.later.timeOfFirstRows()
+		x.later.saveProgress(rec)
 	}
 }
 

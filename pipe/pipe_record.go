@@ -69,6 +69,8 @@ type Record struct {
 	Odd map[string]int64 `json:"odd,omitempty"`
 	// FirstTime is the event time of the first rows of a pipe with Reads.Labels, in Unix milliseconds; nil if unknown.
 	FirstTime *int64 `json:"first_time,omitempty"`
+	// LabelCut holds the offsets in the label topic before which no row from Cut on has a label. Labels that expire from there on are lost.
+	LabelCut tidemill.Cut `json:"label_cut,omitempty"`
 	// Joined holds the status of each look-up in Reads.Lookups at Cut.
 	Joined []wire.JoinStatus `json:"joined,omitempty"`
 	// ReadThrough is the time up to which the copy of a table has read its source; zero if unknown. MissedTombstones says why it may

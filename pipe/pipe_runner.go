@@ -509,7 +509,7 @@ func (r *pipeRunner) publishStatus() {
 		s.Trouble = s.Outage
 	}
 	if r.joiner != nil {
-		s.Trouble, s.Odd = cmp.Or(s.Trouble, r.joiner.silenceWarning()), r.joiner.unusedLabelCounts()
+		s.Trouble, s.Odd = cmp.Or(s.Trouble, r.joiner.waitWarning()), r.joiner.unusedLabelCounts(false)
 		allWait := false // with windows, a row that waits holds up the later rows of all partitions
 		for p := range s.Lag {
 			allWait = allWait || (r.windows != nil && r.joiner.isWaitingForLabels(p))
@@ -561,7 +561,7 @@ func (r *pipeRunner) checkpoint(ctx context.Context, state, reason string) error
 	r.mu.Unlock()
 	var odd map[string]int64
 	if later != nil {
-		odd = later.unusedLabelCounts()
+		odd = later.unusedLabelCounts(state == tidemill.JobFinished)
 	}
 	was := ""
 	err := r.t.updateRecord(ctx, r.rec.Name, func(rec *Record) error {
@@ -572,7 +572,7 @@ func (r *pipeRunner) checkpoint(ctx context.Context, state, reason string) error
 		rec.Cut, rec.Written, rec.NotNumbers = rec.Cut.Max(cut), max(rec.Written, written), mergeCountsByMax(rec.NotNumbers, none)
 		rec.LeftOut, rec.Joined = mergeCountsByMax(rec.LeftOut, leftOut), furtherJoinStatus(joined, rec.Joined)
 		if later != nil {
-			rec.FirstTime = cmp.Or(later.timeOfFirstRows(), rec.FirstTime)
+			later.saveProgress(rec)
 		}
 		if state != "" && !tidemill.JobOver(was) {
 			rec.State, rec.Reason = state, reason

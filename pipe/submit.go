@@ -163,15 +163,8 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := s.from.Retain(ctx, s.rec.Name, s.rec.Cut); err != nil {
 		return err
 	}
-	if l := s.rec.Reads.Labels; l != nil {
-		topic, err := source.OpenSpecTopic(ctx, s.pipes.cfg.Source, l.stream())
-		if err != nil {
-			return err
-		}
-		defer topic.Close()
-		if err := newLabelJoiner(s.rec, s.from, topic, s.pipes.log).retainLabelsForResume(ctx, s.rec.Cut); err != nil {
-			return err
-		}
+	if err := s.retainAndCheckLabels(ctx); err != nil {
+		return err
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -294,6 +287,9 @@ func (s *submission) startAfterPreviousPipe(was *Record) error {
 	}
 	s.continues = true
 	s.keepKnownRows(was)
+	if now, then := s.rec.Reads.Labels, was.Reads.Labels; now != nil && then != nil && now.Topic == then.Topic && now.Identity == then.Identity {
+		s.rec.LabelCut = was.LabelCut
+	}
 	s.rec.ReadThrough, s.rec.MissedTombstones = was.ReadThrough, was.MissedTombstones
 	if was.State == tidemill.JobFinished && !was.ReadThrough.IsZero() {
 		s.rec.ReadThrough = was.Submitted

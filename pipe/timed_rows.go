@@ -27,7 +27,7 @@ func (s *labelJoiner) eventTimes(ctx context.Context, p int, from, end int64) (a
 		if err != nil {
 			return nil, err
 		}
-		_, times, err := s.keysAndTimes(b.Rows, s.l.RowTime, s.l.RowTime)
+		_, times, err := s.join.KeysAndTimes(b.Rows, s.l.RowTime, s.l.RowTime)
 		if err != nil {
 			return nil, err
 		}
@@ -64,11 +64,28 @@ func (s *labelJoiner) lastTimes(ctx context.Context, p int, from, end int64, n i
 	return all[max(0, len(all)-n):], nil
 }
 
-// readFirstAndLastTimes passes the first and the last times of a partition, which has the offsets [first, end), to the join.
-func (s *labelJoiner) readFirstAndLastTimes(ctx context.Context, p int, first, end int64) error {
+// readFirstAndLastTimes passes the first and the last times of the source's partitions to the join.
+func (s *labelJoiner) readFirstAndLastTimes(ctx context.Context, info source.Info) error {
+	var first []int64
+	for p, end := range info.Next {
+		if p >= len(s.seen) || s.seen[p] != end {
+			if err := s.readTimesOfPartition(ctx, p, info.First[p], end); err != nil {
+				return err
+			}
+		}
+		first = append(first, s.times[p].first...)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.join.BeginWith(first)
+	return nil
+}
+
+// readTimesOfPartition updates the times at both ends of a partition, which has the offsets [first, end).
+func (s *labelJoiner) readTimesOfPartition(ctx context.Context, p int, first, end int64) error {
 	n := join.ClockRows
 	if s.bounded {
-		n = chunkRows // the row with the latest time need not be among the very last rows
+		n = join.LastEventsOfBounded
 	}
 	was := s.times[p]
 	first = max(first, was.next)
@@ -90,8 +107,5 @@ func (s *labelJoiner) readFirstAndLastTimes(ctx context.Context, p int, first, e
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.join.AddLatestEventTimes(p, tail)
-	if t, n := join.MedianTime(head); n > 2 {
-		s.join.Begin(t)
-	}
 	return nil
 }

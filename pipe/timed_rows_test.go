@@ -96,7 +96,7 @@ func TestUntimedRowsHideNoWaitingRow(t *testing.T) {
 		t.Errorf("the oldest waiting time is %d, want %d; error %v", got, at, err)
 	}
 	x.run()
-	if n := x.later.unusedLabelCounts()[wire.UntimedLabels]; n != 1 {
+	if n := x.later.unusedLabelCounts(false)[wire.UntimedLabels]; n != 1 {
 		t.Errorf("%d labels without a time are counted, want 1", n)
 	}
 }

@@ -231,7 +231,7 @@ func OpenLabels(ctx context.Context, o Options, j *backtest.Join, events rowset.
 	return &rowset.Labels{Rows: labels, Join: j.LabelJoin}, in.close, nil
 }
 
-// labelsOf returns the rows from which a join takes the labels of events, and sets j.Trimmed. name is that of their owner in messages.
+// labelsOf returns the rows from which a join takes the labels of events, and sets j.Topic. name is that of their owner in messages.
 func (in *resolver) labelsOf(ctx context.Context, name string, j *backtest.Join, events rowset.Set) (rowset.Set, error) {
 	switch {
 	case in.Labels != "" && input.IsFileArgument(in.Labels):
@@ -244,7 +244,7 @@ func (in *resolver) labelsOf(ctx context.Context, name string, j *backtest.Join,
 		return rowset.Set{}, fmt.Errorf("the labels of %s (--labels names a file with them): %w", name, err)
 	}
 	info, err := topic.Info(ctx)
-	j.Trimmed = info.First.Rows() > 0
+	j.Topic = topic
 	return rowset.OfTopic(topic, info, info.Next, tidemill.Spec{}), err
 }
 

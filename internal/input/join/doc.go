@@ -9,8 +9,8 @@
 // A pipe, which writes the labelled events to a topic, repeats the following steps. A command that reads files takes
 // them once (rowset.Set.WithLabels).
 //
-//	j.AddLatestEventTimes(p, times)       // the times of the last events of each partition
-//	j.AddLabels(p, labels)    // then the label topic, up to its end
+//	j.AddLatestEventTimes(p, times)  // the times of the last events of each partition
+//	feed.Add(p, batch, now)          // then the label topic, up to its end
 //	j.Advance(now)
 //	j.NextEventVerdicts(p, times, …) // only for events that were in the topic before the call to AddLatestEventTimes
 //	j.EventLabels(key, times, verdicts)
@@ -18,6 +18,7 @@
 // The files:
 //
 //	label_query.go          the definition of a label; reads labels from rows and builds the label column
+//	feed.go                 passes records to the join, also those that cannot be read
 //	labels_by_key.go        the labels that are held in memory, by key
 //	label_outages.go        gaps between labels, and which of them are outages
 //	lost_labels.go          the times of records that have expired or cannot be read

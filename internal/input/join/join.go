@@ -52,11 +52,12 @@ type Join struct {
 	line labelTimeline
 	lost lostLabels
 	// undated holds the keys of the labels without a time, each with the latest time that such a label can have.
-	undated map[uint64]int64
-	untimed int64               // number of labels without a time
-	sources []eventPartition    // state of each partition of the event topic
-	feeds   []labelPartition    // state of each partition of the label topic
-	newest  latestDistinctTimes // latest times, used to find the end of a bounded join
+	undated    map[uint64]int64
+	untimed    int64               // number of labels without a time
+	unreadable int64               // number of records that could not be decoded
+	sources    []eventPartition    // state of each partition of the event topic
+	feeds      []labelPartition    // state of each partition of the label topic
+	newest     latestDistinctTimes // latest times, used to find the end of a bounded join
 
 	advances int   // number of calls to Advance
 	now      int64 // wall clock time at the last call to Advance
@@ -141,7 +142,7 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 		if l.Time == NoTime {
 			j.untimed++
 			if l.Match {
-				j.undated[l.Key] = now + LabelClockSkew
+				j.addUndated(l.Key, now)
 			}
 			continue
 		}
@@ -154,6 +155,9 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 		late := l.Match && l.Time < j.passed
 		if late {
 			j.Labels.odd.Late++
+		}
+		if l.Keyless {
+			j.Labels.odd.Lone++
 		}
 		j.Labels.add(l, late)
 		last = append(last[max(0, len(last)-ClockRows+1):], l.Time)
@@ -175,6 +179,9 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 		f.idle = 0
 	}
 }
+
+// addUndated records that a label with a key exists, and that its time is unknown. now is the wall clock time.
+func (j *Join) addUndated(key uint64, now int64) { j.undated[key] = now + LabelClockSkew }
 
 // maxPlausibleTime returns the latest plausible row time for a join of bounded input; later times count as wrong. That is a day
 // after the wall clock, or after the median time of a partition's last events if that is later.
@@ -322,6 +329,16 @@ func (j *Join) VerdictForEventTime(t int64) EventVerdict {
 	return Write
 }
 
+// Decide returns the verdicts and the labels of events in any order; see VerdictForEventTime and EventLabels.
+func (j *Join) Decide(key arrow.Array, times []int64) ([]EventVerdict, []float64, error) {
+	verdicts := make([]EventVerdict, len(times))
+	for i, t := range times {
+		verdicts[i] = j.VerdictForEventTime(t)
+	}
+	labels, err := j.EventLabels(key, times, verdicts)
+	return verdicts, labels, err
+}
+
 // EventLabels returns the labels of the first len(verdicts) events, given their key column and their times. A null key matches no
 // label. It changes the verdict Write to Undated where that applies. Such events are left out even if they have another label,
 // because keeping only those would make all events of the key positive.
@@ -346,7 +363,7 @@ func (j *Join) EventLabels(key arrow.Array, times []int64, verdicts []EventVerdi
 	return results, nil
 }
 
-// UnusedLabels counts the labels that had no effect, by reason: early, outside, late, lone or untimed. ended means that EventLabels
+// UnusedLabels counts the labels that had no effect, by reason: early, outside, late, lone, untimed or unreadable. ended means that EventLabels
 // has seen all events, so that the labels in memory count too.
 func (j *Join) UnusedLabels(ended bool) map[string]int64 {
 	odd := j.Labels.odd
@@ -359,7 +376,7 @@ func (j *Join) UnusedLabels(ended bool) map[string]int64 {
 			odd.add(all, uncounted)
 		}
 	}
-	out := map[string]int64{"early": odd.Early, "outside": odd.Outside, "late": odd.Late, "lone": odd.Lone, Untimed.String(): j.untimed}
+	out := map[string]int64{"early": odd.Early, "outside": odd.Outside, "late": odd.Late, "lone": odd.Lone, Untimed.String(): j.untimed, "unreadable": j.unreadable}
 	maps.DeleteFunc(out, func(_ string, n int64) bool { return n == 0 || j.cfg.Own })
 	return out
 }

@@ -188,15 +188,15 @@ func TestEndOfBoundedJoin(t *testing.T) {
 func TestOddLabels(t *testing.T) {
 	s := Set{Window: Window{Within: 30}}
 	for key, at := range []int64{5, -3, 40, 20} {
-		s.Add(Label{Key: uint64(key), Time: at, Match: true})
+		s.add(Label{Key: uint64(key), Time: at, Match: true}, false)
 	}
-	s.Add(Label{Key: 1, Time: 5})
+	s.add(Label{Key: 1, Time: 5}, false)
 	if s.AggregateLabelsInWindow(0, 0) != 1 || s.AggregateLabelsInWindow(1, 0) != 0 || s.AggregateLabelsInWindow(2, 0) != 0 {
 		t.Error("only a matching label within the window counts")
 	}
-	s.DropLabelsBefore(100)
-	if s.UnusedLabelCounts() != (UnusedLabelCounts{Early: 1, Outside: 1, Lone: 1}) || len(s.byKey) != 0 {
-		t.Errorf("%+v, %d keys are left", s.UnusedLabelCounts(), len(s.byKey))
+	s.dropLabelsBefore(100, math.MinInt64)
+	if s.odd != (UnusedLabelCounts{Early: 1, Outside: 1, Lone: 1}) || len(s.byKey) != 0 {
+		t.Errorf("%+v, %d keys are left", s.odd, len(s.byKey))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -21,9 +22,11 @@ const (
 	// diluted by a long history.
 	blockLabels = 200
 	// The join stops if hardly any of this many labels names an event. A running pipe needs more, since it asks again every second.
-	minLabelsOfHistory, minLabelsLive = 20, 100
+	minLabelsOfHistory, minLabelsLive = 10, 100
 	// minUnmatchedRun is the least number of consecutive unknown keys that shows that labels have stopped matching.
 	minUnmatchedRun = 50
+	// minMistimed is the least number of labels outside their events' windows that shows that the times are wrong.
+	minMistimed = 50
 	// minUnknownKeys is the number of unknown keys from which events wait for the first label that names one of them.
 	minUnknownKeys = 5
 	exampleKeys    = 3
@@ -31,8 +34,8 @@ const (
 
 // A KeyCheck finds out whether the labels fail to name their events, so that these would become negative. A label without an
 // event is normal: it may belong to an earlier event, to one that an earlier pipe has filtered out, or to a user without events.
-// The check therefore objects only if keys would match in another spelling, if hardly any label matches, or if labels have
-// stopped matching.
+// The check therefore objects only if keys would match in another spelling or have another form, if hardly any label matches, if
+// labels have stopped matching, or if none lies in its event's window.
 //
 // Give it labels and events in rounds: AddLabels, AddEvents, and then Check. It is not safe for concurrent use.
 type KeyCheck struct {
@@ -49,6 +52,7 @@ type KeyCheck struct {
 
 	keys          map[uint64]eventKey // by exact hash
 	folded        map[uint64]uint64   // the exact hash of a key, by the hash of its folded form
+	forms         map[keyForm]bool    // the forms of the events' keys
 	periods       map[int64]bool      // the periods, of the length period(), that have an event
 	begin, latest int64               // times of the first and the newest events; valid if keys is not nil
 	forgotten     int64               // value of latest at the last call to forget
@@ -59,6 +63,9 @@ type KeyCheck struct {
 	block           keyBlock
 	judged, matched int // labels whose events would have been seen, and the labels that name one
 	timed, untimed  int
+	inTime          int // labels that name an event and may lie in its window
+	mistimed        int // the other labels that name one
+	timeExamples    []string
 	unknown         map[uint64]bool // keys of the unmatched labels since the last match, up to maxKeys
 	unknownSpan     timeSpan
 	run             int // the part of judged since the last match
@@ -68,7 +75,7 @@ type KeyCheck struct {
 
 type eventKey struct {
 	spelling
-	last int64 // time of the key's newest event
+	first, last int64 // times of the key's oldest and newest events
 }
 
 type labelKey struct {
@@ -79,10 +86,11 @@ type labelKey struct {
 
 // A keyBlock counts the outcomes of up to blockLabels labels.
 type keyBlock struct {
-	labels, unmatched int
-	misspelt          int      // unmatched labels whose folded key is an event's
-	rounded           int      // unmatched labels with a long number that is rounded while the events' are not, or the other way round
-	pairs, numbers    []string // examples of both kinds
+	labels, unmatched      int
+	misspelt               int      // unmatched labels whose folded key is an event's
+	rounded                int      // unmatched labels with a long number that is rounded while the events' are not, or the other way round
+	foreign                int      // unmatched labels with a form of key that no event has
+	pairs, numbers, others []string // examples of the three kinds
 }
 
 func (c *KeyCheck) period(t int64) int64 { return clampTime(t) / max(c.Within/2, minute) }
@@ -128,7 +136,7 @@ func (c *KeyCheck) AddEvents(key arrow.Array, times []int64) error {
 	}
 	if c.keys == nil {
 		c.keys, c.folded, c.periods, c.unknown = map[uint64]eventKey{}, map[uint64]uint64{}, map[int64]bool{}, map[uint64]bool{}
-		c.begin, c.latest = farthest, -farthest
+		c.forms, c.begin, c.latest = map[keyForm]bool{}, farthest, -farthest
 	}
 	wrong := min(len(sorted)-1, ClockRows) / 2 // this many times at each end may be wrong
 	c.begin, c.latest = min(c.begin, sorted[wrong]), max(c.latest, sorted[len(sorted)-1-wrong])
@@ -153,13 +161,13 @@ func (c *KeyCheck) AddEvents(key arrow.Array, times []int64) error {
 		}
 		k, known := c.keys[exact]
 		if !known {
-			k = eventKey{column.spelling(i, folded), sorted[0]}
-			c.folded[folded] = exact
+			k = eventKey{column.spelling(i, folded), times[i], sorted[0]}
+			c.folded[folded], c.forms[k.form] = exact, true
 			if k.rounded {
 				c.rounded++
 			}
 		}
-		k.last = max(k.last, times[i])
+		k.first, k.last = min(k.first, times[i]), max(k.last, times[i])
 		c.keys[exact] = k
 	}
 	if len(c.keys) > maxKeys && c.mask < 1<<32 {
@@ -222,7 +230,8 @@ func (c *KeyCheck) Check() error {
 // judge counts a label. It returns false if the label's event may still come.
 func (c *KeyCheck) judge(l labelKey) bool {
 	b := &c.block
-	if _, ok := c.keys[l.exact]; ok {
+	if k, ok := c.keys[l.exact]; ok {
+		c.judgeTime(l, k)
 		b.labels++
 		c.judged, c.matched, c.run, c.labelExamples = c.judged+1, c.matched+1, 0, nil
 		clear(c.unknown)
@@ -253,8 +262,25 @@ func (c *KeyCheck) judge(l labelKey) bool {
 	c.labelExamples = addExample(c.labelExamples, l.text)
 	if l.time >= c.begin+c.Within { // an earlier label may belong to an event before the first
 		c.judged, c.run = c.judged+1, c.run+1
+		if l.form.length > 0 && !c.forms[l.form] {
+			b.foreign++
+			b.others = addExample(b.others, l.text)
+		}
 	}
 	return true
+}
+
+// judgeTime counts whether a label may lie in the window of an event with its key.
+func (c *KeyCheck) judgeTime(l labelKey, k eventKey) {
+	switch {
+	case l.time >= k.first && l.time-c.Within <= k.last:
+		c.inTime++
+	case l.time >= c.begin+c.Within && l.time <= c.latest: // otherwise the label's event may be out of sight
+		if c.mistimed++; c.mistimed <= exampleKeys {
+			show := func(t int64) string { return time.UnixMilli(t).UTC().Format(time.RFC3339) }
+			c.timeExamples = append(c.timeExamples, fmt.Sprintf("%s has a label at %s and a row at %s", l.text, show(l.time), show(k.last)))
+		}
+	}
 }
 
 // checkSpelling returns an error if many labels of the block would match in another spelling.
@@ -266,11 +292,14 @@ func (c *KeyCheck) checkSpelling() error {
 	switch {
 	case isMany(b.misspelt) && b.misspelt > byChance:
 		return tidemill.Invalid("%d of %d consecutive labels match no row only because their keys are spelt differently, so their rows would count as having none: %s has %s in %s",
-			"write the keys alike on both sides; for a topic, copy it with a pipe that applies TRIM, LOWER or REPLACE to the key, and join the copy",
+			"write the keys alike on both sides; for a topic, copy it with a pipe that applies TRIM, LOWER or UPPER to the key, and join the copy",
 			b.misspelt, b.labels, c.Labels, strings.Join(b.pairs, ", "), c.Events)
 	case b.rounded >= 10 && isMany(b.rounded) && 10*b.rounded >= 9*b.unmatched:
 		return tidemill.Invalid("%d of %d consecutive labels match no row, and the keys on one side seem to have been rounded, so rows would lose their labels: %s",
 			"export the keys again as text; a spreadsheet keeps only 15 digits of a number", b.rounded, b.labels, c.describeBothSides(b.numbers))
+	case b.foreign >= 10 && 5*b.foreign >= b.labels && len(c.keys) >= 20*len(c.forms):
+		return tidemill.Invalid("%d of %d consecutive labels match no row, and have keys of another form than the rows, so rows may lose their labels: %s",
+			"write the keys alike on both sides; if these labels belong to other rows, exclude them in the subquery's WHERE", b.foreign, b.labels, c.describeBothSides(b.others))
 	}
 	return nil
 }
@@ -287,13 +316,16 @@ func (c *KeyCheck) checkMatches() error {
 		return tidemill.Invalid("%d of %d labels match no row, so the rows would count as having none: %s", remedy, c.judged-c.matched, c.judged, c.describeBothSides(c.labelExamples))
 	case len(c.unknown) >= minUnmatchedRun && c.run*c.matched >= 30*(c.judged-c.run+1) && c.unknownSpan.to-c.unknownSpan.from >= c.Within/2:
 		return tidemill.Invalid("the last %d labels match no row, although earlier ones did, so the rows would count as having none: %s", remedy, c.run, c.describeBothSides(c.labelExamples))
+	case !c.Proven && c.inTime == 0 && c.mistimed >= max(least, minMistimed):
+		return tidemill.Invalid("%d labels name a row, and none lies in that row's interval, so the rows would count as having none: %s",
+			"give both time columns the same time zone and precision, or lengthen the interval", c.mistimed, strings.Join(c.timeExamples, "; "))
 	}
 	return nil
 }
 
 // Warning returns a message if several labels have come and none has matched yet. Events should then wait.
 func (c *KeyCheck) Warning() string {
-	if c.matched > 0 || len(c.unknown) < minUnknownKeys {
+	if !c.Live || c.matched > 0 || len(c.unknown) < minUnknownKeys {
 		return ""
 	}
 	return "no label has matched a row yet, so rows wait: " + c.describeBothSides(c.labelExamples)

@@ -18,6 +18,26 @@ type spelling struct {
 	folded        uint64 // hash of the folded form; see keyColumn.foldedHash
 	text          string // the key as messages show it
 	long, rounded bool   // whether the key is a number that a spreadsheet may round, and whether it looks rounded
+	form          keyForm
+}
+
+// A keyForm is what the ids of one system usually have in common. It is zero for keys that are null or not text.
+type keyForm struct {
+	length  int
+	letters bool
+	marks   uint64 // a bit for each character that is neither a letter nor a digit
+}
+
+func formOf(text []byte) keyForm {
+	form := keyForm{length: len(text)}
+	for _, r := range string(text) {
+		if unicode.IsLetter(r) {
+			form.letters = true
+		} else if !unicode.IsDigit(r) {
+			form.marks |= 1 << (r % 64)
+		}
+	}
+	return form
 }
 
 // A keyColumn reads the spelling of the keys in a column.
@@ -62,7 +82,8 @@ func (c *keyColumn) spelling(i int, folded uint64) spelling {
 	switch {
 	case c.isNull(i):
 	case c.texts != nil:
-		s.text = strconv.Quote(string(c.texts[i][:min(len(c.texts[i]), 80)]))
+		start := c.texts[i][:min(len(c.texts[i]), 80)]
+		s.text, s.form = strconv.Quote(string(start)), formOf(start)
 	default:
 		s.text = c.values.ValueStr(i)
 	}

@@ -88,25 +88,6 @@ func (q *Query) ColumnWithNulls(results []float64, unknown []bool) arrow.Array {
 	return b.NewArray()
 }
 
-// EventLabels returns the labels of the first len(times) events, given their key column and their times. A null key matches
-// no label.
-func (s *Set) EventLabels(key arrow.Array, times []int64) ([]float64, error) {
-	key = array.NewSlice(key, 0, int64(len(times)))
-	defer key.Release()
-	keys, results := make([]uint64, len(times)), make([]float64, len(times))
-	if err := new(feature.Reader).Keys(keys, 1, key); err != nil {
-		return nil, err
-	}
-	none := (&Set{Function: s.Function}).AggregateLabelsInWindow(0, 0)
-	for i, t := range times {
-		results[i] = none
-		if key.IsValid(i) && t != NoTime {
-			results[i] = s.AggregateLabelsInWindow(keys[i], t)
-		}
-	}
-	return results, nil
-}
-
 // CheckSelfMatch refuses a label that is the same for all events, because each is among its own labels. sameColumns says whether
 // both sides name the same key and time.
 func CheckSelfMatch(w Window, q *Query, sameColumns bool) error {
@@ -115,24 +96,6 @@ func CheckSelfMatch(w Window, q *Query, sameColumns bool) error {
 	}
 	return tidemill.Invalid("each row matches itself, because the label's interval includes the row's own time, so all rows would get the same label",
 		"to see only later rows, compare the times with > instead of BETWEEN or >=")
-}
-
-// Readers reads labels from batches whose schema may change, as when a column's type is widened.
-type Readers struct {
-	Query  *Query
-	reader *Reader
-	schema *arrow.Schema
-}
-
-// Labels is like Reader.Labels.
-func (r *Readers) Labels(rows arrow.RecordBatch, key arrow.Array, times []int64) (_ []Label, err error) {
-	if r.schema == nil || !sourcerows.Same(rows.Schema(), r.schema) {
-		if r.reader, err = NewReader(r.Query, rows.Schema()); err != nil {
-			return nil, err
-		}
-		r.schema = rows.Schema()
-	}
-	return r.reader.Labels(rows, key, times)
 }
 
 // A Reader converts the rows of a label topic into Labels. It belongs to one goroutine.

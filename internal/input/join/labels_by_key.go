@@ -20,9 +20,6 @@ type Label struct {
 	Keyless bool
 }
 
-// CompareLabels orders labels by their time.
-func CompareLabels(a, b Label) int { return cmp.Compare(a.Time, b.Time) }
-
 // UnusedLabelCounts counts labels that no event has used.
 type UnusedLabelCounts struct {
 	Early   int64 // labels with a time before their event's
@@ -74,9 +71,7 @@ type storedLabel struct {
 	accounted      bool // the label was used, or must not be counted as unused
 }
 
-// Add stores a label if its Match field is set.
-func (s *Set) Add(l Label) { s.add(l, false) }
-
+// add stores a label if its Match field is set.
 func (s *Set) add(l Label, accounted bool) {
 	if !l.Match || s.hasDroppedLabelsAt(l.Time) {
 		return
@@ -137,10 +132,6 @@ func (s *Set) AggregateLabelsInWindow(key uint64, t int64) float64 {
 	return result
 }
 
-// DropLabelsBefore drops the labels before time t, and counts the unused ones. It visits all labels, so it does nothing until t has advanced by
-// a sixteenth of the window.
-func (s *Set) DropLabelsBefore(t int64) { s.dropLabelsBefore(t, math.MinInt64) }
-
 // dropLabelsBefore drops the labels before time t, and counts the unused ones whose time is after the second argument. It does
 // nothing, and returns false, until t has advanced by a sixteenth of the window.
 func (s *Set) dropLabelsBefore(t, uncounted int64) bool {
@@ -159,6 +150,3 @@ func (s *Set) dropLabelsBefore(t, uncounted int64) bool {
 	}
 	return true
 }
-
-// UnusedLabelCounts returns the counts of unused labels.
-func (s *Set) UnusedLabelCounts() UnusedLabelCounts { return s.odd }

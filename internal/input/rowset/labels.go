@@ -1,6 +1,7 @@
 package rowset
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,8 +16,15 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
+)
+
+const (
+	// transactionWait is how long a join waits for the open transactions of its label topic. Kafka aborts one after a minute by default.
+	transactionWait = 75 * time.Second
+	labelBatchRows  = 4096
 )
 
 // A LabelJoin describes how the rows of a Set get their label from another Set.
@@ -27,7 +35,9 @@ type LabelJoin struct {
 	Window          join.Window
 	Query           join.Query
 	Silence, Slack  time.Duration // labels.silence and time.max_out_of_order
-	Trimmed         bool          // whether the labels come from a topic whose first records have expired
+	// Topic, unless nil, is the topic that holds the labels. It is read in place of their Set, which does not show the records that have
+	// expired, cannot be read or lie behind an open transaction.
+	Topic source.Topic
 }
 
 // LabelCounts counts what a label join could not use, under the names that a pipe has for the reasons.
@@ -50,7 +60,7 @@ type labeller struct {
 	LabelJoin
 	join  *join.Join
 	keys  join.KeyCheck
-	times feature.TimeRule
+	feed  join.Feed
 	now   int64
 	names []string // columns of the result, except for the label
 }
@@ -66,24 +76,33 @@ func (s Set) WithLabels(ctx context.Context, labels Set, j LabelJoin) (Labelled,
 	if _, err := feature.SettleTimeNumbers(&pipe, s.Schema, s.Sampler(ctx)); err != nil {
 		return Labelled{}, err
 	}
-	if l.times = feature.TimeRuleOf(pipe.Time, j.Query.Former); j.Query.Former.NoLocalTimes {
-		l.times.Zone = nil
+	times := feature.TimeRuleOf(pipe.Time, j.Query.Former)
+	if j.Query.Former.NoLocalTimes {
+		times.Zone = nil
 	}
-	l.join = join.New(join.Config{Window: j.Window, Times: l.times, Slack: j.Slack.Milliseconds(), Silence: j.Silence.Milliseconds(), Function: j.Query.Function, Bounded: true})
+	l.join = join.New(join.Config{Window: j.Window, Times: times, Slack: j.Slack.Milliseconds(), Silence: j.Silence.Milliseconds(), Function: j.Query.Function, Bounded: true})
 	l.keys = join.KeyCheck{Window: j.Window, Labels: fmt.Sprintf("column %q of %s", l.Key, labels.Name), Events: fmt.Sprintf("column %q of %s", l.RowKey, s.Name)}
+	l.feed = join.Feed{Join: l.join, Keys: &l.keys, Query: &l.Query, Key: l.Key, Time: l.Time}
 	if err := l.read(ctx, s, labels); err != nil {
 		return Labelled{}, err
 	}
 	out := Labelled{Unknown: l.unknown, LabelCounts: LabelCounts{LeftOut: map[string]int64{}}}
 	err := s.Scan(ctx, func(batch arrow.RecordBatch) error {
-		verdicts, _, err := l.decide(batch)
+		key, times, err := l.join.KeysAndTimes(batch, l.RowKey, l.RowTime)
+		if err != nil {
+			return err
+		}
+		verdicts, _, err := l.join.Decide(key, times)
 		for _, v := range verdicts {
 			if v != join.Write {
 				out.LeftOut[v.String()]++
 			}
 		}
-		return err
+		return cmp.Or(err, l.keys.AddEvents(key, times))
 	})
+	if err == nil {
+		err = l.feed.Check()
+	}
 	out.Unused = l.join.UnusedLabels(true)
 
 	fields := slices.DeleteFunc(s.Schema.Fields(), func(f arrow.Field) bool { return f.Name == j.Column })
@@ -117,63 +136,75 @@ func (l *labeller) findColumns(events, labels Set) error {
 	return join.CheckSelfMatch(l.Window, &l.Query, l.Key == l.RowKey && l.Time == l.RowTime)
 }
 
-func (l *labeller) keysAndTimes(batch arrow.RecordBatch, key, time string) (arrow.Array, []int64) {
-	return batch.Column(batch.Schema().FieldIndices(key)[0]), l.times.NamedColumn(batch, time)
-}
-
-// read passes all labels, and the keys and times of the events, to the join and to the check of the keys.
+// read passes the first and last times of the events, and then all labels, to the join.
 func (l *labeller) read(ctx context.Context, events, labels Set) error {
-	if l.Trimmed {
-		l.join.LoseLabels(0, l.now)
-	}
-	var all []join.Label
-	reader := join.Readers{Query: &l.Query}
-	err := labels.Scan(ctx, func(batch arrow.RecordBatch) error {
-		key, times := l.keysAndTimes(batch, l.Key, l.Time)
-		some, err := reader.Labels(batch, key, times)
-		l.keys.AddLabels(key, some)
-		all = append(all, some...)
+	var first, last []int64
+	err := events.Scan(ctx, func(batch arrow.RecordBatch) error {
+		_, times, err := l.join.KeysAndTimes(batch, l.RowKey, l.RowTime)
+		times = slices.DeleteFunc(times, func(t int64) bool { return t == join.NoTime })
+		first, last = append(first, times...), append(last, times...)
+		slices.Sort(first)
+		slices.Sort(last)
+		first, last = first[:min(len(first), join.ClockRows)], last[max(0, len(last)-join.LastEventsOfBounded):]
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if len(all) == 0 {
-		return tidemill.Invalid("%s has no rows, so every label would be false", "name the labels in --labels", labels.Name)
-	}
-	var first, last []int64
-	err = events.Scan(ctx, func(batch arrow.RecordBatch) error {
-		key, times := l.keysAndTimes(batch, l.RowKey, l.RowTime)
-		timed := slices.DeleteFunc(slices.Clone(times), func(t int64) bool { return t == join.NoTime })
-		first, last = append(first, timed...), append(last, timed...)
-		slices.Sort(first)
-		slices.Sort(last)
-		first, last = first[:min(len(first), join.ClockRows)], last[max(0, len(last)-join.LastEventsOfBounded):]
-		return l.keys.AddEvents(key, times)
-	})
-	switch {
-	case err != nil:
-		return err
-	case !slices.ContainsFunc(all, func(l join.Label) bool { return l.Time != join.NoTime }):
-		return tidemill.Invalid("column %q of %s has no readable time", "the label join needs the time of each row and label", l.Time, labels.Name)
-	}
 	l.join.BeginWith(first)
 	l.join.AddLatestEventTimes(0, last)
-	slices.SortStableFunc(all, join.CompareLabels)
-	l.join.AddLabels(0, all, l.now)
+	var n int64
+	add := func(p int, b tidemill.Batch) error {
+		n += b.Rows.NumRows()
+		_, err := l.feed.Add(p, b, l.now)
+		return err
+	}
+	if l.Topic != nil {
+		err = l.scanTopic(ctx, add)
+	} else {
+		err = labels.Scan(ctx, func(batch arrow.RecordBatch) error { return add(0, tidemill.Batch{Rows: batch}) })
+	}
+	if err == nil && n == 0 {
+		return tidemill.Invalid("%s has no rows, so every label would be false", "name the labels in --labels", labels.Name)
+	}
 	l.join.Advance(l.now)
-	return l.keys.Check()
+	return err
+}
+
+// scanTopic calls add with all records of the label topic, and tells the join which partitions have lost their first ones.
+func (l *labeller) scanTopic(ctx context.Context, add func(p int, b tidemill.Batch) error) error {
+	limited, cancel := context.WithTimeout(ctx, transactionWait)
+	defer cancel()
+	waited := false
+	info, err := source.AwaitCommitted(limited, l.Topic, func() { waited = true })
+	if err != nil && waited && ctx.Err() == nil {
+		return fmt.Errorf("a producer has left a transaction open in the label topic, and labels may be behind it; try again when it has ended: %w", tidemill.ErrUnavailable)
+	} else if err != nil {
+		return err
+	}
+	for p, first := range info.First {
+		if first > 0 {
+			l.join.LoseLabels(p, l.now)
+		}
+		for b, err := range source.Scan(ctx, l.Topic, p, tidemill.Range{First: first, Next: info.Next[p]}, labelBatchRows) {
+			if err == nil {
+				err = add(p, b)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // decide returns the verdict and the label of each row.
 func (l *labeller) decide(batch arrow.RecordBatch) ([]join.EventVerdict, []float64, error) {
-	key, times := l.keysAndTimes(batch, l.RowKey, l.RowTime)
-	verdicts := make([]join.EventVerdict, len(times))
-	for i, t := range times {
-		verdicts[i] = l.join.VerdictForEventTime(t)
+	key, times, err := l.join.KeysAndTimes(batch, l.RowKey, l.RowTime)
+	if err != nil {
+		return nil, nil, err
 	}
-	results, err := l.join.EventLabels(key, times, verdicts)
-	return verdicts, results, err
+	return l.join.Decide(key, times)
 }
 
 func (l *labeller) unknown(batch arrow.RecordBatch) ([]bool, error) {

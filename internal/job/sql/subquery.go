@@ -129,15 +129,6 @@ func (l *DelayedLabel) Window(events string) join.Window {
 	return join.Window{Within: l.Within.Milliseconds(), After: l.After.Milliseconds(), Open: l.Open, Own: l.Topic == events}
 }
 
-// SelfMatchWarning returns a warning if each row of topic events is among its own labels, and otherwise "".
-func (l *DelayedLabel) SelfMatchWarning(events string) string {
-	if l.Topic != events || l.After > 0 || !strings.EqualFold(l.Key, l.RowKey) || !strings.EqualFold(l.Time, l.RowTime) {
-		return ""
-	}
-	return fmt.Sprintf("each row matches itself, because the label's interval includes the row's own time; a row without a later one then counts as having one. "+
-		"To see only later rows, compare %s with > instead of BETWEEN or >=", l.Time)
-}
-
 // parseSubqueryWithDefault parses [NOT] EXISTS (…), (SELECT value …) or COALESCE((SELECT value …), number).
 func (r *parser) parseSubqueryWithDefault() *subquery {
 	if !r.Accept("COALESCE", "(") {

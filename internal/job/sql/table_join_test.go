@@ -78,8 +78,8 @@ func TestIntervalsOfSubqueries(t *testing.T) {
 		if got := l.Window("visits"); got != want || !l.Query.Negate {
 			t.Errorf("%s gives %+v, want %+v", bounds, got, want)
 		}
-		if warns := l.SelfMatchWarning("logins") != ""; warns != (want.After == 0) || l.SelfMatchWarning("visits") != "" {
-			t.Errorf("%s: the warning about a row that matches itself is %v", bounds, warns)
+		if refused := join.CheckSelfMatch(l.Window("logins"), &l.Query, true) != nil; refused != (want.After == 0) {
+			t.Errorf("%s: the refusal of a row that matches itself is %v", bounds, refused)
 		}
 	}
 }

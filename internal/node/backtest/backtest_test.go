@@ -274,7 +274,7 @@ func TestLabelJoin(t *testing.T) {
 	header, timed, _ := strings.Cut(string(text), "\n")
 	untimed := strings.Repeat(",7,c1,0.5,1\n", chunkRows+10)
 	cfg = config(t, fileOf(t, writeFile(t, header+"\n"+untimed+timed+untimed)), "1000 rows", "", statement)
-	cfg.Labels = fileOf(t, writeFile(t, labels+",3799,fraud\n,3798,fraud\n"))
+	cfg.Labels = fileOf(t, writeFile(t, labels+",9998,fraud\n,9999,fraud\n"))
 	with := run(t, cfg)
 	notes := strings.Join(with.Notes, "\n")
 	if with.All.Rows != got.All.Rows || with.All.Contenders[0].Loss != got.All.Contenders[0].Loss {
@@ -282,6 +282,10 @@ func TestLabelJoin(t *testing.T) {
 	}
 	if !strings.Contains(notes, "left out: 4116 rows without a time") || !strings.Contains(notes, "odd labels: 2 have no time") {
 		t.Errorf("the notes lack the counts: %s", notes)
+	}
+	cfg.Labels = fileOf(t, writeFile(t, labels+",3799,fraud\n,3798,fraud\n"))
+	if with = run(t, cfg); with.All.Rows != got.All.Rows-2 || !strings.Contains(strings.Join(with.Notes, "\n"), "2 rows with a label that has no readable time") {
+		t.Errorf("with labels that have no time: %d rows, and the notes %q", with.All.Rows, with.Notes)
 	}
 }
 

@@ -36,6 +36,6 @@ func JoinOfPipe(pipe *sql.Pipe, events string, times tidemill.TimeSpec, former t
 
 // joinsLike reports whether two joins give the same labels to rows that are in order.
 func (j *Join) joinsLike(other Join) bool {
-	other.Slack, other.Trimmed = j.Slack, j.Trimmed
+	other.Slack, other.Topic = j.Slack, j.Topic
 	return *j == other
 }

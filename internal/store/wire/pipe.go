@@ -124,6 +124,8 @@ var leftOutReasons = map[string]string{
 	"ahead":   "whose time is far ahead of the rows that follow",
 	"late":    "that arrived too late to be joined (to wait longer, raise time.max_out_of_order)",
 	"untimed": "without a time",
+	"lost":    "whose labels may be among records of the label topic that have expired or cannot be read",
+	"undated": "with a label that has no readable time",
 	"repeat":  "with a duplicate id",
 
 	tidemill.Excluded:    "for which the job's condition is not true",

@@ -151,13 +151,9 @@ func TestChurn(t *testing.T) {
 	}{
 		"strict": {"n.ts > v.ts AND n.ts <= v.ts + INTERVAL '1' DAY", 1, 24},
 		"later":  {"n.ts >= v.ts + INTERVAL '6' HOUR AND n.ts < v.ts + INTERVAL '1' DAY", 6, 23},
-		"itself": {"n.ts BETWEEN v.ts AND v.ts + INTERVAL '1' DAY", 0, 24},
 	} {
-		st := submitStatement(s, fmt.Sprintf(`CREATE MODEL %s WITH (architecture.kind = 'logistic', gate.mode = 'off') AS
+		submitStatement(s, fmt.Sprintf(`CREATE MODEL %s WITH (architecture.kind = 'logistic', gate.mode = 'off') AS
 			SELECT v.user, NOT EXISTS (SELECT 1 FROM visits n WHERE n.user = v.user AND %s) AS label FROM visits v`, name, c.bounds), "")
-		if warns := strings.Contains(strings.Join(st.Notes, "\n"), "itself"); warns != (c.first == 0) {
-			t.Errorf("%s has the notes %q", name, st.Notes)
-		}
 		var want []string
 		for h := range hours - c.last {
 			for k, user := range users[h] {

@@ -69,6 +69,15 @@ func (t *plainRecordTopic) Info(ctx context.Context) (source.Info, error) {
 	return in, nil
 }
 
+// WrittenEnd implements source.TransactionalTopic. It returns the high watermarks.
+func (t *plainRecordTopic) WrittenEnd(ctx context.Context) (tidemill.Cut, error) {
+	parts, err := t.listPartitions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return t.s.c.listOffsets(ctx, t.name, parts, latest, false)
+}
+
 // Evolve implements source.Topic. It refuses any change, because the spec defines the schema.
 func (t *plainRecordTopic) Evolve(_ context.Context, schema *arrow.Schema) error {
 	if rows.Same(t.s.plain.schema, schema) {
