@@ -1,0 +1,114 @@
+package windowed
+
+import (
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/feature"
+)
+
+// This file compiles the windows with MemorySpec.Exact. They keep each row's value instead of tiles. A row's frame holds the rows that
+// have arrived so far and whose times lie in it. Their columns follow those of the windows on tiles.
+
+// exactColumn is the column of an exact window. The frame of a row at time t is [t-back, t+ahead], in microseconds.
+type exactColumn struct {
+	name        string
+	function    string // such as tidemill.MeasureSum
+	typ         arrow.DataType
+	back, ahead int64
+	excludesRow bool // whether the frame lacks the row itself
+	n           int  // length of a history
+}
+
+// exactInput is a key with an argument, whose values one rowStore holds for one or more columns.
+type exactInput struct {
+	key       aggregateGroup // only by and computed are set
+	of        pageSection    // only column and of are set
+	kind      summaryKind
+	keepsNull bool
+	period    int64 // in microseconds; 0 unless the windows are seasonal, in which case the store has local times
+	reach     int64 // the longest frame among the columns, or unbounded
+	columns   []int // indices in Plan.exact
+}
+
+var summaryKinds = map[string]summaryKind{
+	tidemill.MeasureSum: summarySum, tidemill.MeasureMean: summarySum, tidemill.MeasureStddev: summarySpread,
+	tidemill.MeasureMin: summaryMin, tidemill.MeasureMax: summaryMax,
+	tidemill.MeasureFirst: summaryFirst, tidemill.MeasureLast: summaryLast, tidemill.MeasureLag: summaryLast,
+}
+
+// addExactColumn adds the column of an exact window to the plan.
+func (p *Plan) addExactColumn(m *tidemill.MemorySpec, schema *arrow.Schema, found planPartIndex) (err error) {
+	x := m.Measures()[0]
+	c := exactColumn{
+		name: m.Name, function: x.Kind, typ: p.schema.Field(p.schema.FieldIndices(m.Name)[0]).Type, n: m.N,
+		back: m.Within.Microseconds(), ahead: -m.Period.Microseconds(), excludesRow: m.ExcludeCurrent || NeverHoldsCurrentRow(x.Kind),
+	}
+	if m.Within == 0 {
+		c.back = unbounded
+	}
+	if m.Name == feature.CopiesColumn && !p.spec.Former.OnlyLaterRepeats {
+		c.ahead = c.back
+	}
+	in := exactInput{key: aggregateGroup{by: m.By}, of: pageSection{column: x.Of}, kind: summaryKinds[x.Kind], keepsNull: !x.Known, period: m.Period.Microseconds()}
+	if n := ParseArgument(x.Of, p.spec.Stream.Topic, schema); n != nil {
+		if in.of.of, err = expr.Compile(n, schema, p.spec.Former); err != nil {
+			return err
+		}
+	}
+	if err := in.key.compileKeys(p.spec, schema); err != nil {
+		return err
+	}
+	owner := "" // the column that cannot share its store
+	if x.Kind == tidemill.MeasureDistinct || x.Kind == tidemill.MeasureRecent {
+		owner = m.Name
+	}
+	at := found.indexOf(len(p.inputs), "exact %q %q %d %v %d %v %q", m.By, x.Of, in.kind, in.keepsNull, in.period, m.Within == 0, owner)
+	if at == len(p.inputs) {
+		p.inputs = append(p.inputs, in)
+	}
+	shared := &p.inputs[at]
+	shared.reach, shared.columns = max(shared.reach, c.back), append(shared.columns, len(p.exact))
+	p.exact = append(p.exact, c)
+	return nil
+}
+
+// withExactLast returns the columns with the exact windows moved to the end.
+func withExactLast(columns []tidemill.MemorySpec) []tidemill.MemorySpec {
+	isExact := func(m tidemill.MemorySpec) bool { return m.Exact }
+	return slices.Concat(
+		slices.DeleteFunc(slices.Clone(columns), isExact),
+		slices.DeleteFunc(slices.Clone(columns), func(m tidemill.MemorySpec) bool { return !isExact(m) }))
+}
+
+// HasExact reports whether the plan has an exact window. p may be nil.
+func (p *Plan) HasExact() bool { return p != nil && len(p.exact) > 0 }
+
+// HasUnbounded reports whether a window of the plan reads all earlier rows. Longest ignores such windows. p may be nil.
+func (p *Plan) HasUnbounded() bool {
+	return p != nil && slices.ContainsFunc(p.inputs, func(in exactInput) bool { return in.reach == unbounded })
+}
+
+// lookback returns how long the input's values are needed after their time, in microseconds. A frame without a bound needs only their summary.
+func (in *exactInput) lookback() int64 {
+	switch {
+	case in.reach == unbounded:
+		return 0
+	case in.period > 0: // local time is less than a day from UTC
+		return in.reach + day.Microseconds()
+	}
+	return in.reach
+}
+
+// longestExact returns how far the exact windows with a bound look back.
+func (p *Plan) longestExact() time.Duration {
+	var most int64
+	for i := range p.inputs {
+		most = max(most, p.inputs[i].lookback())
+	}
+	return time.Duration(most) * time.Microsecond
+}
