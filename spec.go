@@ -154,6 +154,8 @@ type ImportSpec struct {
 type DedupSpec struct {
 	Column string        `json:"column,omitempty" yaml:"column"` // column that holds the event id; if empty, repeats are kept
 	Within time.Duration `json:"within,omitempty" yaml:"within"` // length of the window; default 1h
+	// Exact is true for a pipe whose window has no tiles, as in MemorySpec. No job key sets it.
+	Exact bool `json:"exact,omitempty" yaml:"-"`
 }
 
 // UpdateSpec describes a topic in which several records belong to one row. Windowed aggregates count the row once, at

@@ -5,7 +5,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
-	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/model/upload"
 )
@@ -77,9 +76,9 @@ func (u *Uses) addNamesFromPipeSQL(text []byte, file string) error {
 	if err != nil {
 		return err
 	}
-	doc, err := spec.Parse(stmt.YAML, file)
+	doc, err := stmt.Parse()
 	if err != nil {
-		return stmt.RemapErrorPositions(err)
+		return err
 	}
 	u.Jobs, u.Fills = append(u.Jobs, stmt.Name), append(u.Fills, stmt.Into)
 	u.addTopicsFromStreamSpec(&doc.Spec.Stream)

@@ -311,21 +311,21 @@ type labelJoinSpec struct {
 func requestedAndExistingLabelJoin(rows *sql.Rows, pipe *wire.PipeStatus, file string) (own, theirs labelJoinSpec, err error) {
 	stmt, err := sql.TranslatePipe([]byte(rows.SQL), file)
 	if err == nil {
-		own, err = parseLabelJoin(stmt, file)
+		own, err = parseLabelJoin(stmt)
 	}
 	if err != nil {
 		return own, theirs, rows.Located(err)
 	}
 	if stmt, err = sql.TranslateStoredPipe(pipe.SQL, pipe.Name); err == nil {
-		theirs, err = parseLabelJoin(stmt, "pipe "+pipe.Name)
+		theirs, err = parseLabelJoin(stmt)
 	}
 	return own, theirs, err
 }
 
-func parseLabelJoin(stmt *sql.Pipe, file string) (labelJoinSpec, error) {
-	doc, err := spec.Parse(stmt.YAML, file)
+func parseLabelJoin(stmt *sql.Pipe) (labelJoinSpec, error) {
+	doc, err := stmt.Parse()
 	if err != nil {
-		return labelJoinSpec{}, stmt.RemapErrorPositions(err)
+		return labelJoinSpec{}, err
 	}
 	s := doc.Spec
 	labels := fmt.Sprintf("%q %q %q", s.Stream.Topic, s.Where, stmt.Qualify)

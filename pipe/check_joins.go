@@ -118,7 +118,7 @@ func (s *submission) addLookupsOfModels(schema *arrow.Schema, open func(string) 
 	return nil
 }
 
-// checkPipesThatFillTables refuses a table behind a label join, and notes a copy of a change stream that loses changes.
+// checkPipesThatFillTables refuses a table behind a label join, and a copy that has lost deletes unasked. It notes a copy that would skip changes.
 func (s *submission) checkPipesThatFillTables(ctx context.Context) error {
 	pipes, err := s.pipes.List(ctx)
 	if err != nil {
@@ -138,7 +138,10 @@ func (s *submission) checkPipesThatFillTables(ctx context.Context) error {
 			if p.Step.Kafka.Updates == tidemill.ChangeSkip {
 				s.notes = append(s.notes, fmt.Sprintf("pipe %s skips updates, so table %s never changes; submit it without stream.kafka.updates", p.Name, j.Topic))
 			}
-			if !p.Step.Kafka.Tombstones {
+			if k := p.Step.Kafka; !k.Tombstones && k.Deletes == "" && p.Skipped[tidemill.Deleted] > 0 && s.earlier == nil {
+				return s.stmt.ErrorAtJoin(i, fmt.Sprintf("pipe %s has skipped %d deletes, so table %s still has the deleted keys", p.Name, p.Skipped[tidemill.Deleted], j.Topic),
+					fmt.Sprintf("copy the table into a new topic with a column %s; to keep deleted keys, submit that pipe with stream.kafka.deletes = 'skip'", lookup.DeletedColumn))
+			} else if !k.Tombstones {
 				s.notes = append(s.notes, fmt.Sprintf("pipe %s skips deletes, so deleted keys stay in table %s; give it a column %s", p.Name, j.Topic, lookup.DeletedColumn))
 			}
 		}

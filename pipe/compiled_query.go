@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -158,9 +159,12 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	kept := make([]int, 0, int(b.Rows.NumRows())-len(out))
 	m.leftOut = countOmittedRecords(b.Bad)
 	var (
-		results []float64
-		repeats *array.Boolean
+		results       []float64
+		repeats, late *array.Boolean
 	)
+	if h.windows.isExact() {
+		late = addedColumn(b.Rows, lateColumn).(*array.Boolean)
+	}
 	if h.q.ids != nil {
 		repeats = addedColumn(b.Rows, repeatColumn).(*array.Boolean)
 	}
@@ -176,6 +180,10 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 		}
 		if repeats != nil && repeats.Value(i) && !deletes(i) {
 			m.leftOut[repeatReason]++
+			continue
+		}
+		if late != nil && late.Value(i) && !deletes(i) {
+			m.leftOut[wire.WindowDropped]++
 			continue
 		}
 		if labels.verdicts != nil {
@@ -342,6 +350,18 @@ func valuesAtIndices(a arrow.Array, kept []int) (arrow.Array, error) {
 	return few.Column(0), nil
 }
 
+// valuesOrNullAt is like valuesAtIndices, but the index a.Len() gives null.
+func valuesOrNullAt(a arrow.Array, indices []int) (arrow.Array, error) {
+	null := array.MakeArrayOfNull(memory.DefaultAllocator, a.DataType(), 1)
+	defer null.Release()
+	both, err := array.Concatenate([]arrow.Array{a, null}, memory.DefaultAllocator)
+	if err != nil {
+		return nil, err
+	}
+	defer both.Release()
+	return valuesAtIndices(both, indices)
+}
+
 func constantInt64Array(v int64, n int) arrow.Array {
 	b := array.NewInt64Builder(memory.DefaultAllocator)
 	defer b.Release()
@@ -386,13 +406,7 @@ func (s *predictedRows) column(output string, t arrow.DataType) (arrow.Array, er
 	if err != nil || len(s.bad) == 0 {
 		return good, err
 	}
-	null := array.MakeArrayOfNull(memory.DefaultAllocator, good.DataType(), 1)
-	defer releaseArrays([]arrow.Array{good, null})
-	both, err := array.Concatenate([]arrow.Array{good, null}, memory.DefaultAllocator)
-	if err != nil {
-		return nil, err
-	}
-	defer both.Release()
+	defer good.Release()
 	places, bad := make([]int, s.n), s.bad
 	for i := range places {
 		places[i] = i - (len(s.bad) - len(bad))
@@ -400,7 +414,7 @@ func (s *predictedRows) column(output string, t arrow.DataType) (arrow.Array, er
 			places[i], bad = good.Len(), bad[1:]
 		}
 	}
-	return valuesAtIndices(both, places)
+	return valuesOrNullAt(good, places)
 }
 
 // predict scores the kept rows. The caller releases the result's rows.

@@ -37,10 +37,7 @@ func (s *submission) checkDedupOptions() error {
 	if r.Time.Column == "" {
 		return s.stmt.ErrorAt(sql.AtDedup, "repeats are detected within a window of event time, and the pipe has no time column", "add time.column = 'ts'")
 	}
-	if tile, near := windowed.DefaultTileLength(s.stmt.DedupWithin); tile == 0 {
-		return s.stmt.ErrorAt(sql.AtDedupWithin, fmt.Sprintf("a window of %s cannot be divided into tiles", windowed.Span(s.stmt.DedupWithin)), "write "+windowed.Span(near))
-	}
-	r.Dedup = &Dedup{Column: f.Name, Within: s.stmt.DedupWithin}
+	r.Dedup = &Dedup{Column: f.Name, Within: s.stmt.DedupWithin, Exact: true}
 	if _, err := r.dedupWindowPlan(s.info.Schema); err != nil {
 		return s.stmt.ErrorAt(sql.AtDedup, err.Error(), "")
 	}

@@ -121,7 +121,7 @@ func TestRepeatsAndWrongTimesInWindows(t *testing.T) {
 	var ids, counts []string
 	for i := range int64(6000) {
 		rows = append(rows, stamped{i, march + i*minute, 0})
-		ids, counts = append(ids, fmt.Sprint(i)), append(counts, fmt.Sprint(min(i+1, 61+i%5))) // tiles are 5 minutes long
+		ids, counts = append(ids, fmt.Sprint(i)), append(counts, fmt.Sprint(min(i+1, 61)))
 		switch r.IntN(30) {
 		case 0:
 			rows = append(rows, stamped{max(0, i-r.Int64N(30)), march + i*minute, 0})
@@ -156,5 +156,27 @@ func TestRepeatsAndWrongTimesInWindows(t *testing.T) {
 	}
 	if !slices.Equal(w.column("counted", "n"), counts) {
 		t.Errorf("seed %d: the counts are not those of the rows without repeats", seed)
+	}
+}
+
+// A table whose pipe has skipped deletes unasked cannot be joined. Either remedy lifts the refusal.
+func TestJoinWithLostDeletes(t *testing.T) {
+	for _, copied := range []tidemill.KafkaSpec{{}, {Deletes: tidemill.ChangeSkip}, {Tombstones: true}} {
+		w := newWorld(t)
+		w.put("events", 1, 0, stamped{1, march + minute, 0})
+		w.put("cards", 1, 0, stamped{1, march, 0})
+		w.put("changes", 1, 0)
+		w.submit("INSERT INTO cards SELECT * FROM changes")
+		p := New(w.cfg)
+		err := p.updateRecord(t.Context(), "cards", func(r *Record) error {
+			r.Reads.Stream.Kafka, r.LeftOut = &copied, map[string]int64{tidemill.Deleted: 2}
+			return nil
+		})
+		if err == nil {
+			_, _, err = p.Submit(t.Context(), &wire.PipeOrder{SQL: []byte("INSERT INTO out SELECT c.v AS n FROM events e ASOF LEFT JOIN cards c ON c.id = e.id AND e.ts >= c.ts")}, nameIsFree)
+		}
+		if lost := copied.Deletes == "" && !copied.Tombstones; lost != (err != nil) || lost && !strings.Contains(err.Error(), "has skipped 2 deletes") {
+			t.Errorf("%+v: %v", copied, err)
+		}
 	}
 }

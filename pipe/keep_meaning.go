@@ -22,6 +22,15 @@ func (s *submission) keepMeaningOf(ctx context.Context, was *Record) error {
 	if k, old := s.spec.Stream.Kafka, was.Reads.Stream.Kafka; k != nil && old != nil {
 		k.PlainRecords = old.PlainRecords
 	}
+	for _, old := range was.Reads.Columns { // only tiles order LAG by position
+		i := slices.IndexFunc(s.spec.Columns, func(m tidemill.MemorySpec) bool {
+			return m.Name == old.Name && m.Lag == old.Lag && m.Since == old.Since
+		})
+		if i >= 0 && old.Lag+old.Since != "" && s.spec.Former.LagByPosition {
+			m := &s.spec.Columns[i]
+			m.Exact, m.Within, m.Tile = old.Exact, old.Within, old.Tile
+		}
+	}
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package pipe
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -21,6 +22,11 @@ func (w *world) storeInFormat1(rec *Record) {
 		w.Fatal(err)
 	}
 	rec.Format = 1
+	for i := range rec.Reads.Columns {
+		if m := &rec.Reads.Columns[i]; m.Exact {
+			m.Exact, m.Within = false, cmp.Or(m.Within, 30*24*time.Hour)
+		}
+	}
 	value, err := json.Marshal(rec)
 	if err == nil {
 		_, err = w.cfg.Records.Update(w.Context(), recordKey(rec.Name), value, revision)
@@ -44,7 +50,7 @@ func TestLagOfOldAndNewPipes(t *testing.T) {
 	w.reach(p, "fresh", tidemill.JobFinished)
 	w.reach(p, "old", tidemill.JobFinished)
 	w.put("events", 1, 0, stamped{1, march + minute, 11})
-	const byTime = "(null) (null) (null) 30 (null)"
+	const byTime = "(null) (null) (null) 30 10"
 	for _, c := range []struct{ name, into, want string }{{"fresh", "fresh", byTime}, {"old", "old", "(null) 30 20 10 40"}, {"old", "other", byTime}} {
 		submit(c.name, c.into)
 		w.reach(p, c.name, tidemill.JobFinished)

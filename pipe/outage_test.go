@@ -26,28 +26,29 @@ const minute, hour, day = 60_000, 60 * 60_000, 24 * 60 * 60_000
 // stamped is a row of the topics in these tests.
 type stamped struct{ id, ts, v int64 }
 
-// put appends rows to a partition. It creates the topic if necessary.
-func (w *world) put(name string, partitions, p int, rows ...stamped) source.Topic {
-	w.Helper()
-	schema := arrow.NewSchema([]arrow.Field{
+func stampedRows(rows []stamped) arrow.RecordBatch {
+	b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema([]arrow.Field{
 		{Name: "id", Type: arrow.PrimitiveTypes.Int64, Nullable: true}, {Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms, Nullable: true},
 		{Name: "v", Type: arrow.PrimitiveTypes.Int64, Nullable: true},
-	}, nil)
-	topic, err := w.stream.Create(w.Context(), name, partitions, schema)
-	if err != nil {
-		w.Fatal(err)
-	}
-	if len(rows) == 0 {
-		return topic
-	}
-	b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
+	}, nil))
 	defer b.Release()
 	for _, r := range rows {
 		b.Field(0).(*array.Int64Builder).AppendValues([]int64{r.id}, []bool{r.id >= 0})
 		b.Field(1).(*array.TimestampBuilder).AppendValues([]arrow.Timestamp{arrow.Timestamp(r.ts)}, []bool{r.ts != join.NoTime})
 		b.Field(2).(*array.Int64Builder).Append(r.v)
 	}
-	if _, err := topic.Append(w.Context(), p, b.NewRecordBatch(), ""); err != nil {
+	return b.NewRecordBatch()
+}
+
+// put appends rows to a partition. It creates the topic if necessary.
+func (w *world) put(name string, partitions, p int, rows ...stamped) source.Topic {
+	w.Helper()
+	batch := stampedRows(rows)
+	topic, err := w.stream.Create(w.Context(), name, partitions, batch.Schema())
+	if err == nil && len(rows) > 0 {
+		_, err = topic.Append(w.Context(), p, batch, "")
+	}
+	if err != nil {
 		w.Fatal(err)
 	}
 	return topic

@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -435,7 +436,7 @@ func (t *Pipes) Delete(ctx context.Context, name string, dry bool) error {
 			return nil
 		}
 		t.releaseRetention(ctx, rec)
-		if err = deleteAgreedOrder(ctx, t.cfg.Records, name); err == nil {
+		if err = errors.Join(deleteAgreedOrder(ctx, t.cfg.Records, name), tables.DeleteCheckpoints(ctx, t.cfg.Bucket, rec.windowCheckpointOwner())); err == nil {
 			err = t.cfg.Records.Delete(ctx, recordKey(name), revision)
 		}
 		if !errors.Is(err, tidemill.ErrConflict) { // a conflict means that the pipe's last owner has just written a checkpoint, so retry

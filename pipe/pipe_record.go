@@ -115,6 +115,7 @@ type JoinedTable struct {
 type Dedup struct {
 	Column string        `json:"column"`
 	Within time.Duration `json:"within"`
+	Exact  bool          `json:"exact,omitempty"` // false if an earlier release has begun the pipe, whose window is on tiles
 }
 
 // Labels describes a label join. A row of the label topic labels a source row if it has the same key, and its time is

@@ -307,6 +307,9 @@ func (r *pipeRunner) main(ctx context.Context) (state string, err error) {
 	for p := range parts {
 		begin(p)
 	}
+	if windows.isExact() {
+		lanes.Go(func() { r.saveWindows(ctx, windows, agreed) })
+	}
 	if ordered != nil {
 		lanes.Go(func() {
 			if err := ordered.run(ctx); err != nil {

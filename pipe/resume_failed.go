@@ -22,7 +22,7 @@ func (t *Pipes) prepareResume(ctx context.Context, rec *Record) error {
 	if rec.Zeros != nil {
 		return tidemill.Invalid("it belongs to a job with series.missing", "submit that job again")
 	}
-	stmt, err := sql.TranslatePipe([]byte(rec.SQL), "pipe "+rec.Name)
+	stmt, err := sql.TranslateStoredPipe(rec.SQL, rec.Name)
 	if err != nil {
 		return err
 	}

@@ -22,6 +22,7 @@ type checkpointer struct {
 	savedAt    time.Time
 	released   tidemill.Cut // checkpoint for which the retained rows were last updated
 	releasedAt time.Time
+	reread     tidemill.Cut // windowSet.neededFrom at that update
 	kept       tidemill.Cut // the offsets from which the source retains rows
 }
 
@@ -42,10 +43,11 @@ func (k *checkpointer) runIfDue(ctx context.Context) error {
 		}
 		k.saved = cut
 	}
-	if slices.Equal(k.saved, k.released) || time.Since(k.releasedAt) < releaseInterval(space) {
+	reread := r.windows.neededFrom(len(cut))
+	if (slices.Equal(k.saved, k.released) && slices.Equal(reread, k.reread)) || k.saved == nil || time.Since(k.releasedAt) < releaseInterval(space) {
 		return nil
 	}
-	k.releasedAt = time.Now()
+	k.releasedAt, k.reread = time.Now(), reread
 	if err := k.releaseRows(ctx, plans); err != nil {
 		r.log.Warn("could not update the rows that the stream retains for the pipe", "err", err)
 	}
@@ -92,6 +94,12 @@ func (r *pipeRunner) oldestNeededOffsets(ctx context.Context, from source.Topic,
 				return nil, err
 			}
 		}
+	}
+	r.mu.Lock()
+	exact := r.windows.neededFrom(len(cut))
+	r.mu.Unlock()
+	if exact != nil {
+		cut = lowerCut(cut, exact.Max(info.First))
 	}
 	return cut, nil
 }

@@ -71,8 +71,8 @@ func (t *Pipes) Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx con
 }
 
 func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (err error) {
-	if s.doc, err = spec.Parse(s.stmt.YAML, o.File); err != nil {
-		return s.stmt.RemapErrorPositions(err)
+	if s.doc, err = s.stmt.Parse(); err != nil {
+		return err
 	}
 	s.spec = s.doc.Spec
 	s.spec.Label = tidemill.LabelSpec{} // a pipe has no label

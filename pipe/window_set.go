@@ -1,10 +1,12 @@
 package pipe
 
 import (
-	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -16,15 +18,18 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/system/ram"
 )
 
 // Names of columns that a windowedTopic adds to its rows.
 const (
 	repeatColumn  = "__pipe/repeat"  // whether dedup drops the row
+	lateColumn    = "__pipe/late"    // whether the row is too late for the exact windows
 	arrivalColumn = "__pipe/arrival" // timestamp of the row's record in Kafka
 )
 
@@ -45,6 +50,15 @@ type windowSet struct {
 	own    *windowState    // the statement's windows; may be nil
 	models []*modelWindows // the models that have windows over the pipe's input
 	order  tidemill.Spec   // a job that merges the partitions as the pipe does; set by restore
+	memory tables.MemoryLimit
+
+	// stateMu lets saveCheckpoint read the statement's state from another goroutine. It is held while rows are added.
+	stateMu   sync.Mutex
+	complete  tidemill.Cut // the state holds exactly the rows before it; nil while it is being changed
+	origin    tidemill.Cut // see windowCheckpointHeader
+	lastSaved tidemill.Cut
+
+	rereadFrom atomic.Pointer[tidemill.Cut] // see neededFrom; nil until the state is restored
 }
 
 // modelWindows holds the windows of a scoring model. The pipe computes them itself, because those of the model's job may include rows
@@ -135,15 +149,15 @@ func (w *windowSet) plans() []*windowed.Plan {
 }
 
 // addColumns adds the next rows of the merged log to the state, and returns them with the columns that depend on it. The caller
-// releases the result.
-func (w *windowSet) addColumns(b tidemill.Batch) (arrow.RecordBatch, error) {
+// releases the result. late is the number of rows that are too late for the exact windows.
+func (w *windowSet) addColumns(b tidemill.Batch) (_ arrow.RecordBatch, late int, _ error) {
 	if b.Rows.NumRows() == 0 {
-		return rows.Retained(b.Rows), nil
+		return rows.Retained(b.Rows), 0, nil
 	}
 	columns, repeats, err := w.addToStatement(b)
 	defer func() { releaseArrays(columns) }()
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	var names []string
 	nameAggregates := func(model string, plan *windowed.Plan) {
@@ -157,22 +171,57 @@ func (w *windowSet) addColumns(b tidemill.Batch) (arrow.RecordBatch, error) {
 	for _, m := range w.models {
 		made, err := m.addAndCompute(b, nil)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		columns = append(columns, made...)
 		nameAggregates(m.name, m.plan)
 	}
 	if w.ids != nil {
-		flags := make([]bool, b.Rows.NumRows())
-		for _, i := range repeats {
-			flags[i] = true
-		}
-		builder := array.NewBooleanBuilder(memory.DefaultAllocator)
-		defer builder.Release()
-		builder.AppendValues(flags, nil)
-		names, columns = append(names, repeatColumn), append(columns, builder.NewArray())
+		names, columns = append(names, repeatColumn), append(columns, flagRows(b.Rows.NumRows(), repeats))
 	}
-	return rows.WithColumns(b.Rows, names, columns), nil
+	if w.isExact() {
+		var all []int
+		for _, m := range w.statementStates() {
+			all = append(all, m.late...)
+		}
+		names, columns, late = append(names, lateColumn), append(columns, flagRows(b.Rows.NumRows(), all)), len(all)
+	}
+	return rows.WithColumns(b.Rows, names, columns), late, nil
+}
+
+// flagRows returns a column of n rows that is true at the given indices.
+func flagRows(n int64, indices []int) arrow.Array {
+	flags := make([]bool, n)
+	for _, i := range indices {
+		flags[i] = true
+	}
+	builder := array.NewBooleanBuilder(memory.DefaultAllocator)
+	defer builder.Release()
+	builder.AppendValues(flags, nil)
+	return builder.NewArray()
+}
+
+// statementStates returns the states of dedup and of the statement's windows, as far as they exist.
+func (w *windowSet) statementStates() []*windowState {
+	return slices.DeleteFunc([]*windowState{w.ids, w.own}, func(m *windowState) bool { return m == nil })
+}
+
+// isExact reports whether dedup or a window of the statement is exact. w may be nil.
+func (w *windowSet) isExact() bool { return w != nil && (w.q.ids.HasExact() || w.q.windows.HasExact()) }
+
+// checkSpace returns an error if the statement's state has outgrown train.max_rows or the memory.
+func (w *windowSet) checkSpace() error {
+	var bytes int64
+	for _, m := range w.statementStates() {
+		if bytes += m.pages.ExactBytes(); m.pages.Forgotten > 0 {
+			return tidemill.Invalid("the windows have more keys than train.max_rows allows", "cancel the pipe, and submit it with a higher train.max_rows")
+		}
+	}
+	if free, ok := w.memory.Allows(bytes, ram.AvailableForHeap); !ok {
+		return fmt.Errorf("the windows take %d MiB, and %d MiB are free (give the process more memory, use shorter windows, or ask for an estimate "+
+			"with columns.NAME.tile): %w", bytes>>20, free>>20, tables.ErrTooLarge)
+	}
+	return nil
 }
 
 // addToStatement adds rows to the statement's state. It returns their windowed columns, and the indices of the repeats.
@@ -182,6 +231,9 @@ func (w *windowSet) addToStatement(b tidemill.Batch) (columns []arrow.Array, rep
 	}
 	if w.own != nil && err == nil {
 		columns, err = w.own.addAndCompute(b, repeats)
+	}
+	if err == nil {
+		err = w.checkSpace()
 	}
 	return columns, repeats, err
 }
@@ -235,35 +287,88 @@ func (w *windowSet) alignInTime(ctx context.Context, topic source.Topic, info so
 	return lowerCut(cut, before), err
 }
 
-// restore rebuilds the state from the rows before a cut. It rereads one window of rows, or a model's rows since a snapshot of its job.
-func (w *windowSet) restore(ctx context.Context, topic source.Topic, info source.Info, at tidemill.Cut) error {
-	if err := w.chooseOrder(ctx, topic, info); err != nil {
-		return err
-	}
-	replay := func(from, to tidemill.Cut, add func(tidemill.Batch) ([]arrow.Array, error)) error {
-		for b, err := range w.cursor(topic, info, from).Read(ctx, to, chunkRows) {
-			if err == nil && b.Rows.NumRows() > 0 {
-				var made []arrow.Array
-				made, err = add(b.Batch)
-				releaseArrays(made)
-			}
-			if err != nil {
-				return err
-			}
+// replay passes the rows between two cuts to add, in merged order.
+func (w *windowSet) replay(ctx context.Context, topic source.Topic, info source.Info, from, to tidemill.Cut, add func(tidemill.Batch) ([]arrow.Array, error)) error {
+	for b, err := range w.cursor(topic, info, from).Read(ctx, to, chunkRows) {
+		if err == nil && b.Rows.NumRows() > 0 {
+			var made []arrow.Array
+			made, err = add(b.Batch)
+			releaseArrays(made)
 		}
-		return nil
+		if err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// replayStatement adds the rows between two cuts to the statement's state.
+func (w *windowSet) replayStatement(ctx context.Context, topic source.Topic, info source.Info, from, to tidemill.Cut) error {
+	return w.replay(ctx, topic, info, from, to, func(b tidemill.Batch) ([]arrow.Array, error) {
+		made, _, err := w.addToStatement(b)
+		return made, err
+	})
+}
+
+// restore rebuilds the state from the rows before a cut, and returns that cut. It is at, unless a checkpoint lies between at and written.
+func (w *windowSet) restore(ctx context.Context, topic source.Topic, info source.Info, at, written tidemill.Cut) (_ tidemill.Cut, err error) {
+	if err := w.chooseOrder(ctx, topic, info); err != nil {
+		return nil, err
+	}
+	w.stateMu.Lock()
+	defer w.stateMu.Unlock()
+	var saved tidemill.Cut
+	first := info.First[:len(at)]
+	if w.origin = first.Clone(); w.isExact() {
+		if saved, err = w.loadCheckpoint(ctx, first, written); err != nil {
+			return nil, err
+		}
+	}
+	from := saved.Max(first)
+	w.rereadFrom.Store(&from)
+	at = at.Max(saved)
+	switch {
+	case saved != nil:
+		err = w.replayStatement(ctx, topic, info, from, at)
+	case w.q.windows.HasUnbounded(), w.isExact() && at.Rows()-first.Rows() <= maxRereadRows:
+		err = w.rereadAll(ctx, topic, info, at, 0)
+	default:
+		err = w.rereadOneWindow(ctx, topic, info, at)
+	}
+	if err != nil {
+		return nil, err
+	}
+	w.complete, w.lastSaved = at.Clone(), saved
+	return at, w.restoreModels(ctx, topic, info, at)
+}
+
+// restoreModels rebuilds the windows of the models. It rereads one window of rows, or a model's rows since a snapshot of its job.
+func (w *windowSet) restoreModels(ctx context.Context, topic source.Topic, info source.Info, at tidemill.Cut) error {
 	for _, m := range w.models {
 		f, err := follow.NewJobTopic(topic, info, m.spec).RestoreFollower(ctx, m.plan, follow.Start{Store: w.store, Job: m.job, At: at, Merge: true})
 		if err != nil {
 			return err
 		}
 		m.pages = f.Pages[0]
-		if err := replay(f.Next, at, func(b tidemill.Batch) ([]arrow.Array, error) { return m.addAndCompute(b, nil) }); err != nil {
+		if err := w.replay(ctx, topic, info, f.Next, at, func(b tidemill.Batch) ([]arrow.Array, error) { return m.addAndCompute(b, nil) }); err != nil {
 			return err
 		}
 	}
-	if cmp.Or(w.own, w.ids) == nil {
+	return nil
+}
+
+// rereadAll rebuilds the statement's state from all rows of the source before a cut. The exact windows drop nothing until they have had keep rows.
+func (w *windowSet) rereadAll(ctx context.Context, topic source.Topic, info source.Info, at tidemill.Cut, keep int64) error {
+	for _, m := range w.statementStates() {
+		m.pages = m.plan.Pages()
+		m.pages.KeepFirstRows(keep)
+	}
+	return w.replayStatement(ctx, topic, info, info.First[:len(at)], at)
+}
+
+// rereadOneWindow rebuilds the statement's state from the last rows before a cut.
+func (w *windowSet) rereadOneWindow(ctx context.Context, topic source.Topic, info source.Info, at tidemill.Cut) error {
+	if len(w.statementStates()) == 0 {
 		return nil
 	}
 	statement := follow.NewJobTopic(topic, info, w.q.spec)
@@ -275,15 +380,15 @@ func (w *windowSet) restore(ctx context.Context, topic source.Topic, info source
 	if err != nil {
 		return err
 	}
-	err = replay(idsFrom, from, func(b tidemill.Batch) ([]arrow.Array, error) {
+	err = w.replay(ctx, topic, info, idsFrom, from, func(b tidemill.Batch) ([]arrow.Array, error) {
 		_, err := w.ids.findDuplicates(b)
 		return nil, err
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		err = w.replayStatement(ctx, topic, info, from, at)
 	}
-	return replay(from, at, func(b tidemill.Batch) ([]arrow.Array, error) {
-		made, _, err := w.addToStatement(b)
-		return made, err
-	})
+	for _, m := range w.statementStates() {
+		m.plan.MarkEarlierRowsMissing(m.pages)
+	}
+	return err
 }

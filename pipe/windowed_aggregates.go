@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // windowState holds the windowed aggregates of one plan, over the merged log of a pipe's source up to the next row to read.
@@ -22,12 +23,13 @@ type windowState struct {
 	times   *evaluator.TimeConverter // converts the times before the plan reads them; may be nil
 	pages   *windowed.Pages
 	looker  windowed.Looker
-	recent  int // number of rows since old state was last expired; used only to detect duplicates
+	recent  int   // number of rows since old state was last expired; used only to detect duplicates
+	late    []int // the rows of the last batch that were too late for the exact windows
 }
 
 // addAndCompute adds the rows of b to the aggregates and returns their windowed columns, in the order of plan.Made. Excluded
 // rows and the given repeats are not added, but still get the aggregates' current values. Rows without a time use their append
-// time. The caller releases the columns.
+// time. Exact windows are null in all these rows. The caller releases the columns.
 func (m *windowState) addAndCompute(b tidemill.Batch, repeats []int) ([]arrow.Array, error) {
 	converted, err := m.times.Convert(b.Rows)
 	if err != nil {
@@ -45,6 +47,9 @@ func (m *windowState) addAndCompute(b tidemill.Batch, repeats []int) ([]arrow.Ar
 	}
 	slices.Sort(out)
 	out = slices.Compact(out)
+	if m.late = m.late[:0]; len(out) > 0 && m.plan.IsAllExact() {
+		return m.computeWithout(b.Rows, out)
+	}
 	names := m.plan.Made()
 	parts := make([][]arrow.Array, len(names))
 	defer func() {
@@ -69,8 +74,13 @@ func (m *windowState) addAndCompute(b tidemill.Batch, repeats []int) ([]arrow.Ar
 				a.Retain()
 				some = append(some, a)
 			}
-		} else if some, err = m.plan.Columns(m.pages, rows); err != nil {
-			return err
+		} else {
+			if some, err = m.plan.Columns(m.pages, rows); err != nil {
+				return err
+			}
+			for _, i := range m.pages.TooLate() {
+				m.late = append(m.late, lo+i)
+			}
 		}
 		for i, a := range some {
 			parts[i] = append(parts[i], a)
@@ -103,6 +113,41 @@ func (m *windowState) addAndCompute(b tidemill.Batch, repeats []int) ([]arrow.Ar
 		}
 	}
 	return all, nil
+}
+
+// computeWithout implements addAndCompute for a plan whose windows are all exact. The rows in out need no look-up, so the others are added at once.
+func (m *windowState) computeWithout(all arrow.RecordBatch, out []int) ([]arrow.Array, error) {
+	n := int(all.NumRows())
+	places, kept := slices.Repeat([]int{n - len(out)}, n), make([]int, 0, n) // the place after the kept rows holds null
+	for i := range n {
+		if len(out) > 0 && out[0] == i {
+			out = out[1:]
+		} else {
+			places[i], kept = len(kept), append(kept, i)
+		}
+	}
+	few, err := rows.TakeByIndex(all, kept, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer few.Release()
+	computed, err := m.plan.Columns(m.pages, few)
+	if err != nil {
+		return nil, err
+	}
+	defer releaseArrays(computed)
+	for _, i := range m.pages.TooLate() {
+		m.late = append(m.late, kept[i])
+	}
+	var columns []arrow.Array
+	for _, a := range computed {
+		if a, err = valuesOrNullAt(a, places); err != nil {
+			releaseArrays(columns)
+			return nil, err
+		}
+		columns = append(columns, a)
+	}
+	return columns, nil
 }
 
 // clearAndFindStart empties the state, and returns the offsets from which rows must be added for it to be complete at a cut. m may

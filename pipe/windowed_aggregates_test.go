@@ -30,10 +30,10 @@ func TestScoringWindowsExpire(t *testing.T) {
 	}
 	m := &modelWindows{windowState: windowState{plan: plan, without: excludeNoRows}, spec: spec}
 	set := &windowSet{q: &compiledQuery{spec: spec}, models: []*modelWindows{m}}
-	err = set.restore(t.Context(), topic, info, tidemill.Cut{0})
+	_, err = set.restore(t.Context(), topic, info, tidemill.Cut{0}, tidemill.Cut{0})
 	for b := range source.Scan(t.Context(), topic, 0, tidemill.Range{Next: rows}, chunkRows) {
 		if err == nil {
-			_, err = set.addColumns(b)
+			_, _, err = set.addColumns(b)
 		}
 	}
 	if err != nil {

@@ -42,6 +42,8 @@ type windowedTopic struct {
 	// These fields belong to the goroutine that calls run.
 	cut       tidemill.Cut // the windows hold the rows before it
 	nextCheck time.Time    // when to look for new partitions
+	rereadAt  int64        // number of rows before which the source is not reread again (very_late_rows.go)
+	lateRows  int64        // number of rows that were too late for their windows
 
 	mu    sync.Mutex
 	parts []windowedPartition
@@ -95,12 +97,14 @@ func (w *windowedTopic) run(ctx context.Context) error {
 	if to := agreed.CutAt(agreed.End()); !known || !isAtOrBefore(info.First[:len(to)], agreed.From) || !isAtOrBefore(to, info.Next) {
 		agreed = order.Span{}
 	}
-	if w.cut = lowerCut(w.cut, agreed.From); !slices.Equal(w.cut, agreed.From) {
+	w.cut = lowerCut(w.cut, agreed.From)
+	written := w.cut.Clone()
+	if !slices.Equal(w.cut, agreed.From) {
 		if w.cut, err = w.windows.alignInTime(ctx, w.uncounted, info, w.cut.Max(info.First[:len(w.cut)])); err != nil {
 			return err
 		}
 	}
-	if err := w.windows.restore(ctx, w.uncounted, info, w.cut); err != nil {
+	if w.cut, err = w.windows.restore(ctx, w.uncounted, info, w.cut, written); err != nil {
 		return err
 	}
 	if agreed.From != nil {
@@ -209,8 +213,26 @@ func (w *windowedTopic) checkPartitions(ctx context.Context) error {
 }
 
 // deliver adds the rows that follow w.cut to the windows, and queues them for their lanes. It returns when the lanes can take more.
-func (w *windowedTopic) deliver(ctx context.Context, b follow.TopicBatch) (err error) {
-	if b.Rows, err = w.windows.addColumns(b.Batch); err != nil {
+func (w *windowedTopic) deliver(ctx context.Context, b follow.TopicBatch) error {
+	if err := w.addAndQueue(ctx, b); err != nil {
+		return err
+	}
+	for w.lanesAreBusy() {
+		select {
+		case <-w.moved:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// addAndQueue implements deliver, without the wait.
+func (w *windowedTopic) addAndQueue(ctx context.Context, b follow.TopicBatch) (err error) {
+	w.windows.stateMu.Lock()
+	defer w.windows.stateMu.Unlock()
+	w.windows.complete = nil
+	if b.Rows, err = w.addToWindows(ctx, b.Batch); err != nil {
 		return err
 	}
 	parts, span := []tidemill.Batch{b.Batch}, order.Span{Rows: b.Range.Next - b.Range.First}
@@ -222,6 +244,7 @@ func (w *windowedTopic) deliver(ctx context.Context, b follow.TopicBatch) (err e
 		}
 	}
 	w.mu.Lock()
+	defer w.mu.Unlock()
 	for _, part := range parts {
 		w.cut[part.Partition] = part.Range.Next
 		q := &w.parts[part.Partition]
@@ -230,14 +253,7 @@ func (w *windowedTopic) deliver(ctx context.Context, b follow.TopicBatch) (err e
 		signal(q.filled)
 	}
 	w.open = append(w.open, openSpan{span, w.cut.Clone()})
-	w.mu.Unlock()
-	for w.lanesAreBusy() {
-		select {
-		case <-w.moved:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
+	w.windows.complete = w.cut.Clone()
 	return nil
 }
 

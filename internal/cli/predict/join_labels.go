@@ -9,7 +9,6 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/backtestinput"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/input/rowset"
-	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/node/backtest"
 )
@@ -54,7 +53,7 @@ func (q *modelSession) labelJoin(ctx context.Context, s *tidemill.Spec) (*backte
 	if err != nil {
 		return nil, err
 	}
-	doc, err := spec.Parse(pipe.YAML, "pipe "+s.Stream.Topic)
+	doc, err := pipe.Parse()
 	if err != nil || doc.Spec.Where != "" || pipe.Qualify != "" || pipe.Dedup != "" {
 		return nil, err
 	}

@@ -223,6 +223,9 @@ func pruneToNeededColumns(p *wire.PipeStatus, needed []string) (step tidemill.Pi
 			reads = append(reads, all.Copies[name])
 		case at < 0:
 			return step, nil, tidemill.Invalid("the windows depend on column %q, which pipe %s does not write", "select it in that pipe", name, p.Name)
+		case all.Columns[at].Exact && all.Columns[at].Within == 0:
+			return step, nil, tidemill.Invalid("the windows depend on column %q, which pipe %s computes from all earlier rows, and a starting replica reads only recent ones",
+				"compute it in a pipe before the label join, or use a window with a bound, such as LAST_VALUE with EXCLUDE CURRENT ROW", name, p.Name)
 		case !slices.ContainsFunc(step.Columns, named):
 			m := &all.Columns[at]
 			step.Columns = append(step.Columns, *m)

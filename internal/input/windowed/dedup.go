@@ -51,7 +51,7 @@ func (g *aggregateGroup) hasAggregates() bool { return !g.ids && g.wait == 0 }
 // It counts all rows, whatever the condition of s.
 func CompileDedupPlan(s tidemill.Spec, d tidemill.DedupSpec, schema *arrow.Schema) (*Plan, error) {
 	s.Where, s.Series = "", tidemill.SeriesSpec{}
-	s.Columns = []tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: d.Column, By: []string{d.Column}, Within: d.Within}}
+	s.Columns = []tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: d.Column, By: []string{d.Column}, Within: d.Within, Exact: d.Exact}}
 	return Compile(&s, schema, nil)
 }
 

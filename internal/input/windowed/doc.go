@@ -22,4 +22,6 @@
 // (history.go). A job with dedup counts only the first row of each id (dedup.go). In a job with updates.id, a
 // later record of a row gets the aggregates of its first record (count_first_record_only.go). The lanes of a job share its pages
 // (earlier_lane_rows.go).
+//
+// The windows of a pipe are exact. They have no tiles, and keep the time and the value of each row instead (exact_plan.go).
 package windowed

@@ -2,6 +2,7 @@ package windowed
 
 import (
 	"encoding/gob"
+	"errors"
 	"slices"
 )
 
@@ -9,6 +10,8 @@ import (
 
 // savedEntriesLimit is the number of entries, or words of pages, after which a value ends. It bounds the buffer of the encoder.
 const savedEntriesLimit = 1 << 16
+
+var errSavedLengths = errors.New("the lengths of the saved lists do not match")
 
 // savedLines holds timelines. The first Lengths[0] entries belong to Keys[0], and so on.
 type savedLines struct {
@@ -99,7 +102,10 @@ func (s *rowStore) load(in *gob.Decoder) error {
 			return err
 		}
 		for i, key := range part.Keys {
-			var line *timeline
+			if i >= len(part.Lengths) || part.Lengths[i] < 0 || part.Lengths[i] > len(part.Entries) {
+				return errSavedLengths
+			}
+			line := s.lines[key]
 			for _, e := range part.Entries[:part.Lengths[i]] {
 				line = s.add(line, key, e)
 			}
@@ -130,6 +136,9 @@ func (t *pageTable) load(in *gob.Decoder, clock *medianEventTimeClock) error {
 		var part savedPages
 		if err := in.Decode(&part); err != nil {
 			return err
+		}
+		if len(part.Until) != len(part.IDs) || len(part.Words) != len(part.IDs)*t.words {
+			return errSavedLengths
 		}
 		for i, id := range part.IDs {
 			copy(t.findOrCreate(id, part.Until[i], clock), part.Words[i*t.words:])

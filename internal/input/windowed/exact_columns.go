@@ -67,7 +67,7 @@ func (p *Plan) exactColumns(m *Pages, batch arrow.RecordBatch) ([]arrow.Array, e
 	all := make([]arrow.Array, len(p.exact))
 	for k := range p.inputs {
 		if err := p.computeExactInput(all, x, k, batch); err != nil {
-			rows.ReleaseAll(slices.DeleteFunc(all, func(a arrow.Array) bool { return a == nil }))
+			rows.ReleaseAll(all)
 			return nil, err
 		}
 	}

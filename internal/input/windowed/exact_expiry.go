@@ -50,7 +50,7 @@ func (p *Plan) expireExact(x *exactState) error {
 			p.dropExactRows(x, e.clock.now())
 		}
 		if max(len(s.lines), len(s.Folded)) > Limit(p.spec) {
-			return tidemill.Invalid("the window of column %q has more than %d keys", "raise train.max_rows, or use a shorter window or a key with fewer values",
+			return tidemill.Invalid("the window of column %q has more than %d keys", "submit the pipe with a higher train.max_rows, or use a shorter window or a key with fewer values",
 				p.exact[p.inputs[k].columns[0]].name, Limit(p.spec))
 		}
 	}
@@ -88,9 +88,6 @@ func (x *exactState) stores() (all []*rowStore) {
 
 // KeepFirstRows makes the exact windows drop no row until n rows have been added, so that none of these is too late.
 func (m *Pages) KeepFirstRows(n int64) { m.exact.expiry.KeepUntil = n }
-
-// KeepsAllRows reports whether KeepFirstRows is still in effect.
-func (m *Pages) KeepsAllRows() bool { return m.exact.expiry.Rows < m.exact.expiry.KeepUntil }
 
 // MarkEarlierRowsMissing states that m has not been given the start of its log. The rows that it has must cover the windows of the newest ones.
 func (p *Plan) MarkEarlierRowsMissing(m *Pages) {

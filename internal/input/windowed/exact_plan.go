@@ -22,6 +22,7 @@ type exactColumn struct {
 	back, ahead int64
 	excludesRow bool // whether the frame lacks the row itself
 	n           int  // length of a history
+	input       int  // index in Plan.inputs
 }
 
 // exactInput is a key with an argument, whose values one rowStore holds for one or more columns.
@@ -56,7 +57,7 @@ func (p *Plan) addExactColumn(m *tidemill.MemorySpec, schema *arrow.Schema, foun
 	}
 	in := exactInput{key: aggregateGroup{by: m.By}, of: pageSection{column: x.Of}, kind: summaryKinds[x.Kind], keepsNull: !x.Known, period: m.Period.Microseconds()}
 	if n := ParseArgument(x.Of, p.spec.Stream.Topic, schema); n != nil {
-		if in.of.of, err = expr.Compile(n, schema, p.spec.Former); err != nil {
+		if in.of.of, err = expr.Compile(n, schema, p.spec.Former, p.spec.Time.Zone); err != nil {
 			return err
 		}
 	}
@@ -67,11 +68,11 @@ func (p *Plan) addExactColumn(m *tidemill.MemorySpec, schema *arrow.Schema, foun
 	if x.Kind == tidemill.MeasureDistinct || x.Kind == tidemill.MeasureRecent {
 		owner = m.Name
 	}
-	at := found.indexOf(len(p.inputs), "exact %q %q %d %v %d %v %q", m.By, x.Of, in.kind, in.keepsNull, in.period, m.Within == 0, owner)
-	if at == len(p.inputs) {
+	c.input = found.indexOf(len(p.inputs), "exact %q %q %d %v %d %v %q", m.By, x.Of, in.kind, in.keepsNull, in.period, m.Within == 0, owner)
+	if c.input == len(p.inputs) {
 		p.inputs = append(p.inputs, in)
 	}
-	shared := &p.inputs[at]
+	shared := &p.inputs[c.input]
 	shared.reach, shared.columns = max(shared.reach, c.back), append(shared.columns, len(p.exact))
 	p.exact = append(p.exact, c)
 	return nil
@@ -87,6 +88,9 @@ func withExactLast(columns []tidemill.MemorySpec) []tidemill.MemorySpec {
 
 // HasExact reports whether the plan has an exact window. p may be nil.
 func (p *Plan) HasExact() bool { return p != nil && len(p.exact) > 0 }
+
+// IsAllExact reports whether the plan has no window on tiles.
+func (p *Plan) IsAllExact() bool { return len(p.columns) == 0 }
 
 // HasUnbounded reports whether a window of the plan reads all earlier rows. Longest ignores such windows. p may be nil.
 func (p *Plan) HasUnbounded() bool {

@@ -139,7 +139,12 @@ func (p *Plan) Batch(m *Pages, rows arrow.RecordBatch) (arrow.RecordBatch, error
 	if err := p.addRowsAndAggregate(m, rows); err != nil {
 		return nil, err
 	}
-	return p.appendOutputColumns(&m.batchState, rows)
+	exact, err := p.exactColumns(m, rows)
+	if err != nil {
+		return nil, err
+	}
+	defer source.ReleaseAll(exact)
+	return p.appendOutputColumns(&m.batchState, rows, exact...)
 }
 
 // Columns adds the rows to m, as Batch does, and returns only their aggregate columns, in the order that Plan.Made
@@ -151,11 +156,15 @@ func (p *Plan) Columns(m *Pages, rows arrow.RecordBatch) ([]arrow.Array, error) 
 	if err := p.checkHistorySize(&m.batchState); err != nil {
 		return nil, err
 	}
+	exact, err := p.exactColumns(m, rows)
+	if err != nil {
+		return nil, err
+	}
 	all := make([]arrow.Array, len(p.columns))
 	for i := range all {
 		all[i] = p.outputArray(&m.batchState, i, rows.NumRows())
 	}
-	return all, nil
+	return append(all, exact...), nil
 }
 
 // addRowsAndAggregate adds rows to m and computes the values of their aggregates.
@@ -229,7 +238,7 @@ func (p *Plan) extractInputs(m *batchState, rows arrow.RecordBatch) error {
 	if len(p.columns) > 0 && p.time == nil {
 		m.times = resize(m.times, n)
 		clear(m.times)
-	} else if len(p.columns) > 0 {
+	} else if len(p.columns)+len(p.exact) > 0 {
 		if m.times = p.Times(m.times, rows); len(m.times) != n {
 			return tidemill.Invalid("the rows lack the time column %q", "send every column of the topic", p.time.Column())
 		}
@@ -553,8 +562,8 @@ func (to *outputColumn) convertSumsToFloats() {
 	}
 }
 
-// appendOutputColumns returns rows with the computed aggregate columns appended.
-func (p *Plan) appendOutputColumns(m *batchState, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+// appendOutputColumns returns rows with the computed aggregate columns appended, followed by those of the exact windows.
+func (p *Plan) appendOutputColumns(m *batchState, rows arrow.RecordBatch, exact ...arrow.Array) (arrow.RecordBatch, error) {
 	if err := p.checkHistorySize(m); err != nil {
 		return nil, err
 	}
@@ -585,10 +594,13 @@ func (p *Plan) appendOutputColumns(m *batchState, rows arrow.RecordBatch) (arrow
 	for i := range p.columns {
 		a := p.outputArray(m, i, n)
 		defer a.Release()
-		if t := a.DataType(); !arrow.TypeEqual(t, p.schema.Field(p.base+i).Type) {
-			as(p.base+i, t)
-		}
 		all = append(all, a)
+	}
+	all = append(all, exact...)
+	for i := p.base; i < len(all); i++ {
+		if t := all[i].DataType(); !arrow.TypeEqual(t, p.schema.Field(i).Type) {
+			as(i, t)
+		}
 	}
 	return array.NewRecordBatch(schema, all, n), nil
 }

@@ -28,6 +28,7 @@ type Pages struct {
 	batchState
 	tables []pageTable // page storage, one entry per table of the plan
 	clock  medianEventTimeClock
+	exact  exactState
 
 	earliest  int64      // lowest value of the clock in the current block of rows; see expireWindowPages
 	watermark *watermark // nil unless pages also expire by a watermark; see FollowerPages
@@ -57,7 +58,7 @@ func (p *Plan) Pages() *Pages { return p.NewPagesWithLimit(Limit(p.spec)) }
 // NewPagesWithLimit is like Pages, but with another limit. The aggregates may then differ from the job's.
 func (p *Plan) NewPagesWithLimit(most int) *Pages {
 	m := &Pages{series: slices.IndexFunc(p.tables, func(t Table) bool { return t.Name == seriesTable })}
-	m.earliest = math.MaxInt64
+	m.earliest, m.exact = math.MaxInt64, p.newExactState()
 	for i := range p.tables {
 		limit := most
 		if p.tables[i].Lasts == ringLasts {

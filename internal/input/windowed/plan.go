@@ -31,6 +31,8 @@ type Plan struct {
 	columns []aggregateColumn
 	groups  []aggregateGroup
 	tables  []Table
+	exact   []exactColumn // the exact windows, whose columns follow the others (exact_plan.go)
+	inputs  []exactInput
 }
 
 type aggregateKind uint8
@@ -240,6 +242,9 @@ func (p *Plan) Tables() []Table { return p.tables }
 
 // addAggregateColumn adds an aggregate column to the plan, creating its group and measure if needed.
 func (p *Plan) addAggregateColumn(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, found planPartIndex) error {
+	if m.Exact {
+		return p.addExactColumn(m, schema, found)
+	}
 	c := aggregateColumn{name: m.Name}
 	x := m.Measures()[0]
 	of, keeps := x.Of, keeps[x.Kind]
@@ -382,6 +387,9 @@ func (p *Plan) Made() []string {
 	for i := range p.columns {
 		names = append(names, p.columns[i].name)
 	}
+	for i := range p.exact {
+		names = append(names, p.exact[i].name)
+	}
 	return names
 }
 
@@ -425,12 +433,12 @@ func (p *Plan) Longest() time.Duration {
 	for i := range p.groups {
 		ms = max(ms, p.lookbackMillis(&p.groups[i]))
 	}
-	return time.Duration(ms) * time.Millisecond
+	return max(time.Duration(ms)*time.Millisecond, p.longestExact())
 }
 
 // Check returns the rows without a readable time, which cannot be assigned to a window.
 func (p *Plan) Check(rows arrow.RecordBatch) []feature.BadRow {
-	if len(p.columns) == 0 {
+	if len(p.columns)+len(p.exact) == 0 {
 		return nil
 	}
 	var bad []feature.BadRow

@@ -5,6 +5,7 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
@@ -25,7 +26,8 @@ type Looker struct {
 // Look returns rows with the aggregates that they lack, each computed as if the row came next in the log. The slice
 // named "of" holds the pages of all partitions. Look does not change them, so concurrent calls may share them as long
 // as there is no writer. A row without a time gets the value of the argument now, in Unix milliseconds. rows needs only
-// the columns that QueryInputColumns returns, and is not changed. The caller releases the result.
+// the columns that QueryInputColumns returns, and is not changed. The caller releases the result. Exact windows are null,
+// because a pipe looks up only rows that are in no window.
 func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (arrow.RecordBatch, error) {
 	n := int(rows.NumRows())
 	if l.times = p.Times(l.times, rows); len(l.times) != n {
@@ -101,6 +103,12 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 		defer a.Release()
 		fields, all = append(fields, arrow.Field{Name: p.columns[i].name, Type: a.DataType(), Nullable: true}), append(all, a)
 	}
+	for i := range p.exact {
+		t := p.exact[i].outputType(len(of) > 0 && of[0].exact.inputs[p.exact[i].input].widened)
+		a := array.MakeArrayOfNull(memory.DefaultAllocator, t, n)
+		defer a.Release()
+		fields, all = append(fields, arrow.Field{Name: p.exact[i].name, Type: t, Nullable: true}), append(all, a)
+	}
 	return array.NewRecordBatch(arrow.NewSchema(fields, nil), all, int64(n)), nil
 }
 
@@ -126,6 +134,9 @@ func (p *Plan) neededColumns(request bool) []arrow.Field {
 		if h := p.groups[i].history; h != nil && !(request && h.ofUser) {
 			names = append(names, h.of.inputColumns()...)
 		}
+	}
+	for i := range p.inputs {
+		names = slices.Concat(names, p.inputs[i].key.keyColumns(), p.inputs[i].of.inputColumns())
 	}
 	slices.Sort(names)
 	var out []arrow.Field

@@ -35,6 +35,10 @@ func (p *Plan) NewOrderCheck() *OrderCheck {
 			c.windows = append(c.windows, checkedWindow{column: p.columns[g.columns[0]].name, key: g, reach: p.lookbackMillis(g), times: map[uint64][]int64{}})
 		}
 	}
+	for k := range p.inputs {
+		in := &p.inputs[k]
+		c.windows = append(c.windows, checkedWindow{column: p.exact[in.columns[0]].name, key: &in.key, reach: in.reach / 1000, times: map[uint64][]int64{}})
+	}
 	if len(c.windows) == 0 || !p.Timed() || CountsFirstRecordOnly(p.spec) { // an update may have the time of its first record
 		return nil
 	}

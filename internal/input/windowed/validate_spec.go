@@ -224,6 +224,7 @@ func (c *checker) columnOrExprType(path, of string) arrow.DataType {
 // checkWindowLength validates the settings that say how far back an aggregate looks.
 func (c *checker) checkWindowLength(path string, m *tidemill.MemorySpec) {
 	switch {
+	case m.Exact && m.Within >= m.Period && m.Period >= 0:
 	case m.Period != 0:
 		c.seasonalWindow(path, m)
 	case m.Recent != "" && m.Rows != 0:
@@ -296,7 +297,7 @@ func ExtendSchema(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 	if !KeepsStatePerKey(s) || schema == nil {
 		return schema
 	}
-	fields, columns := schema.Fields(), columnsWithDedup(s)
+	fields, columns := schema.Fields(), withExactLast(columnsWithDedup(s))
 	for i := range columns {
 		m := &columns[i]
 		if m.Expr != "" || schema.HasField(m.Name) {

@@ -118,6 +118,11 @@ func isResolvedByInference(s *tidemill.Spec, p problem) bool {
 // Parse reads one YAML document. The error joins one *tidemill.InputError per problem, in file order, and each wraps
 // tidemill.ErrInvalid. file is used only in error positions.
 func Parse(data []byte, file string) (*Document, error) {
+	return ParseAndChange(data, file, func(*tidemill.Spec) {})
+}
+
+// ParseAndChange is like Parse, and calls change before it checks the spec. It is for settings that no key can express.
+func ParseAndChange(data []byte, file string, change func(*tidemill.Spec)) (*Document, error) {
 	if len(data) > MaxBytes {
 		return nil, &tidemill.InputError{Place: tidemill.Place{File: file}, What: "the spec is larger than 1 MiB", Remedy: "learn long vocabularies with learn_rows"}
 	}
@@ -132,6 +137,7 @@ func Parse(data []byte, file string) (*Document, error) {
 		return nil, joinSortedErrors(d.errs)
 	}
 	problems := append(reportExplicitZeros(doc), scoreKeysToExpressions(doc)...)
+	change(doc.Spec)
 	if p := cmp.Or(findLongList(doc.Spec), limitFeatureValidationCost(doc.Spec, len(data))); p != nil {
 		return nil, joinSortedErrors(append(d.errs, doc.toInputError(*p)))
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/lookup"
-	"github.com/tidemill/tidemill/internal/job/spec"
 )
 
 // rowsEnd is appended to the name of a model with delayed labels or joins, to name its training topic and the pipe that fills
@@ -145,9 +144,9 @@ func (w *Rows) EventInputSpec() (*tidemill.Spec, error) {
 	if err != nil {
 		return nil, err
 	}
-	doc, err := spec.Parse(pipe.YAML, w.t.file)
+	doc, err := pipe.Parse()
 	if err != nil {
-		return nil, w.Located(pipe.RemapErrorPositions(err))
+		return nil, w.Located(err)
 	}
 	return doc.Spec, nil
 }

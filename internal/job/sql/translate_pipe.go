@@ -37,7 +37,8 @@ type Pipe struct {
 	Dedup       string        // column with a row's id; "" if duplicates are kept
 	DedupWithin time.Duration // window within which duplicates are dropped
 
-	at map[string]int
+	at      map[string]int
+	windows map[string]*selectItem // the item of each window function, by the name of its column
 }
 
 // PipeSelectItem is an element of a pipe's SELECT list. If Column, Model and Later are all unset, it is one of the job's computed
@@ -115,16 +116,44 @@ func translatePipe(data []byte, file string, isStored bool) (p *Pipe, err error)
 	if isStored {
 		s.options = slices.DeleteFunc(s.options, func(o parsedWithOption) bool { return o.path[0] == upgrade.RulesKey })
 	}
+	for _, it := range s.items {
+		if it.isLag() && it.over.period > 0 && !isStored {
+			r.Fail(it.at, "write LAST_VALUE for the value at the frame's time, or leave the frame out", "LAG reads the previous row, whatever the frame is")
+		}
+	}
 	p = &Pipe{Translation: &Translation{file: file, text: text}, Name: s.model.text, Into: s.model.text, at: map[string]int{AtName: s.model.at, AtInto: s.model.at}}
 	p.writeYAML(r, r.buildPipeYAMLTree(s, p))
 	return p, nil
 }
 
+// Parse returns the pipe's job file. Its windows are exact, unless the statement asks for an estimate. Errors are positioned in the statement.
+func (p *Pipe) Parse() (*spec.Document, error) {
+	doc, err := spec.ParseAndChange(p.YAML, p.file, func(s *tidemill.Spec) {
+		for i := range s.Columns {
+			if m := &s.Columns[i]; m.Expr == "" && m.Rows == 0 {
+				p.makeExact(m)
+			}
+		}
+	})
+	return doc, p.RemapErrorPositions(err)
+}
+
+// makeExact gives a window its meaning in SQL, where LAG ignores the frame, and a window without a frame holds all earlier rows.
+func (p *Pipe) makeExact(m *tidemill.MemorySpec) {
+	it := p.windows[m.Name] // nil if WITH defines the column
+	if it != nil && m.Period == 0 && (it.isLag() || it.over.open > 0) {
+		m.Within, m.Tile = 0, 0
+	}
+	m.Exact = m.Tile == 0 && (it == nil || !it.estimate)
+}
+
+func (it *selectItem) isLag() bool { return it.fn == "LAG" || it.fn == since }
+
 // buildPipeYAMLTree returns the YAML tree for the pipe's input and computed columns, and records its options and items in p.
 func (r *parser) buildPipeYAMLTree(s *statement, p *Pipe) *yamlNode {
 	root := &yamlNode{}
 	reads := r.storePipeOptions(s, p)
-	p.Joins = s.lookups()
+	p.Joins, p.windows = s.lookups(), map[string]*selectItem{}
 	root.add("model", spec.Quote(p.Name), p.at[AtName])
 	root.add("stream", "", s.topic.at).add("topic", spec.Quote(s.topic.text), s.topic.at)
 	root.add("label", "", s.model.at).add("column", spec.Quote(noLabel), s.model.at)
@@ -147,6 +176,9 @@ func (r *parser) buildPipeYAMLTree(s *statement, p *Pipe) *yamlNode {
 			item.Column = it.node.Name
 		default:
 			r.addSelectItem(s, it, columns, &yamlNode{}, &yamlNode{})
+			if it.over != nil {
+				p.windows[it.name.text] = it
+			}
 		}
 		if it.operand {
 			p.Operands = append(p.Operands, item.Name)

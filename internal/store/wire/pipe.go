@@ -99,6 +99,9 @@ const UnreadableLabels = "unreadable"
 // UntimedLabels is the key of PipeLeaseValue.Odd for the labels without a time.
 const UntimedLabels = "untimed"
 
+// WindowDropped is the reason for the rows that arrived after a pipe's exact windows had dropped rows of their frames.
+const WindowDropped = "window"
+
 // SourceDropped is the reason for the rows that a pipe's source dropped before they were read.
 const SourceDropped = "dropped"
 
@@ -132,6 +135,7 @@ var leftOutReasons = map[string]string{
 	tidemill.Unlabelled:  "without a label",
 	"unapplied":          "with a delete that names no selected key",
 	HistoryDropped:       "that arrived after the joined tables had dropped the history for their time (to keep more, raise time.max_out_of_order)",
+	WindowDropped:        "that arrived after the earlier rows of their windows had been dropped (to keep more, raise time.max_out_of_order)",
 	TooLateToSum:         "that arrived too late to be added to the sum of their step",
 	SourceDropped:        "that the topic had dropped before they were read",
 	tidemill.OtherType:   "of another type than stream.kafka.message",
