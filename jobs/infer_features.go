@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/tasks"
@@ -61,8 +62,8 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
 				}
 				autospec.InheritDerivedColumns(s, was)
-				if !doc.Says("series") && s.Label.Delay.Time > 0 {
-					s.Series = was.Series
+				if !s.Series.Off && !spec.StatesSeries(&s.Series) && s.Label.Delay.Time > 0 {
+					autospec.InheritSeries(s, was)
 				}
 				autospec.InheritAnchor(s, was)
 				if s.Train.Batch == 0 && merged.UsesTimeOrder(s) == merged.UsesTimeOrder(was) {

@@ -6,14 +6,15 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/input/used"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
-	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/ram"
@@ -37,11 +38,12 @@ func (svc *Service) submitWithZeroRows(ctx context.Context, doc *spec.Document, 
 	}
 	doc.Change(func(s *tidemill.Spec) { s.Stream = stream })
 	defer svc.lateSubmits.lock(zerofill.TopicName(stream.Topic, 1))()
-	job, notes, err := svc.findSparseSeries(ctx, doc.Clone())
+	order, notes, err := svc.findSparseSeries(ctx, doc.Clone())
 	if err != nil {
 		return SubmitStatus{}, err
 	}
-	pipe, _, err := svc.startPipe(ctx, &wire.PipeOrder{ZerosOf: job, UntilEnd: job.Train.UntilEnd})
+	job := order.ZerosOf
+	pipe, _, err := svc.startPipe(ctx, order)
 	if err != nil {
 		return SubmitStatus{}, doc.ErrorAt("series.missing", err)
 	}
@@ -109,12 +111,16 @@ func checkReadsWholeTopic(doc *spec.Document) error {
 		"leave out stream.from, stream.offsets and stream.follow; stream.from_event_time skips old rows"))
 }
 
-// findSparseSeries returns the job with its series and its time column, which it infers from the topic without rows of 0.
-func (svc *Service) findSparseSeries(ctx context.Context, doc *spec.Document) (_ *tidemill.Spec, notes []string, err error) {
+// findSparseSeries returns the order for a job's pipe. It infers the job's series and time column from the topic without rows of 0.
+func (svc *Service) findSparseSeries(ctx context.Context, doc *spec.Document) (_ *wire.PipeOrder, notes []string, err error) {
 	j := &pendingJob{svc: svc, doc: doc, writtenLabel: doc.Spec.Label}
 	defer j.close()
 	err = runUntilFirstError(ctx, j.inferKafkaColumns, j.openTopic, j.traceLookups, j.loadScoreModelFiles, j.chooseFeatures, j.compileSpec, j.checkSeriesFit)
-	return doc.Spec, j.out.Notes, err
+	if err != nil {
+		return nil, nil, err
+	}
+	change, err := j.checkInputsOfZeroRows(ctx)
+	return &wire.PipeOrder{ZerosOf: doc.Spec, UntilEnd: doc.Spec.Train.UntilEnd, InputsChange: change}, j.out.Notes, err
 }
 
 // checkSeriesFit refuses a job whose series will not fit into memory. It reads the topic only if that has enough rows for so many.
@@ -186,49 +192,54 @@ func (svc *Service) checkTopicHasZeroRows(ctx context.Context, s *tidemill.Spec,
 	return tidemill.Invalid("the model has series.missing: zero, and no pipe adds the rows of 0 to topic %s", remedy, s.Stream.Topic)
 }
 
-// checkZeroRows refuses a job that has series.missing without its pipe, as it may inherit from a snapshot. It notes which inputs
-// the rows of 0 repeat.
+// checkZeroRows refuses a job that has series.missing without its pipe, as it may inherit from a snapshot. An offline job has no pipe, so
+// its inputs are checked here.
 func (j *pendingJob) checkZeroRows(ctx context.Context) error {
 	s := j.doc.Spec
-	if !zerofill.Wanted(s) {
-		return nil
-	}
-	if !j.offline {
-		err := j.svc.checkTopicHasZeroRows(ctx, s, "state series.missing in the job, and leave out any label join")
-		if err != nil {
-			return j.doc.ErrorAt("series", err)
-		}
-	}
-	repeated := repeatedColumns(s, j.info.Schema, j.offline)
-	if len(repeated) == 0 {
-		return nil
-	}
-	note := fmt.Sprintf("a row of 0 repeats %s from its series' last row. Leave out a column for which that is wrong, such as a weekday, or join it from a table", autospec.JoinWithAnd(repeated))
-	if s.Series.Sum {
-		note = fmt.Sprintf("rows that differ in %s are summed together, and each sum has the values of its last row. For separate sums, name such a column in series.by", autospec.JoinWithAnd(repeated))
-	}
 	switch {
-	case s.Choice == nil:
-		j.addUserNote(note)
-	case !slices.Contains(s.Choice.Notes, note):
-		s.Choice.Notes = append(s.Choice.Notes, note)
+	case !zerofill.Wanted(s):
+		return nil
+	case j.offline:
+		_, err := j.checkInputsOfZeroRows(ctx)
+		return err
 	}
-	return nil
+	return j.doc.ErrorAt("series", j.svc.checkTopicHasZeroRows(ctx, s, "state series.missing in the job, and leave out any label join"))
 }
 
-// repeatedColumns returns the columns that a job's features depend on, and that a row of 0 takes from an earlier row. A job that is completed
-// offline has no look-ups, so its joined columns are recognized by the dot in their names.
-func repeatedColumns(s *tidemill.Spec, schema *arrow.Schema, offline bool) (repeated []string) {
-	var inputs []string
-	for _, f := range s.Features {
-		inputs = append(inputs, f.Column)
+// checkInputsOfZeroRows reads the topic without rows of 0, and refuses a job if many of those would lack one of its inputs. It reports
+// whether any input changes within a series.
+func (j *pendingJob) checkInputsOfZeroRows(ctx context.Context) (change bool, err error) {
+	s, inputs := j.doc.Spec, j.otherInputs()
+	if len(inputs) == 0 {
+		return false, nil
 	}
-	_, inputs = lookup.Needed(zerofill.DefinitionOf(s).Lookups, inputs)
-	for _, name := range inputs {
-		isJoined := offline && strings.Contains(name, ".")
-		if schema.HasField(name) && name != s.Time.Column && !slices.Contains(s.Series.By, name) && !slices.Contains(repeated, name) && !isJoined {
-			repeated = append(repeated, name)
+	check, refusal := zerofill.NewInputCheck(zerofill.DefinitionOf(s), inputs)
+	if refusal != nil {
+		return false, refusal
+	}
+	defer check.Release()
+	now := time.Now().UnixMilli()
+	err = j.scanFirstTopicRows(ctx, s, j.info.Next.Rows()-j.info.First.Rows(), func(batch arrow.RecordBatch) bool {
+		refusal = check.Add(batch, now)
+		return refusal == nil
+	})
+	return check.Changes(), j.doc.ErrorAt("series.missing", cmp.Or(err, refusal, check.Err()))
+}
+
+// otherInputs returns the topic's columns that a job learns from, apart from its label, its time, its key and joined columns. A job that is
+// completed offline may have no look-ups, so its joined columns are also recognized by the dot in their names.
+func (j *pendingJob) otherInputs() (inputs []string) {
+	s := *j.doc.Spec
+	s.Where = ""
+	_, read := lookup.Needed(slices.Concat(s.Stream.Lookups, j.offlineJoins), used.Columns(&s))
+	periods, _ := series.PeriodColumnOf(&s)
+	own := append([]string{s.Label.Column, s.Time.Column, periods}, s.Series.By...)
+	for _, f := range j.info.Schema.Fields() {
+		isRead := slices.ContainsFunc(read, func(name string) bool { return strings.EqualFold(name, f.Name) })
+		isJoined := j.offline && strings.Contains(f.Name, ".")
+		if isRead && !isJoined && !slices.Contains(own, f.Name) {
+			inputs = append(inputs, f.Name)
 		}
 	}
-	return repeated
+	return inputs
 }

@@ -254,7 +254,7 @@ func (r *Record) upgrade(data []byte) error {
 		}}
 	}
 	if z := r.Zeros; z != nil {
-		parts.Zeros = &upgrade.PipeZeros{Former: &z.Definition.Former, TrustsAllDates: &z.Definition.TrustsAllDates}
+		parts.Zeros = &upgrade.PipeZeros{Former: &z.Definition.Former, TrustsAllDates: &z.Definition.TrustsAllDates, RepeatsLastRow: &z.Definition.RepeatsLastRow}
 	}
 	err := upgrade.Pipe(data, r.Format, parts)
 	r.Format = Format

@@ -49,7 +49,8 @@ func (t *Pipes) submitZeroRows(ctx context.Context, o *wire.PipeOrder, free func
 				return wire.PipeStatus{}, err
 			}
 			return t.createZeroRows(ctx, name, o, from, &info)
-		case was != nil && was.Zeros != nil && was.Zeros.Definition.Serves(&def) && was.Reads.Identity == info.Identity && was.Fills.Identity == identity:
+		case was == nil || was.Zeros == nil || (was.Zeros.Definition.RepeatsLastRow && o.InputsChange):
+		case was.Zeros.Definition.Serves(&def) && was.Reads.Identity == info.Identity && was.Fills.Identity == identity:
 			return t.restartZeroRows(ctx, name, o.UntilEnd)
 		}
 	}

@@ -62,7 +62,7 @@ func addJobDefinitionFlags(f *pflag.FlagSet, j *jobfile.JobFromFlags) {
 	f.StringVar(&j.Task, "task", "", "type of task: binary, regression or multiclass (default: inferred from the label's values)")
 	f.StringSliceVar(&j.Ignore, "ignore", nil, "columns to leave out, such as one that leaks the label")
 	f.Var(&j.Delay, "delay", "how late labels arrive (label.delay): 0, a duration such as 7d, a number of rows such as '50 rows', or forever")
-	f.BoolVar(&j.FillZeros, "fill-zeros", false, "with --delay: a step without a row has the label 0, as in a table of sales (series.missing)")
+	f.VarPF(&j.Missing, "fill-zeros", "", "with --delay: a step without a row has the label 0, as in a table of sales; with =false, its label is unknown (series.missing)").NoOptDefVal = "true"
 	f.BoolVar(&j.Sum, "sum", false, "with --delay: forecast the label's sum for each series and step, from rows such as a till's lines (series.sum)")
 	f.StringVar(&j.Step, "step", "", "with --sum or --fill-zeros: the length of a step, such as 1h or 7d (default: inferred)")
 	f.StringVar(&j.Zone, "zone", "", "time zone of days and of times without an offset (time.zone), such as Europe/Berlin (default: UTC)")

@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/tasks/forecast"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -32,6 +33,8 @@ func completeJob(ctx context.Context, doc *spec.Document, text []byte, l *sample
 	}
 	job, err := submitOffline(ctx, doc, text, l)
 	switch {
+	case forecast.AsksForMissingRows(err):
+		return nil, err
 	case errors.Is(err, tidemill.ErrInvalid) && !doc.Open():
 	case errors.Is(err, tidemill.ErrInvalid): // rows that cannot be trained on, such as those without a label, still get the written columns
 		notes = append(notes, "the table lacks any columns that a submit would infer, because these rows cannot be trained on: "+errtext.StripErrorKinds(err.Error()))

@@ -3,6 +3,7 @@ package jobfile
 import (
 	"cmp"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"github.com/tidemill/tidemill"
@@ -22,9 +23,10 @@ type JobFromFlags struct {
 	Delay  LabelDelayFlag
 	Time   string // value of time.column
 	Zone   string // value of time.zone
-	// FillZeros stands for series.missing: zero, Sum for series.sum, and Step for series.step. With one of the first two, By is series.by.
-	FillZeros, Sum bool
-	Step           string
+	// Missing stands for series.missing, Sum for series.sum, and Step for series.step. If the job gets rows of 0, By is series.by.
+	Missing FillZerosFlag
+	Sum     bool
+	Step    string
 
 	// Anomalies, or the item's column in Recommend, takes the place of Label. By and Alerts are the values of the keys below them.
 	Anomalies bool
@@ -49,13 +51,35 @@ func (f *LabelDelayFlag) Set(text string) (err error) {
 // Type implements pflag.Value.
 func (*LabelDelayFlag) Type() string { return "delay" }
 
+// FillZerosFlag is the value of series.missing as a boolean flag: true is zero, and false is unknown. It is empty without the flag.
+type FillZerosFlag string
+
+// Set implements pflag.Value.
+func (f *FillZerosFlag) Set(text string) error {
+	fills, err := strconv.ParseBool(text)
+	*f = spec.MissingIsUnknown
+	if fills {
+		*f = tidemill.MissingIsZero
+	}
+	return err
+}
+
+// String implements pflag.Value.
+func (f *FillZerosFlag) String() string { return strconv.FormatBool(*f == tidemill.MissingIsZero) }
+
+// Type implements pflag.Value.
+func (*FillZerosFlag) Type() string { return "bool" }
+
+// IsBoolFlag tells pflag that the flag needs no value.
+func (*FillZerosFlag) IsBoolFlag() bool { return true }
+
 // AnyFlagSet reports whether any field that has a flag is set.
 func (j *JobFromFlags) AnyFlagSet() bool {
-	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || j.Zone != "" || !j.NeedsLabel() || len(j.By) > 0 || j.Alerts != "" || j.FillsZeros() || j.Step != ""
+	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || j.Zone != "" || !j.NeedsLabel() || len(j.By) > 0 || j.Alerts != "" || j.Missing != "" || j.Sum || j.Step != ""
 }
 
 // FillsZeros reports whether the job gets rows of 0.
-func (j *JobFromFlags) FillsZeros() bool { return j.FillZeros || j.Sum }
+func (j *JobFromFlags) FillsZeros() bool { return j.Missing == tidemill.MissingIsZero || j.Sum }
 
 // Check returns an error if the job has both a label and anomalies, or a setting that goes with the one that it lacks.
 // It also refuses an unknown zone.
@@ -124,6 +148,8 @@ func (j *JobFromFlags) Spec() *tidemill.Spec {
 	if j.FillsZeros() {
 		s.Series = tidemill.SeriesSpec{By: j.By, Missing: tidemill.MissingIsZero, Sum: j.Sum}
 		s.Series.Step, _ = spec.ParseTimeSpan(j.Step)
+	} else if j.Delay.Time > 0 {
+		s.Series.Missing = string(j.Missing)
 	}
 	if j.Anomalies {
 		s.Anomalies = &tidemill.AnomalySpec{By: j.By, Alerts: j.AlertBudget()}

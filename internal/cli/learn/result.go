@@ -236,8 +236,11 @@ func (l *learnRun) flagsOfTheTask() string {
 	if j.Sum {
 		b.WriteString(" --sum")
 	}
-	if j.FillZeros {
+	switch j.Missing {
+	case tidemill.MissingIsZero:
 		b.WriteString(" --fill-zeros")
+	case spec.MissingIsUnknown:
+		b.WriteString(" --fill-zeros=false")
 	}
 	add("by", j.By...)
 	add("step", j.Step)

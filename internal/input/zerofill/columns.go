@@ -64,16 +64,18 @@ func (f *Filler) isJoined(name string) bool {
 	return lookup.Giving(f.Tables.Lookups, name) != nil && name != d.Label && name != d.Time.Column && !slices.Contains(d.By, name)
 }
 
-// Schema returns the output schema for the given input schema. With series.sum, the label is widened to 64 bits to hold sums, and all
-// columns are nullable, because a summed row has no value in some of them.
+// Schema returns the output schema for the given input schema. All columns are nullable, because a row of 0 or a sum may have no value in
+// them. With series.sum, the label is widened to 64 bits to hold sums.
 func (d *Definition) Schema(input *arrow.Schema) *arrow.Schema {
+	if !d.RepeatsLastRow || d.Sum {
+		input = withNullableColumns(input)
+	}
 	if !d.Sum {
 		return input
 	}
 	fields := input.Fields()
 	for i := range fields {
 		field := &fields[i]
-		field.Nullable = true
 		switch id := field.Type.ID(); {
 		case field.Name != d.Label:
 		case arrow.IsInteger(id) || id == arrow.BOOL:

@@ -33,6 +33,8 @@ type Definition struct {
 	Former  tidemill.Former   `json:"former,omitzero"` // that of the job
 	// TrustsAllDates is true in the pipes of early releases. They take no date for a stray one, and their Progress lacks the counts for that.
 	TrustsAllDates bool `json:"trusts_all_dates,omitempty"`
+	// RepeatsLastRow is true in the pipes of earlier releases. Their rows of 0 copy all other columns from their series' last row.
+	RepeatsLastRow bool `json:"repeats_last_row,omitempty"`
 }
 
 // Wanted reports whether a job reads a step without a row as 0.

@@ -48,6 +48,8 @@ type Progress struct {
 	Gaps    [2]int64 `json:"gaps,omitzero"`
 	LeftOut Strays   `json:"left_out,omitzero"`
 	Waiting Strays   `json:"waiting,omitzero"`
+	// Columns describes the other columns by name. The map is replaced and never changed.
+	Columns map[string]ColumnHistory `json:"columns,omitempty"`
 }
 
 // Start returns the Progress before the first row.
@@ -68,8 +70,8 @@ func (p *Progress) CheckOrder(name string) error {
 // A Filler holds the rows of a step until the step is closed. It then writes them, mixed with a row of 0 for each other
 // series, in the order of the keys' hashes. A learner would be misled if all rows of 0 came last.
 //
-// A row of 0 repeats the other columns of its series' last row. A row for a closed step is written at once, as is a row that
-// belongs to no series. A Filler is not safe for concurrent use, and must not be used after an error.
+// other_columns.go has the rules for the other columns of a row of 0. A row for a closed step is written at once,
+// as is a row that belongs to no series. A Filler is not safe for concurrent use, and must not be used after an error.
 type Filler struct {
 	Progress
 	// OnlyZeros leaves the input's rows out of the output.
@@ -95,6 +97,9 @@ type Filler struct {
 	late []row                        // the lines of closed steps that have not been added to those sums
 
 	overlap writtenRows // nil except between BeginOverlap and EndOverlap
+
+	others otherColumns
+	counts *InputCheck // if it is not nil, it takes the place of the output
 }
 
 // row is an input row that belongs to a series.
@@ -109,7 +114,7 @@ type row struct {
 
 type seriesState struct {
 	id       uint64
-	template rows.RowRef // the row whose columns the rows of 0 repeat
+	template rows.RowRef // the last labelled row, which has the key and the constant columns
 	last     int64       // the last step with a row
 	active   int64       // the last step with a label other than 0, or else the first step
 }
@@ -130,7 +135,7 @@ func New(d Definition, write func(arrow.RecordBatch) error) (*Filler, error) {
 		kept: max(keptSteps, keptDays*series.DayMillis/step), sums: map[int64]map[uint64]float64{},
 	}
 	f.grid = series.GridOf(&tidemill.SeriesSpec{Step: d.Step, Anchor: d.Anchor})
-	f.in.filler = f
+	f.in.filler, f.others = f, newOtherColumns(&d)
 	f.out.filler, f.out.write = f, write
 	return f, nil
 }
@@ -287,7 +292,9 @@ func (f *Filler) closeStep(step int64) {
 	}
 	if len(held) > 0 {
 		f.Sample = held[0].local
+		f.counts.addStep(step, len(held))
 	}
+	f.observeStep(step, held)
 	slices.SortStableFunc(held, func(a, b row) int { return cmp.Compare(a.id, b.id) })
 	if f.added {
 		slices.SortFunc(f.order, func(a, b *seriesState) int { return cmp.Compare(a.id, b.id) })
@@ -309,7 +316,7 @@ func (f *Filler) closeStep(step int64) {
 		}
 		return ended
 	})
-	f.Closed = step
+	f.Closed, f.others.groups = step, nil
 	delete(f.sums, step-f.kept)
 }
 
@@ -364,7 +371,7 @@ func (f *Filler) fill(s *seriesState, through int64) {
 		}
 		local := f.grid.Snap(series.AddTimeSteps(f.def.Step, f.Sample, s.last-series.StepNumberAt(f.def.Step, f.Sample)))
 		if f.stepAt(f.instant(local)) == s.last { // otherwise the clocks have skipped the step
-			f.out.addMade(s.template, local, 0)
+			f.writeFilled(s, s.last, local, 0)
 		}
 	}
 }

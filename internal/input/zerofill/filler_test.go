@@ -94,11 +94,16 @@ func TestZeros(t *testing.T) {
 		times     arrow.DataType
 		in, zeros string
 	}{
-		"from the first row to the end": {daily, text, "2024-01-01,a,1,5 2024-01-02,b,2,7 2024-01-04,a,3,6 2024-01-05,b,1,8",
-			"2024-01-02,a,0,5 2024-01-03,a,0,5 2024-01-03,b,0,7 2024-01-04,b,0,7 2024-01-05,a,0,6"},
-		"dates":        {daily, arrow.FixedWidthTypes.Date32, "2024-02-28,a,1,5 2024-03-01,a,1,5", "2024-02-29,a,0,5"},
-		"seconds":      {daily, arrow.PrimitiveTypes.Int64, "1704067200,a,1,5 1704240000,a,1,5", "1704153600,a,0,5"},
-		"milliseconds": {daily, arrow.PrimitiveTypes.Int64, "1704067200000,a,1,5 1704240000000,a,1,5", "1704153600000,a,0,5"},
+		"from the first row to the end": {daily, text, "2024-01-01,a,1,5 2024-01-01,b,1,7 2024-01-02,b,2,7 2024-01-04,a,3,6 2024-01-05,b,1,8",
+			"2024-01-02,a,0,5 2024-01-03,a,0,5 2024-01-03,b,0,7 2024-01-04,b,0, 2024-01-05,a,0,"},
+		"a price of the day": {daily, text, "2024-01-01,a,1,5 2024-01-01,b,1,5 2024-01-02,a,1,4 2024-01-04,b,1,6 2024-01-05,a,1, 2024-01-06,a,1,5 2024-01-06,b,1,5",
+			"2024-01-02,b,0,4 2024-01-03,a,0, 2024-01-03,b,0, 2024-01-04,a,0,6 2024-01-05,b,0,"},
+		"an earlier release": {with(func(d *Definition) { d.RepeatsLastRow = true }), text, "2024-01-01,a,1,5 2024-01-01,b,1,5 2024-01-02,a,1,4 2024-01-03,b,1,6",
+			"2024-01-02,b,0,5 2024-01-03,a,0,4"},
+		"a column of the condition": {with(func(d *Definition) { d.Where = "price > 0" }), text, "2024-01-01,a,1,5 2024-01-02,a,1,6 2024-01-04,a,1,7", "2024-01-03,a,0,6"},
+		"dates":                     {daily, arrow.FixedWidthTypes.Date32, "2024-02-28,a,1,5 2024-03-01,a,1,5", "2024-02-29,a,0,5"},
+		"seconds":                   {daily, arrow.PrimitiveTypes.Int64, "1704067200,a,1,5 1704240000,a,1,5", "1704153600,a,0,5"},
+		"milliseconds":              {daily, arrow.PrimitiveTypes.Int64, "1704067200000,a,1,5 1704240000000,a,1,5", "1704153600000,a,0,5"},
 		"local midnights": {berlin, arrow.FixedWidthTypes.Timestamp_us, "2024-03-29T23:00:00Z,a,1,5 2024-04-01T22:00:00Z,a,1,5",
 			"2024-03-30T23:00:00Z,a,0,5 2024-03-31T22:00:00Z,a,0,5"},
 		"times without a zone": {berlin, &arrow.TimestampType{Unit: arrow.Nanosecond}, "2024-03-30T00:00:00,a,1,5 2024-04-02T00:00:00,a,1,5",
@@ -189,7 +194,7 @@ func TestZerosOfTable(t *testing.T) {
 	history := func(visit func(arrow.RecordBatch) error) error {
 		return visit(table(t, arrow.FixedWidthTypes.Date32, "2024-01-01,a,1,5 2024-01-01,b,1,6 2024-01-02,a,0,5 2024-01-11,d,1,9"))
 	}
-	zeros, _, err := ZerosOfTable(daily, Tables{}, []arrow.RecordBatch{table(t, text, "2024-01-12,a,1,4"), table(t, text, "2024-01-10,c,1,7")}, history, today)
+	zeros, _, err := ZerosOfTable(daily, Tables{}, []arrow.RecordBatch{table(t, text, "2024-01-12,a,1,5"), table(t, text, "2024-01-10,c,1,7")}, history, today)
 	must(t, err)
 	var out output
 	for _, batch := range zeros {

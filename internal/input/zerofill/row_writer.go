@@ -26,6 +26,13 @@ type rowWriter struct {
 
 	refs []rows.RowRef // the buffered output
 	made []madeRow     // its rows of 0, and its sums
+	// replaced holds, by column, the values of the buffered output that come from another row than the one in refs.
+	replaced map[string][]replacedValue
+}
+
+type replacedValue struct {
+	at   int         // index in rowWriter.refs
+	from rows.RowRef // noRow for a null
 }
 
 // A madeRow is a copy of an input row with another time and label.
@@ -126,16 +133,24 @@ func (w *rowWriter) addMade(template rows.RowRef, local int64, label float64) {
 	w.addRow(template)
 }
 
+// replaceNext gives the next row that is added the value of another row in a column.
+func (w *rowWriter) replaceNext(column string, from rows.RowRef) {
+	if w.replaced == nil {
+		w.replaced = map[string][]replacedValue{}
+	}
+	w.replaced[column] = append(w.replaced[column], replacedValue{len(w.refs), from})
+}
+
 // flush writes the buffered output.
 func (w *rowWriter) flush() {
 	if len(w.refs) > 0 && w.err == nil {
 		w.err = w.writeBuffered()
 	}
-	w.refs, w.made = w.refs[:0], w.made[:0]
+	w.refs, w.made, w.replaced = w.refs[:0], w.made[:0], nil
 }
 
 func (w *rowWriter) writeBuffered() error {
-	gathered, err := rows.GatherFromBatches(w.batches, w.refs, nil)
+	gathered, err := w.gather()
 	if err != nil {
 		return err
 	}
@@ -151,6 +166,52 @@ func (w *rowWriter) writeBuffered() error {
 	}
 	defer joined.Release()
 	return w.write(joined)
+}
+
+// gather returns the buffered output with its replaced values. The caller releases the result.
+func (w *rowWriter) gather() (arrow.RecordBatch, error) {
+	batch, err := rows.GatherFromBatches(w.batches, w.refs, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer batch.Release()
+	schema, columns := w.filler.def.Schema(batch.Schema()), slices.Clone(batch.Columns())
+	for name, values := range w.replaced {
+		at := schema.FieldIndices(name)
+		if len(at) == 0 {
+			continue
+		}
+		column, err := w.replaceValues(name, values)
+		if err != nil {
+			return nil, err
+		}
+		defer column.Release()
+		columns[at[0]] = column
+	}
+	return array.NewRecordBatch(schema, columns, batch.NumRows()), nil
+}
+
+// replaceValues returns a column of the buffered output with some values replaced. The caller releases the result.
+func (w *rowWriter) replaceValues(name string, values []replacedValue) (arrow.Array, error) {
+	sources, refs := slices.Clone(w.refs), make([]rows.RowRef, len(w.refs))
+	for i := range refs {
+		refs[i] = ref(0, i)
+	}
+	for _, v := range values {
+		if v.from == noRow {
+			refs[v.at] = ref(1, 0)
+		} else {
+			sources[v.at] = v.from
+		}
+	}
+	taken, err := rows.GatherColumns(w.batches, sources, rows.Columns{Only: []string{name}}, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer taken.Release()
+	null := array.MakeArrayOfNull(memory.DefaultAllocator, taken.Column(0).DataType(), 1)
+	defer null.Release()
+	return rows.GatherFromArrays([]arrow.Array{taken.Column(0), null}, refs)
 }
 
 // withMadeValues returns the buffered output with the labels and the times of its made rows. The caller releases the result.

@@ -89,7 +89,7 @@ func (f *Filler) recordSum(r row) {
 
 // writeSum writes the summed row of one series and time step, unless one was written before a restart.
 func (f *Filler) writeSum(r row) {
-	if !f.overlap.has(r.id, r.step) {
+	if !f.OnlyZeros && !f.overlap.has(r.id, r.step) {
 		f.out.addMade(r.ref, r.local, r.label)
 	}
 }
@@ -105,7 +105,7 @@ func (f *Filler) correctOverlap() {
 		sum, hasLines := f.sums[at.step][at.seriesID]
 		isRight := sum == written.label || (!hasLines && !hasLabel(written))
 		if s != nil && at.step <= f.Closed && f.keepsSumsOf(at.step) && !isRight {
-			f.out.addMade(s.template, written.local, sum)
+			f.writeFilled(s, at.step, written.local, sum)
 		}
 	}
 }

@@ -66,7 +66,28 @@ func ZerosOfTable(d Definition, tables Tables, table []arrow.RecordBatch, histor
 // continueHistory learns the series that precede a table with the given first row and schema. The steps between the two stay unknown.
 func (f *Filler) continueHistory(history func(visit func(arrow.RecordBatch) error) error, first row, schema *arrow.Schema) error {
 	f.Closed, f.Sample = first.step-1, first.local
-	if err := history(f.RestoreSeries); err != nil {
+	err := history(func(batch arrow.RecordBatch) error {
+		var step []row // consecutive rows of one step
+		restore := func() {
+			f.observeStep(noStep, step)
+			for _, r := range step {
+				f.record(r)
+			}
+			step, f.others.groups = step[:0], nil
+		}
+		return f.each(batch, func(r row) {
+			if len(step) > 0 && r.step != step[0].step {
+				restore()
+			}
+			if r.step != noStep && r.step <= f.Closed {
+				step = append(step, r)
+			}
+			if int64(r.ref.Row) == batch.NumRows()-1 {
+				restore()
+			}
+		})
+	})
+	if err != nil {
 		return err
 	}
 	for _, s := range f.order {

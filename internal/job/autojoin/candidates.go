@@ -53,7 +53,7 @@ func (c *Chooser) candidatesOf(ctx context.Context, t *tableSample) (all []candi
 			baseClause: link, userStatedKey: stated,
 		}
 		k.baseClause.Keys, k.baseClause.By = key.tableColumns, key.eventColumns
-		k.jobFillsGapsWithZeros = c.job.Series.Missing != ""
+		k.jobFillsGapsWithZeros = c.job.Series.Missing == tidemill.MissingIsZero
 		if link.Time == "" {
 			k.horizon = c.horizon(events.timeMillisByColumn[link.At])
 		}

@@ -85,7 +85,7 @@ func (c *Chooser) helps(choice *Choice) bool {
 	gain, _ := gainOver(c.scoresOnSample, choice.scoresOnSample)
 	// Keep the table if the sample is inconclusive, which happens in two cases. In the first, there are more events than the sample
 	// holds, and the table did little or no harm. In the second, the job fills gaps in time series with rows that the sample lacks.
-	isUndecided := (c.eventCount > trialRows && gain > -tolerableLoss) || c.job.Series.Missing != ""
+	isUndecided := (c.eventCount > trialRows && gain > -tolerableLoss) || c.job.Series.Missing == tidemill.MissingIsZero
 	return c.lowersLoss(choice) || isUndecided
 }
 

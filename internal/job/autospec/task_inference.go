@@ -77,6 +77,13 @@ func InheritDerivedColumns(s, was *tidemill.Spec) {
 	}
 }
 
+// InheritSeries gives s the series of the job that it starts from, but keeps a series.missing that s states.
+func InheritSeries(s, was *tidemill.Spec) {
+	missing := cmp.Or(s.Series.Missing, was.Series.Missing)
+	s.Series = was.Series
+	s.Series.Missing = missing
+}
+
 // InheritAnchor gives s the series.anchor of the job that it starts from, if it has the same step and states no anchor.
 func InheritAnchor(s, was *tidemill.Spec) {
 	if s.Series.Anchor == "" && s.Series.Step == was.Series.Step {

@@ -26,6 +26,9 @@ var (
 // seriesOff is the value of the key series that turns the search for series off.
 const seriesOff = "off"
 
+// MissingIsUnknown is a value of series.missing. It means the same as none, but keeps a submit from asking.
+const MissingIsUnknown = "unknown"
+
 // longestSpan is the limit of a step, a period and the delay of a job with series. A row looks back several of them.
 const longestSpan = 3660 * 24 * time.Hour
 
@@ -65,15 +68,15 @@ func (d *decoder) series(path string, n ast.Node, v reflect.Value) {
 	}
 }
 
-// statesSeries reports whether any key of the section series is set.
-func statesSeries(s *tidemill.SeriesSpec) bool {
-	return s.Step != tidemill.Span{} || s.By != nil || s.Periods != nil || s.Anchor != "" || s.Missing != "" || s.Sum
+// StatesSeries reports whether the section series says that there are series. missing: unknown alone does not.
+func StatesSeries(s *tidemill.SeriesSpec) bool {
+	return s.Step != tidemill.Span{} || s.By != nil || s.Periods != nil || s.Anchor != "" || s.Missing == tidemill.MissingIsZero || s.Sum
 }
 
 // SeriesImplyRegression reports whether the label's type needs no inference, because s has series and names no classes.
 func SeriesImplyRegression(s *tidemill.Spec) bool {
 	l := &s.Label
-	return statesSeries(&s.Series) && l.Column != "" && len(l.Positive)+len(l.Negative)+len(l.Classes) == 0 && l.AtLeast == nil
+	return StatesSeries(&s.Series) && l.Column != "" && len(l.Positive)+len(l.Negative)+len(l.Classes) == 0 && l.AtLeast == nil
 }
 
 // checkSeriesSection checks the key series. Its step is required only if withTopic is set, because a submit may still infer it.
@@ -83,7 +86,7 @@ func (c *checker) checkSeriesSection(withTopic bool) {
 	hasStep := step != tidemill.Span{}
 	c.checkMissingSteps()
 	switch {
-	case !statesSeries(&s.Series):
+	case !StatesSeries(&s.Series):
 		return
 	case s.Label.Delay.Time <= 0 || s.Label.Delay.Time > longestSpan:
 		c.addProblem(path, "state in label.delay how far ahead to forecast, such as 7d", "series needs a label.delay that is a duration of at most ten years")
@@ -124,11 +127,13 @@ func (c *checker) checkMissingSteps() {
 		return m.Name == s.Label.Column || m.Name == s.Time.Column && periods == nil || slices.Contains(s.Series.By, m.Name)
 	})
 	switch {
-	case s.Series.Missing == "":
+	case s.Series.Missing == MissingIsUnknown && s.Series.Sum:
+		c.addProblem(path, "leave it out", "with series.sum, a step without a row is 0")
+	case s.Series.Missing == "" || s.Series.Missing == MissingIsUnknown:
 	case s.Series.Sum && (s.Weight != "" || slices.Contains(expr.ReferencedColumns(s.Where), s.Label.Column)):
 		c.addProblem("series.sum", "filter and weight the rows in a pipe before the job", "a weight, or a condition on the label, could mean a row or a sum")
 	case s.Series.Missing != tidemill.MissingIsZero:
-		c.addProblem(path, "write zero, or leave it out if the label of a step without a row is unknown", "unknown value %q", s.Series.Missing)
+		c.addProblem(path, "write zero, or unknown if the label of a step without a row is unknown", "unknown value %q", s.Series.Missing)
 	case s.Label.Type != tidemill.Regression:
 		c.addProblem(path, "write label.type: regression", "series.missing needs a regression")
 	case computed >= 0:

@@ -34,6 +34,7 @@ type PipeLabels struct {
 type PipeZeros struct {
 	Former         *tidemill.Former
 	TrustsAllDates *bool
+	RepeatsLastRow *bool
 }
 
 // Pipe completes the parts that were decoded from a pipe's record of the given format.
@@ -67,6 +68,7 @@ func Pipe(record []byte, format int, p PipeParts) error {
 	}
 	if z := p.Zeros; z != nil { // its definition has the edition of the pipe
 		*z.Former, *z.TrustsAllDates = *p.Former, reads.Rules < of85f9f36
+		*z.RepeatsLastRow = true
 	}
 	return nil
 }

@@ -21,14 +21,14 @@ func TestPipe(t *testing.T) {
 	} {
 		var (
 			former, ofZeros         tidemill.Former
-			trustsDates             bool
+			trustsDates, repeats    bool
 			source, labels, ofModel = tidemill.KafkaSpec{Format: "json"}, tidemill.KafkaSpec{Format: "json"}, tidemill.KafkaSpec{Format: "json"}
 		)
 		err := Pipe(fmt.Appendf(nil, form, c.edition, c.ofKafka), c.format, PipeParts{
 			Former: &former, Source: &tidemill.StreamSpec{Kafka: &source}, ModelTopics: []tidemill.StreamSpec{{Kafka: &ofModel}, {}},
-			Labels: &PipeLabels{Kafka: &labels}, Zeros: &PipeZeros{Former: &ofZeros, TrustsAllDates: &trustsDates},
+			Labels: &PipeLabels{Kafka: &labels}, Zeros: &PipeZeros{Former: &ofZeros, TrustsAllDates: &trustsDates, RepeatsLastRow: &repeats},
 		})
-		if err != nil || former != c.want || ofZeros != c.want || trustsDates != c.trustsDates {
+		if err != nil || former != c.want || ofZeros != c.want || trustsDates != c.trustsDates || repeats != (c.format <= lastPipeFormat) {
 			t.Errorf("%+v: got %+v, %+v, %v, %v", c, former, ofZeros, trustsDates, err)
 		}
 		if source.PlainRecords != c.plain || labels.PlainRecords != c.plain || ofModel.PlainRecords != (c.format <= lastPipeFormat) {

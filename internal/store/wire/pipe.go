@@ -182,6 +182,8 @@ type PipeOrder struct {
 	// ZerosOf, if set in place of SQL, is a job with series.missing. The pipe adds the rows of 0 to the job's topic, and never
 	// finishes; UntilEnd makes it close the topic's last step.
 	ZerosOf *tidemill.Spec
+	// InputsChange is true if that job reads a column that changes within a series, which a pipe of an earlier release would copy.
+	InputsChange bool
 }
 
 // ZeroRowsStatus describes a pipe that adds the rows of 0 for series.missing.

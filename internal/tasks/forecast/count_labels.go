@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/job/spec"
 )
 
 // Small counts, such as sales of 0 to 3, have the values of classes. Only the label's name tells them apart.
@@ -60,13 +61,17 @@ func areCounts(values []string) bool {
 func forecastCounts(ctx context.Context, j *autospec.Job, s *tidemill.Spec) error {
 	counted := *s
 	counted.Label.Type, counted.Label.Classes, counted.Label.Positive, counted.Label.Negative = tidemill.Regression, nil, nil, nil
+	wasClassifier := j.Former != nil && j.Former.Column == s.Label.Column && j.Former.Type != tidemill.Regression
+	areClasses := !j.Doc.Says("series") && (wasClassifier || !nameSuggestsCount(&s.Label))
+	if areClasses { // a missing row has no class
+		counted.Series.Missing = spec.MissingIsUnknown
+	}
 	found, notes, err := searchSeries(ctx, j, &counted)
 	if err != nil || !found.On() {
 		s.Choice.Notes = append(s.Choice.Notes, slices.DeleteFunc(notes, func(note string) bool { return !strings.HasPrefix(note, linesOfSales) })...)
 		return err
 	}
-	wasClassifier := j.Former != nil && j.Former.Column == s.Label.Column && j.Former.Type != tidemill.Regression
-	if !j.Doc.Says("series") && (wasClassifier || !nameSuggestsCount(&s.Label)) {
+	if areClasses {
 		s.Choice.Notes = append(s.Choice.Notes, "the rows are regular series, but the label is taken for classes. "+
 			"If it is a count, forecast it with learn --task regression or label.type: regression")
 		return nil

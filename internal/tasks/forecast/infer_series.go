@@ -8,7 +8,9 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // Series are looked for in a topic's first seriesRows rows. If those hold only a few times, as with thousands of series,
@@ -45,7 +47,7 @@ func isDelayedRegression(s *tidemill.Spec) bool {
 
 // hasOneOrder reports whether a job reads its rows in one order, or else states series, which a later check refuses.
 func hasOneOrder(j *autospec.Job, s *tidemill.Spec) bool {
-	return j.Info.Partitions <= 1 || merged.UsesTimeOrder(s) || j.Doc.Says("series")
+	return j.Info.Partitions <= 1 || merged.UsesTimeOrder(s) || spec.StatesSeries(&s.Series)
 }
 
 // whySeriesAreImpossible returns a note if a setting keeps a regression with a delay from having series, and otherwise "".
@@ -81,13 +83,21 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 		return found, nil, j.Doc.ErrorAt("series", err)
 	}
 	sums := sample.suggestSums(&found)
-	advice := cmp.Or(sums, sample.strayDateNote(&found), sample.suggestZeroRows(found))
-	if note != "" && (advice == "" || sums != "" || found.On()) {
-		notes = append(notes, note)
+	switch {
+	case sums == "":
+		isRegular := found.On()
+		if found, err = sample.settleMissingRows(found); found.On() && !isRegular {
+			note = sample.seriesNote(seriesFrequencyName(found.Step)+" series with many gaps", found.By)
+		}
+	case sample.corrections > 0 && found.On() && s.Series.Missing == "":
+		err = tidemill.Invalid("%s, and %s of them repeat a step of their series", sumAdvice+
+			"; if a later row corrects the earlier one, write learn --fill-zeros=false or series.missing: unknown", linesOfSales, numtext.Count(int64(sample.corrections)))
 	}
-	if advice != "" {
-		notes = append(notes, advice)
+	if err != nil {
+		return found, nil, j.Doc.ErrorAt("series", err)
 	}
+	notes = slices.DeleteFunc([]string{note, cmp.Or(sums, sample.strayDateNote(&found))}, func(note string) bool { return note == "" })
+	found.Missing = s.Series.Missing
 	return found, append(notes, sample.furtherNotes(&found)...), nil
 }
 

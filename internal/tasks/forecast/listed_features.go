@@ -1,6 +1,7 @@
 package forecast
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -17,7 +18,8 @@ import (
 // its series may get an anchor.
 func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 	s := j.Doc.Spec
-	if !isDelayedRegression(s) || s.Series.Off || s.Series.Anchor != "" {
+	isComplete := s.Series.Anchor != "" && (s.Series.Missing != "" || j.Origin != nil)
+	if !isDelayedRegression(s) || s.Series.Off || isComplete {
 		return nil
 	}
 	plain := j.Doc.Clone()
@@ -26,12 +28,12 @@ func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 		return nil
 	}
 	if s.Series.On() {
-		return inferAnchor(ctx, j)
+		return completeStatedSeries(ctx, j)
 	}
-	adopts := s.Series.Missing != "" || !slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && windowed.DependsOnLabel(s, &m) })
+	adopts := s.Series.Missing == tidemill.MissingIsZero || !slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && windowed.DependsOnLabel(s, &m) })
 	if j.Origin != nil {
 		if adopts && s.Architecture.Kind == tidemill.Auto && j.Origin.Label.Column == s.Label.Column {
-			j.Doc.Change(func(s *tidemill.Spec) { s.Series = j.Origin.Series })
+			j.Doc.Change(func(s *tidemill.Spec) { autospec.InheritSeries(s, j.Origin) })
 		}
 		return nil
 	}
@@ -62,8 +64,8 @@ func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 	return nil
 }
 
-// inferAnchor completes the series that a job with listed features states.
-func inferAnchor(ctx context.Context, j *autospec.Job) error {
+// completeStatedSeries infers the anchor of the series that a job with listed features states, and checks their gaps.
+func completeStatedSeries(ctx context.Context, j *autospec.Job) error {
 	s := j.Doc.Spec
 	if j.Origin != nil && j.Origin.Series.Step == s.Series.Step {
 		j.Doc.Change(func(s *tidemill.Spec) { autospec.InheritAnchor(s, j.Origin) })
@@ -73,9 +75,10 @@ func inferAnchor(ctx context.Context, j *autospec.Job) error {
 	if err != nil {
 		return err
 	}
-	anchor := sample.table.anchorFor(s.Series.Step)
+	anchor := cmp.Or(s.Series.Anchor, sample.table.anchorFor(s.Series.Step))
 	j.Doc.Change(func(s *tidemill.Spec) { s.Series.Anchor = anchor })
-	return nil
+	_, err = sample.settleMissingRows(s.Series)
+	return j.Doc.ErrorAt("series", err)
 }
 
 // formatNames writes names as a list of a job file.

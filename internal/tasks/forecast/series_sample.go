@@ -25,8 +25,6 @@ func shouldDetectSeries(s *tidemill.Spec) bool {
 type seriesSample struct {
 	s     *tidemill.Spec
 	table table
-	// hasZero is true if a label is 0.
-	hasZero bool
 	// labels holds the label of each row of table.
 	labels []float64
 	// instants is true if the times may have been written with an offset from UTC.
@@ -114,7 +112,6 @@ func (x *seriesSample) add(rows arrow.RecordBatch, labels []float64, times []int
 			x.labels = append(x.labels, labels[i])
 		}
 	}
-	x.hasZero = x.hasZero || slices.Contains(labels, 0)
 	var reader feature.Reader
 	ids := make([]uint64, len(times))
 	for k := range x.table.Columns {
@@ -175,7 +172,7 @@ func (x *seriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, e
 	if x.s.Series.Sum {
 		return x.detectSummedSeries()
 	}
-	if x.s.Series.Missing != "" {
+	if x.s.Series.Missing == tidemill.MissingIsZero {
 		return x.detectSparseSeries()
 	}
 	found = x.s.Series
@@ -194,15 +191,20 @@ func (x *seriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, e
 	case !stated && !ok:
 		return tidemill.SeriesSpec{}, x.noKeyNote(found.Step), nil
 	case !stated && !key.Regular:
-		return tidemill.SeriesSpec{}, fmt.Sprintf("the rows look like %s series%s, but many steps have no row. %s",
-			seriesFrequencyName(found.Step), describeSeriesKey(key.By), zeroRowsAdvice), nil
+		why := fmt.Sprintf("many steps of the %s rows%s have no row", seriesFrequencyName(found.Step), describeSeriesKey(key.By))
+		return tidemill.SeriesSpec{}, noSeriesNote(why, "say what that means, with learn --fill-zeros or --fill-zeros=false, or in series.missing"), nil
 	}
 	found.By = key.By
 	what := fmt.Sprintf("%s %s series", numtext.Count(int64(key.Series)), seriesFrequencyName(found.Step))
 	if key.Series <= 1 {
 		what = "one " + seriesFrequencyName(found.Step) + " series"
 	}
-	return found, fmt.Sprintf("the rows are %s%s. The model forecasts up to %s after the newest label", what, describeSeriesKey(key.By), tidemill.Span{Time: x.s.Label.Delay.Time}), nil
+	return found, x.seriesNote(what, key.By), nil
+}
+
+// seriesNote describes the series that were found. what is a phrase such as "8 daily series".
+func (x *seriesSample) seriesNote(what string, by []string) string {
+	return fmt.Sprintf("the rows are %s%s. The model forecasts up to %s after the newest label", what, describeSeriesKey(by), tidemill.Span{Time: x.s.Label.Delay.Time})
 }
 
 // isSingleSeries reports whether the sample has one row per step without any key.

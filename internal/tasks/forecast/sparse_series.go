@@ -17,9 +17,6 @@ const (
 	sparseRepeats    = 0.01 // share of the rows that may repeat a step of their series
 	sparseKeyColumns = 12   // number of columns that are tried
 	sparseKeyLength  = 3
-	// series.missing is suggested if the share of steps without a row lies between these bounds, and the series have
-	// adviceRows rows on average.
-	leastGaps, mostGaps, adviceRows = 0.1, 0.98, 4
 	// A table that looks like lines of sales is refused if its series would have more gaps than this share.
 	mostGapsOfLines = 0.9
 )
@@ -64,31 +61,6 @@ func (x *seriesSample) detectSparseSeries() (found tidemill.SeriesSpec, note str
 	return found, fmt.Sprintf("the rows are %s%s, and a step without a row is 0. The model forecasts up to %s after the newest label",
 		what, describeSeriesKey(found.By), tidemill.Span{Time: x.s.Label.Delay.Time}), nil
 }
-
-// suggestZeroRows returns a note if the table looks as if its rows of 0 were left out, and otherwise "". found is the result of
-// DetectSeries.
-func (x *seriesSample) suggestZeroRows(found tidemill.SeriesSpec) string {
-	if x.hasZero || found.Missing != "" || len(x.table.Times) == 0 {
-		return ""
-	}
-	x.inferSparseStep(&found)
-	if !found.On() {
-		return ""
-	}
-	step, steps := found.Step, x.stepsOfRows(&found)
-	key := x.findSparseKey(steps, x.s.Series.By != nil)
-	if key == nil || len(steps) < adviceRows*key.series {
-		return ""
-	}
-	gaps := shareOfGaps(step, steps, key.ids)
-	if gaps < leastGaps || gaps > mostGaps {
-		return ""
-	}
-	return fmt.Sprintf("the rows look like %s series%s, but %.0f %% of their steps have no row, and no label is 0. %s",
-		seriesFrequencyName(step), describeSeriesKey(key.by), 100*gaps, zeroRowsAdvice)
-}
-
-const zeroRowsAdvice = "If a missing row means 0, write series.missing: zero, or learn --fill-zeros"
 
 // inferSparseStep completes the step, the anchor and the periods of s, if the sample's times show a step.
 func (x *seriesSample) inferSparseStep(s *tidemill.SeriesSpec) {

@@ -469,7 +469,7 @@ class Client:
         anomalies: bool = False,
         by: str | Sequence[str] = (),
         alerts: str | None = None,
-        fill_zeros: bool = False,
+        fill_zeros: bool | None = None,
         recommend: str = "",
         join: Join = None,
         time: str = "",
@@ -491,7 +491,8 @@ class Client:
         `delay` is how late labels will arrive: a timedelta, or text such as "7d", "50 rows" or "0". The default, "forever",
         trains a model that answers without learning further labels. `zone` is the time zone of days, and of times without an
         offset, such as "Europe/Berlin"; the default is UTC. `fill_zeros=True` says that a step without a row has the label 0,
-        as in a table of sales. `sum=True` also sums the label for each series and step, as a till's lines need. With either,
+        as in a table of sales, and `False` that its label is unknown. Without it, a table that leaves this open is refused.
+        `sum=True` also sums the label for each series and step, as a till's lines need. With `fill_zeros=True` or `sum=True`,
         `by` names the columns of a series, and `step` is the length of a step; both are inferred by default.
 
         `join` maps names to tables or files whose columns each row gets as of its time, such as `{"customers": frame}`. The

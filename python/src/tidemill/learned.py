@@ -313,7 +313,7 @@ class Learned:
         return out
 
 
-def series_flags(fill_zeros: bool, sums: bool, by: str | Sequence[str], step: str | timedelta | None) -> list[str]:
+def series_flags(fill_zeros: bool | None, sums: bool, by: str | Sequence[str], step: str | timedelta | None) -> list[str]:
     """Returns the flags of `tidemill learn` for the series of a forecast, apart from --fill-zeros."""
     if not fill_zeros and not sums:
         if step is not None:
@@ -338,7 +338,7 @@ def learn(
     delay: str | timedelta | None = None,
     zone: str = "",
     unlabelled: Sequence[str] = (),
-    fill_zeros: bool = False,
+    fill_zeros: bool | None = None,
     series: Sequence[str] = (),
     join: Join = None,
     time: str = "",
@@ -349,7 +349,7 @@ def learn(
     if isinstance(ignore, str):
         ignore = [ignore]
     late = delay_text(delay)
-    flags = ["--fill-zeros", *series] if fill_zeros else list(series)
+    flags = list(series) if fill_zeros is None else [f"--fill-zeros={bool(fill_zeros)}", *series]
     if time:
         flags.append(f"--time={time}")
     tables = tables_of(join)

@@ -77,7 +77,7 @@ def learn(
     anomalies: bool = False,
     by: str | Sequence[str] = (),
     alerts: str | None = None,
-    fill_zeros: bool = False,
+    fill_zeros: bool | None = None,
     recommend: str = "",
     join: Join = None,
     time: str = "",
