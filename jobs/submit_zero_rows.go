@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/input/used"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
+	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/ram"
@@ -232,6 +233,13 @@ func (j *pendingJob) otherInputs() (inputs []string) {
 	s := *j.doc.Spec
 	s.Where = ""
 	_, read := lookup.Needed(slices.Concat(s.Stream.Lookups, j.offlineJoins), used.Columns(&s))
+	if s.Choice != nil { // with the rows of 0, inference may no longer recognize a row number
+		for _, u := range s.Choice.Columns {
+			if u.As == tidemill.AsLeftOut && !autospec.IsExplicitlyIgnored(u) {
+				read = append(read, u.Name)
+			}
+		}
+	}
 	periods, _ := series.PeriodColumnOf(&s)
 	own := append([]string{s.Label.Column, s.Time.Column, periods}, s.Series.By...)
 	for _, f := range j.info.Schema.Fields() {

@@ -39,6 +39,7 @@ const (
 // with dots.
 var surroundings = map[string]string{
 	"series.missing: zero":     "series: {by: [store, product], step: 1d, %s}\nlabel: {column: sold, delay: 7d}",
+	"series.missing: unknown":  "series: {by: [store, product], step: 1d, %s}\nlabel: {column: sold, delay: 7d}",
 	"label.delay: 3 months":    inSalesLabel,
 	"label.offset: 1700000000": "label: {column: delivered, type: regression, %s}",
 	"type: multiclass":         "label: {column: category, %s}",

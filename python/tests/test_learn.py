@@ -159,6 +159,10 @@ def test_missing_steps_are_zero(client: tidemill.Client) -> None:
     assert model.rows == 4 * len(days)
     with pytest.raises(InvalidError, match="--delay 7d"):
         client.learn(frame, label="sold", fill_zeros=True)
+    with pytest.raises(InvalidError, match="fill_zeros=True or False"):
+        client.learn(frame.reset_index(drop=True), label="sold", delay="7d", model="asked")
+    model = client.learn(frame.reset_index(drop=True), label="sold", delay="7d", model="asked", fill_zeros=False)
+    assert model.rows == len(frame)
 
 
 def test_lines_are_summed(client: tidemill.Client) -> None:

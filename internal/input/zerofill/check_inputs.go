@@ -13,7 +13,7 @@ import (
 
 // A model learns that a null means the label 0, so its forecasts for known values are too high by about the share of such rows. That share
 // is limited to mostSharedNulls for a column that other series supply, and to mostOwnNulls for any other.
-const mostSharedNulls, mostOwnNulls = 0.1, 0.01
+const mostSharedNulls, mostOwnNulls = 0.05, 0.01
 
 // An InputCheck finds out whether the rows of 0 have values in the columns that a job reads. It runs a Filler without output.
 type InputCheck struct {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/series"
@@ -407,8 +408,10 @@ func (f *Filler) each(batch arrow.RecordBatch, visit func(row)) error {
 		if batch, err = f.withColumnsOfSums(batch, all); err != nil {
 			return err
 		}
-		defer batch.Release()
+	} else {
+		batch = array.NewRecordBatch(f.def.Schema(batch.Schema()), batch.Columns(), batch.NumRows())
 	}
+	defer batch.Release()
 	f.out.retain(batch)
 	for _, r := range all {
 		visit(r)

@@ -21,11 +21,12 @@ func shopValues(day, store, item int) []string {
 var shopColumns = []string{"region", "weather", "price", "stock"}
 
 // shopSales returns a batch for each day. The first two days are complete, and later rows are present with the given probability.
-func shopSales(share float64) (days []arrow.RecordBatch) {
+func shopSales(t *testing.T, share float64) (days []arrow.RecordBatch) {
 	var fields []arrow.Field
 	for _, name := range append([]string{"at", "store", "item", "sold"}, shopColumns...) {
 		fields = append(fields, arrow.Field{Name: name, Type: text})
 	}
+	fields[3].Type = arrow.PrimitiveTypes.Int64
 	b, r := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema(fields, nil)), rand.New(rand.NewPCG(1, 2))
 	for day := range 60 {
 		for id := range 24 {
@@ -34,7 +35,7 @@ func shopSales(share float64) (days []arrow.RecordBatch) {
 			}
 			at := time.Date(2024, 1, 1+day, 0, 0, 0, 0, time.UTC).Format(time.DateOnly)
 			for c, value := range append([]string{at, fmt.Sprint(id / 3), fmt.Sprint(id % 3), "1"}, shopValues(day, id/3, id%3)...) {
-				b.Field(c).(*array.StringBuilder).Append(value)
+				must(t, b.Field(c).AppendValueFromString(value))
 			}
 		}
 		days = append(days, b.NewRecordBatch())
@@ -50,7 +51,7 @@ func shops() Definition {
 
 // A row of 0 has its own step's value or none, also after a restart.
 func TestOtherColumns(t *testing.T) {
-	days := shopSales(0.5)
+	days := shopSales(t, 0.5)
 	var written []arrow.RecordBatch
 	write := func(batch arrow.RecordBatch) error {
 		batch.Retain()
@@ -104,7 +105,7 @@ func TestInputCheck(t *testing.T) {
 	for share, want := range map[float64]string{1: "", 0.5: "--ignore stock or", 0.1: "--ignore price,stock or"} {
 		c, err := NewInputCheck(shops(), []string{"region", "price", "stock"})
 		must(t, err)
-		for _, batch := range shopSales(share) {
+		for _, batch := range shopSales(t, share) {
 			must(t, c.Add(batch, today))
 		}
 		if err := c.Err(); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) || !c.Changes() {

@@ -175,7 +175,7 @@ func (w *rowWriter) gather() (arrow.RecordBatch, error) {
 		return nil, err
 	}
 	defer batch.Release()
-	schema, columns := w.filler.def.Schema(batch.Schema()), slices.Clone(batch.Columns())
+	schema, columns := batch.Schema(), slices.Clone(batch.Columns())
 	for name, values := range w.replaced {
 		at := schema.FieldIndices(name)
 		if len(at) == 0 {

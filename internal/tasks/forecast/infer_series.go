@@ -93,10 +93,11 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 		err = tidemill.Invalid("%s, and %s of them repeat a step of their series", sumAdvice+
 			"; if a later row corrects the earlier one, write learn --fill-zeros=false or series.missing: unknown", linesOfSales, numtext.Count(int64(sample.corrections)))
 	}
-	if err != nil {
+	stray, strayErr := sample.findStrayDate(&found, !longer)
+	if err = cmp.Or(strayErr, err); err != nil {
 		return found, nil, j.Doc.ErrorAt("series", err)
 	}
-	notes = slices.DeleteFunc([]string{note, cmp.Or(sums, sample.strayDateNote(&found))}, func(note string) bool { return note == "" })
+	notes = slices.DeleteFunc([]string{note, cmp.Or(sums, stray)}, func(note string) bool { return note == "" })
 	found.Missing = s.Series.Missing
 	return found, append(notes, sample.furtherNotes(&found)...), nil
 }

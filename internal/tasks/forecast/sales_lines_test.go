@@ -95,8 +95,12 @@ func TestStrayDateOfRegularSeriesIsNamed(t *testing.T) {
 	for day, want := range map[int]string{101: "", 120: "", 336: "2024-12-01", -364: "2023-01-01"} {
 		x := dailyRows("store", func(int) [][]int { return [][]int{{0}, {1}} })
 		x.table.Times[50] = midnight(2024, 1, day).UnixMilli()
-		if note := x.strayDateNote(&tidemill.SeriesSpec{Step: tidemill.Span{Time: oneDay}}); !strings.Contains(note, want) || (note == "") != (want == "") {
-			t.Errorf("day %d: the note is %q", day, note)
+		note, err := x.findStrayDate(&tidemill.SeriesSpec{Step: tidemill.Span{Time: oneDay}}, true)
+		if err != nil {
+			note = err.Error()
+		}
+		if !strings.Contains(note, want) || (note == "") != (want == "") || (err != nil) != (day == 336) {
+			t.Errorf("day %d: the note is %q, and the error %v", day, note, err)
 		}
 	}
 }

@@ -43,34 +43,42 @@ func (x *seriesSample) noKeyNote(step tidemill.Span) string {
 	return noSeriesNote(why, "add the column that tells them apart, sum the rows up to one per series and step, or name the key in series.by")
 }
 
-// strayDateNote names a date that lies far before or after the other rows of the series that were found, or returns "". It is one of the
-// first or last few steps, beyond a gap that is longer than a month and ten times the usual one.
-func (x *seriesSample) strayDateNote(found *tidemill.SeriesSpec) string {
-	const fewSteps, month = 3, 28 * series.DayMillis
+// findStrayDate looks for a date that lies far before or after the other rows of the series that were found: one of the first or last few
+// steps, beyond a gap that is longer than a month and ten times the usual one. It returns a note, or an error if the date is the newest and
+// does not look like the end of a pause. Forecasts would begin after it.
+func (x *seriesSample) findStrayDate(found *tidemill.SeriesSpec, isWholeTopic bool) (note string, err error) {
+	const fewSteps, month, wrongYear = 3, 28 * series.DayMillis, 300 * series.DayMillis
 	if !found.On() {
-		return ""
+		return "", nil
 	}
-	times, grid := slices.Clone(x.table.localTimes()), series.GridOf(found)
-	for i := range times {
-		times[i] = grid.Start(times[i])
+	all, grid := slices.Clone(x.table.localTimes()), series.GridOf(found)
+	for i := range all {
+		all[i] = grid.Start(all[i])
 	}
-	times = slices.Compact(slices.Sorted(slices.Values(times)))
+	slices.Sort(all)
+	times := slices.Compact(slices.Clone(all))
 	n := len(times)
 	if n < enoughTimes {
-		return ""
+		return "", nil
 	}
 	far := max(month, 10*(times[n-1-fewSteps]-times[fewSteps])/int64(n-1-2*fewSteps))
-	for i := range fewSteps {
-		stray := times[i]
-		if times[i+1]-stray <= far {
-			stray = times[n-1-i]
-			if stray-times[n-2-i] <= far {
-				continue
-			}
-		}
-		return fmt.Sprintf("a date lies far from all others: %s. Correct it if it is wrong, because forecasts begin after the newest label", time.UnixMilli(stray).UTC().Format(time.DateOnly))
+	describe := func(ms int64) string {
+		return "a date lies far from all others: " + time.UnixMilli(ms).UTC().Format(time.DateOnly)
 	}
-	return ""
+	for i := range fewSteps {
+		stray := times[n-1-i]
+		before, _ := slices.BinarySearch(all, stray)
+		gap, hasFewRows := stray-times[n-2-i], 2*(len(all)-before)*n < len(all)
+		switch {
+		case gap > far && isWholeTopic && (gap >= wrongYear || hasFewRows):
+			return "", tidemill.Invalid("%s, and forecasts would begin after it", "correct the date, or leave its rows out with a condition in where", describe(stray))
+		case gap > far:
+			note = describe(stray)
+		case times[i+1]-times[i] > far:
+			note = describe(times[i])
+		}
+	}
+	return note, nil
 }
 
 // furtherNotes returns what the user should know about the series that were found.
