@@ -295,6 +295,9 @@ func (c *settingsChooser) inferNumericColumnUse(name string, col *column, f colu
 		// Models compute in float32, which loses small differences between large numbers.
 		found.subtract = math.Round(f.mean)
 	}
+	if f.whole && NameSuggestsID(name) { // also with few values, because later rows may have more
+		found.as = tidemill.AsBoth
+	}
 	why := fmt.Sprintf("numbers from %s to %s", numtext.Short(f.low), numtext.Short(f.high))
 	switch {
 	case f.distinct == 1:

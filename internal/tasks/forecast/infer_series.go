@@ -82,22 +82,21 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 	if err != nil {
 		return found, nil, j.Doc.ErrorAt("series", err)
 	}
-	sums := sample.suggestSums(&found)
-	switch {
-	case sums == "":
-		isRegular := found.On()
-		if found, err = sample.settleMissingRows(found); found.On() && !isRegular {
-			note = sample.seriesNote(seriesFrequencyName(found.Step)+" series with many gaps", found.By)
-		}
-	case sample.corrections > 0 && found.On() && s.Series.Missing == "":
+	sums, gaps := sample.suggestSums(&found), ""
+	switch isRegular := found.On(); {
+	case sums != "" && sample.corrections > 0 && isRegular && s.Series.Missing == "":
 		err = tidemill.Invalid("%s, and %s of them repeat a step of their series", sumAdvice+
 			"; if a later row corrects the earlier one, write learn --fill-zeros=false or series.missing: unknown", linesOfSales, numtext.Count(int64(sample.corrections)))
+	case sums == "" || isRegular:
+		if found, gaps, err = sample.settleMissingRows(found); found.On() && !isRegular {
+			note = sample.seriesNote(seriesFrequencyName(found.Step)+" series with many gaps", found.By)
+		}
 	}
 	stray, strayErr := sample.findStrayDate(&found, !longer)
 	if err = cmp.Or(strayErr, err); err != nil {
 		return found, nil, j.Doc.ErrorAt("series", err)
 	}
-	notes = slices.DeleteFunc([]string{note, cmp.Or(sums, stray)}, func(note string) bool { return note == "" })
+	notes = slices.DeleteFunc([]string{note, gaps, cmp.Or(sums, stray)}, func(note string) bool { return note == "" })
 	found.Missing = s.Series.Missing
 	return found, append(notes, sample.furtherNotes(&found)...), nil
 }

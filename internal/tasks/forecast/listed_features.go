@@ -77,7 +77,7 @@ func completeStatedSeries(ctx context.Context, j *autospec.Job) error {
 	}
 	anchor := cmp.Or(s.Series.Anchor, sample.table.anchorFor(s.Series.Step))
 	j.Doc.Change(func(s *tidemill.Spec) { s.Series.Anchor = anchor })
-	_, err = sample.settleMissingRows(s.Series)
+	_, _, err = sample.settleMissingRows(s.Series)
 	return j.Doc.ErrorAt("series", err)
 }
 

@@ -22,19 +22,19 @@ func TestSparseSeries(t *testing.T) {
 	workingDays := slices.DeleteFunc(times(daily, 300), func(ms int64) bool { return time.UnixMilli(ms).UTC().Weekday()%6 == 0 })
 	both := []string{"store", "product"}
 	for name, c := range map[string]struct {
-		table             *table
-		step              tidemill.Span
-		by                []string
-		asked, likeEvents bool
+		table                         *table
+		step                          tidemill.Span
+		by                            []string
+		asked, mostlyGaps, likeEvents bool
 	}{
-		"20 % gaps":          {panel(times(daily, 300), 3, 4, 0.8), daily, both, true, false},
-		"75 % gaps":          {panel(times(daily, 300), 3, 4, 0.25), daily, both, true, false},
-		"95 % gaps":          {panel(times(daily, 400), 4, 30, 0.05), daily, both, true, true},
-		"one series":         {panel(times(daily, 700), 1, 1, 0.05), daily, nil, true, true},
-		"rare months":        {panel(times(monthly, 200), 1, 1, 0.15), monthly, nil, true, false},
-		"no gaps":            {panel(times(daily, 300), 3, 4, 1), daily, both, false, false},
-		"working days":       {panel(workingDays, 3, 4, 1), daily, both, false, false},
-		"closed for a month": {panel(slices.Delete(times(daily, 150), 60, 90), 3, 4, 1), daily, both, false, false},
+		"20 % gaps":          {panel(times(daily, 300), 3, 4, 0.8), daily, both, true, false, false},
+		"75 % gaps":          {panel(times(daily, 300), 3, 4, 0.25), daily, both, true, false, false},
+		"95 % gaps":          {panel(times(daily, 400), 4, 30, 0.05), daily, both, true, true, true},
+		"one series":         {panel(times(daily, 700), 1, 1, 0.05), daily, nil, true, true, true},
+		"rare months":        {panel(times(monthly, 200), 1, 1, 0.15), monthly, nil, true, true, false},
+		"no gaps":            {panel(times(daily, 300), 3, 4, 1), daily, both, false, false, false},
+		"working days":       {panel(workingDays, 3, 4, 1), daily, both, false, false, false},
+		"closed for a month": {panel(slices.Delete(times(daily, 150), 60, 90), 3, 4, 1), daily, both, false, false, false},
 	} {
 		x := &seriesSample{s: &tidemill.Spec{}, table: *c.table}
 		settle := func(label string, value func(i int) float64) (tidemill.SeriesSpec, error) {
@@ -43,7 +43,8 @@ func TestSparseSeries(t *testing.T) {
 				x.labels = append(x.labels, value(i))
 			}
 			found, _, _ := x.DetectSeries()
-			return x.settleMissingRows(found)
+			found, _, err := x.settleMissingRows(found)
+			return found, err
 		}
 		counts := func(i int) float64 { return float64(1 + i%7) }
 		if _, err := settle("sold", counts); AsksForMissingRows(err) != c.asked {
@@ -52,8 +53,13 @@ func TestSparseSeries(t *testing.T) {
 		if _, err := settle("y", counts); AsksForMissingRows(err) != (c.asked && !c.likeEvents) {
 			t.Errorf("%s, with any name: %v", name, err)
 		}
+		if _, err := settle("sold", func(i int) float64 { return float64(i % 50) }); AsksForMissingRows(err) != c.asked {
+			t.Errorf("%s, with a few rows of 0: %v", name, err)
+		}
+		if _, err := settle("sold", func(i int) float64 { return float64(i % 3 / 2) }); AsksForMissingRows(err) != c.mostlyGaps {
+			t.Errorf("%s, with many rows of 0: %v", name, err)
+		}
 		for label, value := range map[string]func(int) float64{
-			"sold":       func(i int) float64 { return float64(i % 7) },
 			"unit_price": counts,
 			"around_0":   func(i int) float64 { return float64(i%7) - 2.5 },
 			"far_from_0": func(i int) float64 { return 1000 + float64(i)/100 },
