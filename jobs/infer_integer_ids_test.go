@@ -83,6 +83,7 @@ func TestIntegerIDs(t *testing.T) {
 		{statement("", "card, "+window), "card", `"card" is the key of a window`},
 		{statement("", "card, "+logins), "card", `"card" is the key of a join`},
 		{statement("WITH (label.delay = '1h')", "card, "+strings.Replace(window, "COUNT(*)", "AVG(y)", 1)), "card", `"card" is the key of a window`},
+		{statement("", "card, "+strings.Replace(window, "BY card", "BY CAST(card AS VARCHAR)", 1)), "card", `"card" is the key of a window`},
 		{statement("", "device"), "device", "holds long ids"},
 		{statement("WITH (architecture.kind = 'fm')", "terminal_id"), "terminal_id", "features.terminal_id.standardize = TRUE"},
 		{statement("WITH (architecture.kind = 'fm', features.terminal_id.standardize = TRUE)", "terminal_id"), "", ""},

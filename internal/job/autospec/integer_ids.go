@@ -7,6 +7,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/spec"
@@ -18,7 +19,7 @@ func WhyID(s *tidemill.Spec, f *tidemill.FeatureSpec, joins []tidemill.Lookup) s
 	switch {
 	case slices.ContainsFunc(joins, func(l tidemill.Lookup) bool { return l.Aggregate != nil && lookup.MayGive(&l, f.Column) }):
 		return ""
-	case slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return slices.Contains(m.By, f.Column) }):
+	case slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return isKeyOf(&m, f.Column) }):
 		return "is the key of a window"
 	case slices.ContainsFunc(joins, func(l tidemill.Lookup) bool { return slices.Contains(l.By, f.Column) }):
 		return "is the key of a join"
@@ -26,6 +27,11 @@ func WhyID(s *tidemill.Spec, f *tidemill.FeatureSpec, joins []tidemill.Lookup) s
 		return "has the name of an id"
 	}
 	return ""
+}
+
+// isKeyOf reports whether a window has a column in its key, as it is or cast to text.
+func isKeyOf(window *tidemill.MemorySpec, column string) bool {
+	return slices.Contains(window.By, column) || slices.Contains(window.By, "(CAST("+expr.QuoteIdentifier(column)+" AS VARCHAR))")
 }
 
 // IntegerIDs returns, for each listed feature that would read an integer id as a number, the reason why it is an id. The other

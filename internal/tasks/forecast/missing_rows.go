@@ -101,21 +101,23 @@ func (x *seriesSample) whyNotZero(gaps float64) string {
 // seriesWithGaps returns the sample's series, even if they are too irregular for DetectSeries, and the series of each row. The result is
 // not On if there are none.
 func (x *seriesSample) seriesWithGaps(found tidemill.SeriesSpec) (_ tidemill.SeriesSpec, ids []uint64) {
-	if !found.On() {
-		found = x.s.Series
-		if x.inferSparseStep(&found); !found.On() {
-			return found, nil
-		}
-		if key := x.findSparseKey(x.stepsOfRows(&found), found.By != nil); key != nil && len(key.ids) >= leastRowsPerSeries*key.series {
-			found.By = key.by
-			return found, key.ids
-		}
-		if !isNamedLikeCount(x.s) {
-			return tidemill.SeriesSpec{}, nil
-		}
-		found = x.irregular // its key allows more repeats
+	if found.On() {
+		return found, x.seriesIDs(slices.DeleteFunc(slices.Clone(x.table.Columns), func(c column) bool { return !slices.Contains(found.By, c.Name) }))
 	}
-	return found, x.seriesIDs(slices.DeleteFunc(slices.Clone(x.table.Columns), func(c column) bool { return !slices.Contains(found.By, c.Name) }))
+	found = x.s.Series
+	if x.inferSparseStep(&found); !found.On() {
+		return found, nil
+	}
+	steps := x.stepsOfRows(&found)
+	key := x.findSparseKey(steps, found.By != nil, sparseRepeats)
+	if key == nil && isNamedLikeCount(x.s) {
+		key = x.findSparseKey(steps, found.By != nil, leastRepeats)
+	}
+	if key == nil || len(key.ids) < leastRowsPerSeries*key.series {
+		return tidemill.SeriesSpec{}, nil
+	}
+	found.By = key.by
+	return found, key.ids
 }
 
 // shareOfOwnGaps is like shareOfGaps, but omits the steps that all series lack, such as holidays. Of a single series, it omits only the first

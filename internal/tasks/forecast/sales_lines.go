@@ -143,6 +143,11 @@ func (x *seriesSample) seriesIDs(key []column) []uint64 {
 // isNamedLikeSales reports whether a job's label is named like a quantity sold.
 func isNamedLikeSales(s *tidemill.Spec) bool { return hasWord(wordsOf(s.Label.Column), soldWords) }
 
+// isNamedLikeTill reports whether the label is named like a quantity sold, and another column like a product or a place of sale.
+func (x *seriesSample) isNamedLikeTill() bool {
+	return isNamedLikeSales(x.s) && slices.ContainsFunc(x.table.Columns, func(c column) bool { return namesGoods(wordsOf(c.Name)) })
+}
+
 // mayBeLines reports whether series.sum might suit a job: its label may be a quantity, and the job has no settings for its series yet.
 func mayBeLines(s *tidemill.Spec) bool {
 	stated := &s.Series

@@ -68,7 +68,7 @@ func (x *seriesSample) findStrayDate(found *tidemill.SeriesSpec, isWholeTopic bo
 	for i := range fewSteps {
 		stray := times[n-1-i]
 		before, _ := slices.BinarySearch(all, stray)
-		gap, hasFewRows := stray-times[n-2-i], 2*(len(all)-before)*n < len(all)
+		gap, hasFewRows := stray-times[n-2-i], 2*(len(all)-before) <= (len(all)+n/2)/n
 		switch {
 		case gap > far && isWholeTopic && (gap >= wrongYear || hasFewRows):
 			return "", tidemill.Invalid("%s, and forecasts would begin after it", "correct the date, or leave its rows out with a condition in where", describe(stray))
@@ -87,7 +87,7 @@ func (x *seriesSample) furtherNotes(found *tidemill.SeriesSpec) (notes []string)
 		return nil
 	}
 	if x.corrections > 0 {
-		notes = append(notes, fmt.Sprintf("%s of %s rows repeat a step of their series. The later row corrects the earlier one; if they should add up, sum them first",
+		notes = append(notes, fmt.Sprintf("%s of %s rows repeat a step of their series. The later row corrects the earlier one; if they should add up, use learn --sum or series.sum: true",
 			numtext.Count(int64(x.corrections)), numtext.Count(int64(len(x.table.Times)))))
 	}
 	if x.s.Time.Zone != "" || !x.instants {

@@ -25,8 +25,6 @@ func shouldDetectSeries(s *tidemill.Spec) bool {
 type seriesSample struct {
 	s     *tidemill.Spec
 	table table
-	// irregular holds the series that DetectSeries has rejected for their gaps, if any.
-	irregular tidemill.SeriesSpec
 	// labels holds the label of each row of table.
 	labels []float64
 	// instants is true if the times may have been written with an offset from UTC.
@@ -193,8 +191,6 @@ func (x *seriesSample) DetectSeries() (found tidemill.SeriesSpec, note string, e
 	case !stated && !ok:
 		return tidemill.SeriesSpec{}, x.noKeyNote(found.Step), nil
 	case !stated && !key.Regular:
-		x.irregular = found
-		x.irregular.By = key.By
 		why := fmt.Sprintf("many steps of the %s rows%s have no row", seriesFrequencyName(found.Step), describeSeriesKey(key.By))
 		return tidemill.SeriesSpec{}, noSeriesNote(why, "say what that means, with learn --fill-zeros or --fill-zeros=false, or in series.missing"), nil
 	}

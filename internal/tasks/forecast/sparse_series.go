@@ -42,7 +42,7 @@ func (x *seriesSample) detectSparseSeries() (found tidemill.SeriesSpec, note str
 		return found, "", nil
 	}
 	steps := x.stepsOfRows(&found)
-	key := x.findSparseKey(steps, found.By != nil)
+	key := x.findSparseKey(steps, found.By != nil, sparseRepeats)
 	if key == nil {
 		return found, "", tidemill.Invalid("series.missing needs one row per series and step of %s, and the topic has several",
 			sumAdvice+"; or name all columns that identify a series with --by or in series.by", found.Step)
@@ -116,7 +116,8 @@ func (x *seriesSample) stepsOfRows(s *tidemill.SeriesSpec) []int64 {
 
 // findSparseKey returns the key with the fewest series, or nil if there is none. Any other column, such as a price, splits
 // series. Of equal keys it returns the one whose columns come first. If stated is true, the key has all of the sample's columns.
-func (x *seriesSample) findSparseKey(steps []int64, stated bool) (best *sparseKey) {
+// repeats is the share of the rows that may repeat a step of their series.
+func (x *seriesSample) findSparseKey(steps []int64, stated bool, repeats float64) (best *sparseKey) {
 	with := func(key sparseKey, c column) sparseKey {
 		ids := make([]uint64, len(steps))
 		for i, id := range key.ids {
@@ -140,7 +141,7 @@ func (x *seriesSample) findSparseKey(steps []int64, stated bool) (best *sparseKe
 		key.series = countDistinct(key.ids)
 		switch {
 		case best != nil && cmp.Or(cmp.Compare(key.series, best.series), cmp.Compare(len(key.by), len(best.by)+1)) >= 0:
-		case hasFewRepeats(steps, key.ids):
+		case hasFewRepeats(steps, key.ids, repeats):
 			if best == nil || key.series < best.series || isRedundantIn(best.by, key.by) {
 				best = &key
 			}
@@ -163,12 +164,12 @@ func countDistinct(values []uint64) int {
 	return len(slices.Compact(slices.Sorted(slices.Values(values))))
 }
 
-func hasFewRepeats(steps []int64, ids []uint64) bool {
+func hasFewRepeats(steps []int64, ids []uint64, share float64) bool {
 	cells := make([]uint64, len(ids))
 	for i, id := range ids {
 		cells[i] = tidemill.Mix(id ^ uint64(steps[i]))
 	}
-	return float64(len(cells)-countDistinct(cells)) <= sparseRepeats*float64(len(cells))
+	return float64(len(cells)-countDistinct(cells)) <= share*float64(len(cells))
 }
 
 // shareOfGaps returns the share of steps without a row, between the first and the last row of each series. Times of the week
