@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/join"
+	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -67,7 +68,13 @@ func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) er
 		}
 		*c.to = f.Name
 		types[i], _ = expr.TypeOf(f.Type)
-		if i >= 2 && types[i] != expr.Timestamp {
+		if i < 2 {
+			continue
+		}
+		in := []lookup.Input{tables.InputOf(ctx, topic, info), tables.InputOf(ctx, s.from, s.info)}[i%2]
+		if ok, err := in.HoldsTimes(f); err != nil {
+			return err
+		} else if !ok {
 			return wrong("name the column with the time"+s.orCopyLabels(l), "column %q of topic %s is not a timestamp", f.Name, c.topic)
 		}
 	}

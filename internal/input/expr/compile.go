@@ -307,12 +307,14 @@ func (b *programBuilder) compileCast(n *Node, v typedRegister, to Type) typedReg
 	case v.typ == Timestamp && to != VarChar:
 		fail(n.At, fmt.Sprintf("write EXTRACT(EPOCH FROM %s), in seconds", truncateForMessage(v.n.String())), "a time cannot be cast to %s", to)
 	case to == Timestamp && v.typ != VarChar:
-		fail(n.At, "write TO_TIMESTAMP(x) for seconds, or EPOCH_MS(x) for milliseconds", "%s cannot be cast to TIMESTAMP", v.typ.describe())
+		fail(n.At, adviceForNumberAsTime(v.n), "%s cannot be cast to TIMESTAMP", v.typ.describe())
 	}
 	return b.addInstruction(n, to, func(reg int) instruction {
 		switch {
 		case to == BigInt && v.typ == Double && v.floatKind == decimal:
 			return conversionInstruction(v.reg, reg, vectorFloats, vectorInts, roundHalfAwayFromZero)
+		case to == Timestamp && !b.p.former.DaysAsSeconds:
+			return parseTimeInstruction(v.reg, reg, true)
 		case to == VarChar && v.typ == Double && v.floatKind == decimal:
 			return conversionInstruction(v.reg, reg, vectorFloats, vectorTexts, func(x float64) (string, bool) { return strconv.FormatFloat(x, 'f', v.places, 64), true })
 		case to == VarChar && v.typ == Double && v.floatKind == float:

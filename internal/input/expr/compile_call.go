@@ -15,6 +15,10 @@ type truncatedExprStringer struct{ n *Node }
 
 func (c truncatedExprStringer) String() string { return truncateForMessage(c.n.String()) }
 
+func adviceForNumberAsTime(n *Node) string {
+	return fmt.Sprintf("write TO_TIMESTAMP(%[1]s) for seconds, EPOCH_MS(%[1]s) for milliseconds, or (%[1]s)::VARCHAR::TIMESTAMP for dates such as 20260301", truncatedExprStringer{n})
+}
+
 func (b *programBuilder) compileExtract(n *Node) typedRegister {
 	v := b.compile(n.Args[0])
 	arg := truncatedExprStringer{n.Args[0]}
@@ -22,7 +26,7 @@ func (b *programBuilder) compileExtract(n *Node) typedRegister {
 	case v.typ == Null:
 		v = b.nullRegister(n, Timestamp)
 	case v.typ == BigInt:
-		fail(n.Args[0].At, fmt.Sprintf("write TO_TIMESTAMP(%s) for seconds, or EPOCH_MS(%s) for milliseconds", arg, arg), "%s is a whole number, not a time", arg)
+		fail(n.Args[0].At, adviceForNumberAsTime(n.Args[0]), "%s is a whole number, not a time", arg)
 	case v.typ == VarChar:
 		fail(n.Args[0].At, fmt.Sprintf("write CAST(%s AS TIMESTAMP)", arg), "%s is text, not a time", arg)
 	case v.typ != Timestamp:
@@ -47,7 +51,7 @@ func (b *programBuilder) compileAtTimeZone(n *Node) typedRegister {
 	case v.typ == VarChar:
 		fail(n.Args[0].At, fmt.Sprintf("write CAST(%s AS TIMESTAMP)", arg), "%s is text, not a time", arg)
 	case v.typ != Timestamp:
-		fail(n.Args[0].At, fmt.Sprintf("write TO_TIMESTAMP(%s) for seconds, or EPOCH_MS(%s) for milliseconds", arg, arg), "%s is %s, not a time", arg, v.typ.describe())
+		fail(n.Args[0].At, adviceForNumberAsTime(n.Args[0]), "%s is %s, not a time", arg, v.typ.describe())
 	}
 	clock, err := zone.New(n.Name)
 	if err != nil || n.Name == "" {

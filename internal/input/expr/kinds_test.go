@@ -34,7 +34,7 @@ func TestKinds(t *testing.T) {
 		"CAST(n * 0.25 AS VARCHAR)": "1.25", "CAST(0.10 * 3 AS VARCHAR)": "0.30", "CAST(ROUND(1.25, 1) AS VARCHAR)": "1.3", "n * 0.1 = 0.5": true, "d = 0.1": true, "CAST('2.5' AS BIGINT)": int64(3), "CAST('-2.5' AS BIGINT)": int64(-3),
 		"CAST('yes' AS BOOLEAN)": true, "CAST(day AS VARCHAR)": "2026-01-01", "CAST(tz AS VARCHAR)": "2026-07-01 08:11:12+00", "CAST(ts AS VARCHAR)": "2026-07-01 08:11:12",
 		"CAST(tz AT TIME ZONE 'Europe/Berlin' AS VARCHAR)": "2026-07-01 10:11:12", "CAST(ts AT TIME ZONE 'Europe/Berlin' AS VARCHAR)": "2026-07-01 06:11:12+00", "EXTRACT(HOUR FROM TIMEZONE('America/New_York', tz))": int64(4),
-		"CAST(CAST('2026-1-2 10:11' AS TIMESTAMP) AS VARCHAR)": "2026-01-02 10:11:00", "UPPER('straße')": "STRAẞE",
+		"CAST(CAST('2026-1-2 10:11' AS TIMESTAMP) AS VARCHAR)": "2026-01-02 10:11:00", "EXTRACT(DOW FROM (20260301)::VARCHAR::TIMESTAMP)": int64(0), "UPPER('straße')": "STRAẞE",
 	} {
 		n, err := expr.Parse(text)
 		if err != nil {

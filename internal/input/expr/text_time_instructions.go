@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 var textFunctions = map[string]func(string) string{
@@ -289,8 +290,19 @@ func castInstruction(x, to int, from, typ Type) instruction {
 			return 0, false
 		})
 	}
+	return parseTimeInstruction(x, to, false)
+}
+
+// parseTimeInstruction casts texts to times. If readsDigits is true, 20260301 is a date.
+func parseTimeInstruction(x, to int, readsDigits bool) instruction {
 	return conversionInstruction(x, to, vectorTexts, vectorInts, func(s string) (int64, bool) {
-		t, err := tidemill.ParseTime(strings.TrimSpace(s))
+		s = strings.TrimSpace(s)
+		t, err := tidemill.ParseTime(s)
+		if err != nil && readsDigits {
+			n, _ := strconv.ParseInt(s, 10, 64)
+			millis, ok := zone.ParseDigits(n)
+			return 1000 * millis, ok
+		}
 		return t.UnixMicro(), err == nil
 	})
 }

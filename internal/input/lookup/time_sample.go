@@ -44,6 +44,15 @@ func (in Input) countsElapsedTime(name string) (bool, error) {
 	return numbers.AreElapsed(), err
 }
 
+// HoldsTimes reports whether a column holds timestamps, dates, or texts or numbers that look like them.
+func (in Input) HoldsTimes(f arrow.Field) (bool, error) {
+	if isTime(f) {
+		return true, nil
+	}
+	names, err := in.timeColumns("", false)
+	return slices.Contains(names, f.Name), err
+}
+
 // timeColumns returns the columns that hold times, whether as timestamps, dates, texts or numbers. If elapsed is true, the events' time
 // is the column at, which counts from an arbitrary start.
 func (in Input) timeColumns(at string, elapsed bool) (names []string, err error) {
