@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // maxExampleColumns is the maximum number of columns in an example request. For a wider table the example uses --file.
@@ -37,8 +38,8 @@ func (l *learnRun) exampleCommands(ctx context.Context, model string) (predict, 
 	}
 	inputs, row := about.Wants, l.table.SampleValuePerColumn()
 	if about.HasHorizon() && about.Time != "" { // without a time the request would be for the present, which may be beyond the horizon
-		at := time.UnixMilli(about.Watermark).Add(l.Job.Delay.Time).UTC().Format(time.RFC3339)
-		inputs, row[about.Time] = append(inputs, oipclient.Input{Name: about.Time, Datatype: "BYTES"}), strings.TrimSuffix(at, "T00:00:00Z")
+		datatype, at := l.spellTime(about.Watermark, row[about.Time])
+		inputs, row[about.Time] = append(inputs, oipclient.Input{Name: about.Time, Datatype: datatype}), at
 	}
 	var fields []string
 	type tensor struct {
@@ -81,6 +82,23 @@ func (l *learnRun) exampleCommands(ctx context.Context, model string) (predict, 
 		return predict, "", nil
 	}
 	return predict, fmt.Sprintf("%s/v2/models/%s/infer -d %s", curlCommandPrefix(&l.Target, http), model, display.ShellQuote(string(body))), nil
+}
+
+// spellTime returns the time that follows the watermark by the label delay, in the form of a sample from the time column.
+func (l *learnRun) spellTime(watermark int64, sample string) (datatype, text string) {
+	clock, _ := zone.New(l.Job.Zone) // the flag has been checked
+	at := clock.AddMillis(watermark, l.Job.Delay.Time.Milliseconds())
+	local := time.UnixMicro(clock.ToWallClock(1000 * at)).UTC()
+	n, err := strconv.ParseInt(sample, 10, 64)
+	switch _, isDigits := zone.ParseDigits(n); {
+	case isDigits:
+		return "INT64", local.Format("20060102150405"[:len(strconv.FormatInt(n, 10))])
+	case err == nil:
+		return "INT64", strconv.FormatInt(at/1000, 10)
+	case local.Equal(local.Truncate(24 * time.Hour)):
+		return "BYTES", local.Format(time.DateOnly)
+	}
+	return "BYTES", time.UnixMilli(at).UTC().Format(time.RFC3339)
 }
 
 // toOIPValueAndDatatype converts a value from text to its JSON form in the Open Inference Protocol, and returns the datatype to send it

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -115,6 +116,8 @@ func (b *programBuilder) toCommonType(n *Node, x, y typedRegister, comparing boo
 	case x.n.Op == OpText && y.typ.isNumeric():
 		if _, err := strconv.ParseFloat(x.n.Name, 64); err == nil {
 			remedy = "write " + x.n.Name + " without quotes"
+		} else if _, err := tidemill.ParseTime(x.n.Name); err == nil {
+			remedy = adviceForNumberAsTime(y.n)
 		} else {
 			remedy = fmt.Sprintf("write CAST(%s AS VARCHAR)", truncateForMessage(y.n.String()))
 		}

@@ -2,6 +2,7 @@ package file
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -35,10 +36,14 @@ func ValueParser(t arrow.DataType, times zone.Column) func(text []byte) (v Value
 		return nil
 	}
 	parse, other = withZoneConversion(parse, t, times), withZoneConversion(other, t, times)
+	isTime := t.ID() == arrow.TIMESTAMP || t.ID() == arrow.DATE32
 	return func(text []byte) (Value, string) {
 		text = trimSpaces(text)
 		if len(text) == 0 || IsMissingValue(t, text) {
 			return Value{Null: true}, ""
+		}
+		if isTime {
+			text = spellDigitDate(text)
 		}
 		var c, d cell
 		problem := parse(text, &c)
@@ -53,6 +58,15 @@ func ValueParser(t arrow.DataType, times zone.Column) func(text []byte) (v Value
 		}
 		return Value{Int: c.i * per, Uint: c.u, Float: c.f}, problem
 	}
+}
+
+// spellDigitDate writes a number such as 20260301 as a local time. It returns any other text unchanged.
+func spellDigitDate(text []byte) []byte {
+	n, isWhole := parseIntFast(text)
+	if millis, ok := zone.ParseDigits(n); ok && isWhole {
+		return time.UnixMilli(millis).UTC().AppendFormat(nil, time.DateTime)
+	}
+	return text
 }
 
 // withZoneConversion returns a parser that converts each time for a column. If t is not a timestamp, it returns parse.
