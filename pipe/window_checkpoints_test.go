@@ -3,6 +3,7 @@ package pipe
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -147,6 +148,63 @@ func TestEdgesOfNewAndStoredPipes(t *testing.T) {
 			w.reach(p, "out", tidemill.JobFinished)
 			if got := append(w.column("out", "v"), w.column("out", "n")...); !slices.Equal(got, want) {
 				t.Errorf("the rows and their counts are %v, want %v", got, want)
+			}
+		})
+	}
+}
+
+// LAG ignores its frame, so one that ends before the row is refused. The remedy gives the value at that time.
+func TestLagWithSeasonalFrame(t *testing.T) {
+	w := newWorld(t)
+	w.put("events", 1, 0, stamped{1, march, 7}, stamped{2, march + minute, 8}, stamped{3, march + day, 9})
+	const rest = "(v) OVER (ORDER BY ts RANGE BETWEEN INTERVAL '1' DAY PRECEDING AND INTERVAL '1' DAY PRECEDING) AS before FROM events"
+	p, _ := w.join("a")
+	if _, _, err := p.Submit(t.Context(), &wire.PipeOrder{SQL: []byte("INSERT INTO out SELECT LAG" + rest)}, nameIsFree); err == nil || !strings.Contains(err.Error(), "write LAST_VALUE") {
+		t.Fatal(err)
+	}
+	w.submit("INSERT INTO out WITH (train.until_end = TRUE) SELECT LAST_VALUE" + rest)
+	w.reach(p, "out", tidemill.JobFinished)
+	if got := strings.Join(w.column("out", "before"), " "); got != "(null) (null) 7" {
+		t.Error(got)
+	}
+}
+
+// A damaged checkpoint pauses the pipe, and so does one that is ahead of it once the source has dropped rows. The pipe resumes without it.
+func TestUnusableCheckpoint(t *testing.T) {
+	for _, want := range []string{"is damaged", "ahead of the pipe"} {
+		synctest.Test(t, func(t *testing.T) {
+			must := func(err error) {
+				if t.Helper(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			w := newWorld(t)
+			w.stream = mem.New(mem.Config{MaxBytes: 3 << 20})
+			w.cfg.Source = w.stream
+			for i := range int64(30) {
+				w.put("events", 1, 0, slices.Repeat([]stamped{{ts: longAgo + i*minute}}, 100)...)
+			}
+			w.submit("INSERT INTO out SELECT COUNT(*) OVER (ORDER BY ts) AS n FROM events")
+			p, leave := w.join("a")
+			retry.Sleep(t.Context(), 5*time.Minute)
+			leave()
+			first := w.dropReleasedRows()
+			names, err := (&windowSet{store: w.store}).listCheckpoints(t.Context(), "")
+			if must(err); want == "is damaged" {
+				must(w.store.WriteAll(t.Context(), names[0], []byte("no checkpoint"), nil))
+			} else {
+				must(p.updateRecord(t.Context(), "out", func(r *Record) error { r.Cut[0]--; return nil }))
+			}
+			p, _ = w.join("b")
+			if st := w.reach(p, "out", tidemill.JobPaused); !strings.Contains(st.Reason, want) {
+				t.Fatal(st.Reason)
+			}
+			must(w.store.Delete(t.Context(), names[0]))
+			must(p.Set(t.Context(), "out", tidemill.JobRunning, ""))
+			w.put("events", 1, 0, stamped{ts: longAgo + day})
+			retry.Sleep(t.Context(), time.Minute)
+			if got := w.column("out", "n"); len(got) != 3001 || got[3000] != strconv.FormatInt(3001-first, 10) {
+				t.Errorf("%d rows are written, and the last has %s", len(got), got[len(got)-1])
 			}
 		})
 	}

@@ -35,6 +35,9 @@ func exactWindows(r *rand.Rand) []tidemill.MemorySpec {
 		m.By = [][]string{nil, {"card"}, {"shop"}}[r.IntN(3)]
 		m.Within = []time.Duration{0, 7 * time.Second, 61 * time.Second, 50 * time.Minute}[r.IntN(4)]
 		m.ExcludeCurrent = r.IntN(2) == 0 && !windowed.NeverHoldsCurrentRow(m.Measures()[0].Kind)
+		if m.Within == 7*time.Second && m.Lag+m.Since+m.Recent == "" && r.IntN(2) == 0 {
+			m.Period, m.Within, m.ExcludeCurrent = m.Within, time.Duration(1+r.IntN(3))*m.Within, false
+		}
 	}
 	return all
 }
@@ -78,7 +81,8 @@ func valueByDefinition(m *tidemill.MemorySpec, log []payment) []float64 {
 	keepsNull := m.First+m.Last+m.Lag == x.Of
 	frame := slices.DeleteFunc(slices.Clone(log), func(p payment) bool {
 		otherKey := slices.Contains(m.By, "card") && p.card != row.card || slices.Contains(m.By, "shop") && p.shop != row.shop
-		return otherKey || p.ms > row.ms || m.Within > 0 && p.ms < row.ms-m.Within.Milliseconds() || !keepsNull && math.IsNaN(value(p))
+		otherSeason := m.Period > 0 && (p.ms == row.ms || (row.ms-p.ms)%m.Period.Milliseconds() != 0)
+		return otherKey || otherSeason || p.ms > row.ms || m.Within > 0 && p.ms < row.ms-m.Within.Milliseconds() || !keepsNull && math.IsNaN(value(p))
 	})
 	slices.SortStableFunc(frame, func(a, b payment) int { return cmp.Compare(a.ms, b.ms) })
 	var values []float64
