@@ -108,7 +108,8 @@ func TestVeryLateRow(t *testing.T) {
 				for i := range log {
 					log[i].ts = longAgo + 1000*(b*rows+int64(i))
 				}
-				if w.put("events", 1, 0, log...); b%10 == 9 {
+				w.put("events", 1, 0, log...)
+				if b%10 == 9 {
 					retry.Sleep(t.Context(), time.Minute)
 				}
 			}
@@ -174,7 +175,8 @@ func TestUnusableCheckpoint(t *testing.T) {
 	for _, want := range []string{"is damaged", "ahead of the pipe"} {
 		synctest.Test(t, func(t *testing.T) {
 			must := func(err error) {
-				if t.Helper(); err != nil {
+				t.Helper()
+				if err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -190,7 +192,8 @@ func TestUnusableCheckpoint(t *testing.T) {
 			leave()
 			first := w.dropReleasedRows()
 			names, err := (&windowSet{store: w.store}).listCheckpoints(t.Context(), "")
-			if must(err); want == "is damaged" {
+			must(err)
+			if want == "is damaged" {
 				must(w.store.WriteAll(t.Context(), names[0], []byte("no checkpoint"), nil))
 			} else {
 				must(p.updateRecord(t.Context(), "out", func(r *Record) error { r.Cut[0]--; return nil }))

@@ -213,7 +213,8 @@ func (w *windowSet) isExact() bool { return w != nil && (w.q.ids.HasExact() || w
 func (w *windowSet) checkSpace() error {
 	var bytes int64
 	for _, m := range w.statementStates() {
-		if bytes += m.pages.ExactBytes(); m.pages.Forgotten > 0 {
+		bytes += m.pages.ExactBytes()
+		if m.pages.Forgotten > 0 {
 			return tidemill.Invalid("the windows have more keys than train.max_rows allows", "cancel the pipe, and submit it with a higher train.max_rows")
 		}
 	}
@@ -319,7 +320,8 @@ func (w *windowSet) restore(ctx context.Context, topic source.Topic, info source
 	defer w.stateMu.Unlock()
 	var saved tidemill.Cut
 	first := info.First[:len(at)]
-	if w.origin = first.Clone(); w.isExact() {
+	w.origin = first.Clone()
+	if w.isExact() {
 		if saved, err = w.loadCheckpoint(ctx, first, written); err != nil {
 			return nil, err
 		}

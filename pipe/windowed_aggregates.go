@@ -47,7 +47,8 @@ func (m *windowState) addAndCompute(b tidemill.Batch, repeats []int) ([]arrow.Ar
 	}
 	slices.Sort(out)
 	out = slices.Compact(out)
-	if m.late = m.late[:0]; len(out) > 0 && m.plan.IsAllExact() {
+	m.late = m.late[:0]
+	if len(out) > 0 && m.plan.IsAllExact() {
 		return m.computeWithout(b.Rows, out)
 	}
 	names := m.plan.Made()
@@ -153,7 +154,8 @@ func (m *windowState) computeWithout(all arrow.RecordBatch, out []int) ([]arrow.
 // clearAndFindStart empties the state, and returns the offsets from which rows must be added for it to be complete at a cut. m may
 // be nil.
 func (m *windowState) clearAndFindStart(ctx context.Context, topic *follow.JobTopic, at tidemill.Cut) (from tidemill.Cut, err error) {
-	if from = at.Clone(); m == nil {
+	from = at.Clone()
+	if m == nil {
 		return from, nil
 	}
 	m.pages = m.plan.Pages()

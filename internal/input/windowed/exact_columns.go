@@ -40,8 +40,11 @@ func (p *Plan) newExactState() exactState {
 	for i := range p.inputs {
 		in, s := &p.inputs[i], &x.inputs[i]
 		s.rowStore, s.pairs = newRowStore(in.kind, in.reach == unbounded), newRowStore(summaryCount, in.reach == unbounded)
-		if p.exact[in.columns[0]].function == tidemill.MeasureDistinct {
+		switch c := &p.exact[in.columns[0]]; {
+		case c.function == tidemill.MeasureDistinct:
 			s.rowStore = newRowStore(summarySum, true)
+		case c.function == tidemill.MeasureRecent && s.folds: // a summary cannot stand for a list
+			s.spare = c.n
 		}
 		s.reader = inputReader{emptyIsText: p.spec.Former.EmptyIsText, computing: make([]*expr.Evaluator, 1)}
 	}
@@ -193,7 +196,8 @@ func (s *exactInputState) readValues(col arrow.Array, function string) error {
 		if err := s.reader.Keys(hashes, 1, col); err != nil {
 			return err
 		}
-		if clear(wholes); t.ID() == arrow.TIMESTAMP {
+		clear(wholes)
+		if t.ID() == arrow.TIMESTAMP {
 			addMicroseconds(wholes, col)
 		}
 		for i, h := range hashes {
@@ -206,14 +210,16 @@ func (s *exactInputState) readValues(col arrow.Array, function string) error {
 			return err
 		}
 		for i := range s.values {
-			if s.values[i] = (entry{Stamp: int64(textValue)}); null[i] {
+			s.values[i] = entry{Stamp: int64(textValue)}
+			if null[i] {
 				s.values[i] = entry{}
 			}
 		}
 	case s.reader.ReadIntegers(wholes, col):
 		overflows := t.ID() == arrow.UINT64 && function != tidemill.MeasureRecent // only a history has unsigned values
 		for i, v := range wholes {
-			if s.values[i] = intEntry(v); v < 0 && overflows {
+			s.values[i] = intEntry(v)
+			if v < 0 && overflows {
 				s.values[i] = floatEntry(float64(uint64(v)))
 			}
 		}
@@ -254,7 +260,7 @@ func (s *exactInputState) appendResult(b array.Builder, c *exactColumn, line *ti
 	from, to := time-c.back, time+c.ahead
 	switch c.function {
 	case tidemill.MeasureRecent:
-		return s.appendHistory(b.(*array.ListBuilder), c.n, line, from, to)
+		return s.appendHistory(b.(*array.ListBuilder), c.n, line, key, from, to)
 	case tidemill.MeasureDistinct:
 		steps, complete := s.summarize(line, key, -unbounded, time)
 		if complete = complete && (c.back == unbounded || s.pairs.holdsAll(from, to)); complete {
@@ -289,7 +295,7 @@ func (s *exactInputState) appendResult(b array.Builder, c *exactColumn, line *ti
 }
 
 // appendHistory implements appendResult for a list of the last n values.
-func (s *exactInputState) appendHistory(b *array.ListBuilder, n int, line *timeline, from, to int64) bool {
+func (s *exactInputState) appendHistory(b *array.ListBuilder, n int, line *timeline, key uint64, from, to int64) bool {
 	var newest []entry
 	line.backward(from, to, func(e entry) bool {
 		newest = append(newest, e)
@@ -298,7 +304,7 @@ func (s *exactInputState) appendHistory(b *array.ListBuilder, n int, line *timel
 	if len(newest) == n {
 		from = newest[n-1].time()
 	}
-	if !s.holdsAll(from, to) {
+	if !s.holdsAllOf(key, from, to) {
 		return false
 	}
 	b.Append(len(newest) > 0)

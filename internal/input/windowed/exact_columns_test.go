@@ -219,12 +219,14 @@ func TestExactWindowsMemory(t *testing.T) {
 		plan, log, before := exactPlan(t, c.window), make([]payment, 1000), heap()
 		m := plan.Pages()
 		for i := range int64(n) {
-			if log[i%1000] = (payment{shop: i % c.keys, ms: i, cents: i}); i%1000 == 999 {
+			log[i%1000] = payment{shop: i % c.keys, ms: i, cents: i}
+			if i%1000 == 999 {
 				rows.ReleaseAll(addPayments(t, plan, m, log))
 			}
 		}
 		perRow := (heap() - before) / n
-		if t.Logf("%s: %.0f bytes for each row, estimated as %d", c.name, perRow, m.ExactBytes()/n); perRow > c.most {
+		t.Logf("%s: %.0f bytes for each row, estimated as %d", c.name, perRow, m.ExactBytes()/n)
+		if perRow > c.most {
 			t.Errorf("want at most %.0f", c.most)
 		}
 	}

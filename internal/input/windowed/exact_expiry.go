@@ -26,7 +26,8 @@ type exactExpiry struct {
 func (e *exactExpiry) observe(times []int64) {
 	for _, t := range times {
 		e.clock.observe(t)
-		if e.Rows++; e.clock.rows%readClockEvery == 0 {
+		e.Rows++
+		if e.clock.rows%readClockEvery == 0 {
 			e.Now = e.clock.now()
 		}
 		if t < e.Now-usualLateness {

@@ -6,6 +6,7 @@ import "github.com/tidemill/tidemill"
 type rowStore struct {
 	kind  summaryKind
 	folds bool // whether dropped entries are merged into Folded
+	spare int  // number of each key's newest old entries that are not dropped
 	lines map[uint64]*timeline
 	held  int64 // number of entries in lines
 
@@ -37,11 +38,8 @@ func (s *rowStore) add(line *timeline, key uint64, e entry) *timeline {
 // summarize returns the summary of a key's entries with times in [from, to]. line is the key's timeline. complete is false if a
 // dropped entry may belong to the frame and cannot be told apart from the others.
 func (s *rowStore) summarize(line *timeline, key uint64, from, to int64) (all summary, complete bool) {
-	if !s.folds {
-		complete = s.holdsAll(from, to)
-	} else if all = s.Folded[key]; all.N == 0 || all.First > to || all.Last < from {
-		all, complete = summary{}, true
-	} else {
+	if complete = s.holdsAllOf(key, from, to); s.folds && !complete {
+		all = s.Folded[key]
 		complete = from <= all.First && all.Last <= to
 	}
 	line.summarize(s.kind, &all, from, to)
@@ -51,11 +49,28 @@ func (s *rowStore) summarize(line *timeline, key uint64, from, to int64) (all su
 // holdsAll reports whether no entry with a time in [from, to] was dropped.
 func (s *rowStore) holdsAll(from, to int64) bool { return from >= s.GoneBefore || to < s.GoneFrom }
 
-// dropBefore removes the entries that are earlier than time, and the keys that have no others.
-func (s *rowStore) dropBefore(time int64) {
+// holdsAllOf is like holdsAll, for the entries of one key.
+func (s *rowStore) holdsAllOf(key uint64, from, to int64) bool {
+	if !s.folds {
+		return s.holdsAll(from, to)
+	}
+	gone := s.Folded[key]
+	return gone.N == 0 || gone.First > to || gone.Last < from
+}
+
+// dropBefore removes the entries that are earlier than limit, and the keys that have no others.
+func (s *rowStore) dropBefore(limit int64) {
 	for key, line := range s.lines {
+		time := limit
+		if left := s.spare; left > 0 {
+			line.backward(-unbounded, limit-1, func(e entry) bool {
+				time, left = e.time(), left-1
+				return left > 0
+			})
+		}
 		var gone summary
-		if line.summarize(s.kind, &gone, -unbounded, time-1); gone.N == 0 {
+		line.summarize(s.kind, &gone, -unbounded, time-1)
+		if gone.N == 0 {
 			continue
 		}
 		s.held, s.GoneFrom, s.GoneBefore = s.held-gone.N, min(s.GoneFrom, gone.First), max(s.GoneBefore, time)
