@@ -105,7 +105,8 @@ func (s *labelJoiner) describeLabels(ctx context.Context) (source.Info, error) {
 	info, err := source.AwaitCommitted(ctx, s.topic, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if waited = true; time.Since(began) > longTransaction {
+		waited = true
+		if time.Since(began) > longTransaction {
 			s.held = fmt.Sprintf("a producer has left a transaction open in topic %s, so rows wait: their labels may be behind it", s.l.Topic)
 		}
 	})

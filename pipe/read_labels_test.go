@@ -47,7 +47,8 @@ func (t *partlyReadable) WrittenEnd(ctx context.Context) (tidemill.Cut, error) {
 func (w *world) putEvents(from, to int64) (labels source.Topic) {
 	var events, some []stamped
 	for i := from; i < to; i++ {
-		if events = append(events, stamped{i, march + i*minute, 0}); i%100 == 0 {
+		events = append(events, stamped{i, march + i*minute, 0})
+		if i%100 == 0 {
 			some = append(some, stamped{i, march + (i+1)*minute, 0})
 		}
 	}

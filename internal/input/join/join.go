@@ -351,7 +351,8 @@ func (j *Join) EventLabels(key arrow.Array, times []int64, verdicts []EventVerdi
 	}
 	none := (&Set{Function: j.cfg.Function}).AggregateLabelsInWindow(0, 0)
 	for i, t := range times[:len(verdicts)] {
-		if results[i] = none; key.IsNull(i) || t == NoTime {
+		results[i] = none
+		if key.IsNull(i) || t == NoTime {
 			continue
 		}
 		j.first = min(j.first, clampTime(t))

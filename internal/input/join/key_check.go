@@ -256,7 +256,8 @@ func (c *KeyCheck) judge(l labelKey) bool {
 	if len(c.unknown) == 0 {
 		c.unknownSpan.from = l.time
 	}
-	if c.unknownSpan.to = l.time; len(c.unknown) < maxKeys {
+	c.unknownSpan.to = l.time
+	if len(c.unknown) < maxKeys {
 		c.unknown[l.exact] = true
 	}
 	c.labelExamples = addExample(c.labelExamples, l.text)

@@ -36,7 +36,8 @@ func (j *Join) LoseLabels(p int, now int64) {
 	from := int64(-farthest)
 	if p < len(j.feeds) {
 		last := j.feeds[p].last
-		if from = min(last[0], last[1]); last[0] == -farthest {
+		from = min(last[0], last[1])
+		if last[0] == -farthest {
 			from = last[1]
 		}
 	}
