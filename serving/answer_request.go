@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -59,7 +60,7 @@ func (v *version) answerRequest(ctx context.Context, model string, client any, c
 			return nil, err
 		}
 	}
-	a.Made, a.BeyondData, a.Past = c.made, c.beyondData, c.past
+	a.Made, a.BeyondData = c.made, c.beyondData
 	if v.windows != nil {
 		a.MemoryThrough = v.windows.newestAppendTime()
 	}
@@ -109,10 +110,11 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 		h.values = c.tally.addToCounters(v, c, batch, place, h.values)
 	}
 	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.WindowPlan().HasForecasts()) && !v.suppliesAllAggregates(given) {
-		c.past = v.explainsPastRows(c, batch, place)
+		sent := batch
+		checkPast := func(lost []windowed.LostValue) error { return v.refusePastEvents(lost, sent, place) }
 		partial = slices.DeleteFunc(partial, func(name string) bool { return v.columns[v.columnIndex(name)].joined })
 		batch, err = addAndFillColumns(batch, partial, func(in arrow.RecordBatch) (out arrow.RecordBatch, err error) {
-			out, c.stale, err = v.windows.addAggregates(in, now, v.model.Version().Watermark)
+			out, c.stale, err = v.windows.addAggregates(in, now, v.model.Version().Watermark, checkPast)
 			return out, err
 		})
 		if err != nil {
@@ -176,8 +178,10 @@ func (v *version) matchInputsToColumns(call *Call, added func(string) (string, b
 		}
 		if c < 0 {
 			column, ok := v.topicColumn(inputs[i].Name, added)
-			if !ok {
+			if !ok && v.mayBeMisnamed(&inputs[i], inputs) {
 				return nil, 0, v.errUnknownInput(inputs[i].Name)
+			} else if !ok {
+				continue
 			}
 			// Clients may send a column of the topic for another version.
 			call.tally.unread = append(call.tally.unread, inputUnusedByVersion{column, i})
@@ -298,7 +302,7 @@ func (v *version) decodeInputs(inputs []Input, place []int, rows int64, now time
 		if p == 0 {
 			continue
 		}
-		arr, err := v.columns[c].decodeToArrow(&inputs[p-1])
+		arr, err := v.columns[c].decodeWidening(&inputs[p-1])
 		if err == nil && int64(arr.Len()) < rows {
 			arr, err = broadcastRow(arr, int(rows))
 		}
@@ -307,6 +311,11 @@ func (v *version) decodeInputs(inputs []Input, place []int, rows int64, now time
 		}
 		if v.columns[c].role == roleNow {
 			arr = follow.FillTimes(arr, v.columns[c].times, now)
+		}
+		if !arrow.TypeEqual(arr.DataType(), v.columns[c].batch) {
+			fields := schema.Fields()
+			fields[len(columns)].Type = arr.DataType()
+			schema = arrow.NewSchema(fields, nil)
 		}
 		columns = append(columns, arr)
 	}
@@ -322,6 +331,22 @@ func (v *version) suppliesAllAggregates(place []int) bool {
 		}
 	}
 	return true
+}
+
+// mayBeMisnamed reports whether an input that names no column may be meant for one of the version's. If not, it is a member of an event
+// that the topic would leave out, or add as a new column.
+func (v *version) mayBeMisnamed(in *Input, all []Input) bool {
+	if in.Member != NewMember {
+		return in.Member != EmptyMember
+	}
+	var absent []string
+	for _, c := range v.columns {
+		if c.optional() && !slices.ContainsFunc(all, func(t Input) bool { return t.Name == c.name }) {
+			absent = append(absent, c.name)
+		}
+	}
+	isFilter := task.Catalogue.In(v.model.Spec()) && strings.HasPrefix(in.Name, "(")
+	return isFilter || tidemill.Nearest(in.Name, absent) != ""
 }
 
 func (v *version) errUnknownInput(name string) error {

@@ -2,11 +2,13 @@ package serving
 
 import (
 	"math"
+	"strconv"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
 // timeUnit returns the unit in which a time column counts from the Unix epoch: s, ms, us, ns or days. It returns "" for
@@ -76,9 +78,14 @@ func (c *inputColumn) isSpreadsheetDayNumber(x int64) bool {
 	return c.unitsPerSecond() >= 1e6 && x >= year1927 && x <= year2119
 }
 
-func (c *inputColumn) errWrongTimeUnit(row string, x int64) error {
+// timeInOtherUnit converts a number that is implausible in the column's unit as a topic does, which tells the unit from the magnitude.
+// row names the value in an error.
+func (c *inputColumn) timeInOtherUnit(row string, x int64) (int64, error) {
 	if c.isSpreadsheetDayNumber(x) {
-		return tidemill.Invalid("%s: %d looks like a spreadsheet's number of a day", "format the cells as dates, or send text such as 2026-03-03", row, x)
+		return 0, tidemill.Invalid("%s: %d looks like a spreadsheet's number of a day", "format the cells as dates, or send text such as 2026-03-03", row, x)
 	}
-	return tidemill.Invalid("%s: %d is no likely time in %s since 1970, the unit of the column", "convert it, or send text such as 2026-03-03T10:00:00Z", row, x, c.timeUnit())
+	if v, problem := file.ValueParser(c.elem, c.times)(strconv.AppendInt(nil, x, 10)); problem == "" {
+		return v.Int, nil
+	}
+	return 0, tidemill.Invalid("%s: %d is no likely time in %s since 1970, the unit of the column", "convert it, or send text such as 2026-03-03T10:00:00Z", row, x, c.timeUnit())
 }

@@ -116,6 +116,8 @@ func (p *jsonTensorParser) element() error {
 		kind = kindBytes
 	case 't', 'f':
 		kind = kindBool
+	case 'I':
+		return p.elementError("Infinity is not a finite number")
 	case '{':
 		return p.elementError("an object is not a valid value")
 	}

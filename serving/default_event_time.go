@@ -5,9 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
-
-	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/windowed"
@@ -63,17 +60,6 @@ func (v *version) beyondData(c *Call, place []int, at time.Time) (gap time.Durat
 		return 0
 	}
 	return follow.BeyondData(s, at, time.UnixMilli(newest), window)
-}
-
-// explainsPastRows returns Answer.Past for a request whose aggregates the replica computes.
-func (v *version) explainsPastRows(c *Call, rows arrow.RecordBatch, place []int) bool {
-	isColumn := func(f Field) bool { return slices.Contains(c.Made, f.Name) }
-	explains := c.explains || c.words || slices.ContainsFunc(v.made, isColumn)
-	if !explains || v.omitsEventTime(place) {
-		return false
-	}
-	newest := v.newestEvent().Time.UnixMilli()
-	return slices.ContainsFunc(v.model.WindowPlan().Times(nil, rows), func(ms int64) bool { return ms != feature.NoTime && ms <= newest })
 }
 
 // optionalEventTimeColumn returns the name of the model's event time column if a request may omit it, and otherwise "".

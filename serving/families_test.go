@@ -381,7 +381,7 @@ func (e *endpoint) ways() map[string]func(version string, columns map[string]any
 }
 
 // Every protocol ignores a topic column that the version does not use, so that a job can change without breaking
-// clients. An unknown column is refused, with a suggestion for the intended name.
+// clients. A misspelled column is refused, with a suggestion for the intended name.
 func TestColumnsOfTheTopic(t *testing.T) {
 	e := open(t, serving.Config{})
 	e.publish(1)
@@ -394,7 +394,9 @@ func TestColumnsOfTheTopic(t *testing.T) {
 			if got, _, err := ask("", with("y")); err != nil || float32(got) != float32(want) {
 				t.Errorf("with a column that is not used: %v, %v; want %v", got, err, want)
 			}
-			if _, _, err := ask("", with("pricce")); err == nil || !strings.Contains(err.Error(), `did you mean "price"`) {
+			misspelled := with("pricce")
+			delete(misspelled, "price")
+			if _, _, err := ask("", misspelled); err == nil || !strings.Contains(err.Error(), `did you mean "price"`) {
 				t.Errorf("with an unknown column: %v", err)
 			}
 		})
@@ -404,6 +406,9 @@ func TestColumnsOfTheTopic(t *testing.T) {
 		c := map[string]any{"price": 0.5, "count": 3, "city": "Oslo", "flag": 1}
 		if more != "" {
 			c[more] = 1
+		}
+		if !fine {
+			delete(c, "price")
 		}
 		in := exampleOf(c)
 		// TensorFlow examples have no boolean type, so send a missing value

@@ -97,6 +97,35 @@ func intTypeBounds(t arrow.DataType) (lo, hi int64) {
 	return math.MinInt64, math.MaxInt64
 }
 
+// decodeWidening is like decodeToArrow. A topic widens a column of integers when an event has a fraction, and versions read such rows. So
+// it returns floats for a column of integers if only they can hold the values.
+func (c *inputColumn) decodeWidening(t *Input) (arrow.Array, error) {
+	asFloats := *t
+	arr, err := c.decodeToArrow(t)
+	if err == nil || c.elem.ID() != arrow.INT64 {
+		return arr, err
+	}
+	wide := inputColumn{name: c.name, stream: c.stream, list: c.list, datatype: "FP64", elem: arrow.PrimitiveTypes.Float64, batch: arrow.PrimitiveTypes.Float64}
+	if c.list {
+		wide.batch = arrow.ListOf(wide.elem)
+	}
+	if arr, _ = wide.decodeToArrow(&asFloats); arr == nil {
+		return nil, err
+	}
+	numbers := arr
+	if list, ok := arr.(*array.List); ok {
+		numbers = list.ListValues()
+	}
+	values := numbers.(*array.Float64).Float64Values()
+	isFraction := func(x float64) bool { return x == x && x != math.Trunc(x) }
+	mayBeRounded := func(x float64) bool { return math.Abs(x) >= jsonread.ExactWhole }
+	if !slices.ContainsFunc(values, isFraction) || slices.ContainsFunc(values, mayBeRounded) {
+		arr.Release()
+		return nil, err
+	}
+	return arr, nil
+}
+
 // decodeToArrow decodes t. The caller releases it. Errors name the row.
 func (c *inputColumn) decodeToArrow(t *Input) (arrow.Array, error) {
 	if !c.list && len(t.Shape) == 2 && t.Shape[1] != 1 {
@@ -164,12 +193,22 @@ func (c *inputColumn) decodeToArrow(t *Input) (arrow.Array, error) {
 	return c.buildListArray(t, data), nil
 }
 
+// hasFraction reports whether a JSON array has a number with a fraction other than .0, such as a Unix time in seconds.
+func hasFraction(text []byte) bool {
+	for _, rest := range bytes.Split(text, []byte("."))[1:] {
+		if rest = bytes.TrimLeft(rest, "0"); len(rest) > 0 && rest[0] >= '1' && rest[0] <= '9' {
+			return true
+		}
+	}
+	return false
+}
+
 // defaultDatatype returns the datatype of JSON values that were sent without one. Times may be written as text or as
 // numbers.
 func (c *inputColumn) defaultDatatype(text []byte) string {
 	switch c.elem.ID() {
 	case arrow.TIMESTAMP, arrow.DATE32, arrow.DATE64:
-		if bytes.IndexByte(text, '"') >= 0 {
+		if bytes.IndexByte(text, '"') >= 0 || (c.elem.ID() == arrow.TIMESTAMP && hasFraction(text)) {
 			return "BYTES"
 		}
 	}
@@ -286,7 +325,10 @@ func (c *inputColumn) toLittleEndianBuffer(t *Input, d datatype, v *Values, n in
 			}
 			return nil, tidemill.Invalid("%s: not a whole number that a column of type %s can hold", remedy, t.describeElement(i), c.stream)
 		} else if !v.parsed && c.isImplausibleTime(out[i]) {
-			return nil, c.errWrongTimeUnit(t.describeElement(i), out[i])
+			var err error
+			if out[i], err = c.timeInOtherUnit(t.describeElement(i), out[i]); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if c.elem.ID() == arrow.DATE32 {
@@ -370,7 +412,9 @@ func (c *inputColumn) parseStrings(t *Input, v *Values, parse func([]byte) (file
 		if number, err := strconv.ParseInt(string(text), 10, 64); err == nil && c.timeUnit() != "" {
 			x.Int = number
 			if c.isImplausibleTime(number) {
-				return d, c.errWrongTimeUnit(t.describeElement(i), number)
+				if x.Int, err = c.timeInOtherUnit(t.describeElement(i), number); err != nil {
+					return d, err
+				}
 			}
 		} else {
 			x, problem = parse(text)

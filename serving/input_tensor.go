@@ -29,9 +29,19 @@ type Input struct {
 	// Missing is for an input without a shape and data, which only names a column that the version does not read. It is
 	// the number of rows that have no value.
 	Missing int
+	// Member is for such an input too, and says whether it may be ignored if the topic has no column of that name.
+	Member MemberKind
 
 	ragged *raggedListShape // row lengths of a list column; set by the method measureRowLengths
 }
+
+// MemberKind describes a member of the events in a request. The zero value is for a name that must be known.
+type MemberKind uint8
+
+const (
+	EmptyMember MemberKind = iota + 1 // no row has a value that would give the topic a column
+	NewMember                         // the rows have all the columns that the version needs, and this member besides
+)
 
 // Values are a tensor's elements in order. Which slice is used depends on the datatype.
 type Values struct {

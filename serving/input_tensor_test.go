@@ -236,7 +236,7 @@ func FuzzBytes(f *testing.F) {
 }
 
 // A number is read as a time in the column's unit, which the metadata states. A number that is plausible only in
-// another unit is refused, however it is sent.
+// another unit is converted as in a topic, however it is sent.
 func TestTimesInAnotherUnit(t *testing.T) {
 	const at = 1772499620 // 2026-03-03T01:00:20Z in Unix seconds
 	units := map[string]int64{"s": 1, "ms": 1e3, "us": 1e6, "ns": 1e9}
@@ -264,13 +264,7 @@ func TestTimesInAnotherUnit(t *testing.T) {
 					t.Errorf("%s as %s is filled in as it is", sent, unit)
 				}
 				arr, err := c.decodeToArrow(&in)
-				if sent != unit.String() {
-					if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "row 0") {
-						t.Errorf("%s as %s, %s: %v", sent, unit, how, err)
-					}
-					continue
-				}
-				if err != nil || int64(arr.(*array.Timestamp).Value(0)) != x {
+				if err != nil || int64(arr.(*array.Timestamp).Value(0)) != at*units[unit.String()] {
 					t.Errorf("%s as %s, %s: %v, %v", sent, unit, how, arr, err)
 				}
 			}

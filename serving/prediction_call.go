@@ -36,7 +36,6 @@ type Call struct {
 	tally      requestColumnPresence // its field model is nil if the request is not counted
 	stale      int                   // number of rows beyond the label delay, if the replica has computed their aggregates
 	beyondData time.Duration         // see Answer.BeyondData
-	past       bool                  // see Answer.Past
 	// skippedLookups marks the version's look-ups that the request does not need.
 	skippedLookups []bool
 	keepsNulls     bool // the result of the function keepsNulls
@@ -76,9 +75,6 @@ type Answer struct {
 	// BeyondData is set if the request has no event time, and the present lies so long after the newest event that the aggregates are
 	// empty or mislead. It is the time since that event.
 	BeyondData time.Duration
-	// Past is set if the request asks for an explanation, and has a row that is no newer than the newest event in the windowed
-	// aggregates. That row does not get the aggregates that it had at its time: it may count twice, and old rows are forgotten.
-	Past bool
 
 	queued, computed time.Duration
 }

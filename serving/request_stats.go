@@ -6,9 +6,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
@@ -118,8 +121,9 @@ func (s *Server) Troubles() map[string]string {
 	return all
 }
 
-// Example returns one of the champion's probe rows, as a JSON value for each input column. The result is empty if the
-// version has no probe rows. The caller needs the right to read the topics that the row comes from.
+// Example returns one of the champion's probe rows, as a JSON value for each input column. With windows, it has the time of the
+// newest event, because a past event may be refused. The result is empty if the version has no probe rows.
+// The caller needs the right to read the topics that the row comes from.
 func (s *Server) Example(ctx context.Context, model string) (map[string]json.RawMessage, error) {
 	m, err := s.authorizedModel(ctx, Describe, model)
 	if err != nil {
@@ -140,8 +144,15 @@ func (s *Server) Example(ctx context.Context, model string) (map[string]json.Raw
 	defer batch.Release()
 	row := map[string]json.RawMessage{}
 	for _, c := range v.columns {
-		if at := batch.Schema().FieldIndices(c.name); len(at) == 1 && batch.NumRows() > 0 {
-			row[c.name] = rows.AppendJSONValue(nil, batch.Column(at[0]), 0)
+		at := batch.Schema().FieldIndices(c.name)
+		if len(at) != 1 || batch.NumRows() == 0 {
+			continue
+		}
+		row[c.name] = rows.AppendJSONValue(nil, batch.Column(at[0]), 0)
+		if newest := v.newestEvent().Time; v.isTimeOfWindows(&c) && !newest.IsZero() {
+			present := follow.FillTimes(array.MakeArrayOfNull(memory.DefaultAllocator, c.elem, 1), c.times, newest)
+			row[c.name] = rows.AppendJSONValue(nil, present, 0)
+			present.Release()
 		}
 	}
 	return row, nil

@@ -42,8 +42,9 @@ type windowState struct {
 	// reads a topic without labels (stream.follow). The second state reads the job's own topic.
 	labels *windowState
 
-	mu    sync.RWMutex // guards the stored state of the aggregates; requests take the read lock
-	pages []*windowed.Pages
+	mu       sync.RWMutex // guards the stored state of the aggregates; requests take the read lock
+	pages    []*windowed.Pages
+	coverage *windowed.Coverage // what the pages lack of the topic's older rows; nil until the topic has been opened
 
 	// follower and the identity of its topic belong to the goroutine that follows the topic. follower is nil until the
 	// topic has been opened.
@@ -214,24 +215,25 @@ func (f *windowState) fallBackToSnapshot(ctx context.Context) error {
 	}
 	past, err := follow.ReadWindowsFromSnapshot(ctx, f.store, f.job, f.part.Plan, f.spec.Train.Lanes > 0, nil)
 	if past != nil {
-		f.setPages(past.Pages)
+		f.setPages(past.Pages, nil)
 	}
 	return err
 }
 
-func (f *windowState) setPages(pages []*windowed.Pages) {
+func (f *windowState) setPages(pages []*windowed.Pages, coverage *windowed.Coverage) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.pages = slices.Clone(pages)
+	f.pages, f.coverage = slices.Clone(pages), coverage
 }
 
 // restore positions f.follower in a newly opened topic.
 func (f *windowState) restore(ctx context.Context, l *follow.JobTopic) (err error) {
-	start := follow.Start{Store: f.store, Job: f.job, Live: true}
+	start, coverage := follow.Start{Store: f.store, Job: f.job, Live: true}, f.coverage
 	if f.follower != nil && f.identity == l.Info.Identity {
 		err = f.follower.Resume(ctx, l, start)
-	} else {
-		f.follower, err = l.RestoreFollower(ctx, f.part.Plan, start)
+	} else if f.follower, err = l.RestoreFollower(ctx, f.part.Plan, start); err == nil {
+		f.identity, coverage = "", new(windowed.Coverage)
+		*coverage, err = f.follower.Coverage(ctx)
 	}
 	if err != nil {
 		return err
@@ -240,7 +242,7 @@ func (f *windowState) restore(ctx context.Context, l *follow.JobTopic) (err erro
 		f.log.Warn("rows that windowed aggregates may need are no longer in the topic", "topic", l.Info.Name)
 	}
 	f.identity, f.follower.Prompt, f.follower.Incomplete = l.Info.Identity, true, false
-	f.setPages(f.follower.Pages)
+	f.setPages(f.follower.Pages, coverage)
 	if err := f.checkGaps(ctx, l, &l.Info); err != nil {
 		return err
 	}
@@ -355,10 +357,11 @@ func (f *windowState) recordAppendTime(appended time.Time) {
 }
 
 // addAggregates returns a request's rows with the windowed aggregates that they lack, and the number of rows that lie
-// beyond the label delay. watermark is that of the answering version. The caller releases both rows and the result.
-func (f *windowState) addAggregates(rows arrow.RecordBatch, now time.Time, watermark int64) (_ arrow.RecordBatch, stale int, err error) {
+// beyond the label delay. watermark is that of the answering version. check may refuse the values that past rows
+// cannot get. The caller releases both rows and the result.
+func (f *windowState) addAggregates(rows arrow.RecordBatch, now time.Time, watermark int64, check func([]windowed.LostValue) error) (_ arrow.RecordBatch, stale int, err error) {
 	if f.labels != nil {
-		if rows, stale, err = f.labels.addAggregates(rows, now, watermark); err != nil {
+		if rows, stale, err = f.labels.addAggregates(rows, now, watermark, check); err != nil {
 			return nil, 0, err
 		}
 		defer rows.Release()
@@ -368,9 +371,19 @@ func (f *windowState) addAggregates(rows arrow.RecordBatch, now time.Time, water
 	defer f.lookers.Put(l)
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	l.LabelsUpTo = watermark
+	l.LabelsUpTo, l.Coverage = watermark, f.coverage
+	if f.coverage == nil && watermark > 0 { // only the snapshot is known
+		l.Coverage = &windowed.Coverage{Present: watermark, Expired: watermark}
+	}
 	with, err := f.part.Plan.Look(l, f.pages, rows, now.UnixMilli())
-	return with, stale + l.Stale, err
+	if err != nil {
+		return nil, 0, err
+	}
+	if err := check(l.Lost); err != nil {
+		with.Release()
+		return nil, 0, err
+	}
+	return with, stale + l.Stale, nil
 }
 
 // newestAppendTime returns the append time of the newest row in the state, or zero if there is none.

@@ -38,10 +38,10 @@ windows, give the aggregates as columns, or use --replay.
 One stored version answers all rows of a file, without live updates, and V may be any version whose
 files are retained. Rows from --row or standard input go to the model as it serves at that moment.
 
-Each row is an independent request. Its windowed aggregates cover the topic as it is now, and not the
-other rows of the input. With --replay they are computed along the input instead, starting from the
-topic's rows before it, as tidemill evaluate does. A model with anomalies then also counts each row
-before it scores the next, as its job does.
+Each row is an independent request. Its windowed aggregates cover the topic as it was at the row's
+time, and not the other rows of the input. With --replay they are computed along the input instead,
+starting from the topic's rows before it, as tidemill evaluate does. A model with anomalies then also
+counts each row before it scores the next, as its job does.
 
 For a model that forecasts series, --next makes the rows: the next steps of each series that has a
 recent label in the topic. They get the 80 % interval, unless --quantiles names others. If the model

@@ -69,6 +69,18 @@ def test_rows_may_lack_values(client: tidemill.Client, job: tidemill.Job) -> Non
         assert list(client.predict("clicks", rows, batch_rows=4).values) == expected
 
 
+def test_events_are_read_as_a_topic_reads_them(client: tidemill.Client, job: tidemill.Job) -> None:
+    events: list[dict[str, Any]] = [
+        {"user": "u1", "hour": "3"},
+        {"user": 7, "hour": 3},
+        {"user": "u1"},
+        {"hour": "NA", "more": None},
+    ]
+    want = list(client.predict("clicks", {"user": ["u1", "7", "u1", None], "hour": [3, 3, None, None]}).values)
+    assert list(client.predict("clicks", events).values) == want
+    assert [client.predict("clicks", event)[0] for event in events] == want
+
+
 def test_predict_async(client: tidemill.Client, job: tidemill.Job) -> None:
     tables = [clicks(300, seed=s) for s in range(4)]
 
@@ -86,8 +98,9 @@ def test_predict_async(client: tidemill.Client, job: tidemill.Job) -> None:
     [
         ({"user": ["u1"]}, "the rows have no column 'hour'"),
         ({"user": [1], "hour": [1]}, "column 'user' has values of type int64, but the model expects text"),
-        ({"user": ["u1"], "hour": ["x"]}, "column 'hour' has values of type string, but the model expects a number"),
-        ({"user": ["u1"], "hour": [0.5]}, "hour.*row 0.*whole number"),
+        ({"user": ["u1"], "hour": ["x"]}, "hour.*row 0"),
+        ({"user": "u1", "huor": 1}, 'did you mean "hour"'),
+        ({"user": ["u1"], "hour": [2.0**60]}, "hour.*row 0.*whole number"),
         (np.zeros((2, 3)), "the array has 3 columns, but 2 are expected: user, hour"),
     ],
 )

@@ -7,9 +7,10 @@ import pyarrow as pa
 import pytest
 
 from tidemill._address import TLS
+from tidemill._events import spelling
 from tidemill._pb import inference_pb2
 from tidemill.columns import Rows, to_table
-from tidemill.predict import Predictor, Question, Tensor, spelling
+from tidemill.predict import Predictor, Question, Tensor
 
 
 @pytest.mark.parametrize("lists", [[[], []], [["a"], ["b"]], [["a", "b"], ["c", "d"]]])
@@ -23,7 +24,7 @@ def test_lists_have_two_dimensions(lists: list[list[str]]) -> None:
 @pytest.mark.parametrize("text", ["2026-03-01 07:00", "2026-03-01T08:00:00+01:00", "2026-03-01T07:00:00.000Z"])
 def test_times_may_be_text(text: str) -> None:
     t = Tensor("at", "INT64", pa.array([None, text]))
-    assert (t.datatype, t.data[1]) == ("BYTES", b"2026-03-01T07:00:00.000Z")
+    assert (t.datatype, t.data[1]) == ("BYTES", text.encode())
 
 
 def test_a_number_that_is_none_is_missing() -> None:

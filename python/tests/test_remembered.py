@@ -77,8 +77,8 @@ def test_late_labels_and_past_events(client: tidemill.Client, topic: str) -> Non
     assert (of_topic.rows, of_topic.chosen) == (of_tables.rows, of_tables.chosen)
     assert client.evaluate(topic, rows, all_rows=True).rows == 400
 
-    with pytest.warns(RuntimeWarning, match="past events"):
+    with pytest.raises(tidemill.InvalidError, match="is a past event"):
         client.contributions(topic, rows.slice(100, 1))
-    made = client.predict(topic, table.slice(100, 1), explain=True).made  # follows the warning's advice
+    made = client.predict(topic, table.slice(100, 1), explain=True).made  # follows the error's advice
     assert made is not None
     assert made["card_1d"].to_pylist() == [5]

@@ -361,7 +361,6 @@ func TestHTTPBadBodies(t *testing.T) {
 		"no array":            count("1"),
 		"trailing comma":      count("[1,2,3,]"),
 		"52 invalid UTF-8":    city("[\"a\xff\",\"b\",\"c\"]"),
-		"52 half a surrogate": city(`["\ud800","b","c"]`),
 		"52 unknown escape":   city(`["\x41","b","c"]`),
 		"52 control":          city("[\"a\n\",\"b\",\"c\"]"),
 		"52 BOM":              "\ufeff" + good,

@@ -75,8 +75,6 @@ const (
 	paramMemory = "memory_through_ms"
 	// paramBeyondData is serving.Answer.BeyondData, if that is set.
 	paramBeyondData = "beyond_data_ms"
-	// paramPast is serving.Answer.Past, if that is set.
-	paramPast = "past_rows"
 	// paramCut is set on responses that include live updates; see serving.Answer.Cut.
 	paramCut = "cut"
 	// paramColumns is a parameter of the output contributions. It is a JSON array of the contributing columns' names.
@@ -104,9 +102,6 @@ func (r *inferResult) parameters() map[string]int64 {
 	if r.Stale {
 		set(paramStale, 1)
 	}
-	if r.Past {
-		set(paramPast, 1)
-	}
 	if r.BeyondData > 0 {
 		set(paramBeyondData, r.BeyondData.Milliseconds())
 	}
@@ -132,7 +127,7 @@ func addFreshnessParameters(all map[string]int64, created, watermark time.Time) 
 
 // isBoolParam reports whether the named response parameter is a boolean.
 func isBoolParam(name string) bool {
-	return name == paramConstant || name == paramStale || name == paramPast
+	return name == paramConstant || name == paramStale
 }
 
 // runInference runs a request. protocol is the label for metrics.

@@ -103,9 +103,6 @@ func (p *predictionService) runPrediction(ctx context.Context, m *pb.ModelSpec, 
 	if err == nil && a.Stale {
 		_ = grpc.SetHeader(ctx, metadata.Pairs(staleHeader, "true")) // this fails only if the call has ended
 	}
-	if err == nil && a.Past {
-		_ = grpc.SetHeader(ctx, metadata.Pairs(pastHeader, "true"))
-	}
 	if err == nil && a.BeyondData > 0 {
 		_ = grpc.SetHeader(ctx, metadata.Pairs(beyondDataHeader, strconv.FormatInt(a.BeyondData.Milliseconds(), 10)))
 	}

@@ -71,9 +71,6 @@ type restModelVersion struct {
 // staleHeader marks a stale answer, over HTTP and gRPC. The protocol's responses have no place for parameters.
 const staleHeader = "Tidemill-Stale"
 
-// pastHeader is set if serving.Answer.Past is.
-const pastHeader = "Tidemill-Past-Rows"
-
 // beyondDataHeader holds serving.Answer.BeyondData, if that is set.
 const beyondDataHeader = "Tidemill-Beyond-Data-Ms"
 
@@ -135,9 +132,6 @@ func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Reques
 	a, err := c.s.Call(r.Context(), &serving.Call{Protocol: protocolREST, Model: c.model, Version: c.version, Client: r.RemoteAddr, Inputs: inputs, Made: outputs, AllOutputs: verb == "predict" && !plain})
 	if err != nil {
 		return nil, err
-	}
-	if a.Past {
-		w.Header().Set(pastHeader, "true")
 	}
 	if a.BeyondData > 0 {
 		w.Header().Set(beyondDataHeader, strconv.FormatInt(a.BeyondData.Milliseconds(), 10))

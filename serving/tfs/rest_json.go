@@ -20,7 +20,7 @@ import (
 // maxWidth is the maximum number of elements in one row of a list column.
 const maxWidth = 1 << 16
 
-// restRequestBody is the parsed JSON of a predict, classify or regress request. Its parts are validated: they have no duplicate
+// restRequestBody is the parsed JSON of a predict, classify or regress request. Its parts are validated: rows have no duplicate
 // keys, and strings are UTF-8.
 type restRequestBody struct {
 	signature string
@@ -36,6 +36,7 @@ type restRequestBody struct {
 func parseRequestBody(data []byte, d *serving.Description) (*restRequestBody, error) {
 	b := new(restRequestBody)
 	r := jsonread.New(data)
+	r.TrailingCommas = true
 	err := r.Object(func(key string) (err error) {
 		switch key {
 		case "signature_name":
@@ -126,7 +127,7 @@ func (b *restRequestBody) exampleInputs(grow func(int64) error) ([]serving.Input
 		return nil, tidemill.Invalid("the request has no examples", `send {"examples": [{"COLUMN": VALUE, …}, …]}`)
 	}
 	if b.context != nil && g.err == nil {
-		shared, err := readObject(b.context)
+		shared, err := g.readContext(b.context)
 		if err != nil {
 			return nil, err
 		}
@@ -178,7 +179,7 @@ func (b *restRequestBody) columnarInputs(d *serving.Description) ([]serving.Inpu
 
 // buildListInput builds an input from one list or null per row. The lists may differ in length.
 func buildListInput(in serving.Input, values []json.RawMessage) (serving.Input, error) {
-	width := 0
+	width, encoded := 0, false
 	in.JSON = []byte{'['}
 	for i, v := range values {
 		if isJSONArray(v) {
@@ -187,6 +188,7 @@ func buildListInput(in serving.Input, values []json.RawMessage) (serving.Input, 
 				return in, tidemill.Invalid("input %s: row %d has more than %d elements", "", strconv.Quote(truncateForError(in.Name)), i, maxWidth)
 			}
 			width = max(width, len(elements))
+			encoded = encoded || slices.ContainsFunc(elements, func(e json.RawMessage) bool { return isJSONObject(e) })
 		} else if !isJSONNull(v) {
 			return in, tidemill.Invalid("input %s: row %d is not a list", "write an array, or null", strconv.Quote(truncateForError(in.Name)), i)
 		}
@@ -196,7 +198,23 @@ func buildListInput(in serving.Input, values []json.RawMessage) (serving.Input, 
 		in.JSON = append(in.JSON, v...)
 	}
 	in.Shape, in.JSON = append(in.Shape, int64(width)), append(in.JSON, ']')
+	if encoded {
+		return buildBytesListInput(in, values)
+	}
 	return in, nil
+}
+
+// buildBytesListInput replaces the JSON of a list input with bytes, for lists that have elements of the form {"b64": "…"}.
+func buildBytesListInput(in serving.Input, lists []json.RawMessage) (serving.Input, error) {
+	var all []json.RawMessage
+	lengths := slices.Repeat([]string{"-1"}, len(lists))
+	for i, list := range lists {
+		if elements, err := parseArrayElements(list, maxWidth); err == nil { // any other row is null
+			all, lengths[i] = append(all, elements...), strconv.Itoa(len(elements))
+		}
+	}
+	in.JSON, in.Lengths = nil, strings.Join(lengths, ",")
+	return buildBytesInput(in, all)
 }
 
 // buildInput builds an input from one value per row. Unless the column holds lists, a client may write [x] for x.
@@ -204,10 +222,6 @@ func buildInput(name string, values []json.RawMessage, ofLists bool) (serving.In
 	in := serving.Input{Name: name, Shape: []int64{int64(len(values))}}
 	if ofLists {
 		return buildListInput(in, values)
-	}
-	encoded := slices.ContainsFunc(values, func(v json.RawMessage) bool { return isJSONObject(v) })
-	if encoded {
-		return buildBytesInput(in, values)
 	}
 	width, lists := 0, false
 	for i, v := range values {
@@ -229,13 +243,18 @@ func buildInput(name string, values []json.RawMessage, ofLists bool) (serving.In
 	if lists && width != 1 {
 		in.Shape = append(in.Shape, int64(width))
 	}
+	for i, v := range values {
+		if v = bytes.TrimSpace(v); width == 1 && isJSONArray(v) {
+			values[i] = v[1 : len(v)-1] // unwrap [x] to x
+		}
+	}
+	if slices.ContainsFunc(values, func(v json.RawMessage) bool { return isJSONObject(v) }) {
+		return buildBytesInput(in, values)
+	}
 	in.JSON = []byte{'['}
 	for i, v := range values {
 		if i > 0 {
 			in.JSON = append(in.JSON, ',')
-		}
-		if v = bytes.TrimSpace(v); lists && width == 1 && isJSONArray(v) {
-			v = v[1 : len(v)-1] // unwrap [x] to x
 		}
 		in.JSON = append(in.JSON, v...)
 	}

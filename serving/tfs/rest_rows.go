@@ -1,16 +1,21 @@
 package tfs
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
+
+	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 	"github.com/tidemill/tidemill/serving"
 )
@@ -26,6 +31,8 @@ type columnCollector struct {
 	at        map[string]int    // index into columns, by each spelling of a name seen so far; see the method lookUp
 	next      int               // index of the column that the next key most likely names
 	respelled bool              // some name was spelled differently from its column
+	// context receives the values in place of the current row, while the request's "context" object is read.
+	context map[string]json.RawMessage
 
 	// err is the first problem with a row's content. Reading continues after it, because malformed JSON is reported first.
 	err error
@@ -56,6 +63,7 @@ type collectedColumn struct {
 	name     string
 	list     bool   // the column holds lists
 	fillable bool   // the column is filled with nulls if all rows lack it
+	valued   bool   // for a name that is not the model's: some value would give the topic a column
 	nested   bool   // some value is an array or an object
 	text     []byte // the JSON array of the values so far, without its closing bracket
 	rows     int    // number of values in text; for a name that is not the model's, the number of rows with a value
@@ -111,7 +119,7 @@ func (g *columnCollector) reject(err error) {
 
 // readInstance reads a row of a predict request: an object of values, or the value of the model's only input.
 func (g *columnCollector) readInstance(r *jsonread.Reader) error {
-	if r.Next() == '{' && !startsBase64(*r) {
+	if r.Next() == '{' && (!startsBase64(*r) || g.hasColumn("b64")) {
 		return g.readMembers(r, "", 0)
 	}
 	name, err := soleInputName(g.d)
@@ -153,7 +161,7 @@ func (g *columnCollector) readMembers(r *jsonread.Reader, prefix string, depth i
 		if r.Next() != '{' {
 			return g.readCell(r, name)
 		}
-		if _, own := g.lookUp(string(name)); own || startsBase64(*r) {
+		if startsBase64(*r) && !g.hasColumn(string(name)+".b64") {
 			return g.readCell(r, name)
 		}
 		if depth == maxDepth {
@@ -182,10 +190,22 @@ var errOtherKey = errors.New("a key other than b64")
 // readCell reads the value of the named column in the current row.
 func (g *columnCollector) readCell(r *jsonread.Reader, name []byte) error {
 	v, err := r.Skip()
-	if err == nil && g.err == nil {
+	switch {
+	case err != nil || g.err != nil:
+	case g.context == nil:
 		g.err = g.setCell(g.rows-1, name, v)
+	case len(g.context) == maxNames:
+		g.err = errTooManyColumns()
+	default:
+		g.context[string(name)] = v
 	}
 	return err
+}
+
+// hasColumn reports whether the model has a column with exactly this name.
+func (g *columnCollector) hasColumn(name string) bool {
+	at, ok := g.lookUp(name)
+	return ok && at < g.known
 }
 
 // lookUp returns the index of the column with exactly this name, or with a spelling seen before. It builds the map on first use, because
@@ -243,6 +263,7 @@ func (g *columnCollector) setCell(row int, name, v []byte) error {
 	case at >= g.known:
 		if !isJSONEmpty(v) {
 			c.rows++
+			c.valued = c.valued || (len(name) > 0 && file.GivesColumn(v))
 		}
 		return nil
 	case c.rows > row && g.respelled:
@@ -251,9 +272,17 @@ func (g *columnCollector) setCell(row int, name, v []byte) error {
 		c.text = c.text[:c.last]
 		c.rows--
 	}
+	if c.list && isMissingText(v) {
+		v = []byte("null")
+	}
 	c.padTo(row)
 	c.add(v)
 	return nil
+}
+
+// isMissingText reports whether a JSON value is a text such as "" or "NA", which a topic takes for a missing list.
+func isMissingText(v []byte) bool {
+	return v[0] == '"' && (len(v) == 2 || file.IsMissingValue(arrow.Null, v[1:len(v)-1]))
 }
 
 // add appends the value of the next row.
@@ -276,6 +305,14 @@ func (c *collectedColumn) padTo(n int) {
 		}
 		c.add([]byte("null"))
 	}
+}
+
+// readContext returns the values of a request's "context" object, by their column names.
+func (g *columnCollector) readContext(text []byte) (map[string]json.RawMessage, error) {
+	r := jsonread.New(text)
+	g.context, r.TrailingCommas = map[string]json.RawMessage{}, true
+	err := g.readMembers(&r, "", 1)
+	return g.context, cmp.Or(err, g.err)
 }
 
 // addContextToRows adds the values of a request's "context" object to every row. No row may have its own value for these columns.
@@ -301,14 +338,16 @@ func (g *columnCollector) addContextToRows(context map[string]json.RawMessage, g
 }
 
 // inputs returns one input for each column name. A value that a row lacks is missing, whether or not other rows have
-// it; only a forecast refuses such a row. Package serving rejects a request that has none of the model's columns.
+// it; only a forecast refuses such a row. Package serving rejects a request that has no name at all.
 func (g *columnCollector) inputs() ([]serving.Input, error) {
 	if g.err != nil {
 		return nil, g.err
 	}
 	g.result = slices.Grow(g.result, len(g.columns))
 	shape := []int64{int64(g.rows)}
-	some := slices.ContainsFunc(g.columns[:g.known], func(c collectedColumn) bool { return c.rows > 0 })
+	others := g.columns[g.known:]
+	some := len(others) > 0 || slices.ContainsFunc(g.columns[:g.known], func(c collectedColumn) bool { return c.rows > 0 })
+	complete := len(others) > 0 && g.areRowsComplete()
 	for at := range g.known {
 		c := &g.columns[at]
 		if c.rows == 0 && !(some && c.fillable) {
@@ -324,11 +363,33 @@ func (g *columnCollector) inputs() ([]serving.Input, error) {
 		}
 		g.result = append(g.result, in)
 	}
-	for _, c := range g.columns[g.known:] {
+	for _, c := range others {
 		// pass on the unknown name: package serving ignores it, or suggests the intended column
-		g.result = append(g.result, serving.Input{Name: c.name, Missing: g.rows - c.rows})
+		in := serving.Input{Name: c.name, Missing: g.rows - c.rows}
+		if !c.valued {
+			in.Member = serving.EmptyMember
+		} else if complete {
+			in.Member = serving.NewMember
+		}
+		g.result = append(g.result, in)
 	}
 	return g.result, nil
+}
+
+// areRowsComplete reports whether every row has each input that the metadata lists, or else some row has a null for its object. Any other
+// name then cannot be meant for such an input.
+func (g *columnCollector) areRowsComplete() bool {
+	for at, c := range g.columns[:g.known] {
+		isListed := at < len(g.d.Inputs) || g.d.Optional[at-len(g.d.Inputs)].Listed
+		isItsObject := func(o collectedColumn) bool {
+			rest, ok := strings.CutPrefix(c.name, o.name)
+			return ok && !o.valued && strings.HasPrefix(rest, ".")
+		}
+		if isListed && (c.omitted > 0 || c.rows < g.rows) && !slices.ContainsFunc(g.columns[g.known:], isItsObject) {
+			return false
+		}
+	}
+	return true
 }
 
 // input returns the complete column as an input. shape is the shape of a column with one value per row.

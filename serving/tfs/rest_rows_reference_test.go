@@ -21,6 +21,7 @@ func referenceInputs(data []byte, d *serving.Description, verb string) ([]servin
 	lists := map[string][]json.RawMessage{}
 	var context []byte
 	r := jsonread.New(data)
+	r.TrailingCommas = true
 	err := r.Object(func(key string) error {
 		if key != "instances" && key != "examples" {
 			text, err := r.Skip()
@@ -55,7 +56,7 @@ func referenceInstances(rows []json.RawMessage, d *serving.Description) ([]servi
 	}
 	g := newCellTable(d, len(rows))
 	for i, row := range rows {
-		if isJSONObject(row) && !isBase64(row) {
+		if isJSONObject(row) && (!isBase64(row) || g.hasColumn("b64")) {
 			if err := g.addRowObject(i, row); err != nil {
 				return nil, err
 			}
@@ -83,8 +84,8 @@ func referenceExamples(rows []json.RawMessage, context []byte, d *serving.Descri
 		}
 	}
 	if context != nil {
-		shared, err := readObject(context)
-		if err != nil {
+		shared := map[string]json.RawMessage{}
+		if err := g.flatten("", context, 1, func(name string, v json.RawMessage) error { shared[name] = v; return nil }); err != nil {
 			return nil, err
 		}
 		if err := g.addContextToRows(shared, anything); err != nil {
@@ -150,35 +151,44 @@ func (g *cellTable) setCell(row int, name string, v json.RawMessage) error {
 	case g.respelled && g.values[at][row] != nil:
 		return tidemill.Invalid("row %d has column %s twice", "give it once", row, strconv.Quote(truncateForError(g.names[at])))
 	}
+	if g.lists[at] && isMissingText(v) {
+		v = json.RawMessage("null")
+	}
 	g.values[at][row] = v
 	return nil
 }
 
 func (g *cellTable) addRowObject(row int, text []byte) error {
-	return g.addObjectMembers(row, "", text, 0)
+	return g.flatten("", text, 0, func(name string, v json.RawMessage) error { return g.setCell(row, name, v) })
 }
 
-func (g *cellTable) addObjectMembers(row int, within string, text []byte, depth int) error {
+func (g *cellTable) hasColumn(name string) bool {
+	at, ok := g.at[name]
+	return ok && at < len(g.values)
+}
+
+func (g *cellTable) flatten(within string, text []byte, depth int, set func(string, json.RawMessage) error) error {
 	r := jsonread.New(text)
+	r.TrailingCommas = true
 	return r.Object(func(key string) error {
 		v, err := r.Skip()
 		if err != nil {
 			return err
 		}
 		name := within + key
-		if _, own := g.at[name]; own || !isJSONObject(v) || isBase64(v) {
-			return g.setCell(row, name, v)
+		if !isJSONObject(v) || (isBase64(v) && !g.hasColumn(name+".b64")) {
+			return set(name, v)
 		}
 		if depth == maxDepth {
 			return tidemill.Invalid("objects are nested more than %d deep", "send the columns of the model", maxDepth)
 		}
-		return g.addObjectMembers(row, name+".", v, depth+1)
+		return g.flatten(name+".", v, depth+1, set)
 	})
 }
 
 func (g *cellTable) inputs() ([]serving.Input, error) {
 	var inputs []serving.Input
-	some := slices.ContainsFunc(g.values, func(v []json.RawMessage) bool { return v != nil })
+	some := len(g.given) > 0 || slices.ContainsFunc(g.values, func(v []json.RawMessage) bool { return v != nil })
 	for at, name := range g.names {
 		if at >= len(g.values) {
 			// pass on the unknown name: package serving ignores it, or suggests the intended column
@@ -231,6 +241,7 @@ func (g *cellTable) addContextToRows(context map[string]json.RawMessage, grow fu
 func isBase64(v []byte) bool {
 	keys, coded := 0, false
 	r := jsonread.New(v)
+	r.TrailingCommas = true
 	err := r.Object(func(key string) error {
 		if keys++; keys > 1 {
 			return errors.New("a row") // stop early: an object with a second key is a row

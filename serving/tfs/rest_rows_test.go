@@ -73,6 +73,9 @@ func compareWithReference(t rapid.TB, body []byte, d *serving.Description, verb 
 	if fmt.Sprint(err) != fmt.Sprint(wantErr) {
 		t.Fatalf("%s %s: the error is %v, want %v", verb, body, err, wantErr)
 	}
+	for i := range got {
+		got[i].Member = 0 // TestEventsAreRequests in package serving compares its effect with a topic
+	}
 	if len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
 		t.Fatalf("%s %s: the inputs are %+v, want %+v", verb, body, got, want)
 	}

@@ -223,7 +223,7 @@ func TestRESTRefuses(t *testing.T) {
 		code       int
 		says       string
 	}{
-		{"m:predict", `{"instances":[{"price":1,"count":2,"city":"Oslo","flag":true,"pric":1}]}`, 400, `did you mean \"price\"`},
+		{"m:predict", `{"instances":[{"count":2,"city":"Oslo","flag":true,"pric":1}]}`, 400, `did you mean \"price\"`},
 		{"m:predict", `{"instances":[{"price":"dear","count":2,"city":"Oslo","flag":true}]}`, 400, "price"},
 		{"m:predict", `{"instances":[1,2]}`, 400, "values without names"},
 		{"m:predict", `{"instances":[[1,2,3]]}`, 400, "values without names"},
@@ -240,11 +240,11 @@ func TestRESTRefuses(t *testing.T) {
 		{"m:predict", `{"inputs":{"price":[` + strings.Repeat("1,", 1<<20) + `1]}}`, 400, "more than 1024 rows"},
 		{"m:predict", `{"instances":[{"price":1e400,"count":2,"city":"Oslo","flag":true}]}`, 400, "too large"},
 		{"m:predict", `{"instances":[{"price":-Infinity,"count":2,"city":"Oslo","flag":true}]}`, 400, "a number is expected"},
-		{"m:predict", `{"instances":[{"price":1,"count":2,"city":"Oslo","flag":true},{"price":1,"count":2.5,"city":"Oslo","flag":true}]}`, 400, "count\\\": row 1"},
+		{"m:predict", `{"instances":[{"price":1,"count":2,"city":"Oslo","flag":true},{"price":1,"count":"many","city":"Oslo","flag":true}]}`, 400, "count\\\": row 1"},
 		{"m:predict", `{"instances":[{"price":1,"count":2,"city":"Oslo","flag":true},{"price":"dear","count":2,"city":"Oslo","flag":true}]}`, 400, "price\\\": row 1"},
 		{"m:predict", `{"instances":[{"price":1,"count":18446744073709551616,"city":"Oslo","flag":true}]}`, 400, "count"},
 		{"m:predict", `{"instances":[{"price":1,"count":2,"city":{"b64":"!"},"flag":true}]}`, 400, "not valid base64"},
-		{"m:predict", `{"instances":[{"price":1,"count":2,"city":{"b64":"AA==","x":1},"flag":true}]}`, 400, "an object other than"},
+		{"m:predict", `{"instances":[{"price":1,"count":2,"city":{"b64":"AA==","x":1},"flag":true}]}`, 400, `no input \"city.b64\"`},
 		{"m:predict", `{"instances":[{"price":[1]},{"price":[1,2]}]}`, 400, "a different number"},
 		{"m:predict", `{"instances":[{"price":[1]},{"price":1}]}`, 400, "not an array"},
 		{"m:predict", `{}`, 400, "no instances"},

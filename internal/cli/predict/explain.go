@@ -44,10 +44,8 @@ type Explanation struct {
 	// topic's recent rows, or "probes" for the rows stored with the version, if the node could not read the topic.
 	Background string                       `json:"background,omitempty"`
 	Words      []oipclient.WordContribution `json:"words,omitempty"` // Words holds the contribution of each word in the text columns, the largest first.
-	// Past is true if the row is a past event, and Columns holds the values that it had then. Inexact is true if it may be one, and these
-	// values could not be read.
-	Past    bool `json:"past,omitempty"`
-	Inexact bool `json:"inexact,omitempty"`
+	// Past is true if the row is a past event, and Columns holds the values that it had then.
+	Past bool `json:"past,omitempty"`
 
 	// Summary has the same facts in the form in which they are printed for people.
 	Summary ExplanationSummary `json:"-"`
@@ -58,8 +56,6 @@ type Contribution struct {
 	Column string `json:"column"`
 	Value  any    `json:"contribution"` // the contribution: one number, or a list with one number per class
 }
-
-var errNotInTopic = errors.New("they are not among the topic's rows")
 
 // explainedRows is the number of rows per request for contributions. It is small because each row takes as long as
 // thousands of predictions.
@@ -74,10 +70,10 @@ func Explain(ctx context.Context, o Options, each func(*Explanation) error) erro
 	}
 	defer q.close()
 	q.explains = true
-	p := pastExplainer{modelSession: q}
-	err = q.forEachInputChunk(ctx, func(_ []string, c file.Chunk) error {
-		if p.explain == nil { // The explainer is created here, because the version's signature is not known before the first chunk.
-			p.explain = q.newExplainFunc(ctx, each)
+	p := pastEvents{modelSession: q}
+	err = q.forEachInputChunk(ctx, func(c file.Chunk) error {
+		if p.send == nil { // The explainer is created here, because the version's signature is not known before the first chunk.
+			p.send = q.newExplainFunc(ctx, each)
 		}
 		return p.add(ctx, c)
 	})
@@ -88,8 +84,8 @@ func Explain(ctx context.Context, o Options, each func(*Explanation) error) erro
 }
 
 // newExplainFunc returns a function that explains a chunk of rows. If the node refuses a request, the function retries with less detail.
-// Its argument past says that the rows have the values that they had as past events.
-func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanation) error) func(c file.Chunk, past bool) error {
+// Its arguments are those of pastEvents.send.
+func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanation) error) func(c file.Chunk, then arrow.RecordBatch) error {
 	var made []string
 	for _, c := range q.signature.Makes {
 		made = append(made, c.Name)
@@ -117,8 +113,12 @@ func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanatio
 		}
 		return e, err
 	}
-	noted, notedInexact := false, false
-	return func(c file.Chunk, past bool) error {
+	noted := false
+	return func(c file.Chunk, then arrow.RecordBatch) error {
+		past := then != nil
+		if past {
+			c.Rows = then
+		}
 		var err error
 		if c.Rows, err = q.parseListColumns(c); err != nil {
 			return err
@@ -129,7 +129,7 @@ func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanatio
 			e, err := request(part.Rows, past)
 			// Retry a refused request with less detail. A refusal means that the node or the version is too old for the
 			// requested detail, or that the row is invalid. A model with a catalogue has no explanation besides its output why.
-			for detail > oipclient.NoDetail && !q.signature.HasCatalogue() && errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) {
+			for detail > oipclient.NoDetail && !q.signature.HasCatalogue() && !refusesPastEvent(err) && errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) {
 				why := err
 				detail--
 				if e, err = request(part.Rows, past); err == nil && detail == oipclient.NoDetail {
@@ -140,14 +140,10 @@ func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanatio
 				noted = true
 				q.Console.Notef("the serving node cannot read recent rows of the topic, so contributions compare with its first rows")
 			}
-			if err == nil && e.Past && !notedInexact {
-				notedInexact = true
-				q.Console.Notef("past events cannot be explained with the values that they had, so their windowed aggregates may be wrong: %v", cmp.Or(q.noHistory, errNotInTopic))
-			}
 			if err == nil {
 				err = forEachExplanation(e, part, past, each)
 			} else {
-				err = q.explainUnreachable(ctx, err)
+				err = q.explainRefusal(ctx, err)
 			}
 			part.Rows.Release()
 			if err != nil {
@@ -221,7 +217,7 @@ func forEachExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, past bo
 // explainRow returns the explanation of row i of a chunk.
 func explainRow(e *oipclient.ExplainedPredictions, c file.Chunk, i int, past bool) *Explanation {
 	out := Explanation{Row: c.First + int64(i), Version: e.Version, Columns: rows.AppendJSON(nil, e.Made, i), Stale: e.Stale, Prediction: predictionAsJSON(e.PredictionResponse, i)}
-	out.Past, out.Inexact = past, e.Past
+	out.Past = past
 	if !e.MemoryThrough.IsZero() {
 		at := e.MemoryThrough.UTC()
 		out.MemoryThrough = &at

@@ -63,6 +63,7 @@ func (q *modelSession) readTable(ctx context.Context, opts file.Options) (rowset
 	}
 	q.closers = append(q.closers, table.Close)
 	q.Console.NoteAll(table.Notes)
+	q.readsJSON = table.IsJSON
 	return table.Set(), nil
 }
 
@@ -78,6 +79,7 @@ func (q *modelSession) openRequests(ctx context.Context) (rowset.Set, error) {
 		return rowset.Set{}, err
 	}
 	q.closers = append(q.closers, func() { _ = rows.Close() })
+	q.readsJSON = file.DetectedLayoutOf(rows).Format == file.JSONL
 	return rowset.Set{Name: q.name, Schema: rows.Schema(), Scan: func(ctx context.Context, f rowset.Visitor) error {
 		return input.ForEachRowChunk(ctx, rows, size, func(c file.Chunk) error { return f(c.Rows) })
 	}}, nil

@@ -162,7 +162,7 @@ func TestLabelsFromASecondTopic(t *testing.T) {
 		all := map[string]map[string]string{}
 		check(t, Explain(ctx, Options{Model: "m", Target: target, Path: write("alerts.csv", header, lines...)}, func(e *Explanation) error {
 			var columns map[string]*float64
-			if err := json.Unmarshal(e.Columns, &columns); err != nil || e.Past != (e.Row > 0) || e.Inexact {
+			if err := json.Unmarshal(e.Columns, &columns); err != nil || e.Past != (e.Row > 0) {
 				return fmt.Errorf("%+v: %w", e, err)
 			}
 			if e.Row > 0 {
@@ -182,16 +182,14 @@ func TestLabelsFromASecondTopic(t *testing.T) {
 	load("cards", "card,tier", "c0,7", "c1,7", "c2,7", "c3,7")
 	equal("the explanations after a change of the table", explained(704, 3), 2, "card_1d", "risk", "k.tier")
 
-	// Without the topic, the replica marks a past event.
+	// Without the topic, the replica refuses a past event.
 	serving, err := target.ServingAddress()
 	check(t, err)
-	for at, inexact := range map[string]bool{"2025-01-05": true, "2025-03-01": false} {
+	for at, refused := range map[string]bool{"2025-01-05": true, "2025-03-01": false} {
 		o := Options{Model: "m", Target: target, Serving: serving, StreamURL: "no such scheme://", Rows: []string{"card=c0,terminal=t0,amount=1,ts=" + at + "T00:00:00Z"}}
-		check(t, Explain(ctx, o, func(e *Explanation) error {
-			if e.Past || e.Inexact != inexact {
-				t.Errorf("%s, without the topic: past: %v, inexact: %v", at, e.Past, e.Inexact)
-			}
-			return nil
-		}))
+		err := Explain(ctx, o, func(*Explanation) error { return nil })
+		if refusesPastEvent(err) != refused || (err != nil) != refused {
+			t.Errorf("%s, without the topic: %v", at, err)
+		}
 	}
 }

@@ -42,8 +42,9 @@ type modelSession struct {
 	predicted func(file.Chunk, oipclient.PredictionResponse) error
 
 	named     []string                 // named outputs to request besides the prediction
+	readsJSON bool                     // whether the input holds JSON objects; set when it is read
 	explains  bool                     // whether the requests are for explanations
-	noHistory error                    // why the values of past events cannot be read for explanations, if that has been tried
+	noHistory error                    // why the values of past events cannot be read, if that has been tried
 	pins      bool                     // whether one stored version answers all rows
 	pinned    *oipclient.PinnedVersion // the version that predicts all rows, if the session pins one; set by describe
 	signature oipclient.ModelMetadata  // the version's inputs and computed columns; set by describe
@@ -156,25 +157,31 @@ func (q *modelSession) loadColumnTypes(ctx context.Context) error {
 	return nil
 }
 
-// predictChunk returns the predictions of one chunk of rows.
-func (q *modelSession) predictChunk(ctx context.Context, columns []string, c file.Chunk) (oipclient.PredictionResponse, error) {
+// predictChunk returns the predictions of one chunk of rows. then is as for pastEvents.send.
+func (q *modelSession) predictChunk(ctx context.Context, c file.Chunk, then arrow.RecordBatch) (oipclient.PredictionResponse, error) {
+	past := then != nil
+	if past {
+		c.Rows = then
+	}
 	var err error
 	if c.Rows, err = q.parseListColumns(c); err != nil {
 		return oipclient.PredictionResponse{}, err
 	}
 	defer c.Rows.Release()
-	ctx = q.fillingNulls(ctx)
-	if q.pins {
+	if !past {
+		ctx = q.fillingNulls(ctx)
+	}
+	if q.pins || past {
 		ans, err := q.pinned.Predict(ctx, c.Rows, q.named...)
-		return ans, q.explainUnreachable(ctx, err)
+		return ans, q.explainRefusal(ctx, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
 	defer cancel()
 	ans, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.PredictionResponse, error) {
-		return q.client.Predict(ctx, q.model, q.version, columns, c.Rows, q.named...)
+		return q.client.Predict(ctx, q.model, q.version, q.signature.Columns(c.Rows.Schema()), c.Rows, q.named...)
 	})
 	if err != nil {
-		return ans, q.explainUnreachable(ctx, err)
+		return ans, q.explainRefusal(ctx, err)
 	}
 	return ans, checkPredictionCount(ans, c)
 }

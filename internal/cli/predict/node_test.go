@@ -64,6 +64,19 @@ func TestWithANode(t *testing.T) {
 			}
 		}
 	})
+	t.Run("an event may omit a member, and may not misspell it", func(t *testing.T) {
+		want, err := run(t, Options{Model: "m@3", Rows: []string{"x=2,city="}})
+		check(t, err)
+		for _, o := range []Options{{Rows: []string{`{"x": "2", "y": 1, "more": null}`}}, {Path: clitest.WriteFile(t, dir, "event.jsonl", `{"x": 2}`+"\n")}} {
+			o.Model = "m@3"
+			if all, err := run(t, o); err != nil || len(all) != 1 || all[0].Prediction != want[0].Prediction {
+				t.Errorf("%+v: %v, %v; want %v", o, all, err, want)
+			}
+		}
+		if _, err := run(t, Options{Model: "m", Rows: []string{`{"x": 2, "cty": "Oslo"}`}}); err == nil || !strings.Contains(err.Error(), `did you mean "city"`) {
+			t.Errorf("a misspelled member: %v", err)
+		}
+	})
 	t.Run("errors", func(t *testing.T) {
 		for kind, o := range map[error]Options{
 			tidemill.ErrInvalid:  {Model: "m", Rows: []string{"x=1"}, Path: path},

@@ -175,8 +175,9 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 func (q *modelSession) forEachPredictedChunk(ctx context.Context, each func(file.Chunk, oipclient.PredictionResponse) error) error {
 	q.predicted = each
 	noted := false
-	return q.forEachInputChunk(ctx, func(columns []string, c file.Chunk) error {
-		ans, err := q.predictChunk(ctx, columns, c)
+	p := pastEvents{modelSession: q}
+	p.send = func(c file.Chunk, then arrow.RecordBatch) error {
+		ans, err := q.predictChunk(ctx, c, then)
 		if err != nil {
 			return err
 		}
@@ -185,7 +186,11 @@ func (q *modelSession) forEachPredictedChunk(ctx context.Context, each func(file
 			q.Console.Notef("rows without a time get the current time, %.0f days after the newest event, so their aggregates count few rows or none; give them a time", ans.BeyondData.Hours()/24)
 		}
 		return each(c, ans)
-	})
+	}
+	if err := q.forEachInputChunk(ctx, func(c file.Chunk) error { return p.add(ctx, c) }); err != nil {
+		return err
+	}
+	return p.flush(ctx)
 }
 
 // openSessionAndInput connects to the model and opens the input. It returns the context for requests. The caller closes the session.
@@ -225,8 +230,8 @@ func (q *modelSession) fillingNulls(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, tensor.FillNullsHeader, "true")
 }
 
-// forEachInputChunk reads the input, and calls send with each chunk of rows and the names of the columns that the model takes.
-func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns []string, c file.Chunk) error) error {
+// forEachInputChunk reads the input, and calls send with each chunk of rows.
+func (q *modelSession) forEachInputChunk(ctx context.Context, send func(file.Chunk) error) error {
 	if err := q.loadColumnTypes(ctx); err != nil {
 		return err
 	}
@@ -237,7 +242,7 @@ func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns 
 		if err := q.refuseUnknownFilters(c.Rows.Schema()); err != nil {
 			return err
 		}
-		return send(q.signature.Columns(c.Rows.Schema()), c)
+		return send(c)
 	}
 	if q.Replay {
 		return q.replayInputThroughWindows(ctx, each)
@@ -245,6 +250,9 @@ func (q *modelSession) forEachInputChunk(ctx context.Context, send func(columns 
 	rows, err := q.openRequests(ctx)
 	if err != nil {
 		return err
+	}
+	if q.readsJSON {
+		rows = q.withOmittedMembers(ctx, rows)
 	}
 	q.noteIndependentRequests(rows.Schema)
 	if len(q.Join) > 0 {

@@ -68,6 +68,8 @@ type Table struct {
 	// SortedBy names the time column by which the rows were sorted, if they were. Shuffled is true if they were shuffled instead.
 	SortedBy string
 	Shuffled bool
+	// IsJSON is true if the last file holds JSON objects, which may omit members.
+	IsJSON bool
 	// Zone is the time zone that Open has given the job, or "".
 	Zone string
 	// Counting lists the columns of a reordered table that increase with every row. They would reveal a row's original
@@ -265,7 +267,7 @@ func (t *Table) readFile(ctx context.Context, name string, f rowset.Visitor) err
 		return err
 	}
 	defer rs.Close()
-	t.isLog = t.isLog || file.DetectedLayoutOf(rs).IsLog()
+	t.isLog, t.IsJSON = t.isLog || file.DetectedLayoutOf(rs).IsLog(), file.DetectedLayoutOf(rs).Format == file.JSONL
 	for _, w := range file.DetectedLayoutOf(rs).Warnings {
 		opts.Warn(w)
 	}

@@ -110,19 +110,24 @@ func (l *JobTopic) MedianEventTimeAt(ctx context.Context, clock *feature.Clock, 
 	if clock == nil {
 		return 0, false, nil
 	}
-	var times []int64
+	times, err := l.eventTimesAt(ctx, clock, p, from, end)
+	if len(times) == 0 {
+		return 0, false, err
+	}
+	return times[len(times)/2], true, nil
+}
+
+// eventTimesAt returns the event times of the first rows of partition p in [from, end), in ascending order.
+func (l *JobTopic) eventTimesAt(ctx context.Context, clock *feature.Clock, p int, from, end int64) (times []int64, _ error) {
 	for b, err := range source.ScanFirstRows(ctx, l.Topic, p, tidemill.Range{First: from, Next: end}, clockRows, clockRows) {
 		if err != nil {
-			return 0, false, err
+			return nil, err
 		}
 		times = append(times, clock.Times(nil, b.Rows)...)
 	}
 	times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })
-	if len(times) == 0 {
-		return 0, false, nil
-	}
 	slices.Sort(times)
-	return times[len(times)/2], true, nil
+	return times, nil
 }
 
 // TimesGoBack reports whether the event time falls by more than a duration after a cut. It compares evenly spaced places of the first

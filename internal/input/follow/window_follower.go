@@ -45,7 +45,8 @@ type WindowFollower struct {
 	// Appended is the append time of the newest row that Add has added, or zero.
 	Appended time.Time
 
-	plan *windowed.Plan
+	plan     *windowed.Plan
+	restored bool // whether the pages come from a snapshot
 }
 
 // NewEmptyFollower returns a WindowFollower at the given position whose windows are empty. The argument merge is as Start.Merge.
@@ -69,7 +70,7 @@ func (l *JobTopic) RestoreFollower(ctx context.Context, plan *windowed.Plan, sta
 		}
 		// A snapshot beyond the end of the topic belongs to an earlier topic of that name.
 		if past != nil && len(past.Pages) > 0 && l.Info.Next.Max(past.Cut).Rows() == l.Info.Next.Rows() {
-			f.Next, f.Pages = past.Cut.Clone(), past.Pages
+			f.Next, f.Pages, f.restored = past.Cut.Clone(), past.Pages, true
 		}
 	}
 	if f.merged && len(f.Pages) > 1 {

@@ -21,7 +21,7 @@
 // (last_labels_ring.go). Histories, and the lag, first and last of a text column, store values with their times instead of tiles
 // (history.go). A job with dedup counts only the first row of each id (dedup.go). In a job with updates.id, a
 // later record of a row gets the aggregates of its first record (count_first_record_only.go). The lanes of a job share its pages
-// (earlier_lane_rows.go).
+// (earlier_lane_rows.go). past_rows.go tells which aggregates a request about a past event cannot get.
 //
 // The windows of a pipe are exact. They have no tiles, and keep the time and the value of each row instead (exact_plan.go).
 package windowed

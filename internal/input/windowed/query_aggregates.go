@@ -20,7 +20,10 @@ type Looker struct {
 	// LabelsUpTo is a time up to which the topic is known to have labels, in Unix milliseconds, or 0. Pages that were
 	// restored from a snapshot do not know their newest label, unless they belong to series.
 	LabelsUpTo int64
-	own        []float32 // copy of the row's own page, with the row added
+	// Coverage, unless it is nil, makes Look apply the rule for past events (past_rows.go). Lost then lists the values that it has left null.
+	Coverage *Coverage
+	Lost     []LostValue
+	own      []float32 // copy of the row's own page, with the row added
 }
 
 // Look returns rows with the aggregates that they lack, each computed as if the row came next in the log. The slice
@@ -91,6 +94,7 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 			p.fillOutputRow(&l.batchState, g, i)
 		}
 	}
+	p.findLostValues(l, of, now)
 	if err := p.checkHistorySize(&l.batchState); err != nil {
 		return nil, err
 	}

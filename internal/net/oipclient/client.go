@@ -189,7 +189,6 @@ type ExplainedPredictions struct {
 	// or they have no row yet.
 	MemoryThrough time.Time
 	Stale         bool                 // true if the windowed aggregates are no longer being updated, or the version is old
-	Past          bool                 // true if a row is no newer than the events in the aggregates that the replica has computed for it
 	Contributions *Contributions       // contributions of the columns; nil unless requested
 	Words         [][]WordContribution // contributions of words, indexed by row; nil unless requested
 }
@@ -218,7 +217,7 @@ func (c *Client) Explain(ctx context.Context, model, version string, columns []s
 		return nil, fmt.Errorf("the answer has %d outputs: %w", len(outputs), tidemill.ErrCorrupt)
 	}
 	resp.Outputs, resp.RawOutputContents = outputs[:1], raw[:1]
-	e := &ExplainedPredictions{Stale: resp.Parameters["stale"].GetBoolParam(), Past: resp.Parameters["past_rows"].GetBoolParam()}
+	e := &ExplainedPredictions{Stale: resp.Parameters["stale"].GetBoolParam()}
 	if e.PredictionResponse, err = decodePredictionResponse(resp); err != nil {
 		return nil, err
 	}

@@ -208,7 +208,7 @@ func (s *pastSearch) checkRetained(ctx context.Context, l *OpenedTopic, plan *wi
 		}
 		if at := s.times[s.oldest]; at < since {
 			format := func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
-			return tidemill.Invalid("the event of %s cannot be explained with the values that it had: topic %s no longer holds the rows for events before %s",
+			return tidemill.Invalid("the event of %s cannot get the values that it had: topic %s no longer holds the rows for events before %s",
 				"leave such events out, or give the values as columns; tidemill features computes them from a file with the history", format(at), l.Info.Name, format(since))
 		}
 	}

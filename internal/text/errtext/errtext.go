@@ -90,6 +90,9 @@ func WithoutPath(err error) error {
 	return err
 }
 
+// PastEvent is the phrase by which commands recognize a replica's refusal of a row whose time is past.
+const PastEvent = "is a past event"
+
 // PlaceholderRemedy is the advice for records with the cause tidemill.Unavailable.
 const PlaceholderRemedy = "in PostgreSQL, run ALTER TABLE … REPLICA IDENTITY FULL"
 

@@ -74,7 +74,9 @@ func (r *Reader) remainingMembers(layout *Layout, shared int, field func(key []b
 			if r.Next() != ',' {
 				return r.ErrorAtOffset("a comma or } is expected")
 			}
-			r.pos++
+			if r.pos++; r.TrailingCommas && r.Next() == '}' {
+				break
+			}
 		}
 		key, err := r.key(&seen)
 		if err != nil {

@@ -20,10 +20,14 @@ const (
 )
 
 // Reader reads JSON text without building a tree. It reads objects through callbacks, and arrays of numbers straight
-// into typed slices. It rejects duplicate keys, invalid UTF-8, lone surrogates, nesting deeper than maxDepth, and more
-// than maxKeys keys. It accepts NaN as a value, because Python's json writes it. Errors wrap tidemill.ErrInvalid and
+// into typed slices. It rejects duplicate keys, invalid UTF-8, nesting deeper than maxDepth, and more
+// than maxKeys keys. It accepts NaN and Infinity as values, because Python's json writes them. Half a surrogate pair, which a text cut by
+// JavaScript may end with, is read as U+FFFD, as in files. Errors wrap tidemill.ErrInvalid and
 // give the byte offset.
 type Reader struct {
+	// TrailingCommas allows a comma after the last member of an object, as in files.
+	TrailingCommas bool
+
 	data  []byte
 	pos   int
 	depth int
@@ -180,10 +184,9 @@ func (r *Reader) appendUnescaped(dst []byte) ([]byte, error) {
 			if p := r.pos + 6; p+1 < len(r.data) && r.data[p] == '\\' && r.data[p+1] == 'u' {
 				low = r.parseHex4(p + 2)
 			}
-			if x = utf16.DecodeRune(x, low); x == utf8.RuneError {
-				return dst, r.ErrorAtOffset("half a surrogate pair")
+			if x = utf16.DecodeRune(x, low); x != utf8.RuneError {
+				size = 12
 			}
-			size = 12
 		}
 		r.pos += size
 		return utf8.AppendRune(dst, x), nil
@@ -266,11 +269,15 @@ func (r *Reader) Number() (text []byte, whole bool, err error) {
 // ConsumeLiteral consumes the literal w, such as true, false or null, if it comes next, and reports whether it did.
 func (r *Reader) ConsumeLiteral(w string) bool {
 	r.Next()
-	if len(r.data)-r.pos < len(w) || string(r.data[r.pos:r.pos+len(w)]) != w {
+	if !r.isNext(w) {
 		return false
 	}
 	r.pos += len(w)
 	return true
+}
+
+func (r *Reader) isNext(w string) bool {
+	return len(r.data)-r.pos >= len(w) && string(r.data[r.pos:r.pos+len(w)]) == w
 }
 
 // Bool reads true or false.
@@ -330,9 +337,10 @@ func (r *Reader) Skip() ([]byte, error) {
 			var few [64]byte // most strings need no allocation
 			_, err = r.AppendText(few[:0])
 		}
-	case c == '-' || c >= '0' && c <= '9':
+	case (c == '-' && !r.isNext("-Infinity")) || (c >= '0' && c <= '9'):
 		_, _, err = r.Number()
 	case r.ConsumeLiteral("true"), r.ConsumeLiteral("false"), r.ConsumeLiteral("null"), r.ConsumeLiteral("NaN"):
+	case r.ConsumeLiteral("Infinity"), r.ConsumeLiteral("-Infinity"):
 	case r.pos == len(r.data):
 		err = r.ErrorAtOffset("the text ends early")
 	default:

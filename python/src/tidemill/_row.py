@@ -6,14 +6,12 @@ Only plain values of the expected type are encoded here. All other values take t
 from __future__ import annotations
 
 import datetime
-import re
 import struct
 from typing import Any
 
 import numpy as np
 
 BLANK = {"BYTES": bytes(4), "BOOL": bytes(1)}  # placeholder bytes for a missing value, by datatype
-ISO_TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d{3})?Z?")
 
 
 def single(rows: Any) -> dict[str, Any] | None:
@@ -43,14 +41,12 @@ def encode(value: Any, datatype: str) -> tuple[str, bytes, bool] | None:
             return "INT64", struct.pack("<q", value), False
         if kind is bool and datatype == "BOOL":
             return datatype, bytes([value]), False
-        if kind is str and datatype == "INT64" and ISO_TIME.fullmatch(value):
-            value = datetime.datetime.fromisoformat(value.removesuffix("Z"))
         if isinstance(value, datetime.datetime) and value == value and datatype == "INT64":  # the self-comparison excludes NaT
             utc = value if value.tzinfo is None else value.astimezone(datetime.timezone.utc).replace(tzinfo=None)
-            value, kind, datatype = utc.isoformat() + "Z", str, "BYTES"
-        if kind is str and datatype == "BYTES":
+            value, kind = utc.isoformat() + "Z", str
+        if kind is str:  # the server converts text as a topic does
             data = value.encode()
-            return datatype, len(data).to_bytes(4, "little") + data, False
+            return "BYTES", len(data).to_bytes(4, "little") + data, False
     except (struct.error, OverflowError, ValueError):
         pass
     return None

@@ -7,7 +7,6 @@ import datetime
 import json
 import math
 import time
-import unicodedata
 import warnings
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -20,8 +19,9 @@ import pyarrow.compute as pc
 
 from . import _row, _rpc
 from ._address import TLS
+from ._events import flat_events, spelling
 from ._pb import inference_pb2
-from .columns import Rows, is_row, to_table
+from .columns import Rows, to_table
 from .contributions import OUTPUT, WORDS, Contributions, contributed
 from .errors import CorruptError, InvalidError, NotFoundError
 
@@ -199,7 +199,8 @@ class Question:
         refuse_omitted_inputs(self.rows, meta)
         odd: dict[str, str] = {}  # errors of unconvertible columns, raised only if the model uses the column
         own = [name for name in names if spelling(name, list(self.context), names) is None]
-        table = to_table([self.rows] if is_row(self.rows) else self.rows, own, odd, empty_lists=True)
+        events = flat_events(self.rows, [*meta.inputs, *meta.optional_inputs])
+        table = to_table(self.rows if events is None else events, own, odd, empty_lists=True)
         shared = to_table([self.context], [], odd, empty_lists=True) if self.context else pa.table({})
         if both := [c for c in shared.column_names if c in table.column_names]:
             raise InvalidError(f"the rows and the context both have a column {both[0]!r} (give it in one of them)")
@@ -212,8 +213,10 @@ class Question:
         if HISTORY in have and "(top)" in fills:
             wants = [i for i in wants if i.name in have]
         missing = [i.name for i in wants if i.name not in have]
-        if missing:
+        if missing and (events is None or not given or is_forecast(meta)):
             raise InvalidError(f"the rows have no column {missing[0]!r} (the model needs {', '.join(names)})")
+        for name in missing:
+            table, have[name] = table.append_column(name, pa.nulls(len(table))), name
         inputs = [*wants, *(i for i in meta.optional_inputs if i.name in have)]
         once = {i.name for i in inputs if have[i.name] in shared.column_names}  # the server repeats these for each row
         if len(once) == len(inputs) and len(table) > 1:
@@ -221,6 +224,8 @@ class Question:
         tensors = [Tensor(i.name, i.datatype, column_of(shared if i.name in once else table, have[i.name], i)) for i in inputs]
         sent = set(have.values())
         others = [c for t in (table, shared) for c in t.column_names if c not in sent and t[c].null_count < len(t)]
+        if missing:  # another member may be meant for a missing one, so the server checks that the topic has these
+            tensors += [Tensor(c, "BYTES", pa.nulls(len(table))) for c in others]
         out = []
         for begin in range(0, len(table), self.batch_rows):
             req = inference_pb2.ModelInferRequest(model_name=self.model, model_version=self.wanted)
@@ -256,13 +261,6 @@ class Question:
             warnings.warn(
                 "rows without a time get the current time, which lies long after the newest event, "
                 "so their aggregates count few rows or none; give them a time",
-                RuntimeWarning,
-                stacklevel=2,
-            )
-        if any("past_rows" in a.parameters for a in answers):
-            warnings.warn(
-                "some rows are past events, which do not get the windowed aggregates that they had: they may count twice, "
-                "and old rows are forgotten; use the command tidemill explain, or send the rows that client.features returns",
                 RuntimeWarning,
                 stacklevel=2,
             )
@@ -325,9 +323,13 @@ def output_flags(named: Sequence[str]) -> list[str]:
     return [f"--{STALE}" if name == STALE else f"--quantiles={name.removeprefix(QUANTILE)}" for name in named]
 
 
+def is_forecast(meta: inference_pb2.ModelMetadataResponse) -> bool:
+    return any(i.name.endswith(BEYOND) for i in meta.optional_inputs)
+
+
 def refuse_omitted_inputs(rows: Rows | None, meta: inference_pb2.ModelMetadataResponse) -> None:
     """Refuses a list of rows for a forecast if some have an input and others omit it. It would be sent as a missing value."""
-    if not isinstance(rows, (list, tuple)) or not any(i.name.endswith(BEYOND) for i in meta.optional_inputs):
+    if not isinstance(rows, (list, tuple)) or not is_forecast(meta):
         return
     optional = {i.name for i in meta.optional_inputs}  # the event time is listed as required and as optional
     names = [i.name for i in meta.inputs if i.name not in optional]
@@ -422,20 +424,6 @@ def is_list(t: pa.DataType) -> bool:
     return bool(pa.types.is_list(t) or pa.types.is_fixed_size_list(t))
 
 
-def spelling(name: str, columns: Sequence[str], others: Sequence[str]) -> str | None:
-    """Returns the column that matches the input `name`, by the server's rule: the column with the same name, or else the only
-    one that differs just in case, surrounding spaces or Unicode normalization. Columns named like the model's other inputs
-    (`others`) never match."""
-    if name in columns:
-        return name
-
-    def fold(text: str) -> str:
-        return unicodedata.normalize("NFC", text.strip()).casefold()
-
-    alike = [c for c in columns if fold(c) == fold(name) and c not in others]
-    return alike[0] if len(alike) == 1 else None
-
-
 def column_of(table: pa.Table, column: str, spec: inference_pb2.ModelMetadataResponse.TensorMetadata) -> Any:
     """Returns a table's column for an input. An all-null column is given a list type if the input expects lists."""
     values = table.column(column).combine_chunks()
@@ -466,8 +454,6 @@ class Tensor:
             column = column.flatten()
             if not len(column):
                 column = pa.array([], BLANK.get(datatype, pa.int64()))
-        if pa.types.is_string(column.type) and datatype == "INT64":
-            column = as_times(column)
         if pa.types.is_floating(column.type) and datatype in ("FP32", "FP64") and pc.any(pc.is_nan(column)).as_py():
             column = pc.if_else(pc.is_nan(column), pa.scalar(None, column.type), column)  # models do not accept NaN, so send null
         self.nulls = np.flatnonzero(np.asarray(column.is_null())) if column.null_count else np.empty(0, dtype=np.int64)
@@ -478,10 +464,10 @@ class Tensor:
         self.data: Any
         if pa.types.is_temporal(t):
             self.datatype, self.data = "BYTES", moments(column)
+        elif pa.types.is_string(t) or pa.types.is_binary(t):  # the server converts text as a topic does
+            self.datatype, self.data = "BYTES", column.cast(pa.binary()).to_pylist()
         elif datatype == "BYTES":
-            if not (pa.types.is_string(t) or pa.types.is_binary(t)):
-                raise self.wrong(t, "text")
-            self.data = column.cast(pa.binary()).to_pylist()
+            raise self.wrong(t, "text")
         elif datatype == "BOOL":
             if not pa.types.is_boolean(t):
                 raise self.wrong(t, "true or false")
@@ -542,14 +528,6 @@ def filled(column: Any, datatype: str) -> Any:
         column = column.cast(t)
     empty = "" if pa.types.is_string(t) or pa.types.is_large_string(t) else b"" if pa.types.is_binary(t) else 0
     return column.fill_null(pa.scalar(False if pa.types.is_boolean(t) else empty, type=t))
-
-
-def as_times(column: Any) -> Any:
-    """Parses a text column as timestamps, if all values have a time zone or none has. Other text is returned unchanged."""
-    for zone in ("UTC", None):
-        with contextlib.suppress(pa.ArrowInvalid):
-            return column.cast(pa.timestamp("ms", zone))
-    return column
 
 
 def moments(column: Any) -> list[bytes]:

@@ -9,9 +9,10 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
+from ._events import spelling
 from .columns import array, as_mapping, is_row, one_value, to_table
 from .errors import InvalidError
-from .predict import HISTORY, Predictor, Question, spelling
+from .predict import HISTORY, Predictor, Question
 
 BATCH_ROWS = 256
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 )
 
 // jsonParser parses one JSON object. Unless loose is set, it accepts only input that encoding/json also accepts.
@@ -221,4 +222,14 @@ func (p *jsonParser) readString() ([]byte, *recordError) {
 		}
 	}
 	return nil, &recordError{at: from, what: "a string is never closed"}
+}
+
+// GivesColumn reports whether a member with this JSON value gives a topic a column. Nulls, empty texts and empty lists do not, nor do
+// lists of anything but only numbers or only texts. The members of an object give columns of their own.
+func GivesColumn(value []byte) bool {
+	if len(value) == 0 || value[0] != '[' {
+		return len(value) > 0 && !strings.ContainsRune("nN{", rune(value[0])) && string(value) != `""`
+	}
+	v, bad := (&jsonParser{b: value, text: new([]byte), items: new([][]byte)}).list()
+	return bad == nil && v.kind != jsonOther && len(v.items) > 0
 }

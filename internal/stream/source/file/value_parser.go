@@ -18,7 +18,7 @@ type Value struct {
 }
 
 // ValueParser returns a function that parses one value of type t by the rules for files. It accepts surrounding spaces,
-// NA, 1,234.50 and 5 January 2026. Without other rows to resolve it, an ambiguous text such as 01/02/2026 is refused.
+// NA, 1,234.50, 5 January 2026 and Unix times. Without other rows to resolve it, an ambiguous text such as 01/02/2026 is refused.
 // The function returns problem "" on success. ValueParser returns nil for text and list types.
 //
 // Times are converted for the column that the argument times describes. If that has a zone, the function is not safe
@@ -37,6 +37,7 @@ func ValueParser(t arrow.DataType, times zone.Column) func(text []byte) (v Value
 	}
 	parse, other = withZoneConversion(parse, t, times), withZoneConversion(other, t, times)
 	isTime := t.ID() == arrow.TIMESTAMP || t.ID() == arrow.DATE32
+	stamp, _ := t.(*arrow.TimestampType)
 	return func(text []byte) (Value, string) {
 		text = trimSpaces(text)
 		if len(text) == 0 || IsMissingValue(t, text) {
@@ -47,6 +48,9 @@ func ValueParser(t arrow.DataType, times zone.Column) func(text []byte) (v Value
 		}
 		var c, d cell
 		problem := parse(text, &c)
+		if problem != "" && stamp != nil && isPlainNumber(text) {
+			problem = parseUnixTime(text, 0, stamp.Unit, &c)
+		}
 		if !hasOnlyNumberChars(text) { // a plain number always uses a decimal point; only other text can be ambiguous
 			switch second := other(text, &d); {
 			case second != "":
