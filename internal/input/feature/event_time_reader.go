@@ -57,14 +57,26 @@ func (p *Plan) TimeIsLocal() bool {
 
 // Times returns each row's time in Unix milliseconds, or NoTime for a row without a time. It reuses dst if that is
 // large enough. The result is empty if rows lacks a column from which the times are derived.
-func (c *Clock) Times(dst []int64, rows arrow.RecordBatch) []int64 {
+func (c *Clock) Times(dst []int64, rows arrow.RecordBatch) []int64 { return c.read(dst, rows, c.rule) }
+
+// WrittenTimes is like Times, but leaves dates and local times on the wall clock.
+func (c *Clock) WrittenTimes(dst []int64, rows arrow.RecordBatch) []int64 {
+	return c.read(dst, rows, TimeRule{NoDigits: c.rule.NoDigits})
+}
+
+// HasWallClock reports whether the job has a zone, and a column whose type or numbers can show that its times are local.
+func (c *Clock) HasWallClock() bool {
+	return c.rule.DayZone() != nil && (c.rule.IsLocal(c.field) || columnTypeClassOf(c.field.Type).isNumeric())
+}
+
+func (c *Clock) read(dst []int64, rows arrow.RecordBatch, rule TimeRule) []int64 {
 	for _, f := range c.fields {
 		if !rows.Schema().HasField(f.Name) {
 			return dst[:0]
 		}
 	}
 	if c.computed == nil {
-		return c.rule.UnixMillis(dst, c.field, rows.Column(rows.Schema().FieldIndices(c.column)[0]))
+		return rule.UnixMillis(dst, c.field, rows.Column(rows.Schema().FieldIndices(c.column)[0]))
 	}
 	m := c.makers.Get().(*expr.Maker)
 	defer c.makers.Put(m)
@@ -73,7 +85,7 @@ func (c *Clock) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 		return dst[:0]
 	}
 	defer col.Release()
-	return c.rule.UnixMillis(dst, c.field, col)
+	return rule.UnixMillis(dst, c.field, col)
 }
 
 // TimeConversionForColumn returns how a job's inputs are converted for a column of its topic. With Former.NoLocalTimes,

@@ -21,6 +21,7 @@ type exactState struct {
 	inputs  []exactInputState // indexed like Plan.inputs
 	expiry  exactExpiry
 	times   []int64 // of the last batch, in microseconds
+	written []int64 // the same times as they were written, in milliseconds; set only if an input needs them
 	tooLate []int   // see Pages.TooLate
 }
 
@@ -66,6 +67,9 @@ func (p *Plan) exactColumns(m *Pages, batch arrow.RecordBatch) ([]arrow.Array, e
 	}
 	if at := batch.Schema().FieldIndices(p.time.Column()); len(at) > 0 && feature.ComputedColumnExprs(p.spec)[p.time.Column()] == "" {
 		addMicroseconds(x.times, batch.Column(at[0]))
+	}
+	if slices.ContainsFunc(p.inputs, func(in exactInput) bool { return in.asWritten }) {
+		x.written = p.time.WrittenTimes(x.written, batch)
 	}
 	all := make([]arrow.Array, len(p.exact))
 	for k := range p.inputs {
@@ -128,6 +132,9 @@ func (p *Plan) computeExactInput(dst []arrow.Array, x *exactState, k int, batch 
 	}
 	for i, key := range keys {
 		time := x.times[i]
+		if in.asWritten && max(time, -time) < farTime/2 {
+			time += 1000 * (x.written[i] - floorDiv(time, 1000))
+		}
 		if in.period > 0 {
 			ms := floorDiv(time, 1000)
 			time += 1000 * (series.ToLocalMillis(local, ms) - ms)

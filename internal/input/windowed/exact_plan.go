@@ -32,6 +32,8 @@ type exactInput struct {
 	kind      summaryKind
 	keepsNull bool
 	period    int64 // in microseconds; 0 unless the windows are seasonal, in which case the store has local times
+	// asWritten is true if the store has dates and local times on the wall clock, so that whole days stay whole when the clocks change.
+	asWritten bool
 	reach     int64 // the longest frame among the columns, or unbounded
 	columns   []int // indices in Plan.exact
 }
@@ -56,6 +58,8 @@ func (p *Plan) addExactColumn(m *tidemill.MemorySpec, schema *arrow.Schema, foun
 		c.ahead = c.back
 	}
 	in := exactInput{key: aggregateGroup{by: m.By}, of: pageSection{column: x.Of}, kind: summaryKinds[x.Kind], keepsNull: !x.Known, period: m.Period.Microseconds()}
+	isWholeDays := m.Within > 0 && m.Within%day == 0 && m.Period == 0
+	in.asWritten = isWholeDays && x.Kind != tidemill.MeasureSince && p.time != nil && p.time.HasWallClock()
 	if n := ParseArgument(x.Of, p.spec.Stream.Topic, schema); n != nil {
 		if in.of.of, err = expr.Compile(n, schema, p.spec.Former, p.spec.Time.Zone); err != nil {
 			return err
@@ -68,7 +72,7 @@ func (p *Plan) addExactColumn(m *tidemill.MemorySpec, schema *arrow.Schema, foun
 	if x.Kind == tidemill.MeasureDistinct || x.Kind == tidemill.MeasureRecent {
 		owner = m.Name
 	}
-	c.input = found.indexOf(len(p.inputs), "exact %q %q %d %v %d %v %q", m.By, x.Of, in.kind, in.keepsNull, in.period, m.Within == 0, owner)
+	c.input = found.indexOf(len(p.inputs), "exact %q %q %d %v %d %v %v %q", m.By, x.Of, in.kind, in.keepsNull, in.period, in.asWritten, m.Within == 0, owner)
 	if c.input == len(p.inputs) {
 		p.inputs = append(p.inputs, in)
 	}
@@ -104,6 +108,8 @@ func (in *exactInput) lookback() int64 {
 		return 0
 	case in.period > 0: // local time is less than a day from UTC
 		return in.reach + day.Microseconds()
+	case in.asWritten: // no zone is further behind UTC
+		return in.reach + day.Microseconds()/2
 	}
 	return in.reach
 }
