@@ -38,6 +38,8 @@ in time order are computed by time. The table keeps the file's order, unless it 
 If the statement takes its label from another topic, rows that lack the label get it from that topic
 or from --labels. It is null if the job's pipe would leave the row out, because its label cannot be known.
 
+For a statement with INSERT INTO, the table has the rows that the pipe would write. The cluster is not changed.
+
 The extension of --output selects Parquet, Arrow or CSV. If the input already has a column with the
 name of a count, sum or mean, that column is kept. An expression replaces an input column of the
 same name.`,

@@ -30,39 +30,54 @@ type tableWriter struct {
 	times      []int64
 }
 
-// write writes the rows to o.Output. An existing file is replaced only once the new table is complete.
-func (t *tableWriter) write(ctx context.Context, o *Options, format file.Format) error {
+// writeTable writes rows to o.Output, and returns their number. An existing file is replaced only once the new table is complete.
+func writeTable(ctx context.Context, o *Options, format file.Format, rows rowset.Set) (written int64, err error) {
 	f, err := atomicfile.Create(o.Output, 0o644)
 	if err != nil {
-		return input.WrapFileError(o.Output, err)
+		return 0, input.WrapFileError(o.Output, err)
 	}
 	defer f.Discard()
 	b := bufio.NewWriterSize(f, 1<<20)
-	w, err := file.NewWriter(b, format, t.computed.Schema(feature.WithoutDuplicateCountColumn(t.rows.Schema)), o.NewParquet)
+	w, err := file.NewWriter(b, format, rows.Schema, o.NewParquet)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	bar := o.Console.NewBar()
 	defer bar.Done()
-	err = t.rows.Scan(ctx, func(rows arrow.RecordBatch) error {
-		bar.Show(-1, display.Count(t.out.Rows)+" rows")
-		return t.add(w, rows)
+	err = rows.Scan(ctx, func(batch arrow.RecordBatch) error {
+		bar.Show(-1, display.Count(written)+" rows")
+		written += batch.NumRows()
+		return w.Write(batch)
 	})
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if err := errors.Join(w.Close(), b.Flush()); err != nil {
-		return err
+		return 0, err
 	}
-	return f.Commit()
+	return written, f.Commit()
 }
 
-// add writes a batch.
-func (t *tableWriter) add(w file.Writer, rows arrow.RecordBatch) error {
+// write writes the table, and describes it.
+func (t *tableWriter) write(ctx context.Context, o *Options, format file.Format) (_ *Result, err error) {
+	rows := t.rows.Map(t.computed.Schema(feature.WithoutDuplicateCountColumn(t.rows.Schema)), t.addExpressions)
+	if t.out.Rows, err = writeTable(ctx, o, format, rows); err != nil {
+		return nil, err
+	}
+	report := t.rows.Report
+	if t.rows.Labels != nil && report.LeftOut != nil {
+		report.AddNote("a row that the label join leaves out is in the table with a null label")
+	}
+	t.out.complete(report)
+	return &t.out, nil
+}
+
+// addExpressions returns a batch with the job's expressions.
+func (t *tableWriter) addExpressions(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	t.checkTimes(rows)
 	columns, none, err := t.maker.Made(rows)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for i, n := range none {
 		if n > 0 {
@@ -74,10 +89,7 @@ func (t *tableWriter) add(w file.Writer, rows arrow.RecordBatch) error {
 	}
 	joined := t.computed.Join(rows, columns)
 	defer joined.Release()
-	out := feature.DropDuplicateRows(joined)
-	defer out.Release()
-	t.out.Rows += out.NumRows()
-	return w.Write(out)
+	return feature.DropDuplicateRows(joined), nil
 }
 
 // checkTimes counts the rows whose time is in the future, and finds the time from which the windows are complete.
@@ -98,12 +110,8 @@ func (t *tableWriter) checkTimes(rows arrow.RecordBatch) {
 	}
 }
 
-// result returns the result after all rows have been written.
-func (t *tableWriter) result() *Result {
-	o, report := &t.out, t.rows.Report
-	if t.rows.Labels != nil && report.LeftOut != nil {
-		report.AddNote("a row that the label join leaves out is in the table with a null label")
-	}
+// complete sets the counts and the notes, after all rows have been written.
+func (o *Result) complete(report *rowset.Report) {
 	for _, name := range slices.Sorted(maps.Keys(o.NotNumbers)) {
 		report.AddNote("%s: %s values are missing, as they are not numbers or cannot be parsed", name, display.Count(o.NotNumbers[name]))
 	}
@@ -114,5 +122,4 @@ func (t *tableWriter) result() *Result {
 		report.AddNote("the topic no longer holds its first rows: windowed aggregates are complete from %s on", display.Time(*o.WholeFrom))
 	}
 	o.Counts, o.Notes = report.Counts, report.Lines()
-	return o
 }

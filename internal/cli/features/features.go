@@ -65,6 +65,9 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	text := spec.ToUTF8(data)
+	if sql.IsInsert(text) {
+		return writePipeRows(ctx, &o, text, to)
+	}
 	data, located, err := jobfile.TranslateToYAMLIfSQL(text, o.Job)
 	if err != nil {
 		return nil, err
@@ -123,8 +126,5 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if prepared.Plan != nil {
 		t.out.Made = append(t.out.Made, slices.DeleteFunc(prepared.Plan.Made(), func(name string) bool { return name == feature.CopiesColumn })...)
 	}
-	if err := t.write(ctx, &o, to); err != nil {
-		return nil, err
-	}
-	return t.result(), nil
+	return t.write(ctx, &o, to)
 }

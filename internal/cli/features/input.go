@@ -47,7 +47,7 @@ func (l *jobInput) close() {
 // openInput opens the file or topic in o.Input. statement is nil unless the job is a statement with a pipe. By default such a job reads
 // the pipe's input. One with a label join reads the pipe's own topic instead, once the statement has been submitted.
 func openInput(ctx context.Context, o *Options, statement *sql.Rows, doc *spec.Document) (*jobInput, error) {
-	if _, err := file.FormatFromExtension(o.Input); err == nil || o.Read.Format != "" || strings.ContainsAny(o.Input, `/\*`) || file.IsLog(o.Input) {
+	if isFile(o.Input, o.Read.Format) {
 		return openFileRows(ctx, o, doc)
 	}
 	name := o.Input
@@ -64,6 +64,25 @@ func openInput(ctx context.Context, o *Options, statement *sql.Rows, doc *spec.D
 	return openTopicRows(ctx, o.Console, &o.Target, o.StreamURL, name, doc)
 }
 
+// isFile reports whether an argument names a file, and not a topic.
+func isFile(name string, format file.Format) bool {
+	_, err := file.FormatFromExtension(name)
+	return err == nil || format != "" || strings.ContainsAny(name, `/\*`) || file.IsLog(name)
+}
+
+// readFile reads a table, and puts it in the order in which its job reads it unless cfg.KeepOrder is set.
+func readFile(ctx context.Context, cfg tableload.Config) (*tableload.Table, error) {
+	table, err := tableload.Read(ctx, cfg)
+	if err != nil || cfg.KeepOrder {
+		return table, err
+	}
+	if err := table.SortByTime(ctx); err != nil {
+		table.Close()
+		return nil, err
+	}
+	return table, nil
+}
+
 // openFileRows reads o.Input in the order in which a job reads it.
 func openFileRows(ctx context.Context, o *Options, doc *spec.Document) (*jobInput, error) {
 	if err := input.CheckNotInput(o.Output, o.Input); err != nil {
@@ -73,15 +92,9 @@ func openFileRows(ctx context.Context, o *Options, doc *spec.Document) (*jobInpu
 	orderMatters := doc.Open() || mayGetSeries(doc) || zerofill.Wanted(s) || (windowed.KeepsStatePerKey(s) && s.Time.Column != "")
 	cfg := tableload.Config{Files: []string{o.Input}, Read: o.Read, Job: s, Joined: len(o.Join) > 0, KeepOrder: !orderMatters}
 	cfg.Read.Names = jobfile.Columns(s)
-	table, err := tableload.Read(ctx, cfg)
+	table, err := readFile(ctx, cfg)
 	if err != nil {
 		return nil, err
-	}
-	if orderMatters {
-		if err := table.SortByTime(ctx); err != nil {
-			table.Close()
-			return nil, err
-		}
 	}
 	return &jobInput{Set: table.Set(), places: table.Places(), notes: table.Notes, closers: []func(){table.Close}}, nil
 }

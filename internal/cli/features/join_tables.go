@@ -55,7 +55,7 @@ func readJoins(ctx context.Context, o *Options, statement *sql.Rows, job *tidemi
 func (l *jobInput) openLabels(ctx context.Context, o *Options, statement *sql.Rows, doc *spec.Document, report *rowset.Report) (*rowset.Labels, error) {
 	if statement == nil || statement.Label == "" {
 		if o.Labels != "" {
-			return nil, tidemill.Invalid("--labels is for a statement with a label join, and %s is none", "leave it out", o.Job)
+			return nil, errNoLabelJoin(o.Job)
 		}
 		return nil, nil
 	}
@@ -80,4 +80,8 @@ func (l *jobInput) openLabels(ctx context.Context, o *Options, statement *sql.Ro
 		return nil, nil
 	}
 	return labels, err
+}
+
+func errNoLabelJoin(job string) error {
+	return tidemill.Invalid("--labels is for a statement with a label join, and %s is none", "leave it out", job)
 }

@@ -145,6 +145,23 @@ func (fs *Files) FileFor(l *tidemill.Lookup) *File {
 	return nil
 }
 
+// ByTopic reads the files, and returns each under the name of the topic that it stands for in a pipe's joins.
+func (fs *Files) ByTopic(ctx context.Context, pipe *sql.Pipe) (map[string]*tableload.Table, error) {
+	var declared []tidemill.Lookup
+	byTopic := map[string]*tableload.Table{}
+	for i := range pipe.Joins {
+		l := &pipe.Joins[i].Lookup
+		declared = append(declared, *l)
+		if f := fs.FileFor(l); f != nil {
+			if err := fs.read(ctx, f, nil); err != nil {
+				return nil, err
+			}
+			byTopic[l.Topic] = f.Table
+		}
+	}
+	return byTopic, fs.checkAllUsed(declared)
+}
+
 // checkAllUsed refuses a file that is none of the declared tables, or whose ON clause differs from the declared one.
 func (fs *Files) checkAllUsed(declared []tidemill.Lookup) error {
 	for _, f := range fs.All {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -74,4 +75,18 @@ func (r *Report) NoteWindowLimits(c windowed.Counts) {
 	if c.Long > 0 {
 		r.AddNote("%d texts are too long for the column that keeps them, and count as null: raise its max_bytes, which is %d by default", c.Long, windowed.DefaultBytes)
 	}
+}
+
+// checkWindowLimits refuses a table of the given number of rows if a limit of the job has spoiled its windows. Any stream has a few very
+// late rows, so one in a hundred is accepted.
+func checkWindowLimits(c windowed.Counts, rows int64) error {
+	switch {
+	case c.Forgotten > 0:
+		return tidemill.Invalid("%d windowed values would be missing, because there are more keys than train.max_rows allows", "raise train.max_rows", c.Forgotten)
+	case c.Long > 0:
+		return tidemill.Invalid("%d texts are too long for the window that keeps them", fmt.Sprintf("raise its max_bytes, which is %d by default", windowed.DefaultBytes), c.Long)
+	case 100*c.Late > rows:
+		return tidemill.Invalid("%d rows arrive after part of their window has been discarded", "set time.max_out_of_order to their delay, or sort them", c.Late)
+	}
+	return nil
 }

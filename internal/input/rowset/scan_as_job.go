@@ -97,10 +97,14 @@ func (p *Prepared) scanWindows(ctx context.Context, s Set, w *Windows, f rankedV
 		}
 		return f(out, ranks)
 	})
-	if p.Plan != nil {
-		p.Report.NoteWindowLimits(w.Pages.Counts)
+	if err != nil || p.Plan == nil {
+		return err
 	}
-	return err
+	p.Report.NoteWindowLimits(w.Pages.Counts)
+	if p.Use == Listing {
+		return checkWindowLimits(w.Pages.Counts, read)
+	}
+	return nil
 }
 
 // addExamples is Windows.Add for rows of which some may have an unknown label. known is the number of rows with a known label that are
