@@ -45,7 +45,7 @@ A job file is written next to the first input file. Edit it to change any inferr
 
 With --json the output is one object: model, rows, loss, constant_loss, accuracy, auc,
 relative_error (for regression: the squared error divided by that of the baseline), served_version,
-decision, reason, columns, notes, rows_per_second, task, classes (the label's values in the order
+decision, reason, columns, notes, left_out, rows_per_second, task, classes (the label's values in the order
 of the predictions) and stages (the seconds of read, start, store, choose, train and gate).
 The figures from loss to relative_error are progressive; served has those at the label delay.
 --anomalies adds alerts, incidents and unusual.`,

@@ -70,12 +70,14 @@ def test_late_labels_and_past_events(client: tidemill.Client, topic: str) -> Non
     statement = STATEMENT.format(topic=topic)
     client.submit(statement, until_end=True).wait(champion=4, timeout=60)
 
-    table = client.features(statement, rows, labels=back)
+    with pytest.warns(RuntimeWarning, match="left out: 24 rows"):
+        table = client.features(statement, rows, labels=back)
     assert table["label"].to_pylist() == [i % 4 == 3 if i < 400 else None for i in range(424)]
     of_topic, of_tables = client.evaluate(topic, share=0.3), client.evaluate(topic, rows, labels=back, share=0.3)
     assert of_topic.version == of_tables.version < 4
     assert (of_topic.rows, of_topic.chosen) == (of_tables.rows, of_tables.chosen)
-    assert client.evaluate(topic, rows, all_rows=True).rows == 400
+    of_all = client.evaluate(topic, rows, all_rows=True)
+    assert (of_all.rows, of_all.left_out) == (400, {"young": 24})
 
     with pytest.raises(tidemill.InvalidError, match="is a past event"):
         client.contributions(topic, rows.slice(100, 1))

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/model/progress"
@@ -48,6 +49,7 @@ type Result struct {
 	Task          string            `json:"task"`    // binary, regression, multiclass, anomalies or recommend
 	Classes       []string          `json:"classes"` // label values in the order of the predictions; a binary model predicts the second
 	Stages        []StageTiming     `json:"stages"`  // the time of each stage, in order
+	rowset.Counts
 
 	Served *tidemill.ServedLoss `json:"served"` // null if the rows were too few to score a version
 
@@ -108,10 +110,13 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 		}
 		r.Notes = append(r.Notes, st.Choice.Notes...)
 	}
-	r.Notes = append(r.Notes, l.notes...)
-	if n := st.Bad.Counts[tidemill.Unlabelled]; n > 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("%s rows without a label were skipped", display.Count(n)))
+	for cause, n := range st.Bad.Counts {
+		if tidemill.PassedOver(cause) {
+			r.LeaveOut(cause, n)
+		}
 	}
+	l.notes = append(l.notes, r.Describe()...)
+	r.Notes = append(r.Notes, l.notes...)
 	if st.BadRows > 0 {
 		l.notes = append(l.notes, fmt.Sprintf("%s rows could not be used; for the causes, run: tidemill job %s", display.Count(st.BadRows), st.Job))
 		r.Notes = append(r.Notes, l.notes[len(l.notes)-1])

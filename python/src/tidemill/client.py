@@ -377,7 +377,7 @@ class Client:
 
         `job` is a spec as for `submit`. `data` is a table, the path of a file, or the name of a topic. A table that is not in
         time order is replayed by time, and returned in its own order. A topic's rows are returned partition by partition.
-        `join` and `labels` are as for `evaluate`.
+        `join` and `labels` are as for `evaluate`. A `RuntimeWarning` counts the rows that the job leaves out.
         """
         spec, file, _ = read_spec(job)
         return remembered(self, document(spec, file), data, join=join, labels=labels)

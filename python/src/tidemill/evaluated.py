@@ -73,6 +73,10 @@ class Evaluation:
     """The log loss of the baseline: recent popularity, or else the frequencies of the classes."""
     metrics: dict[str, TaskMetric] = field(default_factory=dict, kw_only=True)
     """For a model that recommends: the same metrics as in `ServedLoss.metrics`, on all rows."""
+    left_out: dict[str, int] = field(default_factory=dict, kw_only=True)
+    """The number of rows that the job would not train on, by reason, such as `excluded` or `outage`."""
+    odd_labels: dict[str, int] = field(default_factory=dict, kw_only=True)
+    """The number of joined labels that had no effect, by reason, such as `lone`."""
 
 
 @dataclass(frozen=True)
@@ -132,6 +136,8 @@ def evaluate(
         series=SeriesErrors.of(o.get("series")),
         baseline_log_loss=o.get("baseline_log_loss", o.get("constant_log_loss")),
         metrics=metrics_of(o),
+        left_out=o.get("left_out", {}),
+        odd_labels=o.get("odd_labels", {}),
         **{k: o.get("ranking", {}).get(k) for k in ("ndcg", "mrr")},
     )
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import tempfile
+import warnings
 from pathlib import Path
 from typing import Any
 
@@ -32,6 +33,9 @@ def remembered(client: Node, doc: Document, data: Any, *, join: Join = None, lab
         if done.returncode:
             e = failure(done.returncode, done.stderr.splitlines(), done.stdout)
             raise dataclasses.replace(doc, file="-").explain(e) if isinstance(e, InvalidError) else e
+        for note in json.loads(done.stdout).get("notes", ()):
+            if note.startswith(("left out: ", "odd labels: ")):
+                warnings.warn(note, RuntimeWarning, stacklevel=4)  # the caller of Client.features
         with pa.OSFile(str(out)) as f:
             return pa.ipc.open_file(f).read_all()
 
