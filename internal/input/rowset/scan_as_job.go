@@ -92,7 +92,8 @@ func (p *Prepared) scanWindows(ctx context.Context, s Set, w *Windows, f rankedV
 		}
 		defer out.Release()
 		ranks := without(sequence(read, batch.NumRows()), omitted)
-		if read += batch.NumRows(); len(ranks) == 0 {
+		read += batch.NumRows()
+		if len(ranks) == 0 {
 			return nil
 		}
 		return f(out, ranks)

@@ -41,7 +41,8 @@ func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, fr
 			return err
 		}
 		defer out.Release()
-		if r.Count(omitted); out.NumRows() == 0 {
+		r.Count(omitted)
+		if out.NumRows() == 0 {
 			return nil
 		}
 		return f(out)

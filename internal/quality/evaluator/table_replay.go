@@ -35,7 +35,8 @@ func (r *Replay) Prepare(ctx context.Context, t rowset.Set, o rowset.Options) (_
 	var own *OpenedTopic
 	done, o.Report = func() {}, &r.Report
 	if !o.OnlyPipe && rowset.LacksWindows(r.Spec, t.Schema) {
-		if err = r.NoStream; r.Stream != nil {
+		err = r.NoStream
+		if r.Stream != nil {
 			own, err = r.OpenTopic(ctx, r.Spec.Stream.Topic)
 		}
 		schema := cmp.Or(r.Schema, t.Schema)
