@@ -141,7 +141,7 @@ func (l *learnRun) changedSetting(s *tidemill.Spec) string {
 		return "the time zone"
 	case s.Series.Sum != series.Sum:
 		return "--sum"
-	case zerofill.Wanted(s) != l.Job.FillsZeros() || (series.Missing != "" && !s.Series.On() && s.Series.Missing == ""):
+	case zerofill.Wanted(s) != l.Job.FillsZeros() || (series.Missing != "" && s.Series.Missing == ""):
 		return "--fill-zeros"
 	case len(series.By) > 0 && !slices.Equal(s.Series.By, series.By):
 		return "--by"

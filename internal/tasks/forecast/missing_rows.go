@@ -105,7 +105,8 @@ func (x *seriesSample) seriesWithGaps(found tidemill.SeriesSpec) (_ tidemill.Ser
 		return found, x.seriesIDs(slices.DeleteFunc(slices.Clone(x.table.Columns), func(c column) bool { return !slices.Contains(found.By, c.Name) }))
 	}
 	found = x.s.Series
-	if x.inferSparseStep(&found); !found.On() {
+	x.inferSparseStep(&found)
+	if !found.On() {
 		return found, nil
 	}
 	steps := x.stepsOfRows(&found)
