@@ -45,7 +45,8 @@ func (r *Resolver) Resolve(l tidemill.Lookup, joined *arrow.Schema, table Input)
 			return l, err
 		}
 	}
-	if MarkLocalDates(&l, joined, table.Schema); l.DigitDates {
+	MarkLocalDates(&l, joined, table.Schema)
+	if l.DigitDates {
 		elapsed, err := r.Events.countsElapsedTime(l.At)
 		l.DigitDates = !elapsed && !r.Job.Former.DaysAsSeconds
 		return l, err
