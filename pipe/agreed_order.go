@@ -48,7 +48,8 @@ func readAgreedOrder(ctx context.Context, records lease.Store, rec *Record) (_ *
 	if err := json.Unmarshal(e.Value, &stored); err != nil {
 		return nil, nil, fmt.Errorf("the order of pipe %s: %w: %w", rec.Name, tidemill.ErrCorrupt, err)
 	}
-	if a.revision = e.Revision; stored.Of != a.of { // an earlier pipe of this name had other topics
+	a.revision = e.Revision
+	if stored.Of != a.of { // an earlier pipe of this name had other topics
 		return a, rec.Cut, nil
 	}
 	a.span, err = order.DecodeSpan(stored.Span)

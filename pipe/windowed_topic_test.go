@@ -32,7 +32,8 @@ type owner struct {
 func (w *world) own(r *rand.Rand, rec *Record, into source.Topic) *owner {
 	w.Helper()
 	must := func(err error) {
-		if w.Helper(); err != nil {
+		w.Helper()
+		if err != nil {
 			w.Fatal(err)
 		}
 	}
@@ -148,7 +149,8 @@ func acrossPartitions(t *testing.T, r *rand.Rand) {
 		end[p]++
 		now += minute
 		if n := len(originals); n > 0 && r.IntN(3) == 0 {
-			if row = originals[max(0, n-1-r.IntN(4))]; inOrder {
+			row = originals[max(0, n-1-r.IntN(4))]
+			if inOrder {
 				row.ts = now
 			} else {
 				row.ts -= minute / 2

@@ -92,6 +92,7 @@ var ownLoops = map[string]string{
 	"internal/input/merged/sequencer.go":          "may have no end, and needs the reader's stamps",
 	"internal/cli/tableload/append_to_topic.go":   "sizes each read to match a batch of the file that it compares",
 	"pipe/waiting_events.go":                      "needs the reader's arrival times, and may read beyond its range",
+	"pipe/windowed_reader.go":                     "wraps the reader of another topic",
 	"internal/input/tables/joined_topic.go":       "wraps the reader of another topic",
 }
 

@@ -36,7 +36,8 @@ func (l historyLoads) extend(p int, now time.Time) {
 // await makes m wait for the partitions that are being loaded. It returns the time at which the first wait ends, or zero.
 func (l historyLoads) await(m *order.Merge, now time.Time) (next time.Time) {
 	for p, until := range l {
-		if m.Await(p, now.Before(until)); now.Before(until) {
+		m.Await(p, now.Before(until))
+		if now.Before(until) {
 			next = earlierDeadline(next, until)
 		}
 	}
