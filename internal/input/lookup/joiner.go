@@ -222,15 +222,16 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 		}
 		return nil
 	}
-	for _, f := range t.fields {
-		a := takeColumn(f.Type, values)
-		for _, c := range l.Columns {
-			if c.Column == f.Name && b.lacks(c) {
-				a.Retain()
-				b.add(joinedField(c.Name, f), a)
-			}
+	taken := make([]arrow.Array, len(t.fields))
+	for k, f := range t.fields {
+		taken[k] = takeColumn(f.Type, values)
+	}
+	defer rows.ReleaseAll(taken)
+	for _, c := range l.Columns { // in the order of Extend
+		if k := slices.IndexFunc(t.fields, func(f arrow.Field) bool { return f.Name == c.Column }); k >= 0 && b.lacks(c) {
+			taken[k].Retain()
+			b.add(joinedField(c.Name, t.fields[k]), taken[k])
 		}
-		a.Release()
 	}
 	return nil
 }

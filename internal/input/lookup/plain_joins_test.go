@@ -122,3 +122,12 @@ func TestSubqueriesCountTheRowsOfTheirDays(t *testing.T) {
 		}
 	}
 }
+
+func TestJoinedRowsHaveTheSchemaOfExtend(t *testing.T) {
+	l := tidemill.Lookup{Name: "c", Topic: "customers", Keys: []string{"id"}, By: []string{"customer"}}
+	l, rows, table := loadLookup(t, l, tidemill.TimeSpec{}, "customer; 1", "tier:text id age; gold 1 40")
+	joined, _, err := NewJoiner([]tidemill.Lookup{l}, rows.Schema()).Join([]*Table{table}, Events{Rows: rows})
+	if want := must(Extend(rows.Schema(), &l, table.Schema())); err != nil || !joined.Schema().Equal(want) {
+		t.Errorf("got %v, %v; want %v", joined, err, want)
+	}
+}
