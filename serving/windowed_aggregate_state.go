@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -373,7 +374,7 @@ func (f *windowState) addAggregates(rows arrow.RecordBatch, now time.Time, water
 	defer f.mu.RUnlock()
 	l.LabelsUpTo, l.Coverage = watermark, f.coverage
 	if f.coverage == nil && watermark > 0 { // only the snapshot is known
-		l.Coverage = &windowed.Coverage{Present: watermark, Expired: watermark}
+		l.Coverage = &windowed.Coverage{Present: watermark, Expired: watermark, Restored: math.MaxInt64}
 	}
 	with, err := f.part.Plan.Look(l, f.pages, rows, now.UnixMilli())
 	if err != nil {

@@ -28,7 +28,7 @@ gate: {{mode: "off"}}
 def test_time_of_a_row(client: tidemill.Client, topic: str) -> None:
     start = datetime.datetime(2026, 5, 1, tzinfo=datetime.timezone.utc)
     rows: list[dict[str, Any]] = []
-    for hour in range(300):  # each hour has its own card; every third card pays five times, and is stolen
+    for hour in range(298):  # each hour has its own card; every third card pays five times, and is stolen
         for n in range(5 if hour % 3 == 0 else 1):
             rows.append({"ts": start + datetime.timedelta(hours=hour, minutes=10 * n), "card": f"c{hour}", "fraud": int(n > 1)})
     client.produce(topic, pa.Table.from_pylist(rows))

@@ -42,7 +42,10 @@ func (f *WindowFollower) Coverage(ctx context.Context) (windowed.Coverage, error
 	slices.Sort(latest)
 	c.Present = windowed.PresentTime(latest[max(0, len(latest)-clockRows):])
 	if f.restored {
-		c.Expired = c.Present
+		c.Expired, c.Restored = c.Present, math.MaxInt64
+		if len(latest) > 0 {
+			c.Restored = latest[len(latest)-1]
+		}
 	}
 	if begins != math.MaxInt64 {
 		c.Begins = begins

@@ -193,8 +193,11 @@ func (p *Plan) addRowsAndAggregate(m *Pages, rows arrow.RecordBatch) error {
 			t, key := &m.tables[g.table], m.groups[k].keys[i]
 			x := m.pageRangeAt(k, g, ms)
 			tile, first, last := x.tile, x.first, x.last
-			own := t.findOrCreate(pageID(key, last), g.pageExpiry(last), &m.clock)
+			own, slot := t.findOrCreateSlot(pageID(key, last), g.pageExpiry(last), &m.clock)
 			if own != nil {
+				if m.watermark != nil {
+					t.noteTime(slot, ms)
+				}
 				if (tile-g.tiles)*g.tile < t.swept-g.horizon {
 					m.Late++
 				}

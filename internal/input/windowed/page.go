@@ -115,6 +115,7 @@ type pageTable struct {
 	limit  int
 	index  map[uint64]uint32 // slot of each page, keyed by page id
 	until  []int64           // expiry time of the page in each slot
+	newest []int64           // latest time of the rows that a follower has added to each slot; it may be shorter than until
 	chunks [][]float32       // page memory, in chunks of chunkPages pages
 	free   []uint32
 
@@ -142,13 +143,19 @@ func (t *pageTable) page(at uint32) []float32 {
 
 // findOrCreate returns the page with the given id, creating it if needed. It returns nil if the table is full.
 func (t *pageTable) findOrCreate(id uint64, until int64, c *medianEventTimeClock) []float32 {
-	if p := t.find(id); p != nil {
-		return p
+	page, _ := t.findOrCreateSlot(id, until, c)
+	return page
+}
+
+// findOrCreateSlot is like findOrCreate, and also returns the page's slot.
+func (t *pageTable) findOrCreateSlot(id uint64, until int64, c *medianEventTimeClock) ([]float32, uint32) {
+	at, ok := t.index[id]
+	if ok {
+		return t.page(at), at
 	}
 	if len(t.index) >= t.limit && !t.evictExpired(c) {
-		return nil
+		return nil, 0
 	}
-	var at uint32
 	if n := len(t.free); n > 0 {
 		at, t.free = t.free[n-1], t.free[:n-1]
 		clear(t.page(at))
@@ -160,7 +167,7 @@ func (t *pageTable) findOrCreate(id uint64, until int64, c *medianEventTimeClock
 		t.until = append(t.until, 0)
 	}
 	t.index[id], t.until[at] = at, until
-	return t.page(at)
+	return t.page(at), at
 }
 
 // evictExpired evicts expired pages, and reports whether the table now has space. It depends only on the rows seen, so a

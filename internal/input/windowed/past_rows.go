@@ -17,6 +17,9 @@ import (
 // liveLateness allows for queues, retries and the skew of clocks.
 const liveLateness = 10 * time.Minute
 
+// lateness returns how far a live row may lie behind the present, in milliseconds.
+func (p *Plan) lateness() int64 { return (p.slack + liveLateness).Milliseconds() }
+
 // Coverage describes the rows of a log that a follower's pages have not seen, because they precede the position at which it started.
 // Times are in Unix milliseconds.
 type Coverage struct {
@@ -24,10 +27,12 @@ type Coverage struct {
 	Begins  int64 // time before which the log never had rows
 	Unread  int64 // time before which rows were skipped
 	Expired int64 // pages that expired before this time may be missing from the restored snapshot
+	// Restored is a time that no row in the restored snapshot exceeds.
+	Restored int64
 }
 
 // FullCoverage returns the Coverage of pages that have seen a log from its start.
-func FullCoverage() Coverage { return Coverage{minTime, minTime, minTime, minTime} }
+func FullCoverage() Coverage { return Coverage{minTime, minTime, minTime, minTime, minTime} }
 
 // PresentTime returns the event time that a log has reached, given the times of its latest rows. It ignores the newest time, and up to
 // seven more if they are far ahead of the others, because a producer's clock may be wrong.
@@ -69,7 +74,7 @@ func (p *Plan) findLostValues(l *Looker, of []*Pages, now int64) {
 	if l.Coverage == nil || p.time == nil {
 		return
 	}
-	lateness := (p.slack + liveLateness).Milliseconds()
+	lateness := p.lateness()
 	present, known := l.Coverage.Present, false
 	for i, ms := range l.times {
 		if ms >= now-lateness && ms <= now+lateness {
@@ -140,10 +145,29 @@ func (p *Plan) losesValues(l *Looker, m *Pages, k, i int) bool {
 				return true
 			}
 		case n == x.own && x.tile == x.currentRowTile() && g.hasRows(page, int(x.slot)):
-			return true
+			knowsTimes := m.watermark != nil && !g.readsPagesBeforeAddingRow()
+			if !knowsTimes || ms-p.lateness() <= l.Coverage.Restored || ms <= m.tables[g.table].newestTime(pageID(l.groups[k].keys[i], n)) {
+				return true
+			}
 		}
 	}
 	return false
+}
+
+// noteTime records that the page in a slot has counted a row of the time ms.
+func (t *pageTable) noteTime(slot uint32, ms int64) {
+	for int(slot) >= len(t.newest) {
+		t.newest = append(t.newest, minTime)
+	}
+	t.newest[slot] = max(t.newest[slot], ms)
+}
+
+// newestTime returns a time that no row exceeds which a follower has added to a page.
+func (t *pageTable) newestTime(id uint64) int64 {
+	if slot := t.index[id]; int(slot) < len(t.newest) {
+		return t.newest[slot]
+	}
+	return minTime
 }
 
 // hasRows reports whether a tile of one of the group's pages has counted a row.

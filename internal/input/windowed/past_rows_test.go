@@ -61,7 +61,7 @@ func TestPastRowsAreRightOrLost(t *testing.T) {
 			s := job(column)
 			s.Label = tidemill.LabelSpec{Column: "amount", Type: tidemill.Regression, Delay: tidemill.Delay{Time: delay}}
 			p, log := compile(t, s), orderly(r, 600)
-			whole, expired, partial, then := p.Pages(), p.Pages(), p.Pages(), p.Pages()
+			whole, expired, partial, then := p.FollowerPages(), p.Pages(), p.FollowerPages(), p.Pages()
 			remembered(t, p, whole, r, log)
 			remembered(t, p, expired, r, log)
 			expired.Expire(log[400].ms)
@@ -135,6 +135,19 @@ func TestLiveRowsAreNeverLost(t *testing.T) {
 		if len(lost) != c.expectedLost {
 			t.Errorf("%s: %+v are lost", name, lost)
 		}
+	}
+}
+
+// A row that is later than all others of its key is answered, however late it comes.
+func TestNewestRowOfAKeyIsNeverLost(t *testing.T) {
+	const start, minute = 1_700_000_000_000, 60_000
+	p := compile(t, job(tidemill.MemorySpec{Name: "n", Count: "*", By: []string{"card"}, Within: 30 * 24 * time.Hour}))
+	m := p.FollowerPages()
+	if err := p.Note(m, record([]payment{{card: "a", ms: start}, {card: "b", ms: start + 99*minute}, {card: "b", ms: start + 100*minute}})); err != nil {
+		t.Fatal(err)
+	}
+	if lost := lostValues(t, p, m, start+100*minute, payment{card: "a", ms: start + 1}, payment{card: "a", ms: start}); len(lost) != 1 || lost[0].Row != 1 {
+		t.Errorf("%+v are lost", lost)
 	}
 }
 
