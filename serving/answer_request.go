@@ -345,8 +345,8 @@ func (v *version) mayBeMisnamed(in *Input, all []Input) bool {
 			absent = append(absent, c.name)
 		}
 	}
-	isFilter := task.Catalogue.In(v.model.Spec()) && strings.HasPrefix(in.Name, "(")
-	return isFilter || tidemill.Nearest(in.Name, absent) != ""
+	isOption := strings.HasPrefix(in.Name, "(") // such as task.TopInput
+	return isOption || tidemill.Nearest(in.Name, absent) != ""
 }
 
 func (v *version) errUnknownInput(name string) error {

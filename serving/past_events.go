@@ -24,7 +24,7 @@ func (v *version) refusePastEvents(lost []windowed.LostValue, sent arrow.RecordB
 			continue
 		}
 		advice := "use tidemill predict or tidemill explain, which read the topic; or send the windowed aggregates, which tidemill features computes"
-		if task.Catalogue.In(v.model.Spec()) {
+		if x.Column == task.HistoryColumn {
 			advice = "send the input " + task.HistoryColumn
 		}
 		return tidemill.Invalid("row %d "+errtext.PastEvent+", at %s, and the replica no longer has the value that %s had then",

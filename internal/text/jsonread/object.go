@@ -74,7 +74,8 @@ func (r *Reader) remainingMembers(layout *Layout, shared int, field func(key []b
 			if r.Next() != ',' {
 				return r.ErrorAtOffset("a comma or } is expected")
 			}
-			if r.pos++; r.TrailingCommas && r.Next() == '}' {
+			r.pos++
+			if r.TrailingCommas && r.Next() == '}' {
 				break
 			}
 		}

@@ -11,7 +11,7 @@ from ._pb import inference_pb2
 from .columns import Rows, absent, as_mapping, is_row
 
 SCALARS = {str, int, float, bool}
-FITTING = {"BYTES": {str}, "BOOL": {bool}}  # by datatype, the kinds of values that need no conversion; the default is numbers
+FITTING: dict[str, set[type]] = {"BYTES": {str}, "BOOL": {bool}}  # the kinds of values that a datatype takes, unless numbers
 
 
 def spelling(name: str, columns: Sequence[str], others: Sequence[str]) -> str | None:

@@ -49,7 +49,7 @@ var awkwardValues = []struct {
 	means, not         any
 }{
 	{"a time without a zone", "ts", "2026-03-10 23:30:00", "2026-03-10T14:30:00Z", "2026-03-10T23:30:00Z"},
-	{"a time with an offset", "ts", "2026-03-10T15:30:00+01:00", "2026-03-10 23:30:00", "2026-03-10 15:30:00"},
+	{"a time with an offset", "ts", "2026-03-11T00:30:00+10:00", "2026-03-10 23:30:00", "2026-03-11 00:30:00"},
 	{"an empty text", "note", "", nil, "other"},
 	{"a quoted number", "amount", "12.5", 12.5, nil},
 	{"a code with leading zeros", "zip", "00123", "00123", "123"},
