@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
@@ -111,8 +112,9 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 			}
 		}
 		perRow := feature.SchemaWithComputedColumns(s, schema)
-		for _, m := range s.Columns { // each declared windowed aggregate becomes a feature, and so does each expression over one
-			if !perRow.HasField(m.Name) {
+		for _, m := range spec.WithoutAliases(s).Columns { // each declared windowed aggregate becomes a feature, and so does each expression over one
+			if !perRow.HasField(m.Name) || windowed.IsAlias(s, m.Name) {
+				s.Features = slices.DeleteFunc(s.Features, func(f tidemill.FeatureSpec) bool { return f.Column == m.Name }) // inferred from the hidden column
 				f := tidemill.FeatureSpec{Name: m.Name, Column: m.Name}
 				if m.Recent != "" {
 					f.MultiHot = &tidemill.MultiHot{Max: m.N}

@@ -50,11 +50,6 @@ func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error)
 	if err != nil {
 		return s.stmt.RemapErrorPositions(err)
 	}
-	for i, m := range s.spec.Columns {
-		if m.Expr == "" && s.info.Schema.HasField(m.Name) {
-			return s.errorInStatement(fmt.Sprintf("columns[%d].name", i), fmt.Sprintf("topic %s has a column %q", s.info.Name, m.Name), "give this one another name")
-		}
-	}
 	if s.earlier == nil { // a pipe that continues has passed the first rows
 		if err := merged.CheckTimeOrder(ctx, s.spec, s.from, s.info, s.rec.Cut); err != nil {
 			return s.stmt.RemapErrorPositions(s.doc.ErrorAt("time.column", err))

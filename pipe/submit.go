@@ -127,6 +127,8 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := s.joinTables(ctx); err != nil {
 		return err
 	}
+	s.doc.SeparateWindowNames(s.info.Schema)
+	s.rec.Reads.Columns = s.spec.Columns
 	if err := s.checkSource(ctx, o.UntilEnd); err != nil {
 		return err
 	}

@@ -172,7 +172,7 @@ func (r *jobRunner) newColumnStats() *columnstats.PresenceCounts {
 	c.Expected = r.spec.Label.Delay.Time + r.spec.Time.MaxOutOfOrder
 	// A window is exact only to a twelfth of its length. An update that brings a label has the time of its first record.
 	if memory := r.model.Load().Memory; memory != nil && memory.Timed() && !windowed.CountsFirstRecordOnly(&r.spec) {
-		c.Tolerated = max(r.spec.Time.MaxOutOfOrder, memory.Longest()/12)
+		c.Tolerated = max(r.spec.Time.MaxOutOfOrder, memory.LongestBounded()/12)
 	}
 	if r.spec.Time.Zone == "" && r.model.Load().Plan.TimeIsLocal() {
 		c.Near = func(ahead time.Duration) string { return zone.NameForOffset(ahead, time.Now()) }

@@ -89,6 +89,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	defer l.close()
+	doc.SeparateWindowNames(l.Schema)
 	report := &rowset.Report{Notes: l.notes}
 	how := rowset.Options{Use: rowset.Listing, Ordered: true, Places: l.places, Place: doc.Place, Report: report}
 	join, notes, err := readJoins(ctx, &o, statement, doc.Spec, l.Set)

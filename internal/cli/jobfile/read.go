@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
@@ -77,9 +78,9 @@ func Columns(s *tidemill.Spec) []string {
 		names = append(names, f.Column)
 	}
 	made := map[string]bool{"": true, "*": true}
-	var read []string // columns that expressions read; these are input columns even if a computed column has the same name
+	var read, aggregated []string // columns that expressions and windows read; these are input columns even if the job has one of the same name
 	for _, m := range windowed.Columns(s) {
-		names = append(names, windowed.InputColumns(s, &m, nil)...)
+		aggregated = append(aggregated, windowed.InputColumns(s, &m, nil)...)
 		made[m.Name] = true
 		read = append(read, expr.ReferencedColumns(m.Expr)...)
 	}
@@ -87,7 +88,10 @@ func Columns(s *tidemill.Spec) []string {
 	for _, n := range read {
 		made[n] = windowed.IsAggregate(s, n)
 	}
-	names = append(names, read...)
+	for _, n := range aggregated {
+		made[n] = false
+	}
+	names = slices.Concat(names, aggregated, read)
 	out := names[:0]
 	for _, n := range names {
 		if !made[n] {

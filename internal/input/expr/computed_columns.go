@@ -107,7 +107,9 @@ func compileSpecExpressions(s *tidemill.Spec, schema *arrow.Schema, report bool)
 		n, err := Parse(text, s.Stream.Topic)
 		var p *Program
 		if err == nil && inputs != nil {
-			p, err = compileWithFiles(n, inputs, s.Former, s.Time.Zone, f, report)
+			if p = copyOfHistory(n, s, inputs); p == nil {
+				p, err = compileWithFiles(n, inputs, s.Former, s.Time.Zone, f, report)
+			}
 		}
 		if e := (*Error)(nil); report && errors.As(err, &e) {
 			remedy := e.Remedy
@@ -198,7 +200,7 @@ func (c *Columns) Schema(schema *arrow.Schema) *arrow.Schema {
 	}
 	fields, added := schema.Fields(), map[string]int{}
 	for _, m := range c.computed {
-		f := arrow.Field{Name: m.name, Type: m.Type.ArrowType(), Nullable: true}
+		f := arrow.Field{Name: m.name, Type: cmp.Or(m.list, m.Type.ArrowType()), Nullable: true}
 		if m.Type == Timestamp && (m.timeKind.isInstant() || (m.timeKind == dateOnly && m.former.UTCDates)) {
 			f = zone.MarkColumnAsInstants(f)
 		}

@@ -61,7 +61,7 @@ func (e *Evaluator) run(rows arrow.RecordBatch) (*vector, error) {
 	for i, in := range e.p.inputs {
 		at := rows.Schema().FieldIndices(in.name)
 		if len(at) == 0 {
-			return nil, tidemill.Invalid("column %q is missing", "send every column that the model needs", in.name)
+			return nil, missingColumnError(in.name)
 		}
 		if col := rows.Column(at[0]); !e.loadInputColumn(i, col) {
 			if wider := e.p.recompileForWidenedInts(rows.Schema()); wider != nil && e.p.schema != wider.schema && !e.grown {
@@ -134,6 +134,10 @@ func (e *Evaluator) runBlock(from, to int) bool {
 	return true
 }
 
+func missingColumnError(name string) error {
+	return tidemill.Invalid("column %q is missing", "send every column that the model needs", name)
+}
+
 func textLimitError(bytes int) error {
 	return tidemill.Invalid("%d bytes of text in one batch", "use smaller batches", bytes)
 }
@@ -141,6 +145,13 @@ func textLimitError(bytes int) error {
 // Column evaluates the expression for rows. It also returns the number of values that are null because the result was
 // invalid or the input could not be parsed.
 func (e *Evaluator) Column(rows arrow.RecordBatch) (column arrow.Array, none int, err error) {
+	if e.p.list != nil {
+		at := rows.Schema().FieldIndices(e.p.columns[0])
+		if len(at) == 0 {
+			return nil, 0, missingColumnError(e.p.columns[0])
+		}
+		return array.MakeFromData(rows.Column(at[0]).Data()), 0, nil
+	}
 	v, err := e.run(rows)
 	if err != nil {
 		return nil, 0, err

@@ -1,6 +1,8 @@
 package expr
 
 import (
+	"slices"
+
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
@@ -19,8 +21,9 @@ type Program struct {
 	schema   *arrow.Schema
 	files    *modelFiles
 	former   tidemill.Former
-	timeZone string // zone of local times; "" means UTC
-	slow     bool   // true if the program evaluates a model with SCORE, a pattern or a template
+	timeZone string         // zone of local times; "" means UTC
+	list     arrow.DataType // type of the history that the program copies; nil for all other programs
+	slow     bool           // true if the program evaluates a model with SCORE, a pattern or a template
 }
 
 // recompileForWidenedInts recompiles the program for a schema in which some integer columns have been widened to floats. It returns nil
@@ -45,6 +48,16 @@ func (p *Program) recompileForWidenedInts(rows *arrow.Schema) *Program {
 		return nil
 	}
 	return again
+}
+
+// copyOfHistory returns a program that copies a history of the job, if n names nothing else. Otherwise it returns nil. Expressions
+// have no other operation on lists.
+func copyOfHistory(n *Node, s *tidemill.Spec, schema *arrow.Schema) *Program {
+	isHistory := func(m tidemill.MemorySpec) bool { return m.Name == n.Name && m.Recent != "" }
+	if n.Op != OpColumn || !schema.HasField(n.Name) || !slices.ContainsFunc(s.Columns, isHistory) {
+		return nil
+	}
+	return &Program{columns: []string{n.Name}, list: schema.Field(schema.FieldIndices(n.Name)[0]).Type}
 }
 
 // instruction computes one register from other registers.

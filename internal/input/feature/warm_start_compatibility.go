@@ -132,6 +132,9 @@ func describeWindow(m *tidemill.MemorySpec) string {
 	for _, x := range m.Measures() {
 		what = x.Kind + " of " + x.Of
 	}
+	if m.ExcludeCurrent {
+		what += " without the current row"
+	}
 	if m.N > 0 {
 		what = fmt.Sprintf("%d %s", m.N, what)
 	}

@@ -54,7 +54,7 @@ func firstRecordRetention(s *tidemill.Spec) time.Duration {
 
 // addFirstRecordGroup adds the group that remembers first records. The other groups must have been laid out.
 func (p *Plan) addFirstRecordGroup() {
-	g := aggregateGroup{by: p.spec.Updates.ID, tile: 1, words: updatesHead, wait: (firstRecordRetention(p.spec) + p.Longest()).Milliseconds()}
+	g := aggregateGroup{by: p.spec.Updates.ID, tile: 1, words: updatesHead, wait: (firstRecordRetention(p.spec) + p.LongestBounded()).Milliseconds()}
 	what := fmt.Appendf(nil, "updates %q", g.by)
 	for _, c := range p.columnsStoredForUpdates() {
 		of := &p.columns[c]

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/tidemill/tidemill"
 )
 
 const day = 24 * time.Hour
@@ -17,6 +19,21 @@ const (
 	minTiles = 12 // minimum number of default tiles per window, so that a row reads at most a twelfth more than the window
 	maxTiles = 100
 )
+
+// Unbounded is the length of a window that looks back without a limit. It is about 50 years.
+const Unbounded = 18000 * day
+
+// DefaultWindowLength returns the length of a window that states none, or 0 if it needs one. The previous row may be at any distance.
+// A window over the label needs short tiles, because it ends with a whole tile.
+func DefaultWindowLength(s *tidemill.Spec, m *tidemill.MemorySpec) time.Duration {
+	switch {
+	case m.Period > 0 || m.Rows > 0 || m.Exact || m.Lag == "" && m.Since == "":
+		return m.Period
+	case m.Tile > 0 || DependsOnLabel(s, m):
+		return 30 * day
+	}
+	return Unbounded
+}
 
 // DefaultTileLength returns the default tile of a window: its listedTile, or else its evenTile. If it has neither, tile is 0, and near is
 // a similar window length that has one.

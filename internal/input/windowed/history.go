@@ -92,7 +92,7 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 		return nil
 	}
 	x, topic := m.Measures()[0], p.spec.Stream.Topic
-	h := &historyLayout{of: pageSection{column: x.Of, keep: keeps[x.Kind], nulls: !x.Known}, n: 1, slots: 1 + lateSlots, width: timeWords + 3, within: m.Within.Milliseconds(), tile: 1}
+	h := &historyLayout{of: pageSection{column: x.Of, keep: keeps[x.Kind], nulls: !x.Known, before: m.ExcludeCurrent || NeverHoldsCurrentRow(x.Kind)}, n: 1, slots: 1 + lateSlots, width: timeWords + 3, within: m.Within.Milliseconds(), tile: 1}
 	h.ofUser = m.Name == task.HistoryColumn && task.Catalogue.In(p.spec)
 	if n := ParseArgument(x.Of, topic, schema); n != nil {
 		var err error
@@ -215,7 +215,7 @@ func (h *historyLayout) slotToEvict(page []float32, ms int64) int {
 // computeRowValue computes the value of row i, which must not have been added yet, and reports whether it is non-null. pages
 // starts at page number first, and has nil for missing pages. The times of the values are appended to times, unless that is nil.
 func (h *historyLayout) computeRowValue(g *aggregateGroup, to, times *historyBuilder, pages [][]float32, first, ms int64, v *historyValues, i int) bool {
-	own := !g.label && (h.of.keep == keepLast || h.of.keep == keepFirst) && (h.of.nulls || !v.null[i])
+	own := !g.label && !h.of.before && (h.of.nulls || !v.null[i])
 	if own && h.of.keep == keepLast {
 		return to.appendOwnRowText(v, i)
 	}
@@ -266,7 +266,7 @@ func (p *Plan) readHistoryInputs(m *batchState, k int, rows arrow.RecordBatch, l
 	if !g.label {
 		labels = nil
 	}
-	if m.readOnly && (g.label || g.history.of.keep.excludesCurrentRow()) || g.label && !slices.ContainsFunc(labels, isNumber) {
+	if m.readOnly && (g.label || g.history.of.before) || g.label && !slices.ContainsFunc(labels, isNumber) {
 		r.history.setNull(len(m.times)) // these rows add no values, so they may lack the value columns
 		return nil
 	}
@@ -305,7 +305,7 @@ func (p *Plan) computeHistoryColumn(m *batchState, k, i int, x labelPageSpan, pa
 // reports whether it did.
 func (p *Plan) reusePreviousRowHistory(m *batchState, k, i int) bool {
 	g, keys := &p.groups[k], m.groups[k].keys
-	if i == 0 || g.history == nil || !g.history.of.keep.excludesCurrentRow() || keys[i] != keys[i-1] || m.times[i] != m.times[i-1] {
+	if i == 0 || g.history == nil || !(g.history.of.before || g.history.of.keep == keepLag) || keys[i] != keys[i-1] || m.times[i] != m.times[i-1] {
 		return false
 	}
 	for n, c := range g.columns {

@@ -409,7 +409,7 @@ func (p *Plan) addRowAndComputeColumns(m *batchState, group, i int, pages [][]fl
 // current row, and must run before the row is added. Otherwise it evaluates the others.
 func (g *aggregateGroup) evalStoredValueWindows(all []storedValueResult, pages [][]float32, first, tile, ms int64, before bool) {
 	for k := range g.windows {
-		if m := &g.measures[g.windows[k].measure]; m.keep != keepNone && m.keep.excludesCurrentRow() == before {
+		if m := &g.measures[g.windows[k].measure]; m.keep != keepNone && m.before == before {
 			all[k] = m.readWindow(&g.windows[k], pages, first, tile, ms)
 		}
 	}
@@ -435,7 +435,9 @@ func (g *aggregateGroup) add(page []float32, tile int, r *groupInput, i int) (be
 	for k := range g.measures {
 		m, x := &g.measures[k], 0.0
 		if m.keep != keepNone {
-			m.storeValueInTile(page[m.at:], tile, &r.raws[k], i)
+			if !m.storeValueInTile(page[m.at:], tile, &r.raws[k], i) {
+				beyond++
+			}
 			continue
 		}
 		if r.values[k] != nil {

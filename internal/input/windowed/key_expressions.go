@@ -23,7 +23,7 @@ func keyExpression(s *tidemill.Spec, by string, schema *arrow.Schema) *expr.Node
 		return nil
 	}
 	at := slices.IndexFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == by && m.Expr != "" })
-	if at < 0 {
+	if at < 0 || IndexOfAliased(s, &s.Columns[at]) >= 0 {
 		return ParseArgument(by, s.Stream.Topic, schema)
 	}
 	n, err := expr.Parse(s.Columns[at].Expr, s.Stream.Topic)

@@ -29,7 +29,7 @@ func addToLabelRing(page []float32, size int, label float64) {
 
 // evalLabelRing computes a column's value for row i, ignoring the newest skip labels. page may be nil.
 func evalLabelRing(to *outputColumn, i int, c *aggregateColumn, page []float32, size, skip int) {
-	count, value := 0, 0.0
+	count, value, all := 0, 0.0, moments{}
 	for back := skip; page != nil && back < min(skip+c.rows, int(page[1])); back++ { // visit the newest label first
 		bits, null := readStoredValue(page[ringHead+3*((int(page[0])+size-1-back)%size):])
 		if null {
@@ -37,6 +37,8 @@ func evalLabelRing(to *outputColumn, i int, c *aggregateColumn, page []float32, 
 		}
 		y := math.Float64frombits(bits)
 		switch count++; {
+		case c.keep.keepsMoments():
+			all.add(moments{count: 1, sum: doubleDouble{high: y}}, c.keep)
 		case count == 1, c.keep == keepFirst:
 			value = y
 		case c.keep == keepMin:
@@ -48,6 +50,8 @@ func evalLabelRing(to *outputColumn, i int, c *aggregateColumn, page []float32, 
 		}
 	}
 	switch to.valid[i] = count > 0 || c.kind == kindCount; {
+	case c.keep.keepsMoments():
+		to.setFromMoments(i, c.keep, all)
 	case c.kind == kindCount:
 		to.whole[i] = int64(count)
 	case c.kind == kindMean && count > 0:

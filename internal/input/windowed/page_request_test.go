@@ -96,7 +96,7 @@ func TestOneFunction(t *testing.T) {
 func oneFunction(t *testing.T, former tidemill.Former) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
-	spec := job(slices.Concat(columns, kept, histories)...)
+	spec := job(slices.Concat(columns, kept, histories, ofMoments)...)
 	spec.Former = former
 	p := compile(t, spec)
 	logs := [][]payment{random(r, 600), random(r, 900)}

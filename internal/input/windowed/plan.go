@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 // Plan is a job's windowed aggregates, compiled against a topic's schema. It is immutable and safe for concurrent use.
@@ -33,6 +34,8 @@ type Plan struct {
 	tables  []Table
 	exact   []exactColumn // the exact windows, whose columns follow the others (exact_plan.go)
 	inputs  []exactInput
+
+	readByExpressions colname.Set // the columns and windows that the job's expressions name
 }
 
 type aggregateKind uint8
@@ -110,6 +113,7 @@ type pageSection struct {
 	keep   storedValueKind
 	label  bool // whether the input is the label itself
 	nulls  bool // whether null values are kept instead of skipped
+	before bool // whether a row reads the measure before it is added, and so is not in its own window
 
 	ordered bool // whether the rows within a tile are ordered by event time (lag_since.go)
 }
@@ -140,6 +144,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	if CountsFirstRecordOnly(s) {
 		p.counted = newRowFilter(s, s.Updates.Where, schema)
 	}
+	p.readByExpressions = columnsReadByExpressions(s)
 	found, columns := planPartIndex{}, columnsWithDedup(s)
 	for i := range columns {
 		if m := &columns[i]; m.Expr == "" && !schema.HasField(m.Name) {
@@ -174,6 +179,16 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	p.assignTables()
 	p.horizon = p.staleCheckGroupIndex()
 	return p, nil
+}
+
+func columnsReadByExpressions(s *tidemill.Spec) colname.Set {
+	var names []string
+	for i := range s.Columns {
+		if n, err := expr.Parse(s.Columns[i].Expr, s.Stream.Topic); err == nil {
+			names = append(names, n.Columns()...)
+		}
+	}
+	return colname.NewSet(names...)
 }
 
 // NeedsEventTime reports whether the windows of s need the rows' event time.
@@ -240,6 +255,16 @@ func (p *Plan) assignTables() {
 // Tables returns the parameter tables that hold the plan's pages.
 func (p *Plan) Tables() []Table { return p.tables }
 
+// needsMoments reports whether a count, sum, mean or standard deviation is computed from moments. An expression would show the rounding
+// of other tiles: the sum of one value, minus that value, would not be 0.
+func (p *Plan) needsMoments(m *tidemill.MemorySpec) bool {
+	if m.Stddev != "" || m.ExcludeCurrent {
+		return true
+	}
+	_, isRead := p.readByExpressions.Find(m.Name)
+	return isRead && m.Count == "" && !p.spec.Former.RoundedSums
+}
+
 // addAggregateColumn adds an aggregate column to the plan, creating its group and measure if needed.
 func (p *Plan) addAggregateColumn(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, found planPartIndex) error {
 	if m.Exact {
@@ -247,7 +272,10 @@ func (p *Plan) addAggregateColumn(m *tidemill.MemorySpec, topic string, schema *
 	}
 	c := aggregateColumn{name: m.Name}
 	x := m.Measures()[0]
-	of, keeps := x.Of, keeps[x.Kind]
+	of, keeps, before := x.Of, keeps[x.Kind], m.ExcludeCurrent || NeverHoldsCurrentRow(x.Kind)
+	if keeps == keepNone && p.needsMoments(m) {
+		keeps = momentKinds[x.Kind]
+	}
 	switch {
 	case keeps != keepNone:
 		c.kind = kindKept
@@ -311,8 +339,8 @@ func (p *Plan) addAggregateColumn(m *tidemill.MemorySpec, topic string, schema *
 	if m.Name == feature.CopiesColumn && !p.spec.Former.OnlyLaterRepeats {
 		g.ahead = c.tiles
 	}
-	if c.measure = found.indexOf(len(g.measures), "measure %d %q %d %v", c.group, of, keeps, x.Known); c.measure == len(g.measures) {
-		g.measures = append(g.measures, pageSection{column: of, of: computed, whole: c.whole, keep: keeps, label: itself, nulls: !x.Known})
+	if c.measure = found.indexOf(len(g.measures), "measure %d %q %d %v %v", c.group, of, keeps, x.Known, before); c.measure == len(g.measures) {
+		g.measures = append(g.measures, pageSection{column: of, of: computed, whole: c.whole, keep: keeps, label: itself, nulls: !x.Known, before: before})
 	}
 	g.measures[c.measure].summed = g.measures[c.measure].summed || c.kind == kindSum || c.kind == kindMean
 	p.columns = append(p.columns, c)
@@ -434,6 +462,17 @@ func (p *Plan) Longest() time.Duration {
 		ms = max(ms, p.lookbackMillis(&p.groups[i]))
 	}
 	return max(time.Duration(ms)*time.Millisecond, p.longestExact())
+}
+
+// LongestBounded is like Longest, and ignores the windows without a limit.
+func (p *Plan) LongestBounded() time.Duration {
+	var most time.Duration
+	for i := range p.groups {
+		if d := time.Duration(p.lookbackMillis(&p.groups[i])) * time.Millisecond; d < Unbounded {
+			most = max(most, d)
+		}
+	}
+	return most
 }
 
 // Check returns the rows without a readable time, which cannot be assigned to a window.

@@ -195,11 +195,11 @@ func (w *tileComputeScratch) computeFromStoredValues(p *Plan, a *Asked, group, k
 			}
 		}
 		add := func() {
-			if r := &a.groups[group]; !r.isDuplicateOrUpdate(i) {
-				m.storeValueInTile(pages[own][m.at:], tile, &r.raws[k], i)
+			if r := &a.groups[group]; !r.isDuplicateOrUpdate(i) && !m.storeValueInTile(pages[own][m.at:], tile, &r.raws[k], i) {
+				w.Beyond++
 			}
 		}
-		if at[own] != absent && !m.keep.excludesCurrentRow() {
+		if at[own] != absent && !m.before {
 			add()
 		}
 		for _, c := range g.columns {
@@ -212,7 +212,7 @@ func (w *tileComputeScratch) computeFromStoredValues(p *Plan, a *Asked, group, k
 				a.outputs[c].setFromStoredValue(i, m, m.readWindow(&g.windows[of.window], pages[:own+1], x.first, x.tile, a.times[i]), a.times[i])
 			}
 		}
-		if at[own] != absent && m.keep.excludesCurrentRow() {
+		if at[own] != absent && m.before {
 			add()
 		}
 	}

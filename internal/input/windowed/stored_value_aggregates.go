@@ -25,7 +25,21 @@ const (
 	keepSince // the time of the last row before the current row
 	keepDistinct
 	keepRecent // the last n values before the current row (history.go)
+	// The remaining kinds keep moments (moments.go).
+	keepCount
+	keepSum
+	keepMean
+	keepStddev
 )
+
+// keepsMoments reports whether a tile of this kind holds moments.
+func (k storedValueKind) keepsMoments() bool { return k >= keepCount }
+
+// momentKinds maps the keys in a job file to the kinds that compute them from moments. Counts, sums and means use these only where
+// the smaller and faster tiles of keepNone do not suffice.
+var momentKinds = map[string]storedValueKind{
+	tidemill.MeasureCount: keepCount, tidemill.MeasureSum: keepSum, tidemill.MeasureMean: keepMean, tidemill.MeasureStddev: keepStddev,
+}
 
 // keeps maps the keys in a job file to their keep kinds.
 var keeps = map[string]storedValueKind{
@@ -49,8 +63,12 @@ func (m *pageSection) wordsPerTile() int {
 		return latestRows * latestRow
 	}
 	switch m.keep {
-	case keepNone:
+	case keepNone, keepCount:
 		return 0
+	case keepSum, keepMean:
+		return doubleDoubleWords
+	case keepStddev:
+		return 2 * doubleDoubleWords
 	case keepDistinct:
 		return setWords
 	}
@@ -80,6 +98,16 @@ type rawValues struct {
 	bits  []uint64
 	null  []bool // whether each row's value is null
 	times []int64
+	// integers is true if the bits are those of integers. A column of integers may have been widened to floats since the plan was compiled.
+	integers bool
+}
+
+// number returns the value of row i, for a measure that keeps moments.
+func (r *rawValues) number(i int) doubleDouble {
+	if r.integers {
+		return fromInt64(int64(r.bits[i]))
+	}
+	return doubleDouble{high: math.Float64frombits(r.bits[i])}
 }
 
 // read fills r with the values in col for measure m. If col is nil, the measure uses only the rows' times.
@@ -93,6 +121,9 @@ func (r *rawValues) read(m *pageSection, reader *feature.Reader, col arrow.Array
 		}
 	}
 	switch m.keep {
+	case keepCount:
+		clear(r.bits)
+		return nil
 	case keepSince:
 		for i, t := range times {
 			r.bits[i] = uint64(t)
@@ -102,7 +133,7 @@ func (r *rawValues) read(m *pageSection, reader *feature.Reader, col arrow.Array
 		return reader.Keys(r.bits, 1, col)
 	}
 	wholes := make([]int64, len(times))
-	if m.whole && reader.ReadIntegers(wholes, col) {
+	if r.integers = m.whole && reader.ReadIntegers(wholes, col); r.integers {
 		for i, v := range wholes {
 			r.bits[i] = uint64(v)
 		}
@@ -114,7 +145,7 @@ func (r *rawValues) read(m *pageSection, reader *feature.Reader, col arrow.Array
 	}
 	for i, v := range numbers {
 		r.bits[i] = math.Float64bits(v)
-		if m.whole {
+		if m.whole && !m.keep.keepsMoments() {
 			r.bits[i] = uint64(int64(math.Round(v)))
 		}
 		r.null[i] = r.null[i] || v != v
@@ -130,20 +161,22 @@ func (m *pageSection) storedValueLess(a, b uint64) bool {
 	return math.Float64frombits(a) < math.Float64frombits(b)
 }
 
-// storeValueInTile adds row i to a tile in the measure's part of a page.
-func (m *pageSection) storeValueInTile(page []float32, tile int, r *rawValues, i int) {
-	if r.null[i] && !m.nulls {
-		return
-	}
-	if m.ordered {
+// storeValueInTile adds row i to a tile in the measure's part of a page. It reports false if the value would overflow the tile.
+func (m *pageSection) storeValueInTile(page []float32, tile int, r *rawValues, i int) bool {
+	switch {
+	case r.null[i] && !m.nulls:
+		return true
+	case m.keep.keepsMoments():
+		return m.addToMomentsOfTile(page, tile, r.number(i))
+	case m.ordered:
 		addToLatestRowsOfTile(page, tile, r.bits[i], r.null[i], r.times[i])
-		return
+		return true
 	}
 	count := &page[tile]
 	if m.keep == keepDistinct {
 		addToDistinctSet(page[pageTiles+setWords*tile:][:setWords], r.bits[i])
 		*count = 1
-		return
+		return true
 	}
 	w := page[pageTiles+3*tile:][:3]
 	was, _ := readStoredValue(w)
@@ -152,6 +185,7 @@ func (m *pageSection) storeValueInTile(page []float32, tile int, r *rawValues, i
 		writeStoredValue(w, bits, r.null[i])
 	}
 	*count = 1
+	return true
 }
 
 // storedValueResult is the result of one window for an aggregate that stores values instead of summing them, such as a minimum or a
@@ -161,6 +195,7 @@ type storedValueResult struct {
 	has      bool
 	null     bool
 	distinct int64
+	moments  moments
 }
 
 // readWindow evaluates window w for a row with the given tile and time. pages starts at page number first.
@@ -188,6 +223,10 @@ func (m *pageSection) readWindow(w *window, pages [][]float32, first, tile, ms i
 			if page[t] == 0 {
 				continue
 			}
+			if m.keep.keepsMoments() {
+				k.moments.add(m.momentsOfTile(page, t), m.keep)
+				continue
+			}
 			if m.keep == keepDistinct {
 				sets = append(sets, page[pageTiles+setWords*t:][:setWords])
 				continue
@@ -211,6 +250,7 @@ func (m *pageSection) readWindow(w *window, pages [][]float32, first, tile, ms i
 // merge merges the result from another partition, where a producer may have put stray rows of the key.
 func (k *storedValueResult) merge(m *pageSection, o storedValueResult) {
 	k.distinct += o.distinct
+	k.moments.add(o.moments, m.keep)
 	if o.has && (!k.has || m.keep == keepMin && m.storedValueLess(o.bits, k.bits) || m.keep != keepMin && m.keep != keepFirst && m.storedValueLess(k.bits, o.bits)) {
 		k.bits, k.null, k.has = o.bits, o.null, true
 	}
@@ -219,6 +259,10 @@ func (k *storedValueResult) merge(m *pageSection, o storedValueResult) {
 // setFromStoredValue sets row i of an output column from the result of its window, for an aggregate that stores values instead of
 // summing them. ms is the row's time.
 func (to *outputColumn) setFromStoredValue(i int, m *pageSection, of storedValueResult, ms int64) {
+	if m.keep.keepsMoments() {
+		to.setFromMoments(i, m.keep, of.moments)
+		return
+	}
 	to.valid[i] = m.keep == keepDistinct || of.has && !of.null
 	switch {
 	case m.keep == keepDistinct:

@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/lookup"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/spec"
 )
 
@@ -49,7 +50,7 @@ func (j *Job) IntegerIDs(ctx context.Context, joins []tidemill.Lookup) (why []st
 		f := &s.Features[i]
 		fields, _ := schema.FieldsByName(f.Column)
 		isInteger := len(fields) == 1 && arrow.IsInteger(fields[0].Type.ID())
-		if !isInteger || !spec.HasNoTransform(f) || f.Impute != nil || readers[f.Column] > 1 || f.Column == s.Time.Column {
+		if !isInteger || windowed.IsAlias(s, f.Column) || !spec.HasNoTransform(f) || f.Impute != nil || readers[f.Column] > 1 || f.Column == s.Time.Column {
 			continue
 		}
 		if why[i] = WhyID(s, f, joins); why[i] != "" {

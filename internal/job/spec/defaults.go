@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
@@ -20,7 +21,7 @@ func ApplyDefaults(s *tidemill.Spec) {
 		setIfZero(&s.Dedup.Within, time.Hour)
 	}
 	for i := range s.Columns {
-		setIfZero(&s.Columns[i].Within, s.Columns[i].Period)
+		setIfZero(&s.Columns[i].Within, windowed.DefaultWindowLength(s, &s.Columns[i]))
 	}
 	keysOfTask(s).defaults(s)
 	setTextIfEmpty(&s.Label.Type, tidemill.Binary)
@@ -30,7 +31,13 @@ func ApplyDefaults(s *tidemill.Spec) {
 	for i := range s.Features {
 		f := &s.Features[i]
 		for _, c := range s.Columns {
-			if c.Name == f.Column && c.Recent != "" && f.Length == 0 { // by default, a feature on a history column reads all of its values
+			if c.Name != f.Column {
+				continue
+			}
+			if at := windowed.IndexOfAliased(s, &c); at >= 0 {
+				c = s.Columns[at]
+			}
+			if c.Recent != "" && f.Length == 0 { // by default, a feature on a history column reads all of its values
 				f.MultiHot = cmp.Or(f.MultiHot, &tidemill.MultiHot{})
 				setIfZero(&f.MultiHot.Max, c.N)
 			}

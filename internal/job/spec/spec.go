@@ -141,6 +141,7 @@ func ParseAndChange(data []byte, file string, change func(*tidemill.Spec)) (*Doc
 	if p := cmp.Or(findLongList(doc.Spec), limitFeatureValidationCost(doc.Spec, len(data))); p != nil {
 		return nil, joinSortedErrors(append(d.errs, doc.toInputError(*p)))
 	}
+	separateWindowsFromLabelAndTime(doc.Spec)
 	if SeriesImplyRegression(doc.Spec) { // small counts would otherwise be taken for classes
 		setTextIfEmpty(&doc.Spec.Label.Type, tidemill.Regression)
 	}

@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 // Write formats s as a statement that translates to the same job. It omits settings that have their default. The
 // features may be reordered as the statement requires.
 func Write(s *tidemill.Spec) (string, error) {
+	s = spec.WithoutAliases(s)
 	w := newStatementBuilder(s)
 	features := w.buildSelectList()
 	for _, p := range spec.JobSettings(s) {
@@ -69,19 +71,20 @@ const maxTried = 100
 // jobSemanticHash returns a hash of a job's meaning. It ignores the spelling of expressions and the order of columns and
 // features.
 func jobSemanticHash(s *tidemill.Spec) string {
-	c := *s
+	c := *spec.WithoutAliases(s)
+	c.Features = slices.Clone(s.Features)
+	readCopiesDirectly(&c)
 	c.Choice, c.Ignore, c.Stream.Events, c.Stream.Pipes, c.Stream.Lookups, c.CPUReason = nil, nil, "", nil, nil, ""
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
 	}
 	c.Where = canonicalExpression(c.Where, s.Stream.Topic)
-	c.Columns = slices.Clone(s.Columns)
 	for i := range c.Columns {
 		m := &c.Columns[i]
 		m.Expr = canonicalExpression(m.Expr, s.Stream.Topic)
 		texts := []*string{&m.Count, &m.Sum, &m.Mean, &m.Stddev, &m.Min, &m.Max, &m.Distinct, &m.First, &m.Last, &m.Lag, &m.Since, &m.Recent}
 		m.By = slices.Clone(m.By)
-		m.ExcludeCurrent = m.ExcludeCurrent && !windowed.NeverHoldsCurrentRow(m.Measures()[0].Kind)
+		m.ExcludeCurrent = m.ExcludeCurrent && m.Lag+m.Since+m.Recent == ""
 		for k := range m.By {
 			texts = append(texts, &m.By[k])
 		}
@@ -92,7 +95,6 @@ func jobSemanticHash(s *tidemill.Spec) string {
 		}
 	}
 	slices.SortFunc(c.Columns, func(a, b tidemill.MemorySpec) int { return strings.Compare(a.Name, b.Name) })
-	c.Features = slices.Clone(s.Features)
 	for i := range c.Features {
 		if hasDefaultStandardize(s, &c.Features[i]) {
 			c.Features[i].Standardize = nil
@@ -100,6 +102,21 @@ func jobSemanticHash(s *tidemill.Spec) string {
 	}
 	slices.SortFunc(c.Features, func(a, b tidemill.FeatureSpec) int { return strings.Compare(a.Name, b.Name) })
 	return c.Hash()
+}
+
+// readCopiesDirectly removes the expressions that only repeat a window or an earlier expression, and lets their features read that one.
+func readCopiesDirectly(s *tidemill.Spec) {
+	copied, first := map[string]string{}, map[string]string{}
+	for _, m := range s.Columns {
+		text := canonicalExpression(cmp.Or(m.Expr, expr.QuoteIdentifier(m.Name)), s.Stream.Topic)
+		if first[text] = cmp.Or(first[text], m.Name); first[text] != m.Name && m.Name != s.Label.Column {
+			copied[m.Name] = first[text]
+		}
+	}
+	s.Columns = slices.DeleteFunc(s.Columns, func(m tidemill.MemorySpec) bool { return copied[m.Name] != "" })
+	for i := range s.Features {
+		s.Features[i].Column = cmp.Or(copied[s.Features[i].Column], s.Features[i].Column)
+	}
 }
 
 // hasDefaultStandardize reports whether a feature's standardize setting only repeats the default for numbers. It returns false for
@@ -168,6 +185,8 @@ func (w *statementBuilder) buildSelectList() (options []formattedWithOption) {
 			if f.Name != m.Name {
 				renamed = append(renamed, formattedWithOption{[]string{"features", m.Name, "name"}, expr.QuoteText(f.Name)})
 			}
+		case m != nil && m.Expr != "": // the name could also mean a column of the topic
+			w.list = append(w.list, w.formatColumn(m)+" AS "+expr.QuoteIdentifier(f.Name))
 		case f.Name == f.Column:
 			w.list = append(w.list, expr.QuoteIdentifier(f.Column))
 		default:
@@ -227,7 +246,10 @@ func (w *statementBuilder) formatColumn(m *tidemill.MemorySpec) string {
 	if m.Period > 0 {
 		end = formatInterval(m.Period) + " PRECEDING"
 	}
-	over := "ORDER BY " + expr.QuoteIdentifier(w.order) + " RANGE BETWEEN " + formatInterval(m.Within) + " PRECEDING AND " + end
+	over := "ORDER BY " + expr.QuoteIdentifier(w.order)
+	if m.Within != windowed.Unbounded || m.Lag+m.Since == "" || m.ExcludeCurrent {
+		over += " RANGE BETWEEN " + formatInterval(m.Within) + " PRECEDING AND " + end
+	}
 	if by != nil {
 		over = "PARTITION BY " + strings.Join(by, ", ") + " " + over
 	}

@@ -5,13 +5,14 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 )
 
 // A windowed aggregate or a subquery inside an expression is an operand. It becomes an item of its own, which is computed but not
 // selected, and the expression reads that item's column.
 
 // An operand's column is named after the expression's column, its kind and its number, as in unusual_window_1.
-const windowInfix, subqueryInfix = "_window_", "_subquery_"
+const windowInfix, subqueryInfix = windowed.NameInfix, "_subquery_"
 
 // parseItemWithOperands parses an expression of the SELECT list. It appends the expression's operands to s.items, and returns the
 // nodes that stand for them, which have no names yet. An operand that is the whole expression is returned as the item.

@@ -65,14 +65,14 @@ func (r *parser) parseSelectItem(s *statement) {
 
 // declareItem records the name of an item, which must be new.
 func (r *parser) declareItem(s *statement, it *selectItem) {
-	if s.names[it.name.text] {
+	if s.names[it.name.text] != nil {
 		r.Fail(it.name.at, "give one of them another name", "column %s is already defined", expr.QuoteIdentifier(it.name.text))
 	}
 	if it.earlier != nil { // the other parts of the statement see a column of the joined events
 		it.earlier.Name = it.name.text
 		it.node, it.from = &expr.Node{Op: expr.OpColumn, Name: it.name.text}, it.at
 	}
-	s.names[it.name.text] = true
+	s.names[it.name.text] = it
 }
 
 // parsePredictCall parses a call such as PREDICT(fraud), PREDICT(sales, 0.9) or PREDICT(clicks, 'bought'). It returns the

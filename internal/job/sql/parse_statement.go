@@ -14,7 +14,7 @@ type statement struct {
 	model   identifier
 	options []parsedWithOption
 	items   []selectItem
-	names   map[string]bool // set of the items' names
+	names   map[string]*selectItem // the items by name, as they were declared
 	topic   identifier
 	joins   []Join // the joined tables
 	source  [2]int // start and end offsets of the FROM clause
@@ -99,7 +99,7 @@ type windowReference struct {
 }
 
 func (r *parser) statement() *statement {
-	s := &statement{names: map[string]bool{}, windows: map[string]*window{}}
+	s := &statement{names: map[string]*selectItem{}, windows: map[string]*window{}}
 	r.parseCreateOrInsertHead(s)
 	if r.Accept("WITH") {
 		r.options(s)

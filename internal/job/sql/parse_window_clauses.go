@@ -223,10 +223,10 @@ func (r *parser) resolveWindows(s *statement) {
 			r.Fail(it.at, sinceForm, "the time of the row before cannot be part of an expression")
 		}
 		switch {
-		case s.into && !it.estimate: // an exact window needs no bound
+		case s.into && !it.estimate, it.fn == "LAG", it.fn == since: // an exact window needs no bound, and LAG keeps only a few rows
 		case it.over.unbounded > 0:
 			r.Fail(it.over.unbounded, "write RANGE BETWEEN INTERVAL '7' DAY PRECEDING, or as far as it matters", "a window without a bound would keep every row forever")
-		case it.over.open > 0 && it.fn != "LAG" && it.fn != since:
+		case it.over.open > 0:
 			r.Fail(it.over.open-1, "add RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW", "this window has no bound")
 		}
 		switch history := measures[it.fn] == tidemill.MeasureRecent; {

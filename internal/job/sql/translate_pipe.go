@@ -186,12 +186,7 @@ func (r *parser) buildPipeYAMLTree(s *statement, p *Pipe) *yamlNode {
 			p.Items = append(p.Items, item)
 		}
 	}
-	for _, it := range s.items {
-		if it.over != nil {
-			root.add("time", "", it.over.order.at).add("column", spec.Quote(it.over.order.text), it.over.order.at)
-			break
-		}
-	}
+	addEventTimeOfWindows(s, root, columns)
 	if l := r.findDelayedLabelItem(s); l != nil && root.childByKey("time") == nil {
 		root.add("time", "", l.at).add("column", spec.Quote(l.late.RowTime), l.at)
 	}

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/tidemill/tidemill"
@@ -163,12 +162,7 @@ func (r *parser) buildJobYAMLTree(s *statement) *yamlNode {
 			histories[spec.Quote(s.items[i].name.text)] = true
 		}
 	}
-	for _, it := range s.items {
-		if it.over != nil {
-			root.add("time", "", it.over.order.at).add("column", spec.Quote(it.over.order.text), it.over.order.at)
-			break
-		}
-	}
+	addEventTimeOfWindows(s, root, columns)
 	addEventTimeOfJoins(s, root)
 	if len(columns.parts) > 0 {
 		root.parts = append(root.parts, columns)
@@ -217,6 +211,21 @@ func (r *parser) buildJobYAMLTree(s *statement) *yamlNode {
 	return root
 }
 
+// addEventTimeOfWindows makes the column that orders the windows the job's time.column.
+func addEventTimeOfWindows(s *statement, root, columns *yamlNode) {
+	at := slices.IndexFunc(s.items, func(it selectItem) bool { return it.over != nil })
+	if at < 0 {
+		return
+	}
+	order := s.items[at].over.order
+	root.add("time", "", order.at).add("column", spec.Quote(order.text), order.at)
+	if it := s.computedItem(order.text); it != nil && it.over == nil {
+		c, copied := columns.add("", "", order.at), spec.CopyOfTime(order.text)
+		c.add("name", spec.Quote(copied.Name), order.at)
+		c.add("expr", spec.Quote(copied.Expr), order.at)
+	}
+}
+
 // addEventTimeOfJoins makes the time as of which tables are joined the job's time.column, unless a window or an option names one.
 func addEventTimeOfJoins(s *statement, root *yamlNode) {
 	at := s.eventTimeOfJoins()
@@ -237,9 +246,16 @@ func (r *parser) addSelectItem(s *statement, it *selectItem, columns, features, 
 		return
 	}
 	plain := it.node != nil && it.node.Op == expr.OpColumn
+	if plain { // a feature would read the computed column of that name, whereas SQL and expressions prefer the topic's
+		hiding := s.computedItem(it.node.Name)
+		plain = hiding == nil || isLabel && hiding.over != nil
+	}
 	if isLabel && plain {
 		label.add("column", spec.Quote(it.node.Name), it.from)
 		return
+	}
+	if isLabel && it.over != nil && !s.into {
+		r.Fail(it.at, "compute it in a pipe", "the label cannot read a window")
 	}
 	if !plain {
 		c := columns.add("", "", it.name.at)
@@ -258,11 +274,11 @@ func (r *parser) addSelectItem(s *statement, it *selectItem, columns, features, 
 				}
 				c.add("by", w.keyAsYAML(), w.by[0].at)
 			}
-			within := w.within
-			if w.open > 0 {
-				within = unboundedLag
+			if w.open == 0 {
+				c.add("within", w.within.String(), w.at)
+			} else if !windowed.NeverHoldsCurrentRow(measures[it.fn]) { // only a pipe has such a window; LAG gets its length by default
+				c.add("within", windowed.Unbounded.String(), w.at)
 			}
-			c.add("within", within.String(), w.at)
 			if w.period > 0 {
 				c.add("period", w.period.String(), w.at)
 			}
@@ -287,6 +303,14 @@ func (r *parser) addSelectItem(s *statement, it *selectItem, columns, features, 
 	if it.name.text != it.node.Name {
 		f.add("name", spec.Quote(it.name.text), it.name.at)
 	}
+}
+
+// computedItem returns the expression or window function that has the given name, or nil.
+func (s *statement) computedItem(name string) *selectItem {
+	if it := s.names[name]; it != nil && (it.over != nil || it.node != nil && it.node.Op != expr.OpColumn) {
+		return it
+	}
+	return nil
 }
 
 // keyAsYAML returns the columns of PARTITION BY as a list. The items that name one window share the text.
@@ -338,9 +362,6 @@ func (r *parser) addAggregateArgument(to *yamlNode, key string, it *selectItem) 
 		to.add(key, spec.Quote("("+it.arg.node.String()+")"), it.arg.from)
 	}
 }
-
-// unboundedLag is how far LAG looks back in a window without a bound.
-const unboundedLag = 30 * 24 * time.Hour
 
 const ignoreNulls = " IGNORE NULLS"
 

@@ -17,7 +17,7 @@ func Conversions(s *tidemill.Spec) []tidemill.Spec {
 	storedWindows.Former = best.Former
 	f := &storedWindows.Former
 	f.EmptyIsText, f.CutTracebacks, f.OnlyLaterRepeats = was.EmptyIsText, was.CutTracebacks, was.OnlyLaterRepeats
-	f.InexactDelay, f.LagByPosition = was.InexactDelay, was.LagByPosition
+	f.InexactDelay, f.LagByPosition, f.RoundedSums = was.InexactDelay, was.LagByPosition, was.RoundedSums
 
 	least.Former.VisibleTies, least.Former.VisibleLabelSources = false, false
 	return []tidemill.Spec{best, storedWindows, least}

@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -86,6 +87,8 @@ type oldKafka struct {
 // apply completes s, which was decoded from the same record as old.
 func (old *oldSpec) apply(s *tidemill.Spec) {
 	s.Former = old.Rules.former()
+	hasSum := slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Sum != "" || m.Mean != "" })
+	s.Former.RoundedSums = hasSum && slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr != "" })
 	if task.ValueCounts.In(s) {
 		s.Former.AnomalyState = old.Rules.anomalyState()
 	}
