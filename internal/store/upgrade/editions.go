@@ -3,6 +3,7 @@ package upgrade
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -87,8 +88,12 @@ type oldKafka struct {
 // apply completes s, which was decoded from the same record as old.
 func (old *oldSpec) apply(s *tidemill.Spec) {
 	s.Former = old.Rules.former()
-	hasSum := slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Sum != "" || m.Mean != "" })
-	s.Former.RoundedSums = hasSum && slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr != "" })
+	s.Former.RoundedSums = slices.ContainsFunc(s.Columns, func(w tidemill.MemorySpec) bool {
+		namesIt := func(m tidemill.MemorySpec) bool {
+			return strings.Contains(strings.ToLower(m.Expr), strings.ToLower(w.Name))
+		}
+		return w.Sum+w.Mean != "" && slices.ContainsFunc(s.Columns, namesIt)
+	})
 	if task.ValueCounts.In(s) {
 		s.Former.AnomalyState = old.Rules.anomalyState()
 	}
