@@ -1,6 +1,7 @@
 package pipe
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -255,7 +256,8 @@ func requiredColumns(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 			}
 		}
 		if m.Expr == "" && windowed.NeedsEventTime(s) {
-			names = append(names, s.Time.Column)
+			clock := cmp.Or(feature.ComputedColumnExprs(s)[s.Time.Column], expr.QuoteIdentifier(s.Time.Column))
+			names = append(names, expr.ReferencedColumns(clock)...)
 		}
 	}
 	for _, f := range feature.WithSeriesFeatures(s) {

@@ -59,6 +59,9 @@ def features(binary: Path, folder: Path, select: str) -> pa.Table:
         "COUNT(*) OVER w AS ts, SUM(amount) OVER w AS spent",
         "EXTRACT(MINUTE FROM ts) AS ts, COUNT(*) OVER w AS n",
         "LAG(y) OVER w AS y",
+        "SUM(amount) OVER W AS y",
+        "EXTRACT(EPOCH FROM seen) - LAG(EXTRACT(EPOCH FROM seen)) OVER w AS a",
+        "LAG(rate) OVER w = 0.3 AS a, MAX(rate) OVER w > 0.3 AS b, SUM(0.1) OVER w = 0.3 AS c, MAX(card * 0.1) OVER w + 0.2 = 0.9 AS d",
         "MAX_BY(shop, ts, 3) OVER e AS shop",
         "STDDEV(amount) OVER w AS a, STDDEV_SAMP(amount) OVER e AS b, AVG(amount) OVER e AS c, MIN(amount) OVER e AS d",
         "COUNT(DISTINCT shop) OVER e AS a, FIRST_VALUE(shop) OVER e AS b, LAST_VALUE(shop) OVER e AS c, "

@@ -76,6 +76,7 @@ func readFile(ctx context.Context, cfg tableload.Config) (*tableload.Table, erro
 	if err != nil || cfg.KeepOrder {
 		return table, err
 	}
+	(&spec.Document{Spec: cfg.Job}).SeparateWindowNames(table.Set().Schema) // this may change the time column
 	if err := table.SortByTime(ctx); err != nil {
 		table.Close()
 		return nil, err

@@ -195,7 +195,7 @@ func (b *programBuilder) newInput(n *Node, f arrow.Field) typedRegister {
 	}
 	in := inputColumn{f.Name, typ, b.allocRegister(nil)}
 	b.p.inputs = append(b.p.inputs, in)
-	return typedRegister{in.reg, typ, n, is, part, 0}
+	return b.withMarkedPrecision(typedRegister{in.reg, typ, n, is, part, 0}, f)
 }
 
 func (b *programBuilder) failUnknownColumn(n *Node) {

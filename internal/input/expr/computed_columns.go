@@ -93,6 +93,9 @@ func compileSpecExpressions(s *tidemill.Spec, schema *arrow.Schema, report bool)
 		problems = append(problems, Problem{Path: path, What: fmt.Sprintf(what, args...), Remedy: remedy})
 	}
 	topic := schemaWithoutAggregates(s, schema)
+	if slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr != "" }) {
+		schema = markPrecisionOfWindows(s, schema)
+	}
 	named := make(map[string]int, len(s.Columns)) // index of the first column with each name
 	for i := range slices.Backward(s.Columns) {
 		named[s.Columns[i].Name] = i

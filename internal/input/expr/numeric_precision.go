@@ -1,8 +1,14 @@
 package expr
 
 import (
+	"fmt"
 	"math"
+	"slices"
 	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
 )
 
 // floatKind is the kind of a non-integer number. All kinds are computed in float64. As in DuckDB, a FLOAT is rounded to
@@ -18,6 +24,50 @@ const (
 
 // maxPlaces is the maximum number of places in a decimal. A number with more places becomes a double.
 const maxPlaces = 15
+
+// precision is the kind of a number and, for a decimal, its places.
+type precision struct {
+	kind   floatKind
+	places int
+}
+
+// precisionKey is the metadata key with which markPrecisionOfWindows states a column's precision.
+const precisionKey = "tidemill.precision"
+
+// markPrecisionOfWindows returns schema with marks on the windows whose results are decimals or have 32 bits. Their columns hold
+// doubles, and without the mark LAG(rate) = 0.1 would be false where rate = 0.1 was true.
+func markPrecisionOfWindows(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
+	if schema == nil || !s.Remembers() {
+		return schema
+	}
+	fields := schema.Fields()
+	keepPrecision := []string{tidemill.MeasureMin, tidemill.MeasureMax, tidemill.MeasureFirst, tidemill.MeasureLast, tidemill.MeasureLag}
+	for _, m := range s.Columns {
+		at, all := schema.FieldIndices(m.Name), m.Measures()
+		if len(at) == 0 || len(all) == 0 || fields[at[0]].Type.ID() != arrow.FLOAT64 {
+			continue
+		}
+		n, err := Parse(all[0].Of, s.Stream.Topic)
+		if err != nil || schema.HasField(all[0].Of) {
+			n = &Node{Op: OpColumn, Name: all[0].Of}
+		}
+		p, err := compileWithFiles(n, schema, s.Former, s.Time.Zone, nil, false)
+		if err == nil && p.Type == Double && (slices.Contains(keepPrecision, all[0].Kind) || m.Sum != "" && p.precision.kind == decimal) {
+			fields[at[0]].Metadata = arrow.NewMetadata([]string{precisionKey}, []string{fmt.Sprint(p.precision.kind, p.precision.places)})
+		}
+	}
+	return arrow.NewSchema(fields, nil)
+}
+
+// withMarkedPrecision rounds v, the value of column f, as markPrecisionOfWindows says.
+func (b *programBuilder) withMarkedPrecision(v typedRegister, f arrow.Field) typedRegister {
+	var p precision
+	text, _ := f.Metadata.GetValue(precisionKey)
+	if _, err := fmt.Sscan(text, &p.kind, &p.places); err != nil {
+		return v
+	}
+	return b.roundToPrecision(v, p.kind, p.places)
+}
 
 // literalKindAndDecimals returns the kind and the decimal places of a numeric literal.
 func literalKindAndDecimals(text string) (floatKind, int) {

@@ -10,20 +10,21 @@ import (
 
 // Program computes an expression. It is immutable and safe for concurrent use.
 type Program struct {
-	Type     Type
-	timeKind timestampKind
-	inputs   []inputColumn
-	steps    []instruction
-	fixed    []func(v *vector, n int) // for each constant register, the function that fills it; nil for other registers
-	result   int                      // index of the register that holds the result
-	columns  []string
-	node     *Node
-	schema   *arrow.Schema
-	files    *modelFiles
-	former   tidemill.Former
-	timeZone string         // zone of local times; "" means UTC
-	list     arrow.DataType // type of the history that the program copies; nil for all other programs
-	slow     bool           // true if the program evaluates a model with SCORE, a pattern or a template
+	Type      Type
+	timeKind  timestampKind
+	precision precision
+	inputs    []inputColumn
+	steps     []instruction
+	fixed     []func(v *vector, n int) // for each constant register, the function that fills it; nil for other registers
+	result    int                      // index of the register that holds the result
+	columns   []string
+	node      *Node
+	schema    *arrow.Schema
+	files     *modelFiles
+	former    tidemill.Former
+	timeZone  string         // zone of local times; "" means UTC
+	list      arrow.DataType // type of the history that the program copies; nil for all other programs
+	slow      bool           // true if the program evaluates a model with SCORE, a pattern or a template
 }
 
 // recompileForWidenedInts recompiles the program for a schema in which some integer columns have been widened to floats. It returns nil
@@ -89,6 +90,7 @@ func compileWithFiles(n *Node, schema *arrow.Schema, former tidemill.Former, tim
 		fail(n.At, "cast it: CAST(NULL AS DOUBLE)", "%s is always null", truncateForMessage(n.String()))
 	}
 	b.p.Type, b.p.timeKind, b.p.result = v.typ, v.timeKind, v.reg
+	b.p.precision = precision{v.floatKind, v.places}
 	for _, in := range b.p.inputs {
 		b.p.columns = append(b.p.columns, in.name)
 	}

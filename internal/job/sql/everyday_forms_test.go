@@ -27,6 +27,7 @@ func TestSpellingsOfTimeSincePreviousRow(t *testing.T) {
 func TestAdviceOnTimeSincePreviousRow(t *testing.T) {
 	for column, want := range map[string]string{
 		"o.ts - LAG(o.ts) OVER w": "write EXTRACT(EPOCH", "(o.ts - LAG(o.ts) OVER w) / 60": "write EXTRACT(EPOCH",
+		"EXTRACT(EPOCH FROM paid - LAG(paid) OVER W)": "write EXTRACT(EPOCH FROM paid) - LAG(EXTRACT(EPOCH FROM paid)) OVER",
 	} {
 		_, err := TranslatePipe([]byte("INSERT INTO gaps SELECT "+column+" AS gap FROM orders o WINDOW w AS (ORDER BY ts)"), "p.sql")
 		if err == nil || !strings.Contains(err.Error(), want) {

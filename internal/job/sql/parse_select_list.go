@@ -239,7 +239,7 @@ func (r *parser) parseTimeSincePreviousRow(s *statement) selectItem {
 		r.Next()
 	}
 	r.Expect(")", sinceForm)
-	it := selectItem{fn: since, of: identifier{"*", fn.At}}
+	it := selectItem{fn: since, of: identifier{"*", fn.At}, newest: identifier{clock, at}}
 	r.parseOverClause(s, fn, &it)
 	for range open {
 		r.Expect(")", sinceForm)

@@ -56,7 +56,7 @@ type selectItem struct {
 	ignoreNulls       bool              // whether the aggregate has IGNORE NULLS
 	estimate          bool              // whether the statement asks for an estimate by name, as in APPROX_COUNT_DISTINCT
 	n                 identifier        // number of values in a history
-	newest            identifier        // the column that orders a history's values
+	newest            identifier        // the column that orders a history's values, or whose previous time is subtracted
 	operand           bool              // whether the item is only part of a later item's expression
 	all               bool              // whether the item is *, or the * of one topic
 	table             string            // for an item such as c.*, the name before the dot

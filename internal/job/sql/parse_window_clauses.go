@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -188,12 +189,12 @@ func (r *parser) interval() time.Duration {
 func (r *parser) namedWindows(s *statement) {
 	for {
 		n := r.parseName("the window", "write WINDOW h AS ("+example+")")
-		if s.windows[n.text] != nil {
+		if s.windows[strings.ToLower(n.text)] != nil {
 			r.Fail(n.at, "give one of them another name", "window %s is already defined", n.text)
 		}
 		r.Expect("AS", "write WINDOW h AS ("+example+")")
 		r.Expect("(", "write WINDOW h AS ("+example+")")
-		s.windows[n.text] = r.parseWindowDefinition(n.at)
+		s.windows[strings.ToLower(n.text)] = r.parseWindowDefinition(n.at)
 		if !r.Accept(",") {
 			return
 		}
@@ -203,7 +204,7 @@ func (r *parser) namedWindows(s *statement) {
 // resolveWindows links items to the named windows that they use, and checks that all windows are ordered by the same column.
 func (r *parser) resolveWindows(s *statement) {
 	for _, ref := range r.named {
-		w := s.windows[ref.name.text]
+		w := s.windows[strings.ToLower(ref.name.text)]
 		if w == nil {
 			names := slices.Sorted(maps.Keys(s.windows))
 			remedy := "add WINDOW " + expr.QuoteIdentifier(ref.name.text) + " AS (" + example + ")"
@@ -221,6 +222,10 @@ func (r *parser) resolveWindows(s *statement) {
 		}
 		if it.operand && it.fn == "LAG" && it.of.text == it.over.order.text {
 			r.Fail(it.at, sinceForm, "the time of the row before cannot be part of an expression")
+		}
+		if it.fn == since && !strings.EqualFold(it.newest.text, it.over.order.text) {
+			r.Fail(it.newest.at, fmt.Sprintf("write EXTRACT(EPOCH FROM %[1]s) - LAG(EXTRACT(EPOCH FROM %[1]s)) OVER h", expr.QuoteIdentifier(it.newest.text)),
+				"LAG takes no time other than %s, which orders the window", expr.QuoteIdentifier(it.over.order.text))
 		}
 		switch {
 		case s.into && !it.estimate, it.fn == "LAG", it.fn == since: // an exact window needs no bound, and LAG keeps only a few rows

@@ -246,10 +246,7 @@ func (r *parser) addSelectItem(s *statement, it *selectItem, columns, features, 
 		return
 	}
 	plain := it.node != nil && it.node.Op == expr.OpColumn
-	if plain { // a feature would read the computed column of that name, whereas SQL and expressions prefer the topic's
-		hiding := s.computedItem(it.node.Name)
-		plain = hiding == nil || isLabel && hiding.over != nil
-	}
+	plain = plain && s.computedItem(it.node.Name) == nil // a feature would read the computed column, whereas SQL and expressions prefer the topic's
 	if isLabel && plain {
 		label.add("column", spec.Quote(it.node.Name), it.from)
 		return
