@@ -78,7 +78,7 @@ func ToUTF8(data []byte) []byte {
 		data = b
 	}
 	if body := bytes.TrimRight(data, " \r\n"); bytes.HasPrefix(data, []byte("```")) && bytes.HasSuffix(body, []byte("\n```")) {
-		data = append([]byte("#"), body[:len(body)-3]...)
+		data = body[bytes.IndexByte(body, '\n') : len(body)-3] // the empty first line keeps the numbers of the others
 	}
 	return data
 }
