@@ -120,15 +120,14 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if s.info, err = s.from.Info(ctx); err != nil {
 		return err
 	}
+	s.doc.SeparateWindowNames(s.info.Schema)
 	if _, err := feature.SettleTimeNumbers(s.spec, s.info.Schema, source.Sampler(ctx, s.from, s.info)); err != nil {
 		return err
 	}
-	s.rec.Reads.Time.Elapsed = s.spec.Time.Elapsed
+	s.rec.Reads.Time, s.rec.Reads.Columns = s.spec.Time, s.spec.Columns
 	if err := s.joinTables(ctx); err != nil {
 		return err
 	}
-	s.doc.SeparateWindowNames(s.info.Schema)
-	s.rec.Reads.Columns = s.spec.Columns
 	if err := s.checkSource(ctx, o.UntilEnd); err != nil {
 		return err
 	}

@@ -55,13 +55,13 @@ func resolveCopies(s *tidemill.Spec, topic colname.Set) {
 
 const copyOfTimeSuffix = " (time)"
 
-// CopyOfTime returns a column that reads the topic's column of the given name. A statement adds it if its windows are ordered by the
-// name of an expression, because SQL prefers a column of the topic.
+// CopyOfTime returns a column that reads the topic's column of the given name. A statement adds it if an expression is named like
+// its time, because SQL prefers a column of the topic.
 func CopyOfTime(name string) tidemill.MemorySpec {
 	return tidemill.MemorySpec{Name: name + copyOfTimeSuffix, Expr: expr.QuoteIdentifier(name)}
 }
 
-// resolveTimeColumn makes the CopyOfTime the job's time column, if the windows are ordered by the topic's column. Otherwise it removes it.
+// resolveTimeColumn makes the CopyOfTime the job's time column, if the statement means the topic's column. Otherwise it removes it.
 func resolveTimeColumn(s *tidemill.Spec, topic *arrow.Schema) {
 	copied, at := indexOfColumn(s, CopyOfTime(s.Time.Column).Name), indexOfColumn(s, s.Time.Column)
 	if copied < 0 || at < 0 {

@@ -186,11 +186,12 @@ func (r *parser) buildPipeYAMLTree(s *statement, p *Pipe) *yamlNode {
 			p.Items = append(p.Items, item)
 		}
 	}
-	addEventTimeOfWindows(s, root, columns)
+	addEventTimeOfWindows(s, root)
 	if l := r.findDelayedLabelItem(s); l != nil && root.childByKey("time") == nil {
 		root.add("time", "", l.at).add("column", spec.Quote(l.late.RowTime), l.at)
 	}
 	addEventTimeOfJoins(s, root)
+	addCopyOfTime(s, root, columns)
 	if len(columns.parts) > 0 {
 		root.parts = append(root.parts, columns)
 	}

@@ -162,8 +162,9 @@ func (r *parser) buildJobYAMLTree(s *statement) *yamlNode {
 			histories[spec.Quote(s.items[i].name.text)] = true
 		}
 	}
-	addEventTimeOfWindows(s, root, columns)
+	addEventTimeOfWindows(s, root)
 	addEventTimeOfJoins(s, root)
+	addCopyOfTime(s, root, columns)
 	if len(columns.parts) > 0 {
 		root.parts = append(root.parts, columns)
 	}
@@ -212,17 +213,22 @@ func (r *parser) buildJobYAMLTree(s *statement) *yamlNode {
 }
 
 // addEventTimeOfWindows makes the column that orders the windows the job's time.column.
-func addEventTimeOfWindows(s *statement, root, columns *yamlNode) {
-	at := slices.IndexFunc(s.items, func(it selectItem) bool { return it.over != nil })
-	if at < 0 {
-		return
+func addEventTimeOfWindows(s *statement, root *yamlNode) {
+	if at := slices.IndexFunc(s.items, func(it selectItem) bool { return it.over != nil }); at >= 0 {
+		order := s.items[at].over.order
+		root.add("time", "", order.at).add("column", spec.Quote(order.text), order.at)
 	}
-	order := s.items[at].over.order
-	root.add("time", "", order.at).add("column", spec.Quote(order.text), order.at)
-	if it := s.computedItem(order.text); it != nil && it.over == nil {
-		c, copied := columns.add("", "", order.at), spec.CopyOfTime(order.text)
-		c.add("name", spec.Quote(copied.Name), order.at)
-		c.add("expr", spec.Quote(copied.Expr), order.at)
+}
+
+// addCopyOfTime adds spec.CopyOfTime to columns, if an expression is named like the time that the statement's clauses compare.
+func addCopyOfTime(s *statement, root, columns *yamlNode) {
+	time := root.childByKey("time")
+	for _, it := range s.items {
+		if time != nil && it.over == nil && s.computedItem(it.name.text) != nil && time.childByKey("column").value == spec.Quote(it.name.text) {
+			c, copied := columns.add("", "", it.at), spec.CopyOfTime(it.name.text)
+			c.add("name", spec.Quote(copied.Name), it.at)
+			c.add("expr", spec.Quote(copied.Expr), it.at)
+		}
 	}
 }
 
