@@ -241,7 +241,6 @@ func TestSubmitRefuses(t *testing.T) {
 		{"INSERT INTO second WITH (name = 'b', partitions = ¦3) SELECT n FROM m", "topic second has 2 partitions, not 3"},
 		{"INSERT INTO a SELECT n, PREDICT(¦frod) AS risk FROM m", `there is no model "frod"`},
 		{"INSERT INTO a SELECT n, PREDICT(¦m) AS risk FROM second", `model m needs the column "city", which topic second does not have`},
-		{"INSERT INTO a SELECT *, COUNT(*) OVER (ORDER BY ts RANGE INTERVAL '1' HOUR PRECEDING) AS ¦price FROM m", `topic m has a column "price"`},
 		{"INSERT INTO a WITH (stream.from = ¦'yesterday') SELECT n FROM m", "unknown start"},
 		{"INSERT INTO a SELECT n, EXISTS (SELECT 1 FROM ¦mmm c WHERE c.n = m.n AND c.ts BETWEEN m.ts AND m.ts + INTERVAL '1' DAY) AS label FROM m", "produce the labels into a topic first"},
 		{"INSERT INTO a SELECT n, EXISTS (SELECT 1 FROM ¦other c WHERE c.n = m.n AND c.x BETWEEN m.ts AND m.ts + INTERVAL '1' DAY) AS label FROM m", "is not a timestamp"},

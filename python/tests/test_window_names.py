@@ -1,4 +1,4 @@
-"""A model's windows have their SQL meaning whatever their names, and their rounding does not show. DuckDB is the reference."""
+"""Windows have their SQL meaning whatever their names, and their rounding does not show. DuckDB is the reference."""
 
 from __future__ import annotations
 
@@ -38,8 +38,12 @@ def payments() -> pa.Table:
 
 
 def features(binary: Path, folder: Path, select: str) -> pa.Table:
+    return run_features(binary, folder, f"CREATE MODEL m AS SELECT {select}, y AS label FROM p {WINDOWS}")
+
+
+def run_features(binary: Path, folder: Path, statement: str) -> pa.Table:
     pq.write_table(payments(), folder / "p.parquet")
-    (folder / "job.sql").write_text(f"```sql\nCREATE MODEL m AS SELECT {select}, y AS label FROM p {WINDOWS}\n```\n")
+    (folder / "job.sql").write_text(f"```sql\n{statement}\n```\n")
     command = [str(binary), "features", "job.sql", "p.parquet", "--output", "out.parquet"]
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
@@ -61,7 +65,8 @@ def features(binary: Path, folder: Path, select: str) -> pa.Table:
         "LAG(y) OVER w AS y",
         "SUM(amount) OVER W AS y",
         "EXTRACT(EPOCH FROM seen) - LAG(EXTRACT(EPOCH FROM seen)) OVER w AS a",
-        "LAG(rate) OVER w = 0.3 AS a, MAX(rate) OVER w > 0.3 AS b, SUM(0.1) OVER w = 0.3 AS c, MAX(card * 0.1) OVER w + 0.2 = 0.9 AS d",
+        "LAG(rate) OVER w = 0.3 AS a, MAX(rate) OVER w > 0.3 AS b, SUM(0.1) OVER w = 0.3 AS c",
+        "MAX(card * 0.1) OVER w + 0.2 = 0.9 AS a",
         "MAX_BY(shop, ts, 3) OVER e AS shop",
         "STDDEV(amount) OVER w AS a, STDDEV_SAMP(amount) OVER e AS b, AVG(amount) OVER e AS c, MIN(amount) OVER e AS d",
         "COUNT(DISTINCT shop) OVER e AS a, FIRST_VALUE(shop) OVER e AS b, LAST_VALUE(shop) OVER e AS c, "
@@ -106,3 +111,11 @@ def test_rounding_does_not_show(binary: Path, tmp_path: Path) -> None:
     ]
     got = features(binary, tmp_path, ", ".join(f"{text} AS z{i}" for i, text in enumerate(zeros)))
     assert {text: set(got[f"z{i}"].to_pylist()) for i, text in enumerate(zeros)} == {text: {0} for text in zeros}
+
+
+def test_a_pipes_window_may_be_named_like_a_column(binary: Path, tmp_path: Path) -> None:
+    select = f"SELECT LAG(refund) OVER w AS refund, refund AS own, EXTRACT(HOUR FROM ts) AS ts FROM p {WINDOWS}"
+    got, db = run_features(binary, tmp_path, f"INSERT INTO out {select}"), duckdb.connect()
+    db.execute("SET TimeZone = 'UTC'")
+    db.register("p", payments())
+    assert [tuple(row.values()) for row in got.to_pylist()] == db.execute(f"{select} ORDER BY p.ts").fetchall()

@@ -31,7 +31,7 @@ func (d *Document) SeparateWindowNames(topic *arrow.Schema) {
 		isTaken := namesInUse(s, columns)
 		for i := range len(s.Columns) {
 			m := &s.Columns[i]
-			isUsersHistory := m.Name == task.HistoryColumn && task.Catalogue.In(s)
+			isUsersHistory := m.Name == task.HistoryColumn && task.History(s) != nil
 			if _, found := columns.Find(m.Name); found && m.Expr == "" && !isUsersHistory {
 				renameWindow(s, i, isTaken)
 			}
