@@ -34,7 +34,11 @@ func (j *pendingJob) planGateCuts(ctx context.Context) error {
 	if !s.Gate.Lined() {
 		return nil
 	}
-	tenths := gateCutsAtBacklogTenths(s, j.info.Next)
+	labelled, err := j.specFromFirstLabels(ctx)
+	if err != nil {
+		return err
+	}
+	tenths := gateCutsAtBacklogTenths(labelled, j.info.Next)
 	a.Proof = tenths[max(0, len(tenths)-3)]
 	delay, err := j.labelDelayInRows(ctx, tenths)
 	a.Proofs = addCutsForLabelDelay(s, tenths, delay)

@@ -10,7 +10,7 @@ import (
 // inferLabelUpdates sets the key updates if a later record brings a row's label, unless the job file sets it.
 func (j *pendingJob) inferLabelUpdates(ctx context.Context) error {
 	s := j.doc.Spec
-	if j.doc.Says("updates") || s.Series.Missing == tidemill.MissingIsZero || !s.Remembers() && !j.doc.Open() {
+	if j.doc.Says("updates") || j.unknownLabels != "" || s.Series.Missing == tidemill.MissingIsZero || !s.Remembers() && !j.doc.Open() {
 		return nil
 	}
 	u, note, err := updates.InferSettings(s, j.info.Schema, updates.TopicSampler(ctx, j.topic, j.info))

@@ -43,7 +43,7 @@ func (j *pendingJob) surveyWhere(ctx context.Context, s *tidemill.Spec) (*whereS
 		}
 		j.survey = found
 	}
-	if j.survey.read <= sampleRows {
+	if j.survey.read <= sampleRows && (j.unknownLabels == "" || j.survey.matching >= j.survey.read) {
 		return nil, nil
 	}
 	return &j.survey, nil
@@ -97,6 +97,7 @@ type samplePlan struct {
 // planSample plans a sample of up to n rows. Under a narrow where, the sample has only matching rows. If spread is set, these are
 // taken evenly from all that are read, and otherwise the first ones are taken.
 func (j *pendingJob) planSample(ctx context.Context, s *tidemill.Spec, n int64, spread bool) (samplePlan, error) {
+	s = j.withLabelRequired(s)
 	survey, err := j.surveyWhere(ctx, s)
 	if survey == nil {
 		return plainSample(n), err

@@ -48,7 +48,7 @@ func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) er
 		return err
 	}
 	out.Topic, out.Identity = info.Name, info.Identity
-	out.After, out.Open, out.Negate = l.After, l.Open, l.Query.Negate
+	out.After, out.Open, out.Negate, out.WritesUnknown = l.After, l.Open, l.Query.Negate, s.stmt.WritesUnknown
 	if l.Query.HasDefault {
 		out.Default = &l.Query.Default
 	}

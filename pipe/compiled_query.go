@@ -111,7 +111,8 @@ type transformedBatch struct {
 	offsets    []int64
 	versions   map[string]int64 // version that scored the rows, by model
 	notNumbers map[string]int64 // number of non-numeric results, by column
-	leftOut    map[string]int64 // number of rows that are not written, by reason
+	leftOut    map[string]int64 // number of rows that are not written or whose label is unknown, by reason
+	unknown    []int64          // offsets of the rows to append whose label is unknown
 }
 
 // transform computes the output rows for b. The caller keeps ownership of b, and may pass the same batch again. labels
@@ -159,7 +160,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	kept := make([]int, 0, int(b.Rows.NumRows())-len(out))
 	m.leftOut = countOmittedRecords(b.Bad)
 	var (
-		results       []float64
+		decided       joinResult // of the kept rows
 		repeats, late *array.Boolean
 	)
 	if h.windows.isExact() {
@@ -187,11 +188,11 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 			continue
 		}
 		if labels.verdicts != nil {
-			if v := labels.verdicts[i]; v != join.Write {
+			if v := labels.verdicts[i]; v == join.Untimed || v != join.Write && !h.q.rec.Reads.Labels.WritesUnknown {
 				m.leftOut[v.String()]++
 				continue
 			}
-			results = append(results, labels.labels[i])
+			decided.verdicts, decided.labels = append(decided.verdicts, labels.verdicts[i]), append(decided.labels, labels.labels[i])
 		}
 		kept = append(kept, i)
 		m.offsets = append(m.offsets, b.Offset(i))
@@ -199,12 +200,21 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	if len(kept) == 0 {
 		return transformedBatch{leftOut: m.leftOut}, nil
 	}
-	m.rows, m.notNumbers, err = h.project(ctx, b.Rows, kept, m.offsets, results)
+	m.rows, m.notNumbers, err = h.project(ctx, b.Rows, kept, m.offsets, decided)
 	if err == nil && changes != nil {
 		m.rows, err = h.q.table.complete(m.rows, changes, kept)
 	}
 	if err == nil && h.q.rec.Qualify != "" {
 		err = h.applyQualify(&m, b.Rows, kept, deletes)
+	}
+	for i, v := range decided.verdicts {
+		if v == join.Write {
+			continue
+		}
+		if at, passed := slices.BinarySearch(m.offsets, b.Offset(kept[i])); passed { // QUALIFY has counted the others
+			m.unknown = append(m.unknown, m.offsets[at])
+			m.leftOut[v.String()]++
+		}
 	}
 	return m, err
 }
@@ -245,7 +255,7 @@ func (h *transformer) useVersion(name string, v *loadedModelVersion) error {
 
 // project builds the target's columns for the rows whose indices are in kept, and counts the non-numeric results by
 // column. The arguments offsets and labels hold the offsets and the join results of the kept rows.
-func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, kept []int, offsets []int64, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
+func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, kept []int, offsets []int64, labels joinResult) (arrow.RecordBatch, map[string]int64, error) {
 	var remembered []string
 	if h.q.windows != nil {
 		remembered = h.q.windows.Made()
@@ -287,7 +297,7 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, kept [
 		switch {
 		case it.Label:
 			query := h.q.rec.Reads.labelJoinQuery()
-			a = query.Column(labels)
+			a = query.Column(labels.labels, labels.verdicts)
 			held = append(held, a)
 		case it.Change: // tableCopySettings.complete sets the values
 			a = array.MakeArrayOfNull(memory.DefaultAllocator, t, len(kept))

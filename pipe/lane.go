@@ -43,6 +43,7 @@ type lane struct {
 	joiner      *labelJoiner               // label join; nil if the pipe has no delayed labels
 	keySearch   *keyColumnSearch           // nil unless the pipe copies a table and knows no key columns
 	parts       []arrow.RecordBatch        // parts of the chunk that is being appended
+	labelled    [][]bool                   // for each row of parts, whether it counts as written; a row whose label is unknown does not
 	versions    map[string]int64           // version that scored the current chunk, by model
 	notNumbers  map[string]int64           // non-numeric results in the current chunk, by column; nil once reported
 	leftOut     map[string]int64           // unwritten rows of the current chunk, by reason; nil once reported
@@ -282,11 +283,14 @@ func (l *lane) splitOutputForAppends(m transformedBatch) (parts []core.Part, err
 		at := 0
 		for _, piece := range rows.Split(some, appendBytes) {
 			part := core.Part{Target: t}
-			for range piece.NumRows() {
+			labelled := make([]bool, piece.NumRows())
+			for i := range labelled {
+				_, unknown := slices.BinarySearch(m.unknown, m.offsets[idx[at]])
+				labelled[i] = !unknown
 				part.Offsets = append(part.Offsets, m.offsets[idx[at]])
 				at++
 			}
-			l.parts, parts = append(l.parts, piece), append(parts, part)
+			l.parts, l.labelled, parts = append(l.parts, piece), append(l.labelled, labelled), append(parts, part)
 		}
 		some.Release()
 	}
@@ -312,7 +316,13 @@ func (l *lane) append(ctx context.Context) (core.Event, error) {
 	switch {
 	case err == nil:
 		if l.moved != nil {
-			l.moved(l, 0, rest.NumRows())
+			var written int64
+			for _, is := range l.labelled[do.Part][do.Skip:] {
+				if is {
+					written++
+				}
+			}
+			l.moved(l, 0, written)
 		}
 		return core.Event{Kind: core.Appended}, nil
 	case errors.Is(err, tidemill.ErrConflict), errors.Is(err, tidemill.ErrExists):
@@ -345,7 +355,7 @@ func (l *lane) releaseOutputRows() {
 	for _, part := range l.parts {
 		part.Release()
 	}
-	l.parts = nil
+	l.parts, l.labelled = nil, nil
 }
 
 // closeReader closes the source reader. The next fetch reopens it at the offset that the core requests.

@@ -133,6 +133,8 @@ type Labels struct {
 	Open  bool          `json:"open,omitempty"`
 	// A gap between labels that is longer than Silence counts as an outage. 0 derives the limit from the labels.
 	Silence time.Duration `json:"silence"`
+	// WritesUnknown is true if a row whose label is unknown is written with a null label, unless it has no time.
+	WritesUnknown bool `json:"writes_unknown,omitempty"`
 
 	Where string `json:"where,omitempty"` // a condition on the label's columns; "" accepts all labels
 	// Function combines the Values of a row's labels: count, sum, mean, min, max, first or last. With "", the result is

@@ -56,16 +56,14 @@ type Query struct {
 	Negate     bool // whether Exists is written as NOT EXISTS
 }
 
-// Column returns the label column for results of Set.AggregateLabelsInWindow. The caller releases it.
-func (q *Query) Column(results []float64) arrow.Array { return q.ColumnWithNulls(results, nil) }
-
-// ColumnWithNulls is like Column, and makes the label null where unknown is true. unknown may be nil.
-func (q *Query) ColumnWithNulls(results []float64, unknown []bool) arrow.Array {
+// Column returns the label column for results of Set.AggregateLabelsInWindow. The label is null where the verdict is not Write. verdicts
+// may be nil. The caller releases the column.
+func (q *Query) Column(results []float64, verdicts []EventVerdict) arrow.Array {
 	b := array.NewBuilder(memory.DefaultAllocator, q.Function.Type())
 	defer b.Release()
 	b.Reserve(len(results))
 	for i, v := range results {
-		if unknown != nil && unknown[i] {
+		if verdicts != nil && verdicts[i] != Write {
 			b.AppendNull()
 			continue
 		}

@@ -217,7 +217,7 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 		q := queryOf(l.Aggregate)
 		for _, c := range l.Columns {
 			if b.lacks(c) {
-				b.add(arrow.Field{Name: c.Name, Type: q.Function.Type(), Nullable: true}, q.Column(results))
+				b.add(arrow.Field{Name: c.Name, Type: q.Function.Type(), Nullable: true}, q.Column(results, nil))
 			}
 		}
 		return nil

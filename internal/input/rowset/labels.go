@@ -49,10 +49,10 @@ type LabelCounts struct {
 // Labelled is the result of a label join. The label is the last column.
 type Labelled struct {
 	Set       // all rows, in their order; the label is null where it is unknown
-	Known Set // only the rows that a pipe would write
+	Known Set // only the rows whose label is known
 	LabelCounts
-	// Unknown reports for each row of a batch, with or without the label column, whether a pipe would leave it out.
-	Unknown func(arrow.RecordBatch) ([]bool, error)
+	// Verdicts returns the join's verdict on each row of a batch, with or without the label column.
+	Verdicts func(arrow.RecordBatch) ([]join.EventVerdict, error)
 }
 
 // A labeller holds all labels of a LabelJoin in memory.
@@ -86,7 +86,7 @@ func (s Set) WithLabels(ctx context.Context, labels Set, j LabelJoin) (Labelled,
 	if err := l.read(ctx, s, labels); err != nil {
 		return Labelled{}, err
 	}
-	out := Labelled{Unknown: l.unknown, LabelCounts: LabelCounts{LeftOut: map[string]int64{}}}
+	out := Labelled{Verdicts: l.verdicts, LabelCounts: LabelCounts{LeftOut: map[string]int64{}}}
 	err := s.Scan(ctx, func(batch arrow.RecordBatch) error {
 		key, times, err := l.join.KeysAndTimes(batch, l.RowKey, l.RowTime)
 		if err != nil {
@@ -207,17 +207,9 @@ func (l *labeller) decide(batch arrow.RecordBatch) ([]join.EventVerdict, []float
 	return l.join.Decide(key, times)
 }
 
-func (l *labeller) unknown(batch arrow.RecordBatch) ([]bool, error) {
+func (l *labeller) verdicts(batch arrow.RecordBatch) ([]join.EventVerdict, error) {
 	verdicts, _, err := l.decide(batch)
-	return areLeftOut(verdicts), err
-}
-
-func areLeftOut(verdicts []join.EventVerdict) []bool {
-	out := make([]bool, len(verdicts))
-	for i, v := range verdicts {
-		out[i] = v != join.Write
-	}
-	return out
+	return verdicts, err
 }
 
 // label returns the batch with its label column.
@@ -226,7 +218,7 @@ func (l *labeller) label(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if err != nil {
 		return nil, err
 	}
-	label := l.Query.ColumnWithNulls(results, areLeftOut(verdicts))
+	label := l.Query.Column(results, verdicts)
 	defer label.Release()
 	var fields []arrow.Field
 	var columns []arrow.Array
@@ -240,17 +232,17 @@ func (l *labeller) label(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
 
 // visitKnown calls f with the rows of batch whose label is known, if there are any.
 func (l *labeller) visitKnown(batch arrow.RecordBatch, f Visitor) error {
-	unknown, err := l.unknown(batch)
+	verdicts, err := l.verdicts(batch)
 	var known []int
-	for i, is := range unknown {
-		if !is {
+	for i, v := range verdicts {
+		if v == join.Write {
 			known = append(known, i)
 		}
 	}
 	if err != nil || len(known) == 0 {
 		return err
 	}
-	if len(known) < len(unknown) {
+	if len(known) < len(verdicts) {
 		if batch, err = rows.TakeByIndex(batch, known, memory.DefaultAllocator); err != nil {
 			return err
 		}

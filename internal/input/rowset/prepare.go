@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
+	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 )
@@ -19,8 +20,7 @@ type Use int
 const (
 	// Examples are the rows that the job trains on, in the order in which it reads them.
 	Examples Use = iota
-	// Listing has the examples in the order of the input. It also has the rows whose joined label is unknown, with a null label. These
-	// count in the windows of no example, because the job's topic lacks them.
+	// Listing has the examples in the order of the input. It also has the rows whose joined label is unknown, with a null label.
 	Listing
 	// Requests has each row of the input once, in its order. A row that the job's windows would not read gets the aggregates of a request.
 	Requests
@@ -32,9 +32,9 @@ type Options struct {
 	Tables zerofill.Tables // the tables to join
 	Labels *Labels         // nil if the rows get no label from a join
 	// OnlyPipe ends the preparation after the joins. The rows then keep their order, and without Labels the input is scanned only when
-	// the result is.
+	// the result is. A Listing then has all rows.
 	OnlyPipe bool
-	// Infer, unless nil, is called with the rows that the pipe would write. It may complete the job, as a submit does from its topic.
+	// Infer, unless nil, is called with the joined rows whose label is known. It may complete the job, as a submit does from its topic.
 	Infer func(joined Set) error
 
 	// Ordered is true if the rows are in the job's order already. Places then has the position of each in the input, or is nil.
@@ -65,11 +65,10 @@ type Prepared struct {
 	Set
 	Options
 	Plan *windowed.Plan // the windows that a scan computes; nil if there are none
+	// Verdicts is Labelled.Verdicts. It is nil for Requests, and without Labels.
+	Verdicts func(arrow.RecordBatch) ([]join.EventVerdict, error)
 
 	job *tidemill.Spec
-	// unknown finds the rows whose joined label is unknown, and known is the number of the others. unknown is nil if there are none to find.
-	unknown func(arrow.RecordBatch) ([]bool, error)
-	known   int64
 }
 
 // Prepare gives the rows of a table the columns that a running job computes, and leaves out those that it leaves out. The steps are those
@@ -87,15 +86,17 @@ func Prepare(ctx context.Context, job *tidemill.Spec, s Set, o Options) (*Prepar
 	if err := p.joinTables(); err != nil {
 		return nil, err
 	}
-	written, err := p.joinLabels(ctx)
+	known, err := p.joinLabels(ctx)
 	if err == nil && o.Infer != nil {
-		err = o.Infer(written)
+		err = o.Infer(known)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if o.OnlyPipe {
-		p.Set = written
+		if p.Use != Listing {
+			p.Set = known
+		}
 		return p, nil
 	}
 	if err := p.compileWindows(); err != nil {
@@ -116,24 +117,22 @@ func Prepare(ctx context.Context, job *tidemill.Spec, s Set, o Options) (*Prepar
 	return p, nil
 }
 
-// joinLabels adds the label of a label join, and returns the rows that the pipe would write.
+// joinLabels adds the label of a label join, and returns the rows for which it is known.
 func (p *Prepared) joinLabels(ctx context.Context) (Set, error) {
 	if p.Labels == nil {
 		return p.Set, nil
 	}
-	var total int64
-	labelled, err := p.counting(&total).WithLabels(ctx, p.Labels.Rows, p.Labels.Join)
+	labelled, err := p.WithLabels(ctx, p.Labels.Rows, p.Labels.Join)
 	if err != nil {
 		return Set{}, err
 	}
 	p.Set, p.Report.OddLabels = labelled.Set, labelled.Unused
-	if p.Use == Requests { // replicas count every event, whatever becomes of its label
+	if p.Use == Requests {
 		return p.Set, nil
 	}
-	p.unknown, p.known = labelled.Unknown, total
+	p.Verdicts = labelled.Verdicts
 	for reason, n := range labelled.LeftOut {
 		p.Report.LeaveOut(reason, n)
-		p.known -= n
 	}
 	return labelled.Known, nil
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
@@ -76,7 +77,7 @@ func (p *Prepared) orderOfJob(ctx context.Context, s Set, always bool) (order Or
 
 // scanWindows passes rows that are in the job's order through w, and counts those that are left out.
 func (p *Prepared) scanWindows(ctx context.Context, s Set, w *Windows, f rankedVisitor) error {
-	read, known := int64(0), p.known
+	var read int64
 	err := s.InBatchesOf(2*batchRows).Scan(ctx, func(batch arrow.RecordBatch) (err error) {
 		var (
 			out     arrow.RecordBatch
@@ -85,7 +86,7 @@ func (p *Prepared) scanWindows(ctx context.Context, s Set, w *Windows, f rankedV
 		if p.Use == Requests {
 			out, err = w.addRequests(batch)
 		} else {
-			out, omitted, err = p.addExamples(w, batch, &known)
+			out, omitted, err = p.addExamples(w, batch)
 		}
 		if err != nil {
 			return err
@@ -108,29 +109,17 @@ func (p *Prepared) scanWindows(ctx context.Context, s Set, w *Windows, f rankedV
 	return nil
 }
 
-// addExamples is Windows.Add for rows of which some may have an unknown label. known is the number of rows with a known label that are
-// still to come. The rows after the last of them count in each other's windows, as they will once their labels are known.
-func (p *Prepared) addExamples(w *Windows, batch arrow.RecordBatch, known *int64) (_ arrow.RecordBatch, omitted []feature.BadRow, err error) {
-	var (
-		unknown, uncounted []bool
-		unwritten          []feature.BadRow
-	)
-	if p.unknown != nil {
-		if unknown, err = p.unknown(batch); err != nil {
+// addExamples calls Windows.Add, and counts the rows that it omits.
+func (p *Prepared) addExamples(w *Windows, batch arrow.RecordBatch) (_ arrow.RecordBatch, omitted []feature.BadRow, err error) {
+	var verdicts []join.EventVerdict
+	if p.Verdicts != nil {
+		if verdicts, err = p.Verdicts(batch); err != nil {
 			return nil, nil, err
 		}
 	}
-	for i, isUnknown := range unknown {
-		if !isUnknown {
-			*known--
-		} else if p.Use == Examples {
-			unwritten = append(unwritten, feature.BadRow{Row: i})
-		}
-		uncounted = append(uncounted, isUnknown && *known > 0)
-	}
-	out, omitted, err := w.add(batch, unwritten, uncounted)
+	out, omitted, err := w.add(batch, verdicts, p.Use == Listing)
 	for _, row := range omitted {
-		if unknown == nil || !unknown[row.Row] { // the label join has counted the others
+		if verdicts == nil || verdicts[row.Row] == join.Write { // the label join has counted the others
 			p.Report.LeaveOut(row.Cause, 1)
 		}
 	}

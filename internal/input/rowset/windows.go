@@ -49,21 +49,25 @@ func NewWindows(job *tidemill.Spec, plan *windowed.Plan, s Set, report *Report) 
 }
 
 // Add returns the rows of the next batch that the job trains on, with the aggregates that they lack. omitted lists the other rows in
-// ascending order, with their causes. The caller releases the result.
-func (w *Windows) Add(batch arrow.RecordBatch) (_ arrow.RecordBatch, omitted []feature.BadRow, err error) {
-	return w.add(batch, nil, nil)
+// ascending order, with their causes. verdicts are those of the label join, or nil. The caller releases the result.
+func (w *Windows) Add(batch arrow.RecordBatch, verdicts []join.EventVerdict) (_ arrow.RecordBatch, omitted []feature.BadRow, err error) {
+	return w.add(batch, verdicts, false)
 }
 
-// add is like Add, and also omits the rows in dropped. A row for which uncounted is true gets the aggregates of a request, and does not
-// count in later rows. uncounted may be nil.
-func (w *Windows) add(batch arrow.RecordBatch, dropped []feature.BadRow, uncounted []bool) (_ arrow.RecordBatch, omitted []feature.BadRow, err error) {
+// add is like Add. If listsUnknown is true, the result also has the rows whose label is unknown.
+func (w *Windows) add(batch arrow.RecordBatch, verdicts []join.EventVerdict, listsUnknown bool) (_ arrow.RecordBatch, omitted []feature.BadRow, err error) {
 	if omitted, err = w.unread(batch); err != nil {
 		return nil, nil, err
 	}
-	omitted = union(omitted, dropped)
-	read := feature.DropRows(batch, omitted)
+	for row, v := range verdicts {
+		if v == join.Untimed && w.Plan != nil { // the job's topic lacks these rows
+			omitted = append(omitted, feature.BadRow{Row: row, Cause: v.String()})
+		}
+	}
+	omitted = sortedOnce(omitted)
+	read, inBatch := feature.DropRows(batch, omitted), without(sequence(0, batch.NumRows()), omitted)
 	defer read.Release()
-	aggregated, err := w.withAggregates(read, without(uncounted, omitted))
+	aggregated, err := w.withAggregates(read, nil)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -72,14 +76,16 @@ func (w *Windows) add(batch arrow.RecordBatch, dropped []feature.BadRow, uncount
 	if w.Plan != nil {
 		skipped = w.Plan.RowsSkippedByTraining(aggregated)
 	}
-	if len(skipped) > 0 {
-		inBatch := without(sequence(0, batch.NumRows()), omitted)
-		for _, row := range skipped {
-			omitted = append(omitted, feature.BadRow{Row: int(inBatch[row.Row]), Cause: row.Cause})
+	for row, v := range without(verdicts, omitted) {
+		if v != join.Write && !listsUnknown {
+			skipped = append(skipped, feature.BadRow{Row: row, Cause: v.String()})
 		}
-		omitted = union(omitted, nil)
 	}
-	return feature.DropRows(aggregated, skipped), omitted, nil
+	skipped = sortedOnce(skipped)
+	for _, row := range skipped {
+		omitted = append(omitted, feature.BadRow{Row: int(inBatch[row.Row]), Cause: row.Cause})
+	}
+	return feature.DropRows(aggregated, skipped), sortedOnce(omitted), nil
 }
 
 // addRequests returns all rows of the next batch with their aggregates. Those that the job's windows do not read count in no other row.
@@ -107,7 +113,7 @@ func (w *Windows) unread(batch arrow.RecordBatch) (bad []feature.BadRow, err err
 	for _, row := range w.Plan.Check(batch) {
 		bad = append(bad, feature.BadRow{Row: row.Row, Cause: join.Untimed.String()})
 	}
-	return union(bad, nil), nil
+	return sortedOnce(bad), nil
 }
 
 // readRows returns the rows of s that the windows read.
@@ -198,9 +204,8 @@ func SelectColumns(batch arrow.RecordBatch, keep func(name string) bool) arrow.R
 	return array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, batch.NumRows())
 }
 
-// union returns the rows of both lists in ascending order, each with its first cause.
-func union(first, second []feature.BadRow) []feature.BadRow {
-	all := slices.Concat(first, second)
+// sortedOnce sorts rows in place, and returns each once, with its first cause.
+func sortedOnce(all []feature.BadRow) []feature.BadRow {
 	slices.SortStableFunc(all, func(a, b feature.BadRow) int { return a.Row - b.Row })
 	return slices.CompactFunc(all, func(a, b feature.BadRow) bool { return a.Row == b.Row })
 }

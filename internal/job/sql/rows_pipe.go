@@ -74,6 +74,14 @@ func (r *parser) needsRowsPipe(s *statement) bool {
 	return r.findDelayedLabelItem(s) != nil || len(s.lookups()) > 0
 }
 
+// readsOtherRows reports whether a model has a window, a history or dedup, or an option that can give it one. These must count the rows
+// whose label is unknown too, as replicas do.
+func (s *statement) readsOtherRows() bool {
+	return slices.ContainsFunc(s.items, func(it selectItem) bool { return it.over != nil }) || slices.ContainsFunc(s.options, func(o parsedWithOption) bool {
+		return slices.Contains([]string{"dedup", "columns", "recommend", "anomalies"}, o.path[0])
+	})
+}
+
 // generateRowsPipe generates the pipe for a model with a delayed label or joins. It returns nil for other models.
 func (r *parser) generateRowsPipe(s *statement) *Rows {
 	if !r.needsRowsPipe(s) {
@@ -100,6 +108,10 @@ func (r *parser) generateRowsPipe(s *statement) *Rows {
 	}
 	if at := s.eventTimeForPlainJoins(); at != "" {
 		b.WriteString(open + "time.column = " + expr.QuoteText(at))
+		open = ", "
+	}
+	if rows.Label != "" && s.readsOtherRows() {
+		b.WriteString(open + AtUnknown + " = 'null'")
 		open = ", "
 	}
 	if open == ", " {

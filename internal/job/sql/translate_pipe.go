@@ -31,6 +31,8 @@ type Pipe struct {
 	Joins      []Join // the joined tables, followed by the aggregates over other topics
 	// Operands names the windowed aggregates and subqueries inside expressions. They are not among the output's columns.
 	Operands []string
+	// WritesUnknown is true if a row whose delayed label is unknown is written with a null label.
+	WritesUnknown bool
 	// Qualify is a condition on the columns of the SELECT list and of the input; "" if there is none.
 	Qualify string
 
@@ -77,6 +79,7 @@ const (
 	AtKey        = "key"
 	AtPartitions = "partitions"
 	AtSilence    = "labels.silence"
+	AtUnknown    = "labels.unknown"
 	AtQualify    = "QUALIFY"
 
 	AtDedup       = "dedup.column"
@@ -246,6 +249,11 @@ func (r *parser) storePipeOptions(s *statement, p *Pipe) (reads []parsedWithOpti
 			p.Partitions, p.at[full] = n, o.from
 		case AtSilence:
 			p.Silence, p.at[full] = r.optionDuration(&o, "write labels.silence = '3d'"), o.from
+		case AtUnknown:
+			if o.value != `"null"` {
+				r.Fail(o.from, "write labels.unknown = 'null', or omit it to leave such rows out", "%s can only be 'null'", full)
+			}
+			p.WritesUnknown, p.at[full] = true, o.from
 		case AtDedup:
 			p.Dedup, p.at[full] = r.optionText(&o, "write dedup.column = 'id'"), o.from
 		case AtDedupWithin:
@@ -259,7 +267,7 @@ func (r *parser) storePipeOptions(s *statement, p *Pipe) (reads []parsedWithOpti
 		default:
 			if !slices.ContainsFunc(pipeOptions, func(k string) bool { return full == k || strings.HasSuffix(k, ".") && strings.HasPrefix(full, k) }) {
 				remedy := "there are name, key, partitions, dedup.column, stream.from, train.until_end and time.max_out_of_order"
-				if near := tidemill.Nearest(full, []string{AtName, AtKey, AtPartitions, AtSilence, AtDedup, AtDedupWithin, "time.column", "stream.from", "stream.offsets", "train.until_end", "train.max_rows", "time.max_out_of_order", "time.zone"}); near != "" {
+				if near := tidemill.Nearest(full, []string{AtName, AtKey, AtPartitions, AtSilence, AtUnknown, AtDedup, AtDedupWithin, "time.column", "stream.from", "stream.offsets", "train.until_end", "train.max_rows", "time.max_out_of_order", "time.zone"}); near != "" {
 					remedy = "did you mean " + near + "?"
 				}
 				r.Fail(o.at, remedy, "a statement that fills a topic has no option %s", full)

@@ -3,9 +3,7 @@ package backtest
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -199,7 +197,7 @@ func (r *backtestRun) eventTimeSpec() (s tidemill.Spec) {
 // loadSortedRows joins the rows with their tables and labels, and stores them in the order of the replay.
 func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	cfg, clock := &r.cfg, r.eventTimeSpec()
-	o := rowset.Options{Tables: cfg.Tables, OnlyPipe: true, Report: &r.report}
+	o := rowset.Options{Use: rowset.Listing, Tables: cfg.Tables, OnlyPipe: true, Report: &r.report}
 	if r.join != nil {
 		o.Labels = &rowset.Labels{Rows: cfg.Labels, Join: r.join.LabelJoin}
 		o.Labels.Join.RowTime = clock.Time.Column
@@ -213,13 +211,16 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 		use = timeNeeded
 	}
 	progress := func(rows int64) { cfg.Progress(rows, 0) }
-	if r.history, err = readPastRows(ctx, joined.Set, clock, use, progress); err != nil {
+	if r.history, err = readPastRows(ctx, withoutUntimed(joined), clock, use, progress); err != nil {
 		return err
 	}
 	if err := r.keepLateRowsInPlace(ctx, progress); err != nil {
 		return err
 	}
 	h := r.history
+	if err := h.setAsideUnknown(ctx, joined.Verdicts); err != nil {
+		return err
+	}
 	h.appended = cfg.Appended
 	switch r.schema = h.Schema(); {
 	case h.Rows() == 0 && r.report.LeftOut != nil:
@@ -287,22 +288,6 @@ func (r *backtestRun) findScoredRange(ctx context.Context) (err error) {
 	return nil
 }
 
-// scanFirstRows calls f with the first n rows of the history, with their times. f returns io.EOF to stop early.
-func (r *backtestRun) scanFirstRows(ctx context.Context, n int64, f func(arrow.RecordBatch, []int64) error) (err error) {
-	for reader := r.history.Reader(); n > 0 && err == nil; {
-		var rec arrow.RecordBatch
-		var times []int64
-		if rec, times, err = reader.Next(); err == nil {
-			k := min(n, rec.NumRows())
-			err, n = cmp.Or(ctx.Err(), f(rec.NewSlice(0, k), times[:k])), n-k
-		}
-	}
-	if errors.Is(err, io.EOF) {
-		return nil
-	}
-	return err
-}
-
 // A pastRowChunk is consecutive rows of the history.
 type pastRowChunk struct {
 	rows  arrow.RecordBatch
@@ -310,6 +295,8 @@ type pastRowChunk struct {
 	times []int64
 	// known holds, for each row, the number of rows whose labels have arrived when that row is predicted.
 	known []int64
+	// all also has the rows between these whose joined label is unknown, which count only in windows.
+	all judgedRows
 }
 
 func (c *pastRowChunk) end() int64 { return c.first + int64(len(c.times)) }
@@ -321,8 +308,9 @@ func (r *backtestRun) runContenders(ctx context.Context, players []*contenderRun
 		c       pastRowChunk
 		waiting []int64 // the times of the rows whose labels have not arrived
 	)
-	return r.scanFirstRows(ctx, r.until, func(rec arrow.RecordBatch, times []int64) error {
-		c = pastRowChunk{rows: rec, first: c.end(), times: times, known: c.known[:0]}
+	return r.history.scanWithUnknown(ctx, r.until, func(all judgedRows) error {
+		rec, times := all.labelled()
+		c = pastRowChunk{rows: rec, first: c.end(), times: times, known: c.known[:0], all: all}
 		for i, t := range times {
 			rank := c.first + int64(i)
 			known := max(0, rank-r.delay.Rows)
@@ -345,7 +333,7 @@ func (r *backtestRun) runContenders(ctx context.Context, players []*contenderRun
 				return nil
 			})
 		}
-		if err := g.Wait(); err != nil {
+		if err := g.Wait(); err != nil || len(times) == 0 {
 			return err
 		}
 		r.cfg.Progress(c.end(), r.until)

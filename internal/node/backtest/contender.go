@@ -9,7 +9,6 @@ import (
 	"io"
 	"slices"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
@@ -161,7 +160,11 @@ func (r *backtestRun) completeContenderSpecs(ctx context.Context, store *blob.Bu
 		return nil, err
 	}
 	size := 0
-	err = r.scanFirstRows(ctx, n, func(rec arrow.RecordBatch, _ []int64) error {
+	err = r.history.scanWithUnknown(ctx, n, func(all judgedRows) error {
+		rec, times := all.labelled()
+		if len(times) == 0 {
+			return nil
+		}
 		if size += rows.Size(rec); size > sampleBytes && size > rows.Size(rec) {
 			return io.EOF
 		}

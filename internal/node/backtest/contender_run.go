@@ -150,6 +150,10 @@ func (p *contenderRun) close() {
 
 // runChunk replays the next chunk of the history, and stores the answers in p.out.
 func (p *contenderRun) runChunk(ctx context.Context, c *pastRowChunk) error {
+	if len(c.times) == 0 {
+		_, _, err := p.windows.Add(c.all.rows, c.all.verdicts)
+		return err
+	}
 	p.q.dropBlocksBefore(p.learned - compareRows)
 	if p.caughtUp && p.r.delay.Forever {
 		p.q.dropBlocksBefore(p.q.end)
@@ -183,10 +187,7 @@ func (p *contenderRun) runChunk(ctx context.Context, c *pastRowChunk) error {
 
 // enqueueChunk computes the windowed aggregates of a chunk, and appends its usable rows to the queue.
 func (p *contenderRun) enqueueChunk(c *pastRowChunk) error {
-	ranks := p.out.ranks[:0]
-	for rank := c.first; rank < c.end(); rank++ {
-		ranks = append(ranks, rank)
-	}
+	ranks := c.all.appendRanks(p.out.ranks[:0], c.first)
 	drop := func(bad []feature.BadRow) {
 		for _, b := range bad {
 			if ranks[b.Row] >= p.r.from {
@@ -196,7 +197,7 @@ func (p *contenderRun) enqueueChunk(c *pastRowChunk) error {
 		}
 		ranks = slices.DeleteFunc(ranks, func(rank int64) bool { return rank < 0 })
 	}
-	rows, omitted, err := p.windows.Add(c.rows)
+	rows, omitted, err := p.windows.Add(c.all.rows, c.all.verdicts)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
@@ -42,6 +43,10 @@ type pastRows struct {
 	lateness rowset.Lateness
 	moved    bool          // whether sorting has changed the order of the rows
 	appended AppendCounter // nil for a file
+
+	// all also has the rows whose joined label is unknown, which have no rank. verdicts tells them apart. Both are nil without a label join.
+	all      *rowset.Sorter
+	verdicts func(arrow.RecordBatch) ([]join.EventVerdict, error)
 }
 
 // readPastRows reads a source and sorts it by the time column that the argument clock names. If clock names none, it

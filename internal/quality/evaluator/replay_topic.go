@@ -36,7 +36,7 @@ func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, fr
 	}
 	w := rowset.NewWindows(r.Spec, plan, r.Table(l), &r.Report)
 	visit := func(batch arrow.RecordBatch) error {
-		out, omitted, err := w.Add(batch)
+		out, omitted, err := w.Add(batch, nil)
 		if err != nil {
 			return err
 		}
