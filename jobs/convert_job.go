@@ -137,7 +137,7 @@ func (c *conversion) plan(ctx context.Context, s *tidemill.Spec) (j *pendingJob,
 		s.Stream.Offsets = order.ToTopicOffsets(c.was, c.was.Cut)[:len(s.Stream.Offsets)]
 	}
 	j = &pendingJob{svc: c.svc, doc: &spec.Document{Spec: s}, topic: c.topic, info: c.info, a: c.nextLineage(s), fewVersions: c.was.FewVersions}
-	if err := j.planGateCuts(ctx); err != nil {
+	if err := j.planGateCuts(ctx, j.doc.Spec); err != nil {
 		return nil, err
 	}
 	if c.origin == nil {

@@ -27,16 +27,13 @@ func snapshotIntervalForShortJob(s *tidemill.Spec, rows int64) int64 {
 	return (rows + 9) / 10
 }
 
-// planGateCuts fills in the positions of the job's record at which versions are made for the gate.
-func (j *pendingJob) planGateCuts(ctx context.Context) error {
+// planGateCuts fills in the positions of the job's record at which versions are made for the gate. labelled is the result of
+// specFromFirstLabels.
+func (j *pendingJob) planGateCuts(ctx context.Context, labelled *tidemill.Spec) error {
 	s, a := j.doc.Spec, &j.a
 	a.FewVersions = j.fewVersions && canMakeFewVersions(s, j.info.Next)
 	if !s.Gate.Lined() {
 		return nil
-	}
-	labelled, err := j.specFromFirstLabels(ctx)
-	if err != nil {
-		return err
 	}
 	tenths := gateCutsAtBacklogTenths(labelled, j.info.Next)
 	a.Proof = tenths[max(0, len(tenths)-3)]

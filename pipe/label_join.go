@@ -242,6 +242,11 @@ func (s *labelJoiner) findTailTooRecentToLabel(ctx context.Context, p int, from,
 		}
 		s.mu.Lock()
 		verdicts, _, err := s.join.Decide(key, times)
+		for i, v := range verdicts {
+			if s.l.WritesUnknown && v != join.Young && s.join.HasLabelsAfter(times[i]) { // later rows of other partitions count it
+				verdicts[i] = join.Write
+			}
+		}
 		s.mu.Unlock()
 		if err != nil {
 			return nil, err

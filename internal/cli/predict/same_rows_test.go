@@ -1,12 +1,14 @@
 package predict
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -79,7 +81,13 @@ func TestCommandsSeeTheRowsOfTheJob(t *testing.T) {
 	ofJob, err := features.Run(ctx, features.Options{Job: statement, Output: out, Target: target})
 	check(t, err)
 	want, leftOut := readByID(t, out), ofJob.LeftOut
+	maps.DeleteFunc(want, isUnlabelled)
 	maps.Copy(leftOut, status.LabelJoins[0].LeftOut)
+	// The job's topic also has rows that the join has counted. Of the others, the job skips those that are excluded or repeated.
+	ofFile, err := features.Run(ctx, features.Options{Job: statement, Input: paymentsFile, Labels: labelsFile, Output: out, Target: target})
+	check(t, err)
+	leftOut[tidemill.Excluded] = ofFile.LeftOut[tidemill.Excluded]
+	leftOut[tidemill.Repeated] = status.LabelJoins[0].Written - status.Examples - leftOut[tidemill.Excluded]
 	for _, reason := range []string{"outage", "young", "untimed", tidemill.Excluded, tidemill.Repeated} {
 		if leftOut[reason] == 0 {
 			t.Fatalf("no row is left out as %s: %v", reason, leftOut)
@@ -91,7 +99,7 @@ func TestCommandsSeeTheRowsOfTheJob(t *testing.T) {
 	same := func(what string, counts map[string]int64, columns ...string) {
 		t.Helper()
 		got := readByID(t, out)
-		maps.DeleteFunc(got, func(_ string, row map[string]string) bool { return row["label"] == "" })
+		maps.DeleteFunc(got, isUnlabelled)
 		if len(got) != len(want) || !maps.Equal(counts, leftOut) {
 			t.Errorf("%s has %d rows and leaves out %v, not %d and %v", what, len(got), counts, len(want), leftOut)
 		}
@@ -130,6 +138,68 @@ func TestCommandsSeeTheRowsOfTheJob(t *testing.T) {
 	}))
 	if answered != int64(len(payments)) {
 		t.Errorf("%d answers for %d rows", answered, len(payments))
+	}
+}
+
+func isUnlabelled(_ string, row map[string]string) bool { return row["label"] == "" }
+
+// Windows and dedup count the rows from before the labels begin and from an outage, as SQL does.
+func TestWindowsCountRowsWithUnknownLabels(t *testing.T) {
+	ctx, target, dir := t.Context(), clitest.StartNode(t), t.TempDir()
+	const n, cards, repeatAfter = 3000, 4, 100
+	payments, chargebacks := "id,ts,card,amount\n", "ts,payment\n"
+	for id := range n {
+		ts := time.Date(2025, 1, 1, 0, 10*id, 0, 0, time.UTC).Format(time.RFC3339)
+		payments += fmt.Sprintf("%d,%s,c%d,%d\n", id, ts, id%cards, id%7)
+		if id >= repeatAfter && id%10 == 0 {
+			payments += fmt.Sprintf("%d,%s,c0,1\n", id-repeatAfter, ts)
+		}
+		if id%3 == 0 && id > n/2 && (id < 2000 || id > 2400) {
+			chargebacks += fmt.Sprintf("%s,%d\n", ts, id)
+		}
+	}
+	paymentsFile, labelsFile := clitest.WriteFile(t, dir, "payments.csv", payments), clitest.WriteFile(t, dir, "chargebacks.csv", chargebacks)
+	for topic, path := range map[string]string{"payments": paymentsFile, "chargebacks": labelsFile} {
+		_, err := ingest.Produce(ctx, ingest.Options{Target: target, Config: produce.Config{Topic: topic, Files: []string{path}}})
+		check(t, err)
+	}
+	statement, out := clitest.WriteFile(t, dir, "m.sql", `CREATE MODEL m WITH (gate.mode = 'off', train.snapshot.every = '200 rows', train.batch = 50,
+  dedup.column = 'id', dedup.within = '2d') AS
+SELECT amount, COUNT(*) OVER (PARTITION BY card ORDER BY ts RANGE INTERVAL '30' DAY PRECEDING) AS n,
+  EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment = p.id AND c.ts BETWEEN p.ts AND p.ts + INTERVAL '2' HOUR) AS label
+FROM payments p`), filepath.Join(dir, "out.csv")
+	trainStatement(t, target, statement)
+	c, err := target.Connect()
+	check(t, err)
+	defer c.Close()
+	status, err := connect.CallJobService(ctx, c, "m", c.Jobs.Get)
+	check(t, err)
+
+	checkRows := func(what string, hasWindow bool) {
+		t.Helper()
+		got := readByID(t, out)
+		maps.DeleteFunc(got, isUnlabelled)
+		if int64(len(got)) != status.Examples || got["1600"] == nil || got["2450"] == nil {
+			t.Fatalf("%s has %d rows with a label, and the job has trained on %d", what, len(got), status.Examples)
+		}
+		for id := range n {
+			row := got[strconv.Itoa(id)]
+			if row != nil && (id < n/2-20 || id > 2020 && id < 2380 || hasWindow && row["n"] != strconv.Itoa(id/cards+1)) {
+				t.Fatalf("%s: payment %d is %v", what, id, row)
+			}
+		}
+	}
+	for _, o := range []features.Options{{}, {Input: paymentsFile, Labels: labelsFile}} { // the job's topic, and the files
+		o.Job, o.Output, o.Target = statement, out, target
+		_, err := features.Run(ctx, o)
+		check(t, err)
+		checkRows("features of "+cmp.Or(o.Input, "m.rows"), true)
+	}
+	counts := backtestAllRows(t, backtestinput.Options{Args: []string{statement}, Rows: paymentsFile, Labels: labelsFile, Target: target}, out)
+	checkRows("backtest", false)
+	j := status.LabelJoins[0]
+	if j.LeftOut[tidemill.Repeated] = j.Written - status.Examples; !maps.Equal(counts, j.LeftOut) {
+		t.Errorf("the backtest leaves out %v, and the job %v", counts, j.LeftOut)
 	}
 }
 

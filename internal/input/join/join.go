@@ -329,6 +329,12 @@ func (j *Join) VerdictForEventTime(t int64) EventVerdict {
 	return Write
 }
 
+// HasLabelsAfter reports whether the labels continue beyond the window of an event at time t.
+func (j *Join) HasLabelsAfter(t int64) bool {
+	l := &j.line
+	return t != NoTime && len(l.ticks) > 0 && l.tickOf(clampTime(t)+j.cfg.Within) < l.ticks[len(l.ticks)-1]
+}
+
 // Decide returns the verdicts and the labels of events in any order; see VerdictForEventTime and EventLabels.
 func (j *Join) Decide(key arrow.Array, times []int64) ([]EventVerdict, []float64, error) {
 	verdicts := make([]EventVerdict, len(times))

@@ -137,6 +137,7 @@ var fillers = []struct{ text, want string }{
 	{"INSERT INTO large WITH (¦topic = 'a') SELECT * FROM payments", "after INSERT INTO"},
 	{"INSERT INTO large WITH (stream.from = ¦'erliest') SELECT * FROM payments", "did you mean earliest?"},
 	{"INSERT INTO large WITH (train.until_end = ¦1) SELECT * FROM payments", "true or false"},
+	{"INSERT INTO large WITH (labels.unknown = ¦'false') SELECT * FROM payments", "write labels.unknown = 'null'"},
 	{"INSERT INTO large WITH (labels.silence = ¦'long') SELECT * FROM payments", "write labels.silence = '3d'"},
 	// Mistakes in delayed labels.
 	{"INSERT INTO large SELECT ¦EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment = payments.id) AS label FROM payments", "bound it on both sides: c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY"},
