@@ -148,7 +148,7 @@ func (w *windowedTopic) readUpTo(ctx context.Context, to tidemill.Cut, agree boo
 			var b follow.TopicBatch
 			for b, err = range w.windows.cursor(w.Topic, info, w.cut).Read(ctx, to, w.spanRows) {
 				if err == nil && agree {
-					err = w.agreeOn(ctx, b.Span)
+					err = w.agreeOn(ctx, w.spanOf(b))
 				}
 				if err != nil {
 					break
@@ -169,14 +169,26 @@ func (w *windowedTopic) readUpTo(ctx context.Context, to tidemill.Cut, agree boo
 // errPartitionAdded ends a run whose windows would lack the rows of a new partition.
 var errPartitionAdded = fmt.Errorf("a partition was added to the topic: %w", errRebuild)
 
-// agreeOn stores the order of the next span, together with that of the open spans. span is nil for a topic of one partition.
-func (w *windowedTopic) agreeOn(ctx context.Context, span *order.Span) error {
-	if err := w.checkPartitions(ctx); err != nil || span == nil {
+// spanOf returns the span of the batch that follows w.cut. The rows of a single partition get one too, because the topic may grow.
+func (w *windowedTopic) spanOf(b follow.TopicBatch) order.Span {
+	if b.Span != nil {
+		return *b.Span
+	}
+	span := order.Span{From: w.cut.Clone(), Rows: b.Range.Next - w.cut[0]}
+	if span.Rows > 0 {
+		span.Picks = span.Picks.Append(0, span.Rows)
+	}
+	return span
+}
+
+// agreeOn stores the order of the next span, together with that of the open spans.
+func (w *windowedTopic) agreeOn(ctx context.Context, span order.Span) error {
+	if err := w.checkPartitions(ctx); err != nil {
 		return err
 	}
 	var all order.Span
 	w.mu.Lock()
-	for _, s := range append(slices.Clip(w.open), openSpan{Span: *span}) {
+	for _, s := range append(slices.Clip(w.open), openSpan{Span: span}) {
 		if all.From == nil {
 			all.From = s.From
 		}
@@ -235,10 +247,9 @@ func (w *windowedTopic) addAndQueue(ctx context.Context, b follow.TopicBatch) (e
 	if b.Rows, err = w.addToWindows(ctx, b.Batch); err != nil {
 		return err
 	}
-	parts, span := []tidemill.Batch{b.Batch}, order.Span{Rows: b.Range.Next - b.Range.First}
+	parts, span := []tidemill.Batch{b.Batch}, w.spanOf(b)
 	if b.Span != nil {
 		defer b.Rows.Release()
-		span = *b.Span
 		if parts, err = splitWithBadRecords(b.Batch, span); err != nil {
 			return err
 		}
