@@ -63,7 +63,10 @@ func (j *pendingJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 	switch {
 	case doc.Says("label.delay") || !delay.IsZero() || implied.delay.IsZero():
 	case implied.delay.Time > 0 && column == "":
-		j.addUserNote(fmt.Sprintf("labels arrive %s late, and the job has no time column: name one in time.column, or state label.delay in rows", implied.delay))
+		return &tidemill.InputError{
+			Place: doc.Place("stream.topic"), What: fmt.Sprintf("labels arrive %s late, and the job has no time column to measure that by", implied.delay),
+			Remedy: "keep the rows' time in the topic and name it in time.column, or state label.delay in rows, such as '500 rows'",
+		}
 	default:
 		delay = implied.delay
 		j.addUserNote(fmt.Sprintf("label.delay is %s, %s", delay, implied.origin))

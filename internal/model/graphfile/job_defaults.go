@@ -29,7 +29,7 @@ func (f *File) CompleteJob(s *tidemill.Spec, schema *arrow.Schema) (notes []stri
 	}
 	f.completeFeatures(s, schema)
 	s.Ignore = nil // the list of ignored columns is no longer needed, because s.Features now names every column to use
-	return slices.Concat(f.shareIDs(s), f.setMinBatch(s)), nil
+	return f.setMinBatch(s), f.shareIDs(s)
 }
 
 // completeLoss makes the job judge predictions by the loss that the graph is trained for, unless the job names another one.
@@ -237,8 +237,8 @@ func (f *File) featureGroups(s *tidemill.Spec) [][]int {
 }
 
 // shareIDs makes the features that share an Embedding layer use the same ids. A value then selects the same embedding row, whichever
-// of these features it occurs in. shareIDs returns a note for each group of features that cannot share ids.
-func (f *File) shareIDs(s *tidemill.Spec) (notes []string) {
+// of these features it occurs in. It returns an error if they cannot share ids.
+func (f *File) shareIDs(s *tidemill.Spec) error {
 	for _, group := range f.featureGroups(s) {
 		var names, stated []string
 		canShare := true
@@ -250,21 +250,19 @@ func (f *File) shareIDs(s *tidemill.Spec) (notes []string) {
 			}
 			canShare = canShare && own.Bucketize == nil && own.Part == "" && own.Cross == nil
 		}
-		list := strings.Join(names, ", ")
-		switch {
-		case !canShare:
-			notes = append(notes, fmt.Sprintf("features %s use one Embedding layer, but each gets rows of its own: buckets, crosses and parts of times "+
-				"cannot share ids. To share them, compute the ids in columns", list))
-		case len(stated) > 1:
-			notes = append(notes, fmt.Sprintf("features %s use one Embedding layer, but their ids differ, so equal values get different rows", list))
-		default:
-			ids := append(stated, names[0])[0]
-			for _, at := range group {
-				s.Features[at].IDs = ids
-			}
+		if len(stated) > 1 { // the job file separates them
+			continue
+		}
+		if !canShare {
+			return tidemill.Invalid("features %s use one Embedding layer, but buckets, crosses and parts of times cannot share its rows",
+				"compute their ids in columns of the job, or give each feature a layer of its own", strings.Join(names, ", "))
+		}
+		ids := append(stated, names[0])[0]
+		for _, at := range group {
+			s.Features[at].IDs = ids
 		}
 	}
-	return notes
+	return nil
 }
 
 // setMinBatch sets train.min_batch if the graph's result for a row depends on the other rows of its batch, as with batch

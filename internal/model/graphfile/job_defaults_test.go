@@ -77,7 +77,7 @@ func TestCompleteJob(t *testing.T) {
 	}
 }
 
-// The job file's settings are kept, and a setting that differs from the Keras model gets a note.
+// The job file's settings are kept.
 func TestCompleteJobKeepsSettings(t *testing.T) {
 	f, s := shopGraph(), shopJob()
 	f.Manifest.Parameters[1].SmallGradient = ""
@@ -87,7 +87,7 @@ func TestCompleteJobKeepsSettings(t *testing.T) {
 		{Column: "history", IDs: "b", MultiHot: &tidemill.MultiHot{Max: 2, Padding: "-1"}},
 	}
 	notes, err := f.CompleteJob(s, shopSchema())
-	if err != nil || len(notes) != 2 || !strings.Contains(notes[0], "their ids differ") || !strings.Contains(notes[1], "fewer than 16 rows") {
+	if err != nil || len(notes) != 1 || !strings.Contains(notes[0], "fewer than 16 rows") {
 		t.Errorf("the notes are %q: %v", notes, err)
 	}
 	if h := s.Features[1]; h.IDs != "b" || h.MultiHot.Max != 2 || h.MultiHot.Padding != "-1" {
@@ -100,7 +100,10 @@ func TestCompleteJobRefuses(t *testing.T) {
 		`judge="stars"`:           func(s *tidemill.Spec, _ *Manifest) { s.Label.Column = "stars" },
 		"name: rating, column:":   func(_ *tidemill.Spec, m *Manifest) { m.Outputs[0].Name = "rating" },
 		"which is the prediction": func(s *tidemill.Spec, _ *Manifest) { s.MoreLabels = []tidemill.OutputLabel{{Name: "clicked"}} },
-		"use one of stars":        func(s *tidemill.Spec, _ *Manifest) { s.MoreLabels = []tidemill.OutputLabel{{Name: "vector"}} },
+		"cannot share its rows": func(s *tidemill.Spec, _ *Manifest) {
+			s.Features = []tidemill.FeatureSpec{{Column: "item", Bucketize: &tidemill.Bucketize{Edges: []float64{1}}}}
+		},
+		"use one of stars": func(s *tidemill.Spec, _ *Manifest) { s.MoreLabels = []tidemill.OutputLabel{{Name: "vector"}} },
 	} {
 		f, s := shopGraph(), shopJob()
 		spoil(s, &f.Manifest)

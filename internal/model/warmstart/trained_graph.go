@@ -53,8 +53,8 @@ func NewGraphStart(f *graphfile.File, to *model.Model) (*GraphStart, error) {
 	}
 	for i := range to.Spec.Features {
 		if feature := &to.Spec.Features[i]; f.Manifest.Trained && feature.Standardize != nil {
-			g.addNote("feature %q is standardized with statistics that start empty, so the trained model gets other numbers than before its export. "+
-				"Remove standardize, and scale the number inside the model or in a column of the job", feature.Name)
+			return nil, tidemill.Invalid("feature %q is standardized with statistics that start empty, so the trained model would get other numbers than before its export",
+				"remove standardize, and scale the number inside the model or in a column of the job", feature.Name)
 		}
 	}
 	return g, nil

@@ -164,7 +164,7 @@ func TestNoTrainedRowIsLostSilently(t *testing.T) {
 			s.Features[0].Name = "part"
 			s.Features = append(s.Features, tidemill.FeatureSpec{Name: "item", Cross: []string{"user", "part"}})
 		}, true, "is a cross"},
-		{numbers, func(s *job) { s.Features[2].Standardize = &tidemill.Standardize{} }, false, "Remove standardize"},
+		{numbers, func(s *job) { s.Features[2].Standardize = &tidemill.Standardize{} }, true, "remove standardize"},
 		{numbers, func(s *job) { s.Train.MaxRows = 2 }, false, "Raise train.max_rows"},
 		{numbers, table(tidemill.TableChoice{Values: tidemill.ValuesInt8}), false, "rounds the trained rows"},
 		{numbers, expire, false, "also deletes the trained rows"},

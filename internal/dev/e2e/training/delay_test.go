@@ -115,6 +115,10 @@ func TestLabelJoinImpliesTheDelay(t *testing.T) {
 	for _, pipe := range []string{"renamed SELECT amount, ts AS paid, ", "timeless SELECT amount, "} {
 		s.AwaitState(submit("INSERT INTO "+pipe+label, "").Job, tidemill.JobFinished)
 	}
+	_, err := s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: []byte("CREATE MODEL f AS SELECT amount, label FROM timeless"), File: "job"})
+	if err == nil || !strings.Contains(err.Error(), "such as '500 rows'") {
+		t.Errorf("a job that cannot measure its label delay gets %v", err)
+	}
 	twoDays := tidemill.Delay{Time: 48 * time.Hour}
 	for _, c := range []struct {
 		text, rivalOf string
@@ -125,7 +129,7 @@ func TestLabelJoinImpliesTheDelay(t *testing.T) {
 		{text: "CREATE MODEL b WITH (label.delay = 0) AS SELECT amount, " + label},
 		{text: "CREATE MODEL c WITH (label.delay = '1h') AS SELECT amount, " + label, want: tidemill.Delay{Time: time.Hour}, column: "ts"},
 		{text: "CREATE MODEL e AS SELECT amount, label FROM renamed", want: twoDays, column: "paid"},
-		{text: "CREATE MODEL f AS SELECT amount, label FROM timeless", note: "no time column"},
+		{text: "CREATE MODEL f WITH (label.delay = '500 rows') AS SELECT amount, label FROM timeless", want: tidemill.Delay{Rows: 500}},
 		{text: "CREATE MODEL g AS SELECT id, " + label, rivalOf: "c", want: tidemill.Delay{Time: time.Hour}, column: "ts", note: "that of model c"},
 		{text: "CREATE MODEL h WITH (label.delay = '5 rows') AS SELECT id, " + label, rivalOf: "c", want: tidemill.Delay{Rows: 5}},
 	} {
