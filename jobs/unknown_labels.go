@@ -43,7 +43,8 @@ func (j *pendingJob) withLabelRequired(s *tidemill.Spec) *tidemill.Spec {
 		return s
 	}
 	with := *s
-	if with.Where = expr.QuoteIdentifier(j.unknownLabels) + " IS NOT NULL"; s.Where != "" {
+	with.Where = expr.QuoteIdentifier(j.unknownLabels) + " IS NOT NULL"
+	if s.Where != "" {
 		with.Where += " AND (" + s.Where + "\n)" // the condition may end with a comment
 	}
 	return &with

@@ -198,7 +198,8 @@ FROM payments p`), filepath.Join(dir, "out.csv")
 	counts := backtestAllRows(t, backtestinput.Options{Args: []string{statement}, Rows: paymentsFile, Labels: labelsFile, Target: target}, out)
 	checkRows("backtest", false)
 	j := status.LabelJoins[0]
-	if j.LeftOut[tidemill.Repeated] = j.Written - status.Examples; !maps.Equal(counts, j.LeftOut) {
+	j.LeftOut[tidemill.Repeated] = j.Written - status.Examples
+	if !maps.Equal(counts, j.LeftOut) {
 		t.Errorf("the backtest leaves out %v, and the job %v", counts, j.LeftOut)
 	}
 }
