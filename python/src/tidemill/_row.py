@@ -42,8 +42,7 @@ def encode(value: Any, datatype: str) -> tuple[str, bytes, bool] | None:
         if kind is bool and datatype == "BOOL":
             return datatype, bytes([value]), False
         if isinstance(value, datetime.datetime) and value == value and datatype == "INT64":  # the self-comparison excludes NaT
-            utc = value if value.tzinfo is None else value.astimezone(datetime.timezone.utc).replace(tzinfo=None)
-            value, kind = utc.isoformat() + "Z", str
+            value, kind = (value if value.tzinfo is None else value.astimezone(datetime.timezone.utc)).isoformat(), str
         if kind is str:  # the server converts text as a topic does
             data = value.encode()
             return "BYTES", len(data).to_bytes(4, "little") + data, False

@@ -531,14 +531,11 @@ def filled(column: Any, datatype: str) -> Any:
 
 
 def moments(column: Any) -> list[bytes]:
-    """Formats times as RFC 3339 text, which the server converts to the unit of its column."""
+    """Formats times as text, which the server converts to the unit of its column. It reads those without a zone in the job's."""
     t = column.type
-    if pa.types.is_timestamp(t):
-        zone = "UTC" if t.tz is None else t.tz
-        utc = column.cast(pa.timestamp(t.unit, zone)).cast(pa.timestamp(t.unit, "UTC")).cast(pa.timestamp(t.unit))
-        text = pc.strftime(utc, format="%Y-%m-%dT%H:%M:%SZ")
-    else:
-        text = pc.strftime(column.cast(pa.timestamp("ms")), format="%Y-%m-%dT%H:%M:%SZ")
+    instants = pa.types.is_timestamp(t) and t.tz is not None
+    clock = column.cast(pa.timestamp(t.unit if pa.types.is_timestamp(t) else "ms"))  # an instant gets its time in UTC
+    text = pc.strftime(clock, format="%Y-%m-%dT%H:%M:%S" + "Z" * instants)
     return [s.encode() for s in text.to_pylist()]
 
 
