@@ -91,7 +91,7 @@ full-cores: ## the default tests of the roles with GOMAXPROCS=1 and 32
 full-more: ## the steps that do not fit into .ci/run, at full size
 	TIDEMILL_TEST_LONG=1 bash .ci/run more
 
-full-python: ## the Python tests with new seeds, among them random SQL statements compared with DuckDB
+full-python: ## the Python tests with new seeds, among them random SQL statements and 1,000 streams compared with DuckDB
 	TIDEMILL_TEST_LONG=1 bash .ci/run python
 
 full-oldest-keras: ## the tests of the Keras export and its jobs, with the oldest Keras and TensorFlow that the package allows
