@@ -10,11 +10,13 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/rowset"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/system/atomicfile"
 )
@@ -25,7 +27,8 @@ type tableWriter struct {
 	computed   *expr.Columns
 	maker      *expr.Maker
 	now        time.Time
-	incomplete bool // whether the topic no longer holds its first rows
+	incomplete bool     // whether the topic no longer holds its first rows
+	omitted    []string // see repeatedWindows
 	out        Result
 	times      []int64
 }
@@ -60,7 +63,9 @@ func writeTable(ctx context.Context, o *Options, format file.Format, rows rowset
 
 // write writes the table, and describes it.
 func (t *tableWriter) write(ctx context.Context, o *Options, format file.Format) (_ *Result, err error) {
-	rows := t.rows.Map(t.computed.Schema(feature.WithoutDuplicateCountColumn(t.rows.Schema)), t.addExpressions)
+	fields := t.computed.Schema(feature.WithoutDuplicateCountColumn(t.rows.Schema)).Fields()
+	fields = slices.DeleteFunc(fields, func(f arrow.Field) bool { return slices.Contains(t.omitted, f.Name) })
+	rows := t.rows.Map(arrow.NewSchema(fields, nil), t.addExpressions)
 	if t.out.Rows, err = writeTable(ctx, o, format, rows); err != nil {
 		return nil, err
 	}
@@ -89,7 +94,25 @@ func (t *tableWriter) addExpressions(rows arrow.RecordBatch) (arrow.RecordBatch,
 	}
 	joined := t.computed.Join(rows, columns)
 	defer joined.Release()
-	return feature.DropDuplicateRows(joined), nil
+	selected := rowset.SelectColumns(joined, func(name string) bool { return !slices.Contains(t.omitted, name) })
+	defer selected.Release()
+	return feature.DropDuplicateRows(selected), nil
+}
+
+// repeatedWindows returns the windows whose values the table has under their alias. It leaves out those whose alias replaces an input of
+// some window, because `predict` could not compute them from the table.
+func repeatedWindows(s *tidemill.Spec) (names []string) {
+	var inputs []string
+	for i := range s.Columns {
+		inputs = append(inputs, windowed.InputColumns(s, &s.Columns[i], nil)...)
+	}
+	for i := range s.Columns {
+		alias := &s.Columns[i]
+		if at := windowed.IndexOfAliased(s, alias); at >= 0 && !slices.Contains(inputs, alias.Name) {
+			names = append(names, s.Columns[at].Name)
+		}
+	}
+	return names
 }
 
 // checkTimes counts the rows whose time is in the future, and finds the time from which the windows are complete.

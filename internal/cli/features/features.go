@@ -123,9 +123,12 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	t := &tableWriter{rows: prepared, computed: made, maker: made.NewMaker(), now: time.Now(), incomplete: l.topicInfo.First.Rows() > 0}
+	t.omitted = repeatedWindows(doc.Spec)
 	t.out = Result{Output: o.Output, Made: slices.Concat(joined, made.Names())}
 	if prepared.Plan != nil {
-		t.out.Made = append(t.out.Made, slices.DeleteFunc(prepared.Plan.Made(), func(name string) bool { return name == feature.CopiesColumn })...)
+		t.out.Made = append(t.out.Made, slices.DeleteFunc(prepared.Plan.Made(), func(name string) bool {
+			return name == feature.CopiesColumn || slices.Contains(t.omitted, name)
+		})...)
 	}
 	return t.write(ctx, &o, to)
 }

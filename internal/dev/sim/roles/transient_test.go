@@ -175,7 +175,7 @@ type jobKind struct {
 const (
 	train  = "batch: 16, linger: 1h, snapshot: {every: 400 rows}}\n" // the end of the train section
 	linear = "features: [{column: id, hash: {}}]\narchitecture: {kind: linear}\n"
-	auto   = "features: [{column: id}]\narchitecture: {kind: auto}\n"
+	auto   = "features: [{column: id, raw: true}]\narchitecture: {kind: auto}\n"
 )
 
 var jobKinds = []jobKind{
