@@ -50,7 +50,8 @@ class Stream:
         dates, repeats, late = (not plain and r.random() < share for share in (0.15, 0.3, 0.5))
         step = MINUTE if plain else r.choice([MINUTE, 30 * MINUTE, 2 * HOUR])
         steps = r.sample(range(SPAN // step), EVENTS) if plain else r.choices(range(SPAN // step), k=EVENTS)
-        arrivals, labels, positive = [], [], set()
+        labels: list[Row] = []
+        arrivals, positive = [], set()
         for i, k in enumerate(sorted(steps)):
             ts = START + k * step
             if dates:
