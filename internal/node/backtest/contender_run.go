@@ -208,6 +208,9 @@ func (p *contenderRun) enqueueChunk(c *pastRowChunk) error {
 	if err := p.prepareNearRows(rows, ranks); err != nil {
 		return err
 	}
+	if p.windows.Plan != nil && p.spec.Time.Column == p.r.history.timeColumn() {
+		p.windows.Pages.Expire(c.times[len(c.times)-1])
+	}
 	if err := p.plan.Labels(&p.in, rows); err != nil {
 		return err
 	}
