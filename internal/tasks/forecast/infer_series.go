@@ -87,7 +87,7 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 	case sums != "" && sample.corrections > 0 && isRegular && s.Series.Missing == "":
 		err = tidemill.Invalid("%s, and %s of them repeat a step of their series", sumAdvice+
 			"; if a later row corrects the earlier one, write learn --fill-zeros=false or series.missing: unknown", linesOfSales, numtext.Count(int64(sample.corrections)))
-	case sums != "" && !isRegular && s.Series.Missing == "" && j.Doc.Open() && sample.isNamedLikeTill():
+	case sums != "" && !isRegular && s.Series.Missing == "" && j.Doc.Open() && !hasLabelWindows(s) && sample.isNamedLikeTill():
 		err = tidemill.Invalid("%s, so the job may be about their sums or about single lines", sumAdvice+
 			"; to predict single lines, write learn --fill-zeros=false or series: off", linesOfSales)
 	case sums == "" || isRegular:

@@ -30,7 +30,7 @@ func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 	if s.Series.On() {
 		return completeStatedSeries(ctx, j)
 	}
-	adopts := s.Series.Missing == tidemill.MissingIsZero || !slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && windowed.DependsOnLabel(s, &m) })
+	adopts := s.Series.Missing == tidemill.MissingIsZero || !hasLabelWindows(s)
 	if j.Origin != nil {
 		if adopts && s.Architecture.Kind == tidemill.Auto && j.Origin.Label.Column == s.Label.Column {
 			j.Doc.Change(func(s *tidemill.Spec) { autospec.InheritSeries(s, j.Origin) })
@@ -88,4 +88,9 @@ func formatNames(names []string) string {
 		quoted[i] = spec.Quote(name)
 	}
 	return "[" + strings.Join(quoted, ", ") + "]"
+}
+
+// hasLabelWindows reports whether a job reads earlier labels by windows of its own.
+func hasLabelWindows(s *tidemill.Spec) bool {
+	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && windowed.DependsOnLabel(s, &m) })
 }
