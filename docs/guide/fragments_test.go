@@ -42,6 +42,7 @@ var surroundings = map[string]string{
 	"series.missing: unknown":  "series: {by: [store, product], step: 1d, %s}\nlabel: {column: sold, delay: 7d}",
 	"label.delay: 3 months":    inSalesLabel,
 	"label.offset: 1700000000": "label: {column: delivered, type: regression, %s}",
+	"label.missing: skip":      "label: {column: fraud, %s}",
 	"type: multiclass":         "label: {column: category, %s}",
 	"series: {by: [store, product], step: 1d, periods: [7d, 364d]}": "%s\nlabel: {column: sold, delay: 7d}",
 	"series: {by: [store, product], step: 1d, missing: zero}":       "%s\nlabel: {column: sold, delay: 7d}",
@@ -103,6 +104,7 @@ var otherYAML = map[string]string{
 	`quantiles: "0.1,0.9"`:       "a parameter of a request",
 	"stale: true":                "a parameter of a request",
 	`{"user": {"plan": "paid"}}`: "a row of a request",
+	`{"user": null}`:             "a row of a request",
 	`{"prediction": 0.31, "clicked": 0.31, "bought": 0.04}`: "a row of an answer",
 }
 

@@ -53,7 +53,7 @@ func TestAllTasksAsOperated(t *testing.T) {
 	original.nodes["stream"].Kill()
 	killed := time.Now()
 	for _, k := range []*task.Task{task.Classify, task.Recommend} {
-		original.awaitStaleAnswers(k.Name)
+		original.awaitStaleAnswers(k.Name, operatedEnd)
 	}
 	if took := time.Since(killed); took > 15*time.Second { // the mark must follow the lost connection, and not the timeout of a read
 		t.Errorf("the answers were marked only %v after the stream had died", took)
@@ -220,10 +220,11 @@ func (c *operatedCluster) checkRowsAreIndependent(k *task.Task) []string {
 	return together
 }
 
-// awaitStaleAnswers waits until the replica marks a model's answers, and reports the model in its metrics.
-func (c *operatedCluster) awaitStaleAnswers(model string) {
+// awaitStaleAnswers waits until the replica marks a model's answers, and reports the model in its metrics. The events end before day.
+func (c *operatedCluster) awaitStaleAnswers(model string, day int) {
+	row := fmt.Sprintf(`{"ts":%q,"user":"u1","amount":40.5}`, operatedTime(day, 0))
 	c.eventually(func() error {
-		_, stale, err := c.predict(model, requestRow(1, ""))
+		_, stale, err := c.predict(model, row)
 		if err != nil || !stale {
 			return fmt.Errorf("the answer of model %s is not marked as stale: %v", model, err)
 		}
@@ -247,8 +248,8 @@ func (c *operatedCluster) checkLostRowsAreReported() {
 		c.nodes[role].stop()
 		c.start(role, role)
 	}
-	c.awaitStaleAnswers(task.Classify.Name)
-	c.awaitStaleAnswers(task.Recommend.Name)
+	c.awaitStaleAnswers(task.Classify.Name, operatedEnd+2)
+	c.awaitStaleAnswers(task.Recommend.Name, operatedEnd+2)
 	for _, command := range [][]string{{"job", task.Classify.Name}, {"doctor"}} {
 		c.eventually(func() error {
 			out, _ := c.bin.Run(c.t.Context(), c.asAdmin(append(command, "--json")...)...) // doctor may exit with 1
