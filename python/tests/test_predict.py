@@ -82,6 +82,7 @@ def metadata(**inputs: str) -> inference_pb2.ModelMetadataResponse:
         ("", "BYTES"),
         (None, "BYTES"),
         (datetime.fromisoformat("2026-03-01T08:00:00.000123+01:00"), "INT64"),
+        (datetime.fromisoformat("2026-03-01T08:00:00.000123"), "INT64"),
     ],
 )
 def test_one_row_is_encoded_as_many_are(value: object, datatype: str) -> None:

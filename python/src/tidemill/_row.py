@@ -42,7 +42,8 @@ def encode(value: Any, datatype: str) -> tuple[str, bytes, bool] | None:
         if kind is bool and datatype == "BOOL":
             return datatype, bytes([value]), False
         if isinstance(value, datetime.datetime) and value == value and datatype == "INT64":  # the self-comparison excludes NaT
-            value, kind = (value if value.tzinfo is None else value.astimezone(datetime.timezone.utc)).isoformat(), str
+            moment = value if value.tzinfo is None else value.astimezone(datetime.timezone.utc)
+            value, kind = moment.isoformat().replace("+00:00", "Z"), str
         if kind is str:  # the server converts text as a topic does
             data = value.encode()
             return "BYTES", len(data).to_bytes(4, "little") + data, False
