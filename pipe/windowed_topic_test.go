@@ -189,7 +189,7 @@ func acrossPartitions(t *testing.T, r *rand.Rand) {
 		case fate < 20:
 			o.checkpoint(rec)
 		case fate == 20:
-			if end = append(end, 0); events.Grow(t.Context(), len(end)) != nil {
+			if end = slices.Concat(end, tidemill.Cut{0}); events.Grow(t.Context(), len(end)) != nil {
 				t.Fatal("the topic does not grow")
 			}
 			retry.Sleep(t.Context(), partitionCheckEvery) // no producer uses a partition sooner

@@ -16,7 +16,7 @@ import (
 // timeColumnOf returns a batch with one column, whose values are given in JSON.
 func timeColumnOf(t *testing.T, name string, typ arrow.DataType, values string) arrow.RecordBatch {
 	t.Helper()
-	a, _, err := array.FromJSON(memory.DefaultAllocator, typ, strings.NewReader("["+values+"]"), array.WithUseNumber())
+	a, _, err := array.FromJSON(memory.DefaultAllocator, typ, strings.NewReader("["+values+"]"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package windowed
 
 import (
 	"math"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -164,7 +165,7 @@ func (p *Plan) Columns(m *Pages, rows arrow.RecordBatch) ([]arrow.Array, error) 
 	for i := range all {
 		all[i] = p.outputArray(&m.batchState, i, rows.NumRows())
 	}
-	return append(all, exact...), nil
+	return slices.Concat(all, exact), nil
 }
 
 // addRowsAndAggregate adds rows to m and computes the values of their aggregates.
