@@ -44,6 +44,8 @@ type lane struct {
 	keySearch   *keyColumnSearch           // nil unless the pipe copies a table and knows no key columns
 	parts       []arrow.RecordBatch        // parts of the chunk that is being appended
 	labelled    [][]bool                   // for each row of parts, whether it counts as written; a row whose label is unknown does not
+	stamps      [][]source.WriteStamp      // for each row of parts, its stamp in the source
+	read        stampsOfBatch              // of the batch that was read last
 	versions    map[string]int64           // version that scored the current chunk, by model
 	notNumbers  map[string]int64           // non-numeric results in the current chunk, by column; nil once reported
 	leftOut     map[string]int64           // unwritten rows of the current chunk, by reason; nil once reported
@@ -168,6 +170,9 @@ func (l *lane) readAndTransform(ctx context.Context) (core.Event, error) {
 		if l.q.table != nil {
 			l.transformer.arrivals = source.Arrivals(l.reader, b)
 		}
+		if l.q.rec.Fills.Partitions > 1 {
+			l.read = readStamps(l.reader, b, len(l.q.rec.Cut))
+		}
 		if end := l.todo.From + l.todo.Most; l.todo.Most > 0 && b.Range.Next > end { // the reader can overshoot where offsets have gaps
 			part := b.Slice(tidemill.Range{First: b.Range.First, Next: end})
 			b.Rows.Release()
@@ -291,6 +296,7 @@ func (l *lane) splitOutputForAppends(m transformedBatch) (parts []core.Part, err
 				at++
 			}
 			l.parts, l.labelled, parts = append(l.parts, piece), append(l.labelled, labelled), append(parts, part)
+			l.stamps = append(l.stamps, l.read.at(part.Offsets))
 		}
 		some.Release()
 	}
@@ -307,10 +313,14 @@ func (l *lane) append(ctx context.Context) (core.Event, error) {
 	if target, ok := l.into.(source.Compactor); ok && rest.NumRows() == 1 {
 		target.UseCompactMessages(ctx)
 	}
-	_, err := l.into.Append(ctx, do.Target, rest, key.String())
+	var write source.Write
+	if stamps := l.stamps[do.Part]; stamps != nil {
+		write = source.CopiedWrite(stamps[do.Skip:])
+	}
+	_, err := source.AppendWithWriteHeader(ctx, l.into, do.Target, rest, key.String(), write)
 	if errors.Is(err, tidemill.ErrInvalid) && !rows.Same(rest.Schema(), l.q.schema) { // an integer column may have been widened to decimals
 		if err = l.widenTargetColumns(ctx, rest.Schema()); err == nil {
-			_, err = l.into.Append(ctx, do.Target, rest, key.String())
+			_, err = source.AppendWithWriteHeader(ctx, l.into, do.Target, rest, key.String(), write)
 		}
 	}
 	switch {
@@ -355,7 +365,7 @@ func (l *lane) releaseOutputRows() {
 	for _, part := range l.parts {
 		part.Release()
 	}
-	l.parts, l.labelled = nil, nil
+	l.parts, l.labelled, l.stamps = nil, nil, nil
 }
 
 // closeReader closes the source reader. The next fetch reopens it at the offset that the core requests.

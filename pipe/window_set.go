@@ -31,6 +31,7 @@ const (
 	repeatColumn  = "__pipe/repeat"  // whether dedup drops the row
 	lateColumn    = "__pipe/late"    // whether the row is too late for the exact windows
 	arrivalColumn = "__pipe/arrival" // timestamp of the row's record in Kafka
+	stampColumn   = "__pipe/stamp"   // the row's source.WriteStamp, in 128 bits
 )
 
 // windowColumn returns the name under which a windowedTopic adds an aggregate of a model, or of the statement if model is "".

@@ -67,37 +67,51 @@ func (r *windowedReader) AppendArrivals(dst []int64) []int64 {
 	return append(dst, addedColumn(r.last, arrivalColumn).(*array.Int64).Int64Values()...)
 }
 
-// topicWithArrivals adds arrivalColumn to the rows of a topic, so that the timestamps of records pass through the merge.
-type topicWithArrivals struct{ source.Topic }
-
-// Reader implements source.Topic.
-func (t topicWithArrivals) Reader(ctx context.Context, p int, offset int64) (source.Reader, error) {
-	r, err := t.Topic.Reader(ctx, p, offset)
-	return readerWithArrivals{r}, err
+// AppendStamps implements source.WriteStampReader, for a pipe whose target has several partitions.
+func (r *windowedReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
+	return appendStampsOfColumn(dst, addedColumn(r.last, stampColumn))
 }
 
-type readerWithArrivals struct{ source.Reader }
+// topicWithColumn adds a column to the rows of a topic, so that what only a reader knows about them passes through the merge.
+type topicWithColumn struct {
+	source.Topic
+	name   string
+	values func(source.Reader, tidemill.Batch) arrow.Array // returns the column for the reader's last batch
+}
+
+// Reader implements source.Topic.
+func (t topicWithColumn) Reader(ctx context.Context, p int, offset int64) (source.Reader, error) {
+	r, err := t.Topic.Reader(ctx, p, offset)
+	return readerWithColumn{r, t}, err
+}
+
+type readerWithColumn struct {
+	source.Reader
+	topic topicWithColumn
+}
 
 // Next implements source.Reader.
-func (r readerWithArrivals) Next(ctx context.Context, most int) (tidemill.Batch, error) {
+func (r readerWithColumn) Next(ctx context.Context, most int) (tidemill.Batch, error) {
 	b, err := r.Reader.Next(ctx, most)
 	if err != nil {
 		return b, err
 	}
 	defer b.Rows.Release()
-	builder := array.NewInt64Builder(memory.DefaultAllocator)
-	defer builder.Release()
-	builder.AppendValues(source.Arrivals(r.Reader, b), nil)
-	times := builder.NewArray()
-	defer times.Release()
-	b.Rows = rows.WithColumns(b.Rows, []string{arrivalColumn}, []arrow.Array{times})
+	column := r.topic.values(r.Reader, b)
+	defer column.Release()
+	b.Rows = rows.WithColumns(b.Rows, []string{r.topic.name}, []arrow.Array{column})
 	return b, nil
 }
 
 // AppendStamps implements source.WriteStampReader.
-func (r readerWithArrivals) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
-	if stamper, ok := r.Reader.(source.WriteStampReader); ok {
-		return stamper.AppendStamps(dst)
-	}
-	return dst
+func (r readerWithColumn) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
+	return source.AppendStamps(dst, r.Reader)
+}
+
+// arrivalsAsColumn returns the values of arrivalColumn for the batch that r has returned last.
+func arrivalsAsColumn(r source.Reader, b tidemill.Batch) arrow.Array {
+	builder := array.NewInt64Builder(memory.DefaultAllocator)
+	defer builder.Release()
+	builder.AppendValues(source.Arrivals(r, b), nil)
+	return builder.NewArray()
 }

@@ -73,7 +73,10 @@ func newWindowedTopic(topic, uncounted source.Topic, windows *windowSet, agreed 
 		spanRows: min(chunkRows*len(done), maxSpanRows), cut: done.Clone(), moved: make(chan struct{}, 1),
 	}
 	if windows.q.table != nil {
-		w.Topic = topicWithArrivals{topic}
+		w.Topic = topicWithColumn{w.Topic, arrivalColumn, arrivalsAsColumn}
+	}
+	if windows.q.rec.Fills.Partitions > 1 {
+		w.Topic = topicWithColumn{w.Topic, stampColumn, stampsAsColumn}
 	}
 	for _, offset := range done {
 		w.parts = append(w.parts, windowedPartition{done: offset, filled: make(chan struct{}, 1)})

@@ -249,12 +249,10 @@ def test_all_see_the_same_rows(client: tidemill.Client, command: Callable[..., s
     assert trained.examples == len(labelled)
     rows = by_number(case.client.read(f"{name}_m.rows"))
     assert_same({sent: row for sent, row in rows.items() if sent in labelled}, labelled, ["label"])
-    if stream.partitions > 1 and not stream.plain:  # the job's topic does not keep the order of ties between partitions
-        return
 
     # A job that is given the values of `features` has the same loss as the job that computes them. Both skip the same offsets.
     values = by_number(table)
-    aligned = pa.Table.from_pylist([values.get(sent, {}) for sent in sorted(rows)], table.schema)
+    aligned = pa.Table.from_pylist([values.get(sent, {}) for sent in case.merged_order() if sent in rows], table.schema)
     client.produce(f"{name}_table", aligned.select([*windows, "label"]), partitions=1)
     options = ", ".join([*learner, "label.missing = 'skip'"])
     given = case.run(f"CREATE MODEL {name}_g WITH ({options}) AS SELECT {', '.join(windows)}, label FROM {name}_table")

@@ -57,9 +57,14 @@ type scratchTopic struct{ source.Topic }
 // Retain does nothing, because a pipe of the same name may be running in the cluster.
 func (scratchTopic) Retain(context.Context, string, tidemill.Cut) error { return nil }
 
-// Append implements source.Topic. Its caller must not wait for space, which never comes.
+// Append implements source.Topic.
 func (t scratchTopic) Append(ctx context.Context, partition int, rows arrow.RecordBatch, key string) (tidemill.Range, error) {
-	stored, err := t.Topic.Append(ctx, partition, rows, key)
+	return t.AppendWrite(ctx, partition, rows, key, source.Write{})
+}
+
+// AppendWrite implements source.WriteHeaderAppender. Its caller must not wait for space, which never comes.
+func (t scratchTopic) AppendWrite(ctx context.Context, partition int, rows arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
+	stored, err := source.AppendWithWriteHeader(ctx, t.Topic, partition, rows, key, w)
 	if errors.Is(err, tidemill.ErrFull) {
 		err = tidemill.Invalid("the statement's files and result do not fit in half of the free memory", "use fewer rows, or submit it with --until-end")
 	}

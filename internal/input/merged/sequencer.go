@@ -57,7 +57,6 @@ type Config struct {
 // ConfigForJob returns the Config by which a job merges a topic of this schema.
 func ConfigForJob(s *tidemill.Spec, schema *arrow.Schema, merge order.MergeConfig) Config {
 	cfg := Config{MergeConfig: merge, Hold: min(s.Train.Linger/2, 100*time.Millisecond)}
-	cfg.CheckStamps = s.Stream.Kafka != nil // any producer may set a record's timestamp
 	if s.Train.OrderBy != "" && feature.SchemaWithComputedColumns(s, schema).HasField(s.Train.OrderBy) {
 		by := *s
 		by.Time.Column = s.Train.OrderBy
@@ -186,13 +185,10 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 			return err
 		}
 		_, a.end = r.Buffered()
-		stamps = stamps[:0]
 		if s.cfg.Clock != nil {
 			times = s.cfg.Clock.Times(times, a.Rows)
 		}
-		if from, ok := r.(source.WriteStampReader); ok {
-			stamps = from.AppendStamps(stamps)
-		}
+		stamps = source.AppendStamps(stamps[:0], r)
 		a.computeSortKeysAndWrites(times, stamps)
 		s.arrivals <- a
 		select {
@@ -220,7 +216,7 @@ func (a *partitionReadResult) computeSortKeysAndWrites(times []int64, stamps []s
 			}
 		}
 		if stamp.Of != source.AppendTime {
-			row.Written, row.Index = stamp.Time, stamp.Index
+			row.Written, row.Index, row.CheckWritten = stamp.Time, stamp.Index, stamp.Of == source.OwnTime
 		}
 		a.rows = append(a.rows, row)
 		n := len(a.writes)

@@ -224,10 +224,7 @@ func (r *joinedReader) Position() int64 {
 
 // AppendStamps implements source.WriteStampReader.
 func (r *joinedReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
-	if stamper, ok := r.Reader.(source.WriteStampReader); ok {
-		return withoutGaps(stamper.AppendStamps(dst), len(dst), r.omittedEvents)
-	}
-	return dst
+	return withoutGaps(source.AppendStamps(dst, r.Reader), len(dst), r.omittedEvents)
 }
 
 // AppendArrivals implements source.ArrivalReader.

@@ -25,6 +25,8 @@ type Row struct {
 	// wrote the row, and Index is the row's number within that write.
 	Written int64
 	Index   int32
+	// CheckWritten applies the lookahead to Written too. It is for stamps that a producer may set freely.
+	CheckWritten bool
 }
 
 // MergeConfig defines which offsets a Merge orders. All cuts are indexed by the topic's partitions.
@@ -39,8 +41,6 @@ type MergeConfig struct {
 	// Begin and Backlog are the first and end offsets of the topic's partitions when the job was submitted. Rows in
 	// that range that have neither an event time nor a write time are ordered by their relative position within it.
 	Begin, Backlog tidemill.Cut
-	// CheckStamps applies the lookahead to Row.Written too.
-	CheckStamps bool
 }
 
 // A Merge orders the rows of several partitions into one log. It repeatedly compares the first remaining row of each
@@ -51,10 +51,9 @@ type MergeConfig struct {
 // arrive in Add, or on the point in that order at which the Merge began. A job that restarts from a snapshot therefore
 // finds the same order again.
 type Merge struct {
-	parts       []partition
-	stops       []tidemill.Cut // the entries of MergeConfig.Stops that the merge has not reached yet
-	bounded     bool
-	checkStamps bool
+	parts   []partition
+	stops   []tidemill.Cut // the entries of MergeConfig.Stops that the merge has not reached yet
+	bounded bool
 	// even is true if all partitions' ranges [from, to) end within one offset of each other. Ties between rows are then
 	// broken by their offsets, instead of by their relative positions in those ranges.
 	even     bool
@@ -81,7 +80,7 @@ type partition struct {
 
 // NewMerge returns a Merge that has no rows yet. end is the current end of each partition.
 func NewMerge(cfg MergeConfig, end tidemill.Cut) *Merge {
-	m := &Merge{parts: make([]partition, len(cfg.From)), stops: slices.Clone(cfg.Stops), bounded: cfg.Bounded, checkStamps: cfg.CheckStamps}
+	m := &Merge{parts: make([]partition, len(cfg.From)), stops: slices.Clone(cfg.Stops), bounded: cfg.Bounded}
 	for p, from := range cfg.From {
 		m.parts[p] = partition{next: from, read: from, end: max(from, offsetInCut(end, p)), from: offsetInCut(cfg.Begin, p), to: offsetInCut(cfg.Backlog, p)}
 	}
@@ -260,7 +259,7 @@ func (m *Merge) setFirstRowSortKey(q *partition) bool {
 	if q.time != NoTime {
 		q.time = q.firstRowTimeWithLookahead(false)
 	}
-	if m.checkStamps {
+	if q.rows[0].CheckWritten {
 		q.written = q.firstRowTimeWithLookahead(true)
 	}
 	q.position = float64(q.rows[0].Offset)
@@ -280,18 +279,14 @@ func (q *partition) firstRowTimeWithLookahead(stamp bool) int64 {
 		return r.Time
 	}
 	own := of(&q.rows[0])
-	least, timed, earlier := own, 0, 0
-	for i := 1; i < min(len(q.rows), 1+lookahead); i++ {
-		t := of(&q.rows[i])
-		if t == NoTime || q.rows[i].Offset >= q.limit {
-			continue
-		}
-		timed++
-		if t < own {
+	least, following, earlier := own, 0, 0
+	for i := 1; i < min(len(q.rows), 1+lookahead) && q.rows[i].Offset < q.limit; i++ {
+		following++ // also a row without a time, so that the order is the same after a pipe has left it out
+		if t := of(&q.rows[i]); t != NoTime && t < own {
 			least, earlier = min(least, t), earlier+1
 		}
 	}
-	if earlier > max(1, timed/4) {
+	if earlier > max(1, following/4) {
 		return least
 	}
 	return own

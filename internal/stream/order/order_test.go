@@ -166,6 +166,14 @@ func TestLateRowDoesNotMoveTheRowsBeforeIt(t *testing.T) {
 	}
 }
 
+// Two late rows among the next eight move no row, also if one of the others has no time.
+func TestRowsWithoutTimeCountInTheLookahead(t *testing.T) {
+	top := deal(2, 10, 5, 0, 50, 1, 50, NoTime, 50, 20, 50, 20, 50, 20, 50, 20, 50, 20)
+	if got := top.whole()[0]; got != (place{1, 0}) {
+		t.Errorf("the first row is %v", got)
+	}
+}
+
 func TestHeldRowsWaitUnlessAReleasedOneFollows(t *testing.T) {
 	from := tidemill.Cut{0, 0, 0}
 	m := NewMerge(MergeConfig{From: from}, from)

@@ -11,11 +11,11 @@ import (
 func TestWrongStamp(t *testing.T) {
 	const rows = 20
 	for _, check := range []bool{false, true} {
-		m := NewMerge(MergeConfig{From: tidemill.Cut{0, 0}, CheckStamps: check}, tidemill.Cut{rows, rows})
+		m := NewMerge(MergeConfig{From: tidemill.Cut{0, 0}}, tidemill.Cut{rows, rows})
 		for p := range 2 {
 			var all []Row
 			for i := range int64(rows) {
-				all = append(all, Row{Offset: i, Time: NoTime, Written: 2*i + int64(p)})
+				all = append(all, Row{Offset: i, Time: NoTime, Written: 2*i + int64(p), CheckWritten: check})
 			}
 			if p == 0 {
 				all[5].Written = 1 << 60
@@ -25,7 +25,7 @@ func TestWrongStamp(t *testing.T) {
 		}
 		m.Take(nil, rows)
 		if got := []int64{m.parts[0].next, m.parts[1].next}; slices.Equal(got, []int64{rows / 2, rows / 2}) != check {
-			t.Errorf("with CheckStamps %v, the first half of the log ends at %v", check, got)
+			t.Errorf("with CheckWritten %v, the first half of the log ends at %v", check, got)
 		}
 	}
 }

@@ -23,7 +23,8 @@ const WriteHeader = "Tidemill-Write"
 const MaxWriteRows = 8192
 
 const (
-	writeVersion = 1
+	// The versions of the header. The second holds Write.Stamps.
+	writeVersion, copiedVersion = 1, 2
 	// maxWriteBytes bounds the header's value. JetStream allows 64 KiB for all headers of a message. With the largest
 	// rows and key, a message also stays below the default limits of NATS (1 MiB) and of Kafka (1,000,012 bytes).
 	maxWriteBytes = 60 << 10
@@ -41,6 +42,9 @@ func AppendWithWriteHeader(ctx context.Context, t Topic, partition int, rows arr
 // EncodeWriteHeader returns the header value for an append of n rows. It returns "" if there are no rows, or if the value would be
 // too large; the rows are then stored without a Write. A Write that does not describe n rows is tidemill.ErrInvalid.
 func EncodeWriteHeader(w Write, n int64) (string, error) {
+	if w.Of == Copied && int64(len(w.Stamps)) == n && n > 0 {
+		return sealWriteHeader(encodeCopiedStamps(w.Stamps)), nil
+	}
 	if int64(len(w.Index)) != n {
 		return "", fmt.Errorf("%w: the write has %d row numbers, but the append has %d rows", tidemill.ErrInvalid, len(w.Index), n)
 	}
@@ -67,11 +71,52 @@ func EncodeWriteHeader(w Write, n int64) (string, error) {
 		b = binary.AppendUvarint(b, uint64(at-previous))
 		previous = at
 	}
+	return sealWriteHeader(b), nil
+}
+
+// sealWriteHeader adds the checksum to b, and returns the header value. It returns "" if that would be too large.
+func sealWriteHeader(b []byte) string {
 	b = binary.LittleEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 	if base64.RawStdEncoding.EncodedLen(len(b)) > maxWriteBytes {
-		return "", nil
+		return ""
 	}
-	return base64.RawStdEncoding.EncodeToString(b), nil
+	return base64.RawStdEncoding.EncodeToString(b)
+}
+
+// encodeCopiedStamps encodes each stamp as its difference from the one before.
+func encodeCopiedStamps(stamps []WriteStamp) []byte {
+	b := append(make([]byte, 0, 32+2*len(stamps)), copiedVersion)
+	var previous WriteStamp
+	for _, s := range stamps {
+		kind := -s.Of
+		if s.Of > 0 {
+			kind = -Copied
+		}
+		b = binary.AppendVarint(b, s.Time-previous.Time)
+		b = binary.AppendVarint(b, (int64(s.Index)-int64(previous.Index))<<2|int64(kind))
+		previous = s
+	}
+	return b
+}
+
+// decodeCopiedStamps decodes what follows the version in the result of encodeCopiedStamps. It returns the zero Write unless b has n stamps.
+func decodeCopiedStamps(b []byte, n int64) Write {
+	stamps := make([]WriteStamp, 0, len(b)/2)
+	for s := (WriteStamp{}); len(b) > 0; stamps = append(stamps, s) {
+		var steps [2]int64
+		for i := range steps {
+			var size int
+			if steps[i], size = binary.Varint(b); size <= 0 {
+				return Write{}
+			}
+			b = b[size:]
+		}
+		s = WriteStamp{Time: s.Time + steps[0], Index: s.Index + int32(steps[1]>>2), Of: max(Copied, -int32(steps[1]&3))}
+	}
+	if int64(len(stamps)) != n {
+		return Write{}
+	}
+	return CopiedWrite(stamps)
 }
 
 // DecodeWriteHeader parses the header value of a message of n rows. Any number of '=' may follow the value.
@@ -80,7 +125,12 @@ func DecodeWriteHeader(value string, n int64) Write {
 	const fixed, checksum = 1 + 8, 4
 	b, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(value, "="))
 	end := len(b) - checksum
-	if err != nil || end < fixed || b[0] != writeVersion || crc32.ChecksumIEEE(b[:end]) != binary.LittleEndian.Uint32(b[end:]) {
+	switch {
+	case err != nil || end < 1 || crc32.ChecksumIEEE(b[:end]) != binary.LittleEndian.Uint32(b[end:]):
+		return Write{}
+	case b[0] == copiedVersion:
+		return decodeCopiedStamps(b[1:end], n)
+	case b[0] != writeVersion || end < fixed:
 		return Write{}
 	}
 	numbers := make([]int32, 0, end-fixed)

@@ -39,6 +39,21 @@ func TestWriteFormat(t *testing.T) {
 	}
 }
 
+func TestCopiedStampsFormat(t *testing.T) {
+	const want = "AoCAoPb0rNvgG/z///8/AOP///8/9f+f9vSs2+AbDwkC1x0Org"
+	stamps := []WriteStamp{{Time: 1e18, Index: math.MaxInt32, Of: 300}, {Time: 1e18, Index: 2, Of: Copied}, {Time: 5, Of: OwnTime}, {Of: AppendTime}}
+	if got, err := EncodeWriteHeader(CopiedWrite(stamps), 4); got != want || err != nil {
+		t.Errorf("got %q (%v), want %q", got, err, want)
+	}
+	stamps[0].Of = Copied // no reader may wait for the rest of that write
+	if got := DecodeWriteHeader(want, 4); !reflect.DeepEqual(got, CopiedWrite(stamps)) {
+		t.Errorf("got %v, want %v", got, stamps)
+	}
+	if DecodeWriteHeader(want, 3).Of != 0 || CopiedWrite(stamps[3:]).Of != 0 {
+		t.Error("another number of rows, or times of appends alone, give a write")
+	}
+}
+
 func TestInvalidWrites(t *testing.T) {
 	for _, index := range [][]int32{{0}, {0, 1, 2}, {1, 1}, {2, 1}, {-1, 0}, {0, 5}} {
 		if _, err := EncodeWriteHeader(Write{Of: 5, Index: index}, 2); !errors.Is(err, tidemill.ErrInvalid) {
@@ -61,6 +76,7 @@ func TestMaxWriteRowsFit(t *testing.T) {
 func FuzzDecodeWrite(f *testing.F) {
 	f.Add([]byte("\x01timetime\x20\x04\x01\x04"), uint16(4))
 	f.Add([]byte("\x01timetime\xac\x02\x03\x00\x03\x81\x01"), uint16(3))
+	f.Add([]byte("\x02\x04\x04\x00\x0c"), uint16(2))
 	f.Add([]byte("AQAAKjb+nJcXrAIBBy4U2kQ"), uint16(1))
 	f.Fuzz(func(t *testing.T, data []byte, rows uint16) {
 		n := int64(rows)

@@ -15,7 +15,7 @@ type WriteStamp struct {
 	// Time is the time of writing in Unix nanoseconds, or 0 if it is unknown.
 	Time int64
 	// Index is the row's position among the rows that a producer wrote at once (see Write), and the field Of is the
-	// number of those rows. For a row that was stored without a Write, Index is 0 and Of is OwnTime or AppendTime.
+	// number of those rows. For a row that was stored without a Write, Of is one of the constants below.
 	Index, Of int32
 }
 
@@ -25,6 +25,8 @@ const (
 	OwnTime = 0
 	// AppendTime means that WriteStamp.Time is the time at which the stream stored a message of many rows.
 	AppendTime = -1
+	// Copied means that a pipe has copied the stamp with its Index. The other rows of its write may never follow.
+	Copied = -2
 )
 
 // A Write describes consecutive rows of an input that a producer distributes over several partitions at once. It is
@@ -37,6 +39,16 @@ type Write struct {
 	// Index holds, for each row of one append, its position among all rows that were written together. The positions
 	// increase and lie in [0, Of).
 	Index []int32
+	// Stamps replaces Time and Index if Of is Copied. It holds the stamp of each row of one append.
+	Stamps []WriteStamp
+}
+
+// CopiedWrite returns the Write that gives rows the stamps which they have in another topic. It is zero if these order no row.
+func CopiedWrite(stamps []WriteStamp) Write {
+	if !slices.ContainsFunc(stamps, func(s WriteStamp) bool { return s.Of != AppendTime }) {
+		return Write{}
+	}
+	return Write{Of: Copied, Stamps: stamps}
 }
 
 // A WriteHeaderAppender is a Topic that can store a Write with an append.
@@ -49,6 +61,14 @@ type WriteHeaderAppender interface {
 type WriteStampReader interface {
 	// AppendStamps appends one stamp for each row of the batch that Next returned last.
 	AppendStamps(dst []WriteStamp) []WriteStamp
+}
+
+// AppendStamps appends the stamps of the batch that r has returned last, if r has stamps.
+func AppendStamps(dst []WriteStamp, r Reader) []WriteStamp {
+	if r, ok := r.(WriteStampReader); ok {
+		return r.AppendStamps(dst)
+	}
+	return dst
 }
 
 // An ArrivalReader is a Reader that can return the time at which each row was appended. For a record in Kafka that is its timestamp.

@@ -53,6 +53,10 @@ func (c *BatchCursor) AppendStamps(dst []source.WriteStamp) []source.WriteStamp 
 		if s.decodedNext != sp.next {
 			s.decoded, s.decodedNext = source.DecodeWriteHeader(sp.write, sp.next-sp.first), sp.next
 		}
+		if s.decoded.Of == source.Copied {
+			dst = append(dst, s.decoded.Stamps[sp.from:sp.to]...)
+			continue
+		}
 		if w := s.decoded; w.Of > 0 {
 			for _, index := range w.Index[sp.from:sp.to] {
 				dst = append(dst, source.WriteStamp{Time: w.Time, Index: index, Of: w.Of})

@@ -88,7 +88,11 @@ func testWriteStamps(e *env) {
 			w.Time++
 		}
 	}
-	_, err := e.appendWithWriteHeader(t, e.makeRows(baseSchema, 0, 2, 0), "", source.Write{Time: 1, Of: 2, Index: []int32{0}})
+	copies := []source.WriteStamp{{Time: 9, Index: 7, Of: source.Copied}, {Time: 3, Of: source.OwnTime}, {Time: 5, Of: source.AppendTime}}
+	_, err := e.appendWithWriteHeader(t, e.makeRows(baseSchema, int64(len(want)), len(copies), 0), "", source.CopiedWrite(copies))
+	e.must(err)
+	want = append(want, copies...)
+	_, err = e.appendWithWriteHeader(t, e.makeRows(baseSchema, 0, 2, 0), "", source.Write{Time: 1, Of: 2, Index: []int32{0}})
 	e.assertErrorIs(err, tidemill.ErrInvalid)
 	e.assertConsecutive(e.readIDs(e.reader(t, 0, 0), len(want), 4), 0)
 	for _, offset := range []int64{0, 3, 7, 11} {
