@@ -151,15 +151,16 @@ func TestLiveRowsWaitForTheOtherPartitions(t *testing.T) {
 	}
 }
 
-// Past events that are loaded one partition after the other come out in time order. A partition that stays empty delays them once.
+// A job with windows gets past events in time order, although one partition is loaded after the other.
+// A partition that stays empty delays them once.
 func TestLoadsAreAwaited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		topic := must(mem.New(mem.Config{}).Create(ctx, "t", 3, schema))
 		info := must(topic.Info(ctx))
-		cfg := ConfigToReproduceOrder(&byTime, schema, info.First, nil)
-		cfg.AwaitLoads = true
-		r := must(NewReader(ctx, topic, info, cfg))
+		withWindow := byTime
+		withWindow.Columns = []tidemill.MemorySpec{{Name: "n", Count: "*", Within: time.Hour}}
+		r := must(NewReader(ctx, topic, info, ConfigToReproduceOrder(&withWindow, schema, info.First, nil)))
 		defer r.Close()
 		const pieces = 6
 		put := func(p, piece int) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
@@ -56,7 +57,7 @@ type Config struct {
 
 // ConfigForJob returns the Config by which a job merges a topic of this schema.
 func ConfigForJob(s *tidemill.Spec, schema *arrow.Schema, merge order.MergeConfig) Config {
-	cfg := Config{MergeConfig: merge, Hold: min(s.Train.Linger/2, 100*time.Millisecond)}
+	cfg := Config{MergeConfig: merge, Hold: min(s.Train.Linger/2, 100*time.Millisecond), AwaitLoads: windowed.KeepsStatePerKey(s)}
 	if s.Train.OrderBy != "" && feature.SchemaWithComputedColumns(s, schema).HasField(s.Train.OrderBy) {
 		by := *s
 		by.Time.Column = s.Train.OrderBy
