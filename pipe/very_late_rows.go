@@ -2,14 +2,17 @@ package pipe
 
 import (
 	"context"
+	"errors"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 )
 
 // This file handles a row that arrives after the exact windows have dropped rows of its frame. The pipe rereads its source, and then
 // drops nothing until it has read as many rows again, so the cost stays linear for unsorted rows. If it cannot, it leaves the row out.
+// It pauses if its first rows are far from sorted.
 
 const (
 	// maxRereadRows is the largest number of rows that a pipe rereads without need for all of them.
@@ -48,6 +51,21 @@ func (w *windowedTopic) addToWindows(ctx context.Context, b tidemill.Batch) (arr
 	}
 	rows.Release()
 	return nil, err
+}
+
+// checkTimeOrder applies the check of submit to the pipe's first rows, which may have arrived only after it.
+func (w *windowedTopic) checkTimeOrder(rows arrow.RecordBatch) error {
+	in := &w.windows.q.rec.Reads.Stream
+	if w.sorted == nil || w.cut.Rows()-tidemill.Cut(in.Offsets).Rows() >= windowed.OrderCheckRows {
+		w.sorted = nil
+		return nil
+	}
+	w.sorted.Patient = true
+	err := w.sorted.Add(in.Topic, rows)
+	if unsorted, ok := errors.AsType[*tidemill.InputError](err); ok {
+		unsorted.Remedy = "cancel and delete the pipe, and delete its topic. Then " + unsorted.Remedy
+	}
+	return err
 }
 
 // canReread reports whether the windows can be rebuilt from the given number of rows, of which the source has those from first on. Joined

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/merged"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/system/retry"
@@ -40,10 +41,11 @@ type windowedTopic struct {
 	troubled func(error)
 
 	// These fields belong to the goroutine that calls run.
-	cut       tidemill.Cut // the windows hold the rows before it
-	nextCheck time.Time    // when to look for new partitions
-	rereadAt  int64        // number of rows before which the source is not reread again (very_late_rows.go)
-	lateRows  int64        // number of rows that were too late for their windows
+	cut       tidemill.Cut         // the windows hold the rows before it
+	nextCheck time.Time            // when to look for new partitions
+	rereadAt  int64                // number of rows before which the source is not reread again (very_late_rows.go)
+	lateRows  int64                // number of rows that were too late for their windows
+	sorted    *windowed.OrderCheck // see checkTimeOrder; may be nil
 
 	mu    sync.Mutex
 	parts []windowedPartition
@@ -77,6 +79,9 @@ func newWindowedTopic(topic, uncounted source.Topic, windows *windowSet, agreed 
 	}
 	if windows.q.rec.Fills.Partitions > 1 {
 		w.Topic = topicWithColumn{w.Topic, stampColumn, stampsAsColumn}
+	}
+	if windows.q.windows.HasExact() && w.end == nil { // submit has checked the rows of a pipe with an end
+		w.sorted = windows.q.windows.NewOrderCheck()
 	}
 	for _, offset := range done {
 		w.parts = append(w.parts, windowedPartition{done: offset, filled: make(chan struct{}, 1)})
@@ -150,6 +155,9 @@ func (w *windowedTopic) readUpTo(ctx context.Context, to tidemill.Cut, agree boo
 			w.troubled(nil)
 			var b follow.TopicBatch
 			for b, err = range w.windows.cursor(w.Topic, info, w.cut).Read(ctx, to, w.spanRows) {
+				if err == nil && agree {
+					err = w.checkTimeOrder(b.Rows)
+				}
 				if err == nil && agree {
 					err = w.agreeOn(ctx, w.spanOf(b))
 				}

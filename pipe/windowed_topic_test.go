@@ -324,3 +324,27 @@ func TestWindowsNeedTimeOrder(t *testing.T) {
 		t.Errorf("runs that overlap in time: %v", err)
 	}
 }
+
+// Runs that overlap in time pause a pipe if they arrive after its submit. Live rows in the same order do not.
+func TestLaterRowsNeedTimeOrder(t *testing.T) {
+	for state, age := range map[string]time.Duration{tidemill.JobPaused: 24 * time.Hour, tidemill.JobRunning: time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			w, start := newWorld(t), time.Now().Add(-age).UnixMilli()
+			w.put("mixed", 1, 0)
+			w.submit("INSERT INTO out SELECT COUNT(*) OVER (PARTITION BY id ORDER BY ts RANGE INTERVAL '1' HOUR PRECEDING) AS n FROM mixed")
+			pipes, _ := w.join("a")
+			for p := range int64(4) {
+				var run []stamped
+				for i := range int64(100) {
+					run = append(run, stamped{id: i % 3, ts: start + 10*i + p})
+				}
+				w.put("mixed", 1, 0, run...)
+				retry.Sleep(t.Context(), time.Second)
+			}
+			st, err := pipes.Get(t.Context(), "out")
+			if err != nil || st.State != state || (state == tidemill.JobPaused) != strings.Contains(st.Reason, `not in the order of column "ts"`) {
+				t.Errorf("with rows that are %v old, the pipe is %s: %s (%v)", age, st.State, st.Reason, err)
+			}
+		})
+	}
+}

@@ -9,9 +9,6 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
-// checkedRows is the number of rows that CheckTimeOrder reads.
-const checkedRows = 1 << 16
-
 // CheckTimeOrder returns an error if the first rows after a cut are so far out of time order that the windows of s would be wrong.
 // Rows that are in order within each key are accepted.
 func CheckTimeOrder(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info, from tidemill.Cut) error {
@@ -31,13 +28,7 @@ func CheckTimeOrder(ctx context.Context, s *tidemill.Spec, topic source.Topic, i
 	by.Stream.Offsets, by.Train.Backlog = from, info.Next
 	return Scan(ctx, topic, info, &by, from, info.Next, func(b tidemill.Batch, span order.Span) (bool, error) {
 		defer b.Rows.Release()
-		column, err := check.Add(b.Rows)
-		if column != "" {
-			err = tidemill.Invalid("the rows of topic %s are not in the order of column %q, so the windows of %q would lack over a quarter of their rows",
-				"produce the rows sorted by time, or start after the unsorted ones with stream.from; if a pipe has repartitioned them, read that pipe's "+
-					"source; to accept rows that arrive so late, state their delay in time.max_out_of_order", info.Name, s.Time.Column, column)
-		}
 		read += span.Rows
-		return read < checkedRows, err
+		return read < windowed.OrderCheckRows, check.Add(info.Name, b.Rows)
 	})
 }

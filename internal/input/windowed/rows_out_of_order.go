@@ -2,17 +2,26 @@ package windowed
 
 import (
 	"slices"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
-// minMissedRows is the number of rows that windows must lack, in total, before the order of a log counts as wrong.
-const minMissedRows = 20
+const (
+	// OrderCheckRows is the number of a log's first rows whose order is checked.
+	OrderCheckRows = 1 << 16
+	// minMissedRows is the number of rows that windows must lack, in total, before the order of a log counts as wrong.
+	minMissedRows = 20
+)
 
 // An OrderCheck counts the rows that windows lack because they come later in the log than the row whose window they belong to.
 type OrderCheck struct {
+	// Patient tolerates more lacking rows. It is for small batches, in which a few late rows could be a large share.
+	Patient bool
+
 	plan    *Plan
 	reader  inputReader
 	windows []checkedWindow
@@ -45,10 +54,15 @@ func (p *Plan) NewOrderCheck() *OrderCheck {
 	return c
 }
 
-// Add adds the next rows of the log. It returns a column whose windows lack over a quarter of their rows so far, or "". A row that is
-// late by at most time.max_out_of_order does not count as lacking.
-func (c *OrderCheck) Add(rows arrow.RecordBatch) (column string, err error) {
-	times, slack := c.plan.Times(nil, rows), c.plan.slack.Milliseconds()
+// Add adds the next rows of the log. It returns an error if a column's windows lack over a quarter of their rows so far. A live row
+// does not count as lacking, nor does one that is late by at most time.max_out_of_order.
+func (c *OrderCheck) Add(topic string, rows arrow.RecordBatch) error {
+	times, slack, least := c.plan.Times(nil, rows), c.plan.slack.Milliseconds(), minMissedRows
+	if c.Patient {
+		least *= 25
+	}
+	now := time.Now()
+	liveFrom, liveTo := now.Add(-liveLateness).UnixMilli(), now.Add(liveLateness).UnixMilli()
 	for _, bad := range c.plan.RowsFailingCondition(rows) {
 		times[bad.Row] = feature.NoTime
 	}
@@ -56,18 +70,20 @@ func (c *OrderCheck) Add(rows arrow.RecordBatch) (column string, err error) {
 		w := &c.windows[k]
 		keys, err := c.reader.hashKeys(w.key, 0, rows)
 		if err != nil {
-			return "", err
+			return err
 		}
 		for i, t := range times {
-			if t != feature.NoTime {
+			if t != feature.NoTime && (t < liveFrom || t > liveTo) {
 				w.add(keys[i], t, min(slack, w.reach))
 			}
 		}
-		if w.missed >= minMissedRows && 3*w.missed > w.found {
-			return w.column, nil
+		if w.missed >= least && 3*w.missed > w.found {
+			return tidemill.Invalid("the rows of topic %s are not in the order of column %q, so the windows of %q would lack over a quarter of their rows",
+				"produce the rows sorted by time, or start after the unsorted ones with stream.from; if a pipe has repartitioned them, read that pipe's "+
+					"source; to accept rows that arrive so late, state their delay in time.max_out_of_order", topic, c.plan.spec.Time.Column, w.column)
 		}
 	}
-	return "", nil
+	return nil
 }
 
 func (w *checkedWindow) add(key uint64, t, slack int64) {
