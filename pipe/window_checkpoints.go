@@ -70,14 +70,15 @@ func (w *windowSet) loadCheckpoint(ctx context.Context, first, upTo tidemill.Cut
 	if err != nil {
 		return nil, err
 	}
-	var lost bool // whether the source has dropped rows that only a later checkpoint holds
+	begin := tidemill.Cut(w.q.spec.Stream.Offsets)
+	lost := !isAtOrBefore(first, begin) && !isAtOrBefore(upTo, begin) // whether the source has dropped rows that the windows have had
 	for _, name := range slices.Backward(names) {
 		h, in, err := w.openCheckpoint(ctx, name)
 		if err != nil {
 			return nil, err
 		}
 		if len(h.Cut) > len(upTo) || !isAtOrBefore(h.Cut, upTo) {
-			lost = !isAtOrBefore(first, h.Origin)
+			lost = lost || !isAtOrBefore(first, h.Origin)
 			continue
 		}
 		for _, m := range w.statementStates() {
@@ -90,13 +91,13 @@ func (w *windowSet) loadCheckpoint(ctx context.Context, first, upTo tidemill.Cut
 		return h.Cut.Max(zeros), nil
 	}
 	if lost && w.q.windows.HasUnbounded() {
-		return nil, tidemill.Invalid("the checkpoints %s* are ahead of the pipe, and its source has dropped rows that its windows need", withoutCheckpoint, prefix)
+		return nil, tidemill.Invalid("the checkpoints %s* are missing or ahead of the pipe, and its source has dropped rows that its windows need", withoutCheckpoint, prefix)
 	}
 	return nil, nil
 }
 
 // withoutCheckpoint is the remedy for checkpoints that cannot be used.
-const withoutCheckpoint = "restore another backup; or delete that from the store and resume the pipe, whose windows then hold the rows that its source still has"
+const withoutCheckpoint = "restore another backup; or delete any such file, cancel the pipe and submit it again, with windows over the rows that its source still has"
 
 // openCheckpoint returns the header of a checkpoint, and a decoder for the values that follow.
 func (w *windowSet) openCheckpoint(ctx context.Context, name string) (h windowCheckpointHeader, _ *gob.Decoder, _ error) {

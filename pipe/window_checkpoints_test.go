@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
@@ -170,9 +171,9 @@ func TestLagWithSeasonalFrame(t *testing.T) {
 	}
 }
 
-// A damaged checkpoint pauses the pipe, and so does one that is ahead of it once the source has dropped rows. The pipe resumes without it.
+// A damaged checkpoint pauses the pipe, and so does one that is missing or ahead of it once the source has dropped rows. The remedy works.
 func TestUnusableCheckpoint(t *testing.T) {
-	for _, want := range []string{"is damaged", "ahead of the pipe"} {
+	for _, want := range []string{"is damaged", "ahead of the pipe", "are missing"} {
 		synctest.Test(t, func(t *testing.T) {
 			must := func(err error) {
 				t.Helper()
@@ -186,24 +187,28 @@ func TestUnusableCheckpoint(t *testing.T) {
 			for i := range int64(30) {
 				w.put("events", 1, 0, slices.Repeat([]stamped{{ts: longAgo + i*minute}}, 100)...)
 			}
-			w.submit("INSERT INTO out SELECT COUNT(*) OVER (ORDER BY ts) AS n FROM events")
+			rec := w.submit("INSERT INTO out SELECT COUNT(*) OVER (ORDER BY ts) AS n FROM events")
 			p, leave := w.join("a")
 			retry.Sleep(t.Context(), 5*time.Minute)
 			leave()
 			first := w.dropReleasedRows()
 			names, err := (&windowSet{store: w.store}).listCheckpoints(t.Context(), "")
 			must(err)
-			if want == "is damaged" {
+			switch want {
+			case "is damaged":
 				must(w.store.WriteAll(t.Context(), names[0], []byte("no checkpoint"), nil))
-			} else {
+			case "are missing":
+				must(w.store.Delete(t.Context(), names[0]))
+			default:
 				must(p.updateRecord(t.Context(), "out", func(r *Record) error { r.Cut[0]--; return nil }))
 			}
 			p, _ = w.join("b")
 			if st := w.reach(p, "out", tidemill.JobPaused); !strings.Contains(st.Reason, want) {
 				t.Fatal(st.Reason)
 			}
-			must(w.store.Delete(t.Context(), names[0]))
-			must(p.Set(t.Context(), "out", tidemill.JobRunning, ""))
+			must(tables.DeleteCheckpoints(t.Context(), w.store, rec.windowCheckpointOwner()))
+			must(p.Set(t.Context(), "out", tidemill.JobCancelled, ""))
+			w.submit(rec.SQL)
 			w.put("events", 1, 0, stamped{ts: longAgo + day})
 			retry.Sleep(t.Context(), time.Minute)
 			if got := w.column("out", "n"); len(got) != 3001 || got[3000] != strconv.FormatInt(3001-first, 10) {
