@@ -38,7 +38,7 @@ type windowCheckpointHeader struct {
 }
 
 // windowCheckpointOwner names the checkpoints of a pipe's windows. They outlast the pipe's end, so that it can be submitted again.
-func (r *Record) windowCheckpointOwner() string { return "windows-" + r.Name }
+func (r *Record) windowCheckpointOwner() string { return snapshot.WindowsOwner + r.Name }
 
 // checkpointNames returns the prefix of all checkpoints of the pipe, and the longer prefix of those that fit its statement.
 func (w *windowSet) checkpointNames() (all, fitting string) {

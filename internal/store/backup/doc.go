@@ -5,7 +5,7 @@
 // A bucket holds one or more backups, which the code calls cuts. Each can be restored by itself, and shares unchanged
 // data with earlier ones. The format is in docs/format/backup.md.
 //
-// Invariant: data that is copied later is at least as recent as data copied earlier. The order is
+// Invariant: data that is copied later is at least as recent as data copied earlier. The order is the checkpoints of pipes' windows,
 // records, versions, the versions' snapshots, then rows. So the backup has every row that a
 // snapshot has yet to train on, and a restored job trains on it. Retention is suspended while
 // rows are copied (retention_hold.go), and both directions check the result (check_resume_rows.go). Nodes refuse the

@@ -2,6 +2,7 @@ package backup_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -64,6 +65,36 @@ func TestBackupDuringRetention(t *testing.T) {
 	cut, err := backup.NewestAsOf(t.Context(), to, time.Time{})
 	must(t, err)
 	if got := slices.Sorted(maps.Keys(cut.Store)); !slices.Equal(got, chain[2:]) {
+		t.Errorf("the backup has %v", got)
+	}
+}
+
+// replacedCheckpointStore holds one checkpoint of a pipe's windows, which is replaced whenever the models are listed.
+type replacedCheckpointStore struct {
+	retainedStore
+	number atomic.Int64
+}
+
+func (s *replacedCheckpointStore) ListPaged(_ context.Context, opts *driver.ListOptions) (*driver.ListPage, error) {
+	if opts.Prefix == "models/" {
+		s.number.Add(1)
+	}
+	page := &driver.ListPage{}
+	if name := fmt.Sprintf("tables/windows-p/id-%d", s.number.Load()); strings.HasPrefix(name, opts.Prefix) {
+		page.Objects = append(page.Objects, &driver.ListObject{Key: name, Size: 1})
+	}
+	return page, nil
+}
+
+// A backup has the checkpoint that a pipe had before its record was copied.
+func TestBackupWhileCheckpointsAreReplaced(t *testing.T) {
+	own, to := blob.NewBucket(&replacedCheckpointStore{}), memblob.OpenBucket(nil)
+	defer own.Close()
+	defer to.Close()
+	open(t, t.TempDir(), own).take(to)
+	cut, err := backup.NewestAsOf(t.Context(), to, time.Time{})
+	must(t, err)
+	if got := slices.Collect(maps.Keys(cut.Store)); !slices.Equal(got, []string{"tables/windows-p/id-0"}) {
 		t.Errorf("the backup has %v", got)
 	}
 }

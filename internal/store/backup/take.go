@@ -157,12 +157,17 @@ func (k *backupWriter) copyCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	windows, err := k.copyWindowCheckpoints(ctx)
+	if err != nil {
+		return err
+	}
 	if k.c.Records, k.c.Epoch, err = readKVBucket(ctx, k.js, k.from.Records); err != nil {
 		return err
 	}
 	if err := k.copyStore(ctx); err != nil {
 		return err
 	}
+	maps.Copy(k.c.Store, windows)
 	k.c.At = time.Now().UTC().Truncate(time.Millisecond)
 	if k.c.Topics, _, err = readKVBucket(ctx, k.js, natsource.TopicsBucket); err != nil {
 		return err
@@ -247,7 +252,22 @@ func partitionStreams(ctx context.Context, js jetstream.JetStream) (map[string]*
 	return out, nil
 }
 
-// copyStore copies the object store's files that the previous backup lacks. It lists versions before the snapshots that
+// copyWindowCheckpoints copies the checkpoints of pipes' windows, and returns them. It must run before the records are read, because a
+// pipe cannot resume from a checkpoint that is ahead of its record.
+func (k *backupWriter) copyWindowCheckpoints(ctx context.Context) (map[string]StoreFile, error) {
+	for {
+		k.c.Store = map[string]StoreFile{}
+		listed := map[string]StoreFile{}
+		if err := k.listStoreFiles(ctx, snapshot.WindowCheckpointsPrefix, listed); err != nil {
+			return nil, err
+		}
+		if gone, err := k.copyStoreFiles(ctx, listed); err != nil || !gone {
+			return k.c.Store, err
+		}
+	}
+}
+
+// copyStore copies the object store's other files that the previous backup lacks. It lists versions before the snapshots that
 // they were made from. A second pass adds the data files that appeared meanwhile, because the copied JSON records may
 // refer to them; it adds no new records.
 func (k *backupWriter) copyStore(ctx context.Context) error {
@@ -265,7 +285,7 @@ func (k *backupWriter) copyStore(ctx context.Context) error {
 		fresh := maps.Clone(listed)
 		maps.DeleteFunc(fresh, func(name string, b StoreFile) bool {
 			had, ok := k.c.Store[name]
-			return ok && had.Size == b.Size && had.Time == b.Time || !whole && strings.HasSuffix(name, ".json")
+			return ok && had.Size == b.Size && had.Time == b.Time || !whole && strings.HasSuffix(name, ".json") || strings.HasPrefix(name, snapshot.WindowCheckpointsPrefix)
 		})
 		gone, err := k.copyStoreFiles(ctx, fresh)
 		if err != nil {

@@ -11,6 +11,12 @@ import (
 // prefix followed by the [TableID].
 func TableCheckpointPrefix(owner string) string { return "tables/" + cmp.Or(owner, "replicas") + "/" }
 
+// WindowsOwner, followed by a pipe's name, is the owner of the checkpoints of that pipe's windows.
+const WindowsOwner = "windows-"
+
+// WindowCheckpointsPrefix begins the names of all checkpoints of windows.
+const WindowCheckpointsPrefix = "tables/" + WindowsOwner
+
 // TableID returns the id under which the checkpoints of a joined table are stored. definition is the table's definition as JSON, with the
 // list of columns left out.
 func TableID(definition []byte) string {
