@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/colname"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
@@ -169,6 +170,7 @@ func (v *version) matchInputsToColumns(call *Call, added func(string) (string, b
 		return nil, 0, tidemill.Invalid("%d inputs", "at most 4096", len(inputs))
 	}
 	place = make([]int, len(v.columns))
+	var members []string // members of the events that neither the version nor the topic has
 	next := 0
 	for i := range inputs {
 		name, c := inputs[i].Name, next // try the next column first, because most clients use the order of the metadata
@@ -178,19 +180,23 @@ func (v *version) matchInputsToColumns(call *Call, added func(string) (string, b
 		}
 		if c < 0 {
 			column, ok := v.topicColumn(inputs[i].Name, added)
-			if !ok && v.mayBeMisnamed(&inputs[i], inputs) {
+			switch {
+			case ok: // clients may send a column of the topic for another version
+				call.tally.unread = append(call.tally.unread, inputUnusedByVersion{column, i})
+			case inputs[i].Member == 0, strings.HasPrefix(inputs[i].Name, "(") && inputs[i].Member == NewMember: // an option, such as task.TopInput
 				return nil, 0, v.errUnknownInput(inputs[i].Name)
-			} else if !ok {
-				continue
+			case inputs[i].Member == NewMember:
+				members = append(members, inputs[i].Name)
 			}
-			// Clients may send a column of the topic for another version.
-			call.tally.unread = append(call.tally.unread, inputUnusedByVersion{column, i})
 			continue
 		}
 		if place[c] != 0 {
 			return nil, 0, tidemill.Invalid("input %s is given twice", "", Quote(inputs[i].Name))
 		}
 		place[c], next = i+1, c+1
+	}
+	if err := v.refuseMisspelledMembers(call, place, members, added); err != nil {
+		return nil, 0, err
 	}
 	made := v.suppliesAllAggregates(place)
 	if !made && v.windows == nil && (v.constant == nil || task.HasOwnBaseline(v.model.Spec())) {
@@ -333,20 +339,31 @@ func (v *version) suppliesAllAggregates(place []int) bool {
 	return true
 }
 
-// mayBeMisnamed reports whether an input that names no column may be meant for one of the version's. If not, it is a member of an event
-// that the topic would leave out, or add as a new column.
-func (v *version) mayBeMisnamed(in *Input, all []Input) bool {
-	if in.Member != NewMember {
-		return in.Member != EmptyMember
+// refuseMisspelledMembers refuses a member of an event that the topic lacks, if it resembles an input that the events omit. The topic would
+// add any other as a new column. Call.Others counts among the members if the client has filled in omitted inputs.
+func (v *version) refuseMisspelledMembers(call *Call, place []int, members []string, added func(string) (string, bool)) error {
+	if len(call.Others) > 0 && slices.ContainsFunc(call.Inputs, func(t Input) bool { return t.Omitted }) {
+		members = append(members, call.Others...)
 	}
-	var absent []string
-	for _, c := range v.columns {
-		if c.optional() && !slices.ContainsFunc(all, func(t Input) bool { return t.Name == c.name }) {
-			absent = append(absent, c.name)
+	if len(members) == 0 {
+		return nil
+	}
+	var omitted []string
+	for c, p := range place {
+		isComputed := v.columns[c].role == roleMade || v.columns[c].joined
+		if !isComputed && (p == 0 || call.Inputs[p-1].Omitted) {
+			omitted = append(omitted, v.columns[c].name)
 		}
 	}
-	isOption := strings.HasPrefix(in.Name, "(") // such as task.TopInput
-	return isOption || tidemill.Nearest(in.Name, absent) != ""
+	for _, name := range members {
+		if len(name) > maxName || !colname.Resembles(name, omitted) {
+			continue
+		}
+		if _, ok := v.topicColumn(name, added); !ok {
+			return v.errUnknownInput(name)
+		}
+	}
+	return nil
 }
 
 func (v *version) errUnknownInput(name string) error {

@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -64,8 +62,8 @@ func TestEventsAreRequests(t *testing.T) {
 				continue
 			}
 			row := topic.read(1)
-			if int(row.NumCols()) > len(usual) && slices.ContainsFunc(row.Columns()[:7], func(a arrow.Array) bool { return a.IsNull(0) }) {
-				continue // the new member may be meant for the missing input
+			if row.Schema().HasField(m[0]+".plan") && m[0] != "user" {
+				continue // price.plan resembles the omitted price
 			}
 			accepted++
 			stored := string(rows.AppendJSON(nil, row, 0))
@@ -83,9 +81,13 @@ func TestEventsAreRequests(t *testing.T) {
 	if accepted < 150 {
 		t.Errorf("the topic takes only %d events", accepted)
 	}
-	for _, misnamed := range []string{`"prize": 0.5`, `"cost": 0.5`} {
-		if _, err := predict(strings.Replace(event(nil), `"price": 0.5`, misnamed, 1)); err == nil {
-			t.Errorf("%s is taken in place of the price", misnamed)
+	want, err := predict(event(map[string]string{"price": "null"}))
+	if got, err2 := predict(event(map[string]string{"price": "", "fresh": "1", "user": `{"plan": "free", "age": 3}`})); err != nil || !slices.Equal(got, want) {
+		t.Errorf("an event that omits an input and has new members: %v, %v; want %v, %v", got, err2, want, err)
+	}
+	for _, misnamed := range []string{strings.Replace(event(nil), "price", "prize", 1), strings.Replace(event(nil), "ts", "tz", 1), `{"event": ` + event(nil) + "}"} {
+		if _, err := predict(misnamed); err == nil {
+			t.Errorf("%s is taken", misnamed)
 		}
 	}
 }

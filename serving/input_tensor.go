@@ -31,6 +31,8 @@ type Input struct {
 	Missing int
 	// Member is for such an input too, and says whether it may be ignored if the topic has no column of that name.
 	Member MemberKind
+	// Omitted is true if some event lacked the input, and got a missing value in its place.
+	Omitted bool
 
 	ragged *raggedListShape // row lengths of a list column; set by the method measureRowLengths
 }
@@ -40,7 +42,7 @@ type MemberKind uint8
 
 const (
 	EmptyMember MemberKind = iota + 1 // no row has a value that would give the topic a column
-	NewMember                         // the rows have all the columns that the version needs, and this member besides
+	NewMember                         // some row has such a value; the name must not resemble an input that the events omit
 )
 
 // Values are a tensor's elements in order. Which slice is used depends on the datatype.

@@ -100,6 +100,7 @@ def test_predict_async(client: tidemill.Client, job: tidemill.Job) -> None:
         ({"user": [1], "hour": [1]}, "column 'user' has values of type int64, but the model expects text"),
         ({"user": ["u1"], "hour": ["x"]}, "hour.*row 0"),
         ({"user": "u1", "huor": 1}, 'did you mean "hour"'),
+        ({"payload": "u1"}, 'no input "payload"'),
         ({"user": ["u1"], "hour": [2.0**60]}, "hour.*row 0.*whole number"),
         (np.zeros((2, 3)), "the array has 3 columns, but 2 are expected: user, hour"),
     ],
@@ -107,6 +108,11 @@ def test_predict_async(client: tidemill.Client, job: tidemill.Job) -> None:
 def test_bad_rows_are_refused_with_a_reason(client: tidemill.Client, job: tidemill.Job, rows: Any, text: str) -> None:
     with pytest.raises(tidemill.InvalidError, match=text):
         client.predict("clicks", rows)
+
+
+def test_an_event_may_omit_an_input_and_bring_a_new_member(client: tidemill.Client, job: tidemill.Job) -> None:
+    want = client.predict("clicks", {"user": "u1", "hour": None})
+    assert np.array_equal(client.predict("clicks", {"user": "u1", "referrer": "mail"}).values, want.values)
 
 
 def test_what_serves_can_be_changed_by_hand_and_says_why(client: tidemill.Client, topic: str) -> None:

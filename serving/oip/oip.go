@@ -180,6 +180,7 @@ const (
 	paramQuantiles = "quantiles"      // comma-separated levels; the response gets an output for each
 	paramLengths   = "lengths"        // parameter of a list input: the length of each row
 	paramNulls     = "nulls"          // parameter of an input: the positions of its missing elements
+	paramOmitted   = "omitted"        // parameter of an input: the events lacked it
 	paramClasses   = "classification" // parameter of an output: the number of most likely classes to return
 )
 

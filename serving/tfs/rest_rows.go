@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -346,8 +345,8 @@ func (g *columnCollector) inputs() ([]serving.Input, error) {
 	g.result = slices.Grow(g.result, len(g.columns))
 	shape := []int64{int64(g.rows)}
 	others := g.columns[g.known:]
-	some := len(others) > 0 || slices.ContainsFunc(g.columns[:g.known], func(c collectedColumn) bool { return c.rows > 0 })
-	complete := len(others) > 0 && g.areRowsComplete()
+	hasInput := slices.ContainsFunc(g.columns[:g.known], func(c collectedColumn) bool { return c.rows > 0 })
+	some := hasInput || len(others) > 0
 	for at := range g.known {
 		c := &g.columns[at]
 		if c.rows == 0 && !(some && c.fillable) {
@@ -361,6 +360,7 @@ func (g *columnCollector) inputs() ([]serving.Input, error) {
 		if err != nil {
 			return nil, err
 		}
+		in.Omitted = c.omitted > 0
 		g.result = append(g.result, in)
 	}
 	for _, c := range others {
@@ -368,28 +368,12 @@ func (g *columnCollector) inputs() ([]serving.Input, error) {
 		in := serving.Input{Name: c.name, Missing: g.rows - c.rows}
 		if !c.valued {
 			in.Member = serving.EmptyMember
-		} else if complete {
+		} else if hasInput {
 			in.Member = serving.NewMember
 		}
 		g.result = append(g.result, in)
 	}
 	return g.result, nil
-}
-
-// areRowsComplete reports whether every row has each input that the metadata lists, or else some row has a null for its object. Any other
-// name then cannot be meant for such an input.
-func (g *columnCollector) areRowsComplete() bool {
-	for at, c := range g.columns[:g.known] {
-		isListed := at < len(g.d.Inputs) || g.d.Optional[at-len(g.d.Inputs)].Listed
-		isItsObject := func(o collectedColumn) bool {
-			rest, ok := strings.CutPrefix(c.name, o.name)
-			return ok && !o.valued && strings.HasPrefix(rest, ".")
-		}
-		if isListed && (c.omitted > 0 || c.rows < g.rows) && !slices.ContainsFunc(g.columns[g.known:], isItsObject) {
-			return false
-		}
-	}
-	return true
 }
 
 // input returns the complete column as an input. shape is the shape of a column with one value per row.

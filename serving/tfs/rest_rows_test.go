@@ -74,7 +74,7 @@ func compareWithReference(t rapid.TB, body []byte, d *serving.Description, verb 
 		t.Fatalf("%s %s: the error is %v, want %v", verb, body, err, wantErr)
 	}
 	for i := range got {
-		got[i].Member = 0 // TestEventsAreRequests in package serving compares its effect with a topic
+		got[i].Member, got[i].Omitted = 0, false // TestEventsAreRequests in package serving compares their effect with a topic
 	}
 	if len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
 		t.Fatalf("%s %s: the inputs are %+v, want %+v", verb, body, got, want)

@@ -67,7 +67,7 @@ func TestWithANode(t *testing.T) {
 	t.Run("an event may omit a member, and may not misspell it", func(t *testing.T) {
 		want, err := run(t, Options{Model: "m@3", Rows: []string{"x=2,city="}})
 		check(t, err)
-		for _, o := range []Options{{Rows: []string{`{"x": "2", "y": 1, "more": null}`}}, {Path: clitest.WriteFile(t, dir, "event.jsonl", `{"x": 2}`+"\n")}} {
+		for _, o := range []Options{{Rows: []string{`{"x": "2", "y": 1, "more": null, "referrer": "mail"}`}}, {Path: clitest.WriteFile(t, dir, "event.jsonl", `{"x": 2}`+"\n")}} {
 			o.Model = "m@3"
 			if all, err := run(t, o); err != nil || len(all) != 1 || all[0].Prediction != want[0].Prediction {
 				t.Errorf("%+v: %v, %v; want %v", o, all, err, want)

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
 // withOmittedMembers gives JSON events a missing value for each input that all of them omit, as a request over HTTP does.
@@ -19,6 +20,7 @@ func (q *modelSession) withOmittedMembers(ctx context.Context, events rowset.Set
 	if len(omitted) == 0 || q.signature.HasHorizon() || q.signature.HasCatalogue() {
 		return events
 	}
+	hasInput := len(omitted) < len(q.requiredColumns())
 	schema := arrow.NewSchema(append(events.Schema.Fields(), q.nullableFields(omitted)...), nil)
 	converter, checked := rows.NewSchemaConverter(schema, nil), slices.Clone(q.opts.Names)
 	return events.Map(schema, func(batch arrow.RecordBatch) (arrow.RecordBatch, error) {
@@ -28,14 +30,15 @@ func (q *modelSession) withOmittedMembers(ctx context.Context, events rowset.Set
 				checked = append(checked, name)
 			}
 		}
-		if err := q.refuseUnknownMembers(ctx, checked[before:]); err != nil {
+		suspects := slices.DeleteFunc(slices.Clone(checked[before:]), func(name string) bool { return hasInput && !colname.Resembles(name, omitted) })
+		if err := q.refuseUnknownMembers(ctx, suspects); err != nil {
 			return nil, err
 		}
 		return converter.Fit(batch)
 	})
 }
 
-// refuseUnknownMembers refuses a member that the model's topic lacks, because it may be meant for an omitted input. Only the replica knows
+// refuseUnknownMembers refuses members that may be meant for an omitted input, unless the model's topic has them. Only the replica knows
 // the topic's columns, so it is asked about one row of nulls.
 func (q *modelSession) refuseUnknownMembers(ctx context.Context, members []string) error {
 	if len(members) == 0 {

@@ -14,6 +14,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"golang.org/x/text/cases"
 	"golang.org/x/text/unicode/norm"
+
+	"github.com/tidemill/tidemill"
 )
 
 // matchKey returns a key that is equal for all names that may match the same column.
@@ -102,4 +104,19 @@ var wordPattern = regexp.MustCompile(`\p{Lu}?\p{Ll}+|\p{Lu}+`)
 // Words returns the words of a name such as signup_date or TransactionDT, in lower case.
 func Words(name string) []string {
 	return strings.Fields(strings.ToLower(strings.Join(wordPattern.FindAllString(name, -1), " ")))
+}
+
+// Resembles reports whether name may be a misspelling of one of the columns. Members of one object, such as user.age and user.plan, are
+// compared without the object's name.
+func Resembles(name string, columns []string) bool {
+	object := name[:strings.LastIndexByte(name, '.')+1]
+	var siblings, others []string
+	for _, column := range columns {
+		if member, ok := strings.CutPrefix(column, object); ok {
+			siblings = append(siblings, member)
+		} else {
+			others = append(others, column)
+		}
+	}
+	return tidemill.Nearest(name[len(object):], siblings) != "" || tidemill.Nearest(name, others) != ""
 }

@@ -25,3 +25,11 @@ func TestRule(t *testing.T) {
 		}
 	}
 }
+
+func TestResembles(t *testing.T) {
+	for name, want := range map[string]bool{"amountEur": true, "user.plna": true, "usr.plan": true, "coupon": false, "user.age": false, "": false, "user.": false} {
+		if got := Resembles(name, []string{"amount_eur", "user.plan"}); got != want {
+			t.Errorf("%q: %v", name, got)
+		}
+	}
+}

@@ -224,7 +224,7 @@ class Question:
         tensors = [Tensor(i.name, i.datatype, column_of(shared if i.name in once else table, have[i.name], i)) for i in inputs]
         sent = set(have.values())
         others = [c for t in (table, shared) for c in t.column_names if c not in sent and t[c].null_count < len(t)]
-        if missing:  # another member may be meant for a missing one, so the server checks that the topic has these
+        if missing and missing == names:  # the rows have no input, so the server checks that the topic has their members
             tensors += [Tensor(c, "BYTES", pa.nulls(len(table))) for c in others]
         out = []
         for begin in range(0, len(table), self.batch_rows):
@@ -238,6 +238,8 @@ class Question:
                     tensor.parameters["lengths"].string_param = lengths
                 if nulls := t.missing(at, n):
                     tensor.parameters["nulls"].string_param = nulls
+                if t.name in missing:
+                    tensor.parameters["omitted"].bool_param = True
                 req.inputs.append(tensor)
                 req.raw_input_contents.append(data)
             if self.explain or self.named:
