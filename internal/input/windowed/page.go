@@ -84,8 +84,11 @@ func (c *medianEventTimeClock) observe(ms int64) {
 	c.rows++
 }
 
+// latest returns the times of the latest rows, in no particular order.
+func (c *medianEventTimeClock) latest() []int64 { return c.recent[:min(c.rows, int64(len(c.recent)))] }
+
 func (c *medianEventTimeClock) now() int64 {
-	recent := slices.Clone(c.recent[:min(c.rows, int64(len(c.recent)))])
+	recent := slices.Clone(c.latest())
 	slices.Sort(recent)
 	return recent[len(recent)/2]
 }
@@ -93,7 +96,7 @@ func (c *medianEventTimeClock) now() int64 {
 // NewestTime returns the latest time among the last rows, in Unix milliseconds, and whether there are rows. It ignores times
 // after limit, unless all are.
 func (m *Pages) NewestTime(limit int64) (int64, bool) {
-	recent := m.clock.recent[:min(m.clock.rows, int64(len(m.clock.recent)))]
+	recent := m.clock.latest()
 	if len(recent) == 0 {
 		return 0, false
 	}

@@ -34,8 +34,8 @@ type Coverage struct {
 // FullCoverage returns the Coverage of pages that have seen a log from its start.
 func FullCoverage() Coverage { return Coverage{minTime, minTime, minTime, minTime, minTime} }
 
-// PresentTime returns the event time that a log has reached, given the times of its latest rows. It ignores the newest time, and up to
-// seven more if they are far ahead of the others, because a producer's clock may be wrong.
+// PresentTime returns the event time that a log has reached, given the times of its latest rows. It ignores up to eight of the newest
+// times if they are far ahead of the others, because a producer's clock may be wrong.
 func PresentTime(latest []int64) int64 {
 	if len(latest) < 2 {
 		return minTime
@@ -54,6 +54,9 @@ func PresentTime(latest []int64) int64 {
 	at := len(newest) - 2
 	for len(latest) >= 2*len(newest) && newest[at]-newest[0] > newest[0]-oldest {
 		at--
+	}
+	if at == len(newest)-2 && newest[at+1]-newest[at] <= newest[at]-newest[0] { // in a slow log, the newest time is no outlier
+		at++
 	}
 	return newest[at]
 }
@@ -81,11 +84,10 @@ func (p *Plan) findLostValues(l *Looker, of []*Pages, now int64) {
 			continue
 		}
 		for h := 0; !known && h < len(of); h++ {
-			clock := &of[h].clock
-			present = max(present, PresentTime(clock.recent[:min(clock.rows, int64(len(clock.recent)))]))
+			present = max(present, PresentTime(of[h].clock.latest()))
 		}
 		known = true
-		if ms >= present-lateness || p.isLiveDate(ms, present, now) {
+		if ms >= present-lateness || p.isLiveDate(ms, present, now) || isLiveHour(ms, present, of) {
 			continue
 		}
 		for k := range p.windowGroupCount() {
@@ -113,6 +115,14 @@ func (p *Plan) isLiveDate(ms, present, now int64) bool {
 		return ms%day.Milliseconds() == 0 || series.ToLocalMillis(local, ms)%day.Milliseconds() == 0
 	}
 	return isDate(ms) && isDate(present)
+}
+
+// isLiveHour is like isLiveDate, for a log whose times are whole hours.
+func isLiveHour(ms, present int64, of []*Pages) bool {
+	const finestZoneOffset = hour / 4
+	isBetweenHours := func(t int64) bool { return (t-present)%hour != 0 }
+	return present-ms == hour && present%finestZoneOffset == 0 &&
+		!slices.ContainsFunc(of, func(m *Pages) bool { return slices.ContainsFunc(m.clock.latest(), isBetweenHours) })
 }
 
 // losesValues reports whether m cannot give the values of group k that row i had at its time.

@@ -151,17 +151,26 @@ func TestNewestRowOfAKeyIsNeverLost(t *testing.T) {
 	}
 }
 
-// Just after midnight, a row that is a little late has yesterday's date.
-func TestYesterdayIsLiveAmongDates(t *testing.T) {
-	const day = 86_400_000
-	p := compile(t, job(tidemill.MemorySpec{Name: "n", Count: "*", Within: 7 * 24 * time.Hour}))
-	m := p.Pages()
-	for i := range int64(100) {
-		if err := p.Note(m, record([]payment{{ms: (20_000 + i/10) * day}})); err != nil {
+// If times are rounded down, a row that is a little late has the previous date or hour. In a slow log, earlier events are still past.
+func TestLiveRowsOfRoundedAndSlowLogs(t *testing.T) {
+	const minute, hour, day, start = 60_000, 3_600_000, 86_400_000, 20_000 * 86_400_000
+	for name, c := range map[string]struct{ step, rowsEach, live, past int64 }{
+		"dates":              {day, 10, day, 2 * day},
+		"hours":              {hour, 10, hour, 2 * hour},
+		"every five minutes": {5 * minute, 10, 10 * minute, hour},
+		"a row a day":        {day + minute, 1, 5 * minute, day + minute},
+	} {
+		p := compile(t, job(tidemill.MemorySpec{Name: "n", Count: "*", Within: 7 * 24 * time.Hour}))
+		var log []payment
+		for i := range 25 * c.rowsEach {
+			log = append(log, payment{ms: start + i/c.rowsEach*c.step})
+		}
+		m, newest := p.Pages(), log[len(log)-1].ms
+		if err := p.Note(m, record(log)); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if lost := lostValues(t, p, m, 30_000*day, payment{ms: 20_008 * day}, payment{ms: 20_007 * day}); len(lost) != 1 || lost[0].Row != 1 {
-		t.Errorf("%+v are lost", lost)
+		if lost := lostValues(t, p, m, 30_000*day, payment{ms: newest - c.live}, payment{ms: newest - c.past}); len(lost) != 1 || lost[0].Row != 1 {
+			t.Errorf("%s: %+v are lost", name, lost)
+		}
 	}
 }
