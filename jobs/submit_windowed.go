@@ -130,5 +130,8 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 }
 
 func incompleteWindowsNote(plan *windowed.Plan) string {
+	if plan.Longest() >= windowed.Unbounded {
+		return "the topic no longer holds its first rows: windowed aggregates count from its oldest remaining row"
+	}
 	return fmt.Sprintf("the topic no longer holds its first rows: windowed aggregates are incomplete for %s after its oldest remaining row", plan.Reach())
 }

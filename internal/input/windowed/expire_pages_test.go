@@ -73,6 +73,21 @@ func TestFollowerOfSlowTopicExpiresPages(t *testing.T) {
 	}
 }
 
+func TestLagWithoutLimitDoesNotKeepOtherPages(t *testing.T) {
+	shop := []string{"shop"}
+	p := compile(t, job(tidemill.MemorySpec{Name: "ever", Lag: "cents", By: shop, Within: windowed.Unbounded}, tidemill.MemorySpec{Name: "recent", Lag: "cents", By: shop, Within: time.Hour}))
+	m, log := p.FollowerPages(), make([]payment, 100_000)
+	for i := range log {
+		log[i].ms = 1_600_000_000_000 + int64(i)*60_000
+	}
+	if err := p.Note(m, record(log)); err != nil {
+		t.Fatal(err)
+	}
+	if kept := countPages(m); kept > 200 {
+		t.Errorf("%d of 1,250 pages remain", kept)
+	}
+}
+
 func countPages(m *windowed.Pages) (pages int) {
 	m.Export(0, func(int, uint64, []float32) { pages++ })
 	return pages

@@ -239,6 +239,9 @@ func (p *Plan) assignTables() {
 		case g.history != nil:
 			name = fmt.Sprintf("history.%d", g.words)
 		}
+		if p.lookbackMillis(g) == Unbounded.Milliseconds() { // a table is swept only a few times in the life of its longest page
+			name += ".unbounded"
+		}
 		g.table = slices.IndexFunc(p.tables, func(t Table) bool { return t.Name == name })
 		if g.table < 0 {
 			g.table = len(p.tables)

@@ -191,7 +191,8 @@ func (s *pastSearch) run(ctx context.Context) error {
 	return s.scan(ctx, s.own, own)
 }
 
-// checkRetained returns an error if a topic has dropped rows that the oldest event needs. gaps is as WindowFollower.Gaps.
+// checkRetained returns an error if a topic has dropped rows that the oldest event needs. gaps is as WindowFollower.Gaps. Windows without
+// a limit are left to checkUnbounded.
 func (s *pastSearch) checkRetained(ctx context.Context, l *OpenedTopic, plan *windowed.Plan, gaps map[int]int64) error {
 	for p, first := range l.Info.First {
 		if first == 0 {
@@ -204,13 +205,33 @@ func (s *pastSearch) checkRetained(ctx context.Context, l *OpenedTopic, plan *wi
 			return err
 		}
 		if _, missed := gaps[p]; missed && since != feature.NoTime {
-			since += follow.BackfillSpan(plan.Longest()+l.UpstreamPipeLookback(), 0).Milliseconds()
+			since += follow.BackfillSpan(plan.LongestBounded()+l.UpstreamPipeLookback(), 0).Milliseconds()
 		}
 		if at := s.times[s.oldest]; at < since {
-			format := func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 			return tidemill.Invalid("the event of %s cannot get the values that it had: topic %s no longer holds the rows for events before %s",
-				"leave such events out, or give the values as columns; tidemill features computes them from a file with the history", format(at), l.Info.Name, format(since))
+				adviceForDroppedRows, formatTime(at), l.Info.Name, formatTime(since))
 		}
 	}
 	return nil
 }
+
+// checkUnbounded returns an error if a LAG without a limit has found no value for a past event, although the topic has dropped rows.
+func (p *topicPass) checkUnbounded(l *OpenedTopic) error {
+	for _, m := range p.replay.Spec.Columns {
+		if m.Within != windowed.Unbounded || !slices.Contains(p.columns, m.Name) {
+			continue
+		}
+		values := p.rows.Column(p.rows.Schema().FieldIndices(m.Name)[0])
+		for i, past := range p.past {
+			if past && values.IsNull(i) {
+				return tidemill.Invalid("the event of %s cannot get the value that %q had: topic %s no longer holds the rows that may precede it",
+					adviceForDroppedRows, formatTime(p.times[i]), m.Name, l.Info.Name)
+			}
+		}
+	}
+	return nil
+}
+
+const adviceForDroppedRows = "leave such events out, or give the values as columns; tidemill features computes them from a file with the history"
+
+func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

@@ -95,4 +95,12 @@ func TestPastEventsWhoseRowsAreGone(t *testing.T) {
 	if got, err := pastCounts(t, &r, all[2100:2101]); err != nil || got[0] != counts(all)[all[2100].id] {
 		t.Errorf("an event whose window is retained: %v, %v", got, err)
 	}
+
+	r.Spec = newReplay(t, strings.Replace(job, `count: "*", by: [card], within: 1h, tile: 1m`, "lag: id", 1)).Spec
+	if got, err := pastCounts(t, &r, all[2100:2101]); err != nil || got[0] != all[2099].id {
+		t.Errorf("an event whose previous row is retained: %v, %v", got, err)
+	}
+	if got, err := pastCounts(t, &r, all[2000:2001]); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "may precede it") {
+		t.Errorf("an event whose previous row is gone: %v, %v", got, err)
+	}
 }

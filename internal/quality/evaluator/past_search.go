@@ -76,7 +76,10 @@ func (s *pastSearch) scan(ctx context.Context, l *OpenedTopic, plan *windowed.Pl
 		return err
 	}
 	s.replay.NoteWindowLimits(p.pages.Counts)
-	return p.finish(l)
+	if err := p.finish(l); err != nil || !follower.Incomplete {
+		return err
+	}
+	return p.checkUnbounded(l)
 }
 
 func (s *pastSearch) newPass(l *OpenedTopic, plan *windowed.Plan) *topicPass {
