@@ -28,6 +28,7 @@ func (d *Document) SeparateWindowNames(topic *arrow.Schema) {
 		s.Columns = slices.Clone(s.Columns)
 		resolveTimeColumn(s, topic)
 		resolveCopies(s, columns)
+		respellArguments(s, columns)
 		isTaken := namesInUse(s, columns)
 		for i := range len(s.Columns) {
 			m := &s.Columns[i]
@@ -37,6 +38,48 @@ func (d *Document) SeparateWindowNames(topic *arrow.Schema) {
 			}
 		}
 	})
+}
+
+// respellArguments gives the columns that windows aggregate the spelling of the topic, or that of the label. Expressions ignore case,
+// so SUM(Fraud * 2) would otherwise read the label fraud as an ordinary column, and hold the row's own.
+func respellArguments(s *tidemill.Spec, topic colname.Set) {
+	label, _ := topic.Find(s.Label.Column)
+	spell := func(name string) string {
+		column, found := topic.Find(name)
+		switch {
+		case !found, name == "", name == s.Label.Column:
+			return name
+		case column == label && indexOfColumn(s, s.Label.Column) < 0:
+			return s.Label.Column
+		}
+		return column
+	}
+	for i := range s.Columns {
+		m := &s.Columns[i]
+		readLabel := windowed.DependsOnLabel(s, m)
+		for _, text := range Arguments(m) {
+			of := strings.TrimSuffix(*text, " IGNORE NULLS")
+			spelled := spell(of)
+			_, isColumn := topic.Find(of)
+			if n := windowed.ParseArgument(of, s.Stream.Topic, nil); n != nil && !isColumn {
+				n.Walk(func(part *expr.Node) {
+					if part.Op == expr.OpColumn && spell(part.Name) != part.Name {
+						part.Name = spell(part.Name)
+						spelled = "(" + n.String() + ")"
+					}
+				})
+			}
+			*text = spelled + (*text)[len(of):]
+		}
+		if m.Within == windowed.Unbounded && !readLabel && windowed.DependsOnLabel(s, m) { // a window over the label has another default
+			m.Within = cmp.Or(windowed.DefaultWindowLength(s, m), m.Within)
+		}
+	}
+}
+
+// Arguments returns the fields of a column that can hold the argument of an aggregate.
+func Arguments(m *tidemill.MemorySpec) []*string {
+	return []*string{&m.Count, &m.Sum, &m.Mean, &m.Stddev, &m.Min, &m.Max, &m.Distinct, &m.First, &m.Last, &m.Lag, &m.Since, &m.Recent}
 }
 
 // resolveCopies makes a column that names an expression, and no column of the topic, compute that expression.

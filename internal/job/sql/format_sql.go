@@ -82,7 +82,7 @@ func jobSemanticHash(s *tidemill.Spec) string {
 	for i := range c.Columns {
 		m := &c.Columns[i]
 		m.Expr = canonicalExpression(m.Expr, s.Stream.Topic)
-		texts := []*string{&m.Count, &m.Sum, &m.Mean, &m.Stddev, &m.Min, &m.Max, &m.Distinct, &m.First, &m.Last, &m.Lag, &m.Since, &m.Recent}
+		texts := spec.Arguments(m)
 		m.By = slices.Clone(m.By)
 		m.ExcludeCurrent = m.ExcludeCurrent && m.Lag+m.Since+m.Recent == ""
 		for k := range m.By {
