@@ -181,7 +181,7 @@ func (j *Judge) evaluateOnUnseenRows(ctx context.Context, log *evaluator.OpenedT
 		rows = maxImportanceRows
 	}
 	evaluator := evaluator.Evaluator{
-		Replay:   evaluator.Replay{Spec: m.Spec(), Job: v.Version.Job, Store: j.cfg.Bucket, Stream: j.cfg.Source},
+		Replay:   evaluator.Replay{Spec: m.Spec(), Job: v.Version.Job, Store: j.cfg.Bucket, Stream: j.cfg.Source, Computes: m.ComputesWindow},
 		Version:  v.Version,
 		NewMeter: tasks.Of(m.Spec()).NewMeter,
 		Options:  evaluator.Options{Importance: importance},

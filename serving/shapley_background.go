@@ -84,7 +84,7 @@ func (s *Server) sampleRowsBeforeCut(ctx context.Context, v *version, cut tidemi
 	// Keep reading even if the client gives up, so that its retry finds the sample ready.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), backgroundTimeout)
 	defer cancel()
-	r := evaluator.Replay{Spec: v.model.Spec(), Job: v.model.Version().Job, Store: s.cfg.Store, Stream: s.cfg.Source}
+	r := evaluator.Replay{Spec: v.model.Spec(), Job: v.model.Version().Job, Store: s.cfg.Store, Stream: s.cfg.Source, Computes: v.model.ComputesWindow}
 	sample, err := r.SampleRecentRows(ctx, v.model.Features(), cut)
 	if sample == nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot/remoteblob"
@@ -56,6 +57,9 @@ func (q *modelSession) openReplay(ctx context.Context, needsStream bool) (v tide
 	if err != nil {
 		c.Close()
 		return v, r, nil, err
+	}
+	r.Computes = func(window string) bool {
+		return slices.ContainsFunc(q.signature.Fills, func(in oipclient.Input) bool { return in.Name == window })
 	}
 	return e.Version, r, func() { done(); c.Close() }, nil
 }

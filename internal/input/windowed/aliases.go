@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/expr"
 )
@@ -25,4 +27,14 @@ func IndexOfAliased(s *tidemill.Spec, m *tidemill.MemorySpec) int {
 // IsAlias reports whether the named column of s is the alias of a window.
 func IsAlias(s *tidemill.Spec, name string) bool {
 	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name && IndexOfAliased(s, &m) >= 0 })
+}
+
+// WithoutGainedColumns returns a topic's schema without the columns that it has gained under the name of a window of s. Compile would
+// take them for the window's values. computes reports whether the job computes a window; one of an earlier release may read it instead.
+func WithoutGainedColumns(s *tidemill.Spec, topic *arrow.Schema, computes func(window string) bool) *arrow.Schema {
+	fields := slices.DeleteFunc(topic.Fields(), func(f arrow.Field) bool { return IsAggregate(s, f.Name) && computes(f.Name) })
+	if len(fields) == topic.NumFields() {
+		return topic
+	}
+	return arrow.NewSchema(fields, new(topic.Metadata()))
 }

@@ -166,7 +166,7 @@ func (h *History) WithPastValues(ctx context.Context, given arrow.RecordBatch, j
 // run scans the topics from which replicas compute the job's windows. Only the job's own topic has the joined columns as of each event's
 // arrival, so it has the last word on windows that read them.
 func (s *pastSearch) run(ctx context.Context) error {
-	spec, schema := s.replay.Spec, s.own.Info.Schema
+	spec, schema := s.replay.Spec, s.replay.jobSchema(s.own)
 	whole, err := windowed.Compile(spec, schema, nil)
 	if err != nil {
 		return err

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
@@ -76,6 +78,18 @@ func TestEventsThatAreNotOneRowOfTheTopic(t *testing.T) {
 		if err != nil || !slices.Equal(got, c.want) || !strings.Contains(notes, c.note) || (c.note == "") != (notes == "") {
 			t.Errorf("%s: counts %v, not %v; notes %q; %v", name, got, c.want, notes, err)
 		}
+	}
+}
+
+func TestWindowNamedLikeAGainedColumn(t *testing.T) {
+	all, r := included(payments(300, 1)), newReplay(t, job)
+	r.Computes = func(string) bool { return true }
+	fill(t, r.Stream, "t", 1, all)
+	topic, err := r.Stream.Open(t.Context(), "t")
+	must(t, err)
+	must(t, topic.Evolve(t.Context(), arrow.NewSchema(append(schema.Fields(), arrow.Field{Name: "n", Type: arrow.BinaryTypes.String, Nullable: true}), nil)))
+	if got, err := pastCounts(t, &r, all[100:101]); err != nil || got[0] != counts(all)[all[100].id] {
+		t.Errorf("%v, %v", got, err)
 	}
 }
 

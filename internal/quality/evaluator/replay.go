@@ -23,9 +23,19 @@ type Replay struct {
 	NoStream error
 	// Schema is the schema that the job was trained on. It is needed only if the topic cannot be read, and may be nil.
 	Schema *arrow.Schema
+	// Computes reports whether the job computes a window itself, although its topic may now have a column of that name. It may be nil.
+	Computes func(window string) bool
 
 	// The Report counts the rows that were left out. Its notes tell the user where the replay differs from production.
 	rowset.Report
+}
+
+// jobSchema returns the columns of the job's own topic that the job can read.
+func (r *Replay) jobSchema(own *OpenedTopic) *arrow.Schema {
+	if r.Computes == nil {
+		return own.Info.Schema
+	}
+	return windowed.WithoutGainedColumns(r.Spec, own.Info.Schema, r.Computes)
 }
 
 // compileWindows compiles the job's windowed aggregates. The plan is nil if rows of this schema need none.

@@ -30,7 +30,7 @@ func (r *Replay) OpenTopic(ctx context.Context, name string) (*OpenedTopic, erro
 // aggregates start from a snapshot of the job. If no snapshot precedes that range, earlier rows fill the aggregates;
 // the argument warm limits their number unless it is 0.
 func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, from, to tidemill.Cut, f rowset.Visitor) error {
-	plan, err := r.compileWindows(l.Info.Schema)
+	plan, err := r.compileWindows(r.jobSchema(l))
 	if err != nil {
 		return err
 	}

@@ -46,6 +46,7 @@ func (r *Replay) Prepare(ctx context.Context, t rowset.Set, o rowset.Options) (_
 			o.History = &rowset.History{Topic: r.Table(own), Windows: func(ctx context.Context, plan *windowed.Plan, table rowset.Set) (*windowed.Pages, error) {
 				return r.windowsBefore(ctx, own, plan, table)
 			}}
+			o.History.Topic.Schema = r.jobSchema(own)
 		case ctx.Err() != nil:
 			return nil, nil, ctx.Err()
 		default:
