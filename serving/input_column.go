@@ -100,11 +100,12 @@ func intTypeBounds(t arrow.DataType) (lo, hi int64) {
 // decodeWidening is like decodeToArrow. A topic widens a column of integers when an event has a fraction, and versions read such rows. So
 // it returns floats for a column of integers if only they can hold the values.
 func (c *inputColumn) decodeWidening(t *Input) (arrow.Array, error) {
-	asFloats := *t
+	sent := *t // decoding changes t
 	arr, err := c.decodeToArrow(t)
 	if err == nil || c.elem.ID() != arrow.INT64 {
 		return arr, err
 	}
+	asFloats := sent // only this copy is on the heap
 	wide := inputColumn{name: c.name, stream: c.stream, list: c.list, datatype: "FP64", elem: arrow.PrimitiveTypes.Float64, batch: arrow.PrimitiveTypes.Float64}
 	if c.list {
 		wide.batch = arrow.ListOf(wide.elem)
@@ -195,12 +196,15 @@ func (c *inputColumn) decodeToArrow(t *Input) (arrow.Array, error) {
 
 // hasFraction reports whether a JSON array has a number with a fraction other than .0, such as a Unix time in seconds.
 func hasFraction(text []byte) bool {
-	for _, rest := range bytes.Split(text, []byte("."))[1:] {
-		if rest = bytes.TrimLeft(rest, "0"); len(rest) > 0 && rest[0] >= '1' && rest[0] <= '9' {
+	for {
+		_, rest, found := bytes.Cut(text, []byte("."))
+		if !found {
+			return false
+		}
+		if text = bytes.TrimLeft(rest, "0"); len(text) > 0 && text[0] >= '1' && text[0] <= '9' {
 			return true
 		}
 	}
-	return false
 }
 
 // defaultDatatype returns the datatype of JSON values that were sent without one. Times may be written as text or as
