@@ -105,6 +105,16 @@ func addMicroseconds(dst []int64, col arrow.Array) {
 	}
 }
 
+// addWholeTimes adds the values of a column of timestamps to their hashes, which cover only the milliseconds.
+func addWholeTimes(hashes []uint64, col arrow.Array) {
+	times, ok := col.(*array.Timestamp)
+	for i := 0; ok && i < len(hashes); i++ {
+		if times.IsValid(i) {
+			hashes[i] += uint64(times.Value(i))
+		}
+	}
+}
+
 // computeExactInput adds the rows to the store of input k, and sets the input's columns in dst.
 func (p *Plan) computeExactInput(dst []arrow.Array, x *exactState, k int, batch arrow.RecordBatch) error {
 	in, s := &p.inputs[k], &x.inputs[k]
@@ -203,12 +213,9 @@ func (s *exactInputState) readValues(col arrow.Array, function string) error {
 		if err := s.reader.Keys(hashes, 1, col); err != nil {
 			return err
 		}
-		clear(wholes)
-		if t.ID() == arrow.TIMESTAMP {
-			addMicroseconds(wholes, col)
-		}
+		addWholeTimes(hashes, col)
 		for i, h := range hashes {
-			s.values[i].Bits = h + uint64(wholes[i])
+			s.values[i].Bits = h
 		}
 	case isText(t):
 		s.texts = resize(s.texts, n)
@@ -222,13 +229,16 @@ func (s *exactInputState) readValues(col arrow.Array, function string) error {
 				s.values[i] = entry{}
 			}
 		}
+	case t.ID() == arrow.UINT64:
+		for i, v := range col.(*array.Uint64).Values() {
+			s.values[i] = intEntry(int64(v))
+			if v > math.MaxInt64 && function != tidemill.MeasureRecent { // only a history has unsigned values
+				s.values[i] = floatEntry(float64(v))
+			}
+		}
 	case s.reader.ReadIntegers(wholes, col):
-		overflows := t.ID() == arrow.UINT64 && function != tidemill.MeasureRecent // only a history has unsigned values
 		for i, v := range wholes {
 			s.values[i] = intEntry(v)
-			if v < 0 && overflows {
-				s.values[i] = floatEntry(float64(uint64(v)))
-			}
 		}
 	default:
 		numbers := make([]float64, n)

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -282,5 +283,38 @@ func TestAWeekOfDatesHasEightDays(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// Keys that differ by a nanosecond are two keys, and an integer above 2⁶³ is not cut off.
+func TestExactWindowsKeepAllBits(t *testing.T) {
+	fields := []arrow.Field{{Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ns}, {Name: "u", Type: arrow.PrimitiveTypes.Uint64}}
+	batch, _, err := array.RecordFromJSON(memory.DefaultAllocator, arrow.NewSchema(fields, nil), strings.NewReader(`[
+		{"ts": "2026-01-01T00:00:00.000000001Z", "u": "18446744073709551615"}, {"ts": "2026-01-01T00:00:00.000000002Z", "u": 1}]`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer batch.Release()
+	for _, c := range []struct {
+		window tidemill.MemorySpec
+		want   string
+	}{
+		{tidemill.MemorySpec{Count: "*", By: []string{"ts"}}, "[1 1]"},
+		{tidemill.MemorySpec{Distinct: "ts"}, "[1 2]"},
+		{tidemill.MemorySpec{Min: "u"}, "[(null) 1]"},
+		{tidemill.MemorySpec{Recent: "u", N: 1}, "[(null) [18446744073709551615]]"},
+	} {
+		c.window.Name, c.window.Within, c.window.Exact = "w", time.Hour, true
+		s := job(c.window)
+		s.Time.Column = "ts"
+		plan, err := windowed.Compile(s, batch.Schema(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		made, err := plan.Columns(plan.Pages(), batch)
+		if err != nil || made[0].String() != c.want {
+			t.Errorf("got %v (%v), want %s", made, err, c.want)
+		}
+		rows.ReleaseAll(made)
 	}
 }

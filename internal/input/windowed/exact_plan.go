@@ -27,7 +27,7 @@ type exactColumn struct {
 
 // exactInput is a key with an argument, whose values one rowStore holds for one or more columns.
 type exactInput struct {
-	key       aggregateGroup // only by and computed are set
+	key       aggregateGroup // only by, computed and exact are set
 	of        pageSection    // only column and of are set
 	kind      summaryKind
 	keepsNull bool
@@ -57,7 +57,7 @@ func (p *Plan) addExactColumn(m *tidemill.MemorySpec, schema *arrow.Schema, foun
 	if m.Name == feature.CopiesColumn && !p.spec.Former.OnlyLaterRepeats {
 		c.ahead = c.back
 	}
-	in := exactInput{key: aggregateGroup{by: m.By}, of: pageSection{column: x.Of}, kind: summaryKinds[x.Kind], keepsNull: !x.Known, period: m.Period.Microseconds()}
+	in := exactInput{key: aggregateGroup{by: m.By, exact: true}, of: pageSection{column: x.Of}, kind: summaryKinds[x.Kind], keepsNull: !x.Known, period: m.Period.Microseconds()}
 	isWholeDays := m.Within > 0 && m.Within%day == 0 && m.Period == 0
 	in.asWritten = isWholeDays && x.Kind != tidemill.MeasureSince && p.time != nil && p.time.HasWallClock()
 	if n := ParseArgument(x.Of, p.spec.Stream.Topic, schema); n != nil {

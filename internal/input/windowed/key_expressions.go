@@ -99,6 +99,9 @@ func (r *inputReader) hashKeys(g *aggregateGroup, seed uint64, rows arrow.Record
 			return nil, err
 		}
 		err = r.Keys(r.part, tidemill.Mix(seed+uint64(k)+1), col) //nolint:gosec // k is an index
+		if g.exact {
+			addWholeTimes(r.part, col)
+		}
 		col.Release()
 		if err != nil {
 			return nil, err

@@ -85,6 +85,7 @@ type aggregateGroup struct {
 	table    int // index into the plan's tables
 	columns  []int
 	windows  []window
+	exact    bool           // whether the key is that of an exact window, and tells apart times within a millisecond
 	ids      bool           // whether the group counts row ids for dedup
 	label    bool           // whether the group's windows aggregate the label
 	ring     int            // number of ring slots if the windows are in rows, in which case there are no tiles
