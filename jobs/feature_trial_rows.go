@@ -126,6 +126,23 @@ func (j *pendingJob) scanFirstTopicRows(ctx context.Context, s *tidemill.Spec, n
 	return nil
 }
 
+// scanNewestRows implements autospec.Job.ScanNewestRows. It reads the same share of each partition.
+func (j *pendingJob) scanNewestRows(ctx context.Context, n int64, visit func(arrow.RecordBatch) error) error {
+	share := min(1, float64(n)/float64(max(1, j.info.Next.Rows()-j.info.First.Rows())))
+	for p, next := range j.info.Next {
+		wanted := int64(share * float64(next-j.info.First[p]))
+		for b, err := range source.ScanFirstRows(ctx, j.topic, p, tidemill.Range{First: next - wanted, Next: next}, wanted, 4096) {
+			if err == nil {
+				err = visit(b.Rows)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // scanFirstMergedLogRows calls f with the first n rows of a job's merged log, until f returns false.
 func scanFirstMergedLogRows(ctx context.Context, s tidemill.Spec, topic source.Topic, info source.Info, n int64, f func(arrow.RecordBatch) bool) (err error) {
 	if s.Train.OrderBy, err = merged.Column(ctx, &s, topic, info); err != nil {

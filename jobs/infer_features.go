@@ -194,7 +194,7 @@ func (j *pendingJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, plan
 func (j *pendingJob) forInference() *autospec.Job {
 	job := &autospec.Job{
 		Doc: j.doc, Info: j.info, DelayKnown: j.isLabelDelayKnown(), Note: j.addUserNote, Former: j.formerLabel,
-		Sample: j.sampleForFeatureInference, SpreadRows: j.sampleRowsForFeatureTrial, FirstRows: j.readFirstTopicRows,
+		Sample: j.sampleForFeatureInference, SpreadRows: j.sampleRowsForFeatureTrial, FirstRows: j.readFirstTopicRows, ScanNewestRows: j.scanNewestRows,
 		Rises: func(ctx context.Context, s tidemill.Spec, column string) (bool, error) {
 			s.Time.Column = column
 			name, err := merged.Column(ctx, &s, j.topic, j.info)

@@ -36,25 +36,10 @@ func completeOnSeries(t *testing.T, job, label string, values int, kind arrow.Da
 	}
 	rows := b.NewRecordBatch()
 	t.Cleanup(rows.Release)
-	stream := mem.New(mem.Config{})
-	defer stream.Close()
-	topic, err := stream.Create(t.Context(), "sales", 1, schema)
-	if err == nil {
-		_, err = topic.Append(t.Context(), 0, rows, "")
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	files := memblob.OpenBucket(nil)
-	defer files.Close()
-	offline, err := jobs.NewOffline(topic, files)
-	if err != nil {
-		t.Fatal(err)
-	}
 	if !strings.HasPrefix(job, "CREATE") {
 		job = "model: m\nstream: {topic: sales}\n" + job
 	}
-	s, notes, err := offline.Complete(t.Context(), &jobs.Submission{YAML: []byte(job), File: "job"})
+	s, notes, err := offlineOn(t, rows).Complete(t.Context(), &jobs.Submission{YAML: []byte(job), File: "job"})
 	if err != nil {
 		t.Fatalf("%s: %v", job, err)
 	}
@@ -130,4 +115,60 @@ func TestSearchForSeriesSucceedsOrSaysWhy(t *testing.T) {
 			t.Errorf("%s: %s with %+v: %s", c.job, s.Label.Type, s.Series, notes)
 		}
 	}
+}
+
+// Gaps and a mistyped date are found after the rows in which series are looked for.
+func TestLateFaultsOfSeriesAreRefused(t *testing.T) {
+	schema := arrow.NewSchema([]arrow.Field{
+		{Name: "day", Type: arrow.FixedWidthTypes.Date32}, {Name: "store_id", Type: arrow.PrimitiveTypes.Int64}, {Name: "sold", Type: arrow.PrimitiveTypes.Int64},
+	}, nil)
+	const job = `model: m
+stream: {topic: sales}
+time: {column: day}
+label: {column: sold, type: regression, delay: 7d}
+architecture: {kind: auto}
+features: [{column: store_id, hash: {}}]`
+	for _, want := range []string{"steps have no row", "far from all others"} {
+		b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
+		defer b.Release()
+		add := func(day, store int) {
+			b.Field(0).(*array.Date32Builder).Append(arrow.Date32(18000 + day))
+			b.Field(1).(*array.Int64Builder).Append(int64(store))
+			b.Field(2).(*array.Int64Builder).Append(int64(1 + (day+store)%30))
+		}
+		for i := range 70_000 {
+			if day, store := i/100, i%100; day < 520 || want != "steps have no row" || (day+store)%3 == 0 {
+				add(day, store)
+			}
+			if i == 60_000 && want == "far from all others" {
+				add(1200, 0)
+			}
+		}
+		rows := b.NewRecordBatch()
+		defer rows.Release()
+		if _, _, err := offlineOn(t, rows).Complete(t.Context(), &jobs.Submission{YAML: []byte(job), File: "job"}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("want %q, got %v", want, err)
+		}
+	}
+}
+
+// offlineOn returns an Offline whose topic holds rows.
+func offlineOn(t *testing.T, rows arrow.RecordBatch) *jobs.Offline {
+	t.Helper()
+	stream, files := mem.New(mem.Config{}), memblob.OpenBucket(nil)
+	t.Cleanup(func() { _, _ = stream.Close(), files.Close() })
+	topic, err := stream.Create(t.Context(), "sales", 1, rows.Schema())
+	for first := int64(0); first < rows.NumRows() && err == nil; first += 4096 {
+		part := rows.NewSlice(first, min(first+4096, rows.NumRows()))
+		_, err = topic.Append(t.Context(), 0, part, "")
+		part.Release()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	offline, err := jobs.NewOffline(topic, files)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return offline
 }

@@ -31,6 +31,8 @@ type Job struct {
 	FirstRows func(ctx context.Context, s *tidemill.Spec, n int64) ([]arrow.RecordBatch, error)
 	// SpreadRows returns rows from several places of the topic.
 	SpreadRows func(ctx context.Context, s *tidemill.Spec) ([]arrow.RecordBatch, error)
+	// ScanNewestRows calls visit with about the last n rows of the topic, one partition after another.
+	ScanNewestRows func(ctx context.Context, n int64, visit func(arrow.RecordBatch) error) error
 	// Rises reports whether the times of a column increase within the partitions.
 	Rises func(ctx context.Context, s tidemill.Spec, column string) (bool, error)
 	// Note adds a note for the job's author.

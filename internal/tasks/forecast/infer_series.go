@@ -1,9 +1,10 @@
 package forecast
 
 import (
-	"cmp"
 	"context"
 	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/merged"
@@ -14,8 +15,9 @@ import (
 )
 
 // Series are looked for in a topic's first seriesRows rows. If those hold only a few times, as with thousands of series,
-// the sample has wideSeriesRows rows. A search that can only end in a note reads noteRows rows.
-const seriesRows, wideSeriesRows, noteRows = 50_000, 200_000, 4000
+// the sample has wideSeriesRows rows. A search that can only end in a note reads noteRows rows. The gaps and the last date of the
+// series are judged on the newest coveredRows rows.
+const seriesRows, wideSeriesRows, noteRows, coveredRows = 50_000, 200_000, 4000, 2_000_000
 
 // InferSeries completes s.Series from the topic's rows, for a job whose features have been inferred. If the job has no
 // label delay, it only notes that one would make it a forecast.
@@ -82,7 +84,7 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 	if err != nil {
 		return found, nil, j.Doc.ErrorAt("series", err)
 	}
-	sums, gaps := sample.suggestSums(&found), ""
+	sums := sample.suggestSums(&found)
 	switch isRegular := found.On(); {
 	case sums != "" && sample.corrections > 0 && isRegular && s.Series.Missing == "":
 		err = tidemill.Invalid("%s, and %s of them repeat a step of their series", sumAdvice+
@@ -91,17 +93,15 @@ func searchSeries(ctx context.Context, j *autospec.Job, s *tidemill.Spec) (found
 		err = tidemill.Invalid("%s, so the job may be about their sums or about single lines", sumAdvice+
 			"; to predict single lines, write learn --fill-zeros=false or series: off", linesOfSales)
 	case sums == "" || isRegular:
-		if found, gaps, err = sample.settleMissingRows(found); found.On() && !isRegular {
+		if found, notes, err = sample.checkSteps(found); found.On() && !isRegular {
 			note = sample.seriesNote(seriesFrequencyName(found.Step)+" series with many gaps", found.By)
 		}
 	}
-	stray, strayErr := sample.findStrayDate(&found, !longer)
-	if err = cmp.Or(strayErr, err); err != nil {
+	if err != nil {
 		return found, nil, j.Doc.ErrorAt("series", err)
 	}
-	notes = slices.DeleteFunc([]string{note, gaps, cmp.Or(sums, stray)}, func(note string) bool { return note == "" })
 	found.Missing = s.Series.Missing
-	return found, append(notes, sample.furtherNotes(&found)...), nil
+	return found, slices.Concat(withoutEmpty(note, sums), notes, sample.furtherNotes(&found)), nil
 }
 
 // searchSummedSeries implements searchSeries for a job with series.sum. It also samples later rows, in which a second store may begin.
@@ -140,7 +140,11 @@ func readSeriesSample(ctx context.Context, j *autospec.Job, s *tidemill.Spec, n 
 	if err != nil {
 		return nil, err
 	}
-	return newSeriesSample(s, j.Info.Schema, log)
+	sample, err := newSeriesSample(s, j.Info.Schema, log)
+	if err == nil && int64(len(sample.labels)) < j.Info.Next.Rows()-j.Info.First.Rows() {
+		sample.scanNewestRows = func(visit func(arrow.RecordBatch) error) error { return j.ScanNewestRows(ctx, coveredRows, visit) }
+	}
+	return sample, err
 }
 
 // addMissedSeriesKeyColumns adds the key columns that first vary after the sample, in a topic that lists one series after another,

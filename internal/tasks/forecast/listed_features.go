@@ -64,7 +64,7 @@ func InferSeriesOfListedJob(ctx context.Context, j *autospec.Job) error {
 	return nil
 }
 
-// completeStatedSeries infers the anchor of the series that a job with listed features states, and checks their gaps.
+// completeStatedSeries infers the anchor of the series that a job with listed features states, and checks their steps.
 func completeStatedSeries(ctx context.Context, j *autospec.Job) error {
 	s := j.Doc.Spec
 	if j.Origin != nil && j.Origin.Series.Step == s.Series.Step {
@@ -77,7 +77,7 @@ func completeStatedSeries(ctx context.Context, j *autospec.Job) error {
 	}
 	anchor := cmp.Or(s.Series.Anchor, sample.table.anchorFor(s.Series.Step))
 	j.Doc.Change(func(s *tidemill.Spec) { s.Series.Anchor = anchor })
-	_, _, err = sample.settleMissingRows(s.Series)
+	_, _, err = sample.checkSteps(s.Series)
 	return j.Doc.ErrorAt("series", err)
 }
 

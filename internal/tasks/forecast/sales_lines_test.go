@@ -95,7 +95,8 @@ func TestStrayDateOfRegularSeriesIsNamed(t *testing.T) {
 	for day, want := range map[int]string{101: "", 120: "", 336: "2024-12-01", -364: "2023-01-01"} {
 		x := dailyRows("store", func(int) [][]int { return [][]int{{0}, {1}} })
 		x.table.Times[50] = midnight(2024, 1, day).UnixMilli()
-		note, err := x.findStrayDate(&tidemill.SeriesSpec{Step: tidemill.Span{Time: oneDay}}, true)
+		c, _ := x.readCoverage(&tidemill.SeriesSpec{Step: tidemill.Span{Time: oneDay}})
+		note, err := c.findStrayDate()
 		if err != nil {
 			note = err.Error()
 		}

@@ -43,44 +43,6 @@ func (x *seriesSample) noKeyNote(step tidemill.Span) string {
 	return noSeriesNote(why, "add the column that tells them apart, sum the rows up to one per series and step, or name the key in series.by")
 }
 
-// findStrayDate looks for a date that lies far before or after the other rows of the series that were found: one of the first or last few
-// steps, beyond a gap that is longer than a month and ten times the usual one. It returns a note, or an error if the date is the newest and
-// does not look like the end of a pause. Forecasts would begin after it.
-func (x *seriesSample) findStrayDate(found *tidemill.SeriesSpec, isWholeTopic bool) (note string, err error) {
-	const fewSteps, month, wrongYear = 3, 28 * series.DayMillis, 300 * series.DayMillis
-	if !found.On() {
-		return "", nil
-	}
-	all, grid := slices.Clone(x.table.localTimes()), series.GridOf(found)
-	for i := range all {
-		all[i] = grid.Start(all[i])
-	}
-	slices.Sort(all)
-	times := slices.Compact(slices.Clone(all))
-	n := len(times)
-	if n < enoughTimes {
-		return "", nil
-	}
-	far := max(month, 10*(times[n-1-fewSteps]-times[fewSteps])/int64(n-1-2*fewSteps))
-	describe := func(ms int64) string {
-		return "a date lies far from all others: " + time.UnixMilli(ms).UTC().Format(time.DateOnly)
-	}
-	for i := range fewSteps {
-		stray := times[n-1-i]
-		before, _ := slices.BinarySearch(all, stray)
-		gap, hasFewRows := stray-times[n-2-i], 2*(len(all)-before) <= (len(all)+n/2)/n
-		switch {
-		case gap > far && isWholeTopic && (gap >= wrongYear || hasFewRows):
-			return "", tidemill.Invalid("%s, and forecasts would begin after it", "correct the date, or leave its rows out with a condition in where", describe(stray))
-		case gap > far:
-			note = describe(stray)
-		case times[i+1]-times[i] > far:
-			note = describe(times[i])
-		}
-	}
-	return note, nil
-}
-
 // furtherNotes returns what the user should know about the series that were found.
 func (x *seriesSample) furtherNotes(found *tidemill.SeriesSpec) (notes []string) {
 	if !found.On() || len(x.table.Times) == 0 {

@@ -23,14 +23,17 @@ func shouldDetectSeries(s *tidemill.Spec) bool {
 
 // seriesSample holds the rows in which series are looked for.
 type seriesSample struct {
-	s     *tidemill.Spec
-	table table
+	s      *tidemill.Spec
+	schema *arrow.Schema
+	table  table
 	// labels holds the label of each row of table.
 	labels []float64
 	// instants is true if the times may have been written with an offset from UTC.
 	instants bool
 	// corrections is the number of repeated steps that DetectSeries took for corrections.
 	corrections int
+	// scanNewestRows passes on the topic's newest rows. It is nil if the sample has all rows.
+	scanNewestRows func(visit func(arrow.RecordBatch) error) error
 }
 
 // newSeriesSample takes the labelled rows of log that satisfy the job's condition. It keeps the job's series.by, or else
@@ -42,7 +45,7 @@ func newSeriesSample(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordB
 	if err != nil {
 		return nil, err
 	}
-	sample := &seriesSample{s: s}
+	sample := &seriesSample{s: s, schema: schema}
 	t := &sample.table
 	if t.Clock, err = zone.New(s.Time.Zone); err != nil {
 		return nil, err

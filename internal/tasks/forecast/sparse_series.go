@@ -41,8 +41,7 @@ func (x *seriesSample) detectSparseSeries() (found tidemill.SeriesSpec, note str
 	if len(x.table.Columns) < len(found.By) { // the check of the spec names the unknown column
 		return found, "", nil
 	}
-	steps := x.stepsOfRows(&found)
-	key := x.findSparseKey(steps, found.By != nil, sparseRepeats)
+	key := x.findSparseKey(x.stepsOfRows(&found), found.By != nil, sparseRepeats)
 	if key == nil {
 		return found, "", tidemill.Invalid("series.missing needs one row per series and step of %s, and the topic has several",
 			sumAdvice+"; or name all columns that identify a series with --by or in series.by", found.Step)
@@ -50,9 +49,13 @@ func (x *seriesSample) detectSparseSeries() (found tidemill.SeriesSpec, note str
 	if found.By == nil {
 		found.By = key.by
 	}
-	if note := x.suggestSums(&found); note != "" && isNamedLikeSales(x.s) && shareOfGaps(found.Step, steps, key.ids) > mostGapsOfLines {
-		return found, "", tidemill.Invalid("%s: as %s series%s, nearly all steps would be 0", sumAdvice+"; or state these series with --by and --step, or in the key series",
-			linesOfSales, seriesFrequencyName(found.Step), describeSeriesKey(found.By))
+	if x.suggestSums(&found) != "" && isNamedLikeSales(x.s) {
+		c := newCoverage(found.Step)
+		c.add(x, &found)
+		if c.shareOfGaps() > mostGapsOfLines {
+			return found, "", tidemill.Invalid("%s: as %s series%s, nearly all steps would be 0", sumAdvice+"; or state these series with --by and --step, or in the key series",
+				linesOfSales, seriesFrequencyName(found.Step), describeSeriesKey(found.By))
+		}
 	}
 	what := fmt.Sprintf("%s %s series", numtext.Count(int64(key.series)), seriesFrequencyName(found.Step))
 	if key.series == 1 {
@@ -170,27 +173,4 @@ func hasFewRepeats(steps []int64, ids []uint64, share float64) bool {
 		cells[i] = tidemill.Mix(id ^ uint64(steps[i]))
 	}
 	return float64(len(cells)-countDistinct(cells)) <= share*float64(len(cells))
-}
-
-// shareOfGaps returns the share of steps without a row, between the first and the last row of each series. Times of the week
-// that have no row at all, such as weekends, do not count.
-func shareOfGaps(step tidemill.Span, steps []int64, ids []uint64) float64 {
-	week, whole := series.StepsPerPeriod(tidemill.Span{Time: 7 * oneDay}, step)
-	if !whole {
-		week = 1
-	}
-	open, spans := map[int64]bool{}, map[uint64][2]int64{}
-	for i, id := range ids {
-		open[steps[i]-series.FloorDiv(steps[i], week)*week] = true
-		span, seen := spans[id]
-		if !seen {
-			span = [2]int64{steps[i], steps[i]}
-		}
-		spans[id] = [2]int64{min(span[0], steps[i]), max(span[1], steps[i])}
-	}
-	var all int64
-	for _, span := range spans {
-		all += span[1] - span[0] + 1
-	}
-	return 1 - float64(len(ids))/(float64(all)*float64(len(open))/float64(week))
 }

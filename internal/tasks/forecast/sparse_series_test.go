@@ -43,7 +43,7 @@ func TestSparseSeries(t *testing.T) {
 				x.labels = append(x.labels, value(i))
 			}
 			found, _, _ := x.DetectSeries()
-			found, _, err := x.settleMissingRows(found)
+			found, _, err := x.checkSteps(found)
 			return found, err
 		}
 		counts := func(i int) float64 { return float64(1 + i%7) }
@@ -58,6 +58,18 @@ func TestSparseSeries(t *testing.T) {
 		}
 		if _, err := settle("sold", func(i int) float64 { return float64(i % 3 / 2) }); AsksForMissingRows(err) != c.mostlyGaps {
 			t.Errorf("%s, with many rows of 0: %v", name, err)
+		}
+		for label, value := range map[string]func(int) float64{
+			"total_price": counts,
+			"duration":    counts,
+			"profit":      func(i int) float64 { return float64(i%7) - 0.5 },
+		} {
+			if _, err := settle(label, value); c.asked && !c.likeEvents && !AsksForMissingRows(err) {
+				t.Errorf("%s, %s: %v", name, label, err)
+			}
+		}
+		if _, err := settle("menge", func(i int) float64 { return float64(1 + i%5/3) }); AsksForMissingRows(err) != c.asked {
+			t.Errorf("%s, with small counts: %v", name, err)
 		}
 		for label, value := range map[string]func(int) float64{
 			"unit_price": counts,
