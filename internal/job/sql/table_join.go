@@ -180,6 +180,9 @@ func (p *Pipe) ResolveJoins(r *lookup.Resolver) ([]tidemill.Lookup, *arrow.Schem
 		if err == nil {
 			l, err = r.Resolve(l, events, table)
 		}
+		if err == nil {
+			err = lookup.CheckFilledLater(&l, table)
+		}
 		if err == nil && lookup.Giving(all, l.At) != nil {
 			err = tidemill.Invalid("column %q is not a time of the events themselves", "join each table as of the event's time", l.At)
 		}
