@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/route"
 	"github.com/tidemill/tidemill/internal/input/tables"
 	"github.com/tidemill/tidemill/internal/input/used"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
@@ -43,9 +44,6 @@ func (s *submission) joinTables(ctx context.Context) (err error) {
 			r.Tables = map[string]JoinedTable{}
 		}
 		r.Tables[name] = JoinedTable{Identity: info.Identity, Known: info.Next}
-		if note := fmt.Sprintf("topic %s no longer holds its first %d rows, so the join lacks them", name, info.First.Rows()); info.First.Rows() > 0 && !slices.Contains(s.notes, note) {
-			s.notes = append(s.notes, note)
-		}
 		return table, nil
 	}
 	var schema *arrow.Schema
@@ -138,19 +136,32 @@ func (s *submission) checkPipesThatFillTables(ctx context.Context) error {
 			if p.Step.Kafka.Updates == tidemill.ChangeSkip {
 				s.notes = append(s.notes, fmt.Sprintf("pipe %s skips updates, so table %s never changes; submit it without stream.kafka.updates", p.Name, j.Topic))
 			}
-			if k := p.Step.Kafka; !k.Tombstones && k.Deletes == "" && p.Skipped[tidemill.Deleted] > 0 && s.earlier == nil {
-				return s.stmt.ErrorAtJoin(i, fmt.Sprintf("pipe %s has skipped %d deletes, so table %s still has the deleted keys", p.Name, p.Skipped[tidemill.Deleted], j.Topic),
-					fmt.Sprintf("copy the table into a new topic with a column %s; to keep deleted keys, submit that pipe with stream.kafka.deletes = 'skip'", lookup.DeletedColumn))
-			} else if !k.Tombstones {
-				s.notes = append(s.notes, fmt.Sprintf("pipe %s skips deletes, so deleted keys stay in table %s; give it a column %s", p.Name, j.Topic, lookup.DeletedColumn))
+			if err := s.checkDeletesAreCopied(i, p); err != nil {
+				return err
 			}
 		}
 	}
 	return nil
 }
 
-// surveyJoins reads the tables and joins a sample of the events. It refuses a table beyond memory, and a join that finds nothing, unless
-// rows that are still to come may explain that. Other findings become notes.
+// checkDeletesAreCopied refuses join i if the pipe p, which fills its table from Kafka, skips deletes unasked and its source has them.
+// A compacted topic is taken to have them, because its tombstones are not counted. Any other source may get some, which is worth a note.
+func (s *submission) checkDeletesAreCopied(i int, p *wire.PipeStatus) error {
+	k := p.Step.Kafka
+	if k.Tombstones || k.Deletes == tidemill.ChangeSkip {
+		return nil
+	}
+	what := fmt.Sprintf("pipe %s skips deletes, so deleted keys stay in table %s", p.Name, p.Into)
+	if k.Deletes != "" || s.earlier != nil || (!k.Compacted && p.Skipped[tidemill.Deleted] == 0) {
+		s.notes = append(s.notes, what+"; give it a column "+lookup.DeletedColumn)
+		return nil
+	}
+	return s.stmt.ErrorAtJoin(i, what, "copy the table into a new topic with a column "+lookup.DeletedColumn+
+		"; to keep deleted keys, submit that pipe with stream.kafka.deletes = 'skip'")
+}
+
+// surveyJoins reads the tables and joins a sample of the events. It refuses a table that is beyond memory or has lost rows, and a join
+// that finds nothing, unless rows that are still to come may explain that. Other findings become notes.
 func (s *submission) surveyJoins(ctx context.Context) error {
 	if s.joined == nil {
 		return nil
@@ -161,6 +172,9 @@ func (s *submission) surveyJoins(ctx context.Context) error {
 		return tidemill.Invalid("%v", "", err)
 	} else if err != nil {
 		return err
+	}
+	if err := s.joined.Tables().Lost(); err != nil && s.earlier == nil {
+		return tidemill.Invalid("%v, so the join would be incomplete", "produce the table into a new topic; to join only its remaining rows, copy them to a new topic with a pipe", err)
 	}
 	info := s.info
 	info.First = info.First.Max(s.rec.Cut)

@@ -159,9 +159,9 @@ func TestRepeatsAndWrongTimesInWindows(t *testing.T) {
 	}
 }
 
-// A table whose pipe has skipped deletes unasked cannot be joined. Either remedy lifts the refusal.
+// A table whose pipe skips deletes unasked cannot be joined. Either remedy lifts the refusal.
 func TestJoinWithLostDeletes(t *testing.T) {
-	for _, copied := range []tidemill.KafkaSpec{{}, {Deletes: tidemill.ChangeSkip}, {Tombstones: true}} {
+	for _, copied := range []tidemill.KafkaSpec{{}, {Compacted: true}, {Compacted: true, Deletes: tidemill.ChangeSkip}, {Deletes: tidemill.ChangeSkip}, {Tombstones: true}} {
 		w := newWorld(t)
 		w.put("events", 1, 0, stamped{1, march + minute, 0})
 		w.put("cards", 1, 0, stamped{1, march, 0})
@@ -169,13 +169,16 @@ func TestJoinWithLostDeletes(t *testing.T) {
 		w.submit("INSERT INTO cards SELECT * FROM changes")
 		p := New(w.cfg)
 		err := p.updateRecord(t.Context(), "cards", func(r *Record) error {
-			r.Reads.Stream.Kafka, r.LeftOut = &copied, map[string]int64{tidemill.Deleted: 2}
+			r.Reads.Stream.Kafka = &copied
+			if !copied.Compacted { // the tombstones of a compacted topic are not counted
+				r.LeftOut = map[string]int64{tidemill.Deleted: 2}
+			}
 			return nil
 		})
 		if err == nil {
 			_, _, err = p.Submit(t.Context(), &wire.PipeOrder{SQL: []byte("INSERT INTO out SELECT c.v AS n FROM events e ASOF LEFT JOIN cards c ON c.id = e.id AND e.ts >= c.ts")}, nameIsFree)
 		}
-		if lost := copied.Deletes == "" && !copied.Tombstones; lost != (err != nil) || lost && !strings.Contains(err.Error(), "has skipped 2 deletes") {
+		if lost := copied.Deletes == "" && !copied.Tombstones; lost != (err != nil) || lost && !strings.Contains(err.Error(), "deleted keys stay in table cards") {
 			t.Errorf("%+v: %v", copied, err)
 		}
 	}
