@@ -110,7 +110,7 @@ func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have
 	if have == t.rows {
 		return nil
 	}
-	cfg := produce.Config{Topic: name, Partitions: 1, There: have, Progress: func(p produce.Progress) {
+	cfg := produce.Config{Topic: name, Partitions: 1, There: have, IsCompared: true, Progress: func(p produce.Progress) {
 		if progress != nil {
 			p.Skipped = 0
 			progress(p)

@@ -65,8 +65,9 @@ func (r *runner) findResumePoint(ctx context.Context, rs file.Rows) error {
 	for n := 0; ; n++ {
 		begun, err := r.findStoredProgress(ctx, growingFilePrefix(r.in.format, file.HashThroughFirstRow(rs), n, r.in.settings))
 		if !begun || err != nil {
-			if err == nil && n > 0 {
-				r.in.options.Warn("the file begins like one in the topic and then differs or ends earlier, so it counts as another file, and all its rows are appended")
+			if err == nil && n > 0 && !r.cfg.IsCompared {
+				return tidemill.Invalid("%s begins like a file in topic %q and then differs or ends earlier, so its rows may be there already",
+					"if it replaces that file, produce it into a new topic; to append all its rows, produce it alone with --id NAME", r.in.name, r.cfg.Topic)
 			}
 			return err
 		}
