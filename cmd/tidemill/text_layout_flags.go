@@ -36,11 +36,11 @@ func addNotationFlags(cmd *cobra.Command, o *file.Options) {
 	fl.StringSliceVar(&o.Missing, "missing", nil, "words in csv and tsv that mean a missing value in any column, such as NA,?")
 	fl.StringVar(&o.Encoding, "encoding", "", "encoding of a text file, such as iso-8859-2 or shift_jis (default: detected)")
 	fl.Var(decimalSeparatorFlag{&o.Decimal}, "decimal", "decimal mark of csv and tsv, point or comma (default: detected per column)")
-	fl.Var(dateOrderFlag{&o.Dates}, "dates", "order of dates such as 01/02/2024: dmy (1 February) or mdy (default: detected per column)")
+	fl.Var(dateOrderFlag{&o.Dates}, "dates", "order of dates such as 01/02/2024: dmy (1 February), mdy or, in logs, ymd (default: detected per column)")
 	fl.BoolVar(&o.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
 	setFlagHelpGroup(cmd, inputGroup, "fill-short", "header", "missing", "encoding", "decimal", "dates")
 	_ = cmd.RegisterFlagCompletionFunc("decimal", cobra.FixedCompletions([]string{"point", "comma"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("dates", cobra.FixedCompletions([]string{string(file.DayFirst), string(file.MonthFirst)}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("dates", cobra.FixedCompletions([]string{string(file.DayFirst), string(file.MonthFirst), string(file.YearFirst)}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("encoding", cobra.NoFileCompletions)
 }
 
@@ -82,9 +82,9 @@ func (f dateOrderFlag) String() string {
 
 func (f dateOrderFlag) Set(s string) error {
 	switch o := file.Order(strings.ToLower(s)); o {
-	case file.DayFirst, file.MonthFirst:
+	case file.DayFirst, file.MonthFirst, file.YearFirst:
 		*f.order = o
 		return nil
 	}
-	return fmt.Errorf("use dmy or mdy")
+	return fmt.Errorf("use dmy, mdy or ymd")
 }

@@ -17,6 +17,7 @@ type Order string
 const (
 	DayFirst   Order = "dmy"
 	MonthFirst Order = "mdy"
+	YearFirst  Order = "ymd" // only for logs, with dates such as 24/01/31
 )
 
 // layouts lists common machine formats of times that contain month names. Go's parser also accepts fractional seconds

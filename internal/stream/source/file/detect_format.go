@@ -125,6 +125,9 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 	if err != nil {
 		return nil, err
 	}
+	if form := d.general.timeForm; opts.Dates == YearFirst && (form == nil || !slices.Contains(form.possibleDateOrders, YearFirst)) {
+		return nil, tidemill.Invalid("%s is no log with dates such as 24/01/31", "leave --dates ymd out", name)
+	}
 	d.beginning = d.begin(text)
 	if err := d.inferColumnTypes(name, text, &opts); err != nil {
 		if d.Rows == 0 && !whole {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -120,11 +121,14 @@ func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Opt
 	return d.assumeYear(name, text, opts, g.stampOf)
 }
 
+// sparkOrAndroidLine matches the start of a line of these two programs, whose dates always have the first of their form's possible orders.
+var sparkOrAndroidLine = regexp.MustCompile(`(?m)^(?:\d\d/\d\d/\d\d \d\d:\d\d:\d\d [A-Z]{4,5} [\w.$]+: |\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} +(?:\d+ +\d+ [A-Z] |[A-Z]/))`)
+
 // chooseDateOrder decides whether dates have the day, the month or the year first. It chooses the order that makes the most dates valid.
 // If several orders tie, it adds a warning and chooses the order with the least total time between consecutive lines.
 //
-// For dates such as 01/02/2024, it returns an error if the total times are equal too and the choice could matter. The choice could
-// matter if the two orders give different first dates, or if text is only a part of the log.
+// It returns an error if the total times are equal too and the choice could matter, unless the log is Spark's or Android's. The choice
+// could matter if the two orders give different first dates, or if text is only a part of the log.
 func (d *DetectedLayout) chooseDateOrder(name string, text []byte) error {
 	type dateOrderCandidate struct {
 		order                  Order
@@ -156,14 +160,20 @@ func (d *DetectedLayout) chooseDateOrder(name string, text []byte) error {
 	})
 	best, next := readings[0], readings[1]
 	g.dateOrder = best.order
-	const remedy = "choose with --dates dmy or --dates mdy"
+	remedy := "choose with --dates dmy or --dates mdy"
+	if slices.Contains(g.timeForm.possibleDateOrders, YearFirst) {
+		remedy = "choose with --dates dmy, --dates mdy or --dates ymd"
+	}
+	isTie := best.totalHoursBetweenLines == next.totalHoursBetweenLines
 	date := func(r dateOrderCandidate) string {
 		return strings.TrimSuffix(r.firstTime.Format("2 January 2006"), " 0000")
 	}
 	switch {
 	case best.validDateCount > next.validDateCount, best.validDateCount == 0:
-	case g.timeForm == yearLastForm && best.totalHoursBetweenLines == next.totalHoursBetweenLines && (d.part || !best.firstTime.Equal(next.firstTime)):
-		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the dates may have the day or the month first", Remedy: remedy}
+	case best.order == g.timeForm.possibleDateOrders[0] && sparkOrAndroidLine.Match(text):
+	case isTie && (d.part || !best.firstTime.Equal(next.firstTime)):
+		what := fmt.Sprintf("the dates may have the order %s or %s, and no line shows which", best.order, next.order)
+		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: what, Remedy: remedy}
 	default:
 		d.Warnings = append(d.Warnings, fmt.Sprintf("the dates are read in the order %s, so the first is %s; if that is wrong, %s", best.order, date(best), remedy))
 	}

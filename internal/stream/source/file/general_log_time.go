@@ -18,9 +18,6 @@ type timeForm struct {
 	possibleDateOrders []Order // the orders of day, month and year that fit the form, the most common first; nil if it is unambiguous
 }
 
-// yearFirst is the order of a date such as 24/01/31.
-const yearFirst Order = "ymd"
-
 func newTimeForm(pattern string, orders ...Order) *timeForm {
 	const fraction = `(?:[.,](?P<fraction>\d{1,9})|:(?P<millis>\d{1,3}))?`
 	pattern = strings.NewReplacer(
@@ -38,7 +35,6 @@ func newTimeForm(pattern string, orders ...Order) *timeForm {
 var (
 	unixTimeForm  = newTimeForm(`(?P<unix>1\d{9}(?:\.\d{1,9}|\d{3})?)`)
 	clockOnlyForm = newTimeForm(`HH:MM:SS`)
-	yearLastForm  = newTimeForm(`(?P<first>\d\d?)[-/](?P<second>\d\d?)[-/]YEAR(?:,? +|[-:])CLOCK`, DayFirst, MonthFirst)
 
 	// timeForms lists all recognized notations of times. They are tried in this order, and the first that matches is used.
 	timeForms = []*timeForm{
@@ -53,8 +49,8 @@ var (
 		newTimeForm(`(?P<year>(?:20)?\d\d)(?P<month>\d\d)(?P<day>\d\d)[-T_ ]HHMMSS`),                               // as HDFS writes times
 		newTimeForm(`(?P<year>\d\d)(?P<month>\d\d)(?P<day>\d\d)  (?P<hour>\d):(?P<minute>\d\d):(?P<seconds>\d\d)`), // as MySQL 5 writes times
 		newTimeForm(`DAY\.(?P<month>\d\d?)\.(?P<year>(?:20)?\d\d),? CLOCK`),
-		yearLastForm,
-		newTimeForm(`(?P<first>\d\d?)[-/](?P<second>\d\d?)[-/](?P<third>\d\d),? CLOCK`, yearFirst, DayFirst, MonthFirst), // as Spark writes times
+		newTimeForm(`(?P<first>\d\d?)[-/](?P<second>\d\d?)[-/]YEAR(?:,? +|[-:])CLOCK`, DayFirst, MonthFirst),
+		newTimeForm(`(?P<first>\d\d?)[-/](?P<second>\d\d?)[-/](?P<third>\d\d),? CLOCK`, YearFirst, DayFirst, MonthFirst), // as Spark writes times
 		newTimeForm(`(?P<first>\d\d)[-/.](?P<second>\d\d) HH:MM:SS`, MonthFirst, DayFirst),                               // as Android writes times
 		unixTimeForm,
 		clockOnlyForm,
@@ -159,7 +155,7 @@ func (m *timeMatch) date(order Order) (year, month, day int) {
 	case m.form == clockOnlyForm:
 		return 0, 1, 1
 	case m.form.possibleDateOrders == nil:
-	case order == yearFirst:
+	case order == YearFirst:
 		y, mo, d = "first", "second", "third"
 	case order == MonthFirst:
 		mo, d = "first", "second"

@@ -246,8 +246,8 @@ func (o *Options) validate(name string) error {
 		return tidemill.Invalid("the options specify both a header and no header", "choose one or the other")
 	case o.Decimal != 0 && o.Decimal != '.' && o.Decimal != ',':
 		return tidemill.Invalid("%q is not a decimal mark", "use a point or a comma", o.Decimal)
-	case o.Dates != "" && o.Dates != DayFirst && o.Dates != MonthFirst:
-		return tidemill.Invalid("%q is not a valid order of dates", "use dmy or mdy", o.Dates)
+	case o.Dates != "" && o.Dates != DayFirst && o.Dates != MonthFirst && o.Dates != YearFirst:
+		return tidemill.Invalid("%q is not a valid order of dates", "use dmy, mdy or ymd", o.Dates)
 	}
 	o.InferRows = cmp.Or(o.InferRows, 1000)
 	o.MaxLine = cmp.Or(o.MaxLine, 1<<20)
