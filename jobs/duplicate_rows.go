@@ -7,17 +7,25 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/duplicates"
 	"github.com/tidemill/tidemill/internal/input/follow"
+	"github.com/tidemill/tidemill/internal/input/zerofill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
-// warnOfDuplicateRows warns of duplicate rows in the topic, unless the job drops them.
+// warnOfDuplicateRows warns of duplicate rows in the topic, unless the job drops them. A new job with an end is refused if it has very
+// many, because its final loss would be meaningless. An endless job can get duplicates at any time, so it only reports them.
 func (j *pendingJob) warnOfDuplicateRows(ctx context.Context) (err error) {
 	s := j.doc.Spec
 	if s.Dedup.Column != "" {
 		return j.checkDedupRemembers(ctx)
 	}
-	j.repeats, err = duplicates.Check(ctx, j.topic, j.info, s.Stream.Offsets)
+	var id string
+	j.repeats, id, err = duplicates.Check(ctx, j.topic, j.info, s.Stream.Offsets)
+	if id != "" && s.Train.UntilEnd && j.origin == nil && task.Label.In(s) && !zerofill.Wanted(s) && len(s.Updates.ID) == 0 {
+		return j.doc.ErrorAt("stream", tidemill.Invalid("at least a quarter of the rows are exact copies of others, with the same %q, so the model would be tested on rows that it has learned",
+			"remove the copies, or give the job a time column and dedup: {column: "+id+"}", id))
+	}
 	if j.repeats != "" && s.Choice != nil && j.origin == nil {
 		s.Choice.Notes = append(s.Choice.Notes, j.repeats)
 	} else {
@@ -39,7 +47,7 @@ func (j *pendingJob) checkDedupRemembers(ctx context.Context) error {
 	if !back {
 		return err
 	}
-	if repeats, err := duplicates.Check(ctx, j.topic, j.info, begin); repeats == "" {
+	if repeats, _, err := duplicates.Check(ctx, j.topic, j.info, begin); repeats == "" {
 		return err
 	}
 	return j.doc.ErrorAt("dedup", tidemill.Invalid("topic %s has repeated rows and its times go back, so the job would forget ids before their repeats come",

@@ -26,9 +26,13 @@ const (
 )
 
 // Check returns a warning if many of the rows that a job trains on are copies, and otherwise "". These rows lie between the
-// offsets begin and info.Next.
-func Check(ctx context.Context, topic source.Topic, info source.Info, begin tidemill.Cut) (string, error) {
-	return (&Monitor{begin: begin, heldRows: heldRowsOnce, readCells: readCells}).Check(ctx, topic, info)
+// offsets begin and info.Next. If a quarter of them are copies, and a column of ids proves that, id is its name.
+func Check(ctx context.Context, topic source.Topic, info source.Info, begin tidemill.Cut) (warning, id string, err error) {
+	m := &Monitor{begin: begin, heldRows: heldRowsOnce, readCells: readCells}
+	if warning, err = m.Check(ctx, topic, info); warning == "" {
+		return "", "", err
+	}
+	return warning, m.sample.oftenRepeatedID(), nil
 }
 
 // A Monitor checks the rows that a job trains on as they arrive. It reads each row at most once while the topic keeps its

@@ -81,6 +81,24 @@ func (s *sample) warning(share float64) string {
 		count, numtext.Count(int64(s.rowsRead)), remedy)
 }
 
+// oftenRepeatedID returns the name of a text or integer column that identifies the rows, if at least a quarter of them are duplicates.
+// Otherwise it returns "".
+func (s *sample) oftenRepeatedID() string {
+	t := s.count()
+	if 4*len(s.rowsByHash) > 3*t.rowCount {
+		return ""
+	}
+	s.countValues(t)
+	if fields, _ := s.schema.FieldsByName(s.likelyIDColumn(t)); len(fields) > 0 && isTextOrInteger(fields[0]) {
+		return fields[0].Name
+	}
+	return ""
+}
+
+func isTextOrInteger(f arrow.Field) bool {
+	return f.Type.ID() == arrow.STRING || arrow.IsInteger(f.Type.ID())
+}
+
 // copiesBeyondChance estimates the number of duplicate rows that arose because the same data was appended several times, in any order.
 func (t *duplicateStats) copiesBeyondChance(distinct int) (copies int) {
 	// Count the possible combinations of the columns' values. If the data holds a large share of them, its rows may repeat by design, as in
@@ -135,7 +153,7 @@ func (s *sample) likelyIDColumn(t *duplicateStats) (name string) {
 		}
 		f := s.schema.Field(k)
 		name = f.Name
-		if f.Type.ID() == arrow.STRING || arrow.IsInteger(f.Type.ID()) {
+		if isTextOrInteger(f) {
 			break
 		}
 	}
