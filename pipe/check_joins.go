@@ -186,6 +186,9 @@ func (s *submission) surveyJoins(ctx context.Context) error {
 	marked := slices.Clone(s.rec.Reads.Lookups) // the readers of the tables share the record's list
 	for i := range s.stmt.Joins {
 		notes, err := survey.Findings(i)
+		if s.joined.Tables().Followers[i].HasLostRows() {
+			notes = append(notes, fmt.Sprintf("topic %s no longer holds its first rows, so the join lacks them for past events", s.stmt.Joins[i].Topic))
+		}
 		if note := survey.LaterTimesNote(i); note != "" {
 			notes = append(notes, note)
 		}

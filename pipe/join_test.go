@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/internal/stream/source/mem"
 )
 
 // march is a past time that is aligned to a tile boundary.
@@ -181,5 +182,22 @@ func TestJoinWithLostDeletes(t *testing.T) {
 		if lost := copied.Deletes == "" && !copied.Tombstones; lost != (err != nil) || lost && !strings.Contains(err.Error(), "deleted keys stay in table cards") {
 			t.Errorf("%+v: %v", copied, err)
 		}
+	}
+}
+
+func TestJoinWithLostRowsIsRefused(t *testing.T) {
+	w := newWorld(t)
+	w.stream = mem.New(mem.Config{MaxBytes: 1 << 20})
+	defer w.stream.Close()
+	w.cfg.Source = w.stream
+	w.put("orders", 1, 0, stamped{1, march + minute, 0})
+	w.put("events", 1, 0, stamped{1, march, 0})
+	if w.dropReleasedRows() == 0 {
+		t.Fatal("no row was dropped")
+	}
+	w.put("events", 1, 0, stamped{2, march, 0})
+	const statement = "INSERT INTO out SELECT e.v AS n FROM orders o ASOF LEFT JOIN events e ON e.id = o.id AND o.ts >= e.ts"
+	if _, _, err := New(w.cfg).Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement)}, nameIsFree); !strings.Contains(fmt.Sprint(err), "has lost 1 rows") {
+		t.Errorf("got %v", err)
 	}
 }

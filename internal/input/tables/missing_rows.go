@@ -61,6 +61,9 @@ func (f *Follower) Lost() error {
 	return fmt.Errorf("topic %s has lost %d rows, and no checkpoint holds them", f.cfg.Topic, at.rowCount)
 }
 
+// HasLostRows reports whether the table lacks any of its topic's rows, even if only look-ups of past events need them.
+func (f *Follower) HasLostRows() bool { return f.lostRows.Load() != nil }
+
 // A lostRowSummary holds the number of rows that a table lacks because they were dropped or damaged, and an estimate of their latest event
 // time. It never changes, so requests can read it without a lock.
 type lostRowSummary struct{ rowCount, latestUnixMillis int64 }
