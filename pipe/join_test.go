@@ -191,7 +191,9 @@ func TestJoinWithLostRowsIsRefused(t *testing.T) {
 	defer w.stream.Close()
 	w.cfg.Source = w.stream
 	w.put("orders", 1, 0, stamped{1, march + minute, 0})
-	w.put("events", 1, 0, stamped{1, march, 0})
+	if err := w.put("events", 1, 0, stamped{1, march, 0}).Retain(t.Context(), "job", tidemill.Cut{1}); err != nil {
+		t.Fatal(err)
+	}
 	if w.dropReleasedRows() == 0 {
 		t.Fatal("no row was dropped")
 	}

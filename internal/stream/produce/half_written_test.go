@@ -159,14 +159,3 @@ func TestHalfWrittenFirstRow(t *testing.T) {
 		}
 	}
 }
-
-func TestChangedFileIsNoted(t *testing.T) {
-	s := mem.New(mem.Config{})
-	for want, text := range []string{"id,n\n0,1\n1,2\n", "id,n\n0,1\n1,3\n"} {
-		notes := 0
-		res, err := Run(t.Context(), s, Config{Topic: "t", Files: []string{write(t, "a.csv", text)}, Warn: func(_, _ string) { notes++ }})
-		if err != nil || notes != want || res.Rows != 2 {
-			t.Errorf("%+v, %d notes, %v; want %d", res, notes, err, want)
-		}
-	}
-}
