@@ -172,3 +172,12 @@ func offlineOn(t *testing.T, rows arrow.RecordBatch) *jobs.Offline {
 	}
 	return offline
 }
+
+func TestClassifierAcceptsStrayDate(t *testing.T) {
+	s, _, _ := completeOnSeries(t, "label: {column: churn, delay: 7d}", "churn", 2, arrow.FixedWidthTypes.Date32, func(step int) string {
+		return time.Date(2020+step/39, 1, 1+step, 0, 0, 0, 0, time.UTC).Format(time.DateOnly)
+	})
+	if s.Series.On() {
+		t.Errorf("the job has the series %+v", s.Series)
+	}
+}

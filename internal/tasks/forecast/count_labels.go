@@ -9,7 +9,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/job/autospec"
-	"github.com/tidemill/tidemill/internal/job/spec"
 )
 
 // Small counts, such as sales of 0 to 3, have the values of classes. Only the label's name tells them apart.
@@ -62,19 +61,15 @@ func forecastCounts(ctx context.Context, j *autospec.Job, s *tidemill.Spec) erro
 	counted := *s
 	counted.Label.Type, counted.Label.Classes, counted.Label.Positive, counted.Label.Negative = tidemill.Regression, nil, nil, nil
 	wasClassifier := j.Former != nil && j.Former.Column == s.Label.Column && j.Former.Type != tidemill.Regression
-	areClasses := !j.Doc.Says("series") && (wasClassifier || !nameSuggestsCount(&s.Label))
-	if areClasses { // a missing row has no class
-		counted.Series.Missing = spec.MissingIsUnknown
+	if !j.Doc.Says("series") && (wasClassifier || !nameSuggestsCount(&s.Label)) {
+		note, err := noteOnClasses(ctx, j, &counted)
+		s.Choice.Notes = append(s.Choice.Notes, withoutEmpty(note)...)
+		return err
 	}
 	found, notes, err := searchSeries(ctx, j, &counted)
 	if err != nil || !found.On() {
 		s.Choice.Notes = append(s.Choice.Notes, slices.DeleteFunc(notes, func(note string) bool { return !strings.HasPrefix(note, linesOfSales) })...)
 		return err
-	}
-	if areClasses {
-		s.Choice.Notes = append(s.Choice.Notes, "the rows are regular series, but the label is taken for classes. "+
-			"If it is a count, forecast it with learn --task regression or label.type: regression")
-		return nil
 	}
 	notes = append(notes, "the label has few values, and is forecast as a count. If its values are classes, write learn --task "+s.Label.Type+" or label.type: "+s.Label.Type)
 	s.Label, s.Choice.Label = counted.Label, "a count to predict (regression)"
@@ -85,4 +80,18 @@ func forecastCounts(ctx context.Context, j *autospec.Job, s *tidemill.Spec) erro
 	}
 	setSeries(s, found, notes)
 	return nil
+}
+
+// noteOnClasses returns a note if a label that stays a class could be forecast as the regression counted. A classifier needs no
+// regular steps, so they are not checked.
+func noteOnClasses(ctx context.Context, j *autospec.Job, counted *tidemill.Spec) (string, error) {
+	sample, err := readSeriesSample(ctx, j, counted, seriesRows)
+	if err != nil {
+		return "", err
+	}
+	found, _, err := sample.DetectSeries()
+	if err != nil || !found.On() {
+		return sample.suggestSums(&found), err
+	}
+	return "the rows are regular series, but the label is taken for classes. If it is a count, forecast it with learn --task regression or label.type: regression", nil
 }
