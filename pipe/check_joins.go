@@ -148,7 +148,7 @@ func (s *submission) checkPipesThatFillTables(ctx context.Context) error {
 // A compacted topic is taken to have them, because its tombstones are not counted. Any other source may get some, which is worth a note.
 func (s *submission) checkDeletesAreCopied(i int, p *wire.PipeStatus) error {
 	k := p.Step.Kafka
-	if k.Tombstones || k.Deletes == tidemill.ChangeSkip {
+	if k.Tombstones || k.Deletes == tidemill.ChangeSkip || k.Format == tidemill.KafkaArrow {
 		return nil
 	}
 	what := fmt.Sprintf("pipe %s skips deletes, so deleted keys stay in table %s", p.Name, p.Into)
@@ -156,8 +156,11 @@ func (s *submission) checkDeletesAreCopied(i int, p *wire.PipeStatus) error {
 		s.notes = append(s.notes, what+"; give it a column "+lookup.DeletedColumn)
 		return nil
 	}
-	return s.stmt.ErrorAtJoin(i, what, "copy the table into a new topic with a column "+lookup.DeletedColumn+
-		"; to keep deleted keys, submit that pipe with stream.kafka.deletes = 'skip'")
+	remedy := "copy the table into a new topic with a column " + lookup.DeletedColumn
+	if k.Format != tidemill.KafkaCSV { // that format has no such setting
+		remedy += "; to keep deleted keys, submit that pipe with stream.kafka.deletes = 'skip'"
+	}
+	return s.stmt.ErrorAtJoin(i, what, remedy)
 }
 
 // surveyJoins reads the tables and joins a sample of the events. It refuses a table that is beyond memory or has lost rows, and a join

@@ -219,3 +219,21 @@ func TestTombstonesOfTopicThatWasEmpty(t *testing.T) {
 		}
 	}
 }
+
+// A copy that skips the tombstones of a compacted topic can be joined only once it says so.
+func TestSkippedTombstonesAreRefused(t *testing.T) {
+	t.Parallel()
+	c := newChangeStream(t, time.Hour)
+	c.put("1", customer(1, "a", "eu", 1), march(1))
+	c.put("1", "", march(3))
+	const query = "id AS k, tier, updated AS t FROM customers"
+	c.copy("copied", query)
+	const join = "INSERT INTO joined SELECT c.tier AS tier FROM orders o ASOF LEFT JOIN copied c ON c.k = o.customer AND o.ts >= c.t"
+	if _, err := c.Jobs().Accept(c.Ctx, &jobs.Submission{YAML: []byte(join), File: "pipe.sql"}); !strings.Contains(fmt.Sprint(err), "deleted keys stay") {
+		t.Fatalf("got %v", err)
+	}
+	c.run("copied", fmt.Sprintf("WITH (stream.kafka = '{brokers: [%q], format: json, compacted: true, deletes: skip}') SELECT %s", c.broker, query))
+	if _, err := c.Jobs().Accept(c.Ctx, &jobs.Submission{YAML: []byte(join), File: "pipe.sql"}); err != nil {
+		t.Error(err)
+	}
+}
