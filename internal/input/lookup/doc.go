@@ -14,7 +14,7 @@
 //	find.go        the rule, and aggregates over an interval
 //	validity.go    rows that end
 //	local_dates.go reads dates and times in the zone of a look-up
-//	filled_later.go refuses an aggregate that reads a column before it is filled in
+//	late_values.go refuses an aggregate that reads a column before it is filled in
 //	hindsight.go   finds the columns that are filled in when a row is replaced
 //	prune.go       drops the history that no event needs
 //	joiner.go      adds the looked-up columns to a batch
