@@ -157,6 +157,9 @@ func (r *runner) appendInput(ctx context.Context, i int, opts file.Options) (err
 		if err = r.verifyRowChecksums(c); err == nil {
 			err = r.checkSameKeyColumn(deal, c)
 		}
+		if err == nil {
+			err = r.checkSameValues(ctx, c)
+		}
 		if err == nil && !prepared && slices.ContainsFunc(r.from, func(m progressMark) bool { return m.row < r.seen }) {
 			prepared, err = true, r.ensureTopic(ctx, schema)
 		}
