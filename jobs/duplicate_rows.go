@@ -13,8 +13,9 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
-// warnOfDuplicateRows warns of duplicate rows in the topic, unless the job drops them. A new job with an end is refused if it has very
-// many, because its final loss would be meaningless. An endless job can get duplicates at any time, so it only reports them.
+// warnOfDuplicateRows warns of duplicate rows in the topic, unless the job drops them. A new job with an end and inferred features is
+// refused if it has very many, because its final loss would be meaningless. A job that lists its features may make several passes on
+// purpose, as the estimators for scikit-learn do, and an endless job can get duplicates at any time.
 func (j *pendingJob) warnOfDuplicateRows(ctx context.Context) (err error) {
 	s := j.doc.Spec
 	if s.Dedup.Column != "" {
@@ -22,11 +23,12 @@ func (j *pendingJob) warnOfDuplicateRows(ctx context.Context) (err error) {
 	}
 	var id string
 	j.repeats, id, err = duplicates.Check(ctx, j.topic, j.info, s.Stream.Offsets)
-	if id != "" && s.Train.UntilEnd && j.origin == nil && task.Label.In(s) && !zerofill.Wanted(s) && len(s.Updates.ID) == 0 {
+	isNewlyInferred := s.Choice != nil && j.origin == nil
+	if id != "" && s.Train.UntilEnd && isNewlyInferred && task.Label.In(s) && !zerofill.Wanted(s) && len(s.Updates.ID) == 0 {
 		return j.doc.ErrorAt("stream", tidemill.Invalid("at least a quarter of the rows are exact copies of others, with the same %q, so the model would be tested on rows that it has learned",
 			"remove the copies, or give the job a time column and dedup: {column: "+id+"}", id))
 	}
-	if j.repeats != "" && s.Choice != nil && j.origin == nil {
+	if j.repeats != "" && isNewlyInferred {
 		s.Choice.Notes = append(s.Choice.Notes, j.repeats)
 	} else {
 		j.addUserNote(j.repeats)

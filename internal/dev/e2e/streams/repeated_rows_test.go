@@ -15,7 +15,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// Rows that are appended again are reported by submit and by the job, also after the job has ended. A whole history is refused.
+// A history that is appended again is reported by submit and by the job, also after the job has ended. A job with
+// an end and inferred features is refused.
 func TestRepeatedHistoryIsReported(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
@@ -29,8 +30,8 @@ func TestRepeatedHistoryIsReported(t *testing.T) {
 		t.Errorf("rows that were appended once are reported: %s", notes)
 	}
 	r.Shuffle(len(history), func(i, k int) { history[i], history[k] = history[k], history[i] })
-	sendEvents(s, "sent", 3, history[:100])
-	if notes := submitText(s, "model: ended\nstream: {topic: sent}\ntrain: {until_end: true}\n"+onX); !strings.Contains(notes, "100 of 600") {
+	sendEvents(s, "sent", 3, history)
+	if notes := submitText(s, "model: ended\nstream: {topic: sent}\ntrain: {until_end: true}\n"+onX); !strings.Contains(notes, "500 of 1,000") {
 		t.Errorf("submit says: %s", notes)
 	}
 	s.Finish("ended")
@@ -38,13 +39,12 @@ func TestRepeatedHistoryIsReported(t *testing.T) {
 		t.Error("the finished job does not report the copies")
 	}
 	s.Until("the running job reports the copies", func() bool { return reports("live") })
-	sendEvents(s, "sent", 3, history[100:])
-	const again = "model: again\nstream: {topic: sent}\ntrain: {until_end: true}\n" + onX
-	if _, err := s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: []byte(again), File: "job"}); !strings.Contains(fmt.Sprint(err), "dedup: {column: id}") {
-		t.Errorf("a history that was appended twice: %v", err)
+	const inferred = "model: inferred\nstream: {topic: sent}\nlabel: {column: y}\ntrain: {until_end: true}\n"
+	if _, err := s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: []byte(inferred), File: "job"}); !strings.Contains(fmt.Sprint(err), "dedup: {column: id}") {
+		t.Errorf("a job with inferred features: %v", err)
 	}
-	submitText(s, again+"dedup: {column: id}")
-	if st := s.Finish("again"); st.Examples != 500 {
+	submitText(s, inferred+"time: {column: ts}\ndedup: {column: id}")
+	if st := s.Finish("inferred"); st.Examples != 500 {
 		t.Errorf("with dedup, the job has %d examples", st.Examples)
 	}
 }
