@@ -21,11 +21,8 @@ var preparingSteps = map[string][]string{
 	"WithLabels":        nil,
 	"ZerosOfTable":      nil,
 	"zerofill.New":      nil,
-	"WithZeroRows":      {"internal/node/backtest/zero_rows.go"}, // all contenders share the rows of 0 of one of them
-	"NewWindows": {
-		"internal/node/backtest/contender_run.go",    // each contender has its own windows
-		"internal/quality/evaluator/replay_topic.go", // the job's own topic is prepared already, and its windows start from a snapshot
-	},
+	"WithZeroRows":      {"internal/node/backtest/zero_rows.go"},     // all contenders share the rows of 0 of one of them
+	"NewWindows":        {"internal/node/backtest/contender_run.go"}, // each contender has its own windows
 }
 
 // A command that assembled the joins, the rows of 0 and the windows itself would come to see other rows than the job and the other commands.

@@ -40,6 +40,8 @@ type Options struct {
 	// Ordered is true if the rows are in the job's order already. Places then has the position of each in the input, or is nil.
 	Ordered bool
 	Places  Order
+	// HasZeroRows is true if the rows have their rows of 0 already, as those of the job's own topic do.
+	HasZeroRows bool
 
 	History *History                         // nil if the windows start empty
 	Place   func(path string) tidemill.Place // finds a key of the job in its file, for errors; may be nil
@@ -103,7 +105,7 @@ func Prepare(ctx context.Context, job *tidemill.Spec, s Set, o Options) (*Prepar
 		return nil, err
 	}
 	joined := p.Set
-	fills := zerofill.Wanted(job) && s.Schema.HasField(job.Label.Column) && (p.Plan != nil || !job.Remembers())
+	fills := zerofill.Wanted(job) && !o.HasZeroRows && s.Schema.HasField(job.Label.Column) && (p.Plan != nil || !job.Remembers())
 	if fills {
 		if o.Labels != nil {
 			return nil, tidemill.Invalid("series.missing does not work with a label join", "give rows that have their labels")

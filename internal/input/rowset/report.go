@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
@@ -25,13 +24,6 @@ func (c *Counts) LeaveOut(reason string, n int64) {
 		c.LeftOut = map[string]int64{}
 	}
 	c.LeftOut[reason] += n
-}
-
-// Count counts rows that are left out, by their causes.
-func (c *Counts) Count(omitted []feature.BadRow) {
-	for _, row := range omitted {
-		c.LeaveOut(row.Cause, 1)
-	}
 }
 
 // Describe returns a line for each count. All commands print these lines.

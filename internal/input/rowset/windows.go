@@ -18,8 +18,7 @@ import (
 // Windows is the last step of Prepare. It treats consecutive batches as a job's worker does: the condition and the check of the times come
 // first, then the windowed aggregates, and then the removal of repeats. Rows without a label count in the aggregates.
 //
-// Only callers that hold the state themselves use it directly: a backtest has one for each contender, and a replay of a job's topic starts
-// from a snapshot. It belongs to one goroutine.
+// Only a backtest uses it directly, because it passes each batch through the windows of several jobs. It belongs to one goroutine.
 type Windows struct {
 	Plan  *windowed.Plan  // nil if the rows need no aggregates
 	Pages *windowed.Pages // the aggregates so far; the caller may replace them

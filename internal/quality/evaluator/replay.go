@@ -38,18 +38,6 @@ func (r *Replay) jobSchema(own *OpenedTopic) *arrow.Schema {
 	return windowed.WithoutGainedColumns(r.Spec, own.Info.Schema, r.Computes)
 }
 
-// compileWindows compiles the job's windowed aggregates. The plan is nil if rows of this schema need none.
-func (r *Replay) compileWindows(schema *arrow.Schema) (*windowed.Plan, error) {
-	if !windowed.KeepsStatePerKey(r.Spec) {
-		return nil, nil
-	}
-	plan, err := windowed.Compile(r.Spec, schema, nil)
-	if err != nil || len(plan.Made()) == 0 {
-		return nil, err
-	}
-	return plan, nil
-}
-
 // visitExceptBadRows removes the rows listed in bad, and calls f with the rest. It does not call f if no row is left.
 func visitExceptBadRows(rows arrow.RecordBatch, bad []feature.BadRow, f rowset.Visitor) error {
 	if len(bad) == int(rows.NumRows()) {

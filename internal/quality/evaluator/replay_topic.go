@@ -3,8 +3,6 @@ package evaluator
 import (
 	"context"
 
-	"github.com/apache/arrow-go/v18/arrow"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/rowset"
@@ -30,37 +28,29 @@ func (r *Replay) OpenTopic(ctx context.Context, name string) (*OpenedTopic, erro
 // aggregates start from a snapshot of the job. If no snapshot precedes that range, earlier rows fill the aggregates;
 // the argument warm limits their number unless it is 0.
 func (r *Replay) ReplayTopic(ctx context.Context, l *OpenedTopic, warm int64, from, to tidemill.Cut, f rowset.Visitor) error {
-	plan, err := r.compileWindows(r.jobSchema(l))
-	if err != nil {
-		return err
-	}
-	w := rowset.NewWindows(r.Spec, plan, r.Table(l), &r.Report)
-	visit := func(batch arrow.RecordBatch) error {
-		out, omitted, err := w.Add(batch, nil)
+	var cursor *follow.Cursor // where the windows have caught up; nil if there are none
+	history := &rowset.History{Topic: r.Table(l), Windows: func(ctx context.Context, plan *windowed.Plan, _ rowset.Set) (*windowed.Pages, error) {
+		follower, err := r.restoreWindowFollower(ctx, l, plan, from, warm)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		defer out.Release()
-		r.Count(omitted)
-		if out.NumRows() == 0 {
-			return nil
-		}
-		return f(out)
-	}
-	if plan == nil {
-		return r.scanBetweenCuts(ctx, l, from, to, visit)
-	}
-	follower, err := r.restoreWindowFollower(ctx, l, plan, from, warm)
-	if err == nil {
+		cursor = follower.Cursor
 		err = follower.CatchUp(ctx, from)
+		return follower.Pages[0], err
+	}}
+	history.Topic.Schema = r.jobSchema(l)
+	rows := history.Topic
+	rows.Scan = func(ctx context.Context, f rowset.Visitor) error {
+		if cursor == nil {
+			return r.scanBetweenCuts(ctx, l, from, to, f)
+		}
+		return visitUpToCut(ctx, cursor, to, f)
 	}
+	prepared, err := rowset.Prepare(ctx, r.Spec, rows, rowset.Options{Ordered: true, HasZeroRows: true, History: history, Report: &r.Report})
 	if err != nil {
 		return err
 	}
-	w.Pages = follower.Pages[0]
-	err = visitUpToCut(ctx, follower.Cursor, to, visit)
-	r.NoteWindowLimits(w.Pages.Counts)
-	return err
+	return prepared.Scan(ctx, f)
 }
 
 // restoreWindowFollower is like restoreWindows, and adds a note if the windows lack rows.
