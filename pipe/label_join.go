@@ -221,7 +221,7 @@ var errSettled = errors.New("no further row has a final label")
 // these rows, so that it can label them if it is submitted again.
 type tailTooRecentToLabel struct {
 	from   int64            // offset of the remainder's first row
-	counts map[string]int64 // number of rows in the remainder, by verdict
+	counts map[string]int64 // number of rows in the remainder, by the reason for leaving them out
 }
 
 // findTailTooRecentToLabel finds the remainder of partition p within [from, end). excluded returns the rows that the pipe's WHERE
@@ -252,10 +252,13 @@ func (s *labelJoiner) findTailTooRecentToLabel(ctx context.Context, p int, from,
 			return nil, err
 		}
 		for i, v := range verdicts {
-			if v == join.Write {
+			switch _, isExcluded := slices.BinarySearch(out, i); {
+			case v == join.Write:
 				r.from = b.Offset(i) + 1
 				clear(r.counts)
-			} else if _, is := slices.BinarySearch(out, i); !is {
+			case isExcluded:
+				r.counts[tidemill.Excluded]++
+			default:
 				r.counts[v.String()]++
 			}
 		}

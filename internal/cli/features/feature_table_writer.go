@@ -27,8 +27,9 @@ type tableWriter struct {
 	computed   *expr.Columns
 	maker      *expr.Maker
 	now        time.Time
-	incomplete bool     // whether the topic no longer holds its first rows
-	omitted    []string // see repeatedWindows
+	incomplete bool                   // whether the topic no longer holds its first rows
+	omitted    []string               // see repeatedWindows
+	renamed    []tidemill.FeatureSpec // see renamedColumns
 	out        Result
 	times      []int64
 }
@@ -65,7 +66,7 @@ func writeTable(ctx context.Context, o *Options, format file.Format, rows rowset
 func (t *tableWriter) write(ctx context.Context, o *Options, format file.Format) (_ *Result, err error) {
 	fields := t.computed.Schema(feature.WithoutDuplicateCountColumn(t.rows.Schema)).Fields()
 	fields = slices.DeleteFunc(fields, func(f arrow.Field) bool { return slices.Contains(t.omitted, f.Name) })
-	rows := t.rows.Map(arrow.NewSchema(fields, nil), t.addExpressions)
+	rows := withNewNames(t.rows.Map(arrow.NewSchema(fields, nil), t.addExpressions), t.renamed)
 	if t.out.Rows, err = writeTable(ctx, o, format, rows); err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
@@ -80,9 +81,12 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if err := jobfile.LoadModelsForScoreColumns(doc, o.Job); err != nil {
 		return nil, err
 	}
-	var statement *sql.Rows
+	var (
+		statement *sql.Rows
+		renamed   []tidemill.FeatureSpec
+	)
 	if t, err := sql.Translate(text, o.Job); err == nil {
-		statement = t.Rows()
+		statement, renamed = t.Rows(), renamedColumns(doc.Spec)
 	}
 	l, err := openInput(ctx, &o, statement, doc)
 	if err != nil {
@@ -123,7 +127,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	t := &tableWriter{rows: prepared, computed: made, maker: made.NewMaker(), now: time.Now(), incomplete: l.topicInfo.First.Rows() > 0}
-	t.omitted = repeatedWindows(doc.Spec)
+	t.omitted, t.renamed = repeatedWindows(doc.Spec), renamed
 	t.out = Result{Output: o.Output, Made: slices.Concat(joined, made.Names())}
 	if prepared.Plan != nil {
 		t.out.Made = append(t.out.Made, slices.DeleteFunc(prepared.Plan.Made(), func(name string) bool {
