@@ -52,6 +52,11 @@ func (f *Feed) Add(p int, b tidemill.Batch, now int64) (latest int64, err error)
 		}
 		f.schema = schema
 	}
+	for i, t := range times {
+		if f.Join.isPlaceholder(t, now) {
+			times[i] = NoTime
+		}
+	}
 	labels, err := f.reader.Labels(b.Rows, key, times)
 	if err != nil {
 		return 0, err
@@ -76,6 +81,13 @@ func (f *Feed) Add(p int, b tidemill.Batch, now int64) (latest int64, err error)
 	}
 	f.Join.AddLabels(p, labels[added:], now)
 	return latest, nil
+}
+
+// isPlaceholder reports whether a label's time stands for a missing one, as 0, 0001-01-01 and 9999-12-31 do. now is the wall clock time.
+func (j *Join) isPlaceholder(t, now int64) bool {
+	const decades = 20 * 365 * day
+	begin, ok := j.EarliestBeginTime()
+	return ok && ((t <= day && t < begin-decades) || t > max(now, begin)+decades)
 }
 
 // addUnreadable keeps a record that cannot be decoded from making its event negative. A JSON object that shows its key concerns only

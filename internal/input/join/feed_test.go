@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -46,6 +47,27 @@ func decideAll(t testing.TB, events arrow.RecordBatch, labels tidemill.Batch) ([
 		t.Fatal(err)
 	}
 	return verdicts, f.Check()
+}
+
+// Exports write 0 or a far date for a time that they lack.
+func TestPlaceholderIsNoTime(t *testing.T) {
+	const end, marked = 3000, 1000
+	events := keyed(end, 1, func(i int64) (string, int64) { return fmt.Sprint(i), monday + i*minute })
+	for _, c := range []struct {
+		year int
+		want EventVerdict
+	}{{1, Undated}, {1900, Undated}, {1970, Undated}, {1999, Write}, {2099, Undated}, {9999, Undated}} {
+		labels := keyed(end, 5, func(i int64) (string, int64) {
+			if i == marked {
+				return fmt.Sprint(i), time.Date(c.year, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli()
+			}
+			return fmt.Sprint(i), monday + (i+1)*minute
+		})
+		verdicts, err := decideAll(t, events, tidemill.Batch{Rows: labels})
+		if err != nil || verdicts[marked] != c.want || verdicts[marked+1] != Write {
+			t.Errorf("year %d: the verdicts are %v: %v", c.year, verdicts[marked:marked+2], err)
+		}
+	}
 }
 
 func TestLabelsThatFailToNameTheirEvents(t *testing.T) {

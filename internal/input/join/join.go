@@ -65,7 +65,7 @@ type Join struct {
 	origin   int64 // event time at which the events begin; the constant farthest if it is unknown
 	horizon  int64 // labels from this time on may still be in transit
 	reached  int64 // latest event time at which the label topic is known to have been working
-	frequent bool  // frequent is true if labels arrive so often that an event waits until a label later than its window has been read.
+	labelDue bool  // whether labels are frequent or one is overdue; an event then waits for labels later than its window
 	silent   bool  // whether the label topic is currently in an outage
 
 	passed  int64 // latest time of any event that was written
@@ -221,9 +221,9 @@ func (j *Join) Advance(now int64) {
 	j.dropUnneededLabels()
 	j.line.mergeTicksAndSetNow(j.origin, j.clock)
 	j.silent = j.line.inOutage()
-	j.frequent = j.cfg.Silence <= j.cfg.Within
+	j.labelDue = j.cfg.Silence <= j.cfg.Within
 	if j.cfg.Silence == 0 {
-		j.frequent = j.line.expectsLabelSoon()
+		j.labelDue = j.line.isLabelDue()
 	}
 }
 
@@ -321,7 +321,7 @@ func (j *Join) VerdictForEventTime(t int64) EventVerdict {
 		return Write
 	case out && j.isOutageOver(k): // the outage has ended, and its labels have not arrived
 		return Outage
-	case out, end >= j.horizon, last >= l.n && (j.frequent || j.silent), l.hasUnconfirmedOutage(first, last):
+	case out, end >= j.horizon, last >= l.n && (j.labelDue || j.silent), l.hasUnconfirmedOutage(first, last):
 		return Wait
 	case l.isBeforeLabels(t):
 		return Outage

@@ -155,6 +155,31 @@ func TestSilence(t *testing.T) {
 	}
 }
 
+// Rare labels hold no event back until one is overdue, which is long before the gap counts as an outage.
+func TestRareLabelsThatStop(t *testing.T) {
+	const gap, last, event = 5 * hour, 200 * hour, 202 * hour
+	var labels []int64
+	for at := int64(0); at <= last; at += gap {
+		labels = append(labels, at)
+	}
+	for _, c := range []struct {
+		name  string
+		later []int64
+		end   int64
+		want  EventVerdict
+	}{
+		{"the gap is normal", nil, last + gap, Write},
+		{"a label is overdue", nil, last + 3*gap, Wait},
+		{"the overdue label has come", []int64{last + 4*gap}, last + 4*gap + hour, Write},
+		{"the gap was an outage", []int64{last + 50*gap, last + 51*gap, last + 52*gap}, last + 52*gap + hour, Outage},
+	} {
+		j := loaded(Config{Window: Window{Within: hour}}, slices.Concat(labels, c.later), c.end)
+		if got := j.VerdictForEventTime(monday + event); got != c.want {
+			t.Errorf("%s: %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
 func TestEventsThatAreLeftOut(t *testing.T) {
 	const end = 12 * hour
 	j := loaded(Config{Window: Window{Within: 30 * minute}, Silence: day}, []int64{end}, end)

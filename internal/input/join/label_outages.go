@@ -25,6 +25,8 @@ const (
 	neighbours, neighbourFactor = 15, 15
 	// Labels count as frequent if most gaps are no longer than frequentGap, or than the shortest possible outage.
 	frequentGap = 10 * minute
+	// A rare label is overdue once the time since the last one is overdueFactor times as long as most gaps.
+	overdueFactor = 2
 	// fewLabelsSilence is the shortest silence that holds events back while the label rate is unknown.
 	fewLabelsSilence = day
 	// The labels begin late if the time before the first one exceeds the window by lateBeginFactor typical gaps. They end early if
@@ -321,9 +323,13 @@ func (l *labelTimeline) hasUnconfirmedOutage(lo, hi int) bool {
 // maxGapForFrequentLabels returns the longest gap, in ticks, at which labels still count as frequent.
 func (l *labelTimeline) maxGapForFrequentLabels() int64 { return max(l.shortest, frequentGap/l.tick) }
 
-// expectsLabelSoon reports whether the next label can be expected soon, based on the latest labels.
-func (l *labelTimeline) expectsLabelSoon() bool {
-	return l.n > fewLabels && l.sortedGapLengths(l.n-neighbours, l.n-1)[neighbours*3/4] <= l.maxGapForFrequentLabels()
+// isLabelDue reports whether the next label can be expected soon or is overdue, based on the latest labels.
+func (l *labelTimeline) isLabelDue() bool {
+	if l.n <= fewLabels {
+		return false
+	}
+	usual := l.sortedGapLengths(l.n-neighbours, l.n-1)[neighbours*3/4]
+	return usual <= l.maxGapForFrequentLabels() || l.end-l.ticks[l.n-1] > overdueFactor*usual
 }
 
 // inOutage reports whether the topic is currently in an outage.
