@@ -31,6 +31,8 @@ type Pipes interface {
 	Get(ctx context.Context, name string) (wire.PipeStatus, error)
 	// Set changes the state of a pipe that has not ended.
 	Set(ctx context.Context, name, state, reason string) error
+	// WriteUnknownLabels makes a label join write the rows whose label is unknown from now on, as labels.unknown does.
+	WriteUnknownLabels(ctx context.Context, name string) error
 	// Delete removes the record of an ended pipe. With dry, it only checks that the pipe can be deleted.
 	Delete(ctx context.Context, name string, dry bool) error
 }

@@ -3,8 +3,10 @@ package pipe
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/job/sql"
 )
 
 // This file makes a resubmitted pipe read and compute as the pipe did that has filled its target so far.
@@ -19,6 +21,9 @@ func (s *submission) keepMeaningOf(ctx context.Context, was *Record) error {
 		return err
 	}
 	s.earlier, s.spec.Former, s.rec.Reads.Former = was, was.Reads.Former, was.Reads.Former
+	if l := was.Reads.Labels; l != nil && l.WritesUnknown && strings.HasSuffix(was.Name, sql.LabelJoinName("")) {
+		s.stmt.WritesUnknown = true // the windows of other jobs on a model's topic may count these rows
+	}
 	if k, old := s.spec.Stream.Kafka, was.Reads.Stream.Kafka; k != nil && old != nil {
 		k.PlainRecords = old.PlainRecords
 	}

@@ -74,7 +74,7 @@ type pipeState struct {
 	rec    *Record // the pipe's record; nil if it has none
 	holder string  // member that holds the pipe's lease; "" if there is none
 	at     uint64  // revision of the pipe's lease
-	runs   string  // Record.Lineage, the submission id, of the pipe that runs in this process; "" if none runs
+	runs   string  // Record.runID of the pipe that runs in this process; "" if none runs
 	stop   context.CancelFunc
 }
 
@@ -205,7 +205,7 @@ func (t *Pipes) reconcile(ctx context.Context, runs *sync.WaitGroup, name string
 	k := t.pipes[name]
 	want := ""
 	if k.rec != nil && k.rec.State == tidemill.JobRunning && !t.members.ShouldYieldToOtherTrainer(t.cfg.Member.ID) {
-		want = k.rec.Lineage
+		want = k.rec.runID()
 	}
 	switch {
 	case k.runs != "" && k.runs != want:
@@ -230,6 +230,11 @@ func (t *Pipes) reconcile(ctx context.Context, runs *sync.WaitGroup, name string
 			}
 		})
 	}
+}
+
+// runID identifies the settings with which a pipe runs. A pipe is started again when it changes.
+func (rec *Record) runID() string {
+	return fmt.Sprint(rec.Lineage, rec.Reads.Labels != nil && rec.Reads.Labels.WritesUnknown)
 }
 
 // removeOrphanedLease deletes the pipe lease of a process that has ended, so that others need not wait for the lease to
@@ -353,7 +358,7 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 		}
 	}
 	if l := rec.Reads.Labels; l != nil {
-		st.Labels, st.Within, st.LabelsInKafka = l.Topic, l.Within, l.Kafka != nil
+		st.Labels, st.Within, st.LabelsInKafka, st.WritesUnknown = l.Topic, l.Within, l.Kafka != nil, l.WritesUnknown
 		if i := slices.IndexFunc(rec.Select, func(it Item) bool { return it.Column == l.RowTime }); i >= 0 {
 			st.TimeColumn = rec.Select[i].Name
 		}
@@ -398,6 +403,16 @@ func (t *Pipes) Set(ctx context.Context, name, state, reason string) error {
 		t.logEvent(name, state, reason)
 	}
 	return err
+}
+
+// WriteUnknownLabels makes a label join write the rows whose label is unknown from now on, with a null label.
+func (t *Pipes) WriteUnknownLabels(ctx context.Context, name string) error {
+	return t.updateRecord(ctx, name, func(rec *Record) error {
+		if rec.Reads.Labels != nil {
+			rec.Reads.Labels.WritesUnknown = true
+		}
+		return nil
+	})
 }
 
 // releaseRetention reports an ended pipe's final position to the source, and stops retaining rows and labels for it. It is

@@ -240,6 +240,8 @@ type PipeStatus struct {
 	Outage string
 	// LabelsInKafka is true if the topic Labels is in Kafka.
 	LabelsInKafka bool
+	// WritesUnknown is true if a row whose label is unknown is written with a null label.
+	WritesUnknown bool
 	// ModelTopics lists the topics of the cluster's stream from which the pipe's models read their series or histories.
 	ModelTopics []string
 }
