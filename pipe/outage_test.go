@@ -151,7 +151,8 @@ func (x *process) kill(rec *Record, note bool) {
 
 // The label topic starts late and has outages, whose labels are lost or arrive afterwards. Both topics have wrong times
 // and several partitions, and the process is killed at random. No row may get a wrong label, and every row that no
-// outage affects must be written. Each outage lasts at least 80 times the mean gap between labels. The guide promises
+// outage affects must be written, except that one whose label has a placeholder for its time must not.
+// Each outage lasts at least 80 times the mean gap between labels. The guide promises
 // to detect outages of that length, even if a stray label falls into them.
 func TestOutagesAndWrongTimes(t *testing.T) {
 	seed := testrun.Seed(t)
@@ -196,7 +197,7 @@ func outages(t *testing.T, r *rand.Rand) {
 		label bool
 	}
 	var log []arrival
-	truth, expected := map[string]bool{}, map[string]bool{}
+	truth, expected, undated := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for id, at := int64(0), int64(0); at < length; id, at = id+1, at+r.Int64N(30_000) {
 		e := stamped{id: id, ts: wrong(begin + at - r.Int64N(minute))}
 		log = append(log, arrival{e, at, r.IntN(parts), false})
@@ -215,6 +216,7 @@ func outages(t *testing.T, r *rand.Rand) {
 		}
 		if k < 0 || !down[k].lost {
 			log = append(log, l)
+			undated[name] = l.ts <= 0 || l.ts == math.MaxInt64
 		}
 	}
 	slices.SortStableFunc(log, func(a, b arrival) int { return cmp.Compare(a.at, b.at) })
@@ -264,13 +266,13 @@ func outages(t *testing.T, r *rand.Rand) {
 
 	written, labels := map[string]bool{}, w.column("out", "label")
 	for i, id := range w.column("out", "id") {
-		if written[id] || labels[i] != fmt.Sprint(truth[id]) {
+		if written[id] || undated[id] || labels[i] != fmt.Sprint(truth[id]) {
 			t.Fatalf("row %s is written twice or with the wrong label %s; outages %v, bounded %v", id, labels[i], down, bounded)
 		}
 		written[id] = true
 	}
 	for id, is := range expected {
-		if is && !written[id] {
+		if is && !undated[id] && !written[id] {
 			t.Fatalf("row %s is not written, and %d of %d are; outages %v, bounded %v", id, len(written), len(expected), down, bounded)
 		}
 	}
