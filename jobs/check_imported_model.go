@@ -73,7 +73,7 @@ func (svc *Service) newPendingImport(ctx context.Context, o *Import, s, base *ti
 		return nil, err
 	}
 	err = c.matchInputs()
-	if err != nil && len(base.Columns) > 0 {
+	if err != nil && len(expr.ColumnsForModelFiles(base)) > 0 {
 		err = c.matchInputsToFeatures(base, err)
 	} else if err == nil {
 		c.noteReplacedColumns(base)

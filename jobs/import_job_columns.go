@@ -68,7 +68,7 @@ func (c *pendingImport) addColumnsOfJob() {
 // noteReplacedColumns adds a note if the file reads columns of the topic that the job replaces by computed ones.
 func (c *pendingImport) noteReplacedColumns(job *tidemill.Spec) {
 	var names []string
-	for _, m := range job.Columns {
+	for _, m := range expr.ColumnsForModelFiles(job) {
 		if m.Expr != "" && slices.ContainsFunc(c.joins, func(j expr.Join) bool { return j.Column == m.Name }) {
 			names = append(names, m.Name)
 		}

@@ -70,10 +70,10 @@ func TestImportReadsTheTableOfFeatures(t *testing.T) {
 	offline, err := NewOffline(topic, store)
 	check(err)
 	job, _, err := offline.Complete(t.Context(), &Submission{File: "job.sql", YAML: []byte("CREATE MODEL m WITH (label.type = 'regression') AS SELECT LN(amount) AS amount, " +
-		"age / AVG(age) OVER (ORDER BY ts RANGE INTERVAL '1' HOUR PRECEDING) AS ratio, y AS label FROM payments")})
+		"age / AVG(age) OVER (ORDER BY ts RANGE INTERVAL '1' HOUR PRECEDING) AS ratio, age AS years, y AS label FROM payments")})
 	check(err)
 
-	for input, want := range map[string][]float64{"age": {2, 2, 1}, "ratio": {1, 2, 1}, "ratio_window_1": {1, 2, 1}} {
+	for input, want := range map[string][]float64{"age": {2, 2, 1}, "ratio": {1, 2, 1}, "ratio_window_1": {1, 2, 1}, "years": {1, 2, 1}} {
 		file := fmt.Appendf(nil, amountTree, input)
 		_, err := snapshot.WriteGraph(t.Context(), store, file)
 		check(err)

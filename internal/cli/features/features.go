@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
@@ -81,12 +80,9 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if err := jobfile.LoadModelsForScoreColumns(doc, o.Job); err != nil {
 		return nil, err
 	}
-	var (
-		statement *sql.Rows
-		renamed   []tidemill.FeatureSpec
-	)
+	var statement *sql.Rows
 	if t, err := sql.Translate(text, o.Job); err == nil {
-		statement, renamed = t.Rows(), renamedColumns(doc.Spec)
+		statement = t.Rows()
 	}
 	l, err := openInput(ctx, &o, statement, doc)
 	if err != nil {
@@ -127,7 +123,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	t := &tableWriter{rows: prepared, computed: made, maker: made.NewMaker(), now: time.Now(), incomplete: l.topicInfo.First.Rows() > 0}
-	t.omitted, t.renamed = repeatedWindows(doc.Spec), renamed
+	t.omitted, t.renamed = repeatedWindows(doc.Spec), renamedColumns(doc.Spec, l.Schema, sql.Is(o.Job, text))
 	t.out = Result{Output: o.Output, Made: slices.Concat(joined, made.Names())}
 	if prepared.Plan != nil {
 		t.out.Made = append(t.out.Made, slices.DeleteFunc(prepared.Plan.Made(), func(name string) bool {

@@ -2,21 +2,20 @@ package features
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
-// renamedColumns returns the features of a statement that only give a column a new name, as "amount AS fee" does.
-func renamedColumns(s *tidemill.Spec) []tidemill.FeatureSpec {
-	return slices.DeleteFunc(slices.Clone(s.Features), func(f tidemill.FeatureSpec) bool {
-		return f.Column == "" || f.Name == "" || strings.EqualFold(f.Name, f.Column)
-	})
+// renamedColumns returns the renames that the table shows. A job file mostly names a feature after its transform, which the table lacks.
+// Such a name is therefore used only if it hides a column of the input.
+func renamedColumns(s *tidemill.Spec, input *arrow.Schema, isStatement bool) []tidemill.FeatureSpec {
+	return slices.DeleteFunc(expr.Renames(s), func(f tidemill.FeatureSpec) bool { return !isStatement && !input.HasField(f.Name) })
 }
 
 // withNewNames returns the rows with a copy of each renamed column under its new name. Like an expression, the copy replaces a column of

@@ -10,11 +10,31 @@ import (
 
 // This file finds the columns that SCORE gives to a model.
 
-// ColumnsForModelFiles returns the windowed aggregates and computed columns of s that a model file may read: all but the scores of
-// model files.
+// ColumnsForModelFiles returns the windowed aggregates, computed columns and renamed columns of s that a model file may read: all but
+// lists and the scores of model files.
 func ColumnsForModelFiles(s *tidemill.Spec) []tidemill.MemorySpec {
 	scores := FileHashesByColumn(s)
-	return slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return scores[m.Name] != nil })
+	all := slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return scores[m.Name] != nil })
+	for _, f := range Renames(s) {
+		if f.MultiHot == nil && f.Length == 0 {
+			all = append(all, tidemill.MemorySpec{Name: f.Name, Expr: QuoteIdentifier(f.Column)})
+		}
+	}
+	return all
+}
+
+// Renames returns the features that give a column of the topic a new name, as "amount AS fee" does. It omits those whose name the job
+// needs for another column.
+func Renames(s *tidemill.Spec) []tidemill.FeatureSpec {
+	computed := map[string]bool{}
+	for i := range s.Columns {
+		computed[s.Columns[i].Name] = true
+	}
+	reserved := append(s.LabelColumns(), s.Time.Column, s.Weight, "")
+	return slices.DeleteFunc(slices.Clone(s.Features), func(f tidemill.FeatureSpec) bool {
+		isCopy := f.Column != "" && f.Part == "" && !computed[f.Column]
+		return !isCopy || strings.EqualFold(f.Name, f.Column) || computed[f.Name] || slices.Contains(reserved, f.Name)
+	})
 }
 
 // offeredColumns returns the names of the topic's columns, and the names of the columns that only the job has.
