@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/jobctl"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/stream/produce"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // A rival's window counts the rows of a later outage, although the model has no window. It is refused if the topic lacks many rows already.
@@ -51,13 +52,12 @@ func TestRivalWithAWindowOverUnknownLabels(t *testing.T) {
 		return err
 	}
 	awaitPipe := func(name string, read int64) {
-		for {
+		for more := true; more; more = retry.Sleep(ctx, 20*time.Millisecond) {
 			status, err := connect.CallJobService(ctx, c, name, c.Jobs.Get)
 			check(t, err)
 			if status.Examples >= read {
 				return
 			}
-			time.Sleep(20 * time.Millisecond)
 		}
 	}
 
