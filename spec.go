@@ -211,4 +211,6 @@ type TimeSpec struct {
 	Zone string `json:"zone,omitempty" yaml:"zone"`
 	// Elapsed is true if Column counts from an arbitrary start, so that a number such as 20260301 is no date. The rows decide it.
 	Elapsed bool `json:"elapsed,omitempty" yaml:"-"`
+	// Instants is true if Zone is set and Column holds no dates or local times, so that each day has 24 hours. The rows decide it.
+	Instants bool `json:"instants,omitempty" yaml:"-"`
 }

@@ -64,9 +64,12 @@ func (c *Clock) WrittenTimes(dst []int64, rows arrow.RecordBatch) []int64 {
 	return c.read(dst, rows, TimeRule{NoDigits: c.rule.NoDigits})
 }
 
-// HasWallClock reports whether the job has a zone, and a column whose type or numbers can show that its times are local.
-func (c *Clock) HasWallClock() bool {
-	return c.rule.DayZone() != nil && (c.rule.IsLocal(c.field) || columnTypeClassOf(c.field.Type).isNumeric())
+// DayZone is like the method of TimeRule. c may be nil.
+func (c *Clock) DayZone() *zone.Converter {
+	if c == nil || IsInstantType(c.field) {
+		return nil
+	}
+	return c.rule.DayZone()
 }
 
 func (c *Clock) read(dst []int64, rows arrow.RecordBatch, rule TimeRule) []int64 {

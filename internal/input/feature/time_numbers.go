@@ -106,10 +106,43 @@ func measuresTime(s *tidemill.Spec) bool {
 	return s.Label.Delay.Time > 0 || slices.ContainsFunc(s.Columns, hasInterval)
 }
 
-// SettleTimeNumbers sets s.Time.Elapsed from a sample of the columns that the job reads as times, and reports whether one of them holds
-// numbers such as 20260301. It returns a *tidemill.InputError if the job would measure time in numbers that are no seconds. It takes a
-// sample only if such a column holds numbers.
+// IsInstantType reports whether column f has timestamps that are no local times.
+func IsInstantType(f arrow.Field) bool {
+	return f.Type != nil && f.Type.ID() == arrow.TIMESTAMP && !zone.IsLocalTimeColumn(f)
+}
+
+// HoldsInstants reports whether the times in column f are the same in every zone. For numbers and texts most of a sample must show it.
+func HoldsInstants(f arrow.Field, sample Sampler) (bool, error) {
+	if f.Type == nil || columnTypeClassOf(f.Type) == classTime {
+		return IsInstantType(f), nil
+	}
+	elsewhere, lead := TimeRuleOf(tidemill.TimeSpec{Zone: "Etc/GMT-1"}, tidemill.Former{}), 0
+	err := sample(timeNumbersSample, func(rows arrow.RecordBatch) {
+		if !rows.Schema().HasField(f.Name) {
+			return
+		}
+		inUTC := TimeRule{}.NamedColumn(rows, f.Name)
+		for i, t := range elsewhere.NamedColumn(rows, f.Name) {
+			if t != inUTC[i] {
+				lead--
+			} else if t != NoTime {
+				lead++
+			}
+		}
+	})
+	return lead > 0, err
+}
+
+// SettleTimeNumbers sets s.Time.Elapsed and s.Time.Instants from a sample of the columns that the job reads as times, and reports
+// whether one of them holds numbers such as 20260301. It returns a *tidemill.InputError if the job would measure time in numbers that
+// are no seconds. It takes no sample of timestamps and dates.
 func SettleTimeNumbers(s *tidemill.Spec, schema *arrow.Schema, sample Sampler) (holdsDates bool, err error) {
+	if s.Time.Zone != "" && s.Time.Column != "" && !s.Former.UTCDates {
+		f, _ := colname.Field(SchemaWithComputedColumns(s, schema), s.Time.Column)
+		if s.Time.Instants, err = HoldsInstants(f, sample); err != nil {
+			return false, err
+		}
+	}
 	columns := map[string]*TimeNumbers{}
 	add := func(name string) {
 		_, isComputed := ComputedColumnExprs(s)[name]

@@ -16,17 +16,19 @@ type TimeRule struct {
 	Zone     *zone.Converter // the zone of local times
 	UTCDates bool            // a column of dates is in UTC, whatever Zone is
 	NoDigits bool            // 20260301 is a Unix time as a number, and no time as a text
+	Instants bool            // the event times are no dates or local times
 }
 
 // TimeRuleOf returns the rule of a job or pipe, whose zone must be valid.
 func TimeRuleOf(t tidemill.TimeSpec, former tidemill.Former) TimeRule {
 	clock, _ := zone.New(t.Zone)
-	return TimeRule{Zone: clock, UTCDates: former.UTCDates, NoDigits: t.Elapsed || former.DaysAsSeconds}
+	return TimeRule{Zone: clock, UTCDates: former.UTCDates, NoDigits: t.Elapsed || former.DaysAsSeconds, Instants: t.Instants}
 }
 
-// DayZone returns a new Converter for the zone in which dates begin.
+// DayZone returns a new Converter for the zone on whose wall clock whole days are counted from an event's time. It returns nil if each
+// day has 24 hours.
 func (r TimeRule) DayZone() *zone.Converter {
-	if r.UTCDates {
+	if r.UTCDates || r.Instants {
 		return nil
 	}
 	return r.Zone.Again()

@@ -167,7 +167,7 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 		return err
 	}
 	keys, clock := HashKeys(parts, n), j.zones[l.Zone]
-	if f, _ := colname.Field(j.events, l.At); feature.IsDate(f) && !l.LocalDates {
+	if !l.LocalDays {
 		clock = nil
 	}
 
@@ -180,15 +180,16 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 	}
 	t.mu.RLock()
 	for i, key := range keys {
-		at, arrival := int64(timeless), int64(math.MaxInt64)
+		event, arrival := int64(timeless), int64(math.MaxInt64)
 		if b.Arrivals != nil {
 			arrival = b.Arrivals[i]
 		}
 		if times != nil && times[i] == feature.NoTime {
 			key = NoKey
 		} else if times != nil {
-			at = clock.AddMillis(times[i], -l.Back.Milliseconds())
+			event = times[i]
 		}
+		at := clock.AddMillis(event, -l.Back.Milliseconds())
 		var (
 			r, missed row
 			s         summary
@@ -197,12 +198,12 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 		switch {
 		case key == NoKey:
 		case l.Aggregate != nil:
-			s, missed, o = t.summarize(key, clock.AddMillis(at, -l.Aggregate.Within.Milliseconds()), at, arrival)
+			s, missed, o = t.summarize(key, clock.AddMillis(event, -(l.Back+l.Aggregate.Within).Milliseconds()), at, arrival)
 		default:
 			r, missed, o = t.find(key, at, arrival)
 		}
 		if l.Aggregate != nil {
-			results[i] = s.result(join.Function(l.Aggregate.Function), clock.AddMillis(at, l.Back.Milliseconds()))
+			results[i] = s.result(join.Function(l.Aggregate.Function), event)
 		} else if r != "" {
 			values[i] = r.values()
 		}

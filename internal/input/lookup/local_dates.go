@@ -2,6 +2,7 @@ package lookup
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -12,10 +13,11 @@ import (
 )
 
 // MarkLocalDates sets l.LocalDates if the look-up has a zone, and compares a column of dates with a time of another type. Dates that are
-// compared only with dates need no zone. It sets l.DigitDates if a time is a number or a text.
+// compared only with dates need no zone. It sets l.DigitDates if a time is a number or a text, and l.LocalDays unless the type of the
+// events' time shows instants.
 func MarkLocalDates(l *tidemill.Lookup, events, table *arrow.Schema) {
 	if l.Time == "" {
-		l.LocalDates, l.DigitDates = false, false
+		l.LocalDates, l.DigitDates, l.LocalDays = false, false, false
 		return
 	}
 	at, _ := colname.Field(events, l.At)
@@ -24,6 +26,8 @@ func MarkLocalDates(l *tidemill.Lookup, events, table *arrow.Schema) {
 	isMixed := feature.IsDate(at) != feature.IsDate(start) || feature.IsDate(start) != feature.IsDate(end)
 	l.LocalDates = isMixed && l.Zone != ""
 	l.DigitDates = (at.Type != nil && !isTime(at)) || !isTime(start) || isNumber(end)
+	isInZone := l.Zone != "" && (l.LocalDates || !feature.IsDate(at))
+	l.LocalDays = isInZone && (l.Aggregate != nil || l.Back > time.Millisecond) && !feature.IsInstantType(at)
 }
 
 // EventTimes returns the times as of which l joins the events whose column f has the given values. clock has the zone of l.

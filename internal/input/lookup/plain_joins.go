@@ -46,6 +46,18 @@ func (r *Resolver) Resolve(l tidemill.Lookup, joined *arrow.Schema, table Input)
 		}
 	}
 	MarkLocalDates(&l, joined, table.Schema)
+	if a := l.Aggregate; a != nil && a.Where+a.Value != "" && !r.Job.Former.UTCDates {
+		l.Aggregate = new(*a)
+		l.Aggregate.Zone = l.Zone
+	}
+	if l.LocalDays {
+		at, _ := colname.Field(joined, l.At)
+		instants, err := feature.HoldsInstants(at, r.Events.Sample)
+		if err != nil {
+			return l, err
+		}
+		l.LocalDays = !instants && !r.Job.Former.UTCDates
+	}
 	if l.DigitDates {
 		elapsed, err := r.Events.countsElapsedTime(l.At)
 		l.DigitDates = !elapsed && !r.Job.Former.DaysAsSeconds

@@ -15,7 +15,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/join"
 	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/text/colname"
-	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // A Survey joins a sample of events, and reports the joins that are probably mistaken.
@@ -188,7 +187,7 @@ func (s *Survey) timeWithoutZone(i int) (lacking, other string, areDates bool) {
 
 // HasZone reports whether a time column holds instants: timestamps with a zone, or Unix times.
 func HasZone(f arrow.Field) bool {
-	return isNumber(f) || (f.Type.ID() == arrow.TIMESTAMP && !zone.IsLocalTimeColumn(f))
+	return isNumber(f) || feature.IsInstantType(f)
 }
 
 // hasDropped reports whether the table has dropped history.

@@ -50,6 +50,7 @@ type AggregateQuery struct {
 	Where    string
 	Function join.Function
 	Value    string
+	Zone     string `json:",omitempty"`
 }
 
 // MarshalJSON implements json.Marshaler. The text is frozen, because its hash names checkpoints and holds on topics.
@@ -65,14 +66,14 @@ func (q AggregateQuery) MarshalJSON() ([]byte, error) {
 // joinQuery returns the query that reads the table's rows. A checkpoint serves jobs and versions of any age, so LOG_TEMPLATE
 // gives the same result for all of them.
 func (q *AggregateQuery) joinQuery() *join.Query {
-	return &join.Query{Former: tidemill.Former{CutTracebacks: true}, Where: q.Where, Function: q.Function, Value: q.Value}
+	return &join.Query{Former: tidemill.Former{CutTracebacks: true}, Zone: q.Zone, Where: q.Where, Function: q.Function, Value: q.Value}
 }
 
 // DefinitionOf returns the definition of the Table that l reads.
 func DefinitionOf(l *tidemill.Lookup) Definition {
 	d := Definition{Topic: l.Topic, Keys: l.Keys, Time: l.Time, Zone: l.Zone, LocalDates: l.LocalDates, DigitDates: l.DigitDates, Reach: l.Back + l.History}
 	if a := l.Aggregate; a != nil {
-		d.Query = &AggregateQuery{Where: a.Where, Value: a.Value, Function: join.Function(a.Function)}
+		d.Query = &AggregateQuery{Where: a.Where, Value: a.Value, Function: join.Function(a.Function), Zone: a.Zone}
 		d.Reach += a.Within
 		return d
 	}

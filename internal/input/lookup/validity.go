@@ -16,10 +16,10 @@ func (t *Table) endsOf(batch arrow.RecordBatch) []int64 {
 		return nil
 	}
 	e := t.def.End
-	// If the column holds local times, clock converts to and from the wall clock, so that added days respect daylight saving time.
+	// If the column may hold local times, clock converts to and from the wall clock, so that added days respect daylight saving time.
 	// Otherwise clock stays nil, and converts nothing.
 	var clock *zone.Converter
-	if fields, _ := batch.Schema().FieldsByName(e.Column); t.timeRule().IsLocal(fields[0]) {
+	if fields, _ := batch.Schema().FieldsByName(e.Column); t.timeRule().IsLocal(fields[0]) || (t.def.DigitDates && !isTime(fields[0])) {
 		clock = t.zone
 	}
 	ends := t.timesIn(batch, e.Column)

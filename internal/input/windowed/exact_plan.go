@@ -58,8 +58,7 @@ func (p *Plan) addExactColumn(m *tidemill.MemorySpec, schema *arrow.Schema, foun
 		c.ahead = c.back
 	}
 	in := exactInput{key: aggregateGroup{by: m.By, exact: true}, of: pageSection{column: x.Of}, kind: summaryKinds[x.Kind], keepsNull: !x.Known, period: m.Period.Microseconds()}
-	isWholeDays := m.Within > 0 && m.Within%day == 0 && m.Period == 0
-	in.asWritten = isWholeDays && x.Kind != tidemill.MeasureSince && p.time != nil && p.time.HasWallClock()
+	in.asWritten = p.countsLocalDays(m) && x.Kind != tidemill.MeasureSince
 	if n := ParseArgument(x.Of, p.spec.Stream.Topic, schema); n != nil {
 		if in.of.of, err = expr.Compile(n, schema, p.spec.Former, p.spec.Time.Zone); err != nil {
 			return err

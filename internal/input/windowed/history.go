@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // A history stores the individual recent values of a key. It is a group with one column: the aggregate "recent", or
@@ -43,6 +44,8 @@ const (
 
 // historyLayout describes the page layout of a history group. Times are in milliseconds.
 type historyLayout struct {
+	days *zone.Converter // the zone in which whole days are counted; nil if each has 24 hours
+
 	of     pageSection // the measure that supplies the values; its kind is keepRecent, keepLag, keepFirst or keepLast
 	n      int         // maximum number of values per row
 	bytes  int         // maximum length of a text, in bytes; 0 for numbers
@@ -93,6 +96,9 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 	}
 	x, topic := m.Measures()[0], p.spec.Stream.Topic
 	h := &historyLayout{of: pageSection{column: x.Of, keep: keeps[x.Kind], nulls: !x.Known, before: m.ExcludeCurrent || NeverHoldsCurrentRow(x.Kind)}, n: 1, slots: 1 + lateSlots, width: timeWords + 3, within: m.Within.Milliseconds(), tile: 1}
+	if p.countsLocalDays(m) {
+		h.days = p.time.DayZone()
+	}
 	h.ofUser = m.Name == task.HistoryColumn && task.Catalogue.In(p.spec)
 	if n := ParseArgument(x.Of, topic, schema); n != nil {
 		var err error
@@ -133,7 +139,7 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 		h.slots = int(pageTiles * tiles)
 	}
 	p.columns = append(p.columns, aggregateColumn{name: m.Name, kind: kindKept, group: len(p.groups)})
-	p.groups = append(p.groups, aggregateGroup{by: m.By, tile: tiles * h.tile, label: label, history: h})
+	p.groups = append(p.groups, aggregateGroup{by: m.By, tile: tiles * h.tile, label: label, local: h.days != nil, history: h})
 	return nil
 }
 
@@ -145,11 +151,13 @@ func (h *historyLayout) settingsSignature(name string, t arrow.DataType) string 
 
 // timeRange returns the times of the oldest and the newest value that a row reads.
 func (h *historyLayout) timeRange(ms int64) (from, to int64) {
-	tile := floorDiv(ms-h.age+h.ties, h.tile)
+	days := h.days.Again()
+	known := days.AddMillis(ms, h.ties-h.age)
+	from = floorDiv(days.AddMillis(known, -h.within), h.tile) * h.tile
 	if h.of.keep == keepFirst && h.age == 0 { // each tile holds one value, from its first row in log order
-		return tile*h.tile - h.within, (tile+1)*h.tile - 1
+		return from, (floorDiv(known, h.tile)+1)*h.tile - 1
 	}
-	return tile*h.tile - h.within, ms - h.age
+	return from, known - h.ties
 }
 
 // pageRangeAt returns the pages that a row at time ms reads and writes in the history's group.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/series"
 	source "github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
@@ -72,7 +73,7 @@ func (m *batchState) countOverlongTexts() (n int64) {
 // pageRange is the range of pages that a row reads. The page numbered last contains the row's own tile. Only a window that
 // looks ahead reads later ones.
 type pageRange struct {
-	from, to          int64 // time range of the row's tile, in Unix milliseconds
+	from, to          int64 // a range of Unix milliseconds that lies in the row's tile
 	tile, first, last int64 // numbers of the row's tile, and of the first and last page
 	later             int64 // number of pages after last
 }
@@ -97,8 +98,13 @@ func (x *pageRange) page(k int) int64 {
 func (m *batchState) pageRangeAt(k int, g *aggregateGroup, ms int64) *pageRange {
 	x := &m.spans[k]
 	if ms < x.from || ms >= x.to {
-		x.tile, x.first, x.last = g.pageRangeAt(ms)
-		x.from, x.to, x.later = x.tile*g.tile, (x.tile+1)*g.tile, floorDiv(x.tile+g.ahead, pageTiles)-x.last
+		clock := m.groups[k].zone
+		offset := series.ToLocalMillis(clock, ms) - ms
+		x.tile, x.first, x.last = g.pageRangeAt(ms + offset)
+		x.from, x.to, x.later = x.tile*g.tile-offset, (x.tile+1)*g.tile-offset, floorDiv(x.tile+g.ahead, pageTiles)-x.last
+		if !clock.HasOneOffset(x.from, x.to) {
+			x.from, x.to = ms, ms+1
+		}
 	}
 	return x
 }
@@ -262,7 +268,7 @@ func (p *Plan) extractKeysAndValues(m *batchState, rows arrow.RecordBatch) error
 		m.outputs, m.groups, m.spans = make([]outputColumn, len(p.columns)), make([]groupInput, len(p.groups)), make([]pageRange, len(p.groups))
 		for i := range m.groups {
 			m.groups[i].reader.emptyIsText = p.spec.Former.EmptyIsText
-			if g := &p.groups[i]; g.series || g.isSeasonal() {
+			if g := &p.groups[i]; g.hasLocalTiles() {
 				m.groups[i].zone, _ = zone.New(p.spec.Time.Zone) // Compile has checked the zone
 			}
 		}

@@ -225,22 +225,28 @@ func (p *Plan) labelPageSpan(m *batchState, k int, ms int64) (x labelPageSpan) {
 		return p.seriesPageSpan(&m.groups[k], ms)
 	}
 
-	tile := floorDiv(series.ToLocalMillis(m.groups[k].zone, ms), g.tile)
+	r := &m.groups[k]
+	tile := floorDiv(series.ToLocalMillis(r.zone, ms), g.tile)
 	x.own = floorDiv(tile, pageTiles)
 	x.slot = tile - x.own*pageTiles
 	switch {
 	case g.isSeasonal():
 		tile -= g.skipped
 	case p.tileHoldsOneStep(g): // a tile holds no later step, so a label that is exactly one delay old counts
-		tile = floorDiv(ms-p.labels.age, g.tile)
+		tile = floorDiv(p.newestLabelTime(r, ms), g.tile)
 	case p.labels.age > 0:
-		tile = floorDiv(ms-p.labels.age+1, g.tile) - 1
+		tile = floorDiv(p.newestLabelTime(r, ms)+1, g.tile) - 1
 	}
 	x.tile, x.first, x.last = g.pageRangeAt(tile * g.tile)
 	if g.firsts > 0 {
 		x.last = floorDiv(tile+1, pageTiles)
 	}
 	return x
+}
+
+// newestLabelTime returns the time that lies one label delay before ms, on the clock of the group's tiles.
+func (p *Plan) newestLabelTime(r *groupInput, ms int64) int64 {
+	return series.ToLocalMillis(r.zone, r.zone.AddMillis(ms, -p.labels.age))
 }
 
 // computeLabelWindows computes the columns of group k for row i. pages holds the pages x.first to x.last, with nil for missing
@@ -264,7 +270,7 @@ func (p *Plan) computeLabelWindows(m *batchState, k, i int, x labelPageSpan, pag
 	}
 	if g.firsts > 0 {
 		last := len(pages) - 1
-		page := g.pageWithFirstTimeOnly(pages[last], x.tile+1, m.times[i]-p.labels.age, &m.groups[k].scratch)
+		page := g.pageWithFirstTimeOnly(pages[last], x.tile+1, p.newestLabelTime(&m.groups[k], m.times[i]), &m.groups[k].scratch)
 		if page != nil {
 			pages[last] = page
 			x.tile++
@@ -305,7 +311,7 @@ func (g *aggregateGroup) addLabel(page []float32, x labelPageSpan, r *groupInput
 		clearStep(page, int(x.slot))
 	}
 	if g.firsts > 0 && isNumber(r.labels[i]) && !r.isDuplicateOrUpdate(i) {
-		g.addIfFirstTime(page, int(x.slot), r, i, ms)
+		g.addIfFirstTime(page, int(x.slot), r, i, series.ToLocalMillis(r.zone, ms))
 	}
 	return g.add(page, int(x.slot), r, i)
 }
@@ -363,7 +369,7 @@ func (p *Plan) queryLabelWindows(l *Looker, of []*Pages, k, i int) {
 	if k == p.horizon {
 		newest := int64(noLabel)
 		if !g.series && l.LabelsUpTo != 0 {
-			newest = floorDiv(l.LabelsUpTo, g.tile)
+			newest = floorDiv(series.ToLocalMillis(r.zone, l.LabelsUpTo), g.tile)
 		}
 		for _, m := range of {
 			newest = max(newest, p.newestLabelledTile(m, everyLabel))

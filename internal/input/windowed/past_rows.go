@@ -138,13 +138,16 @@ func (p *Plan) losesValues(l *Looker, m *Pages, k, i int) bool {
 	if g.readsPagesBeforeAddingRow() {
 		x = p.labelPageSpan(&l.batchState, k, ms)
 	} else {
-		x.tile, x.first, x.last = g.pageRangeAt(ms)
+		x.tile, x.first, x.last = g.pageRangeAt(series.ToLocalMillis(l.groups[k].zone, ms))
 		x.own, x.slot = x.last, x.tile-x.last*pageTiles
 	}
 	pages, _ := l.groups[k].findPages(m, g, l.groups[k].keys[i], &x)
 	for j, page := range pages {
 		n := x.pageNumberAt(j)
 		start, end := n*pageTiles*g.tile, (n+1)*pageTiles*g.tile
+		if clock := l.groups[k].zone; g.local && clock != nil {
+			start, end = clock.ToInstant(1000*start)/1000, clock.ToInstant(1000*end)/1000
+		}
 		expired := page == nil && g.pageExpiry(n) < max(m.tables[g.table].swept, l.Coverage.Expired)
 		switch {
 		case end > l.Coverage.Begins && (expired || start < l.Coverage.Unread):

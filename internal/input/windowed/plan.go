@@ -86,6 +86,7 @@ type aggregateGroup struct {
 	columns  []int
 	windows  []window
 	exact    bool           // whether the key is that of an exact window, and tells apart times within a millisecond
+	local    bool           // whether the group's windows are whole days on the wall clock (local_days.go)
 	ids      bool           // whether the group counts row ids for dedup
 	label    bool           // whether the group's windows aggregate the label
 	ring     int            // number of ring slots if the windows are in rows, in which case there are no tiles
@@ -219,6 +220,9 @@ func (p *Plan) assignTables() {
 	for i := range p.groups {
 		g := &p.groups[i]
 		g.horizon = p.lookbackMillis(g) + g.tile + p.slack.Milliseconds()
+		if g.local { // local time is less than a day from UTC
+			g.horizon += day.Milliseconds()
+		}
 		name, lasts := fmt.Sprintf("memory.%d", g.words), (pageTiles*g.tile+g.horizon)/hour+1
 		switch {
 		case g.ids:
@@ -336,8 +340,9 @@ func (p *Plan) addAggregateColumn(m *tidemill.MemorySpec, topic string, schema *
 		c.whole = of == AllRows || feature.IsIntegerOrBool(schema.Field(schema.FieldIndices(of)[0]).Type)
 	}
 	ids := m.Name == feature.CopiesColumn && p.spec.Dedup.Column != ""
-	if c.group = found.indexOf(len(p.groups), "group %d %q %v %v %d", tile.Milliseconds(), m.By, label, ids, skipped); c.group == len(p.groups) {
-		p.groups = append(p.groups, aggregateGroup{by: m.By, tile: tile.Milliseconds(), label: label, ids: ids, skipped: skipped})
+	local := p.countsLocalDays(m)
+	if c.group = found.indexOf(len(p.groups), "group %d %q %v %v %d %v", tile.Milliseconds(), m.By, label, ids, skipped, local); c.group == len(p.groups) {
+		p.groups = append(p.groups, aggregateGroup{by: m.By, tile: tile.Milliseconds(), label: label, ids: ids, skipped: skipped, local: local})
 	}
 	g := &p.groups[c.group]
 	if m.Name == feature.CopiesColumn && !p.spec.Former.OnlyLaterRepeats {
@@ -361,7 +366,7 @@ func (p *Plan) layOutGroupPage(g *aggregateGroup) {
 	if g.computed != nil {
 		what = fmt.Appendf(what, " computed %q", p.canonicalKeyExpressions(g))
 	}
-	if g.series || g.isSeasonal() {
+	if g.hasLocalTiles() {
 		what = fmt.Appendf(what, " local %q %v", p.spec.Time.Zone, g.series)
 	}
 	if g.corrects {

@@ -84,7 +84,9 @@ func (d *Definition) storedTime() (string, *series.PeriodFormat) {
 // Equal reports whether two definitions give the same times, keys and labels, whatever releases began them.
 func (d *Definition) Equal(o *Definition) bool {
 	sameKey := slices.Equal(slices.Sorted(slices.Values(d.By)), slices.Sorted(slices.Values(o.By)))
-	return sameKey && d.Step == o.Step && d.Anchor == o.Anchor && d.Label == o.Label && d.Time == o.Time && d.Where == o.Where && d.Sum == o.Sum
+	times := d.Time
+	times.Instants = o.Time.Instants // it depends on the rows that a submit has seen, and moves no step
+	return sameKey && d.Step == o.Step && d.Anchor == o.Anchor && d.Label == o.Label && times == o.Time && d.Where == o.Where && d.Sum == o.Sum
 }
 
 // spec returns a partial job that reads the same labels and times.

@@ -87,21 +87,25 @@ func (c *Converter) ToInstant(shown int64) int64 {
 	return shown - second*after
 }
 
+// HasOneOffset reports whether the offset from UTC is the same at the first and the last instant of [from, to), in milliseconds.
+func (c *Converter) HasOneOffset(from, to int64) bool {
+	return c == nil || c.offsetAt(floorToSeconds(1000*from)) == c.offsetAt(floorToSeconds(1000*(to-1)))
+}
+
 // MaxDayShift is the most by which the result of AddMillis differs from a plain sum, in milliseconds.
 const MaxDayShift = 3_600_000
 
-// AddMillis adds an interval to an instant, both in milliseconds. Whole days lead from one local midnight to another, so that an
-// interval between dates is the same when the clocks change.
+// AddMillis adds an interval to an instant, both in milliseconds. Whole days lead to the same time of day, also when the clocks
+// change. So do whole days with a millisecond more or less, which stand for a strict comparison.
 func (c *Converter) AddMillis(t, interval int64) int64 {
 	const day, far = 86_400_000, 1 << 50
-	if c == nil || interval == 0 || interval%day != 0 || max(t, -t, interval, -interval) > far {
+	length := max(interval, -interval)
+	if c == nil || length < day-1 || (length+1)%day > 2 || max(t, -t, length) > far {
 		return t + interval
 	}
-	wall := c.ToWallClock(t*1000) / 1000
-	if wall%day != 0 {
-		return t + interval
-	}
-	return min(max(c.ToInstant((wall+interval)*1000)/1000, t+interval-MaxDayShift), t+interval+MaxDayShift)
+	days := (length + 1) / day * day * (interval / length)
+	shift := c.ToInstant(c.ToWallClock(t*1000)+days*1000)/1000 - (t + days)
+	return t + interval + min(max(shift, -MaxDayShift), MaxDayShift)
 }
 
 func floorToSeconds(micros int64) int64 {
