@@ -3,11 +3,22 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node"
 )
+
+// checkAddressFlags refuses an empty address, which an unset shell variable gives. The command would otherwise act on the default node.
+func checkAddressFlags(cmd *cobra.Command) error {
+	for _, name := range []string{"data-dir", "kafka", "server", "serving", "store", "stream", "stream-url"} {
+		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && (f.Value.String() == "" || f.Value.String() == "[]") {
+			return tidemill.Invalid("--%s is empty", "give it a value, or leave the flag out", name)
+		}
+	}
+	return nil
+}
 
 // addDataDirFlag adds --data-dir. The default is resolved at run time, so that the help text is the same for every user.
 func addDataDirFlag(cmd *cobra.Command, dir *string, what string) {

@@ -42,8 +42,9 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
 		Version:       tidemill.Release,
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		PersistentPreRun: func(cmd *cobra.Command, _ []string) {
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			a.running, a.commands.running = true, cmd
+			return checkAddressFlags(cmd)
 		},
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

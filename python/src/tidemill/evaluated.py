@@ -214,7 +214,9 @@ def measured(
         if labels is not None:
             command += flags(labels=rows_file(labels, folder, "labels"))
         if client is not None:
-            command += [*client.flags(), "--serving", client.addresses.serving]
+            command += client.flags()
+            if client.addresses.serving:
+                command += ["--serving", client.addresses.serving]
         if data is not None:
             command += ["--", rows_file(data, folder)]
         done = _deadline.run(command)

@@ -54,7 +54,9 @@ def load(path: str | os.PathLike[str], *, join: Join = None) -> ExportedModel:
 
 def export(client: Node, model: str, path: str | os.PathLike[str], version: int | str | None, probes: bool, store: str) -> int:
     """Runs `tidemill export`, and returns the version's number."""
-    flags = ["--server", client.addresses.rpc, *client._tls_flags(), f"--no-probes={not probes}", f"--store={store}"]
+    flags = ["--server", client.addresses.rpc, *client._tls_flags(), f"--no-probes={not probes}"]
+    if store:
+        flags.append(f"--store={store}")
     return int(run("export", *flags, "--", model if version is None else f"{model}@{version}", os.fspath(path))["version"])
 
 
