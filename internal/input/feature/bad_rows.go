@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	arrowrows "github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // BadRow identifies a row that cannot be used, and gives the reason.
@@ -246,7 +247,7 @@ func (p *Plan) appendBadTimeRows(bad []BadRow, rows arrow.RecordBatch) []BadRow 
 		return bad
 	}
 	eachText(arr, func(i int, text []byte) {
-		if _, err := tidemill.ParseTime(string(text)); err != nil {
+		if _, _, err := zone.ParseText(string(text), !p.timeRule.NoDigits); err != nil {
 			bad = append(bad, BadRow{Row: i, Column: p.columns[p.time].Name, Reason: fmt.Sprintf("%s is not a valid time", formatValue(arr, i)), Cause: tidemill.BadTime})
 		}
 	})

@@ -2,7 +2,6 @@ package feature
 
 import (
 	"math"
-	"strconv"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -96,20 +95,11 @@ func (r TimeRule) ofWallClock(millis int64) int64 {
 	return r.Zone.ToInstant(millis*1000) / 1000
 }
 
-func (r TimeRule) ofDigits(n int64) (int64, bool) {
-	if wall, ok := zone.ParseDigits(n); ok && !r.NoDigits {
-		return r.ofWallClock(wall), true
-	}
-	return NoTime, false
-}
-
 func (r TimeRule) ofText(text string) int64 {
-	t, zoned, err := tidemill.ParseClock(text)
+	t, zoned, err := zone.ParseText(text, !r.NoDigits)
 	switch {
 	case err != nil:
-		n, _ := strconv.ParseInt(text, 10, 64)
-		ms, _ := r.ofDigits(n)
-		return ms
+		return NoTime
 	case zoned:
 		return t.UnixMilli()
 	}
@@ -118,8 +108,8 @@ func (r TimeRule) ofText(text string) int64 {
 
 // ofInteger infers the unit of a Unix time from its magnitude, which works for the years 1973 to 5138.
 func (r TimeRule) ofInteger(n int64) int64 {
-	if ms, ok := r.ofDigits(n); ok {
-		return ms
+	if wall, ok := zone.ParseDigits(n); ok && !r.NoDigits {
+		return r.ofWallClock(wall)
 	}
 	switch size := max(n, -n); {
 	case size < 1e11:

@@ -96,3 +96,23 @@ func TestTheColumnDecidesWhatItsNumbersMean(t *testing.T) {
 		}
 	}
 }
+
+func TestDaysFollowTheClockUnlessTheColumnHoldsInstants(t *testing.T) {
+	for rows, want := range map[arrow.RecordBatch]bool{
+		timeColumnOf(t, "ts", arrow.FixedWidthTypes.Timestamp_ms, "0"):            true,
+		timeColumnOf(t, "ts", arrow.PrimitiveTypes.Int64, "null, 1772323200"):     true,
+		timeColumnOf(t, "ts", arrow.BinaryTypes.String, `"2026-03-01T00:00:00Z"`): true,
+		timeColumnOf(t, "ts", arrow.FixedWidthTypes.Date32, `"2026-03-01"`):       false,
+		timeColumnOf(t, "ts", arrow.PrimitiveTypes.Int64, "null, null, 20260301"): false,
+		timeColumnOf(t, "ts", arrow.BinaryTypes.String, `"2026-03-01 12:00"`):     false,
+	} {
+		s := &tidemill.Spec{Time: tidemill.TimeSpec{Column: "ts", Zone: "Europe/London"}}
+		_, err := SettleTimeNumbers(s, rows.Schema(), func(_ int64, visit func(arrow.RecordBatch)) error {
+			visit(rows)
+			return nil
+		})
+		if clock := TimeRuleOf(s.Time, s.Former).DayZone(); err != nil || (clock == nil) != want {
+			t.Errorf("%v: instants %v, error %v", rows.Column(0), s.Time.Instants, err)
+		}
+	}
+}

@@ -173,7 +173,7 @@ func ParseRowOrTimePosition(text string) (p RowOrTimePosition, err error) {
 	p.text = strings.TrimSpace(text)
 	switch m := positionPattern.FindStringSubmatch(p.text); {
 	case m == nil:
-		p.time, p.zoned, err = tidemill.ParseClock(p.text)
+		p.time, p.zoned, err = zone.ParseText(p.text, true)
 	case m[1] != "":
 		p.rows, err = strconv.ParseInt(m[1], 10, 64)
 	default:

@@ -1,6 +1,23 @@
 package zone
 
-import "time"
+import (
+	"strconv"
+	"time"
+
+	"github.com/tidemill/tidemill"
+)
+
+// ParseText is like tidemill.ParseClock. If readsDigits is true, it also accepts the local times of ParseDigits.
+func ParseText(text string, readsDigits bool) (t time.Time, zoned bool, err error) {
+	if t, zoned, err = tidemill.ParseClock(text); err == nil || !readsDigits {
+		return t, zoned, err
+	}
+	n, _ := strconv.ParseInt(text, 10, 64)
+	if millis, ok := ParseDigits(n); ok {
+		return time.UnixMilli(millis).UTC(), false, nil
+	}
+	return t, false, err
+}
 
 // ParseDigits reads a number such as 20260301, 202603011230 or 20260301123000 as a wall-clock time, in milliseconds. The year must lie
 // between 1900 and 2199, or be 9999, which tables write for "no end". Ten digits are refused, because Unix times have as many.

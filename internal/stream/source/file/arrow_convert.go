@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // topicStorageType returns the type that a topic uses to store values of type t, or nil if there is none. Dictionaries, views,
@@ -137,6 +138,9 @@ func chooseOutputColumns(name string, schema *arrow.Schema, opts *Options) (cols
 		switch {
 		case given != nil && (arrow.TypeEqual(given, f.Type) || canConvertType(c.field.Type, given, isDescribed)):
 			c.field.Type, c.field.Nullable = given, f.Nullable || isDescribed
+			if arrow.IsInteger(f.Type.ID()) && given.ID() == arrow.TIMESTAMP { // only numbers such as 20260301 are converted
+				c.field = zone.MarkColumnAsLocalTime(c.field)
+			}
 		case isDescribed:
 			return nil, nil, &tidemill.InputError{Place: d.Place, What: fmt.Sprintf("column %q of %s holds %s, which cannot be read as %s", f.Name, name, f.Type, rows.TypeName(given)), Remedy: "leave the line out, or write skip"}
 		case c.field.Type == nil:

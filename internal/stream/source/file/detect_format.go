@@ -570,7 +570,8 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 			}
 		}
 		in.names = append(in.names, n)
-		types, local = append(types, t), append(local, t.ID() == arrow.TIMESTAMP && e.zoned == 0 && (e.times > 0 || e.typ == timestampType))
+		hasTimes := e.times > 0 || e.typ == timestampType || (len(e.samples) > 0 && isDigitTime([]byte(e.samples[0])))
+		types, local = append(types, t), append(local, t.ID() == arrow.TIMESTAMP && e.zoned == 0 && hasTimes)
 		d.readings = append(d.readings, r)
 		d.Columns = append(d.Columns, Column{Name: n, Type: rows.TypeName(t), Samples: append([]string{}, e.samples...), Note: e.interpretationNote(t, r, why)})
 	}

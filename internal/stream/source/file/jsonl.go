@@ -286,10 +286,13 @@ func (s *jsonScanner) convertValue(col *columnWithParser, v jsonValue, c *cell) 
 		return col.parse(v.text, c) // a number or a boolean may be quoted
 	}
 	if t, ok := col.typ.(*arrow.TimestampType); ok && v.kind == jsonNumber {
-		if s.skipUnknown {
+		if s.skipUnknown || isDigitTime(v.text) {
 			return col.parse(v.text, c) // the column's parser applies the column's time unit
 		}
 		return parseUnixTime(v.text, 0, t.Unit, c)
+	}
+	if col.typ.ID() == arrow.DATE32 && isDigitTime(v.text) {
+		return col.parse(v.text, c)
 	}
 	if v.kind == jsonOther {
 		return fmt.Sprintf("%s expected, found %s", want, map[byte]string{'{': "an object", '[': "a list"}[v.text[0]])

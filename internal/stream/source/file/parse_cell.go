@@ -10,6 +10,8 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // cell holds one parsed value until it is appended to a builder. Its slices are valid until the next record is read.
@@ -235,6 +237,37 @@ func parseStringCell(b []byte, c *cell) string {
 	return ""
 }
 
+// parseKnownTime is like parseDateTime, for a column that is known to hold times. There, a number such as 20260301 is a local time too.
+func parseKnownTime(b []byte, order Order) (time.Time, bool) {
+	if n, isWhole := parseIntFast(b); isWhole {
+		millis, ok := zone.ParseDigits(n)
+		return time.UnixMilli(millis).UTC(), ok
+	}
+	return parseDateTime(b, order)
+}
+
+// isDigitTime reports whether a text is a number such as 20260301.
+func isDigitTime(text []byte) bool {
+	n, isWhole := parseIntFast(text)
+	_, ok := zone.ParseDigits(n)
+	return isWhole && ok
+}
+
+// withUnixTimesAndZone extends the parser of a timestamp column by Unix times, and converts each time to the kind that the column holds.
+// unit is that of all numbers, or 0 if each shows its own.
+func withUnixTimesAndZone(parse parseFunc, t *arrow.TimestampType, unit *time.Duration, times *zone.Column) parseFunc {
+	return func(b []byte, c *cell) string {
+		problem, isUnix := parse(b, c), false
+		if (problem != "" || *unit != 0) && isPlainNumber(b) {
+			problem, isUnix = parseUnixTime(b, *unit, t.Unit, c), true
+		}
+		if times.Clock != nil && problem == "" {
+			c.i = times.ToStoredTime(c.i, t.Unit, isUnix || HasZoneOrUTCOffset(b))
+		}
+		return problem
+	}
+}
+
 func parseTimestamp(unit arrow.TimeUnit, r parseSettings) parseFunc {
 	per := unitsPerSecond(unit)
 	return func(b []byte, c *cell) string {
@@ -242,7 +275,7 @@ func parseTimestamp(unit arrow.TimeUnit, r parseSettings) parseFunc {
 			c.i = s * per
 			return ""
 		}
-		t, ok := parseDateTime(b, r.order)
+		t, ok := parseKnownTime(b, r.order)
 		if !ok {
 			return fmt.Sprintf("time as in 2006-01-02T15:04:05Z expected, found %s", quoteTruncated(b))
 		}
@@ -275,7 +308,7 @@ func offsetAtEnd(b []byte) (seconds int64, ok bool) {
 
 func parseDate(r parseSettings) parseFunc {
 	return func(b []byte, c *cell) string {
-		t, ok := parseDateTime(b, r.order)
+		t, ok := parseKnownTime(b, r.order)
 		if !ok {
 			return fmt.Sprintf("date as in 2006-01-02 expected, found %s", quoteTruncated(b))
 		}

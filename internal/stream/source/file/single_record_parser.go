@@ -53,17 +53,7 @@ func NewRecordParser(format Format, schema *arrow.Schema, mem memory.Allocator) 
 			return nil, tidemill.Invalid("column %q has type %s, which cannot be parsed from text", "use a number, bool, text or timestamp", f.Name, f.Type)
 		}
 		if t, ok := f.Type.(*arrow.TimestampType); ok {
-			written := parse
-			parse = func(b []byte, c *cell) string {
-				problem, unix := written(b, c), false
-				if problem != "" && isPlainNumber(b) {
-					problem, unix = parseUnixTime(b, d.units[i], t.Unit, c), true
-				}
-				if times := d.zones[i]; times.Clock != nil && problem == "" {
-					c.i = times.ToStoredTime(c.i, t.Unit, unix || HasZoneOrUTCOffset(b))
-				}
-				return problem
-			}
+			parse = withUnixTimesAndZone(parse, t, &d.units[i], &d.zones[i])
 		}
 		cols[i], names[i] = columnWithParser{name: f.Name, typ: f.Type, parse: parse}, f.Name
 	}

@@ -35,22 +35,17 @@ func ValueParser(t arrow.DataType, times zone.Column) func(text []byte) (v Value
 	if parse == nil {
 		return nil
 	}
-	parse, other = withZoneConversion(parse, t, times), withZoneConversion(other, t, times)
-	isTime := t.ID() == arrow.TIMESTAMP || t.ID() == arrow.DATE32
-	stamp, _ := t.(*arrow.TimestampType)
+	if stamp, ok := t.(*arrow.TimestampType); ok {
+		unit, own := new(time.Duration), new(times.Again())
+		parse, other = withUnixTimesAndZone(parse, stamp, unit, own), withUnixTimesAndZone(other, stamp, unit, own)
+	}
 	return func(text []byte) (Value, string) {
 		text = trimSpaces(text)
 		if len(text) == 0 || IsMissingValue(t, text) {
 			return Value{Null: true}, ""
 		}
-		if isTime {
-			text = spellDigitDate(text)
-		}
 		var c, d cell
 		problem := parse(text, &c)
-		if problem != "" && stamp != nil && isPlainNumber(text) {
-			problem = parseUnixTime(text, 0, stamp.Unit, &c)
-		}
 		if !hasOnlyNumberChars(text) { // a plain number always uses a decimal point; only other text can be ambiguous
 			switch second := other(text, &d); {
 			case second != "":
@@ -61,31 +56,6 @@ func ValueParser(t arrow.DataType, times zone.Column) func(text []byte) (v Value
 			}
 		}
 		return Value{Int: c.i * per, Uint: c.u, Float: c.f}, problem
-	}
-}
-
-// spellDigitDate writes a number such as 20260301 as a local time. It returns any other text unchanged.
-func spellDigitDate(text []byte) []byte {
-	n, isWhole := parseIntFast(text)
-	if millis, ok := zone.ParseDigits(n); ok && isWhole {
-		return time.UnixMilli(millis).UTC().AppendFormat(nil, time.DateTime)
-	}
-	return text
-}
-
-// withZoneConversion returns a parser that converts each time for a column. If t is not a timestamp, it returns parse.
-func withZoneConversion(parse func([]byte, *cell) string, t arrow.DataType, times zone.Column) func([]byte, *cell) string {
-	stamp, ok := t.(*arrow.TimestampType)
-	if !ok || times.Clock == nil {
-		return parse
-	}
-	times = times.Again()
-	return func(text []byte, c *cell) string {
-		problem := parse(text, c)
-		if problem == "" {
-			c.i = times.ToStoredTime(c.i, stamp.Unit, HasZoneOrUTCOffset(text))
-		}
-		return problem
 	}
 }
 

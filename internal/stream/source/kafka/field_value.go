@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // fieldValue holds a decoded field of an Avro or Protobuf record until it is appended to a column.
@@ -103,15 +104,14 @@ func (v *fieldValue) toMicros(unit time.Duration) (err error) {
 	case v.kind == kindTime && v.unit > 0:
 		v.i, err = file.UnixTimeToMicros(v.i, 0, v.unit)
 	case v.kind == kindInt32 || v.kind == kindInt64:
-		v.i, err = file.UnixTimeToMicros(v.i, 0, unit)
+		err = v.setTimeFromInteger(v.i, unit)
 	case v.kind == kindFloat64:
 		v.i, err = file.FloatUnixTimeToMicros(v.f, unit)
 	case len(v.b) == 0:
 		v.kind = kindNone
 	default:
 		if n, notWhole := strconv.ParseInt(string(v.b), 10, 64); notWhole == nil {
-			v.i, err = file.UnixTimeToMicros(n, 0, unit)
-			return err
+			return v.setTimeFromInteger(n, unit)
 		}
 		t, zoned, err := tidemill.ParseClock(string(v.b))
 		if err != nil {
@@ -119,6 +119,16 @@ func (v *fieldValue) toMicros(unit time.Duration) (err error) {
 		}
 		v.i, v.local = t.UnixMicro(), !zoned
 	}
+	return err
+}
+
+// setTimeFromInteger reads a Unix time or, unless the column states a unit, a local time such as 20260301.
+func (v *fieldValue) setTimeFromInteger(n int64, unit time.Duration) (err error) {
+	if millis, ok := zone.ParseDigits(n); ok && unit == 0 {
+		v.i, v.local = 1000*millis, true
+		return nil
+	}
+	v.i, err = file.UnixTimeToMicros(n, 0, unit)
 	return err
 }
 
