@@ -137,26 +137,23 @@ func (b *programBuilder) toCommonType(n *Node, x, y typedRegister, comparing boo
 	return x, y
 }
 
-// toCommonTimeKind converts a date or local time to an instant in the job's zone if the other time is an instant. A cast text stays as
-// it is, because it may have had an offset.
+// toCommonTimeKind converts a date or local time to an instant if the other time is an instant.
 func (b *programBuilder) toCommonTimeKind(x, y typedRegister) (typedRegister, typedRegister) {
-	if !b.hasZone() || x.timeKind.isInstant() == y.timeKind.isInstant() {
+	if x.timeKind.isInstant() == y.timeKind.isInstant() {
 		return x, y
 	}
-	clock, _ := zone.New(b.p.timeZone) // the check of the job reports an unknown zone
-	toInstant := func(v typedRegister) typedRegister {
-		if v.timeKind.isInstant() || v.n.Op == OpCast {
-			return v
-		}
-		return b.addInstruction(v.n, Timestamp, func(to int) instruction {
-			return timeZoneInstruction(v.reg, to, clock, (*zone.Converter).ToInstant)
-		}).withType(Timestamp, absoluteTime)
-	}
-	return toInstant(x), toInstant(y)
+	return b.toInstant(x), b.toInstant(y)
 }
 
-// hasZone reports whether local times differ from instants.
-func (b *programBuilder) hasZone() bool { return b.p.timeZone != "" && !b.p.former.UTCDates }
+// toInstant converts a date or local time to an instant in the job's zone.
+func (b *programBuilder) toInstant(v typedRegister) typedRegister {
+	if b.clock == nil || v.timeKind.isInstant() {
+		return v
+	}
+	return b.addInstruction(v.n, Timestamp, func(to int) instruction {
+		return timeZoneInstruction(v.reg, to, b.clock, (*zone.Converter).ToInstant)
+	}).withType(Timestamp, absoluteTime)
+}
 
 func (b *programBuilder) compileIn(n *Node) typedRegister {
 	x := b.compile(n.Args[0])

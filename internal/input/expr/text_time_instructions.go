@@ -8,7 +8,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -279,29 +278,24 @@ func castInstruction(x, to int, from, typ Type) instruction {
 		})
 	case typ == Double:
 		return conversionInstruction(x, to, vectorTexts, vectorFloats, func(s string) (float64, bool) { return parseNumber(strings.TrimSpace(s)) })
-	case typ == Boolean:
-		return conversionInstruction(x, to, vectorTexts, vectorBools, func(s string) (uint8, bool) {
-			switch strings.ToLower(strings.TrimSpace(s)) {
-			case "true", "t", "yes", "y", "1":
-				return 1, true
-			case "false", "f", "no", "n", "0":
-				return 0, true
-			}
-			return 0, false
-		})
 	}
-	return parseTimeInstruction(x, to, false)
+	return conversionInstruction(x, to, vectorTexts, vectorBools, func(s string) (uint8, bool) {
+		switch strings.ToLower(strings.TrimSpace(s)) {
+		case "true", "t", "yes", "y", "1":
+			return 1, true
+		case "false", "f", "no", "n", "0":
+			return 0, true
+		}
+		return 0, false
+	})
 }
 
-// parseTimeInstruction casts texts to times. If readsDigits is true, 20260301 is a date.
-func parseTimeInstruction(x, to int, readsDigits bool) instruction {
+// parseTimeInstruction casts texts to local times in the zone of clock. If readsDigits is true, 20260301 is a date.
+func parseTimeInstruction(x, to int, clock *zone.Converter, readsDigits bool) instruction {
 	return conversionInstruction(x, to, vectorTexts, vectorInts, func(s string) (int64, bool) {
-		s = strings.TrimSpace(s)
-		t, err := tidemill.ParseTime(s)
-		if err != nil && readsDigits {
-			n, _ := strconv.ParseInt(s, 10, 64)
-			millis, ok := zone.ParseDigits(n)
-			return 1000 * millis, ok
+		t, zoned, err := zone.ParseText(strings.TrimSpace(s), readsDigits)
+		if zoned {
+			return clock.Again().ToWallClock(t.UnixMicro()), true
 		}
 		return t.UnixMicro(), err == nil
 	})
