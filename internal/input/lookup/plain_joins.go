@@ -40,6 +40,9 @@ func (r *Resolver) Resolve(l tidemill.Lookup, joined *arrow.Schema, table Input)
 	if l, err = Resolve(l, joined, table.Schema); err != nil {
 		return l, err
 	}
+	if err := cmp.Or(table.checkTextTimes(l.Time), r.Events.checkTextTimes(l.At)); err != nil {
+		return l, err
+	}
 	if l.Time == "" && !l.Current {
 		if err := r.chooseTimes(&l, table); err != nil {
 			return l, err

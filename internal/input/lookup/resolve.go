@@ -74,15 +74,18 @@ func resolvePair(l *tidemill.Lookup, theirs, own *string, table, events *arrow.S
 		if _, ok := expr.TypeOf(f.Type); !ok && !times {
 			return tidemill.Invalid("column %q is of type %s, which cannot be a key", "join by numbers, texts or times", f.Name, f.Type)
 		}
-		isEnd := f.Name == l.End.Column && !IsCalendar(l) // a column that is still empty is read as text
-		if times && !isTime(f) && !isNumber(f) && !isEnd && !(feature.IsText(f.Type) && namesTime(f.Name)) {
-			return tidemill.Invalid("column %q is not a timestamp", "name a column of dates, timestamps or Unix times", f.Name)
+		if times && !isTime(f) && !isNumber(f) && !feature.IsText(f.Type) {
+			return noTimeError(f.Name)
 		}
 	}
 	if !times && isTime(a) != isTime(b) {
 		return tidemill.Invalid("only one of the keys %s.%s and %s is a time, so no row would be found", "give both the same type", l.Topic, a.Name, b.Name)
 	}
 	return nil
+}
+
+func noTimeError(column string) error {
+	return tidemill.Invalid("column %q is not a timestamp", "name a column of dates, timestamps or Unix times", column)
 }
 
 func findColumn(schema *arrow.Schema, owner, name string) (arrow.Field, error) {

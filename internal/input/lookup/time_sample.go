@@ -53,6 +53,18 @@ func (in Input) HoldsTimes(f arrow.Field) (bool, error) {
 	return slices.Contains(names, f.Name), err
 }
 
+// checkTextTimes refuses the named column if it has texts, and neither they nor the name suggest times.
+func (in Input) checkTextTimes(name string) error {
+	f, ok := colname.Field(in.Schema, name)
+	if !ok || !feature.IsText(f.Type) || namesTime(name) {
+		return nil
+	}
+	if holdsTimes, err := in.HoldsTimes(f); err != nil || holdsTimes {
+		return err
+	}
+	return noTimeError(name)
+}
+
 // timeColumns returns the columns that hold times, whether as timestamps, dates, texts or numbers. If elapsed is true, the events' time
 // is the column at, which counts from an arbitrary start.
 func (in Input) timeColumns(at string, elapsed bool) (names []string, err error) {

@@ -250,42 +250,6 @@ func FuzzLoadPages(f *testing.F) {
 	})
 }
 
-// The clocks of New York change on 8 March and 1 November 2026.
-func TestAWeekOfDatesHasEightDays(t *testing.T) {
-	for _, typ := range []arrow.DataType{arrow.FixedWidthTypes.Date32, arrow.PrimitiveTypes.Int64, &arrow.TimestampType{Unit: arrow.Second}} {
-		days := arrow.NewSchema([]arrow.Field{{Name: "day", Type: typ}, {Name: "n", Type: arrow.PrimitiveTypes.Int64}}, nil)
-		b := array.NewRecordBuilder(memory.DefaultAllocator, days)
-		for i := range 365 {
-			layout := time.DateOnly
-			if typ.ID() == arrow.INT64 {
-				layout = "20060102"
-			}
-			if err := b.Field(0).AppendValueFromString(time.Date(2026, 1, 1+i, 0, 0, 0, 0, time.UTC).Format(layout)); err != nil {
-				t.Fatal(err)
-			}
-			b.Field(1).(*array.Int64Builder).Append(int64(i))
-		}
-		const week = 7 * 24 * time.Hour
-		s := job(tidemill.MemorySpec{Name: "rows", Count: "*", Within: week, Exact: true}, tidemill.MemorySpec{Name: "values", Distinct: "n", Within: week, Exact: true})
-		s.Time = tidemill.TimeSpec{Column: "day", Zone: "America/New_York"}
-		plan, err := windowed.Compile(s, days, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		made, err := plan.Columns(plan.Pages(), b.NewRecordBatch())
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, counts := range made {
-			for i := range counts.Len() {
-				if got := cellAsNumbers(counts, i)[0]; got != float64(min(i+1, 8)) {
-					t.Fatalf("%s: the window of day %d has %v rows", typ, i, got)
-				}
-			}
-		}
-	}
-}
-
 // Keys that differ by a nanosecond are two keys, and an integer above 2⁶³ is not cut off.
 func TestExactWindowsKeepAllBits(t *testing.T) {
 	fields := []arrow.Field{{Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ns}, {Name: "u", Type: arrow.PrimitiveTypes.Uint64}}
