@@ -84,13 +84,10 @@ func TestSubqueriesFollowTheZone(t *testing.T) {
 		{"k ts; 1 1741795200", "k d; 1 1741190400; 1 1741190401", "", "[1]"},
 		{"k ts:instant; 1 2025-03-12T16:00:00Z", "k d:instant; 1 2025-03-07T04:00:00Z; 1 2025-03-07T05:00:00Z", "d >= '2025-03-07'", "[1]"},
 	} {
-		events, rows := inputOf(t, c.events), inputOf(t, c.table)
 		l := tidemill.Lookup{Name: "n", Topic: "t", Keys: []string{"k"}, By: []string{"k"}, Time: "d", At: "ts", Back: time.Millisecond}
 		l.Aggregate = &tidemill.LookupAggregate{Function: "count", Where: c.where, Within: 7*24*time.Hour - 2*time.Millisecond}
-		r := Resolver{Events: events, Job: &tidemill.Spec{Time: tidemill.TimeSpec{Zone: "America/New_York"}}}
-		l = must(r.Resolve(l, events.Schema, rows))
-		table := must(NewTable(DefinitionOf(&l), rows.Schema))
-		joined, _, err := NewJoiner([]tidemill.Lookup{l}, events.Schema).Join([]*Table{filled(t, table, rows)}, Events{Rows: batchOfInput(events)})
+		l, rows, table := loadLookup(t, l, tidemill.TimeSpec{Zone: "America/New_York"}, c.events, c.table)
+		joined, _, err := NewJoiner([]tidemill.Lookup{l}, rows.Schema()).Join([]*Table{table}, Events{Rows: rows})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,31 +97,15 @@ func TestSubqueriesFollowTheZone(t *testing.T) {
 	}
 }
 
-func batchOfInput(in Input) (all arrow.RecordBatch) {
-	_ = in.Sample(0, func(rows arrow.RecordBatch) { all = rows }) // inputOf has one batch, and never fails
-	return all
-}
-
 // The 2nd of November 2025 has 25 hours in New York.
 func TestACalendarInDigitsHasWholeDays(t *testing.T) {
-	events, rows := inputOf(t, "ts:local; 2025-11-02T23:30:00; 2025-11-03T00:00:00"), inputOf(t, "day v; 20251102 7")
 	l := tidemill.Lookup{Name: "t", Topic: "t", Time: "day", At: "ts", End: tidemill.LookupEnd{Column: "day", Offset: 24 * time.Hour}}
-	r := Resolver{Events: events, Job: &tidemill.Spec{Time: tidemill.TimeSpec{Zone: "America/New_York"}}}
-	l = must(r.Resolve(l, events.Schema, rows))
-	table := must(NewTable(DefinitionOf(&l), rows.Schema))
-	joined, _, err := NewJoiner([]tidemill.Lookup{l}, events.Schema).Join([]*Table{filled(t, table, rows)}, Events{Rows: batchOfInput(events)})
+	l, rows, table := loadLookup(t, l, tidemill.TimeSpec{Zone: "America/New_York"}, "ts:local; 2025-11-02T23:30:00; 2025-11-03T00:00:00", "day v; 20251102 7")
+	joined, _, err := NewJoiner([]tidemill.Lookup{l}, rows.Schema()).Join([]*Table{table}, Events{Rows: rows})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got := fmt.Sprint(column(joined, "t.v")); got != "[7 (null)]" {
 		t.Errorf("the events get %s", got)
 	}
-}
-
-func filled(t *testing.T, table *Table, rows Input) *Table {
-	t.Helper()
-	if err := table.Add(batchOfInput(rows), Origin{}); err != nil {
-		t.Fatal(err)
-	}
-	return table
 }

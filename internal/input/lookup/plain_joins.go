@@ -94,8 +94,8 @@ func (r *Resolver) chooseTimes(l *tidemill.Lookup, table Input) error {
 		return err
 	}
 	rule := feature.TimeRule{Zone: clock, NoDigits: elapsed}
-	columns, err := table.timeColumns(at.Name, elapsed)
-	columns = slices.DeleteFunc(columns, func(name string) bool { return slices.Contains(l.Keys, name) || IsChangeColumn(name) })
+	columns, doubtful, err := table.timeColumns(at.Name, elapsed)
+	columns = slices.DeleteFunc(slices.Concat(columns, doubtful), func(name string) bool { return slices.Contains(l.Keys, name) || IsChangeColumn(name) })
 	if err != nil || len(columns) == 0 {
 		return err
 	}
@@ -105,7 +105,7 @@ func (r *Resolver) chooseTimes(l *tidemill.Lookup, table Input) error {
 	}
 	eventColumns := []string{at.Name}
 	if at.Name == "" {
-		if eventColumns, err = r.Events.timeColumns("", false); err != nil {
+		if eventColumns, _, err = r.Events.timeColumns("", false); err != nil {
 			return err
 		}
 	}
@@ -115,6 +115,9 @@ func (r *Resolver) chooseTimes(l *tidemill.Lookup, table Input) error {
 	}
 
 	c := timeChoice{l: l, rows: rows, events: events, eventColumns: events.likelyEventTimes(), hasDeletes: table.Schema.HasField(DeletedColumn)}
+	rows.columns = slices.DeleteFunc(rows.columns, func(name string) bool {
+		return slices.Contains(doubtful, name) && !areOfPeriod(rows.times[name], events.times[cmp.Or(c.eventColumns...)])
+	})
 	column, err := c.tableTime()
 	switch {
 	case err != nil || column == "":

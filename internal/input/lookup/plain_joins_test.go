@@ -51,6 +51,7 @@ func TestPlainJoinsAreMadeAsOfTheEvent(t *testing.T) {
 		{"dates", orders, "id changed:date; 1 2026-01-01; 1 2026-03-05", "changed <= ts"},
 		{"text", orders, "id stand:text; 1 2026-01-01; 1 2026-03-05T10:00:00Z", "stand <= ts"},
 		{"Unix times", orders, "id updatedAt; 1 1700000000; 1 1800000000", "updatedAt <= ts"},
+		{"Unix times under any name", orders, "id phone blocked_on; 1 1900000000 1772500000", "blocked_on <= ts"},
 		{"digits", orders, "id d; 1 20260101; 1 20260305", "d <= ts"},
 		{"validity", orders, "id birth:date valid_from:date valid_to:date; 1 1990-01-01 2026-01-01 2026-03-05; 1 1990-01-01 2026-03-05 9999-12-31", "valid_from <= ts"},
 		{"outcomes", orders, "id ts:date; 1 2026-03-05", "ts <= ts"},

@@ -106,7 +106,7 @@ func (s *Survey) Findings(i int) (notes []string, err error) {
 		return notes, tidemill.Invalid("no row of table %s is valid at the time of an event", "check the end of the rows in ON, or leave it out so that a row holds until the next one", l.Topic)
 	case c.Found == 0 && c.TooEarly > 0:
 		return notes, tidemill.Invalid("all events are earlier than their rows in table %s, whose oldest time is %s", "if "+l.Time+
-			" is the time of loading, start the job there or join the table without it", l.Topic, oldest)
+			" is the time of loading, start the job there, or compare no times and write "+l.Topic+" "+CurrentClause, l.Topic, oldest)
 	case c.Found == 0:
 		err := tidemill.Invalid("no event finds its key in topic %s: the events have keys such as %q in %s, and the topic such as %q in %s",
 			"compare other columns, or write the keys alike", l.Topic, s.keys[i], strings.Join(l.By, ", "), stats.SomeKey, strings.Join(l.Keys, ", "))

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/series"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
@@ -49,7 +50,7 @@ func (in Input) HoldsTimes(f arrow.Field) (bool, error) {
 	if isTime(f) {
 		return true, nil
 	}
-	names, err := in.timeColumns("", false)
+	names, _, err := in.timeColumns("", false)
 	return slices.Contains(names, f.Name), err
 }
 
@@ -66,8 +67,9 @@ func (in Input) checkTextTimes(name string) error {
 }
 
 // timeColumns returns the columns that hold times, whether as timestamps, dates, texts or numbers. If elapsed is true, the events' time
-// is the column at, which counts from an arbitrary start.
-func (in Input) timeColumns(at string, elapsed bool) (names []string, err error) {
+// is the column at, which counts from an arbitrary start. doubtful lists the numbers that may be Unix times, although their names
+// do not say so.
+func (in Input) timeColumns(at string, elapsed bool) (names, doubtful []string, err error) {
 	numbers := map[string]feature.TimeNumbers{}
 	values, times := map[string]int{}, map[string]int{}
 	err = in.Sample(typeSample, func(rows arrow.RecordBatch) {
@@ -92,13 +94,15 @@ func (in Input) timeColumns(at string, elapsed bool) (names []string, err error)
 		case len(n) == 0 || n.AreElapsed():
 			holdsTimes = (len(n) == 0 || elapsed) && (namesMoment(f.Name) || f.Name == at)
 		default:
-			holdsTimes = namesTime(f.Name) || n.AreDates()
+			if holdsTimes = namesTime(f.Name) || n.AreDates(); !holdsTimes {
+				doubtful = append(doubtful, f.Name)
+			}
 		}
 		if holdsTimes {
 			names = append(names, f.Name)
 		}
 	}
-	return names, err
+	return names, doubtful, err
 }
 
 // A timeSample holds the keys and times of some rows.
@@ -149,6 +153,20 @@ func (s *timeSample) missingShare(name string) float64 {
 		}
 	}
 	return float64(missing) / float64(max(1, len(s.keys)))
+}
+
+// areOfPeriod reports whether nearly all times lie around the period of the events' times, and some are later than its start. Numbers
+// that are no times hardly do.
+func areOfPeriod(times, events []int64) bool {
+	const year = 365 * series.DayMillis
+	isMissing := func(t int64) bool { return t == feature.NoTime || t == 0 }
+	times, events = slices.DeleteFunc(slices.Clone(times), isMissing), slices.DeleteFunc(slices.Clone(events), isMissing)
+	if len(times) == 0 || len(events) == 0 {
+		return false
+	}
+	first, last, all := slices.Min(events), slices.Max(events), float64(len(times))
+	near := slices.DeleteFunc(times, func(t int64) bool { return t < first-5*year || t > last+year })
+	return float64(len(near)) >= most*all && slices.Max(near) > first
 }
 
 // firstTimes returns the earliest time of each key in a column.
