@@ -8,7 +8,7 @@ import (
 // The test runs only the check that precedes a command, so nothing is dialled.
 func TestEmptyAddressesAreRefused(t *testing.T) {
 	for _, c := range []struct{ command, flag string }{
-		{"produce", "kafka"}, {"produce", "stream-url"}, {"submit", "server"}, {"delete", "data-dir"}, {"predict", "serving"}, {"start", "store"}, {"start", "stream"},
+		{"produce", "kafka"}, {"produce", "stream-url"}, {"submit", "server"}, {"jobs", "data-dir"}, {"predict", "serving"}, {"start", "store"}, {"start", "stream"},
 	} {
 		for value, isRefused := range map[string]bool{"": true, "somewhere": false} {
 			root := newRootCommand(&app{})

@@ -260,7 +260,8 @@ func TestJSONRecords(t *testing.T) {
 		{"a.b.c:int64 l:int64_list", `{"a": {"b": null}, "l": [1, 2]}`, "(null)|[1,2]"},
 		{"a.b:int64", `{"a": 1}`, "error: object expected"},
 		{"s:timestamp ms:timestamp us:timestamp ns:timestamp", `{"s": 1706702400.0, "ms": "1706702400000", "us": 1706702400000000, "ns": 1706702400000000000}`, noon + strings.Repeat("|"+noon, 3)},
-		{"t:timestamp", `{"t": 20240131}`, "error: not a Unix time"},
+		{"t:timestamp", `{"t": 20240131}`, "2024-01-31T00:00:00Z"},
+		{"t:timestamp", `{"t": 20240132}`, "error: not a Unix time"},
 		{"t:timestamp:ms", `{"t": -1500}`, "1969-12-31T23:59:58.5Z"},
 	} {
 		expect(t, tidemill.KafkaSpec{Format: tidemill.KafkaJSON, Schema: columnList(c.columns), Deletes: tidemill.ChangeSkip}, []byte(c.record), c.want)
