@@ -16,7 +16,6 @@ import (
 // programBuilder compiles nodes into a Program. It must compile each node only once, because compiling a node twice doubles
 // the cost at every level of nesting. For the same reason, it formats a node only when it fails.
 type programBuilder struct {
-	clock   *zone.Converter // the zone of local times; nil if they are in UTC
 	schema  *arrow.Schema
 	files   *modelFiles
 	suggest bool
@@ -224,7 +223,7 @@ func (b *programBuilder) compileTimeLiteral(n *Node) typedRegister {
 		fail(n.At, "write '2026-01-31' or '2026-01-31 12:00:00'", "%s is not a valid time", QuoteText(truncateForMessage(n.Name)))
 	}
 	v := constantRegister(b, n, Timestamp, t.UnixMicro(), vectorInts)
-	if zoned && b.clock != nil {
+	if zoned && b.hasZone() {
 		v.timeKind = utcTime
 	}
 	return v
@@ -314,8 +313,8 @@ func (b *programBuilder) compileCast(n *Node, v typedRegister, to Type) typedReg
 		switch {
 		case to == BigInt && v.typ == Double && v.floatKind == decimal:
 			return conversionInstruction(v.reg, reg, vectorFloats, vectorInts, roundHalfAwayFromZero)
-		case to == Timestamp:
-			return parseTimeInstruction(v.reg, reg, b.clock, !b.p.former.DaysAsSeconds)
+		case to == Timestamp && !b.p.former.DaysAsSeconds:
+			return parseTimeInstruction(v.reg, reg, true)
 		case to == VarChar && v.typ == Double && v.floatKind == decimal:
 			return conversionInstruction(v.reg, reg, vectorFloats, vectorTexts, func(x float64) (string, bool) { return strconv.FormatFloat(x, 'f', v.places, 64), true })
 		case to == VarChar && v.typ == Double && v.floatKind == float:

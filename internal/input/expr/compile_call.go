@@ -33,9 +33,6 @@ func (b *programBuilder) compileExtract(n *Node) typedRegister {
 		fail(n.Args[0].At, "give a column of times", "%s is %s, not a time", arg, v.typ.describe())
 	}
 	if n.Name == "EPOCH" {
-		if v.n.Op != OpZone { // the wall clock of a named zone is not in the job's
-			v = b.toInstant(v)
-		}
 		return b.addInstruction(n, Double, func(to int) instruction { return epochSecondsInstruction(v.reg, to) })
 	}
 	return b.addInstruction(n, BigInt, func(to int) instruction { return extractInstruction(v.reg, to, n.Name) })
@@ -44,12 +41,7 @@ func (b *programBuilder) compileExtract(n *Node) typedRegister {
 // compileAtTimeZone compiles AT TIME ZONE, which converts absolute times to local times in a zone, and local times to absolute
 // times.
 func (b *programBuilder) compileAtTimeZone(n *Node) typedRegister {
-	ofJob := b.clock
-	if n.Args[0].Op == OpCast { // the statement names the zone of the text
-		b.clock = nil
-	}
 	v := b.compile(n.Args[0])
-	b.clock = ofJob
 	arg := truncatedExprStringer{n.Args[0]}
 	switch {
 	case v.typ == Null:

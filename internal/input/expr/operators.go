@@ -137,23 +137,26 @@ func (b *programBuilder) toCommonType(n *Node, x, y typedRegister, comparing boo
 	return x, y
 }
 
-// toCommonTimeKind converts a date or local time to an instant if the other time is an instant.
+// toCommonTimeKind converts a date or local time to an instant in the job's zone if the other time is an instant. A cast text stays as
+// it is, because it may have had an offset.
 func (b *programBuilder) toCommonTimeKind(x, y typedRegister) (typedRegister, typedRegister) {
-	if x.timeKind.isInstant() == y.timeKind.isInstant() {
+	if !b.hasZone() || x.timeKind.isInstant() == y.timeKind.isInstant() {
 		return x, y
 	}
-	return b.toInstant(x), b.toInstant(y)
+	clock, _ := zone.New(b.p.timeZone) // the check of the job reports an unknown zone
+	toInstant := func(v typedRegister) typedRegister {
+		if v.timeKind.isInstant() || v.n.Op == OpCast {
+			return v
+		}
+		return b.addInstruction(v.n, Timestamp, func(to int) instruction {
+			return timeZoneInstruction(v.reg, to, clock, (*zone.Converter).ToInstant)
+		}).withType(Timestamp, absoluteTime)
+	}
+	return toInstant(x), toInstant(y)
 }
 
-// toInstant converts a date or local time to an instant in the job's zone.
-func (b *programBuilder) toInstant(v typedRegister) typedRegister {
-	if b.clock == nil || v.timeKind.isInstant() {
-		return v
-	}
-	return b.addInstruction(v.n, Timestamp, func(to int) instruction {
-		return timeZoneInstruction(v.reg, to, b.clock, (*zone.Converter).ToInstant)
-	}).withType(Timestamp, absoluteTime)
-}
+// hasZone reports whether local times differ from instants.
+func (b *programBuilder) hasZone() bool { return b.p.timeZone != "" && !b.p.former.UTCDates }
 
 func (b *programBuilder) compileIn(n *Node) typedRegister {
 	x := b.compile(n.Args[0])

@@ -6,7 +6,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // Program computes an expression. It is immutable and safe for concurrent use.
@@ -86,9 +85,6 @@ func Compile(n *Node, schema *arrow.Schema, former tidemill.Former, timeZone str
 func compileWithFiles(n *Node, schema *arrow.Schema, former tidemill.Former, timeZone string, f *modelFiles, suggest bool) (p *Program, err error) {
 	defer RecoverParseError(&err)
 	b := programBuilder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f, former: former, timeZone: timeZone}}
-	if !former.UTCDates {
-		b.clock, _ = zone.New(timeZone) // the check of the job reports an unknown zone
-	}
 	v := b.compile(n)
 	if v.typ == Null {
 		fail(n.At, "cast it: CAST(NULL AS DOUBLE)", "%s is always null", truncateForMessage(n.String()))

@@ -278,25 +278,24 @@ func castInstruction(x, to int, from, typ Type) instruction {
 		})
 	case typ == Double:
 		return conversionInstruction(x, to, vectorTexts, vectorFloats, func(s string) (float64, bool) { return parseNumber(strings.TrimSpace(s)) })
+	case typ == Boolean:
+		return conversionInstruction(x, to, vectorTexts, vectorBools, func(s string) (uint8, bool) {
+			switch strings.ToLower(strings.TrimSpace(s)) {
+			case "true", "t", "yes", "y", "1":
+				return 1, true
+			case "false", "f", "no", "n", "0":
+				return 0, true
+			}
+			return 0, false
+		})
 	}
-	return conversionInstruction(x, to, vectorTexts, vectorBools, func(s string) (uint8, bool) {
-		switch strings.ToLower(strings.TrimSpace(s)) {
-		case "true", "t", "yes", "y", "1":
-			return 1, true
-		case "false", "f", "no", "n", "0":
-			return 0, true
-		}
-		return 0, false
-	})
+	return parseTimeInstruction(x, to, false)
 }
 
-// parseTimeInstruction casts texts to local times in the zone of clock. If readsDigits is true, 20260301 is a date.
-func parseTimeInstruction(x, to int, clock *zone.Converter, readsDigits bool) instruction {
+// parseTimeInstruction casts texts to times. If readsDigits is true, 20260301 is a date.
+func parseTimeInstruction(x, to int, readsDigits bool) instruction {
 	return conversionInstruction(x, to, vectorTexts, vectorInts, func(s string) (int64, bool) {
-		t, zoned, err := zone.ParseText(strings.TrimSpace(s), readsDigits)
-		if zoned {
-			return clock.Again().ToWallClock(t.UnixMicro()), true
-		}
+		t, _, err := zone.ParseText(strings.TrimSpace(s), readsDigits)
 		return t.UnixMicro(), err == nil
 	})
 }

@@ -47,7 +47,7 @@ func (c *settingsChooser) buildFeatures() []tidemill.FeatureSpec {
 				c.addComputedNumber(&b, f.name+".years", f.years)
 			}
 			if f.clock {
-				at := c.timeOfDayToHoursExpr(f.name)
+				at := timeOfDayToHoursExpr(f.name)
 				c.addComputedNumber(&b, f.name+".hours", at)
 				b.add(tidemill.FeatureSpec{Column: c.addComputedColumn(&b, f.name+".hour", "FLOOR("+at+")"), Hash: &tidemill.HashSpec{}})
 			}
@@ -69,12 +69,8 @@ func (c *settingsChooser) columnsWithRecordedUse() map[string]bool {
 }
 
 // timeOfDayToHoursExpr returns the expression that converts a time of day to hours.
-func (c *settingsChooser) timeOfDayToHoursExpr(column string) string {
-	at := "CAST('1970-01-01 ' || TRIM(" + quoteColumn(column) + ") AS TIMESTAMP)"
-	if c.s.Time.Zone != "" {
-		at += " AT TIME ZONE 'UTC'"
-	}
-	return "EXTRACT(EPOCH FROM " + at + ") / 3600"
+func timeOfDayToHoursExpr(column string) string {
+	return "EXTRACT(EPOCH FROM CAST('1970-01-01 ' || TRIM(" + quoteColumn(column) + ") AS TIMESTAMP)) / 3600"
 }
 
 // addComputedColumn adds a computed column to the job and returns its name, which is the requested name or a variant of it.

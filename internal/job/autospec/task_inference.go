@@ -186,7 +186,7 @@ func (c *Chooser) Infer(f arrow.Field, adapt func(*Use)) {
 // AddHoursColumn adds a computed column that holds a column's times of day as a number of hours, and returns its name.
 func (c *Chooser) AddHoursColumn(column string) string {
 	s := c.settings
-	return s.addComputedColumn(&featureBuilder{names: s.columnsWithRecordedUse()}, column+".hours", s.timeOfDayToHoursExpr(column))
+	return s.addComputedColumn(&featureBuilder{names: s.columnsWithRecordedUse()}, column+".hours", timeOfDayToHoursExpr(column))
 }
 
 // AddComputedColumn adds a computed column to the job, and returns its name. That is want, unless a column of schema or of the
