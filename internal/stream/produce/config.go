@@ -38,7 +38,7 @@ type Config struct {
 	// they got there. They are skipped. It applies only to a topic with one partition.
 	There int64
 	// IsCompared is true if the caller has compared the input with the topic, so that the rows after There are new. Otherwise a file
-	// that begins like an earlier one and then differs is refused.
+	// that begins like an earlier one and then differs may be refused.
 	IsCompared bool
 	// The field As names a file whose rows Stdin supplies in full, but in another order. A later run then treats that
 	// file as already produced.

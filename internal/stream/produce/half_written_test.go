@@ -159,3 +159,30 @@ func TestHalfWrittenFirstRow(t *testing.T) {
 		}
 	}
 }
+
+func TestChangedFileIsNoted(t *testing.T) {
+	s := mem.New(mem.Config{})
+	for want, text := range []string{"id,n\n0,1\n1,2\n", "id,n\n0,1\n1,3\n"} {
+		notes := 0
+		res, err := Run(t.Context(), s, Config{Topic: "t", Files: []string{write(t, "a.csv", text)}, Warn: func(_, _ string) { notes++ }})
+		if err != nil || notes != want || res.Rows != 2 {
+			t.Errorf("%+v, %d notes, %v; want %d", res, notes, err, want)
+		}
+	}
+}
+
+func TestChangedFileWithTimesIsRefused(t *testing.T) {
+	s := mem.New(mem.Config{})
+	produce := func(last, id string) (Result, error) {
+		return Run(t.Context(), s, Config{Topic: "t", Files: []string{write(t, "a.csv", "day,n\n2026-03-01,1\n2026-03-02,"+last+"\n")}, ID: id})
+	}
+	if _, err := produce("2", ""); err != nil {
+		t.Fatal(err)
+	}
+	if res, err := produce("3", ""); !errors.Is(err, tidemill.ErrInvalid) || res.Rows != 0 {
+		t.Errorf("a changed file: %+v, %v", res, err)
+	}
+	if res, err := produce("3", "corrected"); err != nil || res.Rows != 2 {
+		t.Errorf("with an id: %+v, %v", res, err)
+	}
+}

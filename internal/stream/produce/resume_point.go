@@ -8,6 +8,8 @@ import (
 	"os"
 	"slices"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
@@ -66,8 +68,7 @@ func (r *runner) findResumePoint(ctx context.Context, rs file.Rows) error {
 		begun, err := r.findStoredProgress(ctx, growingFilePrefix(r.in.format, file.HashThroughFirstRow(rs), n, r.in.settings))
 		if !begun || err != nil {
 			if err == nil && n > 0 && !r.cfg.IsCompared {
-				return tidemill.Invalid("%s begins like a file in topic %q and then differs or ends earlier, so its rows may be there already",
-					"if it replaces that file, produce it into a new topic; to append all its rows, produce it alone with --id NAME", r.in.name, r.cfg.Topic)
+				return r.checkSameBeginning()
 			}
 			return err
 		}
@@ -75,6 +76,17 @@ func (r *runner) findResumePoint(ctx context.Context, rs file.Rows) error {
 			return err
 		}
 	}
+}
+
+// checkSameBeginning refuses a file whose first row, with its time, also begins another file in the topic. Rows without a time are often
+// equal by chance, so their file only gets a note.
+func (r *runner) checkSameBeginning() error {
+	if slices.ContainsFunc(r.info.Schema.Fields(), func(f arrow.Field) bool { return f.Type.ID() == arrow.TIMESTAMP || f.Type.ID() == arrow.DATE32 }) {
+		return tidemill.Invalid("%s begins like a file in topic %q and then differs or ends earlier, so its rows may be there already",
+			"if it replaces that file, produce it into a new topic; to append all its rows, produce it alone with --id NAME", r.in.name, r.cfg.Topic)
+	}
+	r.in.options.Warn("the file begins like one in the topic and then differs or ends earlier, so it counts as another file, and all its rows are appended")
+	return nil
 }
 
 // checkOnlyRowWasWhole returns an error if the topic's only row is the half-written first row of the input. The input's key prefix has

@@ -18,8 +18,8 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 )
 
-// A file that grows between runs has each row in the topic once. A different file with the same beginning is refused,
-// unless it is known to be new.
+// A file that grows between runs has each row in the topic once. A different file with the same beginning is appended
+// in full.
 func TestGrown(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := mem.New(mem.Config{})
@@ -42,11 +42,7 @@ func TestGrown(t *testing.T) {
 		}
 		other := strings.Replace(numbered(n), "\n1,", "\n1000,", 1) // this file differs only in its second row
 		cfg.Files = []string{write(t, "other.csv", other)}
-		if res, err := Run(t.Context(), s, cfg); !errors.Is(err, tidemill.ErrInvalid) || res.Rows != 0 {
-			rt.Fatalf("a changed file: %+v, %v", res, err)
-		}
 		for _, want := range []int64{int64(n), 0} {
-			cfg.IsCompared = want > 0
 			if res, err := Run(t.Context(), s, cfg); err != nil || res.Rows != want {
 				rt.Fatalf("another file of %d rows: %+v, %v", n, res, err)
 			}
