@@ -89,7 +89,8 @@ func TestRefusedBodies(t *testing.T) {
 		{"keys=a", row, `no parameter "keys"`, nil},
 		{"key=b", row, "no key column", nil},
 		{"partitions=0", row, "parameter partitions", nil},
-		{"dates=ymd", row, "order of dates", nil},
+		{"dates=dym", row, "order of dates", nil},
+		{"dates=ymd", row, "is no log", nil},
 	} {
 		if _, err := post(a, c.query, c.body, c.header...); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%q, %q, %v: %v, want %q", c.query, c.body, c.header, err, c.says)
