@@ -17,7 +17,7 @@ import (
 
 // These parts of TestAllTasksAsOperated check that pipes, replicas and the judge pass over no rows in silence.
 
-// checkPipesAccountForRecords copies Kafka topics in which every fifth record cannot be read, and scores a topic.
+// checkPipesAccountForRecords copies Kafka topics in which every fifth record cannot be read.
 func (c *operatedCluster) checkPipesAccountForRecords() {
 	kafka, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "json", "csv", "avro", "protobuf"))
 	c.must(err)
@@ -46,7 +46,16 @@ func (c *operatedCluster) checkPipesAccountForRecords() {
 		const form = `WITH (stream.kafka.brokers = '["%s"]', stream.kafka.format = '%s', stream.kafka.%s) SELECT n FROM %[2]s WHERE n >= 10`
 		c.checkPipeCounts("from_"+format, fmt.Sprintf(form, kafka.ListenAddrs()[0], format, f.schema), 50, 10)
 	}
-	c.checkPipeCounts("scored", "SELECT *, PREDICT(classify) AS p FROM orders QUALIFY amount > 50", operatedEnd*ordersPerDay, 0)
+}
+
+const scoredOrders = "SELECT *, PREDICT(classify) AS p FROM orders QUALIFY amount > 50"
+
+// checkIncompleteJoinIsRefused submits a pipe whose model needs the logins that only the model's checkpoints still hold.
+func (c *operatedCluster) checkIncompleteJoinIsRefused() {
+	out, err := c.bin.Run(c.t.Context(), c.asAdmin("submit", writeText(c.t, "pipe.sql", "INSERT INTO again "+scoredOrders))...)
+	if err == nil || !strings.Contains(err.Error(), "the join would be incomplete") {
+		c.t.Errorf("a pipe that lacks the old logins prints %s: %v", out, err)
+	}
 }
 
 // checkPipeCounts runs a pipe to the end. Each record must be in its target, be filtered out, or have a dead letter.

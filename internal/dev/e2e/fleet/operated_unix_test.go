@@ -37,7 +37,9 @@ func TestAllTasksAsOperated(t *testing.T) {
 	original.submitAllTasks()
 	original.produceDays(submitDay, historyDays)
 	original.labelChampions()
+	original.checkPipeCounts("scored", scoredOrders, historyDays*ordersPerDay, 0)
 	original.dropOldLogins()
+	original.checkIncompleteJoinIsRefused()
 	backup := original.backUpUnderLoad()
 	original.finishTraining()
 	want := map[string][]string{}
