@@ -9,14 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/system/retry"
-	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // Run appends cfg's input to its topic, and returns when every row is durable or at the first error. The Result is
@@ -209,57 +206,6 @@ func (r *runner) refreshTopicInfo(ctx context.Context) (err error) {
 	return nil
 }
 
-// ensureTopic creates the topic, or extends its schema so that it can hold rows of schema.
-func (r *runner) ensureTopic(ctx context.Context, schema *arrow.Schema) error {
-	if r.topic == nil {
-		t, err := callWithRetry(ctx, r, func(ctx context.Context) (source.Topic, error) {
-			return r.stream.Create(ctx, r.cfg.Topic, r.cfg.Partitions, schema)
-		})
-		if err != nil {
-			return err
-		}
-		r.topic = t
-		if err := r.refreshTopicInfo(ctx); err != nil {
-			return err
-		}
-	}
-	if schema == r.info.Schema {
-		return nil
-	}
-	// Another producer may add columns at the same time. In that case, reread the schema and retry.
-	const tries = 5
-	for try := 1; ; try++ {
-		fields, wider := append([]arrow.Field(nil), r.info.Schema.Fields()...), false
-		for _, f := range schema.Fields() {
-			at := r.info.Schema.FieldIndices(f.Name)
-			switch {
-			case len(at) == 0:
-				f.Nullable = true
-				fields = append(fields, f)
-			case f.Name != r.cfg.KeyColumn && rows.CanWiden(fields[at[0]].Type, f.Type):
-				if err := r.checkIntsFitInFloats(ctx, f.Name); err != nil {
-					return err
-				}
-				fields[at[0]].Type, wider = f.Type, true
-			}
-		}
-		want := arrow.NewSchema(fields, nil)
-		if err := rows.CheckSchemaFitsTopic(want, schema); err != nil {
-			return fmt.Errorf("topic %q, %s: %w", r.cfg.Topic, r.in.name, err)
-		}
-		if len(fields) == r.info.Schema.NumFields() && !wider {
-			return nil
-		}
-		err := r.topic.Evolve(ctx, want)
-		if err != nil && (try == tries || !errors.Is(err, tidemill.ErrInvalid) && !errors.Is(err, tidemill.ErrConflict)) {
-			return err
-		}
-		if err := r.refreshTopicInfo(ctx); err != nil {
-			return err
-		}
-	}
-}
-
 // findStoredProgress finds how much of the input with the given key prefix each partition holds, and reports whether any holds
 // some. An input that was begun before the topic grew keeps its original number of partitions, because a row's
 // partition must not change between two runs. Inputs that are begun after the topic has grown have the partition count
@@ -426,25 +372,4 @@ func (r *runner) reportProgress(rs file.Rows) {
 		p.Read = *r.in.read
 	}
 	r.cfg.Progress(p)
-}
-
-// timeZoneWarnings returns a warning for each column of a text file whose times have an offset from UTC while the topic's
-// have none, or the reverse. A topic does not know the zone, so it cannot convert them.
-func (r *runner) timeZoneWarnings(rs file.Rows) (all []string) {
-	if r.topic == nil {
-		return nil
-	}
-	for _, c := range file.DetectedLayoutOf(rs).Columns {
-		own, _ := rs.Schema().FieldsByName(c.Name)
-		stored, _ := r.info.Schema.FieldsByName(c.Name)
-		if len(c.Samples) == 0 || len(own) == 0 || len(stored) == 0 || own[0].Type.ID() != arrow.TIMESTAMP || zone.IsLocalTimeColumn(own[0]) == zone.IsLocalTimeColumn(stored[0]) {
-			continue
-		}
-		what := "have an offset from UTC, and those of the topic have none"
-		if zone.IsLocalTimeColumn(own[0]) {
-			what = "have no offset from UTC, and those of the topic have one"
-		}
-		all = append(all, fmt.Sprintf("the times in column %q %s. They are stored as in UTC, which is wrong for a job with time.zone; write them as the topic's first rows did", c.Name, what))
-	}
-	return all
 }
