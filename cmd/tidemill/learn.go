@@ -61,7 +61,7 @@ The figures from loss to relative_error are progressive; served has those at the
 			if err := l.Job.Check(); err != nil {
 				return err
 			}
-			if given, err = input.FindTables(given...); err != nil {
+			if err := input.CheckTable(given...); err != nil {
 				return err
 			}
 			l.Table.Files, l.Table.Read.Format = given, file.Format(format)

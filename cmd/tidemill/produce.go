@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/ingest"
-	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
@@ -38,8 +37,11 @@ schema.
 
 The formats are csv, tsv, jsonl (or a JSON array of objects), libsvm, vw, Arrow and Parquet,
 selected by the file name or --format. Logs whose lines have a time are recognized by their
-content. Files may be compressed with gzip, zstd or zip. A folder stands for the tables in it. The
-file name - means standard input. It requires --id, and --format unless it is a log or JSON lines.
+content. Files may be compressed with gzip, zstd or zip. The file name - means standard input. It
+requires --id, and --format unless it is a log or JSON lines.
+
+A folder is one table, also in a bucket (s3://BUCKET/PREFIX). Subfolders such as country=DE become
+columns. --time COLUMN sorts the rows, and appends those that the topic lacks.
 
 Encoding, separator, header, decimal marks, dates and types of a text file are detected from its
 first rows. --check FILE prints the detected settings and the rows that would be refused. Ambiguous
@@ -62,6 +64,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 		Example: `  tidemill produce --check elec2.csv
   tidemill produce elec2 elec2.csv
   tidemill produce clicks day1.tsv day2.tsv --partitions 4 --key user
+  tidemill produce history s3://lake/clicks --time ts
   tidemill produce clicks day1.tsv --kafka broker1:9092,broker2:9092
   zcat events.jsonl.gz | tidemill produce events - --id events-2026 --format jsonl`,
 		Args: func(cmd *cobra.Command, given []string) error {
@@ -82,8 +85,8 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 					return tidemill.Invalid("standard input (-) and files cannot be combined", "give one or the other")
 				}
 				cfg.Stdin = a.in
-			} else if cfg.Files, err = input.ExpandPaths(given[1:]); err != nil {
-				return err
+			} else {
+				cfg.Files = given[1:]
 			}
 			o.Target.StreamWait = connect.DialTimeout
 			if cmd.Flags().Changed("timeout") {
@@ -107,6 +110,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	cmd.Flags().IntVar(&kafka.replicas, "kafka-replicas", 0, "replication factor if the Kafka topic has to be created (default: the brokers' setting)")
 	fl.IntVar(&cfg.Partitions, "partitions", 0, "partitions if the topic has to be created (default 1; tidemill topic adds partitions to an existing one)")
 	fl.StringVar(&cfg.KeyColumn, "key", "", "column to partition by (default: round robin)")
+	fl.StringVar(&o.Time, "time", "", "append the rows in the order of this column (default: the order of the files, or the topic's last --time)")
 	fl.Float64Var(&cfg.Rate, "rate", 0, "rows per second (default: as fast as the stream takes them)")
 	fl.StringVar(&format, "format", "", formatHelp)
 	addTextLayoutFlags(cmd, &cfg.Read)
@@ -118,6 +122,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	fl.IntVar(&cfg.BatchRows, "batch", 0, "maximum rows per append (default 4096)")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(strings.Split(file.FormatNames, ", "), cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("key", cobra.NoFileCompletions)
+	_ = cmd.RegisterFlagCompletionFunc("time", cobra.NoFileCompletions)
 	setFlagHelpGroup(cmd, inputGroup, "format")
 	setFlagHelpGroup(cmd, serverGroup, "server")
 	setFlagHelpGroup(cmd, kafkaGroup, "kafka-replicas")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -9,33 +10,19 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/ingest"
-	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
 // previewFileParsing prints how each file would be parsed. It fails if any row would be refused.
 func (a *app) previewFileParsing(ctx context.Context, files []string, opts file.Options) error {
-	files, err := input.ExpandPaths(files)
-	if err != nil {
-		return err
-	}
-	if err := input.Check(files); err != nil {
-		return err
-	}
 	var bad error
-	for _, name := range files {
-		l, err := ingest.Preview(ctx, a.console(), name, opts)
-		if err != nil {
-			return err
-		}
-		if err := a.printResult(l, func(w io.Writer) { showFileParseReport(w, l) }); err != nil {
-			return err
-		}
-		if l.Bad > 0 && bad == nil {
+	err := ingest.Preview(ctx, a.console(), files, opts, func(l *ingest.ParseReport) error {
+		if l.Bad > 0 {
 			bad = fmt.Errorf("%w: %w", errReported, tidemill.ErrInvalid)
 		}
-	}
-	return bad
+		return a.printResult(l, func(w io.Writer) { showFileParseReport(w, l) })
+	})
+	return cmp.Or(err, bad)
 }
 
 func showFileParseReport(w io.Writer, l *ingest.ParseReport) {

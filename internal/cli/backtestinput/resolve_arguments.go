@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -185,7 +184,7 @@ func (in *resolver) lastArgIsRowSource(ctx context.Context, name string) (bool, 
 		}
 		return sql.IsInsert(text), err // a pipe is named after the topic that it fills
 	}
-	if info, err := os.Stat(name); err == nil && info.IsDir() {
+	if input.IsFolder(name) {
 		return true, nil
 	}
 	if _, unknown := file.FormatFromExtension(name); isJobFile(name) || unknown != nil && in.Format == "" && !file.IsLog(name) {

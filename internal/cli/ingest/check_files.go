@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-
-	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
@@ -15,55 +12,64 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/folder"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
-// checkFiles parses all files of cfg as produce will, so that a malformed row is reported before the first row is appended.
-// With a dead-letter file, malformed rows are not errors. Nor are the malformed lines of a log that also has valid ones.
-func checkFiles(ctx context.Context, con display.Console, stream source.Stream, cfg produce.Config) error {
-	var base *arrow.Schema
+// existingTopic returns the description of cfg's topic, which is zero if there is none. timeColumn is set if the topic was loaded in the order
+// of a column.
+func existingTopic(ctx context.Context, stream source.Stream, cfg *produce.Config) (info source.Info, timeColumn string, err error) {
 	t, err := stream.Open(ctx, cfg.Topic)
-	switch {
-	case err == nil:
-		info, err := t.Info(ctx)
-		t.Close()
-		if err != nil {
-			return err
-		}
-		if err := source.CheckSamePartitionCount(cfg.Topic, info.Partitions, cfg.Partitions); err != nil {
-			return err
-		}
-		base = info.Schema
-	case !errors.Is(err, tidemill.ErrNotFound):
-		return err
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return info, "", nil
+	} else if err != nil {
+		return info, "", err
 	}
+	defer t.Close()
+	if info, err = t.Info(ctx); err != nil {
+		return info, "", err
+	}
+	if err := source.CheckSamePartitionCount(cfg.Topic, info.Partitions, cfg.Partitions); err != nil {
+		return info, "", err
+	}
+	timeColumn, err = produce.TimeColumn(ctx, t, info)
+	return info, timeColumn, err
+}
+
+func isPipe(p folder.Part) bool {
+	if p.Member != "" {
+		return false
+	}
+	info, err := os.Stat(p.Path())
+	return err == nil && !info.Mode().IsRegular()
+}
+
+// checkFiles parses all parts of cfg.Table as produce will, so that a malformed row is reported before the first row is appended.
+// With a dead-letter file, malformed rows are not errors. Nor are the malformed lines of a log that also has valid ones. The table is
+// then settled, unless a part is a pipe, which can be read only once.
+func checkFiles(ctx context.Context, con display.Console, cfg *produce.Config) error {
 	b := con.NewBar()
 	defer b.Done()
-	for _, name := range cfg.Files {
-		if st, err := os.Stat(name); err == nil && !st.Mode().IsRegular() {
-			continue // a pipe can be read only once
-		}
-		if base, err = checkFile(ctx, cfg, base, name, func(n int64) { b.Show(-1, fmt.Sprintf("checking %s: %s rows", name, display.Count(n))) }); err != nil {
+	hasPipe := false
+	for i := range cfg.Table.Parts {
+		p := &cfg.Table.Parts[i]
+		if isPipe(*p) {
+			hasPipe = true
+		} else if err := checkFile(ctx, cfg, p, func(n int64) { b.Show(-1, fmt.Sprintf("checking %s: %s rows", p.Name, display.Count(n))) }); err != nil {
 			return err
 		}
+	}
+	if !hasPipe {
+		cfg.Table.Settle()
 	}
 	return nil
 }
 
-// checkFile parses one file, and returns the topic's schema extended by the file's new columns. The argument base is
-// the topic's schema so far, or nil if the topic is new.
-func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name string, progress func(int64)) (*arrow.Schema, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, input.WrapFileError(name, err)
-	}
-	defer f.Close()
-	opts := cfg.Read
-	if base != nil {
-		opts.AddTopicTypes(base)
-	}
+// checkFile parses one part, which adds its columns to the table's schema.
+func checkFile(ctx context.Context, cfg *produce.Config, p *folder.Part, progress func(int64)) error {
 	var firstSkipped error
-	opts.Bad = func(b file.BadRow) error {
+	bad := func(b file.BadRow) error {
 		switch {
 		case cfg.DeadLetter != nil:
 		case !b.InLog:
@@ -73,68 +79,53 @@ func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name
 		}
 		return nil
 	}
-	opts.AddColumns = true
-	opts.Empty, opts.Widen, opts.Key = true, len(cfg.Read.Types) == 0, cfg.KeyColumn
-	rs, err := file.OpenRows(name, f, opts)
-	if err != nil {
-		return nil, err
-	}
-	defer rs.Close()
-	if file.HasOnlyHeader(rs) {
-		return base, nil
-	}
-	if cfg.KeyColumn != "" && !rs.Schema().HasField(cfg.KeyColumn) {
-		var names []string
-		for _, c := range rs.Schema().Fields() {
-			names = append(names, c.Name)
+	return readPart(cfg, p, bad, nil, func(rs *folder.Rows) error {
+		if cfg.KeyColumn != "" && !rs.OwnSchema().HasField(cfg.KeyColumn) {
+			return noColumnError(p.Name, cfg.KeyColumn, "--key", colname.ListFromSchema(rs.OwnSchema()))
 		}
-		remedy := "give the name of a column"
-		if near := tidemill.Nearest(cfg.KeyColumn, names); near != "" {
-			remedy = fmt.Sprintf("did you mean %q?", near)
+		var n int64
+		err := input.ForEachRowChunk(ctx, rs, input.ChunkRows, func(c file.Chunk) error {
+			n += c.Rows.NumRows()
+			progress(n)
+			return file.SplitAroundOversizedRows(p.Name, c, rows.MaxAppend, func(file.Chunk) error { return nil }, bad)
+		})
+		if err == nil && n == 0 {
+			return firstSkipped
 		}
-		return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("there is no column %q for --key", cfg.KeyColumn), Remedy: remedy}
-	}
-	if base, err = mergeSchemas(base, rs.Schema()); err != nil {
-		return nil, fmt.Errorf("topic %q, %s: %w", cfg.Topic, name, err)
-	}
-	for n := int64(0); ; {
-		c, err := rs.Next(input.ChunkRows)
-		if errors.Is(err, io.EOF) {
-			if n == 0 && firstSkipped != nil {
-				return nil, firstSkipped
-			}
-			return mergeSchemas(base, rs.Schema())
-		}
-		if err != nil {
-			return nil, err
-		}
-		n += c.Rows.NumRows()
-		err = file.SplitAroundOversizedRows(name, c, rows.MaxAppend, func(file.Chunk) error { return nil }, opts.Bad)
-		c.Rows.Release()
-		if err != nil {
-			return nil, err
-		}
-		progress(n)
-		if ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-	}
+		return err
+	})
 }
 
-// mergeSchemas returns the schema of a topic after rows of schema were added to it.
-func mergeSchemas(base, schema *arrow.Schema) (*arrow.Schema, error) {
-	if base == nil {
-		return schema, nil
+// readPart opens a part as produce does, and calls read unless the part has only a header. warn may be nil.
+func readPart(cfg *produce.Config, p *folder.Part, bad func(file.BadRow) error, warn func(string), read func(*folder.Rows) error) error {
+	f, err := p.Open()
+	if err != nil {
+		return err
 	}
-	fields := append([]arrow.Field(nil), base.Fields()...)
-	for _, f := range schema.Fields() {
-		if at := base.FieldIndices(f.Name); len(at) == 0 {
-			f.Nullable = true
-			fields = append(fields, f)
-		} else if rows.CanWiden(fields[at[0]].Type, f.Type) {
-			fields[at[0]].Type = f.Type
+	defer f.Close()
+	opts := cfg.ReadOptions()
+	opts.Bad, opts.Warn = bad, warn
+	rs, err := cfg.Table.OpenRows(p, f, opts)
+	if err != nil {
+		return err
+	}
+	defer rs.Close()
+	if warn != nil {
+		for _, w := range file.DetectedLayoutOf(rs.File).Warnings {
+			warn(w)
 		}
 	}
-	merged := arrow.NewSchema(fields, nil)
-	return merged, rows.CheckSchemaFitsTopic(merged, schema)
+	if file.HasOnlyHeader(rs.File) {
+		return nil
+	}
+	return read(rs)
+}
+
+// noColumnError returns the error for a flag that names a column which a file lacks.
+func noColumnError(name, column, flag string, columns []string) error {
+	remedy := "give the name of a column"
+	if near := tidemill.Nearest(column, columns); near != "" {
+		remedy = fmt.Sprintf("did you mean %q?", near)
+	}
+	return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("there is no column %q for %s", column, flag), Remedy: remedy}
 }

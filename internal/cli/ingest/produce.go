@@ -31,7 +31,10 @@ type Result struct {
 
 // Options describes rows to append, and the stream to append them to.
 type Options struct {
+	// Config.Files may also name folders, patterns and buckets.
 	Config produce.Config
+	// Time names the column in whose order the rows are appended. If it is "", a topic that was loaded by a column keeps that column.
+	Time string
 	// DeadLetter names a file to which malformed rows are appended. If it is empty, a malformed row is an error.
 	DeadLetter string
 	// NoCheck skips the validation of files before the first append.
@@ -48,8 +51,17 @@ type Options struct {
 
 // Produce appends the rows of files or of standard input to a topic.
 func Produce(ctx context.Context, o Options) (_ *Result, err error) {
-	if err := input.Check(o.Config.Files); err != nil {
-		return nil, err
+	if len(o.Config.Files) > 0 {
+		table, err := input.FindTable(ctx, o.Config.Files...)
+		if err != nil {
+			return nil, err
+		}
+		defer table.Close()
+		o.Console.NoteAll(table.Notes)
+		o.Config.Table, o.Config.Files = table.Table, nil
+	}
+	if o.Time != "" && !o.canReadTwice() {
+		return nil, tidemill.Invalid("--time cannot sort the rows of a pipe", "write them to a file first")
 	}
 	if o.DeadLetter != "" {
 		f, err := os.OpenFile(o.DeadLetter, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
@@ -68,7 +80,7 @@ func Produce(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	defer closeStream()
-	res, err := appendRows(ctx, o.Console, stream, o.Config, !o.NoCheck)
+	res, err := appendRows(ctx, stream, &o)
 	countRefusal(ctx, stream, o.Config.Topic, err)
 	return res, err
 }
@@ -86,13 +98,38 @@ func countRefusal(ctx context.Context, stream source.Stream, topic string, err e
 	_ = store.AddRefusals(ctx, []refusals.Count{c}) // the command reports err in any case
 }
 
-// appendRows runs cfg against the stream. If check is set, it validates all files first.
-func appendRows(ctx context.Context, con display.Console, stream source.Stream, cfg produce.Config, check bool) (*Result, error) {
+func (o *Options) canReadTwice() bool {
+	return o.Config.Table != nil && !slices.ContainsFunc(o.Config.Table.Parts, isPipe)
+}
+
+// prepareTable checks the files unless the user has declined that, and returns the column to sort them by, or "".
+func prepareTable(ctx context.Context, stream source.Stream, o *Options, cfg *produce.Config) (timeColumn string, err error) {
+	info, timeColumn, err := existingTopic(ctx, stream, cfg)
+	if err != nil {
+		return "", err
+	}
+	if o.Time != "" || cfg.ID != "" || !o.canReadTwice() {
+		timeColumn = o.Time
+	}
+	if o.NoCheck && timeColumn == "" {
+		return "", nil
+	}
+	cfg.Table.Begin(info.Schema)
+	cfg.Table.Fits = cfg.Table.Fits || timeColumn != ""
+	return timeColumn, checkFiles(ctx, o.Console, cfg)
+}
+
+// appendRows appends the rows of o to the stream.
+func appendRows(ctx context.Context, stream source.Stream, o *Options) (_ *Result, err error) {
+	con, cfg := o.Console, o.Config
 	cfg.Read.Growing = true
-	if check && cfg.Stdin == nil {
-		cfg.Read.Spool = new(file.ParsedRowSpool)
-		defer cfg.Read.Spool.Close()
-		if err := checkFiles(ctx, con, stream, cfg); err != nil {
+	var timeColumn string
+	if cfg.Table != nil {
+		if !o.NoCheck {
+			cfg.Read.Spool = new(file.ParsedRowSpool)
+			defer cfg.Read.Spool.Close()
+		}
+		if timeColumn, err = prepareTable(ctx, stream, o, &cfg); err != nil {
 			return nil, err
 		}
 	}
@@ -105,7 +142,13 @@ func appendRows(ctx context.Context, con display.Console, stream source.Stream, 
 		}
 		b.Show(part, fmt.Sprintf("%s rows, %s/s", display.Count(p.Rows+p.Skipped), display.Count(int64(float64(p.Rows)/time.Since(began).Seconds()))))
 	}
-	cfg.Warn = func(file, what string) { con.Notef("%s: %s", file, what) }
+	said := map[string]bool{} // the parts of a folder have the same warnings
+	cfg.Warn = func(file, what string) {
+		if !said[what] {
+			con.Notef("%s: %s", file, what)
+		}
+		said[what] = true
+	}
 	cfg.Waiting = func() {
 		if cfg.Timeout > 0 {
 			con.Notef("the stream does not answer; waiting for %v at most", cfg.Timeout)
@@ -113,7 +156,14 @@ func appendRows(ctx context.Context, con display.Console, stream source.Stream, 
 			con.Notef("the stream does not answer; waiting")
 		}
 	}
-	res, err := runOrAbandonAfterCancel(ctx, func() (produce.Result, error) { return produce.Run(ctx, stream, cfg) })
+	res, err := runOrAbandonAfterCancel(ctx, func() (produce.Result, error) {
+		if timeColumn == "" {
+			return produce.Run(ctx, stream, cfg)
+		}
+		sorted := &sortedTable{cfg: &cfg, column: timeColumn}
+		defer sorted.close()
+		return produce.RunByTime(ctx, stream, cfg, timeColumn, sorted)
+	})
 	b.Done()
 	if err != nil {
 		if res.Rows > 0 {

@@ -68,7 +68,7 @@ func Parse(values []string, events *file.Options) (*Files, error) {
 			m := clauses.FindStringSubmatch(strings.TrimSpace(value))
 			f.Path, f.Alias, f.on = m[1], strings.Trim(m[2], `"`), m[3]
 		}
-		if _, err := input.FindTables(f.Path); err != nil {
+		if err := input.CheckTable(f.Path); err != nil {
 			return nil, err
 		}
 		f.Topic = TopicName(f.Path)
@@ -86,6 +86,7 @@ func Parse(values []string, events *file.Options) (*Files, error) {
 // TopicName returns the name of the topic for a file: its base name without extensions. A pattern such as prices/*.csv is named
 // after its folder.
 func TopicName(path string) string {
+	path = input.WithoutOptions(path)
 	for strings.HasPrefix(filepath.Base(path), "*") {
 		path = filepath.Dir(path)
 	}

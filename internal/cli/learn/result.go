@@ -295,10 +295,13 @@ func (l *learnRun) baselineVerdict(r Result) string {
 	}
 }
 
-// jobFileName returns the path for the job file, next to the data file. It never returns the name of a file that learn did
+// jobFileName returns the path for the job file, next to the data file or folder. It never returns the name of a file that learn did
 // not write.
 func jobFileName(data, model string) string {
-	dir := filepath.Dir(data)
+	dir := filepath.Dir(filepath.Clean(data))
+	if info, err := os.Stat(dir); input.IsBucket(data) || err != nil || !info.IsDir() { // the folder of a pattern may be a pattern too
+		dir = "."
+	}
 	for i := 1; ; i++ {
 		name := filepath.Join(dir, model+".job.yaml")
 		if i > 1 {

@@ -30,11 +30,10 @@ func (q *modelSession) openInput() (err error) {
 		q.opts.NoHeader, q.opts.Header = false, q.opts.Format == file.CSV
 		return err
 	case q.Path != "" && q.Path != "-":
-		files, err := input.FindTables(q.Path)
-		if err != nil {
+		if err := input.CheckTable(q.Path); err != nil {
 			return err
 		}
-		q.name = files[0]
+		q.name = input.WithoutOptions(q.Path)
 		if info, err := os.Stat(q.Path); err != nil || info.IsDir() || info.Mode().IsRegular() {
 			return nil
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/folder"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -117,7 +118,7 @@ func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have
 		}
 	}}
 	if t.places == nil && len(t.copies) == 0 && (have == 0 || !t.skipsLines) { // append the files exactly as `tidemill produce` would, so that it later recognizes them
-		cfg.Files, cfg.Read = t.cfg.Files, t.cfg.Read
+		cfg.Table, cfg.Read = folder.New(t.parts.Parts), t.cfg.Read
 		cfg.Read.Types = map[string]arrow.DataType{}
 		for _, c := range t.schema.Fields() {
 			cfg.Read.Types[c.Name] = c.Type
@@ -133,8 +134,8 @@ func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have
 		wrote <- err
 	}()
 	cfg.Stdin, cfg.ID, cfg.Read.Format = r, "learn", file.Arrow
-	if len(t.cfg.Files) == 1 {
-		cfg.As = t.cfg.Files[0]
+	if len(t.parts.Parts) == 1 {
+		cfg.As = &t.parts.Parts[0]
 	}
 	_, err := produce.Run(ctx, stream, cfg)
 	_ = r.CloseWithError(errors.Join(err, io.ErrClosedPipe))

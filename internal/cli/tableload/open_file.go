@@ -5,17 +5,18 @@ import (
 	"io"
 	"os"
 
-	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/stream/source/folder"
 )
 
 // openFile opens one of the table's files for reading from its beginning. If err is nil, the caller must call done after reading.
-func (t *Table) openFile(name string) (_ io.Reader, done func(), err error) {
+func (t *Table) openFile(p *folder.Part) (_ io.Reader, done func(), err error) {
+	name := p.Name
 	if t.cfg.Input != nil || t.copies[name] != nil {
 		return t.openCopy(name, t.cfg.Input)
 	}
-	f, err := os.Open(name)
+	f, err := p.Open()
 	if err != nil {
-		return nil, nil, input.WrapFileError(name, err)
+		return nil, nil, err
 	}
 	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
 		return f, func() { _ = f.Close() }, nil

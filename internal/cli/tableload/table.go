@@ -3,10 +3,8 @@ package tableload
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -19,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/folder"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
 	"github.com/tidemill/tidemill/internal/text/zone"
@@ -52,6 +51,8 @@ type Config struct {
 // A Table describes the rows of one or more files, which Read has scanned.
 type Table struct {
 	cfg       Config
+	parts     *folder.Table
+	leftOut   []string // notes on the files of a folder that are no parts
 	schema    *arrow.Schema
 	rows      int64
 	labels    *autospec.Labels
@@ -133,10 +134,15 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 func Read(ctx context.Context, cfg Config) (*Table, error) { return read(ctx, cfg, false) }
 
 func read(ctx context.Context, cfg Config, needsLabel bool) (_ *Table, err error) {
+	found := &input.Table{Table: folder.OfFiles(cfg.Files...)}
 	if cfg.Input == nil {
-		if cfg.Files, err = input.FindTables(cfg.Files...); err != nil {
+		if found, err = input.FindTable(ctx, cfg.Files...); err != nil {
 			return nil, err
 		}
+	}
+	cfg.Files = slices.Clone(cfg.Files)
+	for i, name := range cfg.Files {
+		cfg.Files[i] = input.WithoutOptions(name)
 	}
 	cfg.Job = cmp.Or(cfg.Job, &tidemill.Spec{Label: tidemill.LabelSpec{Column: cfg.Label}})
 	cfg.Label = cmp.Or(cfg.Label, cfg.Job.Label.Column)
@@ -145,7 +151,8 @@ func read(ctx context.Context, cfg Config, needsLabel bool) (_ *Table, err error
 	if cfg.Read.Existing == nil {
 		cfg.Read.Categories = categoryColumns(cfg.Job)
 	}
-	t := &Table{cfg: cfg, copies: map[string]*os.File{}}
+	t := &Table{cfg: cfg, parts: found.Table, leftOut: found.Notes, copies: map[string]*os.File{}, closers: []func(){found.Close}}
+	t.parts.Fits = true
 	if cfg.Joined {
 		t.cfg.Read.Encoding = ""
 	}
@@ -166,16 +173,31 @@ func read(ctx context.Context, cfg Config, needsLabel bool) (_ *Table, err error
 	return t, nil
 }
 
-// firstPass finds the table's columns, and counts its rows and labels. It starts again if later rows need wider types.
+// firstPass finds the table's columns, and counts its rows and labels. It counts again if later rows have changed the type of a column.
 func (t *Table) firstPass(ctx context.Context, needsLabel bool) error {
+	t.parts.Begin(nil)
+	isRetyped, err := t.countRows(ctx, needsLabel)
+	t.parts.Settle()
+	if isRetyped && err == nil {
+		_, err = t.countRows(ctx, needsLabel)
+	}
+	return err
+}
+
+// countRows reads all rows. If isRetyped is true, it has stopped counting them where the type of a column changed.
+func (t *Table) countRows(ctx context.Context, needsLabel bool) (isRetyped bool, err error) {
 	cfg := &t.cfg
 	rows.ReleaseAll(t.sample)
-	t.schema, t.rows, t.sample, t.Notes = nil, 0, nil, nil
+	t.schema, t.rows, t.sample, t.Notes = nil, 0, nil, slices.Clone(t.leftOut)
 	t.labels, t.order = autospec.NewLabelCounts(cfg.Label), autospec.NewSortDetector(cfg.Label)
-	err := t.forEachBatch(ctx, func(rec arrow.RecordBatch) error {
+	err = t.forEachPart(ctx, func(rec arrow.RecordBatch) error {
+		isRetyped = isRetyped || changesTypes(t.schema, rec.Schema())
+		if t.schema = rec.Schema(); isRetyped {
+			return nil
+		}
 		if t.schema.HasField(cfg.Label) {
 			t.labels.Add(rec)
-		} else if needsLabel && cfg.Label != "" {
+		} else if needsLabel && cfg.Label != "" && len(t.parts.Parts) == 1 {
 			return t.CheckColumnExists(cfg.Label)
 		}
 		if !cfg.KeepOrder {
@@ -190,15 +212,21 @@ func (t *Table) firstPass(ctx context.Context, needsLabel bool) error {
 		}
 		return nil
 	})
-	wider, ok := errors.AsType[*needsFloatColumnsError](err)
-	if !ok {
-		return err
+	t.schema = t.parts.Schema()
+	if err == nil && t.rows > 0 && needsLabel && cfg.Label != "" {
+		err = t.CheckColumnExists(cfg.Label)
 	}
-	types := map[string]arrow.DataType{}
-	maps.Copy(types, cfg.Read.Types)
-	maps.Copy(types, wider.types)
-	cfg.Read.Types = types
-	return t.firstPass(ctx, needsLabel)
+	return isRetyped, err
+}
+
+// changesTypes reports whether a column of before, which may be nil, has another type in after. The schema of a table only grows at its end.
+func changesTypes(before, after *arrow.Schema) bool {
+	for i := 0; before != nil && before != after && i < before.NumFields(); i++ {
+		if !arrow.TypeEqual(before.Field(i).Type, after.Field(i).Type) {
+			return true
+		}
+	}
+	return false
 }
 
 // CheckColumnExists returns an error if name is not a column of the table.
@@ -230,123 +258,62 @@ func formatNameList(names []string) string {
 	return out
 }
 
-// forEachBatch calls f with all rows of all files, in order. t.schema becomes the union of the schemas of the files read so far.
+// forEachBatch calls f with all rows of all files, in order, after the first pass.
 func (t *Table) forEachBatch(ctx context.Context, f rowset.Visitor) error {
-	for _, name := range t.cfg.Files {
-		if err := t.readFile(ctx, name, f); err != nil {
+	return t.forEachPart(ctx, func(rec arrow.RecordBatch) error {
+		if changesTypes(t.schema, rec.Schema()) {
+			return tidemill.Invalid("%s has changed while it was read", "run the command again", t.name())
+		}
+		return f(rec)
+	})
+}
+
+// forEachPart calls f with all rows of all files, each time with the columns of the files so far.
+func (t *Table) forEachPart(ctx context.Context, f rowset.Visitor) error {
+	for i := range t.parts.Parts {
+		if err := t.readPart(ctx, &t.parts.Parts[i], f); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (t *Table) readFile(ctx context.Context, name string, f rowset.Visitor) error {
-	in, done, err := t.openFile(name)
+func (t *Table) readPart(ctx context.Context, p *folder.Part, f rowset.Visitor) error {
+	in, done, err := t.openFile(p)
 	if err != nil {
 		return err
 	}
 	defer done()
 	opts := t.cfg.Read
-	opts.Types = map[string]arrow.DataType{}
-	if t.schema != nil {
-		for _, c := range t.schema.Fields() {
-			opts.Types[c.Name] = c.Type
-		}
-	}
-	maps.Copy(opts.Types, t.cfg.Read.Types)
 	opts.Widen, opts.AddColumns = true, true
-	skipped := skippedLines{name: name}
+	skipped := skippedLines{name: p.Name}
 	opts.Bad = skipped.add
 	opts.Warn = func(w string) {
 		if !slices.ContainsFunc(t.Notes, func(earlier string) bool { return strings.HasSuffix(earlier, ": "+w) }) {
-			t.Notes = append(t.Notes, name+": "+w)
+			t.Notes = append(t.Notes, p.Name+": "+w)
 		}
 	}
-	rs, err := file.OpenRows(name, in, opts)
+	earlier := t.parts.Schema()
+	rs, err := t.parts.OpenRows(p, in, opts)
 	if err != nil {
 		return err
 	}
 	defer rs.Close()
-	t.isLog, t.IsJSON = t.isLog || file.DetectedLayoutOf(rs).IsLog(), file.DetectedLayoutOf(rs).Format == file.JSONL
-	for _, w := range file.DetectedLayoutOf(rs).Warnings {
+	layout := file.DetectedLayoutOf(rs.File)
+	t.isLog, t.IsJSON = t.isLog || layout.IsLog(), layout.Format == file.JSONL
+	for _, w := range layout.Warnings {
 		opts.Warn(w)
 	}
-	if t.schema != nil {
-		if err := t.checkRelated(name, colname.ListFromSchema(rs.Schema()), colname.ListFromSchema(t.schema)); err != nil {
+	if earlier != nil && !t.parts.IsSettled() {
+		if err := t.checkRelated(p.Name, colname.ListFromSchema(rs.OwnSchema()), colname.ListFromSchema(earlier)); err != nil {
 			return err
 		}
 	}
-	t.addColumns(rs.Schema())
-	if err := rows.CheckSchemaFitsTopic(t.schema, rs.Schema()); err != nil {
-		return fmt.Errorf("%s: %w", name, err)
+	err = input.ForEachRowChunk(ctx, rs, chunkRows, func(c file.Chunk) error { return f(c.Rows) })
+	if w := skipped.warning(); err == nil && w != "" && !slices.Contains(t.Notes, w) {
+		t.Notes, t.skipsLines = append(t.Notes, w), true
 	}
-	fit := rows.NewSchemaConverter(t.schema, nil)
-	for ctx.Err() == nil {
-		c, err := rs.Next(chunkRows)
-		if errors.Is(err, io.EOF) {
-			if w := skipped.warning(); w != "" && !slices.Contains(t.Notes, w) {
-				t.Notes, t.skipsLines = append(t.Notes, w), true
-			}
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if wider := checkNoColumnNeedsWidening(t.schema, c.Rows.Schema()); wider != nil {
-			c.Rows.Release()
-			return wider
-		}
-		if t.addColumns(c.Rows.Schema()) {
-			fit = rows.NewSchemaConverter(t.schema, nil)
-		}
-		rec, err := fit.Fit(c.Rows)
-		c.Rows.Release()
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		err = f(rec)
-		rec.Release()
-		if err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
-}
-
-// addColumns adds the columns that the table lacks, and reports whether there were any.
-func (t *Table) addColumns(schema *arrow.Schema) bool {
-	if t.schema == nil {
-		t.schema = arrow.NewSchema(nil, nil)
-	}
-	var added []arrow.Field
-	for _, c := range schema.Fields() {
-		if !t.schema.HasField(c.Name) {
-			c.Nullable = true
-			added = append(added, c)
-		}
-	}
-	if added != nil {
-		t.schema = arrow.NewSchema(append(t.schema.Fields(), added...), nil)
-	}
-	return added != nil
-}
-
-// needsFloatColumnsError lists the integer columns that have decimals in later rows.
-type needsFloatColumnsError struct{ types map[string]arrow.DataType }
-
-func (e *needsFloatColumnsError) Error() string { return "later rows have decimals" }
-
-func checkNoColumnNeedsWidening(schema, rec *arrow.Schema) error {
-	types := map[string]arrow.DataType{}
-	for _, f := range rec.Fields() {
-		if at := schema.FieldIndices(f.Name); len(at) > 0 && rows.CanWiden(schema.Field(at[0]).Type, f.Type) {
-			types[f.Name] = f.Type
-		}
-	}
-	if len(types) == 0 {
-		return nil
-	}
-	return &needsFloatColumnsError{types}
+	return err
 }
 
 // Set returns the rows in their order.

@@ -9,9 +9,6 @@ import (
 // checkRelated refuses a file whose rows would be appended to those of a different table. own lists the file's columns, and earlier those
 // of the files before it.
 func (t *Table) checkRelated(name string, own, earlier []string) error {
-	if len(earlier) == 0 || name == t.cfg.Files[0] {
-		return nil
-	}
 	added := slices.DeleteFunc(slices.Clone(own), func(c string) bool { return slices.Contains(earlier, c) })
 	shared := len(own) - len(added)
 	neverTrained := slices.Contains(earlier, t.cfg.Label) && !slices.Contains(own, t.cfg.Label)
@@ -19,5 +16,5 @@ func (t *Table) checkRelated(name string, own, earlier []string) error {
 		return nil
 	}
 	return tidemill.Invalid("%s has other columns than %s, such as %q, so its rows cannot follow those", "to look its columns up by a key, write --join "+name,
-		name, t.cfg.Files[0], added[0])
+		name, t.parts.Parts[0].Name, added[0])
 }

@@ -10,12 +10,15 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/folder"
 )
 
-// Config holds the settings of Run. Topic and one of Files and Stdin are required.
+// Config holds the settings of Run. Topic and one of Table, Files and Stdin are required.
 type Config struct {
 	Topic string
-	// Files are read one after the other. If there are none, Stdin is read.
+	// The parts of Table are read one after the other. If it is settled, a new topic gets its whole schema at once. Files is short for the
+	// table of these files. If there is neither, Stdin is read.
+	Table *folder.Table
 	Files []string
 	Stdin io.Reader
 	// Read holds the options for parsing the input: format, header, schema and types. Run sets Read.Bad itself.
@@ -32,7 +35,8 @@ type Config struct {
 	// then produced once per topic, whatever the file's name.
 	//
 	// Set an ID to produce the same bytes again, or to resume a file that has grown. Stdin requires an ID. With an ID,
-	// the i-th file is identified as ID/i, so the files must keep their order.
+	// the i-th file is identified as ID/i, so the files must keep their order. A part of a folder is identified by the ID
+	// and its path in the folder.
 	ID string
 	// The field There is the number of leading input rows that the caller knows to be in the topic already, however
 	// they got there. They are skipped. It applies only to a topic with one partition.
@@ -40,9 +44,9 @@ type Config struct {
 	// IsCompared is true if the caller has compared the input with the topic, so that the rows after There are new. Otherwise a file
 	// that begins like an earlier one and then differs may be refused.
 	IsCompared bool
-	// The field As names a file whose rows Stdin supplies in full, but in another order. A later run then treats that
+	// The field As is a file whose rows Stdin supplies in full, but in another order. A later run then treats that
 	// file as already produced.
-	As string
+	As *folder.Part
 	// Rate limits the rows per second; 0 means as fast as the stream accepts them.
 	Rate float64
 	// Flush is the longest time that a row waits to be batched with others when Rate is set; 0 means 100 ms.
@@ -86,14 +90,25 @@ type Result struct {
 	Next    tidemill.Cut `json:"next,omitempty"` // offset after this run's last row in each partition; 0 if it appended none there
 }
 
+// ReadOptions returns the options with which Run reads a file, apart from its callbacks.
+func (c *Config) ReadOptions() file.Options {
+	opts := c.Read
+	opts.Sums, opts.Empty, opts.AddColumns = true, true, true
+	opts.Widen, opts.Key = opts.Schema == nil && len(opts.Types) == 0, c.KeyColumn
+	return opts
+}
+
 func (c *Config) validate() error {
 	if err := c.checkAndSetDefaults(); err != nil {
 		return err
 	}
+	if len(c.Files) > 0 {
+		c.Table = folder.OfFiles(c.Files...)
+	}
 	switch {
-	case len(c.Files) == 0 && c.Stdin == nil:
+	case c.Table == nil && c.Stdin == nil:
 		return tidemill.Invalid("nothing to produce", "name a file, or - for the standard input")
-	case len(c.Files) > 0 && c.Stdin != nil:
+	case c.Table != nil && c.Stdin != nil:
 		return tidemill.Invalid("files and standard input cannot be combined", "give one or the other")
 	case c.Stdin != nil && c.ID == "":
 		return tidemill.Invalid("the standard input needs an ID, so that a later run can resume it", "give an ID")

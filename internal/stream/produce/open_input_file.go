@@ -3,10 +3,8 @@ package produce
 import (
 	"cmp"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"strings"
 
@@ -14,11 +12,13 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/folder"
 )
 
 // input is one file, or the standard input.
 type input struct {
 	name     string // name of the input in messages
+	part     *folder.Part
 	format   file.Format
 	r        io.Reader
 	close    func() error
@@ -33,34 +33,30 @@ type input struct {
 	completed []progressMark // the marks that acceptCompletedLine has accepted
 }
 
-// openInput opens the i-th input of cfg.
-func openInput(cfg *Config, i int) (*input, error) {
+// openInput opens a part of cfg.Table, or cfg.Stdin if that is set.
+func openInput(cfg *Config, p *folder.Part) (*input, error) {
+	in := &input{name: p.Name, part: p, format: cmp.Or(cfg.Read.Format, p.Format)}
 	if cfg.Stdin != nil {
-		in := &input{name: "standard input", format: cfg.Read.Format, r: cfg.Stdin, pipe: true, close: func() error { return nil }, prefix: cfg.ID + "/0"}
-		if cfg.As != "" {
-			like, err := openInput(&Config{Files: []string{cfg.As}}, 0)
-			if err != nil {
-				return nil, err
-			}
-			in.prefix = like.prefix
-			return in, like.close()
+		in.r, in.pipe, in.close, in.prefix = cfg.Stdin, true, func() error { return nil }, cfg.ID+"/0"
+		if cfg.As == nil {
+			return in, nil
 		}
-		return in, nil
+		like, err := openInput(&Config{}, cfg.As)
+		if err != nil {
+			return nil, err
+		}
+		in.prefix = like.prefix
+		return in, like.close()
 	}
-	name := cfg.Files[i]
-	in := &input{name: name, format: cfg.Read.Format}
 	if in.format == "" {
-		in.format, _ = file.FormatFromExtension(name) // for an unknown extension, see addSettingsToKeyPrefix
+		in.format, _ = file.FormatFromExtension(p.Name) // for an unknown extension, see addSettingsToKeyPrefix
 	}
-	f, err := os.Open(name)
+	f, err := p.Open()
 	if err != nil {
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("file %s: %w", name, tidemill.ErrNotFound)
-		}
-		return nil, fmt.Errorf("open %s: %w", name, err)
+		return nil, err
 	}
 	in.close = f.Close
-	if err := in.setKeyPrefixAndSize(cfg, i, f); err != nil {
+	if err := in.setKeyPrefixAndSize(cfg, f); err != nil {
 		f.Close()
 		return nil, err
 	}
@@ -87,7 +83,7 @@ func (c *countingReader) Read(p []byte) (int, error) {
 }
 
 // setKeyPrefixAndSize sets the input's key prefix and size, and leaves f positioned at its beginning.
-func (in *input) setKeyPrefixAndSize(cfg *Config, i int, f *os.File) error {
+func (in *input) setKeyPrefixAndSize(cfg *Config, f *os.File) error {
 	fi, err := f.Stat()
 	if err != nil {
 		return fmt.Errorf("open %s: %w", in.name, err)
@@ -97,14 +93,14 @@ func (in *input) setKeyPrefixAndSize(cfg *Config, i int, f *os.File) error {
 	}
 	in.size, in.pipe = fi.Size(), !fi.Mode().IsRegular()
 	if cfg.ID != "" {
-		in.prefix = fmt.Sprintf("%s/%d", cfg.ID, i)
+		in.prefix = fmt.Sprintf("%s/%d", cfg.ID, in.part.Position)
 		return nil
 	}
 	if in.pipe {
 		return tidemill.Invalid("%s is a pipe, so it needs an ID by which a later run can resume it", "give it one with --id", in.name)
 	}
 	h := xxh3.New()
-	if _, err := io.Copy(h, f); err != nil {
+	if _, err := io.CopyBuffer(h, struct{ io.Reader }{f}, make([]byte, min(in.size+1, 32<<10))); err != nil { // the file's own WriteTo ignores the buffer
 		return fmt.Errorf("read %s: %w", in.name, err)
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
@@ -132,6 +128,27 @@ func (in *input) addSettingsToKeyPrefix(cfg *Config, rs file.Rows) {
 	}
 	in.settings += keyColumnSetting(cfg)
 	in.prefix += in.settings
+}
+
+// placeInFolder returns the end of a key prefix that distinguishes the input from equal bytes elsewhere in its table, or "". partition is
+// from folder.Rows.Partition.
+func (r *runner) placeInFolder(partition string) (place string) {
+	in := r.in
+	if !in.hashed {
+		return ""
+	}
+	if partition != "" {
+		place = fmt.Sprintf(":in=%016x", xxh3.HashString(partition))
+	}
+	if in.part.Member == "" {
+		return place
+	}
+	earlier := r.equalParts[in.prefix+place]
+	r.equalParts[in.prefix+place]++
+	if earlier > 0 {
+		place += fmt.Sprintf(":copy=%d", earlier)
+	}
+	return place
 }
 
 // keyColumnSetting returns the part of a key prefix that encodes the key column.

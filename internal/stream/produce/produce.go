@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/folder"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
@@ -27,14 +28,27 @@ func Run(ctx context.Context, stream source.Stream, cfg Config) (Result, error) 
 	if err := cfg.validate(); err != nil {
 		return res, err
 	}
-	r := &runner{cfg: cfg, stream: stream, res: &res, began: time.Now(), knownRows: cfg.There}
-	n := max(1, len(cfg.Files))
-	for i := range n {
-		if err := r.appendInput(ctx, i, cfg.Read); err != nil {
+	if cfg.Stdin != nil {
+		cfg.Table = folder.OfFiles("standard input")
+	}
+	r, err := startRun(ctx, stream, cfg, &res)
+	if err != nil {
+		return res, err
+	}
+	for i := range cfg.Table.Parts {
+		if err := r.appendInput(ctx, &cfg.Table.Parts[i], cfg.ReadOptions()); err != nil {
 			return res, err
 		}
 	}
 	return res, nil
+}
+
+// startRun returns the runner of a valid cfg, with the topic open if it exists.
+func startRun(ctx context.Context, stream source.Stream, cfg Config, res *Result) (*runner, error) {
+	r := &runner{cfg: cfg, stream: stream, res: res, began: time.Now(), knownRows: cfg.There, prefixes: map[string]bool{}, equalParts: map[string]int{}}
+	err := r.openTopicIfExists(ctx)
+	r.wasEmpty = r.info.Next.Rows() == 0
+	return r, err
 }
 
 // runner holds the state of one Run.
@@ -51,6 +65,10 @@ type runner struct {
 	// checkMark returns an error if a mark that another run has stored is not from the same input. It may be nil.
 	checkMark func(progressMark) error
 
+	wasEmpty   bool            // true if the topic had no rows when the run began
+	prefixes   map[string]bool // the key prefixes of the inputs so far
+	equalParts map[string]int  // the number of parts so far that have each content and partition
+
 	in        *input
 	knownRows int64          // number of rows of this and later files that the topic already holds, according to Config.There
 	sums      bool           // true if the append keys contain checksums
@@ -62,20 +80,21 @@ type runner struct {
 // inferenceWait is how long the first rows of a pipe wait for more rows, which improve type inference.
 const inferenceWait = 300 * time.Millisecond
 
-// appendInput appends the i-th input to the topic, and reads it with opts.
-func (r *runner) appendInput(ctx context.Context, i int, opts file.Options) (err error) {
-	if r.in, err = openInput(&r.cfg, i); err != nil {
+// appendInput appends a part of the table to the topic, and reads it with opts.
+func (r *runner) appendInput(ctx context.Context, p *folder.Part, opts file.Options) (err error) {
+	if r.in, err = openInput(&r.cfg, p); err != nil {
 		return err
 	}
 	defer r.in.close()
-	if err := r.openTopicIfExists(ctx); err != nil {
-		return err
+	table := r.cfg.Table
+	if !table.IsSettled() || !table.Fits {
+		if err := r.openTopicIfExists(ctx); err != nil {
+			return err
+		}
+		table.Begin(r.info.Schema)
 	}
 	if r.in.pipe {
 		opts.Wait = inferenceWait
-	}
-	if r.topic != nil && opts.Schema == nil {
-		opts.AddTopicTypes(r.info.Schema)
 	}
 	opts.Bad = r.handleBadRow
 	opts.Warn = func(warning string) {
@@ -83,23 +102,21 @@ func (r *runner) appendInput(ctx context.Context, i int, opts file.Options) (err
 			r.cfg.Warn(r.in.name, warning)
 		}
 	}
-	opts.Sums, opts.Empty, opts.AddColumns = true, true, true
-	opts.Widen, opts.Key = opts.Schema == nil && len(r.cfg.Read.Types) == 0, r.cfg.KeyColumn
-	r.in.options = opts
-	rs, err := file.OpenRows(r.in.name, r.in.r, opts)
+	part, err := table.OpenRows(p, r.in.r, opts)
 	if err != nil {
 		return err
 	}
-	defer rs.Close()
+	defer part.Close()
+	rs := part.File
+	r.in.options = part.Options
 	begun, err := r.wasBegunWithPrefixes(ctx, rs)
 	if err != nil {
 		return err
 	}
 	if begun {
 		opts.Warn("the topic has the log's first lines with the container's prefixes, so the others keep them too; a new topic gets the log without them")
-		opts = r.cfg.Read
 		opts.KeepPrefixes = true
-		return r.appendInput(ctx, i, opts)
+		return r.appendInput(ctx, p, opts)
 	}
 	for _, d := range slices.Concat(file.DetectedLayoutOf(rs).Warnings, r.timeZoneWarnings(rs)) {
 		opts.Warn(d)
@@ -108,21 +125,27 @@ func (r *runner) appendInput(ctx context.Context, i int, opts file.Options) (err
 		return nil
 	}
 	r.in.addSettingsToKeyPrefix(&r.cfg, rs)
-	if _, err := newPartitioner(rs.Schema(), 1, r.cfg.KeyColumn); err != nil { // validate the key column before the topic is created
+	if _, err := newPartitioner(part.Schema(), 1, r.cfg.KeyColumn); err != nil { // validate the key column before the topic is created
 		return err
 	}
 	// An existing topic's schema is changed only after the input has been checked against any earlier input with the
 	// same ID.
 	prepared := r.topic == nil
 	if prepared {
-		if err := r.ensureTopic(ctx, rs.Schema()); err != nil {
+		if err := r.ensureTopic(ctx, part.Schema()); err != nil {
 			return err
 		}
 	}
-	if err := r.findResumePoint(ctx, rs); err != nil {
+	if err := r.findResumePointOfPart(ctx, part); err != nil {
 		return err
 	}
-	r.at, r.seen = slices.Clone(r.from), 0
+	r.seen = 0
+	return r.appendChunks(ctx, part, prepared)
+}
+
+// appendChunks appends the rows of the current input that come after r.from. prepared is true if the topic is known to have their columns.
+func (r *runner) appendChunks(ctx context.Context, rs file.Rows, prepared bool) error {
+	r.at = slices.Clone(r.from)
 	if len(r.from) == 1 && r.from[0].row < r.knownRows {
 		r.from[0], r.at[0].row = progressMark{row: r.knownRows, number: -1}, r.knownRows
 	}
@@ -234,6 +257,9 @@ func (r *runner) findStoredProgress(ctx context.Context, prefix string) (begun b
 // readProgressMarks reads how much of the input each of the first n partitions holds, and reports whether any of them holds some.
 func (r *runner) readProgressMarks(ctx context.Context, n int) (begun bool, err error) {
 	r.from = make([]progressMark, n)
+	if r.wasEmpty && !r.prefixes[r.in.prefix] { // the first append finds the marks of a concurrent run
+		return false, nil
+	}
 	for p := range r.from {
 		if r.from[p], err = r.lastProgressMark(ctx, p); err != nil {
 			return false, err
@@ -365,6 +391,9 @@ func (r *runner) reportProgress(rs file.Rows) {
 	p := Progress{Rows: r.res.Rows, Skipped: r.res.Skipped, Bad: r.res.Bad, Size: r.in.size}
 	if r.cfg.Stdin == nil {
 		p.File = r.in.name
+	}
+	if part, ok := rs.(*folder.Rows); ok {
+		rs = part.File
 	}
 	if share, ok := file.SpoolReadFraction(rs); ok {
 		p.Read = int64(share * float64(p.Size))

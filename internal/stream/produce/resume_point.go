@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/zeebo/xxh3"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/folder"
 )
 
 // A progressMark records how much of an input a partition holds. The number in its append key has the row count in the high
@@ -44,6 +45,29 @@ func (r *runner) progressMarkAfterRow(c file.Chunk, i int) progressMark {
 
 func markWithSum(row int64, sum uint64) progressMark {
 	return progressMark{row: row, number: row<<sumBits | int64(sum&(1<<sumBits-1))}
+}
+
+// findResumePointOfPart determines how much of a part the topic already holds. A part may be there under the identity that its file has
+// outside the folder, if the file was moved or an earlier release loaded the folder.
+func (r *runner) findResumePointOfPart(ctx context.Context, rs *folder.Rows) error {
+	in := r.in
+	prefix, settings := in.prefix, in.settings
+	if place := r.placeInFolder(rs.Partition()); place != "" {
+		prefix, settings = prefix+place, settings+place
+	} else if !in.hashed && in.part.Member != "" {
+		prefix = fmt.Sprintf("%s/%016x", r.cfg.ID, xxh3.HashString(in.part.Member))
+	}
+	if prefix != in.prefix && !r.wasEmpty {
+		err := r.findResumePoint(ctx, rs.File)
+		if isOwn := r.furthestAppendedInputRow() > 0 && !r.prefixes[in.prefix]; err != nil || isOwn {
+			r.prefixes[in.prefix] = true
+			return err
+		}
+	}
+	in.prefix, in.settings = prefix, settings
+	err := r.findResumePoint(ctx, rs.File)
+	r.prefixes[in.prefix] = true
+	return err
 }
 
 // findResumePoint determines how much of the input the topic already holds. Earlier releases identified an input by its whole
@@ -129,7 +153,7 @@ func (r *runner) wasBegunWithPrefixes(ctx context.Context, rs file.Rows) (bool, 
 // continuesEarlierRun reports whether the input file is the one that an earlier run began to append. It rereads the file as far
 // as that run got (r.from), and compares the checksums.
 func (r *runner) continuesEarlierRun() (bool, error) {
-	f, err := os.Open(r.in.name)
+	f, err := r.in.part.Open()
 	if err != nil {
 		return false, err
 	}
@@ -196,7 +220,7 @@ func (r *runner) acceptCompletedLine(m progressMark) error {
 	if r.in.pipe {
 		return differs
 	}
-	f, err := os.Open(r.in.name)
+	f, err := r.in.part.Open()
 	if err != nil {
 		return err
 	}
