@@ -34,7 +34,7 @@ func addNotationFlags(cmd *cobra.Command, o *file.Options) {
 	o.Workbook, o.Parquet = workbook.CSV, parquet.Open
 	fl.BoolVar(&o.Header, "header", false, "always treat the first line of csv and tsv as the header")
 	fl.StringSliceVar(&o.Missing, "missing", nil, "words in csv and tsv that mean a missing value in any column, such as NA,?")
-	fl.StringVar(&o.Encoding, "encoding", "", "encoding of a text file, such as iso-8859-2 or shift_jis (default: detected)")
+	fl.StringVar(&o.Encoding, "encoding", "", "encoding of text files without a byte-order mark, such as windows-1252 (default: utf-8)")
 	fl.Var(decimalSeparatorFlag{&o.Decimal}, "decimal", "decimal mark of csv and tsv, point or comma (default: detected per column)")
 	fl.Var(dateOrderFlag{&o.Dates}, "dates", "order of dates such as 01/02/2024: dmy (1 February), mdy or, in logs, ymd (default: detected per column)")
 	fl.BoolVar(&o.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")

@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
-// DetectedLayout describes how a file is read: its detected format, encoding, dialect and columns. A field is zero if it does
+// DetectedLayout describes how a file is read: its format, encoding, dialect and columns. A field is zero if it does
 // not apply to the format.
 type DetectedLayout struct {
 	Format    Format   `json:"format"`
@@ -72,13 +72,13 @@ type ColumnType struct {
 	Place tidemill.Place // position of the declaration, for error messages
 }
 
-// DetectFormat detects the encoding, dialect and columns of a text file from a sample of its beginning. whole is true if the
+// DetectFormat detects the format, dialect and columns of a text file from a sample of its beginning. whole is true if the
 // sample is the entire file. The result depends only on the arguments, except for the year or day of a log (see assumeYear).
 func DetectFormat(name string, sample []byte, whole bool, opts Options) (*DetectedLayout, error) {
 	if err := opts.validate(name); err != nil {
 		return nil, err
 	}
-	cs, err := chooseCharset(sample, opts.Encoding)
+	cs, err := chooseCharset(name, sample, opts.Encoding)
 	if err != nil {
 		return nil, err
 	}
@@ -105,38 +105,47 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 	if !d.list {
 		text = wholeLines
 	}
-	if !cs.sure {
-		d.Warnings = append(d.Warnings, fmt.Sprintf("the text is read as %s%s; use --encoding to choose another encoding", cs.name, cs.like))
-	}
 	if len(bytes.TrimSpace(text)) == 0 && whole {
 		return nil, emptyFileError(name)
 	}
-	switch opts.Format {
-	case CSV, TSV:
-		err = d.detectDialectAndHeader(name, text, whole, &opts)
-	case Syslog:
-		if isJournalAsSyslog(content, &opts) {
-			d.Warnings = append(d.Warnings, "the journal's entries are read as syslog; --format jsonl reads all their fields")
+	err = d.detectColumns(name, text, content, &opts)
+	// A wrong encoding may be the cause of any error here. The check of the rows comes too late for that, and does not see a header.
+	if (err != nil && opts.Encoding == "") || cs.check([]byte(strings.Join(d.names, ","))) != nil {
+		if bad := cs.check(wholeLines); bad != nil {
+			return nil, bad.toInputError(name, wholeLines, 1)
 		}
-		err = d.assumeYear(name, text, &opts, syslogStampOf)
-	case GeneralLog:
-		err = d.detectGeneralLayout(name, text, &opts)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if form := d.general.timeForm; opts.Dates == YearFirst && (form == nil || !slices.Contains(form.possibleDateOrders, YearFirst)) {
-		return nil, tidemill.Invalid("%s is no log with dates such as 24/01/31", "leave --dates ymd out", name)
-	}
-	d.beginning = d.begin(text)
-	if err := d.inferColumnTypes(name, text, &opts); err != nil {
-		if d.Rows == 0 && !whole {
-			err = &sampleTooShortError{err}
-		}
-		return nil, err
-	}
 	d.part = false
 	return d, nil
+}
+
+// detectColumns detects all that follows from the format. content is text without a container's prefixes.
+func (d *DetectedLayout) detectColumns(name string, text, content []byte, opts *Options) (err error) {
+	switch opts.Format {
+	case CSV, TSV:
+		err = d.detectDialectAndHeader(name, text, !d.part, opts)
+	case Syslog:
+		if isJournalAsSyslog(content, opts) {
+			d.Warnings = append(d.Warnings, "the journal's entries are read as syslog; --format jsonl reads all their fields")
+		}
+		err = d.assumeYear(name, text, opts, syslogStampOf)
+	case GeneralLog:
+		err = d.detectGeneralLayout(name, text, opts)
+	}
+	if err != nil {
+		return err
+	}
+	if form := d.general.timeForm; opts.Dates == YearFirst && (form == nil || !slices.Contains(form.possibleDateOrders, YearFirst)) {
+		return tidemill.Invalid("%s is no log with dates such as 24/01/31", "leave --dates ymd out", name)
+	}
+	d.beginning = d.begin(text)
+	if err = d.inferColumnTypes(name, text, opts); err != nil && d.Rows == 0 && d.part {
+		return &sampleTooShortError{err}
+	}
+	return err
 }
 
 // begin returns a hash of the file's first lines, up to and including its first row, and sets d.firstLines.
@@ -445,6 +454,9 @@ func (d *DetectedLayout) inferColumnTypes(name string, text []byte, opts *Option
 		var f *recordError
 		if err != nil && !errors.As(err, &f) {
 			return wrapReadError(name, err)
+		}
+		if raw, _ := sc.record(); f == nil && d.Dialect == nil {
+			f = d.charset.check(raw) // the names of members must be valid to become columns
 		}
 		if f == nil {
 			f = sc.observe(in)

@@ -130,9 +130,9 @@ func TestReadAsMeant(t *testing.T) {
 			rows: []string{`0: 1|["the","cat"]|[2,1]`, `1: 0|["a","dog"]|[1,3]`, `2: 1|["x"]|[1]`}},
 
 		// Character encodings other than UTF-8.
-		{name: "cyrillic.csv", in: "a,b\n1,\xcc\xee\xf1\xea\xe2\xe0\n2,\xca\xe0\xe7\xe0\xed\xfc\n", schema: "a:int64 b:utf8", rows: []string{"0: 1|Москва", "1: 2|Казань"}},
-		{name: "latin1.csv", in: "gr\xf6\xdfe,stadt\n12,K\xf6ln\n", schema: "größe:int64 stadt:utf8", rows: []string{"0: 12|Köln"}},
-		{name: "utf16.csv", in: "a\x00,\x00b\x00\n\x001\x00,\x002\x00\n\x00", schema: "a:int64 b:int64", rows: []string{"0: 1|2"}},
+		{name: "cyrillic.csv", opts: Options{Encoding: "windows-1251"}, in: "a,b\n1,\xcc\xee\xf1\xea\xe2\xe0\n2,\xca\xe0\xe7\xe0\xed\xfc\n", schema: "a:int64 b:utf8", rows: []string{"0: 1|Москва", "1: 2|Казань"}},
+		{name: "latin1.csv", opts: Options{Encoding: "windows-1252"}, in: "gr\xf6\xdfe,stadt\n12,K\xf6ln\n", schema: "größe:int64 stadt:utf8", rows: []string{"0: 12|Köln"}},
+		{name: "utf16.csv", opts: Options{Encoding: "utf-16le"}, in: "a\x00,\x00b\x00\n\x001\x00,\x002\x00\n\x00", schema: "a:int64 b:int64", rows: []string{"0: 1|2"}},
 		{name: "named.csv", in: "a,b\n1,\xb3\xf3d\xbc\n", opts: Options{Encoding: "iso-8859-2"}, schema: "a:int64 b:utf8", rows: []string{"0: 1|łódź"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -163,7 +163,7 @@ func TestDoubts(t *testing.T) {
 		{"broken.csv", "a,b,c\n1,x,2\n3,hello\nworld,4\n5,y,6\n", "broken.csv:3:8: 2 fields where the header has 3"},
 		{"bandit.vw", "1 | a\n1:2:0.5 | b\n", `bandit.vw:2:1: label expected, found "1:2:0.5"`},
 		{"word.csv", "user,amount\nu1,12.5\nu2,cheap\nu3,0.99\n", `word.csv:3:4: column "amount": number expected, found "cheap"`},
-		{"asian.csv", "a,b\n1,\xb1\xb1\xbe\xa9\n", "not UTF-8 (convert the file, or name its encoding with --encoding: gbk reads 北京, euc-kr reads 굇쑴)"},
+		{"asian.csv", "a,b\n1,\xb1\xb1\xbe\xa9\n", "asian.csv:2:3: not UTF-8 (name the file's encoding, such as --encoding windows-1252)"},
 		{"stray.csv", "a,b\n1,Zoë\n2,Zo\xeb\n3,Noël\n", "stray.csv:3:5: not UTF-8"},
 		{"units.csv", "a,b\n1,2 kg\n3,4 kg\n" + strings.Repeat("5,6 kg\n", 1100) + "7,8 g\n", `a number of kg expected, found "8 g"`},
 		{"open.json", "[{\"a\": 1},\n {\"a\": 2", "open.json:2:9: the file ends within an object"},

@@ -147,6 +147,10 @@ func trimDamage(line []byte) []byte {
 	if rest := bytes.TrimLeft(line, "\x00"); len(rest) > 0 {
 		line = rest
 	}
+	const leastTruncated = 400 // length in bytes below which few writers truncate
+	if n := len(line); n > 1 && n < leastTruncated && 'a' <= line[n-2]|0x20 && line[n-2]|0x20 <= 'z' {
+		return line // the last byte may end a word in another encoding, as in café, which must not become caf
+	}
 	for at := max(1, len(line)-utf8.UTFMax+1); at < len(line); at++ {
 		if !utf8.FullRune(line[at:]) {
 			return line[:at]

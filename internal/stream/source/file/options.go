@@ -75,7 +75,7 @@ type Options struct {
 	// Header treats the first line of a CSV or TSV file as the header, regardless of its contents. If neither Header
 	// nor NoHeader is set, the header is detected from the rows.
 	Header bool
-	// Encoding is the name of a text file's encoding, such as iso-8859-2; "" detects it from the contents.
+	// Encoding is the name of a text file's encoding, such as iso-8859-2; "" means UTF-8. A byte-order mark takes precedence.
 	Encoding string
 	// Decimal is the decimal mark in CSV and TSV files, a point or a comma; 0 infers it for each column.
 	Decimal byte

@@ -51,6 +51,7 @@ type recordError struct {
 
 	unknownField bool // the record has a field that is not a column
 	uncounted    bool // the record does not count as a row; see logLines
+	badEncoding  bool // the record has a byte that is not valid in the file's encoding
 }
 
 func (f *recordError) Error() string { return f.what }
@@ -84,6 +85,9 @@ type textFileRows struct {
 	sum       uint64       // running hash of the records before the next row
 	emptyRows int          // number of pending rows with only empty fields; spreadsheets write such rows below a table
 	mayWait   bool         // whether reading may wait for the input, as for a pipe
+	// skipsBadBytes is set if a log's line with an invalid byte counts as damaged, like any line that does not parse. That is so if
+	// the user has named the encoding, and on an open pipe, whose later lines would be lost. Otherwise such a line refuses the log.
+	skipsBadBytes bool
 
 	spooling readerSpoolState
 	ahead    chunkResizer      // rows parsed in blocks, which come before the scanner's rows
@@ -101,6 +105,9 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 		return nil, err
 	}
 	sheet, _ := in.(Sheet)
+	if sheet != nil {
+		opts.Encoding = "" // a workbook states its own encoding
+	}
 	unfinished := false
 	if _, uncompressed := in.(*bufio.Reader); opts.Growing && info != nil && uncompressed {
 		size, err := finishedSize(name, info, opts.MaxLine)
@@ -158,6 +165,7 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 		opts.Spool = nil // the same bytes have one more row once the writer has ended
 	}
 	t := &textFileRows{name: name, opts: opts, decision: d, live: live, sheet: sheet, mayWait: info == nil}
+	t.skipsBadBytes = opts.Encoding != "" || (live != nil && info == nil && !whole)
 	d.warn = opts.Warn
 	in = d.charset.reader(in)
 	joinsLines := d.Format == Syslog || d.Format == GeneralLog
@@ -445,16 +453,8 @@ func HashThroughFirstRow(rs Rows) uint64 {
 // parseCells parses the record into cells.
 func (t *textFileRows) parseCells() *recordError {
 	raw, _ := t.sc.record()
-	if !utf8.Valid(raw) {
-		at := 0
-		for at < len(raw) {
-			r, n := utf8.DecodeRune(raw[at:])
-			if r == utf8.RuneError && n == 1 {
-				break
-			}
-			at += n
-		}
-		return &recordError{at: at, what: "not UTF-8", remedy: "convert the file, or name its encoding with --encoding" + t.decision.charset.like}
+	if bad := t.decision.charset.check(raw); bad != nil {
+		return bad
 	}
 	if bad := t.sc.fill(t.cells); bad != nil || !(t.decision.Format.IsLog() || t.decision.IsContainerLog()) {
 		return bad
@@ -477,7 +477,12 @@ func (t *textFileRows) reportBadRow(f *recordError) error {
 	if t.opts.Bad == nil {
 		return err
 	}
-	return t.opts.Bad(BadRow{Index: index, Err: err, Raw: raw, InLog: t.decision.isBadLineOfLog(raw)})
+	inLog := t.decision.isBadLineOfLog(raw)
+	if inLog && f.badEncoding && !t.skipsBadBytes {
+		inLog = false
+		err.Remedy += "; --encoding utf-8 skips such lines"
+	}
+	return t.opts.Bad(BadRow{Index: index, Err: err, Raw: raw, InLog: inLog})
 }
 
 // discardBufferedRows drops the n rows that are in the builder.
