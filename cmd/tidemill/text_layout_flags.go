@@ -16,7 +16,7 @@ import (
 func addTextLayoutFlags(cmd *cobra.Command, o *file.Options) {
 	addNotationFlags(cmd, o)
 	fl := cmd.Flags()
-	fl.StringVar(&o.Sheet, "sheet", "", "sheet of an Excel workbook (default the first one with a table)")
+	fl.StringVar(&o.Sheet, "sheet", "", "sheet of an Excel workbook (default: all with a table, if they have the same columns)")
 	fl.BoolVar(&o.NoHeader, "no-header", false, "the first line of csv and tsv is data; columns are named c0, c1, …")
 	schema := fl.String("schema", "", "file of column types, one NAME: TYPE per line")
 	setFlagHelpGroup(cmd, inputGroup, "sheet", "no-header", "schema")

@@ -26,7 +26,6 @@ type csvScanner struct {
 	above     int  // number of lines to skip before the header or the first row
 	header    bool
 	units     bool     // whether the line below the header holds units and is skipped
-	until     int      // number of the first line after the table; 0 if the table ends with the file
 	short     bool     // whether rows may omit trailing fields
 	missing   []string // words that stand for a missing value
 
@@ -110,9 +109,7 @@ func (s *csvScanner) bind(cols []columnWithParser) error {
 func (s *csvScanner) scan() error {
 	for {
 		b, err := s.l.next()
-		if s.line = s.l.line; s.until > 0 && s.line >= s.until {
-			return io.EOF
-		}
+		s.line = s.l.line
 		if errors.Is(err, errTooLong) {
 			s.raw = append(s.long[:0], b...)
 			return &recordError{what: fmt.Sprintf("the line is longer than %d bytes", s.l.max)}
@@ -305,6 +302,9 @@ func (s *csvScanner) observe(in *typeInference) *recordError {
 		return s.fieldCountError()
 	}
 	in.rows++
+	if label := s.totalsLabel(); label >= 0 && in.rows > 2 && s.endsTable() {
+		s.fields[label] = nil // the word must not turn a column of ids or dates into text
+	}
 	for i, f := range s.fields[:min(len(s.fields), len(s.names))] {
 		if !s.isMissingField(f) {
 			in.cols[i].addText(unwrapExcelFormula(trimSpaces(f)))

@@ -25,8 +25,6 @@ type Dialect struct {
 	Header bool `json:"header"`
 	// Units is true if the line below the header holds the columns' units.
 	Units bool `json:"units,omitempty"`
-	// Until is the number of the line with the totals, before which the table ends. It is 0 if there are no totals.
-	Until int `json:"until,omitempty"`
 }
 
 // sampledRecord holds the properties of a CSV record that dialect detection uses.
@@ -145,6 +143,11 @@ func (r sampledRecord) fieldCount() int {
 	return len(r.fields)
 }
 
+// margin returns the number of empty fields before the first value, as in a sheet whose table does not begin in column A.
+func (r sampledRecord) margin() int {
+	return slices.IndexFunc(r.fields, func(field string) bool { return strings.TrimSpace(field) != "" })
+}
+
 // firstTableRecord returns the index of the record that is the header or the first row. It skips comments, a title, or a block of
 // lines that ends with a blank line.
 func (f *csvDialectFit) firstTableRecord() int {
@@ -165,11 +168,11 @@ func (f *csvDialectFit) firstTableRecord() int {
 			break
 		}
 		switch {
-		case r.filled == 0 || r.comment && (len(r.fields) != f.width || f.hasHeaderAt(i+1)) || r.filled == 1 && firstField(r) != "":
+		case r.filled == 0 || r.comment && (len(r.fields) != f.width || f.hasHeaderAt(i+1)) || r.filled == 1:
 			continue // a blank line, a comment or a title; it is skipped only if a header follows
 		case i+1 < len(f.recs) && r.filled < f.width && len(r.fields) != f.width && f.isFollowedByBlankLine(i):
 			continue
-		case f.isColumnGroupHeader(i):
+		case f.isColumnGroupHeader(i), f.isInBlockAboveHeader(i):
 			continue
 		}
 		top = i
@@ -177,6 +180,9 @@ func (f *csvDialectFit) firstTableRecord() int {
 	}
 	if top == 0 || len(f.recs[top].fields) < f.width-1 {
 		return 0
+	}
+	if above := f.recs[top-1]; above.filled == 1 && above.margin() > f.recs[top].margin() && !f.recs[top].gap && !f.hasHeaderAt(top) {
+		top-- // the line is a header whose first columns have no names
 	}
 	for _, r := range f.recs[:top] {
 		if r.comment {
@@ -202,15 +208,31 @@ func (f *csvDialectFit) hasMostlyTypedValues(i int) bool {
 
 // isColumnGroupHeader reports whether record i names groups of columns, and the next record names the columns themselves.
 func (f *csvDialectFit) isColumnGroupHeader(i int) bool {
-	if i+2 >= len(f.recs) || f.recs[i].filled == f.width || f.recs[i+1].filled != f.width || !f.hasHeaderAt(i+1) {
+	if i+2 >= len(f.recs) || slices.ContainsFunc(f.recs[i].fields, isNumberTimeOrBool) {
 		return false
 	}
-	for k, cell := range f.recs[i+1].fields {
-		if isNumberTimeOrBool(cell) || isMissingValueMarker([]byte(cell)) || k < len(f.recs[i].fields) && isNumberTimeOrBool(f.recs[i].fields[k]) {
-			return false
+	next := f.recs[i+1]
+	return f.recs[i].filled < next.filled && next.margin()+next.filled == f.width && f.hasOnlyNamesAt(i+1)
+}
+
+// isInBlockAboveHeader reports whether record i is in a block such as "Region, North", which an empty row sets off from a wider
+// header. A spreadsheet pads such lines to the width of the table.
+func (f *csvDialectFit) isInBlockAboveHeader(i int) bool {
+	widest := f.recs[i].filled
+	for k := i + 1; k < len(f.recs) && k < i+20; k++ {
+		r := f.recs[k]
+		if (r.gap || f.recs[k-1].filled == 0) && r.filled > widest {
+			return f.hasOnlyNamesAt(k)
 		}
+		widest = max(widest, r.filled)
 	}
-	return true
+	return false
+}
+
+// hasOnlyNamesAt reports whether record i is a header, none of whose fields could be a number or a missing value.
+func (f *csvDialectFit) hasOnlyNamesAt(i int) bool {
+	isValue := func(cell string) bool { return isNumberTimeOrBool(cell) || isMissingValueMarker([]byte(cell)) }
+	return f.hasHeaderAt(i) && !slices.ContainsFunc(f.recs[i].fields, isValue)
 }
 
 // hasHeaderAt reports whether the first non-comment record from index i on is a header. It is if it has text in a column

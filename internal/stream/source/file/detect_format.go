@@ -392,7 +392,7 @@ func truncateText(s string) string {
 func (d *DetectedLayout) newCSVScanner(name string, l *lineReader, opts *Options) *csvScanner {
 	return &csvScanner{
 		name: name, l: l, comma: d.Dialect.Separator, quotes: d.Dialect.Quotes, backslash: d.Dialect.Backslash, spaces: d.Dialect.Spaces,
-		above: d.Dialect.Skip, header: d.Dialect.Header, units: d.Dialect.Units, names: d.names, trim: true, until: d.Dialect.Until, short: opts.FillShort || d.Dialect.Short, missing: opts.Missing,
+		above: d.Dialect.Skip, header: d.Dialect.Header, units: d.Dialect.Units, names: d.names, trim: true, short: opts.FillShort || d.Dialect.Short, missing: opts.Missing,
 	}
 }
 
@@ -501,13 +501,7 @@ func (d *DetectedLayout) inferColumnTypes(name string, text []byte, opts *Option
 		}
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: what, Remedy: "give a schema"}
 	}
-	if err := d.columns(name, in, opts); err != nil {
-		return err
-	}
-	if d.Dialect != nil && !d.part && d.Rows > 2 && opts.Schema == nil {
-		d.excludeTotalsRow(name, text, opts)
-	}
-	return nil
+	return d.columns(name, in, opts)
 }
 
 func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) error {

@@ -150,7 +150,7 @@ type Options struct {
 	// package file/parquet.
 	Parquet Opener
 	// Workbook reads Excel workbooks; nil means that this program does not support them. Sheet names the sheet to read;
-	// "" selects the first one that contains a table.
+	// "" selects all that contain a table, which must have the same columns.
 	Workbook WorkbookReader
 	Sheet    string
 	// Spool, if set, keeps the rows of a text or Parquet file, so that opening the file again does not parse it again.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"runtime"
+	"slices"
 )
 
 // This file parses a text file on several cores. The file is cut into blocks of whole lines, and each block gets a
@@ -69,11 +70,15 @@ func (s *parallelParser) next() (Chunk, error) {
 	}
 }
 
-// setRowIndexAndHashes completes a block's chunk with the index of its first row and with the running hashes.
+// setRowIndexAndHashes completes a block's chunk with the index of its first row and with the running hashes. It also adds the
+// block to the sums of the columns.
 func (s *parallelParser) setRowIndexAndHashes(b *lineBlock) Chunk {
 	t, c := s.t, b.chunk
 	c.First = t.index
 	t.index += c.Rows.NumRows()
+	for i, sum := range b.parser.totals.part {
+		t.totals.part[i].add(sum)
+	}
 	if kept := b.parser.kept; kept != nil {
 		c.Sums = make([]uint64, len(kept.ends))
 		from := 0
@@ -138,14 +143,15 @@ func (b *lineBlock) parse() {
 	}
 	p := b.parser
 	p.lines.r.Reset(bytes.NewReader(b.text))
-	p.lines.line = b.after
+	p.lines.line, p.mayHaveTotals = b.after, false
+	clear(p.totals.part)
 	if p.kept != nil {
 		p.kept.text, p.kept.ends = p.kept.text[:0], p.kept.ends[:0]
 	}
 	var err error
 	b.chunk, err = p.parseNextRows(math.MaxInt)
 	// A record of empty fields counts as a row only if another row follows, perhaps in the next block.
-	b.usable = (err == nil || err == io.EOF) && !p.ready && p.emptyRows == 0
+	b.usable = (err == nil || err == io.EOF) && !p.ready && p.emptyRows == 0 && !p.mayHaveTotals
 }
 
 // fallBackToSequential returns the text of all running blocks to the sequential parser.
@@ -198,6 +204,7 @@ func (t *textFileRows) newBlockParser() *textFileRows {
 	if csv, ok := t.sc.(*csvScanner); ok {
 		own := p.sc.(*csvScanner)
 		own.head, own.top = csv.head, csv.top
+		p.isBlockParser, p.totals.part = true, slices.Clone(t.totals.part)
 	}
 	_ = p.sc.bind(t.cols) // t's scanner has accepted the same columns
 	p.resetBuilders()

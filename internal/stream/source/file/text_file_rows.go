@@ -89,6 +89,10 @@ type textFileRows struct {
 	// the user has named the encoding, and on an open pipe, whose later lines would be lost. Otherwise such a line refuses the log.
 	skipsBadBytes bool
 
+	totals tableSums // zero unless the file is a CSV table whose totals are skipped
+	// A block's parser lacks the sums of the rows before its block. It only records whether a row may hold totals.
+	isBlockParser, mayHaveTotals bool
+
 	spooling readerSpoolState
 	ahead    chunkResizer      // rows parsed in blocks, which come before the scanner's rows
 	kept     *rawRecordsToHash // receives the records instead of the running hash; nil unless this is a block's parser
@@ -179,6 +183,9 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 	if err := t.begin(); err != nil {
 		t.lines.close()
 		return nil, err
+	}
+	if d.Dialect != nil {
+		t.totals = tableSums{part: make([]columnSum, len(t.cols)), earlierParts: make([]columnSum, len(t.cols))}
 	}
 	t.spooling = opts.Spool.newReaderState(name, info, t.spoolCacheKey(), opts.Mem)
 	needsEarlierLines := d.list || joinsLines || d.Format == Zeek || d.IsContainerLog()
@@ -378,6 +385,10 @@ func (t *textFileRows) parseNextRows(limit int) (Chunk, error) {
 				t.emptyRows++ // an empty record counts as a row only if another row follows
 				continue
 			}
+			if t.held == nil && t.skipTotals() {
+				t.emptyRows = 0 // they only set the totals off
+				continue
+			}
 			if t.held == nil {
 				t.held = t.parseCells()
 			}
@@ -394,6 +405,7 @@ func (t *textFileRows) parseNextRows(limit int) (Chunk, error) {
 			size += len(raw)
 			t.hashRecord(t.hashedText())
 			t.build.append(t.cells)
+			t.addToSums()
 		case n > 0:
 			return Chunk{First: first, Rows: t.build.takeBatch(), Sums: sums}, nil // first return the rows before the bad record
 		case t.widenColumnType(t.held), t.addColumns(t.held):

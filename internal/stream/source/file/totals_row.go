@@ -2,90 +2,173 @@ package file
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"math"
-	"strconv"
-	"strings"
+	"slices"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// totalWords lists the words, in several languages, that begin a row of totals below a table.
-const totalWords = "|total|totals|grand total|sum|sums|summe|gesamt|gesamtsumme|insgesamt|totale|totaal|total general|total général|totaux|suma|razem|summa|toplam|yhteensä|итого|всего|合计|总计|合計|総計|합계|총계|"
+// This file recognizes the row of totals below a CSV table. The columns are summed as their rows are read, so the length of the
+// input does not matter, and it is read only once.
 
-// excludeTotalsRow excludes the last row of a table if it is a row of totals. Such a row begins with one of totalWords, is empty
-// in the other text and time columns, and holds the sum of at least one column. text must be the whole file.
-func (d *DetectedLayout) excludeTotalsRow(name string, text []byte, opts *Options) {
-	body := bytes.TrimRight(text, "\r\n\t ,;|")
-	last := body[bytes.LastIndexByte(body, '\n')+1:]
-	word := strings.Trim(strings.ToLower(string(bytes.TrimLeft(last, ",;|\t \""))), " ")
-	if end := strings.IndexAny(word, string(d.Dialect.Separator)+"\":"); end > 0 {
-		word = strings.TrimSpace(word[:end])
-	}
-	if word == "" || !strings.Contains(totalWords, "|"+word+"|") {
-		return
-	}
-	sc := d.newCSVScanner(name, lineReaderForText(text, opts.MaxLine), opts)
-	if sc.begin() != nil {
-		return
-	}
-	var before []string // fields of the previous row
-	line := 0
-	sums := make([]float64, len(d.names))
-	value := func(i int, s string) (float64, bool) {
-		var buf [48]byte
-		p, _, ok := appendPlainNumber(buf[:0], []byte(s), d.readings[i].mark)
-		v, err := strconv.ParseFloat(string(p), 64)
-		return v, ok && err == nil
-	}
-	at := make([]int, len(d.names)) // column index of each field; -1 if the field is ignored
-	for i, k := 0, 0; i < len(d.names); i++ {
-		at[i] = -1
-		if d.names[i] != "" {
-			at[i], k = k, k+1
+// totalWords lists the words, in several languages, that begin a row of totals.
+var totalWords = bytes.Split([]byte("total|totals|grand total|subtotal|sum|sums|summe|gesamt|gesamtsumme|gesamtergebnis|insgesamt|totale|totaal|totalt|totaux|"+
+	"suma|razem|summa|toplam|yhteensä|итого|всего|合计|总计|合計|総計|합계|총계"), []byte("|"))
+
+// beginsWithTotalWord reports whether a field is a label such as "Total", "TOTAL:" or "Total (20 shops)".
+func beginsWithTotalWord(field []byte) bool {
+	return !isDigit(field[0]) && slices.ContainsFunc(totalWords, func(word []byte) bool {
+		if field[0]|0x20 != word[0]|0x20 || len(field) < len(word) || !bytes.EqualFold(field[:len(word)], word) {
+			return false
 		}
-	}
-	for {
-		err := sc.scan()
-		if err == io.EOF {
-			break
-		}
-		var f *recordError
-		if errors.As(err, &f) || sc.allFieldsEmpty() {
+		next, _ := utf8.DecodeRune(field[len(word):])
+		return !unicode.IsLetter(next)
+	})
+}
+
+// totalsLabel returns the index of the current record's first value if that begins with one of totalWords, and -1 otherwise.
+func (s *csvScanner) totalsLabel() int {
+	for i, field := range s.fields {
+		if field = trimSpaces(field); len(field) == 0 {
 			continue
 		}
-		for i, s := range before {
-			if i < len(at) && at[i] >= 0 {
-				if v, ok := value(at[i], s); ok {
-					sums[i] += v
-				}
-			}
+		if beginsWithTotalWord(field) {
+			return i
 		}
-		before, line = before[:0], sc.line
-		for _, f := range sc.fields {
-			before = append(before, string(f))
+		break
+	}
+	return -1
+}
+
+// endsTable reports whether the current record is followed by the end of the input, a line without values or the header again.
+// On a pipe, it waits for the next line.
+func (s *csvScanner) endsTable() bool {
+	s.raw = bytes.Clone(s.raw) // Peek may overwrite the reader's buffer
+	for i, field := range s.fields {
+		s.fields[i] = bytes.Clone(field)
+	}
+	for n := max(1, s.l.r.Buffered()); ; n = s.l.r.Buffered() + 1 {
+		ahead, err := s.l.r.Peek(n)
+		if line, _, isWhole := bytes.Cut(ahead, []byte("\n")); isWhole || err != nil {
+			line = bytes.TrimPrefix(trimLineEnding(line), []byte("\xEF\xBB\xBF"))
+			return (isWhole || err == io.EOF) && (len(bytes.Trim(line, ",;|\t \"+-=`")) == 0 || bytes.Equal(line, s.head))
 		}
 	}
-	equal, first := 0, true
-	for i, s := range before {
-		if i >= len(at) || at[i] < 0 || strings.Trim(s, " -–") == "" {
+}
+
+// A columnSum is the sum of some values of a numeric column.
+type columnSum struct {
+	sum     float64
+	addends int // number of values that are not 0
+}
+
+func (c *columnSum) add(other columnSum) {
+	c.sum += other.sum
+	c.addends += other.addends
+}
+
+// addendsIfEqual returns the number of addends if total is their sum, and 0 otherwise. Exports round the values that they show.
+func (c columnSum) addendsIfEqual(total float64) int {
+	const tolerance = 1e-3
+	if total != 0 && math.Abs(total-c.sum) <= tolerance*math.Abs(total) {
+		return c.addends
+	}
+	return 0
+}
+
+// tableSums holds the sums of a CSV table's columns, by their index. A part of the table ends with its totals or with its sheet.
+type tableSums struct {
+	part, earlierParts []columnSum
+	sheet              string // name of the sheet that holds the current part; "" unless the file is a workbook
+}
+
+// endPart begins a new part of the table.
+func (s *tableSums) endPart() {
+	for i, c := range s.part {
+		s.earlierParts[i].add(c)
+	}
+	clear(s.part)
+}
+
+// numberInCell returns the value of a cell in a column of type t. It is 0 unless the cell holds a number.
+func numberInCell(t arrow.DataType, c *cell) float64 {
+	switch id := t.ID(); {
+	case c.null:
+	case id == arrow.INT64 || id == arrow.INT32:
+		return float64(c.i)
+	case id == arrow.FLOAT64 || id == arrow.FLOAT32:
+		return c.f
+	}
+	return 0
+}
+
+// addToSums adds the parsed row to the sums of its columns.
+func (t *textFileRows) addToSums() {
+	for i := range t.totals.part {
+		if v := numberInCell(t.cols[i].typ, &t.cells[i]); v != 0 {
+			t.totals.part[i].add(columnSum{v, 1})
+		}
+	}
+}
+
+// skipTotals reports whether the current record is a row of totals, and warns of it. Such a row has a label such as "Total", holds
+// the sum of at least one column, and ends the table.
+func (t *textFileRows) skipTotals() bool {
+	s, isCSV := t.sc.(*csvScanner)
+	if !isCSV || t.totals.part == nil {
+		return false
+	}
+	if t.sheet != nil {
+		if name := t.sheet.NameAt(s.line); name != t.totals.sheet {
+			t.totals.sheet = name
+			t.totals.endPart()
+		}
+	}
+	label := s.totalsLabel()
+	if label >= 0 && t.isBlockParser {
+		t.mayHaveTotals = t.mayHaveTotals || s.endsTable()
+		return false
+	}
+	if label < 0 || !t.holdsSums(s, label) || !s.endsTable() {
+		return false
+	}
+	t.totals.endPart()
+	where := fmt.Sprintf("line %d", s.line)
+	if t.sheet != nil {
+		row, _, _ := t.sheet.Cell(s.line, 1)
+		where = fmt.Sprintf("row %d of sheet %q", row, t.totals.sheet)
+	}
+	if t.opts.Warn != nil {
+		t.opts.Warn(where + " has the totals, and is skipped")
+	}
+	return true
+}
+
+// holdsSums reports whether a field of the current record is the sum of its column, over the current part or the whole table.
+// A record with text besides its label looks like a real row, so its sum needs more addends to rule out a coincidence.
+func (t *textFileRows) holdsSums(s *csvScanner, label int) bool {
+	const leastBesideText = 10
+	addends, least := 0, 2
+	for i, at := range s.fieldIndex {
+		if at <= label || at >= len(s.fields) {
 			continue
 		}
-		t := d.schema.Field(at[i]).Type.ID()
-		switch v, ok := value(at[i], s); {
-		case first:
-			first = false
-		case t != arrow.INT64 && t != arrow.FLOAT64 || !ok:
-			return
-		default:
-			equal += boolToInt(v != 0 && math.Abs(v-sums[i]) <= 1e-6*math.Abs(v))
+		field := trimSpaces(s.fields[at])
+		if len(bytes.Trim(field, "-–")) == 0 {
+			continue
+		}
+		var c cell
+		if id := t.cols[i].typ.ID(); !(arrow.IsInteger(id) || arrow.IsFloating(id)) {
+			least = leastBesideText
+		} else if t.cols[i].parse(field, &c) == "" {
+			total, whole := numberInCell(t.cols[i].typ, &c), t.totals.earlierParts[i]
+			whole.add(t.totals.part[i])
+			addends = max(addends, t.totals.part[i].addendsIfEqual(total), whole.addendsIfEqual(total))
 		}
 	}
-	if equal > 0 {
-		d.Dialect.Until = line
-		d.Rows--
-		d.Warnings = append(d.Warnings, fmt.Sprintf("line %d has the totals, and is skipped", line))
-	}
+	return addends >= least
 }

@@ -13,18 +13,38 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// WorkbookReader returns a sheet of an Excel workbook as csv; see package file/workbook.
+// WorkbookReader returns the table of an Excel workbook as CSV; see package file/workbook.
 type WorkbookReader func(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 
-// Sheet is the reader that a WorkbookReader returns.
+// Sheet is the reader that a WorkbookReader returns. Its text may go on with the rows of further sheets.
 type Sheet interface {
 	io.Reader
+	// Name returns the names of all sheets that are read, separated by commas.
 	Name() string
-	// Notices returns remarks for the user on how the sheet was chosen and read.
+	// NameAt returns the name of the sheet that a line of the CSV comes from.
+	NameAt(line int) string
+	// Notices returns remarks for the user on how the sheets were chosen and read.
 	Notices() []string
-	// Cell takes the first line of a CSV record and a field number, and returns the field's row in the sheet and its
-	// cell name, such as C7. Lines, fields and rows count from 1.
-	Cell(line, field int) (row int, name string)
+	// Cell takes the first line of a CSV record and a field number, and returns the field's row and column in its sheet and
+	// its cell name, such as C7. All numbers count from 1.
+	Cell(line, field int) (row, column int, name string)
+}
+
+// FindSheetHeader takes a sheet as CSV, and returns the lines, from 1, in which its header and its rows begin. Both are 0 if the
+// sheet has no header.
+func FindSheetHeader(text []byte) (header, rows int) {
+	f := measureDialectFit(text, true, Dialect{Separator: ',', Quotes: true}, len(text))
+	if len(f.recs) == 0 {
+		return 0, 0
+	}
+	head, body := f.recs[f.top], f.recs[f.top+1:]
+	if why, _ := whyNotHeader(head, body); why != "" {
+		return 0, 0
+	}
+	if hasUnitsRow(body) {
+		return head.line, body[0].line + 1
+	}
+	return head.line, head.line + 1
 }
 
 // errorWithSheetAndCell rewrites err so that it names the sheet and the cell. f describes the error, raw is the CSV record that
@@ -35,8 +55,8 @@ func errorWithSheetAndCell(err *tidemill.InputError, s Sheet, f *recordError, ra
 		quoted = quoted != (c == '"')
 		field += boolToInt(c == ',' && !quoted)
 	}
-	row, cell := s.Cell(line, field)
-	err.Place.Line, err.Place.Column, err.What = row, field, fmt.Sprintf("sheet %q, cell %s: %s", s.Name(), cell, err.What)
+	row, column, cell := s.Cell(line, field)
+	err.Place.Line, err.Place.Column, err.What = row, column, fmt.Sprintf("sheet %q, cell %s: %s", s.NameAt(line), cell, err.What)
 }
 
 // unzstd decompresses zstd data.

@@ -1,15 +1,14 @@
-// Package workbook converts a sheet of an Excel workbook to CSV. The sheet then gets the same handling as text tables:
-// titles above the header, units and missing values. Programs set file.Options.Workbook to the function CSV, so that
-// the core does not link the Excel library.
+// Package workbook converts the table of an Excel workbook to CSV. It then gets the same handling as text tables: titles above
+// the header, units and missing values. Sheets with the same columns are one table. Programs set file.Options.Workbook to the
+// function CSV, so that the core does not link the Excel library.
 package workbook
 
 import (
-	"bytes"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/xuri/excelize/v2"
@@ -17,30 +16,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Sheet is a sheet converted to CSV. It implements file.Sheet.
-type Sheet struct {
-	io.Reader
-	name    string
-	notices []string
-	lines   []int // for each row of the sheet, the number of the CSV line in which it begins
-}
-
-// Name returns the name of the sheet.
-func (s *Sheet) Name() string { return s.name }
-
-// Notices returns remarks on how the sheet was chosen and read.
-func (s *Sheet) Notices() []string { return s.notices }
-
-// Cell takes the first line of a CSV record and a field number, and returns the field's row in the sheet and its cell
-// name. Lines, fields and rows count from 1.
-func (s *Sheet) Cell(line, field int) (row int, name string) {
-	row, _ = slices.BinarySearch(s.lines, line+1)
-	return row, cellAddress(field-1, row-1)
-}
-
-// CSV converts a sheet to UTF-8 CSV and returns it as a *Sheet. It reads the named sheet, or else the first visible one
-// that contains a table. Regardless of their display format, numbers are written in full, dates and times in ISO 8601,
-// and durations in days. limit is the maximum size of the unpacked workbook, in bytes.
+// CSV converts a workbook to UTF-8 CSV and returns it as a *Sheet. It reads the named sheet, or else all visible ones that
+// contain a table; these must have the same columns. Regardless of their display format, numbers are written in full, dates and
+// times in ISO 8601, and durations in days. limit is the maximum size of the unpacked workbook, in bytes.
 func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error) {
 	damaged := func(what, remedy string, args ...any) error {
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf(what, args...), Remedy: remedy}
@@ -60,47 +38,77 @@ func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 		}
 		names = []string{sheet}
 	}
-	named := sheet != ""
-	sheet, rows, err := chooseSheet(f, names)
-	if err == nil && rows == nil {
+	var all []*table
+	for _, sheet := range names {
+		t, err := readTable(f, sheet)
+		if err != nil {
+			return nil, damaged("sheet %q cannot be read: %v", "export it as csv", sheet, err)
+		}
+		if t != nil {
+			t.hidden = t.hidden && len(names) > 1
+			all = append(all, t)
+		}
+	}
+	read, skipped, different := chooseSheets(all)
+	if len(read) == 0 {
 		return nil, damaged("the workbook has no sheet with cells", "")
 	}
-	var s *Sheet
-	if err == nil {
-		s, err = writeCSV(f, sheet, rows)
+	if len(different) > 0 {
+		return nil, damaged("the sheets %s hold tables that do not have the same columns", fmt.Sprintf("choose one, as in --sheet %q", read[0].name), quotedNames(slices.Concat(read, different)))
 	}
-	if formula, ok := errors.AsType[*missingFormulaResultError](err); ok {
-		return nil, damaged("sheet %q: %v", "open the workbook in a spreadsheet program and save it, or write values instead of formulas", sheet, formula)
-	}
-	if err != nil {
-		return nil, damaged("sheet %q cannot be read: %v", "export it as csv", sheet, err)
-	}
-	if !named {
-		notice := fmt.Sprintf("sheet %q is read", sheet)
-		if len(names) > 1 {
-			notice += fmt.Sprintf("; --sheet names another of %q", names)
+	for _, t := range read {
+		if formula, ok := errors.AsType[*missingFormulaResultError](t.err); ok {
+			return nil, damaged("sheet %q: %v", "open the workbook in a spreadsheet program and save it, or write values instead of formulas", t.name, formula)
 		}
-		s.notices = slices.Insert(s.notices, 0, notice)
+		if t.err != nil {
+			return nil, damaged("sheet %q cannot be read: %v", "export it as csv", t.name, t.err)
+		}
+	}
+	s := joinSheets(read)
+	if sheet == "" {
+		s.notices = slices.Insert(s.notices, 0, choiceNotice(read, skipped))
 	}
 	return s, nil
 }
 
-// chooseSheet returns the first sheet that contains a table, or else the first that has any cells. rows is nil if all are
-// empty. If there are several sheets, hidden ones are skipped.
-func chooseSheet(f *excelize.File, names []string) (sheet string, rows [][]string, err error) {
-	for _, s := range names {
-		if visible, err := f.GetSheetVisible(s); len(names) > 1 && (err != nil || !visible) {
-			continue
-		}
-		cells, err := f.GetRows(s)
-		if err != nil || looksLikeTable(cells) {
-			return s, cells, err
-		}
-		if rows == nil && slices.ContainsFunc(cells, func(row []string) bool { return len(row) > 0 }) {
-			sheet, rows = s, cells
+// chooseSheets returns the sheets to read: the first that looks like a table, or else the first of all, and the sheets with the
+// same columns. different holds the other tables. Hidden sheets are skipped, and so are cover sheets.
+func chooseSheets(all []*table) (read, skipped, different []*table) {
+	first := slices.IndexFunc(all, func(t *table) bool { return !t.hidden && looksLikeTable(t.rows) })
+	if first < 0 {
+		first = slices.IndexFunc(all, func(t *table) bool { return !t.hidden })
+	}
+	for i, t := range all {
+		switch {
+		case !t.hidden && (i == first || t.hasColumnsOf(all[first])):
+			read = append(read, t)
+		case !t.hidden && looksLikeTable(t.rows):
+			different = append(different, t)
+		default:
+			skipped = append(skipped, t)
 		}
 	}
-	return sheet, rows, nil
+	return read, skipped, different
+}
+
+// choiceNotice tells the user which sheets are read, and which are not.
+func choiceNotice(read, skipped []*table) string {
+	notice := fmt.Sprintf("sheet %s is read", quotedNames(read))
+	if len(read) > 1 {
+		notice = fmt.Sprintf("the sheets %s are read as one table", quotedNames(read))
+	}
+	if len(skipped) > 0 {
+		notice += fmt.Sprintf(", but not %s (hidden, or too small for a table); --sheet names the sheet to read", quotedNames(skipped))
+	}
+	return notice
+}
+
+func quotedNames(sheets []*table) string {
+	var names []string
+	for _, t := range sheets {
+		names = append(names, strconv.Quote(t.name))
+	}
+	return strings.Join(names, ", ")
 }
 
 // looksLikeTable reports whether rows form a table rather than a cover sheet, which has a few rows of one cell each.
@@ -113,40 +121,4 @@ func looksLikeTable(rows [][]string) bool {
 		}
 	}
 	return wide >= leastWide || len(rows) > mostOnCover
-}
-
-// writeCSV converts the rows of a sheet to CSV.
-func writeCSV(f *excelize.File, name string, rows [][]string) (*Sheet, error) {
-	props, err := f.GetWorkbookProps()
-	if err != nil {
-		return nil, err
-	}
-	width := 0
-	for _, row := range rows {
-		width = max(width, len(row))
-	}
-	top := max(0, slices.IndexFunc(rows, func(row []string) bool { return countNonEmpty(row) > 1 }))
-	c := cellReader{f: f, sheet: name, since1904: props.Date1904 != nil && *props.Date1904, formats: map[int]numberFormatKind{}, noticed: map[string]bool{}}
-	if err := c.convertToText(rows, top); err != nil {
-		return nil, err
-	}
-	if err := c.fillMergedRanges(rows, top, width); err != nil {
-		return nil, err
-	}
-	s := &Sheet{name: name, notices: c.notices}
-	var out bytes.Buffer
-	w, line := csv.NewWriter(&out), 1
-	for _, row := range rows {
-		if len(row) > 0 { // an empty row stays a blank line, so that it is not read as a row of missing values
-			row = append(row, make([]string, width-len(row))...)
-		}
-		s.lines = append(s.lines, line)
-		line += 1 + strings.Count(strings.Join(row, ""), "\n")
-		if err := w.Write(row); err != nil {
-			return nil, err
-		}
-	}
-	w.Flush()
-	s.Reader = &out
-	return s, w.Error()
 }
