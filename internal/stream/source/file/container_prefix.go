@@ -5,14 +5,27 @@ import (
 	"errors"
 	"io"
 	"regexp"
+	"slices"
 	"time"
+	"unicode"
 )
 
 // This file removes the prefixes that Kubernetes and Docker put before the lines of a container, and joins the lines that they split.
 
+const (
+	colours   = `(?:\x1b\[[0-9;]*[mK])*`
+	sternWord = colours + `(\d*[a-z][a-z\d.-]*)` + colours + `(?: |$)`
+	// dockerPartBytes is the length at which Docker splits a line.
+	dockerPartBytes = 16 << 10
+)
+
 var (
-	// containerName matches the prefix of `kubectl logs --prefix`, and that of `docker compose`, which may be coloured.
-	containerName = regexp.MustCompile(`^(?:\[pod/([^\s\]]+)\] ?|(?:\x1b\[[0-9;]*[mK])*([A-Za-z][\w.@-]*) +\|(?:\x1b\[0m)? ?(?:\x1b\[0m)?)`)
+	// containerName matches the prefixes of `kubectl logs --prefix`, podman-compose and `docker compose`, which may be coloured.
+	containerName = regexp.MustCompile(`^(?:\[pod/([^\s\]]+)\] ?|` + colours + `\[?([A-Za-z][\w.@-]*|\d[\w-]*)\]? +\|(?:\x1b\[0m)? ?(?:\x1b\[0m)?)`)
+	// sternNames match the prefix of stern: a pod and a container, and before them perhaps a namespace.
+	sternNames = [...]*regexp.Regexp{regexp.MustCompile(`^` + sternWord + sternWord), regexp.MustCompile(`^` + sternWord + sternWord + sternWord)}
+	// generatedPod matches the names that Kubernetes gives to the pods of a deployment, a job or a set, with the container after them.
+	generatedPod = regexp.MustCompile(`-(?:\d+|[bcdfghj-np-tv-z24-9]{5})/[^/]+$`)
 	// surelyContainer finds a pod, a replica's number or the padding of `docker compose` in such a prefix. Other logs have bars too.
 	surelyContainer = regexp.MustCompile(`^\[pod/|[-_]\d+ \||  \|`)
 	// runtimePrefix matches the prefix in the files of Kubernetes. Its groups are the time, the stream, and P for a partial line.
@@ -23,13 +36,14 @@ var (
 
 // A wrapping says which prefixes the lines of a container's log have. The zero value stands for any other file.
 type wrapping struct {
-	name bool           // whether the lines begin with a containerName
-	time *regexp.Regexp // runtimePrefix or timestampPrefix; nil if the prefixes have no time
+	name *regexp.Regexp // containerName or one of sternNames; nil if the prefixes name no container
+	time *regexp.Regexp // runtimePrefix, timestampPrefix or dockerRecord; nil if the prefixes have no time
 }
 
 // A linePrefix holds the values of one line's prefix. A field is zero if the prefix lacks it.
 type linePrefix struct {
 	container, stream string
+	attrs             string // the labels that Docker has added, as a JSON object
 	time              time.Time
 	partial           bool // whether the next line of the stream has more of this line
 }
@@ -40,36 +54,78 @@ func (p *linePrefix) hasOnlyName() bool { return p.container != "" && p.time.IsZ
 func (d DetectedLayout) IsContainerLog() bool { return d.wrapping != wrapping{} }
 
 // detectWrapping returns the prefixes that at least half of the first lines of a text have.
-func detectWrapping(text []byte) wrapping {
-	var lines, names, sureNames, runtimes, timestamps, ownFormat, indented int
-	for _, line := range unindentedLines(text) {
-		if line[0] == ' ' || bytes.HasPrefix(line, []byte("Attaching to ")) { // docker compose reports its progress
-			continue
-		}
-		lines++
-		runtimes += boolToInt(runtimePrefix.Match(line))
-		_, rest := wrapping{name: true}.cut(line)
-		if name := line[:len(line)-len(rest)]; len(name) > 0 {
-			names++
-			hasOneBar := !bytes.Contains(rest, []byte(" | "))
-			sureNames += boolToInt(surelyContainer.Match(name) || (hasOneBar && isLineOfALog(rest)))
-		}
-		if prefix, rest := (wrapping{time: timestampPrefix}).cut(rest); !prefix.time.IsZero() && len(rest) > 0 {
-			timestamps++
-			ownFormat += boolToInt(isLineOfALog(rest))
-			indented += boolToInt(isIndentedFurther(rest))
-		}
-	}
-	if runtimes > 0 && 2*runtimes >= lines {
+func detectWrapping(text []byte, opts *Options) wrapping {
+	lines := slices.DeleteFunc(unindentedLines(text), func(line []byte) bool {
+		return line[0] == ' ' || bytes.HasPrefix(line, []byte("Attaching to ")) // docker compose reports its progress
+	})
+	switch {
+	case isDockerJSONFile(lines, opts):
+		return wrapping{time: dockerRecord}
+	case holdsForHalf(lines, runtimePrefix.Match):
 		return wrapping{time: runtimePrefix}
 	}
-	w := wrapping{name: sureNames > 0 && 2*names >= lines}
+	w := wrapping{name: detectNamePrefix(lines)}
+	var timestamps, ownFormat, sure int
+	for _, line := range lines {
+		_, line = w.cut(line)
+		if prefix, rest := (wrapping{time: timestampPrefix}).cut(line); !prefix.time.IsZero() && len(rest) > 0 {
+			timestamps++
+			ownFormat += boolToInt(isLineOfALog(rest))
+			wasSplit := len(rest) < len(line)-len(timestampPrefix.Find(line))
+			sure += boolToInt(isIndentedFurther(rest) || wasSplit)
+		}
+	}
 	// A program may write such a time itself. It then writes no log of its own after it, and no time before a traceback's frames.
-	wrapsALog := w.name || 4*ownFormat >= lines || indented > 0
-	if timestamps > 0 && 2*timestamps >= lines && wrapsALog {
+	wrapsALog := w.name != nil || 4*ownFormat >= len(lines) || sure > 0
+	if timestamps > 0 && 2*timestamps >= len(lines) && wrapsALog {
 		w.time = timestampPrefix
 	}
 	return w
+}
+
+// holdsForHalf reports whether there are lines, and at least half of them satisfy f.
+func holdsForHalf(lines [][]byte, f func(line []byte) bool) bool {
+	n := 0
+	for _, line := range lines {
+		n += boolToInt(f(line))
+	}
+	return n > 0 && 2*n >= len(lines)
+}
+
+// detectNamePrefix returns the pattern of the containers' names with which at least half of the lines begin, or nil.
+func detectNamePrefix(lines [][]byte) *regexp.Regexp {
+	for _, pattern := range []*regexp.Regexp{containerName, sternNames[0], sternNames[1]} {
+		sure := 0
+		isCommon := holdsForHalf(lines, func(line []byte) bool {
+			prefix, rest := wrapping{name: pattern}.cut(line)
+			switch {
+			case prefix.container == "":
+				return false
+			case pattern == containerName:
+				hasOneBar := !bytes.Contains(rest, []byte(" | "))
+				sure += boolToInt(surelyContainer.Match(line[:len(line)-len(rest)]) || (hasOneBar && isLineOfALog(rest)))
+			case generatedPod.MatchString(prefix.container):
+				sure += boolToInt(isLineOfALog(rest))
+			default: // any sentence begins with two words, but the line of a web server has none before its address
+				address, _ := cutWord(rest)
+				sure += boolToInt(firstAddress(address) != nil && formatOfLine(rest) == AccessLog)
+			}
+			return true
+		})
+		if isCommon && sure > 0 && (pattern == containerName || 10*sure >= len(lines)) {
+			return pattern
+		}
+	}
+	return nil
+}
+
+// isContainerName reports whether a word at the place of a container's name is one. Other logs have their level or their date there.
+func isContainerName(word []byte) bool {
+	if !isDigit(word[0]) {
+		return !isLevelName(string(word))
+	}
+	_, isTime := findTime(word, timeForms, false)
+	return !isTime && bytes.ContainsFunc(word, unicode.IsLetter) && !isNumberTimeOrBool(string(word))
 }
 
 // isLineOfALog reports whether a line begins with a time, or has a known format.
@@ -81,14 +137,19 @@ func isLineOfALog(line []byte) bool {
 // cut splits a line without its line ending into its prefix and the text that the container wrote.
 func (w wrapping) cut(line []byte) (prefix linePrefix, text []byte) {
 	const maxPrefixBytes = 512
-	if w.name {
-		if m := containerName.FindSubmatch(line[:min(len(line), maxPrefixBytes)]); m != nil && !isLevelName(string(m[2])) {
-			prefix.container = string(m[1]) + string(m[2])
-			line = line[len(m[0]):]
+	if w.name != nil {
+		if m := w.name.FindSubmatch(line[:min(len(line), maxPrefixBytes)]); m != nil {
+			words := slices.DeleteFunc(m[1:], func(word []byte) bool { return len(word) == 0 })
+			if name := bytes.Join(words, []byte("/")); isContainerName(name) {
+				prefix.container, line = string(name), line[len(m[0]):]
+			}
 		}
 	}
-	if w.time == nil {
+	switch w.time {
+	case nil:
 		return prefix, line
+	case dockerRecord:
+		return cutDockerRecord(line)
 	}
 	m := w.time.FindSubmatch(line[:min(len(line), maxPrefixBytes)])
 	if m == nil {
@@ -97,8 +158,25 @@ func (w wrapping) cut(line []byte) (prefix linePrefix, text []byte) {
 	prefix.time, _ = time.Parse(time.RFC3339Nano, string(m[1])) // an impossible time counts as none
 	if w.time == runtimePrefix {
 		prefix.stream, prefix.partial = string(m[2]), m[3][0] == 'P'
+		return prefix, line[len(m[0]):]
 	}
-	return prefix, line[len(m[0]):]
+	return prefix, withoutRepeatedTimestamps(line[len(m[0]):])
+}
+
+// withoutRepeatedTimestamps removes the time that --timestamps repeats before each further part of a long line.
+func withoutRepeatedTimestamps(text []byte) []byte {
+	var joined []byte
+	for len(text) > dockerPartBytes {
+		repeated := timestampPrefix.Find(text[dockerPartBytes:])
+		if repeated == nil {
+			break
+		}
+		joined, text = append(joined, text[:dockerPartBytes]...), text[dockerPartBytes+len(repeated):]
+	}
+	if joined == nil {
+		return text
+	}
+	return append(joined, text...)
 }
 
 // unwrap returns the whole lines of a text without their prefixes. It omits the remarks of docker compose, which name no container.
@@ -110,7 +188,7 @@ func (w wrapping) unwrap(text []byte) (unwrapped []byte) {
 		if errors.Is(err, io.EOF) {
 			return unwrapped
 		}
-		if err == nil && (!w.name || l.prefix.container != "") {
+		if err == nil && (w.name == nil || l.prefix.container != "") {
 			unwrapped = append(append(unwrapped, line...), '\n')
 		}
 	}
@@ -150,35 +228,4 @@ func (l *lineReader) nextUnwrapped() ([]byte, error) {
 		return l.wrapped[:min(len(l.wrapped), keptOfLongLine)], errTooLong
 	}
 	return l.wrapped, nil
-}
-
-// containerField is the column that names the container of a row.
-var containerField = logField{name: "container", typ: logText, optional: true}
-
-// forEachMemberWithPrefix calls f with each member of a container's line of JSON or logfmt. It then adds the members container and ts
-// from the line's prefix, unless the line has its own.
-func (s *jsonScanner) forEachMemberWithPrefix(f func(name []byte, at int, v jsonValue) *recordError) *recordError {
-	prefix := s.l.prefix
-	bad := s.forEachOwnMember(func(name []byte, at int, v jsonValue) *recordError {
-		switch string(name) {
-		case containerField.name:
-			prefix.container = ""
-		case "time", "ts", "timestamp", "@timestamp":
-			prefix.time = time.Time{}
-		}
-		return f(name, at, v)
-	})
-	add := func(name, text string) {
-		isWanted := !s.skip[name] && (s.at == nil || s.isKnownColumn([]byte(name)))
-		if bad == nil && isWanted {
-			bad = f([]byte(name), 0, jsonValue{kind: jsonString, text: []byte(text)})
-		}
-	}
-	if prefix.container != "" {
-		add(containerField.name, prefix.container)
-	}
-	if !prefix.time.IsZero() {
-		add("ts", prefix.time.Format(time.RFC3339Nano))
-	}
-	return bad
 }

@@ -22,16 +22,21 @@ const (
 var prefixes = map[string]string{
 	podOut: "",
 	"2026-05-14T12:02:03.123456789+02:00 stderr F ": "",
-	podTime:                    "",
-	"web-1  | ":                "web-1",
-	"web_1 | ":                 "web_1",
-	"nginx | ":                 "nginx",
-	"db     | ":                "db",
-	"\x1b[36mweb-1  | \x1b[0m": "web-1",
-	"\x1b[36mweb_1  |\x1b[0m ": "web_1",
-	"web-1  | " + podTime:      "web-1",
-	"[pod/web-5d/app] ":        "web-5d/app",
-	"[pod/web/app] " + podTime: "web/app",
+	podTime:                     "",
+	"web-1  | ":                 "web-1",
+	"web_1 | ":                  "web_1",
+	"nginx | ":                  "nginx",
+	"db     | ":                 "db",
+	"\x1b[36mweb-1  | \x1b[0m":  "web-1",
+	"\x1b[36mweb_1  |\x1b[0m ":  "web_1",
+	"web-1  | " + podTime:       "web-1",
+	"2fa-1  | ":                 "2fa-1",
+	"[web] | ":                  "web",
+	"web-7d9f8b6c5d-x2x4z app ": "web-7d9f8b6c5d-x2x4z/app",
+	"shop db-0 app " + podTime:  "shop/db-0/app",
+	"\x1b[32mdb-0\x1b[0m \x1b[32mapp\x1b[0m ": "db-0/app",
+	"[pod/web-5d/app] ":                       "web-5d/app",
+	"[pod/web/app] " + podTime:                "web/app",
 }
 
 var bareLogs = map[Format]string{
@@ -151,6 +156,36 @@ db-1     | 2026-05-14 10:00:04 INFO up
 		name: "a level is no container",
 		text: "INFO   | 2026-05-14 10:02:03 | up\n",
 		rows: []string{"2026-05-14T10:02:03Z|INFO|up"},
+	},
+	{
+		name: "a date is no container",
+		text: "20260514T100203 | up\n",
+		rows: []string{"2026-05-14T10:02:03Z||up"},
+	},
+	{
+		name: "two words are no pod",
+		text: "main worker 2026-05-14 10:02:03 up\n",
+		rows: []string{"2026-05-14T10:02:03Z||main worker up"},
+	},
+	{
+		name: "a pod with a plain name",
+		text: `web nginx 192.0.2.1 - - [14/May/2026:10:02:03 +0000] "GET /a HTTP/1.1" 200 12` + "\n",
+		rows: []string{"192.0.2.1||2026-05-14T10:02:03Z|GET|/a||HTTP/1.1|200|12|||web/nginx"},
+	},
+	{
+		name: "dates that messages mention",
+		text: podOut + "booked 2026-07-01 14:02:03\n" + podOut + "paid 2026-05-14 09:10:00\n" + podOut + "2026-07-02 14:00:00 is free\n",
+		rows: []string{podStored + "||booked 2026-07-01 14:02:03", podStored + "||paid 2026-05-14 09:10:00", podStored + "||2026-07-02 14:00:00 is free"},
+	},
+	{
+		name: "own times after a word, and a date in a message",
+		text: podOut + "INFO 2026-05-14 12:02:02 a\n" + podOut + "INFO 2026-05-14 12:02:03 b\n" + "2026-05-14T10:02:09Z stdout F due 2026-01-01 10:02:09\n",
+		rows: []string{"2026-05-14T10:02:02Z|INFO|a", "2026-05-14T10:02:03Z|INFO|b", "2026-05-14T10:02:09Z||due 2026-01-01 10:02:09"},
+	},
+	{
+		name: "a time within a long line",
+		text: podTime + strings.Repeat(strings.Repeat("a", dockerPartBytes)+podTime, 2) + "b\n",
+		rows: []string{podStored + "||" + strings.Repeat("a", 2*dockerPartBytes) + "b"},
 	},
 	{
 		name: "a program's own nanoseconds",
@@ -286,7 +321,7 @@ func TestFollowedRowsDoNotWait(t *testing.T) {
 func TestSilentContainer(t *testing.T) {
 	busy := "db-1   | 2026-05-14 10:00:01 " + strings.Repeat("a", 10_000) + "\n"
 	l := lineReaderForText([]byte("api-1  | 2026-05-14 10:00:00 up\n"+strings.Repeat(busy, 300)), 1<<20)
-	d := DetectedLayout{Format: GeneralLog, wrapping: wrapping{name: true}}
+	d := DetectedLayout{Format: GeneralLog, wrapping: wrapping{name: containerName}}
 	if err := d.newRecordScanner("x", l, &Options{}).scan(); err != nil || l.line > 110 {
 		t.Errorf("the first row took %d lines: %v", l.line, err)
 	}
@@ -311,6 +346,7 @@ func FuzzContainerLog(f *testing.F) {
 	for _, c := range containerCases {
 		f.Add(c.text)
 	}
+	f.Add(dockerLine("stdout", "a") + dockerLine("stdout", "b\n"))
 	for prefix := range prefixes {
 		for _, text := range bareLogs {
 			f.Add(withPrefix(prefix, text))

@@ -128,6 +128,7 @@ type lineReader struct {
 	waited time.Duration // total time that isIdleSince has waited
 
 	wrapping wrapping   // the prefixes that next removes
+	timeKey  timeKey    // the member of JSON or logfmt that gets the time of a prefix
 	wrapped  []byte     // the last line with its prefix, or the text of its parts if it was split
 	prefix   linePrefix // the prefix of the last line
 	parts    [2][]byte  // the beginnings of the split lines of stdout and stderr

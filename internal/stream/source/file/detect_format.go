@@ -48,6 +48,7 @@ type DetectedLayout struct {
 	log      bool // whether the file is a log, which may also be in JSON
 	zeekJSON bool
 	wrapping wrapping
+	timeKey  timeKey // where and how the JSON or logfmt of a container has its time
 	// mayHavePlainLines is set for JSON lines that are probably a program's output, even if they do not get the types of a log.
 	mayHavePlainLines bool
 
@@ -90,7 +91,10 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 	}
 	mayBeLog := opts.Format == "" || opts.Format.IsLog() || (opts.Format == JSONL && !opts.Plain)
 	if mayBeLog && !opts.KeepPrefixes {
-		d.wrapping = detectWrapping(wholeLines)
+		d.wrapping = detectWrapping(wholeLines, &opts)
+	}
+	if d.wrapping.time == dockerRecord && opts.Format == JSONL {
+		opts.Format = "" // that is the format of Docker's records, and says nothing about the container's lines
 	}
 	content := text
 	if d.IsContainerLog() {
@@ -134,6 +138,8 @@ func (d *DetectedLayout) detectColumns(name string, text, content []byte, opts *
 		err = d.assumeYear(name, text, opts, syslogStampOf)
 	case GeneralLog:
 		err = d.detectGeneralLayout(name, text, opts)
+	case JSONL, Logfmt:
+		d.timeKey = d.detectTimeKey(text, opts)
 	}
 	if err != nil {
 		return err
@@ -398,7 +404,7 @@ func (d *DetectedLayout) newCSVScanner(name string, l *lineReader, opts *Options
 
 // newRecordScanner returns a scanner for the file's format, and makes l remove the file's prefixes.
 func (d *DetectedLayout) newRecordScanner(name string, l *lineReader, opts *Options) recordScanner {
-	l.wrapping = d.wrapping
+	l.wrapping, l.timeKey = d.wrapping, d.timeKey
 	switch d.Format {
 	case JSONL, Logfmt:
 		s := &jsonScanner{name: name, l: l, skip: map[string]bool{}, list: d.list, part: d.part, logfmt: d.Format == Logfmt}
@@ -562,7 +568,7 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 			d.Warnings = append(d.Warnings, fmt.Sprintf("only some times in column %q have an offset from UTC; the others are read as UTC", n))
 		}
 		if isTime := t.ID() == arrow.TIMESTAMP; len(e.samples) > 0 && (isTime || opts.specifiedColumnType(n) == nil) {
-			d.addZoneNote(zoneNoteForColumn(n, e.samples[0], isTime))
+			d.addWarning(zoneNoteForColumn(n, e.samples[0], isTime))
 		}
 		if opts.specifiedColumnType(n) == nil {
 			if t.ID() == arrow.STRING && e.base64.LooksLikeEncodedDecimals() {

@@ -96,12 +96,11 @@ func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Opt
 		content = d.wrapping.unwrap(text)
 	}
 	lines := unindentedLines(content)
-	var timed int
-	*g, timed = chooseLogTimeLayout(lines)
+	*g, _ = chooseLogTimeLayout(lines)
 	g.dateOrder = opts.Dates
 	switch {
 	case d.wrapping.time != nil: // the prefixes supply what the lines lack
-		if g.textPrecedesTime && 2*timed < len(lines) { // the times are part of some messages
+		if g.textPrecedesTime && 2*d.countOwnTimes(text) < len(lines) { // the times are part of some messages
 			*g = logTimeLayout{}
 		}
 		return nil
@@ -119,6 +118,24 @@ func (d *DetectedLayout) detectGeneralLayout(name string, text []byte, opts *Opt
 		}
 	}
 	return d.assumeYear(name, text, opts, g.stampOf)
+}
+
+// countOwnTimes returns the number of a container's first lines that state when they were written, in the layout d.general.
+func (d *DetectedLayout) countOwnTimes(text []byte) (n int) {
+	l := lineReaderForText(text, len(text))
+	l.wrapping = d.wrapping
+	for seen := 0; seen < detectionLines; {
+		line, err := l.next()
+		if err != nil {
+			break
+		}
+		for _, line := range unindentedLines(line) {
+			m, ok := d.general.find(line)
+			n += boolToInt(ok && m.isTimeOfLine(l.prefix.time))
+			seen++
+		}
+	}
+	return n
 }
 
 // sparkOrAndroidLine matches the start of a line of these two programs, whose dates always have the first of their form's possible orders.

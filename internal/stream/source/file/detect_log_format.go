@@ -100,7 +100,7 @@ func formatFromContent(name string, text []byte, whole bool, w wrapping, opts *O
 		return "", emptyFileError(name)
 	}
 	err := tidemill.Invalid("the format of %s cannot be inferred from its name or its content", "name one of "+FormatNames+" with --format", name)
-	if w.name {
+	if w.name != nil {
 		err = tidemill.Invalid("the lines of the containers in %s have no time and no known format",
 			"print the log with --timestamps; if the file is a table with bars, use --format csv", name)
 	}

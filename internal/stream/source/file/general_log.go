@@ -55,20 +55,21 @@ type freeFormLogParser struct {
 var tracebackLine = regexp.MustCompile(`^(?:Traceback \(|During handling of |The above exception |Caused by: |goroutine \d+ \[|created by |\[signal |` +
 	`[\w.$]+(?:Exception|Error)(?::|$)|[\w./-]+\.[\w.()*\[\]]+\(.*\)$|panic\(|exit status \d+$)`)
 
-// findTime locates the time in the first line of a record. With anywhere, it also accepts an unambiguous date after other words.
-func (p *freeFormLogParser) findTime(record []byte, anywhere bool) (timeMatch, bool) {
+// findTime locates the time at which the first line of a record was written. With anywhere, it also accepts an unambiguous date
+// after other words.
+func (p *freeFormLogParser) findTime(record []byte, prefix linePrefix, anywhere bool) (timeMatch, bool) {
 	line, _, _ := bytes.Cut(record, []byte("\n"))
 	line = withoutColours(line)
 	m, ok := p.layout.find(line)
 	if ok || !anywhere {
-		return m, ok
+		return m, ok && m.isTimeOfLine(prefix.time)
 	}
 	m, ok = findTime(line, timeForms, true)
 	return m, ok && m.hasPlainDate()
 }
 
-func (p *freeFormLogParser) hasTime(record []byte, anywhere bool) bool {
-	_, ok := p.findTime(record, anywhere)
+func (p *freeFormLogParser) hasTime(record []byte, prefix linePrefix, anywhere bool) bool {
+	_, ok := p.findTime(record, prefix, anywhere)
 	return ok
 }
 
@@ -77,10 +78,10 @@ func (p *freeFormLogParser) hasTime(record []byte, anywhere bool) bool {
 //   - A line whose prefix has a time can be a row of its own. It must be part of a traceback, or follow a line with a time at once.
 func (p *freeFormLogParser) continues(last *logEntry, line []byte, prefix linePrefix) bool {
 	switch {
-	case p.hasTime(line, false):
+	case p.hasTime(line, prefix, false):
 		return false
-	case prefix.hasOnlyName() && !p.hasTime(last.recordText, false):
-		return p.hasTime(last.recordText, true) && !p.hasTime(line, true)
+	case prefix.hasOnlyName() && !p.hasTime(last.recordText, last.prefix, false):
+		return p.hasTime(last.recordText, last.prefix, true) && !p.hasTime(line, prefix, true)
 	case prefix.time.IsZero(), isIndentedFurther(line):
 		return true
 	}
@@ -89,7 +90,7 @@ func (p *freeFormLogParser) continues(last *logEntry, line []byte, prefix linePr
 		return true // Python names the exception after the frames
 	}
 	delay := prefix.time.Sub(last.prefix.time)
-	inTraceback, followsTime := tracebackLine.Match(line), p.hasTime(last.recordText, false)
+	inTraceback, followsTime := tracebackLine.Match(line), p.hasTime(last.recordText, last.prefix, false)
 	if inTraceback && followsTime {
 		return delay <= time.Minute
 	}
@@ -101,7 +102,7 @@ func (p *freeFormLogParser) parse(record []byte) (logRecord, *recordError) {
 	line, _, _ := bytes.Cut(record, []byte("\n"))
 	rec := logRecord{fields: generalFields[:], values: p.rowValues[:], rows: 1}
 	var ts, level []byte
-	m, hasTime := p.findTime(line, p.prefix.hasOnlyName())
+	m, hasTime := p.findTime(line, *p.prefix, p.prefix.hasOnlyName())
 	if hasTime {
 		level, record = m.group("level"), withoutField(record, m.startOffset, m.endOffset)
 	}
@@ -140,10 +141,41 @@ func (p *freeFormLogParser) timeText(m *timeMatch) ([]byte, *recordError) {
 	return p.yearTracker.textWithYear(stamp)
 }
 
+// The offsets of time zones from each other are multiples of offsetStep, and less than maxOffset.
+const offsetStep, maxOffset = 15 * time.Minute, 24 * time.Hour
+
+// isTimeOfLine reports whether m says when a container wrote its line, and is no date that the message mentions. received is the
+// time in the line's prefix, or zero. A time after other words must agree with it in some zone. A time that begins the line must
+// only not lie in the future, because programs buffer their output.
+func (m *timeMatch) isTimeOfLine(received time.Time) bool {
+	if received.IsZero() {
+		return true
+	}
+	beginsLine := m.startOffset <= boolToInt(m.line[0] == '[')
+	for _, order := range append([]Order{""}, m.form.possibleDateOrders...) {
+		own, ok := m.stamp(order)
+		if !ok {
+			continue
+		}
+		switch year, month, day := received.Date(); {
+		case m.form == clockOnlyForm:
+			own.Time = own.AddDate(year, int(month)-1, day-1)
+		case own.textWithYear == nil:
+			own.Time = own.AddDate(year, 0, 0)
+		case beginsLine && own.Sub(received) >= maxOffset:
+			continue
+		}
+		ahead := own.Sub(received)
+		if beginsLine || (ahead.Abs() < maxOffset && (ahead-ahead.Round(offsetStep)).Abs() <= time.Minute) {
+			return true
+		}
+	}
+	return false
+}
+
 // completeTime returns the time of a container's line, given its own time m and the time in its prefix. The line's own
 // time counts if its date is complete and unambiguous. Unless it has a sure zone, its offset from UTC follows from the prefix.
 func completeTime(m *timeMatch, received time.Time) time.Time {
-	const offsetStep, maxOffset = 15 * time.Minute, 24 * time.Hour
 	if m.form.possibleDateOrders != nil {
 		return received
 	}

@@ -17,13 +17,17 @@ func isJournalAsSyslog(text []byte, opts *Options) bool {
 	line, _, _ := bytes.Cut(text, []byte("\n"))
 	isJournal, isNamed := false, false
 	ForEachJSONMember(line, func(member, _ []byte) {
-		name := string(member)
-		isJournal = isJournal || name == journalTime
-		isDeclared := slices.ContainsFunc(opts.Columns, func(c ColumnType) bool { return c.Name == name })
-		_, exists := opts.Existing[name]
-		isNamed = isNamed || exists || isDeclared || opts.specifiedColumnType(name) != nil || opts.Key == name || slices.Contains(slices.Concat(opts.Names, opts.Categories), name)
+		isJournal = isJournal || string(member) == journalTime
+		isNamed = isNamed || opts.namesColumn(string(member))
 	})
 	return isJournal && !isNamed
+}
+
+// namesColumn reports whether the options, or an existing topic or model, have a column of that name.
+func (o *Options) namesColumn(name string) bool {
+	isDeclared := slices.ContainsFunc(o.Columns, func(c ColumnType) bool { return c.Name == name })
+	_, exists := o.Existing[name]
+	return exists || isDeclared || o.specifiedColumnType(name) != nil || o.Key == name || slices.Contains(slices.Concat(o.Names, o.Categories), name)
 }
 
 // parseJournalJSON parses an entry of `journalctl -o json`.

@@ -91,11 +91,11 @@ func (s *logScanner) scan() error {
 		}
 		if len(rec.zone) > 0 && !bytes.Equal(rec.zone, s.lastZone) {
 			s.lastZone = bytes.Clone(rec.zone)
-			s.layout.addZoneNote(zoneNote(rec.zone))
+			s.layout.addWarning(zoneNote(rec.zone))
 		}
-		if s.reader.wrapping.name {
-			rec.fields = append(slices.Clip(rec.fields), containerField)
-			rec.values = append(slices.Clip(rec.values), logValue{text: []byte(s.prefix.container)})
+		if w := s.reader.wrapping; w.name != nil || w.time == dockerRecord {
+			rec.fields = append(slices.Clip(rec.fields), containerField, attrsField)
+			rec.values = append(slices.Clip(rec.values), logValue{text: []byte(s.prefix.container)}, logValue{text: []byte(s.prefix.attrs)})
 		}
 		s.rec = rec
 	}

@@ -89,7 +89,7 @@ type textFileRows struct {
 	// the user has named the encoding, and on an open pipe, whose later lines would be lost. Otherwise such a line refuses the log.
 	skipsBadBytes bool
 
-	totals tableSums // zero unless the file is a CSV table whose totals are skipped
+	totals tableSums // zero unless the file is a CSV table
 	// A block's parser lacks the sums of the rows before its block. It only records whether a row may hold totals.
 	isBlockParser, mayHaveTotals bool
 
@@ -184,9 +184,6 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 		t.lines.close()
 		return nil, err
 	}
-	if d.Dialect != nil {
-		t.totals = tableSums{part: make([]columnSum, len(t.cols)), earlierParts: make([]columnSum, len(t.cols))}
-	}
 	t.spooling = opts.Spool.newReaderState(name, info, t.spoolCacheKey(), opts.Mem)
 	needsEarlierLines := d.list || joinsLines || d.Format == Zeek || d.IsContainerLog()
 	if info != nil && sheet == nil && !needsEarlierLines {
@@ -221,6 +218,9 @@ func (t *textFileRows) begin() (err error) {
 		return err
 	}
 	t.cols, t.cells = cols, make([]cell, len(cols))
+	if d.Dialect != nil {
+		t.totals = tableSums{part: make([]columnSum, len(t.cols)), earlierParts: make([]columnSum, len(t.cols))}
+	}
 	t.resetBuilders()
 	return nil
 }

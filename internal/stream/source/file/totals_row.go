@@ -119,7 +119,7 @@ func (t *textFileRows) addToSums() {
 // the sum of at least one column, and ends the table.
 func (t *textFileRows) skipTotals() bool {
 	s, isCSV := t.sc.(*csvScanner)
-	if !isCSV || t.totals.part == nil {
+	if !isCSV {
 		return false
 	}
 	if t.sheet != nil {
@@ -142,9 +142,7 @@ func (t *textFileRows) skipTotals() bool {
 		row, _, _ := t.sheet.Cell(s.line, 1)
 		where = fmt.Sprintf("row %d of sheet %q", row, t.totals.sheet)
 	}
-	if t.opts.Warn != nil {
-		t.opts.Warn(where + " has the totals, and is skipped")
-	}
+	t.decision.addWarning(where + " has the totals, and is skipped")
 	return true
 }
 

@@ -62,8 +62,8 @@ func zoneNoteForColumn(column, value string, isTime bool) string {
 	return ""
 }
 
-// addZoneNote adds a note to d.Warnings unless it is empty or already there, and passes a new one to d.warn.
-func (d *DetectedLayout) addZoneNote(note string) {
+// addWarning adds a note to d.Warnings unless it is empty or already there, and passes a new one to d.warn.
+func (d *DetectedLayout) addWarning(note string) {
 	const maxWarnings = 20 // a damaged log may have any word in the place of the zone
 	if note == "" || len(d.Warnings) >= maxWarnings || slices.Contains(d.Warnings, note) {
 		return
