@@ -49,7 +49,8 @@ func chooseCharset(file string, sample []byte, named string) (charset, error) {
 		return refuse("name its encoding, such as --encoding utf-16be")
 	}
 	var c charset
-	if c.name, _ = htmlindex.Name(enc); enc != unicode.UTF8 { // the index has a name for each of these encodings
+	c.name, _ = htmlindex.Name(enc) // the index has a name for each of these encodings
+	if enc != unicode.UTF8 {
 		c.enc = enc
 	}
 	text := c.decode(sample)

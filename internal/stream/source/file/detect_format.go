@@ -461,7 +461,8 @@ func (d *DetectedLayout) inferColumnTypes(name string, text []byte, opts *Option
 		if err != nil && !errors.As(err, &f) {
 			return wrapReadError(name, err)
 		}
-		if raw, _ := sc.record(); f == nil && d.Dialect == nil {
+		raw, line := sc.record()
+		if f == nil && d.Dialect == nil {
 			f = d.charset.check(raw) // the names of members must be valid to become columns
 		}
 		if f == nil {
@@ -470,7 +471,6 @@ func (d *DetectedLayout) inferColumnTypes(name string, text []byte, opts *Option
 		if f == nil || bad != nil && !f.fatal {
 			continue
 		}
-		raw, line := sc.record()
 		bad = f.toInputError(name, raw, line)
 		if f.fatal {
 			return bad

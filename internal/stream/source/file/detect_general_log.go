@@ -16,7 +16,7 @@ import (
 // unindentedLines returns the lines of a text that are neither blank nor indented. It stops after detectionLines such lines.
 func unindentedLines(text []byte) (lines [][]byte) {
 	for line := range bytes.Lines(text) {
-		if line = withoutColours(trimDamage(trimLineEnding(line))); len(line) > 0 && !isIndentedFurther(line) {
+		if line = withoutMarkup(trimDamage(trimLineEnding(line))); len(line) > 0 && !isIndentedFurther(line) {
 			lines = append(lines, line)
 		}
 		if len(lines) == detectionLines {
@@ -156,7 +156,7 @@ func (d *DetectedLayout) chooseDateOrder(name string, text []byte) error {
 	g := &d.general
 	readings := make([]dateOrderCandidate, len(g.timeForm.possibleDateOrders))
 	for line := range bytes.Lines(text) {
-		m, ok := findTime(withoutColours(trimLineEnding(line)), []*timeForm{g.timeForm}, g.textPrecedesTime)
+		m, ok := findTime(withoutMarkup(trimLineEnding(line)), []*timeForm{g.timeForm}, g.textPrecedesTime)
 		if !ok {
 			continue
 		}

@@ -71,7 +71,7 @@ func formatFromContent(name string, text []byte, whole bool, w wrapping, opts *O
 		if format == JSONL {
 			entries += boolToInt(messageMember.Match(line))
 		} else {
-			plain = append(plain, withoutColours(line))
+			plain = append(plain, withoutMarkup(line))
 		}
 		if lines++; lines == detectionLines {
 			break

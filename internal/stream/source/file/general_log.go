@@ -34,7 +34,7 @@ func (g *logTimeLayout) find(line []byte) (timeMatch, bool) {
 
 // stampOf returns the time of a line, if it has a valid one.
 func (g *logTimeLayout) stampOf(line []byte) (logTimestamp, bool) {
-	m, ok := g.find(withoutColours(line))
+	m, ok := g.find(withoutMarkup(line))
 	if !ok {
 		return logTimestamp{}, false
 	}
@@ -59,7 +59,7 @@ var tracebackLine = regexp.MustCompile(`^(?:Traceback \(|During handling of |The
 // after other words.
 func (p *freeFormLogParser) findTime(record []byte, prefix linePrefix, anywhere bool) (timeMatch, bool) {
 	line, _, _ := bytes.Cut(record, []byte("\n"))
-	line = withoutColours(line)
+	line = withoutMarkup(line)
 	m, ok := p.layout.find(line)
 	if ok || !anywhere {
 		return m, ok && m.isTimeOfLine(prefix.time)
@@ -98,7 +98,7 @@ func (p *freeFormLogParser) continues(last *logEntry, line []byte, prefix linePr
 }
 
 func (p *freeFormLogParser) parse(record []byte) (logRecord, *recordError) {
-	record = withoutColours(record)
+	record = withoutMarkup(record)
 	line, _, _ := bytes.Cut(record, []byte("\n"))
 	rec := logRecord{fields: generalFields[:], values: p.rowValues[:], rows: 1}
 	var ts, level []byte
@@ -190,14 +190,23 @@ func completeTime(m *timeMatch, received time.Time) time.Time {
 	return own.Time
 }
 
-var colourCode = regexp.MustCompile(`\x1b\[[0-9;]*[mK]`)
+var (
+	colourCode = regexp.MustCompile(`\x1b\[[0-9;]*[mK]`)
+	// pastedTime matches a time with a no-break space in or after it, as in a log that was copied from a web page.
+	pastedTime   = regexp.MustCompile(`^\[?\d[\d:.,/TZ+ \]-]{7,}\x{a0}`)
+	noBreakSpace = regexp.MustCompile(`\x{a0} ?`)
+)
 
-// withoutColours removes the escape sequences that colour a text on a terminal.
-func withoutColours(text []byte) []byte {
-	if bytes.IndexByte(text, '\x1b') < 0 {
-		return text
+// withoutMarkup removes the escape sequences that colour a text on a terminal. If the text begins with a pastedTime, it also
+// makes the no-break spaces plain ones.
+func withoutMarkup(text []byte) []byte {
+	if bytes.IndexByte(text, '\x1b') >= 0 {
+		text = colourCode.ReplaceAll(text, nil)
 	}
-	return colourCode.ReplaceAll(text, nil)
+	if bytes.Contains(text, []byte("\u00a0")) && pastedTime.Match(text) {
+		text = noBreakSpace.ReplaceAll(text, []byte(" "))
+	}
+	return text
 }
 
 // withoutField removes the field text[from:to] from a text. It also removes the brackets around the field and the separator after it.

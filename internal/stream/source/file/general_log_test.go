@@ -190,3 +190,11 @@ func FuzzGeneralLog(f *testing.F) {
 	f.Add("00:00:00.010 a\n23:59:59.990 b\n{\"id\":1}\n")
 	fuzzLog(f, GeneralLog)
 }
+
+// No-break spaces around a time do not hide it. Elsewhere they are part of the message.
+func TestNoBreakSpaces(t *testing.T) {
+	got, err := readLog(t, "x.log", "2026-03-13 10:00:01 INFO 5\u00a0kg\n2026-03-13\u00a010:00:02\u00a0 INFO\u00a0up\n", Options{})
+	if want := "2026-03-13T10:00:01Z|INFO|5\u00a0kg 2026-03-13T10:00:02Z|INFO|up"; err != nil || strings.Join(got.rows, " ") != want {
+		t.Errorf("%q, %v", got.rows, err)
+	}
+}

@@ -19,10 +19,18 @@ import (
 var totalWords = bytes.Split([]byte("total|totals|grand total|subtotal|sum|sums|summe|gesamt|gesamtsumme|gesamtergebnis|insgesamt|totale|totaal|totalt|totaux|"+
 	"suma|razem|summa|toplam|yhteensä|итого|всего|合计|总计|合計|総計|합계|총계"), []byte("|"))
 
+// totalWordsByInitial holds totalWords by their first byte in lower case, because each row of a table is checked.
+var totalWordsByInitial = func() (words [256][][]byte) {
+	for _, word := range totalWords {
+		words[word[0]|0x20] = append(words[word[0]|0x20], word)
+	}
+	return words
+}()
+
 // beginsWithTotalWord reports whether a field is a label such as "Total", "TOTAL:" or "Total (20 shops)".
 func beginsWithTotalWord(field []byte) bool {
-	return !isDigit(field[0]) && slices.ContainsFunc(totalWords, func(word []byte) bool {
-		if field[0]|0x20 != word[0]|0x20 || len(field) < len(word) || !bytes.EqualFold(field[:len(word)], word) {
+	return slices.ContainsFunc(totalWordsByInitial[field[0]|0x20], func(word []byte) bool {
+		if len(field) < len(word) || !bytes.EqualFold(field[:len(word)], word) {
 			return false
 		}
 		next, _ := utf8.DecodeRune(field[len(word):])
@@ -96,11 +104,13 @@ func (s *tableSums) endPart() {
 
 // numberInCell returns the value of a cell in a column of type t. It is 0 unless the cell holds a number.
 func numberInCell(t arrow.DataType, c *cell) float64 {
-	switch id := t.ID(); {
-	case c.null:
-	case id == arrow.INT64 || id == arrow.INT32:
+	if c.null {
+		return 0
+	}
+	switch t.(type) {
+	case *arrow.Int64Type, *arrow.Int32Type:
 		return float64(c.i)
-	case id == arrow.FLOAT64 || id == arrow.FLOAT32:
+	case *arrow.Float64Type, *arrow.Float32Type:
 		return c.f
 	}
 	return 0
@@ -150,7 +160,7 @@ func (t *textFileRows) skipTotals() bool {
 // A record with text besides its label looks like a real row, so its sum needs more addends to rule out a coincidence.
 func (t *textFileRows) holdsSums(s *csvScanner, label int) bool {
 	const leastBesideText = 10
-	addends, least := 0, 2
+	addends, least, isEmpty := 0, 2, true
 	for i, at := range s.fieldIndex {
 		if at <= label || at >= len(s.fields) {
 			continue
@@ -159,6 +169,7 @@ func (t *textFileRows) holdsSums(s *csvScanner, label int) bool {
 		if len(bytes.Trim(field, "-–")) == 0 {
 			continue
 		}
+		isEmpty = false
 		var c cell
 		if id := t.cols[i].typ.ID(); !(arrow.IsInteger(id) || arrow.IsFloating(id)) {
 			least = leastBesideText
@@ -167,6 +178,9 @@ func (t *textFileRows) holdsSums(s *csvScanner, label int) bool {
 			whole.add(t.totals.part[i])
 			addends = max(addends, t.totals.part[i].addendsIfEqual(total), whole.addendsIfEqual(total))
 		}
+	}
+	if isEmpty && t.sheet != nil { // libraries write a sheet's formulas without their results
+		return slices.ContainsFunc(t.totals.part, func(c columnSum) bool { return c.addends >= least })
 	}
 	return addends >= least
 }

@@ -46,11 +46,12 @@ func readSheets(t *testing.T, first, second [][]any, hidden bool, opts file.Opti
 
 func TestSheetsWithTheSameColumnsAreOneTable(t *testing.T) {
 	for name, second := range map[string][][]any{
-		"plain":            {{"shop", "sold"}, {"Ulm", 3}, {"Hof", 4}},
-		"another order":    {{"Sold", "Shop"}, {3, "Ulm"}, {4, "Hof"}},
-		"title and margin": {{}, {nil, "February"}, {}, {nil, "shop", "sold"}, {nil, "Ulm", 3}, {nil, "Hof", 4}},
-		"units":            {{"shop", "sold"}, {nil, "kg"}, {"Ulm", 3}, {"Hof", 4}},
-		"totals":           {{"shop", "sold"}, {"Ulm", 3}, {"Hof", 4}, {"Total", 7}},
+		"plain":                  {{"shop", "sold"}, {"Ulm", 3}, {"Hof", 4}},
+		"another order":          {{"Sold", "Shop"}, {3, "Ulm"}, {4, "Hof"}},
+		"title and margin":       {{}, {nil, "February"}, {}, {nil, "shop", "sold"}, {nil, "Ulm", 3}, {nil, "Hof", 4}},
+		"units":                  {{"shop", "sold"}, {nil, "kg"}, {"Ulm", 3}, {"Hof", 4}},
+		"totals without results": {{"shop", "sold"}, {"Ulm", 3}, {"Hof", 4}, {"Total"}},
+		"totals":                 {{"shop", "sold"}, {"Ulm", 3}, {"Hof", 4}, {"Total", 7}},
 	} {
 		for _, first := range [][][]any{january, append(january[:3:3], []any{"Total", 3})} {
 			got, notices, err := readSheets(t, first, second, false, file.Options{Encoding: "windows-1251"})

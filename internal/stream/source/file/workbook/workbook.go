@@ -54,7 +54,8 @@ func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 		return nil, damaged("the workbook has no sheet with cells", "")
 	}
 	if len(different) > 0 {
-		return nil, damaged("the sheets %s hold tables that do not have the same columns", fmt.Sprintf("choose one, as in --sheet %q", read[0].name), quotedNames(slices.Concat(read, different)))
+		remedy := fmt.Sprintf("choose one, as in --sheet %q, or hide the sheets to leave out", read[0].name)
+		return nil, damaged("the sheets %s hold tables that do not have the same columns", remedy, quotedNames(slices.Concat(read, different)))
 	}
 	for _, t := range read {
 		if formula, ok := errors.AsType[*missingFormulaResultError](t.err); ok {
