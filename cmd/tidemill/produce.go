@@ -41,7 +41,7 @@ selected by the file name or --format. Logs whose lines have a time are recogniz
 content. Files may be compressed with gzip, zstd or zip. A folder stands for the tables in it. The
 file name - means standard input. It requires --id, and --format unless it is a log or JSON lines.
 
-Encoding, separator, header, decimal marks, dates and types of a text file are detected from its
+Separator, header, decimal marks, dates and types of a text file are detected from its
 first rows. --check FILE prints the detected settings and the rows that would be refused. Ambiguous
 input is refused, and the error names the flag that resolves it. An empty field is a missing value.
 So are NA, NULL, \N and similar words in numeric and time columns; --missing names such words for

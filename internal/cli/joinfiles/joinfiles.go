@@ -110,7 +110,9 @@ func (fs *Files) read(ctx context.Context, f *File, types map[string]arrow.DataT
 	opts := fs.options
 	opts.Types = types
 	f.Table, err = tableload.Open(ctx, tableload.Config{Files: []string{f.Path}, Read: opts, Joined: true, KeepOrder: true})
-	if in, ok := errors.AsType[*tidemill.InputError](err); ok && adviceForEvents.MatchString(in.Remedy) {
+	if in, ok := errors.AsType[*tidemill.InputError](err); ok && strings.Contains(in.Remedy, "--sheet") {
+		in.Remedy = "save the sheet to join as a file of its own"
+	} else if ok && adviceForEvents.MatchString(in.Remedy) {
 		in.Remedy = "correct the file, or save it as .csv with a header or as .parquet; --header and --missing also apply to joined files"
 	}
 	if err != nil {
