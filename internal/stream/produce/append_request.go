@@ -336,8 +336,10 @@ func (r *runner) decodeRequest(ctx context.Context, req *Request, d *decodedRequ
 // readChunks appends all rows of rs to d, and closes rs.
 func (r *runner) readChunks(ctx context.Context, rs file.Rows, d *decodedRequest) error {
 	defer rs.Close()
-	layout := file.DetectedLayoutOf(rs)
-	d.warnings, d.leftOut = layout.Warnings, layout.LeftOut()
+	defer func() { // the reader warns of a row of totals only when it reaches the row
+		layout := file.DetectedLayoutOf(rs)
+		d.warnings, d.leftOut = layout.Warnings, layout.LeftOut()
+	}()
 	for !file.HasOnlyHeader(rs) {
 		c, err := rs.Next(r.cfg.BatchRows)
 		if errors.Is(err, io.EOF) {
