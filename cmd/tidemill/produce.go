@@ -43,7 +43,7 @@ requires --id, and --format unless it is a log or JSON lines.
 A folder is one table, also in a bucket (s3://BUCKET/PREFIX). Subfolders such as country=DE become
 columns. --time COLUMN sorts the rows, and appends those that the topic lacks.
 
-Encoding, separator, header, decimal marks, dates and types of a text file are detected from its
+Separator, header, decimal marks, dates and types of a text file are detected from its
 first rows. --check FILE prints the detected settings and the rows that would be refused. Ambiguous
 input is refused, and the error names the flag that resolves it. An empty field is a missing value.
 So are NA, NULL, \N and similar words in numeric and time columns; --missing names such words for

@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
-// DetectedLayout describes how a file is read: its detected format, encoding, dialect and columns. A field is zero if it does
+// DetectedLayout describes how a file is read: its format, encoding, dialect and columns. A field is zero if it does
 // not apply to the format.
 type DetectedLayout struct {
 	Format    Format   `json:"format"`
@@ -48,6 +48,7 @@ type DetectedLayout struct {
 	log      bool // whether the file is a log, which may also be in JSON
 	zeekJSON bool
 	wrapping wrapping
+	timeKey  timeKey // where and how the JSON or logfmt of a container has its time
 	// mayHavePlainLines is set for JSON lines that are probably a program's output, even if they do not get the types of a log.
 	mayHavePlainLines bool
 
@@ -72,13 +73,13 @@ type ColumnType struct {
 	Place tidemill.Place // position of the declaration, for error messages
 }
 
-// DetectFormat detects the encoding, dialect and columns of a text file from a sample of its beginning. whole is true if the
+// DetectFormat detects the format, dialect and columns of a text file from a sample of its beginning. whole is true if the
 // sample is the entire file. The result depends only on the arguments, except for the year or day of a log (see assumeYear).
 func DetectFormat(name string, sample []byte, whole bool, opts Options) (*DetectedLayout, error) {
 	if err := opts.validate(name); err != nil {
 		return nil, err
 	}
-	cs, err := chooseCharset(sample, opts.Encoding)
+	cs, err := chooseCharset(name, sample, opts.Encoding)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +91,10 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 	}
 	mayBeLog := opts.Format == "" || opts.Format.IsLog() || (opts.Format == JSONL && !opts.Plain)
 	if mayBeLog && !opts.KeepPrefixes {
-		d.wrapping = detectWrapping(wholeLines)
+		d.wrapping = detectWrapping(wholeLines, &opts)
+	}
+	if d.wrapping.time == dockerRecord && opts.Format == JSONL {
+		opts.Format = "" // that is the format of Docker's records, and says nothing about the container's lines
 	}
 	content := text
 	if d.IsContainerLog() {
@@ -105,38 +109,49 @@ func DetectFormat(name string, sample []byte, whole bool, opts Options) (*Detect
 	if !d.list {
 		text = wholeLines
 	}
-	if !cs.sure {
-		d.Warnings = append(d.Warnings, fmt.Sprintf("the text is read as %s%s; use --encoding to choose another encoding", cs.name, cs.like))
-	}
 	if len(bytes.TrimSpace(text)) == 0 && whole {
 		return nil, emptyFileError(name)
 	}
-	switch opts.Format {
-	case CSV, TSV:
-		err = d.detectDialectAndHeader(name, text, whole, &opts)
-	case Syslog:
-		if isJournalAsSyslog(content, &opts) {
-			d.Warnings = append(d.Warnings, "the journal's entries are read as syslog; --format jsonl reads all their fields")
+	err = d.detectColumns(name, text, content, &opts)
+	// A wrong encoding may be the cause of any error here. The check of the rows comes too late for that, and does not see a header.
+	if (err != nil && opts.Encoding == "") || cs.check([]byte(strings.Join(d.names, ","))) != nil {
+		if bad := cs.check(wholeLines); bad != nil {
+			return nil, bad.toInputError(name, wholeLines, 1)
 		}
-		err = d.assumeYear(name, text, &opts, syslogStampOf)
-	case GeneralLog:
-		err = d.detectGeneralLayout(name, text, &opts)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if form := d.general.timeForm; opts.Dates == YearFirst && (form == nil || !slices.Contains(form.possibleDateOrders, YearFirst)) {
-		return nil, tidemill.Invalid("%s is no log with dates such as 24/01/31", "leave --dates ymd out", name)
-	}
-	d.beginning = d.begin(text)
-	if err := d.inferColumnTypes(name, text, &opts); err != nil {
-		if d.Rows == 0 && !whole {
-			err = &sampleTooShortError{err}
-		}
-		return nil, err
-	}
 	d.part = false
 	return d, nil
+}
+
+// detectColumns detects all that follows from the format. content is text without a container's prefixes.
+func (d *DetectedLayout) detectColumns(name string, text, content []byte, opts *Options) (err error) {
+	switch opts.Format {
+	case CSV, TSV:
+		err = d.detectDialectAndHeader(name, text, !d.part, opts)
+	case Syslog:
+		if isJournalAsSyslog(content, opts) {
+			d.Warnings = append(d.Warnings, "the journal's entries are read as syslog; --format jsonl reads all their fields")
+		}
+		err = d.assumeYear(name, text, opts, syslogStampOf)
+	case GeneralLog:
+		err = d.detectGeneralLayout(name, text, opts)
+	case JSONL, Logfmt:
+		d.timeKey = d.detectTimeKey(text, opts)
+	}
+	if err != nil {
+		return err
+	}
+	if form := d.general.timeForm; opts.Dates == YearFirst && (form == nil || !slices.Contains(form.possibleDateOrders, YearFirst)) {
+		return tidemill.Invalid("%s is no log with dates such as 24/01/31", "leave --dates ymd out", name)
+	}
+	d.beginning = d.begin(text)
+	if err = d.inferColumnTypes(name, text, opts); err != nil && d.Rows == 0 && d.part {
+		return &sampleTooShortError{err}
+	}
+	return err
 }
 
 // begin returns a hash of the file's first lines, up to and including its first row, and sets d.firstLines.
@@ -383,13 +398,13 @@ func truncateText(s string) string {
 func (d *DetectedLayout) newCSVScanner(name string, l *lineReader, opts *Options) *csvScanner {
 	return &csvScanner{
 		name: name, l: l, comma: d.Dialect.Separator, quotes: d.Dialect.Quotes, backslash: d.Dialect.Backslash, spaces: d.Dialect.Spaces,
-		above: d.Dialect.Skip, header: d.Dialect.Header, units: d.Dialect.Units, names: d.names, trim: true, until: d.Dialect.Until, short: opts.FillShort || d.Dialect.Short, missing: opts.Missing,
+		above: d.Dialect.Skip, header: d.Dialect.Header, units: d.Dialect.Units, names: d.names, trim: true, short: opts.FillShort || d.Dialect.Short, missing: opts.Missing,
 	}
 }
 
 // newRecordScanner returns a scanner for the file's format, and makes l remove the file's prefixes.
 func (d *DetectedLayout) newRecordScanner(name string, l *lineReader, opts *Options) recordScanner {
-	l.wrapping = d.wrapping
+	l.wrapping, l.timeKey = d.wrapping, d.timeKey
 	switch d.Format {
 	case JSONL, Logfmt:
 		s := &jsonScanner{name: name, l: l, skip: map[string]bool{}, list: d.list, part: d.part, logfmt: d.Format == Logfmt}
@@ -446,13 +461,16 @@ func (d *DetectedLayout) inferColumnTypes(name string, text []byte, opts *Option
 		if err != nil && !errors.As(err, &f) {
 			return wrapReadError(name, err)
 		}
+		raw, line := sc.record()
+		if f == nil && d.Dialect == nil {
+			f = d.charset.check(raw) // the names of members must be valid to become columns
+		}
 		if f == nil {
 			f = sc.observe(in)
 		}
 		if f == nil || bad != nil && !f.fatal {
 			continue
 		}
-		raw, line := sc.record()
 		bad = f.toInputError(name, raw, line)
 		if f.fatal {
 			return bad
@@ -489,13 +507,7 @@ func (d *DetectedLayout) inferColumnTypes(name string, text []byte, opts *Option
 		}
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: what, Remedy: "give a schema"}
 	}
-	if err := d.columns(name, in, opts); err != nil {
-		return err
-	}
-	if d.Dialect != nil && !d.part && d.Rows > 2 && opts.Schema == nil {
-		d.excludeTotalsRow(name, text, opts)
-	}
-	return nil
+	return d.columns(name, in, opts)
 }
 
 func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) error {
@@ -556,7 +568,7 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 			d.Warnings = append(d.Warnings, fmt.Sprintf("only some times in column %q have an offset from UTC; the others are read as UTC", n))
 		}
 		if isTime := t.ID() == arrow.TIMESTAMP; len(e.samples) > 0 && (isTime || opts.specifiedColumnType(n) == nil) {
-			d.addZoneNote(zoneNoteForColumn(n, e.samples[0], isTime))
+			d.addWarning(zoneNoteForColumn(n, e.samples[0], isTime))
 		}
 		if opts.specifiedColumnType(n) == nil {
 			if t.ID() == arrow.STRING && e.base64.LooksLikeEncodedDecimals() {

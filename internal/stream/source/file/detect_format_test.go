@@ -23,6 +23,12 @@ func TestReadAsMeant(t *testing.T) {
 		{name: "title.csv", in: "Sales report,,\n,,\nuser,amount,day\nu1,3,x\n", schema: "user:utf8 amount:int64 day:utf8", rows: []string{"0: u1|3|x"}},
 		{name: "title-alone.csv", in: "Sales report\n\nuser,amount\nu1,3\n", schema: "user:utf8 amount:int64", rows: []string{"0: u1|3"}},
 		{name: "block.csv", in: "Region;North\nBy;Ann\n\nuser;amount;day\nu1;3;x\nu2;4;y\n", schema: "user:utf8 amount:int64 day:utf8", rows: []string{"0: u1|3|x", "1: u2|4|y"}},
+		{name: "margin.csv", in: ",,\n,Sales,\n,,\n,user,amount\n,u1,3\n", schema: "user:utf8 amount:int64", rows: []string{"0: u1|3"}},
+		{name: "margin-text.csv", in: ",Sales,\n,March,\n,user,city\n,u1,Bonn\n", schema: "user:utf8 city:utf8", rows: []string{"0: u1|Bonn"}},
+		{name: "centred.csv", in: ",Sales,\nuser,amount,day\nu1,3,x\n", schema: "user:utf8 amount:int64 day:utf8", rows: []string{"0: u1|3|x"}},
+		{name: "margin-block.csv", in: ",Region,North,\n,Year,2026,\n,,,\n,user,amount,day\n,u1,3,x\n", schema: "user:utf8 amount:int64 day:utf8", rows: []string{"0: u1|3|x"}},
+		{name: "margin-groups.csv", in: ",Who,,How much,\n,user,city,a,b\n,u1,Bonn,1,2\n", schema: "user:utf8 city:utf8 a:int64 b:int64", rows: []string{"0: u1|Bonn|1|2"}},
+		{name: "index-is-no-title.csv", in: ",city\nu1,Bonn\nu2,Köln\n", schema: "c0:utf8 city:utf8", rows: []string{"0: u1|Bonn", "1: u2|Köln"}},
 		{name: "comments.csv", in: "# made by hand, twice\n#\nuser,amount\n# half of it\nu1,3\n", schema: "user:utf8 amount:int64", rows: []string{"0: u1|3"}},
 		{name: "trailing.csv", in: "user,amount,\nu1,3,\n,,\n,,\n", schema: "user:utf8 amount:int64", rows: []string{"0: u1|3"}},
 		{name: "trailing-rows.csv", in: "user,amount\nu1,3,\nu2,4,\n", schema: "user:utf8 amount:int64", rows: []string{"0: u1|3", "1: u2|4"}},
@@ -130,9 +136,9 @@ func TestReadAsMeant(t *testing.T) {
 			rows: []string{`0: 1|["the","cat"]|[2,1]`, `1: 0|["a","dog"]|[1,3]`, `2: 1|["x"]|[1]`}},
 
 		// Character encodings other than UTF-8.
-		{name: "cyrillic.csv", in: "a,b\n1,\xcc\xee\xf1\xea\xe2\xe0\n2,\xca\xe0\xe7\xe0\xed\xfc\n", schema: "a:int64 b:utf8", rows: []string{"0: 1|Москва", "1: 2|Казань"}},
-		{name: "latin1.csv", in: "gr\xf6\xdfe,stadt\n12,K\xf6ln\n", schema: "größe:int64 stadt:utf8", rows: []string{"0: 12|Köln"}},
-		{name: "utf16.csv", in: "a\x00,\x00b\x00\n\x001\x00,\x002\x00\n\x00", schema: "a:int64 b:int64", rows: []string{"0: 1|2"}},
+		{name: "cyrillic.csv", opts: Options{Encoding: "windows-1251"}, in: "a,b\n1,\xcc\xee\xf1\xea\xe2\xe0\n2,\xca\xe0\xe7\xe0\xed\xfc\n", schema: "a:int64 b:utf8", rows: []string{"0: 1|Москва", "1: 2|Казань"}},
+		{name: "latin1.csv", opts: Options{Encoding: "windows-1252"}, in: "gr\xf6\xdfe,stadt\n12,K\xf6ln\n", schema: "größe:int64 stadt:utf8", rows: []string{"0: 12|Köln"}},
+		{name: "utf16.csv", opts: Options{Encoding: "utf-16le"}, in: "a\x00,\x00b\x00\n\x001\x00,\x002\x00\n\x00", schema: "a:int64 b:int64", rows: []string{"0: 1|2"}},
 		{name: "named.csv", in: "a,b\n1,\xb3\xf3d\xbc\n", opts: Options{Encoding: "iso-8859-2"}, schema: "a:int64 b:utf8", rows: []string{"0: 1|łódź"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -163,7 +169,7 @@ func TestDoubts(t *testing.T) {
 		{"broken.csv", "a,b,c\n1,x,2\n3,hello\nworld,4\n5,y,6\n", "broken.csv:3:8: 2 fields where the header has 3"},
 		{"bandit.vw", "1 | a\n1:2:0.5 | b\n", `bandit.vw:2:1: label expected, found "1:2:0.5"`},
 		{"word.csv", "user,amount\nu1,12.5\nu2,cheap\nu3,0.99\n", `word.csv:3:4: column "amount": number expected, found "cheap"`},
-		{"asian.csv", "a,b\n1,\xb1\xb1\xbe\xa9\n", "not UTF-8 (convert the file, or name its encoding with --encoding: gbk reads 北京, euc-kr reads 굇쑴)"},
+		{"asian.csv", "a,b\n1,\xb1\xb1\xbe\xa9\n", "asian.csv:2:3: not UTF-8 (name the file's encoding, such as --encoding windows-1252)"},
 		{"stray.csv", "a,b\n1,Zoë\n2,Zo\xeb\n3,Noël\n", "stray.csv:3:5: not UTF-8"},
 		{"units.csv", "a,b\n1,2 kg\n3,4 kg\n" + strings.Repeat("5,6 kg\n", 1100) + "7,8 g\n", `a number of kg expected, found "8 g"`},
 		{"open.json", "[{\"a\": 1},\n {\"a\": 2", "open.json:2:9: the file ends within an object"},

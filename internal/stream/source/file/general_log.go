@@ -34,7 +34,7 @@ func (g *logTimeLayout) find(line []byte) (timeMatch, bool) {
 
 // stampOf returns the time of a line, if it has a valid one.
 func (g *logTimeLayout) stampOf(line []byte) (logTimestamp, bool) {
-	m, ok := g.find(withoutColours(line))
+	m, ok := g.find(withoutMarkup(line))
 	if !ok {
 		return logTimestamp{}, false
 	}
@@ -55,20 +55,21 @@ type freeFormLogParser struct {
 var tracebackLine = regexp.MustCompile(`^(?:Traceback \(|During handling of |The above exception |Caused by: |goroutine \d+ \[|created by |\[signal |` +
 	`[\w.$]+(?:Exception|Error)(?::|$)|[\w./-]+\.[\w.()*\[\]]+\(.*\)$|panic\(|exit status \d+$)`)
 
-// findTime locates the time in the first line of a record. With anywhere, it also accepts an unambiguous date after other words.
-func (p *freeFormLogParser) findTime(record []byte, anywhere bool) (timeMatch, bool) {
+// findTime locates the time at which the first line of a record was written. With anywhere, it also accepts an unambiguous date
+// after other words.
+func (p *freeFormLogParser) findTime(record []byte, prefix linePrefix, anywhere bool) (timeMatch, bool) {
 	line, _, _ := bytes.Cut(record, []byte("\n"))
-	line = withoutColours(line)
+	line = withoutMarkup(line)
 	m, ok := p.layout.find(line)
 	if ok || !anywhere {
-		return m, ok
+		return m, ok && m.isTimeOfLine(prefix.time)
 	}
 	m, ok = findTime(line, timeForms, true)
 	return m, ok && m.hasPlainDate()
 }
 
-func (p *freeFormLogParser) hasTime(record []byte, anywhere bool) bool {
-	_, ok := p.findTime(record, anywhere)
+func (p *freeFormLogParser) hasTime(record []byte, prefix linePrefix, anywhere bool) bool {
+	_, ok := p.findTime(record, prefix, anywhere)
 	return ok
 }
 
@@ -77,10 +78,10 @@ func (p *freeFormLogParser) hasTime(record []byte, anywhere bool) bool {
 //   - A line whose prefix has a time can be a row of its own. It must be part of a traceback, or follow a line with a time at once.
 func (p *freeFormLogParser) continues(last *logEntry, line []byte, prefix linePrefix) bool {
 	switch {
-	case p.hasTime(line, false):
+	case p.hasTime(line, prefix, false):
 		return false
-	case prefix.hasOnlyName() && !p.hasTime(last.recordText, false):
-		return p.hasTime(last.recordText, true) && !p.hasTime(line, true)
+	case prefix.hasOnlyName() && !p.hasTime(last.recordText, last.prefix, false):
+		return p.hasTime(last.recordText, last.prefix, true) && !p.hasTime(line, prefix, true)
 	case prefix.time.IsZero(), isIndentedFurther(line):
 		return true
 	}
@@ -89,7 +90,7 @@ func (p *freeFormLogParser) continues(last *logEntry, line []byte, prefix linePr
 		return true // Python names the exception after the frames
 	}
 	delay := prefix.time.Sub(last.prefix.time)
-	inTraceback, followsTime := tracebackLine.Match(line), p.hasTime(last.recordText, false)
+	inTraceback, followsTime := tracebackLine.Match(line), p.hasTime(last.recordText, last.prefix, false)
 	if inTraceback && followsTime {
 		return delay <= time.Minute
 	}
@@ -97,11 +98,11 @@ func (p *freeFormLogParser) continues(last *logEntry, line []byte, prefix linePr
 }
 
 func (p *freeFormLogParser) parse(record []byte) (logRecord, *recordError) {
-	record = withoutColours(record)
+	record = withoutMarkup(record)
 	line, _, _ := bytes.Cut(record, []byte("\n"))
 	rec := logRecord{fields: generalFields[:], values: p.rowValues[:], rows: 1}
 	var ts, level []byte
-	m, hasTime := p.findTime(line, p.prefix.hasOnlyName())
+	m, hasTime := p.findTime(line, *p.prefix, p.prefix.hasOnlyName())
 	if hasTime {
 		level, record = m.group("level"), withoutField(record, m.startOffset, m.endOffset)
 	}
@@ -140,10 +141,41 @@ func (p *freeFormLogParser) timeText(m *timeMatch) ([]byte, *recordError) {
 	return p.yearTracker.textWithYear(stamp)
 }
 
+// The offsets of time zones from each other are multiples of offsetStep, and less than maxOffset.
+const offsetStep, maxOffset = 15 * time.Minute, 24 * time.Hour
+
+// isTimeOfLine reports whether m says when a container wrote its line, and is no date that the message mentions. received is the
+// time in the line's prefix, or zero. A time after other words must agree with it in some zone. A time that begins the line must
+// only not lie in the future, because programs buffer their output.
+func (m *timeMatch) isTimeOfLine(received time.Time) bool {
+	if received.IsZero() {
+		return true
+	}
+	beginsLine := m.startOffset <= boolToInt(m.line[0] == '[')
+	for _, order := range append([]Order{""}, m.form.possibleDateOrders...) {
+		own, ok := m.stamp(order)
+		if !ok {
+			continue
+		}
+		switch year, month, day := received.Date(); {
+		case m.form == clockOnlyForm:
+			own.Time = own.AddDate(year, int(month)-1, day-1)
+		case own.textWithYear == nil:
+			own.Time = own.AddDate(year, 0, 0)
+		case beginsLine && own.Sub(received) >= maxOffset:
+			continue
+		}
+		ahead := own.Sub(received)
+		if beginsLine || (ahead.Abs() < maxOffset && (ahead-ahead.Round(offsetStep)).Abs() <= time.Minute) {
+			return true
+		}
+	}
+	return false
+}
+
 // completeTime returns the time of a container's line, given its own time m and the time in its prefix. The line's own
 // time counts if its date is complete and unambiguous. Unless it has a sure zone, its offset from UTC follows from the prefix.
 func completeTime(m *timeMatch, received time.Time) time.Time {
-	const offsetStep, maxOffset = 15 * time.Minute, 24 * time.Hour
 	if m.form.possibleDateOrders != nil {
 		return received
 	}
@@ -158,14 +190,23 @@ func completeTime(m *timeMatch, received time.Time) time.Time {
 	return own.Time
 }
 
-var colourCode = regexp.MustCompile(`\x1b\[[0-9;]*[mK]`)
+var (
+	colourCode = regexp.MustCompile(`\x1b\[[0-9;]*[mK]`)
+	// pastedTime matches a time with a no-break space in or after it, as in a log that was copied from a web page.
+	pastedTime   = regexp.MustCompile(`^\[?\d[\d:.,/TZ+ \]-]{7,}\x{a0}`)
+	noBreakSpace = regexp.MustCompile(`\x{a0} ?`)
+)
 
-// withoutColours removes the escape sequences that colour a text on a terminal.
-func withoutColours(text []byte) []byte {
-	if bytes.IndexByte(text, '\x1b') < 0 {
-		return text
+// withoutMarkup removes the escape sequences that colour a text on a terminal. If the text begins with a pastedTime, it also
+// makes the no-break spaces plain ones.
+func withoutMarkup(text []byte) []byte {
+	if bytes.IndexByte(text, '\x1b') >= 0 {
+		text = colourCode.ReplaceAll(text, nil)
 	}
-	return colourCode.ReplaceAll(text, nil)
+	if bytes.Contains(text, []byte("\u00a0")) && pastedTime.Match(text) {
+		text = noBreakSpace.ReplaceAll(text, []byte(" "))
+	}
+	return text
 }
 
 // withoutField removes the field text[from:to] from a text. It also removes the brackets around the field and the separator after it.

@@ -75,7 +75,7 @@ type Options struct {
 	// Header treats the first line of a CSV or TSV file as the header, regardless of its contents. If neither Header
 	// nor NoHeader is set, the header is detected from the rows.
 	Header bool
-	// Encoding is the name of a text file's encoding, such as iso-8859-2; "" detects it from the contents.
+	// Encoding is the name of a text file's encoding, such as iso-8859-2; "" means UTF-8. A byte-order mark takes precedence.
 	Encoding string
 	// Decimal is the decimal mark in CSV and TSV files, a point or a comma; 0 infers it for each column.
 	Decimal byte
@@ -150,7 +150,7 @@ type Options struct {
 	// package file/parquet.
 	Parquet Opener
 	// Workbook reads Excel workbooks; nil means that this program does not support them. Sheet names the sheet to read;
-	// "" selects the first one that contains a table.
+	// "" selects all that contain a table, which must have the same columns.
 	Workbook WorkbookReader
 	Sheet    string
 	// Spool, if set, keeps the rows of a text or Parquet file, so that opening the file again does not parse it again.
