@@ -72,7 +72,10 @@ func Produce(ctx context.Context, o Options) (_ *Result, err error) {
 		o.Config.DeadLetter = w
 		defer func() { err = errors.Join(err, w.Flush(), f.Close()) }()
 	}
-	if o.Target.Server != "" && (o.StreamURL != "" || len(o.Target.CertificateRights()) == 0) {
+	switch hasRights := len(o.Target.CertificateRights()) > 0; {
+	case o.Target.Server != "" && hasRights:
+		o.StreamURL = ""
+	case o.Target.Server != "" && o.StreamURL == "":
 		return nil, tidemill.Invalid("--server is for certificates with rights, and replaces --stream-url", "with other certificates, or none, give --stream-url or --data-dir")
 	}
 	stream, closeStream, err := openStream(ctx, &o)

@@ -36,7 +36,7 @@ type Config struct {
 	Files []string
 	Input io.Reader
 	Read  file.Options
-	// Joined is true for each table of a join. They share one Read.Encoding, so it applies only where the encoding is in doubt.
+	// Joined is true for each table of a join. They share one Read.Encoding; see folder.Table.SharesEncoding.
 	Joined bool
 	// Job is the job that reads the rows, possibly without defaults. nil stands for a job that states only Label.
 	Job   *tidemill.Spec
@@ -152,16 +152,8 @@ func read(ctx context.Context, cfg Config, needsLabel bool) (_ *Table, err error
 		cfg.Read.Categories = categoryColumns(cfg.Job)
 	}
 	t := &Table{cfg: cfg, parts: found.Table, leftOut: found.Notes, copies: map[string]*os.File{}, closers: []func(){found.Close}}
-	t.parts.Fits = true
-	if cfg.Joined {
-		t.cfg.Read.Encoding = ""
-	}
+	t.parts.Fits, t.parts.SharesEncoding = true, t.parts.SharesEncoding || cfg.Joined
 	err = t.firstPass(ctx, needsLabel)
-	inDoubt := err != nil || slices.ContainsFunc(t.Notes, func(note string) bool { return strings.Contains(note, "--encoding") })
-	if inDoubt && t.cfg.Read.Encoding != cfg.Read.Encoding {
-		t.cfg = cfg
-		err = t.firstPass(ctx, needsLabel)
-	}
 	if err == nil && t.schema != nil {
 		_, err = feature.SettleTimeNumbers(cfg.Job, t.schema, t.InFileOrder().Sampler(ctx))
 	}

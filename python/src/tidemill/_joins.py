@@ -44,7 +44,7 @@ def table_of(name: str, given: Any) -> JoinedTable:
     if clause and not re.match(r"\s*(ON|USING)\b", clause, re.IGNORECASE):
         raise InvalidError(f"the clause for table {name} must begin with ON (write ON {name}.id = customer)")
     if isinstance(data, (str, os.PathLike)):
-        return JoinedTable(name, str(Path(data).absolute()), clause)
+        return JoinedTable(name, str(data if "://" in str(data) else Path(data).absolute()), clause)
     table = to_table(data)
     with tempfile.TemporaryDirectory(prefix="tidemill-join-") as folder:
         path = Path(folder) / "table.arrow"
@@ -56,13 +56,11 @@ def join_flags(tables: Sequence[JoinedTable], folder: str | Path) -> list[str]:
     """Returns the flags for the tables, and writes those that are in memory below `folder`."""
     flags = []
     for t in tables:
+        path = Path(folder) / "tables" / f"{t.name}.arrow"
         if isinstance(t.rows, bytes):
-            path = Path(folder) / "tables" / f"{t.name}.arrow"
             path.parent.mkdir(exist_ok=True)
             path.write_bytes(t.rows)
-        else:
-            path = Path(t.rows)
-        flags.append(f'--join={path} AS "{t.name}" {t.clause}'.strip())
+        flags.append(f'--join={path if isinstance(t.rows, bytes) else t.rows} AS "{t.name}" {t.clause}'.strip())
     return flags
 
 

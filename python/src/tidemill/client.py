@@ -29,6 +29,7 @@ from ._address import TLS, Addresses, announced, resolve, sign_in, stamp
 from ._deadline import checked, limited, within
 from ._files import JOB_LIMIT, read_whole
 from ._graph import graph_of, models_of
+from ._folders import is_folder, produce_with_program
 from ._jobs import PROMOTE, ROLLBACK, Jobs
 from ._joins import Join, tables_of
 from ._loop import Loop
@@ -226,6 +227,7 @@ class Client:
         id: str | None = None,  # noqa: A002  # the name matches the flag of `tidemill produce`
         partitions: int = 0,
         key: str | None = None,
+        time: str | None = None,
         progress: bool | Callable[[Progress], None] | None = None,
         timeout: float | None = None,
     ) -> Produced:
@@ -243,7 +245,12 @@ class Client:
         `key` names a column; rows with equal values in it go to the same partition. Without it, rows are distributed
         round-robin. `partitions` is the number of partitions of a new topic. `progress` is a function to call after each
         append, or a bool that turns the progress line on or off. By default the line is shown on a terminal only.
+
+        `rows` may also name a folder, a pattern or a bucket. `time` names a column: the rows that the topic lacks are then
+        appended in its order. Both run the program `tidemill`, and show no progress.
         """
+        if time is not None or is_folder(rows):
+            return produce_with_program(topic, rows, self.flags(), id=id, partitions=partitions, key=key, time=time)
         source = as_input(rows, id, key)
         run: Sending | Run
         if self._by_node():

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"io"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -56,6 +57,25 @@ func chooseCharset(file string, sample []byte, named string) (charset, error) {
 	text := c.decode(sample)
 	c.cr = bytes.IndexByte(text, '\r') >= 0 && bytes.IndexByte(text, '\n') < 0
 	return c, nil
+}
+
+// IsUTF8BeyondASCII reports whether a whole file is valid UTF-8 and has a character outside ASCII. Text in another encoding is not.
+func IsUTF8BeyondASCII(name string, r io.Reader) bool {
+	text, err := decompress(name, r, &Options{MaxMemory: 1 << 30})
+	if err != nil {
+		return false
+	}
+	var seen beyondASCII
+	_, err = io.Copy(&seen, transform.NewReader(text, encoding.UTF8Validator))
+	return err == nil && bool(seen)
+}
+
+// beyondASCII is a writer that records whether a byte was outside ASCII.
+type beyondASCII bool
+
+func (b *beyondASCII) Write(p []byte) (int, error) {
+	*b = *b || beyondASCII(slices.ContainsFunc(p, func(c byte) bool { return c >= utf8.RuneSelf }))
+	return len(p), nil
 }
 
 // check returns an error for the first byte of a decoded text that was not valid in the encoding, or nil.

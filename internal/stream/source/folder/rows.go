@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -32,6 +33,9 @@ func (t *Table) OpenRows(p *Part, in io.Reader, opts file.Options) (_ *Rows, err
 	opts.Format = cmp.Or(opts.Format, p.Format)
 	opts.Growing = opts.Growing && p.Copy == ""
 	opts.Empty = opts.Empty || len(t.Parts) > 1
+	if at, ok := in.(io.ReaderAt); ok && opts.Encoding != "" && t.SharesEncoding && file.IsUTF8BeyondASCII(p.Name, io.NewSectionReader(at, 0, math.MaxInt64)) {
+		opts.Encoding = ""
+	}
 	t.addKnownTypes(&opts)
 	r := &Rows{Options: opts, table: t, part: p}
 	r.Options.Columns = p.withoutPartitionColumns(opts.Columns)

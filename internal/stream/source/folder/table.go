@@ -54,6 +54,8 @@ type Table struct {
 	// Fits makes all rows come in the table's schema, with every column nullable. It is false for a file that stands alone, whose rows
 	// keep their own columns.
 	Fits bool
+	// SharesEncoding is true if the user has named one encoding for several files. It then does not apply to those in UTF-8.
+	SharesEncoding bool
 
 	partitionTypes map[string]arrow.DataType
 	topic          *arrow.Schema   // the columns that the schema began with; nil if there were none
@@ -64,7 +66,7 @@ type Table struct {
 
 // New returns the table of the given parts.
 func New(parts []Part) *Table {
-	t := &Table{Parts: parts, Fits: len(parts) > 1, hasValues: map[string]bool{}}
+	t := &Table{Parts: parts, Fits: len(parts) > 1, SharesEncoding: len(parts) > 1, hasValues: map[string]bool{}}
 	for i := range parts {
 		p := &parts[i]
 		p.partition = partitionValuesOf(p.Name)
