@@ -151,7 +151,7 @@ func (q *modelSession) loadColumnTypes(ctx context.Context) error {
 			q.opts.Types[i.Name] = t
 		}
 		if i.TimeUnit == "" {
-			q.opts.Existing[i.Name] = arrow.Field{Name: i.Name, Type: cmp.Or(t, arrow.PrimitiveTypes.Int64), Metadata: rows.LogUnitMetadata(i.LogUnit)}
+			q.opts.Existing[i.Name] = arrow.Field{Name: i.Name, Type: cmp.Or(t, arrow.PrimitiveTypes.Int64), Metadata: rows.UnitMetadata(i.LogUnit)}
 		}
 	}
 	return nil

@@ -96,7 +96,7 @@ func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url s
 func (q *modelSession) replayOptions(ctx context.Context, r *evaluator.Replay) file.Options {
 	opts := q.opts
 	opts.Names = append(slices.Clone(opts.Names), jobfile.Columns(r.Spec)...)
-	label := arrow.Field{Name: r.Spec.Label.Column, Type: arrow.BinaryTypes.String, Metadata: rows.LogUnitMetadata(q.signature.LabelUnit)}
+	label := arrow.Field{Name: r.Spec.Label.Column, Type: arrow.BinaryTypes.String, Metadata: rows.UnitMetadata(q.signature.LabelUnit)}
 	if r.Spec.Label.Type == tidemill.Regression || q.signature.LabelUnit != "" {
 		label.Type = arrow.PrimitiveTypes.Float64
 	}

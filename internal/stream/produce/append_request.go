@@ -437,10 +437,10 @@ func (d *decodedRequest) removeOversizedRows(name string) (err error) {
 	return err
 }
 
-// hasNonEmptyValue reports whether a column has anything but nulls and empty lists.
+// hasNonEmptyValue reports whether a column has anything but nulls, and lists without a value.
 func hasNonEmptyValue(a arrow.Array) bool {
 	if l, ok := a.(*array.List); ok {
-		return l.ListValues().Len() > 0
+		return hasNonEmptyValue(l.ListValues())
 	}
 	return a.NullN() < a.Len()
 }

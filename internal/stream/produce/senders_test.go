@@ -42,8 +42,8 @@ func TestWhatSendersSend(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"x":1}{"x":2} {"x":"3"}`: `3 rows; column "x" is new, and has type int64`,
 		`{"x":"}{"}`:               `1 rows`,
-		`[{"x":1,"items":[]},{"x":2,"items":[{"sku":"a"}]}]`: `2 rows; field "items" is left out`,
-		`{"x":1,"o":{"points":[[1,2]],"flags":[true]}}`:      `field "o.flags" is left out`,
+		`[{"x":1,"items":[]},{"x":2,"items":[{"sku":"a"}]}]`: `column "items.sku" is new`,
+		`{"x":1,"o":{"points":[[1,2]],"flags":[true]}}`:      `column "o.points" is new, and has type text; column "o.flags" is new`,
 		`{"x":1,"":2}`:      `field "" is left out`,
 		`{"amount":"j3g="}`: `column "amount" looks like decimals in base64`,
 		`[{"to":"infinity"},{"to":"2026-01-01T00:00:00Z"}]`: `2 rows; column "to" is new, and has type timestamp`,

@@ -9,9 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
-	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
-	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // ensureTopic creates the topic, or extends its schema so that it can hold rows of schema.
@@ -63,25 +61,4 @@ func (r *runner) ensureTopic(ctx context.Context, schema *arrow.Schema) error {
 			return err
 		}
 	}
-}
-
-// timeZoneWarnings returns a warning for each column of a text file whose times have an offset from UTC while the topic's
-// have none, or the reverse. A topic does not know the zone, so it cannot convert them.
-func (r *runner) timeZoneWarnings(rs file.Rows) (all []string) {
-	if r.topic == nil {
-		return nil
-	}
-	for _, c := range file.DetectedLayoutOf(rs).Columns {
-		own, _ := rs.Schema().FieldsByName(c.Name)
-		stored, _ := r.info.Schema.FieldsByName(c.Name)
-		if len(c.Samples) == 0 || len(own) == 0 || len(stored) == 0 || own[0].Type.ID() != arrow.TIMESTAMP || zone.IsLocalTimeColumn(own[0]) == zone.IsLocalTimeColumn(stored[0]) {
-			continue
-		}
-		what := "have an offset from UTC, and those of the topic have none"
-		if zone.IsLocalTimeColumn(own[0]) {
-			what = "have no offset from UTC, and those of the topic have one"
-		}
-		all = append(all, fmt.Sprintf("the times in column %q %s. They are stored as in UTC, which is wrong for a job with time.zone; write them as the topic's first rows did", c.Name, what))
-	}
-	return all
 }

@@ -119,10 +119,11 @@ func TestListsOfEvents(t *testing.T) {
 		{"", "{\"sentAt\": \"é\",\n \"batch\": [\n{\"a\":1},\n{\"a\":2}], \"context\": {\"b\": [1]}}\n", two, ""},
 		{"", `{"Records":[{"a":1},{"a":2}]}`, two, ""},
 		{"rows=events", `{"n":2,"events":[{"a":1},{"a":2}]}`, two, ""},
-		{"", `{"a":1,"batch":[{"lot":7}]}`, `{"a":1}`, refusals.LeftOut},
+		{"", `{"a":1,"batch":[{"lot":7}]}`, `{"a":1,"batch.lot":[7]}`, ""},
 		{"", `{"batch":[]}`, "", ""},
 		{"", `{"batch":[1,2]}`, `{"batch":[1,2]}`, ""},
-		{"", `{"n":2,"events":[{"a":1},{"a":2}]}`, `{"n":2}`, refusals.LeftOut},
+		{"", `{"n":2,"events":[{"a":1},{"a":2}]}`, `{"n":2,"events.a":[1,2]}`, ""},
+		{"", `{"n":2,"":3}`, `{"n":2}`, refusals.LeftOut},
 		{"rows=events", `{"n":2}`, "", refusals.Malformed},
 	} {
 		a := newAppender(t)

@@ -2,18 +2,17 @@ package file
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
-	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // topicStorageType returns the type that a topic uses to store values of type t, or nil if there is none. Dictionaries, views,
@@ -37,6 +36,9 @@ func topicStorageType(t arrow.DataType) arrow.DataType {
 	case *arrow.BinaryViewType:
 		return arrow.BinaryTypes.Binary
 	case arrow.DecimalType:
+		if t.GetScale() <= 0 {
+			return arrow.PrimitiveTypes.Int64
+		}
 		return arrow.PrimitiveTypes.Float64
 	case *arrow.Float16Type:
 		return arrow.PrimitiveTypes.Float32
@@ -105,117 +107,41 @@ func typeIfTopicSupports(t arrow.DataType) arrow.DataType {
 	return t
 }
 
-// typedFileColumn maps a column of a typed file, such as Arrow or Parquet, to its output field.
-type typedFileColumn struct {
-	at    int // index of the column in the file
-	field arrow.Field
+// A valueError describes a value of a typed file that its column cannot hold.
+type valueError struct {
+	row    int // index of the row in its batch
+	column string
+	err    error
 }
 
-// chooseOutputColumns chooses the output name and type of each column in schema. The warnings report renamed and omitted
-// columns.
-func chooseOutputColumns(name string, schema *arrow.Schema, opts *Options) (cols []typedFileColumn, warnings []string, err error) {
-	described := map[string]ColumnType{}
-	names := make([]string, schema.NumFields())
-	for i, f := range schema.Fields() {
-		names[i] = f.Name
-	}
-	names, warnings = makeNamesUnique(names, func(int) bool { return false })
-	warnings = append(warnings, matchKnownNames(names, opts)...)
-	for _, c := range opts.Columns {
-		described[c.Name] = c
-		if !slices.Contains(names, c.Name) {
-			return nil, nil, unknownColumnError(name, c, names)
-		}
-	}
-	for i, f := range schema.Fields() {
-		f.Name = names[i]
-		d, isDescribed := described[f.Name]
-		if isDescribed && d.Type == nil {
-			continue
-		}
-		c := typedFileColumn{at: i, field: arrow.Field{Name: f.Name, Type: topicStorageType(f.Type), Nullable: f.Nullable}}
-		given := opts.specifiedColumnType(f.Name)
-		switch {
-		case given != nil && (arrow.TypeEqual(given, f.Type) || canConvertType(c.field.Type, given, isDescribed)):
-			c.field.Type, c.field.Nullable = given, f.Nullable || isDescribed
-			if arrow.IsInteger(f.Type.ID()) && given.ID() == arrow.TIMESTAMP { // only numbers such as 20260301 are converted
-				c.field = zone.MarkColumnAsLocalTime(c.field)
-			}
-		case isDescribed:
-			return nil, nil, &tidemill.InputError{Place: d.Place, What: fmt.Sprintf("column %q of %s holds %s, which cannot be read as %s", f.Name, name, f.Type, rows.TypeName(given)), Remedy: "leave the line out, or write skip"}
-		case c.field.Type == nil:
-			warnings = append(warnings, fmt.Sprintf("column %q is left out: topics do not support %s", f.Name, truncateText(f.Type.String())))
-			continue
-		}
-		cols = append(cols, c)
-	}
-	if len(cols) == 0 {
-		return nil, nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: "no column can be stored: " + strings.Join(warnings, "; "), Remedy: "cast one to a number, a text or a time"}
-	}
-	return cols, warnings, nil
-}
+func (e *valueError) Error() string { return fmt.Sprintf("column %q: %v", e.column, e.err) }
 
-// canConvertType reports whether values of type from may be converted to type to. If the user declared the type, any
-// conversion between simple types is allowed. Otherwise only conversions within one class of types, and from integers
-// to floats, are allowed.
-func canConvertType(from, to arrow.DataType, declared bool) bool {
-	if from == nil || parserForType(to, parseSettings{}) == nil || to.ID() == arrow.LIST {
-		return false
-	}
-	class := func(t arrow.DataType) int {
-		switch id := t.ID(); {
-		case id == arrow.STRING || id == arrow.LARGE_STRING:
-			return 1
-		case arrow.IsInteger(id):
-			return 2
-		case arrow.IsFloating(id):
-			return 3
-		case id == arrow.TIMESTAMP || id == arrow.DATE32 || id == arrow.DATE64:
-			return 4
-		case id == arrow.BOOL:
-			return 5
-		}
-		return 0
-	}
-	a, b := class(from), class(to)
-	return a > 0 && b > 0 && (declared || a == b || a == 2 && b == 3)
-}
-
-func unknownColumnError(name string, c ColumnType, names []string) error {
-	remedy := "the columns are " + truncateText(strings.Join(names, ", "))
-	if near := tidemill.Nearest(c.Name, names); near != "" {
-		remedy = fmt.Sprintf("did you mean %q?", near)
-	}
-	return &tidemill.InputError{Place: c.Place, What: fmt.Sprintf("%s has no column %q", name, c.Name), Remedy: remedy}
-}
-
-// convertArray returns the array converted to type to, or the array itself if it already has that type. The caller releases
-// the result.
-func convertArray(a arrow.Array, to arrow.DataType, mem memory.Allocator) (arrow.Array, error) {
-	if arrow.TypeEqual(a.DataType(), to) {
+// convertArray returns the values of column c, given the file's array that holds them. The caller releases the result.
+func convertArray(a arrow.Array, c *typedFileColumn, mem memory.Allocator) (arrow.Array, error) {
+	if len(c.path) == 0 && c.how.unit == "" && arrow.TypeEqual(a.DataType(), c.field.Type) {
 		a.Retain()
 		return a, nil
 	}
-	b := array.NewBuilder(mem, to)
+	b := array.NewBuilder(mem, c.field.Type)
 	defer b.Release()
 	b.Reserve(a.Len())
-	put, err := valueAppender(a, b)
+	put, err := valueAppender(a, b, c.path, c.how)
 	if err != nil {
 		return nil, err
 	}
 	for i := range a.Len() {
 		if err := put(i); err != nil {
-			return nil, fmt.Errorf("value %d: %w", i, err)
+			return nil, &valueError{i, c.field.Name, err}
 		}
 	}
 	return b.NewArray(), nil
 }
 
-// valueAppender returns a function that appends value i of a to b.
-func valueAppender(a arrow.Array, b array.Builder) (func(i int) error, error) {
+// valueAppender returns a function that appends value i of a to b. path selects a member of each struct, from the outermost.
+func valueAppender(a arrow.Array, b array.Builder, path []int, how parseSettings) (func(i int) error, error) {
 	var put func(i int) error
 	list := func(values arrow.Array, lb array.ListLikeBuilder, begin func(), bounds func(i int) (int64, int64)) error {
-		elem, err := valueAppender(values, lb.ValueBuilder())
+		elem, err := valueAppender(values, lb.ValueBuilder(), path, how)
 		put = func(i int) error {
 			begin()
 			for k, to := bounds(i); k < to; k++ {
@@ -231,14 +157,14 @@ func valueAppender(a arrow.Array, b array.Builder) (func(i int) error, error) {
 	switch a := a.(type) {
 	case *array.Dictionary:
 		var value func(int) error
-		value, err = valueAppender(a.Dictionary(), b)
+		value, err = valueAppender(a.Dictionary(), b, path, how)
 		put = func(i int) error { return value(a.GetValueIndex(i)) }
 	case *array.RunEndEncoded:
-		value, err := valueAppender(a.Values(), b)
+		value, err := valueAppender(a.Values(), b, path, how)
 		return func(i int) error { return value(a.GetPhysicalIndex(i)) }, err
 	case array.ExtensionArray:
 		if b.Type().ID() != arrow.STRING || a.DataType().(arrow.ExtensionType).ExtensionName() != "arrow.uuid" {
-			return valueAppender(a.Storage(), b)
+			return valueAppender(a.Storage(), b, path, how)
 		}
 		put = func(i int) error { return b.AppendValueFromString(a.ValueStr(i)) }
 	case *array.Null:
@@ -251,7 +177,11 @@ func valueAppender(a arrow.Array, b array.Builder) (func(i int) error, error) {
 		err = list(a.ListValues(), lb, func() { beginListValue(lb) }, a.ValueOffsets)
 	case *array.Struct:
 		if unwrapLegacyParquetList(a.DataType().(*arrow.StructType)) != nil {
-			return valueAppender(a.Field(0), b)
+			return valueAppender(a.Field(0), b, path, how)
+		}
+		if len(path) > 0 {
+			put, err = valueAppender(a.Field(path[0]), b, path[1:], how)
+			break
 		}
 		sb, ok := b.(*array.StructBuilder)
 		if !ok {
@@ -259,7 +189,7 @@ func valueAppender(a arrow.Array, b array.Builder) (func(i int) error, error) {
 		}
 		members := make([]func(int) error, a.NumField())
 		for k := range members {
-			if members[k], err = valueAppender(a.Field(k), sb.FieldBuilder(k)); err != nil {
+			if members[k], err = valueAppender(a.Field(k), sb.FieldBuilder(k), path, how); err != nil {
 				return nil, err
 			}
 		}
@@ -274,7 +204,7 @@ func valueAppender(a arrow.Array, b array.Builder) (func(i int) error, error) {
 		}
 	}
 	if put == nil && err == nil {
-		put = scalarAppender(a, b)
+		put = scalarAppender(a, b, how)
 	}
 	return func(i int) error {
 		if a.IsNull(i) {
@@ -291,15 +221,68 @@ func beginListValue(b array.ListLikeBuilder) {
 	}
 }
 
+// valueCopier returns a function that appends value i of a to b, which has the same type. It returns nil for rarer types.
+func valueCopier(a arrow.Array, b array.Builder) func(i int) error {
+	switch a := a.(type) {
+	case *array.Binary:
+		return func(i int) error { b.(*array.BinaryBuilder).Append(a.Value(i)); return nil }
+	case *array.FixedSizeBinary:
+		return func(i int) error { b.(*array.FixedSizeBinaryBuilder).Append(a.Value(i)); return nil }
+	case *array.Int64:
+		return func(i int) error { b.(*array.Int64Builder).Append(a.Value(i)); return nil }
+	case *array.Float64:
+		return func(i int) error { b.(*array.Float64Builder).Append(a.Value(i)); return nil }
+	}
+	return nil
+}
+
+// byteStrings is an array of binary values.
+type byteStrings interface {
+	arrow.Array
+	Value(i int) []byte
+}
+
+// floatDigits is the number of decimal digits that a float64 always preserves.
+const floatDigits = 15
+
+// decimalFormatter returns a function that formats value i of a exactly, and a long whole number without a fraction. It
+// returns nil unless a holds decimals.
+func decimalFormatter(a arrow.Array) func(i int) string {
+	var format func(i int, scale int32) string
+	switch a := a.(type) {
+	case *array.Decimal32:
+		format = func(i int, scale int32) string { return a.Value(i).ToString(scale) }
+	case *array.Decimal64:
+		format = func(i int, scale int32) string { return a.Value(i).ToString(scale) }
+	case *array.Decimal128:
+		format = func(i int, scale int32) string { return a.Value(i).ToString(scale) }
+	case *array.Decimal256:
+		format = func(i int, scale int32) string { return a.Value(i).ToString(scale) }
+	default:
+		return nil
+	}
+	scale := a.DataType().(arrow.DecimalType).GetScale()
+	return func(i int) string {
+		text := format(i, scale)
+		if whole, fraction, _ := strings.Cut(text, "."); len(whole) > floatDigits && strings.Trim(fraction, "0") == "" {
+			return whole
+		}
+		return text
+	}
+}
+
 // scalarAppender returns a function that appends the scalar value i of a to b. It copies the value directly if possible, and
 // otherwise converts it through its text form.
-func scalarAppender(a arrow.Array, b array.Builder) func(i int) error {
-	if arrow.TypeEqual(a.DataType(), b.Type()) {
-		switch a := a.(type) {
-		case *array.Binary:
-			return func(i int) error { b.(*array.BinaryBuilder).Append(a.Value(i)); return nil }
-		case *array.FixedSizeBinary:
-			return func(i int) error { b.(*array.FixedSizeBinaryBuilder).Append(a.Value(i)); return nil }
+func scalarAppender(a arrow.Array, b array.Builder, how parseSettings) func(i int) error {
+	if put := valueCopier(a, b); put != nil && how.unit == "" && arrow.TypeEqual(a.DataType(), b.Type()) {
+		return put
+	}
+	if values, ok := a.(byteStrings); ok && isStringType(b.Type()) {
+		return func(i int) error {
+			if !utf8.Valid(values.Value(i)) {
+				return errors.New("the value is not text in UTF-8, as the column's first values are")
+			}
+			return b.AppendValueFromString(string(values.Value(i)))
 		}
 	}
 	switch a := a.(type) {
@@ -312,7 +295,7 @@ func scalarAppender(a arrow.Array, b array.Builder) func(i int) error {
 			return func(i int) error { b.Append(a.Value(i).Float32()); return nil }
 		}
 	case *array.Float32:
-		if b, ok := b.(*array.Float64Builder); ok {
+		if b, ok := b.(*array.Float64Builder); ok && how.unit == "" {
 			return func(i int) error { b.Append(float64(a.Value(i))); return nil }
 		}
 	case *array.Timestamp:
@@ -325,22 +308,15 @@ func scalarAppender(a arrow.Array, b array.Builder) func(i int) error {
 			}
 		}
 	}
-	parse := parserForType(b.Type(), parseSettings{mark: '.'})
+	parse := parserForType(b.Type(), how)
 	if parse == nil {
 		return func(i int) error { return b.AppendValueFromString(a.ValueStr(i)) }
 	}
 	add := cellAppender(b)
 	var c cell
-	write := a.ValueStr
-	switch a := a.(type) { // ValueStr rounds decimals, so format them exactly
-	case *array.Decimal32:
-		write = func(i int) string { return a.Value(i).ToString(a.DataType().(arrow.DecimalType).GetScale()) }
-	case *array.Decimal64:
-		write = func(i int) string { return a.Value(i).ToString(a.DataType().(arrow.DecimalType).GetScale()) }
-	case *array.Decimal128:
-		write = func(i int) string { return a.Value(i).ToString(a.DataType().(arrow.DecimalType).GetScale()) }
-	case *array.Decimal256:
-		write = func(i int) string { return a.Value(i).ToString(a.DataType().(arrow.DecimalType).GetScale()) }
+	write := decimalFormatter(a) // ValueStr rounds decimals
+	if write == nil {
+		write = a.ValueStr
 	}
 	return func(i int) error {
 		text := write(i)
@@ -353,7 +329,7 @@ func scalarAppender(a arrow.Array, b array.Builder) func(i int) error {
 		}
 		c.reset()
 		if what := parse([]byte(text), &c); what != "" {
-			return fmt.Errorf("%s", what)
+			return errors.New(what)
 		}
 		add(&c)
 		return nil

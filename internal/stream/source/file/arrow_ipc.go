@@ -2,8 +2,10 @@ package file
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
+	"math"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -22,10 +24,16 @@ type BatchReader interface {
 }
 
 // RowsFromBatches adapts a source of record batches to Rows. If opts.Schema is set, the batches are fitted to it. Types
-// that topics do not support are converted: for example, dictionaries to their values and decimals to floats. A column
+// that topics do not support are converted: for example, dictionaries to their values and decimals to numbers. A column
 // that cannot be converted is omitted, and DetectedLayoutOf reports that.
-func RowsFromBatches(name string, src BatchReader, opts Options) (Rows, error) {
-	cols, warnings, err := chooseOutputColumns(name, src.Schema(), &opts)
+func RowsFromBatches(name string, batches BatchReader, opts Options) (_ Rows, err error) {
+	src := &readAhead{BatchReader: batches}
+	defer func() {
+		if err != nil {
+			src.release()
+		}
+	}()
+	cols, warnings, err := chooseOutputColumns(name, src.Schema(), src.first, &opts)
 	if err != nil {
 		return nil, err
 	}
@@ -79,18 +87,20 @@ func (b *typedFileRows) read(limit int) (c Chunk, err error) {
 			b.cur.Release()
 			b.cur = nil
 		}
-		rec, err := recoverAsError(b.src.Read)
+		rec, err := b.src.Read()
 		if err == io.EOF {
 			return Chunk{}, io.EOF
 		}
 		if err != nil {
 			return Chunk{}, damagedFileError(b.name, b.index, err)
 		}
-		if err := rows.Validate(rec); err != nil {
-			rec.Release()
-			return Chunk{}, damagedFileError(b.name, b.index, err)
-		}
 		rec, err = recoverAsError(func() (arrow.RecordBatch, error) { return b.convertBatch(rec) })
+		if bad, ok := errors.AsType[*valueError](err); ok {
+			return Chunk{}, &tidemill.InputError{
+				Place: tidemill.Place{File: b.name}, What: fmt.Sprintf("row %d: %v", b.index+int64(bad.row)+1, bad),
+				Remedy: fmt.Sprintf("correct the value, or use a new topic and a schema that has the line %s: text or %[1]s: skip", bad.column),
+			}
+		}
 		if err != nil {
 			return Chunk{}, damagedFileError(b.name, b.index, err)
 		}
@@ -122,10 +132,11 @@ func (b *typedFileRows) convertBatch(rec arrow.RecordBatch) (arrow.RecordBatch, 
 	defer rec.Release()
 	cols := make([]arrow.Array, len(b.cols))
 	defer rows.ReleaseAll(cols)
-	for k, c := range b.cols {
+	for k := range b.cols {
+		c := &b.cols[k]
 		var err error
-		if cols[k], err = convertArray(rec.Column(c.at), c.field.Type, b.mem); err != nil {
-			return nil, fmt.Errorf("column %q: %w", c.field.Name, err)
+		if cols[k], err = convertArray(rec.Column(c.at), c, b.mem); err != nil {
+			return nil, err
 		}
 	}
 	return array.NewRecordBatch(b.plain, cols, rec.NumRows()), nil
@@ -158,15 +169,56 @@ func openArrow(name string, r io.Reader, opts Options) (Rows, error) {
 	isFile := string(magic) == "ARROW1"
 	s, err := rows.NewFileReader(br, opts.MaxMemory, opts.Mem)
 	if err == nil {
-		return RowsFromBatches(name, s, opts)
+		return rowsFromArrow(name, r, s, opts)
 	}
 	// Some programs write the schema in the footer only.
 	if at, size, serr := randomAccessReader(name, r, &opts); isFile && serr == nil {
 		if f, ferr := openArrowFileReader(at, size, opts.MaxMemory, opts.Mem); ferr == nil {
-			return RowsFromBatches(name, f, opts)
+			return rowsFromArrow(name, r, f, opts)
 		}
 	}
 	return nil, damagedFileError(name, 0, err)
+}
+
+// rowsFromArrow returns the rows of src, which reads the Arrow data in r, with the index of a pandas frame.
+func rowsFromArrow(name string, r io.Reader, src BatchReader, opts Options) (Rows, error) {
+	metadata, isFrame := src.Schema().Metadata().GetValue(PandasKey)
+	if !isFrame {
+		return RowsFromBatches(name, src, opts)
+	}
+	ahead := &readAhead{BatchReader: src}
+	count := func() int64 {
+		if n, ok := countArrowRows(r, &opts); ok {
+			return n
+		}
+		return ahead.count()
+	}
+	rs, err := RowsFromBatches(name, WithPandasIndex(ahead, metadata, count, opts.Mem), opts)
+	if err != nil {
+		ahead.release()
+	}
+	return rs, err
+}
+
+// countArrowRows reads r once more to count its rows. ok is false if r is a pipe, is compressed or is damaged.
+func countArrowRows(r io.Reader, opts *Options) (n int64, ok bool) {
+	at, ok := r.(io.ReaderAt)
+	if !ok {
+		return 0, false
+	}
+	src, err := rows.NewFileReader(bufio.NewReader(io.NewSectionReader(at, 0, math.MaxInt64)), opts.MaxMemory, opts.Mem)
+	if err != nil {
+		return 0, false
+	}
+	defer src.Close()
+	for {
+		rec, err := recoverAsError(src.Read)
+		if err != nil {
+			return n, errors.Is(err, io.EOF)
+		}
+		n += rec.NumRows()
+		rec.Release()
+	}
 }
 
 // arrowFileReader reads an Arrow file through its footer.

@@ -165,7 +165,7 @@ func TestDoubts(t *testing.T) {
 		{"word.csv", "user,amount\nu1,12.5\nu2,cheap\nu3,0.99\n", `word.csv:3:4: column "amount": number expected, found "cheap"`},
 		{"asian.csv", "a,b\n1,\xb1\xb1\xbe\xa9\n", "not UTF-8 (convert the file, or name its encoding with --encoding: gbk reads 北京, euc-kr reads 굇쑴)"},
 		{"stray.csv", "a,b\n1,Zoë\n2,Zo\xeb\n3,Noël\n", "stray.csv:3:5: not UTF-8"},
-		{"units.csv", "a,b\n1,2 kg\n3,4 kg\n" + strings.Repeat("5,6 kg\n", 1100) + "7,8 g\n", `a number of kg expected, found "8 g"`},
+		{"units.csv", "a,b\n1,2 kg\n3,4 kg\n" + strings.Repeat("5,6 kg\n", 1100) + "7,8 m\n", `"8 m" cannot be converted to kg`},
 		{"open.json", "[{\"a\": 1},\n {\"a\": 2", "open.json:2:9: the file ends within an object"},
 		{"list.json", "[{\"a\": 1}, {\"a\": 2, \"b\" 3}]", "list.json:1:25: ':' expected"},
 		{"late.csv", "id\n" + strings.Repeat("12345\n", 1100) + "01234\n", `"01234" would lose its leading zero or plus as a number (keep the value unchanged with a schema that has the line id: text)`},

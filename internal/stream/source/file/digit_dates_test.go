@@ -28,7 +28,7 @@ func TestFilesAcceptDigitsInAColumnOfTimes(t *testing.T) {
 	for name, text := range map[string]string{"a.csv": "id,day\n1,20260301\n", "a.jsonl": `{"id":1,"day":20260301}`, "b.jsonl": `{"id":1,"day":"20260301"}`} {
 		for _, typ := range []arrow.DataType{arrow.FixedWidthTypes.Date32, arrow.FixedWidthTypes.Timestamp_us} {
 			var opts Options
-			opts.AddTopicTypes(arrow.NewSchema([]arrow.Field{{Name: "day", Type: typ, Nullable: true}}, nil))
+			opts.Types = map[string]arrow.DataType{"day": typ}
 			rs, err := OpenRows(name, strings.NewReader(text), opts)
 			if err != nil {
 				t.Fatal(err)

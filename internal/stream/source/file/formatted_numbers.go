@@ -13,8 +13,9 @@ var currencies = []string{"US$", "A$", "C$", "R$", "$", "€", "£", "¥", "₹"
 // numberNotation describes the formatting around and between the digits of a number.
 type numberNotation struct {
 	money, percent bool
-	spaced         bool // digits are grouped by plain spaces, as in a telephone number
-	power          bool // the form is digits, e, digits (such as 10e1), which could also be a code
+	symbol         string // the currency or the percent sign; "" if there is none
+	spaced         bool   // digits are grouped by plain spaces, as in a telephone number
+	power          bool   // the form is digits, e, digits (such as 10e1), which could also be a code
 }
 
 // appendPlainNumber converts the formatted number b to plain notation (-1234.5) and appends it to dst. mark is b's decimal
@@ -35,15 +36,15 @@ func appendPlainNumber(dst, b []byte, mark byte) (out []byte, fig numberNotation
 		if rest, minus, found := cutSign(b); found && !signed {
 			b, negative, signed, again = trimSpaces(rest), minus, true, true
 		}
-		if rest, found := cutCurrency(b, false); found && !fig.money {
-			b, fig.money, again = rest, true, true
+		if rest, symbol := cutCurrency(b, false); symbol != "" && !fig.money {
+			b, fig.money, fig.symbol, again = rest, true, symbol, true
 		}
 	}
-	if rest, found := cutCurrency(b, true); found && !fig.money {
-		b, fig.money = rest, true
+	if rest, symbol := cutCurrency(b, true); symbol != "" && !fig.money {
+		b, fig.money, fig.symbol = rest, true, symbol
 	}
 	if n := len(b); n > 1 && b[n-1] == '%' && !fig.money {
-		b, fig.percent = trimSpaces(b[:n-1]), true
+		b, fig.percent, fig.symbol = trimSpaces(b[:n-1]), true, "%"
 	}
 	if n := len(b); n > 1 && b[n-1] == '-' && !signed {
 		b, negative = b[:n-1], true
@@ -151,27 +152,27 @@ func cutSign(b []byte) (rest []byte, minus, found bool) {
 	return b, false, false
 }
 
-// cutCurrency removes a currency symbol from the beginning of b, or from its end if end is true.
-func cutCurrency(b []byte, end bool) (rest []byte, found bool) {
+// cutCurrency removes a currency symbol from the beginning of b, or from its end if end is true. symbol is "" if there is none.
+func cutCurrency(b []byte, end bool) (rest []byte, symbol string) {
 	if len(b) < 2 {
-		return b, false
+		return b, ""
 	}
 	if c := b[0]; !end && c >= '0' && c <= '9' {
-		return b, false
+		return b, ""
 	}
 	if c := b[len(b)-1]; end && c >= '0' && c <= '9' {
-		return b, false
+		return b, ""
 	}
 	for _, c := range currencies {
 		switch {
 		case len(b) <= len(c):
 		case !end && string(b[:len(c)]) == c:
-			return trimSpaces(b[len(c):]), true
+			return trimSpaces(b[len(c):]), c
 		case end && string(b[len(b)-len(c):]) == c:
-			return trimSpaces(b[:len(b)-len(c)]), true
+			return trimSpaces(b[:len(b)-len(c)]), c
 		}
 	}
-	return b, false
+	return b, ""
 }
 
 // trimSpaces removes surrounding white space, including non-breaking spaces.

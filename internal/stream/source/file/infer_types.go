@@ -2,6 +2,7 @@ package file
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -9,8 +10,6 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 
-	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
@@ -37,9 +36,11 @@ type parseSettings struct {
 	// lossless rejects values that the numeric type would alter, such as 007, or 9007199254740993 as a float64. It is
 	// set if the type was inferred, not declared.
 	lossless bool
-	widened  bool   // the column has held only whole numbers, which may be codes
-	unit     string // unit that follows the numbers, such as kg; "" if there is none
-	exact    bool   // accept only unambiguous machine formats; see OpenWithKnownSchema
+	widened  bool     // the column has held only whole numbers, which may be codes
+	unit     string   // unit of the column's numbers, such as kg or €; "" if there is none
+	bareUnit string   // unit of the numbers that are written without one; "" means unit
+	times    timeKind // the kind of times that the column accepts
+	exact    bool     // accept only unambiguous machine formats; see OpenWithKnownSchema
 
 	convertTo baseUnit      // unit to which a log's values are converted; "" for none
 	offsets   *zone.Offsets // Options.Offsets
@@ -73,15 +74,17 @@ type columnTypeEvidence struct {
 	samples   []string
 	ambiguous string // the first value that can be read in two ways
 
-	unit     string              // unit that follows the numbers, such as kg
-	amounts  *columnTypeEvidence // evidence for the numbers without their unit; nil if no value has a unit
-	withUnit int                 // number of values that are followed by the column's unit
+	unit         string              // unit of the first number that has one, such as kg or €
+	mixedSymbols bool                // whether the numbers have symbols that cannot be converted, such as $ and ¥
+	bare         int                 // number of numbers other than 0 that have no symbol
+	amounts      *columnTypeEvidence // evidence for the numbers without their unit; nil if no value has a unit
+	withUnit     int                 // number of values that are followed by the column's unit
 
 	typ   arrow.DataType // type that the format itself states, as JSON does; nil otherwise
 	empty bool           // whether an empty list was seen, whose element type is unknown
 	words int            // number of string values, in a format that distinguishes strings from numbers
 	first bool           // whether a string value came before any typed value
-	other bool           // whether a value was seen that no column can hold
+	other bool           // whether a list of lists was seen, which is stored as its JSON text
 
 	base64   numtext.Base64Detector
 	quantity unitEvidence
@@ -171,8 +174,9 @@ func (e *columnTypeEvidence) addText(b []byte) {
 
 // addIfPlainNumber is a fast path of columnTypeEvidence.addIfNumber for forms such as -12 and 0.25. It returns false for all others.
 func (e *columnTypeEvidence) addIfPlainNumber(b []byte) bool {
-	if _, ok := parseIntFast(b); ok && len(b) <= 15 {
+	if v, ok := parseIntFast(b); ok && len(b) <= 15 {
 		e.numbers++
+		e.bare += boolToInt(v != 0)
 		return true
 	}
 	whole, fraction, _ := bytes.Cut(b, []byte{'.'})
@@ -185,28 +189,36 @@ func (e *columnTypeEvidence) addIfPlainNumber(b []byte) bool {
 		}
 	}
 	e.numbers++
+	e.bare += boolToInt(hasNonzeroDigit(b))
 	e.point++
 	e.floats++
 	return true
 }
 
-// addNumberWithUnit counts b as evidence for a numeric column if it is a number with a unit, such as 5 kg, and earlier values had
-// no other unit.
+func hasNonzeroDigit(b []byte) bool {
+	return slices.ContainsFunc(b, func(c byte) bool { return c >= '1' && c <= '9' })
+}
+
+// addNumberWithUnit counts b as evidence for a numeric column if it is a number with a unit, such as 5 kg, that can be converted to
+// the unit of the earlier values.
 func (e *columnTypeEvidence) addNumberWithUnit(b []byte) {
 	rest, unit := cutUnit(b)
-	if unit == "" || e.unit != "" && e.unit != unit {
+	if unit == "" || !canConvertUnit(unit, cmp.Or(e.unit, unit)) {
 		return
 	}
 	if e.amounts == nil {
-		e.amounts, e.unit = &columnTypeEvidence{}, unit
+		e.amounts = &columnTypeEvidence{}
 	}
 	if e.amounts.addIfNumber(rest) {
+		e.unit = cmp.Or(e.unit, unit)
+		from, to := unitSizes(unit, e.unit)
+		e.amounts.floats += boolToInt(from != to) // a converted number may have a fraction
 		e.amounts.values++
 		e.withUnit++
 	}
 }
 
-// resolveUnit treats the column as numeric if all its values are numbers with the same unit.
+// resolveUnit treats the column as numeric if all its values are numbers with units of one family.
 func (e *columnTypeEvidence) resolveUnit() {
 	if e.words > 0 || e.withUnit < 2 || e.withUnit != e.values-e.missing || e.typ != nil {
 		return
@@ -261,6 +273,12 @@ func (e *columnTypeEvidence) addIfNumber(b []byte) bool {
 		e.point++
 	}
 	e.numbers++
+	if fig.symbol != "" {
+		e.unit = cmp.Or(e.unit, fig.symbol)
+		e.mixedSymbols = e.mixedSymbols || !canConvertUnit(fig.symbol, e.unit)
+	} else {
+		e.bare += boolToInt(hasNonzeroDigit(p))
+	}
 	e.money += boolToInt(fig.money)
 	e.percent += boolToInt(fig.percent)
 	e.spaced += boolToInt(fig.spaced)
@@ -318,12 +336,15 @@ func isIntegerText(b []byte) bool {
 	return true
 }
 
-// addTypedValue records that column i has a value of type t. int64 is widened to float64. For any other conflict, the first
-// type is kept.
+// addTypedValue records that column i has a value of type t. int64 is widened to float64, and lists of different
+// kinds are lists of texts. For any other conflict, the first type is kept.
 func (in *typeInference) addTypedValue(i int, t arrow.DataType) {
 	e := &in.cols[i]
-	if e.typ == nil || canWidenType(e.typ, t) {
+	switch {
+	case e.typ == nil || canWidenType(e.typ, t):
 		e.typ = t
+	case t.ID() == arrow.LIST && e.typ.ID() == arrow.LIST && !canWidenType(t, e.typ) && !arrow.TypeEqual(t, e.typ):
+		e.typ = arrow.ListOf(arrow.BinaryTypes.String)
 	}
 }
 
@@ -360,6 +381,8 @@ func (e *columnTypeEvidence) typeOfQuotedColumn() (t arrow.DataType, why string)
 	case e.numbers == plain && number:
 		fraction := e.floats+e.money+e.percent > 0 || e.typ != nil && e.typ.ID() == arrow.FLOAT64
 		switch {
+		case e.hasMixedUnits():
+			return text, mixedUnitsReason
 		case e.codes > 0:
 			return text, "leading zeros or a leading plus would be lost in numbers"
 		case e.huge > 0 || e.wide > 0 && fraction:
@@ -381,6 +404,13 @@ func (e *columnTypeEvidence) typeOfQuotedColumn() (t arrow.DataType, why string)
 		return timestampType, ""
 	}
 	return text, ""
+}
+
+const mixedUnitsReason = "the values have different currencies or units"
+
+// hasMixedUnits reports whether the numbers cannot be converted to one unit. Beside 20%, a number such as 0.2 has two meanings.
+func (e *columnTypeEvidence) hasMixedUnits() bool {
+	return e.mixedSymbols || (e.percent > 0 && e.bare > 0)
 }
 
 func canWidenType(from, to arrow.DataType) bool {
@@ -413,8 +443,14 @@ func (e *columnTypeEvidence) chooseType() (t arrow.DataType, why string) {
 		few = 2
 	}
 	switch {
+	case e.other && (e.typ == nil || e.typ.ID() == arrow.LIST):
+		return text, "lists of lists are stored as JSON"
 	case e.words > 0:
 		return e.typeOfQuotedColumn()
+	case e.huge > 0 && arrow.TypeEqual(e.typ, arrow.PrimitiveTypes.Int64):
+		return text, "digits would be lost in numbers"
+	case e.huge > 0 && arrow.TypeEqual(e.typ, arrow.ListOf(arrow.PrimitiveTypes.Int64)):
+		return arrow.ListOf(text), "digits would be lost in numbers"
 	case e.typ != nil:
 		return e.typ, ""
 	case e.empty:
@@ -423,6 +459,8 @@ func (e *columnTypeEvidence) chooseType() (t arrow.DataType, why string) {
 		return text, ""
 	case enoughValuesFitType(e.numbers, plain, e, few):
 		switch {
+		case e.hasMixedUnits():
+			return text, mixedUnitsReason
 		case e.codes > 0:
 			return text, "leading zeros or a leading plus would be lost in numbers"
 		case e.huge > 0 || e.wide > 0 && fraction:
@@ -526,23 +564,4 @@ func (e *columnTypeEvidence) numberType(mark byte) arrow.DataType {
 		fractions += e.eitherComma - e.eitherPoint
 	}
 	return int64OrFloat64Type(fractions == 0)
-}
-
-// schema returns the schema of the columns with the given types. local[i] is true if the times in column i have no time
-// zone.
-func (in *typeInference) schema(types []arrow.DataType, local []bool, readings []parseSettings) (*arrow.Schema, error) {
-	if len(in.names) == 0 {
-		return nil, tidemill.Invalid("the rows have no columns", "a column holds numbers, texts, times, or lists of numbers or texts")
-	}
-	fields := make([]arrow.Field, len(in.names))
-	for i, n := range in.names {
-		fields[i] = (arrow.Field{Name: n, Type: types[i], Nullable: true})
-		if unit := readings[i].convertTo; unit != "" {
-			fields[i].Metadata = rows.LogUnitMetadata(string(unit))
-		}
-		if local[i] {
-			fields[i] = zone.MarkColumnAsLocalTime(fields[i])
-		}
-	}
-	return arrow.NewSchema(fields, nil), nil
 }

@@ -69,7 +69,7 @@ func (s *jsonScanner) parseAndConvert(p *jsonParser, name []byte, at int, f func
 			return &recordError{at: from, what: fmt.Sprintf("field %s: %v", quoteTruncated(name), err)}
 		}
 	}
-	v, bad := (&jsonParser{b: text, text: p.text, items: p.items, nullItems: p.nullItems}).value()
+	v, bad := (&jsonParser{b: text, text: p.text, items: p.items}).value()
 	if bad != nil {
 		bad.at = from
 		return bad
@@ -86,7 +86,7 @@ func (s *jsonScanner) atKafkaConnectFields(p *jsonParser) bool {
 	return list && ahead.acceptByte('{') && bytes.Contains(s.raw, []byte(`"payload"`))
 }
 
-// dropNullObjectColumns removes the columns that were null in some rows and are objects in the others.
+// dropNullObjectColumns removes the columns that were null or empty lists in some rows, and are objects or lists of them in the others.
 //
 // A dump of change records often begins with many inserts, whose "before" is null. If the file has more rows than the
 // sample, the columns of "after" are therefore also expected in "before".
@@ -101,7 +101,7 @@ func (in *typeInference) dropNullObjectColumns(rowsFollow bool) {
 	}
 	onlyNull := func(name string) bool {
 		i, ok := in.at[name]
-		return ok && in.cols[i].typ == nil && in.cols[i].values == 0 && !in.cols[i].empty && !in.cols[i].other
+		return ok && in.cols[i].typ == nil && in.cols[i].values == 0 && !in.cols[i].other
 	}
 	var names []string
 	var cols []columnTypeEvidence
@@ -129,15 +129,14 @@ func (in *typeInference) dropNullObjectColumns(rowsFollow bool) {
 	}
 }
 
-// dropUnsupportedJSONMembers removes the members that cannot be columns from the inference, unless they were given a type. The scanner
-// then skips them.
-func (d *DetectedLayout) dropUnsupportedJSONMembers(in *typeInference, opts *Options) {
+// dropUnsupportedJSONMembers removes a member without a name from the inference. The scanner then skips it.
+func (d *DetectedLayout) dropUnsupportedJSONMembers(in *typeInference) {
 	var names []string
 	var cols []columnTypeEvidence
 	for i, name := range in.names {
-		if e := &in.cols[i]; name == "" || e.other && e.typ == nil && e.words == 0 && opts.specifiedColumnType(name) == nil {
+		if name == "" {
 			d.leftOut = append(d.leftOut, name)
-			d.Warnings = append(d.Warnings, fmt.Sprintf("field %q is left out: a column has a name, and holds numbers, texts, times, or lists of numbers or texts", name))
+			d.Warnings = append(d.Warnings, `field "" is left out, because a column needs a name`)
 			continue
 		}
 		names, cols = append(names, name), append(cols, in.cols[i])

@@ -10,13 +10,12 @@ import (
 
 // jsonParser parses one JSON object. Unless loose is set, it accepts only input that encoding/json also accepts.
 type jsonParser struct {
-	b         []byte
-	i         int
-	depth     int
-	text      *[]byte   // buffer for unescaped strings
-	items     *[][]byte // buffer for the items of a list
-	loose     bool      // allow a trailing comma after the last member, and NaN as Python writes it
-	nullItems bool      // allow null in a list of numbers or strings
+	b     []byte
+	i     int
+	depth int
+	text  *[]byte   // buffer for unescaped strings
+	items *[][]byte // buffer for the items of a list
+	loose bool      // allow a trailing comma after the last member, and NaN as Python writes it
 }
 
 func (p *jsonParser) skipSpace() {
@@ -149,7 +148,7 @@ func (p *jsonParser) number() (jsonValue, *recordError) {
 	return v, nil
 }
 
-// unsupportedValue parses a value that no column can hold.
+// unsupportedValue parses a value that a column can hold only as its JSON text.
 func (p *jsonParser) unsupportedValue() (jsonValue, *recordError) {
 	v := jsonValue{kind: jsonOther, at: p.i}
 	bad := p.skipValue()
@@ -157,30 +156,28 @@ func (p *jsonParser) unsupportedValue() (jsonValue, *recordError) {
 	return v, bad
 }
 
-// list parses a list. Unless it holds only numbers or only strings, its kind is jsonOther.
+// list parses a list. Its kind is jsonOther if it holds lists or objects, and jsonStrings if its items are of several kinds.
 func (p *jsonParser) list() (jsonValue, *recordError) {
-	v := jsonValue{kind: jsonNumbers, at: p.i, whole: true, items: (*p.items)[:0]}
+	v := jsonValue{kind: jsonNulls, at: p.i, whole: true, items: (*p.items)[:0]}
 	p.i++
 	p.skipSpace()
-	for typed, more := false, !p.acceptByte(']'); more; {
+	for more := !p.acceptByte(']'); more; {
 		p.skipSpace()
-		item := jsonValue{kind: jsonOther}
-		if p.i == len(p.b) || p.b[p.i] != '[' && p.b[p.i] != '{' {
-			var f *recordError
-			if item, f = p.value(); f != nil {
-				return v, f
-			}
-		}
-		switch {
-		case item.kind == jsonString && (!typed || v.kind == jsonStrings):
-			v.kind, typed = jsonStrings, true
-		case item.kind == jsonNumber && v.kind == jsonNumbers:
-			v.whole, typed = v.whole && item.whole, true
-		case item.kind == jsonNull && p.nullItems:
-			item.text = nil
-		default:
+		if p.i < len(p.b) && (p.b[p.i] == '[' || p.b[p.i] == '{') {
 			p.i = v.at
 			return p.unsupportedValue()
+		}
+		item, f := p.value()
+		if f != nil {
+			return v, f
+		}
+		switch kind := item.kind.list(); {
+		case kind == jsonNulls:
+			item.text = nil
+		case v.kind == jsonNulls || v.kind == kind:
+			v.kind, v.whole = kind, v.whole && item.whole
+		default:
+			v.kind = jsonStrings
 		}
 		v.items = append(v.items, item.text)
 		p.skipSpace()
@@ -224,12 +221,12 @@ func (p *jsonParser) readString() ([]byte, *recordError) {
 	return nil, &recordError{at: from, what: "a string is never closed"}
 }
 
-// GivesColumn reports whether a member with this JSON value gives a topic a column. Nulls, empty texts and empty lists do not, nor do
-// lists of anything but only numbers or only texts. The members of an object give columns of their own.
+// GivesColumn reports whether a member with this JSON value gives a topic a column. Nulls, empty texts and lists without a value do not.
+// The members of an object give columns of their own.
 func GivesColumn(value []byte) bool {
 	if len(value) == 0 || value[0] != '[' {
 		return len(value) > 0 && !strings.ContainsRune("nN{", rune(value[0])) && string(value) != `""`
 	}
 	v, bad := (&jsonParser{b: value, text: new([]byte), items: new([][]byte)}).list()
-	return bad == nil && v.kind != jsonOther && len(v.items) > 0
+	return bad == nil && v.kind != jsonNulls
 }

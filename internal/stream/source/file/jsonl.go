@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"math"
 	"slices"
+	"strconv"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -14,7 +14,7 @@ import (
 )
 
 // jsonScanner reads JSON objects, one per line or as the elements of a list. Values may be numbers, strings, booleans,
-// null, or lists of numbers or strings. Blank lines are skipped. It also reads logfmt, whose pairs it treats as the
+// null, lists or further objects. Blank lines are skipped. It also reads logfmt, whose pairs it treats as the
 // members of an object.
 type jsonScanner struct {
 	name        string
@@ -104,6 +104,7 @@ func (s *jsonScanner) observe(in *typeInference) *recordError {
 	var all []seen
 	columns, nameBytes := len(in.names), in.nameBytes
 	f := s.forEachRecordMember(func(name []byte, at int, v jsonValue) *recordError {
+		v.huge = v.whole && (exceedsInt64(v.text) || slices.ContainsFunc(v.items, exceedsInt64))
 		if i, ok := in.at[unsafeString(name)]; ok {
 			all = append(all, seen{column: i, value: v})
 			return nil
@@ -124,6 +125,7 @@ func (s *jsonScanner) observe(in *typeInference) *recordError {
 		if o.value.kind == jsonNumber || o.value.kind == jsonBool {
 			in.cols[i].addSampleValue(o.value.text)
 		}
+		in.cols[i].huge += boolToInt(o.value.huge)
 		switch o.value.kind {
 		case jsonNumber:
 			in.addTypedValue(i, int64OrFloat64Type(o.value.whole))
@@ -131,11 +133,11 @@ func (s *jsonScanner) observe(in *typeInference) *recordError {
 			in.addTypedValue(i, arrow.FixedWidthTypes.Boolean)
 		case jsonString:
 			in.addString(i, o.value.text)
+		case jsonNulls:
+			in.cols[i].empty = true
+		case jsonBools:
+			in.addTypedValue(i, arrow.ListOf(arrow.FixedWidthTypes.Boolean))
 		case jsonNumbers:
-			if len(o.value.items) == 0 {
-				in.cols[i].empty = true
-				continue
-			}
 			in.addTypedValue(i, arrow.ListOf(int64OrFloat64Type(o.value.whole)))
 		case jsonStrings:
 			in.addTypedValue(i, arrow.ListOf(arrow.BinaryTypes.String))
@@ -146,11 +148,24 @@ func (s *jsonScanner) observe(in *typeInference) *recordError {
 	return nil
 }
 
+// exceedsInt64 reports whether b is an integer that needs more than 64 bits.
+func exceedsInt64(b []byte) bool {
+	if len(b) < len("9223372036854775808") || !isIntegerText(b) {
+		return false
+	}
+	_, err := strconv.ParseInt(unsafeString(b), 10, 64)
+	return err != nil
+}
+
 // Limits on the names of JSON members, in bytes. A nested member's name includes those of the objects around it.
 const (
 	MaxName  = 4096      // one name
 	maxNames = 512 << 10 // all different names together, so that a topic's schema fits into one message
 )
+
+func nameTooLongError(at int) *recordError {
+	return &recordError{at: at, what: fmt.Sprintf("a field's name is longer than %d bytes", MaxName), remedy: "use shorter names"}
+}
 
 // checkJSONMemberCount returns a fault if the members that were seen so far cannot all be columns.
 func checkJSONMemberCount(n, nameBytes, at int) *recordError {
@@ -197,10 +212,17 @@ func (s *jsonScanner) parseIntoUnsetCells(cells []cell) *recordError {
 		}
 		s.next = i + 1
 		if !ok && s.inner[unsafeString(name)] {
+			if v.kind == jsonNulls {
+				s.fillAbsentMemberLists(name, v, cells)
+				return nil
+			}
 			if v.kind == jsonNull || s.outer || s.rules.isObjectUnused(s.cols, name) {
 				return nil // all columns within the object are missing
 			}
 			return &recordError{at: v.at, what: fmt.Sprintf("field %s: object expected, found %s", quoteTruncated(name), v.kind)}
+		}
+		if !ok && v.ofObjects && v.kind == jsonNulls {
+			return nil // the objects have no member that is read
 		}
 		if !ok {
 			names := make([]string, len(s.cols))
@@ -259,25 +281,15 @@ func (s *jsonScanner) adviceForValue(col *columnWithParser, v jsonValue) string 
 // convertValue converts v to the type of col. It returns a description of the problem, or "" on success.
 func (s *jsonScanner) convertValue(col *columnWithParser, v jsonValue, c *cell) string {
 	if l, ok := col.typ.(*arrow.ListType); ok {
-		if v.kind != jsonNumbers && v.kind != jsonStrings {
-			return "list expected, found " + v.kind.String()
-		}
-		c.form = bareValue
-		if slices.ContainsFunc(v.items, func(item []byte) bool { return item != nil }) && (v.kind == jsonStrings) != (l.Elem().ID() == arrow.STRING) {
-			return fmt.Sprintf("list of %s expected, found %s", l.Elem(), v.kind)
-		}
-		return parseListItems(l, v.items, parseSettings{lossless: !s.skipUnknown}, c)
+		return s.convertList(l, v, c)
 	}
 	c.form = bareValue
 	if v.kind == jsonString {
 		c.form = quotedValue
 	}
-	want := jsonNumber
-	switch col.typ.ID() {
-	case arrow.STRING, arrow.LARGE_STRING, arrow.TIMESTAMP, arrow.DATE32:
-		want = jsonString
-	case arrow.BOOL:
-		want = jsonBool
+	want := jsonKindOf(col.typ)
+	if isStringType(col.typ) && !s.skipUnknown && v.kind != jsonString && v.text[0] == '[' {
+		return col.parse(v.text, c) // a list of lists is stored as its JSON text, and so are the column's other lists
 	}
 	if isStringType(col.typ) && (v.kind == jsonNumber || v.kind == jsonBool) {
 		return col.parse(v.text, c) // a text column accepts an unquoted value, such as a numeric id
@@ -285,11 +297,11 @@ func (s *jsonScanner) convertValue(col *columnWithParser, v jsonValue, c *cell) 
 	if v.kind == jsonString && want != jsonString && (!s.skipUnknown || s.rules != nil || want == jsonBool || hasOnlyNumberChars(v.text)) {
 		return col.parse(v.text, c) // a number or a boolean may be quoted
 	}
-	if t, ok := col.typ.(*arrow.TimestampType); ok && v.kind == jsonNumber {
-		if s.skipUnknown || isDigitTime(v.text) {
-			return col.parse(v.text, c) // the column's parser applies the column's time unit
+	if col.typ.ID() == arrow.TIMESTAMP && v.kind == jsonNumber {
+		if !s.skipUnknown && !isDigitTime(v.text) { // the parser of a broker's records applies the column's time unit itself
+			c.form = unixTimeValue
 		}
-		return parseUnixTime(v.text, 0, t.Unit, c)
+		return col.parse(v.text, c)
 	}
 	if col.typ.ID() == arrow.DATE32 && isDigitTime(v.text) {
 		return col.parse(v.text, c)
@@ -303,32 +315,15 @@ func (s *jsonScanner) convertValue(col *columnWithParser, v jsonValue, c *cell) 
 	return col.parse(v.text, c)
 }
 
-// parseListItems appends the items of a list of type l to c. A nil item is null. It returns a description of the problem,
-// or "" on success.
-func parseListItems(l *arrow.ListType, items [][]byte, how parseSettings, c *cell) string {
-	elem := parserForType(l.Elem(), how)
-	for _, item := range items {
-		if item == nil {
-			if arrow.IsFloating(l.Elem().ID()) {
-				c.floats = append(c.floats, math.NaN())
-			}
-			continue
-		}
-		if what := elem(item, c); what != "" {
-			return what
-		}
-		switch l.Elem().ID() {
-		case arrow.INT64:
-			c.ints = append(c.ints, c.i)
-		case arrow.UINT64:
-			c.ints = append(c.ints, int64(c.u)) //nolint:gosec // the bits are read as unsigned again
-		case arrow.STRING:
-			c.texts = append(c.texts, c.s)
-		default:
-			c.floats = append(c.floats, c.f)
-		}
+// jsonKindOf returns the kind of the JSON values of a scalar type.
+func jsonKindOf(t arrow.DataType) jsonKind {
+	switch t.ID() {
+	case arrow.STRING, arrow.LARGE_STRING, arrow.TIMESTAMP, arrow.DATE32:
+		return jsonString
+	case arrow.BOOL:
+		return jsonBool
 	}
-	return ""
+	return jsonNumber
 }
 
 func isStringType(t arrow.DataType) bool {
@@ -342,14 +337,24 @@ const (
 	jsonNumber
 	jsonString
 	jsonBool
+	jsonNulls // a list that is empty or has only nulls
 	jsonNumbers
 	jsonStrings
-	jsonOther // a value that no column can hold, such as a list of objects
+	jsonBools
+	jsonOther // an object, or a list of lists or objects
 )
 
 func (k jsonKind) String() string {
-	return [...]string{"null", "number", "string", "true or false", "list of numbers", "list of strings", "an object, or a list of values other than numbers or strings"}[k]
+	return [...]string{
+		"null", "number", "string", "true or false", "list", "list of numbers", "list of strings", "list of true or false",
+		"an object, or a list of lists or objects",
+	}[k]
 }
+
+// list returns the kind of a list whose items have the scalar kind k.
+func (k jsonKind) list() jsonKind { return k + jsonNulls }
+
+func (k jsonKind) isList() bool { return k >= jsonNulls && k < jsonOther }
 
 // jsonValue is a JSON value as parsed, before conversion to a column type.
 type jsonValue struct {
@@ -358,6 +363,9 @@ type jsonValue struct {
 	text  []byte   // an unescaped string, or the JSON text of any other value
 	whole bool     // whether the number, or every number in the list, is an integer
 	items [][]byte // text of each item of a list, or nil for null; valid until the next list is parsed
+
+	huge      bool // whether an integer exceeds int64; set only during inference
+	ofObjects bool // whether the list holds one member of a list of objects
 }
 
 // forEachRecordMember calls f with each member of the record.
@@ -382,7 +390,7 @@ func (s *jsonScanner) forEachOwnMember(f func(name []byte, at int, v jsonValue) 
 	if cap(s.text) < len(s.raw) {
 		s.text = make([]byte, 0, 2*len(s.raw)) // allocate up front, because parsed values keep slices of this buffer
 	}
-	p := jsonParser{b: s.raw, text: &s.text, items: &s.items, loose: !s.skipUnknown, nullItems: s.rules != nil}
+	p := jsonParser{b: s.raw, text: &s.text, items: &s.items, loose: !s.skipUnknown}
 	bad := s.parseObject(&p, f)
 	if bad != nil {
 		bad.before = s.before
@@ -426,7 +434,7 @@ func (s *jsonScanner) forEachFlattenedMember(p *jsonParser, within int, f func(n
 			return bad
 		}
 		if within+len(name) > MaxName && !s.skipUnknown {
-			return &recordError{at: at, what: fmt.Sprintf("a field's name is longer than %d bytes", MaxName), remedy: "use shorter names"}
+			return nameTooLongError(at)
 		}
 		if within > 0 {
 			s.path = append(s.path[:within], name...)
@@ -455,7 +463,11 @@ func (s *jsonScanner) forEachFlattenedMember(p *jsonParser, within int, f func(n
 			}
 		default:
 			var v jsonValue
-			if v, bad = p.value(); bad == nil {
+			switch v, bad = p.value(); {
+			case bad != nil:
+			case v.kind == jsonOther && (!s.isKnownColumn(name) || s.inner[unsafeString(name)]):
+				bad = s.forEachMemberList(p, name, at, v, f)
+			default:
 				bad = f(name, at, v)
 			}
 		}
@@ -479,9 +491,8 @@ func (s *jsonScanner) isKnownColumn(name []byte) bool {
 
 // enterObject enters a nested object, and fails if the nesting is too deep.
 func (s *jsonScanner) enterObject(p *jsonParser) *recordError {
-	const most = 32
-	if p.depth++; p.depth > most {
-		return &recordError{at: p.i, what: fmt.Sprintf("objects are nested more than %d levels deep", most)}
+	if p.depth++; p.depth > maxObjectDepth {
+		return &recordError{at: p.i, what: fmt.Sprintf("objects are nested more than %d levels deep", maxObjectDepth)}
 	}
 	return nil
 }

@@ -18,8 +18,8 @@ func OpenWithKnownSchema(name string, text []byte, format Format, schema *arrow.
 		return nil, err
 	}
 	d := &DetectedLayout{Format: format, Columns: columnsOfSchema(opts.Schema), schema: opts.Schema}
-	for range d.Columns {
-		d.readings = append(d.readings, parseSettings{mark: '.', exact: true, lossless: true})
+	for i := range d.Columns {
+		d.readings = append(d.readings, parseSettings{mark: '.', exact: true, lossless: true, times: timeKindOf(opts.Schema.Field(i))})
 	}
 	switch {
 	case format == JSONL:
@@ -60,7 +60,7 @@ func strictParserForType(t arrow.DataType, r parseSettings) parseFunc {
 		return parse
 	}
 	return func(b []byte, c *cell) string {
-		if !plain(b) {
+		if c.form != unixTimeValue && !plain(b) {
 			return "the value is not a plain number or an ISO date"
 		}
 		return parse(b, c)

@@ -2,6 +2,7 @@ package file
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -26,6 +27,7 @@ type cell struct {
 	ints   []int64
 	floats []float64
 	texts  [][]byte
+	holes  []int // positions of the list's null items, in rising order
 }
 
 // literalKind tells whether the format marks a value as a number or as a string, as JSON does.
@@ -35,11 +37,12 @@ const (
 	unmarkedValue literalKind = iota
 	bareValue
 	quotedValue
+	unixTimeValue // a number in a column of times
 )
 
 func (c *cell) reset() {
 	c.null, c.list = false, false
-	c.ints, c.floats, c.texts = c.ints[:0], c.floats[:0], c.texts[:0]
+	c.ints, c.floats, c.texts, c.holes = c.ints[:0], c.floats[:0], c.texts[:0], c.holes[:0]
 }
 
 // parseFunc parses the text of one non-null value into c. It returns a description of the problem, or "" on success.
@@ -271,9 +274,12 @@ func withUnixTimesAndZone(parse parseFunc, t *arrow.TimestampType, unit *time.Du
 func parseTimestamp(unit arrow.TimeUnit, r parseSettings) parseFunc {
 	per := unitsPerSecond(unit)
 	return func(b []byte, c *cell) string {
+		if c.form == unixTimeValue {
+			return cmp.Or(parseUnixTime(b, 0, unit, c), r.times.describeMismatch(b, true))
+		}
 		if s, ok := parseTimestampFast(b); ok && per > 0 {
 			c.i = s * per
-			return ""
+			return r.times.describeMismatch(b, b[len(b)-1] == 'Z')
 		}
 		t, ok := parseKnownTime(b, r.order)
 		if !ok {
@@ -287,7 +293,7 @@ func parseTimestamp(unit arrow.TimeUnit, r parseSettings) parseFunc {
 			return fmt.Sprintf("time %s does not fit", quoteTruncated(b))
 		}
 		c.i = int64(ts)
-		return ""
+		return r.times.describeMismatch(b, r.times != anyTimes && HasZoneOrUTCOffset(b))
 	}
 }
 
@@ -332,9 +338,8 @@ func parserForType(t arrow.DataType, r parseSettings) parseFunc {
 		r.convertTo, r.unit = "", ""
 		return quantityParser(unit, parserForType(t, r))
 	}
-	if unit := r.unit; unit != "" {
-		r.unit = ""
-		return numberWithUnitParser(unit, parserForType(t, r))
+	if r.unit != "" {
+		return unitParser(t, r)
 	}
 	switch t := t.(type) {
 	case *arrow.Int8Type, *arrow.Int16Type, *arrow.Int32Type, *arrow.Int64Type:
@@ -354,8 +359,7 @@ func parserForType(t arrow.DataType, r parseSettings) parseFunc {
 	case *arrow.Date32Type:
 		return parseDate(r)
 	case *arrow.ListType:
-		switch t.Elem().ID() {
-		case arrow.INT64, arrow.UINT64, arrow.FLOAT64, arrow.FLOAT32, arrow.STRING:
+		if t.Elem().ID() != arrow.LIST && parserForType(t.Elem(), r) != nil {
 			return failListExpected
 		}
 	}
@@ -397,34 +401,36 @@ func cellAppender(b array.Builder) func(*cell) {
 	case *array.Date32Builder:
 		add = func(c *cell) { b.Append(arrow.Date32(c.i)) }
 	case *array.ListBuilder:
-		switch v := b.ValueBuilder().(type) {
-		case *array.Int64Builder:
-			add = func(c *cell) { b.Append(true); v.AppendValues(c.ints, nil) }
-		case *array.Uint64Builder:
-			add = func(c *cell) { b.Append(true); v.AppendValues(arrow.GetData[uint64](arrow.GetBytes(c.ints)), nil) }
-		case *array.Float64Builder:
-			add = func(c *cell) { b.Append(true); v.AppendValues(c.floats, nil) }
-		case *array.Float32Builder:
-			add = func(c *cell) {
-				b.Append(true)
-				for _, f := range c.floats {
-					v.Append(float32(f))
-				}
-			}
-		case *array.StringBuilder:
-			add = func(c *cell) {
-				b.Append(true)
-				for _, s := range c.texts {
-					v.BinaryBuilder.Append(s)
-				}
-			}
-		}
+		add = listAppender(b)
 	}
 	return func(c *cell) {
 		if c.null {
 			b.AppendNull()
 		} else {
 			add(c)
+		}
+	}
+}
+
+// listAppender returns a function that appends the list in a cell to b.
+func listAppender(b *array.ListBuilder) func(*cell) {
+	addItem := cellAppender(b.ValueBuilder())
+	var item cell
+	return func(c *cell) {
+		b.Append(true)
+		holes := c.holes
+		for k := range len(c.ints) + len(c.floats) + len(c.texts) { // only one of the three has items
+			switch item.null = len(holes) > 0 && holes[0] == k; {
+			case item.null:
+				holes = holes[1:]
+			case len(c.ints) > 0:
+				item.i, item.u = c.ints[k], uint64(c.ints[k]) //nolint:gosec // the bits were those of an unsigned number
+			case len(c.floats) > 0:
+				item.f = c.floats[k]
+			default:
+				item.s = c.texts[k]
+			}
+			addItem(&item)
 		}
 	}
 }

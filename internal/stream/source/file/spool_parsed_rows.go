@@ -65,10 +65,11 @@ func (t *textFileRows) spoolCacheKey() spoolCacheKey {
 
 func (b *typedFileRows) spoolCacheKey() spoolCacheKey {
 	var columns []int
+	var readings []parseSettings
 	for _, c := range b.cols {
-		columns = append(columns, c.at)
+		columns, readings = append(columns, c.at), append(readings, c.how)
 	}
-	return spoolCacheKey{schema: b.schema, others: []any{b.format, columns, b.plain.Fingerprint()}}
+	return spoolCacheKey{schema: b.schema, readings: readings, others: []any{b.format, columns, b.plain.Fingerprint()}}
 }
 
 // givesSameRows reports whether a file that has no malformed row under s has the same rows under other.

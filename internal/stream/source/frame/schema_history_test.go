@@ -24,7 +24,7 @@ func TestHistoryKeepsEverySchema(t *testing.T) {
 			if i := rapid.IntRange(0, 2*step).Draw(t, "column"); i < len(fields) && fields[i].Type.ID() == arrow.INT64 {
 				fields[i].Type = arrow.PrimitiveTypes.Float64
 			} else {
-				fields = append(fields, arrow.Field{Name: fmt.Sprint("c", step), Type: arrow.PrimitiveTypes.Int64, Nullable: step > 0, Metadata: rows.LogUnitMetadata("ms")})
+				fields = append(fields, arrow.Field{Name: fmt.Sprint("c", step), Type: arrow.PrimitiveTypes.Int64, Nullable: step > 0, Metadata: rows.UnitMetadata("ms")})
 			}
 			all = append(all, arrow.NewSchema(fields, nil))
 			var err error

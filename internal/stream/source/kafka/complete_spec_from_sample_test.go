@@ -50,6 +50,7 @@ func TestComplete(t *testing.T) {
 	fill("changes", 100, value(`{"op": "c", "before": null, "after": {"id": 1}}`), value(`{"op": "u", "before": {"id": 1}, "after": {"id": 2}}`),
 		value(`{"op": "d", "before": {"id": 2}, "after": null}`), kgo.Record{})
 	fill("wrapped", 2000, value(`{"data": {"id": 1}}`))
+	fill("orders", 10, value(`{"items": [{"sku": "a", "price": 1}, {"sku": "b"}], "ids": [71234567890123400100001]}`), value(`{"items": []}`))
 	const name, sale = "\x00\x00\x00\x00\x01\x02\x02", "\x0a\x02\x08\x07"
 	fill("sales", 60, value(name+sale), kgo.Record{Value: []byte(sale), Headers: []kgo.RecordHeader{{Key: "__value_schema_id", Value: []byte(name)}}})
 	fill("empty", 0)
@@ -70,6 +71,7 @@ func TestComplete(t *testing.T) {
 		{"changes", tidemill.KafkaSpec{Format: "json", Updates: "skip", Schema: id}, true, "[id:int64] ", "", "map[:100 deleted:200 updated:100]"},
 		{"wrapped", tidemill.KafkaSpec{Format: "json", Schema: id}, false, "refused", `such as "id" (did you mean "data.id"?)`, ""},
 		{"wrapped", tidemill.KafkaSpec{Format: "json", Schema: id}, true, "[id:int64] ", `no value in any of 1000 sampled records: "id"`, "map[:2000]"},
+		{"orders", tidemill.KafkaSpec{Format: "json"}, false, "[items.sku:text_list items.price:int64_list ids:text_list] skip", "", "map[:20]"},
 		{"sales", tidemill.KafkaSpec{Format: "protobuf", Registry: registry.URL}, false, "[price.cents:int64] skip", "left out: m (map)", "map[:120]"},
 		{"sales", tidemill.KafkaSpec{Format: "avro", Registry: registry.URL, Schema: id}, false, "refused", "it is a schema for protobuf", ""},
 		{"empty", tidemill.KafkaSpec{Format: "protobuf", Registry: registry.URL}, false, "[cents:int64] skip", "", "map[]"},

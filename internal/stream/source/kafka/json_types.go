@@ -114,6 +114,10 @@ func (o *jsonTypeInference) widenForValue(s *dataType, text []byte, depth int) {
 		return
 	}
 	seen := jsonKind(text)
+	members, _ := file.SplitObjectList(text)
+	if len(members) > 0 {
+		seen = kindRecord
+	}
 	switch is := func(a, b valueKind) bool { return s.kind == a && seen == b || s.kind == b && seen == a }; {
 	case isNull(text) || string(text) == `""` || text[0] == '[' && string(bytes.TrimSpace(text[1:])) == "]":
 		return
@@ -136,7 +140,7 @@ func (o *jsonTypeInference) widenForValue(s *dataType, text []byte, depth int) {
 	if s.kind != kindRecord || depth == maxAvroDepth {
 		return
 	}
-	file.ForEachJSONMember(text, func(name, value []byte) {
+	addMember := func(name, value []byte) {
 		key := typeAndFieldName{s, string(name)}
 		inner := o.members[key]
 		if inner == nil && len(name) > 0 && len(s.fields) <= maxAvroTypes && len(o.members) < maxFields {
@@ -146,7 +150,11 @@ func (o *jsonTypeInference) widenForValue(s *dataType, text []byte, depth int) {
 		if inner != nil {
 			o.widenForValue(inner, value, depth+1)
 		}
-	})
+	}
+	file.ForEachJSONMember(text, addMember)
+	for _, m := range members {
+		addMember([]byte(m.Name), m.JSON)
+	}
 }
 
 // inferKindsOfQuotedValues gives the inferred fields whose texts are all numbers, or all booleans, the kind that they have in a file.
@@ -179,6 +187,9 @@ func jsonKind(text []byte) valueKind {
 		case json.Unmarshal(text, new([]int64)) == nil:
 			return kindInts
 		case json.Unmarshal(text, new([]float64)) == nil:
+			if !bytes.ContainsAny(text, ".eE") {
+				return kindTexts // an integer is too large for int64
+			}
 			return kindFloats
 		case json.Unmarshal(text, new([]string)) == nil:
 			return kindTexts

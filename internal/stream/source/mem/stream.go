@@ -73,7 +73,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			return nil, err
 		}
 		if schema != nil {
-			if err := rows.CheckSchemaFitsTopic(t.schema, schema); err != nil {
+			if err := rows.CheckTypesFitTopic(t.schema, schema); err != nil {
 				return nil, fmt.Errorf("topic %q: %w", name, err)
 			}
 		}

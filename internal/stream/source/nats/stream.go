@@ -135,7 +135,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			if err != nil {
 				return nil, err
 			}
-			if err := rows.CheckSchemaFitsTopic(current, schema); err != nil {
+			if err := rows.CheckTypesFitTopic(current, schema); err != nil {
 				return nil, fmt.Errorf("topic %q: %w", name, err)
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
 // MaxColumns is the maximum number of columns in a topic.
@@ -41,27 +40,6 @@ func Check(schema *arrow.Schema) (*arrow.Schema, error) {
 		fields[i] = arrow.Field{Name: f.Name, Type: f.Type, Nullable: f.Nullable, Metadata: KeptMetadata(f)}
 	}
 	return arrow.NewSchema(fields, nil), nil
-}
-
-const unitKey = "tidemill.unit"
-
-// LogUnit returns the unit in which a column was read from a log, or "" if its values were not converted.
-func LogUnit(f arrow.Field) string {
-	unit, _ := f.Metadata.GetValue(unitKey)
-	return unit
-}
-
-// LogUnitMetadata returns the metadata of a column for which LogUnit returns unit.
-func LogUnitMetadata(unit string) arrow.Metadata {
-	return arrow.NewMetadata([]string{unitKey}, []string{unit})
-}
-
-// KeptMetadata returns the part of a column's metadata that a topic stores: the unit, or the zone marker.
-func KeptMetadata(f arrow.Field) arrow.Metadata {
-	if unit := LogUnit(f); unit != "" {
-		return LogUnitMetadata(unit)
-	}
-	return zone.Keep(f)
 }
 
 // maxDepth is the maximum nesting depth of lists and structs.
@@ -133,9 +111,23 @@ func Same(a, b *arrow.Schema) bool {
 	return true
 }
 
-// CheckSchemaFitsTopic returns nil if rows with schema may be appended to a topic whose schema is topic. Each column must exist
-// in the topic with the same or a wider type, and omitted columns must be nullable.
+// CheckSchemaFitsTopic returns nil if rows with schema may be appended to a topic whose schema is topic: they pass
+// CheckTypesFitTopic, and each column passes CheckUnitAndZone.
 func CheckSchemaFitsTopic(topic, schema *arrow.Schema) error {
+	if err := CheckTypesFitTopic(topic, schema); err != nil {
+		return err
+	}
+	for _, f := range schema.Fields() {
+		if err := CheckUnitAndZone(topic.Field(topic.FieldIndices(f.Name)[0]), f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckTypesFitTopic returns nil if each column of schema exists in topic with the same or a wider type, and the omitted
+// columns are nullable.
+func CheckTypesFitTopic(topic, schema *arrow.Schema) error {
 	_, err := mapTopicColumnsToSchema(topic, schema)
 	return err
 }

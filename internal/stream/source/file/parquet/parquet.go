@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -17,17 +18,18 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // Open is a file.Opener for Parquet. It reads row groups one batch at a time. Columns get the Arrow types stored in the
 // file, or the types that correspond to their Parquet types. A damaged file is a *tidemill.InputError.
-func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rows file.Rows, err error) {
+func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rs file.Rows, err error) {
 	bad := func(err any) error {
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("the Parquet file is damaged: %v", err), Remedy: "write it again"}
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			rows, err = nil, bad(p)
+			rs, err = nil, bad(p)
 		}
 	}()
 	registerCodecs()
@@ -47,6 +49,7 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rows file.
 		f.Close()
 		return nil, bad(err)
 	}
+	written := schema
 	if slices.ContainsFunc(schema.Fields(), func(c arrow.Field) bool { return c.Type.ID() == arrow.DURATION }) {
 		// The library cannot read duration columns, although they are stored as integers. Only the embedded Arrow
 		// schema marks them as durations, so hide that schema.
@@ -71,19 +74,29 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rows file.
 			return nil, bad(err)
 		}
 	}
-	if len(direct) > 0 {
+	if len(direct) > 0 || written != schema {
 		fields := schema.Fields()
 		for _, m := range direct {
-			fields[m.at] = m.field
+			if fields[m.at] = m.field; m.field.Type == int96Type {
+				fields[m.at] = withZoneOfInt96(m.field, f, opts)
+			}
+		}
+		for i := range min(len(fields), written.NumFields()) {
+			if t, ok := written.Field(i).Type.(*arrow.DurationType); ok {
+				fields[i].Metadata = rows.UnitMetadata(strings.Replace(t.Unit.String(), "u", "µ", 1))
+			}
 		}
 		b.schema = arrow.NewSchema(fields, nil)
 	}
-	ahead := &batchPrefetcher{BatchReader: b}
-	rows, err = file.RowsFromBatches(name, ahead, opts)
+	var ahead file.BatchReader = &batchPrefetcher{BatchReader: b}
+	if frame := f.MetaData().KeyValueMetadata().FindValue(file.PandasKey); frame != nil {
+		ahead = file.WithPandasIndex(ahead, *frame, f.NumRows, opts.Mem)
+	}
+	rs, err = file.RowsFromBatches(name, ahead, opts)
 	if err != nil {
 		ahead.Close()
 	}
-	return rows, err
+	return rs, err
 }
 
 const batchRows = 8192
