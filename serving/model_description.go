@@ -81,7 +81,7 @@ type Field struct {
 	Listed bool
 	Unit   string // unit of a time sent as a number since the Unix epoch: s, ms, us, ns or days; empty for other fields
 	Joined bool   // whether the replica looks the field up in a table
-	// LogUnit is the unit in which the column was read from a log: milliseconds, bytes or messages. It is empty for other fields.
+	// LogUnit is the unit in which the column was read from a log or a file, such as milliseconds or kg. It is empty if none is known.
 	LogUnit string
 }
 
@@ -130,7 +130,7 @@ type describedFields struct {
 func (d *describedFields) describe(v *version) {
 	logUnit := func(column string) string {
 		f, _ := colname.Field(v.model.Schema(), column)
-		return rows.LogUnit(f)
+		return rows.Unit(f)
 	}
 	for _, c := range v.columns {
 		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow, Joined: c.joined, LogUnit: logUnit(c.name)}

@@ -1,6 +1,7 @@
 package tfs
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 
@@ -28,5 +29,23 @@ func TestEvents(t *testing.T) {
 	deep := `{"instances":[` + strings.Repeat(`{"a":`, 40) + "1" + strings.Repeat("}", 40) + `]}`
 	if _, err := readInputs([]byte(deep), d, "predict"); err == nil {
 		t.Error("an event of 40 objects in each other is taken")
+	}
+}
+
+// A list of objects gives one list per member, with null for an object that lacks the member.
+func TestListsOfObjects(t *testing.T) {
+	list := []int64{-1, -1}
+	d := &serving.Description{MaxRows: 3, Inputs: []serving.Field{{Name: "items.sku", Shape: list}, {Name: "items.size.w", Shape: list}}}
+	read := func(rows string) []serving.Input {
+		inputs, err := readInputs([]byte(`{"instances":[`+rows+`]}`), d, "predict")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return inputs[:len(d.Inputs)]
+	}
+	got := read(`{"items": [{"sku": "a", "size": {"w": 2}}, {"sku": "b"}]}, {"items": []}, {"items": [{"sku": "c"}]}`)
+	want := read(`{"items.sku":["a","b"],"items.size.w":[2,null]},{"items.sku":[],"items.size.w":[]},{"items.sku":["c"],"items.size.w":[null]}`)
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("inputs\n%+v, want\n%+v", got, want)
 	}
 }

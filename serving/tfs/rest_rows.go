@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -186,11 +187,41 @@ func startsBase64(r jsonread.Reader) bool {
 
 var errOtherKey = errors.New("a key other than b64")
 
-// readCell reads the value of the named column in the current row.
+// readCell reads the value of the named column in the current row. A list of objects gives one list per member, as it does in topics.
 func (g *columnCollector) readCell(r *jsonread.Reader, name []byte) error {
 	v, err := r.Skip()
+	if err != nil {
+		return err
+	}
+	var members []file.MemberList
+	var absent []byte
+	if v[0] == '[' && !g.hasColumn(string(name)) {
+		members, absent = file.SplitObjectList(v)
+	}
+	if absent == nil {
+		g.storeCell(name, v)
+		return nil
+	}
+	prefix := string(name) + "."
+	for i := range g.known {
+		member, isWithin := strings.CutPrefix(g.columns[i].name, prefix)
+		if isWithin && g.columns[i].list && !slices.ContainsFunc(members, func(m file.MemberList) bool { return strings.EqualFold(m.Name, member) }) {
+			g.storeCell([]byte(g.columns[i].name), absent)
+		}
+	}
+	for _, m := range members {
+		g.storeCell([]byte(prefix+m.Name), m.JSON)
+	}
+	if len(members) == 0 {
+		g.storeCell(name, absent)
+	}
+	return nil
+}
+
+// storeCell stores the value of the named column in the current row, or in the context.
+func (g *columnCollector) storeCell(name, v []byte) {
 	switch {
-	case err != nil || g.err != nil:
+	case g.err != nil:
 	case g.context == nil:
 		g.err = g.setCell(g.rows-1, name, v)
 	case len(g.context) == maxNames:
@@ -198,7 +229,6 @@ func (g *columnCollector) readCell(r *jsonread.Reader, name []byte) error {
 	default:
 		g.context[string(name)] = v
 	}
-	return err
 }
 
 // hasColumn reports whether the model has a column with exactly this name.

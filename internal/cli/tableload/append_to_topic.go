@@ -38,7 +38,9 @@ func (t *Table) Compare(ctx context.Context, stream source.Stream, name string) 
 	switch {
 	case info.Partitions != 1 || info.First.Rows() > 0 || have > t.rows:
 		return 0, false, nil
-	case rows.CheckSchemaFitsTopic(info.Schema, t.schema) != nil, !t.HasSameColumnTypes(info.Schema):
+	case rows.CheckTypesFitTopic(info.Schema, t.schema) != nil, !t.HasSameColumnTypes(info.Schema):
+		return 0, false, nil
+	case have < t.rows && rows.CheckSchemaFitsTopic(info.Schema, t.schema) != nil: // the topic would refuse the further rows
 		return 0, false, nil
 	case have == 0:
 		return 0, true, nil

@@ -101,7 +101,7 @@ func (r *runner) appendInput(ctx context.Context, i int, opts file.Options) (err
 		opts.KeepPrefixes = true
 		return r.appendInput(ctx, i, opts)
 	}
-	for _, d := range slices.Concat(file.DetectedLayoutOf(rs).Warnings, r.timeZoneWarnings(rs)) {
+	for _, d := range file.DetectedLayoutOf(rs).Warnings {
 		opts.Warn(d)
 	}
 	if file.HasOnlyHeader(rs) {

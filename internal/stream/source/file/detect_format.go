@@ -2,6 +2,7 @@ package file
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -35,6 +36,7 @@ type DetectedLayout struct {
 	readings []parseSettings // parsing settings of each column
 	schema   *arrow.Schema
 	names    []string          // field names of a CSV or TSV file; a field named "" is ignored
+	units    []string          // fields of the row of units below the header, if there is one
 	members  map[string]string // maps a column name to its JSON member name, if the two are spelled differently
 	leftOut  []string          // JSON members that cannot be columns
 
@@ -195,7 +197,7 @@ func (d *DetectedLayout) detectDialectAndHeader(name string, text []byte, whole 
 		}
 	}
 	if f.d.Header && hasUnitsRow(body) {
-		f.d.Units = true
+		f.d.Units, d.units = true, body[0].fields
 		d.Warnings = append(d.Warnings, fmt.Sprintf("line %d holds the columns' units, and is skipped", body[0].line))
 	}
 	if f.d.Short {
@@ -267,7 +269,7 @@ func hasUnitsRow(body []sampledRecord) bool {
 		case strings.Trim(cell, "-–—") == "":
 			dashes++
 			continue
-		case isMeasurementUnit([]byte(plain)) || plain == "%" || slices.Contains(currencies, plain):
+		case unitNamedBy(cell) != "":
 			units++
 		}
 		var e columnTypeEvidence
@@ -467,7 +469,7 @@ func (d *DetectedLayout) inferColumnTypes(name string, text []byte, opts *Option
 			d.Warnings = append(d.Warnings, "lines that are null are skipped")
 		}
 		in.dropNullObjectColumns(d.part || in.rows >= opts.InferRows)
-		d.dropUnsupportedJSONMembers(in, opts)
+		d.dropUnsupportedJSONMembers(in)
 		if !opts.Plain { // the body of a request has too few rows to decide on the types of a log
 			d.detectJSONLog(name, in.names)
 		}
@@ -521,8 +523,7 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 		in.cols[i].resolveUnit()
 	}
 	h := in.inferNotation(opts, separator)
-	var types []arrow.DataType
-	var local []bool
+	var fields []arrow.Field
 	names := in.names
 	in.names = nil
 	for i, n := range names {
@@ -570,16 +571,15 @@ func (d *DetectedLayout) columns(name string, in *typeInference, opts *Options) 
 			}
 		}
 		in.names = append(in.names, n)
-		hasTimes := e.times > 0 || e.typ == timestampType || (len(e.samples) > 0 && isDigitTime([]byte(e.samples[0])))
-		types, local = append(types, t), append(local, t.ID() == arrow.TIMESTAMP && e.zoned == 0 && hasTimes)
+		fields = append(fields, d.fieldWithUnitAndZone(i, n, t, e, &r, opts))
 		d.readings = append(d.readings, r)
 		d.Columns = append(d.Columns, Column{Name: n, Type: rows.TypeName(t), Samples: append([]string{}, e.samples...), Note: e.interpretationNote(t, r, why)})
 	}
-	var err error
-	if d.schema = opts.Schema; d.schema == nil {
-		d.schema, err = in.schema(types, local, d.readings)
+	if opts.Schema == nil && len(fields) == 0 {
+		return tidemill.Invalid("the rows have no columns", "a column holds numbers, texts, times, or lists of numbers or texts")
 	}
-	return err
+	d.schema = cmp.Or(opts.Schema, arrow.NewSchema(fields, nil))
+	return nil
 }
 
 // interpretationNote returns a remark on how a column's values are interpreted, if they are not in a standard machine format.
@@ -604,7 +604,7 @@ func (e *columnTypeEvidence) interpretationNote(t arrow.DataType, r parseSetting
 		if e.money > 0 {
 			remarks = append(remarks, "amounts of money")
 		}
-		if e.percent > 0 {
+		if e.percent > 0 && r.unit == "%" {
 			remarks = append(remarks, "20% is 20")
 		}
 	case arrow.TIMESTAMP, arrow.DATE32:

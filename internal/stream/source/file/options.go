@@ -161,6 +161,8 @@ type Options struct {
 	Mem memory.Allocator
 
 	stored map[string]bool // the columns in Types that have their type from AddTopicTypes
+	topic  *arrow.Schema   // the argument of AddTopicTypes, or nil
+	sheet  Sheet           // nil unless the file is a workbook
 	byName bool            // whether Format was inferred from the file's name
 	file   *regularFile    // the file that is read; nil for a pipe
 }
@@ -198,7 +200,7 @@ type Rows interface {
 }
 
 // AddTopicTypes adds the types of a topic's columns to Types. These may have been inferred from other rows, so a value that
-// they would alter is refused.
+// they would alter is refused. Numbers are converted to the topic's units, and times must be of its kind, local or with an offset.
 func (o *Options) AddTopicTypes(topic *arrow.Schema) {
 	types := make(map[string]arrow.DataType, topic.NumFields())
 	o.stored = make(map[string]bool, topic.NumFields())
@@ -206,7 +208,7 @@ func (o *Options) AddTopicTypes(topic *arrow.Schema) {
 		types[f.Name], o.stored[f.Name] = f.Type, o.Types[f.Name] == nil
 	}
 	maps.Copy(types, o.Types)
-	o.Types = types
+	o.Types, o.topic = types, topic
 	o.AddExisting(topic)
 }
 

@@ -101,6 +101,7 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 		return nil, err
 	}
 	sheet, _ := in.(Sheet)
+	opts.sheet = sheet
 	unfinished := false
 	if _, uncompressed := in.(*bufio.Reader); opts.Growing && info != nil && uncompressed {
 		size, err := finishedSize(name, info, opts.MaxLine)

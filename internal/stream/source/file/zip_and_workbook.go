@@ -25,6 +25,8 @@ type Sheet interface {
 	// Cell takes the first line of a CSV record and a field number, and returns the field's row in the sheet and its
 	// cell name, such as C7. Lines, fields and rows count from 1.
 	Cell(line, field int) (row int, name string)
+	// Formats reports whether some cells of a field are shown as percentages, and whether some are shown as dates.
+	Formats(field int) (percentages, dates bool)
 }
 
 // errorWithSheetAndCell rewrites err so that it names the sheet and the cell. f describes the error, raw is the CSV record that

@@ -32,7 +32,14 @@ type cellReader struct {
 	since1904 bool
 	formats   map[int]numberFormatKind // cached formats, by style id
 	notices   []string
-	noticed   map[string]bool // notices already recorded, keyed by their text without the cell name
+	noticed   map[string]bool       // notices already recorded, keyed by their text without the cell name
+	shown     map[columnFormat]bool // the formats of the numbers in each column
+}
+
+// columnFormat is a kind of format in a column, which counts from 0.
+type columnFormat struct {
+	column int
+	kind   numberFormatKind
 }
 
 // addNoticeOnce records a remark about a cell or range. Each remark is recorded only for the first cell that has it.
@@ -121,6 +128,7 @@ func (c *cellReader) plainValue(column, row int, text string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	c.shown[columnFormat{column, shown}] = true
 	const year = 366 // days in a year; a larger number with a time-of-day format is treated as a date
 	switch {
 	case shown == percent:

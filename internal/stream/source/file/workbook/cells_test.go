@@ -124,3 +124,32 @@ func TestErrorsNameTheCell(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// Percentages and times of a workbook mean the same as those of a CSV file that began the topic.
+func TestCellsFitATopicOfCSV(t *testing.T) {
+	first, err := file.OpenRows("t.csv", strings.NewReader("share,at\n7%,2026-01-01 12:00\n"), file.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer first.Close()
+	book := newWorkbook(t, [][]any{{"share", "at"}, {0.07, 46023.5}}, func(f *excelize.File) error {
+		percent, err1 := f.NewStyle(&excelize.Style{NumFmt: 9})
+		moment, err2 := f.NewStyle(&excelize.Style{NumFmt: 22})
+		return errors.Join(err1, err2, f.SetCellStyle("Sheet1", "A2", "A2", percent), f.SetCellStyle("Sheet1", "B2", "B2", moment))
+	})
+	opts := file.Options{Workbook: CSV}
+	opts.AddTopicTypes(first.Schema())
+	rs, err := file.OpenRows("t.xlsx", book, opts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer rs.Close()
+	c, err := rs.Next(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Rows.Release()
+	if share, at := c.Rows.Column(0).ValueStr(0), c.Rows.Column(1).ValueStr(0); share != "7" || at != "2026-01-01T12:00:00Z" || !rs.Schema().Equal(first.Schema()) {
+		t.Errorf("%s and %s in %v", share, at, rs.Schema())
+	}
+}

@@ -23,10 +23,16 @@ type Sheet struct {
 	name    string
 	notices []string
 	lines   []int // for each row of the sheet, the number of the CSV line in which it begins
+	shown   map[columnFormat]bool
 }
 
 // Name returns the name of the sheet.
 func (s *Sheet) Name() string { return s.name }
+
+// Formats reports whether some cells of a field are shown as percentages, and whether some are shown as dates. Fields count from 1.
+func (s *Sheet) Formats(field int) (percentages, dates bool) {
+	return s.shown[columnFormat{field - 1, percent}], s.shown[columnFormat{field - 1, date}]
+}
 
 // Notices returns remarks on how the sheet was chosen and read.
 func (s *Sheet) Notices() []string { return s.notices }
@@ -126,14 +132,14 @@ func writeCSV(f *excelize.File, name string, rows [][]string) (*Sheet, error) {
 		width = max(width, len(row))
 	}
 	top := max(0, slices.IndexFunc(rows, func(row []string) bool { return countNonEmpty(row) > 1 }))
-	c := cellReader{f: f, sheet: name, since1904: props.Date1904 != nil && *props.Date1904, formats: map[int]numberFormatKind{}, noticed: map[string]bool{}}
+	c := cellReader{f: f, sheet: name, since1904: props.Date1904 != nil && *props.Date1904, formats: map[int]numberFormatKind{}, noticed: map[string]bool{}, shown: map[columnFormat]bool{}}
 	if err := c.convertToText(rows, top); err != nil {
 		return nil, err
 	}
 	if err := c.fillMergedRanges(rows, top, width); err != nil {
 		return nil, err
 	}
-	s := &Sheet{name: name, notices: c.notices}
+	s := &Sheet{name: name, notices: c.notices, shown: c.shown}
 	var out bytes.Buffer
 	w, line := csv.NewWriter(&out), 1
 	for _, row := range rows {
