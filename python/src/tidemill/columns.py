@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import Mapping, Sequence
+import datetime
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from ._stream.schema import type_name
+from ._stream.schema import check_unit_and_zone, holds_only_nulls, kept_metadata, type_name
 from .errors import InvalidError
 
 Rows = Any
@@ -24,6 +25,7 @@ dataclass."""
 ACCEPTED = "pandas, polars or pyarrow tables, a dict of columns, or a list of dicts"
 
 EXACT = 2.0**53  # from this magnitude on, a float64 cannot represent every integer
+FLOAT_DIGITS = 15  # number of decimal digits that a float64 always preserves
 
 WRONG = (pa.ArrowInvalid, pa.ArrowTypeError, pa.ArrowNotImplementedError, OverflowError, TypeError, ValueError)
 
@@ -35,8 +37,8 @@ def write_arrow(table: pa.Table, path: Path) -> None:
 
 
 def to_table(data: Rows, names: Sequence[str] = (), odd: dict[str, str] | None = None, *, empty_lists: bool = False) -> pa.Table:
-    """Returns rows as a table of plain types, without dictionaries, views, 64-bit offsets or metadata. Struct members become
-    columns named `a.b`.
+    """Returns rows as a table of plain types, without dictionaries, views or 64-bit offsets. Of the metadata, only units and
+    zones stay. Struct members become columns named `a.b`, and a list of structs becomes one list per member.
 
     `names` are the column names for a two-dimensional numpy array. A column whose type topics do not support is refused; if
     `odd` is given, the column is omitted instead and `odd` receives the reason under its name. `empty_lists` keeps list
@@ -48,8 +50,8 @@ def to_table(data: Rows, names: Sequence[str] = (), odd: dict[str, str] | None =
         raise
     except WRONG as e:
         raise InvalidError(f"the rows cannot be converted to a table: {e}") from e
-    while any(pa.types.is_struct(f.type) and f.type.num_fields for f in t.schema):
-        t = t.flatten()
+    while any(has_members(f.type) for f in t.schema):
+        t = with_split_lists(t).flatten()
     seen: set[str] = set()
     for name in t.column_names:
         if name == "":
@@ -68,9 +70,84 @@ def to_table(data: Rows, names: Sequence[str] = (), odd: dict[str, str] | None =
                 raise
             odd[f.name] = str(e)
             continue
-        fields.append(pa.field(f.name, column.type, f.nullable))
+        fields.append(pa.field(f.name, column.type, f.nullable, kept_metadata(f)))
         columns.append(column)
     return pa.table(columns, schema=pa.schema(fields))
+
+
+def has_members(t: pa.DataType) -> bool:
+    """Reports whether t is a struct with members, or a list of such structs."""
+    return has_members(t.value_type) if is_list(t) else bool(pa.types.is_struct(t) and t.num_fields)
+
+
+def with_split_lists(table: pa.Table) -> pa.Table:
+    """Replaces each list of structs by a struct of lists."""
+    for i, f in enumerate(table.schema):
+        if is_list(f.type) and has_members(f.type):
+            table = table.set_column(i, f.name, struct_of_lists(table.column(i).combine_chunks()))
+    return table
+
+
+def struct_of_lists(values: Any) -> Any:
+    """Returns an array of structs, or of lists of them, as a struct with one list per member."""
+    if not is_list(values.type):
+        return values
+    items = struct_of_lists(values.flatten())
+    offsets = pa.array(np.cumsum(np.append(0, pc.list_value_length(values).fill_null(0))), pa.int32())
+    lists = [pa.ListArray.from_arrays(offsets, member, mask=values.is_null()) for member in items.flatten()]
+    return pa.StructArray.from_arrays(lists, [f.name for f in items.type])
+
+
+def with_empty_member_lists(table: pa.Table, lists: Sequence[str]) -> pa.Table:
+    """Adds those of the list columns `lists` that are members of a list without objects, such as `items.sku` for `items`."""
+    for f, column in zip(table.schema, table.columns, strict=True):
+        if is_list(f.type) and holds_only_nulls(f.type):
+            for name in lists:
+                if name.startswith(f.name + ".") and name not in table.column_names:
+                    table = table.append_column(name, column)
+    return table
+
+
+def with_range_index(batches: Iterable[pa.RecordBatch], count: Callable[[], int]) -> Iterator[pa.RecordBatch]:
+    """Yields the batches of a file, with a named pandas index that is stored only as a range in the metadata. `count` returns the
+    number of the file's rows. A range of another length is ignored, as pandas does."""
+    name, ids = None, range(0)
+    for i, batch in enumerate(batches):
+        if i == 0:
+            name, ids = range_index(batch.schema)
+            name = name if name and len(ids) == count() else None
+        own, ids = ids[: len(batch)], ids[len(batch) :]
+        yield batch.append_column(name, pa.array(own, pa.int64())) if name else batch
+
+
+def range_index(schema: pa.Schema) -> tuple[str | None, range]:
+    """Returns the name and the values of the pandas index in a schema's metadata. The name is None unless it is a new column."""
+    for index in (schema.pandas_metadata or {}).get("index_columns", []):
+        if isinstance(index, dict) and isinstance(index["name"], str) and index["name"] not in schema.names:
+            return index["name"], range(index["start"], index["stop"], index["step"])
+    return None, range(0)
+
+
+def exact_decimals(column: Any, want: pa.DataType) -> Any:
+    """Casts decimals to `want`, or to the type that keeps the digits of whole numbers which `want` would alter."""
+    texts = column.cast(with_leaf(want, pa.string()))  # text parses to the nearest float; a direct cast is less exact
+    values = column
+    while is_list(values.type):
+        values = pc.list_flatten(values)
+    if values.type.precision - values.type.scale <= FLOAT_DIGITS or beyond(texts.cast(with_leaf(want, pa.float64()))) is None:
+        return column.cast(want) if whole(want) else texts.cast(want)
+    with contextlib.suppress(pa.ArrowInvalid):
+        return column.cast(with_leaf(want, pa.int64()))
+    return texts
+
+
+def with_leaf(t: pa.DataType, leaf: pa.DataType) -> pa.DataType:
+    """Returns t with another type for the values within its lists."""
+    return pa.list_(with_leaf(t.value_type, leaf)) if is_list(t) else leaf
+
+
+def holds_decimals(t: pa.DataType) -> bool:
+    return holds_decimals(t.value_type) if is_list(t) else bool(pa.types.is_decimal(t))
 
 
 def simple(f: pa.Field, column: Any) -> Any:
@@ -85,8 +162,8 @@ def simple(f: pa.Field, column: Any) -> Any:
             return pa.chunked_array([[None if v is None else str(v) for v in column.to_pylist()]], want)
         if pa.types.is_list_view(f.type) or pa.types.is_large_list_view(f.type):
             return pa.chunked_array([column.to_pylist()], want)
-        if pa.types.is_decimal(f.type) and pa.types.is_floating(want):
-            column = column.cast(pa.string())  # text parses to the nearest float; a direct cast is less exact
+        if holds_decimals(column.type):
+            return exact_decimals(column, want)
         return column.cast(want)
     except WRONG as e:
         raise InvalidError(f"column {f.name!r} cannot be converted to {want}: {e}") from e
@@ -173,6 +250,7 @@ def array(name: str, values: Any, missing: bool = False) -> Any:
         values = values.astype(np.float64)
     if getattr(values, "ndim", 1) == 2:  # each row is a vector
         return pa.FixedSizeListArray.from_arrays(array(name, np.ascontiguousarray(values).reshape(-1)), values.shape[1])
+    check_one_kind_of_times(name, values)
     for from_pandas in (missing, True):
         with contextlib.suppress(*WRONG):
             return pa.array(values, from_pandas=True if from_pandas else None)
@@ -182,9 +260,24 @@ def array(name: str, values: Any, missing: bool = False) -> Any:
             return pa.array(np.array([np.datetime64("NaT") if absent(v) else v for v in values]))
         if kinds <= {int}:
             return pa.array([None if absent(v) else v for v in values], pa.uint64())
-        if kinds <= {int, float, Decimal} and not any(isinstance(v, int) and float(v) != v for v in values):
+        if kinds <= {int, float, Decimal} and not any(loses_digits(v) for v in values):
             return pa.array([None if absent(v) else float(v) for v in values], pa.float64())
     raise InvalidError(f"column {name!r} {mixture(values)}")
+
+
+def loses_digits(v: Any) -> bool:
+    """Reports whether v is a whole number that a float would alter."""
+    return isinstance(v, (int, Decimal)) and v == round(v, 0) and float(v) != v
+
+
+def check_one_kind_of_times(name: str, values: Any) -> None:
+    """Refuses Python's times if some have a zone and others have none. Arrow would take the latter for UTC."""
+    if not isinstance(values, (list, tuple)) and getattr(values, "dtype", None) != np.dtype(object):
+        return
+    if not isinstance(next((v for v in values if not absent(v)), None), datetime.datetime):
+        return
+    if len({v.tzinfo is None for v in values if isinstance(v, datetime.datetime) and not absent(v)}) > 1:
+        raise InvalidError(f"column {name!r} has times with a zone and times without one (give all of them their zone)")
 
 
 def absent(v: Any) -> bool:
@@ -286,6 +379,9 @@ def from_pandas(data: Any, odd: dict[str, str] | None) -> pa.Table:
         raise InvalidError(f"column {data.columns[data.columns.duplicated()][0]!r} appears twice (rename one)")
     levels = {name: array(name, data.index.get_level_values(name).to_series()) for name in index_columns(data)}
     try:
+        for name, dtype in data.dtypes.items():
+            if dtype == np.dtype(object):
+                check_one_kind_of_times(name, data[name])
         table = pa.Table.from_pandas(data, preserve_index=False)
     except WRONG:
         table = pa.table(arrays({name: data[name] for name in data.columns}, odd))
@@ -338,15 +434,18 @@ def fit(table: pa.Table, schema: pa.Schema, topic: str, *, widen: bool = False) 
     """Casts the table's columns to the types in `schema`. A cast that would change a value raises an error that names the
     column. With `widen`, fractional values for a column of integers, or of lists of them, stay float64, and the topic's
     column is widened later."""
+    table = with_empty_member_lists(table, [f.name for f in schema if is_list(f.type)])
     fields, columns = [], []
     for f, c in zip(table.schema, table.columns, strict=True):
         at = schema.get_field_index(f.name)
-        want = schema.field(at).type if at >= 0 else f.type
+        stored = schema.field(at) if at >= 0 else f
+        check_unit_and_zone(stored, f, topic)
+        want = stored.type
         if widen and whole(want) and decimals(c, want):
             want = widened(want)
         if f.type != want:
             c = recast(f.name, c, want, topic)
-        fields.append(pa.field(f.name, want, f.nullable))
+        fields.append(pa.field(f.name, want, f.nullable, stored.metadata))
         columns.append(c)
     return pa.Table.from_arrays(columns, schema=pa.schema(fields))
 

@@ -21,7 +21,7 @@ from . import _row, _rpc
 from ._address import TLS
 from ._events import flat_events, spelling
 from ._pb import inference_pb2
-from .columns import Rows, to_table
+from .columns import Rows, to_table, with_empty_member_lists
 from .contributions import OUTPUT, WORDS, Contributions, contributed
 from .errors import CorruptError, InvalidError, NotFoundError
 
@@ -201,6 +201,7 @@ class Question:
         own = [name for name in names if spelling(name, list(self.context), names) is None]
         events = flat_events(self.rows, [*meta.inputs, *meta.optional_inputs])
         table = to_table(self.rows if events is None else events, own, odd, empty_lists=True)
+        table = with_empty_member_lists(table, [i.name for i in meta.inputs if len(i.shape) == 2])
         shared = to_table([self.context], [], odd, empty_lists=True) if self.context else pa.table({})
         if both := [c for c in shared.column_names if c in table.column_names]:
             raise InvalidError(f"the rows and the context both have a column {both[0]!r} (give it in one of them)")

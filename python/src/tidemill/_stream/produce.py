@@ -164,10 +164,10 @@ def file_input(path: Path, ident: str | None, key: str | None) -> Input:
         prefix = f"{ident}/0" if ident is not None else identity.of_file(path, name, key)
         if name == "parquet":
             f = pyarrow.parquet.ParquetFile(path)
-            batches: Iterable[Any] = f.iter_batches(batch_size=65_536)
             total = f.metadata.num_rows
+            batches = columns.with_range_index(f.iter_batches(batch_size=65_536), lambda: f.metadata.num_rows)
         else:
-            batches, total = arrow_batches(path), None
+            batches, total = columns.with_range_index(arrow_batches(path), lambda: sum(map(len, arrow_batches(path)))), None
     except FileNotFoundError as e:
         raise NotFoundError(f"file {path.name} was not found") from e
     except (OSError, pa.ArrowInvalid) as e:

@@ -12,6 +12,8 @@ from ..errors import CorruptError, InvalidError
 
 MAX_COLUMNS = 4096
 
+UNIT, ZONE = b"tidemill.unit", b"tidemill.zone"  # keys of a column's metadata; see docs/format/stream-message.md
+
 NAMES = {
     pa.bool_(): "bool",
     pa.int8(): "int8",
@@ -101,7 +103,41 @@ def decode(data: bytes) -> pa.Schema:
 
 
 def bare(schema: pa.Schema) -> pa.Schema:
-    return pa.schema([pa.field(f.name, f.type, f.nullable) for f in schema])
+    """Returns the schema without the metadata that a topic does not store."""
+    return pa.schema([pa.field(f.name, f.type, f.nullable, kept_metadata(f)) for f in schema])
+
+
+def kept_metadata(f: pa.Field) -> dict[bytes, bytes] | None:
+    """Returns a column's unit and its marker of local times, or None if it has neither."""
+    return {k: v for k, v in (f.metadata or {}).items() if k in (UNIT, ZONE)} or None
+
+
+def is_local(f: pa.Field) -> bool:
+    """Reports whether a column of timestamps holds local times, and not instants."""
+    marker = (f.metadata or {}).get(ZONE)
+    return bool(marker == b"none" if marker else not f.type.tz)
+
+
+def check_unit_and_zone(stored: pa.Field, f: pa.Field, topic: str) -> None:
+    """Raises InvalidError if the values of column f would mean something else in the topic's column `stored`."""
+    was, now = ((c.metadata or {}).get(UNIT, b"").decode() for c in (stored, f))
+    if was and now and was != now:
+        raise InvalidError(f"column {f.name!r} is in {was} in topic {topic!r} and in {now} here (convert the values)")
+    if not (pa.types.is_timestamp(stored.type) and pa.types.is_timestamp(f.type)) or is_local(stored) == is_local(f):
+        return
+    if is_local(stored):
+        raise InvalidError(
+            f"the times in column {f.name!r} have a zone, and those of topic {topic!r} have none (make them local times of the "
+            "topic's zone: .dt.tz_convert(ZONE).dt.tz_localize(None))"
+        )
+    raise InvalidError(
+        f"the times in column {f.name!r} have no zone, and those of topic {topic!r} have one (add it: .dt.tz_localize(ZONE))"
+    )
+
+
+def holds_only_nulls(t: pa.DataType) -> bool:
+    """Reports whether t is the type of a column without values, or of lists without values."""
+    return holds_only_nulls(t.value_type) if pa.types.is_list(t) else bool(pa.types.is_null(t))
 
 
 def check(schema: pa.Schema) -> None:
@@ -117,7 +153,7 @@ def check(schema: pa.Schema) -> None:
 def grown(topic: pa.Schema, rows: pa.Schema) -> pa.Schema:
     """Returns the topic's schema, extended by the columns of `rows` that it lacks. The new columns are nullable."""
     have = set(topic.names)
-    new = [pa.field(f.name, f.type) for f in rows if f.name not in have]
+    new = [pa.field(f.name, f.type, metadata=kept_metadata(f)) for f in rows if f.name not in have]
     return pa.schema([*topic, *new]) if new else topic
 
 
@@ -125,7 +161,7 @@ def filled(rows: pa.Schema, topic: pa.Schema | None = None) -> pa.Schema:
     """Returns the schema `rows` without the all-null columns that the topic lacks. Their type is unknown, and they can be
     added later, since a new column is null in older rows."""
     have = set() if topic is None else set(topic.names)
-    return pa.schema([f for f in rows if f.name in have or not pa.types.is_null(f.type)])
+    return pa.schema([f for f in rows if f.name in have or not holds_only_nulls(f.type)])
 
 
 def align(table: pa.Table, schema: pa.Schema, topic: str) -> pa.Table:
