@@ -41,6 +41,7 @@ func SplitObjectList(text []byte) (members []MemberList, absent []byte) {
 		return nil, nil
 	}
 	s := objectListSplitter{at: map[string]int{}, budget: 16*len(text) + 1<<16}
+	p.text = new([]byte)
 	p.skipSpace()
 	for more := !p.acceptByte(']'); more; s.objects++ {
 		p.skipSpace()
@@ -48,7 +49,7 @@ func SplitObjectList(text []byte) (members []MemberList, absent []byte) {
 		if from == len(text) || (text[from] != '{' && text[from] != 'n') {
 			return nil, nil
 		}
-		if p.text = new([]byte); p.skipValue() != nil {
+		if p.skipValue() != nil {
 			return nil, nil
 		}
 		if text[from] == '{' && !s.addObject("", text[from:p.i], 0) {

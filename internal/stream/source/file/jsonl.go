@@ -288,7 +288,7 @@ func (s *jsonScanner) convertValue(col *columnWithParser, v jsonValue, c *cell) 
 		c.form = quotedValue
 	}
 	want := jsonKindOf(col.typ)
-	if isStringType(col.typ) && !s.skipUnknown && v.kind != jsonString && v.text[0] == '[' {
+	if isStringType(col.typ) && !s.skipUnknown && v.kind >= jsonNulls && v.text[0] == '[' {
 		return col.parse(v.text, c) // a list of lists is stored as its JSON text, and so are the column's other lists
 	}
 	if isStringType(col.typ) && (v.kind == jsonNumber || v.kind == jsonBool) {

@@ -130,7 +130,8 @@ func convertUnit(number []byte, from, to string) (converted []byte, ok bool) {
 	}
 	times, _ := new(big.Rat).SetString(sizeFrom)
 	per, _ := new(big.Rat).SetString(sizeTo)
-	if x.Quo(x.Mul(x, times), per); x.IsInt() && x.Num().IsInt64() {
+	x.Quo(x.Mul(x, times), per)
+	if x.IsInt() && x.Num().IsInt64() {
 		return x.Num().Append(nil, 10), true
 	}
 	rounded, _ := x.Float64()

@@ -77,7 +77,8 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rs file.Ro
 	if len(direct) > 0 || written != schema {
 		fields := schema.Fields()
 		for _, m := range direct {
-			if fields[m.at] = m.field; m.field.Type == int96Type {
+			fields[m.at] = m.field
+			if m.field.Type == int96Type {
 				fields[m.at] = withZoneOfInt96(m.field, f, opts)
 			}
 		}
