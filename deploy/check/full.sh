@@ -46,6 +46,7 @@ else
 fi
 if [ $test = TestS3 ]; then
   go -C ../.. test -c -tags $tags -o "$tmp/bin/cloudblob.test" ./internal/store/snapshot/cloudblob
+  go -C ../.. test -c -tags $tags -o "$tmp/bin/input.test" ./internal/cli/input
 else
   go -C ../.. build -o "$tmp/bin/nats-server" github.com/nats-io/nats-server/v2
 fi

@@ -154,6 +154,14 @@ func TestS3(t *testing.T) {
 		}
 	})
 
+	t.Run("folder", func(t *testing.T) {
+		cmd := exec.Command("input.test", "-test.v", "-test.run", "^TestFolderOnAnS3Server$")
+		cmd.Env = append(os.Environ(), "TIDEMILL_TEST_S3="+endpoint, "TIDEMILL_TEST_S3_BUCKET=models")
+		if out, err := output(cmd); err != nil || !strings.Contains(out, "--- PASS: TestFolderOnAnS3Server") {
+			t.Errorf("the folder was not read: %v", err)
+		}
+	})
+
 	t.Run("faults", func(t *testing.T) { testFaultyBucket(t, n, endpoint) })
 
 	t.Run("backup", func(t *testing.T) {

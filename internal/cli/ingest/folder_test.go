@@ -199,6 +199,25 @@ func TestPartsGetOneSchema(t *testing.T) {
 		l.wantRefused(Options{}, "v: text")
 		l.wantTable(file.Options{Columns: []file.ColumnType{{Name: "v", Type: text.String}}}, `"1" "a"`)
 	})
+	t.Run("long ids and floats", func(t *testing.T) {
+		l := newLake(t)
+		l.putParquet("1.parquet", number.Int64, `["123456789012345679"]`)
+		l.putParquet("2.parquet", number.Float64, "[2, null]")
+		l.wantRefused(Options{}, "16 or more digits")
+	})
+	t.Run("units", func(t *testing.T) {
+		l := newLake(t)
+		l.put("1.csv", "id,weight", "1,3")
+		l.put("2.csv", "id,weight", "2,1.5 kg")
+		l.put("3.csv", "id,weight", "3,2500 g")
+		l.wantTable(file.Options{}, "1,3 2,1.5 3,2.5")
+	})
+	t.Run("zones", func(t *testing.T) {
+		l := newLake(t)
+		l.put("1.csv", "id,ts", "1,2026-01-01 10:00:00")
+		l.put("2.csv", "id,ts", "2,2026-01-01T11:00:00+09:00")
+		l.wantRefused(Options{}, "offset")
+	})
 	t.Run("text files", func(t *testing.T) {
 		l := newLake(t)
 		l.put("1.csv", "id,x", "1,")
@@ -340,7 +359,7 @@ func TestInterruptedRuns(t *testing.T) {
 // Rows that retention has deleted are not appended again.
 func TestByTimeAfterRetention(t *testing.T) {
 	l := newLake(t)
-	l.stream = mem.New(mem.Config{MaxBytes: 4000})
+	l.stream = mem.New(mem.Config{MaxBytes: 16_000})
 	o := Options{Time: "ts", Config: produce.Config{BatchRows: 10}}
 	for day := range 10 {
 		lines := []string{"ts"}

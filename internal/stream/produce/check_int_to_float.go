@@ -5,7 +5,6 @@ import (
 	"context"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -64,25 +63,10 @@ func (r *runner) checkWidenedColumns(ctx context.Context, d *decodedRequest, rea
 // checkBatchFitsInFloats is like checkIntsFitInFloats, for the rows of rec.
 func (r *runner) checkBatchFitsInFloats(rec arrow.RecordBatch, column string) error {
 	for _, at := range rec.Schema().FieldIndices(column) {
-		if v := firstInexactInteger(rec.Column(at)); v != 0 {
+		if v := rows.FirstInexactInteger(rec.Column(at)); v != 0 {
 			err := tidemill.Invalid("column %q of topic %q has whole numbers such as %d, which would lose digits if converted to decimals", "write whole numbers, or give the decimals a column of their own", column, r.cfg.Topic, v)
 			return &cannotWidenError{err, column}
 		}
 	}
 	return nil
-}
-
-// firstInexactInteger returns the first integer beyond 2⁵³ in an array of integers or of lists of them, or 0.
-func firstInexactInteger(a arrow.Array) int64 {
-	switch a := a.(type) {
-	case array.ListLike:
-		return firstInexactInteger(a.ListValues())
-	case *array.Int64:
-		for i, v := range a.Int64Values() {
-			if a.IsValid(i) && (v > 1<<53 || v < -1<<53) {
-				return v
-			}
-		}
-	}
-	return 0
 }

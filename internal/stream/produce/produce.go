@@ -118,7 +118,7 @@ func (r *runner) appendInput(ctx context.Context, p *folder.Part, opts file.Opti
 		opts.KeepPrefixes = true
 		return r.appendInput(ctx, p, opts)
 	}
-	for _, d := range slices.Concat(file.DetectedLayoutOf(rs).Warnings, r.timeZoneWarnings(rs)) {
+	for _, d := range file.DetectedLayoutOf(rs).Warnings {
 		opts.Warn(d)
 	}
 	if file.HasOnlyHeader(rs) {

@@ -112,6 +112,7 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 	if sheet != nil {
 		opts.Encoding = "" // a workbook states its own encoding
 	}
+	opts.sheet = sheet
 	unfinished := false
 	if _, uncompressed := in.(*bufio.Reader); opts.Growing && info != nil && uncompressed {
 		size, err := finishedSize(name, info, opts.MaxLine)

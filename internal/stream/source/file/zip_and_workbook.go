@@ -28,6 +28,8 @@ type Sheet interface {
 	// Cell takes the first line of a CSV record and a field number, and returns the field's row and column in its sheet and
 	// its cell name, such as C7. All numbers count from 1.
 	Cell(line, field int) (row, column int, name string)
+	// Formats reports whether some cells of a field are shown as percentages, and whether some are shown as dates.
+	Formats(field int) (percentages, dates bool)
 }
 
 // FindSheetHeader takes a sheet as CSV, and returns the lines, from 1, in which its header and its rows begin. Both are 0 if the

@@ -118,6 +118,11 @@ func (r *Rows) fit(rec arrow.RecordBatch) (arrow.RecordBatch, error) {
 		if f := own.Field(i); !t.Fits || column.NullN() < n {
 			fields, filled = append(fields, f), append(filled, column)
 		}
+		if len(t.Parts) > 1 && !t.isSettled {
+			if err := t.checkKeepsDigits(r.part, own.Field(i).Name, column); err != nil {
+				return nil, err
+			}
+		}
 	}
 	own = arrow.NewSchema(fields, nil)
 	if err := t.checkFits(r.part, own); err != nil {

@@ -58,15 +58,16 @@ type Table struct {
 	SharesEncoding bool
 
 	partitionTypes map[string]arrow.DataType
-	topic          *arrow.Schema   // the columns that the schema began with; nil if there were none
-	schema         *arrow.Schema   // nil until a part has been opened
-	hasValues      map[string]bool // the columns whose type stems from values, or from the topic
+	topic          *arrow.Schema     // the columns that the schema began with; nil if there were none
+	schema         *arrow.Schema     // nil until a part has been opened
+	hasValues      map[string]bool   // the columns whose type stems from values, or from the topic
+	longIntegers   map[string]string // for each column with an integer that a float cannot hold, a part that has one
 	isSettled      bool
 }
 
 // New returns the table of the given parts.
 func New(parts []Part) *Table {
-	t := &Table{Parts: parts, Fits: len(parts) > 1, SharesEncoding: len(parts) > 1, hasValues: map[string]bool{}}
+	t := &Table{Parts: parts, Fits: len(parts) > 1, SharesEncoding: len(parts) > 1, hasValues: map[string]bool{}, longIntegers: map[string]string{}}
 	for i := range parts {
 		p := &parts[i]
 		p.partition = partitionValuesOf(p.Name)
@@ -104,6 +105,8 @@ func (t *Table) Settle() { t.isSettled = true }
 // IsSettled reports whether Settle was called after the last Begin.
 func (t *Table) IsSettled() bool { return t.isSettled }
 
+func (t *Table) isOfTopic(column string) bool { return t.topic != nil && t.topic.HasField(column) }
+
 // addKnownTypes gives opts the types that the topic and the parts so far have established. The caller's own types take precedence.
 func (t *Table) addKnownTypes(opts *file.Options) {
 	if t.schema == nil || opts.Schema != nil {
@@ -111,7 +114,8 @@ func (t *Table) addKnownTypes(opts *file.Options) {
 	}
 	var known []arrow.Field
 	for _, f := range t.schema.Fields() {
-		if t.hasValues[f.Name] {
+		mayRound := f.Type.ID() == arrow.FLOAT32 && !t.isOfTopic(f.Name)
+		if t.hasValues[f.Name] && !mayRound {
 			known = append(known, f)
 		}
 	}
@@ -140,8 +144,14 @@ func (t *Table) add(own *arrow.Schema, hasValues func(i int) bool) {
 		case !hasValues(i):
 		case !t.hasValues[f.Name]:
 			fields[at[0]], changed = f, changed || !f.Equal(fields[at[0]])
-		case rows.CanWiden(fields[at[0]].Type, f.Type):
-			fields[at[0]].Type, changed = f.Type, true
+		default:
+			earlier := &fields[at[0]]
+			if both := rows.CommonType(earlier.Type, f.Type); both != nil && both != earlier.Type {
+				earlier.Type, changed = both, true
+			}
+			if rows.Unit(*earlier) == "" && rows.Unit(f) != "" && !t.isOfTopic(f.Name) {
+				earlier.Metadata, changed = f.Metadata, true
+			}
 		}
 		if hasValues(i) {
 			t.hasValues[f.Name] = true
@@ -152,11 +162,27 @@ func (t *Table) add(own *arrow.Schema, hasValues func(i int) bool) {
 	}
 }
 
+// checkKeepsDigits returns an error if a column has floats in one part, and in another one integers that floats would merge.
+func (t *Table) checkKeepsDigits(p *Part, name string, column arrow.Array) error {
+	if t.longIntegers[name] == "" && rows.FirstInexactInteger(column) != 0 {
+		t.longIntegers[name] = p.Name
+	}
+	part := t.longIntegers[name]
+	if part == "" || !arrow.IsFloating(t.schema.Field(t.schema.FieldIndices(name)[0]).Type.ID()) {
+		return nil
+	}
+	return &tidemill.InputError{
+		Place:  tidemill.Place{File: part},
+		What:   fmt.Sprintf("column %q has integers of 16 or more digits here, and floats, which cannot hold those, in other files", name),
+		Remedy: "write the other files again with integers or text in that column",
+	}
+}
+
 // checkFits returns an error if columns of a part cannot be converted to those of the schema.
 func (t *Table) checkFits(p *Part, own *arrow.Schema) error {
 	for _, f := range own.Fields() {
 		earlier := t.schema.Field(t.schema.FieldIndices(f.Name)[0]).Type
-		if (t.topic == nil || !t.topic.HasField(f.Name)) && !arrow.TypeEqual(earlier, f.Type) && !rows.CanWiden(f.Type, earlier) {
+		if !t.isOfTopic(f.Name) && !arrow.TypeEqual(earlier, f.Type) && !rows.CanWiden(f.Type, earlier) {
 			return &tidemill.InputError{
 				Place:  tidemill.Place{File: p.Name},
 				What:   fmt.Sprintf("column %q is %s here and %s in the files before", f.Name, rows.TypeName(f.Type), rows.TypeName(earlier)),

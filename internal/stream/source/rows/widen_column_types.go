@@ -30,6 +30,31 @@ func CanWiden(from, to arrow.DataType) bool {
 	return false
 }
 
+// CommonType returns the type that holds the values of both a and b, given CanWiden, or nil if there is none.
+func CommonType(a, b arrow.DataType) arrow.DataType {
+	for _, t := range []arrow.DataType{a, b, arrow.PrimitiveTypes.Int64, arrow.PrimitiveTypes.Float64} {
+		if (arrow.TypeEqual(a, t) || CanWiden(a, t)) && (arrow.TypeEqual(b, t) || CanWiden(b, t)) {
+			return t
+		}
+	}
+	return nil
+}
+
+// FirstInexactInteger returns the first integer beyond 2⁵³ in an array of integers or of lists of them, or 0.
+func FirstInexactInteger(a arrow.Array) int64 {
+	switch a := a.(type) {
+	case array.ListLike:
+		return FirstInexactInteger(a.ListValues())
+	case *array.Int64:
+		for i, v := range a.Int64Values() {
+			if a.IsValid(i) && (v > 1<<53 || v < -1<<53) {
+				return v
+			}
+		}
+	}
+	return 0
+}
+
 // widenArray returns a copy of the array converted to the wider type to. The caller releases it.
 func widenArray(a arrow.Array, to arrow.DataType, mem memory.Allocator) arrow.Array {
 	if list, ok := a.(array.ListLike); ok {

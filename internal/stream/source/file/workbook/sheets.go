@@ -21,6 +21,7 @@ type table struct {
 	rows    [][]string
 	width   int // number of cells in the longest row
 	notices []string
+	shown   map[columnFormat]bool
 	err     error // failure of the conversion, which matters only if the sheet is read
 
 	body    int               // index of the first row below the header and its units
@@ -52,11 +53,11 @@ func readTable(f *excelize.File, name string) (*table, error) {
 		t.width = max(t.width, len(row))
 	}
 	top := max(0, slices.IndexFunc(rows, func(row []string) bool { return countNonEmpty(row) > 1 }))
-	c := cellReader{f: f, sheet: name, since1904: props.Date1904 != nil && *props.Date1904, formats: map[int]numberFormatKind{}, noticed: map[string]bool{}}
+	c := cellReader{f: f, sheet: name, since1904: props.Date1904 != nil && *props.Date1904, formats: map[int]numberFormatKind{}, noticed: map[string]bool{}, shown: map[columnFormat]bool{}}
 	if t.err = c.convertToText(rows, top); t.err == nil {
 		t.err = c.fillMergedRanges(rows, top, t.width)
 	}
-	t.notices = c.notices
+	t.notices, t.shown = c.notices, c.shown
 	t.findColumns()
 	return t, nil
 }
@@ -118,6 +119,7 @@ type part struct {
 	name     string
 	firstRow int   // index in the sheet of the first row that is written
 	lines    []int // for each row that is written, the number of the line in which it begins
+	shown    map[columnFormat]bool
 	columns  []int // for each field, the index of its column in the sheet, or -1
 }
 
@@ -137,7 +139,7 @@ func joinSheets(sheets []*table) *Sheet {
 
 // add writes rows of t, which begin with that of index firstRow. columns is as in part.
 func (s *Sheet) add(t *table, rows [][]string, firstRow int, columns []int) {
-	p := part{name: t.name, firstRow: firstRow, columns: columns}
+	p := part{name: t.name, firstRow: firstRow, shown: t.shown, columns: columns}
 	w := csv.NewWriter(&s.Buffer)
 	var record []string
 	for _, row := range rows {
@@ -172,6 +174,17 @@ func (s *Sheet) NameAt(line int) string { return s.partAt(line).name }
 
 // Notices implements file.Sheet.
 func (s *Sheet) Notices() []string { return s.notices }
+
+// Formats implements file.Sheet.
+func (s *Sheet) Formats(field int) (percentages, dates bool) {
+	for _, p := range s.parts {
+		if field <= len(p.columns) {
+			column := p.columns[field-1]
+			percentages, dates = percentages || p.shown[columnFormat{column, percent}], dates || p.shown[columnFormat{column, date}]
+		}
+	}
+	return percentages, dates
+}
 
 // Cell implements file.Sheet.
 func (s *Sheet) Cell(line, field int) (row, column int, name string) {
