@@ -76,7 +76,8 @@ type Judge struct {
 	waiting    map[string]bool       // models that needed a judge and had none at the last scan
 	allDecided map[string]int64      // the newest version of each model whose versions are all decided
 	members    jobrecord.Roster
-	relays     map[string]*relay.Relay // relays of live updates, by model name
+	released   map[string]chan struct{} // closed when the newest run of each model has ended and given up its lease
+	relays     map[string]*relay.Relay  // relays of live updates, by model name
 
 	// nextVersions and nextRows are scan's round-robin positions among the idle models, when it checks them for new
 	// versions and for new rows.
@@ -161,6 +162,7 @@ func New(cfg Config) *Judge {
 	return &Judge{
 		cfg: cfg, log: cfg.Logger, reports: &skew.ReportReader{Sessions: cfg.Sessions}, requests: make(chan modelJudgeRequest, 1024), runs: map[string]*modelJudge{}, jobs: map[string]jobSummary{},
 		last: map[string]int64{}, idle: map[string]idleModel{}, waiting: map[string]bool{}, allDecided: map[string]int64{}, members: jobrecord.Roster{}, relays: map[string]*relay.Relay{},
+		released: map[string]chan struct{}{},
 	}
 }
 
@@ -446,7 +448,13 @@ func (j *Judge) deliverOrStartModelJudge(ctx context.Context, all *sync.WaitGrou
 	}
 	r.records.Last = j.last[a.model]
 	j.runs[a.model] = r
+	before, released := j.released[a.model], make(chan struct{})
+	j.released[a.model] = released
 	all.Go(func() {
+		defer close(released)
+		if before != nil { // the last run is unregistered before it gives up the lease
+			<-before
+		}
 		r.holdLeaseAndJudge(ctx)
 		j.deleteOwnUnusedLease(ctx, a.model)
 	})

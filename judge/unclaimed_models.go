@@ -94,7 +94,7 @@ func (j *Judge) deleteOrphanedLease(ctx context.Context, e lease.Entry) bool {
 	return j.cfg.Sessions.Delete(ctx, e.Key, e.Revision) == nil
 }
 
-// deleteOwnUnusedLease deletes a model's lease if it names this process although no run holds it. Such a lease remains if
+// deleteOwnUnusedLease deletes a model's lease if it names this process. The model's next run waits for it. Such a lease remains if
 // a release, or the response to an acquisition, was lost. It would keep all judges from the model until it expires.
 func (j *Judge) deleteOwnUnusedLease(ctx context.Context, model string) {
 	_ = retry.DoRead(ctx, j.log, "release the lease of model "+model, func() error { // after an error, the lease is gone or expires
@@ -102,9 +102,8 @@ func (j *Judge) deleteOwnUnusedLease(ctx context.Context, model string) {
 		if err != nil {
 			return err
 		}
-		// Look for a run only after the read. A run that starts later cannot have written this revision.
 		var s wire.JudgeStatus
-		if json.Unmarshal(e.Value, &s) == nil && s.Judge.ID == j.cfg.Member.ID && !j.Busy(model) {
+		if json.Unmarshal(e.Value, &s) == nil && s.Judge.ID == j.cfg.Member.ID {
 			err = j.cfg.Sessions.Delete(ctx, e.Key, e.Revision)
 		}
 		return err

@@ -191,3 +191,32 @@ func TestJudgeWithoutTheStore(t *testing.T) {
 		judges("a", "when b is cut off instead")
 	})
 }
+
+// A rival that arrives while the model's last run gives up the lease is measured, even if that release is lost.
+func TestRivalDuringALostRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, mem.Config{})
+		w.append(0, predicttest.Rows(100, 1))
+		files := predicttest.RandomVersionFiles(t, "m", 1)
+		files.Spec.Gate.Prove = tidemill.ProveLine
+		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
+		w.trainsLine(tidemill.JobFinished)
+		left := new(atomic.Int32)
+		left.Store(3)
+		w.sessions = losesDeletes{w.sessions, left}
+		j, stop := w.judges("a", nil)
+		defer stop()
+		j.Offered("m")
+		for left.Load() == 3 {
+			retry.Sleep(t.Context(), time.Millisecond)
+		}
+		value, err := json.Marshal(&tidemill.Assignment{Job: "r", Lineage: "1", State: tidemill.JobRunning, Spec: predicttest.Spec("r"), RivalOf: "m"})
+		must(t, err)
+		_, err = w.records.Create(t.Context(), wire.JobPrefix+"r", value)
+		must(t, err)
+		retry.Sleep(t.Context(), time.Minute)
+		if all, err := j.Contenders(t.Context(), "m"); err != nil || len(all) != 2 {
+			t.Errorf("the contenders are %+v: %v", all, err)
+		}
+	})
+}

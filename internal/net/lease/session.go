@@ -192,6 +192,7 @@ func (s *Session) acquire(ctx context.Context) (uint64, error) {
 		watch = nil
 	}
 	waiting := false
+	listed := false // whether the watch has delivered the entry, and will therefore deliver its deletion
 	for {
 		start := time.Now()
 		s.mu.Lock()
@@ -234,7 +235,11 @@ func (s *Session) acquire(ctx context.Context) (uint64, error) {
 					watch = nil
 					continue
 				}
-				again = e.Key == s.key && e.Deleted
+				if e.Key == s.key {
+					again, listed = e.Deleted, !e.Deleted
+				} else if e.Key == "" { // the watch may have begun only after the holder deleted the entry
+					again = !listed
+				}
 			}
 		}
 		timer.Stop()

@@ -512,3 +512,51 @@ func TestSessionWithChangingTTL(t *testing.T) {
 		}
 	})
 }
+
+// lateWatch is a store whose watches begin a moment after Watch has returned, as those over a network do.
+type lateWatch struct{ lease.Store }
+
+const watchDelay = ttl / 100
+
+func (s lateWatch) Watch(ctx context.Context, prefix string) (<-chan lease.Entry, error) {
+	out := make(chan lease.Entry)
+	go func() {
+		defer close(out)
+		select {
+		case <-time.After(watchDelay):
+		case <-ctx.Done():
+		}
+		entries, err := s.Store.Watch(ctx, prefix)
+		if err != nil {
+			return
+		}
+		for e := range entries {
+			select {
+			case out <- e:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return out, nil
+}
+
+// A lease that is released before the successor's watch has begun passes on at once.
+func TestSessionReleasedBeforeTheWatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := openMem(t, lease.Options{TTL: ttl})
+		first, release := context.WithCancel(t.Context())
+		a, aDone := start(t, first, store, "a")
+		<-a.Acquired()
+		second, cancel := context.WithCancel(t.Context())
+		b, bDone := start(t, second, lateWatch{store}, "b")
+		synctest.Wait()
+		release()
+		<-aDone
+		<-time.After(2 * watchDelay)
+		if !b.IsHeld() {
+			t.Error("the successor still waits")
+		}
+		cancel()
+		<-bDone
+	})
+}
