@@ -19,6 +19,8 @@
         - docs/guide/joins.md
     - Data:
         - docs/guide/files.md
+        - docs/guide/folders.md
+        - docs/guide/history.md
         - docs/guide/logs.md
         - docs/guide/http.md
         - docs/guide/kafka.md

@@ -370,7 +370,9 @@ func TestByTimeAfterRetention(t *testing.T) {
 		l.wantProduced(o, 100, int64(100*day))
 		topic, err := l.stream.Open(t.Context(), "t")
 		l.must(err)
-		l.must(topic.Retain(t.Context(), "job", tidemill.Cut{0}))
+		if day == 0 {
+			l.must(topic.Retain(t.Context(), "job", tidemill.Cut{0}))
+		}
 		l.must(topic.Retain(t.Context(), "job", tidemill.Cut{int64(100*day + 50)}))
 	}
 	if n := len(l.stored()); n == 1000 {
