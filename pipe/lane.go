@@ -30,6 +30,7 @@ type lane struct {
 	q           *compiledQuery
 	p           int
 	from, into  source.Topic
+	intoSchema  *arrow.Schema // the columns of into at the lane's first append; nil until then
 	stream      source.Stream // holds the dead-letter topic
 	transformer *transformer
 	chunk       int // maximum number of rows per read; 0 means chunkRows
@@ -307,7 +308,10 @@ func (l *lane) splitOutputForAppends(m transformedBatch) (parts []core.Part, err
 // that process's last key.
 func (l *lane) append(ctx context.Context) (core.Event, error) {
 	part, do := l.parts[l.todo.Part], l.todo
-	rest := part.NewSlice(int64(do.Skip), part.NumRows())
+	rest, err := l.rowsForTarget(ctx, part, do.Skip)
+	if err != nil {
+		return core.Event{}, err
+	}
 	defer rest.Release()
 	key := source.Key{Prefix: l.q.rec.appendKeyPrefix(l.p), After: do.After, Number: do.Next}
 	if target, ok := l.into.(source.Compactor); ok && rest.NumRows() == 1 {
@@ -317,7 +321,7 @@ func (l *lane) append(ctx context.Context) (core.Event, error) {
 	if stamps := l.stamps[do.Part]; stamps != nil {
 		write = source.CopiedWrite(stamps[do.Skip:])
 	}
-	_, err := source.AppendWithWriteHeader(ctx, l.into, do.Target, rest, key.String(), write)
+	_, err = source.AppendWithWriteHeader(ctx, l.into, do.Target, rest, key.String(), write)
 	if errors.Is(err, tidemill.ErrInvalid) && !rows.Same(rest.Schema(), l.q.schema) { // an integer column may have been widened to decimals
 		if err = l.widenTargetColumns(ctx, rest.Schema()); err == nil {
 			_, err = source.AppendWithWriteHeader(ctx, l.into, do.Target, rest, key.String(), write)
@@ -343,6 +347,20 @@ func (l *lane) append(ctx context.Context) (core.Event, error) {
 		return core.Event{Kind: core.Refused, Last: n}, lerr
 	}
 	return core.Event{}, err
+}
+
+// rowsForTarget returns a part without its first rows, with text and lists in the width that the target has. The caller releases the result.
+func (l *lane) rowsForTarget(ctx context.Context, part arrow.RecordBatch, skip int) (arrow.RecordBatch, error) {
+	if l.intoSchema == nil {
+		info, err := l.into.Info(ctx)
+		if err != nil {
+			return nil, err
+		}
+		l.intoSchema = info.Schema
+	}
+	rest := part.NewSlice(int64(skip), part.NumRows())
+	defer rest.Release()
+	return rows.WithWidthsOf(l.intoSchema, rest)
 }
 
 // widenTargetColumns changes the types of the target's columns to those in schema, where these are wider.

@@ -125,7 +125,7 @@ func describeSchemaDiff(topic, schema *arrow.Schema) string {
 		switch {
 		case len(at) == 0:
 			all = append(all, fmt.Sprintf("it lacks %s (%s)", f.Name, rows.TypeName(f.Type)))
-		case !arrow.TypeEqual(topic.Field(at[0]).Type, f.Type):
+		case !arrow.TypeEqual(topic.Field(at[0]).Type, f.Type) && !rows.DifferInWidth(topic.Field(at[0]).Type, f.Type):
 			all = append(all, fmt.Sprintf("%s is %s there and %s here", f.Name, rows.TypeName(topic.Field(at[0]).Type), rows.TypeName(f.Type)))
 		}
 	}
