@@ -41,7 +41,7 @@ const (
 )
 
 // Repeated is the cause for duplicate rows that a job skips (Spec.Dedup). Earlier is the cause for rows that it skips
-// because their event time is before StreamSpec.FromEventTime.
+// because their event time is before StreamSpec.FromEventTime, or because StreamSpec.History has them.
 const (
 	Repeated = "repeat"
 	Earlier  = "earlier"

@@ -138,6 +138,20 @@ type StreamSpec struct {
 	// Events is set if Topic is filled by joining events with their labels. It names the topic of those events, which
 	// is monitored for drift. Set at submit.
 	Events string `json:"events,omitempty" yaml:"-"`
+	// History is set if a warm start has taken a job with windows from another topic to Topic. Set at submit.
+	History *History `json:"history,omitempty" yaml:"-"`
+}
+
+// History is the topic that a job's windows counted before a warm start took the job to its present topic.
+type History struct {
+	Stream   StreamSpec `json:"stream"`
+	Identity string     `json:"identity,omitempty"` // changes if the topic is recreated
+	// Until is an event time in Unix milliseconds. Windows count the history's rows before it. If it is 0, they count none.
+	Until int64 `json:"until_ms,omitempty"`
+	// Overlaps is set if the present topic may hold copies of these rows. The job then skips its rows before Until.
+	Overlaps bool `json:"overlaps,omitempty"`
+	// Cut is the position in the present topic at which the job began to read. The history has the rows before it.
+	Cut Cut `json:"cut,omitempty"`
 }
 
 // ImportSpec holds facts about the inputs of an imported model that its file does not store.

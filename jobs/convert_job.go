@@ -144,7 +144,7 @@ func (c *conversion) plan(ctx context.Context, s *tidemill.Spec) (j *pendingJob,
 		_, err = model.CompileFromStore(ctx, c.svc.cfg.Bucket, s, c.info.Schema, engine.Options{})
 		return j, err
 	}
-	if j.plan, err = c.svc.planWarmStartFrom(ctx, j.doc, c.info, c.origin, false); err != nil {
+	if j.plan, err = c.svc.planWarmStartFrom(ctx, j.doc, c.topic, c.info, c.origin, false); err != nil {
 		return nil, err
 	}
 	if i := slices.IndexFunc(j.plan.Items, func(i warmstart.Item) bool { return i.Trained }); i >= 0 {

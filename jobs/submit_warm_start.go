@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/warmstart"
@@ -114,7 +115,7 @@ func (svc *Service) readSnapshotManifest(ctx context.Context, job string, number
 
 // planWarmStartFrom plans the warm start of the job in doc from the snapshot m. The argument offsets is true if the job file
 // gives explicit start offsets.
-func (svc *Service) planWarmStartFrom(ctx context.Context, doc *spec.Document, info source.Info, m *snapshot.Manifest, offsets bool) (*warmstart.Plan, error) {
+func (svc *Service) planWarmStartFrom(ctx context.Context, doc *spec.Document, topic source.Topic, info source.Info, m *snapshot.Manifest, offsets bool) (*warmstart.Plan, error) {
 	from, err := warmstart.Compile(ctx, svc.cfg.Bucket, m)
 	if err != nil {
 		return nil, fmt.Errorf("the snapshot's own spec: %w", err)
@@ -127,9 +128,17 @@ func (svc *Service) planWarmStartFrom(ctx context.Context, doc *spec.Document, i
 	if m.Ancestor != nil {
 		source.Retired = m.Ancestor.Retired
 	}
+	var seam *warmstart.Seam
+	if m.StreamTopic != doc.Spec.Stream.Topic || m.StreamIdentity != info.Identity {
+		if seam, err = svc.compareWithHistory(ctx, follow.NewJobTopic(topic, info, doc.Spec), doc.Spec, m); err != nil {
+			return nil, err
+		}
+	}
+	// In a statement with a join, stream.from belongs to the pipe, and the job reads all rows that the pipe writes.
+	says := offsets || doc.Says("stream.from") || doc.Says("stream.from_event_time") || isPipeOfStatement(doc.Spec.Stream.Topic)
 	p := warmstart.New(source, warmstart.TargetJob{
 		Model: to, Topic: doc.Spec.Stream.Topic, Identity: info.Identity, First: info.First, Next: info.Next,
-		Begin: tidemill.Cut(doc.Spec.Stream.Offsets), Says: offsets || doc.Says("stream.from") || doc.Says("stream.from_event_time"), Offsets: offsets,
+		Begin: tidemill.Cut(doc.Spec.Stream.Offsets), Says: says, Offsets: offsets, Seam: seam,
 	})
 	return p, p.Err()
 }

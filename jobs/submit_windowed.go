@@ -25,7 +25,8 @@ const textSampleRows = 1 << 16
 // checkTopicSuitsWindows checks that the topic suits the job's windowed aggregates: its rows must be in time
 // order, and texts must not be too long. If the job starts in the middle of the log, checkTopicSuitsWindows moves its start
 // offsets back by one window. The extra rows fill the aggregates but are not trained on. It returns notes for the user.
-func checkTopicSuitsWindows(ctx context.Context, stream source.Stream, doc *spec.Document, topic source.Topic, info source.Info, carried bool) ([]string, error) {
+// warm is nil unless the job is warm-started.
+func checkTopicSuitsWindows(ctx context.Context, stream source.Stream, doc *spec.Document, topic source.Topic, info source.Info, warm *warmstart.Plan) ([]string, error) {
 	s := doc.Spec
 	if !windowed.KeepsStatePerKey(s) {
 		return nil, nil
@@ -52,11 +53,14 @@ func checkTopicSuitsWindows(ctx context.Context, stream source.Stream, doc *spec
 			return nil, err
 		}
 	}
-	if carried { // the warm start also carries over the windowed aggregates
+	if warm != nil && warm.ContinuesSameStream() { // the warm start also carries over the windowed aggregates
 		return nil, nil
 	}
 	if err := merged.CheckTimeOrder(ctx, s, topic, info, s.Stream.Offsets); err != nil {
 		return nil, doc.ErrorAt("time.column", err)
+	}
+	if warm != nil && warm.ReadFrom() != nil { // the aggregates continue from the snapshot's topic
+		return nil, nil
 	}
 	begin, cut := tidemill.Cut(s.Stream.Offsets).Clone(), false
 	for p, first := range begin {
@@ -111,7 +115,7 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 		return nil, nil
 	}
 	at := order.ToTopicOffsets(a, a.Cut)
-	f, err := follow.NewJobTopic(topic, info, &a.Spec).RestoreFollower(ctx, memory, follow.Start{At: at})
+	f, err := follow.NewJobTopic(topic, info, &a.Spec).RestoreFollower(ctx, memory, follow.Start{Stream: svc.cfg.Source, At: at})
 	if err == nil {
 		err = f.CatchUp(ctx, at)
 	}
@@ -123,7 +127,7 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 			p.AddBackfilledPages(k, f.Pages[o.Partition])
 		}
 	}
-	if f.Incomplete {
+	if f.Incomplete && p.ReadFrom() == nil { // otherwise the plan has listed the loss
 		return []string{incompleteWindowsNote(memory)}, nil
 	}
 	return nil, nil

@@ -229,10 +229,29 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 	}
 	if m, err := snapshot.ReadVersionManifest(ctx, b, model, version); err == nil {
 		e.Spec = j.versionSpecWithPipes(ctx, m)
+		j.applyTopicSwitch(ctx, &e)
 	} else if !retry.IsDataLoss(err) {
 		return e, err
 	}
 	return e, nil
+}
+
+// applyTopicSwitch gives e.Spec the topic from which replicas compute the version's windows, if its job has switched topics since.
+// The version's origins then name the topic that its cut refers to.
+func (j *Judge) applyTopicSwitch(ctx context.Context, e *Explanation) {
+	a, err := j.readJobRecord(ctx, e.Model)
+	if err != nil {
+		return
+	}
+	now := follow.AfterSwitch(e.Spec, &a.Spec)
+	if now == e.Spec {
+		return
+	}
+	trained := tidemill.Assignment{Spec: *e.Spec, Origins: e.Origins}
+	e.Spec, e.Origins = now, nil
+	for p := range e.Cut {
+		e.Origins = append(e.Origins, trained.Origin(p))
+	}
 }
 
 // versionSpecWithPipes returns a version's spec with the pipes that its replicas follow.

@@ -12,7 +12,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/net/lease"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -22,9 +25,10 @@ import (
 type loadedModelVersion struct {
 	number     int64 // version number; 0 if the constant baseline serves instead
 	model      *predict.Model
-	constant   []float32 // the constant baseline's prediction for each output; nil if the model predicts
-	windowsKey string    // identifies the definition of the version's windowed aggregates; "" if it has none
-	byOperator bool      // whether an operator has chosen the version
+	spec       *tidemill.Spec // the model's spec, with the topic from which its windows are read (follow.AfterSwitch)
+	constant   []float32      // the constant baseline's prediction for each output; nil if the model predicts
+	windowsKey string         // identifies the definition of the version's windowed aggregates; "" if it has none
+	byOperator bool           // whether an operator has chosen the version
 	refs       atomic.Int64
 }
 
@@ -41,6 +45,7 @@ const refreshEvery = time.Second
 type championCache struct {
 	store    *blob.Bucket
 	source   source.Stream
+	records  lease.Store // the records of jobs; may be nil
 	tables   *snapshot.Cache
 	isolator engine.Isolator
 	log      *slog.Logger
@@ -110,6 +115,18 @@ func (c *championCache) pin(ctx context.Context, model string) (*loadedModelVers
 	return s.current, nil
 }
 
+// specAfterSwitch applies follow.AfterSwitch to the spec of a model's version. It returns s if the job's record cannot be read.
+func (c *championCache) specAfterSwitch(ctx context.Context, model string, s *tidemill.Spec) *tidemill.Spec {
+	if c.records == nil || !s.Remembers() {
+		return s
+	}
+	a, err := jobrecord.Read(ctx, c.records, model)
+	if err != nil {
+		return s
+	}
+	return follow.AfterSwitch(s, &a.Spec)
+}
+
 // refresh loads the model's serving version, unless it is already s.current.
 func (c *championCache) refresh(ctx context.Context, model string, s *championCacheEntry) error {
 	chain, err := registry.ChampionChain(c.store, model)
@@ -123,7 +140,7 @@ func (c *championCache) refresh(ctx context.Context, model string, s *championCa
 		}
 		return s.unloadIfDeleted(ctx, chain, model)
 	}
-	if s.current != nil && s.seq == rec.Seq {
+	if s.current != nil && s.seq == rec.Seq && c.specAfterSwitch(ctx, model, s.current.spec) == s.current.spec {
 		return nil
 	}
 	files, err := c.tables.Read(ctx, c.store, model, rec.Version)
@@ -137,8 +154,9 @@ func (c *championCache) refresh(ctx context.Context, model string, s *championCa
 	if len(rec.Constant) > 0 {
 		v.number, v.constant = 0, rec.Constant
 	}
+	v.spec = c.specAfterSwitch(ctx, model, v.model.Spec())
 	if v.model.WindowPlan() != nil {
-		v.windowsKey = v.model.Version().Job + " " + v.model.WindowPlan().Key()
+		v.windowsKey = v.model.Version().Job + " " + v.spec.Stream.Topic + " " + v.model.WindowPlan().Key()
 	}
 	v.refs.Store(1)
 	if s.current != nil {

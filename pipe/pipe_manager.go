@@ -81,7 +81,7 @@ type pipeState struct {
 // New returns a Pipes. No pipe runs until Run is called.
 func New(cfg Config) *Pipes {
 	return &Pipes{
-		cfg: cfg, log: cfg.Logger, champions: &championCache{store: cfg.Bucket, source: cfg.Source, tables: cmp.Or(cfg.Tables, new(snapshot.Cache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championCacheEntry{}},
+		cfg: cfg, log: cfg.Logger, champions: &championCache{store: cfg.Bucket, source: cfg.Source, records: cfg.Records, tables: cmp.Or(cfg.Tables, new(snapshot.Cache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championCacheEntry{}},
 		pipes: map[string]*pipeState{}, members: jobrecord.Roster{}, ended: make(chan string),
 	}
 }

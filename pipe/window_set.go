@@ -47,6 +47,7 @@ func addedColumn(rec arrow.RecordBatch, name string) arrow.Array {
 type windowSet struct {
 	q      *compiledQuery
 	store  *blob.Bucket
+	stream source.Stream
 	ids    *windowState    // detects repeats; nil if the pipe keeps them
 	own    *windowState    // the statement's windows; may be nil
 	models []*modelWindows // the models that have windows over the pipe's input
@@ -74,7 +75,7 @@ type modelWindows struct {
 
 // newWindowSet returns the empty windows of a query and of its models' champions, or nil if the pipe needs no earlier rows.
 func newWindowSet(ctx context.Context, q *compiledQuery, champions *championCache) (*windowSet, error) {
-	w := &windowSet{q: q, store: champions.store}
+	w := &windowSet{q: q, store: champions.store, stream: champions.source}
 	if q.ids != nil {
 		w.ids = &windowState{plan: q.ids, without: excludeNoRows}
 	}
@@ -103,12 +104,18 @@ func (w *windowSet) addModel(name string, v *loadedModelVersion) error {
 	if plan == nil {
 		return err
 	}
-	m := &modelWindows{name: name, key: v.windowsKey, spec: v.model.Spec()}
+	m := &modelWindows{name: name, key: v.windowsKey, spec: v.spec}
 	m.plan, m.times = plan, evaluator.NewTimeConverter(m.spec, v.model.Schema(), w.q.input)
 	m.without = func(rows arrow.RecordBatch) (out []int, _ error) {
 		for _, bad := range plan.RowsFailingCondition(rows) {
 			out = append(out, bad.Row)
 		}
+		if m.job != "" {
+			for _, bad := range windowed.RowsInHistory(m.spec, plan.Clock(), rows) {
+				out = append(out, bad.Row)
+			}
+		}
+		slices.Sort(out)
 		return out, nil
 	}
 	if sameTopic(&m.spec.Stream, &w.q.spec.Stream) {
@@ -348,7 +355,7 @@ func (w *windowSet) restore(ctx context.Context, topic source.Topic, info source
 // restoreModels rebuilds the windows of the models. It rereads one window of rows, or a model's rows since a snapshot of its job.
 func (w *windowSet) restoreModels(ctx context.Context, topic source.Topic, info source.Info, at tidemill.Cut) error {
 	for _, m := range w.models {
-		f, err := follow.NewJobTopic(topic, info, m.spec).RestoreFollower(ctx, m.plan, follow.Start{Store: w.store, Job: m.job, At: at, Merge: true})
+		f, err := follow.NewJobTopic(topic, info, m.spec).RestoreFollower(ctx, m.plan, follow.Start{Store: w.store, Job: m.job, Stream: w.stream, At: at, Merge: true})
 		if err != nil {
 			return err
 		}

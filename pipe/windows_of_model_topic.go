@@ -76,7 +76,7 @@ func (c *championCache) addModelTopicWindows(ctx context.Context, v *loadedModel
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	l, err := follow.Open(ctx, c.source, v.model.Spec())
+	l, err := follow.Open(ctx, c.source, v.spec)
 	if err != nil {
 		return nil, err
 	}

@@ -63,7 +63,7 @@ func (v *version) answerRequest(ctx context.Context, model string, client any, c
 	}
 	a.Made, a.BeyondData = c.made, c.beyondData
 	if v.windows != nil {
-		a.MemoryThrough = v.windows.newestAppendTime()
+		a.MemoryThrough = v.windows.current().newestAppendTime()
 	}
 	a.Stale = c.stale > 0 && v.model.WindowPlan().HasForecasts()
 	a.queued, a.computed = began.Sub(start), q.now().Sub(began)
@@ -115,7 +115,7 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 		checkPast := func(lost []windowed.LostValue) error { return v.refusePastEvents(lost, sent, place) }
 		partial = slices.DeleteFunc(partial, func(name string) bool { return v.columns[v.columnIndex(name)].joined })
 		batch, err = addAndFillColumns(batch, partial, func(in arrow.RecordBatch) (out arrow.RecordBatch, err error) {
-			out, c.stale, err = v.windows.addAggregates(in, now, v.model.Version().Watermark, checkPast)
+			out, c.stale, err = v.windows.current().addAggregates(in, now, v.model.Version().Watermark, checkPast)
 			return out, err
 		})
 		if err != nil {

@@ -17,7 +17,7 @@ import (
 func (v *version) newestEvent() follow.EventTimes {
 	var pages []*windowed.Pages
 	var appended time.Time
-	if f := v.windows; f != nil {
+	if f := v.windows.current(); f != nil {
 		f.mu.RLock()
 		defer f.mu.RUnlock()
 		pages, appended = f.pages, f.newestAppendTime()

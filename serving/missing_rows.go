@@ -13,6 +13,7 @@ import (
 var (
 	errCutOff            = errors.New("the replica has no connection to the stream")
 	errWindowsBehind     = errors.New("the topic of its windowed aggregates cannot be read, or has not been read to its end")
+	errWindowsLeftBehind = errors.New("its job now reads another topic, whose rows its windowed aggregates do not count")
 	errWindowsIncomplete = errors.New("the topic has lost rows that its windowed aggregates need, and no snapshot holds them")
 )
 
@@ -20,18 +21,21 @@ var (
 // are complete. It checks the joined tables only if looksUp is true.
 func (s *Server) missingRows(v *version, looksUp bool) error {
 	readsTables := looksUp && v.lookups != nil && v.lookups.tables != nil
-	readsStream := readsTables || (v.windows != nil && v.windows.spec.Stream.Kafka == nil)
+	windows := v.windows.current()
+	readsStream := readsTables || (windows != nil && windows.spec.Stream.Kafka == nil)
 	switch {
 	case readsStream && s.cfg.SourceConnected != nil && !s.cfg.SourceConnected():
 		return errCutOff
-	case v.windows != nil && v.windows.isBehindTopic():
+	case windows != nil && windows.isBehindTopic():
 		return errWindowsBehind
+	case windows != nil && v.windows.isLeftBehind():
+		return errWindowsLeftBehind
 	case readsTables:
 		if err := v.lookups.tables.MissingRows(); err != nil {
 			return err
 		}
 	}
-	if v.windows.isIncomplete() {
+	if windows.isIncomplete() {
 		return errWindowsIncomplete
 	}
 	return s.missingUpstreamRows(v, readsTables)
@@ -42,7 +46,7 @@ func (s *Server) missingUpstreamRows(v *version, readsTables bool) (err error) {
 	if s.cfg.TopicLacksRows == nil {
 		return nil
 	}
-	for part := v.windows; part != nil; part = part.labels {
+	for part := v.windows.current(); part != nil; part = part.labels {
 		for _, topic := range part.topics {
 			err = cmp.Or(err, s.cfg.TopicLacksRows(topic))
 		}

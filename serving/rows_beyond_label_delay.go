@@ -75,7 +75,7 @@ func (v *version) answerRetryingStaleRows(ctx context.Context, c *Call, answer f
 	}
 	ctx, cancel := context.WithTimeout(ctx, labelsWait)
 	defer cancel()
-	if !v.windows.waitForNewestLabels(ctx) {
+	if !v.windows.current().waitForNewestLabels(ctx) {
 		return nil, fmt.Errorf("this replica has not read the newest labels of model %s: %w", v.model.Version().Model, tidemill.ErrUnavailable)
 	}
 	c.tally = requestColumnPresence{} // the request has been counted

@@ -49,7 +49,7 @@ type servedModel struct {
 	base    *version                          // stored version underneath the champion's live updates; nil if there are none
 	kept    []*version                        // former champions, newest first
 	labels  map[string]versionLabel           // labelled versions, by label
-	windows *windowState                      // window state of the last loaded version; nil if it needs none
+	windows *sharedWindows                    // window state of the last loaded version; nil if it needs none
 
 	anchor int64 // number of the version to which the gate would roll back; guarded by mu
 
@@ -75,7 +75,7 @@ type version struct {
 	model      *predict.Model
 	columns    []inputColumn
 	schema     *arrow.Schema   // schema of the decoded columns
-	windows    *windowState    // provides the windowed aggregates that requests lack; nil if there is no window state
+	windows    *sharedWindows  // provides the windowed aggregates that requests lack; nil if there is no window state
 	lookups    *versionLookups // nil if the version reads no joined column
 	// shownTopics is the result of topicsShownByOutputs.
 	shownTopics map[string][]string
@@ -111,7 +111,7 @@ func newConstantVersion(v *version, values []float32) *version {
 
 // newVersion wraps a loaded model. replaced is as for graphOutputsOf. The caller holds the first reference, and free runs when
 // the last one is released.
-func newVersion(m *predict.Model, replaced *tidemill.Spec, f *windowState, joined *tables.Set, free func()) (v *version, err error) {
+func newVersion(m *predict.Model, replaced *tidemill.Spec, f *sharedWindows, joined *tables.Set, free func()) (v *version, err error) {
 	v = &version{number: m.Version().Number, model: m, windows: f, rows: m.Spec().Serve.MaxBatch, computes: len(m.Features().Computed()) > 0, free: free}
 	if v.rows <= 0 {
 		v.rows = 1024

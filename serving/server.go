@@ -47,6 +47,8 @@ type Config struct {
 	// WithPipes returns a spec with Stream.Pipes filled in from the cluster's pipes, or the spec itself if none applies.
 	// schema is that of the job's topic. If WithPipes is nil, only the pipes that a spec lists are followed.
 	WithPipes func(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) *tidemill.Spec
+	// JobSpec returns the spec of a model's job, so that earlier versions follow that job to another topic. It may be nil.
+	JobSpec func(ctx context.Context, model string) (*tidemill.Spec, error)
 	// Deltas calls f with each live update of a model, until ctx ends or f fails. It returns tidemill.ErrNotFound if no
 	// job trains the model. If Deltas is nil, only stored versions serve.
 	Deltas func(ctx context.Context, model string, f func(*delta.Delta) error) error

@@ -22,6 +22,21 @@ func eventTopic(m *predict.Model) string {
 	return cmp.Or(m.Spec().Stream.Follow, m.Spec().Stream.Topic)
 }
 
+// topicsShownBy returns the topics whose values an output shows. After a switch of topics, windows hold the rows of both.
+func (v *version) topicsShownBy(output string) []string {
+	topics, windows := v.shownTopics[output], v.windows.current()
+	if windows == nil || windows.spec.Stream.History == nil || !slices.Contains(topics, eventTopic(v.model)) {
+		return topics
+	}
+	topics = slices.Clone(topics)
+	for s := &windows.spec.Stream; ; s = &s.History.Stream {
+		topics = append(topics, cmp.Or(s.Follow, s.Topic))
+		if s.History == nil || s.History.Until == 0 {
+			return topics
+		}
+	}
+}
+
 // topicsShownByOutputs maps the name of each output that shows stored values to the topics of these values.
 func (v *version) topicsShownByOutputs() map[string][]string {
 	m, s, shown := v.model, v.model.Spec(), map[string][]string{}
@@ -80,7 +95,7 @@ func (s *Server) readCheckFor(ctx context.Context, v *version) readCheck {
 	}
 	var answers map[string]error // several outputs show the same topic, and an answer may take a system call
 	return func(output string) error {
-		for _, topic := range v.shownTopics[output] {
+		for _, topic := range v.topicsShownBy(output) {
 			err, asked := answers[topic]
 			if !asked {
 				if answers == nil {

@@ -3,7 +3,6 @@ package serving
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"math"
@@ -25,10 +24,8 @@ import (
 )
 
 // windowState holds the state of a model's windowed aggregates for requests. It starts from the job's newest snapshot
-// and then follows the topic in the background, whether or not the job is training. Versions with the same aggregate
-// definitions share one windowState.
+// and then follows the topic in the background, whether or not the job is training.
 type windowState struct {
-	key  string // encoded definition of the aggregates; versions with equal keys share the state
 	spec *tidemill.Spec
 	job  string
 	part follow.Part
@@ -62,9 +59,7 @@ type windowState struct {
 	grown        chan struct{} // signals that the job has more partitions; capacity 1
 	lookers      sync.Pool     // pool of *windowed.Looker
 
-	users      int // number of versions that use this state; guarded by servedModel.mu
-	partitions int // largest number of partitions in any version's cut; guarded by servedModel.mu
-	stop       context.CancelFunc
+	stop context.CancelFunc // ends the following of this state and of labels
 }
 
 // Limits for following a topic.
@@ -72,62 +67,6 @@ const (
 	followRows     = 512              // number of rows added at a time; requests are blocked meanwhile
 	catchUpTimeout = 30 * time.Second // longest time that a new version waits for its aggregates to catch up with the topic
 )
-
-// acquireWindows returns the window state that a version's requests need, or nil if the version has no windowed
-// aggregates. The caller must pass it to releaseWindows later.
-func (s *Server) acquireWindows(ctx context.Context, m *servedModel, p *predict.Model) (*windowState, error) {
-	plan := p.WindowPlan()
-	if !plan.Aggregates() || s.standalone {
-		return nil, nil
-	}
-	spec, err := s.specWithPipes(ctx, p)
-	if err != nil {
-		return nil, err
-	}
-	of, err := json.Marshal([]any{plan.Key(), spec.Stream.Follow, spec.Stream.Pipes, spec.Train.Lanes, p.Version().Job})
-	if err != nil {
-		return nil, err
-	}
-	m.mu.Lock()
-	f := m.windows
-	if f == nil || f.key != string(of) {
-		if f, err = s.newWindowState(m.name, p, spec); err != nil {
-			m.mu.Unlock()
-			return nil, err
-		}
-		var fctx context.Context
-		fctx, f.stop = context.WithCancel(ctx)
-		f.key, m.windows = string(of), f
-		for part := f; part != nil; part = part.labels {
-			m.following.Go(func() { part.follow(fctx) })
-		}
-	}
-	f.users++
-	if n := len(p.Version().Cut); n > f.partitions {
-		for part := f; part != nil && f.partitions > 0; part = part.labels {
-			select {
-			case part.grown <- struct{}{}:
-			default:
-			}
-		}
-		f.partitions = n
-	}
-	m.mu.Unlock()
-	late := time.NewTimer(catchUpTimeout)
-	defer late.Stop()
-	for part := f; part != nil; part = part.labels {
-		select {
-		case <-part.ready:
-		case <-late.C:
-			f.log.Warn("a version is serving before its windowed aggregates have caught up with the topic")
-			return f, nil
-		case <-ctx.Done():
-			m.releaseWindows(f)
-			return nil, ctx.Err()
-		}
-	}
-	return f, nil
-}
 
 // specWithPipes returns a version's spec with the pipes that fill its topic. Specs of earlier releases do not list them.
 func (s *Server) specWithPipes(ctx context.Context, p *predict.Model) (*tidemill.Spec, error) {
@@ -137,33 +76,42 @@ func (s *Server) specWithPipes(ctx context.Context, p *predict.Model) (*tidemill
 	return s.cfg.WithPipes(ctx, p.Spec(), p.Schema()), ctx.Err()
 }
 
-// newWindowState returns an empty window state for a version with the given spec.
-func (s *Server) newWindowState(name string, p *predict.Model, spec *tidemill.Spec) (*windowState, error) {
-	parts, err := follow.SplitWindowPlanByTopic(spec, p.WindowPlan())
+// startWindowState returns a window state that follows the topics of spec until ctx ends or its stop is called.
+func (s *Server) startWindowState(ctx context.Context, m *servedModel, job string, plan *windowed.Plan, spec *tidemill.Spec) (*windowState, error) {
+	parts, err := follow.SplitWindowPlanByTopic(spec, plan)
+	if err != nil {
+		return nil, err
+	}
+	ctx, stop := context.WithCancel(ctx)
 	var f *windowState
 	for _, part := range slices.Backward(parts) {
-		f = &windowState{
-			spec: spec, job: p.Version().Job, part: part, topics: part.StreamTopics(), labels: f, log: s.log.With("model", name), store: s.cfg.Store, src: s.cfg.Source, tables: s.cfg.Lookups,
+		next := &windowState{
+			spec: spec, job: job, part: part, topics: part.StreamTopics(), labels: f, log: s.log.With("model", m.name), store: s.cfg.Store, src: s.cfg.Source, tables: s.cfg.Lookups,
 			ready: make(chan struct{}), grown: make(chan struct{}, 1),
 		}
-		f.lookers.New = func() any { return &windowed.Looker{Request: true} }
+		next.lookers.New = func() any { return &windowed.Looker{Request: true} }
+		m.following.Go(func() { next.follow(ctx) })
+		f = next
 	}
-	return f, err
+	f.stop = stop
+	return f, nil
 }
 
-// releaseWindows removes one user of a window state. After the last user, the state stops following the topic.
-func (m *servedModel) releaseWindows(f *windowState) {
-	if f == nil {
-		return
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if f.users--; f.users == 0 {
-		f.stop()
-		if m.windows == f {
-			m.windows = nil
+// awaitCatchUp waits until the state has caught up with its topics, but at most for catchUpTimeout. It fails only if ctx ends.
+func (f *windowState) awaitCatchUp(ctx context.Context) error {
+	late := time.NewTimer(catchUpTimeout)
+	defer late.Stop()
+	for part := f; part != nil; part = part.labels {
+		select {
+		case <-part.ready:
+		case <-late.C:
+			f.log.Warn("a version is serving before its windowed aggregates have caught up with the topic")
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
+	return nil
 }
 
 // follow keeps the window state up to date with the topic until ctx ends.

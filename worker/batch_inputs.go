@@ -59,6 +59,7 @@ func (b *batchProcessor) assembleUsableRows() (err error) {
 	if b.m.Memory == nil {
 		b.dropBadRows(b.m.Plan.CheckAnyLabel(b.rec))
 	} else {
+		b.dropBadRows(b.m.Memory.RowsInHistory(b.rec))
 		b.dropBadRows(b.m.Memory.RowsFailingCondition(b.rec))
 		b.dropBadRows(b.m.Memory.Check(b.rec))
 	}

@@ -75,7 +75,7 @@ func (k *rowBlock) precomputeInputs(e precomputePlan, ws *feature.Workspace) {
 		plan.Sparse(ws, &k.in, k.Rows, e.blank) != nil || k.precomputeNumbers(e, ws) != nil || plan.Labels(&k.in, k.Rows) != nil {
 		return
 	}
-	if e.memory != nil && len(e.memory.Check(k.Rows)) > 0 {
+	if e.memory != nil && len(e.memory.Check(k.Rows))+len(e.memory.RowsInHistory(k.Rows)) > 0 {
 		return
 	}
 	k.times = clearFutureTimes(plan.Times(k.times, k.Rows), k.Appended)

@@ -26,7 +26,7 @@ func showBadRowCounts(row func(name, format string, args ...any), st jobs.Status
 		row("skipped", "%s repeats of an earlier id", display.Count(n))
 	}
 	if n := b.Counts[tidemill.Earlier]; n > 0 {
-		row("skipped", "%s rows before stream.from_event_time", display.Count(n))
+		row("skipped", "%s rows before stream.from_event_time or the end of the history", display.Count(n))
 	}
 	if st.BadRows == 0 {
 		return

@@ -42,7 +42,8 @@ start would drop anything, the command lists it and requires --yes.
 
 On the same stream, training continues where the snapshot ends, or at later stream.offsets. Rows
 that are skipped this way, or that the stream no longer holds, count as dropped. On another stream,
-stream.from must say where to begin.`,
+stream.from must say where to begin. If that stream continues the snapshot's, its windows are
+carried over, and rows that both have are trained once. See docs/guide/history.md.`,
 		Example: `  tidemill submit job.yaml --watch
   tidemill submit fraud.sql
   tidemill submit large-payments.sql

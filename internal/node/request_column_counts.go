@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/route"
 	"github.com/tidemill/tidemill/internal/quality/skew"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/pipe"
@@ -37,6 +38,14 @@ func (n *Node) publishServingInputCounts(ctx context.Context, s *serving.Server)
 // listPipes returns the pipes of the cluster. It works on nodes without the trainer role.
 func (n *Node) listPipes(ctx context.Context) ([]wire.PipeStatus, error) {
 	return pipe.New(pipe.Config{Records: n.records, Sessions: n.sessions}).List(ctx)
+}
+
+// specOfJob returns the spec in a job's record. It works on nodes without the trainer role.
+func (n *Node) specOfJob(ctx context.Context, job string) (*tidemill.Spec, error) {
+	ctx, cancel := context.WithTimeout(ctx, storeWait)
+	defer cancel()
+	a, err := jobrecord.Read(ctx, n.records, job)
+	return &a.Spec, err
 }
 
 // specWithUpstreamPipes adds the pipes that fill a job's topic to a spec that does not list them.

@@ -43,6 +43,16 @@ func DropDuplicateRows(rows arrow.RecordBatch) arrow.RecordBatch {
 	return array.NewRecordBatch(WithoutDuplicateCountColumn(kept.Schema()), slices.Delete(slices.Clone(kept.Columns()), at[0], at[0]+1), kept.NumRows())
 }
 
+// RowsWithTime returns the rows that have an event time for which is returns true, in ascending order.
+func RowsWithTime(c *Clock, rows arrow.RecordBatch, is func(ms int64) bool) (found []BadRow) {
+	for i, ms := range c.Times(nil, rows) {
+		if ms != NoTime && is(ms) {
+			found = append(found, BadRow{Row: i})
+		}
+	}
+	return found
+}
+
 // appendSkippedRows appends to bad the duplicate rows and the rows before stream.from_event_time.
 func (p *Plan) appendSkippedRows(bad []BadRow, rows arrow.RecordBatch) []BadRow {
 	if p.dedup {

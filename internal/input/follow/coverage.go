@@ -47,7 +47,14 @@ func (f *WindowFollower) Coverage(ctx context.Context) (windowed.Coverage, error
 			c.Restored = latest[len(latest)-1]
 		}
 	}
-	if begins != math.MaxInt64 {
+	if l.history != nil {
+		c.Present = max(c.Present, l.history.Until-1)
+		if f.restored {
+			c.Expired = c.Present
+		} else {
+			c.Unread = max(c.Unread, f.historySince)
+		}
+	} else if begins != math.MaxInt64 {
 		c.Begins = begins
 	}
 	return c, nil

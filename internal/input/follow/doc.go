@@ -7,5 +7,6 @@
 //	for piece, err := range f.Read(ctx, end, 4096) { … }
 //
 // [JobTopic.RestoreFollower] starts from the job's newest snapshot at or before the cut. Without one it starts a window earlier, by the
-// event times in the rows. [OpenEventTopic] opens the topic that replicas follow instead, and applies the job's pipes to it.
+// event times in the rows, if necessary in the topic of the job's history.
+// [OpenEventTopic] opens the topic that replicas follow instead, and applies the job's pipes to it.
 package follow

@@ -25,12 +25,19 @@ type JobTopic struct {
 	kafka bool                    // whether the topic is in Kafka
 	route *route.CompiledPipeline // the pipes between the topic and the job's own; nil if there are none
 
+	history *tidemill.History // the topic from which windows continue; nil if there is none
+	stream  source.Stream     // the stream in which to open it; nil if it is not known
+
 	probes map[topicPosition]int64 // the event times that Seek has read
 }
 
 // NewJobTopic returns the JobTopic of the open topic that a job trains on.
 func NewJobTopic(topic source.Topic, info source.Info, s *tidemill.Spec) *JobTopic {
-	return &JobTopic{Topic: topic, Info: info, spec: s, own: true, kafka: s.Stream.Kafka != nil}
+	l := &JobTopic{Topic: topic, Info: info, spec: s, own: true, kafka: s.Stream.Kafka != nil}
+	if info.Name == s.Stream.Topic { // a pipe may apply the job's windows to another topic
+		l.history = continuedHistory(s)
+	}
+	return l
 }
 
 // Open opens the topic that a job trains on. The caller closes JobTopic.Topic.
@@ -44,7 +51,7 @@ func OpenTopicByName(ctx context.Context, stream source.Stream, s *tidemill.Spec
 	if name == s.Stream.Topic {
 		return Open(ctx, stream, s)
 	}
-	return openJobTopic(ctx, stream, s, &tidemill.StreamSpec{Topic: name}, false)
+	return openJobTopic(ctx, stream, withStream(s, tidemill.StreamSpec{Topic: name}), &tidemill.StreamSpec{Topic: name}, false)
 }
 
 // HasSeparateEventTopic reports whether replicas compute a job's windows from another topic than the job's own.
@@ -108,7 +115,7 @@ func openJobTopic(ctx context.Context, stream source.Stream, s *tidemill.Spec, a
 		topic.Close()
 		return nil, err
 	}
-	return &JobTopic{Topic: topic, Info: info, spec: s, own: own, kafka: at.Kafka != nil}, nil
+	return &JobTopic{Topic: topic, Info: info, spec: s, own: own, kafka: at.Kafka != nil, history: continuedHistory(s), stream: stream}, nil
 }
 
 // IsTrainingTopic reports whether the topic is the one that the job trains on.

@@ -24,12 +24,12 @@ type WindowSnapshot struct {
 // offsets are ignored. ReadWindowsFromSnapshot returns nil if no suitable snapshot remains. If merged is set, it reads the aggregates
 // over the merged log of all partitions, instead of those of each partition.
 func ReadWindowsFromSnapshot(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Plan, merged bool, until tidemill.Cut) (*WindowSnapshot, error) {
-	return readWindows(ctx, Start{Store: b, Job: job, At: until}, plan, merged)
+	return readWindows(ctx, Start{Store: b, Job: job, At: until}, "", plan, merged)
 }
 
 // readWindows implements ReadWindowsFromSnapshot. It searches backwards from start.Snapshot if that still exists, and otherwise
-// from the newest snapshot.
-func readWindows(ctx context.Context, start Start, plan *windowed.Plan, merged bool) (*WindowSnapshot, error) {
+// from the newest snapshot. Unless topic is empty, it ignores the snapshots of other topics.
+func readWindows(ctx context.Context, start Start, topic string, plan *windowed.Plan, merged bool) (*WindowSnapshot, error) {
 	b, until := start.Store, start.At
 	if snapshot.CheckName("job", start.Job) != nil {
 		return nil, nil
@@ -48,6 +48,7 @@ func readWindows(ctx context.Context, start Start, plan *windowed.Plan, merged b
 	for err == nil && m != nil {
 		cut := m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins)
 		fits := len(cut) == 1 || merged == (m.Spec.Train.Lanes > 0)
+		fits = fits && (topic == "" || topic == m.StreamTopic)
 		if fits && (until == nil || slices.Equal(until, until.Max(cut))) && hasAggregates(m, plan) {
 			past, perr := readWindowSnapshot(ctx, b, m, cut, plan)
 			if perr == nil || !isSnapshotLost(perr) {

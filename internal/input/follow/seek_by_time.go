@@ -87,7 +87,11 @@ func (l *JobTopic) searchBackfill(ctx context.Context, plan *windowed.Plan, p in
 // Seek returns a cut shortly before the rows whose event time is at least ms, in Unix milliseconds. It assumes that
 // times rise within each partition, apart from a minority of rows.
 func (l *JobTopic) Seek(ctx context.Context, plan *windowed.Plan, ms int64) (tidemill.Cut, error) {
-	cut, clock := l.Info.First.Clone(), l.EventTimeReader(plan)
+	return l.seek(ctx, l.EventTimeReader(plan), ms)
+}
+
+func (l *JobTopic) seek(ctx context.Context, clock *feature.Clock, ms int64) (tidemill.Cut, error) {
+	cut := l.Info.First.Clone()
 	for p, end := range l.Info.Next {
 		for high := end; high-cut[p] > clockRows; {
 			middle := cut[p] + (high-cut[p])/2

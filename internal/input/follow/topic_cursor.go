@@ -9,8 +9,10 @@ import (
 	"math"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/input/route"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
@@ -27,6 +29,8 @@ type Cursor struct {
 	log    *JobTopic
 	merged bool       // whether partitions must be merged by time
 	run    *route.Run // nil if the log has no pipes
+	// copies reads the event times by which the rows of the job's history are left out. It is nil if the log has no such rows.
+	copies *feature.Clock
 }
 
 // A TopicBatch is a batch of one partition, or of the merged log. If the log has pipes, it holds the rows that they will
@@ -38,11 +42,14 @@ type TopicBatch struct {
 }
 
 // Cursor returns a Cursor at the given position. With merge it returns the rows of all partitions in time order, and
-// otherwise only each partition in its own order.
+// otherwise only each partition in its own order. It leaves out the rows that the job's history has.
 func (l *JobTopic) Cursor(from tidemill.Cut, merge bool) *Cursor {
 	c := &Cursor{Next: from.Clone(), log: l, merged: merge}
 	if l.route != nil {
 		c.run = l.route.Start()
+	}
+	if l.history != nil && (l.history.Overlaps || !l.own) {
+		c.copies = l.clock()
 	}
 	return c
 }
@@ -61,6 +68,10 @@ func (c *Cursor) Read(ctx context.Context, to tidemill.Cut, most int) iter.Seq2[
 				if p.Rows, err = c.run.Apply(p.Rows); err != nil {
 					return false, err
 				}
+				defer p.Rows.Release()
+			}
+			if c.copies != nil {
+				p.Batch = windowed.DropFromBatch(p.Batch, feature.RowsWithTime(c.copies, p.Rows, c.log.IsInHistory))
 				defer p.Rows.Release()
 			}
 			return yield(p, nil), nil

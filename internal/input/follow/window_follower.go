@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // Start describes the state that JobTopic.RestoreFollower prepares.
@@ -16,6 +17,8 @@ type Start struct {
 	// Store holds the snapshots of the job named Job. If it is nil, the state is computed from the topic alone.
 	Store *blob.Bucket
 	Job   string
+	// Stream holds the topic of the job's history. It is needed only for a JobTopic from NewJobTopic.
+	Stream source.Stream
 	// Snapshot is the number of that job's snapshot at At, if the caller knows it. It saves the search for one.
 	Snapshot int64
 	// At is the position from which rows need complete windows. nil means the end of the topic.
@@ -40,6 +43,8 @@ type WindowFollower struct {
 	Pages []*windowed.Pages
 	// Incomplete is set if the topic no longer holds rows that the windows may need.
 	Incomplete bool
+	// LacksHistory is set if some of these rows belong to the topic of the job's history.
+	LacksHistory bool
 	// Gaps has, by partition, the offset that follows the last such rows. See JobTopic.WindowsReachGap.
 	Gaps map[int]int64
 	// Appended is the append time of the newest row that Add has added, or zero.
@@ -47,6 +52,8 @@ type WindowFollower struct {
 
 	plan     *windowed.Plan
 	restored bool // whether the pages come from a snapshot
+	// historySince is the event time from which the rows of the job's history were read, if there is one and no snapshot.
+	historySince int64
 }
 
 // NewEmptyFollower returns a WindowFollower at the given position whose windows are empty. The argument merge is as Start.Merge.
@@ -60,11 +67,16 @@ func (l *JobTopic) NewEmptyFollower(plan *windowed.Plan, at tidemill.Cut, merge 
 	return f
 }
 
-// RestoreFollower returns a WindowFollower at a position from which the windows of plan become complete by start.At.
+// RestoreFollower returns a WindowFollower at a position from which the windows of plan become complete by start.At. The
+// position lies beyond start.At only if the job's history has the rows in between.
 func (l *JobTopic) RestoreFollower(ctx context.Context, plan *windowed.Plan, start Start) (*WindowFollower, error) {
 	f := l.NewEmptyFollower(plan, nil, start.Merge)
 	if start.Store != nil && l.own {
-		past, err := readWindows(ctx, start, plan, l.spec.Train.Lanes > 0)
+		search := start
+		if l.history != nil && start.At != nil { // the job's first snapshot also serves the copies before it
+			search.At = start.At.Max(l.history.Cut)
+		}
+		past, err := readWindows(ctx, search, l.spec.Stream.Topic, plan, l.spec.Train.Lanes > 0)
 		if err != nil {
 			return nil, err
 		}
@@ -79,7 +91,10 @@ func (l *JobTopic) RestoreFollower(ctx context.Context, plan *windowed.Plan, sta
 		}
 		f.Pages = f.Pages[:1]
 	}
-	return f, f.Resume(ctx, l, start)
+	if err := f.Resume(ctx, l, start); err != nil || f.restored {
+		return f, err
+	}
+	return f, f.addHistory(ctx, start)
 }
 
 // Resume continues with a newly opened JobTopic of the same topic. It adds the partitions that f does not have yet, as

@@ -48,7 +48,7 @@ func (p *Plan) SourceColumnNames() []string {
 // are needed to decide how.
 func (p *Plan) listPagesForEarlierLaneRows(a *Asked, rows arrow.RecordBatch) error {
 	e := &a.earlier
-	rows = feature.DropRows(rows, p.RowsSkippedByWindows(rows))
+	rows = feature.DropRows(rows, p.rowsSkippedInLog(rows))
 	defer rows.Release()
 	if err := p.extractInputs(&e.batchState, rows); err != nil {
 		return err

@@ -80,26 +80,36 @@ func sortAndDedupRows(bad []feature.BadRow) []feature.BadRow {
 }
 
 // Follow adds a batch from the log to m, and returns its rows with their windowed aggregates. Unlike Plan.Batch, it
-// first drops the rows that Ignored returns. Follow releases the rows of b, even if it fails.
+// first drops the rows that RowsSkippedByWindows or RowsInHistory returns. Follow releases the rows of b, even if it fails.
 func (p *Plan) Follow(m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
-	rows := b.Rows
-	defer func() { rows.Release() }()
-	if bad := p.RowsSkippedByWindows(rows); len(bad) > 0 {
-		offsets, next := make([]int64, 0, rows.NumRows()), 0
-		for i := range int(rows.NumRows()) {
-			if next < len(bad) && bad[next].Row == i {
-				next++
-			} else {
-				offsets = append(offsets, b.Offset(i))
-			}
-		}
-		good := feature.DropRows(rows, bad)
-		rows.Release()
-		rows, b.Offsets = good, offsets
+	defer b.Rows.Release()
+	good := DropFromBatch(b, p.rowsSkippedInLog(b.Rows))
+	defer good.Rows.Release()
+	out, err := good, error(nil)
+	out.Rows, err = p.Batch(m, good.Rows)
+	return out, err
+}
+
+// rowsSkippedInLog returns the rows of the job's topic that windows do not read, in ascending order.
+func (p *Plan) rowsSkippedInLog(rows arrow.RecordBatch) []feature.BadRow {
+	return sortAndDedupRows(append(p.RowsSkippedByWindows(rows), p.RowsInHistory(rows)...))
+}
+
+// DropFromBatch returns b without the rows in bad, which is in ascending order. The caller releases the rows of both batches.
+func DropFromBatch(b tidemill.Batch, bad []feature.BadRow) tidemill.Batch {
+	out := b
+	if out.Rows = feature.DropRows(b.Rows, bad); len(bad) == 0 {
+		return out
 	}
-	var err error
-	b.Rows, err = p.Batch(m, rows)
-	return b, err
+	out.Offsets = make([]int64, 0, out.Rows.NumRows())
+	for i := range int(b.Rows.NumRows()) {
+		if len(bad) > 0 && bad[0].Row == i {
+			bad = bad[1:]
+		} else {
+			out.Offsets = append(out.Offsets, b.Offset(i))
+		}
+	}
+	return out
 }
 
 // Note adds rows from the log to m without returning their aggregates. It skips the rows that Ignored returns.

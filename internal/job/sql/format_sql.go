@@ -75,6 +75,7 @@ func jobSemanticHash(s *tidemill.Spec) string {
 	c.Features = slices.Clone(s.Features)
 	readCopiesDirectly(&c)
 	c.Choice, c.Ignore, c.Stream.Events, c.Stream.Pipes, c.Stream.Lookups, c.CPUReason = nil, nil, "", nil, nil, ""
+	c.Stream.History = nil
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
 	}

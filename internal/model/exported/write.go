@@ -70,7 +70,7 @@ func Write(ctx context.Context, w io.Writer, b *blob.Bucket, m *snapshot.Version
 	if err := replaceRows(ctx, replaced, b, m); err != nil {
 		return cmp.Or(snapshot.CheckNotRetired(ctx, b, m.Version.Model, m.Version.Number), err)
 	}
-	m.Spec.Stream.Kafka = nil // these settings refer to data outside the exported file
+	m.Spec.Stream.Kafka, m.Spec.Stream.History = nil, nil // these settings refer to data outside the exported file
 	m.Spec.Choice = withoutNotes(m.Spec.Choice)
 	dir, err := snapshot.VersionPrefix(m.Version.Model, m.Version.Number)
 	if err != nil {

@@ -69,6 +69,8 @@ type TargetJob struct {
 	Begin   tidemill.Cut
 	Says    bool
 	Offsets bool // whether the spec gives Begin as explicit offsets
+	// Seam is set if the topic is another than the snapshot's, and the rows of both have event times.
+	Seam *Seam
 }
 
 // Plan describes how each part of the snapshot is treated. It depends only on the arguments of New.
@@ -81,6 +83,8 @@ type Plan struct {
 	identity     string // identity of the new job's topic
 	sameStream   bool
 	begin        tidemill.Cut
+	readFrom     tidemill.Cut // see ReadFrom
+	history      *tidemill.History
 	tables       []int // index of the new table for each old table; -1 if it is dropped
 	tensors      []tensorValueSource
 	keepSparse   []bool // whether optimizer state is kept, indexed by old table
@@ -103,6 +107,7 @@ type tensorValueSource struct {
 // New compares the snapshot with the new job and returns the plan for the warm start.
 func New(from Source, to TargetJob) *Plan {
 	p := &Plan{from: from.Model, to: to.Model, topic: to.Topic, identity: to.Identity, same: map[string]bool{}, places: map[int][]int{}}
+	p.sameStream = from.Topic == to.Topic && from.Identity == to.Identity
 	p.planStartPosition(from, to)
 	p.checkSameLabel()
 	p.planFeatures(from.Retired)
@@ -165,7 +170,6 @@ func (p *Plan) addDiscardDecision(what, why string, args ...any) {
 // planStartPosition decides where the new job begins to read.
 func (p *Plan) planStartPosition(from Source, to TargetJob) {
 	const what = "position"
-	p.sameStream = from.Topic == to.Topic && from.Identity == to.Identity
 	if !p.sameStream {
 		p.begin = to.Begin.Clone()
 		why := fmt.Sprintf("topic %s differs from the snapshot's topic, %s", to.Topic, from.Topic)
@@ -176,9 +180,11 @@ func (p *Plan) planStartPosition(from Source, to TargetJob) {
 			p.addDecision(Refused, what, "%s; say with stream.from where to begin, earliest or latest", why)
 			return
 		}
+		p.planSwitch(from, to)
 		p.addDecision(Initialised, what, "%s; training begins at offsets %v", why, []int64(p.begin))
 		return
 	}
+	p.history = from.Model.Spec.Stream.History
 	p.begin = from.Cut.Clone()
 	for i := len(p.begin); i < len(to.First); i++ {
 		p.begin = append(p.begin, to.First[i]) // partitions added after the snapshot start at their first row

@@ -20,23 +20,30 @@ type windowCarryOverPlan struct {
 
 // planWindows decides which windowed aggregates are carried over and which are backfilled.
 func (p *Plan) planWindows(from Source, to TargetJob) {
-	if p.dropPages = !p.sameStream || p.to.Memory == nil; p.dropPages {
-		return // on a different stream, the job fills its aggregates by starting one window earlier
+	if p.dropPages = p.to.Memory == nil || (!p.sameStream && p.readFrom == nil); p.dropPages {
+		return // the job fills any aggregates by starting one window earlier
 	}
 	names, all := p.to.Memory.Lacks(p.from.Memory)
 	// A job that merges its partitions into one log (train.lanes > 0) has one state of the windowed aggregates for all
 	// partitions. Any other job has one per partition.
-	if len(from.Cut) > 1 && (p.from.Spec.Train.Lanes > 0) != (p.to.Spec.Train.Lanes > 0) {
-		names, all = p.to.Memory.Made(), true
+	wasMerged := p.from.Spec.Train.Lanes > 0
+	isUnfit := len(from.Cut) > 1 && wasMerged != (p.to.Spec.Train.Lanes > 0)
+	if !p.sameStream {
+		isUnfit = (len(from.Cut) > 1 && !wasMerged) || len(p.changedColumns()) > 0
 	}
-	for i, was := range from.Cut {
-		if to.Offsets && p.begin[i] > was { // the snapshot's aggregates do not include the rows that the new job skips
-			names, all = p.to.Memory.Made(), true
-		}
+	for i, was := range from.Cut { // the snapshot's aggregates do not include the rows that the new job skips
+		isUnfit = isUnfit || (p.sameStream && to.Offsets && p.begin[i] > was)
+	}
+	if isUnfit {
+		names, all = p.to.Memory.Made(), true
 	}
 	p.dropPages = all
 	if len(names) == 0 {
-		p.addDecision(Carried, "windowed aggregates", "")
+		why := ""
+		if !p.sameStream {
+			why = "they hold the rows of topic " + from.Topic + " up to " + formatTime(to.Seam.Newest)
+		}
+		p.addDecision(Carried, "windowed aggregates", "%s", why)
 		return
 	}
 	s := *p.to.Spec
@@ -46,7 +53,14 @@ func (p *Plan) planWindows(from Source, to TargetJob) {
 		p.addDecision(Refused, "windowed aggregates", "%v", err)
 		return
 	}
-	p.addDecision(Initialised, "windowed aggregates "+strings.Join(names, ", "), "computed from the rows of the last %s before the snapshot", p.backfill.Reach())
+	what := "windowed aggregates " + strings.Join(names, ", ")
+	if !p.sameStream {
+		if why := to.Seam.whyHistoryFails(p.backfill); why != "" {
+			p.addDecision(Dropped, what, "they lack the rows up to %s, because %s", formatTime(to.Seam.Newest), why)
+			return
+		}
+	}
+	p.addDecision(Initialised, what, "computed from the rows of the last %s before the snapshot", p.backfill.Reach())
 }
 
 // WindowsToBackfill returns the plan of the windowed aggregates that the snapshot lacks, or nil if it has them all. The caller

@@ -136,7 +136,7 @@ func (h *History) WithPastValues(ctx context.Context, given arrow.RecordBatch, j
 	times, oldest := h.eventTimes(converted), -1
 	past = make([]bool, given.NumRows())
 	for i, ms := range times {
-		past[i] = ms != feature.NoTime && ms <= newest
+		past[i] = ms != feature.NoTime && (ms <= newest || h.events.IsInHistory(ms))
 		if past[i] && (oldest < 0 || ms < times[oldest]) {
 			oldest = i
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/windowed"
@@ -53,22 +54,14 @@ func (s *pastSearch) scan(ctx context.Context, l *OpenedTopic, plan *windowed.Pl
 	if len(p.columns) == 0 {
 		return nil
 	}
-	from, err := l.Seek(ctx, plan, s.times[s.oldest]-s.replay.Spec.Time.MaxOutOfOrder.Milliseconds())
-	if err != nil {
-		return err
-	}
-	follower, err := s.replay.restoreWindows(ctx, l, plan, from, 0)
-	if err != nil {
-		return err
-	}
-	if err := s.checkRetained(ctx, l, plan, follower.Gaps); err != nil {
-		return err
-	}
-	p.pages = follower.Pages[0]
 	defer p.release()
-	err = visitUpToCut(ctx, follower.Cursor, l.Info.Next, func(batch arrow.RecordBatch) error {
+	add := func(batch arrow.RecordBatch) error {
 		return visitExceptBadRows(batch, plan.RowsSkippedByWindows(batch), p.add)
-	})
+	}
+	follower, err := p.start(ctx, l, add)
+	if err == nil {
+		err = visitUpToCut(ctx, follower.Cursor, l.Info.Next, add)
+	}
 	if err != nil && !errors.Is(err, errAllFound) {
 		return err
 	}
@@ -80,6 +73,39 @@ func (s *pastSearch) scan(ctx context.Context, l *OpenedTopic, plan *windowed.Pl
 		return err
 	}
 	return p.checkUnbounded(l)
+}
+
+// start sets p.pages, and returns a follower whose position precedes the oldest event. If that event lies in the job's history, start
+// passes the rows of the history to add, and returns its error together with the follower.
+func (p *topicPass) start(ctx context.Context, l *OpenedTopic, add rowset.Visitor) (*follow.WindowFollower, error) {
+	lateness, at := p.replay.Spec.Time.MaxOutOfOrder, p.times[p.oldest]
+	if l.IsInHistory(at) {
+		follower := l.NewEmptyFollower(p.plan, l.Info.First, true)
+		p.pages = follower.Pages[0]
+		complete, err := l.ScanHistory(ctx, p.plan, at-follow.BackfillSpan(p.plan.Longest(), lateness).Milliseconds(), 0, add)
+		if err == nil && !complete {
+			err = errHistoryGone(at)
+		}
+		return follower, err
+	}
+	from, err := l.Seek(ctx, p.plan, at-lateness.Milliseconds())
+	if err != nil {
+		return nil, err
+	}
+	follower, err := p.replay.restoreWindows(ctx, l, p.plan, from, 0)
+	if err != nil {
+		return nil, err
+	}
+	if follower.LacksHistory {
+		return nil, errHistoryGone(at)
+	}
+	p.pages = follower.Pages[0]
+	return follower, p.checkRetained(ctx, l, p.plan, follower.Gaps)
+}
+
+func errHistoryGone(at int64) error {
+	return tidemill.Invalid("the event of %s cannot get the values that it had: the topic of the job's history lacks rows or columns for its windows",
+		adviceForDroppedRows, formatTime(at))
 }
 
 func (s *pastSearch) newPass(l *OpenedTopic, plan *windowed.Plan) *topicPass {

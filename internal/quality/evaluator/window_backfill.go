@@ -82,20 +82,21 @@ func (h *windowBackfill) aggregatesBefore(ctx context.Context) (*windowed.Pages,
 	if err != nil {
 		return nil, err
 	}
-	if dropped := l.Info.First.Rows(); dropped > 0 && start.Rows() == dropped {
+	isRestored := false
+	if dropped := l.Info.First.Rows(); (dropped > 0 || l.HasHistory()) && start.Rows() == dropped && !l.IsInHistory(begin) {
 		until, oldest, err := h.firstOffsetsAt(ctx, begin)
 		if err != nil {
 			return nil, err
 		}
-		if oldest > begin-h.plan.Longest().Milliseconds() { // a snapshot may hold the rows that the topic has dropped
+		if oldest > begin-h.plan.Longest().Milliseconds() { // a snapshot may hold the rows that the topic lacks
 			f, err := r.restoreWindowFollower(ctx, l, h.plan, until, 0)
 			if err != nil {
 				return nil, err
 			}
-			pages, start = f.Pages[0], f.Next
+			pages, start, isRestored = f.Pages[0], f.Next, true
 		}
 	}
-	return pages, r.scanBetweenCuts(ctx, l, start, l.Info.Next, func(batch arrow.RecordBatch) error {
+	add := func(batch arrow.RecordBatch) error {
 		return visitExceptBadRows(batch, h.plan.RowsSkippedByWindows(batch), func(batch arrow.RecordBatch) error {
 			var bad []feature.BadRow
 			for i, ms := range h.plan.Times(nil, batch) {
@@ -108,7 +109,17 @@ func (h *windowBackfill) aggregatesBefore(ctx context.Context) (*windowed.Pages,
 			}
 			return visitExceptBadRows(batch, bad, func(batch arrow.RecordBatch) error { return h.note(pages, batch) })
 		})
-	})
+	}
+	if !isRestored {
+		complete, err := l.ScanHistory(ctx, h.plan, since, 0, add)
+		if err != nil {
+			return nil, err
+		}
+		if !complete {
+			r.AddNote("the topic of the job's history lacks rows or columns, so windows that reach back to it are incomplete")
+		}
+	}
+	return pages, r.scanBetweenCuts(ctx, l, start, l.Info.Next, add)
 }
 
 // note adds rows of the topic to pages. The events that precede a label join lack the keys that only windows over the label read. These

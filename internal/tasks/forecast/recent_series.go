@@ -90,7 +90,7 @@ func ReadRecent(ctx context.Context, topic *follow.JobTopic, s *tidemill.Spec, o
 	from, upTo := probes.cutBefore(probes.newest()-back), int64(math.MaxInt64)
 	for {
 		r := &Recent{spec: s, schema: topic.Info.Schema, layout: layout, plan: plan, whole: slices.Equal(from, topic.Info.First)}
-		err := r.read(ctx, topic, from, upTo, o)
+		err := r.read(ctx, topic, from, upTo, lookback, o)
 		if err != nil {
 			return nil, err
 		}
@@ -142,8 +142,9 @@ type recentReader struct {
 	keptRows int
 }
 
-// read fills r from the rows between a cut and the end of the topic.
-func (r *Recent) read(ctx context.Context, topic *follow.JobTopic, from tidemill.Cut, upTo int64, o RecentOptions) (err error) {
+// read fills r from the rows between a cut and the end of the topic. The whole topic includes the last lookback milliseconds of the
+// job's history.
+func (r *Recent) read(ctx context.Context, topic *follow.JobTopic, from tidemill.Cut, upTo, lookback int64, o RecentOptions) (err error) {
 	w := &recentReader{Recent: r, upTo: upTo, byKey: map[uint64]*recentSeries{}}
 	if o.Labels {
 		w.chartSteps = min(chartSpans*r.layout.LongWindowSteps(), mostChartSteps)
@@ -157,6 +158,11 @@ func (r *Recent) read(ctx context.Context, topic *follow.JobTopic, from tidemill
 	w.chooseColumns(o.Inputs)
 	r.steps, r.varying, r.differ = map[int64]stepTime{}, map[string]bool{}, map[string]bool{}
 
+	if r.whole && topic.HasHistory() {
+		if _, err := topic.ScanHistory(ctx, r.plan, r.spec.Stream.History.Until-lookback, 0, w.add); err != nil {
+			return err
+		}
+	}
 	for piece, err := range topic.Cursor(from, false).Read(ctx, topic.Info.Next, readBatchRows) {
 		if err == nil && piece.Rows.NumRows() > 0 {
 			err = w.add(piece.Rows)

@@ -45,15 +45,23 @@ func (r *Reader) restoreOwnJobWindows(ctx context.Context, topic source.Topic, i
 
 // restoreWindows prepares to compute a job's windowed aggregates for the rows that start at the given offsets.
 func (r *Reader) restoreWindows(ctx context.Context, l *follow.JobTopic, job string, plan *windowed.Plan, from tidemill.Cut) (*follow.WindowFollower, error) {
-	start := follow.Start{Store: r.cfg.Bucket, Job: job, At: from}
+	start := follow.Start{Store: r.cfg.Bucket, Job: job, Stream: r.cfg.Source, At: from}
 	if job == r.Job && slices.Equal(from, r.known.cut) {
 		start.Snapshot = r.known.number
 	}
 	f, err := l.RestoreFollower(ctx, plan, start)
-	if err == nil && f.Incomplete {
+	if err != nil {
+		return nil, err
+	}
+	if f.Incomplete {
 		r.cfg.Logger.Warn("retention has dropped rows that windowed aggregates may need", "topic", l.Info.Name)
 	}
-	return f, err
+	if l.HasHistory() { // the gate needs consecutive batches, even of the rows that the job's history has
+		for p := range min(len(from), len(f.Next), len(l.Info.First)) {
+			f.Next[p] = min(f.Next[p], max(from[p], l.Info.First[p]))
+		}
+	}
+	return f, nil
 }
 
 // OtherJobWindows computes the windowed columns of another job on the same topic. The zero value is ready to use.
