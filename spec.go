@@ -144,7 +144,7 @@ type StreamSpec struct {
 
 // History is the topic that a job's windows counted before a warm start took the job to its present topic.
 type History struct {
-	Stream   StreamSpec `json:"stream"`
+	Stream   StreamSpec `json:"stream"`             // zero if the topic could not be read at the warm start
 	Identity string     `json:"identity,omitempty"` // changes if the topic is recreated
 	// Until is an event time in Unix milliseconds. Windows count the history's rows before it. If it is 0, they count none.
 	Until int64 `json:"until_ms,omitempty"`

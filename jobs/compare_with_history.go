@@ -53,22 +53,20 @@ func (svc *Service) compareWithHistory(ctx context.Context, live *follow.JobTopi
 		s.Newest = m.WatermarkMS + m.Spec.Time.MaxOutOfOrder.Milliseconds()
 	}
 	s.since = s.Newest + 1
-	if events, err := svc.openPendingEvents(ctx, s.spec); err != nil {
-		return nil, err
-	} else if events != nil {
-		defer events.Topic.Close()
-		s.live = events
-	}
-	old, err := live.OpenHistory(ctx, svc.cfg.Source, &s.History)
+	events, err := svc.openPendingEvents(ctx, s.spec)
 	if err != nil {
 		return nil, err
 	}
-	if old != nil {
-		defer old.Topic.Close()
-		old.Info.Next = old.ClampCutToStoredRows(topicCutOfSnapshot(m))
-		if err := s.readEndOfHistory(ctx, old); err != nil {
-			return nil, err
-		}
+	if events != nil {
+		defer events.Topic.Close()
+		s.live = events
+	}
+	unread := *s
+	if err := s.readHistory(ctx, svc.cfg.Source, live, topicCutOfSnapshot(m)); err != nil { // a job may be leaving a broken topic
+		svc.log.Warn("the topic of a warm start's snapshot cannot be read", "topic", m.StreamTopic, "err", err)
+		*s = unread
+		clear(s.known)
+		s.History.Stream = tidemill.StreamSpec{}
 	}
 	if s.Newest == feature.NoTime {
 		return nil, nil
@@ -102,6 +100,17 @@ func (svc *Service) openPendingEvents(ctx context.Context, s *tidemill.Spec) (*f
 		return nil, nil
 	}
 	return l, err
+}
+
+// readHistory reads the end of the history before a cut, unless its topic is gone. own is the job's topic.
+func (s *seamSurvey) readHistory(ctx context.Context, stream source.Stream, own *follow.JobTopic, cut tidemill.Cut) error {
+	old, err := own.OpenHistory(ctx, stream, &s.History)
+	if old == nil {
+		return err
+	}
+	defer old.Topic.Close()
+	old.Info.Next = old.ClampCutToStoredRows(cut)
+	return s.readEndOfHistory(ctx, old)
 }
 
 // readEndOfHistory finds the history's newest time, and notes the identities of its last rows.
@@ -214,7 +223,8 @@ func (s *seamSurvey) describeTopic(ctx context.Context, begin tidemill.Cut) erro
 	if err == nil && len(starts) == 0 { // the job starts at the topic's end
 		starts, err = s.timesAt(ctx, l, follow.MoveOffsetsBack(first, begin, int64(2*len(begin))), 1)
 	}
-	if s.Start = s.Oldest; len(starts) > 0 {
+	s.Start = s.Oldest
+	if len(starts) > 0 {
 		s.Start = slices.Min(starts)
 	}
 	if at, notTime := time.Parse(time.RFC3339, s.spec.Stream.FromEventTime); notTime == nil {

@@ -31,7 +31,7 @@ func (v *version) topicsShownBy(output string) []string {
 	topics = slices.Clone(topics)
 	for s := &windows.spec.Stream; ; s = &s.History.Stream {
 		topics = append(topics, cmp.Or(s.Follow, s.Topic))
-		if s.History == nil || s.History.Until == 0 {
+		if s.History == nil || s.History.Until == 0 || s.History.Stream.Topic == "" {
 			return topics
 		}
 	}

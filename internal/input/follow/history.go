@@ -83,6 +83,9 @@ func (l *JobTopic) IsInHistory(ms int64) bool { return l.history != nil && ms < 
 // OpenHistory opens the topic that l had before the job's warm start. It returns nil if that topic is gone, or has no event times. The
 // caller closes JobTopic.Topic.
 func (l *JobTopic) OpenHistory(ctx context.Context, stream source.Stream, h *tidemill.History) (old *JobTopic, err error) {
+	if h.Stream.Topic == "" {
+		return nil, nil
+	}
 	s := withStream(l.spec, h.Stream)
 	s.Train.Lanes = 0 // the job's order of rows is that of its own topic
 	if l.own {
@@ -105,12 +108,7 @@ func (l *JobTopic) OpenHistory(ctx context.Context, stream source.Stream, h *tid
 
 // clock returns the reader of the event times in the rows that a Cursor returns, or nil if they have none.
 func (l *JobTopic) clock() *feature.Clock {
-	for _, name := range rowset.TimeColumns(l.spec) {
-		if !l.Schema().HasField(name) {
-			return nil
-		}
-	}
-	if l.spec.Time.Column == "" {
+	if slices.ContainsFunc(rowset.TimeColumns(l.spec), func(name string) bool { return !l.Schema().HasField(name) }) {
 		return nil
 	}
 	return feature.NewEventTimeReader(l.spec, l.Schema())

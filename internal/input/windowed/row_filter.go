@@ -85,9 +85,9 @@ func (p *Plan) Follow(m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
 	defer b.Rows.Release()
 	good := DropFromBatch(b, p.rowsSkippedInLog(b.Rows))
 	defer good.Rows.Release()
-	out, err := good, error(nil)
-	out.Rows, err = p.Batch(m, good.Rows)
-	return out, err
+	with, err := p.Batch(m, good.Rows)
+	good.Rows = with
+	return good, err
 }
 
 // rowsSkippedInLog returns the rows of the job's topic that windows do not read, in ascending order.
@@ -98,7 +98,8 @@ func (p *Plan) rowsSkippedInLog(rows arrow.RecordBatch) []feature.BadRow {
 // DropFromBatch returns b without the rows in bad, which is in ascending order. The caller releases the rows of both batches.
 func DropFromBatch(b tidemill.Batch, bad []feature.BadRow) tidemill.Batch {
 	out := b
-	if out.Rows = feature.DropRows(b.Rows, bad); len(bad) == 0 {
+	out.Rows = feature.DropRows(b.Rows, bad)
+	if len(bad) == 0 {
 		return out
 	}
 	out.Offsets = make([]int64, 0, out.Rows.NumRows())

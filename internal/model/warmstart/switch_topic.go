@@ -168,12 +168,11 @@ func (p *Plan) changedColumns() (names []string) {
 	return names
 }
 
-// whyHistoryFails returns the reason why the history cannot supply the rows for the windows of plan, or "" if it can.
-func (s *Seam) whyHistoryFails(plan *windowed.Plan) string {
-	topic := s.History.Stream.Topic
+// whyHistoryFails returns the reason why the history's topic cannot supply the rows for the windows of plan, or "" if it can.
+func (s *Seam) whyHistoryFails(topic string, plan *windowed.Plan) string {
 	switch {
 	case !s.IsReadable:
-		return "the snapshot's topic " + topic + " is gone"
+		return "the snapshot's topic " + topic + " cannot be read, or lacks the time column"
 	case len(s.Unusable(plan)) > 0:
 		return "topic " + topic + " lacks these columns, or has them with another type: " + strings.Join(s.Unusable(plan), ", ")
 	case s.HasLostRows && s.Begins > s.Newest-plan.Longest().Milliseconds():

@@ -55,7 +55,7 @@ func (p *Plan) planWindows(from Source, to TargetJob) {
 	}
 	what := "windowed aggregates " + strings.Join(names, ", ")
 	if !p.sameStream {
-		if why := to.Seam.whyHistoryFails(p.backfill); why != "" {
+		if why := to.Seam.whyHistoryFails(from.Topic, p.backfill); why != "" {
 			p.addDecision(Dropped, what, "they lack the rows up to %s, because %s", formatTime(to.Seam.Newest), why)
 			return
 		}
