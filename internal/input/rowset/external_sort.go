@@ -152,7 +152,10 @@ func (s *Sorter) lastWrittenTime() int64 {
 func (s *Sorter) Flush() error {
 	defer s.release()
 	slices.SortFunc(s.keys, func(a, b sortKey) int {
-		return cmp.Or(cmp.Compare(a.time, b.time), cmp.Compare(a.Batch, b.Batch), cmp.Compare(a.Row, b.Row))
+		if a.time != b.time {
+			return cmp.Compare(a.time, b.time)
+		}
+		return cmp.Or(cmp.Compare(a.Batch, b.Batch), cmp.Compare(a.Row, b.Row))
 	})
 	fit := rows.NewSchemaConverter(s.schema, nil)
 	for i, rec := range s.unsorted { // convert each batch once here instead of in every Gather

@@ -57,15 +57,16 @@ func (r *runner) findResumePointOfPart(ctx context.Context, rs *folder.Rows) err
 	} else if !in.hashed && in.part.Member != "" {
 		prefix = fmt.Sprintf("%s/%016x", r.cfg.ID, xxh3.HashString(in.part.Member))
 	}
-	if prefix != in.prefix && !r.wasEmpty {
-		err := r.findResumePoint(ctx, rs.File)
-		if isOwn := r.furthestAppendedInputRow() > 0 && !r.prefixes[in.prefix]; err != nil || isOwn {
-			r.prefixes[in.prefix] = true
-			return err
-		}
-	}
+	barePrefix, bareSettings := in.prefix, in.settings
 	in.prefix, in.settings = prefix, settings
 	err := r.findResumePoint(ctx, rs.File)
+	if err == nil && prefix != barePrefix && !r.wasEmpty && r.furthestAppendedInputRow() == 0 {
+		asPart, from, sums := *in, r.from, r.sums
+		in.prefix, in.settings = barePrefix, bareSettings
+		if err = r.findResumePoint(ctx, rs.File); r.furthestAppendedInputRow() == 0 || r.prefixes[in.prefix] {
+			*in, r.from, r.sums = asPart, from, sums
+		}
+	}
 	r.prefixes[in.prefix] = true
 	return err
 }

@@ -286,13 +286,19 @@ func OpenRows(name string, r io.Reader, opts Options) (Rows, error) {
 		if opts.Parquet == nil {
 			return nil, tidemill.Invalid("%s: this program does not read Parquet", "convert it to Arrow or csv", name)
 		}
+		info := statIfRegularFile(r)
+		if rs := opts.Spool.reopenParquet(name, info, opts); rs != nil {
+			return rs, nil
+		}
 		at, size, err := randomAccessReader(name, r, &opts)
 		if err != nil {
 			return nil, err
 		}
 		rs, err := opts.Parquet(name, at, size, opts)
 		if b, ok := rs.(*typedFileRows); ok {
-			b.spooling = opts.Spool.newReaderState(name, statIfRegularFile(r), b.spoolCacheKey(), opts.Mem)
+			if b.spooling = opts.Spool.newReaderState(name, info, b.spoolCacheKey(), opts.Mem); b.spooling.recorder != nil {
+				b.spooling.recorder.source = arrow.NewSchema(b.src.Schema().Fields(), nil) // the metadata of pandas is large
+			}
 		}
 		return rs, err
 	}

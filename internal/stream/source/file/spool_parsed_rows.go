@@ -29,6 +29,8 @@ type ParsedRowSpool struct {
 	size  int64
 	limit int64 // maximum size in bytes; 0 until the first file is opened, and -1 if nothing more is kept
 	kept  map[string]*spooledFile
+	// newest is the file that was kept last. The next one shares its schemas if it can, since a folder may have many thousand files.
+	newest *spooledFile
 }
 
 // spooledFile describes the rows of one file in a Spool.
@@ -37,6 +39,7 @@ type spooledFile struct {
 	settings spoolCacheKey
 	chunks   []spooledChunk
 	rows     int64
+	source   *arrow.Schema // the schema that the reader of a Parquet file has found; nil for text
 }
 
 // spooledChunk locates a chunk in a Spool's file, where its running hashes precede its encoded rows.
@@ -120,6 +123,34 @@ func (s *ParsedRowSpool) newReaderState(name string, info fs.FileInfo, now spool
 	return readerSpoolState{recorder: &spoolWriter{spool: s, name: name, spooledFile: spooledFile{info: info, settings: now}}}
 }
 
+// reopenParquet returns the kept rows of a Parquet file without decoding its footer again, which is most of the cost of a small file. It
+// returns nil if s does not have the rows for these options.
+func (s *ParsedRowSpool) reopenParquet(name string, info fs.FileInfo, opts Options) Rows {
+	if s == nil || info == nil {
+		return nil
+	}
+	s.mu.Lock()
+	kept := s.kept[name]
+	s.mu.Unlock()
+	if kept == nil || kept.source == nil {
+		return nil
+	}
+	rs, _ := RowsFromBatches(name, schemaOnly{kept.source}, opts) // the file's own reader reports an error
+	if b, ok := rs.(*typedFileRows); ok {
+		if b.spooling = s.newReaderState(name, info, b.spoolCacheKey(), opts.Mem); b.spooling.replay != nil {
+			return b
+		}
+	}
+	return nil
+}
+
+// schemaOnly is a BatchReader without batches.
+type schemaOnly struct{ schema *arrow.Schema }
+
+func (s schemaOnly) Schema() *arrow.Schema          { return s.schema }
+func (schemaOnly) Read() (arrow.RecordBatch, error) { return nil, io.EOF }
+func (schemaOnly) Close() error                     { return nil }
+
 // next implements Rows.Next. Unless the Spool has the rows, it gets them from parse, which counts the file's good and
 // bad rows in index.
 func (s *readerSpoolState) next(limit int, parse func(limit int) (Chunk, error), index *int64) (Chunk, error) {
@@ -188,7 +219,8 @@ func (r *spoolWriter) add(c Chunk) bool {
 		return false
 	}
 	var err error
-	if r.buf, err = rows.AppendIPCMessage(append(r.buf[:0], arrow.GetBytes(c.Sums)...), c.Rows, nil); err != nil {
+	r.buf = slices.Grow(r.buf[:0], 8*len(c.Sums)+rows.Size(c.Rows))
+	if r.buf, err = rows.AppendIPCMessage(append(r.buf, arrow.GetBytes(c.Sums)...), c.Rows, nil); err != nil {
 		return false
 	}
 	at, ok := r.spool.write(r.buf)
@@ -203,7 +235,11 @@ func (r *spoolWriter) finish(all int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if all == r.rows && s.kept != nil {
-		s.kept[r.name] = &r.spooledFile
+		f := new(r.spooledFile) // a pointer into r would keep its buffer too
+		if s.newest != nil && reflect.DeepEqual(f.source, s.newest.source) && reflect.DeepEqual(f.settings, s.newest.settings) {
+			f.source, f.settings = s.newest.source, s.newest.settings
+		}
+		s.kept[r.name], s.newest = f, f
 	}
 }
 

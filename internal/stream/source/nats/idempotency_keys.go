@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/zeebo/xxh3"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -37,6 +38,31 @@ func (p *partition) cacheLastAppendKey(prefix string, k lastKeyedAppend) {
 	p.keys[prefix] = k
 }
 
+// ownLog describes the first messages of a log, as long as this process has written all of them. The zero value describes none.
+type ownLog struct {
+	last     uint64          // the sequence of the last of these messages
+	prefixes map[uint64]bool // a hash of each of their key prefixes
+}
+
+// add records a message that this process has appended.
+func (l *ownLog) add(m storedMessage) {
+	if m.seq != l.last+1 {
+		return
+	}
+	l.last = m.seq
+	if key := m.Appends[0].Key; key.Number >= 0 && !source.IsRequestPrefix(key.Prefix) {
+		if l.prefixes == nil {
+			l.prefixes = map[uint64]bool{}
+		}
+		l.prefixes[xxh3.HashString(key.Prefix)] = true
+	}
+}
+
+// lacks reports whether a log that ends at sequence end is known to have no key with the prefix.
+func (l *ownLog) lacks(prefix string, end uint64) bool {
+	return end > 0 && end == l.last && !l.prefixes[xxh3.HashString(prefix)]
+}
+
 // lastAppendKey returns the last append key with a prefix, as of the cached end of the log. The caller holds the partition's
 // append lock, p.turn.
 func (p *partition) lastAppendKey(ctx context.Context, prefix string) (lastKeyedAppend, error) {
@@ -48,6 +74,9 @@ func (p *partition) lastAppendKey(ctx context.Context, prefix string) (lastKeyed
 	}
 	if k, ok := p.keys[prefix]; ok {
 		return k, nil
+	}
+	if p.own.lacks(prefix, p.tail.seq) { // this saves three requests for each file of a new topic
+		return lastKeyedAppend{number: -1}, nil
 	}
 	k, err := p.readLastAppendKey(ctx, prefix)
 	if err != nil {

@@ -36,7 +36,8 @@ type partition struct {
 	tail    *logEndPosition
 	link    uint64                     // number of the connection on which the cached tail was read
 	keys    map[string]lastKeyedAppend // last key of each prefix, valid as of the cached tail
-	growErr error                      // error from the last failed attempt to grow the partition
+	own     ownLog
+	growErr error // error from the last failed attempt to grow the partition
 
 	mu        sync.Mutex
 	cacheLink uint64                     // guarded by mu; number of the connection on which the fields below were read

@@ -77,6 +77,9 @@ func (m *pendingMessage) publishWithRetry(ctx context.Context) (first int64, err
 			if indexed > t.seq+1 { // the log was replaced by an earlier copy
 				p.resetRequestKeyIndex()
 			}
+			if p.link != link {
+				p.own = ownLog{}
+			}
 			p.tail, p.keys, p.link = &t, nil, link
 			if first, ok, err := m.findStoredAttempt(ctx); ok || err != nil {
 				return first, err
@@ -282,6 +285,7 @@ func (p *partition) publish(ctx context.Context, msg *nats.Msg) (uint64, error) 
 // recordAppended updates the cached tail and keys after this process has stored m, on the connection with the number link.
 func (p *partition) recordAppended(link uint64, m storedMessage) {
 	p.tail = &logEndPosition{seq: m.seq, next: m.Next()}
+	p.own.add(m)
 	p.recordLogEnd(m.seq, m.Next())
 	if x, next := p.requestKeyIndex(); next == m.seq && link == p.t.s.connectionGeneration() {
 		p.indexMessage(x, m)

@@ -3,6 +3,7 @@
 package parquet
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -35,11 +36,19 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rs file.Ro
 	registerCodecs()
 	props := parquet.NewReaderProperties(memory.DefaultAllocator)
 	props.BufferedStreamEnabled = true // stream the data, because a row group may be as large as the file
+	if size <= smallFileBytes {        // one read replaces several for each column
+		whole := make([]byte, size)
+		if _, err := r.ReadAt(whole, 0); err != nil {
+			return nil, bad(err)
+		}
+		r, props.BufferedStreamEnabled = bytes.NewReader(whole), false
+	}
 	f, err := pq.NewParquetReader(io.NewSectionReader(r, 0, size), pq.WithReadProps(props))
 	if err != nil {
 		return nil, bad(err)
 	}
-	a, err := pqarrow.NewFileReader(f, pqarrow.ArrowReadProperties{BatchSize: batchRows}, opts.Mem)
+	reading := pqarrow.ArrowReadProperties{BatchSize: max(1, min(batchRows, f.NumRows()))}
+	a, err := pqarrow.NewFileReader(f, reading, opts.Mem)
 	if err != nil {
 		f.Close()
 		return nil, bad(err)
@@ -58,7 +67,7 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rs file.Ro
 				kv.Key = "without"
 			}
 		}
-		if a, err = pqarrow.NewFileReader(f, pqarrow.ArrowReadProperties{BatchSize: batchRows}, opts.Mem); err == nil {
+		if a, err = pqarrow.NewFileReader(f, reading, opts.Mem); err == nil {
 			schema, err = a.Schema()
 		}
 		if err != nil {
@@ -89,7 +98,10 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rs file.Ro
 		}
 		b.schema = arrow.NewSchema(fields, nil)
 	}
-	var ahead file.BatchReader = &batchPrefetcher{BatchReader: b}
+	var ahead file.BatchReader = b
+	if f.NumRows() > batchRows {
+		ahead = &batchPrefetcher{BatchReader: b}
+	}
 	if frame := f.MetaData().KeyValueMetadata().FindValue(file.PandasKey); frame != nil {
 		ahead = file.WithPandasIndex(ahead, *frame, f.NumRows, opts.Mem)
 	}
@@ -100,7 +112,10 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rs file.Ro
 	return rs, err
 }
 
-const batchRows = 8192
+const (
+	batchRows      = 8192
+	smallFileBytes = 256 << 10
+)
 
 type batchReader struct {
 	f      *pq.Reader
