@@ -14,7 +14,7 @@ import (
 
 // oddValues holds JSON values that senders write, whatever the type of the column.
 var oddValues = []string{
-	`null`, `""`, `" "`, `"NA"`, `"null"`, `NaN`, `Infinity`, `{}`, `[]`, `{"x": null}`, `[null]`, `[{"x": 1}]`,
+	`null`, `""`, `" "`, `"NA"`, `"null"`, `NaN`, `Infinity`, `{}`, `[]`, `{"x": null}`, `[null]`, `[{"x": 1}]`, `[[1, 2], [3]]`,
 	`0`, `1`, `-0`, `2.0`, `2.5`, `1e2`, `"2"`, `"+2"`, `"2.0"`, `" 2.5 "`, `"1,234.50"`, `"50%"`, `"$3"`,
 	`true`, `"true"`, `"TRUE"`, `"yes"`, `"pro"`, `"a\ud83d"`, `["a"]`, `["a", null]`, `[1]`, `["1"]`, `{"plan": null}`, `{"plan": 7}`, `{"plan": "pro", "age": []}`,
 	`"2025-01-01"`, `"2025-01-01 10:00"`, `"2025-01-01T10:00:00+02:00"`, `"1 January 2025"`, `1735725600`, `1735725600000`, `1735725600.5`, `"1735725600"`,

@@ -62,6 +62,7 @@ func (g *columnCollector) release() {
 type collectedColumn struct {
 	name     string
 	list     bool   // the column holds lists
+	isText   bool   // the column holds one text per row
 	fillable bool   // the column is filled with nulls if all rows lack it
 	valued   bool   // for a name that is not the model's: some value would give the topic a column
 	nested   bool   // some value is an array or an object
@@ -77,7 +78,7 @@ func newColumnCollector(d *serving.Description) *columnCollector {
 	g.known = len(d.Inputs) + len(d.Optional)
 	g.columns = slices.Grow(g.columns, g.known)
 	for _, f := range d.Inputs {
-		g.columns = append(g.columns, collectedColumn{name: f.Name, list: len(f.Shape) > 1, fillable: len(f.Shape) > 0 && !d.Forecast})
+		g.columns = append(g.columns, collectedColumn{name: f.Name, list: len(f.Shape) > 1, isText: len(f.Shape) == 1 && f.Datatype == "BYTES", fillable: len(f.Shape) > 0 && !d.Forecast})
 	}
 	for _, f := range d.Optional {
 		g.columns = append(g.columns, collectedColumn{name: f.Name, list: len(f.Shape) > 1})
@@ -303,6 +304,9 @@ func (g *columnCollector) setCell(row int, name, v []byte) error {
 	}
 	if c.list && isMissingText(v) {
 		v = []byte("null")
+	}
+	if c.isText && file.IsListOfLists(v) { // a topic stores such a list as its text
+		v, _ = json.Marshal(string(v))
 	}
 	c.padTo(row)
 	c.add(v)

@@ -1,6 +1,7 @@
 package tfs
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 	"github.com/tidemill/tidemill/serving"
 )
@@ -154,6 +156,9 @@ func (g *cellTable) setCell(row int, name string, v json.RawMessage) error {
 	if g.lists[at] && isMissingText(v) {
 		v = json.RawMessage("null")
 	}
+	if f := g.d.Takes()[at]; f.Datatype == "BYTES" && len(f.Shape) == 1 && file.IsListOfLists(v) {
+		v, _ = json.Marshal(string(v))
+	}
 	g.values[at][row] = v
 	return nil
 }
@@ -176,6 +181,15 @@ func (g *cellTable) flatten(within string, text []byte, depth int, set func(stri
 			return err
 		}
 		name := within + key
+		if members, absent := file.SplitObjectList(v); absent != nil && !g.hasColumn(name) { // no model of these tests has a list of members
+			if len(members) == 0 {
+				return set(name, absent)
+			}
+			for _, m := range members {
+				err = cmp.Or(err, set(name+"."+m.Name, m.JSON))
+			}
+			return err
+		}
 		if !isJSONObject(v) || (isBase64(v) && !g.hasColumn(name+".b64")) {
 			return set(name, v)
 		}

@@ -92,7 +92,7 @@ func drawObject(t *rapid.T, depth int) string {
 }
 
 func drawValue(t *rapid.T, depth int) string {
-	values := []string{"1", "-2.5e3", `"a"`, "null", "true", `""`, `"é\n"`, "NaN", "[1]", "[ 2 ]", "[]", `["a","b"]`, `{"b64":"YQ=="}`, `{"b64":1}`, `{"plan":3}`}
+	values := []string{"1", "-2.5e3", `"a"`, "null", "true", `""`, `"é\n"`, "NaN", "[1]", "[ 2 ]", "[]", `["a","b"]`, `{"b64":"YQ=="}`, `{"b64":1}`, `{"plan":3}`, `[[1]]`, `[{"a":1},{}]`}
 	if at := rapid.IntRange(0, len(values)).Draw(t, "value"); at < len(values) || depth > 2 {
 		return values[at%len(values)]
 	}

@@ -118,7 +118,7 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 		cfg.Rows, cfg.Appended, err = in.kafkaTopicSource(ctx, first)
 	case rows == "":
 		cfg.Rows, cfg.Appended, err = in.streamTopicSource(ctx, first.Stream.Topic, first.MergeOrder())
-	case input.IsFileArgument(rows):
+	case in.namesFiles(ctx, rows):
 		err = in.readEvents(ctx, rows, first, cfg)
 	default:
 		cfg.Rows, cfg.Appended, err = in.streamTopicSource(ctx, rows, first.MergeOrder())
@@ -179,7 +179,7 @@ func isJobFile(name string) bool {
 func (in *resolver) lastArgIsRowSource(ctx context.Context, name string) (bool, error) {
 	if !input.IsFileArgument(name) {
 		text, err := in.fetchJobFile(ctx, name)
-		if errors.Is(err, tidemill.ErrNotFound) {
+		if errors.Is(err, tidemill.ErrNotFound) || (err != nil && input.IsFolder(name)) {
 			return true, nil
 		}
 		return sql.IsInsert(text), err // a pipe is named after the topic that it fills
@@ -198,6 +198,11 @@ func (in *resolver) lastArgIsRowSource(ctx context.Context, name string) (bool, 
 		_, err = foreign.Read(data)
 	}
 	return err != nil, nil
+}
+
+// namesFiles reports whether the argument for some rows names files, and not a topic.
+func (in *resolver) namesFiles(ctx context.Context, name string) bool {
+	return input.IsFileArgument(name) || in.Target.NamesFolder(ctx, in.StreamURL, name)
 }
 
 // readEvents sets the rows of cfg to those of a file. first is the first job, or nil if all contenders are model files.
@@ -233,7 +238,7 @@ func OpenLabels(ctx context.Context, o Options, j *backtest.Join, events rowset.
 // labelsOf returns the rows from which a join takes the labels of events, and sets j.Topic. name is that of their owner in messages.
 func (in *resolver) labelsOf(ctx context.Context, name string, j *backtest.Join, events rowset.Set) (rowset.Set, error) {
 	switch {
-	case in.Labels != "" && input.IsFileArgument(in.Labels):
+	case in.Labels != "" && in.namesFiles(ctx, in.Labels):
 		return in.readLabels(ctx)
 	case in.Labels == "" && j.Labels == j.Rows:
 		return events, nil

@@ -47,7 +47,7 @@ func (l *jobInput) close() {
 // openInput opens the file or topic in o.Input. statement is nil unless the job is a statement with a pipe. By default such a job reads
 // the pipe's input. One with a label join reads the pipe's own topic instead, once the statement has been submitted.
 func openInput(ctx context.Context, o *Options, statement *sql.Rows, doc *spec.Document) (*jobInput, error) {
-	if isFile(o.Input, o.Read.Format) {
+	if isFile(o.Input, o.Read.Format) || o.Target.NamesFolder(ctx, o.StreamURL, o.Input) {
 		return openFileRows(ctx, o, doc)
 	}
 	name := o.Input

@@ -131,7 +131,7 @@ func (in *pipeInputs) openTables(ctx context.Context) error {
 
 // replace makes the pipe read a given file or topic in the place of one of its topics. given may be "".
 func (in *pipeInputs) replace(ctx context.Context, topic, given string, cfg tableload.Config) error {
-	if !isFile(given, cfg.Read.Format) {
+	if !isFile(given, cfg.Read.Format) && !in.Target.NamesFolder(ctx, in.StreamURL, given) {
 		in.stream.aliases[topic] = given
 		return nil
 	}

@@ -350,7 +350,8 @@ func TestInterruptedRuns(t *testing.T) {
 		if o.Time != "" && o.Config.Partitions == 1 && lateness == 0 && !inOrder {
 			t.Fatalf("seed %d: the rows are out of order: %v", seed, got)
 		}
-		if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+		slices.Sort(got)
+		if !slices.Equal(got, slices.Sorted(slices.Values(want))) {
 			t.Fatalf("seed %d: the topic has %d rows, and the lake %d", seed, len(got), len(want))
 		}
 	}

@@ -17,7 +17,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/internal/store/snapshot/cloudblob"
 	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
@@ -26,10 +25,7 @@ import (
 const concurrentDownloads = 16
 
 // IsBucket reports whether an argument is the URL of a folder, file or pattern in a bucket.
-func IsBucket(name string) bool {
-	scheme, _, isURL := strings.Cut(name, "://")
-	return isURL && slices.Contains(cloudblob.Schemes(), scheme)
-}
+func IsBucket(name string) bool { return snapshot.IsCloudURL(name) }
 
 // WithoutOptions returns an argument without the options that the URL of a bucket may end in.
 func WithoutOptions(name string) string {

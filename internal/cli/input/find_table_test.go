@@ -156,7 +156,8 @@ func TestNaturalOrder(t *testing.T) {
 	want := []string{"a", "a/1", "a-1", "a01b", "a2", "a10", "a" + strings.Repeat("9", 30), "b"}
 	got := slices.Clone(want)
 	slices.Reverse(got)
-	if slices.SortFunc(got, compareNaturally); !slices.Equal(got, want) {
+	slices.SortFunc(got, compareNaturally)
+	if !slices.Equal(got, want) {
 		t.Error(got)
 	}
 }

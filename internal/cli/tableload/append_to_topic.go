@@ -120,7 +120,10 @@ func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have
 		}
 	}}
 	if t.places == nil && len(t.copies) == 0 && (have == 0 || !t.skipsLines) { // append the files exactly as `tidemill produce` would, so that it later recognizes them
-		cfg.Table, cfg.Read = folder.New(t.parts.Parts), t.cfg.Read
+		cfg.Table, cfg.Read = t.parts, t.cfg.Read
+		if len(t.parts.Parts) == 1 { // a single file keeps the columns that are not nullable
+			cfg.Table = folder.New(t.parts.Parts)
+		}
 		cfg.Read.Types = map[string]arrow.DataType{}
 		for _, c := range t.schema.Fields() {
 			cfg.Read.Types[c.Name] = c.Type

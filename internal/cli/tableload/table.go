@@ -184,7 +184,8 @@ func (t *Table) countRows(ctx context.Context, needsLabel bool) (isRetyped bool,
 	t.labels, t.order = autospec.NewLabelCounts(cfg.Label), autospec.NewSortDetector(cfg.Label)
 	err = t.forEachPart(ctx, func(rec arrow.RecordBatch) error {
 		isRetyped = isRetyped || changesTypes(t.schema, rec.Schema())
-		if t.schema = rec.Schema(); isRetyped {
+		t.schema = rec.Schema()
+		if isRetyped {
 			return nil
 		}
 		if t.schema.HasField(cfg.Label) {

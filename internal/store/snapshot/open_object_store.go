@@ -68,6 +68,12 @@ func StoreURLPatterns() []string {
 	return forms
 }
 
+// IsCloudURL reports whether a text begins like the URL of a cloud store, even if this build does not support that store.
+func IsCloudURL(text string) bool {
+	scheme, _, isURL := strings.Cut(text, "://")
+	return isURL && slices.Contains(cloudblob.Schemes(), scheme)
+}
+
 // OpenBucket opens the store at a URL; storeKinds lists the accepted forms. The error wraps tidemill.ErrInvalid for any
 // other URL, and tidemill.ErrExists for a directory that another process has locked. The caller must close the bucket.
 func OpenBucket(ctx context.Context, storeURL string) (*blob.Bucket, error) {

@@ -63,7 +63,8 @@ func (r *runner) findResumePointOfPart(ctx context.Context, rs *folder.Rows) err
 	if err == nil && prefix != barePrefix && !r.wasEmpty && r.furthestAppendedInputRow() == 0 {
 		asPart, from, sums := *in, r.from, r.sums
 		in.prefix, in.settings = barePrefix, bareSettings
-		if err = r.findResumePoint(ctx, rs.File); r.furthestAppendedInputRow() == 0 || r.prefixes[in.prefix] {
+		err = r.findResumePoint(ctx, rs.File)
+		if r.furthestAppendedInputRow() == 0 || r.prefixes[in.prefix] {
 			*in, r.from, r.sums = asPart, from, sums
 		}
 	}

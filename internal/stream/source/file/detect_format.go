@@ -410,6 +410,7 @@ func (d *DetectedLayout) newRecordScanner(name string, l *lineReader, opts *Opti
 	switch d.Format {
 	case JSONL, Logfmt:
 		s := &jsonScanner{name: name, l: l, skip: map[string]bool{}, list: d.list, part: d.part, logfmt: d.Format == Logfmt}
+		s.isStored = func(name string) bool { return opts.stored[name] || (opts.Schema != nil && opts.Schema.HasField(name)) }
 		for _, c := range opts.Columns {
 			s.skip[c.Name] = c.Type == nil
 		}

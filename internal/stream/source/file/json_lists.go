@@ -71,6 +71,16 @@ func SplitObjectList(text []byte) (members []MemberList, absent []byte) {
 	return all[:len(s.members)], all[len(s.members)].JSON
 }
 
+// IsListOfLists reports whether a JSON value is a list that is empty or begins with a list. A column of text takes such a value as its text.
+func IsListOfLists(text []byte) bool {
+	p := jsonParser{b: text}
+	if !p.acceptByte('[') {
+		return false
+	}
+	p.skipSpace()
+	return p.acceptByte('[') || p.acceptByte(']')
+}
+
 // objectListSplitter holds the state of SplitObjectList.
 type objectListSplitter struct {
 	members []MemberList

@@ -35,6 +35,8 @@ type jsonScanner struct {
 	layer       Layer            // the nested object that is being read, if the record wraps its columns in an envelope
 	nulls       int              // number of lines that were null, such as tombstones in a dump of a Kafka topic
 	outer       bool             // whether another object of the record's envelope will be read after the current one
+	// isStored reports whether earlier rows have fixed a column's type. It may be nil.
+	isStored func(name string) bool
 
 	logfmt bool // whether the lines are logfmt instead of JSON
 	list   bool // whether the objects are in a list or span lines, instead of one per line
@@ -288,7 +290,7 @@ func (s *jsonScanner) convertValue(col *columnWithParser, v jsonValue, c *cell) 
 		c.form = quotedValue
 	}
 	want := jsonKindOf(col.typ)
-	if isStringType(col.typ) && !s.skipUnknown && v.kind >= jsonNulls && v.text[0] == '[' {
+	if isStringType(col.typ) && !s.skipUnknown && v.kind >= jsonNulls && v.text[0] == '[' && (IsListOfLists(v.text) || !s.hasFixedType(col.name)) {
 		return col.parse(v.text, c) // a list of lists is stored as its JSON text, and so are the column's other lists
 	}
 	if isStringType(col.typ) && (v.kind == jsonNumber || v.kind == jsonBool) {
@@ -465,7 +467,7 @@ func (s *jsonScanner) forEachFlattenedMember(p *jsonParser, within int, f func(n
 			var v jsonValue
 			switch v, bad = p.value(); {
 			case bad != nil:
-			case v.kind == jsonOther && (!s.isKnownColumn(name) || s.inner[unsafeString(name)]):
+			case v.kind == jsonOther && (!(s.isKnownColumn(name) || s.hasFixedType(unsafeString(name))) || s.inner[unsafeString(name)]):
 				bad = s.forEachMemberList(p, name, at, v, f)
 			default:
 				bad = f(name, at, v)
@@ -488,6 +490,8 @@ func (s *jsonScanner) isKnownColumn(name []byte) bool {
 	_, ok := s.at[unsafeString(name)]
 	return ok
 }
+
+func (s *jsonScanner) hasFixedType(name string) bool { return s.isStored != nil && s.isStored(name) }
 
 // enterObject enters a nested object, and fails if the nesting is too deep.
 func (s *jsonScanner) enterObject(p *jsonParser) *recordError {

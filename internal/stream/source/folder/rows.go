@@ -115,11 +115,12 @@ func (r *Rows) fit(rec arrow.RecordBatch) (arrow.RecordBatch, error) {
 	var fields []arrow.Field
 	var filled []arrow.Array
 	for i, column := range columns {
-		if f := own.Field(i); !t.Fits || column.NullN() < n {
+		f := own.Field(i)
+		if !t.Fits || column.NullN() < n {
 			fields, filled = append(fields, f), append(filled, column)
 		}
 		if len(t.Parts) > 1 && !t.isSettled {
-			if err := t.checkKeepsDigits(r.part, own.Field(i).Name, column); err != nil {
+			if err := t.checkKeepsDigits(r.part, f.Name, column); err != nil {
 				return nil, err
 			}
 		}

@@ -118,7 +118,7 @@ func TestSecondPassComesFromTheSpool(t *testing.T) {
 	}
 	spool := new(file.ParsedRowSpool)
 	defer spool.Close()
-	pass := func(columns ...file.ColumnType) (rows string, bytesAfterOpen int64) {
+	pass := func(columns ...file.ColumnType) (rows string, bytesRead int64) {
 		f, err := os.Open(name)
 		if err != nil {
 			t.Fatal(err)
@@ -130,7 +130,6 @@ func TestSecondPassComesFromTheSpool(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer rs.Close()
-		in.n.Store(0)
 		var all strings.Builder
 		for {
 			c, err := rs.Next(4096)
