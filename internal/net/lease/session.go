@@ -235,9 +235,10 @@ func (s *Session) acquire(ctx context.Context) (uint64, error) {
 					watch = nil
 					continue
 				}
-				if e.Key == s.key {
+				switch e.Key {
+				case s.key:
 					again, listed = e.Deleted, !e.Deleted
-				} else if e.Key == "" { // the watch may have begun only after the holder deleted the entry
+				case "": // the watch may have begun only after the holder deleted the entry
 					again = !listed
 				}
 			}
