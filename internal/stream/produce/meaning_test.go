@@ -105,7 +105,7 @@ func TestTextIsStoredAsWhatItMeans(t *testing.T) {
 // arrowInput returns an Arrow stream with the column a, whose values are given as a JSON list. metadata holds a key and its value.
 func arrowInput(t *testing.T, typ arrow.DataType, values string, metadata ...string) string {
 	t.Helper()
-	a, _, err := array.FromJSON(memory.DefaultAllocator, typ, strings.NewReader(values), array.WithUseNumber())
+	a, _, err := array.FromJSON(memory.DefaultAllocator, typ, strings.NewReader(values))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,8 +28,8 @@ from . import _rpc
 from ._address import TLS, Addresses, announced, resolve, sign_in, stamp
 from ._deadline import checked, limited, within
 from ._files import JOB_LIMIT, read_whole
-from ._graph import graph_of, models_of
 from ._folders import is_folder, produce_with_program
+from ._graph import graph_of, models_of
 from ._jobs import PROMOTE, ROLLBACK, Jobs
 from ._joins import Join, tables_of
 from ._loop import Loop
