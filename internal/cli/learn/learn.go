@@ -204,7 +204,7 @@ func (l *learnRun) stopJob(ctx context.Context, c *connect.Cluster, job string) 
 // chooseTopic selects a topic that is new or holds a prefix of the table, and returns the number of rows that it already
 // holds. If the topic named after the table holds other rows, it appends a number to the name.
 func (l *learnRun) chooseTopic(ctx context.Context, stream source.Stream) (have int64, err error) {
-	name := joinfiles.TopicName(l.Table.Files[0])
+	name := joinfiles.TopicName(l.table.Origin())
 	if l.named = l.Job.Model != ""; !l.named {
 		l.Job.Model = name
 	} else {

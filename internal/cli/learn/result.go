@@ -143,7 +143,7 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 	}
 	file := ""
 	if !l.NoJobFile {
-		file = jobFileName(l.Table.Files[0], st.Model)
+		file = jobFileName(l.table.Origin(), st.Model)
 		if werr := os.WriteFile(file, []byte(jobFileHead+text), 0o644); werr != nil {
 			r.Notes = append(r.Notes, fmt.Sprintf("the job file could not be written: %v; tidemill job %s --yaml prints it", errtext.WithoutPath(werr), st.Job))
 			file = ""
@@ -299,7 +299,7 @@ func (l *learnRun) baselineVerdict(r Result) string {
 // not write.
 func jobFileName(data, model string) string {
 	dir := filepath.Dir(filepath.Clean(data))
-	if info, err := os.Stat(dir); input.IsBucket(data) || err != nil || !info.IsDir() { // the folder of a pattern may be a pattern too
+	if input.IsBucket(data) {
 		dir = "."
 	}
 	for i := 1; ; i++ {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -324,6 +325,15 @@ func (t *Table) InFileOrder() rowset.Set {
 
 // Places returns the index in the files of each row of Set. It is nil if the rows keep their order.
 func (t *Table) Places() rowset.Order { return t.places }
+
+// Origin returns the path after which the table is named: the first argument if that is a folder, and otherwise the first file.
+func (t *Table) Origin() string {
+	first, given := t.parts.Parts[0], t.cfg.Files[0]
+	if strings.Trim(filepath.Base(given), ".") == "" || filepath.Join(given, first.Member) != filepath.Clean(first.Name) {
+		return first.Name
+	}
+	return given
+}
 
 // name returns the table's name in messages.
 func (t *Table) name() string {
