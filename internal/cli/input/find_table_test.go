@@ -168,6 +168,9 @@ func TestFolderOnAnS3Server(t *testing.T) {
 	if endpoint == "" {
 		t.Skip("TIDEMILL_TEST_S3 names no server; .ci/run stores and make full-s3 start one")
 	}
+	t.Setenv("AWS_ACCESS_KEY_ID", "k")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "s")
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
 	const parts = 1100
 	address := "s3://" + cmp.Or(os.Getenv("TIDEMILL_TEST_S3_BUCKET"), "chaos") + "/lake"
 	b, err := snapshot.OpenBucket(t.Context(), address+"?endpoint="+endpoint)
