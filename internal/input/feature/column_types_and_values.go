@@ -1,6 +1,7 @@
 package feature
 
 import (
+	"encoding/binary"
 	"fmt"
 	"math"
 	"math/bits"
@@ -105,9 +106,11 @@ func fillNullsAtOffset[T any](dst []T, arr arrow.Array, lo int, v T) {
 		return
 	}
 	first += lo
-	for at := first &^ 7; at < first+len(dst); at += 8 {
-		for missing := ^bitmap[at/8]; missing != 0; missing &= missing - 1 {
-			if i := at - first + bits.TrailingZeros8(missing); i >= 0 && i < len(dst) {
+	for at := first &^ 7; at < first+len(dst); at += 64 { // by words, because the end of each inner loop is mispredicted
+		var word [8]byte
+		copy(word[:], bitmap[at/8:])
+		for missing := ^binary.LittleEndian.Uint64(word[:]) & (1<<min(64, first+len(dst)-at) - 1); missing != 0; missing &= missing - 1 {
+			if i := at - first + bits.TrailingZeros64(missing); i >= 0 && i < len(dst) {
 				dst[i] = v
 			}
 		}

@@ -5,6 +5,8 @@ import (
 	"math/bits"
 
 	"golang.org/x/text/unicode/norm"
+
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // hashTexts writes hashText of data[offs[i]:offs[i+1]] to dst[i]. For texts of 4 to 8 bytes, which is typical of ids
@@ -39,7 +41,7 @@ func hashTexts(dst []uint64, seed uint64, data []byte, offs []int32) {
 
 // toNFC returns text in Unicode normalization form NFC, which merges letters with their combining accents.
 func toNFC(text []byte) []byte {
-	if isASCII(text) || norm.NFC.IsNormal(text) {
+	if rows.IsASCII(text) || norm.NFC.IsNormal(text) {
 		return text
 	}
 	return norm.NFC.Bytes(text)
@@ -55,27 +57,14 @@ func (c *categoryEncoder) textID(text []byte) uint64 {
 
 // rehashNonNFC recomputes the ids that hashTexts gave to texts that are not in NFC.
 func (c *categoryEncoder) rehashNonNFC(dst []uint64, data []byte, offs []int32) {
-	if isASCII(data[offs[0]:offs[len(dst)]]) {
+	if rows.IsASCII(data[offs[0]:offs[len(dst)]]) {
 		return
 	}
 	for i := range dst {
-		if text := data[offs[i]:offs[i+1]]; !isASCII(text) && !norm.NFC.IsNormal(text) {
+		if text := data[offs[i]:offs[i+1]]; !rows.IsASCII(text) && !norm.NFC.IsNormal(text) {
 			dst[i] = hashText(c.seed, norm.NFC.Bytes(text))
 		}
 	}
-}
-
-// isASCII reports whether all bytes are below 0x80. Any substring of such text is valid UTF-8.
-func isASCII(b []byte) bool {
-	var all uint64
-	for len(b) >= 32 {
-		all |= binary.LittleEndian.Uint64(b) | binary.LittleEndian.Uint64(b[8:]) | binary.LittleEndian.Uint64(b[16:]) | binary.LittleEndian.Uint64(b[24:])
-		b = b[32:]
-	}
-	for _, c := range b {
-		all |= uint64(c)
-	}
-	return all&0x8080808080808080 == 0
 }
 
 // knownASCII reports whether the values in [lo, hi) are all ASCII. It reports false if the layout has no offsets, because the
@@ -85,9 +74,9 @@ func (t *textReader) knownASCII(lo, hi int) bool {
 	case lo == hi:
 		return true
 	case t.o32 != nil:
-		return isASCII(t.data[t.o32[t.off+lo]:t.o32[t.off+hi]])
+		return rows.IsASCII(t.data[t.o32[t.off+lo]:t.o32[t.off+hi]])
 	case t.o64 != nil:
-		return isASCII(t.data[t.o64[t.off+lo]:t.o64[t.off+hi]])
+		return rows.IsASCII(t.data[t.o64[t.off+lo]:t.o64[t.off+hi]])
 	}
 	return false
 }

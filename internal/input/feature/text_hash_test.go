@@ -7,6 +7,8 @@ import (
 	"unicode/utf8"
 
 	"pgregory.net/rapid"
+
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // Hashing texts as a batch gives the same hashes as hashing each text alone.
@@ -33,12 +35,12 @@ func FuzzHashTexts(f *testing.F) {
 func TestASCII(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := bytes.Repeat([]byte{'a'}, rapid.IntRange(0, 99).Draw(t, "length"))
-		if !isASCII(b) {
+		if !rows.IsASCII(b) {
 			t.Fatalf("%d letters", len(b))
 		}
 		if len(b) > 0 {
 			b[rapid.IntRange(0, len(b)-1).Draw(t, "at")] = byte(rapid.IntRange(utf8.RuneSelf, 255).Draw(t, "byte"))
-			if isASCII(b) {
+			if rows.IsASCII(b) {
 				t.Fatalf("%q", b)
 			}
 		}

@@ -1,6 +1,7 @@
 package rows
 
 import (
+	"encoding/binary"
 	"fmt"
 	"unicode/utf8"
 
@@ -104,7 +105,14 @@ func checkOffsetsAscending[T int32 | int64](offsets []T) error {
 	if offsets[0] < 0 {
 		return fmt.Errorf("an offset is %d", offsets[0])
 	}
-	for i := 1; i < len(offsets); i++ {
+	i := 1
+	for ; i+8 <= len(offsets); i += 8 { // among numbers that are not negative, a descent has a negative difference
+		o := (*[9]T)(offsets[i-1:])
+		if (o[1]-o[0])|(o[2]-o[1])|(o[3]-o[2])|(o[4]-o[3])|(o[5]-o[4])|(o[6]-o[5])|(o[7]-o[6])|(o[8]-o[7])|o[1]|o[2]|o[3]|o[4]|o[5]|o[6]|o[7]|o[8] < 0 {
+			break
+		}
+	}
+	for ; i < len(offsets); i++ {
 		if offsets[i] < offsets[i-1] {
 			return fmt.Errorf("offset %d is %d after %d", i, offsets[i], offsets[i-1])
 		}
@@ -168,9 +176,25 @@ func firstInvalidUTF8(a arrow.Array) int {
 	return -1
 }
 
+// IsASCII reports whether all bytes are below 0x80. Any substring of such text is valid UTF-8.
+func IsASCII(b []byte) bool {
+	var all uint64
+	for len(b) >= 32 {
+		all |= binary.LittleEndian.Uint64(b) | binary.LittleEndian.Uint64(b[8:]) | binary.LittleEndian.Uint64(b[16:]) | binary.LittleEndian.Uint64(b[24:])
+		b = b[32:]
+	}
+	for _, c := range b {
+		all |= uint64(c)
+	}
+	return all&0x8080808080808080 == 0
+}
+
 // allUTF8 reports whether the values of a string array are all UTF-8, including the bytes of null values. It is faster
 // than checking each value. text holds the bytes from the first offset to the last.
 func allUTF8(text []byte, offsets []int32) bool {
+	if IsASCII(text) {
+		return true
+	}
 	for _, offset := range offsets {
 		if at := int(offset - offsets[0]); at < len(text) && !utf8.RuneStart(text[at]) {
 			return false
