@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/kafka"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // Result describes the appended rows and their topic.
@@ -125,7 +126,7 @@ func prepareTable(ctx context.Context, stream source.Stream, o *Options, cfg *pr
 // appendRows appends the rows of o to the stream.
 func appendRows(ctx context.Context, stream source.Stream, o *Options) (_ *Result, err error) {
 	con, cfg := o.Console, o.Config
-	cfg.Read.Growing = true
+	cfg.Read.Growing, cfg.Read.Mem = true, rows.Reused
 	var timeColumn string
 	if cfg.Table != nil {
 		if !o.NoCheck {

@@ -1,6 +1,7 @@
 package file
 
 import (
+	"math"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -10,8 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// batchBuilder collects parsed rows. It writes the commonest types straight into their buffers, because Arrow's
-// builders take several calls per value, and grow each buffer from nothing for every batch. The caller must keep the
+// batchBuilder collects parsed rows. It writes the commonest types straight into their buffers. The caller must keep the
 // texts of a batch below 2 GiB.
 type batchBuilder struct {
 	schema   *arrow.Schema
@@ -21,13 +21,13 @@ type batchBuilder struct {
 	lastRows int // number of rows of the previous batch
 }
 
-// columnBuilder holds the values of one column.
+// columnBuilder holds the values of one column. Its slices are views of buffers.
 type columnBuilder struct {
 	id        arrow.Type
-	valid     []byte
+	buffers   rows.ArrayBuffers
+	valid     []uint64 // validity bitmap, cleared beyond the last row
 	nulls     int
-	ints      []int64
-	floats    []float64
+	words     []int64 // integers, times, or the bits of floats
 	ends      []int32 // end of each text, after a leading 0
 	text      []byte
 	lastBytes int // size of the previous batch's texts
@@ -41,7 +41,7 @@ func newBatchBuilder(mem memory.Allocator, schema *arrow.Schema) *batchBuilder {
 	b := &batchBuilder{schema: schema, cols: make([]columnBuilder, schema.NumFields())}
 	for i, f := range schema.Fields() {
 		c := &b.cols[i]
-		c.id = f.Type.ID()
+		c.id, c.buffers.Mem = f.Type.ID(), mem
 		if c.id != arrow.INT64 && c.id != arrow.TIMESTAMP && c.id != arrow.FLOAT64 && c.id != arrow.STRING {
 			c.other = array.NewBuilder(mem, f.Type)
 			c.add = cellAppender(c.other)
@@ -58,23 +58,24 @@ func (b *batchBuilder) reserve(n int) {
 		switch {
 		case c.other != nil:
 			continue
-		case c.id == arrow.FLOAT64:
-			c.floats = padWithZeros(c.floats, n)
 		case c.id == arrow.STRING:
-			c.ends = padWithZeros(c.ends, n+1)
-			c.text = slices.Grow(c.text, max(0, c.lastBytes+c.lastBytes/8-len(c.text)))
+			c.ends = arrow.GetData[int32](c.buffers.Reserve(1, 4*(n+1)))
+			c.ends[0] = 0
+			c.text = c.buffers.Reserve(2, c.lastBytes+c.lastBytes/8)[:len(c.text)]
 		default:
-			c.ints = padWithZeros(c.ints, n)
+			c.words = arrow.GetData[int64](c.buffers.Reserve(1, 8*n))
 		}
-		c.valid = padWithZeros(c.valid, (n+7)/8)
+		cleared := len(c.valid)
+		c.valid = arrow.GetData[uint64](c.buffers.Reserve(0, (n+63)/64*8))
+		clear(c.valid[cleared:])
 	}
 }
 
-// padWithZeros returns a copy of s that is filled up with zeros to length n.
-func padWithZeros[T any](s []T, n int) []T {
-	out := make([]T, n)
-	copy(out, s)
-	return out
+// reserveText makes room for more bytes of text.
+func (c *columnBuilder) reserveText(more int) {
+	if n := len(c.text); n+more > cap(c.text) {
+		c.text = c.buffers.Reserve(2, 2*n+more)[:n]
+	}
 }
 
 // append adds a row.
@@ -86,27 +87,34 @@ func (b *batchBuilder) append(cells []cell) {
 	b.n++
 	cells = cells[:len(b.cols)]
 	for i := range b.cols {
-		c, v := &b.cols[i], &cells[i]
-		switch {
-		case c.other != nil:
-			c.add(v)
-			continue
-		case v.null:
-			c.nulls++
-			if c.id == arrow.STRING {
-				c.ends[n+1] = c.ends[n]
-			}
-			continue
-		case c.id == arrow.STRING:
-			c.text = append(c.text, v.s...)
-			c.ends[n+1] = int32(len(c.text))
-		case c.id == arrow.FLOAT64:
-			c.floats[n] = v.f
-		default:
-			c.ints[n] = v.i
-		}
-		c.valid[n>>3] |= 1 << (n & 7)
+		b.cols[i].set(n, &cells[i])
 	}
+}
+
+// set adds the value of row n.
+func (c *columnBuilder) set(n int, v *cell) {
+	switch {
+	case c.other != nil:
+		c.add(v)
+		return
+	case v.null:
+		c.nulls++
+		if c.id == arrow.STRING {
+			c.ends[n+1] = c.ends[n]
+		} else {
+			c.words[n] = 0
+		}
+		return
+	case c.id == arrow.STRING:
+		c.reserveText(len(v.s))
+		c.text = append(c.text, v.s...)
+		c.ends[n+1] = int32(len(c.text))
+	case c.id == arrow.FLOAT64:
+		c.words[n] = int64(math.Float64bits(v.f))
+	default:
+		c.words[n] = v.i
+	}
+	c.valid[n>>6] |= 1 << (n & 63)
 }
 
 // appendEmpty adds a row whose values are all missing.
@@ -127,29 +135,25 @@ func (b *batchBuilder) takeBatch() arrow.RecordBatch {
 }
 
 // takeArray returns the column's n values as an array of type t, which takes over the buffers.
-func (c *columnBuilder) takeArray(t arrow.DataType, n int) arrow.Array {
-	if c.other != nil {
+func (c *columnBuilder) takeArray(t arrow.DataType, n int) (a arrow.Array) {
+	switch {
+	case c.other != nil:
 		return c.other.NewArray()
-	}
-	buffers := []*memory.Buffer{memory.NewBufferBytes(c.valid[:(n+7)/8])}
-	switch c.id {
-	case arrow.STRING:
-		buffers = append(buffers, memory.NewBufferBytes(arrow.GetBytes(c.ends[:n+1])), memory.NewBufferBytes(c.text))
-	case arrow.FLOAT64:
-		buffers = append(buffers, memory.NewBufferBytes(arrow.GetBytes(c.floats[:n])))
+	case c.id == arrow.STRING:
+		a = c.buffers.TakeArray(t, n, c.nulls, (n+7)/8, 4*(n+1), len(c.text))
 	default:
-		buffers = append(buffers, memory.NewBufferBytes(arrow.GetBytes(c.ints[:n])))
+		a = c.buffers.TakeArray(t, n, c.nulls, (n+7)/8, 8*n)
 	}
-	data := array.NewData(t, n, buffers, nil, c.nulls, 0)
-	defer data.Release()
-	*c = columnBuilder{id: c.id, lastBytes: len(c.text)}
-	return array.MakeFromData(data)
+	*c = columnBuilder{id: c.id, buffers: c.buffers, lastBytes: len(c.text)}
+	return a
 }
 
 // release frees the builder.
 func (b *batchBuilder) release() {
 	for i := range b.cols {
-		if c := &b.cols[i]; c.other != nil {
+		c := &b.cols[i]
+		c.buffers.Release()
+		if c.other != nil {
 			c.other.Release()
 		}
 	}

@@ -318,37 +318,41 @@ func (s *csvScanner) fill(cells []cell) *recordError {
 		return s.fieldCountError()
 	}
 	for i := range cells {
-		c := &cells[i]
-		c.null = true
 		at := s.fieldIndex[i]
-		if at < 0 || at >= len(s.fields) || s.isMissingField(s.fields[at]) {
+		if at < 0 || at >= len(s.fields) {
+			cells[i].null = true
 			continue
 		}
-		c.null = false
-		field := s.fields[at]
-		if field[0] == '=' {
-			field = unwrapExcelFormula(field)
-		}
-		if s.spaces || s.trim && (field[0] <= ' ' || field[len(field)-1] <= ' ') && !s.isQuoted(at) {
-			field = bytes.TrimRight(field, "\x00") // fixed-width fields may be padded with NUL bytes
-			if field = trimSpaces(field); len(field) == 0 {
-				c.null = true
-				continue
-			}
-		}
-		what := s.cols[i].parse(field, c)
-		if what != "" { // retry without surrounding spaces, which are only padding
-			if field = trimSpaces(field); len(field) == 0 || IsMissingValue(s.cols[i].typ, field) {
-				c.null = true
-				continue
-			}
-			what = s.cols[i].parse(field, c)
-		}
-		if what != "" {
+		if field, what := s.parseField(i, s.fields[at], s.isQuoted(at), &cells[i]); what != "" {
 			return &recordError{at: s.starts[at], what: fmt.Sprintf("column %q: %s", s.cols[i].name, what), remedy: s.adviceForField(&s.cols[i], field), column: i + 1}
 		}
 	}
 	return nil
+}
+
+// parseField parses a field of bound column i into c. If that fails, it returns the text that was tried, and the problem.
+func (s *csvScanner) parseField(i int, field []byte, quoted bool, c *cell) (tried []byte, problem string) {
+	if c.null = s.isMissingField(field); c.null {
+		return nil, ""
+	}
+	if field[0] == '=' {
+		field = unwrapExcelFormula(field)
+	}
+	if s.spaces || s.trim && (field[0] <= ' ' || field[len(field)-1] <= ' ') && !quoted {
+		field = trimSpaces(bytes.TrimRight(field, "\x00")) // fixed-width fields may be padded with NUL bytes
+		if c.null = len(field) == 0; c.null {
+			return nil, ""
+		}
+	}
+	if s.cols[i].parse(field, c) == "" {
+		return nil, ""
+	}
+	// Retry without surrounding spaces, which are only padding.
+	field = trimSpaces(field)
+	if c.null = len(field) == 0 || IsMissingValue(s.cols[i].typ, field); c.null {
+		return nil, ""
+	}
+	return field, s.cols[i].parse(field, c)
 }
 
 // unwrapExcelFormula unwraps a value of the form ="01067", which Excel uses to preserve leading zeros.

@@ -59,9 +59,13 @@ func parseFloatFast(b []byte) (v float64, ok bool) {
 	return v, true
 }
 
-// parseTimestampFast parses 2006-01-02T15:04:05Z as Unix seconds. It also accepts a space for the T, and a missing Z.
-func parseTimestampFast(b []byte) (seconds int64, ok bool) {
-	if n := len(b); n != 20 && n != 19 || n == 20 && b[19] != 'Z' || b[4] != '-' || b[7] != '-' || b[10] != 'T' && b[10] != ' ' || b[13] != ':' || b[16] != ':' {
+// parseTimestampFast parses 2006-01-02T15:04:05.123Z as a Unix time in units of which a second has per. It also accepts a space for
+// the T, and a missing fraction or Z. It refuses a fraction that is finer than the unit.
+func parseTimestampFast(b []byte, per int64) (v int64, ok bool) {
+	if n := len(b); n > 0 && b[n-1] == 'Z' {
+		b = b[:n-1]
+	}
+	if n := len(b); n < 19 || n == 20 || (n > 20 && b[19] != '.') || b[4] != '-' || b[7] != '-' || (b[10] != 'T' && b[10] != ' ') || b[13] != ':' || b[16] != ':' {
 		return 0, false
 	}
 	bad := byte(0)
@@ -81,7 +85,14 @@ func parseTimestampFast(b []byte) (seconds int64, ok bool) {
 		y, m = y-1, m+12
 	}
 	day := 365*y + floorDiv(y, 4) - floorDiv(y, 100) + floorDiv(y, 400) + (153*(m-3)+2)/5 + d - 719_469
-	return int64(day)*86_400 + int64(3600*h+60*min+s), true
+	v = int64(day)*86_400 + int64(3600*h+60*min+s)
+	for i := 20; i < len(b); i++ {
+		if !isDigit(b[i]) || per < 10 {
+			return 0, false
+		}
+		v, per = 10*v+int64(b[i]-'0'), per/10
+	}
+	return v * per, per > 0
 }
 
 // floorDiv returns a/b rounded down. The only negative input is -1, which occurs for January and February of the year 0.

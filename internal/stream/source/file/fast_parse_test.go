@@ -33,12 +33,16 @@ func TestQuick(t *testing.T) {
 	}
 	for range 200_000 {
 		text := fmt.Sprintf("%04d-%02d-%02dT%02d:%02d:%02dZ", r.IntN(3000), r.IntN(14), r.IntN(33), r.IntN(25), r.IntN(61), r.IntN(61))
+		fraction := strconv.Itoa(1_000_000 + r.IntN(1_000_000))[1+r.IntN(7):]
+		if fraction != "" {
+			text = text[:len(text)-1] + "." + fraction + "Z"
+		}
 		if r.IntN(10) == 0 {
 			text = strconv.Itoa(r.IntN(10000)) + text[4:]
 		}
 		want, err := time.Parse(time.RFC3339, text)
-		if v, ok := parseTimestampFast([]byte(text)); ok != (err == nil) || ok && v != want.Unix() {
-			t.Fatalf("seed %d: %s is %d, %v, want %d (%v)", seed, text, v, ok, want.Unix(), err)
+		if v, ok := parseTimestampFast([]byte(text), 1_000_000); ok != (err == nil) || ok && v != want.UnixMicro() {
+			t.Fatalf("seed %d: %s is %d, %v, want %d (%v)", seed, text, v, ok, want.UnixMicro(), err)
 		}
 	}
 	for text, want := range map[string]float64{"12.5": 12.5, ".5": .5, "5.": 5, "-0": math.Copysign(0, -1), "123456789012345": 123456789012345, "0.00000000000001": 1e-14} {

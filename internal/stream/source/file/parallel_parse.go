@@ -34,13 +34,17 @@ type parallelParser struct {
 
 // A lineBlock is a run of lines and its parser. Its goroutine owns it until done is closed.
 type lineBlock struct {
-	text   []byte
-	after  int  // number of the line before the block
-	broken bool // whether the text ends within a line that is too long, or at a read error
-	parser *textFileRows
-	done   chan struct{}
-	chunk  Chunk // the block's rows; Rows is nil if it has none
-	usable bool  // whether all records are valid, and the rows do not depend on the text that follows
+	text    []byte
+	ends    []int32 // end of each whole line in text
+	after   int     // number of the line before the block
+	broken  bool    // whether the text ends within a line that is too long, or at a read error
+	parser  *textFileRows
+	columns *columnParser // gets the block before the parser of rows; nil unless the file is delimited text
+	records [][]byte      // the raw record of each row, to be hashed in the order of the file
+	copies  []byte        // holds the records that the parser of rows has read
+	done    chan struct{}
+	chunk   Chunk // the block's rows; Rows is nil if it has none
+	usable  bool  // whether all records are valid, and the rows do not depend on the text that follows
 }
 
 func newParallelParser(t *textFileRows) *parallelParser {
@@ -79,12 +83,11 @@ func (s *parallelParser) setRowIndexAndHashes(b *lineBlock) Chunk {
 	for i, sum := range b.parser.totals.part {
 		t.totals.part[i].add(sum)
 	}
-	if kept := b.parser.kept; kept != nil {
-		c.Sums = make([]uint64, len(kept.ends))
-		from := 0
-		for i, end := range kept.ends {
-			t.hashRecord(kept.text[from:end])
-			c.Sums[i], from = t.sum, end
+	if t.opts.Sums {
+		c.Sums = make([]uint64, len(b.records))
+		for i, record := range b.records {
+			t.hashRecord(record)
+			c.Sums[i] = t.sum
 		}
 	}
 	return c
@@ -96,7 +99,7 @@ func (s *parallelParser) startNextBlock() {
 	if n := len(s.free); n > 0 {
 		b, s.free = s.free[n-1], s.free[:n-1]
 	} else {
-		b = &lineBlock{parser: s.t.newBlockParser()}
+		b = s.t.newLineBlock()
 	}
 	s.readBlock(b)
 	b.done = make(chan struct{})
@@ -108,7 +111,7 @@ func (s *parallelParser) startNextBlock() {
 // can, because a line is then most likely the last one of its record.
 func (s *parallelParser) readBlock(b *lineBlock) {
 	l, dialect := s.t.lines, s.t.decision.Dialect
-	b.text, b.after, b.broken = b.text[:0], l.line, false
+	b.text, b.ends, b.after, b.broken = b.text[:0], b.ends[:0], l.line, false
 	quotes, counted := 0, 0
 	for {
 		line, err := l.r.ReadSlice('\n')
@@ -121,6 +124,7 @@ func (s *parallelParser) readBlock(b *lineBlock) {
 			return
 		}
 		l.line++
+		b.ends = append(b.ends, int32(len(b.text)))
 		if len(b.text) < blockBytes && l.line-b.after < s.lines {
 			continue
 		}
@@ -142,16 +146,38 @@ func (b *lineBlock) parse() {
 		return
 	}
 	p := b.parser
+	b.records, b.copies = b.records[:0], b.copies[:0]
+	if b.columns != nil && b.parseByColumn() {
+		b.usable = true
+		return
+	}
 	p.lines.r.Reset(bytes.NewReader(b.text))
 	p.lines.line, p.mayHaveTotals = b.after, false
 	clear(p.totals.part)
-	if p.kept != nil {
-		p.kept.text, p.kept.ends = p.kept.text[:0], p.kept.ends[:0]
-	}
 	var err error
 	b.chunk, err = p.parseNextRows(math.MaxInt)
 	// A record of empty fields counts as a row only if another row follows, perhaps in the next block.
 	b.usable = (err == nil || err == io.EOF) && !p.ready && p.emptyRows == 0 && !p.mayHaveTotals
+}
+
+// parseByColumn parses a block in which each line is a valid row. It reports false for any other block.
+func (b *lineBlock) parseByColumn() bool {
+	clear(b.parser.totals.part)
+	b.text = slices.Grow(b.text, textSlack)
+	if b.chunk.Rows = b.columns.parse(b.text, b.ends); b.chunk.Rows == nil {
+		return false
+	}
+	from := int32(0)
+	for _, end := range b.ends {
+		b.records, from = append(b.records, trimLineEnding(b.text[from:end])), end
+	}
+	return true
+}
+
+// keepRecord adds a copy of record to b.records.
+func (b *lineBlock) keepRecord(record []byte) {
+	b.copies = append(b.copies, record...)
+	b.records = append(b.records, b.copies[len(b.copies)-len(record):])
 }
 
 // fallBackToSequential returns the text of all running blocks to the sequential parser.
@@ -186,18 +212,13 @@ func (s *parallelParser) close() {
 	s.running, s.free = nil, nil
 }
 
-// rawRecordsToHash holds the raw records of a block, which are hashed later in the order of the file.
-type rawRecordsToHash struct {
-	text []byte
-	ends []int
-}
-
-// newBlockParser returns a parser for blocks of t's file. It stops at a malformed record, and widens no column.
-func (t *textFileRows) newBlockParser() *textFileRows {
-	p := &textFileRows{name: t.name, opts: t.opts, decision: t.decision, schema: t.schema, cols: t.cols, cells: make([]cell, len(t.cols))}
+// newLineBlock returns an empty block of t's file. Its parser stops at a malformed record, and widens no column.
+func (t *textFileRows) newLineBlock() *lineBlock {
+	p := &textFileRows{name: t.name, opts: t.opts, decision: t.decision, schema: t.schema, cols: t.cols, how: t.how, cells: make([]cell, len(t.cols))}
 	p.opts.Bad, p.opts.Widen, p.opts.Sums = nil, false, false
+	b := &lineBlock{parser: p}
 	if t.opts.Sums {
-		p.kept = &rawRecordsToHash{}
+		p.beforeHash = b.keepRecord
 	}
 	p.lines = &lineReader{r: bufio.NewReaderSize(nil, 64<<10), max: t.lines.max}
 	p.sc = t.decision.newRecordScanner(t.name, p.lines, &p.opts)
@@ -208,5 +229,6 @@ func (t *textFileRows) newBlockParser() *textFileRows {
 	}
 	_ = p.sc.bind(t.cols) // t's scanner has accepted the same columns
 	p.resetBuilders()
-	return p
+	b.columns = newColumnParser(p)
+	return b
 }

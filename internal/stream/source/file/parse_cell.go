@@ -277,8 +277,8 @@ func parseTimestamp(unit arrow.TimeUnit, r parseSettings) parseFunc {
 		if c.form == unixTimeValue {
 			return cmp.Or(parseUnixTime(b, 0, unit, c), r.times.describeMismatch(b, true))
 		}
-		if s, ok := parseTimestampFast(b); ok && per > 0 {
-			c.i = s * per
+		if v, ok := parseTimestampFast(b, per); ok {
+			c.i = v
 			return r.times.describeMismatch(b, b[len(b)-1] == 'Z')
 		}
 		t, ok := parseKnownTime(b, r.order)

@@ -94,8 +94,7 @@ type textFileRows struct {
 	isBlockParser, mayHaveTotals bool
 
 	spooling readerSpoolState
-	ahead    chunkResizer      // rows parsed in blocks, which come before the scanner's rows
-	kept     *rawRecordsToHash // receives the records instead of the running hash; nil unless this is a block's parser
+	ahead    chunkResizer // rows parsed in blocks, which come before the scanner's rows
 	// beforeHash, unless it is nil, is called with each record before the running hash includes it.
 	beforeHash func(record []byte)
 }
@@ -445,11 +444,7 @@ func (t *textFileRows) hashRecord(record []byte) {
 	if t.beforeHash != nil {
 		t.beforeHash(record)
 	}
-	switch k := t.kept; {
-	case k != nil:
-		k.text = append(k.text, record...)
-		k.ends = append(k.ends, len(k.text))
-	case t.opts.Sums:
+	if t.opts.Sums {
 		t.sum = xxh3.HashSeed(record, t.sum)
 	}
 }

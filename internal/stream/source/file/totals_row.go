@@ -79,6 +79,13 @@ func (c *columnSum) add(other columnSum) {
 	c.addends += other.addends
 }
 
+// addCell adds a cell of a column of type t.
+func (c *columnSum) addCell(t arrow.DataType, value *cell) {
+	if v := numberInCell(t, value); v != 0 {
+		c.add(columnSum{v, 1})
+	}
+}
+
 // addendsIfEqual returns the number of addends if total is their sum, and 0 otherwise. Exports round the values that they show.
 func (c columnSum) addendsIfEqual(total float64) int {
 	const tolerance = 1e-3
@@ -119,9 +126,7 @@ func numberInCell(t arrow.DataType, c *cell) float64 {
 // addToSums adds the parsed row to the sums of its columns.
 func (t *textFileRows) addToSums() {
 	for i := range t.totals.part {
-		if v := numberInCell(t.cols[i].typ, &t.cells[i]); v != 0 {
-			t.totals.part[i].add(columnSum{v, 1})
-		}
+		t.totals.part[i].addCell(t.cols[i].typ, &t.cells[i])
 	}
 }
 

@@ -54,6 +54,9 @@ func (p *poolAllocator) Reallocate(size int, b []byte) []byte {
 
 // Free implements memory.Allocator.
 func (p *poolAllocator) Free(b []byte) {
+	if cap(b) == 0 { // a resizable buffer that has stayed empty
+		return
+	}
 	if poisonFreed {
 		for i := range b {
 			b[i] = 0xdb
