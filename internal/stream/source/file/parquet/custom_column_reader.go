@@ -10,24 +10,27 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/arrow-go/v18/parquet"
 	pq "github.com/apache/arrow-go/v18/parquet/file"
+
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // customColumnReader is a top-level column that this package converts from the pages' values itself, instead of leaving that
 // to the library's Arrow reader. int96.go and page_decode.go give the reasons.
 type customColumnReader struct {
-	f     *pq.Reader
-	leaf  int // index of the leaf column in the Parquet file
-	at    int // index of the column in the Arrow schema
-	field arrow.Field
-	group int // index of the next row group to read
-	chunk pq.ColumnChunkReader
+	f       *pq.Reader
+	leaf    int // index of the leaf column in the Parquet file
+	at      int // index of the column in the Arrow schema
+	field   arrow.Field
+	group   int // index of the next row group to read
+	chunk   pq.ColumnChunkReader
+	buffers rows.ArrayBuffers
 
 	scratch   *customReaderScratch // nil for an INT96 column
 	lastBytes int                  // size of the previous batch's texts
 }
 
 // customColumnReaders returns the columns that this package converts itself, and the leaf indexes of all other columns.
-func customColumnReaders(f *pq.Reader, schema *arrow.Schema) (cols []*customColumnReader, others []int) {
+func customColumnReaders(f *pq.Reader, schema *arrow.Schema, mem memory.Allocator) (cols []*customColumnReader, others []int) {
 	scratch := new(customReaderScratch)
 	for leaf := range f.MetaData().Schema.NumColumns() {
 		c := f.MetaData().Schema.Column(leaf)
@@ -36,7 +39,7 @@ func customColumnReaders(f *pq.Reader, schema *arrow.Schema) (cols []*customColu
 			others = append(others, leaf)
 			continue
 		}
-		col := &customColumnReader{f: f, leaf: leaf, at: at[0], field: schema.Field(at[0])}
+		col := &customColumnReader{f: f, leaf: leaf, at: at[0], field: schema.Field(at[0]), buffers: rows.ArrayBuffers{Mem: mem}}
 		if c.PhysicalType() == parquet.Types.Int96 {
 			col.field.Type = int96Type
 		} else {
@@ -69,10 +72,11 @@ func (m *customColumnReader) nextChunk() (err error) {
 }
 
 // read returns the next n values.
-func (m *customColumnReader) read(n int, mem memory.Allocator) (arrow.Array, error) {
+func (m *customColumnReader) read(n int) (arrow.Array, error) {
+	defer m.buffers.Release()
 	switch {
 	case m.scratch == nil:
-		return m.readInt96(n, mem)
+		return m.readInt96(n, m.buffers.Mem)
 	case arrow.IsBaseBinary(m.field.Type.ID()):
 		return m.readTexts(n)
 	}
@@ -80,10 +84,10 @@ func (m *customColumnReader) read(n int, mem memory.Allocator) (arrow.Array, err
 }
 
 // insertCustomReadColumns returns rec, which holds the other columns, with the next values of cols inserted at their positions.
-func insertCustomReadColumns(rec arrow.RecordBatch, cols []*customColumnReader, schema *arrow.Schema, mem memory.Allocator) (arrow.RecordBatch, error) {
+func insertCustomReadColumns(rec arrow.RecordBatch, cols []*customColumnReader, schema *arrow.Schema) (arrow.RecordBatch, error) {
 	all := slices.Clone(rec.Columns())
 	for _, m := range cols { // the columns are in schema order, so each insertion position is correct
-		a, err := m.read(int(rec.NumRows()), mem)
+		a, err := m.read(int(rec.NumRows()))
 		if err != nil {
 			return nil, err
 		}

@@ -75,8 +75,8 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rs file.Ro
 			return nil, bad(err)
 		}
 	}
-	direct, others := customColumnReaders(f, schema)
-	b := &batchReader{f: f, schema: schema, direct: direct, mem: opts.Mem, left: f.NumRows()}
+	direct, others := customColumnReaders(f, schema, opts.Mem)
+	b := &batchReader{f: f, schema: schema, direct: direct, left: f.NumRows()}
 	if len(others) > 0 || len(direct) == 0 {
 		if b.r, err = a.GetRecordReader(context.Background(), others, nil); err != nil {
 			f.Close()
@@ -113,7 +113,7 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rs file.Ro
 }
 
 const (
-	batchRows      = 8192
+	batchRows      = 4096 // the size of an append, so that no batch is cut or joined
 	smallFileBytes = 256 << 10
 )
 
@@ -122,8 +122,7 @@ type batchReader struct {
 	r      pqarrow.RecordReader // reader of the other columns; nil if there are none
 	schema *arrow.Schema
 	direct []*customColumnReader // columns that this package converts itself
-	mem    memory.Allocator
-	left   int64 // number of rows left to read; used only if r is nil
+	left   int64                 // number of rows left to read; used only if r is nil
 }
 
 func (b *batchReader) Schema() *arrow.Schema { return b.schema }
@@ -135,14 +134,14 @@ func (b *batchReader) Read() (arrow.RecordBatch, error) {
 		}
 		n := min(batchRows, b.left)
 		b.left -= n
-		return insertCustomReadColumns(array.NewRecordBatch(arrow.NewSchema(nil, nil), nil, n), b.direct, b.schema, b.mem)
+		return insertCustomReadColumns(array.NewRecordBatch(arrow.NewSchema(nil, nil), nil, n), b.direct, b.schema)
 	}
 	rec, err := b.r.Read()
 	if err != nil {
 		return nil, err
 	}
 	if len(b.direct) > 0 {
-		return insertCustomReadColumns(rec, b.direct, b.schema, b.mem)
+		return insertCustomReadColumns(rec, b.direct, b.schema)
 	}
 	rec.Retain()
 	return rec, nil
