@@ -61,20 +61,13 @@ func (b *batchBuilder) reserve(n int) {
 		case c.id == arrow.STRING:
 			c.ends = arrow.GetData[int32](c.buffers.Reserve(1, 4*(n+1)))
 			c.ends[0] = 0
-			c.text = c.buffers.Reserve(2, c.lastBytes+c.lastBytes/8)[:len(c.text)]
+			c.text = c.buffers.Reserve(2, c.lastBytes+c.lastBytes/8+copiedBytes)[:len(c.text)]
 		default:
 			c.words = arrow.GetData[int64](c.buffers.Reserve(1, 8*n))
 		}
 		cleared := len(c.valid)
 		c.valid = arrow.GetData[uint64](c.buffers.Reserve(0, (n+63)/64*8))
 		clear(c.valid[cleared:])
-	}
-}
-
-// reserveText makes room for more bytes of text.
-func (c *columnBuilder) reserveText(more int) {
-	if n := len(c.text); n+more > cap(c.text) {
-		c.text = c.buffers.Reserve(2, 2*n+more)[:n]
 	}
 }
 
@@ -106,7 +99,9 @@ func (c *columnBuilder) set(n int, v *cell) {
 		}
 		return
 	case c.id == arrow.STRING:
-		c.reserveText(len(v.s))
+		if at := len(c.text); at+len(v.s)+copiedBytes > cap(c.text) {
+			c.text = c.buffers.Reserve(2, 2*at+len(v.s)+copiedBytes)[:at]
+		}
 		c.text = append(c.text, v.s...)
 		c.ends[n+1] = int32(len(c.text))
 	case c.id == arrow.FLOAT64:

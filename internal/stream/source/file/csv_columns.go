@@ -2,16 +2,14 @@ package file
 
 import (
 	"bytes"
-	"encoding/binary"
 	"math/bits"
 	"slices"
-	"unsafe"
 
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
 // This file parses a block of delimited text column by column. It first finds all separators of a tile, which is a few lines, and
-// then runs one short loop per column. These loops know only plain texts and short whole numbers. Every other field goes to
+// then runs one short loop per column. These loops (csv_plain_fields.go) know only plain texts and short whole numbers. Every other field goes to
 // csvScanner.parseField, and a block with any irregular line goes to the parser of rows, so neither logic exists twice.
 
 const (
@@ -19,8 +17,6 @@ const (
 	tileRows = 64
 	// textSlack is the number of bytes that may be read after the end of a block's text.
 	textSlack = 64
-	// shortText is the number of bytes that are copied for each text, whatever its length.
-	shortText = 16
 )
 
 // columnParser parses the blocks of one file. It is not safe for concurrent use.
@@ -113,6 +109,9 @@ func (p *columnParser) isOrdinaryLine(line []byte) bool {
 	if len(line) > s.l.max || bytes.HasPrefix(line, []byte("\xEF\xBB\xBF")) || bytes.Equal(record, s.head) || (s.comma == '|' && isTableDecoration(record)) {
 		return false
 	}
+	if isDigit(line[0]) {
+		return true
+	}
 	for record = trimSpaces(record); len(record) > 0; record = trimSpaces(record[1:]) {
 		if record[0] != s.comma && record[0] != '"' {
 			return !beginsWithTotalWord(record)
@@ -146,10 +145,12 @@ func (p *columnParser) parseColumn(col int, seps []int32, n int) bool {
 	for i := 0; i < n; i++ {
 		done, valid := 0, uint64(0)
 		switch {
-		case p.plain[col] && c.id == arrow.STRING:
-			done, valid = copyPlainTexts(c, c.ends[row+1+i:row+1+n], p.text, seps[i*stride:], stride, &p.special)
-		case p.plain[col] && c.id == arrow.INT64:
-			done, valid = parseShortIntegers(c.words[row+i:row+n], p.text, seps[i*stride:], stride, sum)
+		case !p.plain[col] || seps[i*stride] < 0: // no byte precedes the block's first field
+		case c.id == arrow.STRING:
+			done, valid = copyPlainTexts(&c.text, c.ends[row+1+i:row+1+n], newFieldCursor(p.text, seps[i*stride:], stride, n-i), &p.special)
+		case c.id == arrow.INT64:
+			done, valid = parseShortIntegers(c.words[row+i:row+n], newFieldCursor(p.text, seps[i*stride:], stride, n-i))
+			sum.addShortIntegers(c.words[row+i:][:done])
 		}
 		if done > 0 {
 			c.valid[row/tileRows] |= valid << i
@@ -188,70 +189,6 @@ func (p *columnParser) unquotedField(seps []int32) (field []byte, quoted, ok boo
 		return nil, true, false
 	}
 	return p.s.fields[0], true, true
-}
-
-// copyPlainTexts appends up to len(ends) fields to c, and stops at one with a special byte at an end. It returns their number, and a bit
-// for each that is not empty. No branch depends on whether a field is empty.
-func copyPlainTexts(c *columnBuilder, ends []int32, text []byte, seps []int32, stride int, special *[256]uint8) (done int, valid uint64) {
-	c.reserveText(shortText * len(ends))
-	in, out, at := unsafe.Pointer(unsafe.SliceData(text)), unsafe.Pointer(unsafe.SliceData(c.text)), len(c.text)
-	pair := unsafe.Pointer(unsafe.SliceData(seps[:(len(ends)-1)*stride+2]))
-	for done < len(ends) {
-		size := 0
-		for ; done < len(ends); done++ { // a loop without calls keeps its variables in registers
-			around := (*[2]int32)(unsafe.Add(pair, 4*stride*done))
-			from := unsafe.Add(in, around[0]+1)
-			size = int(around[1] - around[0] - 1)
-			filled := uint64(-size) >> 63
-			if special[*(*byte)(from)]|special[*(*byte)(unsafe.Add(from, size-int(filled)))] != 0 {
-				c.text = c.text[:at]
-				return done, valid
-			}
-			valid |= filled << (done & 63)
-			if size > shortText {
-				break
-			}
-			*(*[shortText]byte)(unsafe.Add(out, at)) = *(*[shortText]byte)(from)
-			at += size
-			ends[done] = int32(at)
-		}
-		c.text = c.text[:at]
-		if done < len(ends) {
-			c.reserveText(size + shortText*len(ends))
-			c.text = append(c.text, text[seps[done*stride]+1:][:size]...)
-			out, at = unsafe.Pointer(unsafe.SliceData(c.text)), len(c.text)
-			ends[done] = int32(at)
-			done++
-		}
-	}
-	return done, valid
-}
-
-// parseShortIntegers is like copyPlainTexts, for fields of at most eight digits without a leading zero. It adds them to sum.
-func parseShortIntegers(dst []int64, text []byte, seps []int32, stride int, sum *columnSum) (done int, valid uint64) {
-	const ones = 0x0101010101010101
-	text = text[:cap(text)]
-	for k := 0; done < len(dst); done, k = done+1, k+stride {
-		from := int(seps[k]) + 1
-		size := int(seps[k+1]) - from
-		digits := binary.LittleEndian.Uint64(text[from:from+8]) ^ '0'*ones
-		leadingZero := (digits&0xff - 1) & uint64(1-size) >> 63
-		filled := uint64(-size) >> 63
-		digits = digits << (uint(-8*size) & 63) & -filled
-		if (digits+0x76*ones|digits)&(0x80*ones)|leadingZero|uint64(8-size)>>63 != 0 {
-			break
-		}
-		pairs := (digits * (10<<8 + 1) >> 8) & 0x00ff00ff00ff00ff
-		fours := (pairs * (100<<16 + 1) >> 16) & 0x0000ffff0000ffff
-		dst[done] = int64(fours * (10000<<32 + 1) >> 32)
-		valid |= filled << (done & 63)
-	}
-	var total, addends int64
-	for _, v := range dst[:done] {
-		total, addends = total+v, addends-(-v>>63)
-	}
-	sum.add(columnSum{float64(total), int(addends)})
-	return done, valid
 }
 
 // findSeparatorsInGo appends the position of each comma and line feed in text[from:to] to dst.

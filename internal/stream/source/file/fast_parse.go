@@ -1,6 +1,10 @@
 package file
 
-import "github.com/apache/arrow-go/v18/arrow"
+import (
+	"encoding/binary"
+
+	"github.com/apache/arrow-go/v18/arrow"
+)
 
 // This file has fast paths for the most common machine formats of values. They give the same results as the general
 // parsers.
@@ -68,17 +72,14 @@ func parseTimestampFast(b []byte, per int64) (v int64, ok bool) {
 	if n := len(b); n < 19 || n == 20 || (n > 20 && b[19] != '.') || b[4] != '-' || b[7] != '-' || (b[10] != 'T' && b[10] != ' ') || b[13] != ':' || b[16] != ':' {
 		return 0, false
 	}
-	bad := byte(0)
-	two := func(i int) int {
-		x, y := b[i]-'0', b[i+1]-'0'
-		if x > 9 || y > 9 {
-			bad = 1
-		}
-		return 10*int(x) + int(y)
-	}
-	y, m, d := 100*two(0)+two(2), two(5), two(8)
-	h, min, s := two(11), two(14), two(17)
-	if bad != 0 || m < 1 || m > 12 || d < 1 || d > 28 && d > daysInMonth(y, m) || h > 23 || min > 59 || s > 59 {
+	const ones = 0x0101010101010101
+	date := uint64(binary.LittleEndian.Uint32(b)) | uint64(binary.LittleEndian.Uint16(b[5:]))<<32 | uint64(binary.LittleEndian.Uint16(b[8:]))<<48
+	date, clock := date^'0'*ones, (binary.LittleEndian.Uint64(b[11:])^'0'*ones)&0xffff00ffff00ffff
+	hasOtherBytes := (date+0x76*ones|date|(clock+0x76*ones)|clock)&(0x80*ones) != 0
+	date, clock = 10*date+date>>8, 10*clock+clock>>8 // each byte now has the number of two digits that begins there
+	y, m, d := 100*int(byte(date))+int(byte(date>>16)), int(byte(date>>32)), int(byte(date>>48))
+	h, min, s := int(byte(clock)), int(byte(clock>>24)), int(byte(clock>>48))
+	if hasOtherBytes || m < 1 || m > 12 || d < 1 || (d > 28 && d > daysInMonth(y, m)) || h > 23 || min > 59 || s > 59 {
 		return 0, false
 	}
 	if m < 3 { // count years from March, so that the leap day comes last

@@ -40,6 +40,9 @@ func TestQuick(t *testing.T) {
 		if r.IntN(10) == 0 {
 			text = strconv.Itoa(r.IntN(10000)) + text[4:]
 		}
+		if at := r.IntN(10 * len(text)); at < len(text) {
+			text = text[:at] + string("/:a\xff"[r.IntN(4)]) + text[at+1:]
+		}
 		want, err := time.Parse(time.RFC3339, text)
 		if v, ok := parseTimestampFast([]byte(text), 1_000_000); ok != (err == nil) || ok && v != want.UnixMicro() {
 			t.Fatalf("seed %d: %s is %d, %v, want %d (%v)", seed, text, v, ok, want.UnixMicro(), err)

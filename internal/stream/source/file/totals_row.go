@@ -86,6 +86,15 @@ func (c *columnSum) addCell(t arrow.DataType, value *cell) {
 	}
 }
 
+// addShortIntegers adds numbers that are not negative, and too few and too small to overflow.
+func (c *columnSum) addShortIntegers(values []int64) {
+	var sum, addends int64
+	for _, v := range values {
+		sum, addends = sum+v, addends-(-v>>63)
+	}
+	c.add(columnSum{float64(sum), int(addends)})
+}
+
 // addendsIfEqual returns the number of addends if total is their sum, and 0 otherwise. Exports round the values that they show.
 func (c columnSum) addendsIfEqual(total float64) int {
 	const tolerance = 1e-3
