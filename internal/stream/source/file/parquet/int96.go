@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/arrow-go/v18/parquet"
 	pq "github.com/apache/arrow-go/v18/parquet/file"
 
@@ -30,31 +28,8 @@ func withZoneOfInt96(column arrow.Field, f *pq.Reader, opts file.Options) arrow.
 	return column
 }
 
-// readInt96 returns the next n values of a column of INT96 times.
-func (m *customColumnReader) readInt96(n int, mem memory.Allocator) (arrow.Array, error) {
-	b := array.NewTimestampBuilder(mem, int96Type)
-	defer b.Release()
-	b.Reserve(n)
-	values, levels := make([]parquet.Int96, n), make([]int16, n)
-	for b.Len() < n {
-		if err := m.nextChunk(); err != nil {
-			return nil, err
-		}
-		rows, _, err := m.chunk.(*pq.Int96ColumnChunkReader).ReadBatch(int64(n-b.Len()), values, levels, nil)
-		if err != nil {
-			return nil, err
-		}
-		next, full := 0, m.chunk.Descriptor().MaxDefinitionLevel()
-		for i := range int(rows) {
-			if full > 0 && levels[i] < full {
-				b.AppendNull()
-				continue
-			}
-			v := values[next]
-			next++
-			const epoch, day = 2_440_588, 86_400_000_000 // Julian day number of 1970-01-01, and microseconds per day
-			b.Append(arrow.Timestamp((int64(binary.LittleEndian.Uint32(v[8:]))-epoch)*day + int64(binary.LittleEndian.Uint64(v[:8])/1000)))
-		}
-	}
-	return b.NewArray(), nil
+// unixMicrosOfInt96 converts a time, which has the nanoseconds of its day before its Julian day number.
+func unixMicrosOfInt96(v parquet.Int96) int64 {
+	const epoch, day = 2_440_588, 86_400_000_000 // Julian day number of 1970-01-01, and microseconds per day
+	return (int64(binary.LittleEndian.Uint32(v[8:]))-epoch)*day + int64(binary.LittleEndian.Uint64(v[:8])/1000)
 }

@@ -2,170 +2,219 @@ package parquet
 
 import (
 	"encoding/binary"
-	"fmt"
+	"errors"
 	"io"
 	"math"
-	"math/bits"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/bitutil"
 	"github.com/apache/arrow-go/v18/parquet"
 	pq "github.com/apache/arrow-go/v18/parquet/file"
+	"github.com/apache/arrow-go/v18/parquet/schema"
 )
 
-// The library turns pages into Arrow arrays with a builder call per value, and for a column of categories it builds a
-// dictionary again. This file writes the commonest columns straight into Arrow buffers instead.
+// The library reads and decompresses pages. This file decodes their usual encodings, plain and dictionary, because the library
+// takes several times as long for them: it makes a call for each definition level, and a slice for each text.
 
-// customReadType returns the type in which this file reads a top-level column, or nil if the library has to read it.
-func customReadType(physical parquet.Type, t arrow.DataType) arrow.DataType {
-	isText := func(t arrow.DataType) bool {
-		return physical == parquet.Types.ByteArray && (t.ID() == arrow.STRING || t.ID() == arrow.LARGE_STRING)
+// pageSlack is the number of bytes that may be read after the end of a page.
+const pageSlack = 16
+
+// A valueRun holds the values of some consecutive rows, without their nulls.
+type valueRun struct {
+	rows int
+	// words has the bits of each number. For a text, it has the position in the field text above the length, in 32 bits each.
+	words []uint64
+	text  []byte // has pageSlack bytes of spare capacity
+}
+
+// pageDecoder reads the pages of one top-level column, through all row groups.
+type pageDecoder struct {
+	f      *pq.Reader
+	column *schema.Column
+	leaf   int // index of the column among the leaves of the file's schema
+	group  int // index of the next row group
+
+	pages   pq.PageReader        // the pages of the current row group; nil if it has ended, or if library reads it
+	done    int64                // number of the group's rows that were decoded
+	library pq.ColumnChunkReader // reads the rest of a group that has another encoding; otherwise nil
+
+	dictionary valueRun
+	left       int // number of rows that the current page still has
+	levels     runDecoder
+	indexes    runDecoder
+	plain      []byte // the page's remaining values; nil if it has indexes
+}
+
+// next decodes between 1 and len(words) rows into words, and marks those with a value in the cleared bitmap valid, from position at on.
+// The result is valid until the next call.
+func (d *pageDecoder) next(words, valid []uint64, at int) (run valueRun, err error) {
+	for d.left == 0 {
+		if d.library != nil && d.library.HasNext() {
+			return d.readWithLibrary(words, valid, at)
+		}
+		if err := d.nextPage(); err != nil {
+			return run, err
+		}
 	}
-	if d, ok := t.(*arrow.DictionaryType); ok && isText(d.ValueType) {
-		return arrow.BinaryTypes.String
+	run.rows = min(d.left, len(words))
+	d.left -= run.rows
+	d.done += int64(run.rows)
+	if d.column.MaxDefinitionLevel() == 0 {
+		bitutil.SetBitsTo(arrow.GetBytes(valid), int64(at), int64(run.rows), true)
+	} else if err := d.levels.readBits(valid, at, run.rows); err != nil {
+		return run, err
 	}
-	if isText(t) || physical == parquet.Types.Int64 && t.ID() == arrow.INT64 || physical == parquet.Types.Double && t.ID() == arrow.FLOAT64 {
-		return t
+	run.words = words[:bitutil.CountSetBits(arrow.GetBytes(valid), at, run.rows)]
+	if d.plain == nil {
+		run.text = d.dictionary.text
+		return run, d.indexes.lookUp(run.words, d.dictionary.words)
+	}
+	run.text = d.plain
+	d.plain, err = d.decodePlain(run.words, d.plain)
+	return run, err
+}
+
+// nextPage begins the next page or row group. Either may have no rows.
+func (d *pageDecoder) nextPage() (err error) {
+	switch {
+	case d.library != nil:
+		err, d.library = d.library.Err(), nil
+	case d.pages == nil && d.group == d.f.NumRowGroups():
+		err = io.ErrUnexpectedEOF
+	case d.pages == nil:
+		d.pages, err = d.f.RowGroup(d.group).GetColumnPageReader(d.leaf)
+		d.group, d.done, d.dictionary.words = d.group+1, 0, d.dictionary.words[:0]
+	case !d.pages.Next():
+		err, d.pages = d.pages.Err(), nil
+	default:
+		err = d.beginPage(d.pages.Page())
+	}
+	return err
+}
+
+// beginPage reads a page of the dictionary, or prepares for the rows of any other page.
+func (d *pageDecoder) beginPage(page pq.Page) (err error) {
+	encoding, n, data := parquet.Encoding(page.Encoding()), int(page.NumValues()), slices.Grow(page.Data(), pageSlack)
+	isIndexed := encoding == parquet.Encodings.RLEDict || encoding == parquet.Encodings.PlainDict
+	if (!isIndexed && encoding != parquet.Encodings.Plain) || d.column.PhysicalType() == parquet.Types.Int96 {
+		return d.switchToLibrary()
+	}
+	var levelsFrom, levelsTo int
+	switch page := page.(type) {
+	case *pq.DictionaryPage:
+		if n > len(data) {
+			return errPageEndsEarly
+		}
+		d.dictionary.words = slices.Grow(d.dictionary.words[:0], n)[:n]
+		d.dictionary.text = append(slices.Grow(d.dictionary.text[:0], len(data)+pageSlack), data...)
+		_, err = d.decodePlain(d.dictionary.words, data)
+		return err
+	case *pq.DataPageV2:
+		levelsFrom = int(page.RepetitionLevelByteLen())
+		levelsTo = levelsFrom + int(page.DefinitionLevelByteLen())
+	case *pq.DataPageV1:
+		if d.column.MaxDefinitionLevel() == 0 {
+			break
+		}
+		if page.DefinitionLevelEncoding() != parquet.Encodings.RLE {
+			return d.switchToLibrary()
+		}
+		levelsFrom, levelsTo = 4, 4+int(binary.LittleEndian.Uint32(data[:4]))
+	}
+	if n < 0 || levelsFrom < 0 || levelsFrom > levelsTo || levelsTo > len(data) {
+		return errPageEndsEarly
+	}
+	d.left, d.levels, d.plain = n, runDecoder{rest: data[levelsFrom:levelsTo], width: 1}, data[levelsTo:]
+	if isIndexed && len(d.plain) > 0 { // a page of nulls may lack even the width
+		d.indexes, d.plain = runDecoder{rest: d.plain[1:], width: uint(d.plain[0])}, nil
+	}
+	if d.indexes.width > 32 {
+		return errOutOfRange
 	}
 	return nil
 }
 
-// customReaderScratch is the scratch memory that the columns of one file share.
-type customReaderScratch struct {
-	levels []int16
-	texts  []parquet.ByteArray
-	ends   []int64
-}
-
-// readPages reads the next n rows of a column in runs, sets their validity bitmap, and returns the number of nulls.
-//
-// fetch reads at most n rows that begin at row at, fills in their levels, and returns the numbers of rows and of
-// values. place then moves the values to their rows, given the level 1 for each row that has a value and 0 for the others.
-func (m *customColumnReader) readPages(n int, fetch func(at, n int, levels []int16) (int64, int, error), place func(at int, levels []int16, values int)) (nulls int, err error) {
-	m.scratch.levels = slices.Grow(m.scratch.levels[:0], n)[:n]
-	valid := m.buffers.Reserve(0, (n+7)/8)
-	clear(valid)
-	for at := 0; at < n; {
-		if err := m.nextChunk(); err != nil {
-			return 0, err
-		}
-		rows, values, err := fetch(at, n-at, m.scratch.levels)
-		if err != nil {
-			return 0, err
-		}
-		levels := m.scratch.levels[:rows]
-		if m.chunk.Descriptor().MaxDefinitionLevel() == 0 {
-			for i := range levels {
-				levels[i] = 1
+// decodePlain fills words with the first values of data, and returns the rest of data.
+func (d *pageDecoder) decodePlain(words []uint64, data []byte) (rest []byte, err error) {
+	if d.column.PhysicalType() == parquet.Types.ByteArray {
+		at := uint64(0)
+		for i := range words {
+			size := uint64(binary.LittleEndian.Uint32(data[at : at+4]))
+			words[i] = (at+4)<<32 | size
+			at += 4 + size
+			if at > uint64(len(data)) {
+				return nil, errPageEndsEarly
 			}
 		}
-		present := setValidity(valid, at, levels)
-		if rows == 0 || present != values {
-			return 0, fmt.Errorf("column %q has %d values for %d rows: %w", m.field.Name, values, rows, io.ErrUnexpectedEOF)
-		}
-		place(at, levels, values)
-		nulls += len(levels) - values
-		at += len(levels)
+		return data[at:], nil
 	}
-	return nulls, nil
+	size := d.column.PhysicalType().ByteSize()
+	switch {
+	case size*len(words) > len(data):
+		return nil, errPageEndsEarly
+	case size == 8:
+		copy(arrow.GetBytes(words), data)
+	default:
+		for i := range words {
+			words[i] = uint64(binary.LittleEndian.Uint32(data[4*i:]))
+		}
+	}
+	return data[size*len(words):], nil
 }
 
-// setValidity sets a bit for each level of 1, from bit at on, and returns their number. It returns -1 for a level above 1.
-func setValidity(valid []byte, at int, levels []int16) (present int) {
-	var all uint64
-	for len(levels) > 0 {
-		if at&7 != 0 || len(levels) < 8 {
-			valid[at>>3] |= byte(levels[0]) << (at & 7)
-			all, present, at, levels = all|uint64(uint16(levels[0])), present+int(levels[0]), at+1, levels[1:]
-			continue
-		}
-		eight := arrow.GetBytes(levels[:8])
-		lo, hi := binary.LittleEndian.Uint64(eight), binary.LittleEndian.Uint64(eight[8:])
-		packed := byte((lo | hi<<4) * 0x0001000200040008 >> 48)
-		valid[at>>3] = packed
-		all, present, at, levels = all|lo|hi, present+bits.OnesCount8(packed), at+8, levels[8:]
+// switchToLibrary leaves the rest of the row group to the library. The footer cannot decide this, since some writers omit encodings there.
+func (d *pageDecoder) switchToLibrary() (err error) {
+	d.pages = nil
+	d.library, err = d.f.RowGroup(d.group - 1).Column(d.leaf)
+	if err == nil && d.done > 0 {
+		_, err = d.library.(interface{ Skip(int64) (int64, error) }).Skip(d.done)
 	}
-	if all&^0x0001000100010001 != 0 {
-		return -1
-	}
-	return present
+	return err
 }
 
-// readNumbers returns the next n values of a column of 64-bit integers or floats.
-func (m *customColumnReader) readNumbers(n int) (arrow.Array, error) {
-	words := arrow.GetData[int64](m.buffers.Reserve(1, 8*n))
-	fetch := func(at, n int, levels []int16) (int64, int, error) {
-		if c, ok := m.chunk.(*pq.Int64ColumnChunkReader); ok {
-			return c.ReadBatch(int64(n), words[at:], levels, nil)
+// readWithLibrary is next for the rows of d.library.
+func (d *pageDecoder) readWithLibrary(words, valid []uint64, at int) (run valueRun, err error) {
+	levels := make([]int16, len(words))
+	switch c := d.library.(type) {
+	case *pq.Int32ColumnChunkReader:
+		run, err = readWords(c.ReadBatch, words, levels, func(v int32) uint64 { return uint64(v) })
+	case *pq.Int64ColumnChunkReader:
+		run, err = readWords(c.ReadBatch, words, levels, func(v int64) uint64 { return uint64(v) })
+	case *pq.Int96ColumnChunkReader:
+		run, err = readWords(c.ReadBatch, words, levels, func(v parquet.Int96) uint64 { return uint64(unixMicrosOfInt96(v)) })
+	case *pq.Float32ColumnChunkReader:
+		run, err = readWords(c.ReadBatch, words, levels, func(v float32) uint64 { return uint64(math.Float32bits(v)) })
+	case *pq.Float64ColumnChunkReader:
+		run, err = readWords(c.ReadBatch, words, levels, math.Float64bits)
+	case *pq.ByteArrayColumnChunkReader:
+		var text []byte
+		run, err = readWords(c.ReadBatchInPage, words, levels, func(v parquet.ByteArray) uint64 {
+			text = append(text, v...)
+			return uint64(len(text)-len(v))<<32 | uint64(len(v))
+		})
+		run.text = slices.Grow(text, pageSlack)
+		if len(text) > math.MaxInt32 {
+			return run, errTooMuchText
 		}
-		return m.chunk.(*pq.Float64ColumnChunkReader).ReadBatch(int64(n), arrow.GetData[float64](arrow.GetBytes(words[at:])), levels, nil)
 	}
-	nulls, err := m.readPages(n, fetch, func(at int, levels []int16, values int) {
-		own := words[at:]
-		for i := len(levels) - 1; i >= values; i-- { // the last value moves first, so that none is overwritten
-			values -= int(levels[i])
-			own[i] = own[values] & -int64(levels[i])
+	for i, level := range levels[:run.rows] {
+		if level == d.column.MaxDefinitionLevel() {
+			valid[(at+i)>>6] |= 1 << ((at + i) & 63)
 		}
-	})
-	if err != nil {
-		return nil, err
 	}
-	return m.buffers.TakeArray(m.field.Type, n, nulls, (n+7)/8, 8*n), nil
+	if err == nil && (run.rows == 0 || len(run.words) != bitutil.CountSetBits(arrow.GetBytes(valid), at, run.rows)) {
+		err = errors.New("the values do not match the definition levels")
+	}
+	return run, err
 }
 
-// readTexts returns the next n values of a column of texts or categories.
-func (m *customColumnReader) readTexts(n int) (arrow.Array, error) {
-	s := m.scratch
-	s.texts, s.ends = slices.Grow(s.texts[:0], n)[:n], append(slices.Grow(s.ends[:0], n+1), 0)
-	text := m.buffers.Reserve(2, m.lastBytes+m.lastBytes/8)[:0]
-	fetch := func(_, n int, levels []int16) (int64, int, error) { // the values refer to their page, so a run must end with it
-		return m.chunk.(*pq.ByteArrayColumnChunkReader).ReadBatchInPage(int64(n), s.texts, levels, nil)
+// readWords calls the library's function read for at most len(words) rows, and converts their values.
+func readWords[T any](read func(int64, []T, []int16, []int16) (int64, int, error), words []uint64, levels []int16, toWord func(T) uint64) (valueRun, error) {
+	values := make([]T, len(words))
+	rows, n, err := read(int64(len(words)), values, levels, nil)
+	for i, v := range values[:n] {
+		words[i] = toWord(v)
 	}
-	nulls, err := m.readPages(n, fetch, func(_ int, levels []int16, values int) {
-		text, s.ends = m.appendTexts(text, s.ends, s.texts[:values], levels)
-	})
-	if err != nil {
-		return nil, err
-	}
-	m.lastBytes = len(text)
-	if m.field.Type.ID() == arrow.LARGE_STRING {
-		copy(m.buffers.Reserve(1, 8*(n+1)), arrow.GetBytes(s.ends))
-		return m.buffers.TakeArray(m.field.Type, n, nulls, (n+7)/8, 8*(n+1), len(text)), nil
-	}
-	if len(text) > math.MaxInt32 {
-		return nil, fmt.Errorf("column %q has more than 2 GiB of text in %d rows", m.field.Name, n)
-	}
-	ends := arrow.GetData[int32](m.buffers.Reserve(1, 4*(n+1)))
-	for i, end := range s.ends {
-		ends[i] = int32(end)
-	}
-	return m.buffers.TakeArray(m.field.Type, n, nulls, (n+7)/8, 4*(n+1), len(text)), nil
-}
-
-// appendTexts appends values to text, and the end of each row's value to ends, which must have the capacity.
-func (m *customColumnReader) appendTexts(text []byte, ends []int64, values []parquet.ByteArray, levels []int16) ([]byte, []int64) {
-	at, size := len(text), 0
-	for _, v := range values {
-		size += len(v)
-	}
-	if at+size > cap(text) {
-		text = m.buffers.Reserve(2, 2*at+size)
-	}
-	text = text[:at+size]
-	added := ends[len(ends)-1 : len(ends)+len(levels)]
-	for i, v := range values {
-		if n := len(v); n >= 8 && n <= 16 { // two words that may overlap cost less than a call
-			binary.LittleEndian.PutUint64(text[at:], binary.LittleEndian.Uint64(v))
-			binary.LittleEndian.PutUint64(text[at+n-8:], binary.LittleEndian.Uint64(v[n-8:]))
-		} else {
-			copy(text[at:], v)
-		}
-		at += len(v)
-		added[i+1] = int64(at)
-	}
-	for i, k := len(levels), len(values); i > k; i-- { // spread the ends from the last on; a null repeats the one before it
-		added[i] = added[k]
-		k -= int(levels[i-1])
-	}
-	return text, ends[:len(ends)+len(levels)]
+	return valueRun{rows: int(rows), words: words[:n]}, err
 }

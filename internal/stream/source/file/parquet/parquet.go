@@ -118,11 +118,12 @@ const (
 )
 
 type batchReader struct {
-	f      *pq.Reader
-	r      pqarrow.RecordReader // reader of the other columns; nil if there are none
-	schema *arrow.Schema
-	direct []*customColumnReader // columns that this package converts itself
-	left   int64                 // number of rows left to read; used only if r is nil
+	f       *pq.Reader
+	r       pqarrow.RecordReader // reader of the other columns; nil if there are none
+	schema  *arrow.Schema
+	direct  []*customColumnReader // columns that this package converts itself
+	scratch []uint64              // the values of one such column, before its nulls are inserted
+	left    int64                 // number of rows left to read; used only if r is nil
 }
 
 func (b *batchReader) Schema() *arrow.Schema { return b.schema }
@@ -134,14 +135,14 @@ func (b *batchReader) Read() (arrow.RecordBatch, error) {
 		}
 		n := min(batchRows, b.left)
 		b.left -= n
-		return insertCustomReadColumns(array.NewRecordBatch(arrow.NewSchema(nil, nil), nil, n), b.direct, b.schema)
+		return b.insertCustomReadColumns(array.NewRecordBatch(arrow.NewSchema(nil, nil), nil, n))
 	}
 	rec, err := b.r.Read()
 	if err != nil {
 		return nil, err
 	}
 	if len(b.direct) > 0 {
-		return insertCustomReadColumns(rec, b.direct, b.schema)
+		return b.insertCustomReadColumns(rec)
 	}
 	rec.Retain()
 	return rec, nil
