@@ -65,11 +65,14 @@ func (c *categoryEncoder) hashRawIDs(dst []uint64, w *Workspace, arr arrow.Array
 		if len(dst) == 0 {
 			return nil
 		}
-		hashTexts(dst, c.seed, w.textBuffer(arr), a.ValueOffsets()[lo:hi+1])
+		empty := c.null
+		if c.empty == 0 {
+			empty = hashText(c.seed, nil)
+		}
+		hashTexts(dst, c.seed, empty, w.textBuffer(arr), a.ValueOffsets()[lo:hi+1])
 		if c.composed {
 			c.rehashNonNFC(dst, w.textBuffer(arr), a.ValueOffsets()[lo:hi+1])
 		}
-		c.setNullIDForEmptyTexts(dst)
 	case *array.Dictionary:
 		err := c.hashDictionaryIDs(dst, w, a, lo)
 		c.setNullIDForEmptyTexts(dst)

@@ -19,15 +19,16 @@ type Workspace struct {
 	schema *arrow.Schema // batch schema for which index was computed
 	index  []int         // index in the batch of each plan column, or -1
 
-	x      []float64
-	raw    rawColumn
-	millis []int64
-	labels []float32
-	dict   []uint64         // ids of a dictionary's values
-	elems  []uint64         // ids of a list column's elements
-	fields []sparseFieldIDs // ids of each sparse field
-	crossA []uint64
-	crossB []uint64
+	x       []float64
+	imputed [1]float64
+	raw     rawColumn
+	millis  []int64
+	labels  []float32
+	dict    []uint64         // ids of a dictionary's values
+	elems   []uint64         // ids of a list column's elements
+	fields  []sparseFieldIDs // ids of each sparse field
+	crossA  []uint64
+	crossB  []uint64
 
 	// These flags record which transforms were frozen in the state last used with this workspace. Deltas no longer need
 	// to carry samples for them.
@@ -216,7 +217,12 @@ func (w *Workspace) interleaveFieldIDs(in *engine.Inputs) error {
 	const tile = 64 // rows per block, so that their ids stay in the L1 cache until all fields are written
 	for lo := 0; lo < in.N; lo += tile {
 		hi := min(lo+tile, in.N)
-		for f := range w.fields {
+		f := 0
+		for ; f+4 <= len(w.fields); f += 4 {
+			four := w.fields[f : f+4]
+			copyFourStrided(ids[lo*in.Fields+f:], four[0].ids[lo:hi], four[1].ids[lo:hi], four[2].ids[lo:hi], four[3].ids[lo:hi], in.Fields)
+		}
+		for ; f < len(w.fields); f++ {
 			copyStrided(ids[lo*in.Fields+f:], w.fields[f].ids[lo:hi], in.Fields)
 		}
 	}
@@ -242,6 +248,19 @@ func copyStrided(dst, src []uint64, stride int) {
 	at := 0
 	for _, id := range src {
 		dst[at] = id
+		at += stride
+	}
+}
+
+// copyFourStrided is copyStrided for four adjacent fields, which takes half the instructions per id.
+//
+//go:noinline
+func copyFourStrided(dst, a, b, c, d []uint64, stride int) {
+	b, c, d = b[:len(a)], c[:len(a)], d[:len(a)]
+	at := 0
+	for i, id := range a {
+		to := dst[at : at+4 : at+4]
+		to[0], to[1], to[2], to[3] = id, b[i], c[i], d[i]
 		at += stride
 	}
 }

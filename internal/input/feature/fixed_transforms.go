@@ -135,16 +135,12 @@ var logTable = sync.OnceValue(func() []float64 {
 
 func logarithm(x []float64) {
 	logs := logTable()
-	var last, result float64 // an imputed value recurs, and is seldom a whole number
 	for i, v := range x {
 		// Most values are small counts, whose logarithms are in the table.
 		if k := uint(int(v)) % logSize; math.Float64bits(float64(int(k))) == math.Float64bits(v) {
 			x[i] = logs[k]
 			continue
 		}
-		if math.Float64bits(v) != math.Float64bits(last) {
-			last, result = v, math.Copysign(math.Log1p(math.Abs(v)), v)
-		}
-		x[i] = result
+		x[i] = math.Copysign(math.Log1p(math.Abs(v)), v)
 	}
 }

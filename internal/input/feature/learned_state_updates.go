@@ -81,6 +81,7 @@ func (p *Plan) appendBatchMoments(dst []byte, w *Workspace, c *rawColumn, k int)
 	}
 	w.kept = w.kept[:0]
 	if len(w.weights) > 0 {
+		c.listRows()
 		for _, row := range c.rowIndexes {
 			w.kept = append(w.kept, w.weights[row])
 		}

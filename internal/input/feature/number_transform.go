@@ -45,7 +45,17 @@ func (n *numberTransform) loadAndTransform(x []float64, w *Workspace, arr arrow.
 	if err != nil {
 		return err
 	}
-	fillNulls(x, arr, n.impute)
+	n.transform(x)
+	if bitmap, _ := validityBitmap(arr); bitmap != nil { // the nulls are filled last, because the steps' branches would mispredict them
+		w.imputed[0] = n.impute
+		n.transform(w.imputed[:])
+		fillNulls(x, arr, w.imputed[0])
+	}
+	return nil
+}
+
+// transform applies all steps to x.
+func (n *numberTransform) transform(x []float64) {
 	if n.blanks {
 		for i, v := range x {
 			if v-v != 0 {
@@ -56,7 +66,6 @@ func (n *numberTransform) loadAndTransform(x []float64, w *Workspace, arr arrow.
 	for _, change := range n.steps {
 		change(x)
 	}
-	return nil
 }
 
 // standardize finishes the pipeline by replacing x with (x-mean)/deviation. A null becomes 0 unless a value was imputed

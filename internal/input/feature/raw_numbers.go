@@ -1,6 +1,7 @@
 package feature
 
 import (
+	"math"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -20,7 +21,14 @@ type RawNumbers struct {
 // rawColumn holds the values of one numeric feature before standardization. It omits the nulls for which no value is imputed.
 type rawColumn struct {
 	values     []float64
-	rowIndexes []int32 // row of each value, in ascending order
+	rowIndexes []int32 // row of each value, in ascending order; empty if no row is omitted
+}
+
+// listRows fills c.rowIndexes, even if no row is omitted.
+func (c *rawColumn) listRows() {
+	if len(c.rowIndexes) < len(c.values) {
+		fillWithIndexes(grow(&c.rowIndexes, len(c.values)))
+	}
 }
 
 // load reads the numeric feature d from rows into c, and applies all of its transforms except standardization. computeAndLocateColumns must
@@ -30,18 +38,18 @@ func (c *rawColumn) load(w *Workspace, rows arrow.RecordBatch, d *numberTransfor
 	if err != nil {
 		return err
 	}
-	values, at := grow(&c.values, arr.Len()), grow(&c.rowIndexes, arr.Len())
+	values := grow(&c.values, arr.Len())
+	c.rowIndexes = c.rowIndexes[:0]
 	if err := d.loadAndTransform(values, w, arr); err != nil {
 		return columnError(w.plan.columns[d.col].Name, err)
 	}
 	bitmap, off := validityBitmap(arr)
 	if bitmap == nil || d.imputes {
-		fillWithIndexes(at)
 		return nil
 	}
 	// Remove the nulls in place; n counts the values kept. To avoid a mispredicted branch, every value is copied, but n advances only after
 	// one that is not null.
-	n := 0
+	n, at := 0, grow(&c.rowIndexes, len(values))
 	for i, v := range values {
 		values[n], at[n] = v, int32(i)
 		n += validityBit(bitmap, uint(off+i))
@@ -66,15 +74,24 @@ func (r *RawNumbers) Reset() {
 func (r *RawNumbers) Append(src *RawNumbers, lo, hi int) {
 	for k := range grow(&r.columns, len(src.columns)) {
 		to, from := &r.columns[k], &src.columns[k]
-		first, _ := slices.BinarySearch(from.rowIndexes, int32(lo))
-		end, _ := slices.BinarySearch(from.rowIndexes, int32(hi))
-		start, shift := len(to.rowIndexes), int32(r.rowCount-lo)
-		to.values = append(to.values, from.values[first:end]...)
-		to.rowIndexes = append(to.rowIndexes, from.rowIndexes[first:end]...)
-		added := to.rowIndexes[start:]
-		for i := range added {
-			added[i] += shift
+		first, end, hasAllRows := lo, hi, len(from.values) == src.rowCount
+		if !hasAllRows {
+			first, _ = slices.BinarySearch(from.rowIndexes, int32(lo))
+			end, _ = slices.BinarySearch(from.rowIndexes, int32(hi))
 		}
+		if end-first < hi-lo || len(to.values) < r.rowCount {
+			to.listRows()
+			start, shift := len(to.rowIndexes), int32(r.rowCount-lo)
+			to.rowIndexes = slices.Grow(to.rowIndexes, end-first)[:start+end-first]
+			for i := first; i < end; i++ {
+				row := int32(i)
+				if !hasAllRows {
+					row = from.rowIndexes[i]
+				}
+				to.rowIndexes[start+i-first] = row + shift
+			}
+		}
+		to.values = append(to.values, from.values[first:end]...)
 	}
 	r.rowCount += hi - lo
 }
@@ -114,17 +131,27 @@ func (p *Plan) Standardize(w *Workspace, in *engine.Inputs, raw *RawNumbers, st 
 		return err
 	}
 	for j := range p.dense {
-		k := p.dense[j].moments
-		if k < 0 {
-			continue
-		}
-		c, scaler := &raw.columns[k], st.scaler(k)
-		dense, width, rows := in.Dense, in.Width, c.rowIndexes[:len(c.values)]
-		for i, v := range c.values {
-			dense[int(rows[i])*width+j] = toFiniteFloat32(scaler.standardize(v))
+		if k := p.dense[j].moments; k >= 0 {
+			raw.columns[k].writeStandardized(in.Dense, j, in.Width, st.scaler(k))
 		}
 	}
 	return nil
+}
+
+// writeStandardized writes the values of c to column j of the row-major matrix dst, which has width columns.
+func (c *rawColumn) writeStandardized(dst []float32, j, width int, s scaler) {
+	s.limit = min(s.limit, math.MaxFloat32)
+	if len(c.rowIndexes) == 0 {
+		for _, v := range c.values {
+			dst[j] = float32(s.standardize(v))
+			j += width
+		}
+		return
+	}
+	rows := c.rowIndexes[:len(c.values)]
+	for i, v := range c.values {
+		dst[int(rows[i])*width+j] = float32(s.standardize(v))
+	}
 }
 
 // AppendDeltaOfRaw encodes a batch's update to the learned feature statistics, such as means and variances, and appends it to dst. It takes

@@ -97,14 +97,15 @@ func (m *moments) clipOutliers(buf *[]float64, x []float64) []float64 {
 // momentsOf returns the moments of the values in x that have a non-zero weight. Empty weights means that all weigh 1.
 // Sums are taken relative to the first value, so a constant column has m2 exactly 0.
 func momentsOf(x []float64, weights []float32) moments {
+	if len(weights) == 0 {
+		return unweightedMomentsOf(x)
+	}
 	var m moments
 	var first, sum float64
-	w := 1.0
 	for i, v := range x {
-		if len(weights) > 0 {
-			if w = float64(weights[i]); w == 0 {
-				continue
-			}
+		w := float64(weights[i])
+		if w == 0 {
+			continue
 		}
 		if m.n == 0 {
 			first = v
@@ -119,11 +120,23 @@ func momentsOf(x []float64, weights []float32) moments {
 	m.mean = first + sum/m.weight
 	for i, v := range x {
 		d := v - m.mean
-		if len(weights) == 0 {
-			m.m2 += d * d
-			continue
-		}
 		m.m2 += float64(weights[i]) * (d * d)
 	}
 	return m
+}
+
+func unweightedMomentsOf(x []float64) moments {
+	if len(x) == 0 {
+		return moments{}
+	}
+	var sum, squares float64
+	first, n := x[0], float64(len(x))
+	for _, v := range x {
+		sum += v - first
+	}
+	mean := first + sum/n
+	for _, v := range x {
+		squares += (v - mean) * (v - mean)
+	}
+	return moments{n: n, weight: n, mean: mean, m2: squares}
 }

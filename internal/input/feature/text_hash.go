@@ -3,40 +3,50 @@ package feature
 import (
 	"encoding/binary"
 	"math/bits"
+	"unsafe"
 
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
-// hashTexts writes hashText of data[offs[i]:offs[i+1]] to dst[i]. For texts of 4 to 8 bytes, which is typical of ids
-// and hex hashes, it inlines XXH3's short-input case.
-func hashTexts(dst []uint64, seed uint64, data []byte, offs []int32) {
-	offs = offs[:len(dst)+1]
-	// Precompute the part of XXH3 for 4 to 8 bytes that depends only on the seed. It uses bytes 8 to 23 of XXH3's
-	// secret.
+// hashTexts writes hashText of data[offs[i]:offs[i+1]] to dst[i], and the id empty for a text without bytes, such as a null.
+func hashTexts(dst []uint64, seed, empty uint64, data []byte, offs []int32) {
+	for i := 0; i < len(dst); {
+		text := data[offs[i]:offs[i+1]]
+		if n := len(text); n == 0 || (n >= 4 && n <= 8) {
+			i += hashShortTexts(dst[i:], seed, empty, data, offs[i:])
+			continue
+		}
+		dst[i] = hashText(seed, text)
+		i++
+	}
+}
+
+// hashShortTexts is hashTexts for texts of 0 or 4 to 8 bytes, which is typical of ids and hex hashes. It stops at any other, and returns
+// the number of texts before it. It has XXH3's case for this length inline, since a call would keep the loop's variables out of registers.
+func hashShortTexts(dst []uint64, seed, empty uint64, data []byte, offs []int32) int {
+	// This part of XXH3 depends only on the seed. It uses bytes 8 to 23 of XXH3's secret.
 	const secret = 0x1cad21f72c81017c ^ 0xdb979083e96dd4de
 	flip := secret - (seed ^ uint64(bits.ReverseBytes32(uint32(seed)))<<32)
 	const prime = 0x9fb21c651e98df25
-	from, empty := offs[0], hashText(seed, nil)
-	for i := range dst {
-		to := offs[i+1]
-		text := data[from:to]
-		from = to
-		if n := len(text); n >= 4 && n <= 8 {
-			h := (uint64(binary.LittleEndian.Uint32(text[n-4:])) + uint64(binary.LittleEndian.Uint32(text))<<32) ^ flip
+	base, from := unsafe.Pointer(unsafe.SliceData(data)), uint64(offs[0])
+	for i, end := range offs[1 : len(dst)+1] {
+		to, h := uint64(uint32(end)), empty
+		if n := to - from; n-4 <= 4 && to <= uint64(len(data)) {
+			first, last := (*[4]byte)(unsafe.Add(base, from)), (*[4]byte)(unsafe.Add(base, to-4))
+			h = (uint64(binary.LittleEndian.Uint32(last[:])) + uint64(binary.LittleEndian.Uint32(first[:]))<<32) ^ flip
 			h ^= bits.RotateLeft64(h, 49) ^ bits.RotateLeft64(h, 24)
 			h *= prime
-			h ^= h>>35 + uint64(n)
+			h ^= h>>35 + n
 			h *= prime
-			dst[i] = h ^ h>>28
-			continue
+			h ^= h >> 28
+		} else if n != 0 {
+			return i
 		}
-		dst[i] = empty
-		if len(text) > 0 { // an empty text gets the precomputed hash; so does a null value, whose length is 0 too
-			dst[i] = hashText(seed, text)
-		}
+		dst[i], from = h, to
 	}
+	return len(dst)
 }
 
 // toNFC returns text in Unicode normalization form NFC, which merges letters with their combining accents.

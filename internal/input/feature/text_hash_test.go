@@ -23,7 +23,7 @@ func FuzzHashTexts(f *testing.F) {
 			}
 		}
 		got := make([]uint64, len(offs)-1)
-		hashTexts(got, seed, data, offs)
+		hashTexts(got, seed, hashText(seed, nil), data, offs)
 		for i, h := range got {
 			if text := data[offs[i]:offs[i+1]]; h != hashText(seed, text) {
 				t.Errorf("%q under %d: %#x, alone %#x", text, seed, h, hashText(seed, text))
