@@ -129,7 +129,7 @@ var (
 	// logLevel matches the word that follows the time in many logs that are not syslog.
 	logLevel      = regexp.MustCompile(`^(?i:\W*(?:trace|debug|info|notice|warn|warning|error|fatal|critical)\W*)$`)
 	messageMember = regexp.MustCompile(`"(?:msg|message|event)" *:`)
-	plainKey      = regexp.MustCompile(`^[\pL_@][\pL\d_.@/-]*$`)
+	plainKey      = compileOnFirstUse(`^[\pL_@][\pL\d_.@/-]*$`)
 )
 
 // formatOfLine returns the format of which the line is a typical example, or "". It is stricter than the parsers.
@@ -149,7 +149,7 @@ func formatOfLine(line []byte) Format {
 	}
 	pairs, others := 0, 0
 	bad := forEachLogfmtPair(line, func(key []byte, at int, _ jsonValue) *recordError {
-		if plainKey.Match(key) && bytes.HasPrefix(line[at+len(key):], []byte("=")) {
+		if plainKey().Match(key) && bytes.HasPrefix(line[at+len(key):], []byte("=")) {
 			pairs++
 		} else {
 			others++

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -14,8 +15,13 @@ import (
 // For an ambiguous date such as 01/02/03, the groups are named "first", "second" and "third". An Order then says which group is the
 // day, which the month and which the year.
 type timeForm struct {
-	pattern            *regexp.Regexp
+	pattern            func() *regexp.Regexp
 	possibleDateOrders []Order // the orders of day, month and year that fit the form, the most common first; nil if it is unambiguous
+}
+
+// compileOnFirstUse is for large patterns. Every command would otherwise compile them at its start, whether or not it reads a log.
+func compileOnFirstUse(pattern string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
 }
 
 func newTimeForm(pattern string, orders ...Order) *timeForm {
@@ -29,7 +35,7 @@ func newTimeForm(pattern string, orders ...Order) *timeForm {
 		"HH:MM:SS", `(?P<hour>\d\d):(?P<minute>\d\d):(?P<seconds>\d\d)`+fraction,
 		"HHMMSS", `(?P<hour>\d\d):?(?P<minute>\d\d):?(?P<seconds>\d\d)`+fraction,
 	).Replace(pattern)
-	return &timeForm{regexp.MustCompile("^" + pattern), orders}
+	return &timeForm{compileOnFirstUse("^" + pattern), orders}
 }
 
 var (
@@ -78,7 +84,7 @@ type timeMatch struct {
 func (f *timeForm) matchAt(line []byte, from int) (timeMatch, bool) {
 	const maxTimeBytes = 64
 	line = line[:min(len(line), from+maxTimeBytes)]
-	groups := f.pattern.FindSubmatchIndex(line[from:])
+	groups := f.pattern().FindSubmatchIndex(line[from:])
 	if groups == nil {
 		return timeMatch{}, false
 	}
@@ -130,7 +136,7 @@ func monthOfName(name []byte) (month int) {
 
 // group returns the text of a named part of the matched time, such as "year", or nil if the time has no such part.
 func (m *timeMatch) group(name string) []byte {
-	i := m.form.pattern.SubexpIndex(name)
+	i := m.form.pattern().SubexpIndex(name)
 	if i < 0 || m.submatchOffsets[2*i] < 0 {
 		return nil
 	}

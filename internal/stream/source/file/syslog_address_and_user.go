@@ -10,16 +10,14 @@ import (
 // A messageForm is a kind of message that names a user or a client. Its pattern has a group user, a group address, or
 // both.
 type messageForm struct {
-	program       string // the only program that writes the message; "" for any
-	literal       []byte // a text that every match contains, which is faster to search for than the pattern
-	pattern       *regexp.Regexp
-	user, address int // numbers of the groups, or -1
+	program string // the only program that writes the message; "" for any
+	literal []byte // a text that every match contains, which is faster to search for than the pattern
+	pattern func() *regexp.Regexp
 }
 
 func newMessageForm(program, literal, pattern string) messageForm {
 	pattern = strings.NewReplacer("USER", "(?P<user>.*)", "NAME", `(?P<user>[^\s"()]+)`, "ADDRESS", `(?P<address>\S+)`).Replace(pattern)
-	re := regexp.MustCompile("^(?:error: |fatal: )?" + pattern)
-	return messageForm{program, []byte(literal), re, re.SubexpIndex("user"), re.SubexpIndex("address")}
+	return messageForm{program, []byte(literal), compileOnFirstUse("^(?:error: |fatal: )?" + pattern)}
 }
 
 // messageForms lists the messages of sshd, PAM, sudo, su and systemd-logind. The first match counts.
@@ -59,19 +57,20 @@ func addressAndUser(program, message []byte) (address, user []byte) {
 		if f.program != "" && f.program != string(program) || !bytes.Contains(message, f.literal) {
 			continue
 		}
-		at := f.pattern.FindSubmatchIndex(message)
+		at := f.pattern().FindSubmatchIndex(message)
 		if at == nil {
 			continue
 		}
-		group := func(n int) (from, to int) {
+		group := func(name string) (from, to int) {
+			n := f.pattern().SubexpIndex(name)
 			if n < 0 || at[2*n] < 0 {
 				return 0, 0
 			}
 			return at[2*n], at[2*n+1]
 		}
-		from, to := group(f.user)
+		from, to := group("user")
 		user = message[from:to]
-		if first, end := group(f.address); first < end {
+		if first, end := group("address"); first < end {
 			return bytes.TrimPrefix(message[first:end], []byte("::ffff:")), user
 		}
 		if address = firstAddress(message[:from]); address == nil {
