@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"strings"
 
@@ -20,6 +21,7 @@ type input struct {
 	name     string // name of the input in messages
 	part     *folder.Part
 	format   file.Format
+	file     *os.File // nil for the standard input
 	r        io.Reader
 	close    func() error
 	read     *int64 // counter of the bytes read; nil if they are not counted
@@ -45,8 +47,10 @@ func openInput(cfg *Config, p *folder.Part) (*input, error) {
 		if err != nil {
 			return nil, err
 		}
+		defer like.close()
+		err = like.addContentHashToKeyPrefix()
 		in.prefix = like.prefix
-		return in, like.close()
+		return in, err
 	}
 	if in.format == "" {
 		in.format, _ = file.FormatFromExtension(p.Name) // for an unknown extension, see addSettingsToKeyPrefix
@@ -55,8 +59,8 @@ func openInput(cfg *Config, p *folder.Part) (*input, error) {
 	if err != nil {
 		return nil, err
 	}
-	in.close = f.Close
-	if err := in.setKeyPrefixAndSize(cfg, f); err != nil {
+	in.file, in.close = f, f.Close
+	if err := in.setKeyPrefixAndSize(cfg); err != nil {
 		f.Close()
 		return nil, err
 	}
@@ -82,9 +86,9 @@ func (c *countingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// setKeyPrefixAndSize sets the input's key prefix and size, and leaves f positioned at its beginning.
-func (in *input) setKeyPrefixAndSize(cfg *Config, f *os.File) error {
-	fi, err := f.Stat()
+// setKeyPrefixAndSize sets the input's size and its key prefix, apart from the hash of its content.
+func (in *input) setKeyPrefixAndSize(cfg *Config) error {
+	fi, err := in.file.Stat()
 	if err != nil {
 		return fmt.Errorf("open %s: %w", in.name, err)
 	}
@@ -99,15 +103,18 @@ func (in *input) setKeyPrefixAndSize(cfg *Config, f *os.File) error {
 	if in.pipe {
 		return tidemill.Invalid("%s is a pipe, so it needs an ID by which a later run can resume it", "give it one with --id", in.name)
 	}
+	in.prefix, in.hashed = string(in.format), true
+	return nil
+}
+
+// addContentHashToKeyPrefix reads the whole file, without moving its position.
+func (in *input) addContentHashToKeyPrefix() error {
 	h := xxh3.New()
-	if _, err := io.CopyBuffer(h, struct{ io.Reader }{f}, make([]byte, min(in.size+1, 32<<10))); err != nil { // the file's own WriteTo ignores the buffer
+	if _, err := io.CopyBuffer(h, io.NewSectionReader(in.file, 0, math.MaxInt64), make([]byte, min(in.size+1, 32<<10))); err != nil {
 		return fmt.Errorf("read %s: %w", in.name, err)
 	}
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return fmt.Errorf("%s cannot be read twice, so it cannot be identified by its content: give an ID: %w", in.name, tidemill.ErrInvalid)
-	}
 	sum := h.Sum128().Bytes()
-	in.prefix, in.hashed = fmt.Sprintf("%s:%s", in.format, hex.EncodeToString(sum[:])), true
+	in.prefix += ":" + hex.EncodeToString(sum[:])
 	return nil
 }
 

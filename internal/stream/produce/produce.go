@@ -124,6 +124,12 @@ func (r *runner) appendInput(ctx context.Context, p *folder.Part, opts file.Opti
 	if file.HasOnlyHeader(rs) {
 		return nil
 	}
+	// A text file is identified by its beginning. Its content matters only to find the rows of an earlier run, or equal parts of a folder.
+	if r.in.hashed && (file.HashThroughFirstRow(rs) == 0 || !r.wasEmpty || p.Member != "") {
+		if err := r.in.addContentHashToKeyPrefix(); err != nil {
+			return err
+		}
+	}
 	r.in.addSettingsToKeyPrefix(&r.cfg, rs)
 	if _, err := newPartitioner(part.Schema(), 1, r.cfg.KeyColumn); err != nil { // validate the key column before the topic is created
 		return err

@@ -80,8 +80,8 @@ func TestEarlierKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	in := &input{name: path, format: file.CSV}
-	if err := in.setKeyPrefixAndSize(&Config{}, f); err != nil {
+	in := &input{name: path, format: file.CSV, file: f}
+	if err := errors.Join(in.setKeyPrefixAndSize(&Config{}), in.addContentHashToKeyPrefix()); err != nil {
 		t.Fatal(err)
 	}
 	rs, err := file.OpenRows(path, f, file.Options{})
