@@ -327,8 +327,8 @@ func areKnownColumnNames(fields []string, opts *Options) bool {
 // whyNotHeader returns the reason why the first line looks like a row instead of a header, or "" if it looks like a header.
 // The result sure is false if the evidence is too weak to decide without the user.
 func whyNotHeader(head sampledRecord, body []sampledRecord) (why string, sure bool) {
-	values, plain := 0, 0 // numbers of the first line's cells that do and do not fit the non-text type of their column
-	numbers := true       // whether the cells count 0, 1, 2, …, as generated column names do
+	values := 0     // number of the first line's cells that fit the non-text type of their column
+	numbers := true // whether the cells count 0, 1, 2, …, as generated column names do
 	steps := map[float64]int{}
 	last, before := 0.0, false
 	for i, cell := range head.fields {
@@ -349,15 +349,17 @@ func whyNotHeader(head sampledRecord, body []sampledRecord) (why string, sure bo
 		t, _ := col.chooseType()
 		fits := own.numbers
 		switch {
-		case cell == "" || t.ID() == arrow.STRING && col.codes == 0:
+		case cell == "" || len(body) == 0 || (t.ID() == arrow.STRING && col.codes == 0):
 			continue
 		case t.ID() == arrow.BOOL:
 			fits = own.bools
 		case t.ID() == arrow.TIMESTAMP:
 			fits = own.times
 		}
-		values += fits
-		plain += 1 - fits
+		if fits == 0 {
+			return "", true
+		}
+		values++
 	}
 	equal := 0
 	for _, n := range steps {
@@ -366,7 +368,7 @@ func whyNotHeader(head sampledRecord, body []sampledRecord) (why string, sure bo
 	switch {
 	case len(body) == 0 && slices.ContainsFunc(head.fields, isNumberTimeOrBool):
 		return "it is the only line, and has numbers or times", true
-	case len(body) == 0 || plain > 0 || numbers && len(head.fields) > 1:
+	case len(body) == 0 || (numbers && len(head.fields) > 1):
 		return "", true
 	case values > 0 && len(steps) == 1 && equal > 1 && len(head.fields) > 3:
 		return "its numbers increase in equal steps, as years in a header do", false
