@@ -146,6 +146,8 @@ func (p *columnParser) parseColumn(col int, seps []int32, n int) bool {
 		done, valid := 0, uint64(0)
 		switch {
 		case !p.plain[col] || seps[i*stride] < 0: // no byte precedes the block's first field
+		case c.id == arrow.STRING && p.s.quotes && p.text[seps[i*stride]+1] == '"':
+			done, valid = copyQuotedTexts(&c.text, c.ends[row+1+i:row+1+n], newFieldCursor(p.text, seps[i*stride:], stride, n-i))
 		case c.id == arrow.STRING:
 			done, valid = copyPlainTexts(&c.text, c.ends[row+1+i:row+1+n], newFieldCursor(p.text, seps[i*stride:], stride, n-i), &p.special)
 		case c.id == arrow.INT64:

@@ -1,13 +1,15 @@
 package file
 
 import (
+	"bytes"
 	"encoding/binary"
+	"slices"
 	"unsafe"
 )
 
 // This file has the loops that read most fields of a CSV file. Each reads one column, and stops at the first field that it does not know.
-// It returns the number of fields before that one, and a bit for each of them that is not empty. No branch depends on whether a field is
-// empty. Checks of bounds would double the instructions, so the loops use pointers.
+// It returns the number of fields before that one, and a bit for each of them that is not empty. Checks of bounds would
+// double the instructions, so the loops use pointers.
 
 // copiedBytes is the number of bytes of a text that are copied at once, whatever its length.
 const copiedBytes = 16
@@ -51,6 +53,36 @@ func copyPlainTexts(dst *[]byte, ends []int32, f fieldCursor, special *[256]uint
 	}
 	*dst = (*dst)[:at]
 	return done, valid >> (64 - done)
+}
+
+// copyQuotedTexts is copyPlainTexts for fields that are empty or in quotes, as R and Arrow write them. It stops at a text with a quote inside.
+func copyQuotedTexts(dst *[]byte, ends []int32, f fieldCursor) (done int, valid uint64) {
+	out, start, limit := unsafe.Pointer(unsafe.SliceData(*dst)), len(*dst), cap(*dst)-copiedBytes
+	at := start
+	for offset := uintptr(0); uint(done) < uint(len(ends)); done, offset = done+1, offset+f.stride {
+		from, size := f.at(offset)
+		if size > 0 {
+			if size < 2 || *(*byte)(from) != '"' || *(*byte)(unsafe.Add(from, size-1)) != '"' || at+size > limit {
+				break
+			}
+			size -= 2
+			for k := 0; k < size; k += copiedBytes {
+				*(*[copiedBytes]byte)(unsafe.Add(out, at+k)) = *(*[copiedBytes]byte)(unsafe.Add(from, 1+k))
+			}
+		}
+		at += size
+		ends[done] = int32(at)
+		valid |= uint64(-size) >> 63 << (done & 63)
+	}
+	if quote := bytes.IndexByte((*dst)[start:at], '"'); quote >= 0 {
+		done, _ = slices.BinarySearch(ends[:done], int32(start+quote+1))
+		at, valid = start, valid&(1<<done-1)
+		if done > 0 {
+			at = int(ends[done-1])
+		}
+	}
+	*dst = (*dst)[:at]
+	return done, valid
 }
 
 // shortIntegers describes the whole numbers with each count of digits.
