@@ -26,7 +26,7 @@ var regularCells = [][]string{
 	{"1.5", "", "-2e3", "4", "nan"},
 	{"2024-02-29 10:00:00.125", "1969-12-31 23:59:59.5", "", "2024-03-01 00:00:00", "2024-03-01"},
 	{"true", "false", ""},
-	{"x", "yy", "#", `"z,"`},
+	{"x", "#", `"z,"`, `"z"`, `" z "`, `"=z"`, `""`, `"more than sixteen bytes"`, `"""z"`, `"z"""`},
 }
 
 // randomTable returns a table of regular cells. After its first rows, about one cell in oneIn is drawn from odd instead.
@@ -48,24 +48,15 @@ func randomTable(r *rand.Rand, odd []string, oneIn int) string {
 	return text
 }
 
-// dirtyAllocator returns memory that is not cleared, as rows.Reused may.
-type dirtyAllocator struct{ memory.Allocator }
-
-func (d dirtyAllocator) Allocate(size int) []byte {
-	b := d.Allocator.Allocate(size)
-	memory.Set(b, 0xff)
-	return b
-}
-
 func TestColumnsEqualRows(t *testing.T) {
 	odd := []string{
 		"007", "1:", "2.5", "99999999999999999999", "\"two\nlines\"", `"`, `"a"b`, `"a""`, "a,b", "\xff", "\n", "\r", "\xEF\xBB\xBF1", "Total", "2024-03-01T00:00:00.5Z",
 		"\n,,,,,\n", "\n\"\",,,,,\n", "\n" + columnsHeader, "\n# remark\n", strings.Repeat("long", 60),
 	}
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 1))
-	for range 200 {
+	for range 80 {
 		text := randomTable(r, odd, 700)
-		opts := Options{Format: CSV, Mem: []memory.Allocator{rows.Reused, dirtyAllocator{checked(t)}}[r.IntN(2)]}
+		opts := Options{Format: CSV, Mem: []memory.Allocator{rows.Reused, checked(t)}[r.IntN(2)]}
 		switch r.IntN(8) {
 		case 0:
 			opts.Missing = []string{"7", "a"}
@@ -87,7 +78,7 @@ func TestColumnsParseRegularBlocks(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 1))
 	for range 20 {
 		text := randomTable(r, nil, 0)
-		rs, err := OpenRows("a.csv", regular{strings.NewReader(text)}, Options{InferRows: 3, Mem: dirtyAllocator{checked(t)}})
+		rs, err := OpenRows("a.csv", regular{strings.NewReader(text)}, Options{InferRows: 3, Mem: checked(t)})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -32,10 +32,24 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func checked(t testing.TB) memory.Allocator {
-	mem := memory.NewCheckedAllocator(memory.DefaultAllocator)
+	mem := memory.NewCheckedAllocator(dirtyAllocator{})
 	t.Cleanup(func() { mem.AssertSize(t, 0) })
 	return mem
 }
+
+// dirtyAllocator returns memory that is not cleared, and overwrites freed memory, as rows.Reused may.
+type dirtyAllocator struct{}
+
+func (d dirtyAllocator) Allocate(size int) []byte { return bytes.Repeat([]byte{0xdb}, size) }
+
+func (d dirtyAllocator) Reallocate(size int, b []byte) []byte {
+	defer d.Free(b)
+	larger := d.Allocate(size)
+	copy(larger, b)
+	return larger
+}
+
+func (d dirtyAllocator) Free(b []byte) { memory.Set(b, 0xdb) }
 
 // all reads rs to its end, and formats each row as "index: value|value".
 func all(rs Rows, limit int) (out []string, err error) {

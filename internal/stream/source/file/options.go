@@ -157,7 +157,7 @@ type Options struct {
 	Spool *ParsedRowSpool
 	// Offsets, if set, gets the times of a text file that are written with an offset such as +01:00.
 	Offsets *zone.Offsets
-	// Mem allocates the arrays that Arrow builds; nil means the Go heap.
+	// Mem allocates the arrays of the rows; nil means the Go heap. It need not clear its memory, so it may be rows.Reused.
 	Mem memory.Allocator
 
 	stored map[string]bool // the columns in Types that have their type from AddTopicTypes

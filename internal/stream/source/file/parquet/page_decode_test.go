@@ -8,19 +8,23 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/compress"
+	pq "github.com/apache/arrow-go/v18/parquet/file"
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // flatRows returns n rows with each type that page_decode.go reads, around a column that the library reads.
@@ -28,17 +32,30 @@ func flatRows(t *testing.T, rng *rand.Rand, n int) arrow.RecordBatch {
 	var fields []arrow.Field
 	for i, typ := range []arrow.DataType{
 		arrow.PrimitiveTypes.Int64, arrow.BinaryTypes.String, arrow.PrimitiveTypes.Int32, arrow.PrimitiveTypes.Float64, arrow.BinaryTypes.LargeString,
-		&arrow.DictionaryType{IndexType: arrow.PrimitiveTypes.Int32, ValueType: arrow.BinaryTypes.String},
+		&arrow.DictionaryType{IndexType: arrow.PrimitiveTypes.Int32, ValueType: arrow.BinaryTypes.String}, arrow.BinaryTypes.Binary, arrow.PrimitiveTypes.Int8,
+		arrow.PrimitiveTypes.Uint16, arrow.PrimitiveTypes.Float32, arrow.FixedWidthTypes.Timestamp_ms, arrow.FixedWidthTypes.Date32,
 	} {
 		fields = append(fields, arrow.Field{Name: fmt.Sprint("c", i), Type: typ, Nullable: rng.IntN(4) > 0})
 	}
 	b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema(fields, nil))
 	for i, f := range fields {
-		missing := []float64{0, 0.3, 0.99, 1}[rng.IntN(4)]
+		missing, distinct := []float64{0, 0.05, 0.3, 0.99, 1}[rng.IntN(5)], []int{1, 2, 2000}[rng.IntN(3)]
 		for range n {
-			value := fmt.Sprint(rng.IntN(2000) - 1000)
-			if !arrow.IsInteger(f.Type.ID()) && !arrow.IsFloating(f.Type.ID()) {
-				value = strings.Repeat(value, rng.IntN(4))
+			k := rng.IntN(distinct) - 1000
+			value := fmt.Sprint(k)
+			switch f.Type.ID() {
+			case arrow.STRING, arrow.LARGE_STRING, arrow.DICTIONARY:
+				value = strings.Repeat(value, rng.IntN(7))
+			case arrow.INT8:
+				value = fmt.Sprint(int8(k))
+			case arrow.UINT16:
+				value = fmt.Sprint(uint16(k))
+			case arrow.BINARY:
+				value = "AAEC"
+			case arrow.TIMESTAMP:
+				value = time.Unix(int64(k), 0).UTC().Format(time.RFC3339)
+			case arrow.DATE32:
+				value = time.Unix(86_400*int64(k), 0).UTC().Format(time.DateOnly)
 			}
 			if f.Nullable && rng.Float64() < missing {
 				b.Field(i).AppendNull()
@@ -63,6 +80,7 @@ func TestFlatColumnsHaveTheWrittenValues(t *testing.T) {
 		}
 		if try&9 == 9 {
 			props = append(props, parquet.WithEncodingFor("c0", parquet.Encodings.DeltaBinaryPacked), parquet.WithEncodingFor("c1", parquet.Encodings.DeltaByteArray),
+				parquet.WithEncodingFor("c2", parquet.Encodings.DeltaBinaryPacked), parquet.WithEncodingFor("c9", parquet.Encodings.ByteStreamSplit),
 				parquet.WithEncodingFor("c3", parquet.Encodings.ByteStreamSplit), parquet.WithEncodingFor("c4", parquet.Encodings.DeltaLengthByteArray))
 		}
 		var data bytes.Buffer
@@ -73,7 +91,7 @@ func TestFlatColumnsHaveTheWrittenValues(t *testing.T) {
 		if err := errors.Join(w.Write(want), w.Close()); err != nil {
 			t.Fatal(err)
 		}
-		rs, err := file.OpenRows("x.parquet", bytes.NewReader(data.Bytes()), file.Options{Parquet: Open})
+		rs, err := file.OpenRows("x.parquet", bytes.NewReader(data.Bytes()), file.Options{Parquet: Open, Mem: rows.Reused})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -97,6 +115,56 @@ func TestFlatColumnsHaveTheWrittenValues(t *testing.T) {
 		}
 		rs.Close()
 	}
+}
+
+// Some writers change to another encoding when a dictionary is full. The library then continues at the right row.
+func TestLibraryContinuesARowGroup(t *testing.T) {
+	const n, before = 300, 140
+	f, err := pq.NewParquetReader(bytes.NewReader(written(t, n)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	schema, err := pqarrow.FromParquet(f.MetaData().Schema, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	whole, _ := customColumnReaders(f, schema, memory.DefaultAllocator)
+	switched, _ := customColumnReaders(f, schema, memory.DefaultAllocator)
+	scratch := make([]uint64, n+1)
+	for i, m := range switched {
+		all, allErr := whole[i].read(n, scratch)
+		_, firstErr := m.read(before, scratch)
+		m.pages.left = 0
+		switchErr := m.pages.switchToLibrary()
+		rest, restErr := m.read(n-before, scratch)
+		if err := errors.Join(allErr, firstErr, switchErr, restErr); err != nil || !array.SliceEqual(all, before, n, rest, 0, n-before) {
+			t.Errorf("column %d: %v, %v", i, rest, err)
+		}
+	}
+}
+
+// Damaged runs end with an error, whatever their bytes. Read as bits or as indexes, runs of one bit have the same values.
+func FuzzRuns(f *testing.F) {
+	f.Add([]byte{3, 0xa5, 20, 1, 5, 0xff}, uint8(1), uint8(26))
+	f.Add([]byte{3, 1, 2, 3, 4, 0xff, 0xff, 0xff, 0xff, 0x0f}, uint8(32), uint8(2))
+	f.Fuzz(func(t *testing.T, runs []byte, width, n uint8) {
+		runs = slices.Grow(slices.Clone(runs), pageSlack)
+		indexes, levels := runDecoder{rest: runs, width: uint(width % 33)}, runDecoder{rest: runs, width: 1}
+		values, bitmap := make([]uint64, n), make([]uint64, 5)
+		err, bitsErr := indexes.lookUp(values, []uint64{0, 1}), levels.readBits(bitmap, 3, int(n))
+		if indexes.width != 1 {
+			return
+		}
+		if !errors.Is(err, bitsErr) {
+			t.Fatalf("as indexes: %v; as bits: %v", err, bitsErr)
+		}
+		for i, v := range values {
+			if bit := bitmap[(3+i)/64] >> ((3 + i) % 64) & 1; err == nil && bit != v {
+				t.Fatalf("value %d is %d as an index, and %d as a bit", i, v, bit)
+			}
+		}
+	})
 }
 
 // counting is a file that counts the bytes read from it.

@@ -48,7 +48,7 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rs file.Ro
 		return nil, bad(err)
 	}
 	reading := pqarrow.ArrowReadProperties{BatchSize: max(1, min(batchRows, f.NumRows()))}
-	a, err := pqarrow.NewFileReader(f, reading, opts.Mem)
+	a, err := pqarrow.NewFileReader(f, reading, memory.DefaultAllocator) // opts.Mem need not clear its memory, which the library may expect
 	if err != nil {
 		f.Close()
 		return nil, bad(err)
@@ -67,7 +67,7 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rs file.Ro
 				kv.Key = "without"
 			}
 		}
-		if a, err = pqarrow.NewFileReader(f, reading, opts.Mem); err == nil {
+		if a, err = pqarrow.NewFileReader(f, reading, memory.DefaultAllocator); err == nil {
 			schema, err = a.Schema()
 		}
 		if err != nil {
