@@ -54,13 +54,13 @@ var (
 // callTable is the table from which authorization and the audit log are derived. A call without an entry is refused, and
 // TestEveryCallHasAnEntry fails on it. The prediction protocols declare their calls together with their handlers (serving.Protocol).
 var callTable = map[string]callPolicy{
-	// mayWriteBlob further restricts Put by the blob's name.
+	// mayWriteBlob further restricts Put and Delete by the blob's name.
 	storeAPI + "Put": {internode, "", []string{RolePS, RoleTrainer, RoleStream}, nil},
 	// mayReadBlob further restricts Get by the blob's name.
 	storeAPI + "Get":    {internode, "", []string{RolePS, RoleTrainer, RoleServing, RoleWorker, RoleStream, rpc.RoleAdmin}, nil},
-	storeAPI + "List":   {internode, "", []string{RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}, nil},
-	storeAPI + "Stat":   {internode, "", []string{RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}, nil},
-	storeAPI + "Delete": {internode, "", trainers, nil},
+	storeAPI + "List":   {internode, "", []string{RolePS, RoleTrainer, RoleServing, RoleStream, rpc.RoleAdmin}, nil},
+	storeAPI + "Stat":   {internode, "", []string{RolePS, RoleTrainer, RoleServing, RoleStream, rpc.RoleAdmin}, nil},
+	storeAPI + "Delete": {internode, "", []string{RoleTrainer, RoleStream}, nil},
 
 	psAPI + "Pull":      {internode, "", workers, nil},
 	psAPI + "Push":      {internode, "", workers, nil},

@@ -53,19 +53,20 @@ func natsPermissionsForCert(state tls.ConnectionState) (broker.Permissions, erro
 	p := broker.Permissions{Subscribe: []string{"_INBOX.>"}, Until: rpc.PeerExpiry(state)}
 	roles := rpc.RolesFromTLSState(state)
 	rulesJobs, makesTopics := false, false
+	readsRows := append(natsSubjectsForReading("*"), natsource.SegmentReadSubjects)
 	for _, r := range roles {
 		switch r {
 		case RoleStream:
 			return broker.Permissions{Publish: []string{">"}, Subscribe: []string{">"}, Until: p.Until}, nil
 		case RoleTrainer:
 			rulesJobs, makesTopics = true, true
-			p.Publish = append(p.Publish, natsSubjectsForReading("*")...)
+			p.Publish = append(p.Publish, readsRows...)
 			p.Publish = append(p.Publish, "$KV."+RecordsBucket+".>", "$KV."+sessionsBucket+".>")
 		case RoleWorker:
-			p.Publish = append(p.Publish, natsSubjectsForReading("*")...)
+			p.Publish = append(p.Publish, readsRows...)
 			p.Publish = append(p.Publish, "$KV."+sessionsBucket+".members.>")
 		case RoleServing:
-			p.Publish = append(p.Publish, natsSubjectsForReading("*")...)
+			p.Publish = append(p.Publish, readsRows...)
 			p.Publish = append(p.Publish, "$KV."+sessionsBucket+".members.>", "$KV."+sessionsBucket+"."+wire.RequestsPrefix+">")
 		case RolePS, RoleStore:
 			p.Publish = append(p.Publish, natsSubjectsForReading(recordsStream)...)
@@ -73,7 +74,7 @@ func natsPermissionsForCert(state tls.ConnectionState) (broker.Permissions, erro
 			p.Publish = append(p.Publish, "$KV."+sessionsBucket+".members.>")
 		case rpc.RoleAdmin:
 			makesTopics = true
-			p.Publish = append(p.Publish, natsSubjectsForReading("*")...)
+			p.Publish = append(p.Publish, readsRows...)
 		}
 	}
 	if len(p.Publish) == 0 {
@@ -81,7 +82,7 @@ func natsPermissionsForCert(state tls.ConnectionState) (broker.Permissions, erro
 	}
 	if makesTopics {
 		p.Publish = append(p.Publish, "$JS.API.STREAM.LIST") // needed to list the disk usage of topics
-		p.Publish = append(p.Publish, natsource.Subjects, "$KV."+natsource.TopicsBucket+".>")
+		p.Publish = append(p.Publish, natsource.Subjects, natsource.SegmentWriteSubjects, "$KV."+natsource.TopicsBucket+".>")
 		for _, verb := range []string{"CREATE", "UPDATE", "PURGE", "DELETE"} {
 			p.Publish = append(p.Publish, "$JS.API.STREAM."+verb+".*")
 			if !rulesJobs {

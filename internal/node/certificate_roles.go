@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/stream/source/segment"
 	"github.com/tidemill/tidemill/serving"
 	"github.com/tidemill/tidemill/serving/kserve"
 	"github.com/tidemill/tidemill/serving/oip"
@@ -87,8 +88,14 @@ func mayReadBlob(ctx context.Context, p rpc.RolePolicy, name string) error {
 }
 
 // blobReaderRoles returns the roles that may read a blob. Workers may read only the files under graphs/, not the results of
-// training. Role stream may read only the cluster's name.
+// training. Role stream may read only the cluster's name and segments. Parameter servers may read no rows, and so no segments.
 func blobReaderRoles(name string) []string {
+	if _, ok := segment.ParseName(name); ok {
+		return []string{RoleStream, RoleTrainer, rpc.RoleAdmin}
+	}
+	if strings.HasPrefix(path.Join("/", name), "/"+segment.Prefix) {
+		return []string{RoleTrainer}
+	}
 	all := []string{RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}
 	if name == clusterBlob {
 		return append(all, RoleStream)
@@ -100,9 +107,9 @@ func blobReaderRoles(name string) []string {
 }
 
 // blobWriterRoles returns the roles that may write a blob. Parameter servers may write only their snapshot parts, not the
-// manifests that commit them. Role stream may write only the cluster's name.
+// manifests that commit them. Role stream may write only the cluster's name and segments.
 func blobWriterRoles(name string) []string {
-	if name == clusterBlob {
+	if _, isSegment := segment.ParseName(name); isSegment || name == clusterBlob {
 		return []string{RoleTrainer, RoleStream}
 	}
 	if ok, _ := path.Match("jobs/*/snapshot/*/*", name); ok && path.Clean(name) == name && path.Base(name) != "manifest.json" {

@@ -21,6 +21,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/stream/source/segment"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -91,8 +92,8 @@ func TestLawsOfThePolicy(t *testing.T) {
 		"/tidemill.ps.v1.PS/Adopt":          {RoleTrainer}, // only a trainer assigns shards
 		"/tidemill.ps.v1.PS/Copy":           {RolePS},      // only other parameter servers may copy whole shards
 		"/tidemill.trainer.v1.Trainer/Link": {RoleWorker},
-		"/tidemill.store.v1.Store/Put":      {RolePS, RoleTrainer, RoleStream}, // role stream may write only the cluster's name
-		"/tidemill.store.v1.Store/Delete":   {RoleTrainer},
+		"/tidemill.store.v1.Store/Put":      {RolePS, RoleTrainer, RoleStream}, // role stream may write only the cluster's name and segments
+		"/tidemill.store.v1.Store/Delete":   {RoleTrainer, RoleStream},
 	}
 	for m, want := range only {
 		for _, r := range between[m] {
@@ -358,5 +359,18 @@ func testHTTP(t *testing.T, dir string, nodes map[string]*Node) {
 	if nc, err := nats.Connect(nodes[RoleStream].Info().Stream, nats.Secure(cfg), nats.Timeout(patience)); err == nil {
 		nc.Close()
 		t.Error("the stream lets in who has no certificate")
+	}
+}
+
+// Segments hold rows, which a parameter server may neither read nor write.
+func TestRolesForSegments(t *testing.T) {
+	name := segment.Folder("t", "identity", 0) + segment.ID{After: 1}.String()
+	for _, spelling := range []string{name, "/" + name, "jobs/../" + name} {
+		if who := slices.Concat(blobReaderRoles(spelling), blobWriterRoles(spelling)); slices.Contains(who, RolePS) {
+			t.Errorf("%s is open to %v", spelling, who)
+		}
+	}
+	if !slices.Contains(blobReaderRoles(name), RoleStream) || !slices.Contains(blobWriterRoles(name), RoleStream) {
+		t.Error("the stream's node cannot keep its segments")
 	}
 }

@@ -300,6 +300,13 @@ func (n *Node) dropUnneededRowsAtStart(ctx context.Context, cfg broker.Config) (
 		return err
 	}
 	defer s.Close()
+	if n.cfg.hostsStore() && !n.cfg.hasStoreURL() {
+		closeStore, err := useStoreInDataDir(ctx, s, n.cfg.DataDir)
+		if err != nil {
+			return err
+		}
+		defer closeStore()
+	}
 	free, total, _ := diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Disk(0)
 	freed, err := s.DropRowsToFreeSpace(ctx, 2*diskspace.HeadroomBytes(total, free)-free, true)
 	n.log.Warn("the disk was nearly full; rows that no job needs were dropped", "dropped", formatMiB(freed), "disk_free", formatMiB(free))

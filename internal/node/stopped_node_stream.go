@@ -51,6 +51,11 @@ func OpenStoppedNodeStream(ctx context.Context, dir string) (s *natsource.Stream
 		return nil, nil, err
 	}
 	down.add(func() { _ = s.Close() })
+	closeStore, err := useStoreInDataDir(ctx, s, dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	down.add(closeStore)
 	return s, down.run, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -109,7 +110,11 @@ func (p *Target) OpenStream(ctx context.Context, url string) (stream source.Stre
 	if err != nil {
 		return nil, nil, err
 	}
-	if stream, err = natsource.New(nc, natsource.Config{FullWait: fullWait}); err != nil {
+	cfg := natsource.Config{FullWait: fullWait, Incoming: node.IncomingDir(DataDir(p.DataDir))}
+	if _, err := os.Stat(cfg.Incoming); err != nil { // the stream's node is on another machine
+		cfg.Incoming = ""
+	}
+	if stream, err = natsource.New(nc, cfg); err != nil {
 		nc.Close()
 		return nil, nil, err
 	}

@@ -131,6 +131,9 @@ func appendRows(ctx context.Context, stream source.Stream, o *Options) (_ *Resul
 	if cfg.Table != nil {
 		if !o.NoCheck {
 			cfg.Read.Spool = new(file.ParsedRowSpool)
+			if o.Kafka == nil && o.Time == "" && cfg.Partitions <= 1 {
+				cfg.Read.Spool.Near = connect.DataDir(o.Target.DataDir)
+			}
 			defer cfg.Read.Spool.Close()
 		}
 		if timeColumn, err = prepareTable(ctx, stream, o, &cfg); err != nil {

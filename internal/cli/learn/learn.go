@@ -102,6 +102,7 @@ func (l *learnRun) run(ctx context.Context) error {
 	files.EventTime = l.Job.Time
 	b := l.Console.NewBar()
 	l.Table.Progress = func(n int64) { b.Show(-1, fmt.Sprintf("reading: %s rows", display.Count(n))) }
+	l.Table.DataDir = connect.DataDir(l.Target.DataDir)
 	table, err := tableload.Open(ctx, l.Table)
 	b.Done()
 	if err != nil {

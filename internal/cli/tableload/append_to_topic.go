@@ -138,7 +138,7 @@ func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have
 		_ = w.CloseWithError(err)
 		wrote <- err
 	}()
-	cfg.Stdin, cfg.ID, cfg.Read.Format = r, "learn", file.Arrow
+	cfg.Stdin, cfg.IsAtHand, cfg.ID, cfg.Read.Format = r, true, "learn", file.Arrow
 	if len(t.parts.Parts) == 1 {
 		cfg.As = &t.parts.Parts[0]
 	}

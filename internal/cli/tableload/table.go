@@ -43,6 +43,8 @@ type Config struct {
 	Job   *tidemill.Spec
 	Label string // "" means the label of Job, if there is one
 	Seed  uint64 // seed for shuffling the rows
+	// DataDir is the data directory of the node to which Put will append the rows, if that is known.
+	DataDir string
 	// KeepOrder keeps the files' order, and saves the work of detecting it.
 	KeepOrder bool
 	// Progress, if set, is called with the number of rows read so far.
@@ -147,7 +149,7 @@ func read(ctx context.Context, cfg Config, needsLabel bool) (_ *Table, err error
 	}
 	cfg.Job = cmp.Or(cfg.Job, &tidemill.Spec{Label: tidemill.LabelSpec{Column: cfg.Label}})
 	cfg.Label = cmp.Or(cfg.Label, cfg.Job.Label.Column)
-	cfg.Read.Spool, cfg.Read.InferRows = new(file.ParsedRowSpool), cmp.Or(cfg.Read.InferRows, inferRows)
+	cfg.Read.Spool, cfg.Read.InferRows = &file.ParsedRowSpool{Near: cfg.DataDir}, cmp.Or(cfg.Read.InferRows, inferRows)
 	cfg.Read.Offsets = new(zone.Offsets)
 	if cfg.Read.Existing == nil {
 		cfg.Read.Categories = categoryColumns(cfg.Job)

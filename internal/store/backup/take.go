@@ -22,6 +22,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot/download"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
+	"github.com/tidemill/tidemill/internal/stream/source/segment"
 )
 
 // Source is the running cluster to back up.
@@ -193,6 +194,9 @@ func (k *backupWriter) copyCluster(ctx context.Context) error {
 		}
 		g.Go(func() error {
 			s, rows, err := k.copyPartition(ctx, info)
+			if err == nil {
+				err = k.copyRowSegments(ctx, &s)
+			}
 			if err != nil {
 				return err
 			}
@@ -285,7 +289,8 @@ func (k *backupWriter) copyStore(ctx context.Context) error {
 		fresh := maps.Clone(listed)
 		maps.DeleteFunc(fresh, func(name string, b StoreFile) bool {
 			had, ok := k.c.Store[name]
-			return ok && had.Size == b.Size && had.Time == b.Time || !whole && strings.HasSuffix(name, ".json") || strings.HasPrefix(name, snapshot.WindowCheckpointsPrefix)
+			return ok && had.Size == b.Size && had.Time == b.Time || !whole && strings.HasSuffix(name, ".json") || strings.HasPrefix(name, snapshot.WindowCheckpointsPrefix) ||
+				strings.HasPrefix(name, segment.Prefix)
 		})
 		gone, err := k.copyStoreFiles(ctx, fresh)
 		if err != nil {
@@ -297,6 +302,30 @@ func (k *backupWriter) copyStore(ctx context.Context) error {
 
 		whole = gone // a copied record may refer to the deleted blob, so copy the newer records too
 	}
+}
+
+// copyRowSegments copies the segments in the object store to which the messages of s may refer.
+func (k *backupWriter) copyRowSegments(ctx context.Context, s *Stream) error {
+	listed := map[string]StoreFile{}
+	if err := k.listStoreFiles(ctx, natsource.SegmentFolder(&s.Config), listed); err != nil {
+		return err
+	}
+	maps.DeleteFunc(listed, func(name string, _ StoreFile) bool {
+		id, ok := segment.ParseName(name)
+		return !ok || id.After+1 >= s.Next
+	})
+	if _, err := k.copyStoreFiles(ctx, listed); err != nil || !k.c.Topics.HasSegments(&s.Config) {
+		return err
+	}
+	// A segment is deleted only after its message, so all were still there if the first message is.
+	stream, err := k.js.Stream(ctx, s.Config.Name)
+	if err != nil {
+		return partitionReadError(s.Config.Name, err)
+	}
+	if now := stream.CachedInfo(); now.State.FirstSeq > max(s.First, 1) || !now.Created.Equal(s.Created) {
+		return errChanged
+	}
+	return nil
 }
 
 func (k *backupWriter) listStoreFiles(ctx context.Context, prefix string, into map[string]StoreFile) error {

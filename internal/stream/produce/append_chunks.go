@@ -42,6 +42,7 @@ func nextWriteTimestamp() int64 {
 type chunkWriter struct {
 	r       *runner
 	c       file.Chunk
+	byPart  [][]int // for each partition, the rows of the chunk that are still to be appended
 	batch   int     // maximum number of rows in one append
 	time    int64   // value for source.Write.Time
 	of      int32   // number of rows in the whole write (source.Write.Of); 0 if the topic has one partition and needs no stamp
@@ -49,11 +50,18 @@ type chunkWriter struct {
 	waiting func()  // calls Config.Waiting once for all appends; may be nil
 
 	failed atomic.Bool // set once an append has failed, so that no further one starts
-	mu     sync.Mutex  // guards r.res, r.from, r.at and r.seen
 }
 
 // appendMissingRows appends, as one source.Write, the rows of a chunk that the topic does not have yet.
 func (r *runner) appendMissingRows(ctx context.Context, deal partitioner, c file.Chunk) error {
+	if w := r.newChunkWriter(deal, c); w != nil {
+		return w.run(ctx)
+	}
+	return ctx.Err()
+}
+
+// newChunkWriter returns the writer of the rows of a chunk that the topic does not have yet, or nil if there are none.
+func (r *runner) newChunkWriter(deal partitioner, c file.Chunk) *chunkWriter {
 	from := make([]int64, len(r.from))
 	for p, m := range r.from {
 		from[p] = m.row
@@ -62,22 +70,14 @@ func (r *runner) appendMissingRows(ctx context.Context, deal partitioner, c file
 	r.res.Skipped += skipped
 	n := c.Rows.NumRows() - skipped
 	if n == 0 {
-		return ctx.Err()
+		return nil
 	}
-	if err := r.waitForRateLimit(ctx, n); err != nil {
-		return err
-	}
-	w := &chunkWriter{r: r, c: c, batch: r.cfg.BatchRows}
-	if r.cfg.Waiting != nil {
-		var once sync.Once
-		w.waiting = func() { once.Do(r.cfg.Waiting) }
-		defer once.Do(func() {}) // wait for a running call of Config.Waiting to return
-	}
+	w := &chunkWriter{r: r, c: c, byPart: byPart, batch: r.cfg.BatchRows}
 	if r.info.Partitions > 1 {
-		w.time, w.of, w.numbers = nextWriteTimestamp(), int32(n), numberRowsInInputOrder(byPart, c.Rows.NumRows())
+		w.of, w.numbers = int32(n), numberRowsInInputOrder(byPart, c.Rows.NumRows())
 		w.batch = min(w.batch, source.MaxWriteRows)
 	}
-	return w.run(ctx, byPart)
+	return w
 }
 
 // numberRowsInInputOrder numbers the rows that byPart lists, from 0 and in input order. The input has n rows.
@@ -96,13 +96,23 @@ func numberRowsInInputOrder(byPart [][]int, n int64) []int32 {
 	return numbers
 }
 
-// run appends the rows byPart[p] to each partition p. After an error it lets the appends in flight finish, so that the
+// run appends the rows w.byPart[p] to each partition p. After an error it lets the appends in flight finish, so that the
 // Result counts them.
-func (w *chunkWriter) run(ctx context.Context, byPart [][]int) error {
-	longest, all := 0, 0
+func (w *chunkWriter) run(ctx context.Context) error {
+	byPart, longest, all := w.byPart, 0, 0
 	for _, idx := range byPart {
 		longest, all = max(longest, len(idx)), all+len(idx)
 	}
+	if all == 0 {
+		return nil
+	}
+	if err := w.r.waitForRateLimit(ctx, int64(all)); err != nil {
+		return err
+	}
+	w.stamp()
+	waiting, stopWaiting := w.r.waitingOnce()
+	defer stopWaiting()
+	w.waiting = waiting
 	if longest == all { // one partition gets all rows, so a goroutine would only add to the cost
 		p := slices.IndexFunc(byPart, func(idx []int) bool { return len(idx) > 0 })
 		return w.appendToPartition(ctx, p, byPart[p])
@@ -120,44 +130,61 @@ func (w *chunkWriter) run(ctx context.Context, byPart [][]int) error {
 	return g.Wait()
 }
 
-// appendToPartition adds the rows idx of the chunk to partition p, until an append to any partition fails.
-func (w *chunkWriter) appendToPartition(ctx context.Context, p int, idx []int) error {
-	for len(idx) > 0 && !w.failed.Load() {
-		n := min(len(idx), w.batch)
-		if err := w.appendInPieces(ctx, p, idx[:n]); err != nil {
-			w.failed.Store(true)
-			return err
-		}
-		idx = idx[n:]
+// waitingOnce returns a function that calls Config.Waiting once for several appends, or nil. stop waits for a running call to return.
+func (r *runner) waitingOnce() (waiting, stop func()) {
+	if r.cfg.Waiting == nil {
+		return nil, func() {}
 	}
-	return nil
+	var once sync.Once
+	return func() { once.Do(r.cfg.Waiting) }, func() { once.Do(func() {}) }
 }
 
-// appendInPieces adds the rows idx of the chunk to partition p, in pieces of at most Config.BatchBytes.
-func (w *chunkWriter) appendInPieces(ctx context.Context, p int, idx []int) error {
-	r := w.r
-	part, err := rows.TakeByIndex(w.c.Rows, idx, r.cfg.Read.Mem)
-	if err != nil {
-		return fmt.Errorf("%s: %w", r.in.name, err)
+// stamp gives the write its time, unless it has one.
+func (w *chunkWriter) stamp() {
+	if w.of > 0 && w.time == 0 {
+		w.time = nextWriteTimestamp()
 	}
-	defer part.Release()
-	pieces := rows.Split(part, r.cfg.BatchBytes)
-	defer func() {
-		for _, piece := range pieces {
-			piece.Release()
+}
+
+// errOtherFailed ends the appends to a partition after one to another partition has failed.
+var errOtherFailed = errors.New("another append has failed")
+
+// appendToPartition adds the rows idx of the chunk to partition p, until an append to any partition fails.
+func (w *chunkWriter) appendToPartition(ctx context.Context, p int, idx []int) error {
+	err := w.forEachPiece(idx, func(piece arrow.RecordBatch, idx []int) error {
+		switch {
+		case w.failed.Load():
+			return errOtherFailed
+		case w.r.events:
+			return w.appendAndCountRows(ctx, p, piece, idx, "")
 		}
-	}()
-	for _, piece := range pieces {
-		n := piece.NumRows()
-		if r.events {
-			err = w.appendAndCountRows(ctx, p, piece, idx[:n], "")
-		} else {
-			err = w.appendIdempotently(ctx, p, piece, idx[:n])
+		return w.appendIdempotently(ctx, p, piece, idx)
+	})
+	if err == nil || errors.Is(err, errOtherFailed) {
+		return nil
+	}
+	w.failed.Store(true)
+	return err
+}
+
+// forEachPiece calls f with the rows idx of the chunk, in pieces within the limits of one append, and with the indexes of each piece.
+func (w *chunkWriter) forEachPiece(idx []int, f func(piece arrow.RecordBatch, idx []int) error) error {
+	for idx := range slices.Chunk(idx, w.batch) {
+		part, err := rows.TakeByIndex(w.c.Rows, idx, w.r.cfg.Read.Mem)
+		if err != nil {
+			return fmt.Errorf("%s: %w", w.r.in.name, err)
+		}
+		pieces := rows.Split(part, w.r.cfg.BatchBytes)
+		part.Release()
+		for _, piece := range pieces {
+			if n := piece.NumRows(); err == nil {
+				err, idx = f(piece, idx[:n]), idx[n:]
+			}
+			piece.Release()
 		}
 		if err != nil {
 			return err
 		}
-		idx = idx[n:]
 	}
 	return nil
 }
@@ -203,8 +230,8 @@ func (w *chunkWriter) appendIdempotently(ctx context.Context, p int, piece arrow
 
 // advanceProgressMark records that partition p holds the input up to m, and counts the rows that were skipped.
 func (w *chunkWriter) advanceProgressMark(p int, m progressMark, skipped int) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	w.r.mu.Lock()
+	defer w.r.mu.Unlock()
 	w.r.at[p] = m
 	w.r.res.Skipped += int64(skipped)
 }
@@ -212,8 +239,8 @@ func (w *chunkWriter) advanceProgressMark(p int, m progressMark, skipped int) {
 // noteConcurrentAppend records that a concurrent run has already appended the input to partition p, up to the mark m. It fails if
 // that run's rows differ from this one's.
 func (w *chunkWriter) noteConcurrentAppend(p int, m progressMark) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	w.r.mu.Lock()
+	defer w.r.mu.Unlock()
 	w.r.at[p], w.r.from[p] = m, m
 	if w.r.checkMark != nil {
 		return w.r.checkMark(m)
@@ -221,8 +248,8 @@ func (w *chunkWriter) noteConcurrentAppend(p int, m progressMark) error {
 	return w.r.verifyRowChecksums(w.c)
 }
 
-// appendAndCountRows appends rec, the rows idx of the chunk, to partition p and counts them in the Result.
-func (w *chunkWriter) appendAndCountRows(ctx context.Context, p int, rec arrow.RecordBatch, idx []int, key string) error {
+// write returns the source.Write of the rows idx of the chunk.
+func (w *chunkWriter) write(idx []int) source.Write {
 	write := source.Write{Time: w.time, Of: w.of}
 	if w.of > 0 {
 		write.Index = make([]int32, len(idx))
@@ -230,17 +257,25 @@ func (w *chunkWriter) appendAndCountRows(ctx context.Context, p int, rec arrow.R
 			write.Index[k] = w.numbers[i]
 		}
 	}
+	return write
+}
+
+// appendAndCountRows appends rec, the rows idx of the chunk, to partition p and counts them in the Result.
+func (w *chunkWriter) appendAndCountRows(ctx context.Context, p int, rec arrow.RecordBatch, idx []int, key string) error {
 	got, err := callWithTimeout(ctx, w.r.cfg.Timeout, w.waiting, func(ctx context.Context) (tidemill.Range, error) {
-		return source.AppendWithWriteHeader(ctx, w.r.topic, p, rec, key, write)
+		return source.AppendWithWriteHeader(ctx, w.r.topic, p, rec, key, w.write(idx))
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		w.r.countAppend(p, rec.NumRows(), got.Next)
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	res := w.r.res
-	res.Appends++
-	res.Rows += rec.NumRows()
-	res.Next[p] = max(res.Next[p], got.Next)
-	return nil
+	return err
+}
+
+// countAppend adds an append of n rows to the Result. next is the offset after them in partition p.
+func (r *runner) countAppend(p int, n, next int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.res.Appends++
+	r.res.Rows += n
+	r.res.Next[p] = max(r.res.Next[p], next)
 }

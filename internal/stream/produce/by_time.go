@@ -40,7 +40,7 @@ func RunByTime(ctx context.Context, stream source.Stream, cfg Config, column str
 		return res, err
 	}
 	defer r.closeTopic()
-	r.in, r.sums, r.cfg.IsCompared = &input{pipe: true, hashed: cfg.ID == ""}, true, true
+	r.in, r.sums, r.cfg.IsCompared, r.cfg.IsAtHand = &input{pipe: true, hashed: cfg.ID == ""}, true, true, true
 	var compared source.Topic
 	var marksBefore int64
 	if cfg.ID == "" && !r.wasEmpty {

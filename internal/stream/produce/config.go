@@ -47,6 +47,8 @@ type Config struct {
 	// The field As is a file whose rows Stdin supplies in full, but in another order. A later run then treats that
 	// file as already produced.
 	As *folder.Part
+	// IsAtHand is true if the rows of Stdin never have to be waited for, so that they may be collected into large appends.
+	IsAtHand bool
 	// Rate limits the rows per second; 0 means as fast as the stream accepts them.
 	Rate float64
 	// Flush is the longest time that a row waits to be batched with others when Rate is set; 0 means 100 ms.
@@ -68,6 +70,8 @@ type Config struct {
 	Warn func(file, what string)
 	// Progress, when given, is called after each append and at the end, from Run's goroutine.
 	Progress func(Progress)
+
+	hasBatchLimit bool // true if the caller has set BatchRows, which a segment would exceed
 }
 
 // Progress reports how far a Run has got. The row counts cover all files.
@@ -132,6 +136,7 @@ func (c *Config) checkAndSetDefaults() error {
 	case c.BatchRows < 0 || c.BatchBytes < 0 || c.Flush < 0 || c.Timeout < 0:
 		return tidemill.Invalid("a limit is negative", "use 0 for the default")
 	}
+	c.hasBatchLimit = c.BatchRows > 0
 	c.BatchRows = cmp.Or(c.BatchRows, 4096)
 	c.BatchBytes = cmp.Or(c.BatchBytes, 512<<10)
 	c.Flush = cmp.Or(c.Flush, 100*time.Millisecond)

@@ -1,12 +1,14 @@
 package produce
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -68,6 +70,11 @@ type runner struct {
 	wasEmpty   bool            // true if the topic had no rows when the run began
 	prefixes   map[string]bool // the key prefixes of the inputs so far
 	equalParts map[string]int  // the number of parts so far that have each content and partition
+
+	group  chunkGroup
+	fitter *rows.SchemaConverter // converts rows for a segment; nil before the first
+
+	mu sync.Mutex // guards res, from, at and seen while partitions are appended to in parallel
 
 	in        *input
 	knownRows int64          // number of rows of this and later files that the topic already holds, according to Config.There
@@ -150,7 +157,8 @@ func (r *runner) appendInput(ctx context.Context, p *folder.Part, opts file.Opti
 }
 
 // appendChunks appends the rows of the current input that come after r.from. prepared is true if the topic is known to have their columns.
-func (r *runner) appendChunks(ctx context.Context, rs file.Rows, prepared bool) error {
+func (r *runner) appendChunks(ctx context.Context, rs file.Rows, prepared bool) (err error) {
+	defer func() { err = cmp.Or(r.flushGroup(ctx), err) }() // the rows before a malformed one are appended too
 	r.at = slices.Clone(r.from)
 	if len(r.from) == 1 && r.from[0].row < r.knownRows {
 		r.from[0], r.at[0].row = progressMark{row: r.knownRows, number: -1}, r.knownRows
@@ -171,6 +179,9 @@ func (r *runner) appendChunks(ctx context.Context, rs file.Rows, prepared bool) 
 			}
 		}
 		if err == io.EOF {
+			if err := r.flushGroup(ctx); err != nil {
+				return err
+			}
 			r.reportProgress(rs)
 			if err = r.checkInputNotShorter(); err == nil && !prepared {
 				err = r.ensureTopic(ctx, schema)
@@ -190,7 +201,7 @@ func (r *runner) appendChunks(ctx context.Context, rs file.Rows, prepared bool) 
 			prepared, err = true, r.ensureTopic(ctx, schema)
 		}
 		if err == nil {
-			err = file.SplitAroundOversizedRows(r.in.name, c, rows.MaxAppend, func(c file.Chunk) error { return r.appendMissingRows(ctx, deal, c) }, r.handleBadRow)
+			err = file.SplitAroundOversizedRows(r.in.name, c, rows.MaxAppend, func(c file.Chunk) error { return r.appendOrCollect(ctx, deal, c) }, r.handleBadRow)
 		}
 		c.Rows.Release()
 		if err != nil {

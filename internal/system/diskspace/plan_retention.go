@@ -36,9 +36,10 @@ type Plan struct {
 
 // Usage thresholds, in percent of Plan.Bound.
 const (
-	tightAt = 80 // above this usage, old rows are deleted
-	easeTo  = 70 // deletion continues until usage falls to this level
-	fullAt  = 97 // at this usage there is barely space for another message
+	tightAt  = 80 // above this usage, old rows are deleted
+	easeTo   = 70 // deletion continues until usage falls to this level
+	settleAt = 90 // above this share of reserved space, unused reservations are released
+	fullAt   = 97 // at this usage there is barely space for another message
 )
 
 // maxSpare is the most space that topics leave free on a large disk.
@@ -58,6 +59,13 @@ func HeadroomBytes(total, available int64) int64 {
 	return min(tenth, max(available/2, sharedSpare))
 }
 
+// HasRoomForSegment reports whether the stream can take a segment of the given size. Rows are deleted a whole segment at a time, and
+// only ordinary appends wait for space. So a small stream takes no large segments, and a nearly full one none at all.
+func HasRoomForSegment(s DiskMeasurement, bytes int64) bool {
+	bound := PlanRetention(s).Bound
+	return bytes <= bound/16 && max(s.Stored, s.Reserved)+bytes <= bound/100*settleAt
+}
+
 // PlanRetention returns the plan for a disk state. It is a pure function.
 func PlanRetention(s DiskMeasurement) Plan {
 	p := Plan{Bound: s.Limit}
@@ -75,7 +83,7 @@ func PlanRetention(s DiskMeasurement) Plan {
 		p.Drop = s.Stored - p.Bound/100*easeTo
 	}
 	// Space that one partition has reserved but does not use is unavailable to the others, so reclaim half of it.
-	if s.Reserved > p.Bound/100*90 {
+	if s.Reserved > p.Bound/100*settleAt {
 		p.Settle = (s.Reserved - s.Stored) / 2
 	}
 	p.Settle = max(p.Settle, s.Reserved-p.Bound)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/stream/source/segment"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -186,6 +187,8 @@ type Chunk struct {
 	// Sums holds, for each row, a running hash of the raw records up to and including that row. Files that begin with
 	// the same records have the same hashes. It is nil for formats without text records.
 	Sums []uint64
+	// Origin is set if a ParsedRowSpool has exactly these rows in a file that can become a segment.
+	Origin *segment.Origin
 }
 
 // Rows streams the rows of one file in order. It is not safe for concurrent use.

@@ -22,6 +22,9 @@ func SplitAroundOversizedRows(name string, c Chunk, limit int, fits func(Chunk) 
 		if err != nil {
 			return err
 		}
+		if at == 0 && large == n {
+			return fits(c)
+		}
 		if at < large {
 			piece := c.slice(at, large)
 			err := fits(piece)

@@ -1,11 +1,13 @@
 package file
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"sync"
@@ -14,6 +16,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/stream/source/segment"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
@@ -24,11 +27,18 @@ import (
 // A Spool takes at most an eighth of the free space in the directory for temporary files. It keeps no file that exceeds
 // this, has a malformed row or widens a column. The zero value is ready to use, and safe for concurrent use.
 type ParsedRowSpool struct {
+	// Near, if set, is a path on the file system to which the rows will be appended. The Spool then writes large files there, as
+	// segments that have no names yet; see Chunk.Origin. They take at most an eighth of the free space too.
+	Near string
+
 	mu    sync.Mutex
 	file  *os.File // nil before the first write
 	size  int64
 	limit int64 // maximum size in bytes; 0 until the first file is opened, and -1 if nothing more is kept
 	kept  map[string]*spooledFile
+	// segments holds the files on the file system of Near, and segmentRoom the number of further ones that may be created.
+	segments    []*segment.File
+	segmentRoom int64
 	// newest is the file that was kept last. The next one shares its schemas if it can, since a folder may have many thousand files.
 	newest *spooledFile
 }
@@ -42,8 +52,12 @@ type spooledFile struct {
 	source   *arrow.Schema // the schema that the reader of a Parquet file has found; nil for text
 }
 
-// spooledChunk locates a chunk in a Spool's file, where its running hashes precede its encoded rows.
-type spooledChunk struct{ at, sumBytes, bytes int64 }
+// spooledChunk locates a chunk in a Spool's file, where its running hashes precede its encoded rows unless a segment has those.
+type spooledChunk struct {
+	at, sumBytes, bytes, rows int64
+	segment                   *segment.File // may be nil
+	batch                     int           // index in the segment
+}
 
 // spoolCacheKey holds everything apart from a file's bytes that determines its rows.
 type spoolCacheKey struct {
@@ -91,7 +105,10 @@ func (s *ParsedRowSpool) Close() {
 	if s.file != nil {
 		s.file.Close()
 	}
-	s.file, s.kept, s.limit = nil, nil, -1
+	for _, f := range s.segments {
+		f.Close()
+	}
+	s.file, s.kept, s.segments, s.limit, s.segmentRoom = nil, nil, nil, -1, 0
 }
 
 // readerSpoolState is the use of a Spool by one reader of a file. The zero value uses none.
@@ -110,14 +127,15 @@ func (s *ParsedRowSpool) newReaderState(name string, info fs.FileInfo, now spool
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r := s.kept[name]; r != nil && isFileUnchanged(r.info, info) && r.settings.givesSameRows(now) {
-		from := &spoolReader{spooledFile: r, name: name, file: s.file, decoder: rows.NewDecoder(now.schema, mem)}
+		from := &spoolReader{spooledFile: r, name: name, file: s.file, mem: cmp.Or(mem, memory.DefaultAllocator), decoder: rows.NewDecoder(now.schema, mem)}
 		return readerSpoolState{replay: from, queue: chunkResizer{from: from}, mem: mem}
 	}
 	if s.limit == 0 {
 		free, _, _ := diskspace.Disk(os.TempDir())
 		s.limit = free / 8
+		s.measureSegmentRoom()
 	}
-	if s.size+info.Size() > s.limit {
+	if s.size+info.Size() > s.limit+s.segmentRoom*segment.TargetBytes {
 		return readerSpoolState{}
 	}
 	return readerSpoolState{recorder: &spoolWriter{spool: s, name: name, spooledFile: spooledFile{info: info, settings: now}}}
@@ -156,6 +174,9 @@ func (schemaOnly) Close() error                     { return nil }
 func (s *readerSpoolState) next(limit int, parse func(limit int) (Chunk, error), index *int64) (Chunk, error) {
 	limit = max(1, limit)
 	if s.replay != nil {
+		if s.queue.rest.Rows == nil {
+			return s.queue.next(s.replay.rowsOfWholeChunks(int64(limit)), s.mem)
+		}
 		return s.queue.next(int64(limit), s.mem)
 	}
 	c, err := parse(limit)
@@ -205,12 +226,43 @@ func (s *ParsedRowSpool) create() error {
 	return nil
 }
 
+// maxSpooledSegments limits the open files of a Spool.
+const maxSpooledSegments = 2048
+
+// measureSegmentRoom sets segmentRoom. It replaces Near by the closest folder that exists.
+func (s *ParsedRowSpool) measureSegmentRoom() {
+	for s.Near != "" {
+		if free, _, ok := diskspace.Disk(s.Near); ok || s.Near == filepath.Dir(s.Near) {
+			s.segmentRoom = min(free/8/segment.TargetBytes, maxSpooledSegments)
+			return
+		}
+		s.Near = filepath.Dir(s.Near)
+	}
+}
+
+// newSegment returns a segment without batches, or nil if there is no room for one.
+func (s *ParsedRowSpool) newSegment() *segment.File {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.segmentRoom <= 0 {
+		return nil
+	}
+	f, err := segment.CreateUnnamed(s.Near)
+	if err != nil {
+		s.segmentRoom = 0
+		return nil
+	}
+	s.segments, s.segmentRoom = append(s.segments, f), s.segmentRoom-1
+	return f
+}
+
 // spoolWriter writes the chunks of one file to a Spool.
 type spoolWriter struct {
 	spooledFile
 	spool *ParsedRowSpool
 	name  string
 	buf   []byte
+	open  *segment.File // the segment that has the last chunk; may be nil
 }
 
 // add writes the next chunk. It returns false if the file's rows cannot be kept.
@@ -218,14 +270,27 @@ func (r *spoolWriter) add(c Chunk) bool {
 	if c.First != r.rows || !c.Rows.Schema().Equal(r.settings.schema) {
 		return false
 	}
+	size := rows.Size(c.Rows)
+	switch {
+	case size > segment.MaxBatchBytes || r.info.Size() < segment.MinBytes:
+		r.open = nil
+	case r.open == nil || r.open.IsFull():
+		r.open = r.spool.newSegment()
+	}
+	kept := spooledChunk{sumBytes: 8 * int64(len(c.Sums)), rows: c.Rows.NumRows(), segment: r.open}
+	r.buf = append(r.buf[:0], arrow.GetBytes(c.Sums)...)
 	var err error
-	r.buf = slices.Grow(r.buf[:0], 8*len(c.Sums)+rows.Size(c.Rows))
-	if r.buf, err = rows.AppendIPCMessage(append(r.buf, arrow.GetBytes(c.Sums)...), c.Rows, nil); err != nil {
+	if r.open != nil {
+		kept.batch, err = len(r.open.Contents), r.open.Add(c.Rows, "")
+	} else {
+		r.buf, err = rows.AppendIPCMessage(slices.Grow(r.buf, size), c.Rows, nil)
+	}
+	if err != nil {
 		return false
 	}
 	at, ok := r.spool.write(r.buf)
-	r.chunks = append(r.chunks, spooledChunk{at: at, sumBytes: 8 * int64(len(c.Sums)), bytes: int64(len(r.buf))})
-	r.rows += c.Rows.NumRows()
+	kept.at, kept.bytes = at, int64(len(r.buf))
+	r.chunks, r.rows = append(r.chunks, kept), r.rows+kept.rows
 	return ok
 }
 
@@ -247,6 +312,7 @@ func (r *spoolWriter) finish(all int64) {
 type spoolReader struct {
 	*spooledFile
 	file    *os.File
+	mem     memory.Allocator
 	name    string
 	decoder *rows.Decoder
 	done    int   // number of chunks returned
@@ -258,11 +324,17 @@ func (r *spoolReader) next() (Chunk, error) {
 		return Chunk{}, io.EOF
 	}
 	at := r.chunks[r.done]
-	data := make([]byte, at.bytes)
-	_, err := r.file.ReadAt(data, at.at)
-	c := Chunk{First: r.index, Sums: arrow.GetData[uint64](data[:at.sumBytes])}
-	if err == nil {
-		c.Rows, err = r.decoder.Decode(data[at.sumBytes:])
+	c := Chunk{First: r.index, Sums: make([]uint64, at.sumBytes/8)}
+	_, err := r.file.ReadAt(arrow.GetBytes(c.Sums), at.at)
+	switch {
+	case err != nil:
+	case at.segment == nil:
+		c.Rows, err = r.decode(r.file, at.at+at.sumBytes, at.bytes-at.sumBytes)
+	default:
+		in := at.segment.Contents
+		if c.Rows, err = r.decode(at.segment, in.Position(at.batch), in[at.batch].Bytes); err == nil {
+			c.Origin = &segment.Origin{File: at.segment, Index: at.batch, Columns: slices.Clone(c.Rows.Columns())}
+		}
 	}
 	if err != nil { // the cause is not wrapped, because io.EOF would look like the end of the rows
 		return Chunk{}, fmt.Errorf("read the parsed rows of %s back from %s: %v; set TMPDIR to another directory", r.name, os.TempDir(), err)
@@ -270,6 +342,27 @@ func (r *spoolReader) next() (Chunk, error) {
 	r.done++
 	r.index += c.Rows.NumRows()
 	return c, nil
+}
+
+func (r *spoolReader) decode(from io.ReaderAt, at, bytes int64) (arrow.RecordBatch, error) {
+	buf := memory.NewBufferWithAllocator(r.mem.Allocate(int(bytes)), r.mem)
+	defer buf.Release()
+	if _, err := from.ReadAt(buf.Bytes(), at); err != nil {
+		return nil, err
+	}
+	return r.decoder.DecodeShared(buf.Bytes(), buf)
+}
+
+// rowsOfWholeChunks returns the number of rows in as many of the next chunks as fit within limit, or limit if none does. A chunk that
+// is not divided keeps its Origin.
+func (r *spoolReader) rowsOfWholeChunks(limit int64) (n int64) {
+	for _, c := range r.chunks[r.done:] {
+		if n+c.rows > limit {
+			break
+		}
+		n += c.rows
+	}
+	return cmp.Or(n, limit)
 }
 
 func (r *spoolReader) close() { r.decoder.Release() }

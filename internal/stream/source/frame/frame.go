@@ -1,6 +1,6 @@
 // Package frame encodes the messages that the nats and kafka drivers store. A frame holds the rows of one append as an
 // Arrow record batch. It also holds the offset of the first row, so that offsets count rows even though the broker
-// counts messages. The nats driver also stores compact frames, for small appends.
+// counts messages. The nats driver also stores compact frames, for small appends, and references to segments.
 //
 // The format is described in docs/format/stream-message.md.
 package frame
@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/stream/source/segment"
 )
 
 // Frame is a parsed message of a partition. Its rows remain encoded in Body.
@@ -28,6 +29,8 @@ type Frame struct {
 	Body        []byte // one encapsulated Arrow record batch message, or the rows of a compact frame
 	// Appends lists the appends whose rows a compact frame holds, in order. Parse leaves it nil for other frames.
 	Appends []Append
+	// Reference replaces Body if the rows are in a segment.
+	Reference *Reference
 	// Owner is the buffer that the frame was parsed from, if references to it are counted. Decoded rows keep one.
 	Owner *memory.Buffer
 }
@@ -36,9 +39,11 @@ type Frame struct {
 func (f Frame) Next() int64 { return f.First + f.Rows }
 
 const (
-	magic      = 'T'
-	version    = 1
-	headerSize = 40
+	magic   = 'T'
+	version = 1
+	// referenceVersion is the format of a frame with a Reference. Its header is that of format 1.
+	referenceVersion = 3
+	headerSize       = 40
 )
 
 // New encodes f without its first offset and checksum, which SetOffsetAndChecksum adds. The offset is not yet known when rows are
@@ -53,6 +58,10 @@ func New(f Frame) []byte {
 	binary.LittleEndian.PutUint64(b[32:], f.Mark)
 	b = append(b, f.Key...)
 	b = append(b, make([]byte, pad)...)
+	if f.Reference != nil {
+		b[1] = referenceVersion
+		return appendReference(b, f.Reference)
+	}
 	return append(b, f.Body...)
 }
 
@@ -64,7 +73,7 @@ func NewLost(first, rows int64) []byte {
 }
 
 // IsLost reports whether f was encoded by NewLost.
-func (f Frame) IsLost() bool { return f.Fingerprint == 0 && len(f.Body) == 0 }
+func (f Frame) IsLost() bool { return f.Fingerprint == 0 && len(f.Body) == 0 && f.Reference == nil }
 
 // SetOffsetAndChecksum writes the first offset and the checksum.
 func SetOffsetAndChecksum(b []byte, first int64) {
@@ -94,7 +103,7 @@ func parse(b []byte) (f Frame, err error) {
 	if len(b) < headerSize {
 		return f, fmt.Errorf("has %d bytes, fewer than its header", len(b))
 	}
-	if b[0] != magic || b[1] != version {
+	if !hasHeader(b) {
 		return f, fmt.Errorf("has an unknown format (kind %#x, version %d)", b[0], b[1])
 	}
 	if checksum(b) != binary.LittleEndian.Uint64(b[8:]) {
@@ -120,8 +129,17 @@ func parse(b []byte) (f Frame, err error) {
 			return f, err
 		}
 	}
+	if b[1] == referenceVersion {
+		f.Reference, err = parseReference(b[end:], f.Rows)
+		return f, err
+	}
 	f.Body = b[end:]
 	return f, nil
+}
+
+// hasHeader reports whether b begins like a frame from New.
+func hasHeader(b []byte) bool {
+	return len(b) >= headerSize && b[0] == magic && (b[1] == version || b[1] == referenceVersion)
 }
 
 // OffsetsOfCorruptFrame returns the offset range stated in the header of a frame whose checksum does not match. ok is false if the
@@ -132,11 +150,15 @@ func OffsetsOfCorruptFrame(b []byte) (first, next int64, ok bool) {
 		first, n, ok := readCompactOffsets(&rows.CompactReader{Rest: b[checksumEnd:]})
 		return first, first + n, ok
 	}
-	if len(b) < headerSize || b[0] != magic || b[1] != version {
+	if !hasHeader(b) {
 		return 0, 0, false
 	}
 	first, n := int64(binary.LittleEndian.Uint64(b[16:])), int64(binary.LittleEndian.Uint32(b[4:]))
-	// Every column takes at least one bit per row, unless the rows are lost.
+	// Every column takes at least one bit per row, unless the rows are lost or in a segment.
 	isLost := len(b) == headerSize && binary.LittleEndian.Uint64(b[24:]) == 0
-	return first, first + n, n > 0 && first >= 0 && first < 1<<62 && (isLost || n <= 8*int64(len(b)))
+	bytes := int64(len(b))
+	if b[1] == referenceVersion {
+		bytes = segment.TargetBytes + segment.MaxBatchBytes
+	}
+	return first, first + n, n > 0 && first >= 0 && first < 1<<62 && (isLost || n <= 8*bytes)
 }

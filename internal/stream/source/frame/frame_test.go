@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/stream/source/segment"
 )
 
 func TestFrameRoundTrip(t *testing.T) {
@@ -51,6 +52,7 @@ func FuzzFrame(f *testing.F) {
 		SetOffsetAndChecksum(b, 7)
 		f.Add(b)
 	}
+	f.Add(New(Frame{Rows: 5, Fingerprint: 3, Reference: &Reference{After: 9, Contents: segment.Contents{{Rows: 2, Bytes: 64, Write: "AQID"}, {Rows: 3, Bytes: 80}}}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) >= headerSize {
 			// Fix the checksum, so that the input reaches the rest of the parser.
@@ -63,7 +65,7 @@ func FuzzFrame(f *testing.F) {
 			}
 			return
 		}
-		if got.Rows < 1 || got.First < 0 || len(got.Body) > len(b) {
+		if got.Rows < 1 || got.First < 0 || len(got.Body) > len(b) || (got.Reference != nil && got.Reference.Contents.Rows() != got.Rows) {
 			t.Fatalf("%+v", got)
 		}
 	})

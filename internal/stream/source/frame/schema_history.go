@@ -28,6 +28,7 @@ type SchemaEntry struct {
 // topic instead.
 const (
 	compactMarker = "(the topic is intact, but has messages of format 2, which need a newer release)"
+	segmentMarker = "(the topic is intact, but has messages of format 3, which need a newer release)"
 	foldedMarker  = "(the topic is intact, but has a record of format 3, which needs a newer release)"
 )
 
@@ -43,6 +44,25 @@ func (h SchemaHistory) IsCompact() bool { return len(h) > 0 && h[0].Fingerprint 
 // Compact returns the history of a topic that may have compact messages.
 func (h SchemaHistory) Compact() SchemaHistory {
 	return slices.Concat(SchemaHistory{{Fingerprint: compactMarker, Schema: h[0].Schema}}, h)
+}
+
+// HasSegments reports whether the topic may have messages that refer to segments.
+func (h SchemaHistory) HasSegments() bool { return h.index(segmentMarker) >= 0 }
+
+// WithSegments returns the history of a topic that may have messages which refer to segments.
+func (h SchemaHistory) WithSegments() (SchemaHistory, error) {
+	at := 0
+	if h.IsCompact() {
+		at = 1
+	}
+	marker, err := markerEntry(segmentMarker)
+	return slices.Insert(slices.Clone(h), at, marker), err
+}
+
+// markerEntry returns the entry of a marker. Earlier releases report its text only if it has a valid schema.
+func markerEntry(marker string) (SchemaEntry, error) {
+	placeholder, err := rows.EncodeSchema(arrow.NewSchema([]arrow.Field{{Name: "-", Type: arrow.FixedWidthTypes.Boolean}}, nil))
+	return SchemaEntry{marker, placeholder}, err
 }
 
 // With returns the history with a new current schema.
@@ -167,7 +187,7 @@ func (h SchemaHistory) Folded() (SchemaHistory, error) {
 	var earlier *arrow.Schema
 	for _, e := range h {
 		switch e.Fingerprint {
-		case compactMarker:
+		case compactMarker, segmentMarker:
 			out = append(out, e)
 		case foldedMarker:
 		case differencesName:
@@ -183,9 +203,8 @@ func (h SchemaHistory) Folded() (SchemaHistory, error) {
 			earlier = later
 		}
 	}
-	// Earlier releases report a marker's text only if its entry has a valid schema.
-	placeholder, err := rows.EncodeSchema(arrow.NewSchema([]arrow.Field{{Name: "-", Type: arrow.FixedWidthTypes.Boolean}}, nil))
-	return append(out, SchemaEntry{foldedMarker, placeholder}, SchemaEntry{differencesName, folded}, h[len(h)-1]), err
+	marker, err := markerEntry(foldedMarker)
+	return append(out, marker, SchemaEntry{differencesName, folded}, h[len(h)-1]), err
 }
 
 func appendDifference(b []byte, earlier, later *arrow.Schema) (_ []byte, err error) {

@@ -46,7 +46,9 @@ type appendCall struct {
 	// data holds the rows in the compact encoding, or else the whole frame, whose offset and checksum are rewritten for
 	// each try. It is nil if there are no rows.
 	data []byte
-	done chan appendResult // receives the result; capacity 1
+	// lastSeq is the highest sequence that the message may get; 0 if there is no limit.
+	lastSeq uint64
+	done    chan appendResult // receives the result; capacity 1
 }
 
 // appendResult is the outcome of an appendCall.

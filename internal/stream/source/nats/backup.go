@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -94,6 +95,11 @@ func (e TopicsBucketCopy) IsTopicStream(stream *jetstream.StreamConfig) bool {
 	return identity != "" && identity == stream.Metadata[metaIdentity]
 }
 
+// HasSegments reports whether the messages of a partition's stream may refer to segments.
+func (e TopicsBucketCopy) HasSegments(stream *jetstream.StreamConfig) bool {
+	return e[partitionNameOf(stream).ledgerKey()] != nil
+}
+
 // RetentionHolderOffsets returns the offsets from which a retention holder needs a topic's rows, or nil if it is not a holder of the
 // topic.
 func (e TopicsBucketCopy) RetentionHolderOffsets(topic, holder string) tidemill.Cut {
@@ -123,6 +129,14 @@ func (e TopicsBucketCopy) WithRetentionHoldsOf(earlier TopicsBucketCopy, known f
 
 // IsPartitionStream reports whether Tidemill created a stream for a partition.
 func IsPartitionStream(stream *jetstream.StreamConfig) bool { return stream.Metadata[metaTopic] != "" }
+
+// SegmentFolder returns the prefix of the segments of a partition's stream in the object store.
+func SegmentFolder(stream *jetstream.StreamConfig) string { return partitionNameOf(stream).folder() }
+
+func partitionNameOf(stream *jetstream.StreamConfig) partitionName {
+	p, _ := strconv.Atoi(stream.Metadata[metaPartition]) // partitionConfig wrote the number
+	return partitionName{stream.Metadata[metaTopic], stream.Metadata[metaIdentity], p}
+}
 
 // StreamName returns the name of the JetStream stream that holds a partition.
 func StreamName(topic string, partition int) string { return streamName(topic, partition) }

@@ -27,6 +27,8 @@ type seenRecord struct {
 	link    uint64    // number of the connection on which it was read
 	compact bool
 	ready   bool
+	// segments is true if the topic may have messages that refer to segments.
+	segments bool
 }
 
 // isCompact reports whether the topic is known to be compact.

@@ -35,7 +35,9 @@ type Config struct {
 	// FullWait is how long an append to a full stream waits for jobs to train on the stored rows, which frees space.
 	// With 0 the append is refused at once.
 	FullWait time.Duration
-	// AllReadCompact reports whether every process that uses the stream can read compact messages and folded
+	// Incoming is the folder in which the stream's SegmentKeeper finds the files of topic.AppendSegment; "" if this process has none.
+	Incoming string
+	// AllReadCompact reports whether every process that uses the stream can read compact messages, segments and folded
 	// schemas. If so, a topic becomes compact with its next small append that has no key or that of a request, and a long
 	// history of schemas is folded with the next change. With nil, only topics that are compact already get such messages.
 	AllReadCompact func(context.Context) bool

@@ -9,11 +9,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/frame"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // PartitionDiff describes the rows of a partition that one copy of a stream has and another copy lacks.
@@ -54,6 +56,8 @@ func (s *Stream) RowsMissingFrom(ctx context.Context, other *Stream) ([]Partitio
 // CopyMissingRows copies the rows that s has and the other stream lacks, as listed by Stream.RowsMissingFrom, to the other stream. It
 // returns their number. It is idempotent: repeated calls copy each row only once.
 func (s *Stream) CopyMissingRows(ctx context.Context, other *Stream) (n int64, err error) {
+	s.sharesStoreWith.Store(other) // without a store of its own, s has its segments in the cluster's
+	defer s.sharesStoreWith.Store(nil)
 	decoders := map[string]frame.TopicDecoder{}
 	defer func() {
 		for _, d := range decoders {
@@ -66,13 +70,6 @@ func (s *Stream) CopyMissingRows(ctx context.Context, other *Stream) (n int64, e
 			d = frame.NewTopicDecoder(p.t.schemaByFingerprint, s.cfg.Mem)
 			decoders[p.t.name] = d
 		}
-		all, err := d.Rows(ctx, m.Frame)
-		if err != nil {
-			return err
-		}
-		defer all.Release()
-		rs := all.NewSlice(missing.rows.First-m.First, missing.rows.Next-m.First)
-		defer rs.Release()
 		if to == nil {
 			made, err := other.Create(ctx, p.t.name, len(p.t.partitions()), p.t.schema())
 			if err != nil {
@@ -80,18 +77,60 @@ func (s *Stream) CopyMissingRows(ctx context.Context, other *Stream) (n int64, e
 			}
 			to = made.(*topic)
 		}
-		err = to.Evolve(ctx, p.t.schema())
+		err := to.Evolve(ctx, p.t.schema())
 		if err == nil && p.p >= len(to.partitions()) {
 			err = to.Grow(ctx, len(p.t.partitions()))
 		}
 		if err != nil {
 			return err
 		}
-		n += rs.NumRows()
-		_, err = source.AppendWithWriteHeader(ctx, to, p.p, rs, missing.keyForCopy(p), source.DecodeWriteHeader(missing.write, rs.NumRows()))
-		return err
+		n += missing.rows.Next - missing.rows.First
+		if m.Reference != nil {
+			return p.copySegment(ctx, d, m, missing, to)
+		}
+		all, err := d.Rows(ctx, m.Frame)
+		if err != nil {
+			return err
+		}
+		defer all.Release()
+		rs := all.NewSlice(missing.rows.First-m.First, missing.rows.Next-m.First)
+		defer rs.Release()
+		return missing.copyTo(ctx, to, p, rs)
 	})
 	return n, err
+}
+
+// copyTo appends rs, which are the rows of a in p, to the same partition of another topic.
+func (a storedAppend) copyTo(ctx context.Context, to *topic, p *partition, rs arrow.RecordBatch) error {
+	_, err := source.AppendWithWriteHeader(ctx, to, p.p, rs, a.keyForCopy(p), source.DecodeWriteHeader(a.write, rs.NumRows()))
+	return err
+}
+
+// copySegment appends the rows of a message's segment in pieces that fit a message. The last one gets the key of the whole append.
+func (p *partition) copySegment(ctx context.Context, d frame.TopicDecoder, m storedMessage, whole storedAppend, to *topic) error {
+	piece := storedAppend{rows: tidemill.Range{Next: m.First}, key: source.Key{Number: -1}}
+	for i, batch := range m.Reference.Contents {
+		rec, err := p.decodeBatch(ctx, d, m, i, p.t.s.cfg.Mem)
+		if err != nil {
+			return err
+		}
+		pieces := rows.Split(rec, MaxAppendBytes)
+		rec.Release()
+		for _, rs := range pieces {
+			piece.rows, piece.write = tidemill.Range{First: piece.rows.Next, Next: piece.rows.Next + rs.NumRows()}, batch.Write
+			if piece.rows.Next == m.Next() {
+				piece.key = whole.key
+			}
+			if err == nil {
+				err = piece.copyTo(ctx, to, p, rs)
+			}
+			rs.Release()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // keyForCopy returns the append key for copying the rows to another stream. It is their own key, or a key derived from their

@@ -12,5 +12,7 @@
 // last key. The stored messages therefore show which appends succeeded, even if the producer crashed.
 // Keys of single requests share subjects (see request_idempotency_keys.go).
 //
+// The rows of a loaded file may be in a segment, to which a message refers. A SegmentKeeper owns the segments.
+//
 // The message format is described in docs/format/stream-message.md.
 package nats

@@ -98,6 +98,9 @@ func (m *pendingMessage) publishWithRetry(ctx context.Context) (first int64, err
 		if m.calls[0].data == nil {
 			return p.tail.next, nil
 		}
+		if last := m.calls[0].lastSeq; last > 0 && p.tail.seq >= last {
+			return 0, fmt.Errorf("append to %v: too many other appends came first: %w", p, tidemill.ErrConflict)
+		}
 		f, msg := m.encode()
 		seq, err := p.publish(ctx, msg)
 		if err == nil {

@@ -97,31 +97,60 @@ func (p *partition) purgeUnneededRows(ctx context.Context, d dropRowsOptions) (i
 	if floor <= b.firstOffset {
 		return 0, nil
 	}
-	keep, _, err := p.seqForOffset(ctx, b, floor)
-	if err != nil || keep <= b.firstSeq {
-		return 0, err
-	}
-	st, err := p.fetchStreamState(ctx)
+	bytes, inSegments, err := p.storedBytes(ctx)
 	if err != nil {
 		return 0, err
 	}
-	each := int64(st.Bytes/max(1, st.Msgs)) + 1
-	if d.bytes > 0 {
-		if some := b.firstSeq + uint64(d.bytes/each) + 1; some < keep {
-			m, err := p.nextValidFrame(ctx, some)
-			if errors.Is(err, errNone) { // another process has just purged the message
-				return each, nil
-			}
-			if err != nil || m.seq > keep {
-				return 0, err
-			}
-			keep, floor = m.seq, m.First
+	// Messages differ in size far more than rows do, so sizes are estimated by rows.
+	perRow := float64(bytes) / float64(b.next-b.firstOffset)
+	if enough := b.firstOffset + int64(float64(d.bytes)/perRow); d.bytes > 0 && enough < floor {
+		m, err := p.messageAt(ctx, b, enough)
+		if err != nil {
+			return 0, ignoreErrNone(err)
 		}
+		floor = min(floor, max(m.Next(), enough+1))
 	}
-	if err := p.purgeBelow(ctx, keep, floor, d); err != nil {
+	keep, err := p.messageAt(ctx, b, floor)
+	if err != nil || keep.seq <= b.firstSeq {
+		return 0, ignoreErrNone(err)
+	}
+	if err := p.purgeBelow(ctx, keep.seq, min(floor, keep.First), d); err != nil {
 		return 0, err
 	}
-	return int64(keep-b.firstSeq) * each, nil
+	if inSegments > 0 {
+		p.t.s.sweepSegments(ctx)
+	}
+	return int64(float64(keep.First-b.firstOffset)*perRow) + 1, nil
+}
+
+// messageAt returns the message that holds an offset, or the next one if that is lost.
+func (p *partition) messageAt(ctx context.Context, b partitionBounds, offset int64) (storedMessage, error) {
+	seq, found, err := p.seqForOffset(ctx, b, offset)
+	switch {
+	case err != nil:
+		return storedMessage{}, err
+	case found != nil:
+		return *found, nil
+	}
+	return p.nextValidFrame(ctx, seq)
+}
+
+// ignoreErrNone returns err unless it says that a message is gone, which another process has then just purged.
+func ignoreErrNone(err error) error {
+	if errors.Is(err, errNone) {
+		return nil
+	}
+	return err
+}
+
+// storedBytes returns the size of the partition, and the part of it that is in segments.
+func (p *partition) storedBytes(ctx context.Context) (all, inSegments int64, err error) {
+	st, err := p.fetchStreamState(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+	sizes, err := p.t.s.segmentBytes(ctx)
+	return int64(st.Bytes) + sizes[p.name()], sizes[p.name()], err
 }
 
 // errHeld means that a new holder or a running backup needs the rows selected for dropping.
@@ -311,8 +340,14 @@ func (t *topic) dropExpiredRows(ctx context.Context, data []byte, now time.Time)
 				return err
 			}
 		}
-		share := k.Bytes / int64(len(parts))
-		if over := int64(st.Bytes) - share; k.Bytes > 0 && over > 0 {
+		if k.Bytes == 0 {
+			continue
+		}
+		bytes, _, err := p.storedBytes(ctx)
+		if err != nil {
+			return err
+		}
+		if over := bytes - k.Bytes/int64(len(parts)); over > 0 {
 			if _, err := p.purgeUnneededRows(ctx, dropRowsOptions{bytes: over, unread: true}); err != nil && !errors.Is(err, errHeld) {
 				return err
 			}

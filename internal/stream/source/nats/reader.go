@@ -48,6 +48,7 @@ type reader struct {
 	meanMessageBytes int   // moving average of the message size, in bytes; 0 before the first message
 	lastMessageRows  int64 // number of rows in the last message; 0 before the first message
 	decoders         frame.TopicDecoder
+	segment          *storedMessage // message nextSeq, if it refers to a segment whose rows are being queued
 }
 
 type fetchedAppend struct {
@@ -211,13 +212,23 @@ func (r *reader) run(ctx context.Context, first *storedMessage) {
 	failures := 0       // number of consecutive failed pulls
 	for {
 		before, began := r.nextSeq, time.Now()
-		err := r.pull(ctx)
+		var err error
+		if r.segment == nil {
+			err = r.pull(ctx)
+		} else {
+			err = r.queueSegment(ctx)
+		}
 		if ctx.Err() != nil {
 			return
 		}
+		if err == nil || errors.Is(err, errAtSegment) {
+			since, failures = time.Time{}, 0
+			wait.Reset()
+			continue
+		}
 		// A refusal may be temporary, for example while a dead process's consumer still counts toward the limit.
 		switch {
-		case r.nextSeq != before || isTransient(err):
+		case r.nextSeq != before || isTransient(err) || r.segment != nil:
 			since = time.Time{}
 		case since.IsZero():
 			since = time.Now()
@@ -280,8 +291,12 @@ func (r *reader) handleMessage(ctx context.Context, seq uint64, at time.Time, wr
 // arrayOverhead is the approximate memory of an array without values, in bytes.
 const arrayOverhead = 256
 
-// decodeAndQueue decodes and queues a valid message that starts at or before r.expect.
+// decodeAndQueue decodes and queues a valid message that starts at or before r.expect. It leaves the rows of a segment to queueSegment.
 func (r *reader) decodeAndQueue(ctx context.Context, m storedMessage) error {
+	if m.Reference != nil {
+		r.segment, r.nextSeq = &m, m.seq
+		return errAtSegment
+	}
 	size := len(m.write) + len(m.Body)
 	if m.Appends != nil { // the arrays of a few rows take much more memory than their compact message
 		size += arrayOverhead * r.p.t.schema().NumFields()
@@ -316,7 +331,9 @@ func (r *reader) decodeAndQueue(ctx context.Context, m storedMessage) error {
 // queueRows queues the rows of one message for the caller. They must include the next expected offset, r.expect.
 func (r *reader) queueRows(p rows.RowsOfOneAppend, size int) {
 	next := p.Next()
-	r.p.recordLogEnd(r.nextSeq-1, next)
+	if r.segment == nil {
+		r.p.recordLogEnd(r.nextSeq-1, next)
+	}
 	r.mu.Lock()
 	r.queue = append(r.queue, fetchedAppend{p, size})
 	r.bytes += size

@@ -22,6 +22,10 @@ import (
 
 // PartitionUsage lists the storage use of all partitions of all topics. Unlike Use, it does not report which jobs need the rows.
 func (s *Stream) PartitionUsage(ctx context.Context) ([]diskspace.Part, error) {
+	inSegments, err := s.segmentBytes(ctx)
+	if err != nil {
+		return nil, err
+	}
 	var out []diskspace.Part
 	list := s.js.ListStreams(ctx)
 	for info := range list.Info() {
@@ -30,10 +34,10 @@ func (s *Stream) PartitionUsage(ctx context.Context) ([]diskspace.Part, error) {
 		if topic == "" || err != nil {
 			continue
 		}
-		st := &info.State
+		st, outside := &info.State, inSegments[partitionNameOf(&info.Config)]
 		out = append(out, diskspace.Part{
-			Topic: topic, Partition: p, Bytes: int64(st.Bytes), Reserved: max(info.Config.MaxBytes, int64(st.Bytes)), Oldest: st.FirstTime, Newest: st.LastTime,
-			Messages: int64(st.Msgs), Appended: int64(st.LastSeq),
+			Topic: topic, Partition: p, Bytes: int64(st.Bytes) + outside, Reserved: max(info.Config.MaxBytes, int64(st.Bytes)) + outside,
+			Oldest: st.FirstTime, Newest: st.LastTime, Messages: int64(st.Msgs), Appended: int64(st.LastSeq),
 		})
 	}
 	return out, wrapError(list.Err(), "list the partitions")

@@ -41,6 +41,9 @@ type Stream struct {
 	reading atomic.Int64   // number of open readers
 	loads   logReadSemaphore
 
+	keeper          atomic.Pointer[SegmentKeeper] // nil unless this process has the object store
+	sharesStoreWith atomic.Pointer[Stream]        // reads the segments of a stream that has no keeper; may be nil
+
 	reclaims  singleflight.Group // lets partitions that run out of space at the same time share one attempt to reclaim unused reservations
 	reserving chan struct{}      // lock for raising reservations; capacity 1
 
@@ -333,6 +336,9 @@ func (s *Stream) finishTopicDeletion(ctx context.Context, name string, r topicRe
 	delete(s.topics, name)
 	delete(s.records, name)
 	s.mu.Unlock()
+	if r.Schemas.HasSegments() {
+		s.sweepSegments(ctx)
+	}
 	return nil
 }
 

@@ -224,7 +224,7 @@ func (t *topic) refresh(ctx context.Context) error {
 	if err := t.openNewPartitions(ctx, r); err != nil {
 		return err
 	}
-	seen.compact, seen.ready = r.Schemas.IsCompact(), r.State == stateReady
+	seen.compact, seen.ready, seen.segments = r.Schemas.IsCompact(), r.State == stateReady, r.Schemas.HasSegments()
 	t.seen.Store(&seen)
 	return nil
 }

@@ -12,6 +12,7 @@ from ..errors import CorruptError
 HEADER = struct.Struct("<2sHIQqQQ")
 MAGIC = b"T\x01"
 COMPACT_MAGIC = b"T\x02"
+REFERENCE_MAGIC = b"T\x03"  # the same header as MAGIC, but the body refers to a segment in the object store
 HAS_OTHER_KEY = 2  # flag of an append in a compact message whose key is not that of a request
 MAX_KEY = 1024  # longest append key, in bytes
 
@@ -49,13 +50,13 @@ def checksum(seed: bytes, rest: bytes) -> int:
 
 
 def parse(data: bytes) -> Frame:
-    """Decodes a message that `seal` encoded. Raises CorruptError for any other data, except for a compact message."""
+    """Decodes a message that `seal` encoded. Raises CorruptError for any other data, except for formats 2 and 3."""
     if data.startswith(COMPACT_MAGIC):
         return parse_compact(data)
     if len(data) < HEADER.size:
         raise CorruptError(f"corrupt: message has {len(data)} bytes, fewer than its header")
     magic, k, rows, check, first, fingerprint, mark = HEADER.unpack_from(data)
-    if magic != MAGIC:
+    if magic not in (MAGIC, REFERENCE_MAGIC):
         raise CorruptError(f"corrupt: message is of kind {data[0]:#x} version {data[1]}")
     if checksum(data[:8], data[16:]) != check:
         raise CorruptError("corrupt: message does not match its checksum")

@@ -10,6 +10,7 @@ import pyarrow as pa
 from . import schema as schemas
 
 FOLDED = "(the topic is intact, but has a record of format 3, which needs a newer release)"
+SEGMENTS = "(the topic is intact, but has messages of format 3, which need a newer release)"
 DIFFERENCES = "differences"
 
 Entry = dict[str, str]

@@ -33,7 +33,7 @@ from ..errors import (
 from . import schema as schemas
 from .ends import End, Notes, after
 from .frame import Frame, parse, parse_key
-from .history import entry, folded_if_long
+from .history import SEGMENTS, entry, folded_if_long
 from .turns import Turn, Turns
 from .write import HEADER as WRITE_HEADER
 
@@ -390,6 +390,9 @@ class Stream:
                     b"",
                     {"KV-Operation": "DEL", "Nats-Expected-Last-Subject-Sequence": str(r.revision)},
                 )
+                if any(e["fingerprint"] == SEGMENTS for e in r.schemas):
+                    with contextlib.suppress(nats.errors.Error, asyncio.TimeoutError):  # the node then finds them by itself
+                        await self.nc.request("tm-segments.write.sweep", b"{}", timeout=ATTEMPT)
                 return
             except (ConflictError, TransientError):
                 continue  # another client is deleting the topic too, or a reply was lost

@@ -109,6 +109,11 @@ func (i Incidents) Describe() map[string]string {
 	return texts
 }
 
+// RecordLosses adds an incident that has no damaged file in the broker's directory dir.
+func RecordLosses(dir string, losses []Loss) error {
+	return (&quarantine{dir: dir}).storeLosses(losses)
+}
+
 // quarantine keeps the files of one incident. It creates the incident's folder when it is first needed.
 type quarantine struct {
 	dir    string // the broker's directory
