@@ -128,6 +128,8 @@ type chaosRun struct {
 	companions []extraChaosJob
 	// singleEvents is the producer of the topic eventsTopic. It is nil in a run that measures performance.
 	singleEvents *singleEventProducer
+	// fileLoads is the producer of the topic loadedTopic. It is nil in a run that measures performance, or has a small disk.
+	fileLoads *fileLoader
 	// replaced holds the champion records that the object store had before each restore from a backup. Only the
 	// goroutine that injects faults may access it.
 	replaced []tidemill.Champion
@@ -347,6 +349,11 @@ func (c *chaosRun) startCluster(run context.Context) error {
 			return err
 		}
 	}
+	if c.cfg.steady == nil && c.fleet.disk == nil {
+		if err := c.startFileLoads(run); err != nil {
+			return err
+		}
+	}
 	for i, text := range c.jobs {
 		if err := c.submitJob(ctx, filepath.Join(c.cfg.Dir, fmt.Sprintf("job%d.yaml", i+1)), text); err != nil {
 			return err
@@ -483,7 +490,10 @@ func (c *chaosRun) clearFaultsAndFinishProducing(ctx context.Context) error {
 	if err := c.runProducerToEnd(ctx); err != nil || c.singleEvents == nil {
 		return err
 	}
-	return c.singleEvents.finish(ctx)
+	if err := c.singleEvents.finish(ctx); err != nil || c.fileLoads == nil {
+		return err
+	}
+	return c.fileLoads.finish(ctx)
 }
 
 // endJob finishes the job, which has trained all rows, and checks its example count.

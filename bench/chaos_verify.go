@@ -38,6 +38,11 @@ func (c *chaosRun) verifySnapshots(ctx context.Context, a *tidemill.Assignment, 
 			err = fmt.Errorf("the topic of single events: %w", err)
 		}
 	}
+	if err == nil && c.fileLoads != nil {
+		if _, err = indexAppendedRows(ctx, c.fleet.streamURL(), loadedTopic, m, int64(c.rows)); err != nil {
+			err = fmt.Errorf("the topic of the growing file: %w", err)
+		}
+	}
 	if err != nil {
 		exact = false
 		c.recordViolation("%v", err)
