@@ -81,6 +81,10 @@ func (r *Rows) fillByMerging(runs []Run, pause Pause) {
 	}
 	slices.SortFunc(waiting, func(a, b sortedRunCursor) int { return cmp.Compare(a.currentID, b.currentID) })
 	r.IDs, r.Values = r.IDs[:0], r.Values[:0]
+	if len(waiting) >= manyRuns {
+		r.fillBySorting(waiting, pause)
+		return
+	}
 
 	// A run's cursor enters the priority queue only when the merge reaches its first id. This keeps the queue small if the
 	// runs cover consecutive ranges of ids.
