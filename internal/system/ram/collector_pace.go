@@ -23,10 +23,10 @@ const (
 	minPercent = 10
 	// goPercent is Go's default value of GOGC.
 	goPercent = 100
-	// For busyPeriod after a collection, a small heap may grow to busyGoal. Only a process that allocates more than its
+	// For busyPeriod after a collection, the heap may grow by busyHeadroom. Only a process that allocates more than its
 	// normal headroom in that time uses the difference. It would otherwise collect many times a second.
-	busyGoal   = 96 << 20
-	busyPeriod = time.Second
+	busyHeadroom = 96 << 20
+	busyPeriod   = time.Second
 )
 
 // gcPercent returns by how much a live heap may grow before the next collection, as a value of GOGC. scanned is the part
@@ -40,16 +40,16 @@ func gcPercent(live, scanned, stacks uint64) int {
 	return max(minPercent, int(100*headroom/(live+stacks)))
 }
 
-// busyPercent returns the value of GOGC that lets a live heap grow to busyGoal, or 0 if the heap is not to do so. A heap
+// busyPercent returns the value of GOGC that lets a live heap grow by busyHeadroom, or 0 if the heap is not to do so. A heap
 // below minHeadroom is that of a starting or idle process. free reports the available memory, as AvailableBytes does.
 func busyPercent(live, stacks uint64, free func() (int64, bool)) int {
-	if live < minHeadroom || live+minHeadroom >= busyGoal {
+	if live < minHeadroom {
 		return 0
 	}
-	if left, known := free(); known && left < 2*busyGoal {
+	if left, known := free(); known && left < 2*busyHeadroom {
 		return 0
 	}
-	return int(100 * (busyGoal - live) / (live + stacks))
+	return int(100 * busyHeadroom / (live + stacks))
 }
 
 // PaceCollector adjusts the collector after each collection, for the life of the process. It does nothing if GOGC is set.

@@ -39,12 +39,12 @@ func TestBusyPercent(t *testing.T) {
 		want         int
 	}{
 		{"of an idle node", 12 * mb, mb, 1000 * mb, 0},
-		{"small", 32 * mb, 0, 1000 * mb, 200},
-		{"small, with many stacks", 32 * mb, 32 * mb, 1000 * mb, 100},
-		{"small, with unknown free memory", 48 * mb, 0, 0, 100},
+		{"small", 32 * mb, 0, 1000 * mb, 300},
+		{"small, with many stacks", 32 * mb, 32 * mb, 1000 * mb, 150},
+		{"small, with unknown free memory", 48 * mb, 0, 0, 200},
 		{"small, near a memory limit", 32 * mb, 0, 100 * mb, 0},
-		{"that reaches the goal anyway", 72 * mb, 0, 1000 * mb, 0},
-		{"large", 1000 * mb, 0, 1000 * mb, 0},
+		{"of medium size", 192 * mb, 0, 1000 * mb, 50},
+		{"large", 1000 * mb, 0, 1000 * mb, 9},
 	} {
 		if got := busyPercent(c.live, c.stacks, func() (int64, bool) { return c.free, c.free > 0 }); got != c.want {
 			t.Errorf("a heap %s: %d, want %d", c.heap, got, c.want)
@@ -69,12 +69,12 @@ func TestTheSettingFollowsTheHeap(t *testing.T) {
 		}
 	}
 	table := make([]float32, 64<<20)
-	becomes(minPercent, minPercent, runtime.GC)
+	becomes(35, 38, runtime.GC) // a busy process gets 96 MB of headroom
 	runtime.KeepAlive(table)
 	becomes(goPercent, goPercent, runtime.GC)
-	// A small heap may triple, but only until a second has passed without a collection.
+	// A small heap may quadruple, but only until a second has passed without a collection.
 	table = make([]float32, 8<<20)
-	becomes(180, 200, runtime.GC)
+	becomes(270, 300, runtime.GC)
 	poll := time.Tick(10 * time.Millisecond)
 	becomes(70, 75, func() { <-poll })
 	runtime.KeepAlive(table)
