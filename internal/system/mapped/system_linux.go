@@ -41,6 +41,7 @@ func mapNewFile(dir string, bytes int64) ([]byte, error) {
 func (f *File) ExpectScatteredReads() {
 	if f != nil {
 		_ = unix.Madvise(f.mappedBytes, unix.MADV_NOHUGEPAGE) // only a hint
+		newMajorFaults()                                      // the first write to each page was such a fault, but says nothing about evictions
 		runtime.KeepAlive(f)
 	}
 }
@@ -84,13 +85,19 @@ var started = time.Now()
 func Cold() bool {
 	now := int64(time.Since(started))
 	if last := pageFaults.sampledAtNanos.Load(); now-last > int64(sampleEvery) && pageFaults.sampledAtNanos.CompareAndSwap(last, now) {
-		var usage unix.Rusage
-		if unix.Getrusage(unix.RUSAGE_SELF, &usage) == nil {
-			faults := int64(usage.Majflt) //nolint:unconvert // the field has 32 bits on some processors
-			pageFaults.prefetchUntilNanos.Store(extendCold(pageFaults.prefetchUntilNanos.Load(), now, faults-pageFaults.majorFaults.Swap(faults)))
-		}
+		pageFaults.prefetchUntilNanos.Store(extendCold(pageFaults.prefetchUntilNanos.Load(), now, newMajorFaults()))
 	}
 	return now < pageFaults.prefetchUntilNanos.Load()
+}
+
+// newMajorFaults returns the number of the process's major page faults since the last call.
+func newMajorFaults() int64 {
+	var usage unix.Rusage
+	if unix.Getrusage(unix.RUSAGE_SELF, &usage) != nil {
+		return 0
+	}
+	faults := int64(usage.Majflt) //nolint:unconvert // the field has 32 bits on some processors
+	return max(0, faults-pageFaults.majorFaults.Swap(faults))
 }
 
 // extendCold returns the new time until which mapped pages should be prefetched, after the given number of new major page faults. A few
