@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"runtime"
+	"slices"
+	"sync"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"gocloud.dev/blob"
@@ -14,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/sparse"
 	"github.com/tidemill/tidemill/internal/store/snapshot/download"
+	"github.com/tidemill/tidemill/internal/system/hugepage"
 	"github.com/tidemill/tidemill/internal/system/mapped"
 )
 
@@ -28,6 +31,8 @@ type fetchedBlob struct {
 	// file is the mapped file that backs the slice data, or nil if the slice is on the heap. The file must stay reachable while the
 	// slice is in use.
 	file *mapped.File
+	// reuse, unless it is nil, gives data to the next blob. The reader calls it once it has finished with data.
+	reuse func()
 }
 
 // holdsRows reports whether the blob holds rows or deleted ids of an embedding table. Such a blob may be read into a reused buffer or a
@@ -41,11 +46,10 @@ func readVerifiedBlob(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, e
 	return got.data, err
 }
 
-// fetchSnapshotBlob is like readVerifiedBlob, but reads a large blob of an embedding table into a mapped file instead of the
-// heap.
-func fetchSnapshotBlob(ctx context.Context, b *blob.Bucket, info Blob) (fetchedBlob, error) {
+// fetchSnapshotBlob is like readVerifiedBlob, but reads a large blob of an embedding table into memory from buffers.
+func fetchSnapshotBlob(ctx context.Context, b *blob.Bucket, info Blob, buffers *blobBuffers) (fetchedBlob, error) {
 	if info.holdsRows() {
-		return fetchBlob(ctx, b, info, inFileIfLarge, nil)
+		return fetchBlob(ctx, b, info, buffers.take, nil)
 	}
 	return fetchBlob(ctx, b, info, inHeap, nil)
 }
@@ -57,7 +61,38 @@ func inFileIfLarge(bytes int64) (fetchedBlob, error) {
 	if err != nil {
 		return fetchedBlob{}, err
 	}
-	return fetchedBlob{arrow.Uint64Traits.CastToBytes(words)[:bytes], file}, nil
+	return fetchedBlob{data: arrow.Uint64Traits.CastToBytes(words)[:bytes], file: file}, nil
+}
+
+// blobBuffers passes the memory of large blobs on from one to the next, because new pages cost more than reading into them. The
+// zero value is ready to use, and safe for concurrent use.
+type blobBuffers struct {
+	mu    sync.Mutex
+	free  [][]byte
+	bytes int64 // size of all buffers, free or not
+}
+
+// take returns memory for a blob. Once the buffers have twice aheadBytes in all, a blob that fits none gets a mapped file.
+func (b *blobBuffers) take(bytes int64) (fetchedBlob, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	var buffer []byte
+	switch i := slices.IndexFunc(b.free, func(f []byte) bool { return int64(len(f)) >= bytes }); {
+	case bytes >= groupBytes/4 && i >= 0:
+		buffer = b.free[i]
+		b.free = slices.Delete(b.free, i, i+1)
+	case bytes >= groupBytes/4 && b.bytes+bytes <= 2*aheadBytes:
+		buffer = make([]byte, bytes+bytes/16) // the blobs of a table differ a little in size
+		hugepage.Advise(buffer)
+		b.bytes += int64(len(buffer))
+	default:
+		return inFileIfLarge(bytes)
+	}
+	return fetchedBlob{data: buffer[:bytes], reuse: func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.free = append(b.free, buffer)
+	}}, nil
 }
 
 // fetchBlob reads a blob into the memory that allocate returns. It returns the same errors as readVerifiedBlob.

@@ -26,6 +26,7 @@ type tableBlobLayer struct {
 	unreadShards int // number of requested shards in this layer that have not been read yet
 	file         *arrowFileReader
 	memory       *mapped.File // holds the bytes of file, unless they lie in the heap
+	reuse        func()       // see fetchedBlob
 	// batches maps each shard to the indexes of its record batches. It is nil until the file is open.
 	batches map[int][]int
 }
@@ -152,7 +153,10 @@ func (l *tableBlobLayer) markShardRead() {
 	l.lock <- struct{}{}
 	defer func() { <-l.lock }()
 	if l.unreadShards--; l.unreadShards == 0 {
-		l.file, l.memory, l.batches = nil, nil, nil
+		if l.reuse != nil {
+			l.reuse()
+		}
+		l.file, l.memory, l.reuse, l.batches = nil, nil, nil, nil
 	}
 }
 
@@ -174,7 +178,7 @@ func (l *tableBlobLayer) buildIndex(ctx context.Context, t TableLayout) error {
 	if err != nil {
 		return err
 	}
-	l.memory = got.file
+	l.memory, l.reuse = got.file, got.reuse
 	want := tableSchema(t)
 	if l.info.Kind == KindRemoved {
 		want = deletedRowsSchema(t.Name)

@@ -17,6 +17,7 @@ type prefetcher struct {
 	items    []prefetchItem
 	maxBytes int64               // limit on the bytes that are prefetched but not yet taken
 	budget   *semaphore.Weighted // bytes that may still be prefetched before the limit is reached
+	buffers  blobBuffers
 }
 
 // prefetchItem is one blob, fetched by the first goroutine that claims it. Other goroutines wait on a channel rather
@@ -45,7 +46,7 @@ func (s *prefetcher) fetch(ctx context.Context, i int, reserved int64) bool {
 		return false
 	}
 	it.reserved = reserved
-	it.data, it.err = fetchSnapshotBlob(ctx, s.bucket, s.blobs[i])
+	it.data, it.err = fetchSnapshotBlob(ctx, s.bucket, s.blobs[i], &s.buffers)
 	close(it.ready)
 	return true
 }

@@ -41,7 +41,7 @@ const (
 // sink has incomplete state.
 //
 // ReadParts holds up to 64 MiB of prefetched blobs in memory, plus the current table's blobs for the shards being read.
-// Large blobs of tables lie in mapped files, and only one record batch of each is decoded at a time.
+// Beyond 128 MiB, large blobs of tables lie in mapped files, and only one record batch of each is decoded at a time.
 func ReadParts(ctx context.Context, b *blob.Bucket, parts []Part, l Layout, want func(shard int) bool, sink StateSink) error {
 	return readParts(ctx, b, parts, l, want, sink, 1)
 }
