@@ -444,7 +444,11 @@ func readProgressiveValidation(ctx context.Context, b *blob.Bucket, m *snapshot.
 	v := m.Spec.Shards
 	sink := &snapshotProgressSink{}
 	home := tidemill.HomeShard(v)
-	if err := snapshot.ReadParts(ctx, b, m.Parts, m.Layout, func(s int) bool { return s == home }, sink); err != nil {
+	parts := slices.Clone(m.Parts)
+	for i := range parts {
+		parts[i].Blobs = slices.DeleteFunc(slices.Clone(parts[i].Blobs), func(b snapshot.Blob) bool { return b.Kind != snapshot.KindAux })
+	}
+	if err := snapshot.ReadParts(ctx, b, parts, m.Layout, func(s int) bool { return s == home }, sink); err != nil {
 		return nil, err
 	}
 	return sink.progress, nil

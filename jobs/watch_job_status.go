@@ -16,6 +16,8 @@ const (
 	watchEvery = 250 * time.Millisecond
 	watchOver  = time.Second // poll interval after the job has ended, when versions may still be judged
 	watchShare = 10
+	// While a job trains, polling takes at most 1/trainingShare of the time, unless that would be rarer than every watchOver.
+	trainingShare = 200
 )
 
 // Watch calls f with the job's current status and again after each change, until ctx ends or f fails. It returns
@@ -44,6 +46,8 @@ func (svc *Service) Watch(ctx context.Context, job string, f func(*Status) error
 		wait := watchEvery
 		if tidemill.JobOver(st.State) && !st.Judging {
 			wait = watchOver
+		} else if st.State == tidemill.JobRunning {
+			wait = max(wait, min(watchOver, trainingShare*time.Since(began)))
 		}
 		timer := time.NewTimer(max(wait, watchShare*time.Since(began)))
 		select {
