@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
@@ -38,9 +39,25 @@ func (j *pendingJob) planGateCuts(ctx context.Context, labelled *tidemill.Spec) 
 	tenths := gateCutsAtBacklogTenths(labelled, j.info.Next)
 	a.Proof = tenths[max(0, len(tenths)-3)]
 	delay, err := j.labelDelayInRows(ctx, tenths)
+	if err != nil {
+		return err
+	}
 	a.Proofs = addCutsForLabelDelay(s, tenths, delay)
 	if a.FewVersions && len(tenths) > 1 {
 		a.Proofs, a.ProofRows = fewGateCuts(s, a.Proofs, delay)
+		a.Proof = a.Proofs[0]
+		return nil
+	}
+	skipped, longest, err := j.skippedTenths(ctx, labelled, tenths)
+	for skipped > 0 && tenths[skipped] > tenths[len(tenths)-1-fullTests]-delay { // the tested rows need a version that is one delay older
+		skipped--
+	}
+	if skipped > 0 {
+		a.Proofs = a.Proofs[slices.Index(a.Proofs, tenths[skipped]):]
+		a.ProofRows = jobrecord.DefaultProofRows * int64(len(tenths)-1) / int64(len(tenths)-1-skipped)
+	}
+	if len(a.Proofs) == fullTests+1 && s.Label.Delay.IsZero() {
+		a.Proofs = cutsCloseTogether(tenths, longest)
 		a.Proof = a.Proofs[0]
 	}
 	return err
@@ -128,14 +145,7 @@ func (j *pendingJob) timeSpanOfBacklogTail(ctx context.Context) (float64, error)
 	s := j.doc.Spec
 	var largest tidemill.Range
 	var partition int
-	for p, next := range j.info.Next {
-		r := tidemill.Range{First: j.info.First[p], Next: next}
-		if p < len(s.Stream.Offsets) {
-			r.First = max(r.First, s.Stream.Offsets[p])
-		}
-		if p < len(s.Train.End) {
-			r.Next = min(r.Next, s.Train.End[p])
-		}
+	for p, r := range j.backlogRanges(s) {
 		if r.Next-r.First > largest.Next-largest.First {
 			largest, partition = r, p
 		}

@@ -94,6 +94,7 @@ func newGateDriver(ctx context.Context, r *modelJudge, cfg gate.Config, lineage 
 		job = jobSummary{}
 	}
 	cfg.FewVersions, cfg.Binary = job.fewVersions, task.ObjectiveOf(&r.rows.Spec).IsBinary() && cfg.LossName == ""
+	cfg.LateVersions = job.proofRows > 0
 	return line.New(ctx, line.Config{
 		Gate: cfg, Lineage: lineage, Running: running, Rows: r.rows, Models: r.models, Records: r.records, Relay: r.j.deltaRelayFor(r.model), Logger: r.log,
 		ProofRows: cmp.Or(job.proofRows, jobrecord.DefaultProofRows), Proofs: len(job.proofs),

@@ -24,11 +24,21 @@ func (l *Line) reportAllTestedRows() {
 	}
 }
 
-// countUnscoredRows records how many rows the job has trained, including rows that were not scored. The reported loss of the serving model
-// should be a mean over the last third of all the job's rows. Scoring begins only at the job's first version, so a third of the rows since
-// then would be too short a window.
-func (f *servedLossState) countUnscoredRows(trained int64) {
-	for _, w := range []*recentMeanLosses{&f.Fresh, &f.Delayed} {
-		w.Span = max(w.Span, float64(trained))
+// spanFigureOverBacklog makes the served loss of a job with Config.LateVersions cover the last third of its initial backlog. Scoring
+// begins only at the job's first version, so a third of the scored rows would be too few. After the backlog's last version, new rows
+// replace these as usual.
+func (l *Line) spanFigureOverBacklog(e *Offer) {
+	if l.s.Caught || (!l.cfg.LateVersions && !l.cfg.FewVersions) {
+		return
+	}
+	for _, w := range []*recentMeanLosses{&l.s.Figures.Fresh, &l.s.Figures.Delayed} {
+		w.Span = max(w.Span, float64(e.Examples))
+		if e.Last {
+			covered := w.Open.Span
+			for _, b := range w.Closed {
+				covered += b.Span
+			}
+			w.Span = min(w.Span, figureShare*covered)
+		}
 	}
 }

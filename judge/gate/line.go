@@ -269,9 +269,7 @@ func (l *Line) addCandidate(e *Offer) error {
 		}
 		l.s.Newest, l.s.Held = e.Version, 0
 		l.addLabelDelayScorer(e)
-		if l.awaitsLastVersion() {
-			l.s.Figures.countUnscoredRows(e.Examples)
-		}
+		l.spanFigureOverBacklog(e)
 		if e.Pretrained {
 			l.noteTrainedStart(e.Version)
 		}

@@ -38,6 +38,8 @@ type Config struct {
 	NoLabel bool
 	// FewVersions is true if the job makes only the versions that a Line needs (few_versions.go).
 	FewVersions bool
+	// LateVersions is true if the job plans no versions early in its initial backlog.
+	LateVersions bool
 	// Champion is the serving version; its Version is 0 if none serves. Anchor is the reference against which gradual
 	// degradation is measured; if its Version is 0, the champion is the anchor.
 	Champion, Anchor Serving

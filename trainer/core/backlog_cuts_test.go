@@ -95,3 +95,19 @@ func TestBacklogSpacing(t *testing.T) {
 		t.Errorf("the steps are %v", steps)
 	}
 }
+
+// A delta waits for the last cut of a long initial backlog, so that it does not carry the backlog's rows.
+func TestNoDeltaWithinALongBacklog(t *testing.T) {
+	j := newLiveJob(100_000)
+	j.c.cfg.Proofs = []int64{50_000, 100_000}
+	j.load(60_000)
+	j.step(Event{Kind: DeltaDue})
+	j.load(39_990)
+	if j.c.deltas.open {
+		t.Error("a delta is taken within the backlog")
+	}
+	j.load(10)
+	if !j.c.deltas.open {
+		t.Error("no delta is taken after the backlog")
+	}
+}

@@ -34,6 +34,10 @@ func (d *deltaState) setBaseSnapshot(snapshot int64, cut, offsets tidemill.Cut) 
 	d.since, d.from, d.fromOffsets = snapshot, cut.Clone(), offsets.Clone()
 }
 
+// No delta is taken while the last cut is more than farBehind rows before the end of the initial backlog. Such a delta would be large,
+// and its state would not be fresh anyway.
+const farBehind = 10_000
+
 // emptyTries bounds the attempts at a generation's first delta while no rows are granted.
 const emptyTries = 3
 
@@ -41,6 +45,9 @@ const emptyTries = 3
 func (c *Core) requestDeltaIfDue() {
 	d := &c.deltas
 	if !d.due || d.open || c.writingAssignment || d.since == 0 || len(c.shardServers) == 0 {
+		return
+	}
+	if lastCut := c.grantedOffsetSum() - c.rowsSinceCut; c.cfg.Existing-lastCut > farBehind {
 		return
 	}
 	cut, from, fromOffsets := c.grantedCut(), d.from, d.fromOffsets

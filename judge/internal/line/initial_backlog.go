@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/quality/evidence"
+	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
@@ -48,14 +50,16 @@ func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next 
 		return nil
 	}
 	whole := make([]tidemill.Range, p.rows.Parts)
-	tested := make([]tidemill.Range, p.rows.Parts)
-	end := p.rows.PadCutToPartitionCount(by.Cut)
-	for i, first := range end {
+	for i, first := range p.rows.PadCutToPartitionCount(by.Cut) {
 		// Leave out the rows that arrived after the first version. They are scored as they are read from the stream.
 		whole[i] = tidemill.Range{First: first, Next: max(first, min(next.Cut[i], rows.PartitionOffsetInCut(p.line.Began(), i)))}
-		end[i] = min(whole[i].Next, first+max(1, p.cfg.ProofRows/int64(len(end))))
-		tested[i] = tidemill.Range{First: first, Next: end[i]}
 	}
+	testRows := p.cfg.ProofRows
+	if !p.cfg.Gate.FewVersions {
+		testRows = jobrecord.DefaultProofRows
+	}
+	offsets := testRows
+	tested := evidence.Heads(whole, offsets)
 	version := p.models.Scorer(by.Version).Model().Version()
 	p.rows.NoteSnapshotOf(&version)
 	if p.cfg.Gate.FewVersions {
@@ -71,8 +75,20 @@ func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next 
 	} else {
 		err = p.readRowRanges(ctx, tested, test)
 	}
+	// A job that leaves out early versions has fewer tests. If they have not convinced the gate so far, it gets as many rows in all.
+	if err == nil && testRows < p.cfg.ProofRows && p.line.Frozen() {
+		further := evidence.Heads(whole, offsets*p.cfg.ProofRows/testRows)
+		for i := range further {
+			further[i].First = tested[i].Next
+		}
+		tested, err = further, p.readRowRanges(ctx, further, test)
+	}
 	if err != nil {
 		return err
+	}
+	end := make(tidemill.Cut, len(tested))
+	for i, r := range tested {
+		end[i] = r.Next
 	}
 	// Tell the gate, which picks the serving version, about long runs of identical labels before sending it the losses. Such a run suggests
 	// a broken label source, and the gate ignores the losses while it lasts.
