@@ -1,7 +1,5 @@
 package sparse
 
-import "github.com/tidemill/tidemill/internal/system/mapped"
-
 // MaxLayers bounds the layers of a stored table, and so the cost of a lookup.
 const MaxLayers = 8
 
@@ -13,13 +11,13 @@ func (t *Table) Compact() (*Table, error) {
 		for _, l := range t.Layers() {
 			entries = append(entries, int64(l.run.Entries()))
 		}
-		n := 0
-		err := mapped.Guard(func() error {
-			n = layersToMerge(entries, t.ShardRows(1, nil)[0])
-			return nil
-		})
-		if err != nil || n < 2 {
+		rows, err := t.countRows()
+		if err != nil {
 			return t, err
+		}
+		n := layersToMerge(entries, rows)
+		if n < 2 {
+			return t, nil
 		}
 		if t, err = t.Collapse(n, nil); err != nil {
 			return nil, err

@@ -1,6 +1,7 @@
 package sparse
 
 import (
+	"math/bits"
 	"runtime"
 
 	"github.com/tidemill/tidemill/internal/compute/quant"
@@ -75,12 +76,16 @@ func (r Run) Entries() int { return len(r.rows.IDs) + len(r.rows.Gone) }
 // Bytes returns the size of the ids and values.
 func (r Run) Bytes() int64 { return r.rows.Bytes() }
 
-// Differing returns the entries of r that would change the table t: the rows that are missing from t or have other weights there, and the
+// differing returns the entries of r that would change the table t: the rows that are missing from t or have other weights there, and the
 // deletions of ids that t contains. It reads t once, in ascending order of id. If all rows of r differ, the result shares the memory of r.
-func (r Run) Differing(t *Table) (out Run, err error) {
+// growth is the number of rows that t would gain.
+func (r Run) differing(t *Table) (out Run, growth int, err error) {
+	if t == nil {
+		return r.WithGone(nil), r.Len(), nil
+	}
 	out = r
 	err = r.Use(func(in Rows) error {
-		differs, n := in.findDiffering(t)
+		differs, n, added := in.findDiffering(t)
 		if n < len(in.IDs) {
 			if out, err = NewRun(in.Dim, in.Format, n); err != nil {
 				return err
@@ -93,28 +98,30 @@ func (r Run) Differing(t *Table) (out Run, err error) {
 				out.rows.Gone = append(out.rows.Gone, id)
 			}
 		}
+		growth = added - len(out.rows.Gone)
 		return nil
 	})
-	return out, err
+	return out, growth, err
 }
 
 // findDiffering returns a bitmap of the rows of r that are missing from t or have different weights there, and the number of
-// those rows.
-func (r *Rows) findDiffering(t *Table) (differs []uint64, n int) {
+// those rows. added is the number of the missing ones.
+func (r *Rows) findDiffering(t *Table) (differs []uint64, n, added int) {
 	old, own := make([]float32, Batch*r.Dim), make([]float32, r.Dim)
 	for first := 0; first < len(r.IDs); first += Batch {
 		ids := r.IDs[first:min(first+Batch, len(r.IDs))]
 		set := t.lookup(old, ids, false) // no prefetch: the operating system reads ahead, because the ids ascend
-		for i := range ids {
+		added += bits.OnesCount64(set)
+		for present := ^set & (1<<len(ids) - 1); present != 0; present &= present - 1 {
+			i := bits.TrailingZeros64(present)
 			r.Format.Unpack(own, r.packedRow(first+i))
-			if set>>i&1 != 0 || !sameBits(own, old[i*r.Dim:][:r.Dim]) {
+			if !sameBits(own, old[i*r.Dim:][:r.Dim]) {
 				set |= 1 << i
-				n++
 			}
 		}
-		differs = append(differs, set)
+		differs, n = append(differs, set), n+bits.OnesCount64(set)
 	}
-	return differs, n
+	return differs, n, added
 }
 
 // fillWithChosen replaces the rows of r with those rows of from whose bit is set in chosen. r must have space for them.

@@ -22,6 +22,7 @@ import (
 type Table struct {
 	*layer
 	below *Table
+	rows  int64 // number of the table's current rows; 0 if they have not been counted
 
 	counting sync.Mutex
 	counts   map[int][]int64 // cached results of ShardRows, keyed by the number of shards
@@ -48,6 +49,34 @@ func (t *Table) Push(r Run, pause Pause) (*Table, error) {
 	l.run.file.ExpectScatteredReads()
 	l.ids.file.ExpectScatteredReads()
 	return &Table{layer: l, below: t}, nil
+}
+
+// PushChanges is like Push, but leaves out the entries of r that would not change t. It returns t if there are no others.
+func (t *Table) PushChanges(r Run) (*Table, error) {
+	changes, growth, err := r.differing(t)
+	if err != nil || changes.Entries() == 0 {
+		return t, err
+	}
+	rows, err := t.countRows()
+	if err != nil {
+		return nil, err
+	}
+	if t, err = t.Push(changes, nil); err == nil {
+		t.rows = rows + int64(growth)
+	}
+	return t, err
+}
+
+// countRows returns the number of the table's current rows. It may leave out a fallback row.
+func (t *Table) countRows() (n int64, err error) {
+	if t != nil && t.rows > 0 {
+		return t.rows, nil
+	}
+	err = mapped.Guard(func() error {
+		n = t.ShardRows(1, nil)[0]
+		return nil
+	})
+	return n, err
 }
 
 // buildIndexes checks the layer's rows, and builds the indexes of its ids.
@@ -130,7 +159,11 @@ func (t *Table) Collapse(n int, pause Pause) (*Table, error) {
 	if below == nil {
 		r = r.WithGone(nil)
 	}
-	return below.Push(r, pause)
+	collapsed, err := below.Push(r, pause)
+	if err == nil {
+		collapsed.rows = t.rows
+	}
+	return collapsed, err
 }
 
 func runsOf(layers []*Table) []Run {

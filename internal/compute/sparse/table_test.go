@@ -135,7 +135,10 @@ func compare(r *rapid.T, table *Table, want map[uint64][]float32, ids int) {
 		flat.Values[i*testDim]++
 		changed = append(changed, flat.IDs[i])
 	}
-	d, err := flat.Run().Differing(table)
+	d, growth, err := flat.Run().differing(table)
+	if growth != 0 {
+		r.Fatalf("changed weights add %d rows", growth)
+	}
 	if err == nil {
 		flat, err = MergeInHeap(testDim, []Run{d})
 	}
@@ -250,4 +253,25 @@ func push(entries []int64, added, current int64) []int64 {
 		entries = append(entries[:len(entries)-n], sum)
 	}
 	return entries
+}
+
+func TestPushChangesKnowsTheNumberOfRows(t *testing.T) {
+	var table *Table
+	for i, r := range []Rows{
+		{IDs: []uint64{1, 2, 3}, Values: []float32{1, 2, 3}, Gone: []uint64{9}},
+		{IDs: []uint64{2, 3, 4}, Values: []float32{2, 0, 4}, Gone: []uint64{1, 8}},
+		{IDs: []uint64{1, 5}, Values: []float32{1, 5}},
+	} {
+		r.Dim = 1
+		pushed, err := table.PushChanges(r.Run())
+		if err == nil {
+			table, err = pushed.Compact()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if want := table.ShardRows(1, nil)[0]; table.rows != want || pushed.Top().Entries() != []int{3, 3, 2}[i] {
+			t.Errorf("push %d: %d rows, want %d; the layer has %d entries", i, table.rows, want, pushed.Top().Entries())
+		}
+	}
 }

@@ -54,7 +54,7 @@ func planLayerMerge(ctx context.Context, b *blob.Bucket, t TableLayout, table in
 	}
 	rows, removed := map[int][]uint64{}, map[int][]uint64{}
 	for _, info := range files {
-		err := forEachTableBatch(ctx, b, info, t, func(p *decodedTableBatch) error {
+		err := forEachTableBatch(ctx, b, info, t, new(blobBuffers), func(p *decodedTableBatch) error {
 			ids := rows
 			if p.rows == nil {
 				ids = removed

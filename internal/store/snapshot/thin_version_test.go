@@ -367,7 +367,7 @@ func TestFailingDisk(t *testing.T) {
 	must(t, err)
 	runtime.KeepAlive(first)
 
-	err = forEachTableBatch(ctx, b, m.Parts[0].Blobs[0], m.Layout.Tables[0], func(*decodedTableBatch) error {
+	err = forEachTableBatch(ctx, b, m.Parts[0].Blobs[0], m.Layout.Tables[0], new(blobBuffers), func(*decodedTableBatch) error {
 		mappedtest.FailDisk(t, dir) // the decoding of the next batch fails
 		return nil
 	})
@@ -376,12 +376,12 @@ func TestFailingDisk(t *testing.T) {
 	}
 }
 
-// Runs that exceed spillBytes leave the heap, and their order still decides which row wins.
+// Runs that exceed the limit leave the heap, and their order still decides which row wins.
 func TestRunsAreSpilled(t *testing.T) {
 	mappedtest.Use(t, mapped.Config{})
 	const dim, rows = 1 << 12, 64
-	var l runList
-	runs := 3 + 3*spillBytes/(2*4*dim*rows)
+	l := runList{limit: minSpillBytes}
+	runs := 3 + 3*minSpillBytes/(2*4*dim*rows)
 	for k := range runs { // each run replaces half of the one before, and deletes one of its other rows
 		r := sparse.Rows{Dim: dim, Values: slices.Repeat([]float32{float32(k)}, dim*rows), Gone: []uint64{uint64(k * rows / 2)}}
 		for i := range rows {
@@ -389,7 +389,7 @@ func TestRunsAreSpilled(t *testing.T) {
 		}
 		must(t, l.add(r))
 	}
-	if l.spilled == 0 || l.bytes >= spillBytes {
+	if l.spilled == 0 || l.bytes >= minSpillBytes {
 		t.Errorf("%d runs were spilled, and %d bytes are left", l.spilled, l.bytes)
 	}
 	all, err := sparse.MergeInHeap(dim, l.take())
