@@ -392,7 +392,7 @@ func (r *jobRunner) fail(ctx context.Context, cause error) {
 
 // awaitDecisions waits until every version of the job has its decision, or ctx ends.
 func (r *jobRunner) awaitDecisions(ctx context.Context) {
-	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: time.Second / 2}); ctx.Err() == nil; wait.Wait(ctx) {
+	for began := time.Now(); ctx.Err() == nil; {
 		open, err := findUndecidedVersion(ctx, r.t.cfg.Bucket, r.spec.Model, r.line)
 		if err == nil && open == 0 {
 			return
@@ -401,6 +401,8 @@ func (r *jobRunner) awaitDecisions(ctx context.Context) {
 			r.log.Warn("cannot read the decisions on the job's last versions", "err", err)
 		}
 		r.t.notifyJudge(r.spec.Model)
+		// Users wait for this, so the pauses add only a small share to the judge's time.
+		retry.Sleep(ctx, min(max(5*time.Millisecond, time.Since(began)/8), time.Second/2))
 	}
 }
 

@@ -29,9 +29,9 @@ func WaitForReplica(ctx context.Context, p *connect.Target, st jobs.Status) {
 	}
 	defer conn.Close()
 	replica := oipclient.New(conn)
-	for retry.Sleep(ctx, 20*time.Millisecond) {
+	for wait := (retry.Backoff{First: 2 * time.Millisecond, Most: 20 * time.Millisecond}); ; {
 		newest, err := replica.NewestLoadedVersion(ctx, st.Model)
-		if !isStillLoading(st.Champion, newest, err) {
+		if !isStillLoading(st.Champion, newest, err) || !wait.Wait(ctx) {
 			return
 		}
 	}
