@@ -37,8 +37,8 @@ type Assignment struct {
 	// last position is the end of the backlog that existed at submit. The gate uses the versions made at these
 	// positions to evaluate the job's sequence of versions as a whole.
 	Proofs []int64 `json:"proofs,omitempty"`
-	// ProofRows is the largest number of rows after each of these positions on which the gate tests that version. 0
-	// means 1,000.
+	// ProofRows is set if Proofs leaves out the early positions. It is the number of rows after each position on which the gate may
+	// test that version, in place of 1,000. A test gets more rows if these have too few rare labels.
 	ProofRows int64 `json:"proof_rows,omitempty"`
 	// FewVersions is true if the job makes versions only at Proofs and at its end, and no live updates. Its other
 	// snapshots are only for recovery, and no version serves before the last one has been judged.

@@ -1,6 +1,7 @@
 package tidemill
 
 import (
+	"encoding/json"
 	"fmt"
 
 	"github.com/tidemill/tidemill/internal/text/numtext"
@@ -32,11 +33,35 @@ type ServedLoss struct {
 	Regression bool `json:"regression,omitempty"`
 	// Name names the loss if it is neither log loss nor squared error, such as "focal loss".
 	Name string `json:"name,omitempty"`
+	// Positives is the number of the rows that are positive. It is nil unless the label is binary.
+	Positives *int64 `json:"positives,omitempty"`
+	// RatioLow and RatioHigh are the 95 % confidence interval of Ratio, or of the same ratio for VersionsLoss if that is set. Both are 0
+	// if it is unknown.
+	RatioLow  float64 `json:"ratio_low,omitempty"`
+	RatioHigh float64 `json:"ratio_high,omitempty"`
+	// Withheld, unless it is empty, says why the rows are too few for a figure. All losses are then 0, and the JSON object has none.
+	Withheld string `json:"withheld,omitempty"`
 	// Series measures the versions of a job with series, whether they serve or not. The judge's RPCs omit it.
 	Series *SeriesErrors `json:"series,omitempty"`
 	// Metrics measures the served answers on a sample of the newest rows, if the job's task has metrics of its own.
 	Metrics *TaskMetrics `json:"metrics,omitempty"`
 }
+
+// MarshalJSON implements json.Marshaler.
+func (s ServedLoss) MarshalJSON() ([]byte, error) {
+	type fields ServedLoss
+	if s.Withheld == "" {
+		return json.Marshal(fields(s))
+	}
+	return json.Marshal(struct {
+		fields
+		Loss     float64 `json:"loss,omitempty"`
+		Baseline float64 `json:"baseline_loss,omitempty"`
+	}{fields(s), s.Loss, s.Baseline})
+}
+
+// HasLosses reports whether s is a figure that is not withheld. s may be nil.
+func (s *ServedLoss) HasLosses() bool { return s != nil && s.Withheld == "" }
 
 // Ratio returns Loss as a share of Baseline. It is 1 if the baseline makes no error.
 func (s *ServedLoss) Ratio() float64 {
@@ -60,8 +85,35 @@ func (s *ServedLoss) Basis() string {
 	return rows + ", at the label delay of " + s.Delay
 }
 
+// Certainty describes the interval of the ratio and the number of positive rows. It returns "" if the interval is unknown.
+func (s *ServedLoss) Certainty() string {
+	if s.RatioHigh == 0 {
+		return ""
+	}
+	u, whose := numtext.LossUnit{Regression: s.Regression, Other: s.Name}, "the"
+	if s.Of == OfConstant {
+		whose = "their"
+	}
+	text := fmt.Sprintf("95 %% interval of %s ratio: %.3f to %.3f", whose, u.LossRatioForDisplay(s.RatioLow), u.LossRatioForDisplay(s.RatioHigh))
+	if s.Positives != nil {
+		text += ", from " + numtext.Count(*s.Positives) + " positives"
+	}
+	return text
+}
+
+// WithCertainty returns String and Certainty as one text.
+func (s *ServedLoss) WithCertainty() string {
+	if certainty := s.Certainty(); certainty != "" {
+		return s.String() + "; " + certainty
+	}
+	return s.String()
+}
+
 // String returns the figure as all commands print it.
 func (s *ServedLoss) String() string {
+	if s.Withheld != "" {
+		return "not known yet: " + s.Withheld
+	}
 	u := numtext.LossUnit{Regression: s.Regression, Other: s.Name}
 	if s.Of == OfConstant {
 		return fmt.Sprintf("%s %s %s; the baseline serves, and the job's versions would have had %s", u.Name(), numtext.Short(u.LossForDisplay(s.Loss)), s.Basis(), numtext.Short(u.LossForDisplay(s.VersionsLoss)))

@@ -13,4 +13,7 @@ type TaskMetric struct {
 	Rows     int64   `json:"rows"`  // number of rows that it was measured on
 	Value    float64 `json:"value"`
 	Baseline float64 `json:"baseline"`
+	// Low and High are the 95 % confidence interval of Value. Both are 0 if it is unknown.
+	Low  float64 `json:"low,omitempty"`
+	High float64 `json:"high,omitempty"`
 }

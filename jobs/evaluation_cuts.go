@@ -43,12 +43,13 @@ func (j *pendingJob) planGateCuts(ctx context.Context, labelled *tidemill.Spec) 
 		return err
 	}
 	a.Proofs = addCutsForLabelDelay(s, tenths, delay)
-	if a.FewVersions && len(tenths) > 1 {
+	skipped, longest, err := j.skippedTenths(ctx, labelled, tenths)
+	scarce := isLongBacklog(labelled, tenths) && skipped < len(tenths)-1-fullTests // the last third has too little evidence
+	if a.FewVersions && len(tenths) > 1 && !scarce {
 		a.Proofs, a.ProofRows = fewGateCuts(s, a.Proofs, delay)
 		a.Proof = a.Proofs[0]
-		return nil
+		return err
 	}
-	skipped, longest, err := j.skippedTenths(ctx, labelled, tenths)
 	for skipped > 0 && tenths[skipped] > tenths[len(tenths)-1-fullTests]-delay { // the tested rows need a version that is one delay older
 		skipped--
 	}

@@ -25,10 +25,15 @@ const (
 	surveyRows, surveyCells = 50_000, 2_000_000
 )
 
+// isLongBacklog reports whether the backlog is long. The arguments are as for skippedTenths.
+func isLongBacklog(labelled *tidemill.Spec, tenths []int64) bool {
+	return len(tenths) > 1 && tenths[len(tenths)-1]-tidemill.Cut(labelled.Stream.Offsets).Rows() >= longBacklog
+}
+
 // skippedTenths returns how many of the first versions the gate can do without. tenths holds their positions. labelled is the result of
 // specFromFirstLabels. longest is the estimated number of offsets in the longest test of the other versions.
 func (j *pendingJob) skippedTenths(ctx context.Context, labelled *tidemill.Spec, tenths []int64) (skipped int, longest int64, err error) {
-	if tenths[len(tenths)-1]-tidemill.Cut(labelled.Stream.Offsets).Rows() < longBacklog || len(tenths) == 1 {
+	if !isLongBacklog(labelled, tenths) {
 		return 0, 0, nil
 	}
 	plan, _, err := model.CompileFeaturesAndWindows(labelled, j.info.Schema)

@@ -141,6 +141,7 @@ func decodeVersion(m *judgepb.Version) VersionStatus {
 		v.Served = &tidemill.ServedLoss{
 			Loss: s.GetLoss(), Baseline: s.GetBaselineLoss(), Rows: s.GetRows(), Version: s.GetVersion(), Of: s.GetOf(), VersionsLoss: s.GetVersionsLoss(),
 			Delay: s.GetDelay(), AtDelay: s.GetAtDelay(), Regression: s.GetRegression(), Name: s.GetName(), Metrics: decodeTaskMetrics(s.GetMetrics()),
+			Positives: s.Positives, RatioLow: s.GetRatioLow(), RatioHigh: s.GetRatioHigh(), Withheld: s.GetWithheld(),
 		}
 	}
 	for _, o := range m.GetOrigins() {
@@ -180,7 +181,7 @@ func decodeTaskMetrics(m *judgepb.TaskMetrics) *tidemill.TaskMetrics {
 	}
 	out := &tidemill.TaskMetrics{Baseline: m.GetBaseline()}
 	for _, v := range m.GetValues() {
-		out.Values = append(out.Values, tidemill.TaskMetric{Name: v.GetName(), Title: v.GetTitle(), Rows: v.GetRows(), Value: v.GetValue(), Baseline: v.GetBaseline()})
+		out.Values = append(out.Values, tidemill.TaskMetric{Name: v.GetName(), Title: v.GetTitle(), Rows: v.GetRows(), Value: v.GetValue(), Baseline: v.GetBaseline(), Low: v.GetLow(), High: v.GetHigh()})
 	}
 	return out
 }

@@ -179,6 +179,7 @@ func encodeVersion(v *VersionStatus) *judgepb.Version {
 		m.Served = &judgepb.ServedLoss{
 			Loss: s.Loss, BaselineLoss: s.Baseline, Rows: s.Rows, Version: s.Version, Of: s.Of, VersionsLoss: s.VersionsLoss, Delay: s.Delay, AtDelay: s.AtDelay,
 			Regression: s.Regression, Name: s.Name, Metrics: encodeTaskMetrics(s.Metrics),
+			Positives: s.Positives, RatioLow: s.RatioLow, RatioHigh: s.RatioHigh, Withheld: s.Withheld,
 		}
 	}
 	for _, o := range v.Origins {
@@ -218,7 +219,7 @@ func encodeTaskMetrics(m *tidemill.TaskMetrics) *judgepb.TaskMetrics {
 	}
 	out := &judgepb.TaskMetrics{Baseline: m.Baseline}
 	for _, v := range m.Values {
-		out.Values = append(out.Values, &judgepb.TaskMetric{Name: v.Name, Title: v.Title, Rows: v.Rows, Value: v.Value, Baseline: v.Baseline})
+		out.Values = append(out.Values, &judgepb.TaskMetric{Name: v.Name, Title: v.Title, Rows: v.Rows, Value: v.Value, Baseline: v.Baseline, Low: v.Low, High: v.High})
 	}
 	return out
 }

@@ -107,7 +107,7 @@ func showVersionDecision(w io.Writer, e judge.Explanation) {
 		fmt.Fprintf(w, "it does not serve; it is %s.\n", e.Decision)
 	}
 	if e.Served != nil {
-		display.PrintParagraph(w, "Served: ", e.Served.String()+".")
+		display.PrintParagraph(w, "Served: ", e.Served.WithCertainty()+".")
 	}
 	if len(e.Labels) > 0 {
 		fmt.Fprintf(w, "Requests can select it by label: %s.\n", strings.Join(e.Labels, ", "))

@@ -145,7 +145,7 @@ func jobStatusLine(st jobs.Status) string {
 		return s + "  alerts " + st.Alerts.String()
 	}
 	u := numtext.LossUnit{Regression: st.Regression}
-	if f := st.Served; f != nil {
+	if f := st.Served; f.HasLosses() {
 		u := numtext.LossUnit{Regression: f.Regression, Other: f.Name}
 		s += fmt.Sprintf("  served %s %s, baseline %s", u.Name(), display.Short(u.LossForDisplay(f.Loss)), display.Short(u.LossForDisplay(f.Baseline)))
 		if !f.AtDelay {

@@ -72,7 +72,7 @@ func listJobs(w io.Writer, list []jobs.Status) {
 		}
 		u := numtext.LossUnit{Regression: j.Regression}
 		loss, baseline := "–", "–"
-		if s := j.Served; s != nil {
+		if s := j.Served; s.HasLosses() {
 			u := numtext.LossUnit{Regression: s.Regression}
 			loss, baseline = display.Short(u.LossForDisplay(s.Loss)), display.Short(u.LossForDisplay(s.Baseline))
 			if s.Regression {

@@ -50,7 +50,7 @@ func showServedAndProgressiveLoss(w io.Writer, r *learn.Result, label string) {
 		fmt.Fprintf(w, "               accuracy %s; repeating the last label: %s\n", display.Percent(p.Accuracy), display.Percent(p.NoChangeAccuracy))
 	}
 	display.PrintParagraph(w, "", "\n"+r.Verdict)
-	if s := r.Served; s != nil && r.Task == tidemill.Regression && s.Name == "" {
+	if s := r.Served; s.HasLosses() && r.Task == tidemill.Regression && s.Name == "" {
 		baseline := "which predicts the mean"
 		if r.OwnBaseline != "" {
 			baseline = "a " + r.OwnBaseline

@@ -70,7 +70,7 @@ tidemill explain MODEL@V has the details.`,
 			}
 			for _, v := range all {
 				if v.Served != nil {
-					display.PrintParagraph(a.textWriter(), "served: ", v.Served.String())
+					display.PrintParagraph(a.textWriter(), "served: ", v.Served.WithCertainty())
 					fmt.Fprintln(a.out)
 				}
 			}

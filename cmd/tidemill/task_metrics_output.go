@@ -10,15 +10,25 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/chart"
 )
 
-// showTaskMetrics prints the metrics of a job's task below its served loss, if it has any. width is that of the names of the rows
-// above.
+// showTaskMetrics prints the certainty of a served loss below it, and the metrics of the job's task. width is that of the names of the
+// rows above.
 func showTaskMetrics(w io.Writer, width int, served *tidemill.ServedLoss) {
-	if served == nil || served.Metrics == nil {
+	if served == nil {
 		return
 	}
 	row, m := newNameValuePrinter(w, width), served.Metrics
+	if certainty := served.Certainty(); certainty != "" {
+		row("", "%s", certainty)
+	}
+	if m == nil {
+		return
+	}
 	for _, v := range m.Values {
-		row("", "%s: %s, %s %s, on %s of these rows", v.Title, chart.FormatTaskMetric(v.Value), m.Baseline, chart.FormatTaskMetric(v.Baseline), display.Count(v.Rows))
+		interval := ""
+		if v.High > 0 {
+			interval = fmt.Sprintf("; 95 %% interval: %s to %s", chart.FormatTaskMetric(v.Low), chart.FormatTaskMetric(v.High))
+		}
+		row("", "%s: %s, %s %s, on %s of these rows%s", v.Title, chart.FormatTaskMetric(v.Value), m.Baseline, chart.FormatTaskMetric(v.Baseline), display.Count(v.Rows), interval)
 	}
 }
 

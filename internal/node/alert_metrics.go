@@ -25,6 +25,9 @@ var (
 	served      = prometheus.NewDesc("tidemill_served_loss", "Mean loss of the served predictions on rows that they were not trained on, at the job's label delay.", []string{"model"}, nil)
 	baseline    = prometheus.NewDesc("tidemill_served_baseline_loss", "Mean loss of the baseline on the rows of tidemill_served_loss.", []string{"model"}, nil)
 	atDelay     = prometheus.NewDesc("tidemill_served_at_delay", "1 if tidemill_served_loss was measured at the job's label delay, 0 if its rows were scored sooner after training.", []string{"model"}, nil)
+	positives   = prometheus.NewDesc("tidemill_served_positives", "Number of positive rows behind tidemill_served_loss, for a binary label.", []string{"model"}, nil)
+	ratioLow    = prometheus.NewDesc("tidemill_served_loss_ratio_low", "Lower end of the 95 % interval of the versions' loss as a share of the baseline's.", []string{"model"}, nil)
+	ratioHigh   = prometheus.NewDesc("tidemill_served_loss_ratio_high", "Upper end of the 95 % interval of the versions' loss as a share of the baseline's.", []string{"model"}, nil)
 	alertRate   = prometheus.NewDesc("tidemill_alert_ratio", "Share of the newest rows that were alerts, for a model without a label.", []string{"model"}, nil)
 	alertBudget = prometheus.NewDesc("tidemill_alert_budget_ratio", "Share of the rows that a model without a label aims to raise as alerts.", []string{"model"}, nil)
 	differing   = prometheus.NewDesc("tidemill_windows_differing_ratio", "Share of the newest rows for which a request gets another windowed aggregate than training, in the column that differs most often.", []string{"model", "column"}, nil)
@@ -48,6 +51,9 @@ func (alertingMetricsCollector) Describe(c chan<- *prometheus.Desc) {
 	c <- auc
 	c <- served
 	c <- baseline
+	c <- positives
+	c <- ratioLow
+	c <- ratioHigh
 	c <- atDelay
 	c <- unreached
 	c <- alertRate
@@ -105,7 +111,16 @@ func (k alertingMetricsCollector) Collect(c chan<- prometheus.Metric) {
 const servedWithin = time.Second
 
 func collectServedLoss(c chan<- prometheus.Metric, model string, s *tidemill.ServedLoss) {
-	values := map[*prometheus.Desc]float64{served: s.Loss, baseline: s.Baseline, atDelay: 0}
+	values := map[*prometheus.Desc]float64{atDelay: 0}
+	if s.HasLosses() {
+		values[served], values[baseline] = s.Loss, s.Baseline
+	}
+	if s.Positives != nil {
+		values[positives] = float64(*s.Positives)
+	}
+	if s.RatioHigh > 0 {
+		values[ratioLow], values[ratioHigh] = s.RatioLow, s.RatioHigh
+	}
 	if s.AtDelay {
 		values[atDelay] = 1
 	}

@@ -34,8 +34,8 @@ func (l *Line) spanFigureOverBacklog(e *Offer) {
 	for _, w := range []*recentMeanLosses{&l.s.Figures.Fresh, &l.s.Figures.Delayed} {
 		w.Span = max(w.Span, float64(e.Examples))
 		if e.Last {
-			covered := w.Open.Span
-			for _, b := range w.Closed {
+			covered := 0.0
+			for _, b := range w.blocks() {
 				covered += b.Span
 			}
 			w.Span = min(w.Span, figureShare*covered)

@@ -29,7 +29,7 @@ type Delayed struct {
 	Loss, Prior []float32
 	Typical     []float32 // as in Answered
 	Weights     []float32 // row weights; nil means 1 for all rows
-	Labels      []float32 // needed only for Config.Binary
+	Labels      []float32 // may be nil; all labels then count as rare
 	Times       []int64   // as in Answered
 	Stride      float64   // number of stream rows that each sampled row represents; 0 means 1
 }
@@ -123,6 +123,9 @@ func (l *Line) addLossesAtLabelDelay(e *Delayed) error {
 		unit := l.Unit(weight) * RelativeLoss(e.Typical, i)
 		if l.cfg.Binary && len(e.Labels) == n && (!e.Early || Lag(l.cfg.Delay) == 0) {
 			window.addPrediction(i, e.Loss, e.Labels, e.Times, weight)
+		}
+		if len(e.Labels) == n {
+			l.countLabel(window, e.Labels[i])
 		}
 		window.add(weight, servedRowLoss(loss, prior, unit), prior, max(1, e.Stride))
 		if !e.Early && unit > 0 {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/quality/evidence"
 	"github.com/tidemill/tidemill/internal/quality/logodds"
 )
 
@@ -11,12 +12,15 @@ import (
 
 const (
 	// The served loss covers the newest third of the scored stream, which leaves out a job's weak first versions. It
-	// covers at least minReportRows rows if that many exist, and at most about maxFigureRows.
+	// covers at least minReportRows rows if that many exist, and at most about maxFigureRows once these have figureRare rare labels.
 	figureShare   = 3
 	maxFigureRows = 50_000
+	figureRare    = 300
 	// figureBlocks is the number of blocks into which the rows of the served loss are divided. Old rows are dropped a
 	// block at a time.
 	figureBlocks = 12
+	// To reach minReportRare rare labels, the served loss covers up to maxFigureBlocks blocks.
+	maxFigureBlocks = 3 * figureBlocks
 )
 
 // servedLossState holds the losses from which a Line computes the served loss.
@@ -33,13 +37,15 @@ type servedLossState struct {
 type recentMeanLosses struct {
 	Span float64 `json:"span,omitempty"` // number of stream rows that the scored rows so far represent
 	// finished blocks, oldest first; never modified in place, because earlier states share the slice
-	Closed []recentLossBlock `json:"closed,omitempty"`
-	Open   recentLossBlock   `json:"open,omitzero"`
+	Closed []recentLossBlock   `json:"closed,omitempty"`
+	Open   recentLossBlock     `json:"open,omitzero"`
+	Label  evidence.UsualLabel `json:"label,omitzero"`
 }
 
 // recentLossBlock is a block of consecutive rows.
 type recentLossBlock struct {
 	lossVersusBaseline
+	blockEvidence
 	*logodds.Block         // nil if no prediction is kept
 	Span           float64 `json:"span,omitempty"`
 }
@@ -47,16 +53,22 @@ type recentLossBlock struct {
 // add adds a row that stands for stride rows of the stream.
 func (w *recentMeanLosses) add(weight, loss, constant, stride float64) {
 	w.Open.add(weight, loss, constant)
+	w.Open.addProducts(weight*loss, weight*constant)
 	w.Span, w.Open.Span = w.Span+stride, w.Open.Span+stride
 	wanted := max(minReportRows, w.Span/figureShare)
-	if w.Open.Span*figureBlocks < wanted && w.Open.Rows*figureBlocks < maxFigureRows {
+	full := w.Open.Rows*figureBlocks >= maxFigureRows && w.Open.rare()*figureBlocks >= figureRare
+	if w.Open.Span*figureBlocks < wanted && !full {
 		return
 	}
 	parts := slices.Concat(w.Closed, []recentLossBlock{w.Open})
-	first, rows, span := len(parts), int64(0), 0.0
-	for first > 0 && rows < maxFigureRows && (rows < minReportRows || span+parts[first-1].Span/2 < wanted) {
+	first, rows, rare, span := len(parts), int64(0), int64(0), 0.0
+	for first > 0 && (rows < maxFigureRows || rare < figureRare) {
+		tooFew := rows < minReportRows || (rare < minReportRare && len(parts)-first < maxFigureBlocks)
+		if !tooFew && span+parts[first-1].Span/2 >= wanted {
+			break
+		}
 		first--
-		rows, span = rows+parts[first].Rows, span+parts[first].Span
+		rows, rare, span = rows+parts[first].Rows, rare+parts[first].rare(), span+parts[first].Span
 	}
 	w.Closed, w.Open = parts[first:], recentLossBlock{}
 }
@@ -91,6 +103,7 @@ func (l *Line) addServedLoss(e *Answered, row int, weight, prior, unit float64) 
 		if l.cfg.Binary && Lag(l.cfg.Delay) == 0 {
 			f.Fresh.addPrediction(row, e.Newest, e.Labels, e.Times, weight)
 		}
+		l.countLabel(&f.Fresh, e.Labels[row])
 		f.Fresh.add(weight, servedRowLoss(e.Newest[row], prior, unit), prior, 1)
 	}
 	// With a label delay, clients get a version only one delay after its last training row. So skip the rows that an
@@ -99,6 +112,7 @@ func (l *Line) addServedLoss(e *Answered, row int, weight, prior, unit float64) 
 		if l.cfg.Binary && s.Serves == byKept { // an anchor that only waits would double the size of the stored state
 			f.Kept.addPrediction(row, e.Kept, e.Labels, e.Times, weight)
 		}
+		l.countLabel(&f.Kept, e.Labels[row])
 		f.Kept.add(weight, servedRowLoss(e.Kept[row], prior, unit), prior, 1)
 	}
 }
@@ -138,6 +152,7 @@ func (l *Line) Served() *tidemill.ServedLoss {
 		out.Of, out.Loss, out.VersionsLoss = tidemill.OfConstant, m.Constant, m.Newest
 		out.Metrics = metricsOfBaseline(out.Metrics)
 	}
+	l.qualifyByEvidence(out, w)
 	return out
 }
 
@@ -148,7 +163,7 @@ func metricsOfBaseline(m *tidemill.TaskMetrics) *tidemill.TaskMetrics {
 	}
 	values := slices.Clone(m.Values)
 	for i := range values {
-		values[i].Value = values[i].Baseline
+		values[i].Value, values[i].Low, values[i].High = values[i].Baseline, 0, 0
 	}
 	return &tidemill.TaskMetrics{Baseline: m.Baseline, Values: values}
 }

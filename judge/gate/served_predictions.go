@@ -59,14 +59,15 @@ func (s *LineState) ServedPredictions() (blocks []logodds.Block) {
 func (l *Line) ServedPredictions() []logodds.Block { return l.s.ServedPredictions() }
 
 // servedMetrics returns the average precision and the AUC of the served predictions, followed by the metrics of the job's task. It
-// returns nil if there are none.
+// leaves out the first two while the AUC is too uncertain, and returns nil if there are none.
 func (l *Line) servedMetrics() *tidemill.TaskMetrics {
 	out := &tidemill.TaskMetrics{Baseline: "constant"}
 	h := logodds.Join(l.ServedPredictions()...).Predictions
-	if auc, precision, rate, ok := h.Ranking(); ok {
+	auc, precision, rate, ok := h.Ranking()
+	if margin := aucMargin(auc, h.Positives, h.Rows-h.Positives); ok && margin <= maxAUCMargin {
 		out.Values = []tidemill.TaskMetric{
 			{Name: "average_precision", Title: "average precision", Rows: h.Rows, Value: precision, Baseline: rate},
-			{Name: "auc", Title: "AUC", Rows: h.Rows, Value: auc, Baseline: 0.5},
+			{Name: "auc", Title: "AUC", Rows: h.Rows, Value: auc, Baseline: 0.5, Low: max(0, auc-margin), High: min(1, auc+margin)},
 		}
 	}
 	own := l.s.Figures.Metrics

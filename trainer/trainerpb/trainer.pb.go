@@ -4405,14 +4405,19 @@ type ServedLoss struct {
 	Version      int64                  `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"` // number of the serving version; 0 if no version serves
 	// The field "of" names the source of the scored predictions: "versions" for the job's successive versions, "version"
 	// for the serving version alone, or "constant" for the constant baseline.
-	Of            string        `protobuf:"bytes,5,opt,name=of,proto3" json:"of,omitempty"`
-	VersionsLoss  float64       `protobuf:"fixed64,6,opt,name=versions_loss,json=versionsLoss,proto3" json:"versions_loss,omitempty"` // loss of the job's versions while the constant baseline serves
-	Delay         string        `protobuf:"bytes,7,opt,name=delay,proto3" json:"delay,omitempty"`                                     // value of the job key label.delay
-	AtDelay       bool          `protobuf:"varint,8,opt,name=at_delay,json=atDelay,proto3" json:"at_delay,omitempty"`                 // false if the rows were scored less than label.delay after training
-	Regression    bool          `protobuf:"varint,9,opt,name=regression,proto3" json:"regression,omitempty"`                          // true if the losses are half the squared error
-	Series        *SeriesErrors `protobuf:"bytes,10,opt,name=series,proto3" json:"series,omitempty"`                                  // measures the versions of a job with series; absent for other jobs
-	Metrics       *TaskMetrics  `protobuf:"bytes,11,opt,name=metrics,proto3" json:"metrics,omitempty"`                                // measures the served answers on a sample of the rows; absent unless the task has such metrics
-	Name          string        `protobuf:"bytes,12,opt,name=name,proto3" json:"name,omitempty"`                                      // name of the loss if it is neither log loss nor squared error, such as "focal loss"
+	Of           string        `protobuf:"bytes,5,opt,name=of,proto3" json:"of,omitempty"`
+	VersionsLoss float64       `protobuf:"fixed64,6,opt,name=versions_loss,json=versionsLoss,proto3" json:"versions_loss,omitempty"` // loss of the job's versions while the constant baseline serves
+	Delay        string        `protobuf:"bytes,7,opt,name=delay,proto3" json:"delay,omitempty"`                                     // value of the job key label.delay
+	AtDelay      bool          `protobuf:"varint,8,opt,name=at_delay,json=atDelay,proto3" json:"at_delay,omitempty"`                 // false if the rows were scored less than label.delay after training
+	Regression   bool          `protobuf:"varint,9,opt,name=regression,proto3" json:"regression,omitempty"`                          // true if the losses are half the squared error
+	Series       *SeriesErrors `protobuf:"bytes,10,opt,name=series,proto3" json:"series,omitempty"`                                  // measures the versions of a job with series; absent for other jobs
+	Metrics      *TaskMetrics  `protobuf:"bytes,11,opt,name=metrics,proto3" json:"metrics,omitempty"`                                // measures the served answers on a sample of the rows; absent unless the task has such metrics
+	Name         string        `protobuf:"bytes,12,opt,name=name,proto3" json:"name,omitempty"`                                      // name of the loss if it is neither log loss nor squared error, such as "focal loss"
+	Positives    *int64        `protobuf:"varint,13,opt,name=positives,proto3,oneof" json:"positives,omitempty"`                     // number of the rows that are positive; absent unless the label is binary
+	// The 95 % confidence interval of loss / baseline_loss, or of versions_loss / baseline_loss if that is set. Both are 0 if it is unknown.
+	RatioLow      float64 `protobuf:"fixed64,14,opt,name=ratio_low,json=ratioLow,proto3" json:"ratio_low,omitempty"`
+	RatioHigh     float64 `protobuf:"fixed64,15,opt,name=ratio_high,json=ratioHigh,proto3" json:"ratio_high,omitempty"`
+	Withheld      string  `protobuf:"bytes,16,opt,name=withheld,proto3" json:"withheld,omitempty"` // if not empty, the reason why the rows are too few for a figure; the losses are then absent
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4531,6 +4536,34 @@ func (x *ServedLoss) GetName() string {
 	return ""
 }
 
+func (x *ServedLoss) GetPositives() int64 {
+	if x != nil && x.Positives != nil {
+		return *x.Positives
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetRatioLow() float64 {
+	if x != nil {
+		return x.RatioLow
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetRatioHigh() float64 {
+	if x != nil {
+		return x.RatioHigh
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetWithheld() string {
+	if x != nil {
+		return x.Withheld
+	}
+	return ""
+}
+
 // TaskMetrics holds the measures of quality that only one task has, such as the hit rate of recommendations.
 type TaskMetrics struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4586,12 +4619,15 @@ func (x *TaskMetrics) GetValues() []*TaskMetric {
 
 // TaskMetric is one measure of a model's answers, and of the baseline's answers to the same rows.
 type TaskMetric struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`   // identifies the metric for programs, such as hit_rate_at_10
-	Title         string                 `protobuf:"bytes,2,opt,name=title,proto3" json:"title,omitempty"` // its name for readers
-	Rows          int64                  `protobuf:"varint,3,opt,name=rows,proto3" json:"rows,omitempty"`
-	Value         float64                `protobuf:"fixed64,4,opt,name=value,proto3" json:"value,omitempty"`
-	Baseline      float64                `protobuf:"fixed64,5,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`   // identifies the metric for programs, such as hit_rate_at_10
+	Title    string                 `protobuf:"bytes,2,opt,name=title,proto3" json:"title,omitempty"` // its name for readers
+	Rows     int64                  `protobuf:"varint,3,opt,name=rows,proto3" json:"rows,omitempty"`
+	Value    float64                `protobuf:"fixed64,4,opt,name=value,proto3" json:"value,omitempty"`
+	Baseline float64                `protobuf:"fixed64,5,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	// The 95 % confidence interval of value. Both are 0 if it is unknown.
+	Low           float64 `protobuf:"fixed64,6,opt,name=low,proto3" json:"low,omitempty"`
+	High          float64 `protobuf:"fixed64,7,opt,name=high,proto3" json:"high,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4657,6 +4693,20 @@ func (x *TaskMetric) GetValue() float64 {
 func (x *TaskMetric) GetBaseline() float64 {
 	if x != nil {
 		return x.Baseline
+	}
+	return 0
+}
+
+func (x *TaskMetric) GetLow() float64 {
+	if x != nil {
+		return x.Low
+	}
+	return 0
+}
+
+func (x *TaskMetric) GetHigh() float64 {
+	if x != nil {
+		return x.High
 	}
 	return 0
 }
@@ -6300,7 +6350,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\vWindowCheck\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\tR\x06column\x12\x14\n" +
-	"\x05share\x18\x03 \x01(\x01R\x05share\"\x84\x03\n" +
+	"\x05share\x18\x03 \x01(\x01R\x05share\"\x8d\x04\n" +
 	"\n" +
 	"ServedLoss\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
@@ -6317,17 +6367,26 @@ const file_trainer_proto_rawDesc = "" +
 	"\x06series\x18\n" +
 	" \x01(\v2!.tidemill.trainer.v1.SeriesErrorsR\x06series\x12:\n" +
 	"\ametrics\x18\v \x01(\v2 .tidemill.trainer.v1.TaskMetricsR\ametrics\x12\x12\n" +
-	"\x04name\x18\f \x01(\tR\x04name\"b\n" +
+	"\x04name\x18\f \x01(\tR\x04name\x12!\n" +
+	"\tpositives\x18\r \x01(\x03H\x00R\tpositives\x88\x01\x01\x12\x1b\n" +
+	"\tratio_low\x18\x0e \x01(\x01R\bratioLow\x12\x1d\n" +
+	"\n" +
+	"ratio_high\x18\x0f \x01(\x01R\tratioHigh\x12\x1a\n" +
+	"\bwithheld\x18\x10 \x01(\tR\bwithheldB\f\n" +
+	"\n" +
+	"_positives\"b\n" +
 	"\vTaskMetrics\x12\x1a\n" +
 	"\bbaseline\x18\x01 \x01(\tR\bbaseline\x127\n" +
-	"\x06values\x18\x02 \x03(\v2\x1f.tidemill.trainer.v1.TaskMetricR\x06values\"|\n" +
+	"\x06values\x18\x02 \x03(\v2\x1f.tidemill.trainer.v1.TaskMetricR\x06values\"\xa2\x01\n" +
 	"\n" +
 	"TaskMetric\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05title\x18\x02 \x01(\tR\x05title\x12\x12\n" +
 	"\x04rows\x18\x03 \x01(\x03R\x04rows\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\x01R\x05value\x12\x1a\n" +
-	"\bbaseline\x18\x05 \x01(\x01R\bbaseline\"\x87\x02\n" +
+	"\bbaseline\x18\x05 \x01(\x01R\bbaseline\x12\x10\n" +
+	"\x03low\x18\x06 \x01(\x01R\x03low\x12\x12\n" +
+	"\x04high\x18\a \x01(\x01R\x04high\"\x87\x02\n" +
 	"\fSeriesErrors\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x16\n" +
 	"\x06series\x18\x02 \x01(\x03R\x06series\x12!\n" +
@@ -6692,6 +6751,7 @@ func file_trainer_proto_init() {
 		(*Up_Report)(nil),
 	}
 	file_trainer_proto_msgTypes[14].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[55].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[68].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[69].OneofWrappers = []any{}
 	type x struct{}

@@ -269,13 +269,15 @@ func (l *learnRun) baselineVerdict(r Result) string {
 	const worth = 0.005 // a relative difference in loss below this counts as no difference
 	loss, baseline := r.Loss, r.ConstantLoss
 	u := numtext.LossUnit{Regression: r.Task == tidemill.Regression}
-	if s := r.Served; s != nil {
+	if s := r.Served; s.HasLosses() {
 		loss, baseline = ModelLoss(s), s.Baseline
 		u = numtext.LossUnit{Regression: u.Regression && s.Name == "", Other: s.Name}
 	}
 	switch gain := 1 - loss/baseline; {
 	case !(r.ConstantLoss > 0 && baseline > 0):
 		return "The baseline makes no error, because all rows have one label."
+	case r.Served != nil && r.Served.Withheld != "":
+		return "It is not known whether the model is better than the baseline: " + r.Served.Withheld + "."
 	case r.OwnBaseline != "" && gain < worth:
 		named := "a " + u.Name()
 		if u.Regression {

@@ -99,9 +99,13 @@ type Losses struct {
 // ServedLoss is a model's main quality figure, the mean loss of its served predictions. Basis describes the rows that it
 // was measured on.
 type ServedLoss struct {
-	tidemill.ServedLoss
-	Basis string `json:"basis"`
+	servedLossFields
+	Basis     string `json:"basis"`
+	Certainty string `json:"certainty,omitempty"`
 }
+
+// servedLossFields lacks the method MarshalJSON, which would leave out the other fields of a struct that embeds it.
+type servedLossFields tidemill.ServedLoss
 
 // PredictionForm describes the inputs and the classes of a model, for the prediction form.
 type PredictionForm struct {
@@ -348,7 +352,7 @@ func modelFromJobStatus(j *jobs.Status) Model {
 		m.Behind += n
 	}
 	if s := j.Served; s != nil {
-		m.Served = &ServedLoss{*s, s.Basis()}
+		m.Served = &ServedLoss{servedLossFields(*s), s.Basis(), s.Certainty()}
 	}
 	if j.Live != nil {
 		m.Live = &Losses{j.Live.Loss, j.Live.Constant, j.Live.Rows}

@@ -153,7 +153,7 @@ func lossAndBaselineText(m *history.Model) (name, text string) {
 		return "Alerts:", a.String() + "."
 	}
 	if s := m.Now.Served; s != nil {
-		return "Served:", s.String() + "."
+		return "Served:", s.WithCertainty() + "."
 	}
 	latest := m.Now.Live
 	if n := len(m.Served); latest == nil && n > 0 {

@@ -13,13 +13,14 @@ type UsualLabel struct {
 
 // Vote counts a row's label, and reports whether it is the usual one.
 func (u *UsualLabel) Vote(label float32) bool {
-	if u.Lead == 0 {
-		u.Label = label
-	}
-	if label != u.Label {
+	switch {
+	case label == u.Label:
+		u.Lead = min(u.Lead+1, maxLead)
+		return true
+	case u.Lead > 0:
 		u.Lead--
-		return false
+	default:
+		u.Label, u.Lead = label, 1
 	}
-	u.Lead = min(u.Lead+1, maxLead)
-	return true
+	return false
 }

@@ -262,7 +262,7 @@ func sameScoringRequest(a, b gate.Want) bool {
 // selectRows reduces b to the usable rows of its sample, and monitors the wanted range for drift. The selection depends on the
 // time, so it is made only once: the gate waits until every version has been scored on each row that it has seen.
 func (p *Driver) selectRows(b *bufferedBatch, wanted tidemill.Range) {
-	sample := rows.SampleBatch(b.Batch, p.rows.SampleRate(b.Batch))
+	sample := rows.SampleBatch(b.Batch, p.rows.SampleRate(b.Batch, false))
 	b.Rows.Release()
 	monitored := sample.Slice(wanted)
 	defer monitored.Rows.Release()

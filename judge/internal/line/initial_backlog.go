@@ -1,7 +1,6 @@
 package line
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -14,7 +13,7 @@ import (
 )
 
 // This file scores the initial backlog: the rows that were in the topic when a job was submitted. Each model version is tested on the first
-// rows that follow it.
+// rows that follow it, until these hold enough evidence.
 //
 // If the job's labels arrive late (a label delay), a sample of the rows up to the next version is scored as well. Each sampled row is
 // scored by a version that predates the row by the label delay. The test and the sample share one pass over the topic, so that windowed
@@ -23,6 +22,8 @@ import (
 const (
 	// sampleRows sets the sampling rate for the backlog. At this rate, a sample of the whole backlog would have about sampleRows rows.
 	sampleRows = 120_000
+	// If evidence is scarce, that sample is enlarged until it has as much as testsPerSample tests of a version.
+	testsPerSample = 9
 	// earlyShare is the fraction of the backlog, from its start, that is too old to count in the final reported loss. This part is
 	// sampled at a tenth of the rate.
 	earlyShare = 0.55
@@ -58,7 +59,9 @@ func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next 
 	if !p.cfg.Gate.FewVersions {
 		testRows = jobrecord.DefaultProofRows
 	}
-	offsets := testRows
+	want := evidence.ForTest(&p.rows.Spec, jobrecord.DefaultProofRows)
+	offsets, found := p.rows.SearchEvidence(ctx, whole, want, p.budget().RowsToScore(evidence.Offsets(whole)))
+	offsets = max(offsets, testRows)
 	tested := evidence.Heads(whole, offsets)
 	version := p.models.Scorer(by.Version).Model().Version()
 	p.rows.NoteSnapshotOf(&version)
@@ -70,18 +73,13 @@ func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next 
 	}
 	var delayed []gate.Delayed
 	var err error
-	if sample := p.planBacklogSample(by, next, whole); sample != nil {
+	if sample := p.planBacklogSample(by, next, whole, max(sampleRows, testsPerSample*found.OffsetsFor(want))); sample != nil {
 		delayed, err = p.scanBacklog(ctx, sample, tested, test)
 	} else {
 		err = p.readRowRanges(ctx, tested, test)
 	}
-	// A job that leaves out early versions has fewer tests. If they have not convinced the gate so far, it gets as many rows in all.
-	if err == nil && testRows < p.cfg.ProofRows && p.line.Frozen() {
-		further := evidence.Heads(whole, offsets*p.cfg.ProofRows/testRows)
-		for i := range further {
-			further[i].First = tested[i].Next
-		}
-		tested, err = further, p.readRowRanges(ctx, further, test)
+	if err == nil && testRows < p.cfg.ProofRows {
+		tested, err = p.testFurther(ctx, whole, tested, min(offsets*(p.cfg.ProofRows-testRows)/testRows, evidence.MaxTestOffsets)/2, test)
 	}
 	if err != nil {
 		return err
@@ -98,6 +96,29 @@ func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next 
 	return p.sendDelayedLossEvents(ctx, delayed)
 }
 
+// testFurther makes up for the tests that a job with few of them lacks, as long as the newest version does not serve. It passes n
+// offsets after the tested ones to test, because the version's lead may be small. It then passes the last n offsets of whole, because the
+// first rows may have been a bad stretch. It returns the ranges that were tested last.
+func (p *Driver) testFurther(ctx context.Context, whole, tested []tidemill.Range, n int64, test func(tidemill.Batch) error) ([]tidemill.Range, error) {
+	for _, atEnd := range []bool{false, true} {
+		if !p.line.Frozen() {
+			break
+		}
+		rest := slices.Clone(whole)
+		for i := range rest {
+			rest[i].First = tested[i].Next
+			if atEnd {
+				rest[i].First = max(rest[i].First, rest[i].Next-n/int64(len(rest)))
+			}
+		}
+		tested = evidence.Heads(rest, n)
+		if err := p.readRowRanges(ctx, tested, test); err != nil {
+			return nil, err
+		}
+	}
+	return tested, nil
+}
+
 // countUnscoredRows passes the number of trained rows, scored or not, to the meters of forecast errors and task metrics. The meters use the
 // number to size their windows of recent rows. They then cover the same rows as the reported loss of the serving model.
 func (p *Driver) countUnscoredRows(trained int64) {
@@ -108,9 +129,9 @@ func (p *Driver) countUnscoredRows(trained int64) {
 }
 
 // planBacklogSample chooses a sample of rows on which to measure the loss that the model would have if labels arrived late. whole holds the
-// offsets of all rows between two consecutive model versions, by and next. It returns nil if the job has no label delay, or there are no
-// rows.
-func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []tidemill.Range) *backlogSample {
+// offsets of all rows between two consecutive model versions, by and next. size takes the place of sampleRows. It returns nil if the job has no
+// label delay, or there are no rows.
+func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []tidemill.Range, size int64) *backlogSample {
 	d, delay := &p.delayed, p.cfg.Gate.Delay
 	if delay.IsZero() || !p.rows.IsTopicUsable() {
 		return nil
@@ -144,7 +165,7 @@ func (p *Driver) planBacklogSample(by gate.Serving, next *gate.Offer, whole []ti
 	for i, r := range whole {
 		s.sampledRanges[i].Next = r.First + int64(math.Ceil(near*float64(r.Next-r.First)))
 	}
-	s.samplingRate = sampleRows / (near * all)
+	s.samplingRate = float64(size) / (near * all)
 	if float64(s.earlierVersionPosition-first) < earlyShare*all {
 		s.samplingRate /= 10
 	}
@@ -198,13 +219,11 @@ func (p *Driver) scanBacklog(ctx context.Context, s *backlogSample, tested []tid
 		}
 		return nil
 	}
-	var failed error // holds a scoring error, to tell it apart from a read error
-	err := p.rows.Scan(ctx, ranges, func(b tidemill.Batch) error {
+	err := p.scanRowRanges(ctx, ranges, func(b tidemill.Batch) error {
 		defer b.Rows.Release()
-		failed = score(b)
-		return failed
+		return score(b)
 	})
-	return out, cmp.Or(failed, p.keepOnlyTransientError(ctx, err, "rows from before the job cannot be scored"))
+	return out, err
 }
 
 // headOfBatch returns the offset range of b, truncated at the end of ranges[b.Partition].

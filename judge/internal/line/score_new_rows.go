@@ -175,7 +175,7 @@ func (p *Driver) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by vers
 	defer b.Rows.Release()
 	share := 1.0
 	if live {
-		share = p.rows.SampleRate(b)
+		share = p.rows.SampleRate(b, p.line.LacksEvidence())
 	}
 	sample := rows.SampleBatch(b, share)
 	if live {

@@ -29,7 +29,7 @@ func TestTheEndOfABurstIsScored(t *testing.T) {
 			began, scored := time.Now(), 0.0
 			for i := range batches {
 				b := <-out
-				share, delay := r.SampleRate(b), time.Since(b.Appended)
+				share, delay := r.SampleRate(b, false), time.Since(b.Appended)
 				scored += share * batch
 				switch {
 				case b.Partition != i%2 || b.Range.First != int64(i/2*batch):

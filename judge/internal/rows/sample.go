@@ -94,10 +94,11 @@ func InSample(offset int64, share float64) bool {
 	return float64(uint64(offset)*golden>>11) < share*(1<<53)
 }
 
-// SampleRate returns the share of a batch of new rows that the judge is to score. Call it once for each batch.
-func (r *Reader) SampleRate(b tidemill.Batch) float64 {
+// SampleRate returns the share of a batch of new rows that the judge is to score. Call it once for each batch. If
+// needsAll is true, only the budget of a large model limits the share.
+func (r *Reader) SampleRate(b tidemill.Batch, needsAll bool) float64 {
 	affordable := r.budget.nextSampleRate(b.Rows.NumRows())
-	if r.bursts.endsBurst(b) {
+	if r.bursts.endsBurst(b) || needsAll {
 		return affordable
 	}
 	share := r.sampler.nextSampleRate(b.Rows.NumRows(), time.Now())

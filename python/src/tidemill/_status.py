@@ -164,7 +164,7 @@ class JobStatus:
         if self.alerts:
             return f"{s}  alerts {self.alerts}"
         unit = LossUnit(self.regression)
-        if f := self.served:
+        if (f := self.served) and not f.withheld:
             own = LossUnit(False, f.name) if f.name else unit
             s += f"  served {own.name} {short(own.of(f.loss))}, baseline {short(own.of(f.baseline_loss))}" + (
                 "" if f.at_delay else " (not at the label delay)"

@@ -133,10 +133,16 @@ class ServedLoss:
     """Whether the losses are half the squared error. `str` then shows the RMSE."""
     name: str = field(default="", kw_only=True)
     """The name of the loss if it is neither log loss nor squared error, such as "focal loss"."""
+    positives: int | None = field(default=None, kw_only=True)
+    """The number of the rows that are positive, if the label is binary."""
+    ratio_interval: tuple[float, float] | None = field(default=None, kw_only=True)
+    """The 95 % confidence interval of `ratio`, or of the same ratio for `versions_loss` if that is set."""
+    withheld: str = field(default="", kw_only=True)
+    """If not empty, the reason why the rows are too few for a figure. The losses and `ratio` are then NaN."""
     series: SeriesErrors | None = field(default=None, kw_only=True)
     """The errors of the versions of a job with series. Only a job's status and the result of `learn` have them."""
     metrics: dict[str, TaskMetric] = field(default_factory=dict, kw_only=True, hash=False)
-    """For a binary label: `average_precision` and `auc`, once enough rows were scored at the label delay.
+    """For a binary label: `average_precision` and `auc`, once enough rows of both classes were scored at the label delay.
 
     For a job that recommends, on a sample of the rows: `hit_rate_at_10`, `ndcg_at_10`, `catalogue_coverage` and, if the
     sample has such rows, `hit_rate_at_10_without_history`."""
@@ -145,9 +151,10 @@ class ServedLoss:
     def of(cls, o: Mapping[str, Any] | None) -> ServedLoss | None:
         if not o:
             return None
+        withheld = o.get("withheld", "")
         return cls(
-            o["loss"],
-            o["baseline_loss"],
+            float("nan") if withheld else o["loss"],
+            float("nan") if withheld else o["baseline_loss"],
             o["rows"],
             o["version"],
             o["of"],
@@ -156,6 +163,9 @@ class ServedLoss:
             o.get("versions_loss") or None,
             regression=bool(o.get("regression")),
             name=o.get("name", ""),
+            positives=o.get("positives"),
+            ratio_interval=(o.get("ratio_low", 0.0), o["ratio_high"]) if o.get("ratio_high") else None,
+            withheld=withheld,
             series=SeriesErrors.of(o.get("series")),
             metrics=metrics_of(o),
         )
@@ -163,9 +173,11 @@ class ServedLoss:
     @property
     def ratio(self) -> float:
         """The loss as a share of the baseline's."""
-        return self.loss / self.baseline_loss if self.baseline_loss > 0 else 1.0
+        return 1.0 if self.baseline_loss <= 0 else self.loss / self.baseline_loss
 
     def __str__(self) -> str:
+        if self.withheld:
+            return f"not known yet: {self.withheld}"
         basis = f"on {self.rows:,} unseen rows"
         if not self.at_delay:
             basis += f" soon after training, not at the label delay of {self.delay}"

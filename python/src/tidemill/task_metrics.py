@@ -15,11 +15,19 @@ class TaskMetric:
     rows: int
     value: float
     baseline: float
+    interval: tuple[float, float] | None = None
+    """The 95 % confidence interval of `value`, if it is known."""
 
 
 def metrics_of(o: Mapping[str, Any]) -> dict[str, TaskMetric]:
     """Returns the metrics in a served loss, an evaluation or a backtest's contender, by name."""
     return {
-        v["name"]: TaskMetric(title=v["title"], rows=v["rows"], value=v["value"], baseline=v["baseline"])
+        v["name"]: TaskMetric(
+            title=v["title"],
+            rows=v["rows"],
+            value=v["value"],
+            baseline=v["baseline"],
+            interval=(v.get("low", 0.0), v["high"]) if v.get("high") else None,
+        )
         for v in (o.get("metrics") or {}).get("values") or ()
     }

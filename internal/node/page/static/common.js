@@ -77,6 +77,7 @@ function formatAge(ms) {
 function headline(m) {
   const shown = (loss) => (m.regression ? Math.sqrt(2 * loss) : loss);
   const newest = (rows) => `on the newest ${whole(rows)} rows`;
+  if (m.served?.withheld) return null;
   if (m.served?.name) return { loss: m.served.loss, baseline: m.served.baseline_loss, basis: m.served.basis, name: m.served.name };
   if (m.served) return { loss: shown(m.served.loss), baseline: shown(m.served.baseline_loss), basis: m.served.basis };
   if (m.live) return { loss: shown(m.live.loss), baseline: shown(m.live.constant), basis: newest(m.live.rows) };

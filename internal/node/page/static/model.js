@@ -123,7 +123,7 @@ function showTiles(tiles, m) {
   const h = headline(m);
   const share = h ? gain(h.loss, h.baseline) : 0;
   setText(tiles.querySelector(".loss dt"), `${h?.progressive ? "Progressive" : "Served"} ${h?.name ?? (m.regression ? "RMSE" : m.made ? "log loss" : "loss")}${m.served && !m.served.at_delay ? ", not at the label delay" : ""}`);
-  tile("loss", h ? formatLoss(h.loss) : "–", h ? `Baseline ${formatLoss(h.baseline)}, ${h.basis}` : "No rows have been scored yet");
+  tile("loss", h ? formatLoss(h.loss) : "–", h ? `Baseline ${formatLoss(h.baseline)}, ${[h.basis, m.served?.certainty].filter(Boolean).join("; ")}` : m.served?.withheld ? `Not known yet: ${m.served.withheld}` : "No rows have been scored yet");
   tiles.querySelector(".gain").className = `gain ${gainClass(share)}`;
   setText(tiles.querySelector(".gain"), h ? `${formatGain(share)} ${gainClass(share) ? "than" : "as"} baseline` : "");
   const rate = alertRate(m);
@@ -149,7 +149,7 @@ function showTaskMetrics(tiles, metrics) {
   syncChildren(tiles, metrics?.values ?? [], (v) => v.name, create, (tile, v) => {
     setText(tile.querySelector("dt"), capitalize(v.title));
     setText(tile.querySelector("b"), v.value.toFixed(3));
-    setText(tile.querySelector("small"), `${capitalize(metrics.baseline)} ${v.baseline.toFixed(3)}, on ${plural(v.rows, "row")}`);
+    setText(tile.querySelector("small"), `${capitalize(metrics.baseline)} ${v.baseline.toFixed(3)}, on ${plural(v.rows, "row")}${v.high ? `; 95 % interval: ${(v.low ?? 0).toFixed(3)} to ${v.high.toFixed(3)}` : ""}`);
   });
 }
 

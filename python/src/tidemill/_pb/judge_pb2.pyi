@@ -82,7 +82,7 @@ class Version(_message.Message):
     def __init__(self, model: _Optional[str] = ..., number: _Optional[int] = ..., job: _Optional[str] = ..., lineage: _Optional[str] = ..., snapshot: _Optional[int] = ..., parent: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., spec_hash: _Optional[str] = ..., watermark_ms: _Optional[int] = ..., examples: _Optional[int] = ..., created: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., digest: _Optional[str] = ..., profile: _Optional[str] = ..., decision: _Optional[str] = ..., provisional: bool = ..., withdrawn: bool = ..., waits: _Optional[str] = ..., constant: _Optional[_Iterable[float]] = ..., reason: _Optional[str] = ..., by: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., serves: bool = ..., labels: _Optional[_Iterable[str]] = ..., copy_of: _Optional[int] = ..., recent: _Optional[_Union[Quality, _Mapping]] = ..., served: _Optional[_Union[ServedLoss, _Mapping]] = ...) -> None: ...
 
 class ServedLoss(_message.Message):
-    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "metrics", "name")
+    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "metrics", "name", "positives", "ratio_low", "ratio_high", "withheld")
     LOSS_FIELD_NUMBER: _ClassVar[int]
     BASELINE_LOSS_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -94,6 +94,10 @@ class ServedLoss(_message.Message):
     REGRESSION_FIELD_NUMBER: _ClassVar[int]
     METRICS_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    POSITIVES_FIELD_NUMBER: _ClassVar[int]
+    RATIO_LOW_FIELD_NUMBER: _ClassVar[int]
+    RATIO_HIGH_FIELD_NUMBER: _ClassVar[int]
+    WITHHELD_FIELD_NUMBER: _ClassVar[int]
     loss: float
     baseline_loss: float
     rows: int
@@ -105,7 +109,11 @@ class ServedLoss(_message.Message):
     regression: bool
     metrics: TaskMetrics
     name: str
-    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., metrics: _Optional[_Union[TaskMetrics, _Mapping]] = ..., name: _Optional[str] = ...) -> None: ...
+    positives: int
+    ratio_low: float
+    ratio_high: float
+    withheld: str
+    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., metrics: _Optional[_Union[TaskMetrics, _Mapping]] = ..., name: _Optional[str] = ..., positives: _Optional[int] = ..., ratio_low: _Optional[float] = ..., ratio_high: _Optional[float] = ..., withheld: _Optional[str] = ...) -> None: ...
 
 class TaskMetrics(_message.Message):
     __slots__ = ("baseline", "values")
@@ -116,18 +124,22 @@ class TaskMetrics(_message.Message):
     def __init__(self, baseline: _Optional[str] = ..., values: _Optional[_Iterable[_Union[TaskMetric, _Mapping]]] = ...) -> None: ...
 
 class TaskMetric(_message.Message):
-    __slots__ = ("name", "title", "rows", "value", "baseline")
+    __slots__ = ("name", "title", "rows", "value", "baseline", "low", "high")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TITLE_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     BASELINE_FIELD_NUMBER: _ClassVar[int]
+    LOW_FIELD_NUMBER: _ClassVar[int]
+    HIGH_FIELD_NUMBER: _ClassVar[int]
     name: str
     title: str
     rows: int
     value: float
     baseline: float
-    def __init__(self, name: _Optional[str] = ..., title: _Optional[str] = ..., rows: _Optional[int] = ..., value: _Optional[float] = ..., baseline: _Optional[float] = ...) -> None: ...
+    low: float
+    high: float
+    def __init__(self, name: _Optional[str] = ..., title: _Optional[str] = ..., rows: _Optional[int] = ..., value: _Optional[float] = ..., baseline: _Optional[float] = ..., low: _Optional[float] = ..., high: _Optional[float] = ...) -> None: ...
 
 class Quality(_message.Message):
     __slots__ = ("rows", "loss", "baseline_loss", "accuracy", "auc", "likelihood")

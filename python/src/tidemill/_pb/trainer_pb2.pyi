@@ -833,7 +833,7 @@ class WindowCheck(_message.Message):
     def __init__(self, rows: _Optional[int] = ..., column: _Optional[str] = ..., share: _Optional[float] = ...) -> None: ...
 
 class ServedLoss(_message.Message):
-    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "series", "metrics", "name")
+    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "series", "metrics", "name", "positives", "ratio_low", "ratio_high", "withheld")
     LOSS_FIELD_NUMBER: _ClassVar[int]
     BASELINE_LOSS_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -846,6 +846,10 @@ class ServedLoss(_message.Message):
     SERIES_FIELD_NUMBER: _ClassVar[int]
     METRICS_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    POSITIVES_FIELD_NUMBER: _ClassVar[int]
+    RATIO_LOW_FIELD_NUMBER: _ClassVar[int]
+    RATIO_HIGH_FIELD_NUMBER: _ClassVar[int]
+    WITHHELD_FIELD_NUMBER: _ClassVar[int]
     loss: float
     baseline_loss: float
     rows: int
@@ -858,7 +862,11 @@ class ServedLoss(_message.Message):
     series: SeriesErrors
     metrics: TaskMetrics
     name: str
-    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., series: _Optional[_Union[SeriesErrors, _Mapping]] = ..., metrics: _Optional[_Union[TaskMetrics, _Mapping]] = ..., name: _Optional[str] = ...) -> None: ...
+    positives: int
+    ratio_low: float
+    ratio_high: float
+    withheld: str
+    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., series: _Optional[_Union[SeriesErrors, _Mapping]] = ..., metrics: _Optional[_Union[TaskMetrics, _Mapping]] = ..., name: _Optional[str] = ..., positives: _Optional[int] = ..., ratio_low: _Optional[float] = ..., ratio_high: _Optional[float] = ..., withheld: _Optional[str] = ...) -> None: ...
 
 class TaskMetrics(_message.Message):
     __slots__ = ("baseline", "values")
@@ -869,18 +877,22 @@ class TaskMetrics(_message.Message):
     def __init__(self, baseline: _Optional[str] = ..., values: _Optional[_Iterable[_Union[TaskMetric, _Mapping]]] = ...) -> None: ...
 
 class TaskMetric(_message.Message):
-    __slots__ = ("name", "title", "rows", "value", "baseline")
+    __slots__ = ("name", "title", "rows", "value", "baseline", "low", "high")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TITLE_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     BASELINE_FIELD_NUMBER: _ClassVar[int]
+    LOW_FIELD_NUMBER: _ClassVar[int]
+    HIGH_FIELD_NUMBER: _ClassVar[int]
     name: str
     title: str
     rows: int
     value: float
     baseline: float
-    def __init__(self, name: _Optional[str] = ..., title: _Optional[str] = ..., rows: _Optional[int] = ..., value: _Optional[float] = ..., baseline: _Optional[float] = ...) -> None: ...
+    low: float
+    high: float
+    def __init__(self, name: _Optional[str] = ..., title: _Optional[str] = ..., rows: _Optional[int] = ..., value: _Optional[float] = ..., baseline: _Optional[float] = ..., low: _Optional[float] = ..., high: _Optional[float] = ...) -> None: ...
 
 class SeriesErrors(_message.Message):
     __slots__ = ("rows", "series", "scaled_error", "baseline_scaled_error", "zero_series", "zero_rmse", "worst")
