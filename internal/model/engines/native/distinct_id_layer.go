@@ -18,7 +18,7 @@ import (
 const (
 	stripUnits = 64
 	// stripIDs is the number of ids that are summed and multiplied at a time, so that the sums stay in the L1 cache.
-	stripIDs = 48
+	stripIDs = 96
 	// sharedFields is the number of fields that are multiplied before their products are added to the examples, so that
 	// the products stay in the L2 cache.
 	sharedFields = 4
