@@ -382,7 +382,7 @@ func (j *job) installFetchedShard(number int, whole bool) {
 	delete(j.arrivals, number)
 	if len(j.owned) == 0 {
 		j.model, j.shards, j.fault = r.model, make([]*shard, len(j.assigned.Shards)), nil
-		j.shardCount.Store(int32(len(j.shards)))
+		j.shape.Store(&jobShape{len(j.shards), j.model})
 	}
 	for i, t := range r.shard.tables {
 		if whole || i >= len(r.since) || r.since[i] == nil || !t.importChanges(r.since[i]) {

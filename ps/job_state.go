@@ -34,7 +34,7 @@ type job struct {
 	log    *slog.Logger
 	record func(job string, ev *core.Event, effects []core.Effect) // Config.Record; nil if events are not recorded
 
-	shardCount atomic.Int32 // copy of len(shards), for requests that split their ids before they lock mu
+	shape atomic.Pointer[jobShape] // nil while the job has no shards
 	// parallel tasks of the goroutine that holds mu, with which waiting goroutines may help; nil if there are none
 	sharing        atomic.Pointer[taskGroup]
 	mu             sync.RWMutex

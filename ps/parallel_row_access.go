@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -33,6 +35,33 @@ type parallelIDRanges struct {
 	cuts [maxShares + 1]int
 }
 
+// jobShape holds the sizes that a request needs to split its ids before it takes the job's lock.
+type jobShape struct {
+	shards int
+	model  *model.Model
+}
+
+// values returns the number of values in the rows of the given ids and in the dense tensors.
+func (s *jobShape) values(tables [][]uint64) (n int) {
+	l := &s.model.Layout
+	for t := range min(len(tables), len(l.Tables)) {
+		n += len(tables[t]) * l.Tables[t].Dim
+	}
+	for k := range l.Tensors {
+		n += l.Tensors[k].Len()
+	}
+	return n
+}
+
+// splitRequest is splitTableIDs for a request to the job. It leaves the ids whole if the request is not worth sharing.
+func (j *job) splitRequest(to []parallelIDRanges, tables [][]uint64, written bool) []parallelIDRanges {
+	v := 1
+	if s := j.shape.Load(); s != nil && engine.WorthSharing(s.values(tables)) {
+		v = s.shards
+	}
+	return splitTableIDs(to, tables, v, written)
+}
+
 // splitTableIDs splits each table's ids into ranges for parallel processing, and appends the result for each table to its first
 // argument. v is the job's number of shards, and the argument written is true if the rows will be updated. It may scan
 // all ids, so call it before taking the job's lock.
@@ -47,7 +76,7 @@ func splitTableIDs(to []parallelIDRanges, tables [][]uint64, v int, written bool
 func (s *parallelIDRanges) split(ids []uint64, v int, written bool) {
 	s.n, s.cuts[1] = 1, len(ids)
 	most := min(maxShares, len(ids)/shareRows, sharesEach*runtime.GOMAXPROCS(0))
-	if most < 2 || runtime.GOMAXPROCS(0) == 1 {
+	if most < 2 || v < 2 || runtime.GOMAXPROCS(0) == 1 {
 		return
 	}
 	if written && !isSortedByShard(ids, v) {

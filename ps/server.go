@@ -130,7 +130,7 @@ func (s *Server) applyAssignment(ctx context.Context, a tidemill.Assignment) {
 func (s *Server) reloadShards(ctx context.Context, j *job, a *tidemill.Assignment, loads bool) {
 	large, stopEarlier := j.tableBytes() >= largeTables, j.stopRestore
 	j.shards, j.owned = nil, nil
-	j.shardCount.Store(0)
+	j.shape.Store(nil)
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	j.stopRestore = func() (interrupted bool) {
@@ -198,7 +198,7 @@ func (s *Server) restoreAndInstallShards(ctx context.Context, j *job, a tidemill
 	}
 	j.fault = nil
 	j.model, j.shards, j.owned = m, shards, j.owned[:0]
-	j.shardCount.Store(int32(len(shards)))
+	j.shape.Store(&jobShape{len(shards), m})
 	for _, sh := range shards {
 		if sh != nil {
 			j.owned = append(j.owned, sh)
@@ -268,7 +268,7 @@ func (s *Server) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 		return err
 	}
 	c := calls.Get().(*waitingCall)
-	c.pull, c.reply, c.ids = req, into, splitTableIDs(c.ids[:0], req.IDs, int(j.shardCount.Load()), false)
+	c.pull, c.reply, c.ids = req, into, j.splitRequest(c.ids[:0], req.IDs, false)
 	err = j.runRequestAndWait(ctx, &core.Event{
 		Kind: core.Pull, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch, Round: req.Round, After: req.After,
 	}, c)
@@ -287,7 +287,7 @@ func (s *Server) Push(ctx context.Context, req *wire.PushRequest) error {
 	c.push = req
 	err = j.runRequestAndWait(ctx, &core.Event{
 		Kind: core.Push, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch, Round: req.Round,
-		Range: req.Range, Floor: req.Floor, Members: req.Members, Examples: req.Examples, Payload: &Pushed{req, splitTableIDs(make([]parallelIDRanges, 0, len(req.IDs)), req.IDs, int(j.shardCount.Load()), true)},
+		Range: req.Range, Floor: req.Floor, Members: req.Members, Examples: req.Examples, Payload: &Pushed{req, j.splitRequest(make([]parallelIDRanges, 0, len(req.IDs)), req.IDs, true)},
 	}, c)
 	c.push = nil
 	calls.Put(c)

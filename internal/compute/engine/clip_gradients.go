@@ -76,6 +76,12 @@ func Scale(r *Result, f float32) {
 	r.forEachGradient(func(g []float32) { level.Scale(g, f) })
 }
 
+// GradientValues returns the number of values in the gradients of r.
+func (r *Result) GradientValues() (n int) {
+	r.forEachGradient(func(g []float32) { n += len(g) })
+	return n
+}
+
 // forEachGradient calls f for every gradient slice of r in order, tables first. It skips moving statistics.
 func (r *Result) forEachGradient(f func(g []float32)) {
 	for _, g := range r.RowGrads {

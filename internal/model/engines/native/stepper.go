@@ -22,6 +22,8 @@ const (
 	panelRows = 24
 	// parallelRows is the batch size below which waking another core costs more than it saves.
 	parallelRows = 2 * chunkRows
+	// parallelValues is the same limit for the number of parameter values that a batch's examples read.
+	parallelValues = 1 << 16
 	// weightRows is the number of rows of a weight's gradient that one task computes.
 	weightRows = 48
 )
@@ -60,7 +62,7 @@ type stepper struct {
 	evaluate bool      // true if losses are computed too
 	learn    bool      // true if gradients are computed too
 	direct   bool      // true if weights are used without packing
-	single   bool      // true if each field of each example has exactly one id
+	single   bool      // true if the model has embeddings or layers, and each field of each example has exactly one id
 	ones     []float32 // slice of ones that stands in for empty Inputs.Values
 	counting []int32   // the sequence 0, 1, 2, …, with enough entries to index an example's dense numbers or a block's outputs
 	block    exampleRange
@@ -149,10 +151,8 @@ func (s *stepper) runBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 	k := s.plan.Outputs
 	s.scores, s.dscores = engine.Sized(s.scores, in.N*k), engine.Sized(s.dscores, in.N*k)
 	s.direct = in.N < panelRows && s.plan.Precision == kernel.Float32
-	s.single = len(in.IDs) == in.N*in.Fields
-	for i, at := range in.Offsets {
-		s.single = s.single && int(at) == i
-	}
+	vectors := s.plan.Deep != nil || s.plan.FM != nil
+	s.single = vectors && len(in.IDs) == in.N*in.Fields && countsFromZero(in.Offsets)
 	if s.deep != nil {
 		s.deep.folding = s.canComputeFirstLayerPerID()
 		s.deep.foldedForward = s.deep.folding && s.plan.Deep.Dropout == 0 // with dropout, a batch needs two forward passes
@@ -162,7 +162,7 @@ func (s *stepper) runBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 	if s.deep != nil && s.deep.folding {
 		rows = min(in.N, foldedRows)
 	}
-	if len(in.Values) == 0 {
+	if vectors && len(in.Values) == 0 {
 		most := rows // the per-id first layer needs a value of 1 for each row of a block
 		for i := range in.N {
 			lo, hi := in.Span(i)
@@ -176,7 +176,7 @@ func (s *stepper) runBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 		s.counting = append(s.counting, int32(len(s.counting)))
 	}
 	s.reserveBuffers(rows)
-	alone := in.N < parallelRows
+	alone := in.N < parallelRows || s.valuesRead() < parallelValues
 	cores := s.runner.cores
 	cores.Enter()
 	defer cores.Leave()
@@ -199,6 +199,27 @@ func (s *stepper) runBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 		}
 	}
 	s.in, s.look, s.p = nil, nil, nil
+}
+
+// countsFromZero reports whether offsets is 0, 1, 2 and so on.
+func countsFromZero(offsets []int32) bool {
+	for i, at := range offsets {
+		if int(at) != i {
+			return false
+		}
+	}
+	return true
+}
+
+// valuesRead estimates the work of the batch, as the number of parameter values that its examples read.
+func (s *stepper) valuesRead() (n int) {
+	for t := range s.plan.Tables {
+		n += len(s.in.IDs) * s.plan.Tables[t].Dim
+	}
+	for _, dense := range s.p.Dense {
+		n += s.in.N * len(dense)
+	}
+	return n
 }
 
 // reserveBuffers sizes the buffers for blocks of at most n examples.
