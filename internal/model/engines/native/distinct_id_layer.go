@@ -235,12 +235,19 @@ func (s *stepper) copyGradientsByUnitGroup(sp exampleRange, g []float32) {
 	}
 }
 
+// clearsGradientsLate reports whether addPerIDFirstLayerGradients is the only writer of the gradients of the embeddings and of
+// their rows of the first layer's weight. It then clears them itself, so that they are still in the cache when it adds to them.
+func (s *stepper) clearsGradientsLate() bool { return s.deep != nil && s.deep.foldedForward }
+
 // addPerIDFirstLayerGradients adds the first layer's gradients, which were computed per distinct id, to the gradients of the layer's weight
 // and of the embedding table's rows.
 func (s *stepper) addPerIDFirstLayerGradients(d *engine.Deep, alone bool) {
 	rows := 0
 	for i := range s.folded {
 		rows += len(s.folded[i].rows)
+	}
+	if s.clearsGradientsLate() && s.block.lo == 0 {
+		clear(s.res.RowGrads[d.Table])
 	}
 	// Fields can run in parallel if they share no id, that is, if their distinct ids add up to those of the batch.
 	apart := s.block.count() == s.in.N && len(s.folded) == s.in.Fields && rows == len(s.look[d.Table].Unique)
@@ -253,6 +260,9 @@ func (s *stepper) addPerIDFirstLayerGradients(d *engine.Deep, alone bool) {
 func (s *stepper) addPerIDGradients(d *engine.Deep, at int) {
 	f, layer := &s.folded[at], d.Layers[0]
 	weight := s.res.DenseGrads[layer.Weight][at*d.Dim*layer.Out : (at+1)*d.Dim*layer.Out]
+	if s.clearsGradientsLate() && s.block.lo == 0 {
+		clear(weight)
+	}
 	for k := range s.deep.strips {
 		units := &s.deep.strips[k]
 		s.level.SpreadColumns(weight, f.weight[k*stripUnits*d.Dim:][:units.Len()*d.Dim], units)

@@ -343,14 +343,17 @@ func (s *stepper) planTasks() {
 	plan := s.plan
 	for t := range plan.Tables {
 		s.layouts = append(s.layouts, func(*goroutineScratch) {
-			if s.learn {
+			if s.learn && !(s.clearsGradientsLate() && t == plan.Deep.Table) {
 				clear(s.res.RowGrads[t])
 			}
 		})
 	}
 	s.layouts = append(s.layouts, func(*goroutineScratch) {
-		if s.learn {
-			for _, g := range s.res.DenseGrads {
+		for k, g := range s.res.DenseGrads {
+			if d := plan.Deep; s.clearsGradientsLate() && k == d.Layers[0].Weight {
+				g = g[len(d.Fields)*d.Dim*d.Layers[0].Out:]
+			}
+			if s.learn {
 				clear(g)
 			}
 		}
