@@ -73,10 +73,13 @@ func Log(x float64) float64 {
 // Log1p returns ln(1+x) for 0 ≤ x ≤ 1 within a few units in the last place, exact in the
 // limit of small x; NaN for NaN. Its bits are the same on every processor.
 func Log1p(x float64) float64 {
-	if x > 0.42 { // 1+x exceeds √2, so Log must reduce the range; rounding the sum is harmless here
+	if x > 1 {
 		return Log(1 + x)
 	}
-	return twiceAtanh(x / (2 + x))
+	// If 1+x exceeds √2, it is halved as in Log. Rounding the sum is harmless there.
+	large, f := x > 0.42, float64((1+x)/2)
+	m := twiceAtanh(Choose(large, f-1, x) / Choose(large, f+1, 2+x))
+	return Choose(large, ln2Hi+(m+ln2Lo), m)
 }
 
 // twiceAtanh returns 2·artanh(s) = 2(s + s³/3 + s⁵/5 + …) for |s| ≤ 0.1736, up to s²¹.

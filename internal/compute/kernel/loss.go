@@ -5,10 +5,16 @@ import "math"
 // Logistic returns 1/(1+e⁻ˣ).
 func Logistic(x float32) float32 {
 	e := Exp(-math.Abs(float64(x)))
-	if x < 0 {
-		return float32(e / (1 + e))
+	return float32(Choose(x < 0, e, 1) / (1 + e))
+}
+
+// Choose returns a if the condition holds, and b otherwise. It has no branch, so it suits conditions that the CPU cannot predict.
+func Choose(condition bool, a, b float64) float64 {
+	x, y := math.Float64bits(a), math.Float64bits(b)
+	if condition { // the compiler uses a conditional move only for integers
+		y = x
 	}
-	return float32(1 / (1 + e))
+	return math.Float64frombits(y)
 }
 
 // Sigmoid applies Logistic to each element: dst[i] = 1/(1+e^-x[i]). dst may be x.
@@ -28,13 +34,10 @@ func Softplus(x float32) float32 {
 // LogLoss returns the negative log-likelihood of label y in [0,1] under the logit x: ln(1+eˣ) - y·x. It is finite for
 // finite x. If y is 0 or 1, it keeps full relative precision even for tiny losses.
 func LogLoss(x, y float32) float32 {
-	switch y {
-	case 0:
-		return Softplus(x)
-	case 1:
-		return Softplus(-x)
-	}
 	v := float64(x)
+	if math.IsInf(v, 0) && (y == 0 || y == 1) {
+		return Softplus(x * (1 - 2*y))
+	}
 	return float32(max(v, 0) - float64(float64(y)*v) + Log1p(Exp(-math.Abs(v))))
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/compute/kernel"
 	"github.com/tidemill/tidemill/internal/compute/metric"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
@@ -162,24 +163,17 @@ func (s *State) addOutcome(t *MetricSums, o Outcome, weight float64, score int, 
 	t.Score += weight * float64(o.Score)
 	t.Label += weight * float64(o.Label)
 	t.LabelSq += weight * (float64(o.Label) * float64(o.Label))
-	if o.Correct {
-		t.Correct += weight
-	}
+	t.Correct += kernel.Choose(o.Correct, weight, 0)
 	if known {
 		t.NoChangeN += weight
-		if same {
-			t.NoChange += weight
-		}
+		t.NoChange += kernel.Choose(same, weight, 0)
 	}
 	if s.labelType == tidemill.Binary {
 		if t.Pos == nil {
 			t.Pos, t.Neg = make([]float64, bins), make([]float64, bins)
 		}
-		if o.Label >= 0.5 {
-			t.Pos[score] += weight
-		} else {
-			t.Neg[score] += weight
-		}
+		t.Pos[score] += kernel.Choose(o.Label >= 0.5, weight, 0)
+		t.Neg[score] += kernel.Choose(o.Label >= 0.5, 0, weight)
 	}
 }
 
