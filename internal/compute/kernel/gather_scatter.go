@@ -196,8 +196,8 @@ func (l Level) SumGroups(dst, src []float32, g *Groups, from, to, width int) {
 		begin = g.ends[from-1]
 	}
 	rows := g.rows[begin:g.ends[to-1]]
-	if width == 1 {
-		sumGroupsOneColumn(dst, src, rows)
+	if width == 1 && len(rows) == len(g.of) {
+		sumGroupsOneColumn(dst, src, g.of)
 		return
 	}
 	if l != Generic {
@@ -227,16 +227,14 @@ func (l Level) SumGroups(dst, src []float32, g *Groups, from, to, width int) {
 // zero.
 var negativeZero = math.Float32frombits(1 << 31)
 
-// sumGroupsOneColumn implements SumGroups for rows of one value, where vector instructions do not pay off.
-func sumGroupsOneColumn(dst, src []float32, rows []int32) {
+// sumGroupsOneColumn implements SumGroups for all groups and rows of one value, where vector instructions do not pay off. of
+// holds the group of each row.
+func sumGroupsOneColumn(dst, src []float32, of []int32) {
 	for k := range dst {
 		dst[k] = negativeZero
 	}
-	k := 0
-	for _, i := range rows {
-		last := i >> 31 // The mask is all ones for a group's last row, and otherwise 0. It avoids an unpredictable branch.
-		dst[k] += src[i^last]
-		k -= int(last)
+	for i, k := range of {
+		dst[k] += src[i]
 	}
 }
 
