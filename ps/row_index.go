@@ -1,6 +1,7 @@
 package ps
 
 import (
+	"math"
 	"math/bits"
 	"sync"
 	"unsafe"
@@ -198,16 +199,14 @@ func (x *rowIndex) grow(c *rowStore, number uint32) {
 	old := segmentBuckets(&x.dir[s.low])
 	moved, _ := movings.Get().(*rehashBuffer)
 	defer movings.Put(moved)
-	rows, hashes := moved.collect(c, old)
-	x.maxMoved = max(x.maxMoved, len(rows))
+	moved.collect(c, old)
+	x.maxMoved = max(x.maxMoved, len(moved.rows))
 	m := 2 * len(old)
 	// Grow instead of splitting if the segment is small, or far deeper than the table's size explains. In that case the
 	// ids were crafted to share hash bits, and a split would not separate them.
 	if m <= segmentLines || int(s.depth) >= bits.Len(uint(c.n/segmentLines))+4 {
 		in := make([]indexBucket, m)
-		for i, row := range rows {
-			insertInBuckets(in, hashes[i], row)
-		}
+		moved.distribute([2][]indexBucket{in}, 0)
 		x.updateDirectory(number, in)
 		return
 	}
@@ -218,26 +217,16 @@ func (x *rowIndex) grow(c *rowStore, number uint32) {
 	bit := uint32(1) << s.depth
 	s.depth++
 	other := indexSegment{depth: s.depth, low: s.low | bit}
-	s.n = 0
-	for _, h := range hashes {
-		if uint32(h)&bit == 0 {
-			s.n++
-		} else {
-			other.n++
-		}
+	for _, h := range moved.hashes {
+		other.n += int32(bits.OnesCount32(uint32(h) & bit))
 	}
+	s.n -= other.n
 	x.segments = append(x.segments, other)
 	s = &x.segments[number]
 	pair := [2][]indexBucket{make([]indexBucket, max(segmentLines, bucketCountFor(s.n))), make([]indexBucket, max(segmentLines, bucketCountFor(other.n)))}
 	hugepage.Advise(pair[0])
 	hugepage.Advise(pair[1])
-	for i, row := range rows {
-		half := 0
-		if uint32(hashes[i])&bit != 0 {
-			half = 1
-		}
-		insertInBuckets(pair[half], hashes[i], row)
-	}
+	moved.distribute(pair, bit)
 	x.updateDirectory(number, pair[0])
 	x.updateDirectory(uint32(len(x.segments)-1), pair[1])
 }
@@ -250,35 +239,48 @@ func bucketCountFor(n int32) int { return int(n)*10/(lineSlots*7) + 1 }
 type rehashBuffer struct {
 	rows   []uint32
 	hashes []uint64
+	used   []uint8 // number of entries in bucket i of new segment h, at index 2i+h
 }
 
 var movings = sync.Pool{New: func() any { return new(rehashBuffer) }}
 
-// collect returns the rows in the given index buckets and the hashes of their ids. The results use m's buffers.
-func (m *rehashBuffer) collect(c *rowStore, in []indexBucket) (rows []uint32, hashes []uint64) {
-	rows, hashes = m.rows[:0], m.hashes[:0]
+// collect lists the rows in the given index buckets, and the hashes of their ids.
+func (m *rehashBuffer) collect(c *rowStore, in []indexBucket) {
+	rows, n := resizeSlice(m.rows, len(in)*lineSlots), 0
 	for i := range in {
 		l := &in[i]
-		for e := range lineSlots {
-			if l.tag(e) != 0 {
-				rows = append(rows, l.Rows[e])
-			}
+		for e, row := range &l.Rows {
+			rows[n] = row
+			n += (int(l.tag(e)) + 255) >> 8 // counts the entry unless it is free, without an unpredictable branch
 		}
 	}
-	// The ids are scattered in memory, so prefetch them in blocks.
-	var cell [blockRows]unsafe.Pointer
-	for from := 0; from < len(rows); from += blockRows {
-		part := rows[from:min(len(rows), from+blockRows)]
-		for i, row := range part {
-			cell[i] = c.address(int(row))
-		}
-		kernel.Prefetch(cell[:len(part)], 1)
-		for _, row := range part {
-			hashes = append(hashes, tidemill.Mix(c.id(int(row))))
-		}
+	m.rows, m.hashes = rows[:n], resizeSlice(m.hashes, n)
+	// The ids are scattered in memory. This loop is short, so that the processor waits for many of them at once.
+	cells, hashes := c.Cells, m.hashes
+	for i, row := range m.rows {
+		hashes[i] = idAt(cells.RowAddress(int(row)))
 	}
-	m.rows, m.hashes = rows, hashes
-	return rows, hashes
+	for i, id := range hashes {
+		hashes[i] = tidemill.Mix(id)
+	}
+}
+
+// distribute inserts the collected rows into empty segments: into to[1] if their hash has the given bit, and otherwise into to[0].
+// It counts the entries of each bucket, which is faster than searching for a free one.
+func (m *rehashBuffer) distribute(to [2][]indexBucket, bit uint32) {
+	m.used = resizeSlice(m.used, 2*max(len(to[0]), len(to[1])))
+	clear(m.used)
+	for k, hash := range m.hashes {
+		half := int((uint64(uint32(hash)&bit) + math.MaxUint32) >> 32)
+		in := to[half]
+		i := firstBucket(in, hash)
+		for m.used[2*i+half] == lineSlots {
+			in[i].Tags[1] += 1 << 32
+			i = (i + 1) % len(in)
+		}
+		in[i].set(int(m.used[2*i+half]), hashTag(hash), m.rows[k])
+		m.used[2*i+half]++
+	}
 }
 
 // updateDirectory makes the directory entries of an index segment point to the given buckets.
