@@ -1,7 +1,6 @@
 package ps
 
 import (
-	"runtime"
 	"slices"
 	"sort"
 	"sync"
@@ -11,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/system/cores"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -75,8 +75,8 @@ func splitTableIDs(to []parallelIDRanges, tables [][]uint64, v int, written bool
 
 func (s *parallelIDRanges) split(ids []uint64, v int, written bool) {
 	s.n, s.cuts[1] = 1, len(ids)
-	most := min(maxShares, len(ids)/shareRows, sharesEach*runtime.GOMAXPROCS(0))
-	if most < 2 || v < 2 || runtime.GOMAXPROCS(0) == 1 {
+	most := min(maxShares, len(ids)/shareRows, sharesEach*cores.Count())
+	if most < 2 || v < 2 || cores.Count() == 1 {
 		return
 	}
 	if written && !isSortedByShard(ids, v) {
@@ -112,7 +112,7 @@ func isSortedByShard(ids []uint64, v int) bool {
 // scheduled. A panic in f is raised again in the caller. The task group is published in shared, so that other
 // goroutines can help.
 func parallelFor(shared *atomic.Pointer[taskGroup], n int, f func(i int)) {
-	helpers := min(n, runtime.GOMAXPROCS(0)) - 1
+	helpers := min(n, cores.Count()) - 1
 	if helpers < 1 {
 		for i := range n {
 			f(i)

@@ -1,9 +1,10 @@
 package engine
 
 import (
-	"runtime"
 	"sync"
 	"sync/atomic"
+
+	"github.com/tidemill/tidemill/internal/system/cores"
 )
 
 // cachedValues is the number of parameter values up to which a round's rows stay in one core's cache from the pull to the push.
@@ -12,7 +13,7 @@ const cachedValues = 1 << 15
 // WorthSharing reports whether a round that reads and updates the given number of parameter values should use several cores.
 // Sharing a small round costs processor time, because its rows move between caches. That shortens the round only if a core is
 // free besides the two that train and read ahead.
-func WorthSharing(values int) bool { return values >= cachedValues || runtime.GOMAXPROCS(0) > 2 }
+func WorthSharing(values int) bool { return values >= cachedValues || cores.Count() > 2 }
 
 // Cores is a budget of processor cores shared by the steppers of a process, so that together they do not use more
 // goroutines than there are cores. A stepper counts its own core while it computes, and borrows idle ones. Results do
