@@ -83,7 +83,7 @@ func newPreparedBatch(ps, tables, pages int) *preparedBatch {
 	p := &preparedBatch{requested: make([]rowIDsForServer, ps), batchWindowPages: newBatchWindowPages(ps, tables, pages)}
 	p.in = &p.own
 	for i := range p.requested {
-		p.requested[i] = rowIDsForServer{make([][]uint64, tables), make([][]int32, tables)}
+		p.requested[i] = newRowIDsForServer(tables)
 	}
 	return p
 }

@@ -22,7 +22,16 @@ import (
 // rowIDsForServer lists the rows of each table that are pulled from or pushed to one parameter server.
 type rowIDsForServer struct {
 	ids [][]uint64
-	at  [][]int32 // for each table, the position of each id in Lookup.Unique; unused if there is one server
+	// spans holds, for each table, the positions of those ids in the list of all servers' ids. That list is usually sorted by
+	// shard, so the spans are few. They are unused if there is one server.
+	spans [][]idSpan
+}
+
+// idSpan is the range [from, end) of a list of ids.
+type idSpan struct{ from, end int }
+
+func newRowIDsForServer(tables int) rowIDsForServer {
+	return rowIDsForServer{make([][]uint64, tables), make([][]idSpan, tables)}
 }
 
 // serverRequestsAndReply holds the requests and the reply for one parameter server.
@@ -45,13 +54,17 @@ func (b *batchProcessor) splitByServer(asks []rowIDsForServer, t int, ids []uint
 		return
 	}
 	for i := range asks {
-		asks[i].ids[t], asks[i].at[t] = asks[i].ids[t][:0], asks[i].at[t][:0]
+		asks[i].ids[t], asks[i].spans[t] = asks[i].ids[t][:0], asks[i].spans[t][:0]
 	}
-	v := len(b.shards)
-	for k, id := range ids {
-		p := &asks[b.shards[tidemill.ShardOf(id, v)]]
-		p.ids[t] = append(p.ids[t], id)
-		p.at[t] = append(p.at[t], int32(k))
+	owners := b.shards
+	for from := 0; from < len(ids); {
+		owner, end := owners[tidemill.ShardOf(ids[from], len(owners))], from+1
+		for end < len(ids) && owners[tidemill.ShardOf(ids[end], len(owners))] == owner {
+			end++
+		}
+		p := &asks[owner]
+		p.ids[t], p.spans[t] = append(p.ids[t], ids[from:end]...), append(p.spans[t], idSpan{from, end})
+		from = end
 	}
 }
 
@@ -211,12 +224,12 @@ func (b *batchProcessor) assembleTableRows(dst []float32, asks []rowIDsForServer
 	}
 	dst = growFloats(dst, n*dim)
 	for i := range b.peers {
-		got, at := b.peers[i].reply.Rows[t], asks[i].at[t]
-		if len(got) != len(at)*dim {
-			return dst, wrong(got, len(at))
+		got := b.peers[i].reply.Rows[t]
+		if asked := len(asks[i].ids[t]); len(got) != asked*dim {
+			return dst, wrong(got, asked)
 		}
-		for k, at := range at {
-			copy(dst[int(at)*dim:(int(at)+1)*dim], got[k*dim:(k+1)*dim])
+		for _, s := range asks[i].spans[t] {
+			got = got[copy(dst[s.from*dim:s.end*dim], got):]
 		}
 	}
 	return dst, nil
@@ -232,9 +245,10 @@ func (b *batchProcessor) splitGradient() {
 				continue
 			}
 			dim := b.m.Layout.Tables[t].Dim
-			at := b.requested[i].at[t]
-			p.grads[t] = engine.Sized(p.grads[t], len(at)*dim)
-			copyRowsAt(p.grads[t], b.result.RowGrads[t], at, dim)
+			p.grads[t] = p.grads[t][:0]
+			for _, s := range b.requested[i].spans[t] {
+				p.grads[t] = append(p.grads[t], b.result.RowGrads[t][s.from*dim:s.end*dim]...)
+			}
 		}
 		p.push = wire.PushRequest{
 			Header: b.requestHeader(), Range: b.cur.Range, Floor: b.cur.Range.First, Members: b.cur.Members,

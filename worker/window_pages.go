@@ -31,8 +31,8 @@ type batchWindowPages struct {
 func newBatchWindowPages(ps, tables, pages int) batchWindowPages {
 	g := batchWindowPages{reads: make([]rowIDsForServer, ps), writes: make([]rowIDsForServer, ps), ids: make([][]uint64, pages)}
 	for i := range ps {
-		g.reads[i] = rowIDsForServer{make([][]uint64, tables), make([][]int32, tables)}
-		g.writes[i] = rowIDsForServer{make([][]uint64, tables), make([][]int32, tables)}
+		g.reads[i] = newRowIDsForServer(tables)
+		g.writes[i] = newRowIDsForServer(tables)
 	}
 	return g
 }
@@ -142,8 +142,10 @@ func (b *batchProcessor) computeWindows() error {
 				}
 			} else {
 				g = b.peers[i].grads[t][:0]
-				for _, n := range b.writes[i].at[t] {
-					g = append(g, b.pages[k][int(written[n])*dim:][:dim]...)
+				for _, s := range b.writes[i].spans[t] {
+					for _, at := range written[s.from:s.end] {
+						g = append(g, b.pages[k][int(at)*dim:][:dim]...)
+					}
 				}
 			}
 			b.peers[i].grads[t] = g
