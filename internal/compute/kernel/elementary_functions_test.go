@@ -113,3 +113,28 @@ func TestSoftmax32(t *testing.T) {
 		t.Errorf("a NaN was lost: %v", nan)
 	}
 }
+
+// LogLoss and Log1p avoid branches, but have the bits of the plain formulas for each case.
+func TestCasesWithoutBranches(t *testing.T) {
+	for i := range 20001 {
+		x := float64(i) / 20000
+		want := twiceAtanh(x / (2 + x))
+		if x > 0.42 {
+			want = Log(1 + x)
+		}
+		if got := Log1p(x); got != want {
+			t.Fatalf("Log1p(%v) = %v, want %v", x, got, want)
+		}
+	}
+	logits := []float32{0, math.MaxFloat32, float32(math.Inf(1))}
+	for x := float32(1e-30); x < 1e4; x *= 1.01 {
+		logits = append(logits, x)
+	}
+	for _, x := range logits {
+		for _, x := range []float32{x, -x} {
+			if LogLoss(x, 0) != Softplus(x) || LogLoss(x, 1) != Softplus(-x) {
+				t.Fatalf("logit %v has the losses %v and %v, want %v and %v", x, LogLoss(x, 0), LogLoss(x, 1), Softplus(x), Softplus(-x))
+			}
+		}
+	}
+}

@@ -3,6 +3,7 @@ package native_test
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -176,6 +177,45 @@ func TestStripsLoseNothing(t *testing.T) {
 			same(t, "gradient of a tensor", got.DenseGrads[i], want.DenseGrads[i])
 			if t.Failed() {
 				return
+			}
+		}
+	}
+}
+
+// A folded layer clears its gradients itself. Nothing of an earlier batch may remain in them, even if the batch is empty, and
+// a batch of several blocks must keep the sums of all of them.
+func TestFoldedGradientsStartAtZero(t *testing.T) {
+	const fields, width = 3, 2
+	for _, a := range []tidemill.Architecture{{Kind: tidemill.WideDeep}, {Kind: tidemill.DeepFM}, {Kind: tidemill.DeepFM, Precision: tidemill.BFloat16}} {
+		m := compileDeep(t, a, fields, width, kernel.Best())
+		used := m.NewStepper()
+		for _, n := range []int{300, 0, 300, 8192 + 4096} {
+			in, _, _ := batch(m, n, fields, width)
+			for j := range in.IDs {
+				in.IDs[j] = tidemill.Mix(uint64(j%fields)<<32 | in.IDs[j]%30)
+			}
+			look := engine.Lookups(nil, new(engine.Scratch), in, m)
+			p := initial(m, look)
+			gradients := func(s engine.Stepper) [][]float32 {
+				res := s.Step(in, look, p)
+				return slices.Concat(res.RowGrads, res.DenseGrads)
+			}
+			got := gradients(used)
+			for i, want := range gradients(m.NewStepper()) {
+				same(t, "gradient of a used stepper", got[i], want)
+			}
+			if a.Precision == tidemill.BFloat16 {
+				continue
+			}
+			in.Values = slices.Repeat([]float32{1}, len(in.IDs)) // prevents folding
+			for i, want := range gradients(m.NewStepper()) {
+				var length, distance float64
+				for k, v := range want {
+					length, distance = math.Hypot(length, float64(v)), math.Hypot(distance, float64(got[i][k]-v))
+				}
+				if distance > 0.01*length {
+					t.Errorf("%s, %d examples: gradient %d of length %v differs by %v without folding", a.Kind, n, i, length, distance)
+				}
 			}
 		}
 	}
