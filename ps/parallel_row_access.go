@@ -1,7 +1,6 @@
 package ps
 
 import (
-	"runtime"
 	"slices"
 	"sort"
 	"sync"
@@ -9,6 +8,9 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/system/cores"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -33,6 +35,33 @@ type parallelIDRanges struct {
 	cuts [maxShares + 1]int
 }
 
+// jobShape holds the sizes that a request needs to split its ids before it takes the job's lock.
+type jobShape struct {
+	shards int
+	model  *model.Model
+}
+
+// values returns the number of values in the rows of the given ids and in the dense tensors.
+func (s *jobShape) values(tables [][]uint64) (n int) {
+	l := &s.model.Layout
+	for t := range min(len(tables), len(l.Tables)) {
+		n += len(tables[t]) * l.Tables[t].Dim
+	}
+	for k := range l.Tensors {
+		n += l.Tensors[k].Len()
+	}
+	return n
+}
+
+// splitRequest is splitTableIDs for a request to the job. It leaves the ids whole if the request is not worth sharing.
+func (j *job) splitRequest(to []parallelIDRanges, tables [][]uint64, written bool) []parallelIDRanges {
+	v := 1
+	if s := j.shape.Load(); s != nil && engine.WorthSharing(s.values(tables)) {
+		v = s.shards
+	}
+	return splitTableIDs(to, tables, v, written)
+}
+
 // splitTableIDs splits each table's ids into ranges for parallel processing, and appends the result for each table to its first
 // argument. v is the job's number of shards, and the argument written is true if the rows will be updated. It may scan
 // all ids, so call it before taking the job's lock.
@@ -46,8 +75,8 @@ func splitTableIDs(to []parallelIDRanges, tables [][]uint64, v int, written bool
 
 func (s *parallelIDRanges) split(ids []uint64, v int, written bool) {
 	s.n, s.cuts[1] = 1, len(ids)
-	most := min(maxShares, len(ids)/shareRows, sharesEach*runtime.GOMAXPROCS(0))
-	if most < 2 || runtime.GOMAXPROCS(0) == 1 {
+	most := min(maxShares, len(ids)/shareRows, sharesEach*cores.Count())
+	if most < 2 || v < 2 || cores.Count() == 1 {
 		return
 	}
 	if written && !isSortedByShard(ids, v) {
@@ -83,7 +112,7 @@ func isSortedByShard(ids []uint64, v int) bool {
 // scheduled. A panic in f is raised again in the caller. The task group is published in shared, so that other
 // goroutines can help.
 func parallelFor(shared *atomic.Pointer[taskGroup], n int, f func(i int)) {
-	helpers := min(n, runtime.GOMAXPROCS(0)) - 1
+	helpers := min(n, cores.Count()) - 1
 	if helpers < 1 {
 		for i := range n {
 			f(i)
