@@ -39,12 +39,20 @@ func expiryScanStepsAfter(every, examples int64) int64 {
 // removeRarelyUsedRows calls table.removeRarelyUsedRows on table t of each shard. All shards have the same schedule, so a batch
 // with which nothing becomes due visits only one.
 func (j *job) removeRarelyUsedRows(t int, before, k int64) {
-	if len(j.owned) == 0 || !j.owned[0].tables[t].hasExpiryWork(before, k) {
+	if len(j.owned) == 0 || !j.owned[0].tables[t].hasExpiryWork(before, k) || j.endsBeforeAnyExpiry(t, before+k) {
 		return
 	}
 	for _, s := range j.owned {
 		s.tables[t].removeRarelyUsedRows(before, k)
 	}
+}
+
+// endsBeforeAnyExpiry reports whether a job that has trained the given number of examples ends during the first pass over table t.
+// That pass removes nothing, and would only mark every row as changed.
+func (j *job) endsBeforeAnyExpiry(t int, examples int64) bool {
+	s, tab := j.model.Spec, j.owned[0].tables[t]
+	return s != nil && s.Architecture.Kind == tidemill.Auto && s.Train.End != nil && !tab.hasFadingCounts() &&
+		max(examples, s.Train.End.Rows()) <= tab.layout.Expire.Every
 }
 
 // hasExpiryWork reports whether removeRarelyUsedRows may change the table.

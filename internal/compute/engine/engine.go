@@ -98,6 +98,9 @@ type Result struct {
 	// only on the batch. Dropout applies only to the gradients; Predictions and Losses are computed with all units.
 	RowGrads   [][]float32
 	DenseGrads [][]float32
+	// Omitted[t] marks the rows of RowGrads[t] that are all 0 and are not pushed, so that their ids get no table row. It may have
+	// fewer entries than there are tables.
+	Omitted [][]bool
 	// Moving marks the entries of DenseGrads that are not gradients but the batch's contribution to a moving statistic
 	// (Exported.Momentum). It is nil if there are none.
 	Moving []bool

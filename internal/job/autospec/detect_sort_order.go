@@ -73,10 +73,20 @@ func (o *SortDetector) Add(rec arrow.RecordBatch) {
 		if m.kind == other || m.kind == list || m.kind != columnKindOfArrowType(f.Type) {
 			continue
 		}
+		if m.name != o.label && m.isPlainlyUnsorted(o.rows) {
+			continue
+		}
 		o.addColumn(m, rec.Column(k))
 		// the strings must not keep pointing into the record's memory
 		m.s, m.mostText, m.majorityText = strings.Clone(m.s), strings.Clone(m.mostText), strings.Clone(m.majorityText)
 	}
+}
+
+// isPlainlyUnsorted reports whether the column holds no times, and has several times as many steps in each direction as a sorted column
+// may have in a table with the given number of rows. Its further values matter only once the table has grown.
+func (m *columnSortStats) isPlainlyUnsorted(rows int) bool {
+	const leastSteps, margin = 1000, 5
+	return float64(min(m.falls, m.rises)) > max(leastSteps, margin*maxUnsorted*float64(rows)) && !m.isTimeColumn()
 }
 
 // addColumn updates the statistics of a column with its next values.

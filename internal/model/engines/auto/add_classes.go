@@ -44,6 +44,7 @@ func (m *Model) AddClasses(state, recent []byte, was int) (engine.StateWithTrain
 	if err != nil {
 		return nil, err
 	}
+	l.wakeEverything()
 	fresh := newLearnedState(p)
 	l.plan, l.heads, l.classes = p, append(l.heads, fresh.heads[was:]...), append(l.classes, fresh.classes[was:]...)
 	for k := was; k < p.classes; k++ {

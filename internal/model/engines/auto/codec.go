@@ -19,7 +19,9 @@ type codec struct {
 	// restarted is true if the format records when each column's statistics were reset (column_reset.go). A writer sets it
 	// before it calls paramLayout.encodeOrDecodeFormat.
 	restarted bool
-	err       error
+	// reviewed is true if the format includes the fields for sleeping parts (sleeping_parts.go). A writer sets it likewise.
+	reviewed bool
+	err      error
 }
 
 func corruptError(what string) error { return fmt.Errorf("auto: %s: %w", what, tidemill.ErrCorrupt) }

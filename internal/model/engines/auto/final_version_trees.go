@@ -12,7 +12,7 @@ func (l *learnedState) markPartitionEnded() {
 		l.advanceLabelDelayEpoch()
 	}
 	s.ended = 0
-	if s.steps == 0 && s.seen < s.due { // too few rows to grow any trees
+	if s.steps == 0 && s.seen < s.due || l.sleep.trees { // too few rows to grow any trees, or trees gain nothing
 		return
 	}
 	if s.growth != nil {

@@ -75,6 +75,7 @@ func (l *learnedState) resetJobAge() {
 		s.rise.excess = 0
 		return
 	}
+	l.wakeEverything()
 	s.rise, s.born, l.born = lossRiseDetector{}, s.seen-youngRows, l.rows-youngRows
 	s.due, s.paid = s.seen+youngRows/8, max(s.paid, s.seen)+renewEvery
 	s.steps += s.steps % 2 // the next build grows new trees instead of refitting leaves

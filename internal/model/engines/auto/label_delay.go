@@ -98,6 +98,7 @@ func (s *stepper) toEpochSumGradients() {
 
 // addOrRemoveLabelDelay converts the state to plan p, which adds a label delay to the current plan or removes it.
 func (l *learnedState) addOrRemoveLabelDelay(p *paramLayout) {
+	l.wakeEverything()
 	l.plan, l.epoch, l.epochs = p, 0, labelDelayEpochProgress{began: l.rows}
 	l.schedule = newTreeSchedule(p)
 	l.postponeTrees()

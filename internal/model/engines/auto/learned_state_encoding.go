@@ -33,6 +33,9 @@ func (l *learnedState) encodeOrDecode(c *codec) {
 	if c.aged {
 		c.int64(&l.born)
 	}
+	if l.sleep.begun {
+		l.review.encodeOrDecode(l.plan, c)
+	}
 }
 
 // Every encoded state and delta begins with one of these format numbers. Their names show what they add. "Grown"
@@ -64,6 +67,8 @@ const (
 
 	formatNearSteps = 17 // begins the corrections for near steps and the shares of zeros, which format 14 follows
 	formatNearDelta = 18 // takes the place of format 15 in a job that has them
+
+	formatSleep = 19 // precedes the other format numbers of a state or delta whose job reviews its parts (sleeping_parts.go)
 )
 
 // formatNumberWithJobAge returns the variant of a format number that also stores the job's age (job_age_reset.go), or the same number if there is
@@ -94,6 +99,7 @@ func formatNumberWithResets(format uint64) uint64 {
 
 // encodeOrDecodeFormat reads or writes the format number, and records in c which optional fields follow.
 func (p *paramLayout) encodeOrDecodeFormat(c *codec, format uint64) {
+	c.reviewed = c.beginsOptionalPart(formatSleep, c.reviewed)
 	if format == formatState && p.seconds > 0 {
 		prefix := uint64(formatSecondAverages)
 		c.word(&prefix)
@@ -122,7 +128,7 @@ func (p *paramLayout) encodeOrDecodeFormat(c *codec, format uint64) {
 
 // AppendBinary implements engine.Learned.
 func (l *learnedState) AppendBinary(dst []byte) ([]byte, error) {
-	c := codec{data: dst, writing: true, restarted: l.restarts != nil}
+	c := codec{data: dst, writing: true, restarted: l.restarts != nil, reviewed: l.sleep.begun}
 	l.encodeOrDecodeErrorHistograms(&c)
 	l.plan.encodeOrDecodeFormat(&c, formatState)
 	l.encodeOrDecode(&c)
@@ -137,7 +143,7 @@ func (l *learnedState) Frozen() uint64 { return l.grown.number }
 
 // AppendPublicSince implements engine.PartlyFrozenState.
 func (l *learnedState) AppendPublicSince(dst []byte, known uint64) ([]byte, error) {
-	c := codec{data: dst, writing: true, restarted: l.restarts != nil}
+	c := codec{data: dst, writing: true, restarted: l.restarts != nil, reviewed: l.sleep.begun}
 	l.encodeOrDecodeErrorHistograms(&c)
 	l.plan.encodeOrDecodeFormat(&c, formatState)
 	l.stateForSteppers.encodeOrDecode(&c, known)
@@ -193,6 +199,7 @@ func decodeLearnedState(p *paramLayout, data []byte) (*learnedState, error) {
 func decodeLearners(p *paramLayout, data []byte) (*learnedState, error) {
 	var format uint64
 	peek, seconds := codec{data: data}, 0
+	peek.beginsOptionalPart(formatSleep, false)
 	peek.word(&format)
 	if format == formatSecondAverages {
 		seconds = p.groups

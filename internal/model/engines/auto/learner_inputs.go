@@ -56,6 +56,7 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	s.treeCodes = resizeSlice(s.treeCodes, in.N*len(p.treeGroups))
 	salts, rowCodes, mixes, n := s.salts, s.codes, s.mixes, 0
 	offsets[0] = 0
+	asleep := v.sleep.copies
 	for i := range in.N {
 		ends, row, places := offsets[1+i*fields:][:fields], in.Dense[i*p.numbers:][:p.numbers], s.places[i*p.numbers:][:p.numbers]
 		countEdgesBelow(s.counts, v.edges, row)
@@ -71,7 +72,9 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 			c, own := p.numbers+g, in.IDs[starts[g]:starts[g+1]]
 			if len(own) == 1 {
 				rowCodes[c], ids[n] = own[0], own[0]^salts[c]
-				n++
+				if asleep == nil || !asleep[g] {
+					n++
+				}
 				ends[c] = int32(n)
 				continue
 			}

@@ -14,8 +14,8 @@ const pruneLoss = 0.005
 func isPairPruned(pair [2]int32) bool { return pair[0] == pair[1] }
 
 // pruneColumnPairs drops pairs by backward elimination. Removing an input with weight w and variance P from the pairs learner
-// would have raised its total loss by w²/2P, after refitting the other weights.
-func (l *learnedState) pruneColumnPairs() {
+// would have raised its total loss by w²/2P, after refitting the other weights. share is the fraction of the loss that may be given up.
+func (l *learnedState) pruneColumnPairs(share float64) {
 	allowed := 0.0
 	for k := range l.classes {
 		loss := l.schedule.correlations[k].squares / correlationRows / 2
@@ -24,7 +24,7 @@ func (l *learnedState) pruneColumnPairs() {
 			// possible ratio.
 			loss *= 8 * math.Ln2
 		}
-		allowed += pruneLoss * loss * float64(l.rows-l.born)
+		allowed += share * loss * float64(l.rows-l.born)
 	}
 	for {
 		weakest, least := -1, allowed

@@ -37,6 +37,7 @@ func (s *stepper) fillSecondAverages(h *classFittedWeights, in *engine.Inputs, i
 // addOrRemoveSecondAverages converts the state to plan p, which adds the second averages to the current plan or removes them.
 // New inputs start with the weight 0, so predictions do not change.
 func (l *learnedState) addOrRemoveSecondAverages(p *paramLayout) {
+	l.wakeEverything()
 	was := l.plan.inputs
 	l.plan, l.scratch = p, make([]float64, max(was, p.inputs, headSize))
 	for k := range l.classes {

@@ -26,6 +26,7 @@ type stateForSteppers struct {
 	// restarts holds the row count at which each column, and then each pair, last restarted, or 0. It is nil until the
 	// first restart (column_reset.go).
 	restarts []int64
+	sleep    sleepState
 	errors   *errorHistograms   // nil if the job has no quantiles
 	blend    forecastBlendState // used only with series
 	// past holds the weights of the base learners named slow and pairs as they were when the epoch began; nil without series.
@@ -93,6 +94,7 @@ func newEnsemble(n int) newtonSolver {
 // encodeOrDecode reads or writes the view. Writing omits the trees if the reader already has them, which is the case if the
 // argument known equals their fingerprint.
 func (v *stateForSteppers) encodeOrDecode(c *codec, known uint64) {
+	v.sleep.encodeOrDecode(v.plan, c)
 	c.int64(&v.rows)
 	c.int64(&v.perRowUntil)
 	c.float(&v.weight)

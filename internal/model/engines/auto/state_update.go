@@ -11,6 +11,7 @@ type stateUpdate struct {
 	labels  []float32          // label of each row
 	weights []float64          // weight of each row, relative to the average row
 	gains   []float64          // loss that each column's label average saves on its own; empty once the column pairs are final
+	rare    []float64          // two sums for each sparse field (addRareValueSums); empty in a young job
 	codes   []uint32           // category codes of the fields that the trees use, [rows × treeGroups]
 	heads   []classStateUpdate // the update for each class; not encoded if the regression had seen no label yet
 
@@ -59,6 +60,11 @@ func (s *sums) encodeOrDecode(c *codec, rows, n int) {
 const mostRows = 1 << 20
 
 func (d *stateUpdate) encodeOrDecode(p *paramLayout, c *codec) {
+	if c.reviewed {
+		c.resizedFloats(&d.rare, 2*p.groups)
+	} else {
+		d.rare = d.rare[:0]
+	}
 	c.boundedCount(&d.rows, mostRows)
 	c.flag(&d.unset)
 	c.int64(&d.choice)

@@ -24,6 +24,8 @@ type stepper struct {
 	slots     []int                  // the current row's slots in the groupNoise
 	averages  []float64              // label average of each distinct id
 	seconds   []float64              // second label average of each distinct id
+	rareSums  []float64              // sum of the residuals of each distinct id, or 0 if it is not rare
+	omitted   []bool                 // true for each distinct id that gets no row
 	x         []float64              // inputs of the slow learner, [N × inputs]
 	alone     []float64              // label average of each column, [N × columns]
 	z         []float64              // inputs of the pairs learner, [N × headSize]
@@ -111,7 +113,7 @@ func (s *stepper) scoreTrees(k int, in *engine.Inputs) {
 		}
 	}
 	f := s.view.grown.forClass(k)
-	if f == nil {
+	if f == nil || s.view.sleep.skipsTrees() {
 		return
 	}
 	s.treeRow, s.rowLeaves = resizeSlice(s.treeRow, p.treeInputCount()), resizeSlice(s.rowLeaves, f.trees())

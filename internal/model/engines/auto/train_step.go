@@ -37,6 +37,7 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 		s.addLossSavedPerColumn(k, in)
 		s.accumulateSolverSums(k, in)
 		s.addPairResiduals(k, in, look)
+		s.addRareValueSums(k, in, look, params)
 		if p.forecasts == 0 {
 			s.networkGradients(k, in, params)
 		}
@@ -44,9 +45,10 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 	if p.hasLabelDelay() {
 		s.toEpochSumGradients()
 	}
+	s.thinCounts(in, look, pulled)
 	s.scoresToPredictions(in.N)
 	s.computeLosses(in.Labels)
-	c := codec{data: s.res.Delta[:0], writing: true}
+	c := codec{data: s.res.Delta[:0], writing: true, reviewed: s.view.sleep.begun}
 	p.encodeOrDecodeFormat(&c, formatDelta)
 	d.encodeOrDecode(p, &c)
 	s.res.Delta = c.data
@@ -85,6 +87,10 @@ func (s *stepper) beginStateUpdate(in *engine.Inputs) {
 	if v.rows < max(gainRows, v.gather) {
 		d.gains = resizeSlice(d.gains, p.columns)
 		clear(d.gains)
+	}
+	if d.rare = d.rare[:0]; v.sleep.begun {
+		d.rare = resizeSlice(d.rare, 2*p.groups)
+		clear(d.rare)
 	}
 	for len(d.heads) < p.classes {
 		d.heads = append(d.heads, classStateUpdate{})

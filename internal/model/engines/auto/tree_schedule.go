@@ -72,7 +72,7 @@ func (s *treeSchedule) activationDelayRows() int {
 // startDueTrees starts building trees in the background if a build is due.
 func (l *learnedState) startDueTrees() {
 	s := &l.schedule
-	if s.begun == 0 && s.seen >= s.due {
+	if s.begun == 0 && s.seen >= s.due && !l.sleep.trees {
 		s.begun = s.seen
 	}
 	if s.begun == 0 || s.growth != nil {
@@ -110,7 +110,7 @@ func (l *learnedState) activateForests(forests []forest, relearn bool) {
 		if len(forests[k].leaves) == 0 {
 			continue
 		}
-		if first := l.grown.forClass(k) == nil; first || relearn {
+		if first := l.grown.forClass(k) == nil; (first || relearn) && !l.sleep.trees {
 			l.heads[k].now.prepareForTrees(first, boosted+1)
 			l.classes[k].served.prepareForTrees(first, boosted)
 		}

@@ -1,0 +1,185 @@
+package auto
+
+import (
+	"math"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
+)
+
+// Two rules change how a job with independent rows counts (sleeping_parts.go).
+//
+// Most rows of the table values belong to values that occur once, and each is stored, written to snapshots and copied into versions.
+// If the averages of a field's rare values predict almost nothing, the field is thinned: a value without a row gets one only
+// in one of admitOneIn batches, or when it occurs twice in a batch.
+//
+// A frequent value's average rests on a few thousand rows (memory), and the noise of dozens of such averages adds up. If the
+// label delay is forever and the stream is steady, a row that has reached its memory therefore counts new rows less, which lengthens
+// that memory. The stream is steady while these averages are not much further from the recent labels than their noise explains.
+
+const (
+	rareRows = 8 // maximum count of a rare value
+	// A field is thinned if the averages of its rare values, by themselves, save less than this share of the loss.
+	thinLoss   = 0.0003
+	admitOneIn = 8
+	// rareSampleFactor is about the factor by which thinning lowers the number of rare values that have a row.
+	rareSampleFactor = 4
+	longerMemory     = 4
+	// steadyError is the largest mean squared error of frequent values' averages in a steady stream. Noise alone gives 1/(2·memory).
+	steadyError = 0.9 / memory
+)
+
+// addRareValueSums adds two sums per sparse field to the delta, for class k. Over the rows with a rare value, they are the gradient
+// and the Hessian of a weight for that value's earlier residuals.
+func (s *stepper) addRareValueSums(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
+	p, h, sums := s.plan, &s.view.heads[k], s.delta.rare
+	if len(sums) == 0 {
+		return
+	}
+	dim := p.valueEntriesPerClass()
+	stride, rows, index := dim*p.classes, params.Rows[values], look[values].Index
+	// The sums of frequent and unseen values are 0, so the loop over the rows needs no branch.
+	s.rareSums = resizeSlice(s.rareSums, len(look[values].Unique))
+	for u := range s.rareSums {
+		n, sum := float64(rows[u*stride+k*dim]), float64(rows[u*stride+k*dim+1])
+		if s.rareSums[u] = (sum - n*h.prior) / h.sd; n > rareRows {
+			s.rareSums[u] = 0
+		}
+	}
+	for i := range in.N {
+		w, at := s.weights[i], in.Offsets[i*in.Fields+p.numbers:][:p.groups+1]
+		miss, info := w*(p.trainingTarget(in.Labels[i], k)-h.off-h.prior)/h.sd, w*h.info
+		for g := range p.groups {
+			if at[g+1]-at[g] == 1 {
+				a := s.rareSums[index[at[g]]]
+				sums[2*g] += a * miss
+				sums[2*g+1] += a * a * info
+			}
+		}
+	}
+}
+
+// chooseThinnedFields decides by the window that has ended which fields are thinned in the next. Texts and calendars never are.
+func (l *learnedState) chooseThinnedFields() {
+	s, r := &l.sleep, &l.review
+	for g, was := range s.thinned {
+		saved := 0.0
+		if sum, squares := r.rare[2*g], r.rare[2*g+1]; sum > 0 && squares > 0 {
+			saved = sum * sum / (2 * squares)
+		}
+		if was {
+			saved *= rareSampleFactor
+		}
+		s.thinned[g] = s.independent && saved < thinLoss*r.loss
+	}
+	for _, g := range l.plan.texts {
+		s.thinned[g] = false
+	}
+	for _, calendar := range l.plan.calendars {
+		s.thinned[calendar.Field] = false
+	}
+}
+
+// reviewSteadiness decides whether the stream is steady. A job that has been renewed is not. An old job that is steady checks
+// only about every other window.
+func (l *learnedState) reviewSteadiness() {
+	s := &l.sleep
+	switch {
+	case !s.independent || !l.plan.delay.Forever || l.born > 0:
+		s.steady = false
+	case !s.steady || l.rows < 2*pruneAt || l.rows/windowRows%2 == 0:
+		s.steady = l.errorOfFrequentValues() < steadyError
+	}
+}
+
+// errorOfFrequentValues estimates the mean squared error of the label averages that have reached their memory, from the kept rows. It
+// is infinite if there are none.
+func (l *learnedState) errorOfFrequentValues() float64 {
+	type value struct {
+		code                uint32
+		average             float32
+		predicted, hessian  float64 // for that average
+		miss, squares, info float64 // sums over the value's rows
+	}
+	p, kept := l.plan, &l.schedule.recentRowBuffer
+	const slots = 256
+	n, groups := int(min(kept.seen-l.schedule.born, int64(kept.capacity))), len(p.treeGroups)
+	table, excess, total := make([]value, groups*slots), 0.0, 0.0
+	for k := range p.classes {
+		h := &l.heads[k]
+		clear(table)
+		for i := range n {
+			at := int((kept.seen - 1 - int64(i)) % int64(kept.capacity))
+			row, w, y := kept.row(at, k), float64(kept.weights[at]), p.trainingTarget(kept.labels[at], k)-h.off
+			for g, code := range row.codes {
+				// A slot belongs to the first value that asks for it. Frequent values come early.
+				v := &table[g*slots+int(firstHashSlot(code))]
+				if v.hessian != 0 && v.code != code {
+					continue
+				}
+				if a := row.averages[g]; v.hessian == 0 || a != v.average {
+					v.code, v.average, v.predicted, v.hessian = code, a, h.prior+float64(a)*h.sd, 1
+					if !p.regression {
+						v.predicted = sigmoid(h.odds + float64(a))
+						v.hessian = v.predicted * (1 - v.predicted)
+					}
+				}
+				miss := w * (y - v.predicted) / h.sd
+				v.miss, v.squares, v.info = v.miss+miss, v.squares+miss*miss, v.info+w*v.hessian
+			}
+		}
+		for _, v := range table {
+			if v.info*float64(l.rows-l.born) > memory*float64(n) {
+				excess, total = excess+(v.miss*v.miss-v.squares)/v.info, total+v.info
+			}
+		}
+	}
+	if total == 0 {
+		return math.Inf(1)
+	}
+	return excess / total
+}
+
+// thinCounts applies both rules to the batch's updates of the table values. pulled holds the rows as they are stored.
+func (s *stepper) thinCounts(in *engine.Inputs, look []engine.Lookup, pulled *engine.Params) {
+	p, sleep := s.plan, &s.view.sleep
+	if s.res.Omitted = s.res.Omitted[:0]; !sleep.independent {
+		return
+	}
+	ids, index, whole, dim := look[values].Unique, look[values].Index, p.storedRowLen(values), p.valueEntriesPerClass()
+	rows, grads := pulled.Rows[values], s.res.RowGrads[values]
+	s.omitted = resizeSlice(s.omitted, len(ids))
+	clear(s.omitted)
+	salt := uint64(s.view.rows) * golden
+	for i := range in.N {
+		at, once := in.Offsets[i*in.Fields+p.numbers:][:p.groups+1], float32(s.weights[i])
+		for g, thinned := range sleep.thinned {
+			if !thinned || at[g+1]-at[g] != 1 {
+				continue
+			}
+			if u := int(index[at[g]]); rows[u*whole] == 0 && grads[u*whole] <= once && tidemill.Mix(ids[u]+salt)%admitOneIn != 0 {
+				s.omitted[u] = true
+				clear(grads[u*whole:][:whole])
+			}
+		}
+	}
+	s.res.Omitted = append(s.res.Omitted, s.omitted)
+	if !sleep.steady {
+		return
+	}
+	for u := range ids {
+		if rows[u*whole] < 0.9*memory {
+			continue
+		}
+		for at := u * whole; at < u*whole+p.classes*dim; at += dim {
+			info := rows[at]
+			if !p.regression {
+				info = rows[at+1] * (1 - rows[at+1]/rows[at])
+			}
+			if info >= 0.9*memory {
+				grads[at] /= longerMemory
+				grads[at+1] /= longerMemory
+			}
+		}
+	}
+}
