@@ -257,35 +257,6 @@ func (b *batchProcessor) splitGradient() {
 	}
 }
 
-// keptRows holds the buffers of a push from which rows are omitted.
-type keptRows struct {
-	ids, ownIDs     [][]uint64
-	grads, ownGrads [][]float32
-}
-
-// omitRowsFromPush removes the rows that the engine has marked from the push to server i. The pull's ids stay as they are.
-func (b *batchProcessor) omitRowsFromPush(i int) {
-	push, k := &b.peers[i].push, &b.peers[i].kept
-	k.ids, k.grads = append(k.ids[:0], push.IDs...), append(k.grads[:0], push.Grads...)
-	k.ownIDs, k.ownGrads = resizeSlice(k.ownIDs, len(b.result.Omitted)), resizeSlice(k.ownGrads, len(b.result.Omitted))
-	for t, omitted := range b.result.Omitted {
-		dim, ids, grads := b.m.Layout.Tables[t].Dim, k.ownIDs[t][:0], k.ownGrads[t][:0]
-		all, from := push.IDs[t], 0
-		for n := 0; n <= len(all); n++ {
-			at := n
-			if n < len(all) && len(b.peers) > 1 {
-				at = int(b.requested[i].at[t][n])
-			}
-			if n == len(all) || omitted[at] {
-				ids, grads = append(ids, all[from:n]...), append(grads, push.Grads[t][from*dim:n*dim]...)
-				from = n + 1
-			}
-		}
-		k.ids[t], k.ownIDs[t], k.grads[t], k.ownGrads[t] = ids, ids, grads, grads
-	}
-	push.IDs, push.Grads = k.ids, k.grads
-}
-
 // buildPushTag builds the extra data (the tag) of the push to the home shard, which holds the job's statistics and metrics.
 // The tag carries the batch's outcomes, updates of learned state, event time and bad rows.
 func (b *batchProcessor) buildPushTag() error {

@@ -98,8 +98,8 @@ type Result struct {
 	// only on the batch. Dropout applies only to the gradients; Predictions and Losses are computed with all units.
 	RowGrads   [][]float32
 	DenseGrads [][]float32
-	// Omitted[t] marks the rows of RowGrads[t] that are all 0 and are not pushed, so that their ids get no table row. It may have
-	// fewer entries than there are tables.
+	// Omitted[t] marks the rows of RowGrads[t] that are not to be applied, so that their ids get no table row. It may have fewer
+	// entries than there are tables.
 	Omitted [][]bool
 	// Moving marks the entries of DenseGrads that are not gradients but the batch's contribution to a moving statistic
 	// (Exported.Momentum). It is nil if there are none.
@@ -112,6 +112,9 @@ type Result struct {
 	// Findings [N] is set by a model without a label. Its Losses are 1 for an alert, and otherwise 0.
 	Findings []AnomalyFinding
 }
+
+// Omits reports whether row u of RowGrads[t] is not to be applied.
+func (r *Result) Omits(t, u int) bool { return t < len(r.Omitted) && r.Omitted[t][u] }
 
 // AnomalyFinding is what a model without a label has found in one example.
 type AnomalyFinding struct {

@@ -297,7 +297,7 @@ func (l *trialLearner) train(from, to int, final bool) error {
 		return err
 	}
 	for t := range l.tables {
-		l.tables[t].applyGradients(res.RowGrads[t])
+		l.tables[t].applyGradients(res, t)
 	}
 	for k, w := range l.dense {
 		l.m.Engine.(engine.StatefulModel).TensorRule(k).Apply(w, l.states[k], res.DenseGrads[k], 1)

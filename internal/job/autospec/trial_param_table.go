@@ -102,13 +102,16 @@ func (t *paramTable) gather(dst []float32, ids []uint64) []float32 {
 	return dst
 }
 
-// applyGradients updates the rows of the last gather with their gradients.
-func (t *paramTable) applyGradients(grads []float32) {
-	t.grads = engine.Sized(t.grads, len(t.found))
-	for i := range t.found {
-		t.grads[i] = &grads[i*t.dim]
+// applyGradients updates the rows of the last gather with the gradients that res has for the given table.
+func (t *paramTable) applyGradients(res *engine.Result, table int) {
+	rows := t.found[:0]
+	t.grads = t.grads[:0]
+	for u, row := range t.found {
+		if !res.Omits(table, u) {
+			rows, t.grads = append(rows, row), append(t.grads, &res.RowGrads[table][u*t.dim])
+		}
 	}
-	engine.ApplyRowGradients(t.rule, t.found, t.grads, t.dim, 1)
+	engine.ApplyRowGradients(t.rule, rows, t.grads, t.dim, 1)
 }
 
 // clone returns a copy of the table's rows.

@@ -107,6 +107,51 @@ func TestAutoSameDigest(t *testing.T) {
 	}
 }
 
+const sleepingRows = 100_000
+
+// sleepingJob has two lanes and three classes. Its trees fall asleep on the first half of sleepingData.
+const sleepingJob = `
+model: sleeps
+stream: {topic: sleeps}
+label: {column: kind, type: multiclass, classes: [red, green, blue]}
+features: [{column: a}, {column: b}, {column: word}, {column: visit, hash: {}}]
+architecture: {kind: auto}
+train: {lanes: 2, linger: 20ms, snapshot: {every: 5000 rows}}
+gate: {mode: "off"}
+`
+
+// sleepingData has additive effects in its first half, and also an interaction in its second. No two rows have the same visit.
+func sleepingData() []byte {
+	r := rand.New(rand.NewPCG(34, 3))
+	var text bytes.Buffer
+	text.WriteString("a,b,word,visit,kind\n")
+	for i := range sleepingRows {
+		a, b, w := r.NormFloat64(), r.NormFloat64(), r.IntN(6)
+		score := 0.5*a + 0.3*float64(w%3-1)
+		if i > sleepingRows/2 {
+			score += 2 * a * b
+		}
+		kind := "blue"
+		if r.Float64() < 1/(1+math.Exp(-score)) {
+			kind = []string{"red", "green"}[r.IntN(2)]
+		}
+		fmt.Fprintf(&text, "%.3f,%.3f,w%d,v%d,%s\n", a, b, w, i, kind)
+	}
+	return text.Bytes()
+}
+
+// A job whose parts sleep and wake has the same bits if its node is restarted in each phase.
+func TestAutoSameDigestThroughSleep(t *testing.T) {
+	testrun.SkipUnlessSlow(t, "it trains 200,000 rows")
+	csv := sleepingData()
+	job := func() *spec.Document { return e2e.Parse(t, []byte(sleepingJob), e2e.OnlyFirstAndLastVersions) }
+	want := stopped(t, 2, csv, "sleeps", job())
+	got := stopped(t, 2, csv, "sleeps", job(), 20_000, 15_000, 15_000, 15_000, 5000, 5000, 5000)
+	if got.Digest != want.Digest || got.Progress != want.Progress || got.Examples != sleepingRows {
+		t.Errorf("restarted: digest %s, %+v; want %s, %+v", got.Digest, got.Progress, want.Digest, want.Progress)
+	}
+}
+
 // For each kind of label, a version passes the gate, and the served predictions match those computed from its files.
 func TestAutoServes(t *testing.T) {
 	const seed = 31

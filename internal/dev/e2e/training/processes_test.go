@@ -20,17 +20,22 @@ import (
 func TestSameDigestOnSeveralNodes(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "each job runs on several clusters")
 	yaml, csv := e2e.PowerExampleJobAndRows(t, e2e.PowerRows)
-	t.Run("power", func(t *testing.T) { sameOnSeveralNodes(t, "power", yaml, csv, e2e.PowerRows) })
+	t.Run("power", func(t *testing.T) { sameOnSeveralNodes(t, "power", yaml, csv, e2e.PowerRows, 8, 240) })
 	// Repeat the test with the architecture "auto". It keeps learned state besides its parameters in one shard, and
 	// that state must also move between servers.
 	yaml = fmt.Appendf(nil, autoJob, "columns", "column: y, positive: 1")
-	t.Run("columns", func(t *testing.T) { sameOnSeveralNodes(t, "columns", yaml, autoData(32, autoRows), autoRows) })
+	t.Run("columns", func(t *testing.T) { sameOnSeveralNodes(t, "columns", yaml, autoData(32, autoRows), autoRows, 8, 240) })
+	// The node leaves while the trees sleep and pushes omit rare values. The trees then wake.
+	t.Run("sleeps", func(t *testing.T) {
+		sameOnSeveralNodes(t, "sleeps", []byte(sleepingJob), sleepingData(), sleepingRows, spec.AutoBatch, 13_000)
+	})
 }
 
-// sameOnSeveralNodes compares one node with several, for a job that has the same name as its topic.
-func sameOnSeveralNodes(t *testing.T, name string, yaml, csv []byte, rows int64) {
+// sameOnSeveralNodes compares one node with several, for a job that has the same name as its topic. The job takes a snapshot
+// at the given interval of rows, and a node leaves at the third.
+func sameOnSeveralNodes(t *testing.T, name string, yaml, csv []byte, rows int64, batch int, every int64) {
 	job := func() *spec.Document {
-		return e2e.Parse(t, yaml, func(s *tidemill.Spec) { s.Train.Batch, s.Train.Snapshot.Rows, s.Train.PS = 8, 240, 3 })
+		return e2e.Parse(t, yaml, func(s *tidemill.Spec) { s.Train.Batch, s.Train.Snapshot.Rows, s.Train.PS = batch, every, 3 })
 	}
 	alone := e2e.Start(t, t.TempDir(), node.Config{Slots: 2})
 	alone.Produce(name, 4, csv)
@@ -48,7 +53,7 @@ func sameOnSeveralNodes(t *testing.T, name string, yaml, csv []byte, rows int64)
 	first := e2e.Start(t, t.TempDir(), node.Config{
 		Slots: 2, Gossip: "127.0.0.1:0", Stream: "127.0.0.1:0",
 		Trainer: trainer.Events{Committed: func(_ string, _ int64, _ tidemill.Cut, examples int64, _, _ time.Duration) {
-			if examples >= 700 {
+			if examples >= 3*every-every/12 {
 				// No further snapshot is taken until this callback returns, so the job cannot end in the meantime.
 				cancel()
 				<-left

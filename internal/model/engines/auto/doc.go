@@ -34,8 +34,8 @@
 // horizon (near_steps.go), and its quantiles allow for labels of 0 (zero_shares.go). In a job without series, categories have a second
 // label average (second_averages.go), and weeks and months resemble their neighbours (nearby_weeks.go).
 //
-// A long job leaves out the parts that gain nothing (sleeping_parts.go), and gives most rare values no row if they predict nothing
-// (thinned_counts.go).
+// A long job leaves out the parts that gain nothing (sleeping_parts.go, sleeping_copies.go), and gives most rare values no row if they
+// predict nothing (thinned_counts.go).
 //
 // A stored model may lack some of these parts; tidemill.Former says which.
 //

@@ -104,12 +104,10 @@ func (s *newtonSolver) updateWithRow(x []float64, g, h, forget, unit float64, px
 	addOuterProduct(s.p, sign, px[:n])
 }
 
-// applyGradient moves the weights by the sum of a batch's gradients: w += P·g. pg [n] is scratch memory.
-func (s *newtonSolver) applyGradient(g, pg []float64) {
+// applyGradient moves the weights by a multiple of the sum of a batch's gradients: w += times·P·g. pg [n] is scratch memory.
+func (s *newtonSolver) applyGradient(g []float64, times float64, pg []float64) {
 	dotEachRow(pg, s.p, g)
-	for i, by := range pg {
-		s.w[i] += by
-	}
+	addScaled(s.w, times, pg)
 }
 
 // dot returns the dot product of a and b. It uses four partial sums, in a fixed order.

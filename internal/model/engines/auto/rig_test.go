@@ -157,6 +157,9 @@ func (g *rig) round(t testing.TB, r *rows, batches [][]int) []*engine.Result {
 	for w, res := range out {
 		for k, spec := range g.m.Tables() {
 			for u, id := range looks[w][k].Unique {
+				if res.Omits(k, u) {
+					continue
+				}
 				if g.tables[k][id] == nil {
 					g.tables[k][id] = make([]float32, spec.Dim)
 				}

@@ -1,12 +1,18 @@
 package auto
 
-import "math"
+import (
+	"math"
+
+	"github.com/tidemill/tidemill"
+)
 
 // A long job computes only the parts that help. The home shard reviews them after each window of rows. Trees that save almost
 // no loss fall asleep: they get the weight 0, and are neither grown nor scored. The pairs are then pruned early, and the
-// categorical copies of numbers may fall asleep too. The network is cheap and stays awake. If its gain rises, interactions have
-// begun, and the trees are tried at once. They are also tried whenever the job's age has doubled, and a renewal wakes everything.
-// All decisions follow from row counts and from sums that are part of the state.
+// categorical copies of numbers may fall asleep too (sleeping_copies.go). So may the network. It then learns from a sample of the
+// batches, as do the solvers of the parts slow and pairs, while the tables and the ensembles learn from all.
+//
+// If the network's gain rises, interactions have begun, and the trees are tried at once. They are also tried whenever the job's age has
+// doubled, and a renewal wakes everything. All decisions follow from row counts and from sums that are part of the state.
 
 const (
 	firstWindow = 1 << 14 // age at which the first window begins, and the length of that window
@@ -18,9 +24,11 @@ const (
 	// The trees fall asleep if they save less than the share sleepLoss of the loss, and wake if they save more than wakeLoss. If they
 	// save more than renewLoss, the stream has changed, and the job is renewed.
 	sleepLoss, wakeLoss, renewLoss = 0.0015, 0.003, 0.006
-	// The copy of a number falls asleep if it saves less than the share copyLoss of the loss, or less than copyNats, which chance
-	// explains. The copies wake when the job's age has grown by the factor copyAgeFactor.
-	copyLoss, copyNats, copyAgeFactor = 0.0002, 3, 9
+	// The network falls asleep if it saves less than the share networkLoss of the loss, and wakes if it saves twice that.
+	networkLoss = 0.0005
+	// While it sleeps, one batch in sampleOneIn is sampled. The solvers must have had rowsPerWeight rows for each weight before. The noise
+	// that sampling adds to their weights then costs less than 0.1 % of the loss.
+	sampleOneIn, rowsPerWeight = 4, 1000
 
 	// Rows count as independent while the trees' share in a final version would stay below this, that is, while labels come in no runs.
 	independentLean = 0.12
@@ -30,6 +38,7 @@ const (
 type sleepState struct {
 	begun       bool   // true once the first window has begun; until then a state does not store the rest
 	trees       bool   // true if the trees sleep
+	network     bool   // true if the network sleeps, which it does only with the trees
 	trial       bool   // true while sleeping trees are scored, though their weight stays 0
 	independent bool   // true if the labels come in no runs; otherwise nothing is left out
 	steady      bool   // true if the effects of frequent values do not change (thinned_counts.go)
@@ -37,7 +46,20 @@ type sleepState struct {
 	thinned     []bool // true for each sparse field whose new values seldom get a row (thinned_counts.go)
 }
 
+// skipsTrees reports whether the trees need no scores.
 func (s *sleepState) skipsTrees() bool { return s.trees && !s.trial }
+
+// sampleWeight returns the number of batches that the next batch stands for in the network, the review, and the solvers of the parts slow
+// and pairs. They skip a batch for which it is 0.
+func (v *stateForSteppers) sampleWeight() int {
+	switch {
+	case !v.sleep.network || v.sleep.trial:
+		return 1
+	case tidemill.Mix(uint64(v.rows))%sampleOneIn == 0:
+		return sampleOneIn
+	}
+	return 0
+}
 
 func (s *sleepState) encodeOrDecode(p *paramLayout, c *codec) {
 	if !c.reviewed {
@@ -46,7 +68,7 @@ func (s *sleepState) encodeOrDecode(p *paramLayout, c *codec) {
 		}
 		return
 	}
-	for _, f := range []*bool{&s.trees, &s.trial, &s.independent, &s.steady} {
+	for _, f := range []*bool{&s.trees, &s.network, &s.trial, &s.independent, &s.steady} {
 		c.flag(f)
 	}
 	if !c.writing {
@@ -195,6 +217,14 @@ func (l *learnedState) endWindow() {
 		if s.trees && byNetwork < sleepLoss {
 			l.reviewCopies()
 		}
+		switch {
+		case s.network && byNetwork > 2*networkLoss:
+			s.network, r.nextTrial = false, l.rows
+			l.resetEnsembleVariances()
+		case s.trees && !s.network && byNetwork < networkLoss && age >= int64(rowsPerWeight*l.plan.inputs*l.plan.classes):
+			s.network = true
+			l.removeFromEnsembles(network)
+		}
 	}
 	l.beginWindow(windowRows)
 	if wasTrial && byTrees > renewLoss {
@@ -202,16 +232,31 @@ func (l *learnedState) endWindow() {
 	}
 }
 
-// putTreesToSleep fixes the trees' weights at 0, and refits the other weights. A young job also prunes its pairs. The gain of a
+// putTreesToSleep takes the trees out of the ensembles. A young job also prunes its pairs. The gain of a
 // pair grows at most in proportion to the job's age, so the allowed loss is scaled likewise.
 func (l *learnedState) putTreesToSleep() {
 	l.sleep.trees = true
-	for k := range l.classes {
-		l.classes[k].served.fixAtZero(boosted, l.scratch)
-		l.heads[k].now.fixAtZero(1+boosted, l.scratch)
-	}
+	l.removeFromEnsembles(boosted)
 	if age := l.rows - l.born; age < pruneAt {
 		l.pruneColumnPairs(pruneLoss * float64(age) / pruneAt)
+	}
+}
+
+// removeFromEnsembles fixes the weights of the network or the trees at 0, and refits the other weights.
+func (l *learnedState) removeFromEnsembles(part int) {
+	for k := range l.classes {
+		l.classes[k].served.fixAtZero(part, l.scratch)
+		l.heads[k].now.fixAtZero(1+part, l.scratch)
+	}
+}
+
+// resetEnsembleVariances lets weight move freely to a part that has woken. Sleeping trees keep the weight 0.
+func (l *learnedState) resetEnsembleVariances() {
+	for k := range l.classes {
+		l.classes[k].served.p, l.heads[k].now.p = newEnsemble(l.plan.servedSize).p, newEnsemble(l.plan.nowSize).p
+	}
+	if l.sleep.trees {
+		l.removeFromEnsembles(boosted)
 	}
 }
 
@@ -223,15 +268,12 @@ func (s *newtonSolver) fixAtZero(i int, px []float64) {
 	s.resetInput(i, 0)
 }
 
-// wakeParts wakes the trees and the copies of numbers.
+// wakeParts wakes the trees, the network and the copies of numbers.
 func (l *learnedState) wakeParts() {
 	l.wakeCopies()
-	if !l.sleep.trees {
-		return
-	}
-	l.sleep.trees = false
-	for k := range l.classes { // weight must be free to move to the trees
-		l.classes[k].served.p, l.heads[k].now.p = newEnsemble(l.plan.servedSize).p, newEnsemble(l.plan.nowSize).p
+	if l.sleep.trees {
+		l.sleep.trees, l.sleep.network = false, false
+		l.resetEnsembleVariances()
 	}
 }
 
@@ -241,73 +283,4 @@ func (l *learnedState) wakeEverything() {
 		l.wakeParts()
 	}
 	l.sleep, l.review = sleepState{}, partReview{}
-}
-
-// inputsOfField returns the slow learner's inputs that hold the label averages of a sparse field.
-func (p *paramLayout) inputsOfField(g int) []int {
-	at := []int{1 + p.per*p.numbers + g}
-	if p.seconds > 0 {
-		at = append(at, p.inputs-p.seconds+g)
-	}
-	return at
-}
-
-// reviewCopies puts those categorical copies of numbers to sleep that the slow learner does not need.
-func (l *learnedState) reviewCopies() {
-	s, r, p := &l.sleep, &l.review, l.plan
-	if r.copiesDue > 0 && l.rows >= r.copiesDue {
-		l.wakeCopies()
-		return
-	}
-	least := max(copyNats*float64(p.classes), copyLoss*r.loss*float64(l.rows-r.copiesSince)/float64(l.rows-r.from))
-	for g := range p.groups {
-		if _, isCopy := p.numberOfCopy[g]; !isCopy || s.copies[g] {
-			continue
-		}
-		at, cost := p.inputsOfField(g), 0.0
-		for k := range l.classes {
-			cost += l.classes[k].slow.costOfRemoving(at) / (l.heads[k].sd * l.heads[k].sd)
-		}
-		if !(cost < least) {
-			continue
-		}
-		s.copies[g] = true
-		if r.copiesDue == 0 {
-			r.copiesDue = l.born + copyAgeFactor*(l.rows-l.born)
-		}
-		for k := range l.classes {
-			for _, i := range at {
-				l.classes[k].slow.fixAtZero(i, l.scratch)
-			}
-		}
-	}
-}
-
-// costOfRemoving returns the rise of the total loss if one or two weights had been fixed at 0.
-func (s *newtonSolver) costOfRemoving(at []int) float64 {
-	n, i := len(s.w), at[0]
-	cost := s.w[i] * s.w[i] / s.p[i*n+i]
-	if len(at) > 1 {
-		j := at[1]
-		slope := s.p[i*n+j] / s.p[i*n+i]
-		w := s.w[j] - slope*s.w[i]
-		cost += w * w / (s.p[j*n+j] - slope*s.p[i*n+j])
-	}
-	return math.Abs(cost) / 2
-}
-
-// wakeCopies wakes the sleeping copies of numbers. Their label averages continue from where they were.
-func (l *learnedState) wakeCopies() {
-	for g, asleep := range l.sleep.copies {
-		if !asleep {
-			continue
-		}
-		l.sleep.copies[g], l.review.copiesSince = false, l.rows
-		for k := range l.classes {
-			for _, i := range l.plan.inputsOfField(g) {
-				l.classes[k].slow.resetInput(i, l.plan.slowVariance())
-			}
-		}
-	}
-	l.review.copiesDue = 0
 }

@@ -6,6 +6,7 @@ type stateUpdate struct {
 	unset   bool // true if a regression had seen no label yet; the delta then carries only the rows' data, and no scores
 	final   bool // true for a partition's last batch, in a job that has trees and an end
 	choice  int64
+	sampled int                // stateForSteppers.sampleWeight; if it is 0, the batch has no sums for the solvers and no scores of the network
 	total   float64            // sum of the rows' original weights
 	numbers []float32          // dense numbers, [rows × numbers]
 	labels  []float32          // label of each row
@@ -61,9 +62,10 @@ const mostRows = 1 << 20
 
 func (d *stateUpdate) encodeOrDecode(p *paramLayout, c *codec) {
 	if c.reviewed {
+		c.boundedCount(&d.sampled, sampleOneIn)
 		c.resizedFloats(&d.rare, 2*p.groups)
 	} else {
-		d.rare = d.rare[:0]
+		d.sampled, d.rare = 1, d.rare[:0]
 	}
 	c.boundedCount(&d.rows, mostRows)
 	c.flag(&d.unset)
@@ -107,8 +109,10 @@ func (d *stateUpdate) encodeOrDecode(p *paramLayout, c *codec) {
 		c.float(&h.prior)
 		c.resizedFloats32(&h.scores, d.rows*p.parts)
 		c.resizedFloats32(&h.averages, d.rows*len(p.treeGroups))
-		h.slow.encodeOrDecode(c, d.rows, p.inputs)
-		h.pairs.encodeOrDecode(c, d.rows, headSize)
+		if d.sampled > 0 {
+			h.slow.encodeOrDecode(c, d.rows, p.inputs)
+			h.pairs.encodeOrDecode(c, d.rows, headSize)
+		}
 	}
 }
 

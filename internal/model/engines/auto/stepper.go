@@ -25,6 +25,7 @@ type stepper struct {
 	averages  []float64              // label average of each distinct id
 	seconds   []float64              // second label average of each distinct id
 	rareSums  []float64              // sum of the residuals of each distinct id, or 0 if it is not rare
+	once      []float32              // weight of a row that has the distinct id in a thinned field, or else -1
 	omitted   []bool                 // true for each distinct id that gets no row
 	x         []float64              // inputs of the slow learner, [N × inputs]
 	alone     []float64              // label average of each column, [N × columns]
@@ -74,8 +75,9 @@ func (s *stepper) Final(last bool) { s.final = last }
 // Err implements engine.Stepper.
 func (s *stepper) Err() error { return nil }
 
-// scoreBaseLearners computes the scores of four base learners for class k: slow, pairs, the network and the trees.
-func (s *stepper) scoreBaseLearners(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
+// scoreBaseLearners computes the scores of four base learners for class k: slow, pairs, the network and the trees. A network that is
+// left out has the score 0.
+func (s *stepper) scoreBaseLearners(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params, withNetwork bool) {
 	h, reach := &s.view.heads[k], s.plan.maxAbsScore()
 	s.scores = resizeSlice(s.scores, in.N)
 	s.fillLearnerInputs(k, in, look, params)
@@ -90,7 +92,7 @@ func (s *stepper) scoreBaseLearners(k int, in *engine.Inputs, look []engine.Look
 		at := &s.scores[i]
 		at[paired] = float64(float32(clipMagnitude(at[slow]+a, reach)))
 	}
-	if s.plan.forecasts == 0 {
+	if withNetwork && s.plan.forecasts == 0 {
 		s.scoreNetwork(k, in.N, params)
 	}
 	s.scoreTrees(k, in)
@@ -162,7 +164,7 @@ func (s *stepper) predictServedEnsemble(in *engine.Inputs, look []engine.Lookup,
 	params = s.paramsWithoutNewestLabels(params, false)
 	s.mixed = resizeSlice(s.mixed, in.N*p.classes)
 	for k := range p.classes {
-		s.scoreBaseLearners(k, in, look, params)
+		s.scoreBaseLearners(k, in, look, params, !s.view.sleep.network)
 		if len(p.texts) > 0 {
 			s.scoreWords(k, in, look, params.Rows[words], p.tableRowLen(words), false)
 		}

@@ -2,6 +2,7 @@ package auto
 
 import (
 	"math"
+	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
@@ -81,13 +82,13 @@ func (l *learnedState) chooseThinnedFields() {
 }
 
 // reviewSteadiness decides whether the stream is steady. A job that has been renewed is not. An old job that is steady checks
-// only about every other window.
+// only about every fourth window.
 func (l *learnedState) reviewSteadiness() {
 	s := &l.sleep
 	switch {
 	case !s.independent || !l.plan.delay.Forever || l.born > 0:
 		s.steady = false
-	case !s.steady || l.rows < 2*pruneAt || l.rows/windowRows%2 == 0:
+	case !s.steady || l.rows < pruneAt || l.rows/windowRows%4 == 0:
 		s.steady = l.errorOfFrequentValues() < steadyError
 	}
 }
@@ -142,32 +143,53 @@ func (l *learnedState) errorOfFrequentValues() float64 {
 
 // thinCounts applies both rules to the batch's updates of the table values. pulled holds the rows as they are stored.
 func (s *stepper) thinCounts(in *engine.Inputs, look []engine.Lookup, pulled *engine.Params) {
-	p, sleep := s.plan, &s.view.sleep
-	if s.res.Omitted = s.res.Omitted[:0]; !sleep.independent {
-		return
+	s.res.Omitted = s.res.Omitted[:0]
+	if slices.Contains(s.view.sleep.thinned, true) {
+		s.omitNewValues(in, &look[values], pulled.Rows[values])
 	}
-	ids, index, whole, dim := look[values].Unique, look[values].Index, p.storedRowLen(values), p.valueEntriesPerClass()
-	rows, grads := pulled.Rows[values], s.res.RowGrads[values]
-	s.omitted = resizeSlice(s.omitted, len(ids))
-	clear(s.omitted)
-	salt := uint64(s.view.rows) * golden
-	for i := range in.N {
-		at, once := in.Offsets[i*in.Fields+p.numbers:][:p.groups+1], float32(s.weights[i])
-		for g, thinned := range sleep.thinned {
-			if !thinned || at[g+1]-at[g] != 1 {
-				continue
-			}
-			if u := int(index[at[g]]); rows[u*whole] == 0 && grads[u*whole] <= once && tidemill.Mix(ids[u]+salt)%admitOneIn != 0 {
-				s.omitted[u] = true
-				clear(grads[u*whole:][:whole])
+	if s.view.sleep.steady {
+		s.lengthenMemory(pulled.Rows[values])
+	}
+}
+
+// omitNewValues takes most values out of the push that have no row yet, and occur once in the batch and in a thinned field.
+func (s *stepper) omitNewValues(in *engine.Inputs, look *engine.Lookup, rows []float32) {
+	p, grads, whole := s.plan, s.res.RowGrads[values], s.plan.storedRowLen(values)
+	s.once, s.omitted = resizeSlice(s.once, len(look.Unique)), resizeSlice(s.omitted, len(look.Unique))
+	once, omitted := s.once, s.omitted
+	for u := range once {
+		once[u] = -1
+	}
+	for g, thinned := range s.view.sleep.thinned {
+		if !thinned {
+			continue
+		}
+		for i, w := range s.weights {
+			if at := in.Offsets[i*in.Fields+p.numbers+g:][:2]; at[1]-at[0] == 1 {
+				once[look.Index[at[0]]] = float32(w)
 			}
 		}
 	}
-	s.res.Omitted = append(s.res.Omitted, s.omitted)
-	if !sleep.steady {
-		return
+	salt := uint64(s.view.rows) * golden
+	for u, id := range look.Unique {
+		// The processor cannot predict the terms, so they are combined without branches.
+		count := math.Float32bits(rows[u*whole]) | uint32(boolToInt(grads[u*whole] > once[u]))
+		omitted[u] = count|uint32(boolToInt(tidemill.Mix(id+salt)%admitOneIn == 0)) == 0
 	}
-	for u := range ids {
+	s.res.Omitted = append(s.res.Omitted, omitted)
+}
+
+func boolToInt(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// lengthenMemory scales down the updates of the rows that have reached their memory.
+func (s *stepper) lengthenMemory(rows []float32) {
+	p, grads, whole, dim := s.plan, s.res.RowGrads[values], s.plan.storedRowLen(values), s.plan.valueEntriesPerClass()
+	for u := range len(rows) / whole {
 		if rows[u*whole] < 0.9*memory {
 			continue
 		}

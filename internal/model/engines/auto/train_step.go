@@ -22,7 +22,7 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 	s.beginStateUpdate(in)
 	s.mixed = resizeSlice(s.mixed, in.N*p.classes)
 	for k := range p.classes {
-		s.scoreBaseLearners(k, in, look, params)
+		s.scoreBaseLearners(k, in, look, params, d.sampled > 0)
 		if p.hasLabelDelay() {
 			s.stepWithLabelDelay(k, in, look, pulled, params)
 		} else {
@@ -35,9 +35,12 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 			continue
 		}
 		s.addLossSavedPerColumn(k, in)
-		s.accumulateSolverSums(k, in)
 		s.addPairResiduals(k, in, look)
 		s.addRareValueSums(k, in, look, params)
+		if d.sampled == 0 {
+			continue
+		}
+		s.accumulateSolverSums(k, in)
 		if p.forecasts == 0 {
 			s.networkGradients(k, in, params)
 		}
@@ -63,7 +66,7 @@ const gainRows = lastChoice + inBatch
 func (s *stepper) beginStateUpdate(in *engine.Inputs) {
 	p, v, d := s.plan, s.view, &s.delta
 	d.rows, d.choice, d.unset, d.total = in.N, v.choice, p.regression && v.rows == 0, 0
-	d.numbers, d.labels, d.codes, d.final = in.Dense, in.Labels, s.treeCodes, s.final
+	d.numbers, d.labels, d.codes, d.final, d.sampled = in.Dense, in.Labels, s.treeCodes, s.final, v.sampleWeight()
 	if p.hasLabelDelay() {
 		d.time, d.partition = s.medianEventTime(in.Times), in.Partition
 	}
