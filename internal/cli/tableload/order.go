@@ -62,6 +62,9 @@ func (t *Table) SortByTime(ctx context.Context) error {
 // likely their time.
 func (t *Table) noteUnorderedTimes(ctx context.Context, job *tidemill.Spec) error {
 	job.Time.Column = t.order.LikelyTimeColumn()
+	if t.order.TimesAscend(job.Time.Column) { // saves a pass over the rows
+		return nil
+	}
 	late, err := t.InFileOrder().Lateness(ctx, job)
 	if late.NeedsSort() {
 		t.Notes = append(t.Notes, fmt.Sprintf("the rows keep the order of %s, which is not that of %q; to sort them, name the time of the events in learn --time or time.column",

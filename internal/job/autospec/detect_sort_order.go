@@ -395,3 +395,9 @@ func (o *SortDetector) LikelyTimeColumn() string {
 	}
 	return name
 }
+
+// TimesAscend reports whether no value of the named column of times is less than an earlier one. Texts must also ascend as times, as far
+// as their sample shows.
+func (o *SortDetector) TimesAscend(name string) bool {
+	return slices.ContainsFunc(o.columns, func(m *columnSortStats) bool { return m.name == name && m.behind == 0 && m.inversionShare() == 0 })
+}
