@@ -24,7 +24,7 @@ func (b *networkBench) comparePeers(ctx context.Context) error {
 		return err
 	}
 	arrays := filepath.Join(b.Dir, "rows")
-	if err := WritePeerRows(ctx, arrays, &workload.Clicks{Seed: b.Seed}, rows, nil); err != nil {
+	if err := WritePeerRows(ctx, arrays, &workload.Clicks{Seed: b.Seed}, 0, rows); err != nil {
 		return err
 	}
 	// Predictions can only be read from a node in this process, so train here first. A cluster that ends with the same

@@ -61,7 +61,7 @@ func (cfg *PeersConfig) compareAttentionModel(ctx context.Context, r *report.Rep
 	}
 	rows := int64(bytes.Count(bytes.TrimSpace(data), []byte("\n")))
 	for _, batch := range cfg.Batches {
-		c := peerTrainingComparison{name: fmt.Sprintf("%s/batch=%d", historyModel, batch), peers: []peerSystem{
+		c := peerTrainingComparison{name: fmt.Sprintf("%s/batch=%d", historyModel, batch), scope: trainingOnly, peers: []peerSystem{
 			{torch, "torch", "torch_history.py", []string{"--batch", fmt.Sprint(batch), "--threads", fmt.Sprint(runtime.GOMAXPROCS(0))}},
 			{name: "Tidemill without the history"},
 		}}

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
 // PeerBits is the number of bits in the ids given to peers, which need a table of fixed size.
@@ -26,16 +27,14 @@ const PeerBits = 22
 // peerChunk is the number of rows generated at a time.
 const peerChunk = 4096
 
-// WritePeerRows writes the rows [0, rows) of clicks to dir in the formats that peers read, unless they are already
+// WritePeerRows writes the rows [first, next) of clicks to dir in the formats that peers read, unless they are already
 // there:
 //
 //	labels.npy   [rows] float32, 0 or 1
 //	numbers.npy  [rows × 13] float32, after the job's transforms
 //	ids.npy      [rows × 26] int32 below 2^PeerBits, the low bits of the job's own ids
 //	rows.vw      the same rows as text; the reader hashes the categorical values
-//
-// If progress is not nil, it is called periodically with the number of rows written.
-func WritePeerRows(ctx context.Context, dir string, clicks *workload.Clicks, rows int64, progress func(rows int64)) error {
+func WritePeerRows(ctx context.Context, dir string, clicks *workload.Clicks, first, next int64) error {
 	whole := filepath.Join(dir, "whole")
 	if _, err := os.Stat(whole); err == nil {
 		return nil
@@ -56,30 +55,50 @@ func WritePeerRows(ctx context.Context, dir string, clicks *workload.Clicks, row
 		return err
 	}
 	w := &peerDataWriter{dir: dir, clicks: clicks, model: m}
-	err = w.write(ctx, rows, progress)
+	err = w.write(ctx, first, next)
 	if err = errors.Join(err, w.close()); err != nil {
 		return fmt.Errorf("the rows for peers cannot be written: %w", err)
 	}
 	return os.WriteFile(whole, nil, 0o644)
 }
 
-// parquetName names the Parquet file with the raw values of the rows. It is in the folder that WritePeerRows fills.
-const parquetName = "clicks.parquet"
+// rawFileName returns the name of the file with the raw values of the rows. It is in the folder that WritePeerRows fills.
+func rawFileName(format string) string { return "clicks." + format }
 
-// writeParquet writes the rows of a comparison to a Parquet file.
-func (cfg *PeersConfig) writeParquet(ctx context.Context, path string) (err error) {
-	f, err := os.Create(path)
+// writeInputFiles fills dir with the rows that the systems train on, also as raw files in the given formats. With any format, it
+// likewise writes the rows that follow into a subfolder.
+func (cfg *PeersConfig) writeInputFiles(ctx context.Context, dir string, formats []string) error {
+	write := func(dir string, first, next int64) error {
+		if err := WritePeerRows(ctx, dir, &workload.Clicks{Seed: cfg.Seed}, first, next); err != nil {
+			return err
+		}
+		for _, format := range formats {
+			if err := cfg.writeRawFile(ctx, dir, format, first, next); err != nil {
+				return fmt.Errorf("the file %s cannot be written: %w", rawFileName(format), err)
+			}
+		}
+		return nil
+	}
+	if err := write(dir, 0, cfg.Rows); err != nil || len(formats) == 0 {
+		return err
+	}
+	return write(filepath.Join(dir, laterFolder), cfg.Rows, cfg.Rows+laterRows)
+}
+
+// writeRawFile writes the rows [first, next) to a file in dir.
+func (cfg *PeersConfig) writeRawFile(ctx context.Context, dir, format string, first, next int64) (err error) {
+	f, err := os.Create(filepath.Join(dir, rawFileName(format)))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	clicks := &workload.Clicks{Seed: cfg.Seed}
-	w, err := cfg.NewParquet(f, clicks.Schema())
+	w, err := file.NewWriter(f, file.Format(format), clicks.Schema(), cfg.NewParquet)
 	if err != nil {
 		return err
 	}
-	for first := int64(0); first < cfg.Rows && err == nil; first += peerChunk {
-		rec := clicks.Batch(first, int(min(peerChunk, cfg.Rows-first)))
+	for ; first < next && err == nil; first += peerChunk {
+		rec := clicks.Batch(first, int(min(peerChunk, next-first)))
 		err = errors.Join(w.Write(rec), ctx.Err())
 		rec.Release()
 	}
@@ -127,7 +146,8 @@ func (w *peerDataWriter) close() error {
 	return errors.Join(errs...)
 }
 
-func (w *peerDataWriter) write(ctx context.Context, rows int64, progress func(int64)) error {
+func (w *peerDataWriter) write(ctx context.Context, first, next int64) error {
+	rows := next - first
 	labels, err := w.open("labels.npy", npyHeader("f4", fmt.Sprintf("%d,", rows)))
 	if err != nil {
 		return err
@@ -147,11 +167,11 @@ func (w *peerDataWriter) write(ctx context.Context, rows int64, progress func(in
 	var in engine.Inputs
 	ws := w.model.Plan.NewWorkspace()
 	var line []byte
-	for first := int64(0); first < rows; first += peerChunk {
+	for ; first < next; first += peerChunk {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		n := int(min(peerChunk, rows-first))
+		n := int(min(peerChunk, next-first))
 		rec := w.clicks.Batch(first, n)
 		err := w.model.Plan.Sparse(ws, &in, rec, nil)
 		if err == nil {
@@ -192,9 +212,6 @@ func (w *peerDataWriter) write(ctx context.Context, rows int64, progress func(in
 		rec.Release()
 		if err != nil {
 			return err
-		}
-		if progress != nil {
-			progress(first + int64(n))
 		}
 	}
 	return nil

@@ -19,7 +19,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
-	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 	"github.com/tidemill/tidemill/internal/dev/peerenv"
 	"github.com/tidemill/tidemill/internal/model"
@@ -44,9 +43,9 @@ type PeersConfig struct {
 	Ratings string
 	// BFloat16 compares DeepFM once more, with Tidemill's layers in that precision.
 	BFloat16 bool
-	// Sources lists the inputs to compare from. With "prepared", Tidemill reads a filled topic and each peer reads its
-	// own format. With "parquet", Tidemill, TensorFlow and PyTorch read one file of raw values. The default is both, or
-	// only "prepared" if NewParquet is nil.
+	// Sources lists the inputs to compare from. With "csv" and "parquet", every system goes the whole way from a file to a model that
+	// can answer. With "prepared", only training is timed: Tidemill reads a filled topic, and each peer its cache or arrays in memory.
+	// The default is both kinds of files, or only "csv" if NewParquet is nil.
 	Sources []string
 	// NewParquet creates a writer for a Parquet file.
 	NewParquet func(io.Writer, *arrow.Schema) (file.Writer, error)
@@ -70,8 +69,9 @@ const engineModel = "deepfm-tensorflow"
 
 // Values of PeersConfig.Sources. fromParquet is also the name of the lock file with pyarrow.
 const (
+	fromCSV      = string(file.CSV)
+	fromParquet  = string(file.Parquet)
 	fromPrepared = "prepared"
-	fromParquet  = "parquet"
 )
 
 // PeerModels returns the names of the workloads that Peers can compare.
@@ -86,14 +86,19 @@ func PeerNames() []string { return []string{"vw", "tensorflow", "torch", "onnx",
 // reason.
 type PeerResult struct {
 	Workload string   `json:"workload"`
+	Scope    string   `json:"scope,omitempty"` // what the time includes
 	Metric   string   `json:"metric"`
 	Tidemill *float64 `json:"tidemill"` // median of Tidemill's passes
 	Peer     *float64 `json:"peer"`     // median of the peer's passes
 	PeerName string   `json:"peer_name"`
 	// The minimum, median and maximum of Tidemill's metric divided by the peer's, computed for each pair of passes.
-	RatioMin        *float64 `json:"ratio_min"`
-	RatioMedian     *float64 `json:"ratio_median"`
-	RatioMax        *float64 `json:"ratio_max"`
+	RatioMin    *float64 `json:"ratio_min"`
+	RatioMedian *float64 `json:"ratio_median"`
+	RatioMax    *float64 `json:"ratio_max"`
+	// The same for the peer's CPU time divided by Tidemill's.
+	CPURatioMin     *float64 `json:"cpu_ratio_min"`
+	CPURatioMedian  *float64 `json:"cpu_ratio_median"`
+	CPURatioMax     *float64 `json:"cpu_ratio_max"`
 	Pairs           int      `json:"pairs"`
 	QualityMetric   string   `json:"quality_metric,omitempty"`
 	TidemillQuality *float64 `json:"tidemill_quality"`
@@ -125,22 +130,10 @@ type peerTrainingComparison struct {
 	name  string
 	job   ClicksJobConfig
 	peers []peerSystem
-	// parquet is set if all systems start from the Parquet file.
-	parquet bool
+	// source is the format of the file from which the systems start, or empty if their rows are prepared. scope is PeerResult.Scope.
+	source, scope string
 	// metric and quality name the figures of a pass. The defaults are "rows/s" and qualityMetric.
 	metric, quality string
-}
-
-// withParquetInput returns a variant of c that starts from the Parquet file. It includes only the peers that can read the file.
-func (c *peerTrainingComparison) withParquetInput() peerTrainingComparison {
-	out := peerTrainingComparison{name: c.name + "/" + fromParquet, job: c.job, parquet: true}
-	for _, p := range c.peers {
-		if p.script == "tf.py" || p.script == "torch_peer.py" {
-			p.args = slices.Concat(p.args, []string{"--source", fromParquet})
-			out.peers = append(out.peers, p)
-		}
-	}
-	return out
 }
 
 // peerSystem is another system to compare with, and its settings.
@@ -159,14 +152,14 @@ func (cfg *PeersConfig) selectedComparisons() []peerTrainingComparison {
 	var out []peerTrainingComparison
 	threads := fmt.Sprint(runtime.GOMAXPROCS(0))
 	if slices.Contains(cfg.Models, tidemill.Logistic) {
-		vw := func(model, source string) peerSystem {
-			return peerSystem{fmt.Sprintf("VW %s, from %s", model, source), "vw", "vw.py", []string{"--model", model, "--source", source}}
+		vw := func(model string) peerSystem {
+			return peerSystem{"VW " + model, "vw", "vw.py", []string{"--model", model}}
 		}
 		out = append(out,
-			peerTrainingComparison{name: "logistic/ftrl", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.FTRL, Batch: 1536}, peers: []peerSystem{vw("ftrl", "cache"), vw("ftrl", "text")}},
-			peerTrainingComparison{name: "logistic/default", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: defaultOptimizer}, peers: []peerSystem{vw("default", "cache")}},
+			peerTrainingComparison{name: "logistic/ftrl", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.FTRL, Batch: 1536}, peers: []peerSystem{vw("ftrl")}},
+			peerTrainingComparison{name: "logistic/default", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: defaultOptimizer}, peers: []peerSystem{vw("default")}},
 			peerTrainingComparison{name: "logistic/adagrad", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.Adagrad, Batch: 1536}, peers: []peerSystem{
-				vw("adaptive", "cache"), vw("adaptive", "text"),
+				vw("adaptive"),
 				{"TensorFlow, batches of 512", "tensorflow", "tf.py", []string{"--model", "logistic", "--batch", "512", "--threads", threads}},
 				{"PyTorch, batches of 512", "torch", "torch_peer.py", []string{"--model", "logistic", "--batch", "512", "--threads", threads}},
 			}})
@@ -206,11 +199,13 @@ func (cfg *PeersConfig) selectedComparisons() []peerTrainingComparison {
 	var chosen []peerTrainingComparison
 	for _, c := range out {
 		c.peers = slices.DeleteFunc(c.peers, func(p peerSystem) bool { return !slices.Contains(cfg.Only, p.lock) })
-		if slices.Contains(cfg.Sources, fromPrepared) {
-			chosen = append(chosen, c)
-		}
-		if slices.Contains(cfg.Sources, fromParquet) {
-			chosen = append(chosen, c.withParquetInput())
+		c.scope = trainingOnly
+		for _, source := range cfg.Sources {
+			if source == fromPrepared {
+				chosen = append(chosen, c)
+			} else {
+				chosen = append(chosen, c.fromFile(source))
+			}
 		}
 	}
 	return slices.DeleteFunc(chosen, func(c peerTrainingComparison) bool { return len(c.peers) == 0 })
@@ -230,16 +225,18 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 		}
 	}
 	comparisons := cfg.selectedComparisons()
-	var locks []string
+	var locks, formats []string
 	for _, c := range comparisons {
 		for _, p := range c.peers {
 			if !slices.Contains(locks, p.lock) {
 				locks = append(locks, p.lock)
 			}
 		}
+		if c.source != "" && !slices.Contains(formats, c.source) {
+			formats = append(formats, c.source)
+		}
 	}
-	parquet := slices.ContainsFunc(comparisons, func(c peerTrainingComparison) bool { return c.parquet })
-	if parquet {
+	if slices.Contains(formats, fromParquet) {
 		locks = append(locks, fromParquet)
 	}
 	gemm := slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")
@@ -259,13 +256,8 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 	rows := filepath.Join(cfg.Dir, "rows")
 	if len(comparisons) > 0 && len(env.missing) < len(locks) {
 		logf("writing %d rows for the peers", cfg.Rows)
-		if err := WritePeerRows(ctx, rows, &workload.Clicks{Seed: cfg.Seed}, cfg.Rows, nil); err != nil {
+		if err := cfg.writeInputFiles(ctx, rows, formats); err != nil {
 			return nil, nil, err
-		}
-		if parquet {
-			if err := cfg.writeParquet(ctx, filepath.Join(rows, parquetName)); err != nil {
-				return nil, nil, fmt.Errorf("the Parquet file for peers cannot be written: %w", err)
-			}
 		}
 	}
 	var out []PeerResult
@@ -315,9 +307,12 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 		add(results)
 	}
 	addSpeedRatios(r, out)
-	r.Note("A ratio is Tidemill's rows per second divided by the peer's in the same round. Tidemill reads a durable stream, transforms the rows, counts each exactly once and writes a snapshot every 10 s; VW reads text or its own cache; TensorFlow and PyTorch get hashed arrays in memory. Peers have 2^22 weights or rows; Tidemill has one for each value. Tidemill's jobs are synchronous, except DeepFM on the native engine with batches under 1,024 rows, which has staleness 1.")
-	if parquet {
-		r.Note("In the comparisons named parquet, all systems start from one Parquet file of raw values. The peers read and hash it in a thread while they train. Tidemill first appends it to a durable topic and then trains, and both are timed.")
+	r.Note("A ratio is Tidemill's rows per second divided by the peer's in the same round, and a CPU ratio is the same per CPU second. Peers have 2^22 weights or rows; Tidemill has one for each value.")
+	if len(formats) > 0 {
+		r.Note("The comparisons named csv and parquet time the whole way. Tidemill starts a node, stores the file's rows in a durable topic, trains, tests its versions and serves the champion. A peer trains while it reads the file, and saves its weights. VW reads its own text format.")
+	}
+	if slices.Contains(cfg.Sources, fromPrepared) {
+		r.Note("The comparisons of logistic and deepfm that name no file format time " + trainingOnly + ". VW reads its cache, and TensorFlow and PyTorch get hashed arrays in memory. Tidemill's DeepFM has staleness 1 on the native engine with batches under 1,024 rows.")
 	}
 	if !slices.ContainsFunc(out, func(p PeerResult) bool { return p.Error == "" }) {
 		return out, r.Done(), fmt.Errorf("no peer could be compared: %s: %w", out[0].Error, tidemill.ErrUnavailable)
@@ -340,11 +335,12 @@ func (cfg *PeersConfig) applyDefaults() error {
 	if len(cfg.Only) == 0 {
 		cfg.Only = PeerNames()
 	}
-	sources := []string{fromPrepared}
+	sources := []string{fromCSV}
 	if cfg.NewParquet != nil {
 		sources = append(sources, fromParquet)
 	}
-	setDefaultIfEmpty(&cfg.Sources, sources...)
+	setDefaultIfEmpty(&cfg.Sources, slices.Clone(sources)...)
+	sources = append(sources, fromPrepared)
 	for _, s := range cfg.Sources {
 		if !slices.Contains(sources, s) {
 			return tidemill.Invalid("unknown source %q", "use "+strings.Join(sources, ", "), s)
@@ -390,7 +386,7 @@ func (c *peerTrainingComparison) run(ctx context.Context, r *report.Report, env 
 	failed := make([]error, n)
 	for i, p := range c.peers {
 		failed[i+1] = env.missing[p.lock]
-		if c.parquet {
+		if c.source == fromParquet {
 			failed[i+1] = cmp.Or(failed[i+1], env.missing[fromParquet])
 		}
 	}
@@ -439,7 +435,7 @@ func (c *peerTrainingComparison) run(ctx context.Context, r *report.Report, env 
 	var out []PeerResult
 	for i, p := range c.peers {
 		res := compareTrainingPasses(passes[0], passes[i+1])
-		res.Workload, res.Metric, res.PeerName, res.QualityMetric = c.name, metric, p.name, cmp.Or(c.quality, qualityMetric)
+		res.Workload, res.Scope, res.Metric, res.PeerName, res.QualityMetric = c.name, c.scope, metric, p.name, cmp.Or(c.quality, qualityMetric)
 		if failed[i+1] != nil {
 			res.Error = failed[i+1].Error()
 		}
@@ -451,13 +447,18 @@ func (c *peerTrainingComparison) run(ctx context.Context, r *report.Report, env 
 // compareTrainingPasses pairs the passes of two systems by round and summarizes them. A round in which either pass is missing yields
 // no ratio.
 func compareTrainingPasses(own, other []*trainingPassResult) PeerResult {
-	var ratios []float64
+	var ratios, cpuRatios []float64
 	for k := range own {
 		if own[k] != nil && other[k] != nil && other[k].Speed > 0 {
 			ratios = append(ratios, own[k].Speed/other[k].Speed)
+			if own[k].CPU > 0 && other[k].CPU > 0 {
+				cpuRatios = append(cpuRatios, other[k].CPU/own[k].CPU)
+			}
 		}
 	}
-	res := PeerResult{Pairs: len(ratios), RatioMin: nilIfNaN(report.Quantile(ratios, 0)), RatioMedian: nilIfNaN(report.Median(ratios)), RatioMax: nilIfNaN(report.Quantile(ratios, 1))}
+	res := PeerResult{Pairs: len(ratios)}
+	res.RatioMin, res.RatioMedian, res.RatioMax = minMedianMax(ratios)
+	res.CPURatioMin, res.CPURatioMedian, res.CPURatioMax = minMedianMax(cpuRatios)
 	of := func(passes []*trainingPassResult, figure func(*trainingPassResult) float64) *float64 {
 		var v []float64
 		for _, p := range passes {
@@ -483,6 +484,11 @@ func compareTrainingPasses(own, other []*trainingPassResult) PeerResult {
 	return res
 }
 
+// minMedianMax summarizes values. All results are nil if there are none.
+func minMedianMax(v []float64) (least, median, most *float64) {
+	return nilIfNaN(report.Quantile(v, 0)), nilIfNaN(report.Median(v)), nilIfNaN(report.Quantile(v, 1))
+}
+
 // nilIfNaN returns a pointer to v, or nil if v is NaN.
 func nilIfNaN(v float64) *float64 {
 	if v != v {
@@ -493,14 +499,14 @@ func nilIfNaN(v float64) *float64 {
 
 // tidemill runs one pass of Tidemill in a new process. rows is the directory that holds the peers' rows.
 func (cfg *PeersConfig) tidemill(ctx context.Context, c *peerTrainingComparison, rows string) (*trainingPassResult, error) {
+	if c.source != "" {
+		return cfg.goWholeWay(ctx, c, rows)
+	}
 	cores := fmt.Sprint(runtime.GOMAXPROCS(0))
 	precision := cmp.Or(c.job.Precision, tidemill.Float32)
 	args := []string{"bench", "train", "--json", "--engine", c.job.Engine, "--model", c.job.Model, "--optimizer", c.job.Optimizer, "--batch", fmt.Sprint(c.job.Batch),
 		"--round", fmt.Sprint(2 * c.job.Batch), // two batches per round, so that two are trained in parallel from the first row on
 		"--precision", precision, "--staleness", fmt.Sprint(c.job.Staleness), "--rows", fmt.Sprint(cfg.Rows), "--seed", fmt.Sprint(cfg.Seed), "--partitions", "2", "--slots", cores, "--dir", filepath.Join(cfg.Dir, "stream")}
-	if c.parquet {
-		args = append(args, "--data", filepath.Join(rows, parquetName))
-	}
 	t, err := cfg.runBenchTrain(ctx, cfg.Rows, args)
 	if err != nil {
 		return nil, err
@@ -625,9 +631,11 @@ func addSpeedRatios(r *report.Report, all []PeerResult) {
 		if x.RatioMedian == nil {
 			continue
 		}
-		r.Add(fmt.Sprintf("ratio/work=%s/peer=%s", strings.ReplaceAll(x.Workload, "/", "-"), x.PeerName), int64(x.Pairs), map[string]float64{
-			"ratio-min": *x.RatioMin, "ratio-median": *x.RatioMedian, "ratio-max": *x.RatioMax,
-		})
+		ratios := map[string]float64{"ratio-min": *x.RatioMin, "ratio-median": *x.RatioMedian, "ratio-max": *x.RatioMax}
+		if x.CPURatioMedian != nil {
+			ratios["cpu-ratio-median"] = *x.CPURatioMedian
+		}
+		r.Add(fmt.Sprintf("ratio/work=%s/peer=%s", strings.ReplaceAll(x.Workload, "/", "-"), x.PeerName), int64(x.Pairs), ratios)
 		if x.Metric == "rows/s" {
 			p.Categories, s.Y = append(p.Categories, x.Workload+" "+x.PeerName), append(s.Y, *x.RatioMedian)
 		}

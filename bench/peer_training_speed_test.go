@@ -18,6 +18,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/dev/proctest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
@@ -59,7 +60,7 @@ func TestPeerRows(t *testing.T) {
 	const n = peerChunk + 10
 	dir := filepath.Join(t.TempDir(), "rows")
 	clicks := &workload.Clicks{Seed: 4}
-	if err := WritePeerRows(t.Context(), dir, clicks, n, nil); err != nil {
+	if err := WritePeerRows(t.Context(), dir, clicks, 0, n); err != nil {
 		t.Fatal(err)
 	}
 	read := func(name string, wide int, shape string) []uint32 {
@@ -119,7 +120,7 @@ func TestPeerRows(t *testing.T) {
 		}
 	}
 	// A second call keeps the existing files.
-	if err := WritePeerRows(t.Context(), dir, nil, n, nil); err != nil {
+	if err := WritePeerRows(t.Context(), dir, nil, 0, n); err != nil {
 		t.Error(err)
 	}
 }
@@ -138,7 +139,7 @@ case "$1 $2" in
 "-m pip") ` + pip + ` ;;
 *onnx_peer.py*) test -s "$3/want.npy" && echo '{"rows_per_second": 1, "quality": 0, "threads": 2, "version": "1"}' ;;
 *vw.py*) echo '{"rows_per_second": 50, "cpu_seconds": 2, "max_rss_bytes": 3, "quality": 0.7, "threads": 2, "version": "9"}' ;;
-*torch_peer.py*) case "$*" in *"--source parquet") test -s "$3/clicks.parquet" && echo '{"rows_per_second": 25}' ;; esac ;;
+*torch_peer.py*) case "$*" in *"--source file") test -s "$3/later/clicks.parquet" && echo '{"rows_per_second": 25, "cpu_seconds": 1}' ;; esac ;;
 *) echo "Traceback" >&2; echo "ValueError: no such thing" >&2; exit 1 ;;
 esac
 `,
@@ -156,49 +157,70 @@ func TestPeers(t *testing.T) {
 		t.Skip("peers are pinned for Linux on x86-64")
 	}
 	python, binary := fake(t, "exit 0")
-	cfg := PeersConfig{Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 3, Models: []string{tidemill.Logistic}, Only: []string{"vw", "tensorflow"}}
+	cfg := PeersConfig{Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 3, Models: []string{tidemill.Logistic}, Only: []string{"vw", "tensorflow"}, Sources: []string{fromPrepared}}
 	var told []int
 	cfg.Compared = func(part []PeerResult) { told = append(told, len(part)) }
 	results, r, err := Peers(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(results) != 6 || !slices.Equal(told, []int{2, 1, 3}) {
+	if len(results) != 4 || !slices.Equal(told, []int{1, 1, 2}) {
 		t.Fatalf("%d results, told in parts of %v", len(results), told)
 	}
 	for _, x := range results {
 		if strings.HasPrefix(x.PeerName, "VW") {
-			if x.Error != "" || x.Pairs != 3 || *x.RatioMedian != 2 || *x.PeerQuality != 0.7 || *x.TidemillQuality != 0.75 {
+			if x.Error != "" || x.Pairs != 3 || *x.RatioMedian != 2 || *x.CPURatioMedian != 2 || x.Scope != trainingOnly || *x.PeerQuality != 0.7 || *x.TidemillQuality != 0.75 {
 				t.Errorf("%+v", x)
 			}
 		} else if x.Pairs != 0 || x.RatioMedian != nil || !strings.Contains(x.Error, "ValueError: no such thing") {
 			t.Errorf("%+v", x)
 		}
 	}
-	if len(r.Plots) != 1 || len(r.Plots[0].Categories) != 5 {
+	if len(r.Plots) != 1 || len(r.Plots[0].Categories) != 3 {
 		t.Errorf("%+v", r.Plots)
 	}
 }
 
-// With the source parquet, Tidemill and the peer both get the file. Train learns the same model from the file as from a
-// filled topic.
-func TestPeersFromParquet(t *testing.T) {
+// By default, Tidemill goes from each kind of file to a served version, beside the peers that read that kind. Both files give the
+// same model.
+func TestPeersGoTheWholeWay(t *testing.T) {
+	testrun.SkipUnlessSlow(t, "it builds the program and starts nodes")
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 		t.Skip("peers are pinned for Linux on x86-64")
 	}
-	python, binary := fake(t, "exit 0")
+	python, _ := fake(t, "exit 0")
+	program := proctest.SharedBinary{Package: "github.com/tidemill/tidemill/cmd/tidemill"}
+	defer program.Remove()
 	cfg := PeersConfig{
-		Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 1,
-		Models: []string{tidemill.Logistic}, Only: []string{"vw", "torch"}, Sources: []string{fromParquet}, NewParquet: parquet.NewWriter,
+		Binary: string(program.Binary(t)), Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 30_000, Pairs: 1,
+		Models: []string{tidemill.Logistic}, Only: []string{"vw", "torch"}, NewParquet: parquet.NewWriter,
 	}
 	results, _, err := Peers(t.Context(), cfg)
-	if err != nil || len(results) != 1 || results[0].Workload != "logistic/adagrad/parquet" || *results[0].RatioMedian != 4 {
-		t.Fatalf("%+v, %v", results, err)
+	if err != nil {
+		t.Fatal(err)
 	}
-	path := filepath.Join(cfg.Dir, "rows", parquetName)
-	if args, err := os.ReadFile(binary + ".args"); err != nil || !strings.Contains(string(args), "--data "+path) {
-		t.Errorf("Tidemill was run with %q: %v", args, err)
+	var names []string
+	for _, x := range results {
+		if x.Error != "" || x.Scope != wholeWay || *x.TidemillQuality < 0.65 || x.CPURatioMedian == nil {
+			t.Fatalf("%+v", x)
+		}
+		names = append(names, x.Workload)
 	}
+	if want := []string{"logistic/ftrl/csv", "logistic/default/csv", "logistic/adagrad/csv", "logistic/adagrad/parquet"}; !slices.Equal(names, want) {
+		t.Fatalf("compared %v", names)
+	}
+	if csv, parquet := *results[2].TidemillQuality, *results[3].TidemillQuality; csv != parquet {
+		t.Errorf("the AUC is %v from CSV, and %v from Parquet", csv, parquet)
+	}
+}
+
+// Train learns the same model from a file as from a filled topic.
+func TestTrainFromFile(t *testing.T) {
+	cfg := PeersConfig{Dir: t.TempDir(), Rows: 3000, NewParquet: parquet.NewWriter}
+	if err := cfg.writeRawFile(t.Context(), cfg.Dir, fromParquet, 0, cfg.Rows); err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(cfg.Dir, rawFileName(fromParquet))
 	job, err := ClicksJob(ClicksJobConfig{Batch: 100})
 	if err != nil {
 		t.Fatal(err)
@@ -276,9 +298,9 @@ func TestPeersThatCannotBeHad(t *testing.T) {
 		t.Skip("peers are pinned for Linux on x86-64")
 	}
 	python, binary := fake(t, `echo "ERROR: no matching distribution" >&2; exit 1`)
-	cfg := PeersConfig{Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 1, Batches: []int{512, 2048}, BFloat16: true}
+	cfg := PeersConfig{Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 1, Batches: []int{512, 2048}, BFloat16: true, NewParquet: parquet.NewWriter}
 	results, r, err := Peers(t.Context(), cfg)
-	if !errors.Is(err, tidemill.ErrUnavailable) || r == nil || len(results) != 7+2*5+2+1+len(frameworks) {
+	if !errors.Is(err, tidemill.ErrUnavailable) || r == nil || len(results) != 5+2*5+2+1+len(frameworks) {
 		t.Fatalf("%d results, %v", len(results), err)
 	}
 	for _, x := range results {

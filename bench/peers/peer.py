@@ -2,7 +2,7 @@
 
 The rows are in files that `tidemill bench peers` writes: labels.npy [n] float32 of 0 and 1, numbers.npy [n, 13] float32, and
 ids.npy [n, 26] int32, hashed to 2^bits by Tidemill's own hash function. clicks.parquet has the same rows with their raw
-values.
+values. The subfolder `later` has the same files for the rows that follow.
 """
 
 import argparse
@@ -10,6 +10,7 @@ import json
 import os
 import resource
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
@@ -25,6 +26,7 @@ def arguments(about, *models):
     p.add_argument("--batch", type=int, default=512)
     p.add_argument("--bits", type=int, default=22, help="ids lie below 2**bits")
     p.add_argument("--threads", type=int, default=os.cpu_count())
+    p.add_argument("--source", choices=["prepared", "file"], default="prepared", help="with file, the whole way is timed")
     return p
 
 
@@ -36,7 +38,7 @@ def load(folder, in_memory=True):
 
 def source(a: argparse.Namespace, arrays: Sequence[Any], rows: int) -> tuple[int, Callable[[], Iterator[Sequence[Any]]]]:
     """Returns the chunk size, which is a multiple of the batch, and a function that reads the first `rows` rows from --source."""
-    if a.source == "parquet":
+    if a.source == "file":
         import parquet_rows  # imported late, because it needs pyarrow
 
         size = max(1, parquet_rows.CHUNK_ROWS // a.batch) * a.batch
@@ -77,6 +79,35 @@ class Clock:
         return time.perf_counter() - self.wall, time.process_time() - self.cpu
 
 
+def finish_pass(
+    a: argparse.Namespace,
+    clock: Clock,
+    scores: np.ndarray,
+    labels: np.ndarray,
+    weights: Sequence[Any],
+    predict: Callable[[np.ndarray, np.ndarray], Any],
+    version: str,
+) -> None:
+    """Stops the clock of a pass that has predicted `scores`, and prints the result.
+
+    A pass from the file first saves the weights. Its model then scores the later rows, by predict(numbers, ids).
+    """
+    n = len(scores)
+    if a.source == "prepared":
+        say(n, clock.read(), auc(scores[last_tenth(n) :], labels[last_tenth(n) : n]), threads=a.threads, version=version)
+        return
+    import parquet_rows  # imported late, because it needs pyarrow
+
+    with tempfile.TemporaryFile(dir=a.rows) as out:
+        for w in weights:
+            np.save(out, np.asarray(w))
+        took = clock.read()
+    later = os.path.join(a.rows, "later")
+    rows = len(load(later)[0])
+    y, x, ids = next(parquet_rows.read(later, a.bits, rows, rows))
+    say(n, took, auc(predict(x, ids), y), threads=a.threads, version=version)
+
+
 def say(rows, clock, quality, **more):
     """Prints the result as one line of JSON. clock is what Clock.read returned."""
     seconds, cpu = clock
@@ -90,7 +121,6 @@ def say(rows, clock, quality, **more):
                 "cpu_seconds": cpu,
                 "max_rss_bytes": peak if sys.platform == "darwin" else peak * 1024,
                 "quality": quality,
-                "quality_metric": "AUC over the last tenth",
                 **more,
             }
         ),

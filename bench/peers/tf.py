@@ -36,9 +36,14 @@ class Logistic:
         self.v, self.va = tf.Variable(tf.zeros([NUMBERS])), tf.Variable(tf.fill([NUMBERS], 1.0))
         self.b, self.ba = tf.Variable(-1.0), tf.Variable(1.0)
 
+    def weights(self):
+        return [self.w, self.v, self.b]
+
+    def predict(self, x, ids):
+        return tf.sigmoid(tf.reduce_sum(tf.gather(self.w, ids), 1) + tf.linalg.matvec(x, self.v) + self.b)
+
     def step(self, y, x, ids):
-        rows = tf.gather(self.w, ids)
-        p = tf.sigmoid(tf.reduce_sum(rows, 1) + tf.linalg.matvec(x, self.v) + self.b)
+        p = self.predict(x, ids)
         g = p - y
         flat = tf.reshape(tf.tile(g[:, None], [1, FIELDS]), [-1])
         sparse_adagrad(self.w, self.wa, 0.05, flat, tf.reshape(ids, [-1]))
@@ -88,6 +93,12 @@ class DeepFM:
         self.dense = [tf.Variable(v) for v in initial_dense()]
         self.accums = [tf.Variable(tf.fill(v.shape, 0.1)) for v in self.dense]
 
+    def weights(self):
+        return [self.w, *self.dense]
+
+    def predict(self, x, ids):
+        return gradients(tf.zeros(len(x)), x, tf.gather(self.w, ids), [v.value() for v in self.dense])[0]
+
     def step(self, y, x, ids):
         rows = tf.gather(self.w, ids)
         p, (grad, *rest) = gradients(y, x, rows, [v.value() for v in self.dense])
@@ -100,12 +111,10 @@ class DeepFM:
 
 
 def main():
-    p = peer.arguments(__doc__, "logistic", "deepfm")
-    p.add_argument("--source", choices=["memory", "parquet"], default="memory")
-    a = p.parse_args()
+    a = peer.arguments(__doc__, "logistic", "deepfm").parse_args()
     tf.config.threading.set_intra_op_parallelism_threads(a.threads)
     tf.config.threading.set_inter_op_parallelism_threads(a.threads)
-    y, x, ids = peer.load(a.rows, in_memory=a.source == "memory")
+    y, x, ids = peer.load(a.rows, in_memory=a.source == "prepared")
     n = len(y) // a.batch * a.batch  # XLA compiles for one shape, so a partial last batch is dropped
     if n == 0:
         raise SystemExit(f"{len(y)} rows are less than a batch of {a.batch}")
@@ -151,9 +160,7 @@ def main():
         v.scatter_nd_update(touched[:, None], rows)
     clock = peer.Clock()
     scores = np.concatenate([call(chunk) for chunk in chunks()])
-    took = clock.read()
-    tail = peer.last_tenth(n)
-    peer.say(n, took, peer.auc(scores[tail:], y[tail:n]), threads=a.threads, version=tf.__version__)
+    peer.finish_pass(a, clock, scores, y, model.weights(), model.predict, tf.__version__)
 
 
 if __name__ == "__main__":

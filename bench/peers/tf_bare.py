@@ -84,24 +84,26 @@ def main():
     a = peer.arguments(__doc__, "deepfm").parse_args()
     tf.config.threading.set_intra_op_parallelism_threads(a.threads)
     tf.config.threading.set_inter_op_parallelism_threads(a.threads)
-    y, x, ids = peer.load(a.rows)
-    n = len(y)
+    arrays = peer.load(a.rows, in_memory=a.source == "prepared")
+    n = len(arrays[0])
 
-    def one_pass(model, last):
+    def one_pass(chunks):
         parts = []
-        for lo in range(0, last, a.batch):
-            hi = min(lo + a.batch, last)
-            parts.append(model.step(*(tf.constant(t[lo:hi]) for t in (y, x, ids))))
+        for chunk in chunks:
+            for lo in range(0, len(chunk[0]), a.batch):
+                parts.append(model.step(*(tf.constant(t[lo : lo + a.batch]) for t in chunk)))
         return np.concatenate([p.numpy() for p in parts])
 
+    def predict(x, ids):
+        return model.scores(tf.gather(model.table, ids), tf.constant(x))
+
     model = DeepFM(a.bits)
-    one_pass(model, min(n, 8 * a.batch + n % a.batch))  # warm-up: trace both batch shapes and touch the memory
+    # Warm-up: trace both batch shapes and touch the memory.
+    one_pass([[np.array(t[: 8 * a.batch + n % a.batch]) for t in arrays]])
     model.begin()
+    _, chunks = peer.source(a, arrays, n)
     clock = peer.Clock()
-    scores = one_pass(model, n)
-    took = clock.read()
-    tail = peer.last_tenth(n)
-    peer.say(n, took, peer.auc(scores[tail:], y[tail:n]), threads=a.threads, version=tf.__version__)
+    peer.finish_pass(a, clock, one_pass(chunks()), arrays[0], [model.table, *model.dense], predict, tf.__version__)
 
 
 if __name__ == "__main__":

@@ -32,11 +32,16 @@ class Logistic:
         self.v, self.va = torch.zeros(NUMBERS), torch.ones(NUMBERS)
         self.b, self.ba = torch.tensor(-1.0), torch.tensor(1.0)
 
+    def weights(self):
+        return [self.w, self.v, self.b]
+
+    def predict(self, x, ids):
+        return torch.sigmoid(self.w[ids.reshape(-1)].view(-1, FIELDS).sum(1) + x @ self.v + self.b)
+
     def step(self, y, x, ids):
-        flat = ids.reshape(-1)
-        p = torch.sigmoid(self.w[flat].view(-1, FIELDS).sum(1) + x @ self.v + self.b)
+        p = self.predict(x, ids)
         g = p - y
-        sparse_adagrad(self.w, self.wa, 0.05, g.repeat_interleave(FIELDS), flat)
+        sparse_adagrad(self.w, self.wa, 0.05, g.repeat_interleave(FIELDS), ids.reshape(-1))
         for v, a, d in ((self.v, self.va, g @ x), (self.b, self.ba, g.sum())):
             a += d * d
             v -= 0.02 * d / (a.sqrt() + 1e-10)
@@ -77,6 +82,12 @@ class DeepFM:
             v.requires_grad_()
         self.accums = [torch.full_like(v, 0.1) for v in self.dense]
 
+    def weights(self):
+        return [self.w, *(v.detach() for v in self.dense)]
+
+    def predict(self, x, ids):
+        return loss(torch.zeros(len(x)), x, self.w[ids], *self.dense)[1].detach()
+
     def step(self, y, x, ids):
         flat = ids.reshape(-1)
         rows = self.w[flat].view(-1, FIELDS, DIM + 1).requires_grad_()
@@ -91,14 +102,12 @@ class DeepFM:
 
 
 def main():
-    p = peer.arguments(__doc__, "deepfm", "logistic")
-    p.add_argument("--source", choices=["memory", "parquet"], default="memory")
-    a = p.parse_args()
-    if a.source == "parquet" and a.model == "logistic":
+    a = peer.arguments(__doc__, "deepfm", "logistic").parse_args()
+    if a.source == "file" and a.model == "logistic":
         a.threads = max(1, a.threads - 1)  # steps are so small that another thread would only spin on the reader's core
     torch.set_num_threads(a.threads)
-    y, x, ids = peer.load(a.rows, in_memory=a.source == "memory")
-    if a.source == "memory":
+    y, x, ids = peer.load(a.rows, in_memory=a.source == "prepared")
+    if a.source == "prepared":
         ids = ids.astype(np.int64)  # scatter_add_ requires int64 indexes
     n = len(y) // a.batch * a.batch  # drop a partial last batch, so that only one shape is compiled
     if n == 0:
@@ -120,13 +129,15 @@ def main():
         train(make(), [[np.array(t[: min(n, 2 * a.batch)]) for t in (y, x, ids)]])  # warm-up, which compiles the model
     else:
         torch.set_grad_enabled(False)
+
+    def predict(x, ids):
+        return model.predict(torch.from_numpy(x), torch.from_numpy(ids).long()).numpy()
+
     model = make()
     _, chunks = peer.source(a, (y, x, ids), n)
     clock = peer.Clock()
     scores = train(model, chunks())
-    took = clock.read()
-    tail = peer.last_tenth(n)
-    peer.say(n, took, peer.auc(np.asarray(scores)[tail:], y[tail:n]), threads=a.threads, version=torch.__version__)
+    peer.finish_pass(a, clock, scores, y, [w.numpy() for w in model.weights()], predict, torch.__version__)
 
 
 if __name__ == "__main__":

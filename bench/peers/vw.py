@@ -1,7 +1,7 @@
-"""Vowpal Wabbit: logistic regression in one pass, from text or from its cache.
+"""Vowpal Wabbit: logistic regression in one pass, from its text file or from its cache.
 
-Speed is measured on a pass that writes no predictions. Quality is measured on a second, untimed pass that writes them. VW is
-deterministic, so both passes train the same model.
+From the file, the timed pass saves the model, which then scores the later rows. From the cache, a second, untimed pass writes the
+predictions. VW is deterministic, so both passes train the same model.
 """
 
 import os
@@ -30,31 +30,31 @@ def run(args):
 
 
 def main():
-    p = peer.arguments(__doc__, "adaptive", "ftrl", "default")
-    p.add_argument("--source", choices=["cache", "text"], default="cache")
-    a = p.parse_args()
+    a = peer.arguments(__doc__, "adaptive", "ftrl", "default").parse_args()
     os.chdir(a.rows)  # VW splits its command line at spaces, and the folder's path may contain some
-    text, cache = "rows.vw", "rows.cache"
-    how = options(a.model, a.bits)
-    if a.source == "cache" and not os.path.exists(cache):
-        # An untimed pass builds the cache, under a temporary name until it is complete.
-        run([*how, "-d", text, "--cache_file", cache + ".part", "-k"])
-        os.rename(cache + ".part", cache)
-    source = ["-d", text, "--cache_file", cache] if a.source == "cache" else ["-d", text]
-    clock = peer.Clock()
-    run([*how, *source])
-    took = clock.read()
-    labels = np.load("labels.npy")
+    train, cache = [*options(a.model, a.bits), "-d", "rows.vw"], "rows.cache"
+    n = len(np.load("labels.npy"))
     with tempfile.TemporaryDirectory(dir=".") as folder:
-        out = os.path.join(folder, "predictions")
-        run([*how, *source, "-p", out])
+        model, out = (os.path.join(os.path.basename(folder), name) for name in ("model", "predictions"))
+        if a.source == "file":
+            train += ["-f", model, "--predict_only_model"]
+            score, labels, first = ["--quiet", "--no_stdin", "-t", "-i", model, "-d", "later/rows.vw"], np.load("later/labels.npy"), 0
+        else:
+            if not os.path.exists(cache):
+                # An untimed pass builds the cache, under a temporary name until it is complete.
+                run([*train, "--cache_file", cache + ".part", "-k"])
+                os.rename(cache + ".part", cache)
+            train += ["--cache_file", cache]
+            score, labels, first = train, np.load("labels.npy"), peer.last_tenth(n)
+        clock = peer.Clock()
+        run(train)
+        took = clock.read()
+        run([*score, "-p", out])
         scores = np.loadtxt(out, dtype=np.float64, usecols=0)
-    n = len(labels)
-    if len(scores) != n:
-        raise SystemExit(f"VW predicted {len(scores)} of {n} rows")
-    tail = peer.last_tenth(n)
+    if len(scores) != len(labels):
+        raise SystemExit(f"VW predicted {len(scores)} of {len(labels)} rows")
     # VW uses two threads: the learner and a parser.
-    peer.say(n, took, peer.auc(scores[tail:], labels[tail:]), threads=2, version=vowpalwabbit.__version__)
+    peer.say(n, took, peer.auc(scores[first:], labels[first:]), threads=2, version=vowpalwabbit.__version__)
 
 
 if __name__ == "__main__":

@@ -26,9 +26,13 @@ func newBenchPeersCommand(a *app) *cobra.Command {
 rows for all of them. Tidemill and each peer then run alternately, each run in its own process. A
 run is one pass that predicts each row before training on it.
 
-With the source "prepared", Tidemill reads a topic that is already filled, and TensorFlow and PyTorch
-get hashed arrays in memory. With "parquet", all three start from one Parquet file of raw values. The
-time then includes reading and hashing it, and for Tidemill appending it to a durable topic.
+By default, every system goes the whole way from a file to a model that can answer. Tidemill starts a
+node, stores the file's rows, trains, tests its versions and serves one. A peer trains while it reads
+the file, and saves its weights. With the source "csv", the peer is Vowpal Wabbit, which reads its own
+text format. With "parquet", the peers are TensorFlow and PyTorch.
+
+The source "prepared" times only training. It leaves out reading the file, storing its rows, the gate
+and serving: Tidemill reads a filled topic, and a peer its cache or hashed arrays in memory.
 
 The model "history" trains a DeepFM with attention over each user's last 20 liked films, and compares it with
 the same model in PyTorch and with the same job without the history. It needs --ratings: the MovieLens
@@ -38,7 +42,7 @@ The models "keras" and "torch" train a DCN and a transformer on those ratings, o
 framework, and count rows per CPU second. They need a program with TensorFlow, and tidemill[keras] or
 tidemill[torch] installed for --python.
 
-The output has the speed ratios of the pairs of runs (minimum, median, maximum) and each side's
+The output has the speed ratios of the pairs of runs, on the clock and per CPU second, and each side's
 quality, memory and CPU time, printed as each comparison ends; with --json it is a list of objects.
 A peer that cannot be installed, or fails, is listed with the reason.
 
@@ -102,7 +106,7 @@ Use --only to leave it out.`,
 	fl.IntSliceVar(&cfg.Batches, "batch", []int{bench.DefaultPeerBatch}, "batch sizes for DeepFM")
 	fl.StringVar(&cfg.Ratings, "ratings", "", "CSV file of MovieLens ratings in time order, for the models history, keras and torch")
 	fl.BoolVar(&cfg.BFloat16, "bfloat16", false, "also compare DeepFM with Tidemill's layers in bfloat16")
-	fl.StringSliceVar(&cfg.Sources, "sources", nil, "where the rows come from: prepared, parquet (default both)")
+	fl.StringSliceVar(&cfg.Sources, "sources", nil, "where the rows come from: csv, parquet, prepared (default csv,parquet)")
 	fl.StringSliceVar(&cfg.Only, "only", bench.PeerNames(), "peers to run")
 	addVenvFlags(cmd, &cfg.Venv, &cfg.Python)
 	return cmd
@@ -122,6 +126,9 @@ func printPeerComparison(w io.Writer, results []bench.PeerResult) {
 		if group, _, _ := strings.Cut(r.Workload, "/op="); group != last {
 			last = group
 			fmt.Fprintf(w, "\n%s, %s; ratio of Tidemill's to the peer's: median (least to most)\n", group, r.Metric)
+			if r.Scope != "" {
+				fmt.Fprintf(w, "  timed: %s\n", r.Scope)
+			}
 		}
 		_, op, _ := strings.Cut(r.Workload, "/op=")
 		name := strings.TrimSpace(r.PeerName + " " + op)
@@ -131,10 +138,12 @@ func printPeerComparison(w io.Writer, results []bench.PeerResult) {
 		}
 		fmt.Fprintf(w, "  %-36s %5.2f (%.2f to %.2f, %d pairs)  %s against %s", name, *r.RatioMedian, *r.RatioMin, *r.RatioMax, r.Pairs, formatRate(r.Tidemill), formatRate(r.Peer))
 		if r.TidemillQuality != nil && r.PeerQuality != nil {
-			fmt.Fprintf(w, "; AUC %.4f against %.4f; %.0f against %.0f MB; processor %.2f against %.2f s",
-				*r.TidemillQuality, *r.PeerQuality, inMillions(r.TidemillRSS), inMillions(r.PeerRSS), valueOrZero(r.TidemillCPU), valueOrZero(r.PeerCPU))
+			fmt.Fprintf(w, "; AUC %.4f against %.4f; %.0f against %.0f MB", *r.TidemillQuality, *r.PeerQuality, *r.TidemillRSS/1e6, *r.PeerRSS/1e6)
 		}
 		fmt.Fprintln(w)
+		if r.CPURatioMedian != nil {
+			fmt.Fprintf(w, "  %-36s %5.2f (%.2f to %.2f)  %.2f against %.2f CPU s\n", "  per CPU second", *r.CPURatioMedian, *r.CPURatioMin, *r.CPURatioMax, *r.TidemillCPU, *r.PeerCPU)
+		}
 		if r.Error != "" {
 			fmt.Fprintf(w, "  %-36s then failed: %s\n", "", r.Error)
 		}
@@ -151,12 +160,3 @@ func formatRate(v *float64) string {
 	}
 	return display.Count(int64(*v))
 }
-
-func valueOrZero(v *float64) float64 {
-	if v == nil {
-		return 0
-	}
-	return *v
-}
-
-func inMillions(v *float64) float64 { return valueOrZero(v) / 1e6 }
