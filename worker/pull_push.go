@@ -37,6 +37,7 @@ func newRowIDsForServer(tables int) rowIDsForServer {
 // serverRequestsAndReply holds the requests and the reply for one parameter server.
 type serverRequestsAndReply struct {
 	grads [][]float32
+	kept  keptRows
 	pull  wire.PullRequest
 	reply wire.PullReply
 	push  wire.PushRequest
@@ -255,6 +256,9 @@ func (b *batchProcessor) splitGradient() {
 			Examples: int64(b.in.N), IDs: b.requested[i].ids, Grads: p.grads, Blocks: p.push.Blocks[:0],
 		}
 		b.addWindowPagesToPush(i, &p.push)
+		if len(b.result.Omitted) > 0 {
+			b.omitRowsFromPush(i)
+		}
 		for _, blk := range p.reply.Blocks {
 			if b.result.KeepsStatistics && b.result.Moving[blk.Tensor] {
 				continue

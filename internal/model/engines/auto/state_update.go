@@ -6,11 +6,13 @@ type stateUpdate struct {
 	unset   bool // true if a regression had seen no label yet; the delta then carries only the rows' data, and no scores
 	final   bool // true for a partition's last batch, in a job that has trees and an end
 	choice  int64
+	sampled int                // stateForSteppers.sampleWeight; if it is 0, the batch has no sums for the solvers and no scores of the network
 	total   float64            // sum of the rows' original weights
 	numbers []float32          // dense numbers, [rows × numbers]
 	labels  []float32          // label of each row
 	weights []float64          // weight of each row, relative to the average row
 	gains   []float64          // loss that each column's label average saves on its own; empty once the column pairs are final
+	rare    []float64          // two sums for each sparse field (addRareValueSums); empty in a young job
 	codes   []uint32           // category codes of the fields that the trees use, [rows × treeGroups]
 	heads   []classStateUpdate // the update for each class; not encoded if the regression had seen no label yet
 
@@ -59,6 +61,12 @@ func (s *sums) encodeOrDecode(c *codec, rows, n int) {
 const mostRows = 1 << 20
 
 func (d *stateUpdate) encodeOrDecode(p *paramLayout, c *codec) {
+	if c.reviewed {
+		c.boundedCount(&d.sampled, sampleOneIn)
+		c.resizedFloats(&d.rare, 2*p.groups)
+	} else {
+		d.sampled, d.rare = 1, d.rare[:0]
+	}
 	c.boundedCount(&d.rows, mostRows)
 	c.flag(&d.unset)
 	c.int64(&d.choice)
@@ -101,8 +109,10 @@ func (d *stateUpdate) encodeOrDecode(p *paramLayout, c *codec) {
 		c.float(&h.prior)
 		c.resizedFloats32(&h.scores, d.rows*p.parts)
 		c.resizedFloats32(&h.averages, d.rows*len(p.treeGroups))
-		h.slow.encodeOrDecode(c, d.rows, p.inputs)
-		h.pairs.encodeOrDecode(c, d.rows, headSize)
+		if d.sampled > 0 {
+			h.slow.encodeOrDecode(c, d.rows, p.inputs)
+			h.pairs.encodeOrDecode(c, d.rows, headSize)
+		}
 	}
 }
 

@@ -22,7 +22,7 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 	s.beginStateUpdate(in)
 	s.mixed = resizeSlice(s.mixed, in.N*p.classes)
 	for k := range p.classes {
-		s.scoreBaseLearners(k, in, look, params)
+		s.scoreBaseLearners(k, in, look, params, d.sampled > 0)
 		if p.hasLabelDelay() {
 			s.stepWithLabelDelay(k, in, look, pulled, params)
 		} else {
@@ -35,8 +35,12 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 			continue
 		}
 		s.addLossSavedPerColumn(k, in)
-		s.accumulateSolverSums(k, in)
 		s.addPairResiduals(k, in, look)
+		s.addRareValueSums(k, in, look, params)
+		if d.sampled == 0 {
+			continue
+		}
+		s.accumulateSolverSums(k, in)
 		if p.forecasts == 0 {
 			s.networkGradients(k, in, params)
 		}
@@ -44,9 +48,10 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 	if p.hasLabelDelay() {
 		s.toEpochSumGradients()
 	}
+	s.thinCounts(in, look, pulled)
 	s.scoresToPredictions(in.N)
 	s.computeLosses(in.Labels)
-	c := codec{data: s.res.Delta[:0], writing: true}
+	c := codec{data: s.res.Delta[:0], writing: true, reviewed: s.view.sleep.begun}
 	p.encodeOrDecodeFormat(&c, formatDelta)
 	d.encodeOrDecode(p, &c)
 	s.res.Delta = c.data
@@ -61,7 +66,7 @@ const gainRows = lastChoice + inBatch
 func (s *stepper) beginStateUpdate(in *engine.Inputs) {
 	p, v, d := s.plan, s.view, &s.delta
 	d.rows, d.choice, d.unset, d.total = in.N, v.choice, p.regression && v.rows == 0, 0
-	d.numbers, d.labels, d.codes, d.final = in.Dense, in.Labels, s.treeCodes, s.final
+	d.numbers, d.labels, d.codes, d.final, d.sampled = in.Dense, in.Labels, s.treeCodes, s.final, v.sampleWeight()
 	if p.hasLabelDelay() {
 		d.time, d.partition = s.medianEventTime(in.Times), in.Partition
 	}
@@ -85,6 +90,10 @@ func (s *stepper) beginStateUpdate(in *engine.Inputs) {
 	if v.rows < max(gainRows, v.gather) {
 		d.gains = resizeSlice(d.gains, p.columns)
 		clear(d.gains)
+	}
+	if d.rare = d.rare[:0]; v.sleep.begun {
+		d.rare = resizeSlice(d.rare, 2*p.groups)
+		clear(d.rare)
 	}
 	for len(d.heads) < p.classes {
 		d.heads = append(d.heads, classStateUpdate{})
