@@ -18,13 +18,15 @@ func (b *batchProcessor) omitRowsFromPush(i int) {
 			copy(grads[len(ids)*dim:], grads[from*dim:next*dim])
 			ids, from = append(ids, all[from:next]...), next+1
 		}
-		for n := range all {
-			at := n
-			if len(b.peers) > 1 {
-				at = int(b.requested[i].at[t][n])
-			}
-			if omitted[at] {
-				keep(n)
+		spans, n := []idSpan{{0, len(all)}}, 0
+		if len(b.peers) > 1 {
+			spans = b.requested[i].spans[t]
+		}
+		for _, s := range spans {
+			for at := s.from; at < s.end; at, n = at+1, n+1 {
+				if omitted[at] {
+					keep(n)
+				}
 			}
 		}
 		keep(len(all))
