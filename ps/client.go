@@ -112,10 +112,7 @@ func decodePullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullRe
 			return corruptReplyError("pull", "has %d bytes for %d rows of table %d", 4*len(values), n, t)
 		}
 	}
-	for len(into.Blocks) < len(m.GetBlocks()) {
-		into.Blocks = append(into.Blocks, wire.Block{})
-	}
-	into.Blocks = into.Blocks[:len(m.GetBlocks())]
+	into.Blocks = resizeSlice(into.Blocks, len(m.GetBlocks()))
 	for i, b := range m.GetBlocks() {
 		if validateDenseBlock(b) != nil {
 			return corruptReplyError("pull", "has block %d of tensor %d with %d bytes", b.GetIndex(), b.GetTensor(), len(b.GetValues()))

@@ -355,7 +355,7 @@ func (j *job) servePull(req *wire.PullRequest, parts []parallelIDRanges, into *w
 		}
 		for _, b := range s.blocks {
 			if n == len(into.Blocks) {
-				into.Blocks = append(into.Blocks, wire.Block{})
+				into.Blocks = resizeSlice(into.Blocks, n+1)
 			}
 			d := &into.Blocks[n]
 			d.Tensor, d.Index = b.Tensor, b.Block.Block

@@ -193,14 +193,28 @@ func (b *batchProcessor) arrangeParamsForEngine() error {
 			return err
 		}
 	}
+	return b.arrangeDenseBlocks()
+}
+
+// arrangeDenseBlocks puts the pulled blocks into the engine's tensors, and makes those places the replies' buffers. A server lists
+// its blocks in the same order each time, so later pulls write to the tensors directly.
+func (b *batchProcessor) arrangeDenseBlocks() error {
+	var moves [][2][]float32 // destination and values of each block that is not in its place
+	tensors := b.m.Layout.Tensors
 	for i := range b.peers {
-		for _, blk := range b.peers[i].reply.Blocks {
-			tensors := b.m.Layout.Tensors
+		for k := range b.peers[i].reply.Blocks {
+			blk := &b.peers[i].reply.Blocks[k]
 			if blk.Tensor >= len(tensors) || blk.Index >= tensors[blk.Tensor].Blocks() || len(blk.Values) != tensors[blk.Tensor].BlockLen(blk.Index) {
 				return fmt.Errorf("pull: block %d of tensor %d does not fit: %w", blk.Index, blk.Tensor, tidemill.ErrCorrupt)
 			}
-			copy(b.params.Dense[blk.Tensor][tensors[blk.Tensor].BlockStart(blk.Index):], blk.Values)
+			place := slices.Clip(b.params.Dense[blk.Tensor][tensors[blk.Tensor].BlockStart(blk.Index):][:len(blk.Values)])
+			if &place[0] != &blk.Values[0] { // the values are cloned, because they may lie in another block's place
+				moves, blk.Values = append(moves, [2][]float32{place, slices.Clone(blk.Values)}), place
+			}
 		}
+	}
+	for _, m := range moves {
+		copy(m[0], m[1])
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
 // Each id goes to the owner of its shard, and the servers' rows return in the order of the ids, whatever that order is.
@@ -38,6 +39,35 @@ func TestRowsOfSeveralServers(t *testing.T) {
 			}
 			if got, err := b.assembleTableRows(nil, asks, 0, len(ids)); err != nil || !slices.Equal(got, rowsOf(ids)) {
 				t.Fatalf("ids %v have the rows %v, error %v", ids, got, err)
+			}
+		}
+	})
+}
+
+// Replies write into the engine's tensors. The tensors must be right even if a server changes the order of its blocks.
+func TestDenseBlocksInAnyOrder(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		b := &batchProcessor{m: new(model.Model), peers: make([]serverRequestsAndReply, 2)}
+		for _, n := range []int{3, 3, 2, 3} {
+			b.m.Layout.Tensors = append(b.m.Layout.Tensors, snapshot.TensorLayout{TensorSpec: tidemill.TensorSpec{Shape: []int{n}}})
+			b.params.Dense = append(b.params.Dense, make([]float32, n))
+		}
+		for round := range 4 {
+			values := func(tensor int) []float32 {
+				return slices.Repeat([]float32{float32(10*round + tensor)}, len(b.params.Dense[tensor]))
+			}
+			for k, tensor := range rapid.Permutation([]int{0, 1, 2, 3}).Draw(t, "order") {
+				reply := &b.peers[k/2].reply
+				reply.Blocks = resizeSlice(reply.Blocks, 2)
+				reply.Blocks[k%2] = wire.Block{Tensor: tensor, Values: append(reply.Blocks[k%2].Values[:0], values(tensor)...)}
+			}
+			if err := b.arrangeDenseBlocks(); err != nil {
+				t.Fatal(err)
+			}
+			for tensor, got := range b.params.Dense {
+				if !slices.Equal(got, values(tensor)) {
+					t.Fatalf("round %d: tensor %d is %v", round, tensor, got)
+				}
 			}
 		}
 	})

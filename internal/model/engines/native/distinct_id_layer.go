@@ -237,7 +237,9 @@ func (s *stepper) copyGradientsByUnitGroup(sp exampleRange, g []float32) {
 
 // clearsGradientsLate reports whether addPerIDFirstLayerGradients is the only writer of the gradients of the embeddings and of
 // their rows of the first layer's weight. It then clears them itself, so that they are still in the cache when it adds to them.
-func (s *stepper) clearsGradientsLate() bool { return s.in.N > 0 && s.deep != nil && s.deep.foldedForward }
+func (s *stepper) clearsGradientsLate() bool {
+	return s.in.N > 0 && s.deep != nil && s.deep.foldedForward
+}
 
 // addPerIDFirstLayerGradients adds the first layer's gradients, which were computed per distinct id, to the gradients of the layer's weight
 // and of the embedding table's rows.
