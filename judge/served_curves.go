@@ -53,6 +53,10 @@ func evaluateServedPredictions(label tidemill.LabelSpec, blocks []logodds.Block)
 	if share := float64(e.Rows) / represented; share < 0.99 {
 		e.Notes = []string{fmt.Sprintf("these rows are a sample of %.2g %%; a backtest scores all rows", 100*share)}
 	}
+	if !gate.CanRank(&all.Predictions) {
+		e.AUC, e.AveragePrecision = nil, nil
+		e.Notes = append(e.Notes, "one class has too few rows for an AUC or an average precision")
+	}
 	at := slices.IndexFunc(curve, func(p evalmetrics.Point) bool { return p.Share >= *e.PositiveRate })
 	if at < 0 {
 		return e

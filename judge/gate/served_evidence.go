@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/quality/evidence"
+	"github.com/tidemill/tidemill/internal/quality/logodds"
 )
 
 // This file says how much evidence the served loss rests on, and withholds a figure that would mislead.
@@ -16,6 +16,8 @@ const (
 	minReportRare = 20
 	// maxAUCMargin is the half-width of the AUC's interval above which the AUC and the average precision are withheld.
 	maxAUCMargin = 0.08
+	// maxUnsampledRows is the number of rows in the served loss at which LacksEvidence stops asking for more.
+	maxUnsampledRows = 500_000
 	// z95 is the half-width of a 95 % interval, in standard errors.
 	z95 = 1.96
 )
@@ -73,7 +75,7 @@ func (w *recentMeanLosses) count() (rows, rare, positives int64) {
 // at some number of rows, since the rare labels may never come.
 func (l *Line) LacksEvidence() bool {
 	rows, rare, _ := l.s.servedWindow().count()
-	return rare < figureRare && rows < evidence.MaxTestOffsets
+	return rare < figureRare && rows < maxUnsampledRows
 }
 
 // qualifyByEvidence adds the number of positives and the interval to a served loss from the rows of w, or withholds its losses.
@@ -116,6 +118,12 @@ func (w *recentMeanLosses) ratioInterval() (low, high float64) {
 		return 0, 0
 	}
 	return max(0, ratio-margin), ratio + margin
+}
+
+// CanRank reports whether the predictions are enough for an AUC and an average precision.
+func CanRank(h *logodds.Histogram) bool {
+	auc, _, _, ok := h.Ranking()
+	return ok && aucMargin(auc, h.Positives, h.Rows-h.Positives) <= maxAUCMargin
 }
 
 // aucMargin returns the half-width of the 95 % interval of an AUC, by the formula of Hanley and McNeil. It takes the smaller class for

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/quality/evidence"
 	"github.com/tidemill/tidemill/internal/quality/logodds"
+	"github.com/tidemill/tidemill/internal/quality/rarelabel"
 )
 
 // This file computes a model's headline figure, tidemill.ServedLoss.
@@ -37,9 +37,9 @@ type servedLossState struct {
 type recentMeanLosses struct {
 	Span float64 `json:"span,omitempty"` // number of stream rows that the scored rows so far represent
 	// finished blocks, oldest first; never modified in place, because earlier states share the slice
-	Closed []recentLossBlock   `json:"closed,omitempty"`
-	Open   recentLossBlock     `json:"open,omitzero"`
-	Label  evidence.UsualLabel `json:"label,omitzero"`
+	Closed []recentLossBlock `json:"closed,omitempty"`
+	Open   recentLossBlock   `json:"open,omitzero"`
+	Label  rarelabel.Usual   `json:"label,omitzero"`
 }
 
 // recentLossBlock is a block of consecutive rows.

@@ -63,8 +63,9 @@ func (l *Line) ServedPredictions() []logodds.Block { return l.s.ServedPrediction
 func (l *Line) servedMetrics() *tidemill.TaskMetrics {
 	out := &tidemill.TaskMetrics{Baseline: "constant"}
 	h := logodds.Join(l.ServedPredictions()...).Predictions
-	auc, precision, rate, ok := h.Ranking()
-	if margin := aucMargin(auc, h.Positives, h.Rows-h.Positives); ok && margin <= maxAUCMargin {
+	if CanRank(&h) {
+		auc, precision, rate, _ := h.Ranking()
+		margin := aucMargin(auc, h.Positives, h.Rows-h.Positives)
 		out.Values = []tidemill.TaskMetric{
 			{Name: "average_precision", Title: "average precision", Rows: h.Rows, Value: precision, Baseline: rate},
 			{Name: "auc", Title: "AUC", Rows: h.Rows, Value: auc, Baseline: 0.5, Low: max(0, auc-margin), High: min(1, auc+margin)},

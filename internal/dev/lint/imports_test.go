@@ -174,7 +174,7 @@ var pure = []struct {
 	where   string // path of a folder or a file
 	imports []string
 }{
-	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", ".", "internal/text/numtext", "internal/quality/logodds"}},
+	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", ".", "internal/text/numtext", "internal/quality/logodds", "internal/quality/rarelabel"}},
 	{"internal/quality/logodds", []string{"cmp", "fmt", "math", "slices", "strconv", "strings", "internal/compute/metric"}},
 	// package time is used only for durations, not for the clock
 	{"internal/quality/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", ".", "internal/text/numtext"}},

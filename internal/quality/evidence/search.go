@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/quality/rarelabel"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
@@ -66,7 +67,7 @@ func Search(ctx context.Context, topic source.Topic, plan *feature.Plan, ranges 
 // counter counts the evidence at the start of one partition's range.
 type counter struct {
 	Count
-	usual UsualLabel
+	usual rarelabel.Usual
 	in    engine.Inputs
 }
 

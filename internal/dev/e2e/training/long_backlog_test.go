@@ -49,8 +49,8 @@ func TestALongBacklogIsTestedOnEnoughEvidence(t *testing.T) {
 	}
 	all := []backlog{
 		{"frequent", "", 0.2, steady, 4},
-		{"rare", "", 0.004, steady, 10},
-		{"narrow", "where: clicked = 1 OR id % 50 = 0\nweight: w\ncolumns: [{name: w, expr: 50 - 49 * clicked}]", 0.02, steady, 10},
+		{"rare", "", 0.004, steady, 8},
+		{"narrow", "where: clicked = 1 OR id % 50 = 0\nweight: w\ncolumns: [{name: w, expr: 50 - 49 * clicked}]", 0.02, steady, 7},
 		{"bad_end", "", 0.2, wrong(0.995, 1), 4},
 		{"bad_test", "", 0.2, wrong(0.9, 0.94), 4},
 		{"changed", "", 0.2, wrong(0.5, 1), 4},
@@ -61,7 +61,7 @@ func TestALongBacklogIsTestedOnEnoughEvidence(t *testing.T) {
 		s.Produce(f.name, 1, siteClicks(c.rate, c.good))
 		f.submit(s, f.name, "1h", false)
 		st := s.Finish(f.name)
-		if st.Champion != c.versions || !st.Served.HasLosses() || *st.Served.Positives < 100 {
+		if st.Champion != c.versions || len(s.Versions(f.name)) != int(c.versions) || !st.Served.HasLosses() || *st.Served.Positives < 100 {
 			t.Errorf("%s: version %d serves, want %d; %s", c.name, st.Champion, c.versions, st.Served.WithCertainty())
 		}
 	}

@@ -1,18 +1,18 @@
-package evidence
+package rarelabel
 
-// maxLead bounds the number of rows that a UsualLabel needs to follow a change of the most frequent label.
+// maxLead bounds the number of rows that a Usual needs to follow a change of the most frequent label.
 const maxLead = 1000
 
-// A UsualLabel follows the most frequent label of a stream, by the majority vote of Boyer and Moore. All other labels are rare, such as
+// A Usual follows the most frequent label of a stream, by the majority vote of Boyer and Moore. All other labels are rare, such as
 // clicks, small classes, or amounts other than 0. If no label has a majority, about half of the rows or more count as rare. The zero
 // value is ready to use.
-type UsualLabel struct {
+type Usual struct {
 	Label float32 `json:"label,omitempty"`
 	Lead  int     `json:"lead,omitempty"` // number of votes by which Label leads
 }
 
 // Vote counts a row's label, and reports whether it is the usual one.
-func (u *UsualLabel) Vote(label float32) bool {
+func (u *Usual) Vote(label float32) bool {
 	switch {
 	case label == u.Label:
 		u.Lead = min(u.Lead+1, maxLead)

@@ -1,4 +1,4 @@
-package evidence
+package rarelabel
 
 import "testing"
 
@@ -22,7 +22,7 @@ func TestRareLabelsAreCounted(t *testing.T) {
 		"distinct amounts":    {func(i int) float32 { return float32(i) }, rows},
 		"a change of a label": {func(i int) float32 { return float32(2 * i / rows) }, maxLead},
 	} {
-		var usual UsualLabel
+		var usual Usual
 		rare := 0
 		for i := range rows {
 			if !usual.Vote(c.label(i)) {
