@@ -95,10 +95,15 @@ func (s *ServedLoss) Certainty() string {
 		whose = "their"
 	}
 	text := fmt.Sprintf("95 %% interval of %s ratio: %.3f to %.3f", whose, u.LossRatioForDisplay(s.RatioLow), u.LossRatioForDisplay(s.RatioHigh))
-	if s.Positives != nil {
-		text += ", from " + numtext.Count(*s.Positives) + " positives"
+	switch {
+	case s.Positives == nil:
+		return text
+	case *s.Positives > s.Rows/2:
+		text += ", from " + numtext.Count(s.Rows-*s.Positives) + " negatives and "
+	default:
+		text += ", from "
 	}
-	return text
+	return text + numtext.Count(*s.Positives) + " positives"
 }
 
 // WithCertainty returns String and Certainty as one text.

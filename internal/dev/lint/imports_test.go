@@ -176,6 +176,7 @@ var pure = []struct {
 }{
 	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", ".", "internal/text/numtext", "internal/quality/logodds", "internal/quality/rarelabel"}},
 	{"internal/quality/logodds", []string{"cmp", "fmt", "math", "slices", "strconv", "strings", "internal/compute/metric"}},
+	{"internal/quality/rarelabel", nil},
 	// package time is used only for durations, not for the clock
 	{"internal/quality/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", ".", "internal/text/numtext"}},
 	// Each role keeps its protocol state in a state machine, its core package, which only Step changes. The fields are
