@@ -275,8 +275,12 @@ func (r *modelJudge) main(ctx context.Context) error {
 			}
 			continue
 		}
+		ends := r.isDoneWithVersionsAndRows(d) && (!r.ended || d.Watched == 0)
+		if ends { // a client that waits for the last decision must not find an older served loss
+			r.report.sentAt = time.Time{}
+		}
 		r.report.publishWithGateState(r.status(d), r.policy.Rule())
-		if r.isDoneWithVersionsAndRows(d) && (!r.ended || d.Watched == 0) {
+		if ends {
 			if r.hasPendingWork() {
 				continue
 			}
