@@ -122,6 +122,29 @@ func TestRowsExpire(t *testing.T) {
 	})
 }
 
+// A job of auto skips the first pass only if it ends within it. A warm start beyond that pass scans its rows as any job does.
+func TestFirstExpiryPassIsSkipped(t *testing.T) {
+	const every = 1000
+	for _, c := range []struct {
+		end     tidemill.Cut
+		before  int64 // examples from earlier jobs
+		scanned bool
+	}{{tidemill.Cut{every}, 0, false}, {tidemill.Cut{every + 1}, 0, true}, {nil, 0, true}, {tidemill.Cut{every}, every, true}} {
+		r := optim.SGD{LR: 0.5}
+		l := layout(r, 1, false, 0)
+		l.Expire, l.Uses = tidemill.Expiry{Every: every}, true
+		s := &tidemill.Spec{Architecture: tidemill.Architecture{Kind: tidemill.Auto}, Train: tidemill.TrainSpec{End: c.end}}
+		tab := newTable(l, r, 0, 1, 0, 1)
+		j := &job{model: &model.Model{Spec: s, Layout: snapshot.Layout{Tables: []snapshot.TableLayout{l}}}, shards: []*shard{{tables: []*table{tab}}}}
+		j.owned = j.shards
+		j.updateRows(0, []uint64{7}, []float32{1}, nil, 1, c.before, every)
+		j.removeRarelyUsedRows(0, c.before, every)
+		if scanned := l.UsesOf(tab.row(tab.find(7)))&1 == 1; scanned != c.scanned {
+			t.Errorf("%+v: the row was scanned: %v", c, scanned)
+		}
+	}
+}
+
 // TestCellsOfImages checks that the cell of a removed row is reused, but not while an image may read it.
 func TestCellsOfImages(t *testing.T) {
 	r := optim.SGD{LR: 1}

@@ -38,7 +38,8 @@ def main():
         model, out = (os.path.join(os.path.basename(folder), name) for name in ("model", "predictions"))
         if a.source == "file":
             train += ["-f", model, "--predict_only_model"]
-            score, labels, first = ["--quiet", "--no_stdin", "-t", "-i", model, "-d", "later/rows.vw"], np.load("later/labels.npy"), 0
+            score = ["--quiet", "--no_stdin", "-t", "-i", model, "-d", "later/rows.vw"]
+            labels, first = np.load("later/labels.npy"), 0
         else:
             if not os.path.exists(cache):
                 # An untimed pass builds the cache, under a temporary name until it is complete.

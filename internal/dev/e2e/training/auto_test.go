@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -17,8 +19,10 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/node/rebuild"
 	"github.com/tidemill/tidemill/internal/store/registry"
+	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer"
 )
 
 const autoRows = 3000
@@ -107,9 +111,9 @@ func TestAutoSameDigest(t *testing.T) {
 	}
 }
 
-const sleepingRows = 100_000
+const sleepingRows, additiveRows = 120_000, 70_000
 
-// sleepingJob has two lanes and three classes. Its trees fall asleep on the first half of sleepingData.
+// sleepingJob has two lanes and three classes. Its trees and its network fall asleep on the first rows of sleepingData.
 const sleepingJob = `
 model: sleeps
 stream: {topic: sleeps}
@@ -120,7 +124,8 @@ train: {lanes: 2, linger: 20ms, snapshot: {every: 5000 rows}}
 gate: {mode: "off"}
 `
 
-// sleepingData has additive effects in its first half, and also an interaction in its second. No two rows have the same visit.
+// sleepingData has additive effects in its first additiveRows rows, and also an interaction in the others. No two rows have
+// the same visit.
 func sleepingData() []byte {
 	r := rand.New(rand.NewPCG(34, 3))
 	var text bytes.Buffer
@@ -128,8 +133,8 @@ func sleepingData() []byte {
 	for i := range sleepingRows {
 		a, b, w := r.NormFloat64(), r.NormFloat64(), r.IntN(6)
 		score := 0.5*a + 0.3*float64(w%3-1)
-		if i > sleepingRows/2 {
-			score += 2 * a * b
+		if i > additiveRows {
+			score += math.Copysign(3, a*b)
 		}
 		kind := "blue"
 		if r.Float64() < 1/(1+math.Exp(-score)) {
@@ -140,13 +145,53 @@ func sleepingData() []byte {
 	return text.Bytes()
 }
 
+// sleepPhases is a snapshot.StateSink that lists the phases of a job of auto, from the flags that docs/format/auto-state.md describes.
+type sleepPhases []string
+
+func (*sleepPhases) Rows(int, int, []uint64, []float32) error { return nil }
+func (*sleepPhases) Block(int, snapshot.Block) error          { return nil }
+
+func (p *sleepPhases) Aux(_ int, name string, state []byte) error {
+	const reviewed, trees, network, trial = 19, 3 * 8, 4 * 8, 5 * 8
+	phase := "awake"
+	switch {
+	case name != "transforms":
+		return nil
+	case state[0] != reviewed:
+	case state[trial] == 1:
+		phase = "trial"
+	case state[network] == 1:
+		phase = "trees and network sleep"
+	case state[trees] == 1:
+		phase = "trees sleep"
+	}
+	*p = slices.Compact(append(*p, phase))
+	return nil
+}
+
 // A job whose parts sleep and wake has the same bits if its node is restarted in each phase.
 func TestAutoSameDigestThroughSleep(t *testing.T) {
-	testrun.SkipUnlessSlow(t, "it trains 200,000 rows")
+	testrun.SkipUnlessSlow(t, "it trains 240,000 rows")
 	csv := sleepingData()
 	job := func() *spec.Document { return e2e.Parse(t, []byte(sleepingJob), e2e.OnlyFirstAndLastVersions) }
-	want := stopped(t, 2, csv, "sleeps", job())
-	got := stopped(t, 2, csv, "sleeps", job(), 20_000, 15_000, 15_000, 15_000, 5000, 5000, 5000)
+	var s *e2e.System
+	var phases sleepPhases
+	s = e2e.Start(t, t.TempDir(), node.Config{Slots: 2, Trainer: trainer.Events{
+		Committed: func(string, int64, tidemill.Cut, int64, time.Duration, time.Duration) {
+			m := s.Manifest("sleeps")
+			if err := snapshot.ReadParts(s.Ctx, s.Bucket(), m.Parts, m.Layout, nil, &phases); err != nil {
+				t.Error(err)
+			}
+		},
+	}})
+	s.Produce("sleeps", 2, csv)
+	s.Submit(job())
+	want := s.Finish("sleeps")
+	s.Stop()
+	if want := []string{"awake", "trees sleep", "trees and network sleep", "trees sleep", "trial", "awake"}; !slices.Equal(phases, want) {
+		t.Errorf("phases %q; want %q", phases, want)
+	}
+	got := stopped(t, 2, csv, "sleeps", job(), 19_000, 19_000, 29_000, 29_000, 4000, 4000, 4000)
 	if got.Digest != want.Digest || got.Progress != want.Progress || got.Examples != sleepingRows {
 		t.Errorf("restarted: digest %s, %+v; want %s, %+v", got.Digest, got.Progress, want.Digest, want.Progress)
 	}

@@ -25,9 +25,9 @@ func TestSameDigestOnSeveralNodes(t *testing.T) {
 	// that state must also move between servers.
 	yaml = fmt.Appendf(nil, autoJob, "columns", "column: y, positive: 1")
 	t.Run("columns", func(t *testing.T) { sameOnSeveralNodes(t, "columns", yaml, autoData(32, autoRows), autoRows, 8, 240) })
-	// The node leaves while the trees sleep and pushes omit rare values. The trees then wake.
+	// The node leaves while parts sleep and pushes omit rare values. The parts then wake.
 	t.Run("sleeps", func(t *testing.T) {
-		sameOnSeveralNodes(t, "sleeps", []byte(sleepingJob), sleepingData(), sleepingRows, spec.AutoBatch, 13_000)
+		sameOnSeveralNodes(t, "sleeps", []byte(sleepingJob), sleepingData(), sleepingRows, spec.AutoBatch, 24_000)
 	})
 }
 

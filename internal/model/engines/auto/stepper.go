@@ -24,8 +24,7 @@ type stepper struct {
 	slots     []int                  // the current row's slots in the groupNoise
 	averages  []float64              // label average of each distinct id
 	seconds   []float64              // second label average of each distinct id
-	rareSums  []float64              // sum of the residuals of each distinct id, or 0 if it is not rare
-	once      []float32              // weight of a row that has the distinct id in a thinned field, or else -1
+	origins   []valueOrigin          // field of each distinct id
 	omitted   []bool                 // true for each distinct id that gets no row
 	x         []float64              // inputs of the slow learner, [N × inputs]
 	alone     []float64              // label average of each column, [N × columns]

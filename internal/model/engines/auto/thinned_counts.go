@@ -30,32 +30,43 @@ const (
 	steadyError = 0.9 / memory
 )
 
+// valueOrigin says where a batch has a distinct id of the table values.
+type valueOrigin struct {
+	field  int32   // sparse field whose only id it is in some row, or -1
+	weight float32 // weight of the last such row
+}
+
+// findValueOrigins fills s.origins.
+func (s *stepper) findValueOrigins(in *engine.Inputs, look *engine.Lookup) {
+	s.origins = resizeSlice(s.origins, len(look.Unique))
+	origins, index := s.origins, look.Index
+	for u := range origins {
+		origins[u].field = -1
+	}
+	for i, w := range s.weights {
+		at := in.Offsets[i*in.Fields+s.plan.numbers:][:s.plan.groups+1]
+		for g, next := range at[1:] {
+			if next-at[g] == 1 {
+				origins[index[next-1]] = valueOrigin{int32(g), float32(w)}
+			}
+		}
+	}
+}
+
 // addRareValueSums adds two sums per sparse field to the delta, for class k. Over the rows with a rare value, they are the gradient
-// and the Hessian of a weight for that value's earlier residuals.
-func (s *stepper) addRareValueSums(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
+// and the Hessian of a weight for that value's earlier residuals. The updates of the table values must be complete for the class.
+func (s *stepper) addRareValueSums(k int, params *engine.Params) {
 	p, h, sums := s.plan, &s.view.heads[k], s.delta.rare
 	if len(sums) == 0 {
 		return
 	}
-	dim := p.valueEntriesPerClass()
-	stride, rows, index := dim*p.classes, params.Rows[values], look[values].Index
-	// The sums of frequent and unseen values are 0, so the loop over the rows needs no branch.
-	s.rareSums = resizeSlice(s.rareSums, len(look[values].Unique))
-	for u := range s.rareSums {
-		n, sum := float64(rows[u*stride+k*dim]), float64(rows[u*stride+k*dim+1])
-		if s.rareSums[u] = (sum - n*h.prior) / h.sd; n > rareRows {
-			s.rareSums[u] = 0
-		}
-	}
-	for i := range in.N {
-		w, at := s.weights[i], in.Offsets[i*in.Fields+p.numbers:][:p.groups+1]
-		miss, info := w*(p.trainingTarget(in.Labels[i], k)-h.off-h.prior)/h.sd, w*h.info
-		for g := range p.groups {
-			if at[g+1]-at[g] == 1 {
-				a := s.rareSums[index[at[g]]]
-				sums[2*g] += a * miss
-				sums[2*g+1] += a * a * info
-			}
+	stride, rows, grads := p.tableRowLen(values), params.Rows[values], s.res.RowGrads[values]
+	for u, from := range s.origins {
+		at := u*stride + k*p.valueEntriesPerClass()
+		if n := float64(rows[at]); n <= rareRows && from.field >= 0 {
+			earlier, count := (float64(rows[at+1])-n*h.prior)/h.sd, float64(grads[at])
+			sums[2*from.field] += earlier * (float64(grads[at+1]) - count*h.prior) / h.sd
+			sums[2*from.field+1] += earlier * earlier * count * h.info
 		}
 	}
 }
@@ -141,49 +152,26 @@ func (l *learnedState) errorOfFrequentValues() float64 {
 	return excess / total
 }
 
-// thinCounts applies both rules to the batch's updates of the table values. pulled holds the rows as they are stored.
-func (s *stepper) thinCounts(in *engine.Inputs, look []engine.Lookup, pulled *engine.Params) {
+// thinCounts applies both rules to the batch's updates of the table values. ids holds its distinct ids, and rows their stored rows.
+func (s *stepper) thinCounts(ids []uint64, rows []float32) {
 	s.res.Omitted = s.res.Omitted[:0]
 	if slices.Contains(s.view.sleep.thinned, true) {
-		s.omitNewValues(in, &look[values], pulled.Rows[values])
+		s.omitNewValues(ids, rows)
 	}
 	if s.view.sleep.steady {
-		s.lengthenMemory(pulled.Rows[values])
+		s.lengthenMemory(rows)
 	}
 }
 
 // omitNewValues takes most values out of the push that have no row yet, and occur once in the batch and in a thinned field.
-func (s *stepper) omitNewValues(in *engine.Inputs, look *engine.Lookup, rows []float32) {
-	p, grads, whole := s.plan, s.res.RowGrads[values], s.plan.storedRowLen(values)
-	s.once, s.omitted = resizeSlice(s.once, len(look.Unique)), resizeSlice(s.omitted, len(look.Unique))
-	once, omitted := s.once, s.omitted
-	for u := range once {
-		once[u] = -1
+func (s *stepper) omitNewValues(ids []uint64, rows []float32) {
+	thinned, grads, whole, salt := s.view.sleep.thinned, s.res.RowGrads[values], s.plan.storedRowLen(values), uint64(s.view.rows)*golden
+	s.omitted = resizeSlice(s.omitted, len(ids))
+	for u, from := range s.origins {
+		isNewAndSingle := rows[u*whole] == 0 && from.field >= 0 && grads[u*whole] <= from.weight
+		s.omitted[u] = isNewAndSingle && thinned[from.field] && tidemill.Mix(ids[u]+salt)%admitOneIn != 0
 	}
-	for g, thinned := range s.view.sleep.thinned {
-		if !thinned {
-			continue
-		}
-		for i, w := range s.weights {
-			if at := in.Offsets[i*in.Fields+p.numbers+g:][:2]; at[1]-at[0] == 1 {
-				once[look.Index[at[0]]] = float32(w)
-			}
-		}
-	}
-	salt := uint64(s.view.rows) * golden
-	for u, id := range look.Unique {
-		// The processor cannot predict the terms, so they are combined without branches.
-		count := math.Float32bits(rows[u*whole]) | uint32(boolToInt(grads[u*whole] > once[u]))
-		omitted[u] = count|uint32(boolToInt(tidemill.Mix(id+salt)%admitOneIn == 0)) == 0
-	}
-	s.res.Omitted = append(s.res.Omitted, omitted)
-}
-
-func boolToInt(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
+	s.res.Omitted = append(s.res.Omitted, s.omitted)
 }
 
 // lengthenMemory scales down the updates of the rows that have reached their memory.

@@ -20,6 +20,9 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 	pulled := params
 	params = s.paramsWithoutNewestLabels(pulled, true)
 	s.beginStateUpdate(in)
+	if s.view.sleep.begun {
+		s.findValueOrigins(in, &look[values])
+	}
 	s.mixed = resizeSlice(s.mixed, in.N*p.classes)
 	for k := range p.classes {
 		s.scoreBaseLearners(k, in, look, params, d.sampled > 0)
@@ -36,7 +39,7 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 		}
 		s.addLossSavedPerColumn(k, in)
 		s.addPairResiduals(k, in, look)
-		s.addRareValueSums(k, in, look, params)
+		s.addRareValueSums(k, params)
 		if d.sampled == 0 {
 			continue
 		}
@@ -48,7 +51,7 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 	if p.hasLabelDelay() {
 		s.toEpochSumGradients()
 	}
-	s.thinCounts(in, look, pulled)
+	s.thinCounts(look[values].Unique, pulled.Rows[values])
 	s.scoresToPredictions(in.N)
 	s.computeLosses(in.Labels)
 	c := codec{data: s.res.Delta[:0], writing: true, reviewed: s.view.sleep.begun}
