@@ -397,7 +397,7 @@ func (c *peerTrainingComparison) run(ctx context.Context, r *report.Report, env 
 			failed[i+1] = cmp.Or(failed[i+1], err)
 		}
 	}
-	for round := range rounds {
+	for round := 0; round < rounds && slices.Contains(failed[1:], nil); round++ { // Tidemill runs only while a peer is left
 		for k := range n {
 			i := (round + k) % n
 			name := "tidemill"

@@ -134,7 +134,7 @@ func sleepingData() []byte {
 		a, b, w := r.NormFloat64(), r.NormFloat64(), r.IntN(6)
 		score := 0.5*a + 0.3*float64(w%3-1)
 		if i > additiveRows {
-			score += math.Copysign(3, a*b)
+			score += math.Copysign(1.2, a*b)
 		}
 		kind := "blue"
 		if r.Float64() < 1/(1+math.Exp(-score)) {
