@@ -79,6 +79,12 @@ class Clock:
         return time.perf_counter() - self.wall, time.process_time() - self.cpu
 
 
+def peak_bytes() -> int:
+    """Returns the peak resident memory of this process so far."""
+    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    return peak if sys.platform == "darwin" else peak * 1024
+
+
 def finish_pass(
     a: argparse.Namespace,
     clock: Clock,
@@ -101,17 +107,16 @@ def finish_pass(
     with tempfile.TemporaryFile(dir=a.rows) as out:
         for w in weights:
             np.save(out, np.asarray(w))
-        took = clock.read()
+        took, peak = clock.read(), peak_bytes()
     later = os.path.join(a.rows, "later")
     rows = len(load(later)[0])
     y, x, ids = next(parquet_rows.read(later, a.bits, rows, rows))
-    say(n, took, auc(predict(x, ids), y), threads=a.threads, version=version)
+    say(n, took, auc(predict(x, ids), y), max_rss_bytes=peak, threads=a.threads, version=version)
 
 
 def say(rows, clock, quality, **more):
-    """Prints the result as one line of JSON. clock is what Clock.read returned."""
+    """Prints the result as one line of JSON. clock is what Clock.read returned. `more` adds or replaces fields."""
     seconds, cpu = clock
-    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
     print(
         json.dumps(
             {
@@ -119,7 +124,7 @@ def say(rows, clock, quality, **more):
                 "seconds": seconds,
                 "rows_per_second": rows / seconds,
                 "cpu_seconds": cpu,
-                "max_rss_bytes": peak if sys.platform == "darwin" else peak * 1024,
+                "max_rss_bytes": peak_bytes(),
                 "quality": quality,
                 **more,
             }

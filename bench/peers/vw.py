@@ -49,13 +49,13 @@ def main():
             score, labels, first = train, np.load("labels.npy"), peer.last_tenth(n)
         clock = peer.Clock()
         run(train)
-        took = clock.read()
+        took, peak = clock.read(), peer.peak_bytes()
         run([*score, "-p", out])
         scores = np.loadtxt(out, dtype=np.float64, usecols=0)
     if len(scores) != len(labels):
         raise SystemExit(f"VW predicted {len(scores)} of {len(labels)} rows")
     # VW uses two threads: the learner and a parser.
-    peer.say(n, took, peer.auc(scores[first:], labels[first:]), threads=2, version=vowpalwabbit.__version__)
+    peer.say(n, took, peer.auc(scores[first:], labels[first:]), max_rss_bytes=peak, threads=2, version=vowpalwabbit.__version__)
 
 
 if __name__ == "__main__":

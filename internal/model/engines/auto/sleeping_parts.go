@@ -211,7 +211,8 @@ func (l *learnedState) endWindow() {
 	case s.trees && byNetwork > wakeLoss+1.5*r.networkGain:
 		r.nextTrial = l.rows
 	}
-	if s.trial = false; !wasTrial {
+	s.trial = false
+	if !wasTrial {
 		l.chooseThinnedFields()
 		l.reviewSteadiness()
 		if s.trees && byNetwork < sleepLoss {
@@ -232,8 +233,8 @@ func (l *learnedState) endWindow() {
 	}
 }
 
-// putTreesToSleep takes the trees out of the ensembles. A young job also prunes its pairs. The gain of a
-// pair grows at most in proportion to the job's age, so the allowed loss is scaled likewise.
+// putTreesToSleep takes the trees out of the ensembles. A young job also prunes its pairs. The gain of a pair grows at most in
+// proportion to the job's age, so the allowed loss is scaled likewise.
 func (l *learnedState) putTreesToSleep() {
 	l.sleep.trees = true
 	l.removeFromEnsembles(boosted)

@@ -94,7 +94,8 @@ func (s *stepper) beginStateUpdate(in *engine.Inputs) {
 		d.gains = resizeSlice(d.gains, p.columns)
 		clear(d.gains)
 	}
-	if d.rare = d.rare[:0]; v.sleep.begun {
+	d.rare = d.rare[:0]
+	if v.sleep.begun {
 		d.rare = resizeSlice(d.rare, 2*p.groups)
 		clear(d.rare)
 	}
