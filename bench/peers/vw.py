@@ -38,7 +38,8 @@ def main():
         model, out = (os.path.join(os.path.basename(folder), name) for name in ("model", "predictions"))
         if a.source == "file":
             train += ["-f", model, "--predict_only_model"]
-            score, labels, first = ["--quiet", "--no_stdin", "-t", "-i", model, "-d", "later/rows.vw"], np.load("later/labels.npy"), 0
+            score = ["--quiet", "--no_stdin", "-t", "-i", model, "-d", "later/rows.vw"]
+            labels, first = np.load("later/labels.npy"), 0
         else:
             if not os.path.exists(cache):
                 # An untimed pass builds the cache, under a temporary name until it is complete.
@@ -48,13 +49,13 @@ def main():
             score, labels, first = train, np.load("labels.npy"), peer.last_tenth(n)
         clock = peer.Clock()
         run(train)
-        took = clock.read()
+        took, peak = clock.read(), peer.peak_bytes()
         run([*score, "-p", out])
         scores = np.loadtxt(out, dtype=np.float64, usecols=0)
     if len(scores) != len(labels):
         raise SystemExit(f"VW predicted {len(scores)} of {len(labels)} rows")
     # VW uses two threads: the learner and a parser.
-    peer.say(n, took, peer.auc(scores[first:], labels[first:]), threads=2, version=vowpalwabbit.__version__)
+    peer.say(n, took, peer.auc(scores[first:], labels[first:]), max_rss_bytes=peak, threads=2, version=vowpalwabbit.__version__)
 
 
 if __name__ == "__main__":
