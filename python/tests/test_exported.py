@@ -147,3 +147,37 @@ pickle.dump((X, learned, learned.predict(X).values, fitted, fitted.predict(X)), 
         learned.job.status()
     with pytest.raises(tidemill.NotFoundError, match="another process"):
         fitted.partial_fit(X, X[:, 0])
+
+
+@pytest.mark.parametrize("learn_rows", [100, 100_000])
+def test_weights_of_a_file(
+    client: tidemill.Client, node: tidemill.LocalNode, topic: str, tmp_path: Path, learn_rows: int
+) -> None:
+    """The file has the snapshot's rows, also for features whose ids depend on what they have learned, or are still learning."""
+    client.produce(topic, clicks(600))
+    features = [
+        {"column": "user"},
+        {"column": "price", "bucketize": {"quantiles": 4, "learn_rows": learn_rows}},
+        {"column": "hour", "vocabulary": {"learn_rows": learn_rows}},
+    ]
+    job = {"model": topic, "stream": {"topic": topic}, "label": {"column": "clicked"}, "features": features}
+    client.submit(job | {"architecture": {"kind": "deepfm", "dim": 4}, "gate": {"mode": "off"}}, until_end=True).wait(timeout=120)
+    await_version(client, topic, 600)
+    client.export(topic, tmp_path / "m.tidemill")
+    snapshot = tidemill.load_snapshot(node.data_dir, job=topic)
+    with tidemill.load(tmp_path / "m.tidemill") as model:
+        asked: dict[str, list[Any]] = {"user": ["u1", "u2"], "price": [-2.0, 2.0], "hour": [3, 4]}
+        for feature, values in asked.items():
+            got = model.weights_of(feature, values)
+            assert got.shape == (2, 5)
+            assert np.isfinite(got).all()
+            assert np.array_equal(got, snapshot.weights_of(feature, values, served=True))
+        assert np.isnan(model.weights_of("user", ["never"])).all()
+        with pytest.raises(tidemill.InvalidError, match="no feature"):
+            model.weights_of("shop", ["a"])
+
+
+def test_auto_has_no_weights_per_value(client: tidemill.Client) -> None:
+    model = client.learn(clicks(2000), label="clicked", model="no-embeddings")._exported()
+    with model, pytest.raises(tidemill.InvalidError, match="auto"):
+        model.weights_of("user", ["u1"])

@@ -26,12 +26,14 @@ from ._joins import Join, JoinedTable, join_flags, tables_of
 from ._node import Node
 from ._program import SCRIPT, environment, failure, find_binary
 from ._replace_file import replace_file
+from ._weights import Weights
 from .columns import Rows, is_row
 from .contributions import BATCH_ROWS, Contributions
 from .errors import CorruptError, InvalidError, NotFoundError
 from .evaluated import Evaluation, Importance, evaluate, importance, rows_file
 from .predict import Predictions, Predictor, Question, named_outputs, output_flags, refuse_omitted_inputs
 from .recommended import Recommendations, recommend
+from .stored_version import StoredVersion, from_exported
 
 MAGIC = b"\x89TMMODEL"
 
@@ -137,6 +139,7 @@ class ExportedModel:
         self._data, self._name, self._tables = data, name, tuple(tables)
         self._lock = threading.Lock()
         self._running: Server | None = None
+        self._stored: StoredVersion | None = None
 
     def __reduce__(self) -> tuple[Any, ...]:
         return ExportedModel, (self._data, self._name), {"_tables": self._tables} if self._tables else None
@@ -177,6 +180,15 @@ class ExportedModel:
     def save(self, path: str | os.PathLike[str]) -> None:
         """Writes the model to a file."""
         replace_file(path, self._data)
+
+    def weights_of(self, feature: str, values: Sequence[Any], table: str = "") -> Weights:
+        """Returns the weights or embeddings for values of a feature, with shape `[values, dim]` and NaN for a value that was
+        never trained. `table` is required if the model has several tables. A row of `fm` or `deepfm` has `dim` + 1 values: the
+        linear weight, and then the embedding."""
+        if self._stored is None:
+            self._server()  # verifies the file
+            self._stored = from_exported(self._data)
+        return self._stored.weights_of(feature, values, table)
 
     @limited
     def predict(

@@ -20,6 +20,7 @@ import pyarrow.ipc
 import xxhash
 
 from . import transforms
+from ._weights import choose_table, feature_ids, rows_of_ids
 from .errors import CorruptError, InvalidError, NotFoundError
 from .transforms import Start
 
@@ -72,14 +73,7 @@ class Snapshot:
 
     def ids(self, feature: str, values: Sequence[Any]) -> npt.NDArray[np.uint64]:
         """Returns the table ids for values of a feature. For a cross, each value is a tuple."""
-        features = {f["name"]: f for f in self.spec.get("features") or ()}
-        if self.manifest["format"] <= 7:  # these formats have the number `rules` instead of `former`
-            raw_accents = self.spec.get("rules", 0) < 2
-        else:
-            raw_accents = self.spec.get("former", {}).get("raw_accents", False)
-        if not raw_accents:  # composed and decomposed accents get the same id
-            values = [transforms.composed(v) for v in values]
-        return np.array([transforms.id_in(features, self.transforms, feature, v) for v in values], dtype=np.uint64)
+        return feature_ids(self.spec, self.aux.get("transforms", b""), feature, values, has_rules=self.manifest["format"] <= 7)
 
     @cached_property
     def served(self) -> dict[str, npt.NDArray[np.float32]]:
@@ -92,21 +86,12 @@ class Snapshot:
         """Returns the trained weights for values of a feature, with shape `[values, dim]` and NaN for a value that was never
         trained. `table` is required if the model has several tables. With `served`, it returns the weights that a version
         predicts with, which are the averages if the table has them."""
-        if table not in self.tables:
-            if table or len(self.tables) != 1:
-                raise InvalidError(f"there is no table {table!r} (name one of {', '.join(self.tables)})")
-            table = next(iter(self.tables))
+        table = choose_table(table, self.tables)
         have, weights = self.table_weights(table)
         if served and "average" in self.tables[table].column_names:
             at = self.tables[table]["average_at"].to_numpy()[:, None]
             weights = caught_up(self.manifest, weights, matrix(self.tables[table], "average"), at)
-        want = self.ids(feature, values)
-        at = np.minimum(np.searchsorted(have, want), max(0, len(have) - 1))
-        out = np.full((len(want), weights.shape[1]), np.nan, np.float32)
-        if len(have):
-            found = have[at] == want
-            out[found] = weights[at[found]]
-        return out
+        return rows_of_ids(self.ids(feature, values), have, weights)
 
     def compute_digest(self) -> str:
         """Computes the digest from the rows, to compare with `digest`. It takes about 2 µs a row."""
@@ -245,23 +230,27 @@ def was_taken(folder: Path, number: int) -> bool:
     return number < int(last.get("below") or 0) or number in (last.get("snapshots") or ())
 
 
-def read_blob(root: Path, blob: Mapping[str, Any]) -> pa.Table:
-    """Verifies the size and SHA-256 of an Arrow file, and reads it."""
+def blob_bytes(root: Path | Mapping[str, bytes], blob: Mapping[str, Any]) -> bytes:
+    """Verifies the size and SHA-256 of a file, and returns it. `root` is a store's directory, or the files by name."""
     name = blob["name"]
     parts = name.split("/")
     if any(p in ("", ".", "..") for p in parts) or "\\" in name:
         raise CorruptError(f"corrupt: a blob is named {name!r}")
-    path = root.joinpath(*parts)
     try:
-        data = path.read_bytes()
-    except FileNotFoundError as e:
+        data = root.joinpath(*parts).read_bytes() if isinstance(root, Path) else root[name]
+    except (FileNotFoundError, KeyError) as e:
         raise CorruptError(f"{parts[-1]} is missing: corrupt") from e
     if len(data) != blob["bytes"] or hashlib.sha256(data).hexdigest() != blob["sha256"]:
         raise CorruptError(f"{parts[-1]}: corrupt: it does not match its checksum")
+    return data
+
+
+def read_blob(root: Path | Mapping[str, bytes], blob: Mapping[str, Any]) -> pa.Table:
+    """Like `blob_bytes`, for an Arrow file."""
     try:
-        return pyarrow.ipc.open_file(pa.BufferReader(data)).read_all()
+        return pyarrow.ipc.open_file(pa.BufferReader(blob_bytes(root, blob))).read_all()
     except pa.ArrowInvalid as e:
-        raise CorruptError(f"{parts[-1]}: corrupt: {e}") from e
+        raise CorruptError(f"{blob['name'].rpartition('/')[2]}: corrupt: {e}") from e
 
 
 def assemble(root: Path, m: Mapping[str, Any]) -> Snapshot:

@@ -1,24 +1,22 @@
-"""Reads versions from an object store in a directory. See docs/format/version.md."""
+"""Reads versions from an object store in a directory, or from an exported file. See docs/format/version.md."""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 import numpy as np
-import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from ._weights import Ids, Weights, choose_table, feature_ids, rows_of_ids
 from .errors import CorruptError, InvalidError, NotFoundError
-from .snapshot import find_store, matrix, read_blob, read_record, row_ids, tensor
+from .snapshot import blob_bytes, find_store, matrix, read_blob, read_record, row_ids, tensor
 
 FORMATS = (1, 2, 3, 4)
-
-Ids = npt.NDArray[np.uint64]
-Weights = npt.NDArray[np.float32]
 
 
 @dataclass(frozen=True, eq=False)
@@ -35,6 +33,12 @@ class StoredVersion:
     tensors: Mapping[str, Weights]
     """The dense tensors by name, in their shape."""
     manifest: Mapping[str, Any] = field(repr=False)
+    transform_state: bytes = field(default=b"", repr=False)
+
+    def weights_of(self, feature: str, values: Sequence[Any], table: str = "") -> Weights:
+        """Like `Snapshot.weights_of` with `served=True`."""
+        want = feature_ids(self.spec, self.transform_state, feature, values, has_rules=self.manifest["format"] <= 3)
+        return rows_of_ids(want, *self.tables[choose_table(table, self.tables)])
 
 
 def load_version(path: Any, *, model: str = "", number: int | None = None) -> StoredVersion:
@@ -65,7 +69,19 @@ def load_version(path: Any, *, model: str = "", number: int | None = None) -> St
         raise NotFoundError(f"the files of {what} are no longer retained") from e
 
 
-def assemble(root: Path, m: Mapping[str, Any]) -> StoredVersion:
+def from_exported(data: bytes) -> StoredVersion:
+    """Reads the version in an exported file whose checksum has been verified. See docs/format/export.md."""
+    header, checksum = 12, 32
+    files, at = {}, header
+    while at < len(data) - checksum:
+        name_end = at + 8 + int.from_bytes(data[at : at + 8], "little")
+        name = data[at + 8 : name_end].decode()
+        at = name_end + 8 + int.from_bytes(data[name_end : name_end + 8], "little")
+        files[name] = data[name_end + 8 : at]
+    return assemble(files, json.loads(next(iter(files.values()))))
+
+
+def assemble(root: Path | Mapping[str, bytes], m: Mapping[str, Any]) -> StoredVersion:
     blobs = m.get("blobs") or ()
     tables = {}
     for spec in m["tables"]:
@@ -87,10 +103,11 @@ def assemble(root: Path, m: Mapping[str, Any]) -> StoredVersion:
         tables=tables,
         tensors={t["name"]: tensor(blocks, t, "weight") for t in m["tensors"]},
         manifest=m,
+        transform_state=b"".join(blob_bytes(root, b) for b in blobs if b["kind"] == "transforms"),
     )
 
 
-def read_table(root: Path, layers: Sequence[Mapping[str, Any]], dim: int) -> tuple[Ids, Weights]:
+def read_table(root: Path | Mapping[str, bytes], layers: Sequence[Mapping[str, Any]], dim: int) -> tuple[Ids, Weights]:
     """Merges a table's layers, which are given oldest first. For each id, the newest layer that has it wins."""
     ids, weights, live = [np.zeros(0, np.uint64)], [np.zeros((0, dim), np.float32)], [np.zeros(0, bool)]
     for layer in reversed(layers):

@@ -93,21 +93,22 @@ class Reader:
             shift += 7
 
 
-def begin(data: bytes) -> tuple[Reader, int]:
-    """Checks the header of a full state. Returns a reader positioned after the header, and the format version."""
+def begin(data: bytes) -> tuple[Reader, int, bool]:
+    """Checks the header of a state. Returns a reader positioned after the header, the format version, and whether the state has
+    the samples of rows, which that of an exported model lacks."""
     r = Reader(data)
     if r.take(4) != b"TMtf":
         raise CorruptError("the transform state is corrupt: it does not begin with TMtf")
     version, form = r.byte(), r.byte()
-    if version not in (1, 2) or form != 0:
+    if version not in (1, 2) or form not in (0, 1):
         raise InvalidError(f"the transform state has version {version}, and this package reads 1 and 2 (upgrade it)")
     r.unsigned()  # skip the fingerprint
-    return r, version
+    return r, version, form == 0
 
 
 def start(data: bytes, spec: Mapping[str, Any]) -> Start | None:
     """Reads the initial scores. Returns None if scores start from 0, or if the architecture learns its own start."""
-    r, version = begin(data)
+    r, version, _ = begin(data)
     arch = spec.get("architecture") or {}
     if version == 1 or arch.get("kind") in ("graph", "auto"):
         return None
@@ -125,8 +126,8 @@ def start(data: bytes, spec: Mapping[str, Any]) -> Start | None:
 
 
 def read(data: bytes, spec: Mapping[str, Any]) -> dict[str, Learned]:
-    """Reads the full state of a spec's transforms, by feature. The elements of a vector are `name[0]`, `name[1]` and so on."""
-    r, version = begin(data)
+    """Reads the state of a spec's transforms, by feature. The elements of a vector are `name[0]`, `name[1]` and so on."""
+    r, version, has_samples = begin(data)
     weighs = version == 2 and bool(spec.get("weight"))
     label = spec.get("label") or {}
     if version == 2:  # skip the label statistics, which `start` reads
@@ -143,13 +144,17 @@ def read(data: bytes, spec: Mapping[str, Any]) -> dict[str, Learned]:
             out[name] = Moments(rows, mean, math.sqrt(squares / weight) if weight else 0.0)
     for f in features:
         if (f.get("bucketize") or {}).get("quantiles"):
-            frozen, n = r.byte(), r.count()
+            frozen = r.byte()
+            n = r.count() if frozen or has_samples else 0
             values = [r.float() for _ in range(n * (2 if weighs and not frozen else 1))]
             out[f["name"]] = Edges(tuple(values) if frozen else None)
     for f in features:
         if (f.get("vocabulary") or {}).get("learn_rows"):
             if r.byte():
                 out[f["name"]] = Words(frozenset(r.unsigned() for _ in range(r.count())))
+                continue
+            out[f["name"]] = Words(None)
+            if not has_samples:
                 continue
             r.count()  # skip the row count
             for _ in range(r.count()):
@@ -158,7 +163,6 @@ def read(data: bytes, spec: Mapping[str, Any]) -> dict[str, Learned]:
                     r.float()
                 else:
                     r.count()
-            out[f["name"]] = Words(None)
     if r.at != len(data):
         raise CorruptError("the transform state is corrupt: it has trailing bytes")
     return out
