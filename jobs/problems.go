@@ -74,6 +74,7 @@ func problemsOf(st *Status, f *problemListInputs) []wire.Problem {
 	if st.Pipe == nil {
 		l.addJudgeProblems()
 		l.addScorerProblems()
+		l.addRequestLogProblems()
 		l.addChampionProblems()
 		l.addOutputProblems()
 	}
@@ -269,6 +270,14 @@ func (l *problemList) addScorerProblems() {
 	for _, m := range l.members {
 		l.add(wire.SeverityWarning, wire.ProblemScorer, "Scorer crashed", prefixIfNotEmpty("the scoring process has crashed on node "+m.ID+"; ", m.Crashes[l.st.Model]),
 			"The node starts a new process. If it was killed or lacks memory, raise the node's --scorer-memory or its container's memory limit.")
+	}
+}
+
+// addRequestLogProblems adds the replicas whose request log lacks requests for the model.
+func (l *problemList) addRequestLogProblems() {
+	for _, m := range l.members {
+		l.add(wire.SeverityWarning, wire.ProblemUnlogged, "Requests unlogged", prefixIfNotEmpty("the request log of replica "+m.ID+" ", m.Unlogged[l.st.Model]),
+			"Leave that time out of comparisons. If the queue was full, check the stream and its space, or lower --log-share.")
 	}
 }
 

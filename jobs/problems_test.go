@@ -95,6 +95,9 @@ func TestProblems(t *testing.T) {
 		{wire.ProblemScorer, "std::bad_alloc", func(_ *Status, f *problemListInputs) {
 			f.members = []wire.SessionLeaseValue{{Crashes: map[string]string{"m": "std::bad_alloc"}}, {Crashes: map[string]string{"n": "other"}}}
 		}},
+		{wire.ProblemUnlogged, "has lost 7 rows", func(_ *Status, f *problemListInputs) {
+			f.members = []wire.SessionLeaseValue{{Unlogged: map[string]string{"m": "has lost 7 rows", "n": "other"}}}
+		}},
 		{wire.ProblemReplica, "memory", func(_ *Status, f *problemListInputs) {
 			f.members = []wire.SessionLeaseValue{{Unloaded: map[string]string{"m": "no memory", "n": "other"}}}
 		}},

@@ -15,7 +15,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/task"
-	source "github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
@@ -127,9 +126,7 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 		return nil, err
 	}
 	if c.sampled {
-		for i := range rows {
-			c.features = append(c.features, string(source.AppendJSON(nil, batch, i)))
-		}
+		c.features = c.rowsAsJSON(batch)
 	}
 	by := h.scorer
 	switch {
@@ -183,6 +180,7 @@ func (v *version) matchInputsToColumns(call *Call, added func(string) (string, b
 			switch {
 			case ok: // clients may send a column of the topic for another version
 				call.tally.unread = append(call.tally.unread, inputUnusedByVersion{column, i})
+			case inputs[i].ForLog:
 			case inputs[i].Member == 0, strings.HasPrefix(inputs[i].Name, "(") && inputs[i].Member == NewMember: // an option, such as task.TopInput
 				return nil, 0, v.errUnknownInput(inputs[i].Name)
 			case inputs[i].Member == NewMember:

@@ -29,10 +29,14 @@ type Input struct {
 	// Missing is for an input without a shape and data, which only names a column that the version does not read. It is
 	// the number of rows that have no value.
 	Missing int
+	// Cells is for such an input too. It holds the values for the request log, if Description.Logged is set.
+	Cells []Cell
 	// Member is for such an input too, and says whether it may be ignored if the topic has no column of that name.
 	Member MemberKind
 	// Omitted is true if some event lacked the input, and got a missing value in its place.
 	Omitted bool
+	// ForLog is true if the client sends one of Call.Others only for the request log. The topic need not have such a column.
+	ForLog bool
 
 	ragged *raggedListShape // row lengths of a list column; set by the method measureRowLengths
 }

@@ -47,6 +47,8 @@ type Description struct {
 	Forecast bool
 	// Likelihood is true if the prediction is the probability of a row's outcome, such as its item. Classes is then nil too.
 	Likelihood bool
+	// Logged is true if the server logs requests. The log also takes the columns of the topic that the version does not read.
+	Logged bool
 
 	names colname.Set // names of the topic's and the job's columns
 }
@@ -112,6 +114,7 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 	d.Made, d.Further = readable.allowed(v.made), readable.allowed(v.defaultOutputs())
 	d.Forecast = task.Horizon.In(v.model.Spec())
 	d.Likelihood = task.ObjectiveOf(v.model.Spec()).Loss == task.OutcomeLogLoss
+	d.Logged = s.cfg.OnSampled != nil && s.cfg.Sample > 0
 	d.Held = strings.HasPrefix(version, holdPrefix)
 	v.fields.once.Do(func() { v.fields.describe(v) })
 	d.Inputs = slices.Clone(v.fields.inputs)

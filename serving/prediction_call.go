@@ -21,7 +21,8 @@ type Call struct {
 	Model    string
 	Version  string // requested version: "", "champion", "previous", a label or a number, optionally prefixed with "hold:"
 	Client   string // identifies the client's connection; not needed for gRPC
-	ID       string // request ID given by the client; may be empty
+	ID       string // request ID given by the client; if it is empty, the gRPC metadata RequestIDHeader takes its place
+	FirstRow int64  // number of rows that the client has sent in earlier requests under the same ID
 	Inputs   []Input
 	Made     []string // extra outputs to return: a name from Description.Made or Description.Further, ContributionsName, "stale", or a quantile such as "quantile_0.9"
 	// AllOutputs is true if the request does not list its outputs. It then also gets those of Description.Further.
@@ -42,14 +43,6 @@ type Call struct {
 	readable       readCheck
 	sampled        bool
 	features       []string // for a sampled request, each row as a JSON object
-}
-
-// Sampled is an answered request that is recorded, so that its outcome can be joined to it later.
-type Sampled struct {
-	At       time.Time
-	ID       string
-	Features []string // each row as a JSON object of the columns that the version uses
-	*Answer
 }
 
 // Answer holds Rows × Outputs predictions of one version.
@@ -195,7 +188,7 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	if err == nil {
 		a.Created, a.Watermark, a.Stale = created, watermark, stale || a.Stale || s.missingRows(v, c.looksUp()) != nil
 		if c.sampled {
-			s.cfg.OnSampled(Sampled{At: s.cfg.Now(), ID: c.ID, Features: c.features, Answer: a})
+			s.cfg.OnSampled(newSampled(ctx, c, a, s.cfg.Now()))
 		}
 	}
 	return a, err

@@ -70,7 +70,9 @@ func (n *requestColumnPresence) addToCounters(v *version, c *Call, batch arrow.R
 		values = append(values, skew.Value{Slot: k.slots[i], Rows: have})
 	}
 	for _, u := range n.unread {
-		values = append(values, skew.Value{Slot: all.ColumnIndex(u.column), Rows: c.Inputs[u.input].countRowsWithValues(rows)})
+		if t := &c.Inputs[u.input]; !t.ForLog {
+			values = append(values, skew.Value{Slot: all.ColumnIndex(u.column), Rows: t.countRowsWithValues(rows)})
+		}
 	}
 	for _, name := range c.Others {
 		if column, ok := v.topicColumn(name, n.model.topic.lookup); ok {

@@ -42,13 +42,14 @@ type modelTroubles struct {
 	unloaded  map[string]string  // why the serving version cannot be loaded
 	lacksRows map[string]string  // why its windows or joined tables lack rows
 	crashes   map[string]string  // why its scoring processes have crashed, also those of a trainer
+	unlogged  map[string]string  // what the request log lacks
 	lost      map[string]string  // see wire.SessionLeaseValue.Lost
 	stream    wire.StreamWarning // concerns all models
 }
 
 func (t modelTroubles) equal(other modelTroubles) bool {
 	return maps.Equal(t.unloaded, other.unloaded) && maps.Equal(t.lacksRows, other.lacksRows) && maps.Equal(t.crashes, other.crashes) &&
-		maps.Equal(t.lost, other.lost) && t.stream == other.stream
+		maps.Equal(t.unlogged, other.unlogged) && maps.Equal(t.lost, other.lost) && t.stream == other.stream
 }
 
 // modelTroubles returns the troubles of as many models as fit into a lease.
@@ -58,8 +59,9 @@ func (n *Node) modelTroubles() modelTroubles {
 	if n.serving != nil {
 		t.unloaded = n.serving.Troubles()
 		t.lacksRows = n.serving.MissingRows()
+		t.unlogged = n.unlogged.Load().describe(time.Now())
 	}
-	for _, all := range []map[string]string{t.unloaded, t.lacksRows, t.crashes, t.lost} {
+	for _, all := range []map[string]string{t.unloaded, t.lacksRows, t.crashes, t.unlogged, t.lost} {
 		for _, model := range slices.Sorted(maps.Keys(all))[min(len(all), mostModels):] {
 			delete(all, model)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/httpbody"
+	"github.com/tidemill/tidemill/serving"
 )
 
 // validateCORSOrigins rejects values that a browser would never send as a page's origin.
@@ -35,7 +36,7 @@ func (n *Node) withCORS(h http.Handler) http.Handler {
 	}
 	return cors.New(cors.Options{
 		AllowedOrigins: n.cfg.Origins, AllowedMethods: []string{http.MethodGet, http.MethodHead, http.MethodPost}, AllowedHeaders: []string{"*"},
-		ExposedHeaders: []string{"Inference-Header-Content-Length", "Retry-After", "Retry-After-Ms", "Tidemill-Stale", "Tidemill-Beyond-Data-Ms"}, MaxAge: 600,
+		ExposedHeaders: []string{"Inference-Header-Content-Length", "Retry-After", "Retry-After-Ms", serving.VersionHeader, serving.StaleHeader, serving.BeyondDataHeader}, MaxAge: 600,
 	}).Handler(h)
 }
 

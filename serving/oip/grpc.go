@@ -349,6 +349,7 @@ func requestFromProto(in *pb.ModelInferRequest) (*request, error) {
 		}
 		x := serving.Input{Name: t.GetName(), Datatype: t.GetDatatype(), Shape: t.GetShape(), Nulls: t.GetParameters()[paramNulls].GetStringParam()}
 		x.Omitted = t.GetParameters()[paramOmitted].GetBoolParam()
+		x.ForLog = t.GetParameters()[paramForLog].GetBoolParam()
 		x.Lengths = t.GetParameters()[paramLengths].GetStringParam()
 		if x.Datatype == "" {
 			return nil, errNoDatatype(x.Name)

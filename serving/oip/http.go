@@ -1,6 +1,7 @@
 package oip
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"strconv"
@@ -127,10 +128,12 @@ func (e *adapter) inferHTTP(w http.ResponseWriter, r *http.Request) (head, tail 
 		return refuse(err)
 	}
 	req.call.Model, req.call.Version, req.call.Client = model, r.PathValue("version"), r.RemoteAddr
+	req.id = cmp.Or(req.id, r.Header.Get(serving.RequestIDHeader))
 	req.call.ID = req.id
 	a, err := e.runInference(r.Context(), "http", &req.request)
 	if err != nil {
 		return nil, nil, err
 	}
+	a.SetHeaders(w.Header().Set)
 	return encodeInferResponse(req, a)
 }

@@ -168,6 +168,7 @@ func (p *parser) parseInputTensor() error {
 					t.Nulls = value.s
 				}
 				t.Omitted = t.Omitted || (name == paramOmitted && value.b)
+				t.ForLog = t.ForLog || (name == paramForLog && value.b)
 				if err == nil && name == paramLengths {
 					if value.kind != 's' {
 						return p.ErrorAtOffset("lengths is a text with the length of each row's list, as in 2,0,3")

@@ -69,6 +69,9 @@ func (e *adapter) modelMetadata(ctx context.Context, name, version string) (*mod
 	}
 	meta.Parameters = map[string]int64{}
 	addFreshnessParameters(meta.Parameters, d.Created, d.Watermark)
+	if d.Logged {
+		meta.Parameters[paramLogged] = 1
+	}
 	if d.Held {
 		meta.Parameters[paramVersion], meta.Parameters[paramMaxRows] = d.Version, int64(d.MaxRows)
 	}

@@ -85,6 +85,8 @@ const (
 	// paramVersion and paramMaxRows appear in the metadata of a held version. They give its number and the maximum
 	// number of rows per request.
 	paramVersion, paramMaxRows = "version", "max_rows"
+	// paramLogged is 1 in the metadata if the server logs requests; see serving.Description.Logged.
+	paramLogged = "logged"
 )
 
 // parameters returns the boolean and integer parameters of a response. true is represented as 1.
@@ -178,6 +180,8 @@ const (
 	paramPriority  = "priority"
 	paramOthers    = "other_columns"  // comma-separated columns that the client has, but does not send
 	paramQuantiles = "quantiles"      // comma-separated levels; the response gets an output for each
+	paramFirstRow  = "first_row"      // see serving.Call.FirstRow
+	paramForLog    = "for_log"        // parameter of an input; see serving.Input.ForLog
 	paramLengths   = "lengths"        // parameter of a list input: the length of each row
 	paramNulls     = "nulls"          // parameter of an input: the positions of its missing elements
 	paramOmitted   = "omitted"        // parameter of an input: the events lacked it
@@ -202,6 +206,12 @@ func (r *request) applyParameter(name string, p parameter) error {
 			return nil
 		}
 		want = "a number of microseconds ≥ 0"
+	case paramFirstRow:
+		if p.kind == 'i' && p.i >= 0 && p.i <= math.MaxInt64/2 {
+			r.call.FirstRow = p.i
+			return nil
+		}
+		want = "a number of rows ≥ 0"
 	case paramPriority:
 		if p.kind == 'i' {
 			return nil

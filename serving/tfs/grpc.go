@@ -100,11 +100,8 @@ func (p *predictionService) runPrediction(ctx context.Context, m *pb.ModelSpec, 
 	}
 	made = true
 	a, err = p.s.Call(ctx, &serving.Call{Protocol: protocolGRPC, Model: model, Version: version, Inputs: inputs, Made: outputs, AllOutputs: allOutputs})
-	if err == nil && a.Stale {
-		_ = grpc.SetHeader(ctx, metadata.Pairs(staleHeader, "true")) // this fails only if the call has ended
-	}
-	if err == nil && a.BeyondData > 0 {
-		_ = grpc.SetHeader(ctx, metadata.Pairs(beyondDataHeader, strconv.FormatInt(a.BeyondData.Milliseconds(), 10)))
+	if err == nil {
+		a.SetHeaders(func(name, value string) { _ = grpc.SetHeader(ctx, metadata.Pairs(name, value)) }) // this fails only if the call has ended
 	}
 	return d, a, err
 }
@@ -117,8 +114,7 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 		inputs, takes := make([]serving.Input, 0, len(in.GetInputs())), d.Takes()
 		for name, t := range in.GetInputs() {
 			if name = d.Column(name); !slices.ContainsFunc(takes, func(f serving.Field) bool { return f.Name == name }) {
-				// pass on the unknown name: package serving ignores it, or suggests the intended column
-				inputs = append(inputs, serving.Input{Name: name})
+				inputs = append(inputs, unreadInput(d, name, t, grow))
 				continue
 			}
 			if dims := t.GetTensorShape().GetDim(); len(dims) > 0 && dims[0].GetSize() > int64(d.MaxRows) {
@@ -149,6 +145,17 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 		}
 	}
 	return &pb.PredictResponse{Outputs: outputs, ModelSpec: responseModelSpec(d.Model, a.Version)}, nil
+}
+
+// unreadInput returns the input for a tensor that the version does not read. Package serving ignores it, or suggests the intended
+// column. The input has values only for the request log, and only if they can be read.
+func unreadInput(d *serving.Description, name string, t *pb.TensorProto, grow func(int64) error) serving.Input {
+	if d.Logged {
+		if in, err := readTensorValues(t).toInputColumn(name, grow); err == nil {
+			return in
+		}
+	}
+	return serving.Input{Name: name}
 }
 
 // readTensorValues reads the elements of a tensor. It keeps the message's slices.

@@ -68,12 +68,6 @@ type restModelVersion struct {
 	model, version string
 }
 
-// staleHeader marks a stale answer, over HTTP and gRPC. The protocol's responses have no place for parameters.
-const staleHeader = "Tidemill-Stale"
-
-// beyondDataHeader holds serving.Answer.BeyondData, if that is set.
-const beyondDataHeader = "Tidemill-Beyond-Data-Ms"
-
 // handleInference predicts, classifies or regresses.
 func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Request, verb string) (answer any, err error) {
 	made, start := false, time.Now() // the flag is set once Server.Call runs; from then on, Server.Call counts the request in the metrics
@@ -129,16 +123,14 @@ func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Reques
 	made = true
 	// Clients of a forecast expect plain numbers unless they have asked for more.
 	plain := outputs == nil && len(d.Further) == 1 && d.Further[0].Name == predict.SeriesOutput
-	a, err := c.s.Call(r.Context(), &serving.Call{Protocol: protocolREST, Model: c.model, Version: c.version, Client: r.RemoteAddr, Inputs: inputs, Made: outputs, AllOutputs: verb == "predict" && !plain})
+	a, err := c.s.Call(r.Context(), &serving.Call{
+		Protocol: protocolREST, Model: c.model, Version: c.version, Client: r.RemoteAddr, ID: r.Header.Get(serving.RequestIDHeader),
+		Inputs: inputs, Made: outputs, AllOutputs: verb == "predict" && !plain,
+	})
 	if err != nil {
 		return nil, err
 	}
-	if a.BeyondData > 0 {
-		w.Header().Set(beyondDataHeader, strconv.FormatInt(a.BeyondData.Milliseconds(), 10))
-	}
-	if a.Stale {
-		w.Header().Set(staleHeader, "true")
-	}
+	a.SetHeaders(w.Header().Set)
 	switch {
 	case verb == "classify":
 		return map[string]any{"results": classScorePairs(d, a)}, nil

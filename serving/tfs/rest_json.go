@@ -165,7 +165,15 @@ func (b *restRequestBody) columnarInputs(d *serving.Description) ([]serving.Inpu
 		at, ok := g.columnIndex(name)
 		if !ok {
 			// pass on the unknown name: package serving ignores it, or suggests the intended column
-			inputs = append(inputs, serving.Input{Name: name, Missing: len(values) - len(slices.DeleteFunc(values, isJSONEmpty))})
+			in := serving.Input{Name: name}
+			for row, v := range values {
+				if isJSONEmpty(v) {
+					in.Missing++
+				} else if d.Logged {
+					in.Cells = append(in.Cells, serving.Cell{Row: row, JSON: v})
+				}
+			}
+			inputs = append(inputs, in)
 			continue
 		}
 		in, err := buildInput(name, values, g.columns[at].list)

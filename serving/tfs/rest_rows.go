@@ -22,7 +22,7 @@ import (
 
 // columnCollector turns the rows of a request into columns, in the same pass that validates the JSON. It copies each value to the JSON
 // array of its column, which package serving decodes. It stores values only for the model's columns, and just the names of other
-// columns, so that a small request cannot take much memory.
+// columns, so that a small request cannot take much memory. For the request log, it also refers to their values in the body.
 type columnCollector struct {
 	d         *serving.Description
 	rows      int
@@ -70,6 +70,8 @@ type collectedColumn struct {
 	rows     int    // number of values in text; for a name that is not the model's, the number of rows with a value
 	last     int    // length of text without its last value
 	omitted  int    // 1 plus the first row that lacks the column; 0 if there is none
+
+	cells []serving.Cell // for a name that is not the model's: its values, if the server logs requests
 }
 
 func newColumnCollector(d *serving.Description) *columnCollector {
@@ -85,6 +87,9 @@ func newColumnCollector(d *serving.Description) *columnCollector {
 	}
 	return g
 }
+
+// cellBytes is the size of a serving.Cell.
+const cellBytes = 32
 
 // maxNames is the maximum number of column names in a request.
 const maxNames = 4096
@@ -294,6 +299,9 @@ func (g *columnCollector) setCell(row int, name, v []byte) error {
 		if !isJSONEmpty(v) {
 			c.rows++
 			c.valued = c.valued || (len(name) > 0 && file.GivesColumn(v))
+			if g.d.Logged {
+				c.cells = append(c.cells, serving.Cell{Row: row, JSON: v})
+			}
 		}
 		return nil
 	case c.rows > row && g.respelled:
@@ -356,10 +364,14 @@ func (g *columnCollector) addContextToRows(context map[string]json.RawMessage, g
 		if ok && (at >= g.known || g.columns[at].rows > 0) {
 			return tidemill.Invalid("an example has %s, and the context too", "give it once", strconv.Quote(truncateForError(name)))
 		}
+		size := 0
 		if ok {
-			if err := grow(int64(g.rows) * int64(len(context[name]))); err != nil {
-				return fmt.Errorf("the context: %w", err)
-			}
+			size = len(context[name])
+		} else if g.d.Logged {
+			size = cellBytes
+		}
+		if err := grow(int64(g.rows) * int64(size)); err != nil {
+			return fmt.Errorf("the context: %w", err)
 		}
 		for i := range g.rows {
 			if err := g.setCell(i, []byte(name), context[name]); err != nil {
@@ -399,7 +411,7 @@ func (g *columnCollector) inputs() ([]serving.Input, error) {
 	}
 	for _, c := range others {
 		// pass on the unknown name: package serving ignores it, or suggests the intended column
-		in := serving.Input{Name: c.name, Missing: g.rows - c.rows}
+		in := serving.Input{Name: c.name, Missing: g.rows - c.rows, Cells: c.cells}
 		if !c.valued {
 			in.Member = serving.EmptyMember
 		} else if hasInput {

@@ -40,6 +40,7 @@ const (
 	ProblemUnserved = "unserved" // no version serves
 	ProblemReplica  = "replica"  // a replica cannot load the serving version, or cannot look for a newer one
 	ProblemScorer   = "scorer"   // a scoring process has crashed
+	ProblemUnlogged = "unlogged" // a replica's request log lacks requests
 	ProblemReleases = "releases" // the nodes run different releases
 	ProblemSpace    = "space"    // the stream is full, or will be
 	ProblemUnknown  = "unknown"  // the status cannot be read

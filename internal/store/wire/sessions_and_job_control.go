@@ -51,6 +51,8 @@ type SessionLeaseValue struct {
 	LacksRows map[string]string `json:"lacks_rows,omitempty"`
 	// Crashes describes the last crash for each model whose scoring processes have recently crashed on the node.
 	Crashes map[string]string `json:"crashes,omitempty"`
+	// Unlogged describes, for each model, what a replica's request log has recently lost, or why it cannot be written.
+	Unlogged map[string]string `json:"unlogged,omitempty"`
 	// Lost describes, by topic, the rows that the node's stream has lost to damage. The topic "" stands for records.
 	Lost map[string]string `json:"lost,omitempty"`
 	// Stream is set by the node that watches the stream's space.

@@ -659,6 +659,7 @@ class Client:
         quantiles: Sequence[float] | None = None,
         stale: bool = False,
         next: int | None = None,  # noqa: A002 (named like predict --next)
+        request_id: str | int | None = None,
         timeout: float | None = None,
     ) -> Predictions:
         """Requests predictions for rows that have the topic's columns, or for one row given as a dict of values. Columns that
@@ -670,6 +671,8 @@ class Client:
         holds the computed columns of each row, such as a card's number of payments in the last hour. `context` holds the
         columns that all rows share, such as the user for whom the rows are candidates; it is sent once per request.
 
+        If the node logs requests, the log has `request_id` in its column `request`, and each row's position in the call in `row`.
+
         For a regression, `quantiles` such as `[0.1, 0.9]` adds these quantiles of the label. A forecast refuses rows beyond its
         horizon, unless `stale` is set; it then marks them. Both are in the result's `outputs`, as are all outputs of a graph
         that has several.
@@ -679,14 +682,15 @@ class Client:
         """
         named = named_outputs(quantiles, stale)
         if next is not None:
-            if explain or context:
-                raise InvalidError("next cannot be combined with explain or context (leave them out)")
+            if explain or context or request_id is not None:
+                raise InvalidError("next cannot be combined with explain, context or request_id (leave them out)")
             if rows is not None:
                 refuse_omitted_inputs(rows, self._serving().inputs(model, version))
             return next_steps(self, model if version is None else f"{model}@{version}", next, rows, named)
         if rows is None:
             raise InvalidError("there are no rows to predict (give them, or for a forecast the number of steps as next=…)")
-        return self._serving().ask(Question(model, version, rows, batch_rows, explain, context=context, named=named))
+        question = Question(model, version, rows, batch_rows, explain, context=context, named=named, request_id=request_id)
+        return self._serving().ask(question)
 
     @limited
     def recommend(
@@ -700,6 +704,7 @@ class Client:
         among: Iterable[Any] | None = None,
         repeats: bool = True,
         version: int | str | None = None,
+        request_id: str | int | None = None,
         timeout: float | None = None,
     ) -> Recommendations:
         """Returns the most probable next items of each user, with their probabilities and reasons. `users` is one user, a
@@ -709,10 +714,19 @@ class Client:
         `top` is the number of items: 10 by default, and at most 1,000. `exclude` lists items to leave out, and `among` the
         only items allowed. `repeats=False` leaves out the items of each user's history. To vary these by row, give the rows
         the columns `history`, `(top)`, `(exclude)`, `(among)` or `(repeats)`. For the probability of a given item, pass the
-        user and the item to `predict`.
+        user and the item to `predict`. `request_id` is as for that method.
         """
         return recommend(
-            self._serving(), model, version, users, history=history, top=top, exclude=exclude, among=among, repeats=repeats
+            self._serving(),
+            model,
+            version,
+            users,
+            history=history,
+            top=top,
+            exclude=exclude,
+            among=among,
+            repeats=repeats,
+            request_id=request_id,
         )
 
     @limited
@@ -736,10 +750,12 @@ class Client:
         context: Mapping[str, Any] | None = None,
         quantiles: Sequence[float] | None = None,
         stale: bool = False,
+        request_id: str | int | None = None,
         timeout: float | None = None,
     ) -> Predictions:
         """Like `predict`, but runs in the caller's event loop."""
-        question = Question(model, version, rows, batch_rows, explain, context=context, named=named_outputs(quantiles, stale))
+        named = named_outputs(quantiles, stale)
+        question = Question(model, version, rows, batch_rows, explain, context=context, named=named, request_id=request_id)
         with within(timeout):
             return await self._serving().ask_async(question)
 

@@ -28,6 +28,7 @@ from .errors import CorruptError, InvalidError, NotFoundError
 WHO = "serving node"
 KNOWN_FOR = 5.0  # seconds for which calls that need one request reuse a model's metadata
 MOST_DECLARED = 4096  # maximum number of names in the parameter other_columns
+MOST_LOGGED = 256  # maximum number of columns that are sent only for the request log
 QUANTILE, STALE = "quantile_", "stale"  # prefix of a quantile's output, and the output that marks stale rows
 SERIES_STATE = "series_state"  # the output that marks paused and new series
 BEYOND = ".steps_beyond"  # suffix of an optional input that only a forecast has
@@ -125,6 +126,15 @@ def declare(req: inference_pb2.ModelInferRequest, columns: Sequence[object]) -> 
         req.parameters["other_columns"].string_param = ",".join(names)
 
 
+def for_log(meta: inference_pb2.ModelMetadataResponse, others: Sequence[str]) -> list[str]:
+    """Returns the columns that the model does not read, if the node logs requests. Those with text or integers are sent too,
+    because one of them may be the row's id."""
+    if "logged" not in meta.parameters:
+        return []
+    inputs = [i.name for i in (*meta.inputs, *meta.optional_inputs)]
+    return [c for c in others[:MOST_LOGGED] if c.isprintable() and spelling(c, inputs, ()) is None]
+
+
 class Question:
     """One call of `predict` with any number of rows. The rows are sent in chunks. The version that answers the first chunk
     answers all of them, even if another version takes over meanwhile."""
@@ -141,8 +151,9 @@ class Question:
         words: bool = False,
         context: Mapping[str, Any] | None = None,
         named: Sequence[str] = (),
+        request_id: str | int | None = None,
     ) -> None:
-        self.named = list(named)
+        self.named, self.id = list(named), "" if request_id is None else str(request_id)
         self.contributions, self.words, self.context = contributions, words, dict(context or {})
         if batch_rows < 1:
             raise InvalidError(f"batch_rows is {batch_rows} (give 1 or more)")
@@ -174,7 +185,7 @@ class Question:
             return None
         inputs = {i.name: i for i in (*meta.inputs, *meta.optional_inputs)}
         fills, others = {i.name for i in meta.optional_inputs}, [c for c in row if c not in inputs]
-        req = inference_pb2.ModelInferRequest(model_name=self.model, model_version=self.wanted)
+        req = inference_pb2.ModelInferRequest(model_name=self.model, model_version=self.wanted, id=self.id)
         sent = set()
         for name, i in inputs.items():
             given = name if name in row else spelling(name, others, ())
@@ -188,8 +199,16 @@ class Question:
             if missing:
                 tensor.parameters["nulls"].string_param = "0"
             req.raw_input_contents.append(data)
-        declare(req, [c for c in others if c not in sent and row[c] is not None])
-        return req if req.inputs else None
+        if not req.inputs:
+            return None
+        others = [c for c in others if c not in sent and row[c] is not None]
+        declare(req, others)
+        for c in for_log(meta, others):
+            value = row[c].item() if isinstance(row[c], (np.integer, np.str_)) else row[c]
+            if isinstance(value, (str, int)) and (encoded := _row.encode(value, "INT64")) is not None:
+                req.inputs.add(name=c, datatype=encoded[0], shape=(1,)).parameters["for_log"].bool_param = True
+                req.raw_input_contents.append(encoded[1])
+        return req
 
     def requests(self, meta: inference_pb2.ModelMetadataResponse) -> list[inference_pb2.ModelInferRequest]:
         """Returns one request per chunk of rows, each for the wanted version. Without rows the list is empty."""
@@ -227,9 +246,17 @@ class Question:
         others = [c for t in (table, shared) for c in t.column_names if c not in sent and t[c].null_count < len(t)]
         if missing and missing == names:  # the rows have no input, so the server checks that the topic has their members
             tensors += [Tensor(c, "BYTES", pa.nulls(len(table))) for c in others]
+        logged = [] if missing == names else for_log(meta, others)
+        for c in logged:
+            values = (shared if c in shared.column_names else table).column(c)
+            if pa.types.is_string(values.type) or pa.types.is_integer(values.type):
+                tensors.append(Tensor(c, "INT64", values))
+        once.update(c for c in logged if c in shared.column_names)
         out = []
         for begin in range(0, len(table), self.batch_rows):
-            req = inference_pb2.ModelInferRequest(model_name=self.model, model_version=self.wanted)
+            req = inference_pb2.ModelInferRequest(model_name=self.model, model_version=self.wanted, id=self.id)
+            if begin:
+                req.parameters["first_row"].int64_param = begin
             declare(req, others)
             for t in tensors:
                 at, n = (0, 1) if t.name in once else (begin, min(self.batch_rows, len(table) - begin))
@@ -241,6 +268,8 @@ class Question:
                     tensor.parameters["nulls"].string_param = nulls
                 if t.name in missing:
                     tensor.parameters["omitted"].bool_param = True
+                if t.name in logged:
+                    tensor.parameters["for_log"].bool_param = True
                 req.inputs.append(tensor)
                 req.raw_input_contents.append(data)
             if self.explain or self.named:

@@ -72,6 +72,7 @@ def recommend(
     exclude: Iterable[Any] | None,
     among: Iterable[Any] | None,
     repeats: bool,
+    request_id: str | int | None = None,
 ) -> Recommendations:
     """Implements `Client.recommend`."""
     if (users is None) == (history is None):
@@ -89,7 +90,7 @@ def recommend(
     for name, items in {"exclude": exclude, "among": among}.items():
         if items is not None:
             filters[f"({name})"] = item_values(name, items, kind)
-    answer = predictor.ask(Question(model, version, table, BATCH_ROWS, context=filters))
+    answer = predictor.ask(Question(model, version, table, BATCH_ROWS, context=filters, request_id=request_id))
     assert answer.outputs is not None
     given = [c for name in keys if (c := spelling(name, table.column_names, keys)) is not None]
     found, probabilities = answer.outputs["items"].to_pylist(), answer.outputs["probabilities"].to_pylist()
