@@ -47,10 +47,13 @@ const (
 	Earlier  = "earlier"
 )
 
+// Unsampled is the cause for negatives that a job skips because they are not in its sample (TrainSpec.Negatives).
+const Unsampled = "unsampled"
+
 // PassedOver reports whether rows with this cause are only skipped and counted, and are not bad rows.
 func PassedOver(cause string) bool {
 	switch cause {
-	case Unlabelled, Excluded, Deleted, Updated, OtherType, Unavailable, Repeated, Earlier:
+	case Unlabelled, Excluded, Deleted, Updated, OtherType, Unavailable, Repeated, Earlier, Unsampled:
 		return true
 	}
 	return false

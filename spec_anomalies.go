@@ -9,24 +9,15 @@ import (
 // of how unusual a row is.
 type AnomalySpec struct {
 	// By lists the columns of a key, such as the user. A row is then also compared with the earlier rows of its key.
-	By     []string    `json:"by,omitempty" yaml:"by"`
-	Alerts AlertBudget `json:"alerts,omitempty" yaml:"alerts"` // default DefaultAlerts
+	By     []string `json:"by,omitempty" yaml:"by"`
+	Alerts OneIn    `json:"alerts,omitempty" yaml:"alerts"` // the budget: the share of a steady stream's rows that are alerts; default DefaultAlerts
 	// Memory is the time or the number of rows in which the counts fade by half. The default is 30 days, or 100,000 rows
 	// without a time column.
 	Memory HalfLife `json:"memory,omitzero" yaml:"memory"`
 }
 
-// AlertBudget is the number of rows of a steady stream for each alert: 1000 stands for 1 in 1000.
-type AlertBudget int64
-
 // DefaultAlerts is the default of AnomalySpec.Alerts.
-const DefaultAlerts AlertBudget = 1000
-
-// Share returns the share of the rows that the budget allows to be alerts.
-func (b AlertBudget) Share() float64 { return 1 / float64(b) }
-
-// String returns the budget in the syntax of a job file.
-func (b AlertBudget) String() string { return "1 in " + strconv.FormatInt(int64(b), 10) }
+const DefaultAlerts OneIn = 1000
 
 // HalfLife is a length of event time or a number of rows. At most one field is set.
 type HalfLife struct {

@@ -1,6 +1,9 @@
 package tidemill
 
-import "time"
+import (
+	"strconv"
+	"time"
+)
 
 // Architecture kinds.
 const (
@@ -235,6 +238,9 @@ type TrainSpec struct {
 	// the sum, a row's influence does not depend on the batch size. This suits adaptive optimizers of sparse tables,
 	// where most ids occur in only one row of a batch.
 	Reduction string `json:"reduction,omitempty" yaml:"reduction"`
+	// Negatives is the share of the rows with a negative label that is trained on; 0 means all. Windowed aggregates and the
+	// gate still see every row. The sizes of batches and rounds then count sampled negatives (RowsPerNegative).
+	Negatives OneIn `json:"negatives,omitempty" yaml:"negatives"`
 	// Staleness is the number of batches that a partition may be ahead of the slowest partition. The default, 0, trains
 	// in synchronous rounds, and -1 trains asynchronously.
 	Staleness int `json:"staleness,omitempty" yaml:"staleness"`
@@ -268,6 +274,30 @@ const (
 	OrderOff = "off"
 )
 
+// OneIn is a share of rows: 1000 stands for 1 in 1000.
+type OneIn int64
+
+// Share returns the share as a fraction.
+func (n OneIn) Share() float64 { return 1 / float64(n) }
+
+// String returns the share in the syntax of a job file, such as "1 in 20".
+func (n OneIn) String() string { return "1 in " + strconv.FormatInt(int64(n), 10) }
+
+// SamplesNegatives reports whether the job trains on only a share of its negatives.
+func (t *TrainSpec) SamplesNegatives() bool { return t.Negatives > 1 }
+
+// maxSampledBatchRows limits the rows that a worker reads for one batch of a job that samples negatives.
+const maxSampledBatchRows = 1 << 16
+
+// RowsPerNegative returns the factor by which batches and rounds span more rows of the log than their sizes say, so that they
+// are still full after negatives have been sampled. It is 1 for a job that trains on all rows.
+func (t *TrainSpec) RowsPerNegative() int {
+	return max(1, min(int(t.Negatives), maxSampledBatchRows/max(1, t.Batch)))
+}
+
+// BatchRows returns the number of rows of the log that a full batch spans.
+func (t *TrainSpec) BatchRows() int { return t.Batch * t.RowsPerNegative() }
+
 // SmallBatchWait returns how long rows wait for a batch of MinBatch rows: 50 times Linger, which is 10 s by default.
 func (t *TrainSpec) SmallBatchWait() time.Duration { return 50 * t.Linger }
 
@@ -284,18 +314,18 @@ const RestGrowth = 1024
 // crash.
 func (t *TrainSpec) BatchesAt(rows int64) (size, count int64) {
 	const endless = 1 << 40
-	most := int64(t.Batch)
+	most, per := int64(t.BatchRows()), int64(t.RowsPerNegative())
 	if rows < 0 { // rows before TrainSpec.Begun are not trained on, and no batch crosses that offset
 		return min(most, -rows), max(1, -rows/most)
 	}
 	if t.FirstBatch == 0 {
 		return most, endless
 	}
-	size, each := min(int64(t.FirstBatch), most), int64(BatchGrowth)
+	size, each := min(per*int64(t.FirstBatch), most), int64(BatchGrowth)
 	if g := int64(t.Growth); g > 0 {
 		rest := most
 		if t.Rest > 0 {
-			rest = min(int64(t.Rest), most)
+			rest = min(per*int64(t.Rest), most)
 		}
 		if size += rows / g; size < rest {
 			return size, (g - rows%g + size - 1) / size

@@ -15,7 +15,7 @@ import (
 // minTestRows returns the number of rows that must follow a cut for the gate to judge its version. It adds a margin to
 // gate.min_examples, because cuts fall on batch ends and the gate checks only about every 50 rows.
 func minTestRows(s *tidemill.Spec) int64 {
-	return s.Gate.MinExamples + s.Gate.MinExamples/20 + int64(s.Train.Batch)
+	return s.Gate.MinExamples + s.Gate.MinExamples/20 + int64(s.Train.BatchRows())
 }
 
 // snapshotIntervalForShortJob returns a tenth of the given row count as the snapshot interval, if the job is too short to prove any single

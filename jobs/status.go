@@ -336,6 +336,9 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		st.Validation.UseLossOf(&a.Spec)
 		st.Progress = st.Validation.Total()
 		st.Recent = st.Validation.Recent(progress.RecentExamples)
+		if a.Spec.Train.SamplesNegatives() { // consecutive examples are not consecutive rows
+			st.Progress.NoChangeAccuracy, st.Recent.NoChangeAccuracy = 0, 0
+		}
 		if why := progress.ModelQualityWarning(&a.Spec, st.Recent, st.Bad.Counts); why != "" {
 			st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeLoss, What: why})
 		}

@@ -57,14 +57,14 @@ func (j *pendingJob) setLanes(ctx context.Context) (err error) {
 	case share > t.Batch, share > 0 && t.Lanes == 1:
 		t.Batch = share
 	}
-	if round := int(order.MaxRoundRows(t)); t.FirstBatch > max(round, t.Batch) && j.doc.Says("train.first_batch") {
+	if round := int(order.MaxRoundSize(t)); t.FirstBatch > max(round, t.Batch) && j.doc.Says("train.first_batch") {
 		return &tidemill.InputError{
 			Place:  j.doc.Place("train.first_batch"),
 			What:   fmt.Sprintf("train.first_batch must be 1 to train.round, which is %d, not %d", round, t.FirstBatch),
 			Remedy: "lower it, or raise train.round",
 		}
 	}
-	t.FirstBatch = min(t.FirstBatch, int(order.MaxRoundRows(t)))
+	t.FirstBatch = min(t.FirstBatch, int(order.MaxRoundSize(t)))
 	if !order.NeedsMergedLog(t, j.info.Partitions) {
 		t.OrderBy = s.Time.Column // the order column is needed if partitions are added later
 		return nil

@@ -90,7 +90,7 @@ func (j *pendingJob) largestRoundRows() int64 {
 	if t.Lanes == 0 {
 		return int64(t.Batch) * int64(j.info.Partitions)
 	}
-	return order.MaxRoundRows(t)
+	return order.MaxRoundSize(t)
 }
 
 // warnOfLargeRounds adds a note if the job's rounds are large enough to cost loss.

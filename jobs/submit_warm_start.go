@@ -148,7 +148,7 @@ func (svc *Service) planWarmStartFrom(ctx context.Context, doc *spec.Document, t
 // bad rows no longer count against the bad-row budget. The argument next holds the end offsets of the main topic. On
 // entry, a.Cut is indexed by that topic's partitions.
 func (svc *Service) inheritExtraTopics(ctx context.Context, a *tidemill.Assignment, m *snapshot.Manifest, next tidemill.Cut) error {
-	a.Pardon = tidemill.Pardon{Bad: m.Bad(), Read: m.Examples + m.Bad()}
+	a.Pardon = tidemill.Pardon{Bad: m.Bad(), Read: m.Read()}
 	begin := a.Cut
 	read := make([]bool, len(begin))
 	var origins []tidemill.Origin

@@ -119,7 +119,7 @@ func (n *eventTimesAndBadRows) addBadRows(bad []snapshot.BadRow) {
 		n.BadCounts = map[string]int64{}
 	}
 	for _, r := range bad {
-		n.BadCounts[r.Cause]++
+		n.BadCounts[r.Cause] += 1 + r.More
 		if !tidemill.PassedOver(r.Cause) {
 			n.Bad = append(n.Bad, r)
 		}

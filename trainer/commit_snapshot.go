@@ -215,7 +215,7 @@ func (r *jobRunner) commitSnapshot(ctx context.Context, m *snapshot.Manifest, sp
 	r.t.mu.Lock()
 	r.t.wakeWaiters()
 	r.t.mu.Unlock()
-	r.postEventFromStoreQueue(core.Event{Kind: core.Committed, Number: m.Number, Bad: m.Bad(), Read: m.Examples + m.Bad(), Reason: r.dead.tooManyBadRowsMessage(m), NoExamples: nothingTrainedReason(&r.spec, m)})
+	r.postEventFromStoreQueue(core.Event{Kind: core.Committed, Number: m.Number, Bad: m.Bad(), Read: m.Read(), Reason: r.dead.tooManyBadRowsMessage(m), NoExamples: nothingTrainedReason(&r.spec, m)})
 }
 
 // nothingTrainedReason returns the reason for which a job fails if m is its last snapshot: it has trained on no row. Otherwise it returns "".

@@ -209,7 +209,7 @@ func (r *jobRunner) tryAppendFenceRecord(ctx context.Context, generation uint64)
 	}
 	ev := core.Event{Kind: core.Recovered, Number: last + 2, Assignment: from}
 	if m != nil {
-		ev.Bad, ev.Read = m.Bad(), m.Examples+m.Bad()
+		ev.Bad, ev.Read = m.Bad(), m.Read()
 	}
 	r.postEventFromStoreQueue(ev)
 	return nil

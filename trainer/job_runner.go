@@ -252,7 +252,7 @@ func (r *jobRunner) runStoreQueue(ctx context.Context) {
 func (r *jobRunner) runEventLoop(ctx context.Context) bool {
 	t := &r.spec.Train
 	r.core = core.New(core.Config{
-		Job: r.job, Staleness: t.Staleness, Batch: int64(t.Batch), Window: wire.GrantWindowRows(t.Batch), Every: t.Snapshot.Rows,
+		Job: r.job, Staleness: t.Staleness, Batch: int64(t.BatchRows()), Window: wire.GrantWindowRows(t.BatchRows()), Every: t.Snapshot.Rows,
 		Proofs: evaluationCutPositions(&r.asg, r.versionSpacing()), BacklogSpacing: r.versionSpacing(),
 		Partitions: len(r.asg.Cut), Shards: r.spec.Shards, End: t.End, MaxBadRows: t.MaxBadRows,
 		Rows:        t.End.Rows() - tidemill.Cut(r.spec.Stream.Offsets).Rows(),

@@ -53,6 +53,7 @@ type batchProcessor struct {
 	pages          [][]float32
 	early          precomputePlan
 	raw            feature.RawNumbers // the current batch's part of its blocks' raw numbers
+	sample         sampleBuffers
 }
 
 // preparedBatch holds the parts of a batch that can be computed before its parameters are pulled.

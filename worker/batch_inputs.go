@@ -44,6 +44,11 @@ func (b *batchProcessor) assembleUsableRows() (err error) {
 	for i := range b.parts {
 		pieces[i] = b.parts[i].rowsAsBatch()
 	}
+	b.markUndecodable(pieces)
+	b.in = &b.own
+	if b.canSampleBeforeJoining(pieces) {
+		return b.sampleAndJoin(pieces)
+	}
 	if slices.ContainsFunc(pieces, func(p tidemill.Batch) bool { return p.Offsets != nil }) {
 		for _, p := range pieces {
 			for i := range int(p.Rows.NumRows()) {
@@ -51,18 +56,16 @@ func (b *batchProcessor) assembleUsableRows() (err error) {
 			}
 		}
 	}
-	b.markUndecodable(pieces)
 	if b.rec, err = joinBatches(pieces); err != nil {
 		return err
 	}
-	b.in = &b.own
 	if b.m.Memory == nil {
 		b.dropBadRows(b.m.Plan.CheckAnyLabel(b.rec))
-	} else {
-		b.dropBadRows(b.m.Memory.RowsInHistory(b.rec))
-		b.dropBadRows(b.m.Memory.RowsFailingCondition(b.rec))
-		b.dropBadRows(b.m.Memory.Check(b.rec))
+		return b.sampleNegatives()
 	}
+	b.dropBadRows(b.m.Memory.RowsInHistory(b.rec))
+	b.dropBadRows(b.m.Memory.RowsFailingCondition(b.rec))
+	b.dropBadRows(b.m.Memory.Check(b.rec))
 	return nil
 }
 

@@ -192,7 +192,7 @@ func (b *batchProcessor) runEngine() (done bool, err error) {
 		b.derived.Partition = max(0, b.loop.source)
 		b.deriver.Final(b.loop.rankOfOffset(b.rng.Next-1)+1 == b.loop.final)
 	}
-	b.result = b.step.Step(b.derived, b.lookups, &b.params)
+	b.result = b.step.Step(b.inputsForGradient(), b.lookups, &b.params)
 	if err := b.step.Err(); err != nil {
 		if b.fallBackToCPU(err) {
 			return false, nil

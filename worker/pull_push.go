@@ -263,8 +263,8 @@ func (b *batchProcessor) buildPushTag() error {
 		if y := b.in.Labels[i]; y != y { // the row has only further labels
 			continue
 		}
-		if len(b.in.Weights) > 0 {
-			b.outWeights = append(b.outWeights, b.in.Weights[i])
+		if t := &b.m.Spec.Train; len(b.in.Weights) > 0 || t.SamplesNegatives() {
+			b.outWeights = append(b.outWeights, b.in.WeightInLog(i, t.Negatives))
 		}
 		if found := b.result.Findings; found != nil {
 			b.outs = append(b.outs, progress.NewAnomalyOutcome(b.result.Predictions[i], b.result.Losses[i], found[i]))

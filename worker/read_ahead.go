@@ -56,6 +56,9 @@ func newReadAhead(ctx context.Context, reader source.Reader, inputs precomputePl
 	if queued == 0 && int64(most) == step {
 		inputs.plan = nil // a block would serve only one batch, which has its own input buffers
 	}
+	if inputs.samples {
+		most = pieceRows
+	}
 	go func() {
 		defer close(r.pieces)
 		defer reader.Close()

@@ -40,6 +40,8 @@ type precomputePlan struct {
 	// blank is a state that has learned nothing, for computing the ids. It is set only if batches standardize the raw
 	// numbers of their blocks.
 	blank *feature.State
+	// samples is true if the job drops most rows. Nothing is precomputed then, and blocks are not joined to the size of a batch.
+	samples bool
 }
 
 // standardizesLater reports whether the precomputed inputs lack the standardized numbers.
@@ -48,8 +50,8 @@ func (e *precomputePlan) standardizesLater() bool { return e.blank != nil }
 // newPrecomputePlan determines which inputs of a model can be precomputed. None can if windowed aggregates feed anything other
 // than numeric inputs.
 func newPrecomputePlan(m *model.Model) precomputePlan {
-	if m.Plan.PassesRows() {
-		return precomputePlan{memory: m.Memory}
+	if samples := m.Spec.Train.SamplesNegatives(); samples || m.Plan.PassesRows() {
+		return precomputePlan{memory: m.Memory, samples: samples}
 	}
 	e := precomputePlan{plan: m.Plan, memory: m.Memory}
 	if m.Memory != nil {

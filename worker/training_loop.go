@@ -72,7 +72,7 @@ type trainingLoop struct {
 func newTrainingLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l *trainerLink, s *topicInfoCache, log *mergedLog) *trainingLoop {
 	o := &trainingLoop{
 		w: w, job: a.Job, partition: partition, generation: a.Generation, epoch: a.Partitions[partition].Epoch, routes: a.Routes(),
-		source: order.NewPartitionLaneMap(a).Partition(partition), final: -1, linger: a.Spec.Train.Linger, step: int64(a.Spec.Train.Batch), m: m,
+		source: order.NewPartitionLaneMap(a).Partition(partition), final: -1, linger: a.Spec.Train.Linger, step: int64(a.Spec.Train.BatchRows()), m: m,
 		grants: grantQueue{wake: make(chan struct{}, 1)}, relinked: make(chan struct{}, 1), survey: s,
 	}
 	if o.source < 0 {

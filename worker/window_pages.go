@@ -167,7 +167,7 @@ func (b *batchProcessor) computeWindows() error {
 	if hadIDs && b.in.N == int(b.rec.NumRows()) { // the ids hold if only the expected rows were dropped
 		b.stage = idsComputed
 	}
-	return nil
+	return b.sampleNegatives()
 }
 
 // shareNumbers is the number of numeric input values to compute that justifies one more goroutine.

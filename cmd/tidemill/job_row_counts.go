@@ -28,6 +28,9 @@ func showBadRowCounts(row func(name, format string, args ...any), st jobs.Status
 	if n := b.Counts[tidemill.Earlier]; n > 0 {
 		row("skipped", "%s rows before stream.from_event_time or the end of the history", display.Count(n))
 	}
+	if n := b.Counts[tidemill.Unsampled]; n > 0 {
+		row("skipped", "%s negatives that train.negatives leaves out", display.Count(n))
+	}
 	if st.BadRows == 0 {
 		return
 	}

@@ -102,7 +102,10 @@ func showProgressiveLosses(row func(name, format string, args ...any), st jobs.S
 	if p := st.Progress; p.Examples > 0 {
 		s := fmt.Sprintf("%s %s (baseline %s)", u.Name(), display.Number(u.LossForDisplay(p.Loss)), display.Number(u.LossForDisplay(p.PriorLoss)))
 		if p.Accuracy > 0 {
-			s += fmt.Sprintf(", accuracy %s (repeating the last label %s)", display.Number(p.Accuracy), display.Number(p.NoChangeAccuracy))
+			s += ", accuracy " + display.Number(p.Accuracy)
+		}
+		if p.Accuracy > 0 && p.NoChangeAccuracy > 0 {
+			s += fmt.Sprintf(" (repeating the last label %s)", display.Number(p.NoChangeAccuracy))
 		}
 		row("progressive", "%s%s over all examples", s, aucSuffix(p))
 	}

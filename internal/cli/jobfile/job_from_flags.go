@@ -126,7 +126,7 @@ func (j *JobFromFlags) checkRecommend() error {
 }
 
 // AlertBudget returns the budget of alerts of a job that has passed Check.
-func (j *JobFromFlags) AlertBudget() tidemill.AlertBudget {
+func (j *JobFromFlags) AlertBudget() tidemill.OneIn {
 	budget, _ := spec.ParseAlertBudget(j.Alerts)
 	return cmp.Or(budget, tidemill.DefaultAlerts)
 }

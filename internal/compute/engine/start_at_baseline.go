@@ -42,12 +42,13 @@ type BaselineStartModel struct {
 	// centred is true if regression labels are only centred and not scaled, because the inner model does not support a
 	// per-batch HuberDelta.
 	centred bool
+	shift   float64 // the result of SampleShift
 }
 
 // NewBaselineStartModel wraps m, which was compiled for s.
 func NewBaselineStartModel(m Model, s *tidemill.Spec) *BaselineStartModel {
 	ability, _ := CapabilitiesOf(s.Engine)
-	x := &BaselineStartModel{Model: m, loss: Loss(s), delta: s.Architecture.HuberDelta, centred: s.Architecture.Loss == LossHuber && !ability.Deltas}
+	x := &BaselineStartModel{Model: m, loss: Loss(s), delta: s.Architecture.HuberDelta, centred: s.Architecture.Loss == LossHuber && !ability.Deltas, shift: SampleShift(s)}
 	if x.delta == 0 {
 		x.delta = defaultHuberDelta
 	}
@@ -173,6 +174,9 @@ func (s *baselineStartStepper) runInnerStepper(in *Inputs, look []Lookup, p *Par
 			s.in = *in
 			in = &s.in
 			s.setExampleWeights(in, 1)
+		}
+		if learn && s.m.shift != 0 {
+			return s.stepOnSample(in, look, s.paramsWithBaselineBias(in, p))
 		}
 		return inner(in, look, s.paramsWithBaselineBias(in, p))
 	}

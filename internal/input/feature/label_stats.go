@@ -54,6 +54,9 @@ func (p *Plan) appendBatchLabelStats(dst []byte, w *Workspace, in *engine.Inputs
 		x[i] = float64(y)
 	}
 	l := labelStats{moments: momentsOf(x, in.Weights), counts: grow(&w.counts, p.classCount())}
+	if p.negatives > 1 {
+		l.moments = p.momentsOfAllLabels(w, x, in)
+	}
 	clear(l.counts)
 	if len(l.counts) > 0 {
 		for i, y := range in.Labels {
@@ -65,6 +68,23 @@ func (p *Plan) appendBatchLabelStats(dst []byte, w *Workspace, in *engine.Inputs
 		}
 	}
 	return p.encodeLabelStats(dst, &l)
+}
+
+// momentsOfAllLabels estimates the moments of the labels of which x holds all positives and a sample of the negatives. The
+// statistics of a job therefore do not depend on its sampling rate.
+func (p *Plan) momentsOfAllLabels(w *Workspace, x []float64, in *engine.Inputs) moments {
+	w.kept = w.kept[:0]
+	var skipped float64
+	for i, y := range in.Labels {
+		weight := in.WeightInLog(i, p.negatives)
+		w.kept = append(w.kept, weight)
+		if y == 0 && weight > 0 {
+			skipped += float64(p.negatives - 1)
+		}
+	}
+	m := momentsOf(x, w.kept)
+	m.n += skipped
+	return m
 }
 
 func (p *Plan) encodeLabelStats(dst []byte, l *labelStats) []byte {

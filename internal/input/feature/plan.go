@@ -59,10 +59,11 @@ type Plan struct {
 	quantiles    []quantileSettings
 	vocabs       []vocabSettings
 	fingerprint  uint64
-	blanks       bool // true if missing and infinite numbers are passed to the engine as NaN
-	starts       bool // true if the model is initialized from label statistics
-	weighs       bool // true if learned statistics use the row weights
-	moving       bool // true if some ids depend on running moments, which never freeze
+	blanks       bool           // true if missing and infinite numbers are passed to the engine as NaN
+	negatives    tidemill.OneIn // the share of the negatives that is trained on; 0 means all
+	starts       bool           // true if the model is initialized from label statistics
+	weighs       bool           // true if learned statistics use the row weights
+	moving       bool           // true if some ids depend on running moments, which never freeze
 
 	pool sync.Pool // pool of *Workspace, for the methods that take no workspace
 }
@@ -177,6 +178,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 			p.fields[i].treatEmptyTextAsNull()
 		}
 	}
+	p.negatives = s.Train.Negatives
 	p.starts = initializesFromLabelStats(s)
 	p.weighs = p.starts && p.weight >= 0
 	p.fingerprint = p.stateSettingsHash(s)

@@ -78,7 +78,9 @@ func holdoutLosses(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, 
 // runTrial trains a model in this process on the rows before row end. It returns the learner, which holds the labels
 // and the losses that holdoutLosses reports.
 func runTrial(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64, common *trialCheckpoint) (*trialLearner, error) {
-	m, err := model.Compile(s, schema)
+	unsampled := *s
+	unsampled.Train.Negatives = 0 // a trial trains on all its rows
+	m, err := model.Compile(&unsampled, schema)
 	if err != nil {
 		return nil, err
 	}

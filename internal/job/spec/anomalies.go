@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"reflect"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/goccy/go-yaml/ast"
@@ -16,10 +14,7 @@ import (
 
 var (
 	typeAnomalies = reflect.TypeFor[*tidemill.AnomalySpec]()
-	typeAlerts    = reflect.TypeFor[tidemill.AlertBudget]()
 	typeHalfLife  = reflect.TypeFor[tidemill.HalfLife]()
-
-	alertsPattern = regexp.MustCompile(`^1 +in +([0-9][0-9_]*|[0-9]{1,3}(?:,[0-9]{3})+)$`)
 )
 
 // Defaults and limits of a job without a label.
@@ -31,11 +26,9 @@ const (
 const alertsForm = "write how many rows there are to one alert, such as 1 in 1000"
 
 // ParseAlertBudget reads a value of anomalies.alerts.
-func ParseAlertBudget(text string) (tidemill.AlertBudget, error) {
-	if m := alertsPattern.FindStringSubmatch(strings.TrimSpace(text)); m != nil {
-		if n, ok := parseInteger(strings.ReplaceAll(m[1], ",", "")); ok && n >= 2 && n <= maxAlertBudget {
-			return tidemill.AlertBudget(n), nil
-		}
+func ParseAlertBudget(text string) (tidemill.OneIn, error) {
+	if n, ok := parseOneIn(text); ok && n >= 2 && n <= maxAlertBudget {
+		return n, nil
 	}
 	return 0, tidemill.Invalid("%q is not a budget of alerts", alertsForm, text)
 }

@@ -64,6 +64,7 @@ func findProblems(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	}
 	c.checkTables()
 	c.checkTrainSection()
+	c.checkNegatives()
 	c.checkGateSection()
 	c.checkServeSection()
 	c.requireInRange("shards", s.Shards, 1, 1<<14)

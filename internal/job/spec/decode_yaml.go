@@ -33,6 +33,7 @@ var (
 	typeDuration  = reflect.TypeFor[time.Duration]()
 	typeInterval  = reflect.TypeFor[tidemill.Interval]()
 	typeDelay     = reflect.TypeFor[tidemill.Delay]()
+	typeOneIn     = reflect.TypeFor[tidemill.OneIn]()
 	typeBudget    = reflect.TypeFor[tidemill.BadBudget]()
 	typeOptimizer = reflect.TypeFor[tidemill.OptimizerChoice]()
 	typeTables    = reflect.TypeFor[map[string]tidemill.OptimizerChoice]()
@@ -179,7 +180,9 @@ func (d *decoder) decodeValue(path string, n ast.Node, v reflect.Value) {
 		d.decodeInterval(path, n, v.Addr().Interface().(*tidemill.Interval))
 	case v.Type() == typeDelay:
 		d.decodeLabelDelay(path, n, v.Addr().Interface().(*tidemill.Delay))
-	case v.Type() == typeAlerts:
+	case v.Type() == typeOneIn && path == negativesKey:
+		d.negatives(n, v)
+	case v.Type() == typeOneIn:
 		d.alertBudget(path, n, v)
 	case v.Type() == typeHalfLife:
 		d.halfLife(path, n, v)

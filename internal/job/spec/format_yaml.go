@@ -252,7 +252,7 @@ func flattenSettings(path []string, v reflect.Value) []Setting {
 		switch {
 		case v.Kind() == reflect.String:
 			p.Text, p.Value = true, v.String()
-		case v.Type() == typeBudget, v.Type() == typeDelay, v.Type() == typeDuration, v.Type() == typeSpan, v.Type() == typeAlerts, v.Type() == typeHalfLife:
+		case v.Type() == typeBudget, v.Type() == typeDelay, v.Type() == typeDuration, v.Type() == typeSpan, v.Type() == typeOneIn, v.Type() == typeHalfLife:
 			p.Text = true
 		}
 		return []Setting{p}

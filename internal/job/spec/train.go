@@ -17,7 +17,7 @@ func trainDefaults(s *tidemill.Spec) {
 	setIfZero(&t.Batch, DefaultBatch)
 	if s.Architecture.Kind != tidemill.Auto { // architecture auto has its own defaults
 		if !s.Architecture.Trained { // a trained model needs no small first batches
-			setIfZero(&t.FirstBatch, 1)
+			setIfZero(&t.FirstBatch, defaultFirstBatch(t))
 		}
 		if t.FirstBatch > 0 && t.MinBatch > 0 {
 			t.FirstBatch = max(t.FirstBatch, min(t.MinBatch, t.Batch))

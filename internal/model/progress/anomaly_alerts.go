@@ -90,9 +90,9 @@ func (r *stateDecoder) alertLog(examples int64) (l alertLog) {
 
 // AnomalyAlertStats is the headline figure of a model without a label. Each row was scored just before the job counted it.
 type AnomalyAlertStats struct {
-	Alerts int64                `json:"alerts"` // number of alerts among the newest Rows rows
-	Rows   int64                `json:"rows"`
-	Budget tidemill.AlertBudget `json:"budget"`
+	Alerts int64          `json:"alerts"` // number of alerts among the newest Rows rows
+	Rows   int64          `json:"rows"`
+	Budget tidemill.OneIn `json:"budget"`
 	// AllAlerts and AllIncidents cover all rows that the job has trained. A detector of format 1 has no incidents.
 	AllAlerts    int64 `json:"all_alerts"`
 	AllIncidents int64 `json:"all_incidents,omitempty"`

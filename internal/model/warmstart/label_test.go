@@ -67,3 +67,22 @@ func TestSamePositives(t *testing.T) {
 		}
 	}
 }
+
+// Only the state of architecture auto depends on the share of negatives that it was trained on.
+func TestAnotherShareOfNegatives(t *testing.T) {
+	for kind, refused := range map[string]bool{tidemill.Auto: true, tidemill.DeepFM: false} {
+		job := func(negatives tidemill.OneIn) *tidemill.Spec {
+			s := base()
+			return &tidemill.Spec{
+				Model: s.Model, Stream: s.Stream, Label: s.Label, Features: []tidemill.FeatureSpec{*at(s, "user")},
+				Architecture: tidemill.Architecture{Kind: kind}, Train: tidemill.TrainSpec{Negatives: negatives},
+			}
+		}
+		if err := New(source(compile(t, job(0))), target(compile(t, job(1)))).Err(); err != nil {
+			t.Errorf("%s with all negatives: %v", kind, err)
+		}
+		if err := New(source(compile(t, job(0))), target(compile(t, job(20)))).Err(); (err != nil) != refused {
+			t.Errorf("%s with 1 in 20: %v", kind, err)
+		}
+	}
+}

@@ -326,6 +326,10 @@ func (p *Plan) planEngineState() {
 		return
 	}
 	const what = "learned column state"
+	if was := max(1, p.from.Spec.Train.Negatives); was != max(1, p.to.Spec.Train.Negatives) {
+		p.addDecision(Refused, "train.negatives", "architecture auto has counted the labels in a sample of %s negatives; keep that rate, or train it from the start", was)
+		return
+	}
 	a, b := p.from.Plan.Shape(), p.to.Plan.Shape()
 	a.DenseNames = setDifference(a.DenseNames, series.SimpleForecastsOf(p.from.Spec).NearColumnNames())
 	b.DenseNames = setDifference(b.DenseNames, series.SimpleForecastsOf(p.to.Spec).NearColumnNames())

@@ -48,6 +48,9 @@ func (l *learner) trainRound(ctx context.Context, q *rowQueue, first, next int64
 // before that round.
 func (l *learner) trainingLossEqualsServedLoss() bool {
 	s := l.Model.Spec
+	if s.Train.SamplesNegatives() {
+		return false
+	}
 	if l.Model.Solves() {
 		return !s.Label.Delay.IsZero()
 	}

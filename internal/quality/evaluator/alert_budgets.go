@@ -8,8 +8,8 @@ import (
 
 // AlertsAtBudget holds the alerts that a model raises at one budget.
 type AlertsAtBudget struct {
-	Budget tidemill.AlertBudget `json:"budget"`
-	Alerts int64                `json:"alerts"`
+	Budget tidemill.OneIn `json:"budget"`
+	Alerts int64          `json:"alerts"`
 	// Precision and Recall are nil without a label, and where they are undefined.
 	Precision *float64 `json:"precision,omitempty"`
 	Recall    *float64 `json:"recall,omitempty"`

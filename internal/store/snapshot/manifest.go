@@ -153,7 +153,13 @@ type BadRow struct {
 	Offset    int64  `json:"offset"`
 	Cause     string `json:"cause,omitempty"` // a cause such as tidemill.BadValue; absent in older records
 	Reason    string `json:"reason"`
+	// More is the number of further rows that the entry stands for. It is set only for a cause that is just counted
+	// (tidemill.PassedOver), so it is never stored.
+	More int64 `json:"more,omitempty"`
 }
+
+// Read returns the number of rows so far of which the bad rows are a share.
+func (m *Manifest) Read() int64 { return m.Examples + m.BadCounts[tidemill.Unsampled] + m.Bad() }
 
 // Bad returns the number of rows skipped as bad so far. It excludes unlabelled rows that the job ignores.
 func (m *Manifest) Bad() int64 {

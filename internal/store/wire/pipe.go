@@ -133,6 +133,7 @@ var leftOutReasons = map[string]string{
 
 	tidemill.Excluded:    "for which the job's condition is not true",
 	tidemill.Unlabelled:  "without a label",
+	tidemill.Unsampled:   "with a negative label that train.negatives does not train on",
 	"unapplied":          "with a delete that names no selected key",
 	HistoryDropped:       "that arrived after the joined tables had dropped the history for their time (to keep more, raise time.max_out_of_order)",
 	WindowDropped:        "that arrived after the earlier rows of their windows had been dropped (to keep more, raise time.max_out_of_order)",

@@ -14,8 +14,11 @@ const turnRows = 4096
 // grow beyond it only when a round uses all lanes.
 const worthALaneRows = 512
 
-// MaxRoundRows returns the maximum number of rows in a round of a job with lanes.
-func MaxRoundRows(t *tidemill.TrainSpec) int64 {
+// MaxRoundRows returns the maximum number of rows of the log in a round of a job with lanes.
+func MaxRoundRows(t *tidemill.TrainSpec) int64 { return MaxRoundSize(t) * int64(t.RowsPerNegative()) }
+
+// MaxRoundSize is like MaxRoundRows, but counts as the keys of the job file do, without the negatives that the job skips.
+func MaxRoundSize(t *tidemill.TrainSpec) int64 {
 	if t.Round > 0 {
 		return int64(t.Round)
 	}
@@ -46,8 +49,8 @@ func RoundSizeAt(s *tidemill.Spec, rows int64) (size, count int64) {
 // would have with a train.batch of MaxRoundRows. If the job's batches do not grow, the first round has the size of one
 // batch. Rounds of several lanes grow by one lane at a time instead of doubling.
 func scheduledRoundSizeAt(s *tidemill.Spec, rows int64) (size, count int64) {
-	t, most := &s.Train, MaxRoundRows(&s.Train)
-	whole := tidemill.TrainSpec{Batch: int(most), FirstBatch: cmp.Or(t.FirstBatch, t.Batch), Growth: t.Growth, Rest: t.Rest}
+	t, most, per := &s.Train, MaxRoundRows(&s.Train), s.Train.RowsPerNegative()
+	whole := tidemill.TrainSpec{Batch: int(most), FirstBatch: per * cmp.Or(t.FirstBatch, t.Batch), Growth: t.Growth, Rest: per * t.Rest}
 	size, count = whole.BatchesAt(rows)
 	if t.Lanes < 2 || t.Growth > 0 || rows < 0 || size == most || size < maxLaneRowsPerRound(t) {
 		return size, count
@@ -65,7 +68,7 @@ func maxLaneRowsPerRound(t *tidemill.TrainSpec) int64 {
 
 // rowsBeforeNextLane returns the number of rows that a lane takes before a round uses a further lane.
 func rowsBeforeNextLane(s *tidemill.Spec) int64 {
-	return min(maxLaneRowsPerRound(&s.Train), int64(max(worthALaneRows, s.Train.MinBatch)))
+	return min(maxLaneRowsPerRound(&s.Train), int64(s.Train.RowsPerNegative()*max(worthALaneRows, s.Train.MinBatch)))
 }
 
 // laneCountForRoundSize returns the number of lanes that share a round of the given size.
@@ -154,15 +157,16 @@ func (s Share) RowCountInSpan(span Span) int64 { return span.Rows / s.Every * s.
 func (s Share) Rank(i int64) int64 { return i/s.Rows*s.Every + s.Skip + i%s.Rows }
 
 // FullRoundRows returns the size of a full round after the given number of rows. For a job without lanes, it assumes
-// that the rows are spread evenly over the given number of partitions.
+// that the rows are spread evenly over the given number of partitions. The result counts as that of MaxRoundSize does.
 func FullRoundRows(s *tidemill.Spec, rows int64, partitions int) int64 {
+	per := int64(s.Train.RowsPerNegative())
 	if s.Train.Lanes > 0 {
 		size, _ := scheduledRoundSizeAt(s, rows)
-		return size
+		return size / per
 	}
 	n := int64(max(1, partitions))
 	size, _ := s.Train.BatchesAt(rows / n)
-	return n * size
+	return n * size / per
 }
 
 // LaneCountAt returns the number of lanes that share a full round after the given number of rows.

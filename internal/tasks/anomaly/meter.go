@@ -46,7 +46,7 @@ func (Task) NewMeter(e *evaluator.Evaluator) (evaluator.Meter, error) {
 		e.AddNote("column importance is not measured for a model without a label; the reasons of its alerts take that place")
 	}
 	m := &meter{evaluator: e, reasons: map[detector.AlertCause]int64{}}
-	budgets := []tidemill.AlertBudget{100, 1000, 10_000, e.Spec.Anomalies.Alerts}
+	budgets := []tidemill.OneIn{100, 1000, 10_000, e.Spec.Anomalies.Alerts}
 	slices.Sort(budgets)
 	for _, b := range slices.Compact(budgets) {
 		m.budgets, m.hits = append(m.budgets, evaluator.AlertsAtBudget{Budget: b}), append(m.hits, 0)

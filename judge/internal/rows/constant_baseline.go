@@ -79,7 +79,7 @@ func (r *Reader) ResetBaselineFromVersion(ctx context.Context, v *snapshot.Versi
 	if len(own) != max(1, len(r.Spec.Label.Classes)) {
 		return nil
 	}
-	if r.Spec.Weight != "" { // a version does not record the total weight of its rows
+	if r.Spec.Weight != "" || r.Spec.Train.SamplesNegatives() { // a version does not record the total weight of its rows
 		m, err := r.newestSnapshot(ctx, &v.Version)
 		if err != nil || m == nil || m.Examples == 0 {
 			return err

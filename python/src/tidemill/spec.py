@@ -198,6 +198,8 @@ class Train:
     linger: str | None = None
     reduction: str | None = None
     """How a batch's losses are combined: `mean` or `sum`. The default is `sum` for optimizers that scale gradients."""
+    negatives: str | None = None
+    """The share of the negative rows to train on, such as `"1 in 20"`. Predictions stay calibrated."""
     staleness: int | None = None
     hot_rows: int | None = None
     """The number of frequently used parameter rows that a worker may cache within the staleness bound."""

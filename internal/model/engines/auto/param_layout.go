@@ -46,6 +46,8 @@ type paramLayout struct {
 	wide            int // number of inputs of the network: the slow learner's except the second averages, plus one per pair
 	classes         int // number of one-vs-rest learners: the number of classes for a multiclass label, otherwise 1
 	regression      bool
+	// sampleShift is the amount by which the learned log-odds exceed the true ones, because the job samples its negatives.
+	sampleShift float64
 	// parts is the number of base learners: four, one more with trees, and another if such a job
 	// has text columns. nowSize is the number of inputs of the online ensemble: a bias, all base learners and the
 	// earlier labels. servedSize is that of the served ensemble, which omits the fast learner.
@@ -99,6 +101,7 @@ func newParamLayout(s *tidemill.Spec, shape engine.Shape) (*paramLayout, error) 
 		shape.DenseNames = shape.DenseNames[:shape.Width]
 	}
 	p := &paramLayout{numbers: shape.Width, groups: shape.Fields, columns: shape.Width + shape.Fields, per: 4, classes: 1, fold: pairIDs}
+	p.sampleShift = engine.SampleShift(s)
 	switch s.Label.Type {
 	case tidemill.Regression:
 		p.regression = true

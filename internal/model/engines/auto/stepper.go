@@ -186,6 +186,7 @@ func (s *stepper) scoresToPredictions(n int) {
 	s.res.Predictions = resizeSlice(s.res.Predictions, n*k)
 	for i, a := range s.mixed {
 		if !s.plan.regression {
+			a -= s.plan.sampleShift
 			s.mixed[i] = clipMagnitude(a, 30)
 			s.res.Predictions[i] = float32(sigmoid(a))
 			continue

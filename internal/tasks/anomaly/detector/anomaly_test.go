@@ -47,7 +47,7 @@ func newTrainer(t testing.TB) *trainer {
 	return newTrainerOfFormat(t, task.BatchFormat, 100)
 }
 
-func newTrainerOfFormat(t testing.TB, format int, alerts tidemill.AlertBudget) *trainer {
+func newTrainerOfFormat(t testing.TB, format int, alerts tidemill.OneIn) *trainer {
 	t.Helper()
 	s := &tidemill.Spec{
 		Former:    tidemill.Former{AnomalyState: format},

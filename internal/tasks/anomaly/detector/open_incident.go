@@ -47,7 +47,7 @@ func formatIncidentID(id int64) string { return strconv.FormatInt(id, 36) }
 // endQuietIncident ends the substream's incident if no row has joined it for quietMillis before time t, or if enough normal rows have
 // followed it. If the job may alert on a large share of its rows (budget), unusual rows often lie close together by chance. Fewer normal
 // rows then suffice to end an incident.
-func (s *substreamOfRow) endQuietIncident(t int64, budget tidemill.AlertBudget) {
+func (s *substreamOfRow) endQuietIncident(t int64, budget tidemill.OneIn) {
 	in := &s.incident
 	if in.id == 0 {
 		return

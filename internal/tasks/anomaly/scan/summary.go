@@ -72,7 +72,7 @@ func firstInOrder[T any](all []T, compare func(a, b T) int) []T {
 func (s *Summary) Rows() int64 { return s.rows }
 
 // Alerts returns the figures of all rows, for a job with the given budget.
-func (s *Summary) Alerts(budget tidemill.AlertBudget) *progress.AnomalyAlertStats {
+func (s *Summary) Alerts(budget tidemill.OneIn) *progress.AnomalyAlertStats {
 	return &progress.AnomalyAlertStats{
 		Alerts: s.alerts, Rows: s.rows, Budget: budget, Reasons: progress.MostFrequentAlertReasons(s.reasons), AllAlerts: s.alerts, AllIncidents: s.log.Count,
 	}
