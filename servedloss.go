@@ -32,6 +32,8 @@ type ServedLoss struct {
 	Regression bool `json:"regression,omitempty"`
 	// Name names the loss if it is neither log loss nor squared error, such as "focal loss".
 	Name string `json:"name,omitempty"`
+	// Slices measures the served answers on all rows, and then on each large slice of gate.slices. The judge's RPCs omit it.
+	Slices []Slice `json:"slices,omitempty"`
 	// Series measures the versions of a job with series, whether they serve or not. The judge's RPCs omit it.
 	Series *SeriesErrors `json:"series,omitempty"`
 	// Metrics measures the served answers on a sample of the newest rows, if the job's task has metrics of its own.

@@ -97,6 +97,9 @@ type FeatureSpec struct {
 	// joined by _x_.
 	Name   string `json:"name,omitempty" yaml:"name"`
 	Column string `json:"column,omitempty" yaml:"column"`
+	// Serve marks a column that only training has, such as the position on a page. It is the column's value in requests that
+	// omit it.
+	Serve *string `json:"serve,omitempty" yaml:"serve"`
 
 	// Length is the number of elements of a vector: a list of numbers, each of which is transformed by itself. For a list of floats, submit
 	// sets it from the topic's rows.

@@ -346,6 +346,8 @@ type GateSpec struct {
 	// History selects how the gate treats old events that are appended to a live topic: HistoryHold (default) or
 	// HistoryServe.
 	History string `json:"history,omitempty" yaml:"history"`
+	// Slices lists columns whose frequent values the gate protects one by one. If it is nil, learn chooses them.
+	Slices []string `json:"slices,omitempty" yaml:"slices"`
 }
 
 // Values of GateSpec.History, which selects how the gate treats old events that are appended to a live topic.

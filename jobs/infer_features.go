@@ -130,6 +130,9 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 		if s.Time.Column != "" {
 			s.Updates = updates
 		}
+		if j.fewVersions {
+			autospec.ChooseSlices(s, schema, sample, labels)
+		}
 		return err
 	})
 }

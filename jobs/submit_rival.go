@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/foreign"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -102,6 +103,13 @@ func (j *pendingJob) checkRivalComparable(ctx context.Context) error {
 			Remedy: "give it the same stream.topic, label, weight and where; `tidemill job " + name + " --yaml` prints them",
 		}
 	}
+	if d := host.Label.Delay; !d.IsZero() && !d.Forever && (s.Label.Delay != d || !s.Gate.Lined()) {
+		return &tidemill.InputError{
+			Place:  j.doc.Place("label"),
+			What:   fmt.Sprintf("the labels of model %q arrive %s late, so a rival is compared at that delay, and needs it and the default gate", name, d),
+			Remedy: "leave out label.delay, gate.mode and gate.prove",
+		}
+	}
 	j.addUserNote(fmt.Sprintf("job %s is a rival of model %s, and serves under that name while it is proven better: tidemill rivals %s", s.Model, name, name))
 	own, err := j.predictionInputColumns(ctx, s)
 	if err != nil {
@@ -146,6 +154,7 @@ func predictionInputColumns(s *tidemill.Spec, schema *arrow.Schema) ([]string, e
 			names = append(names, f.Name)
 		}
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(feature.TrainingOnlyColumns(s), name) })
 	slices.Sort(names)
 	return slices.Compact(names), nil
 }

@@ -436,6 +436,10 @@ func (h *transformer) predict(ctx context.Context, model string, few arrow.Recor
 		return nil, err
 	}
 	defer few.Release()
+	if few, err = feature.WithServedValues(m.Spec(), m.Schema(), few, feature.ServeIfNull); err != nil {
+		return nil, err
+	}
+	defer few.Release()
 	input := few
 	if x.plan != nil {
 		fields, columns := few.Schema().Fields(), slices.Clone(few.Columns())

@@ -265,6 +265,7 @@ func requiredColumns(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 			column(f.Column)
 		}
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(feature.TrainingOnlyColumns(s), name) })
 	if task.Catalogue.In(s) {
 		names = append(names, historyColumns(s, topic)...)
 	}

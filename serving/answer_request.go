@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/predict"
@@ -97,6 +98,14 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 		}
 		defer batch.Release()
 	}
+	when := feature.ServeIfNull
+	if c.keepsNulls {
+		when = feature.ServeIfAbsent
+	}
+	if batch, err = feature.WithServedValues(v.model.Spec(), v.schema, batch, when); err != nil {
+		return nil, err
+	}
+	defer batch.Release()
 	partial, given := v.planNullInputs(c, batch, place)
 	if c.looksUp() {
 		if batch, err = v.addJoinedColumns(c, h, batch, partial, now); err != nil {

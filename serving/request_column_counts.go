@@ -59,6 +59,8 @@ func (n *requestColumnPresence) addToCounters(v *version, c *Call, batch arrow.R
 		have := rows // a request that omits a source of the aggregates or a key has brought the columns that depend on it
 		if p > 0 {
 			have, columns = skew.Values(columns[0]), columns[1:]
+		} else if v.columns[i].role == roleServed {
+			continue
 		} else if at := batch.Schema().FieldIndices(v.columns[i].name); len(at) > 0 { // the column was looked up
 			have = skew.Values(batch.Column(at[0]))
 		} else if role := v.columns[i].role; role != roleSource && role != roleKey {

@@ -161,6 +161,7 @@ const (
 	roleKey                     // key of a look-up; required unless the request supplies the columns that depend on it
 	roleTime                    // optional event time of windowed aggregates and look-ups; defaults to the present
 	roleNow                     // optional event time that features read; filled in with the time of the request
+	roleServed                  // optional column that only training has; filled in with its served value
 	roleMade                    // optional windowed aggregate; computed by the server if omitted
 	roleBeyond                  // optional windowed.StaleStepsColumnName, with which a request that brings its aggregates marks stale rows
 	roleOption                  // one of task.OptionalInputs
@@ -177,6 +178,9 @@ func acceptedInputs(m *predict.Model) []inputWithRequirement {
 		in := inputWithRequirement{Column: c}
 		if c.Name == now {
 			in.role = roleNow
+		}
+		if slices.Contains(feature.TrainingOnlyColumns(m.Spec()), c.Name) {
+			in.role = roleServed
 		}
 		if plan != nil && slices.Contains(plan.Made(), c.Name) {
 			in.role = roleMade

@@ -35,8 +35,10 @@ The other tables are for the default gate. On streams that never change, it shou
 version and let the newest one serve. INVERTED is the number of rows that it needs to notice
 inverted labels afterwards. On streams that do change, SERVED is the loss of the answers divided by
 that of a constant baseline, as the geometric mean over eight paces of versions. WORST-NATS is the
-largest loss against the baseline in any stretch of rows. The last table has jobs with live updates,
-label delays, backlogs, a backfill, new classes, a weekend and outages of labels.
+largest loss against the baseline in any stretch of rows. The next table has jobs with live updates,
+label delays, backlogs, a backfill, new classes, a weekend and outages of labels. The last one has
+clicks with gate.slices. SWITCHED is the share of the runs in which the rival took over or the line
+was rolled back, and UNSLICED is that share without slices. --rows sets the number of runs too.
 
 --line prints only the default gate's results. --json, --streams and --candidates without --line
 print only the first table.`,
@@ -81,15 +83,14 @@ func (a *app) benchNotWorseGate(ctx context.Context, cfg bench.GateConfig) error
 	return a.printResult(results, func(w io.Writer) {
 		var rows [][]string
 		for _, r := range results {
-			median := "–"
-			if r.MedianRows != nil {
-				median = display.Count(int64(*r.MedianRows))
-			}
-			rows = append(rows, []string{r.Stream, fmt.Sprintf("%.1f", r.FalsePer1000), median, display.Count(int64(r.Candidates)), display.Count(int64(r.MaxRows))})
+			rows = append(rows, []string{r.Stream, fmt.Sprintf("%.1f", r.FalsePer1000), formatMedianRows(r.MedianRows), display.Count(int64(r.Candidates)), display.Count(int64(r.MaxRows))})
 		}
 		display.Table(w, "STREAM FALSE-PER-1000 MEDIAN-ROWS CANDIDATES MAX-ROWS", rows)
 	})
 }
+
+// rowsPerSliceRun converts --rows to the number of runs of each case with slices. The default gives 100.
+const rowsPerSliceRun = 100_000
 
 // benchLineGate measures the default gate, which evaluates a job's sequence of versions as a whole.
 func (a *app) benchLineGate(ctx context.Context, cfg bench.GateConfig, rows int, data string) (err error) {
@@ -97,6 +98,7 @@ func (a *app) benchLineGate(ctx context.Context, cfg bench.GateConfig, rows int,
 		Steady     []gatebench.SteadyStreamResult `json:"steady"`
 		Cases      []gatebench.BacktestResult     `json:"cases"`
 		Situations []gatebench.ScenarioResult     `json:"situations"`
+		Slices     []gatebench.SliceResult        `json:"slices"`
 		Served     float64                        `json:"served"`
 		Ungated    float64                        `json:"ungated"`
 		WorstNats  float64                        `json:"worst_nats"`
@@ -111,6 +113,9 @@ func (a *app) benchLineGate(ctx context.Context, cfg bench.GateConfig, rows int,
 		return err
 	}
 	if out.Steady, err = gatebench.RunSteadyStreams(ctx, cfg.Gate, rows, cfg.Seed); err != nil {
+		return err
+	}
+	if out.Slices, err = gatebench.RunSliceCases(ctx, cfg.Gate, max(1, rows/rowsPerSliceRun), cfg.Seed, ""); err != nil {
 		return err
 	}
 	out.Served, out.Ungated, out.WorstNats = gatebench.SummarizeBacktests(out.Cases)
@@ -141,5 +146,21 @@ func (a *app) benchLineGate(ctx context.Context, cfg bench.GateConfig, rows int,
 		display.Table(w, "STREAM CASES SERVED WITHOUT-GATE WORST-NATS", replayed)
 		fmt.Fprintln(w)
 		display.Table(w, "SITUATION SERVED WITHOUT-GATE WORST-NATS SWITCHES STUCK", situations)
+		var sliced [][]string
+		for _, r := range out.Slices {
+			sliced = append(sliced, []string{
+				r.Case, display.Count(int64(r.Runs)), display.Count(int64(r.Rows)), fmt.Sprintf("%.0f %%", 100*r.Switched), fmt.Sprintf("%.0f %%", 100*r.Unsliced), formatMedianRows(r.MedianRows),
+			})
+		}
+		fmt.Fprintln(w)
+		display.Table(w, "SLICES RUNS ROWS SWITCHED UNSLICED MEDIAN-ROWS", sliced)
 	})
+}
+
+// formatMedianRows formats a number of rows that may be nil.
+func formatMedianRows(rows *int) string {
+	if rows == nil {
+		return "–"
+	}
+	return display.Count(int64(*rows))
 }

@@ -44,6 +44,7 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 	line("mean absolute error", e.MAE, nil)
 	line("mean error", e.MeanError, nil)
 	line("R²", e.R2, nil)
+	line("predicted / observed", e.PredictedOverObserved, nil)
 	if lines != nil {
 		display.Table(w, "METRIC MODEL BASELINE", lines)
 	}
@@ -65,7 +66,7 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 	if len(e.Calibration) > 0 {
 		lines = nil
 		for _, b := range e.Calibration {
-			lines = append(lines, []string{fmt.Sprintf("%.1f to %.1f", b.From, b.To), display.Count(b.Rows), display.FormatNumber(&b.Mean), display.FormatNumber(&b.True)})
+			lines = append(lines, []string{numtext.Exact(b.From) + " to " + numtext.Exact(b.To), display.Count(b.Rows), display.FormatNumber(&b.Mean), display.FormatNumber(&b.True)})
 		}
 		fmt.Fprintf(w, "\nCalibration: predicted probability and observed rate of %s\n", e.Positive)
 		display.Table(w, "PROBABILITY ROWS PREDICTED OBSERVED", lines)
@@ -160,6 +161,9 @@ func showLabelMetricsByGroup(w io.Writer, e *evaluator.Evaluation, shown []evalm
 			line = append(line, display.Count(*s.Positives), display.FormatNumber(s.LogLoss), display.FormatNumber(s.ConstantLogLoss), display.FormatNumber(s.AUC), display.FormatNumber(s.AveragePrecision), display.FormatNumber(s.Accuracy))
 		default:
 			head, line = "LOG-LOSS BASELINE AUC ACCURACY", append(line, display.FormatNumber(s.LogLoss), display.FormatNumber(s.ConstantLogLoss), display.FormatNumber(s.AUC), display.FormatNumber(s.Accuracy))
+		}
+		if e.MeanPrediction != nil {
+			head, line = head+" PREDICTED/OBSERVED", append(line, display.FormatNumber(s.PredictedOverObserved))
 		}
 		lines = append(lines, line)
 	}

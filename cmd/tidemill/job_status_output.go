@@ -33,6 +33,7 @@ func showJob(w io.Writer, st jobs.Status) {
 		row("served", "%s", st.Served)
 	}
 	showTaskMetrics(w, 11, st.Served)
+	showSlices(w, 11, st.Served)
 	showSeriesErrors(w, 11, st.Served)
 	if st.Alerts != nil {
 		showAlerts(row, st.Alerts)

@@ -16,27 +16,35 @@ import (
 type alertingMetricsCollector struct{ n *Node }
 
 var (
-	jobState    = prometheus.NewDesc("tidemill_trainer_job_state", "Whether each job is running, paused or failed: 1 for the state that it is in. Reported by the leading trainer.", []string{"job", "state"}, nil)
-	certExpiry  = prometheus.NewDesc("tidemill_certificate_expiry_timestamp_seconds", "When the node's certificate expires; +Inf if it has none.", nil, nil)
-	drift       = prometheus.NewDesc("tidemill_judge_drift", "1 for each column whose newest values have drifted; an empty column label means that predictions have become worse. 0, without labels, if nothing drifts.", []string{"model", "column"}, nil)
-	loss        = prometheus.NewDesc("tidemill_judge_loss", "Log loss (RMSE for a regression) on the newest rows, for imported and labelled versions, for rivals, and for the model's own job.", contenderLabels, nil)
-	accuracy    = prometheus.NewDesc("tidemill_judge_accuracy", "Accuracy on the rows of tidemill_judge_loss.", contenderLabels, nil)
-	auc         = prometheus.NewDesc("tidemill_judge_auc", "Area under the ROC curve on the rows of tidemill_judge_loss.", contenderLabels, nil)
-	served      = prometheus.NewDesc("tidemill_served_loss", "Mean loss of the served predictions on rows that they were not trained on, at the job's label delay.", []string{"model"}, nil)
-	baseline    = prometheus.NewDesc("tidemill_served_baseline_loss", "Mean loss of the baseline on the rows of tidemill_served_loss.", []string{"model"}, nil)
-	atDelay     = prometheus.NewDesc("tidemill_served_at_delay", "1 if tidemill_served_loss was measured at the job's label delay, 0 if its rows were scored sooner after training.", []string{"model"}, nil)
-	alertRate   = prometheus.NewDesc("tidemill_alert_ratio", "Share of the newest rows that were alerts, for a model without a label.", []string{"model"}, nil)
-	alertBudget = prometheus.NewDesc("tidemill_alert_budget_ratio", "Share of the rows that a model without a label aims to raise as alerts.", []string{"model"}, nil)
-	differing   = prometheus.NewDesc("tidemill_windows_differing_ratio", "Share of the newest rows for which a request gets another windowed aggregate than training, in the column that differs most often.", []string{"model", "column"}, nil)
-	lacking     = prometheus.NewDesc("tidemill_requests_lacking_ratio", "Share of the requests that lack a column, if the topic's rows have it far more often. 0, without labels, if there is no such column.", []string{"model", "column"}, nil)
-	problem     = prometheus.NewDesc("tidemill_job_problem", "Number of a job's problems of each kind, as tidemill job lists them. Reported by the leading trainer. The series without labels is always 0.", []string{"job", "kind", "severity"}, nil)
-	workerLag   = prometheus.NewDesc("tidemill_trainer_worker_lag_rows", "Untrained rows of the jobs that one more worker would make faster. 0 on nodes other than the leading trainer.", nil, nil)
-	unreached   = prometheus.NewDesc("tidemill_nodes_unreached", "How many nodes this one has to call, and cannot connect to; tidemill_node_unreached names them.", nil, nil)
+	jobState      = prometheus.NewDesc("tidemill_trainer_job_state", "Whether each job is running, paused or failed: 1 for the state that it is in. Reported by the leading trainer.", []string{"job", "state"}, nil)
+	certExpiry    = prometheus.NewDesc("tidemill_certificate_expiry_timestamp_seconds", "When the node's certificate expires; +Inf if it has none.", nil, nil)
+	drift         = prometheus.NewDesc("tidemill_judge_drift", "1 for each column whose newest values have drifted; an empty column label means that predictions have become worse. 0, without labels, if nothing drifts.", []string{"model", "column"}, nil)
+	loss          = prometheus.NewDesc("tidemill_judge_loss", "Log loss (RMSE for a regression) on the newest rows, for imported and labelled versions, for rivals, and for the model's own job.", contenderLabels, nil)
+	accuracy      = prometheus.NewDesc("tidemill_judge_accuracy", "Accuracy on the rows of tidemill_judge_loss.", contenderLabels, nil)
+	auc           = prometheus.NewDesc("tidemill_judge_auc", "Area under the ROC curve on the rows of tidemill_judge_loss.", contenderLabels, nil)
+	served        = prometheus.NewDesc("tidemill_served_loss", "Mean loss of the served predictions on rows that they were not trained on, at the job's label delay.", []string{"model"}, nil)
+	baseline      = prometheus.NewDesc("tidemill_served_baseline_loss", "Mean loss of the baseline on the rows of tidemill_served_loss.", []string{"model"}, nil)
+	atDelay       = prometheus.NewDesc("tidemill_served_at_delay", "1 if tidemill_served_loss was measured at the job's label delay, 0 if its rows were scored sooner after training.", []string{"model"}, nil)
+	sliceRatio    = prometheus.NewDesc("tidemill_served_slice_predicted_over_observed", "Mean served prediction divided by the mean label, for each large slice of gate.slices. Without column, for all rows.", sliceLabels, nil)
+	sliceLoss     = prometheus.NewDesc("tidemill_served_slice_loss", "Mean loss of the served predictions on the same slices.", sliceLabels, nil)
+	sliceBaseline = prometheus.NewDesc("tidemill_served_slice_baseline_loss", "Mean loss of the baseline on the rows of tidemill_served_slice_loss.", sliceLabels, nil)
+	alertRate     = prometheus.NewDesc("tidemill_alert_ratio", "Share of the newest rows that were alerts, for a model without a label.", []string{"model"}, nil)
+	alertBudget   = prometheus.NewDesc("tidemill_alert_budget_ratio", "Share of the rows that a model without a label aims to raise as alerts.", []string{"model"}, nil)
+	differing     = prometheus.NewDesc("tidemill_windows_differing_ratio", "Share of the newest rows for which a request gets another windowed aggregate than training, in the column that differs most often.", []string{"model", "column"}, nil)
+	lacking       = prometheus.NewDesc("tidemill_requests_lacking_ratio", "Share of the requests that lack a column, if the topic's rows have it far more often. 0, without labels, if there is no such column.", []string{"model", "column"}, nil)
+	problem       = prometheus.NewDesc("tidemill_job_problem", "Number of a job's problems of each kind, as tidemill job lists them. Reported by the leading trainer. The series without labels is always 0.", []string{"job", "kind", "severity"}, nil)
+	workerLag     = prometheus.NewDesc("tidemill_trainer_worker_lag_rows", "Untrained rows of the jobs that one more worker would make faster. 0 on nodes other than the leading trainer.", nil, nil)
+	unreached     = prometheus.NewDesc("tidemill_nodes_unreached", "How many nodes this one has to call, and cannot connect to; tidemill_node_unreached names them.", nil, nil)
 )
 
 // contenderLabels are the metric labels that distinguish the versions and jobs competing to serve a model. A single
 // version is identified by its number, and a job's newest versions by the job's name.
 var contenderLabels = []string{"model", "version", "trained_by"}
+
+// sliceValueLabel is the metric label that holds a value of a topic's column. Only callers who may read rows get such series.
+const sliceValueLabel = "slice"
+
+var sliceLabels = []string{"model", "column", sliceValueLabel}
 
 // Describe implements prometheus.Collector.
 func (alertingMetricsCollector) Describe(c chan<- *prometheus.Desc) {
@@ -49,6 +57,9 @@ func (alertingMetricsCollector) Describe(c chan<- *prometheus.Desc) {
 	c <- served
 	c <- baseline
 	c <- atDelay
+	c <- sliceRatio
+	c <- sliceLoss
+	c <- sliceBaseline
 	c <- unreached
 	c <- alertRate
 	c <- alertBudget
@@ -111,6 +122,13 @@ func collectServedLoss(c chan<- prometheus.Metric, model string, s *tidemill.Ser
 	}
 	for desc, value := range values {
 		c <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, model)
+	}
+	for _, x := range s.Slices {
+		for desc, value := range map[*prometheus.Desc]*float64{sliceRatio: x.PredictedOverObserved, sliceLoss: &x.Loss, sliceBaseline: &x.Baseline} {
+			if value != nil {
+				c <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, *value, model, x.Column, x.Value)
+			}
+		}
 	}
 }
 

@@ -142,10 +142,22 @@ func (l *callRightsChecker) Reply(m any) error {
 	switch m := m.(type) {
 	case *trainerpb.JobList:
 		m.Jobs = slices.DeleteFunc(m.Jobs, func(j *trainerpb.Job) bool { return !l.rights.Allows(rights.View, j.GetJob()) })
+		for _, j := range m.GetJobs() {
+			l.hideSlices(j)
+		}
+	case *trainerpb.Job:
+		l.hideSlices(m)
 	case *topicspb.TopicList:
 		m.Topics = slices.DeleteFunc(m.Topics, func(name string) bool { return mayDescribeTopic(l.rights, name) != nil })
 	}
 	return nil
+}
+
+// hideSlices removes the slices from a job's status, because they quote its topic, unless the caller may train on that topic.
+func (l *callRightsChecker) hideSlices(j *trainerpb.Job) {
+	if s := j.GetServed(); s != nil && !l.rights.Allows(rights.Train, j.GetTopic()) {
+		s.Slices = slices.DeleteFunc(s.Slices, func(x *trainerpb.Slice) bool { return x.GetColumn() != "" })
+	}
 }
 
 // clientModelRights returns the rights that limit which models a client may use. It returns nil if the client's roles or

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -114,7 +115,11 @@ func (n *Node) watchRequestAuthorizer(r *http.Request) func(name string) bool {
 // series, such as a duplicate, is logged and left out.
 func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	watched := n.watchRequestAuthorizer(r)
+	mayReadRows := sync.OnceValue(func() bool { return n.mayReadTopic(r.Context(), "") == nil })
 	hidden := func(l *dto.LabelPair) bool {
+		if l.GetName() == sliceValueLabel {
+			return l.GetValue() != "" && !mayReadRows()
+		}
 		return slices.Contains([]string{"model", "job", "topic"}, l.GetName()) && !watched(l.GetValue())
 	}
 	promhttp.HandlerFor(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {

@@ -28,6 +28,14 @@ type Challenger struct {
 	Lacks string `json:"lacks,omitempty"`
 }
 
+// name returns the challenger's name in messages.
+func (c *Challenger) name() string {
+	if c.Rival != "" {
+		return "rival " + c.Rival
+	}
+	return "version " + formatThousands(c.Version)
+}
+
 // meanLosses holds the mean losses of a challenger (Own) and of the champion (Served), in the loss's own unit.
 type meanLosses struct {
 	Weight float64 `json:"weight,omitempty"`
@@ -114,10 +122,16 @@ func (l *Line) addChallengerRow(e *Answered, row int, served, constant, unit flo
 		if c.Rival != "" {
 			losses = e.Rivals[c.Rival]
 		}
-		if row >= len(losses) || l.isRivalChampion(c) {
+		if row >= len(losses) || losses[row] == NotCompared || l.isRivalChampion(c) {
 			continue
 		}
 		own := nats(losses[row])
+		if c.Rows == 0 {
+			l.s.Slices.forget(c.name())
+		}
+		for _, x := range l.row.slices {
+			l.row.addLead(x, c.name(), own, served)
+		}
 		c.Rows++
 		c.Lead.Add(served - own)
 		c.Prior.Add(constant - own)
@@ -130,10 +144,13 @@ func (l *Line) addChallengerRow(e *Answered, row int, served, constant, unit flo
 	}
 }
 
-// challengerWins reports whether a challenger is proven better than the champion and the baseline, and may take over.
+// challengerWins reports whether a challenger is proven better than the champion and the baseline, and may take over. No slice
+// keeps it from replacing the baseline.
 func (l *Line) challengerWins(c *Challenger) bool {
-	limit := l.leastLimit
-	return c.Lead.Proven(limit) > 0 && (c.Prior.Proven(limit) > 0 || l.s.Serves == byConstant) && c.Rows >= l.minScoredRowsToServe() && !l.s.ByHand && c.Lacks == ""
+	if c.Lead.Proven(l.leastLimit) <= 0 || c.Rows < l.minScoredRowsToServe() || l.s.ByHand || c.Lacks != "" {
+		return false
+	}
+	return l.s.Serves == byConstant || (c.Prior.Proven(l.leastLimit) > 0 && l.s.Slices.clears(c.name()))
 }
 
 // challengerLoses reports whether a challenger is proven worse than the champion or the baseline.
@@ -187,7 +204,7 @@ func (l *Line) restartChallengers() {
 // describeChallengerLoss describes a challenger's loss next to the champion's.
 func (l *Line) describeChallengerLoss(c *Challenger) string {
 	if c.Rows == 0 {
-		return "no new rows have been scored since the current comparison began" + l.describeAwaitedColumns(c)
+		return "no new rows have been scored" + l.atLabelDelay() + " since the current comparison began" + l.describeAwaitedColumns(c)
 	}
 	who := l.cfg.baselineName()
 	if v := l.servingVersion(); v != 0 {
@@ -197,7 +214,20 @@ func (l *Line) describeChallengerLoss(c *Challenger) string {
 		}
 	}
 	u := l.cfg.lossUnit()
-	return fmt.Sprintf("on %s unseen rows its %s is %s; the champion (%s) has %s", formatThousands(c.Rows), u.Mean(), numtext.Short(u.LossForDisplay(c.Means.Own)), who, numtext.Short(u.LossForDisplay(c.Means.Served))) + l.describeAwaitedColumns(c)
+	text := fmt.Sprintf("on %s unseen rows%s its %s is %s; the champion (%s) has %s",
+		formatThousands(c.Rows), l.atLabelDelay(), u.Mean(), numtext.Short(u.LossForDisplay(c.Means.Own)), who, numtext.Short(u.LossForDisplay(c.Means.Served)))
+	if obstacle := l.describeObstacle(c.name()); obstacle != "" && l.s.Serves != byConstant && c.Lead.Proven(l.leastLimit) > 0 {
+		text += "; " + obstacle
+	}
+	return text + l.describeAwaitedColumns(c)
+}
+
+// atLabelDelay returns a clause that marks a comparison as made at the label delay, or "" if it is not.
+func (l *Line) atLabelDelay() string {
+	if len(l.s.Delayed.Marks) == 0 {
+		return ""
+	}
+	return " at the label delay of " + l.cfg.Delay.String()
 }
 
 func (c *Challenger) comparisonEvidence(status string, u numtext.LossUnit) tidemill.Check {

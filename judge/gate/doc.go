@@ -24,6 +24,12 @@
 // have an account of their own against the baseline, and the line serves only while neither account
 // rejects it. Line.Served reports the loss at the delay.
 //
+// # Contenders and slices
+//
+// Models of different sources are compared by the losses of a Contest, which are those that clients would meet. With gate.slices,
+// a contender takes over only once it is shown to be no worse on each large slice, and the line rolls back to the anchor if it is
+// proven worse on one (slice_verdicts.go).
+//
 // # Each version
 //
 // A candidate passes a sequence of checks (Decide): its files are intact, its values are finite, it

@@ -122,7 +122,14 @@ type Answered struct {
 	// Challengers holds the losses of each competing version, such as an import, that was not trained on the rows.
 	Challengers map[int64][]float32
 	// Rivals maps each rival's name to the losses of its newest version that was not trained on the rows.
-	Rivals  map[string][]float32
+	Rivals map[string][]float32
+	// Contest is set if the job has a label delay, or a contender has a column that only training has. The losses of Challengers and
+	// Rivals are then of the same kind.
+	Contest *Contest
+	// Slices holds the rows' values for each column of gate.slices. A missing value is "".
+	Slices           [][]string
+	OfNewest, OfKept Answers // for the figures
+
 	Labels  []float32
 	Weights []float32 // row weights; nil means 1 for all rows
 	Times   []int64   // event times in Unix milliseconds, or NoTime; optional, and only reported

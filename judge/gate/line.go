@@ -44,6 +44,7 @@ type Line struct {
 	past    lossVersusBaseline     // mean losses of the champion and the baseline on the previous full sample of watchRows rows
 	out     []Outcome
 	tally   servedLossTally // losses of the served predictions since the last call of Tell
+	row     comparedRow     // the row that is being counted
 
 	leastLimit   float64 // the lowest threshold for replacing a champion, in nats of summed excess loss
 	incomparable bool    // whether the anchor could not be scored on the last rows
@@ -60,9 +61,11 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	cfg.Gate = withDefaults(cfg.Gate)
 	l := &Line{cfg: cfg, logs: logs, cuts: map[int64]tidemill.Cut{}, last: cfg.Champion.Version, leastLimit: lostLimit + math.Log(0.01/cfg.Gate.Alpha)}
 	if s != nil {
-		l.s = *s
-		l.s.Figures, l.s.ByHand, l.interrupted = s.Figures.clone(), false, s.Caught
-		l.s.Counted, l.s.Challengers = s.Counted.Clone(), slices.Clone(s.Challengers)
+		l.s = s.clone()
+		l.s.ByHand, l.interrupted = false, s.Caught
+		if len(s.Slices.Columns) != len(cfg.Gate.Slices) {
+			l.s.Slices = sliceState{}
+		}
 		for s.Counted != nil && len(l.s.Counted) < cfg.Partitions { // the topic has gained partitions
 			l.s.Counted = append(l.s.Counted, 0)
 		}
@@ -89,6 +92,7 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	}
 	if s != nil && s.Kept != l.s.Kept {
 		l.s.Figures.Kept = recentMeanLosses{}
+		l.s.Slices.restartLine()
 	}
 	return l, nil
 }
@@ -136,10 +140,7 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 		l.s.Steps++
 	}
 	for i := range out { // each decision is stored with the state after the whole step
-		state := l.s
-		state.Figures = l.s.Figures.clone()
-		state.Counted, state.Challengers = l.s.Counted.Clone(), slices.Clone(l.s.Challengers)
-		out[i].State = &state
+		out[i].State = new(l.s.clone())
 	}
 	return out, err
 }
@@ -339,6 +340,9 @@ func (l *Line) judgeOnWholeBacklog() {
 	if s.ByHand || s.Serves == byNewest || s.isVetoedByDelayedLoss(byNewest) || l.isBlockedByMissingColumns(byNewest) || s.Judged < l.minScoredRowsToServe() || l.open == nil {
 		return
 	}
+	if s.newestMustClearSlices() && s.Slices.isWorse(newestVersions) { // no further rows may come, so an undecided slice does not block
+		return
+	}
 	p, lead, without := s.Parts, min(s.Whole[byConstant], s.Whole[s.Serves]), false
 	p.tallyVersionWinOrLoss()
 	if lead < l.leastLimit && s.Serves == byConstant && p.Won > p.Lost && l.open.Loss < l.open.Baseline {
@@ -466,8 +470,8 @@ func (l *Line) forceChampion(e ByHand, instead string) error {
 }
 
 // endOperatorOverride ends an operator's choice of champion, and lets the newest version serve. It drops an anchor that the model's
-// own job did not make, and restarts the challengers' comparisons, because either could otherwise take over again at
-// once.
+// own job did not make or that serves because of a slice, and restarts the challengers' comparisons, because either could otherwise take
+// over again at once.
 func (l *Line) endOperatorOverride(e Release) error {
 	s := &l.s
 	switch {
@@ -490,7 +494,7 @@ func (l *Line) endOperatorOverride(e Release) error {
 		l.out[len(l.out)-1].Decision.By = e.By
 		return nil
 	}
-	if s.Outside {
+	if s.Outside || s.Slices.RolledBack {
 		l.setAnchor(0)
 	}
 	l.switchChampion(byNewest)

@@ -1,6 +1,11 @@
 package gate
 
-import "github.com/tidemill/tidemill"
+import (
+	"math"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
 
 // This file sums the champion's excess loss over each alternative in a CUSUM (Account), and decides when an alternative
 // takes over.
@@ -12,6 +17,9 @@ func (l *Line) addScoredRows(e *Answered) error {
 		e.Typical != nil && len(e.Typical) != n || e.Unscored != nil && len(e.Unscored) != n+1 {
 		return tidemill.Invalid("got %d rows of partition %d for version %d, but %d baseline losses, %d losses of that version and %d of the anchor", "give one per row",
 			n, e.Partition, e.By, len(e.Prior), len(e.Newest), len(e.Kept))
+	}
+	if err := l.checkSlices(e.Slices, n); err != nil {
+		return err
 	}
 	l.incomparable = e.Incomparable
 	l.s.Label.Gaps = l.s.Label.Gaps || e.Gap
@@ -47,6 +55,7 @@ func (l *Line) addScoredRows(e *Answered) error {
 		if l.detectStuckLabels(e, i) {
 			continue
 		}
+		l.beginRow(e.Slices, e.Labels, i, prior)
 		l.addServedLoss(e, i, weight, prior, unit)
 		if unit > 0 {
 			l.s.Means.add(weight, loss[byNewest]/unit, prior)
@@ -60,14 +69,41 @@ func (l *Line) addScoredRows(e *Answered) error {
 				l.addChampionRecentLoss(weight, loss[l.s.Serves]/unit, prior)
 			}
 		}
-		if who := l.s.Serves; len(l.s.Challengers) > 0 && (who != byKept || e.Kept != nil) {
-			l.addChallengerRow(e, i, loss[who], loss[byConstant], unit, nats)
+		contest := contestLosses(e, i, loss, nats)
+		if served := contest[l.s.Serves]; len(l.s.Challengers) > 0 && !math.IsNaN(served) {
+			l.addChallengerRow(e, i, served, contest[byConstant], unit, nats)
 		}
-		l.addRowLosses(loss, weight, unit, e)
+		if !l.s.Outside && e.Kept != nil { // versions of one job are compared by their plain losses
+			contest = loss
+		}
+		l.addRowLosses(loss, contest, weight, unit, e)
 	}
 	l.trackUnscoredLabelsForStuck(e, n)
 	l.decideChallengers()
 	return nil
+}
+
+// checkSlices checks that an event with n rows has no slice values, or one for each row and column.
+func (l *Line) checkSlices(values [][]string, n int) error {
+	if len(values) > 0 && (len(values) != len(l.cfg.Gate.Slices) || slices.ContainsFunc(values, func(v []string) bool { return len(v) != n })) {
+		return tidemill.Invalid("got the slices of %d columns for %d rows", "give one value per row for each column of gate.slices", len(values), n)
+	}
+	return nil
+}
+
+// beginRow sets l.row. prior is the baseline's loss on the row.
+func (l *Line) beginRow(values [][]string, labels []float32, row int, prior float64) {
+	l.row.slices = l.s.Slices.countRow(l.row.slices[:0], values, row)
+	l.row.event = len(values) > 0 && IsEvent(labels[row], prior, !l.logs)
+}
+
+// IsEvent reports whether a row has a minority label: one that the baseline gives a probability below one half, or in a regression
+// any but 0. prior is the baseline's loss on the row.
+func IsEvent(label float32, prior float64, regression bool) bool {
+	if regression {
+		return label != 0
+	}
+	return float32(prior) > math.Ln2
 }
 
 // rowWeight returns the weight of a row, which is 1 if weights is nil.
@@ -129,17 +165,22 @@ func (l *Line) minScoredRowsToServe() int64 {
 }
 
 // addRowLosses adds a row's losses, in nats, to the sums that compare the champion with each alternative. If a sum reaches its
-// threshold, that alternative takes over. unit is the factor that converted the losses to nats.
-func (l *Line) addRowLosses(loss [numPredictors]float64, weight, unit float64, e *Answered) {
+// threshold, that alternative takes over. unit is the factor that converted the losses to nats. The newest versions are compared with the
+// anchor by the losses in contest, unless one of the two is NaN.
+func (l *Line) addRowLosses(loss, contest [numPredictors]float64, weight, unit float64, e *Answered) {
 	s := &l.s
 	s.Judged++
 
-	compared := e.Kept != nil
+	compared, gain := e.Kept != nil, contest[byKept]-contest[byNewest]
+	contested := !math.IsNaN(gain)
+	if contested && !s.History.versionLacksBackfill(e.By) {
+		l.compareLineOnSlices(&l.row, contest[byNewest], contest[byKept], e.Live)
+	}
 	if !e.Live {
 		s.Whole[byConstant] += loss[byConstant] - loss[byNewest]
 		s.Parts.Open += loss[byConstant] - loss[byNewest]
-		if compared {
-			s.Whole[byKept] += loss[byKept] - loss[byNewest]
+		if contested {
+			s.Whole[byKept] += gain
 		}
 	}
 	if s.Serves == byKept && !compared { // skip the row, because the serving anchor was trained on it
@@ -154,11 +195,16 @@ func (l *Line) addRowLosses(loss [numPredictors]float64, weight, unit float64, e
 		if a == s.Serves || a == byKept && !compared || a == byNewest && s.History.versionLacksBackfill(e.By) {
 			continue
 		}
-		l.addExcessLossToCUSUM(a, &loss, weight, unit)
+		switch {
+		case a == byConstant || s.Serves == byConstant:
+			l.addExcessLossToCUSUM(a, &loss, weight, unit)
+		case contested:
+			l.addExcessLossToCUSUM(a, &contest, weight, unit)
+		}
 		if l.awaitsTrainedStart(a) {
 			continue
 		}
-		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.excessLossForTakeover(a) && s.Judged >= l.minScoredRowsToServe() && !s.isVetoedByDelayedLoss(a) && !l.isBlockedByMissingColumns(a) {
+		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.excessLossForTakeover(a) && s.Judged >= l.minScoredRowsToServe() && !l.isBarred(a) {
 			next, most = a, lost.Sum
 		}
 	}
@@ -168,24 +214,47 @@ func (l *Line) addRowLosses(loss [numPredictors]float64, weight, unit float64, e
 	case l.isTakeoverByTrainedStart(next, e):
 		l.serveTrainedStart(next)
 	default:
-		was, evidence := l.servingVersion(), l.takeoverEvidence(next)
-		l.switchChampion(next)
-		if e.Live {
-			l.emitChampionTakeover(was, evidence)
-		} else {
-			l.pending = &evidence
-		}
+		l.takeOver(next, l.takeoverEvidence(next), e.Live)
 	}
 	if s.Serves != byNewest || !e.Live || !s.Caught {
 		return
 	}
 	if s.Kept == 0 {
 		l.setAnchor(e.By)
-	} else if compared {
-		s.Saved.Add(loss[byKept] - loss[byNewest])
-		if s.Saved.Owed() >= l.leastLimit {
-			l.setAnchor(e.By)
-		}
+	} else if contested {
+		l.advanceAnchor(gain, e.By)
+	}
+}
+
+// isBarred reports whether a predictor may not take over, whatever its lead.
+func (l *Line) isBarred(who int) bool {
+	return l.s.isVetoedByDelayedLoss(who) || l.isBlockedByMissingColumns(who) || l.s.isBlockedBySlices(who)
+}
+
+// takeOver makes a predictor the champion. If the row is not live, the champion record follows with the next version.
+func (l *Line) takeOver(next int, evidence tidemill.Check, live bool) {
+	was := l.servingVersion()
+	l.switchChampion(next)
+	if live {
+		l.emitChampionTakeover(was, evidence)
+	} else {
+		l.pending = &evidence
+	}
+}
+
+// advanceAnchor adds a row's gain of the newest version over the anchor, and makes that version the anchor once it is proven better.
+// It must then also be no worse on the slices' later rows, because the change that brought the gain may have ruined one.
+func (l *Line) advanceAnchor(gain float64, newest int64) {
+	s := &l.s
+	wasBetter := s.Saved.Owed() >= l.leastLimit
+	if s.Saved.Add(gain); s.Saved.Owed() < l.leastLimit {
+		return
+	}
+	if !wasBetter {
+		s.Slices.dropCredit()
+	}
+	if s.Slices.clears(newestVersions) {
+		l.setAnchor(newest)
 	}
 }
 
@@ -226,6 +295,7 @@ func (l *Line) setAnchor(version int64) {
 	}
 	s.Kept, s.Outside, s.Saved = version, false, Account{}
 	s.resetExcessLoss(byKept)
+	s.Slices.restartLine()
 	l.dropUnusedCuts()
 }
 
@@ -245,7 +315,7 @@ func (l *Line) switchChampion(who int) {
 	for a := range numPredictors {
 		s.resetExcessLoss(a)
 	}
-	s.Held = 0
+	s.Held, s.Slices.RolledBack = 0, false
 	s.Serves, s.High, s.Means = who, s.Record, lossVersusBaseline{}
 	l.now, l.past = lossVersusBaseline{}, lossVersusBaseline{}
 }

@@ -70,7 +70,9 @@ func (l *Line) takeoverEvidence(next int) tidemill.Check {
 		}
 		c.Name, c.Values["loss"], c.Values[against] = CheckLine, r.Other, r.Served
 		c.Detail = detail(other, verb, champion, r.Other, r.Served) + ". Each row was scored before the job trained on it"
-		if !l.cfg.Delay.IsZero() {
+		if s.Serves == byKept && s.Outside && l.atLabelDelay() != "" {
+			c.Detail += "," + l.atLabelDelay()
+		} else if !l.cfg.Delay.IsZero() {
 			c.Detail += ", but without the label delay"
 		}
 	}
@@ -85,7 +87,7 @@ func (l *Line) describeLosses(loss, other float64) string {
 
 // predictorDisplayName returns the name of a predictor, for messages.
 func (l *Line) predictorDisplayName(who int) string {
-	return [numPredictors]string{l.cfg.baselineName(), "version " + formatThousands(l.s.Kept), "the newest versions"}[who]
+	return [numPredictors]string{l.cfg.baselineName(), "version " + formatThousands(l.s.Kept), newestVersions}[who]
 }
 
 // wholeBacklogEvidence returns the evidence that the job's versions won in total over the initial backlog (see judgeOnWholeBacklog).
@@ -133,8 +135,14 @@ func (l *Line) notServingReason() string {
 	limit, than := l.excessLossForTakeover(byNewest), l.predictorDisplayName(s.Serves)
 	if s.Serves == byKept {
 		than += ", which serves"
+		if s.Outside && l.atLabelDelay() != "" {
+			than += "," + l.atLabelDelay()
+		}
 	}
 	lead, rows := s.Lost[byNewest].Owed(), s.Stretch[byNewest].Rows
+	if s.isBlockedBySlices(byNewest) && (lead >= limit || s.Slices.RolledBack) {
+		return fmt.Sprintf("the newest version must be no worse than version %d on every large slice; %s", s.Kept, l.describeObstacle(newestVersions))
+	}
 	if lead < 1 {
 		return fmt.Sprintf("no evidence yet that the newest versions are better than %s (%s)", than, l.lossSummary())
 	}

@@ -1,6 +1,10 @@
 package gate
 
-import "github.com/tidemill/tidemill"
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
 
 // LineState is the state of a Line. It is stored as JSON with each decision, so its fields keep their names. A missing field is a valid zero.
 type LineState struct {
@@ -56,6 +60,15 @@ type LineState struct {
 	Figures servedLossState  `json:"figures,omitzero"`
 	Present Present          `json:"present,omitzero"`
 	History backfillState    `json:"history,omitzero"`
+	Slices  sliceState       `json:"slices,omitzero"`
+}
+
+// clone returns a copy that further events do not change.
+func (s *LineState) clone() LineState {
+	out := *s
+	out.Figures, out.Slices = s.Figures.clone(), s.Slices.clone()
+	out.Counted, out.Challengers = s.Counted.Clone(), slices.Clone(s.Challengers)
+	return out
 }
 
 // resetExcessLoss restarts the sum of the champion's excess loss over one predictor.

@@ -27,11 +27,13 @@ type Delayed struct {
 	// Loss holds the scoring version's loss on each row. Prior holds the loss of the constant baseline as of that
 	// version's cut, so both lack the same labels.
 	Loss, Prior []float32
-	Typical     []float32 // as in Answered
-	Weights     []float32 // row weights; nil means 1 for all rows
-	Labels      []float32 // needed only for Config.Binary
-	Times       []int64   // as in Answered
-	Stride      float64   // number of stream rows that each sampled row represents; 0 means 1
+	Typical     []float32  // as in Answered
+	Weights     []float32  // row weights; nil means 1 for all rows
+	Labels      []float32  // needed only for Config.Binary and for slices
+	Slices      [][]string // as in Answered
+	Answers
+	Times  []int64 // as in Answered
+	Stride float64 // number of stream rows that each sampled row represents; 0 means 1
 }
 
 func (Delayed) event() {}
@@ -111,6 +113,9 @@ func (l *Line) addLossesAtLabelDelay(e *Delayed) error {
 	case l.s.Label.Stands:
 		return nil
 	}
+	if err := l.checkSlices(e.Slices, min(n, len(e.Labels))); err != nil {
+		return err
+	}
 	s, window := &l.s, &l.s.Figures.Fresh
 	if !e.Early {
 		s.Delayed.By, window = e.By, &s.Figures.Delayed
@@ -122,8 +127,10 @@ func (l *Line) addLossesAtLabelDelay(e *Delayed) error {
 		}
 		unit := l.Unit(weight) * RelativeLoss(e.Typical, i)
 		if l.cfg.Binary && len(e.Labels) == n && (!e.Early || Lag(l.cfg.Delay) == 0) {
-			window.addPrediction(i, e.Loss, e.Labels, e.Times, weight)
+			window.addPrediction(i, e.ranked(e.Loss), e.Labels, e.Times, weight)
 		}
+		l.beginRow(e.Slices, e.Labels, i, prior)
+		l.addSliceFigures(window, &e.Answers, e.Labels, i, weight, servedRowLoss(loss, prior, unit), prior, max(1, e.Stride))
 		window.add(weight, servedRowLoss(loss, prior, unit), prior, max(1, e.Stride))
 		if !e.Early && unit > 0 {
 			l.addDelayedRowLosses(cappedLossInNats(loss, prior, unit), unit*prior, weight, unit, e.Live)

@@ -28,6 +28,8 @@ type Config struct {
 	Regression bool
 	// Binary is true if the losses are the log losses of a binary label. A Line then also reports how well the rows are ranked.
 	Binary bool
+	// LabelOffset is the job's label.offset, which the labels and predictions in events lack.
+	LabelOffset float64
 	// LossName is the value of tidemill.ServedLoss.Name.
 	LossName string
 	// OwnBaseline is the name of the baseline that the job's task supplies, or empty for the constant baseline. Under a Line, such a

@@ -89,16 +89,18 @@ func (l *Line) addServedLoss(e *Answered, row int, weight, prior, unit float64) 
 	f := &l.s.Figures
 	if e.Live || l.cfg.Delay.IsZero() {
 		if l.cfg.Binary && Lag(l.cfg.Delay) == 0 {
-			f.Fresh.addPrediction(row, e.Newest, e.Labels, e.Times, weight)
+			f.Fresh.addPrediction(row, e.OfNewest.ranked(e.Newest), e.Labels, e.Times, weight)
 		}
+		l.addSliceFigures(&f.Fresh, &e.OfNewest, e.Labels, row, weight, servedRowLoss(e.Newest[row], prior, unit), prior, 1)
 		f.Fresh.add(weight, servedRowLoss(e.Newest[row], prior, unit), prior, 1)
 	}
 	// With a label delay, clients get a version only one delay after its last training row. So skip the rows that an
 	// anchor from the model's own job would not have answered yet.
 	if s := &l.s; e.Kept != nil && (Lag(l.cfg.Delay) == 0 || s.Outside || s.Kept <= s.Delayed.By) {
 		if l.cfg.Binary && s.Serves == byKept { // an anchor that only waits would double the size of the stored state
-			f.Kept.addPrediction(row, e.Kept, e.Labels, e.Times, weight)
+			f.Kept.addPrediction(row, e.OfKept.ranked(e.Kept), e.Labels, e.Times, weight)
 		}
+		l.addSliceFigures(&f.Kept, &e.OfKept, e.Labels, row, weight, servedRowLoss(e.Kept[row], prior, unit), prior, 1)
 		f.Kept.add(weight, servedRowLoss(e.Kept[row], prior, unit), prior, 1)
 	}
 }
@@ -137,6 +139,8 @@ func (l *Line) Served() *tidemill.ServedLoss {
 	if s.Serves == byConstant {
 		out.Of, out.Loss, out.VersionsLoss = tidemill.OfConstant, m.Constant, m.Newest
 		out.Metrics = metricsOfBaseline(out.Metrics)
+	} else {
+		out.Slices = l.servedSlices(w)
 	}
 	return out
 }

@@ -4413,6 +4413,7 @@ type ServedLoss struct {
 	Series        *SeriesErrors `protobuf:"bytes,10,opt,name=series,proto3" json:"series,omitempty"`                                  // measures the versions of a job with series; absent for other jobs
 	Metrics       *TaskMetrics  `protobuf:"bytes,11,opt,name=metrics,proto3" json:"metrics,omitempty"`                                // measures the served answers on a sample of the rows; absent unless the task has such metrics
 	Name          string        `protobuf:"bytes,12,opt,name=name,proto3" json:"name,omitempty"`                                      // name of the loss if it is neither log loss nor squared error, such as "focal loss"
+	Slices        []*Slice      `protobuf:"bytes,20,rep,name=slices,proto3" json:"slices,omitempty"`                                  // all rows, and then each large slice of the job key gate.slices; empty without that key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4531,6 +4532,130 @@ func (x *ServedLoss) GetName() string {
 	return ""
 }
 
+func (x *ServedLoss) GetSlices() []*Slice {
+	if x != nil {
+		return x.Slices
+	}
+	return nil
+}
+
+// Slice measures the served answers on the newest rows that have one value in a column.
+type Slice struct {
+	state                 protoimpl.MessageState `protogen:"open.v1"`
+	Column                string                 `protobuf:"bytes,1,opt,name=column,proto3" json:"column,omitempty"` // empty for all rows
+	Value                 string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`   // empty for the rows without a value
+	Rows                  int64                  `protobuf:"varint,3,opt,name=rows,proto3" json:"rows,omitempty"`
+	Loss                  float64                `protobuf:"fixed64,4,opt,name=loss,proto3" json:"loss,omitempty"` // as in ServedLoss
+	BaselineLoss          float64                `protobuf:"fixed64,5,opt,name=baseline_loss,json=baselineLoss,proto3" json:"baseline_loss,omitempty"`
+	Positives             *int64                 `protobuf:"varint,6,opt,name=positives,proto3,oneof" json:"positives,omitempty"`                                  // number of rows of the positive class; absent unless the label is binary
+	MeanPrediction        *float64               `protobuf:"fixed64,7,opt,name=mean_prediction,json=meanPrediction,proto3,oneof" json:"mean_prediction,omitempty"` // absent for a multiclass label, like the next two fields
+	MeanLabel             *float64               `protobuf:"fixed64,8,opt,name=mean_label,json=meanLabel,proto3,oneof" json:"mean_label,omitempty"`
+	PredictedOverObserved *float64               `protobuf:"fixed64,9,opt,name=predicted_over_observed,json=predictedOverObserved,proto3,oneof" json:"predicted_over_observed,omitempty"` // also absent with fewer than 20 positives, or unless the mean label is positive
+	Verdict               string                 `protobuf:"bytes,10,opt,name=verdict,proto3" json:"verdict,omitempty"`                                                                   // names the contenders that the slice keeps from serving
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
+}
+
+func (x *Slice) Reset() {
+	*x = Slice{}
+	mi := &file_trainer_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Slice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Slice) ProtoMessage() {}
+
+func (x *Slice) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Slice.ProtoReflect.Descriptor instead.
+func (*Slice) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *Slice) GetColumn() string {
+	if x != nil {
+		return x.Column
+	}
+	return ""
+}
+
+func (x *Slice) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+func (x *Slice) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *Slice) GetLoss() float64 {
+	if x != nil {
+		return x.Loss
+	}
+	return 0
+}
+
+func (x *Slice) GetBaselineLoss() float64 {
+	if x != nil {
+		return x.BaselineLoss
+	}
+	return 0
+}
+
+func (x *Slice) GetPositives() int64 {
+	if x != nil && x.Positives != nil {
+		return *x.Positives
+	}
+	return 0
+}
+
+func (x *Slice) GetMeanPrediction() float64 {
+	if x != nil && x.MeanPrediction != nil {
+		return *x.MeanPrediction
+	}
+	return 0
+}
+
+func (x *Slice) GetMeanLabel() float64 {
+	if x != nil && x.MeanLabel != nil {
+		return *x.MeanLabel
+	}
+	return 0
+}
+
+func (x *Slice) GetPredictedOverObserved() float64 {
+	if x != nil && x.PredictedOverObserved != nil {
+		return *x.PredictedOverObserved
+	}
+	return 0
+}
+
+func (x *Slice) GetVerdict() string {
+	if x != nil {
+		return x.Verdict
+	}
+	return ""
+}
+
 // TaskMetrics holds the measures of quality that only one task has, such as the hit rate of recommendations.
 type TaskMetrics struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4542,7 +4667,7 @@ type TaskMetrics struct {
 
 func (x *TaskMetrics) Reset() {
 	*x = TaskMetrics{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4554,7 +4679,7 @@ func (x *TaskMetrics) String() string {
 func (*TaskMetrics) ProtoMessage() {}
 
 func (x *TaskMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4567,7 +4692,7 @@ func (x *TaskMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskMetrics.ProtoReflect.Descriptor instead.
 func (*TaskMetrics) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TaskMetrics) GetBaseline() string {
@@ -4598,7 +4723,7 @@ type TaskMetric struct {
 
 func (x *TaskMetric) Reset() {
 	*x = TaskMetric{}
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4610,7 +4735,7 @@ func (x *TaskMetric) String() string {
 func (*TaskMetric) ProtoMessage() {}
 
 func (x *TaskMetric) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4623,7 +4748,7 @@ func (x *TaskMetric) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskMetric.ProtoReflect.Descriptor instead.
 func (*TaskMetric) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{57}
+	return file_trainer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TaskMetric) GetName() string {
@@ -4678,7 +4803,7 @@ type SeriesErrors struct {
 
 func (x *SeriesErrors) Reset() {
 	*x = SeriesErrors{}
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4690,7 +4815,7 @@ func (x *SeriesErrors) String() string {
 func (*SeriesErrors) ProtoMessage() {}
 
 func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4703,7 +4828,7 @@ func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesErrors.ProtoReflect.Descriptor instead.
 func (*SeriesErrors) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{58}
+	return file_trainer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SeriesErrors) GetRows() int64 {
@@ -4768,7 +4893,7 @@ type SeriesError struct {
 
 func (x *SeriesError) Reset() {
 	*x = SeriesError{}
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4780,7 +4905,7 @@ func (x *SeriesError) String() string {
 func (*SeriesError) ProtoMessage() {}
 
 func (x *SeriesError) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4793,7 +4918,7 @@ func (x *SeriesError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesError.ProtoReflect.Descriptor instead.
 func (*SeriesError) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{59}
+	return file_trainer_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SeriesError) GetKey() string {
@@ -4837,7 +4962,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4849,7 +4974,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4862,7 +4987,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{60}
+	return file_trainer_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -4916,7 +5041,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4928,7 +5053,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4941,7 +5066,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{61}
+	return file_trainer_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Pipe) GetInto() string {
@@ -5028,7 +5153,7 @@ type PipeJoin struct {
 
 func (x *PipeJoin) Reset() {
 	*x = PipeJoin{}
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5040,7 +5165,7 @@ func (x *PipeJoin) String() string {
 func (*PipeJoin) ProtoMessage() {}
 
 func (x *PipeJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5053,7 +5178,7 @@ func (x *PipeJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipeJoin.ProtoReflect.Descriptor instead.
 func (*PipeJoin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{62}
+	return file_trainer_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PipeJoin) GetName() string {
@@ -5153,7 +5278,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5165,7 +5290,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5178,7 +5303,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{63}
+	return file_trainer_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -5224,7 +5349,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5236,7 +5361,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5249,7 +5374,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{64}
+	return file_trainer_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -5318,7 +5443,7 @@ type Validation struct {
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5330,7 +5455,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5343,7 +5468,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{65}
+	return file_trainer_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -5412,7 +5537,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[66]
+	mi := &file_trainer_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5424,7 +5549,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[66]
+	mi := &file_trainer_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5437,7 +5562,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{66}
+	return file_trainer_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -5469,7 +5594,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[67]
+	mi := &file_trainer_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5481,7 +5606,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[67]
+	mi := &file_trainer_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5494,7 +5619,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{67}
+	return file_trainer_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Origin) GetTopic() string {
@@ -5551,7 +5676,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[68]
+	mi := &file_trainer_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5563,7 +5688,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[68]
+	mi := &file_trainer_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5576,7 +5701,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{68}
+	return file_trainer_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -5621,7 +5746,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[69]
+	mi := &file_trainer_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5633,7 +5758,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[69]
+	mi := &file_trainer_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5646,7 +5771,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{69}
+	return file_trainer_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -5704,7 +5829,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[70]
+	mi := &file_trainer_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5716,7 +5841,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[70]
+	mi := &file_trainer_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5729,7 +5854,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{70}
+	return file_trainer_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -5772,7 +5897,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[71]
+	mi := &file_trainer_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5784,7 +5909,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[71]
+	mi := &file_trainer_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5797,7 +5922,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{71}
+	return file_trainer_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -5840,7 +5965,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[72]
+	mi := &file_trainer_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5852,7 +5977,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[72]
+	mi := &file_trainer_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5865,7 +5990,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{72}
+	return file_trainer_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Notice) GetKind() string {
@@ -6300,7 +6425,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\vWindowCheck\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\tR\x06column\x12\x14\n" +
-	"\x05share\x18\x03 \x01(\x01R\x05share\"\x84\x03\n" +
+	"\x05share\x18\x03 \x01(\x01R\x05share\"\xb8\x03\n" +
 	"\n" +
 	"ServedLoss\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
@@ -6317,7 +6442,26 @@ const file_trainer_proto_rawDesc = "" +
 	"\x06series\x18\n" +
 	" \x01(\v2!.tidemill.trainer.v1.SeriesErrorsR\x06series\x12:\n" +
 	"\ametrics\x18\v \x01(\v2 .tidemill.trainer.v1.TaskMetricsR\ametrics\x12\x12\n" +
-	"\x04name\x18\f \x01(\tR\x04name\"b\n" +
+	"\x04name\x18\f \x01(\tR\x04name\x122\n" +
+	"\x06slices\x18\x14 \x03(\v2\x1a.tidemill.trainer.v1.SliceR\x06slices\"\x9b\x03\n" +
+	"\x05Slice\x12\x16\n" +
+	"\x06column\x18\x01 \x01(\tR\x06column\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\x12\x12\n" +
+	"\x04rows\x18\x03 \x01(\x03R\x04rows\x12\x12\n" +
+	"\x04loss\x18\x04 \x01(\x01R\x04loss\x12#\n" +
+	"\rbaseline_loss\x18\x05 \x01(\x01R\fbaselineLoss\x12!\n" +
+	"\tpositives\x18\x06 \x01(\x03H\x00R\tpositives\x88\x01\x01\x12,\n" +
+	"\x0fmean_prediction\x18\a \x01(\x01H\x01R\x0emeanPrediction\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"mean_label\x18\b \x01(\x01H\x02R\tmeanLabel\x88\x01\x01\x12;\n" +
+	"\x17predicted_over_observed\x18\t \x01(\x01H\x03R\x15predictedOverObserved\x88\x01\x01\x12\x18\n" +
+	"\averdict\x18\n" +
+	" \x01(\tR\averdictB\f\n" +
+	"\n" +
+	"_positivesB\x12\n" +
+	"\x10_mean_predictionB\r\n" +
+	"\v_mean_labelB\x1a\n" +
+	"\x18_predicted_over_observed\"b\n" +
 	"\vTaskMetrics\x12\x1a\n" +
 	"\bbaseline\x18\x01 \x01(\tR\bbaseline\x127\n" +
 	"\x06values\x18\x02 \x03(\v2\x1f.tidemill.trainer.v1.TaskMetricR\x06values\"|\n" +
@@ -6488,7 +6632,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -6546,32 +6690,33 @@ var file_trainer_proto_goTypes = []any{
 	(*Bound)(nil),           // 53: tidemill.trainer.v1.Bound
 	(*WindowCheck)(nil),     // 54: tidemill.trainer.v1.WindowCheck
 	(*ServedLoss)(nil),      // 55: tidemill.trainer.v1.ServedLoss
-	(*TaskMetrics)(nil),     // 56: tidemill.trainer.v1.TaskMetrics
-	(*TaskMetric)(nil),      // 57: tidemill.trainer.v1.TaskMetric
-	(*SeriesErrors)(nil),    // 58: tidemill.trainer.v1.SeriesErrors
-	(*SeriesError)(nil),     // 59: tidemill.trainer.v1.SeriesError
-	(*Blocked)(nil),         // 60: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 61: tidemill.trainer.v1.Pipe
-	(*PipeJoin)(nil),        // 62: tidemill.trainer.v1.PipeJoin
-	(*Reign)(nil),           // 63: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 64: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 65: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 66: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 67: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 68: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 69: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 70: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 71: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 72: tidemill.trainer.v1.Notice
-	nil,                     // 73: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 74: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 75: tidemill.trainer.v1.LabelJoin.LeftOutEntry
-	nil,                     // 76: tidemill.trainer.v1.LabelJoin.OddLabelsEntry
-	nil,                     // 77: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 78: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 79: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 80: tidemill.trainer.v1.Pipe.LeftOutEntry
-	nil,                     // 81: tidemill.trainer.v1.Bad.CountsEntry
+	(*Slice)(nil),           // 56: tidemill.trainer.v1.Slice
+	(*TaskMetrics)(nil),     // 57: tidemill.trainer.v1.TaskMetrics
+	(*TaskMetric)(nil),      // 58: tidemill.trainer.v1.TaskMetric
+	(*SeriesErrors)(nil),    // 59: tidemill.trainer.v1.SeriesErrors
+	(*SeriesError)(nil),     // 60: tidemill.trainer.v1.SeriesError
+	(*Blocked)(nil),         // 61: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 62: tidemill.trainer.v1.Pipe
+	(*PipeJoin)(nil),        // 63: tidemill.trainer.v1.PipeJoin
+	(*Reign)(nil),           // 64: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 65: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 66: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 67: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 68: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 69: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 70: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 71: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 72: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 73: tidemill.trainer.v1.Notice
+	nil,                     // 74: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 75: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 76: tidemill.trainer.v1.LabelJoin.LeftOutEntry
+	nil,                     // 77: tidemill.trainer.v1.LabelJoin.OddLabelsEntry
+	nil,                     // 78: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 79: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 80: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 81: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 82: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -6583,7 +6728,7 @@ var file_trainer_proto_depIdxs = []int32{
 	8,  // 6: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
 	9,  // 7: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
 	45, // 8: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	73, // 9: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	74, // 9: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
 	17, // 10: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
 	17, // 11: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
 	45, // 12: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
@@ -6598,88 +6743,89 @@ var file_trainer_proto_depIdxs = []int32{
 	40, // 21: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
 	43, // 22: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
 	44, // 23: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	63, // 24: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	64, // 25: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	65, // 26: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	65, // 27: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	66, // 28: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	67, // 29: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	74, // 30: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	68, // 31: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	69, // 32: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	70, // 33: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	72, // 34: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	61, // 35: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	60, // 36: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	64, // 24: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	65, // 25: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	66, // 26: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	66, // 27: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	67, // 28: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	68, // 29: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	75, // 30: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	69, // 31: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	70, // 32: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	71, // 33: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	73, // 34: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	62, // 35: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	61, // 36: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
 	55, // 37: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
 	54, // 38: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
 	53, // 39: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
 	52, // 40: tidemill.trainer.v1.Job.problems:type_name -> tidemill.trainer.v1.Problem
 	47, // 41: tidemill.trainer.v1.Job.alerts:type_name -> tidemill.trainer.v1.Alerts
 	46, // 42: tidemill.trainer.v1.Job.label_joins:type_name -> tidemill.trainer.v1.LabelJoin
-	75, // 43: tidemill.trainer.v1.LabelJoin.left_out:type_name -> tidemill.trainer.v1.LabelJoin.LeftOutEntry
-	76, // 44: tidemill.trainer.v1.LabelJoin.odd_labels:type_name -> tidemill.trainer.v1.LabelJoin.OddLabelsEntry
+	76, // 43: tidemill.trainer.v1.LabelJoin.left_out:type_name -> tidemill.trainer.v1.LabelJoin.LeftOutEntry
+	77, // 44: tidemill.trainer.v1.LabelJoin.odd_labels:type_name -> tidemill.trainer.v1.LabelJoin.OddLabelsEntry
 	51, // 45: tidemill.trainer.v1.Alerts.reasons:type_name -> tidemill.trainer.v1.AlertReason
 	49, // 46: tidemill.trainer.v1.IncidentList.incidents:type_name -> tidemill.trainer.v1.Incident
 	50, // 47: tidemill.trainer.v1.Incident.messages:type_name -> tidemill.trainer.v1.IncidentMessage
-	58, // 48: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
-	56, // 49: tidemill.trainer.v1.ServedLoss.metrics:type_name -> tidemill.trainer.v1.TaskMetrics
-	57, // 50: tidemill.trainer.v1.TaskMetrics.values:type_name -> tidemill.trainer.v1.TaskMetric
-	59, // 51: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
-	77, // 52: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	78, // 53: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	79, // 54: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	80, // 55: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
-	62, // 56: tidemill.trainer.v1.Pipe.joins:type_name -> tidemill.trainer.v1.PipeJoin
-	81, // 57: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	71, // 58: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 59: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	13, // 60: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	23, // 61: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	25, // 62: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	11, // 63: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	10, // 64: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 65: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 66: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 67: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 68: tidemill.trainer.v1.Jobs.Incidents:input_type -> tidemill.trainer.v1.JobRequest
-	30, // 69: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	31, // 70: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	32, // 71: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	33, // 72: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	35, // 73: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	37, // 74: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	10, // 75: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	37, // 76: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	14, // 77: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	14, // 78: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
-	41, // 79: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 80: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	18, // 81: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	24, // 82: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	26, // 83: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	12, // 84: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	45, // 85: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	45, // 86: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	27, // 87: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	28, // 88: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	48, // 89: tidemill.trainer.v1.Jobs.Incidents:output_type -> tidemill.trainer.v1.IncidentList
-	45, // 90: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	45, // 91: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	45, // 92: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	34, // 93: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	36, // 94: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	38, // 95: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	39, // 96: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	40, // 97: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	16, // 98: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	15, // 99: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
-	42, // 100: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	80, // [80:101] is the sub-list for method output_type
-	59, // [59:80] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	59, // 48: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
+	57, // 49: tidemill.trainer.v1.ServedLoss.metrics:type_name -> tidemill.trainer.v1.TaskMetrics
+	56, // 50: tidemill.trainer.v1.ServedLoss.slices:type_name -> tidemill.trainer.v1.Slice
+	58, // 51: tidemill.trainer.v1.TaskMetrics.values:type_name -> tidemill.trainer.v1.TaskMetric
+	60, // 52: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
+	78, // 53: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	79, // 54: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	80, // 55: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	81, // 56: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	63, // 57: tidemill.trainer.v1.Pipe.joins:type_name -> tidemill.trainer.v1.PipeJoin
+	82, // 58: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	72, // 59: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 60: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	13, // 61: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	23, // 62: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	25, // 63: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	11, // 64: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	10, // 65: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 66: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 67: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 68: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 69: tidemill.trainer.v1.Jobs.Incidents:input_type -> tidemill.trainer.v1.JobRequest
+	30, // 70: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	31, // 71: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	32, // 72: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	33, // 73: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	35, // 74: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	37, // 75: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	10, // 76: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	37, // 77: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	14, // 78: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	14, // 79: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
+	41, // 80: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 81: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	18, // 82: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	24, // 83: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	26, // 84: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	12, // 85: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	45, // 86: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	45, // 87: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	27, // 88: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	28, // 89: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	48, // 90: tidemill.trainer.v1.Jobs.Incidents:output_type -> tidemill.trainer.v1.IncidentList
+	45, // 91: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	45, // 92: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	45, // 93: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	34, // 94: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	36, // 95: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	38, // 96: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	39, // 97: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	40, // 98: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	16, // 99: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	15, // 100: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
+	42, // 101: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	81, // [81:102] is the sub-list for method output_type
+	60, // [60:81] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -6692,15 +6838,16 @@ func file_trainer_proto_init() {
 		(*Up_Report)(nil),
 	}
 	file_trainer_proto_msgTypes[14].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[68].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[56].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[69].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[70].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   82,
+			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

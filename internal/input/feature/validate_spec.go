@@ -145,6 +145,7 @@ func findProblems(c specChecker) []SpecProblem {
 		c.addZoneError("time.zone", err)
 	}
 	c.checkFeatures()
+	c.checkSlices()
 	return c.problems
 }
 
@@ -225,6 +226,7 @@ func (c *specChecker) checkFeatures() {
 		SetDefaults(&named)
 		name := named.Name
 		r := c.feature(path, &f)
+		c.checkServedValue(i)
 		if name == "" || len(f.Cross) == 1 {
 			continue // the problem is already reported, and such a feature has no usable name to check
 		}

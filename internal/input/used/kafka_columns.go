@@ -11,7 +11,7 @@ import (
 
 // Columns lists the columns that a job's spec refers to, apart from those that it ignores.
 func Columns(job *tidemill.Spec) []string {
-	names := slices.Concat(expr.ReferencedColumns(job.Where), expr.ReferencedColumns(job.Updates.Where), job.Updates.ID)
+	names := slices.Concat(expr.ReferencedColumns(job.Where), expr.ReferencedColumns(job.Updates.Where), job.Updates.ID, job.Gate.Slices)
 	names = append(names, task.Key(job)...)
 	names = append(names, job.LabelColumns()...)
 	names = append(names, job.Time.Column, job.Weight, job.Dedup.Column, job.Train.OrderBy)

@@ -78,7 +78,8 @@ func (m *Model) Lookups() []tidemill.Lookup {
 	return lookups
 }
 
-// TopicInputs returns the topic's columns that a prediction reads, sorted. The event time is not among them.
+// TopicInputs returns the topic's columns that a prediction reads, sorted. The event time is not among them, nor are the columns
+// that only training has.
 func (m *Model) TopicInputs() []string {
 	var names []string
 	now := m.RequestTimeColumn()
@@ -94,6 +95,7 @@ func (m *Model) TopicInputs() []string {
 			}
 		}
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(feature.TrainingOnlyColumns(m.Spec()), name) })
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -1,12 +1,16 @@
 package progress
 
-import "math"
+import (
+	"math"
+
+	"github.com/tidemill/tidemill/internal/compute/metric"
+)
 
 // Curve is a job's learning curve: its progressive loss over time, with each prediction made before its row was
 // learned.
 type Curve struct {
 	Windows []Window `json:"windows"`
-	// Calibration compares the newest predictions with their labels, in ten bins of probability. It is set only for
+	// Calibration compares the newest predictions with their labels, in bins of probability. It is set only for
 	// binary labels.
 	Calibration []Bin `json:"calibration,omitempty"`
 }
@@ -55,21 +59,22 @@ func (s *State) Curve() Curve {
 	return c
 }
 
-// calibrationBins regroups the histogram of the scores' logits into ten bins of probability.
+// calibrationBins regroups the histogram of the scores' logits into the bins of metric.CalibrationBin.
 func (t *MetricSums) calibrationBins() []Bin {
-	tenths := make([]Bin, 10)
+	merged := make([]Bin, metric.CalibrationBins)
 	for i := range t.Pos {
 		rows := t.Pos[i] + t.Neg[i]
 		p := 1 / (1 + math.Exp(logitMax-(float64(i)+0.5)*2*logitMax/bins))
-		b := &tenths[min(9, int(10*p))]
+		b := &merged[metric.CalibrationBin(p)]
 		b.Rows += rows
 		b.Mean += rows * p
 		b.True += t.Pos[i]
 	}
 	var out []Bin
-	for i, b := range tenths {
+	for i, b := range merged {
 		if b.Rows > 0 {
-			out = append(out, Bin{float64(i) / 10, float64(i+1) / 10, b.Rows, b.Mean / b.Rows, b.True / b.Rows})
+			from, to := metric.CalibrationEdges(i)
+			out = append(out, Bin{from, to, b.Rows, b.Mean / b.Rows, b.True / b.Rows})
 		}
 	}
 	return out

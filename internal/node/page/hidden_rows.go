@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -42,12 +43,15 @@ var kindsWithoutValues = []string{
 	wire.NoticeOutputs, wire.NoticeOldWindows,
 }
 
-// hideRowValues removes the keys of series, and the texts that can quote a row, from a job's entry and its problems.
+// hideRowValues removes the keys of series, the slices, and the texts that can quote a row, from a job's entry and its problems.
 func hideRowValues(m *Model, problems []Problem) {
 	if m.Reason != "" {
 		m.Reason = rowsAreHidden
 	}
 	m.Windows = ""
+	if m.Served != nil {
+		m.Served.Slices = slices.DeleteFunc(slices.Clone(m.Served.Slices), func(s tidemill.Slice) bool { return s.Column != "" })
+	}
 	if m.Served != nil && m.Served.Series != nil {
 		series := *m.Served.Series
 		series.Worst = nil

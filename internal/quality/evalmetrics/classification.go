@@ -18,7 +18,7 @@ func (s *PredictionSet) computeBinaryMetrics(r *Result) {
 	var of [2]float64
 	var positives int64
 	confusion := [][]float64{{0, 0}, {0, 0}}
-	bins := make([]Bin, 10)
+	bins := make([]Bin, metric.CalibrationBins)
 	weighed := make([]float64, len(bins))
 	for i, y := range s.labels {
 		w, p, class := s.weight(i), float64(s.predictions[i]), int(y)
@@ -36,7 +36,7 @@ func (s *PredictionSet) computeBinaryMetrics(r *Result) {
 			predicted = 1
 		}
 		confusion[class][predicted] += w
-		b := min(len(bins)-1, int(p*float64(len(bins))))
+		b := metric.CalibrationBin(p)
 		bins[b].Rows++
 		bins[b].Mean += w * p
 		bins[b].True += w * y
@@ -57,7 +57,7 @@ func (s *PredictionSet) computeBinaryMetrics(r *Result) {
 		if weighed[b] == 0 {
 			continue
 		}
-		bins[b].From, bins[b].To = float64(b)/10, float64(b+1)/10
+		bins[b].From, bins[b].To = metric.CalibrationEdges(b)
 		bins[b].Mean, bins[b].True = bins[b].Mean/weighed[b], bins[b].True/weighed[b]
 		r.Calibration = append(r.Calibration, bins[b])
 	}

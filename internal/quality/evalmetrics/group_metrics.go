@@ -29,7 +29,7 @@ func (m *GroupMetrics) measure(rows *PredictionSet) {
 }
 
 const (
-	// MaxGroups is the maximum number of distinct values that get their own GroupMetrics.
+	// MaxGroups is the number of the most frequent values that get their own GroupMetrics.
 	MaxGroups = 1000
 	// Numeric columns with more than unbinnedValues distinct values are put into defaultBins bins. With this limit,
 	// hours and days of the month are not binned.
@@ -76,15 +76,17 @@ func (g *GroupingColumn) MetricsByGroup(s *PredictionSet, bins int, format func(
 		slices.Sort(sorted)
 		return g.groupByNumericBin(s, sorted, bins, format), 0
 	}
-	for at, rows := range g.rowsByValue() {
+	members := g.rowsByValue()
+	value := func(rows []int) string { return g.values[g.rows[rows[0]]] }
+	slices.SortFunc(members, func(a, b []int) int { return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(value(a), value(b))) })
+	for at, rows := range members {
 		if at < MaxGroups {
-			groups = append(groups, GroupMetrics{Value: g.values[at]})
+			groups = append(groups, GroupMetrics{Value: value(rows)})
 			groups[at].measure(s.subset(rows))
 		} else {
 			ungrouped += int64(len(rows))
 		}
 	}
-	slices.SortFunc(groups, func(a, b GroupMetrics) int { return cmp.Or(cmp.Compare(b.Rows, a.Rows), cmp.Compare(a.Value, b.Value)) })
 	return groups, ungrouped
 }
 
@@ -162,6 +164,9 @@ func (s *PredictionSet) subset(rows []int) *PredictionSet {
 		out.labels, out.predictions = append(out.labels, s.labels[i]), append(out.predictions, s.predictions[i*s.outputs:(i+1)*s.outputs]...)
 		if s.weights != nil {
 			out.weights = append(out.weights, s.weights[i])
+		}
+		if s.ranking != nil {
+			out.ranking = append(out.ranking, s.ranking[i*s.outputs:(i+1)*s.outputs]...)
 		}
 		if s.baseline != nil {
 			out.baseline = append(out.baseline, s.baseline[i])

@@ -14,6 +14,7 @@ type PredictionSet struct {
 	labels      []float64
 	weights     []float64 // weight of each row; nil while all weights are 1
 	predictions []float32 // predictions, [rows × outputs]
+	ranking     []float32 // the predictions by which rows are ranked; nil if they are the same
 	baseline    []float32 // each row's prediction by a baseline that is no constant; nil if there is none
 	scores      bool      // true if the predictions only rank the rows, and are no probabilities
 	likelihoods bool      // true if each prediction is the probability of its row's outcome
@@ -74,6 +75,20 @@ func (s *PredictionSet) Add(label, weight float64, prediction []float32) error {
 
 // SetBaseline sets a baseline's prediction for each row, after all rows were added. It keeps the slice.
 func (s *PredictionSet) SetBaseline(predictions []float32) { s.baseline = predictions }
+
+// SetRanking sets the predictions by which the rows are ranked, after all rows were added. They are the served ones, if the others were
+// made with a column that only training has. It keeps the slice.
+func (s *PredictionSet) SetRanking(predictions []float32) { s.ranking = predictions }
+
+// Ranked returns the rows with the predictions by which they are ranked.
+func (s *PredictionSet) Ranked() *PredictionSet {
+	if s.ranking == nil {
+		return s
+	}
+	ranked := *s
+	ranked.predictions, ranked.ranking = s.ranking, nil
+	return &ranked
+}
 
 // SetObservations sets an observation for each row, after all rows were added. Groups of the rows then get the task's metrics. It
 // keeps the slice.
@@ -143,6 +158,7 @@ func (s *PredictionSet) Loss() float64 {
 // AUC when all labels are equal.
 type Result struct {
 	Rows int64 `json:"rows"`
+	tidemill.Means
 
 	// Classification metrics. ConstantLogLoss is the log loss of the constant baseline that predicts the class
 	// frequencies of these rows.
@@ -185,8 +201,8 @@ type Threshold struct {
 	Share     float64  `json:"share"` // fraction of rows whose probability reaches the threshold
 }
 
-// A Bin is one point of the calibration curve. It summarizes the rows whose probability lies in one tenth of the range
-// from 0 to 1.
+// A Bin is one point of the calibration curve. It summarizes the rows whose probability lies between two edges of
+// metric.CalibrationBin.
 type Bin struct {
 	From float64 `json:"from"`
 	To   float64 `json:"to"`
@@ -222,6 +238,18 @@ func (s *PredictionSet) Result() Result {
 		s.computeMulticlassMetrics(&r)
 	default:
 		s.computeBinaryMetrics(&r)
+	}
+	if s.outputs == 1 && !s.likelihoods && !s.scores {
+		var sums tidemill.MeanSums
+		for i, y := range s.labels {
+			sums.Add(s.weight(i), float64(s.predictions[i]), y-s.label.Offset)
+		}
+		r.Means = sums.Means(s.label.Offset)
+	}
+	if s.ranking != nil { // all but the losses and the calibration depend on what clients get
+		served := s.Ranked().Result()
+		r.AUC, r.AveragePrecision, r.Accuracy, r.Classes = served.AUC, served.AveragePrecision, served.Accuracy, served.Classes
+		r.Precision, r.Recall, r.F1, r.Confusion, r.Thresholds = served.Precision, served.Recall, served.F1, served.Confusion, served.Thresholds
 	}
 	return r
 }

@@ -140,6 +140,7 @@ type Evaluator struct {
 	lenient            bool // if set, rows that the model refuses are skipped, just as the job skips bad rows
 	labels             labelReader
 	predictions        *evalmetrics.PredictionSet
+	served             []float32 // the predictions with the served values; nil unless the rows have a column that only training has
 	computed           *expr.Maker
 	grouping           evalmetrics.GroupingColumn
 	byTime             bool
@@ -425,6 +426,9 @@ func (e *Evaluator) recordPredictions(ctx context.Context, batch arrow.RecordBat
 			return err
 		}
 	}
+	if err := e.recordServedPredictions(ctx, batch); err != nil {
+		return err
+	}
 	if e.clock != nil {
 		for _, ms := range e.clock.Times(nil, batch) {
 			if ms != feature.NoTime && ms < e.Version.Watermark {
@@ -509,13 +513,14 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 	if e.delayed != nil {
 		out.LabelDelay = e.Spec.Label.Delay.String()
 	}
+	e.rankByServedPredictions()
 	out.Result, out.Counts = e.predictions.Result(), e.Counts
 	if m, ok := e.meter.(BaselineMeter); ok {
 		e.predictions.SetBaseline(m.Baseline())
 		out.BaselineRMSE, out.BaselineLogLoss = e.predictions.BaselineLoss()
 	}
 	out.Diagnostics = e.predictions.ChartData()
-	curve := e.predictions.ThresholdCurve()
+	curve := e.predictions.Ranked().ThresholdCurve()
 	out.LowThresholds, out.Curve = curve.Low(), curve.Thin(curvePoints)
 	for _, g := range e.Goals {
 		out.Choices = append(out.Choices, curve.Choose(g))
@@ -524,10 +529,10 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 		e.AddNote("no threshold can be chosen, because all rows have the same label")
 	}
 	if e.By != "" {
-		out.GroupAUC = e.grouping.AUC(e.predictions)
+		out.GroupAUC = e.grouping.AUC(e.predictions.Ranked())
 		var ungrouped int64
 		if out.Slices, ungrouped = e.grouping.MetricsByGroup(e.predictions, e.Bins, e.formatBinEdge); ungrouped > 0 {
-			e.AddNote("column %q has more than %d values; the %d rows with later ones are in no group", e.By, evalmetrics.MaxGroups, ungrouped)
+			e.AddNote("column %q has more than %d values; the %d rows with the rarest are in no group", e.By, evalmetrics.MaxGroups, ungrouped)
 		}
 		if out.Slices[0].From == nil && e.objective.Loss != task.OutcomeLogLoss {
 			out.Ranking = e.measureRanking()

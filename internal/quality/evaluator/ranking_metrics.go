@@ -1,9 +1,11 @@
 package evaluator
 
 import (
+	"context"
 	"math"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -86,9 +88,36 @@ func (e *Evaluator) measureRanking() *evalmetrics.RankingVsPopularity {
 			items, name, most = &e.items[k].values, e.items[k].name, n
 		}
 	}
-	out := e.grouping.MeasureRanking(e.predictions, items)
+	out := e.grouping.MeasureRanking(e.predictions.Ranked(), items)
 	if out != nil {
 		out.Item = name
 	}
 	return out
+}
+
+// recordServedPredictions records the predictions that clients would get, if the rows have a column that only training has.
+func (e *Evaluator) recordServedPredictions(ctx context.Context, batch arrow.RecordBatch) error {
+	if e.Constant || !slices.ContainsFunc(feature.TrainingOnlyColumns(e.Spec), batch.Schema().HasField) {
+		return nil
+	}
+	served, err := feature.WithServedValues(e.Spec, batch.Schema(), batch, feature.ServeAlways)
+	if err != nil {
+		return err
+	}
+	defer served.Release()
+	predictions, err := e.Predict(ctx, served)
+	e.served = append(e.served, predictions...)
+	return err
+}
+
+// rankByServedPredictions makes the ranking metrics use these predictions, and says which values the metrics rest on.
+func (e *Evaluator) rankByServedPredictions() {
+	columns := strings.Join(feature.TrainingOnlyColumns(e.Spec), ", ")
+	switch {
+	case e.served != nil:
+		e.predictions.SetRanking(e.served)
+		e.AddNote("only training has %s: losses and calibration use the rows' values, and rankings and thresholds use the served value", columns)
+	case columns != "" && !e.Constant:
+		e.AddNote("the rows lack %s, so losses and calibration use the served value too", columns)
+	}
 }

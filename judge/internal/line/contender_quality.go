@@ -13,6 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -38,7 +39,12 @@ type contenderMetrics struct {
 type contender struct {
 	job     string
 	version int64
+	// isRanking marks the predictions that are served, if the others have the offsets of a contest.
+	isRanking bool
 }
+
+// ranking returns the key of the contender's served predictions.
+func (c contender) ranking() contender { return contender{c.job, c.version, true} }
 
 // followedVersion is a version that is scored on new rows whether it serves or not.
 type followedVersion struct {
@@ -199,15 +205,24 @@ func (p *Driver) predictRecentRows(f followedVersion) {
 		trained := sort.Search(len(b.labels), func(i int) bool { return b.Offset(i) >= rows.PartitionOffsetInCut(f.cut, b.Partition) })
 		if trained < len(b.labels) {
 			rec := b.Rows.NewSlice(int64(trained), b.Rows.NumRows())
-			b.answers[key] = finitePredictionsOrNil(p.rows, s, rec)
+			b.answers[key.ranking()] = servedPredictionsOrNil(p.rows, s, rec)
+			if b.answers[key] = b.answers[key.ranking()]; b.answers[key] != nil && feature.TrainingOnlyColumns(s.Model().Spec()) != nil {
+				b.answers[key], _ = p.rows.Predict(s, rec) // without offsets, the loss needs the logged values
+			}
 			rec.Release()
 		}
 	}
 }
 
-// finitePredictionsOrNil returns the predictions of s, or nil if it refuses the rows or a prediction is not finite.
-func finitePredictionsOrNil(r *rows.Reader, s *predict.Scorer, rec arrow.RecordBatch) []float32 {
-	answers, err := r.Predict(s, rec)
+// servedPredictionsOrNil returns the predictions that s would serve for the rows, without the columns that only training has. It returns
+// nil if s refuses the rows or a prediction is not finite.
+func servedPredictionsOrNil(r *rows.Reader, s *predict.Scorer, rec arrow.RecordBatch) []float32 {
+	served, err := feature.WithServedValues(s.Model().Spec(), rec.Schema(), rec, feature.ServeAlways)
+	if err != nil {
+		return nil
+	}
+	defer served.Release()
+	answers, err := r.Predict(s, served)
 	if err != nil || slices.ContainsFunc(answers, func(a float32) bool { return a-a != 0 }) {
 		return nil
 	}
@@ -219,8 +234,14 @@ func (p *Driver) evaluateContender(c contender) *wire.Quality {
 	objective := task.ObjectiveOf(&p.rows.Spec)
 	objective.Outcome.Offset = 0 // the offset is already subtracted from the stored labels
 	sheet, outputs, ownBaseline := evalmetrics.NewForObjective(objective), max(1, len(objective.Outcome.Classes)), 0.0
+	var served []float32
 	for _, b := range p.recent.batches {
 		answers := b.answers[c]
+		if ranking := b.answers[c.ranking()]; len(ranking) == len(answers) {
+			served = append(served, ranking...)
+		} else {
+			served = append(served, answers...)
+		}
 		for i := len(b.labels) - len(answers)/outputs; i < len(b.labels); i, answers = i+1, answers[outputs:] {
 			if sheet.Add(float64(b.labels[i]), b.rowWeight(i), answers[:outputs]) != nil {
 				return nil
@@ -230,6 +251,7 @@ func (p *Driver) evaluateContender(c contender) *wire.Quality {
 			}
 		}
 	}
+	sheet.SetRanking(served)
 	res := sheet.Result()
 	loss, baseline := res.LogLoss, res.ConstantLogLoss
 	if objective.Loss == task.SquaredError {

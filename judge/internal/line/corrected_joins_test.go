@@ -18,10 +18,20 @@ func TestCorrectedColumn(t *testing.T) {
 		change func(s *tidemill.Spec)
 		want   string
 	}{
-		"the same join":        {func(*tidemill.Spec) {}, ""},
-		"a newer table":        {func(s *tidemill.Spec) { s.Stream.Lookups[0].Topic = "t-2" }, ""},
-		"an unjoined column":   {func(s *tidemill.Spec) { s.Features = s.Features[1:] }, ""},
-		"a dropped column":     {dropX, "t.x"},
+		"the same join":      {func(*tidemill.Spec) {}, ""},
+		"a newer table":      {func(s *tidemill.Spec) { s.Stream.Lookups[0].Topic = "t-2" }, ""},
+		"an unjoined column": {func(s *tidemill.Spec) { s.Features = s.Features[1:] }, ""},
+		"a dropped column":   {dropX, ""},
+		"a longer distance":  {func(s *tidemill.Spec) { s.Stream.Lookups[0].Back = time.Hour }, ""},
+		"no times":           {func(s *tidemill.Spec) { s.Stream.Lookups[0].Time, s.Stream.Lookups[0].At = "", "" }, ""},
+		"a dropped leak": {func(s *tidemill.Spec) {
+			dropX(s)
+			s.Stream.Lookups[0].Columns[0].Hindsight = true
+		}, "t.x"},
+		"an ignored column": {func(s *tidemill.Spec) {
+			dropX(s)
+			s.Choice = &tidemill.Choice{Columns: []tidemill.ColumnUse{{Name: "t.x", As: tidemill.AsLeftOut, Why: "the job ignores it"}}}
+		}, "t.x"},
 		"a zone":               {func(s *tidemill.Spec) { s.Stream.Lookups[0].Zone = "Asia/Tokyo" }, "t.x"},
 		"another time":         {func(s *tidemill.Spec) { s.Stream.Lookups[0].Time = "refunded_at" }, "t.x"},
 		"a stricter condition": {func(s *tidemill.Spec) { s.Stream.Lookups[0].Back = time.Millisecond }, "t.x"},

@@ -7,6 +7,8 @@
 //	recent_rows.go           keeps the newest rows, and compares a version with its predecessor on them
 //	backlog_scoring.go       scores a backlog by the versions that the job makes within it
 //	score_at_label_delay.go  scores rows at the label delay
+//	contest.go               scores imports, rivals and an outside anchor as clients would meet them
+//	group_offsets.go         discounts the columns that only training has
 //	corrected_joins.go       finds out whether the job has corrected a join of the anchor
 //	ageing.go                finds out whether a model loses its lead within its table
 //	series_errors.go         measures each series of a forecast on those rows

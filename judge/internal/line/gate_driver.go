@@ -60,9 +60,13 @@ type Driver struct {
 	taskMeter   rows.TaskMeter
 	outputMeter rows.OutputMeter
 
-	rivals   []*rival                         // the model's rivals, sorted by name
-	windows  map[string]*rows.OtherJobWindows // window state of the rivals, by the hash of their spec
-	quality  contenderMetrics
+	rivals  []*rival                         // the model's rivals, sorted by name
+	windows map[string]*rows.OtherJobWindows // window state of the rivals, by the hash of their spec
+	quality contenderMetrics
+	offsets contestOffsets
+	// The offsets for the job's newest versions, the anchor, and the versions at the label delay.
+	newestOffsets, keptOffsets, delayedOffsets lineOffsets
+
 	requests requestColumnPresence
 }
 

@@ -19,8 +19,6 @@ const (
 	// maxRecent and maxRecentBytes limit the number and the size of the recent rows that are kept to compare versions.
 	maxRecent      = 5000
 	maxRecentBytes = 32 << 20
-	// ln2 is the baseline's loss on a label whose probability is one half.
-	ln2 = 0.6931472
 )
 
 // recentRows holds the newest rows whose losses were passed to the gate.
@@ -69,7 +67,7 @@ func (s *labelledBatch) rowWeight(row int) float64 {
 // add retains a batch.
 func (r *recentRows) add(s labelledBatch, regression bool) {
 	for i, y := range s.labels {
-		if regression && y != 0 || !regression && s.baseline[i] > ln2 {
+		if gate.IsEvent(y, float64(s.baseline[i]), regression) {
 			s.events++
 		}
 	}

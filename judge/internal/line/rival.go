@@ -2,6 +2,7 @@ package line
 
 import (
 	"context"
+	"encoding/json"
 	"maps"
 	"slices"
 
@@ -21,6 +22,10 @@ type rival struct {
 	name   string
 	scorer *predict.Scorer // the version that answers the next rows; nil if there is none yet
 	copied bool            // whether the loaded version has been copied into this model, or cannot be copied
+
+	marks  []gate.Mark       // the versions up to that one by which its own gate scores rows at the label delay
+	marked []*predict.Scorer // those of them that are loaded; the most recently loaded is last
+	lost   int64             // the last of them that could not be loaded
 
 	record   int64 // number of the last champion record of the rival's model that was read
 	promoted bool  // whether an operator lets the rival take over although requests lack a column
@@ -110,24 +115,75 @@ func (p *Driver) readRivalVersionFiles(ctx context.Context, rv *rival, version i
 	return files, err
 }
 
-func (p *Driver) loadNextRivalVersion(ctx context.Context, rv *rival) error {
-	rv.from = nil
-	files, err := p.readRivalVersionFiles(ctx, rv, rv.next)
+// openRivalVersion loads a version of a rival. It returns nil without an error if that is impossible.
+func (p *Driver) openRivalVersion(ctx context.Context, rv *rival, version int64) (*predict.Scorer, error) {
+	files, err := p.readRivalVersionFiles(ctx, rv, version)
 	if files == nil {
-		return err
+		return nil, err
 	}
 	m, err := p.models.Open(files)
 	if wire.IsTransient(err) {
-		return err
+		return nil, err
 	} else if err != nil {
-		p.cfg.Logger.Warn("a rival's version cannot be loaded", "rival", rv.name, "version", rv.next, "err", err)
-		return nil
+		p.cfg.Logger.Warn("a rival's version cannot be loaded", "rival", rv.name, "version", version, "err", err)
+		return nil, nil
+	}
+	return m.NewScorer(), nil
+}
+
+func (p *Driver) loadNextRivalVersion(ctx context.Context, rv *rival) error {
+	rv.from = nil
+	if err := p.readMarksOfRival(ctx, rv); err != nil {
+		return err
+	}
+	s, err := p.openRivalVersion(ctx, rv, rv.next)
+	if s == nil {
+		return err
 	}
 	if rv.scorer != nil {
 		rv.scorer.Model().Close()
 	}
-	rv.scorer, rv.copied, p.quality.stale = m.NewScorer(), false, true
+	rv.scorer, rv.copied, p.quality.stale = s, false, true
 	return nil
+}
+
+// readMarksOfRival sets rv.marks from the gate state that is stored with the rival's next version. If that is lost, the last ones stay.
+func (p *Driver) readMarksOfRival(ctx context.Context, rv *rival) error {
+	if gate.Lag(p.cfg.Gate.Delay) == 0 {
+		return nil
+	}
+	d, err := registry.ReadDecision(ctx, p.cfg.Records.Bucket, rv.name, rv.next)
+	if err != nil && !retry.IsDataLoss(err) {
+		return err
+	}
+	var state gate.LineState
+	if err == nil && json.Unmarshal(d.Line, &state) == nil {
+		rv.marks = slices.DeleteFunc(state.Delayed.Marks, func(m gate.Mark) bool { return m.Version > rv.next })
+	}
+	return nil
+}
+
+// markedVersionOfRival returns one of the versions in rv.marks, or nil if it is lost. It keeps maxLoaded of them loaded.
+func (p *Driver) markedVersionOfRival(ctx context.Context, rv *rival, version int64) (*predict.Scorer, error) {
+	if at := slices.IndexFunc(rv.marked, func(s *predict.Scorer) bool { return s.Model().Version().Number == version }); at >= 0 {
+		return rv.marked[at], nil
+	}
+	if version == rv.lost {
+		return nil, nil
+	}
+	s, err := p.openRivalVersion(ctx, rv, version)
+	if s == nil {
+		if err == nil {
+			rv.lost = version
+		}
+		return nil, err
+	}
+	if len(rv.marked) == maxLoaded {
+		rv.marked[0].Model().Close()
+		rv.marked = slices.Delete(rv.marked, 0, 1)
+	}
+	rv.marked = append(rv.marked, s)
+	return s, nil
 }
 
 // storeRivalAsNextVersion stores a rival's loaded version as this model's next one, and reports whether it did.
@@ -151,8 +207,10 @@ func (p *Driver) storeRivalAsNextVersion(ctx context.Context, rv *rival) (bool, 
 // closeRivals frees the models of rivals.
 func closeRivals(rivals []*rival) {
 	for _, rv := range rivals {
-		if rv.scorer != nil {
-			rv.scorer.Model().Close()
+		for _, s := range append(rv.marked, rv.scorer) {
+			if s != nil {
+				s.Model().Close()
+			}
 		}
 	}
 }

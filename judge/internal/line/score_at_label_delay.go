@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"unique"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
@@ -34,7 +35,8 @@ type labelDelayScoring struct {
 	// each tenth of the backlog.
 	tenth gate.Serving
 	// tested holds the losses of the last batch that the gate has got. Rows of the backlog's sample may be among its rows.
-	tested batchLossesOfVersion
+	// predicted holds the predictions in the same way.
+	tested, predicted batchLossesOfVersion
 	// The field newest is the last version whose event time was read, and time caches that event time.
 	newest, time int64
 }
@@ -110,15 +112,7 @@ func (p *Driver) newestTrainedEventTime(ctx context.Context, v *tidemill.Version
 // rows, the callback position must return a row's position in the topic. e holds the fields that all resulting events
 // share.
 func (p *Driver) scoreAtLabelDelay(ctx context.Context, b tidemill.Batch, position func(offset int64) int64, e gate.Delayed, fallback int64) ([]gate.Delayed, error) {
-	n := int(b.Rows.NumRows())
-	var at []int64
-	if p.cfg.Gate.Delay.Time > 0 {
-		at = p.rows.EventTimesOfBatch(b)
-	} else {
-		for i := range n {
-			at = append(at, position(b.Offset(i)))
-		}
-	}
+	n, at := int(b.Rows.NumRows()), p.positionsOfRows(b, position)
 	marked := make([]int64, n)
 	for i := range at {
 		marked[i] = p.line.Marked(b.Partition, b.Offset(i), at[i])
@@ -152,6 +146,24 @@ func (p *Driver) scoreAtLabelDelay(ctx context.Context, b tidemill.Batch, positi
 	return out, nil
 }
 
+// positionsOfRows returns the positions of a batch's rows, as for gate.Line.Marked. position is as for scoreAtLabelDelay.
+func (p *Driver) positionsOfRows(b tidemill.Batch, position func(offset int64) int64) (at []int64) {
+	if p.cfg.Gate.Delay.Time > 0 {
+		return p.rows.EventTimesOfBatch(b)
+	}
+	for i := range int(b.Rows.NumRows()) {
+		at = append(at, position(b.Offset(i)))
+	}
+	return at
+}
+
+// livePosition returns the function that gives the position in the topic of a partition's new rows.
+func (p *Driver) livePosition(partition int) func(offset int64) int64 {
+	counted := p.line.Counted()
+	others := counted.Rows() - rows.PartitionOffsetInCut(counted, partition)
+	return func(offset int64) int64 { return others + offset }
+}
+
 // fillVersionLosses fills in the losses of a version and of its baseline on a batch.
 func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.Delayed) error {
 	labels, weights, err := p.rows.LabelsAndWeights(s, b.Rows)
@@ -169,12 +181,30 @@ func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.
 	if e.Prior, e.Typical, err = s.BaselineLosses(b.Rows, baseline.Losses(labels, weights, len(labels))); err != nil {
 		return err
 	}
+	if e.Prior, err = p.discountTrainingOnlyColumns(&p.delayedOffsets, baseline, b.Rows, labels, weights, e.Prior); err != nil {
+		return err
+	}
+	if e.Slices, err = p.rows.Slices(b.Rows); err != nil {
+		return err
+	}
+	for _, values := range e.Slices { // the event outlives the batch
+		for i := range values {
+			values[i] = unique.Make(values[i]).Value()
+		}
+	}
 	if !e.Live {
 		e.Weights = withoutNewSeries(s.Model(), b.Rows, e.Weights)
 	}
+	var predictions []float32
 	if e.Loss = p.delayed.tested.lookUp(e.By, b); e.Loss == nil {
-		e.Loss, err = p.rows.Losses(s, b.Rows)
+		predictions, e.Loss, err = p.rows.Evaluate(s, b.Rows)
+	} else if e.Slices != nil {
+		predictions = p.delayed.predicted.lookUp(e.By, b)
 	}
+	if e.Slices == nil {
+		predictions = nil
+	}
+	e.Answers = answersOf(predictions, p.rankedLosses(&p.delayedOffsets, s, b.Rows, labels, weights), len(labels))
 	return err
 }
 
@@ -191,9 +221,7 @@ func (p *Driver) scoreNewRowsAtLabelDelay(ctx context.Context, b tidemill.Batch)
 	if len(p.line.Marks()) == 0 {
 		return nil, nil
 	}
-	counted := p.line.Counted()
-	others := counted.Rows() - rows.PartitionOffsetInCut(counted, b.Partition)
-	return p.scoreAtLabelDelay(ctx, b, func(offset int64) int64 { return others + offset }, gate.Delayed{Live: true}, 0)
+	return p.scoreAtLabelDelay(ctx, b, p.livePosition(b.Partition), gate.Delayed{Live: true}, 0)
 }
 
 // sendDelayedLossEvents passes events to the gate.

@@ -97,7 +97,7 @@ func (p *Driver) keepRecentBatch(to *recentRows, s labelledBatch) {
 
 // batchLosses returns the losses on a batch for the gate. The argument by is the version of the job that answers these rows,
 // and live is false for rows that existed before the first version.
-func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool) (e gate.Answered, err error) {
+func (p *Driver) batchLosses(ctx context.Context, in *scoringInputs, by versionScoringTurn, live bool) (e gate.Answered, err error) {
 	b := in.Batch
 	e = gate.Answered{Partition: b.Partition, Range: b.Range, By: by.version, Live: live, Gap: !live}
 	stored := p.models.Scorer(by.version)
@@ -111,6 +111,9 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 		e.Weights = nil
 	}
 	e.Times = p.reportedEventTimes(b)
+	if e.Slices, err = p.rows.Slices(b.Rows); err != nil {
+		return e, err
+	}
 	answers := map[contender][]float32{}
 	newestServes := p.newestServes()
 	if newestServes {
@@ -119,7 +122,9 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 		p.onTrial += b.Rows.NumRows()
 	}
 	scoreNewest := func(s *predict.Scorer) {
-		e.Newest, err = p.rows.Losses(s, b.Rows)
+		var predictions []float32
+		predictions, e.Newest, err = p.rows.Evaluate(s, b.Rows)
+		e.OfNewest = answersOf(predictions, p.rankedLosses(&p.newestOffsets, s, b.Rows, e.Labels, e.Weights), len(e.Labels))
 		if err == nil && newestServes {
 			err = p.measureTask(s, in, live)
 		}
@@ -137,7 +142,7 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 		scoreNewest(stored)
 		known = versionLosses{by.version, e.Newest}
 		if p.line.Anchor().Version == by.version {
-			e.Kept = e.Newest
+			e.Kept, e.OfKept = e.Newest, e.OfNewest
 		}
 	}
 	if e.Kept == nil && err == nil {
@@ -155,14 +160,17 @@ func (p *Driver) batchLosses(in *scoringInputs, by versionScoringTurn, live bool
 	if live {
 		e.Prior = p.rows.BaselineLosses(b, e.Labels, e.Weights)
 		p.rows.MonitorLabelDrift(b, e.Newest)
-		err = p.scoreChallengers(in, &e, answers)
+		p.predictWithImportsOwnWindows(in, answers)
 	} else {
 		e.Prior = p.rows.Baseline.Losses(e.Labels, e.Weights, 0)
 	}
-	if err == nil {
-		e.Prior, e.Typical, err = stored.BaselineLosses(b.Rows, e.Prior)
+	if e.Prior, e.Typical, err = stored.BaselineLosses(b.Rows, e.Prior); err != nil {
+		return e, err
 	}
-	if err != nil {
+	if e.Prior, err = p.discountTrainingOnlyColumns(&p.newestOffsets, p.rows.Baseline, b.Rows, e.Labels, e.Weights, e.Prior); err != nil {
+		return e, err
+	}
+	if err := p.scoreContenders(ctx, in, stored, &e, answers); err != nil {
 		return e, err
 	}
 	p.keepRecentBatch(&p.recent, labelledBatch{Batch: b, labels: e.Labels, weights: e.Weights, baseline: e.Prior, typical: e.Typical, answers: answers, known: known})
@@ -190,7 +198,7 @@ func (p *Driver) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by vers
 	if err != nil {
 		return err
 	}
-	e, err := p.batchLosses(in, by, live)
+	e, err := p.batchLosses(ctx, in, by, live)
 	if err == nil && share < 1 && len(e.Labels) == int(in.Rows.NumRows()) {
 		e.Unscored, err = p.rows.LabelsOutsideSample(b, in.Batch)
 	}
@@ -204,6 +212,7 @@ func (p *Driver) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by vers
 		}
 	} else {
 		p.delayed.tested = batchLossesOfVersion{version: by.version, batch: in.Batch, losses: e.Newest}
+		p.delayed.predicted = batchLossesOfVersion{version: by.version, batch: in.Batch, losses: e.OfNewest.Predicted}
 	}
 	if err := p.stepGateIgnoringOutcomes(ctx, e); err != nil {
 		return err
@@ -253,36 +262,20 @@ func (p *Driver) scoreAnchor(in *scoringInputs, e *gate.Answered) (err error) {
 		return nil
 	}
 	if was, is := &s.Model().Spec().Label, &p.rows.Spec.Label; was.Column == is.Column && cmp.Or(was.Type, tidemill.Binary) == cmp.Or(is.Type, tidemill.Binary) {
-		e.Kept, err = in.losses(s)
+		var predictions []float32
+		predictions, e.Kept, err = in.evaluate(s)
+		e.OfKept = answersOf(predictions, p.rankedLosses(&p.keptOffsets, s, in.rowsForScorer(s), e.Labels, e.Weights), len(e.Labels))
 	}
 	e.Incomparable = e.Kept == nil
 	return err
 }
 
-// scoreChallengers fills in the losses of imports and rivals, and adds the rivals' predictions to answers.
-func (p *Driver) scoreChallengers(in *scoringInputs, e *gate.Answered, answers map[contender][]float32) (err error) {
-	e.Challengers, e.Rivals = map[int64][]float32{}, map[string][]float32{}
-	for _, c := range p.line.Challengers() {
-		if s := p.models.Scorer(c.Version); s != nil && in.Range.First >= rows.PartitionOffsetInCut(c.Cut, in.Partition) {
-			if e.Challengers[c.Version], err = in.losses(s); err != nil {
-				return err
-			}
-		}
-	}
-	// Predict with these imports now. predictRecentRows cannot do it later, because the recent rows lack the imports'
-	// windowed columns.
+// predictWithImportsOwnWindows adds the predictions of the imports with windows of their own to answers. predictRecentRows cannot do that
+// later, because the recent rows lack these windows.
+func (p *Driver) predictWithImportsOwnWindows(in *scoringInputs, answers map[contender][]float32) {
 	for _, s := range p.importsWithOwnWindows() {
 		if v := s.Model().Version(); in.Range.First >= rows.PartitionOffsetInCut(v.Cut, in.Partition) {
 			answers[contender{version: v.Number}] = in.predict(s)
 		}
 	}
-	for _, rv := range p.rivals {
-		if rv.scorer != nil {
-			if e.Rivals[rv.name], err = in.losses(rv.scorer); err != nil {
-				return err
-			}
-			answers[contender{job: rv.name}] = in.predict(rv.scorer)
-		}
-	}
-	return nil
 }

@@ -119,21 +119,26 @@ func (in *scoringInputs) rowsForScorer(s *predict.Scorer) arrow.RecordBatch {
 
 // losses returns the loss of s on each row. It returns nil if s cannot use the rows, as may happen with a version of another job.
 func (in *scoringInputs) losses(s *predict.Scorer) ([]float32, error) {
-	rec := in.rowsForScorer(s)
-	if rec == nil {
-		return nil, nil
-	}
-	losses, err := in.reader.Losses(s, rec)
-	if errors.Is(err, tidemill.ErrInvalid) {
-		return nil, nil
-	}
+	_, losses, err := in.evaluate(s)
 	return losses, err
 }
 
-// predict returns the predictions of s, or nil if it cannot use the rows.
+// evaluate is like losses, and also returns the predictions.
+func (in *scoringInputs) evaluate(s *predict.Scorer) (predictions, losses []float32, err error) {
+	rec := in.rowsForScorer(s)
+	if rec == nil {
+		return nil, nil, nil
+	}
+	if predictions, losses, err = in.reader.Evaluate(s, rec); errors.Is(err, tidemill.ErrInvalid) {
+		return nil, nil, nil
+	}
+	return predictions, losses, err
+}
+
+// predict returns the predictions that s would serve, or nil if it cannot use the rows.
 func (in *scoringInputs) predict(s *predict.Scorer) []float32 {
 	if rec := in.rowsForScorer(s); rec != nil {
-		return finitePredictionsOrNil(in.reader, s, rec)
+		return servedPredictionsOrNil(in.reader, s, rec)
 	}
 	return nil
 }

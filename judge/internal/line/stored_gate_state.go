@@ -22,6 +22,7 @@ func New(ctx context.Context, cfg Config) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
+	cfg.Gate.LabelOffset = p.rows.Spec.Label.Offset
 	if p.line, err = gate.NewLine(cfg.Gate, p.rows.Spec.Label.Type != tidemill.Regression, state); err != nil {
 		return nil, err
 	}

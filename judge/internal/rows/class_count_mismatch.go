@@ -45,28 +45,34 @@ func (r *Reader) Predict(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, e
 
 // Losses returns the job's loss for s on each row of rec, also if s was trained for another loss. The rows must be usable for the job.
 func (r *Reader) Losses(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, error) {
+	_, losses, err := r.Evaluate(s, rec)
+	return losses, err
+}
+
+// Evaluate returns the results of Predict and of Losses in one pass.
+func (r *Reader) Evaluate(s *predict.Scorer, rec arrow.RecordBatch) (predictions, losses []float32, err error) {
 	own := s.Model().Spec()
 	otherLoss := own.Label.Type == r.Spec.Label.Type && !engine.SameLoss(own, &r.Spec)
 	if !r.hasFewerOrMoreClasses(s) && !otherLoss {
-		return s.Losses(nil, rec)
+		predictions, losses, err = s.Evaluate(rec)
+		return slices.Clone(predictions), slices.Clone(losses), err
 	}
 	labels, _, err := r.LabelsAndWeights(s, rec)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	predictions, err := r.Predict(s, rec)
-	if err != nil {
-		return nil, err
+	if predictions, err = r.Predict(s, rec); err != nil {
+		return nil, nil, err
 	}
-	losses := make([]float32, len(labels))
+	losses = make([]float32, len(labels))
 	if otherLoss {
 		engine.PredictionLosses(losses, &r.Spec, predictions, labels)
-		return losses, nil
+		return predictions, losses, nil
 	}
 	for i, y := range labels {
 		losses[i] = float32(metric.LogLoss(float64(predictions[i*len(r.Spec.Label.Classes)+int(y)]), math.SmallestNonzeroFloat32))
 	}
-	return losses, nil
+	return predictions, losses, nil
 }
 
 // ConvertToJobClasses converts a version's predictions to the job's number of classes, len(baseline). The argument width is the

@@ -147,6 +147,8 @@ class Feature:
     length: int | None = None
     """The number of elements of a vector. For a list of floats, submit infers it."""
     steps: Sequence[float] | None = None
+    serve: str | float | bool | None = None
+    """For a column that only training has, such as the position on a page: its value in requests that omit it."""
 
 
 @dataclass
@@ -233,6 +235,8 @@ class Gate:
     """The minimum time between candidates, such as `"10m"`. By default every snapshot is a candidate."""
     _: KW_ONLY
     history: str | None = None
+    slices: Sequence[str] | None = None
+    """Columns whose frequent values the gate protects one by one."""
 
 
 @dataclass

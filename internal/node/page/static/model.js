@@ -56,6 +56,7 @@ function showModelPage(page, m, state) {
   const metrics = m.served?.metrics;
   showTaskMetrics(part(".task-metrics"), metrics);
   syncChildren(part(".waits"), m.waits ?? [], (s, i) => i, () => element("li"), (li, s) => setText(li, `Gate: ${s}`));
+  showSlices(part(".slices"), m.served);
   showWorstSeries(part(".worst-series"), m.served?.series?.worst ?? []);
   showLabelJoins(part(".label-joins"), m.label_joins ?? []);
   showJoins(part(".joins"), m.joins ?? []);
@@ -158,6 +159,19 @@ const formatScaledError = (x) => `${(100 * x).toFixed(1)} %`;
 function describeSeriesErrors(s) {
   const zeros = s.zero_series ? `; RMSE ${formatLoss(s.zero_rmse ?? 0)} on ${whole(s.zero_series)} with only zeros` : "";
   return `Baseline ${formatScaledError(s.baseline_scaled_error)}, mean of ${whole(s.series)} series${zeros}`;
+}
+
+// showSlices fills the table of the large slices. served may be undefined.
+function showSlices(section, served) {
+  const all = served?.slices ?? [];
+  const loss = (x) => formatLoss(served.regression ? Math.sqrt(2 * x) : x);
+  section.hidden = all.length === 0;
+  syncRows(section.querySelector("table"), all, (s, i) => i, (cells, s) => {
+    const name = !s.column ? "All rows" : s.value ? `${s.column} = ${s.value}` : `${s.column} is missing`;
+    const positives = s.positives === undefined ? "–" : whole(s.positives);
+    [name, whole(s.rows), positives, loss(s.loss), loss(s.baseline_loss), s.predicted_over_observed?.toFixed(2) ?? "–", capitalize(s.verdict ?? "")]
+      .forEach((text, i) => setText(cells[i], text));
+  });
 }
 
 // showWorstSeries fills the table of the series with the largest scaled errors.

@@ -833,7 +833,7 @@ class WindowCheck(_message.Message):
     def __init__(self, rows: _Optional[int] = ..., column: _Optional[str] = ..., share: _Optional[float] = ...) -> None: ...
 
 class ServedLoss(_message.Message):
-    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "series", "metrics", "name")
+    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "series", "metrics", "name", "slices")
     LOSS_FIELD_NUMBER: _ClassVar[int]
     BASELINE_LOSS_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -846,6 +846,7 @@ class ServedLoss(_message.Message):
     SERIES_FIELD_NUMBER: _ClassVar[int]
     METRICS_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    SLICES_FIELD_NUMBER: _ClassVar[int]
     loss: float
     baseline_loss: float
     rows: int
@@ -858,7 +859,32 @@ class ServedLoss(_message.Message):
     series: SeriesErrors
     metrics: TaskMetrics
     name: str
-    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., series: _Optional[_Union[SeriesErrors, _Mapping]] = ..., metrics: _Optional[_Union[TaskMetrics, _Mapping]] = ..., name: _Optional[str] = ...) -> None: ...
+    slices: _containers.RepeatedCompositeFieldContainer[Slice]
+    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., series: _Optional[_Union[SeriesErrors, _Mapping]] = ..., metrics: _Optional[_Union[TaskMetrics, _Mapping]] = ..., name: _Optional[str] = ..., slices: _Optional[_Iterable[_Union[Slice, _Mapping]]] = ...) -> None: ...
+
+class Slice(_message.Message):
+    __slots__ = ("column", "value", "rows", "loss", "baseline_loss", "positives", "mean_prediction", "mean_label", "predicted_over_observed", "verdict")
+    COLUMN_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    LOSS_FIELD_NUMBER: _ClassVar[int]
+    BASELINE_LOSS_FIELD_NUMBER: _ClassVar[int]
+    POSITIVES_FIELD_NUMBER: _ClassVar[int]
+    MEAN_PREDICTION_FIELD_NUMBER: _ClassVar[int]
+    MEAN_LABEL_FIELD_NUMBER: _ClassVar[int]
+    PREDICTED_OVER_OBSERVED_FIELD_NUMBER: _ClassVar[int]
+    VERDICT_FIELD_NUMBER: _ClassVar[int]
+    column: str
+    value: str
+    rows: int
+    loss: float
+    baseline_loss: float
+    positives: int
+    mean_prediction: float
+    mean_label: float
+    predicted_over_observed: float
+    verdict: str
+    def __init__(self, column: _Optional[str] = ..., value: _Optional[str] = ..., rows: _Optional[int] = ..., loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., positives: _Optional[int] = ..., mean_prediction: _Optional[float] = ..., mean_label: _Optional[float] = ..., predicted_over_observed: _Optional[float] = ..., verdict: _Optional[str] = ...) -> None: ...
 
 class TaskMetrics(_message.Message):
     __slots__ = ("baseline", "values")

@@ -1,0 +1,186 @@
+package gate
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file keeps a contender from taking over while it is worse on a large slice, and rolls the line back if it becomes so.
+// docs/design/gate.md has the reasons for the constants.
+
+// CheckSlices names the evidence from a slice.
+const CheckSlices = "slices"
+
+const (
+	sliceLimit     = 5    // nats of lead that settle a slice for or against a contender
+	sliceErrors    = 3    // standard errors that do so too, after leastEvents events
+	sliceRowLimit  = 10   // the most that one row counts, in nats
+	mostSliceLead  = 8    // upper bound on a lead, so that a good past does not hide a bad present
+	mostSliceDebt  = 50   // upper bound on a deficit, so that a repaired contender recovers
+	sliceRollback  = 25   // the least deficit on a slice, in nats, that rolls the line back
+	patienceEvents = 5000 // number of events in all rows after which any lead settles a slice
+)
+
+// newestVersions is the name under which the job's newest versions are compared with the anchor.
+const newestVersions = "the newest versions"
+
+// sliceLead is a contender's lead over the champion on one slice, in nats. Each row adds a slack, so an equal contender gains.
+type sliceLead struct {
+	Sum    float64 `json:"sum,omitempty"`
+	Square float64 `json:"square,omitempty"`
+	Rows   int64   `json:"rows,omitempty"`
+	Events int64   `json:"events,omitempty"` // number of rows with a minority label
+	Loss   float64 `json:"loss,omitempty"`   // the champion's mean loss
+}
+
+// verdict returns 1 if the contender is shown to be no worse than the champion, -1 if it is clearly worse, and otherwise 0.
+func (d sliceLead) verdict() int {
+	bound := float64(sliceLimit)
+	if d.Events >= leastEvents {
+		bound = min(bound, sliceErrors*math.Sqrt(d.Square))
+	}
+	switch {
+	case d.Sum >= bound:
+		return 1
+	case d.Sum <= -bound:
+		return -1
+	}
+	return 0
+}
+
+// comparedRow describes a row for the comparisons on its slices.
+type comparedRow struct {
+	slices []*slice // the result of sliceState.countRow
+	event  bool     // the row has a minority label
+}
+
+// addLead adds the losses of a contender and of the champion to one of the row's slices, and returns the row's lead. The slice of all
+// rows must come first. The slack is at least that of half the mean loss, so that a slice with hardly any loss blocks nothing.
+func (r *comparedRow) addLead(x *slice, name string, own, champion float64) float64 {
+	if x.Leads == nil {
+		x.Leads = map[string]sliceLead{}
+	}
+	d := x.Leads[name]
+	d.Rows++
+	d.Loss += (champion - d.Loss) / float64(d.Rows)
+	if r.event {
+		d.Events++
+	}
+	lead := champion - own + slackShare*max(d.Loss, r.slices[0].Leads[name].Loss/2)
+	lead = min(max(lead, -sliceRowLimit), sliceRowLimit)
+	d.Sum, d.Square = min(max(d.Sum+lead, -mostSliceDebt), mostSliceLead), d.Square+lead*lead
+	x.Leads[name] = d
+	return lead
+}
+
+// forget drops a contender's comparisons.
+func (s *sliceState) forget(name string) {
+	s.each(func(_ int, x *slice) { delete(x.Leads, name) })
+}
+
+// restartLine restarts the comparison of the newest versions with the anchor.
+func (s *sliceState) restartLine() {
+	s.forget(newestVersions)
+	s.each(func(_ int, x *slice) { x.Trail = Margin{} })
+}
+
+// dropCredit makes the newest versions show anew that they are no worse than the anchor. Their deficits stay.
+func (s *sliceState) dropCredit() {
+	s.each(func(_ int, x *slice) {
+		if d, ok := x.Leads[newestVersions]; ok {
+			x.Leads[newestVersions] = sliceLead{Sum: min(0, d.Sum)}
+		}
+	})
+}
+
+// blocks reports whether a slice keeps a contender waiting.
+func (s *sliceState) blocks(x *slice, name string) bool {
+	d := x.Leads[name]
+	return s.isLarge(x) && d.verdict() <= 0 && (d.Sum < 0 || s.All.Leads[name].Events < patienceEvents)
+}
+
+// obstacle returns the slice on which a contender has the lowest lead among those that block it, and the index of its column. It
+// returns nil if there is none.
+func (s *sliceState) obstacle(name string) (worst *slice, column int) {
+	s.each(func(c int, x *slice) {
+		if s.blocks(x, name) && (worst == nil || x.Leads[name].Sum < worst.Leads[name].Sum) {
+			worst, column = x, c
+		}
+	})
+	return worst, column
+}
+
+// clears reports whether a contender is shown to be no worse on every large slice.
+func (s *sliceState) clears(name string) bool {
+	x, _ := s.obstacle(name)
+	return x == nil
+}
+
+// isWorse reports whether a contender is clearly worse on a large slice.
+func (s *sliceState) isWorse(name string) (worse bool) {
+	s.each(func(_ int, x *slice) { worse = worse || (s.isLarge(x) && x.Leads[name].verdict() < 0) })
+	return worse
+}
+
+// newestMustClearSlices reports whether the slices decide if the newest versions may replace the serving anchor. After an ordinary
+// rollback they do not, because the two are versions of one job.
+func (s *LineState) newestMustClearSlices() bool {
+	return s.Serves == byKept && (s.Outside || s.Slices.RolledBack)
+}
+
+// isBlockedBySlices reports whether a predictor may not take over because of a slice.
+func (s *LineState) isBlockedBySlices(who int) bool {
+	return who == byNewest && s.newestMustClearSlices() && !s.Slices.clears(newestVersions)
+}
+
+// compareLineOnSlices adds a row's losses of the newest versions and of the anchor, in nats. It rolls the line back if the
+// newest versions are proven worse on one of the row's slices.
+func (l *Line) compareLineOnSlices(row *comparedRow, newest, anchor float64, live bool) {
+	s := &l.s
+	for i, x := range row.slices {
+		lead := row.addLead(x, newestVersions, newest, anchor)
+		if x.Trail.Add(lead); x.Trail.Sum >= 0 || s.Serves != byNewest {
+			x.Trail = Margin{}
+		}
+		deficit := x.Trail.Least - x.Trail.Sum
+		if deficit < sliceRollback || x.Trail.Proven(l.leastLimit) >= 0 || !s.Slices.isLarge(x) || !l.canReturnToAnchor() {
+			continue
+		}
+		l.takeOver(byKept, l.sliceRollbackEvidence(x, i-1, deficit), live)
+		s.Slices.RolledBack, x.Leads[newestVersions] = true, sliceLead{}
+	}
+}
+
+// canReturnToAnchor reports whether the anchor is fit to serve: it beats the baseline on the newest rows, and no veto bars it.
+func (l *Line) canReturnToAnchor() bool {
+	m := l.s.Figures.Kept.means()
+	return !l.s.ByHand && !l.s.isVetoedByDelayedLoss(byKept) && m.Newest <= m.Constant
+}
+
+func (l *Line) sliceRollbackEvidence(x *slice, column int, deficit float64) tidemill.Check {
+	return tidemill.Check{
+		Name: CheckSlices, Status: Passed, Values: map[string]float64{"nats": deficit, "share": l.s.Slices.share(x)},
+		Detail: fmt.Sprintf("the newest versions did worse than %s on %s, by a total of %.1f nats. That version serves until they catch up there",
+			l.predictorDisplayName(byKept), l.describeSlice(x, column), deficit),
+	}
+}
+
+// describeSlice describes a slice without its value.
+func (l *Line) describeSlice(x *slice, column int) string {
+	return fmt.Sprintf("a slice of column %s with %.0f %% of the rows", l.cfg.Gate.Slices[column], 100*l.s.Slices.share(x))
+}
+
+// describeObstacle describes the slice that keeps a contender waiting, or returns "".
+func (l *Line) describeObstacle(name string) string {
+	x, column := l.s.Slices.obstacle(name)
+	if x == nil {
+		return ""
+	}
+	what := "it waits for more rows of "
+	if x.Leads[name].verdict() < 0 {
+		what = "it is worse on "
+	}
+	return what + l.describeSlice(x, column) + ", which `tidemill job " + l.cfg.Model + "` names"
+}
