@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"encoding/json"
 	"math"
 	"math/rand/v2"
 	"reflect"
@@ -18,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/judge/gate"
@@ -53,11 +55,14 @@ func turned(t *testing.T, steps int64) *snapshot.VersionFiles {
 }
 
 // version stores version n, whose weights are rotated by view steps.
-func (s *lateStream) version(n, view int64, ready tidemill.Cut) {
+func (s *lateStream) version(n, view int64, ready tidemill.Cut, changes ...func(*snapshot.VersionFiles)) {
 	f := turned(s.t, view)
 	v := &f.Version
 	v.Number, v.Cut, v.Ready, v.Examples, v.Created, v.Baseline = n, s.cut.Clone(), ready, s.cut.Rows(), time.Now().UTC(), []float32{0.5}
 	v.Watermark = math.MaxInt64 / 2 // simulates a watermark that a row with a wrong time has advanced
+	for _, change := range changes {
+		change(f)
+	}
 	f.Spec.Gate.Prove, f.Spec.Label.Delay, f.Spec.Time.Column = tidemill.ProveLine, s.delay, "count"
 	must(s.t, snapshot.WriteVersion(s.t.Context(), s.b, f))
 }
@@ -229,6 +234,51 @@ func TestBacklogAtTheLabelDelay(t *testing.T) {
 				if d, err := registry.ReadDecision(t.Context(), s.b, "m", steps); err != nil || strings.Contains(d.Reason, "at the label delay") == c.serves {
 					t.Errorf("the last version is %s: %s, %v", d.Decision, d.Reason, err)
 				}
+			})
+		})
+	}
+}
+
+// A rival follows labels that swing once per label delay. It is better on the next rows, worse one delay later, and does not take over.
+// It does once the labels stay. The judge restarts meanwhile.
+func TestRivalIsComparedAtTheLabelDelay(t *testing.T) {
+	for name, delay := range lateDelays {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &lateStream{newWorld(t, 1, mem.Config{}), delay, make(tidemill.Cut, 1)}
+				s.trainsLine(tidemill.JobRunning, 0)
+				job, err := json.Marshal(&tidemill.Assignment{Job: "r", Lineage: "1", State: tidemill.JobRunning, Spec: predicttest.Spec("r"), RivalOf: "m"})
+				must(t, err)
+				_, err = s.records.Create(t.Context(), wire.JobPrefix+"r", job)
+				must(t, err)
+				j, stop := s.judges("a", nil)
+				defer func() { stop() }()
+
+				var last int64
+				for n := int64(1); n <= 40; n++ {
+					s.version(n, 0, s.cut.Clone())
+					s.version(n, last, s.cut.Clone(), func(f *snapshot.VersionFiles) { f.Version.Model, f.Version.Job, f.Spec.Model = "r", "r", "r" })
+					if n%10 == 0 {
+						stop()
+						j, stop = s.judges("a", nil)
+					}
+					retry.Sleep(t.Context(), 15*time.Second)
+					if last = 1; n <= 4*lateSteps && (n-1)/lateSteps%2 == 0 {
+						last = -1
+					}
+					s.step(last)
+					retry.Sleep(t.Context(), 5*time.Second)
+
+					all, err := j.Versions(t.Context(), "m", false)
+					must(t, err)
+					if slices.ContainsFunc(all, func(v VersionStatus) bool { return v.CopyOf != 0 }) {
+						if n <= 4*lateSteps {
+							t.Errorf("the rival has taken over in step %d", n)
+						}
+						return
+					}
+				}
+				t.Error("the rival has not taken over")
 			})
 		})
 	}

@@ -465,7 +465,7 @@ func (s script) run(t *rapid.T, events []Event) ([]Outcome, []Want, []Standing) 
 	return out, b.Wants(), b.Standings()
 }
 
-func slice(r Rows, from, to int) Rows {
+func sliceRows(r Rows, from, to int) Rows {
 	c := Rows{Partition: r.Partition, Range: tidemill.Range{First: r.Range.First + int64(from), Next: r.Range.First + int64(to)}, Losses: map[int64][]float32{}}
 	c.Prior = r.Prior[from:to]
 	if r.Weights != nil {
@@ -492,7 +492,7 @@ func TestChoppingMakesNoDifference(t *testing.T) {
 			}
 			for from := 0; from < len(r.Prior); {
 				to := min(len(r.Prior), from+rapid.IntRange(1, 90).Draw(t, "chop"))
-				chopped = append(chopped, slice(r, from, to))
+				chopped = append(chopped, sliceRows(r, from, to))
 				from = to
 			}
 		}

@@ -145,12 +145,25 @@ func (l *Line) compareLineOnSlices(row *comparedRow, newest, anchor float64, liv
 			x.Trail = Margin{}
 		}
 		deficit := x.Trail.Least - x.Trail.Sum
-		if deficit < sliceRollback || x.Trail.Proven(l.leastLimit) >= 0 || !s.Slices.isLarge(x) || !l.canReturnToAnchor() {
+		if !l.provesHarm(&x.Trail, deficit) || !s.Slices.isLarge(x) || !l.canReturnToAnchor() {
 			continue
 		}
 		l.takeOver(byKept, l.sliceRollbackEvidence(x, i-1, deficit), live)
 		s.Slices.RolledBack, x.Leads[newestVersions] = true, sliceLead{}
+		s.Slices.Rollbacks++
 	}
+}
+
+// provesHarm reports whether the newest versions' deficit on a slice is enough for a rollback. Each rollback needs more than the one
+// before. The nats of a regression are no odds if a slice's labels vary more than the others, so they need a stricter bound.
+func (l *Line) provesHarm(trail *Margin, deficit float64) bool {
+	if deficit < min(mostLimit, sliceRollback*float64(1+l.s.Slices.Rollbacks)) {
+		return false
+	}
+	if l.logs {
+		return deficit >= sliceErrors*math.Sqrt(trail.Square)
+	}
+	return trail.Proven(l.leastLimit) < 0
 }
 
 // canReturnToAnchor reports whether the anchor is fit to serve: it beats the baseline on the newest rows, and no veto bars it.

@@ -25,6 +25,7 @@ type sliceState struct {
 	Columns [][]slice `json:"columns,omitempty"` // the most frequent values of each column
 	// RolledBack is true while the anchor serves because the newest versions fell behind it on a slice.
 	RolledBack bool `json:"rolled_back,omitempty"`
+	Rollbacks  int  `json:"rollbacks,omitempty"` // number of such rollbacks so far
 }
 
 // A slice is the set of rows that have one value in a column.

@@ -68,6 +68,7 @@ const (
 	versionSpread    = 0.1  // standard deviation of each version's error in each slice, and of its error in each row
 	emptyLogOdds     = -8   // the models' log-odds in a slice without positives, to which a rival adds 1
 	soundVersions    = 5    // number of versions before a line is ruined
+	rareRate         = 0.01 // a case with fewer positives has long runs, and gets a quarter of them
 	rowsPerGateEvent = 500
 )
 
@@ -87,6 +88,9 @@ func RunSliceCases(ctx context.Context, spec tidemill.GateSpec, runs int, seed u
 }
 
 func (c *sliceCase) repeat(ctx context.Context, spec tidemill.GateSpec, runs int, seed uint64) (SliceResult, error) {
+	if c.rate < rareRate {
+		runs = max(1, runs/4)
+	}
 	r := SliceResult{Case: c.name, Runs: runs, Rows: int(slicePositives / c.rate)}
 	var switches [2][]int
 	for run := range runs {

@@ -12,7 +12,7 @@ import (
 func TestSliceCases(t *testing.T) {
 	for _, c := range sliceCases() {
 		t.Run(c.name, func(t *testing.T) {
-			if c.rate < 0.01 {
+			if c.rate < rareRate {
 				testrun.SkipUnlessSlow(t, "a run has over a million rows")
 			}
 			results, err := RunSliceCases(t.Context(), tidemill.GateSpec{}, 4, 7, c.name)

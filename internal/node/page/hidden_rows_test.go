@@ -15,6 +15,7 @@ func TestValuesOfRowsNeedTheRightToTheirTopic(t *testing.T) {
 		j := &c.jobs[0]
 		j.Topic, j.Reason = "views", `"person-7" is not a number`
 		j.Served.Series = &tidemill.SeriesErrors{Worst: []tidemill.SeriesError{{Key: "person-7"}}}
+		j.Served.Slices = []tidemill.Slice{{Column: "user", Value: "person-7"}}
 		j.Problems = []wire.Problem{{Kind: wire.ProblemPaused, What: j.Reason}, {Kind: wire.ProblemBehind, What: "rows have waited"}}
 		p := New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights {
 			return ViewerRights{Jobs: true, Rows: func(name string) bool { return name == topic }}
