@@ -54,6 +54,9 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 				delay := s.Label.Delay
 				s.Label, s.Features, s.Ignore, s.Choice = was.Label, was.Features, nil, was.Choice
 				s.Architecture, s.Optimizer = was.Architecture, was.Optimizer
+				if j.fewVersions && s.Gate.Slices == nil && doc.Spec.Gate.Mode != tidemill.GateOff {
+					s.Gate.Slices = was.Gate.Slices
+				}
 				j.addClassesFromJobFile(s)
 				s.Label.Delay = delay
 				if l := &j.writtenLabel; definesPositives(l) { // the warm start's plan compares them with the origin's

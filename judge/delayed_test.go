@@ -239,8 +239,8 @@ func TestBacklogAtTheLabelDelay(t *testing.T) {
 	}
 }
 
-// A rival follows labels that swing once per label delay. It is better on the next rows, worse one delay later, and does not take over.
-// It does once the labels stay. The judge restarts meanwhile.
+// A rival follows labels that swing once per label delay. One delay later it is worse than a model that stays in the middle.
+// It takes over only a delay after the labels have settled. The judge restarts meanwhile.
 func TestRivalIsComparedAtTheLabelDelay(t *testing.T) {
 	for name, delay := range lateDelays {
 		t.Run(name, func(t *testing.T) {
@@ -254,8 +254,9 @@ func TestRivalIsComparedAtTheLabelDelay(t *testing.T) {
 				j, stop := s.judges("a", nil)
 				defer func() { stop() }()
 
+				const swinging = 4 * lateSteps
 				var last int64
-				for n := int64(1); n <= 40; n++ {
+				for n := int64(1); n <= 2*swinging; n++ {
 					s.version(n, 0, s.cut.Clone())
 					s.version(n, last, s.cut.Clone(), func(f *snapshot.VersionFiles) { f.Version.Model, f.Version.Job, f.Spec.Model = "r", "r", "r" })
 					if n%10 == 0 {
@@ -263,16 +264,23 @@ func TestRivalIsComparedAtTheLabelDelay(t *testing.T) {
 						j, stop = s.judges("a", nil)
 					}
 					retry.Sleep(t.Context(), 15*time.Second)
-					if last = 1; n <= 4*lateSteps && (n-1)/lateSteps%2 == 0 {
-						last = -1
+					if last = 2; n <= swinging {
+						last = (n-1)/lateSteps%2*2 - 1
 					}
 					s.step(last)
 					retry.Sleep(t.Context(), 5*time.Second)
 
+					if n == swinging {
+						both, err := j.Contenders(t.Context(), "m")
+						must(t, err)
+						if own, rival := both[0].Recent.Loss, both[1].Recent.Loss; rival < 1.2*own {
+							t.Errorf("the rival has the loss %g, and the model %g", rival, own)
+						}
+					}
 					all, err := j.Versions(t.Context(), "m", false)
 					must(t, err)
 					if slices.ContainsFunc(all, func(v VersionStatus) bool { return v.CopyOf != 0 }) {
-						if n <= 4*lateSteps {
+						if n < swinging+lateSteps {
 							t.Errorf("the rival has taken over in step %d", n)
 						}
 						return

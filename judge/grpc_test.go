@@ -125,6 +125,7 @@ func TestRemote(t *testing.T) {
 	}
 	k.story.Ready, k.versions[0].Ready, k.story.Baseline, k.versions[0].Baseline = nil, nil, nil, nil
 	k.story.Served.Series, k.versions[0].Served.Series = nil, nil // the keys of series are data, which these RPCs must not reveal
+	k.story.Served.Slices, k.versions[0].Served.Slices = nil, nil // so are the values of slices
 	filled(t, &k.champion)
 	for _, c := range []*tidemill.Champion{&k.champion, k.story.Champion} {
 		c.Fence, c.Since = 0, 0 // only fence records have these fields, and fences are never sent

@@ -340,7 +340,11 @@ func (l *Line) judgeOnWholeBacklog() {
 	if s.ByHand || s.Serves == byNewest || s.isVetoedByDelayedLoss(byNewest) || l.isBlockedByMissingColumns(byNewest) || s.Judged < l.minScoredRowsToServe() || l.open == nil {
 		return
 	}
-	if s.newestMustClearSlices() && s.Slices.isWorse(newestVersions) { // no further rows may come, so an undecided slice does not block
+	switch {
+	case s.newestMustClearSlices() && s.Slices.isWorse(newestVersions):
+		return
+	case s.isBlockedBySlices(byNewest) && s.Lost[byNewest].Owed() >= l.excessLossForTakeover(byNewest):
+		l.takeOver(byNewest, l.takeoverEvidence(byNewest), false) // no further rows may come to settle the slices
 		return
 	}
 	p, lead, without := s.Parts, min(s.Whole[byConstant], s.Whole[s.Serves]), false

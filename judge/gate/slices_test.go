@@ -107,6 +107,21 @@ func TestNewJobThatRuinsASliceWaits(t *testing.T) {
 	}
 }
 
+// At the end of a backlog, only a slice on which the job is clearly worse keeps its last version from serving.
+func TestUndecidedSliceDoesNotHoldABacklog(t *testing.T) {
+	for newest, want := range map[lossBySlice]int64{{0.4, 0.9}: 1, better: 3} {
+		l := newSlicedLine(t, Config{Champion: Serving{Version: 1, Cut: tidemill.Cut{0}}}, nil)
+		l.SetAnchorOutside(true)
+		l.step(Offer{Version: 2, Cut: tidemill.Cut{0}, Mechanics: fine})
+		if l.rows(150, newest, usual, usual); l.Champion().Version != 1 {
+			t.Errorf("with the losses %v, the job has not waited", newest)
+		}
+		if offered(t, l.Line, 3); l.Champion().Version != want {
+			t.Errorf("with the losses %v, version %d serves", newest, l.Champion().Version)
+		}
+	}
+}
+
 // A line that gains on all rows and ruins a slice is rolled back, also across a restart. It returns once it is repaired, or on request.
 func TestLineIsRolledBackForASlice(t *testing.T) {
 	l := newSlicedLine(t, Config{}, nil)

@@ -141,7 +141,7 @@ func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanatio
 				q.Console.Notef("the serving node cannot read recent rows of the topic, so contributions compare with its first rows")
 			}
 			if err == nil {
-				err = forEachExplanation(e, part, past, each)
+				err = forEachExplanation(e, part, past, q.signature.Time, each)
 			} else {
 				err = q.explainRefusal(ctx, err)
 			}
@@ -201,13 +201,13 @@ func rowScoreContributions(e *oipclient.ExplainedPredictions, i int) (all []Cont
 }
 
 // forEachExplanation calls the function each once per row of a chunk, with the row's explanation. It then releases e.
-func forEachExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, past bool, each func(*Explanation) error) error {
+func forEachExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, past bool, timeColumn string, each func(*Explanation) error) error {
 	defer e.Made.Release()
 	if err := checkPredictionCount(e.PredictionResponse, c); err != nil {
 		return err
 	}
 	for i := range int(c.Rows.NumRows()) {
-		if err := each(explainRow(e, c, i, past)); err != nil {
+		if err := each(explainRow(e, c, i, past, timeColumn)); err != nil {
 			return err
 		}
 	}
@@ -215,7 +215,7 @@ func forEachExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, past bo
 }
 
 // explainRow returns the explanation of row i of a chunk.
-func explainRow(e *oipclient.ExplainedPredictions, c file.Chunk, i int, past bool) *Explanation {
+func explainRow(e *oipclient.ExplainedPredictions, c file.Chunk, i int, past bool, timeColumn string) *Explanation {
 	out := Explanation{Row: c.First + int64(i), Version: e.Version, Columns: rows.AppendJSON(nil, e.Made, i), Stale: e.Stale, Prediction: predictionAsJSON(e.PredictionResponse, i)}
 	out.Past = past
 	if !e.MemoryThrough.IsZero() {
@@ -233,6 +233,6 @@ func explainRow(e *oipclient.ExplainedPredictions, c file.Chunk, i int, past boo
 	if e.Words != nil {
 		out.Words = e.Words[i]
 	}
-	out.Summary = summarizeExplanation(e, c, i)
+	out.Summary = summarizeExplanation(e, c, i, timeColumn)
 	return &out
 }

@@ -33,8 +33,8 @@ type ScoreContribution struct {
 	Contribution  float64
 }
 
-// summarizeExplanation returns the summary of row i of a chunk.
-func summarizeExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, i int) ExplanationSummary {
+// summarizeExplanation returns the summary of row i of a chunk. timeColumn names the model's optional event time, if it has one.
+func summarizeExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, i int, timeColumn string) ExplanationSummary {
 	best := likeliestClassIndex(e, i)
 	s := ExplanationSummary{Prediction: formatPrediction(e.PredictionResponse, i), Probability: e.Predictions[i*e.Outputs+best], Words: wordContributions(e, i)}
 	for k, col := range e.Made.Columns() {
@@ -51,9 +51,11 @@ func summarizeExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, i int
 		return v.(float64)
 	}
 	for _, one := range all {
-		// The value defaults to "now": a column that is neither computed nor in the input is a time that the serving
-		// node filled in.
-		t := ScoreContribution{Column: one.Column, Value: "now", Contribution: number(one.Value)}
+		// The serving node has filled in a column that is neither computed nor in the input.
+		t := ScoreContribution{Column: one.Column, Value: "as served", Contribution: number(one.Value)}
+		if one.Column == timeColumn {
+			t.Value = "now"
+		}
 		for _, batch := range []arrow.RecordBatch{e.Made, c.Rows} {
 			if has := batch.Schema().FieldIndices(one.Column); len(has) > 0 {
 				t.Value = display.Value(batch.Column(has[0]), i)

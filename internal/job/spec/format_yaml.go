@@ -240,7 +240,7 @@ func flattenSettings(path []string, v reflect.Value) []Setting {
 	if v.IsZero() {
 		return nil
 	}
-	if v.Type() == typeAnomalies || v.Type() == typeRecommend {
+	if v.Type() == typeAnomalies || v.Type() == typeRecommend || v.Type() == reflect.TypeFor[*string]() {
 		v = v.Elem()
 	}
 	whole := []reflect.Type{typeInterval, typeBudget, typeDelay, typeOptimizer, typeDuration, typeSpan, typeHalfLife}

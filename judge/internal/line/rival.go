@@ -133,9 +133,6 @@ func (p *Driver) openRivalVersion(ctx context.Context, rv *rival, version int64)
 
 func (p *Driver) loadNextRivalVersion(ctx context.Context, rv *rival) error {
 	rv.from = nil
-	if err := p.readMarksOfRival(ctx, rv); err != nil {
-		return err
-	}
 	s, err := p.openRivalVersion(ctx, rv, rv.next)
 	if s == nil {
 		return err
@@ -144,12 +141,12 @@ func (p *Driver) loadNextRivalVersion(ctx context.Context, rv *rival) error {
 		rv.scorer.Model().Close()
 	}
 	rv.scorer, rv.copied, p.quality.stale = s, false, true
-	return nil
+	return p.readMarksOfRival(ctx, rv)
 }
 
 // readMarksOfRival sets rv.marks from the gate state that is stored with the rival's next version. If that is lost, the last ones stay.
 func (p *Driver) readMarksOfRival(ctx context.Context, rv *rival) error {
-	if gate.Lag(p.cfg.Gate.Delay) == 0 {
+	if delay := p.cfg.Gate.Delay; gate.Lag(delay) == 0 || rv.scorer.Model().Spec().Label.Delay != delay {
 		return nil
 	}
 	d, err := registry.ReadDecision(ctx, p.cfg.Records.Bucket, rv.name, rv.next)

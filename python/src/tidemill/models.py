@@ -140,6 +140,9 @@ class ServedLoss:
 
     For a job that recommends, on a sample of the rows: `hit_rate_at_10`, `ndcg_at_10`, `catalogue_coverage` and, if the
     sample has such rows, `hit_rate_at_10_without_history`."""
+    slices: tuple[Mapping[str, Any], ...] = field(default=(), kw_only=True, hash=False)
+    """For a job with `gate.slices`: the figures of all rows, and then of each large slice, with the keys of the JSON output,
+    such as `column`, `value` and `predicted_over_observed`. Only a job's status and the result of `learn` have them."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any] | None) -> ServedLoss | None:
@@ -158,6 +161,7 @@ class ServedLoss:
             name=o.get("name", ""),
             series=SeriesErrors.of(o.get("series")),
             metrics=metrics_of(o),
+            slices=tuple(o.get("slices", ())),
         )
 
     @property

@@ -131,7 +131,7 @@ func TestLabelJoinImpliesTheDelay(t *testing.T) {
 		{text: "CREATE MODEL e AS SELECT amount, label FROM renamed", want: twoDays, column: "paid"},
 		{text: "CREATE MODEL f WITH (label.delay = '500 rows') AS SELECT amount, label FROM timeless", want: tidemill.Delay{Rows: 500}},
 		{text: "CREATE MODEL g AS SELECT id, " + label, rivalOf: "c", want: tidemill.Delay{Time: time.Hour}, column: "ts", note: "that of model c"},
-		{text: "CREATE MODEL h WITH (label.delay = '5 rows') AS SELECT id, " + label, rivalOf: "c", want: tidemill.Delay{Rows: 5}},
+		{text: "CREATE MODEL h WITH (label.delay = '5 rows') AS SELECT id, " + label, rivalOf: "b", want: tidemill.Delay{Rows: 5}},
 	} {
 		st := submit(c.text, c.rivalOf)
 		if !strings.Contains(strings.Join(st.Notes, "\n"), c.note) {
@@ -149,6 +149,10 @@ func TestLabelJoinImpliesTheDelay(t *testing.T) {
 				submit(strings.Replace(text, "model: "+job, "model: "+job+"2", 1), "")
 			}
 		}
+	}
+	_, err = s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: []byte("CREATE MODEL i WITH (label.delay = 0) AS SELECT id, " + label), File: "job", RivalOf: "c"})
+	if err == nil || !strings.Contains(err.Error(), "a rival is compared at that delay") {
+		t.Errorf("a rival without its model's delay gets %v", err)
 	}
 }
 
