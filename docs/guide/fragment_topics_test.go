@@ -50,7 +50,7 @@ func sampleRow(i int) map[string]any {
 		"country": []string{"us", "de", "fr"}[i%3], "plan": i % 3,
 		"fraud": i % 5 / 4, "clicked": i % 3 / 2, "sold": 20 + i%28 + i%11, "load": 0.5 + float64(i%28), "delivered": 1700000000 + i%40,
 		"store": key(2), "product": fmt.Sprint("p", i/2%2), "meter": key(4), "card": key(7), "user": key(11), "item": key(13),
-		"song": key(13), "category": key(3), "device": key(2), "hour": i % 24, "event_id": key(sampleRows), "picture": picture,
+		"song": key(13), "category": key(3), "device": key(2), "hour": i % 24, "position": 1 + i%4, "event_id": key(sampleRows), "picture": picture,
 	}
 }
 

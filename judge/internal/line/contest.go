@@ -76,18 +76,15 @@ func (p *Driver) scoreContenders(ctx context.Context, in *scoringInputs, own *pr
 		return nil
 	}
 
-	e.Contest = &gate.Contest{Prior: e.Prior, Kept: e.Kept}
+	e.Contest = &gate.Contest{Prior: e.Prior, Kept: kept}
 	if e.Contest.Newest, err = p.contestLosses(ctx, c, &job); err != nil {
 		return err
 	}
 	if c.groups != nil {
 		e.Contest.Prior = p.baselineLossesWithOffsets(p.offsets.of(contender{}), p.rows.Baseline, c.groups, c.labels, c.weights)
 	}
-	if anchor >= 0 {
-		e.Contest.Kept = kept
-		if c.groups == nil && others[anchor].key.job != "" { // the served loss of a rival is that at the label delay too
-			e.Kept = withLateLosses(e.Kept, kept)
-		}
+	if anchor >= 0 && c.groups == nil && others[anchor].key.job != "" { // the served loss of a rival is that at the label delay too
+		e.Kept = withLateLosses(e.Kept, kept)
 	}
 	return nil
 }
@@ -125,7 +122,8 @@ func (p *Driver) otherEntrants(in *scoringInputs, e *gate.Answered) (all []entra
 		}
 	}
 	s := p.models.Scorer(p.line.Anchor().Version)
-	if s == nil || e.Kept == nil || (len(all) == 0 && !p.line.AnchorIsOutside()) {
+	isChallenged := len(all) > 0 && p.line.Frozen()
+	if s == nil || e.Kept == nil || (!isChallenged && !p.line.AnchorIsOutside()) {
 		return all, -1
 	}
 	v := s.Model().Version()
