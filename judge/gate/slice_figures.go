@@ -132,16 +132,16 @@ func (l *Line) servedSlices(w *recentMeanLosses) (out []tidemill.Slice) {
 	return out
 }
 
-// describeVerdicts names the contenders that a slice keeps waiting, or returns "".
+// describeVerdicts names the contenders that lead in all rows and that a slice keeps waiting, or returns "".
 func (l *Line) describeVerdicts(x *slice) string {
 	s := &l.s
 	var all []string
 	add := func(name string, leads bool) {
 		switch {
-		case !s.Slices.blocks(x, name):
+		case !leads || !s.Slices.blocks(x, name):
 		case x.Leads[name].verdict() < 0:
 			all = append(all, "worse with "+name)
-		case leads:
+		default:
 			all = append(all, "too few rows to judge "+name)
 		}
 	}

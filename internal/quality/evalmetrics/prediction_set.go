@@ -158,7 +158,6 @@ func (s *PredictionSet) Loss() float64 {
 // AUC when all labels are equal.
 type Result struct {
 	Rows int64 `json:"rows"`
-	tidemill.Means
 
 	// Classification metrics. ConstantLogLoss is the log loss of the constant baseline that predicts the class
 	// frequencies of these rows.
@@ -191,6 +190,8 @@ type Result struct {
 	ConstantRMSE *float64 `json:"constant_rmse,omitempty"`
 	// Quantiles is set by the caller, for a model that has them.
 	Quantiles *QuantileMetrics `json:"quantiles,omitempty"`
+
+	tidemill.Means
 }
 
 // A Threshold holds the metrics when rows with a probability of at least At are predicted as positive.
