@@ -240,7 +240,7 @@ func TestBacklogAtTheLabelDelay(t *testing.T) {
 }
 
 // A rival follows labels that swing once per label delay. One delay later it is worse than a model that stays in the middle.
-// It takes over only a delay after the labels have settled. The judge restarts meanwhile.
+// It takes over only once the labels have settled. The judge restarts meanwhile.
 func TestRivalIsComparedAtTheLabelDelay(t *testing.T) {
 	for name, delay := range lateDelays {
 		t.Run(name, func(t *testing.T) {
@@ -264,7 +264,8 @@ func TestRivalIsComparedAtTheLabelDelay(t *testing.T) {
 						j, stop = s.judges("a", nil)
 					}
 					retry.Sleep(t.Context(), 15*time.Second)
-					if last = 2; n <= swinging {
+					last = 2
+					if n <= swinging {
 						last = (n-1)/lateSteps%2*2 - 1
 					}
 					s.step(last)
@@ -280,7 +281,7 @@ func TestRivalIsComparedAtTheLabelDelay(t *testing.T) {
 					all, err := j.Versions(t.Context(), "m", false)
 					must(t, err)
 					if slices.ContainsFunc(all, func(v VersionStatus) bool { return v.CopyOf != 0 }) {
-						if n < swinging+lateSteps {
+						if n <= swinging {
 							t.Errorf("the rival has taken over in step %d", n)
 						}
 						return

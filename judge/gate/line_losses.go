@@ -247,7 +247,8 @@ func (l *Line) takeOver(next int, evidence tidemill.Check, live bool) {
 func (l *Line) advanceAnchor(gain float64, newest int64) {
 	s := &l.s
 	wasBetter := s.Saved.Owed() >= l.leastLimit
-	if s.Saved.Add(gain); s.Saved.Owed() < l.leastLimit {
+	s.Saved.Add(gain)
+	if s.Saved.Owed() < l.leastLimit {
 		return
 	}
 	if !wasBetter {

@@ -1,8 +1,8 @@
 package gate
 
 import (
-	"cmp"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/tidemill/tidemill"
@@ -110,7 +110,8 @@ func (l *Line) servedSlices(w *recentMeanLosses) (out []tidemill.Slice) {
 	s := &l.s.Slices
 	s.each(func(column int, x *slice) {
 		sums := l.periodsOf(x, w).Closed
-		if sums.add(&l.periodsOf(x, w).Open); sums.Rows == 0 || (column >= 0 && !s.isLarge(x)) {
+		sums.add(&l.periodsOf(x, w).Open)
+		if sums.Rows == 0 || (column >= 0 && !s.isLarge(x)) {
 			return
 		}
 		f := tidemill.Slice{Value: x.Value, Rows: sums.Rows, Loss: sums.Loss / sums.Weight, Baseline: sums.Baseline / sums.Weight, Means: sums.Means.Means(l.cfg.LabelOffset)}
@@ -125,9 +126,11 @@ func (l *Line) servedSlices(w *recentMeanLosses) (out []tidemill.Slice) {
 		}
 		out = append(out, f)
 	})
-	slices.SortFunc(out, func(a, b tidemill.Slice) int {
-		columns := l.cfg.Gate.Slices
-		return cmp.Or(cmp.Compare(slices.Index(columns, a.Column), slices.Index(columns, b.Column)), cmp.Compare(b.Rows, a.Rows), cmp.Compare(a.Value, b.Value))
+	sort.SliceStable(out, func(i, j int) bool {
+		if a, b := out[i].Column, out[j].Column; a != b {
+			return slices.Index(l.cfg.Gate.Slices, a) < slices.Index(l.cfg.Gate.Slices, b)
+		}
+		return out[i].Rows > out[j].Rows
 	})
 	return out
 }
@@ -139,7 +142,7 @@ func (l *Line) describeVerdicts(x *slice) string {
 	add := func(name string, leads bool) {
 		switch {
 		case !leads || !s.Slices.blocks(x, name):
-		case x.Leads[name].verdict() < 0:
+		case s.Slices.verdict(x, name) < 0:
 			all = append(all, "worse with "+name)
 		default:
 			all = append(all, "too few rows to judge "+name)

@@ -16,6 +16,7 @@ const CheckSlices = "slices"
 const (
 	sliceLimit     = 5    // nats of lead that settle a slice for or against a contender
 	sliceErrors    = 3    // standard errors that do so too, after leastEvents events
+	expectedEvents = 60   // or after the rows in which the other slices have this many
 	sliceRowLimit  = 10   // the most that one row counts, in nats
 	mostSliceLead  = 8    // upper bound on a lead, so that a good past does not hide a bad present
 	mostSliceDebt  = 50   // upper bound on a deficit, so that a repaired contender recovers
@@ -35,10 +36,11 @@ type sliceLead struct {
 	Loss   float64 `json:"loss,omitempty"`   // the champion's mean loss
 }
 
-// verdict returns 1 if the contender is shown to be no worse than the champion, -1 if it is clearly worse, and otherwise 0.
-func (d sliceLead) verdict() int {
-	bound := float64(sliceLimit)
-	if d.Events >= leastEvents {
+// verdict returns 1 if a contender is shown to be no worse than the champion on a slice, -1 if it is clearly worse, and otherwise 0.
+func (s *sliceState) verdict(x *slice, name string) int {
+	d, all, bound := x.Leads[name], s.All.Leads[name], float64(sliceLimit)
+	expected := float64(d.Rows) * float64(all.Events) / float64(max(1, all.Rows))
+	if d.Events >= leastEvents || expected >= expectedEvents {
 		bound = min(bound, sliceErrors*math.Sqrt(d.Square))
 	}
 	switch {
@@ -59,9 +61,6 @@ type comparedRow struct {
 // addLead adds the losses of a contender and of the champion to one of the row's slices, and returns the row's lead. The slice of all
 // rows must come first. The slack is at least that of half the mean loss, so that a slice with hardly any loss blocks nothing.
 func (r *comparedRow) addLead(x *slice, name string, own, champion float64) float64 {
-	if x.Leads == nil {
-		x.Leads = map[string]sliceLead{}
-	}
 	d := x.Leads[name]
 	d.Rows++
 	d.Loss += (champion - d.Loss) / float64(d.Rows)
@@ -71,7 +70,7 @@ func (r *comparedRow) addLead(x *slice, name string, own, champion float64) floa
 	lead := champion - own + slackShare*max(d.Loss, r.slices[0].Leads[name].Loss/2)
 	lead = min(max(lead, -sliceRowLimit), sliceRowLimit)
 	d.Sum, d.Square = min(max(d.Sum+lead, -mostSliceDebt), mostSliceLead), d.Square+lead*lead
-	x.Leads[name] = d
+	x.setLead(name, d)
 	return lead
 }
 
@@ -97,8 +96,7 @@ func (s *sliceState) dropCredit() {
 
 // blocks reports whether a slice keeps a contender waiting.
 func (s *sliceState) blocks(x *slice, name string) bool {
-	d := x.Leads[name]
-	return s.isLarge(x) && d.verdict() <= 0 && (d.Sum < 0 || s.All.Leads[name].Events < patienceEvents)
+	return s.isLarge(x) && s.verdict(x, name) <= 0 && (x.Leads[name].Sum < 0 || s.All.Leads[name].Events < patienceEvents)
 }
 
 // obstacle returns the slice on which a contender has the lowest lead among those that block it, and the index of its column. It
@@ -120,7 +118,7 @@ func (s *sliceState) clears(name string) bool {
 
 // isWorse reports whether a contender is clearly worse on a large slice.
 func (s *sliceState) isWorse(name string) (worse bool) {
-	s.each(func(_ int, x *slice) { worse = worse || (s.isLarge(x) && x.Leads[name].verdict() < 0) })
+	s.each(func(_ int, x *slice) { worse = worse || (s.isLarge(x) && s.verdict(x, name) < 0) })
 	return worse
 }
 
@@ -141,7 +139,8 @@ func (l *Line) compareLineOnSlices(row *comparedRow, newest, anchor float64, liv
 	s := &l.s
 	for i, x := range row.slices {
 		lead := row.addLead(x, newestVersions, newest, anchor)
-		if x.Trail.Add(lead); x.Trail.Sum >= 0 || s.Serves != byNewest {
+		x.Trail.Add(lead)
+		if x.Trail.Sum >= 0 || s.Serves != byNewest {
 			x.Trail = Margin{}
 		}
 		deficit := x.Trail.Least - x.Trail.Sum
@@ -192,7 +191,7 @@ func (l *Line) describeObstacle(name string) string {
 		return ""
 	}
 	what := "it waits for more rows of "
-	if x.Leads[name].verdict() < 0 {
+	if l.s.Slices.verdict(x, name) < 0 {
 		what = "it is worse on "
 	}
 	return what + l.describeSlice(x, column) + ", which `tidemill job " + l.cfg.Model + "` names"

@@ -1,7 +1,6 @@
 package gate
 
 import (
-	"maps"
 	"slices"
 	"strings"
 )
@@ -106,6 +105,19 @@ func (s *sliceState) clone() sliceState {
 	for c, all := range out.Columns {
 		out.Columns[c] = slices.DeleteFunc(slices.Clone(all), func(x slice) bool { return s.share(&x) < largeShare/2 })
 	}
-	out.each(func(_ int, x *slice) { x.Leads = maps.Clone(x.Leads) })
+	out.each(func(_ int, x *slice) {
+		leads := x.Leads
+		x.Leads = nil
+		for name, d := range leads {
+			x.setLead(name, d)
+		}
+	})
 	return out
+}
+
+func (x *slice) setLead(name string, d sliceLead) {
+	if x.Leads == nil {
+		x.Leads = map[string]sliceLead{}
+	}
+	x.Leads[name] = d
 }

@@ -89,7 +89,8 @@ func TestContenderThatRuinsASliceWaits(t *testing.T) {
 		if c.wins(l) || l.verdict() != "worse with "+name || !strings.Contains(why, "worse on a slice of column country with 10 %") || strings.Contains(why, "jp") {
 			t.Errorf("%s: the verdict is %q, and the reason %q", name, l.verdict(), why)
 		}
-		if l.rows(6000, usual, usual, lossBySlice{0.4, 0.4}); !c.wins(l) {
+		l.rows(6000, usual, usual, lossBySlice{0.4, 0.4})
+		if !c.wins(l) {
 			t.Errorf("%s does not take over after its repair", name)
 		}
 	}
@@ -101,7 +102,8 @@ func TestNewJobThatRuinsASliceWaits(t *testing.T) {
 		l := newSlicedLine(t, Config{Champion: Serving{Version: 1, Cut: tidemill.Cut{0}}}, nil)
 		l.SetAnchorOutside(true)
 		offered(t, l.Line, 2)
-		if l.rows(3000, newest, usual, usual); l.Champion().Version != want {
+		l.rows(3000, newest, usual, usual)
+		if l.Champion().Version != want {
 			t.Errorf("with the losses %v, version %d serves: %s", newest, l.Champion().Version, l.notServingReason())
 		}
 	}
@@ -113,10 +115,12 @@ func TestUndecidedSliceDoesNotHoldABacklog(t *testing.T) {
 		l := newSlicedLine(t, Config{Champion: Serving{Version: 1, Cut: tidemill.Cut{0}}}, nil)
 		l.SetAnchorOutside(true)
 		l.step(Offer{Version: 2, Cut: tidemill.Cut{0}, Mechanics: fine})
-		if l.rows(150, newest, usual, usual); l.Champion().Version != 1 {
+		l.rows(150, newest, usual, usual)
+		if l.Champion().Version != 1 {
 			t.Errorf("with the losses %v, the job has not waited", newest)
 		}
-		if offered(t, l.Line, 3); l.Champion().Version != want {
+		offered(t, l.Line, 3)
+		if l.Champion().Version != want {
 			t.Errorf("with the losses %v, version %d serves", newest, l.Champion().Version)
 		}
 	}
@@ -144,18 +148,21 @@ func TestLineIsRolledBackForASlice(t *testing.T) {
 			t.Fatal(err)
 		}
 		l := newSlicedLine(t, Config{Champion: Serving{Version: 1, Cut: tidemill.Cut{0}}}, &stored)
-		if l.rows(3000, ruined, usual, usual); l.Champion().Version != 1 {
+		l.rows(3000, ruined, usual, usual)
+		if l.Champion().Version != 1 {
 			t.Fatal("the restart has ended the rollback")
 		}
 		return l
 	}
 	l = restart()
-	if l.rows(6000, lossBySlice{0.4, 0.4}, usual, usual); l.Champion().Version != 2 {
+	l.rows(6000, lossBySlice{0.4, 0.4}, usual, usual)
+	if l.Champion().Version != 2 {
 		t.Errorf("the repaired line does not return: %s", l.notServingReason())
 	}
 	l = restart()
 	l.step(Release{By: "ann", Why: "intended"})
-	if l.rows(6000, ruined, ruined, usual); l.Champion().Version != 2 || l.Anchor().Version != 2 {
+	l.rows(6000, ruined, ruined, usual)
+	if l.Champion().Version != 2 || l.Anchor().Version != 2 {
 		t.Errorf("after a promotion, version %d serves with the anchor %d", l.Champion().Version, l.Anchor().Version)
 	}
 }

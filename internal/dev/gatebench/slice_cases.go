@@ -106,7 +106,8 @@ func (c *sliceCase) repeat(ctx context.Context, spec tidemill.GateSpec, runs int
 		}
 	}
 	r.Switched, r.Unsliced = float64(len(switches[0]))/float64(runs), float64(len(switches[1]))/float64(runs)
-	if slices.Sort(switches[0]); len(switches[0]) > runs/2 {
+	slices.Sort(switches[0])
+	if len(switches[0]) > runs/2 {
 		r.MedianRows = &switches[0][runs/2]
 	}
 	return r, nil
@@ -133,7 +134,8 @@ func (c *sliceCase) run(spec tidemill.GateSpec, rows int, r *rand.Rand) (int, er
 		if (row+1)%rowsPerGateEvent != 0 {
 			continue
 		}
-		if d.flushRowsToGate(); d.Due("rival") || (!c.rival && d.rollbacks > 0) {
+		d.flushRowsToGate()
+		if d.Due("rival") || (!c.rival && d.rollbacks > 0) {
 			return max(1, row+1-soundVersions*perVersion), d.err
 		}
 	}

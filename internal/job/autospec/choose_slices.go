@@ -6,6 +6,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
@@ -26,7 +27,7 @@ var sliceWords = []string{
 // large parts, and prefers those with a usual name. Numbers need such a name.
 func ChooseSlices(s *tidemill.Spec, schema *arrow.Schema, sample TopicRowSample, labels *Labels) {
 	isDefaultGate := s.Gate.Mode != tidemill.GateOff && (s.Gate.Prove == "" || s.Gate.Prove == tidemill.ProveLine)
-	if s.Gate.Slices != nil || !isDefaultGate || s.Series.On() || labels.rows < leastSlicedRows {
+	if s.Gate.Slices != nil || !isDefaultGate || task.HasOwnBaseline(s) || labels.rows < leastSlicedRows {
 		return
 	}
 	var named, others []arrow.Field

@@ -145,7 +145,8 @@ func (p *Driver) newContest(in *scoringInputs, e *gate.Answered, own *predict.Sc
 	p.offsets.restartUnlessSame(keys, c.columns)
 	if slices.ContainsFunc(all, func(x entrant) bool { return len(x.marks) > 0 }) {
 		position := p.livePosition(in.Partition)
-		if cut := own.Model().Version().Cut; !e.Live {
+		if !e.Live {
+			cut := own.Model().Version().Cut
 			first := rows.PartitionOffsetInCut(cut, in.Partition)
 			position = func(offset int64) int64 { return cut.Rows() + (offset-first)*int64(p.rows.Parts) }
 		}

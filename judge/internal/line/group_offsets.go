@@ -100,7 +100,8 @@ func (s *offsetSums) add(prediction []float32, label, weight float64, isRegressi
 			continue
 		}
 		if len(prediction) > 1 {
-			if y = 0; int(label) == k {
+			y = 0
+			if int(label) == k {
 				y = 1
 			}
 		}

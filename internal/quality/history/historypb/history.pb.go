@@ -1159,8 +1159,12 @@ type Evaluation struct {
 	Quantiles       *Quantiles   `protobuf:"bytes,28,opt,name=quantiles,proto3" json:"quantiles,omitempty"`                            // unset unless the model has quantiles
 	Served          *ServedRows  `protobuf:"bytes,29,opt,name=served,proto3" json:"served,omitempty"`                                  // set if the predictions are those of the served loss; version is then the champion
 	IgnoresDelay    bool         `protobuf:"varint,30,opt,name=ignores_delay,json=ignoresDelay,proto3" json:"ignores_delay,omitempty"` // true if the version knew labels that would not have arrived by the time of the rows
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The next three fields are absent for a multiclass label.
+	MeanPrediction        *float64 `protobuf:"fixed64,31,opt,name=mean_prediction,json=meanPrediction,proto3,oneof" json:"mean_prediction,omitempty"`
+	MeanLabel             *float64 `protobuf:"fixed64,32,opt,name=mean_label,json=meanLabel,proto3,oneof" json:"mean_label,omitempty"`
+	PredictedOverObserved *float64 `protobuf:"fixed64,33,opt,name=predicted_over_observed,json=predictedOverObserved,proto3,oneof" json:"predicted_over_observed,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *Evaluation) Reset() {
@@ -1401,6 +1405,27 @@ func (x *Evaluation) GetIgnoresDelay() bool {
 		return x.IgnoresDelay
 	}
 	return false
+}
+
+func (x *Evaluation) GetMeanPrediction() float64 {
+	if x != nil && x.MeanPrediction != nil {
+		return *x.MeanPrediction
+	}
+	return 0
+}
+
+func (x *Evaluation) GetMeanLabel() float64 {
+	if x != nil && x.MeanLabel != nil {
+		return *x.MeanLabel
+	}
+	return 0
+}
+
+func (x *Evaluation) GetPredictedOverObserved() float64 {
+	if x != nil && x.PredictedOverObserved != nil {
+		return *x.PredictedOverObserved
+	}
+	return 0
 }
 
 // ServedRows describes the rows of a binary model's served loss.
@@ -2771,7 +2796,7 @@ const file_history_proto_rawDesc = "" +
 	"\x04list\x18\x05 \x01(\v2\x1e.tidemill.history.v1.ValueListH\x00R\x04listB\x05\n" +
 	"\x03any\"=\n" +
 	"\tValueList\x120\n" +
-	"\x05items\x18\x01 \x03(\v2\x1a.tidemill.history.v1.ValueR\x05items\"\x85\v\n" +
+	"\x05items\x18\x01 \x03(\v2\x1a.tidemill.history.v1.ValueR\x05items\"\xd3\f\n" +
 	"\n" +
 	"Evaluation\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x03R\aversion\x120\n" +
@@ -2808,7 +2833,11 @@ const file_history_proto_rawDesc = "" +
 	"\x05notes\x18\x1b \x03(\tR\x05notes\x12<\n" +
 	"\tquantiles\x18\x1c \x01(\v2\x1e.tidemill.history.v1.QuantilesR\tquantiles\x127\n" +
 	"\x06served\x18\x1d \x01(\v2\x1f.tidemill.history.v1.ServedRowsR\x06served\x12#\n" +
-	"\rignores_delay\x18\x1e \x01(\bR\fignoresDelayB\v\n" +
+	"\rignores_delay\x18\x1e \x01(\bR\fignoresDelay\x12,\n" +
+	"\x0fmean_prediction\x18\x1f \x01(\x01H\x10R\x0emeanPrediction\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"mean_label\x18  \x01(\x01H\x11R\tmeanLabel\x88\x01\x01\x12;\n" +
+	"\x17predicted_over_observed\x18! \x01(\x01H\x12R\x15predictedOverObserved\x88\x01\x01B\v\n" +
 	"\t_log_lossB\x14\n" +
 	"\x12_constant_log_lossB\x06\n" +
 	"\x04_aucB\x14\n" +
@@ -2826,7 +2855,10 @@ const file_history_proto_rawDesc = "" +
 	"\x04_maeB\x05\n" +
 	"\x03_r2B\r\n" +
 	"\v_mean_errorB\x10\n" +
-	"\x0e_constant_rmse\"\xb0\x01\n" +
+	"\x0e_constant_rmseB\x12\n" +
+	"\x10_mean_predictionB\r\n" +
+	"\v_mean_labelB\x1a\n" +
+	"\x18_predicted_over_observed\"\xb0\x01\n" +
 	"\n" +
 	"ServedRows\x12\x14\n" +
 	"\x05delay\x18\x01 \x01(\tR\x05delay\x12\x19\n" +

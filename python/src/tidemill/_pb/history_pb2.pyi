@@ -186,7 +186,7 @@ class ValueList(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[Value, _Mapping]]] = ...) -> None: ...
 
 class Evaluation(_message.Message):
-    __slots__ = ("version", "label", "rows", "log_loss", "constant_log_loss", "auc", "average_precision", "brier", "accuracy", "positives", "positive_rate", "precision", "recall", "f1", "labels", "confusion_matrix", "thresholds", "calibration", "classes", "rmse", "mae", "r2", "mean_error", "constant_rmse", "curve", "diagnostics", "notes", "quantiles", "served", "ignores_delay")
+    __slots__ = ("version", "label", "rows", "log_loss", "constant_log_loss", "auc", "average_precision", "brier", "accuracy", "positives", "positive_rate", "precision", "recall", "f1", "labels", "confusion_matrix", "thresholds", "calibration", "classes", "rmse", "mae", "r2", "mean_error", "constant_rmse", "curve", "diagnostics", "notes", "quantiles", "served", "ignores_delay", "mean_prediction", "mean_label", "predicted_over_observed")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LABEL_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -217,6 +217,9 @@ class Evaluation(_message.Message):
     QUANTILES_FIELD_NUMBER: _ClassVar[int]
     SERVED_FIELD_NUMBER: _ClassVar[int]
     IGNORES_DELAY_FIELD_NUMBER: _ClassVar[int]
+    MEAN_PREDICTION_FIELD_NUMBER: _ClassVar[int]
+    MEAN_LABEL_FIELD_NUMBER: _ClassVar[int]
+    PREDICTED_OVER_OBSERVED_FIELD_NUMBER: _ClassVar[int]
     version: int
     label: Label
     rows: int
@@ -247,7 +250,10 @@ class Evaluation(_message.Message):
     quantiles: Quantiles
     served: ServedRows
     ignores_delay: bool
-    def __init__(self, version: _Optional[int] = ..., label: _Optional[_Union[Label, _Mapping]] = ..., rows: _Optional[int] = ..., log_loss: _Optional[float] = ..., constant_log_loss: _Optional[float] = ..., auc: _Optional[float] = ..., average_precision: _Optional[float] = ..., brier: _Optional[float] = ..., accuracy: _Optional[float] = ..., positives: _Optional[int] = ..., positive_rate: _Optional[float] = ..., precision: _Optional[float] = ..., recall: _Optional[float] = ..., f1: _Optional[float] = ..., labels: _Optional[_Iterable[str]] = ..., confusion_matrix: _Optional[_Iterable[_Union[MatrixRow, _Mapping]]] = ..., thresholds: _Optional[_Iterable[_Union[Threshold, _Mapping]]] = ..., calibration: _Optional[_Iterable[_Union[Bin, _Mapping]]] = ..., classes: _Optional[_Iterable[_Union[Class, _Mapping]]] = ..., rmse: _Optional[float] = ..., mae: _Optional[float] = ..., r2: _Optional[float] = ..., mean_error: _Optional[float] = ..., constant_rmse: _Optional[float] = ..., curve: _Optional[_Iterable[_Union[Point, _Mapping]]] = ..., diagnostics: _Optional[_Union[Diagnostics, _Mapping]] = ..., notes: _Optional[_Iterable[str]] = ..., quantiles: _Optional[_Union[Quantiles, _Mapping]] = ..., served: _Optional[_Union[ServedRows, _Mapping]] = ..., ignores_delay: bool = ...) -> None: ...
+    mean_prediction: float
+    mean_label: float
+    predicted_over_observed: float
+    def __init__(self, version: _Optional[int] = ..., label: _Optional[_Union[Label, _Mapping]] = ..., rows: _Optional[int] = ..., log_loss: _Optional[float] = ..., constant_log_loss: _Optional[float] = ..., auc: _Optional[float] = ..., average_precision: _Optional[float] = ..., brier: _Optional[float] = ..., accuracy: _Optional[float] = ..., positives: _Optional[int] = ..., positive_rate: _Optional[float] = ..., precision: _Optional[float] = ..., recall: _Optional[float] = ..., f1: _Optional[float] = ..., labels: _Optional[_Iterable[str]] = ..., confusion_matrix: _Optional[_Iterable[_Union[MatrixRow, _Mapping]]] = ..., thresholds: _Optional[_Iterable[_Union[Threshold, _Mapping]]] = ..., calibration: _Optional[_Iterable[_Union[Bin, _Mapping]]] = ..., classes: _Optional[_Iterable[_Union[Class, _Mapping]]] = ..., rmse: _Optional[float] = ..., mae: _Optional[float] = ..., r2: _Optional[float] = ..., mean_error: _Optional[float] = ..., constant_rmse: _Optional[float] = ..., curve: _Optional[_Iterable[_Union[Point, _Mapping]]] = ..., diagnostics: _Optional[_Union[Diagnostics, _Mapping]] = ..., notes: _Optional[_Iterable[str]] = ..., quantiles: _Optional[_Union[Quantiles, _Mapping]] = ..., served: _Optional[_Union[ServedRows, _Mapping]] = ..., ignores_delay: bool = ..., mean_prediction: _Optional[float] = ..., mean_label: _Optional[float] = ..., predicted_over_observed: _Optional[float] = ...) -> None: ...
 
 class ServedRows(_message.Message):
     __slots__ = ("delay", "first_ms", "last_ms", "threshold", "periods")
