@@ -41,6 +41,8 @@ type ServedLoss struct {
 	RatioHigh float64 `json:"ratio_high,omitempty"`
 	// Withheld, unless it is empty, says why the rows are too few for a figure. All losses are then 0, and the JSON object has none.
 	Withheld string `json:"withheld,omitempty"`
+	// Slices measures the served answers on all rows, and then on each large slice of gate.slices. The judge's RPCs omit it.
+	Slices []Slice `json:"slices,omitempty"`
 	// Series measures the versions of a job with series, whether they serve or not. The judge's RPCs omit it.
 	Series *SeriesErrors `json:"series,omitempty"`
 	// Metrics measures the served answers on a sample of the newest rows, if the job's task has metrics of its own.
