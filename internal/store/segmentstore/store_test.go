@@ -92,13 +92,15 @@ type cluster struct {
 
 	mu   sync.Mutex
 	lost []tidemill.Range
+	// reported receives a value for each report of lost rows.
+	reported chan struct{}
 }
 
 // start starts a cluster in dir. If bucket is nil, its store is a directory.
 func start(t *testing.T, dir string, bucket *blob.Bucket) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: dir, bucket: bucket}
-	b, err := broker.Start(broker.Config{Dir: filepath.Join(dir, "stream"), Unsynced: true})
+	c := &cluster{t: t, dir: dir, bucket: bucket, reported: make(chan struct{}, 100)}
+	b, err := broker.Start(broker.Config{Dir: filepath.Join(dir, "stream")})
 	must(t, err)
 	if bucket == nil {
 		c.bucket, err = fileblob.Open(filepath.Join(dir, "store"), fileblob.Options{})
@@ -123,6 +125,7 @@ func start(t *testing.T, dir string, bucket *blob.Bucket) *cluster {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.lost = append(c.lost, offsets...)
+			c.reported <- struct{}{}
 			return nil
 		},
 	})
@@ -211,7 +214,8 @@ func read(t *testing.T, s *natsource.Stream, name string, from int64) (got conte
 			must(t, err)
 			ids, texts := b.Rows.Column(0).(*array.Int64).Int64Values(), b.Rows.Column(2).(*array.String)
 			for i, stamp := range source.AppendStamps(nil, r)[:len(ids)] {
-				if stamps[ids[i]] = stamp; texts.Value(i)[599] != byte('a'+ids[i]%26) {
+				stamps[ids[i]] = stamp
+				if texts.Value(i)[599] != byte('a'+ids[i]%26) {
 					t.Fatalf("row %d has the text of another", ids[i])
 				}
 			}
@@ -318,7 +322,6 @@ func TestNothingIsStoredTwice(t *testing.T) {
 			copied := c.t.TempDir()
 			c.store.afterAdd = func(string) error {
 				defer cancel()
-				time.Sleep(100 * time.Millisecond) // the server writes its files
 				return os.CopyFS(copied, os.DirFS(c.dir))
 			}
 			_, _ = c.produce(ctx, path, produce.Config{})
@@ -454,9 +457,7 @@ func TestDamage(t *testing.T) {
 				if restarts {
 					c.stop()
 					c = start(t, c.dir, nil)
-					for _, n := lost(); n == 0; _, n = lost() {
-						time.Sleep(time.Millisecond)
-					}
+					<-c.reported
 				}
 				want := test.lost.Next - test.lost.First
 				for _, s := range []*natsource.Stream{c.client, c.host} {

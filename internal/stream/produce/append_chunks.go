@@ -177,7 +177,8 @@ func (w *chunkWriter) forEachPiece(idx []int, f func(piece arrow.RecordBatch, id
 		pieces := rows.Split(part, w.r.cfg.BatchBytes)
 		part.Release()
 		for _, piece := range pieces {
-			if n := piece.NumRows(); err == nil {
+			if err == nil {
+				n := piece.NumRows()
 				err, idx = f(piece, idx[:n]), idx[n:]
 			}
 			piece.Release()

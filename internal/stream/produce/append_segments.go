@@ -67,7 +67,8 @@ func (r *runner) appendOrCollect(ctx context.Context, deal partitioner, c file.C
 	if deal.key >= 0 {
 		deal.key = fit.Schema().FieldIndices(r.cfg.KeyColumn)[0]
 	}
-	if c.Rows = fit; c.Origin != nil && (deal.n > 1 || !c.Origin.Holds(fit)) {
+	c.Rows = fit
+	if c.Origin != nil && (deal.n > 1 || !c.Origin.Holds(fit)) {
 		c.Origin = nil
 	}
 	c.Sums = slices.Clone(c.Sums)

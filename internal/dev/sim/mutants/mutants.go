@@ -201,8 +201,8 @@ var mutants = []mutant{
 		{"judge/gate/line.go", `checks[slices.IndexFunc(checks, func(c tidemill.Check) bool { return c.Name == CheckLine })] = evidence`, `_ = slices.Clone(checks)`},
 	}, gateTest, true},
 	{"gate: a restart loses the count of rows", []sourceEdit{{"judge/gate/line.go",
-		`		l.s = *s
-`, `		l.s = *s
+		`		l.s = s.clone()
+`, `		l.s = s.clone()
 		l.s.Judged /= 2
 `}}, gateTest, true},
 	{"gate: the baseline never gives way again", []sourceEdit{{"judge/gate/line_losses.go",

@@ -42,7 +42,8 @@ func (q *chunkResizer) next(limit int64, mem memory.Allocator) (Chunk, error) {
 		if err != nil {
 			return Chunk{}, err
 		}
-		if out.Origin = nil; len(parts) == 0 {
+		out.Origin = nil
+		if len(parts) == 0 {
 			out.First, out.Origin = c.First, c.Origin
 		}
 		parts, out.Sums = append(parts, c.Rows), append(out.Sums, c.Sums...)

@@ -90,7 +90,8 @@ func (s *Stream) askKeeper(ctx context.Context, subject string, request any) ([]
 		}
 	}()
 	var reply *nats.Msg
-	if err = nats.ErrDisconnected; s.nc.IsConnected() {
+	err = nats.ErrDisconnected
+	if s.nc.IsConnected() {
 		reply, err = s.nc.RequestWithContext(within, subject, data)
 	}
 	switch {
