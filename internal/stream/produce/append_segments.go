@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/internal/stream/source/folder"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/stream/source/segment"
 )
@@ -38,6 +39,8 @@ type chunkGroup struct {
 	deal    partitioner
 	bytes   int
 	refused time.Time // time at which the stream last refused a segment
+	// isSpoolAsTopic is true once the topic has taken rows of the current input just as the spool has them.
+	isSpoolAsTopic bool
 }
 
 // segmentAppender returns the topic if the next rows may go into segments, or nil.
@@ -173,7 +176,8 @@ func (r *runner) appendSegment(ctx context.Context, a segment.Appender, writers 
 	}
 	path := filepath.Join(a.IncomingFolder(), rand.Text())
 	defer os.Remove(path)
-	contents, err := linkOrWriteSegment(path, writers, p)
+	spooled := spooledFileOf(writers)
+	contents, err := linkOrWriteSegment(path, spooled, writers, p)
 	if err != nil {
 		return errRefused
 	}
@@ -182,9 +186,31 @@ func (r *runner) appendSegment(ctx context.Context, a segment.Appender, writers 
 	}
 	last := writers[len(writers)-1]
 	end := r.progressMarkAfterRow(last.c, last.byPart[p][len(last.byPart[p])-1])
-	key := source.Key{Prefix: r.in.prefix, Number: end.number, After: r.at[p].number}
-	stored, err := callWithTimeout(ctx, r.cfg.Timeout, writers[0].waiting, func(ctx context.Context) (tidemill.Range, error) {
-		stored, err := a.AppendSegment(ctx, p, path, last.c.Rows.Schema(), contents, key.String())
+	if err := r.commitSegment(ctx, a, p, segmentFile{path, last.c.Rows.Schema(), contents, end}, last.waiting); err != nil {
+		return err
+	}
+	if spooled != nil {
+		r.group.isSpoolAsTopic = true
+	}
+	for _, w := range writers {
+		w.byPart[p] = nil
+	}
+	return nil
+}
+
+// segmentFile describes a file in the incoming folder, whose rows bring a partition to the mark end.
+type segmentFile struct {
+	path     string
+	schema   *arrow.Schema
+	contents segment.Contents
+	end      progressMark
+}
+
+// commitSegment appends a file to partition p. waiting may be nil.
+func (r *runner) commitSegment(ctx context.Context, a segment.Appender, p int, f segmentFile, waiting func()) error {
+	key := source.Key{Prefix: r.in.prefix, Number: f.end.number, After: r.at[p].number}
+	stored, err := callWithTimeout(ctx, r.cfg.Timeout, waiting, func(ctx context.Context) (tidemill.Range, error) {
+		stored, err := a.AppendSegment(ctx, p, f.path, f.schema, f.contents, key.String())
 		if errors.Is(err, tidemill.ErrUnavailable) && r.hasLastKey(ctx, p, key) { // only the reply was lost
 			return stored, nil
 		}
@@ -193,15 +219,48 @@ func (r *runner) appendSegment(ctx context.Context, a segment.Appender, writers 
 		}
 		return stored, nil
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		r.countAppend(p, f.contents.Rows(), stored.Next)
+		r.at[p] = f.end
 	}
-	r.countAppend(p, contents.Rows(), stored.Next)
-	r.at[p] = end
-	for _, w := range writers {
-		w.byPart[p] = nil
+	return err
+}
+
+// appendSpooledSegments appends the next segments of the spool without reading their rows, if the one before went into the topic as it was.
+func (r *runner) appendSpooledSegments(ctx context.Context, rs file.Rows) error {
+	part, isPart := rs.(*folder.Rows)
+	a := r.segmentAppender()
+	if !isPart || a == nil || !r.group.isSpoolAsTopic || len(r.group.chunks) > 0 {
+		return nil
 	}
-	return nil
+	for {
+		s, ok := file.PeekSegment(part.File)
+		if !ok || !fitsUnchanged(s.Schema, r.info.Schema) || r.at[0].row != s.Next-s.File.Contents.Rows() {
+			return nil
+		}
+		f := segmentFile{filepath.Join(a.IncomingFolder(), rand.Text()), r.info.Schema, s.File.Contents, r.progressMark(s.Next, s.LastSum)}
+		if s.File.Contents.Size() < segment.MinBytes || s.File.Link(f.path) != nil {
+			return nil //nolint:nilerr // the rows are then read, and written again
+		}
+		err := r.commitSegment(ctx, a, 0, f, r.cfg.Waiting)
+		_ = os.Remove(f.path) // the stream's node removes what is left over
+		if errors.Is(err, errRefused) {
+			r.group.refused = time.Now()
+			return nil
+		} else if err != nil {
+			return err
+		}
+		s.Skip()
+		r.seen = s.Next
+		r.reportProgress(rs)
+	}
+}
+
+// fitsUnchanged reports whether rows of a schema have the columns of a topic, and no nulls that the topic refuses.
+func fitsUnchanged(schema, topic *arrow.Schema) bool {
+	return slices.EqualFunc(schema.Fields(), topic.Fields(), func(a, b arrow.Field) bool {
+		return a.Name == b.Name && arrow.TypeEqual(a.Type, b.Type) && (b.Nullable || !a.Nullable)
+	})
 }
 
 // hasLastKey reports whether key is known to be the last one of its prefix in partition p.
@@ -210,11 +269,10 @@ func (r *runner) hasLastKey(ctx context.Context, p int, key source.Key) bool {
 	return err == nil && last == key.StoredString()
 }
 
-// linkOrWriteSegment creates a file with the rows that the writers have for partition p. If the spool has that file, it is not written
-// again.
-func linkOrWriteSegment(path string, writers []*chunkWriter, p int) (segment.Contents, error) {
-	if f := spooledFileOf(writers); f != nil && f.Link(path) == nil {
-		return f.Contents, nil
+// linkOrWriteSegment creates a file with the rows that the writers have for partition p. If spooled is not nil, it has these rows.
+func linkOrWriteSegment(path string, spooled *segment.File, writers []*chunkWriter, p int) (segment.Contents, error) {
+	if spooled != nil && spooled.Link(path) == nil {
+		return spooled.Contents, nil
 	}
 	f, err := segment.Create(path)
 	if err != nil {

@@ -169,7 +169,11 @@ func (r *runner) appendChunks(ctx context.Context, rs file.Rows, prepared bool) 
 	if err != nil {
 		return err
 	}
+	r.group.isSpoolAsTopic = false
 	for {
+		if err := r.appendSpooledSegments(ctx, rs); err != nil {
+			return err
+		}
 		c, err := rs.Next(r.nextChunkRowCount())
 		if err == nil && c.Rows.Schema() != schema && !rows.Same(c.Rows.Schema(), schema) {
 			schema, prepared = c.Rows.Schema(), false

@@ -36,9 +36,17 @@ func (r *runner) decodeProgressMark(number int64) progressMark {
 
 // progressMarkAfterRow returns the progress mark of a partition that holds the input up to and including row i of chunk c.
 func (r *runner) progressMarkAfterRow(c file.Chunk, i int) progressMark {
-	row := c.First + int64(i) + 1
+	sum := uint64(0)
 	if r.sums {
-		return markWithSum(row, c.Sums[i])
+		sum = c.Sums[i]
+	}
+	return r.progressMark(c.First+int64(i)+1, sum)
+}
+
+// progressMark returns the mark of a partition that holds the input up to a row. sum is the running hash of the row before, if there is one.
+func (r *runner) progressMark(row int64, sum uint64) progressMark {
+	if r.sums {
+		return markWithSum(row, sum)
 	}
 	return progressMark{row: row, number: row}
 }

@@ -57,6 +57,8 @@ type spooledChunk struct {
 	at, sumBytes, bytes, rows int64
 	segment                   *segment.File // may be nil
 	batch                     int           // index in the segment
+	lastSum                   uint64
+	isAppendable              bool // set only for a chunk in a segment
 }
 
 // spoolCacheKey holds everything apart from a file's bytes that determines its rows.
@@ -281,7 +283,11 @@ func (r *spoolWriter) add(c Chunk) bool {
 	r.buf = append(r.buf[:0], arrow.GetBytes(c.Sums)...)
 	var err error
 	if r.open != nil {
-		kept.batch, err = len(r.open.Contents), r.open.Add(c.Rows, "")
+		kept.batch, kept.isAppendable = len(r.open.Contents), isAppendable(c)
+		if len(c.Sums) > 0 {
+			kept.lastSum = c.Sums[len(c.Sums)-1]
+		}
+		err = r.open.Add(c.Rows, "")
 	} else {
 		r.buf, err = rows.AppendIPCMessage(slices.Grow(r.buf, size), c.Rows, nil)
 	}

@@ -96,5 +96,16 @@ func (r *reader) queueSegment(ctx context.Context) error {
 		}
 	}
 	r.segment, r.nextSeq, r.meanMessageBytes = nil, m.seq+1, 0
-	return nil
+	return r.peekAtNextSegment(ctx)
+}
+
+// peekAtNextSegment sets r.segment if the next message is known to exist and refers to a segment too. That saves a consumer.
+func (r *reader) peekAtNextSegment(ctx context.Context) error {
+	if r.expect >= min(r.limit.Load(), r.p.highestNext.Load()) {
+		return nil
+	}
+	if m, err := r.p.firstMessageFromSeq(ctx, r.nextSeq); err == nil && m.Reference != nil && m.First == r.expect {
+		r.segment, r.nextSeq = &m, m.seq
+	}
+	return ctx.Err() // a pull deals with anything else
 }
