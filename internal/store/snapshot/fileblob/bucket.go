@@ -19,6 +19,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
+	"github.com/tidemill/tidemill/internal/system/uncached"
 )
 
 const contentType = "application/octet-stream"
@@ -146,7 +147,7 @@ func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length
 	if length < 0 {
 		length = max(0, info.Size()-offset)
 	}
-	return &reader{Reader: io.NewSectionReader(f, offset, length), f: f,
+	return &reader{Reader: io.NewSectionReader(uncached.File{File: f}, offset, length), f: f,
 		attrs: driver.ReaderAttributes{ContentType: contentType, ModTime: info.ModTime(), Size: info.Size()}}, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/system/uncached"
 )
 
 // fileSystem abstracts the file system operations of a write, so that tests can make each of them fail.
@@ -50,7 +51,7 @@ type osFile struct {
 }
 
 func (f *osFile) Write(p []byte) (int, error) {
-	n, err := f.File.Write(p)
+	n, err := uncached.File{File: f.File}.WriteAt(p, f.written)
 	if f.written += int64(n); f.written-f.begun >= behindBytes {
 		writeBehind(f.File, f.begun, f.written-f.begun)
 		f.begun = f.written

@@ -2,7 +2,7 @@ package fileblob
 
 import "sync"
 
-// recentBytes is the amount of recently written data that is left in the page cache. Replicas read a version as soon as
+// recentBytes is the amount of recently written data that is left in the page cache, where writes cannot bypass it. Replicas read a version as soon as
 // it is written, and a recent snapshot is read when a node takes over from a failed one.
 const recentBytes = 512 << 20
 
