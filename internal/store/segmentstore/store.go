@@ -144,7 +144,7 @@ func (s *Store) explainFailure(ctx context.Context, name string, end int64, caus
 	case attrs.Size < end:
 		return fmt.Errorf("%w: the segment ends after %d bytes", tidemill.ErrCorrupt, attrs.Size)
 	case cause != nil:
-		return fmt.Errorf("%w: %v", tidemill.ErrUnavailable, cause) //nolint:errorlint // the segment exists, whatever the cause says
+		return fmt.Errorf("%w: %v", tidemill.ErrUnavailable, cause) // the segment exists, whatever the cause says
 	}
 	return fmt.Errorf("%w: the download broke off", tidemill.ErrUnavailable)
 }

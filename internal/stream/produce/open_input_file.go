@@ -47,10 +47,9 @@ func openInput(cfg *Config, p *folder.Part) (*input, error) {
 		if err != nil {
 			return nil, err
 		}
-		defer like.close()
 		err = like.addContentHashToKeyPrefix()
 		in.prefix = like.prefix
-		return in, err
+		return in, cmp.Or(err, like.close())
 	}
 	if in.format == "" {
 		in.format, _ = file.FormatFromExtension(p.Name) // for an unknown extension, see addSettingsToKeyPrefix

@@ -33,7 +33,7 @@ func (p *partition) loadBatch(ctx context.Context, m storedMessage, i int, mem m
 	case errors.Is(err, tidemill.ErrNotFound):
 		err = p.missingSegmentError(ctx, m)
 	case !errors.Is(err, tidemill.ErrCorrupt) && ctx.Err() == nil:
-		err = fmt.Errorf("%w: %v", tidemill.ErrUnavailable, err) //nolint:errorlint // no other kind may make a reader give up
+		err = fmt.Errorf("%w: %v", tidemill.ErrUnavailable, err) // no other kind may make a reader give up
 	}
 	if err != nil {
 		buf.Release()

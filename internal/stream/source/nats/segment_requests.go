@@ -98,7 +98,7 @@ func (s *Stream) askKeeper(ctx context.Context, subject string, request any) ([]
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case err != nil:
-		return nil, fmt.Errorf("the node with the object store does not answer: %w: %v", tidemill.ErrUnavailable, err) //nolint:errorlint // the cause may be a cancellation that is not the caller's
+		return nil, fmt.Errorf("the node with the object store does not answer: %w: %v", tidemill.ErrUnavailable, err) // the cause may be a cancellation that is not the caller's
 	case reply.Header.Get(errorHeader) == "":
 		return reply.Data, nil
 	}
