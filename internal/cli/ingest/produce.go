@@ -126,7 +126,7 @@ func prepareTable(ctx context.Context, stream source.Stream, o *Options, cfg *pr
 // appendRows appends the rows of o to the stream.
 func appendRows(ctx context.Context, stream source.Stream, o *Options) (_ *Result, err error) {
 	con, cfg := o.Console, o.Config
-	cfg.Read.Growing, cfg.Read.Mem = true, rows.Reused
+	cfg.Read.Growing, cfg.Read.Mem = true, rows.Cleared
 	var timeColumn string
 	if cfg.Table != nil {
 		if !o.NoCheck {

@@ -31,6 +31,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/stream/source/segment"
 )
 
@@ -48,9 +49,10 @@ const manyRows = 30_000
 func writeFile(t *testing.T, path string, n int) string {
 	t.Helper()
 	var b strings.Builder
-	b.WriteString("id,user,text\n")
+	b.WriteString("id,user,text,early\n")
 	for i := range n {
-		fmt.Fprintf(&b, "%d,u%d,%s\n", i, i%97, strings.Repeat(string(rune('a'+i%26)), 600))
+		early := map[bool]string{true: "1"}[i < 10] // later batches have no value in this column
+		fmt.Fprintf(&b, "%d,u%d,%s,%s\n", i, i%97, strings.Repeat(string(rune('a'+i%26)), 600), early)
 	}
 	must(t, os.WriteFile(path, []byte(b.String()), 0o600))
 	return path
@@ -154,6 +156,7 @@ func start(t *testing.T, dir string, bucket *blob.Bucket) *cluster {
 // produce checks a file and then appends it to topic "t" unless cfg names another, as the command does.
 func (c *cluster) produce(ctx context.Context, path string, cfg produce.Config) (produce.Result, error) {
 	cfg.Files, cfg.Read.Spool = []string{path}, &file.ParsedRowSpool{Near: c.dir}
+	cfg.Read.Mem = rows.Cleared
 	defer cfg.Read.Spool.Close()
 	if cfg.Topic == "" {
 		cfg.Topic = "t"
@@ -365,7 +368,7 @@ func TestNothingIsStoredTwice(t *testing.T) {
 			wantRows(t, read(t, c.client, "t", 0), 0, manyRows)
 			parts, err := c.client.PartitionUsage(t.Context())
 			must(t, err)
-			if _, bytes := c.segments(); bytes != c.measured.Load() || parts[0].Bytes > 630*manyRows {
+			if _, bytes := c.segments(); bytes != c.measured.Load() || parts[0].Bytes > 640*manyRows {
 				t.Errorf("segments take %d bytes, %d were measured, and the topic takes %d", bytes, c.measured.Load(), parts[0].Bytes)
 			}
 		})

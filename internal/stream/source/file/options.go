@@ -158,7 +158,7 @@ type Options struct {
 	Spool *ParsedRowSpool
 	// Offsets, if set, gets the times of a text file that are written with an offset such as +01:00.
 	Offsets *zone.Offsets
-	// Mem allocates the arrays of the rows; nil means the Go heap. It need not clear its memory, so it may be rows.Reused.
+	// Mem allocates the arrays of the rows; nil means the Go heap. It must return zeros, as rows.Cleared does.
 	Mem memory.Allocator
 
 	stored map[string]bool // the columns in Types that have their type from AddTopicTypes

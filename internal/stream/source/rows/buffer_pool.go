@@ -14,8 +14,27 @@ type poolAllocator struct {
 }
 
 // Reused is an allocator that reuses freed memory without clearing it. Values read from its arrays, including strings,
-// must not be kept after the arrays are released.
+// must not be kept after the arrays are released. Arrow's library takes new memory for zeros, so it must get Cleared instead.
 var Reused memory.Allocator = new(poolAllocator)
+
+// Cleared is like Reused, but returns zeros.
+var Cleared memory.Allocator = clearingAllocator{Reused}
+
+type clearingAllocator struct{ memory.Allocator }
+
+// Allocate implements memory.Allocator.
+func (a clearingAllocator) Allocate(size int) []byte {
+	b := a.Allocator.Allocate(size)
+	clear(b)
+	return b
+}
+
+// Reallocate implements memory.Allocator.
+func (a clearingAllocator) Reallocate(size int, b []byte) []byte {
+	resized := a.Allocator.Reallocate(size, b)
+	clear(resized[min(len(b), size):])
+	return resized
+}
 
 const (
 	// minPooled divides the capacity of every pooled buffer. It keeps buffers aligned to 64 bytes.

@@ -40,7 +40,7 @@ func withHeader(f *os.File, err error) (*File, error) {
 func (f *File) Add(rec arrow.RecordBatch, write string) error {
 	buf := rows.Reused.Allocate(rows.Size(rec))
 	defer rows.Reused.Free(buf)
-	data, err := rows.AppendIPCMessage(buf[:0], rec, rows.Reused)
+	data, err := rows.AppendIPCMessage(buf[:0], rec, rows.Cleared)
 	if err == nil {
 		_, err = f.file.Write(data)
 	}

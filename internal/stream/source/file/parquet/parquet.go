@@ -48,7 +48,7 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rs file.Ro
 		return nil, bad(err)
 	}
 	reading := pqarrow.ArrowReadProperties{BatchSize: max(1, min(batchRows, f.NumRows()))}
-	a, err := pqarrow.NewFileReader(f, reading, memory.DefaultAllocator) // opts.Mem need not clear its memory, which the library may expect
+	a, err := pqarrow.NewFileReader(f, reading, memory.DefaultAllocator)
 	if err != nil {
 		f.Close()
 		return nil, bad(err)
