@@ -188,6 +188,9 @@ func (s *Server) List(ctx context.Context, req *storepb.ListRequest) (*storepb.L
 
 // Delete implements storepb.StoreServer.
 func (s *Server) Delete(ctx context.Context, req *storepb.DeleteRequest) (*storepb.DeleteReply, error) {
+	if req.GetName() == "" {
+		return nil, tidemill.Invalid("the request has no blob name", "give a name")
+	}
 	if err := s.guards.Write(ctx, req.GetName()); err != nil {
 		return nil, err
 	}
