@@ -102,6 +102,7 @@ func (s *parallelParser) startNextBlock() {
 		b = s.t.newLineBlock()
 	}
 	s.readBlock(b)
+	b.text = slices.Grow(b.text, textSlack) // for the column parser; fallBackToSequential may read b.text while that runs
 	b.done = make(chan struct{})
 	s.running = append(s.running, b)
 	go b.parse()
@@ -163,7 +164,6 @@ func (b *lineBlock) parse() {
 // parseByColumn parses a block in which each line is a valid row. It reports false for any other block.
 func (b *lineBlock) parseByColumn() bool {
 	clear(b.parser.totals.part)
-	b.text = slices.Grow(b.text, textSlack)
 	if b.chunk.Rows = b.columns.parse(b.text, b.ends); b.chunk.Rows == nil {
 		return false
 	}
