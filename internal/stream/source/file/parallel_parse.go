@@ -102,7 +102,6 @@ func (s *parallelParser) startNextBlock() {
 		b = s.t.newLineBlock()
 	}
 	s.readBlock(b)
-	b.text = slices.Grow(b.text, textSlack) // for the column parser; fallBackToSequential may read b.text while that runs
 	b.done = make(chan struct{})
 	s.running = append(s.running, b)
 	go b.parse()
@@ -113,6 +112,8 @@ func (s *parallelParser) startNextBlock() {
 func (s *parallelParser) readBlock(b *lineBlock) {
 	l, dialect := s.t.lines, s.t.decision.Dialect
 	b.text, b.ends, b.after, b.broken = b.text[:0], b.ends[:0], l.line, false
+	// The column parser needs this room, and cannot make it itself, because fallBackToSequential may read b.text meanwhile.
+	defer func() { b.text = slices.Grow(b.text, textSlack) }()
 	quotes, counted := 0, 0
 	for {
 		line, err := l.r.ReadSlice('\n')
