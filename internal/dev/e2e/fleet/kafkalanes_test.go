@@ -132,17 +132,10 @@ func (j *keyedJob) checkCluster(t *testing.T, want jobs.Status) {
 	f := newFleet(t)
 	f.startSeven(3)
 	f.submitYAML(j.yaml(j.name), true)
-	rows := int(j.end.Rows())
-	before := f.trained(j.name, rows/5)
-	if workers := slices.Compact(slices.Sorted(slices.Values(before.Partitions))); len(workers) != 3 || len(before.Shards) != 2 {
-		t.Fatalf("the lanes are on %v and the shards on %v; want 3 workers and 2 servers", workers, before.Shards)
-	}
-	f.kill("worker1")
-	f.trained(j.name, rows/2)
-	f.kill("ps1")
+	f.killWorkerAndServer(j.name, int(j.end.Rows()), 3)
 	st := f.finished(j.name)
 	t.Logf("digest %s of %d examples, loss %.4f (constant baseline %.4f), generation %d", st.Digest, st.Examples, st.Progress.Loss, st.Progress.PriorLoss, st.Generation)
-	if st.Generation == before.Generation {
+	if st.Generation == 1 {
 		t.Error("the job never went back to a snapshot, so the server was killed too late")
 	}
 	if st.Digest != want.Digest || st.Examples != want.Examples || st.Progress != want.Progress {
@@ -188,6 +181,33 @@ func (j *keyedJob) checkServed(t *testing.T, f *fleet) int64 {
 		t.Errorf("the prediction %v is no probability", answer.Prediction)
 	}
 	return st.Champion
+}
+
+// killWorkerAndServer kills worker1 after a fifth of a job's rows, and ps1 after half of them. All workers and both servers must
+// have taken part by then. It follows the workers' counters, because a short job can end before its status shows the progress.
+func (f *fleet) killWorkerAndServer(job string, rows, workers int) {
+	f.t.Helper()
+	label, trained := fmt.Sprintf("job=%q", job), make([]float64, workers)
+	await := func(want int) {
+		proctest.Until(f.t, waitTimeout, fmt.Sprintf("the workers to train %d rows", want), func() bool {
+			sum := 0.0
+			for i := range trained {
+				if slices.Contains(f.names, worker(i)) {
+					trained[i] = max(trained[i], f.metrics(worker(i)).Sum("tidemill_worker_rows_total", label))
+				}
+				sum += trained[i]
+			}
+			return sum >= float64(want)
+		})
+	}
+	await(rows / 5)
+	updated := []float64{f.metrics("ps1").Sum("tidemill_ps_pushed_rows_total"), f.metrics("ps2").Sum("tidemill_ps_pushed_rows_total")}
+	if slices.Contains(trained, 0) || slices.Contains(updated, 0) {
+		f.t.Fatalf("the workers trained %v rows, and the servers updated %v; want all of them at work", trained, updated)
+	}
+	f.kill("worker1")
+	await(rows / 2)
+	f.kill("ps1")
 }
 
 // kill kills a node permanently.

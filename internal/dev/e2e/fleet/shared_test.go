@@ -77,9 +77,7 @@ func TestSharedPages(t *testing.T) {
 	if !hasBound(before, wire.BoundWorkers, wire.BoundServers, wire.BoundStream) {
 		t.Errorf("the job is bound by %+v", before.Bounds)
 	}
-	f.kill("worker1")
-	f.trained("shared", rows/2)
-	f.kill("ps1")
+	f.killWorkerAndServer("shared", rows, 4)
 	st := f.finished("shared")
 	if st.Generation == before.Generation {
 		t.Error("the job never went back to a snapshot, so the server was killed too late")
