@@ -54,4 +54,4 @@ const (
 
 // LossRemedy is the advice that goes with SessionLeaseValue.Lost.
 const LossRemedy = "Append lost rows and submit lost jobs again, if you can, and check the disk. " +
-	"The damaged files are in the folder stream-quarantine of the stream's data directory. Delete that folder to clear this error."
+	"The folder stream-quarantine of the stream's data directory lists the losses. Delete that folder to clear this error."
