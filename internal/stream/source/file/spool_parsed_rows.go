@@ -351,7 +351,7 @@ func (r *spoolReader) next() (Chunk, error) {
 }
 
 func (r *spoolReader) decode(from io.ReaderAt, at, bytes int64) (arrow.RecordBatch, error) {
-	buf := memory.NewBufferWithAllocator(r.mem.Allocate(int(bytes)), r.mem)
+	buf := memory.NewBufferWithAllocator(rows.Uncleared(r.mem).Allocate(int(bytes)), r.mem)
 	defer buf.Release()
 	if _, err := from.ReadAt(buf.Bytes(), at); err != nil {
 		return nil, err

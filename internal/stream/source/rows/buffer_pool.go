@@ -20,6 +20,14 @@ var Reused memory.Allocator = new(poolAllocator)
 // Cleared is like Reused, but returns zeros.
 var Cleared memory.Allocator = clearingAllocator{Reused}
 
+// Uncleared returns mem for a caller that overwrites all that it allocates.
+func Uncleared(mem memory.Allocator) memory.Allocator {
+	if c, ok := mem.(clearingAllocator); ok {
+		return c.Allocator
+	}
+	return mem
+}
+
 type clearingAllocator struct{ memory.Allocator }
 
 // Allocate implements memory.Allocator.

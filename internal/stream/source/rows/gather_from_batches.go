@@ -61,7 +61,7 @@ func GatherColumns(from []arrow.RecordBatch, refs []RowRef, want Columns, mem me
 	cols, same := make([]arrow.Array, 0, schema.NumFields()), make([]arrow.Array, len(from))
 	defer func() { ReleaseAll(cols) }()
 	var fields []arrow.Field
-	g := gatherer{mem: mem, runs: runsOf(refs, len(from))}
+	g := gatherer{mem: Uncleared(mem), runs: runsOf(refs, len(from))}
 	for c := range schema.NumFields() {
 		f := schema.Field(c)
 		if want.Only != nil {
