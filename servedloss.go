@@ -35,6 +35,8 @@ type ServedLoss struct {
 	Name string `json:"name,omitempty"`
 	// Positives is the number of the rows that are positive. It is nil unless the label is binary.
 	Positives *int64 `json:"positives,omitempty"`
+	// Accuracy is the share of the rows whose most probable class was their label. It is nil unless a version of a classifier serves.
+	Accuracy *float64 `json:"accuracy,omitempty"`
 	// RatioLow and RatioHigh are the 95 % confidence interval of Ratio, or of the same ratio for VersionsLoss if that is set. Both are 0
 	// if it is unknown.
 	RatioLow  float64 `json:"ratio_low,omitempty"`
@@ -49,17 +51,24 @@ type ServedLoss struct {
 	Metrics *TaskMetrics `json:"metrics,omitempty"`
 }
 
-// MarshalJSON implements json.Marshaler.
+// MarshalJSON implements json.Marshaler. It adds the result of String as "text".
 func (s ServedLoss) MarshalJSON() ([]byte, error) {
 	type fields ServedLoss
-	if s.Withheld == "" {
-		return json.Marshal(fields(s))
-	}
-	return json.Marshal(struct {
+	out := struct {
+		Loss     *float64 `json:"loss,omitempty"`
+		Baseline *float64 `json:"baseline_loss,omitempty"`
 		fields
-		Loss     float64 `json:"loss,omitempty"`
-		Baseline float64 `json:"baseline_loss,omitempty"`
-	}{fields(s), s.Loss, s.Baseline})
+		Text string `json:"text"`
+	}{fields: fields(s), Text: s.String()}
+	if s.Withheld == "" || s.Loss != 0 {
+		out.Loss, out.Baseline = &s.Loss, &s.Baseline
+	}
+	return json.Marshal(out)
+}
+
+// Unit returns the unit in which the losses are shown.
+func (s *ServedLoss) Unit() numtext.LossUnit {
+	return numtext.LossUnit{Regression: s.Regression, Other: s.Name}
 }
 
 // HasLosses reports whether s is a figure that is not withheld. s may be nil.
@@ -92,7 +101,7 @@ func (s *ServedLoss) Certainty() string {
 	if s.RatioHigh == 0 {
 		return ""
 	}
-	u, whose := numtext.LossUnit{Regression: s.Regression, Other: s.Name}, "the"
+	u, whose := s.Unit(), "the"
 	if s.Of == OfConstant {
 		whose = "their"
 	}
@@ -121,9 +130,10 @@ func (s *ServedLoss) String() string {
 	if s.Withheld != "" {
 		return "not known yet: " + s.Withheld
 	}
-	u := numtext.LossUnit{Regression: s.Regression, Other: s.Name}
+	u := s.Unit()
 	if s.Of == OfConstant {
 		return fmt.Sprintf("%s %s %s; the baseline serves, and the job's versions would have had %s", u.Name(), numtext.Short(u.LossForDisplay(s.Loss)), s.Basis(), numtext.Short(u.LossForDisplay(s.VersionsLoss)))
 	}
-	return fmt.Sprintf("%s %s, baseline %s (ratio %.3f), %s", u.Name(), numtext.Short(u.LossForDisplay(s.Loss)), numtext.Short(u.LossForDisplay(s.Baseline)), u.LossRatioForDisplay(s.Ratio()), s.Basis())
+	f := s.lossFigure()
+	return fmt.Sprintf("%s %s, baseline %s (ratio %.3f), %s", u.Name(), f.Text, f.BaselineText, u.LossRatioForDisplay(s.Ratio()), s.Basis())
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/tableload"
 	"github.com/tidemill/tidemill/internal/dev/peerenv"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 )
 
@@ -309,11 +310,9 @@ type learnProcess struct {
 	cmd         *exec.Cmd
 	stderr      bytes.Buffer
 	summary     struct {
-		Model        string   `json:"model"`
-		Loss         float64  `json:"loss"`
-		ConstantLoss float64  `json:"constant_loss"`
-		Served       int64    `json:"served_version"`
-		Classes      []string `json:"classes"`
+		Model   string   `json:"model"`
+		Served  int64    `json:"served_version"`
+		Classes []string `json:"classes"`
 	}
 }
 
@@ -367,7 +366,15 @@ func measureTidemillQuality(ctx context.Context, cfg *QualityConfig, s dataset, 
 			_ = l.stop()
 		}
 	}()
-	r.Loss, r.Constant = &l.summary.Loss, &l.summary.ConstantLoss
+	status, err := exec.CommandContext(ctx, cfg.Binary, "job", l.summary.Model, "--json", "--data-dir", l.dir).Output()
+	var trained struct{ Progress progress.Report }
+	if err == nil {
+		err = json.Unmarshal(status, &trained)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot read the status of learn's job: %w", err)
+	}
+	r.Loss, r.Constant = &trained.Progress.Loss, &trained.Progress.PriorLoss
 	job, err := exec.CommandContext(ctx, cfg.Binary, "job", l.summary.Model, "--yaml", "--data-dir", l.dir).Output()
 	if err != nil {
 		return fmt.Errorf("cannot read the job that learn chose: %w", err)

@@ -27,7 +27,7 @@ func (svc *Service) Incidents(ctx context.Context, job string) ([]incident.Incid
 
 // Now converts a job's status into a sample for the model's history.
 func Now(j *Status) history.Now {
-	n := history.Now{At: time.Now().UnixMilli(), Examples: j.Examples, Alerts: j.Alerts}
+	n := history.Now{At: time.Now().UnixMilli(), Examples: j.Examples, Alerts: j.Alerts, IsRegression: j.Regression, Zone: j.Zone}
 	if j.Served != nil { // a history goes into reports, so it must not have the keys of series
 		served := *j.Served
 		served.Series = nil

@@ -379,12 +379,12 @@ func (l *problemList) addChampionProblems() {
 	case st.Champion == 0 && !st.Judging && st.Trouble == "" && (st.State == tidemill.JobFinished || st.State == tidemill.JobFailed):
 		l.add(wire.SeverityWarning, wire.ProblemUnserved, "Not serving", "no version serves, and no more will be made: the job is "+st.State,
 			"Add more rows, or serve a version anyway: tidemill promote "+st.Model+"@N")
+	case pinned && !j.Stuck:
+		l.add(wire.SeverityNotice, wire.ProblemPinned, "Chosen by hand", fmt.Sprintf("version %d serves because %s chose it: %s", c.Version, c.By, c.Why),
+			"To let the newest version serve: "+newest)
 	case !trains, j.Stuck:
 	case c == nil:
 		l.add(wire.SeverityNotice, wire.ProblemUnserved, "Not serving yet", prefixIfNotEmpty("no version serves yet: ", cmp.Or(j.Lacks, j.Waits[j.Last])), versions)
-	case pinned:
-		l.add(wire.SeverityNotice, wire.ProblemPinned, "Chosen by hand", fmt.Sprintf("version %d serves because %s chose it: %s", c.Version, c.By, c.Why),
-			"To let the newest version serve: "+newest)
 	case c.Frozen:
 		l.add(wire.SeverityWarning, wire.ProblemHeld, "Versions rejected", fmt.Sprintf("version %d serves without live updates: %s", c.Version, c.Why), versions)
 	case j.Pending > c.Version && c.Kind != gate.KindTakeover:

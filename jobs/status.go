@@ -50,6 +50,8 @@ type Status struct {
 	Constant []float32 `json:"constant,omitempty"`
 	// Provisional is set if the champion serves but is not yet proven.
 	Provisional bool `json:"provisional,omitempty"`
+	// Figures holds the measurements of the model as all interfaces show them, the headline first. The next fields have their raw values.
+	Figures []tidemill.Figure `json:"figures,omitempty"`
 	// Served is the model's headline figure: the loss of the served predictions on unseen rows, at the job's label delay. It is nil until
 	// the gate has scored rows, and with gate.mode off.
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
@@ -113,8 +115,24 @@ type Status struct {
 	Pipe *PipeStatus `json:"pipe,omitempty"`
 	// LabelJoins lists the pipes that add the labels to the job's rows, directly or through further pipes.
 	LabelJoins []LabelJoinStatus `json:"label_joins,omitempty"`
+	// Zone is the job's time.zone, in which its event times are shown. It is empty for UTC.
+	Zone string `json:"zone,omitempty"`
+	// Joined lists the topics that the job looks rows up in, besides those that its pipes join.
+	Joined []string `json:"joined,omitempty"`
 	// Validation is the state of progressive validation, for callers in this process.
 	Validation *progress.State `json:"-"`
+}
+
+// ReadTopics returns the topics that a job or pipe reads: that of its rows, that of their labels, and the joined ones.
+func (st *Status) ReadTopics() []string {
+	all := append([]string{st.Topic}, st.Joined...)
+	if p := st.Pipe; p != nil {
+		all = append(all, p.Labels)
+		for _, j := range p.Joins {
+			all = append(all, j.Topic)
+		}
+	}
+	return slices.DeleteFunc(all, func(topic string) bool { return topic == "" })
 }
 
 // statusesAtOnce limits the number of job statuses that are fetched in parallel.
@@ -227,7 +245,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	f.inKafka = a.Spec.Stream.Kafka != nil
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
-		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice,
+		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice, Joined: f.joined, Zone: a.Spec.Time.Zone,
 		Regression: progress.Kind(&a.Spec) == tidemill.Regression,
 	}
 	if !f.inKafka {
@@ -278,16 +296,18 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	st.Gate = svc.gateSummary(ctx, a.Spec.Model, c, judging, !tidemill.JobOver(a.State))
 	var drift []wire.Notice
 	if judging != nil {
-		st.Served, st.Live, drift = judging.Served, judging.Live, judging.Drift
+		st.Live, drift = judging.Live, judging.Drift
 		f.judging = *judging
 	}
 	f.champion = c
 	if !tidemill.JobOver(a.State) || st.Judging {
 		f.unjudged = svc.describeOverdueVersion(ctx, a, c, f.judging.Seen)
 	}
-	if st.Served, err = registry.ReadServedLossSummary(ctx, svc.cfg.Bucket, a.Spec.Model, c, st.Served); err != nil {
+	served, err := registry.ReadServedLoss(ctx, svc.cfg.Bucket, a.Spec.Model, c, registry.TimedLoss{Loss: f.judging.Served, At: f.judging.ServedAt})
+	if err != nil {
 		return st, err
 	}
+	st.Served = served.Loss
 	if st.Served != nil { // earlier releases did not store these fields
 		st.Served.Regression, st.Served.Name = st.Regression && engine.ShowsRMSE(&a.Spec), engine.OtherLossName(&a.Spec)
 	}
@@ -347,7 +367,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		alerts, notices := own.Status(&a.Spec, st.Validation)
 		st.Alerts, st.Notices = alerts, slices.Concat(st.Notices, notices)
 	}
-	st.Problems = problemsOf(&st, f)
+	st.Figures, st.Problems = figuresOf(&st, &a.Spec, served.At), problemsOf(&st, f)
 	return st, nil
 }
 

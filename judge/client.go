@@ -133,15 +133,15 @@ func decodeVersion(m *judgepb.Version) VersionStatus {
 		Decision: m.GetDecision(), Provisional: m.GetProvisional(), Withdrawn: m.GetWithdrawn(), Waits: m.GetWaits(), Constant: m.GetConstant(),
 		Reason: m.GetReason(), By: m.GetBy(), Evidence: decodeChecks(m.GetEvidence()), Serves: m.GetServes(), Labels: m.GetLabels(),
 	}
-	v.CopyOf = m.GetCopyOf()
+	v.CopyOf, v.RolledBack, v.Baseline = m.GetCopyOf(), m.GetRolledBack(), m.GetBaseline()
 	if q := m.GetRecent(); q != nil {
-		v.Recent = &wire.Quality{Rows: q.GetRows(), Loss: q.GetLoss(), Baseline: q.GetBaselineLoss(), Accuracy: q.Accuracy, AUC: q.Auc, Likelihood: q.GetLikelihood()}
+		v.Recent = &wire.Quality{Rows: q.GetRows(), Loss: q.GetLoss(), Baseline: q.GetBaselineLoss(), Accuracy: q.Accuracy, AUC: q.Auc, Unit: q.GetUnit()}
 	}
 	if s := m.GetServed(); s != nil {
 		v.Served = &tidemill.ServedLoss{
 			Loss: s.GetLoss(), Baseline: s.GetBaselineLoss(), Rows: s.GetRows(), Version: s.GetVersion(), Of: s.GetOf(), VersionsLoss: s.GetVersionsLoss(),
 			Delay: s.GetDelay(), AtDelay: s.GetAtDelay(), Regression: s.GetRegression(), Name: s.GetName(), Metrics: decodeTaskMetrics(s.GetMetrics()),
-			Positives: s.Positives, RatioLow: s.GetRatioLow(), RatioHigh: s.GetRatioHigh(), Withheld: s.GetWithheld(),
+			Positives: s.Positives, RatioLow: s.GetRatioLow(), RatioHigh: s.GetRatioHigh(), Withheld: s.GetWithheld(), Accuracy: s.Accuracy,
 		}
 	}
 	for _, o := range m.GetOrigins() {

@@ -19,8 +19,8 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// A column that becomes constant raises a drift alarm, both in the judge and in the model's lease. Rows whose
-// distribution never changes raise none.
+// A column that becomes constant raises a drift alarm, both in the judge and in the model's lease, and the next judge keeps it.
+// Rows whose distribution never changes raise none.
 func TestColumnsThatChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
@@ -50,6 +50,12 @@ func TestColumnsThatChange(t *testing.T) {
 		}
 		if s, err := jobrecord.ReadJudgeLeaseState(t.Context(), w.sessions, "m"); err != nil || s == nil || len(s.Drift) != 1 || len(s.Distributions) != 1 {
 			t.Errorf("the lease says %+v, %v", s, err)
+		}
+		stop()
+		j, stop = w.judges("b", nil)
+		retry.Sleep(t.Context(), time.Minute)
+		if told := j.Drifting()["m"]; len(told) != 1 || told[0].Column != "count" {
+			t.Errorf("after a restart: %+v", told)
 		}
 	})
 }

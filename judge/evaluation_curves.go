@@ -25,12 +25,12 @@ import (
 const (
 	minCurveRows    = 100    // minimum number of unseen rows for an evaluation
 	wantedCurveRows = 10_000 // preferred number of rows, enough for a rare class; small topics use a twentieth of their rows
-	maxCurveRows    = 20_000
+	curvePoints     = 2000   // enough to look up any threshold
 	maxVersionsBack = 128
 	curvesTimeout   = 10 * time.Second
 
-	minImportanceRows, maxImportanceRows = 500, 2500
-	maxImportanceColumns                 = 100 // more columns would take too long
+	minImportanceRows    = 500
+	maxImportanceColumns = 100 // more columns would take too long
 )
 
 // Curves evaluates the predictions from which a binary model's served loss comes. If its labels arrive late, and too few rows were
@@ -54,7 +54,7 @@ func (j *Judge) Curves(ctx context.Context, model string) (*history.Evaluation, 
 			return nil, err
 		case blocks != nil:
 			e := evaluateServedPredictions(s.Label, blocks)
-			e.Version = own.newest.Version.Number
+			e.Version, e.At = own.newest.Version.Number, time.Now().UnixMilli()
 			return e, nil
 		case late && s.Gate.Lined():
 			return nil, fmt.Errorf("too few predictions of model %s were scored at its label delay of %s: %w", model, s.Label.Delay, tidemill.ErrNotFound)
@@ -67,7 +67,7 @@ func (j *Judge) Curves(ctx context.Context, model string) (*history.Evaluation, 
 	return &history.Evaluation{
 		Version: e.Version, Label: history.Label{Column: e.Label, Type: s.Label.Type, Positive: e.Positive},
 		Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics, Notes: e.Notes,
-		IgnoresDelay: late && e.Diagnostics.Tracks == nil, // the windows of a forecast respect its horizon
+		LabelDelay: e.LabelDelay, At: time.Now().UnixMilli(), RowsPerDay: e.RowsPerDay,
 	}, nil
 }
 
@@ -81,7 +81,7 @@ func (j *Judge) Importance(ctx context.Context, model string) (*history.Matters,
 	if err != nil {
 		return nil, err
 	}
-	return &history.Matters{Version: e.Version, Importance: e.Importance}, nil
+	return &history.Matters{Version: e.Version, At: time.Now().UnixMilli(), Importance: e.Importance}, nil
 }
 
 // versionsUpToChampion describes a model's champion and the versions before it, or all versions if none serves.
@@ -124,7 +124,10 @@ func (j *Judge) evaluateOnRecentRows(ctx context.Context, own *versionsUpToChamp
 		return nil, err
 	}
 	defer log.Topic.Close()
-	v, err := j.findVersionWithEnoughTestRows(ctx, log, newest, own.numbers)
+	if evaluator.LeavesOutRecentRows(&newest.Spec, &newest.Version) {
+		return j.evaluateAtLabelDelay(ctx, log, own, importance)
+	}
+	v, err := j.findVersionWithEnoughTestRows(ctx, log, newest, own.numbers, importance)
 	if err != nil {
 		return nil, err
 	}
@@ -134,12 +137,39 @@ func (j *Judge) evaluateOnRecentRows(ctx context.Context, own *versionsUpToChamp
 	return j.evaluateOnUnseenRows(ctx, log, v, importance)
 }
 
+// evaluateAtLabelDelay evaluates the champion or, if it is too new to have answered any labelled row, the version that the command
+// evaluate takes in its place.
+func (j *Judge) evaluateAtLabelDelay(ctx context.Context, log *evaluator.OpenedTopic, own *versionsUpToChampion, importance bool) (*evaluator.Evaluation, error) {
+	e, err := j.evaluateOnUnseenRows(ctx, log, own.newest, importance)
+	tooRecent, ok := errors.AsType[*evaluator.TooRecentError](err)
+	if !ok {
+		return e, err
+	}
+	model := own.newest.Version.Model
+	var earlier []tidemill.Version
+	for _, n := range own.numbers {
+		if v, err := registry.ReadVersionMetadata(ctx, j.cfg.Bucket, model, n); err == nil && v.Lineage == own.newest.Version.Lineage && !v.Outside() {
+			earlier = append(earlier, v)
+		}
+	}
+	for _, v := range tooRecent.OldEnough(earlier) {
+		m, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, model, v.Number)
+		if err == nil {
+			e, err = j.evaluateOnUnseenRows(ctx, log, m, importance)
+		}
+		if !errors.Is(err, tidemill.ErrNotFound) { // otherwise retention has deleted the version
+			return e, err
+		}
+	}
+	return nil, fmt.Errorf("no version of model %s is one label delay older than its rows: %w", model, tidemill.ErrNotFound)
+}
+
 // findVersionWithEnoughTestRows searches for a version that is followed by enough rows that it was not trained on. It goes back
 // from the newest version in doubling steps, within the same training run. The argument numbers lists the model's
 // versions up to the newest.
-func (j *Judge) findVersionWithEnoughTestRows(ctx context.Context, log *evaluator.OpenedTopic, newest *snapshot.VersionManifest, numbers []int64) (*snapshot.VersionManifest, error) {
+func (j *Judge) findVersionWithEnoughTestRows(ctx context.Context, log *evaluator.OpenedTopic, newest *snapshot.VersionManifest, numbers []int64, importance bool) (*snapshot.VersionManifest, error) {
 	wanted := min(max(log.Info.Next.Rows()/20, 5*minCurveRows), wantedCurveRows)
-	if task.Horizon.In(&newest.Spec) { // series have few rows, and a version far back would forecast much worse than the champion
+	if task.Horizon.In(&newest.Spec) && !importance { // series have few rows, and a version far back would forecast much worse than the champion
 		wanted = min(max(log.Info.Next.Rows()/20, minCurveRows), wantedCurveRows)
 	}
 	v, last := newest, len(numbers)-1
@@ -170,22 +200,20 @@ func (j *Judge) evaluateOnUnseenRows(ctx context.Context, log *evaluator.OpenedT
 	}
 	defer m.Close()
 	var inputs []string
-	for _, c := range m.Columns() {
-		inputs = append(inputs, c.Name)
-	}
-	rows := int64(maxCurveRows)
 	if importance {
-		if len(inputs) > maxImportanceColumns {
-			return nil, tidemill.Invalid("column importance is not measured here for a model with more than %d columns", "run tidemill evaluate MODEL ROWS --importance", maxImportanceColumns)
-		}
-		rows = maxImportanceRows
+		inputs = j.cfg.RequestColumns(m)
+	}
+	if len(inputs) > maxImportanceColumns {
+		return nil, tidemill.Invalid("column importance is not measured here for a model with more than %d columns", "run tidemill evaluate MODEL ROWS --importance", maxImportanceColumns)
 	}
 	evaluator := evaluator.Evaluator{
 		Replay:   evaluator.Replay{Spec: m.Spec(), Job: v.Version.Job, Store: j.cfg.Bucket, Stream: j.cfg.Source, Computes: m.ComputesWindow},
 		Version:  v.Version,
 		NewMeter: tasks.Of(m.Spec()).NewMeter,
-		Options:  evaluator.Options{Importance: importance},
-		Inputs:   func(*arrow.Schema) []string { return inputs },
+		Options:  evaluator.Options{Importance: importance, CurvePoints: curvePoints},
+		Inputs: func(s *arrow.Schema) []string {
+			return slices.DeleteFunc(slices.Clone(inputs), func(name string) bool { return !s.HasField(name) })
+		},
 		Predict: func(_ context.Context, rows arrow.RecordBatch) ([]float32, error) {
 			return m.NewScorer().Predict(nil, rows)
 		},
@@ -193,5 +221,5 @@ func (j *Judge) evaluateOnUnseenRows(ctx context.Context, log *evaluator.OpenedT
 			return m.NewScorer().PredictWithOutputs(rows, names)
 		},
 	}
-	return evaluator.EvaluateUnseenRows(ctx, log, rows)
+	return evaluator.EvaluateUnseenRows(ctx, log)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict/predicttest"
+	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 )
@@ -29,6 +30,7 @@ func TestCurves(t *testing.T) {
 	if e.Version != 1 || e.Rows != 1400 || len(e.Curve) < 10 || len(e.Calibration) == 0 || *e.AUC < 0.55 {
 		t.Errorf("version %d, %d rows, %d points, AUC %v", e.Version, e.Rows, len(e.Curve), *e.AUC)
 	}
+	const maxCurveRows = evaluator.UnseenRowLimit
 	w.append(0, labelled(t, predicttest.Rows(maxCurveRows+500, 7), truth))
 	e, err = j.Curves(t.Context(), "m")
 	must(t, err)

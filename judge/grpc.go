@@ -171,15 +171,15 @@ func encodeVersion(v *VersionStatus) *judgepb.Version {
 		Decision: v.Decision, Provisional: v.Provisional, Withdrawn: v.Withdrawn, Waits: v.Waits, Constant: v.Constant,
 		Reason: v.Reason, By: v.By, Evidence: encodeChecks(v.Evidence), Serves: v.Serves, Labels: v.Labels,
 	}
-	m.CopyOf = v.CopyOf
+	m.CopyOf, m.RolledBack, m.Baseline = v.CopyOf, v.RolledBack, v.Baseline
 	if q := v.Recent; q != nil {
-		m.Recent = &judgepb.Quality{Rows: q.Rows, Loss: q.Loss, BaselineLoss: q.Baseline, Accuracy: q.Accuracy, Auc: q.AUC, Likelihood: q.Likelihood}
+		m.Recent = &judgepb.Quality{Rows: q.Rows, Loss: q.Loss, BaselineLoss: q.Baseline, Accuracy: q.Accuracy, Auc: q.AUC, Unit: q.Unit}
 	}
 	if s := v.Served; s != nil {
 		m.Served = &judgepb.ServedLoss{
 			Loss: s.Loss, BaselineLoss: s.Baseline, Rows: s.Rows, Version: s.Version, Of: s.Of, VersionsLoss: s.VersionsLoss, Delay: s.Delay, AtDelay: s.AtDelay,
 			Regression: s.Regression, Name: s.Name, Metrics: encodeTaskMetrics(s.Metrics),
-			Positives: s.Positives, RatioLow: s.RatioLow, RatioHigh: s.RatioHigh, Withheld: s.Withheld,
+			Positives: s.Positives, RatioLow: s.RatioLow, RatioHigh: s.RatioHigh, Withheld: s.Withheld, Accuracy: s.Accuracy, Text: s.String(),
 		}
 	}
 	for _, o := range v.Origins {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/quality/skew"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
@@ -27,11 +28,13 @@ import (
 
 // Config configures a Judge.
 type Config struct {
-	Member   tidemill.Member
-	Records  lease.Store // job records; the judge only reads them
-	Sessions lease.Store // leases, which expire after a TTL
-	Bucket   *blob.Bucket
-	Source   source.Stream
+	// RequestColumns returns the columns that a request to a model may have. Only Importance needs it.
+	RequestColumns func(*predict.Model) []string
+	Member         tidemill.Member
+	Records        lease.Store // job records; the judge only reads them
+	Sessions       lease.Store // leases, which expire after a TTL
+	Bucket         *blob.Bucket
+	Source         source.Stream
 	// WithPipes is as in package serving. It completes the spec that Explain returns, and may be nil.
 	WithPipes func(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) *tidemill.Spec
 	// Peer returns a client of another process's judge. Orders for the models that it judges are forwarded to it.

@@ -92,9 +92,16 @@ func (w *world) trains(state string) {
 	must(w.t, err)
 }
 
+func columnNames(m *predict.Model) (names []string) {
+	for _, c := range m.Columns() {
+		names = append(names, c.Name)
+	}
+	return names
+}
+
 // judges starts a judge. stop ends it and waits for it.
 func (w *world) judges(id string, peer func(context.Context, tidemill.Member) (Hand, error)) (j *Judge, stop func()) {
-	j = New(Config{Member: tidemill.Member{ID: id}, Records: w.records, Sessions: w.sessions, Bucket: w.b, Source: w.stream, Peer: peer, Logger: testLog(w.t), Events: w.events, Isolator: w.isolator, ScoreBatch: 512})
+	j = New(Config{Member: tidemill.Member{ID: id}, Records: w.records, Sessions: w.sessions, Bucket: w.b, Source: w.stream, Peer: peer, Logger: testLog(w.t), Events: w.events, Isolator: w.isolator, ScoreBatch: 512, RequestColumns: columnNames})
 	ctx, cancel := context.WithCancel(w.t.Context())
 	done := make(chan error, 1)
 	go func() { done <- j.Run(ctx) }()

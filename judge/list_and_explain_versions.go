@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
+	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/internal/record"
 )
 
@@ -25,6 +26,8 @@ type VersionStatus struct {
 	// Provisional and Withdrawn are copied from the last decision.
 	Provisional bool `json:"provisional,omitempty"`
 	Withdrawn   bool `json:"withdrawn,omitempty"`
+	// RolledBack is set for a published version if an earlier one serves after a rollback.
+	RolledBack bool `json:"rolled_back,omitempty"`
 	// Waits describes the missing evidence while the version is under test.
 	Waits string `json:"waits,omitempty"`
 	// Constant is the constant baseline that serves instead of this withdrawn version, with one value per output.
@@ -38,6 +41,19 @@ type VersionStatus struct {
 	Recent *wire.Quality `json:"recent,omitempty"`
 	// Served is the model's served loss. It is set on the serving version, or on the newest version if none serves.
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
+}
+
+// DecisionText returns the version's standing in a few words.
+func (s *VersionStatus) DecisionText() string {
+	switch {
+	case s.Withdrawn:
+		return "withdrawn"
+	case s.RolledBack:
+		return "rolled back"
+	case s.Provisional:
+		return s.Decision + ", provisional"
+	}
+	return s.Decision
 }
 
 // Explanation holds the decisions that explain why a version does or does not serve.
@@ -123,6 +139,7 @@ func (j *Judge) versionStatuses(ctx context.Context, model string, numbers []int
 		switch d, err := registry.ReadDecision(ctx, b, model, n); {
 		case err == nil:
 			s.Decision, s.Reason, s.By, s.Provisional, s.Withdrawn = d.Decision, d.Reason, d.By, d.Provisional, d.Withdrawn
+			s.RolledBack = d.Decision == tidemill.Published && serves != nil && serves.Kind == gate.KindRollback && serves.Version < n
 			if evidence {
 				s.Evidence = d.Evidence
 			}
@@ -146,7 +163,8 @@ func (j *Judge) versionStatuses(ctx context.Context, model string, numbers []int
 	if judging != nil {
 		out[at].Served = judging.Served
 	}
-	out[at].Served, err = registry.ReadServedLossSummary(ctx, b, model, serves, out[at].Served)
+	served, err := registry.ReadServedLoss(ctx, b, model, serves, registry.TimedLoss{Loss: out[at].Served})
+	out[at].Served = served.Loss
 	if s := out[at].Served; s != nil && s.Name == "" { // earlier releases did not store these fields
 		if m, err := snapshot.ReadVersionManifest(ctx, b, model, out[at].Number); err == nil && !m.Version.Outside() {
 			s.Regression, s.Name = engine.ShowsRMSE(&m.Spec), engine.OtherLossName(&m.Spec)

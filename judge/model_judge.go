@@ -279,6 +279,7 @@ func (r *modelJudge) main(ctx context.Context) error {
 		if ends { // a client that waits for the last decision must not find an older served loss
 			r.report.sentAt = time.Time{}
 		}
+		r.rows.StoreDriftAlarms(ctx)
 		r.report.publishWithGateState(r.status(d), r.policy.Rule())
 		if ends {
 			if r.hasPendingWork() {

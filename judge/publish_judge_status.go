@@ -24,11 +24,12 @@ type statusReporter struct {
 	log   *slog.Logger
 	lease *lease.Session // the model's lease; nil in tests
 
-	sent    wire.JudgeStatus // the lease's current value
-	sentAt  time.Time
-	unsent  bool            // the run's status has changed since it was last written to the lease
-	logged  map[int64]int64 // each candidate's number of rows when it was last logged
-	warning string          // the gate's last warning about the champion (Rule.Watch)
+	sent     wire.JudgeStatus // the lease's current value
+	sentAt   time.Time
+	servedAt time.Time       // when served last changed
+	unsent   bool            // the run's status has changed since it was last written to the lease
+	logged   map[int64]int64 // each candidate's number of rows when it was last logged
+	warning  string          // the gate's last warning about the champion (Rule.Watch)
 
 	// The fields contenders, served and predictions are also read by other goroutines.
 	contenders  atomic.Pointer[[]wire.Contender]
@@ -40,7 +41,10 @@ type statusReporter struct {
 func (r *statusReporter) publishWithGateState(s wire.JudgeStatus, rule gate.Rule) {
 	r.contenders.Store(&s.Contenders)
 	s.Waits, s.Watch, s.Served = map[int64]string{}, rule.Watch(), gate.Served(rule)
-	r.served.Store(s.Served)
+	if !reflect.DeepEqual(r.served.Swap(s.Served), s.Served) {
+		r.servedAt = time.Now().UTC()
+	}
+	s.ServedAt = r.servedAt
 	if live, ok := rule.Live(); ok {
 		s.Live = &live
 	}

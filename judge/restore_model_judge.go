@@ -47,6 +47,7 @@ func (r *modelJudge) recover(ctx context.Context) error {
 		return err
 	}
 	cfg.From, r.ended = r.rows.Learned(), false // the champion is monitored on the rows after the newest snapshot
+	r.rows.ResumeDriftDetection(ctx, newest.Version.Lineage, cfg.From, rec != nil && !r.job.over && len(numbers) > 1)
 	p, err := newGateDriver(ctx, r, cfg, newest.Version.Lineage)
 	if err != nil {
 		return err

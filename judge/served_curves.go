@@ -15,9 +15,6 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// servedCurvePoints is the approximate number of points of a curve.
-const servedCurvePoints = 200
-
 // servedPredictions returns the predictions from which a binary model's served loss comes, or nil. If this process does not judge the
 // model, they are those of the newest stored decision. champion may be nil.
 func (j *Judge) servedPredictions(ctx context.Context, model string, champion *tidemill.Champion) ([]logodds.Block, error) {
@@ -43,13 +40,14 @@ func evaluateServedPredictions(label tidemill.LabelSpec, blocks []logodds.Block)
 	e := &history.Evaluation{
 		Label:  history.Label{Column: label.Column, Type: tidemill.Binary, Positive: evalmetrics.Positive(label)},
 		Result: evalmetrics.HistogramResult(label, &all.Predictions),
-		Curve:  curve.Thin(servedCurvePoints),
+		Curve:  curve.Thin(curvePoints),
 		Served: &history.ServedRows{Delay: label.Delay.String(), First: all.First, Last: all.Last},
 	}
 	represented := 0.0
 	for _, b := range blocks {
 		represented += b.Stride * float64(b.Predictions.Rows)
 	}
+	e.RowsPerDay = evalmetrics.RowsPerDay(represented, all.First, all.Last)
 	if share := float64(e.Rows) / represented; share < 0.99 {
 		e.Notes = []string{fmt.Sprintf("these rows are a sample of %.2g %%; a backtest scores all rows", 100*share)}
 	}

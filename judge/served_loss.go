@@ -91,5 +91,6 @@ func (j *Judge) readStoredServedLoss(ctx context.Context, model string) (*tidemi
 	if err != nil {
 		return nil, err
 	}
-	return registry.ReadServedLossSummary(ctx, j.cfg.Bucket, model, serves, nil)
+	stored, err := registry.ReadServedLoss(ctx, j.cfg.Bucket, model, serves, registry.TimedLoss{})
+	return stored.Loss, err
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/tensor"
 )
 
 // Handler serves the HTTP routes of protocols. guard first decides whether the caller may use the route's verb; an
@@ -92,6 +93,9 @@ func (m *mux) serveRoute(w http.ResponseWriter, r *http.Request, route *route) {
 	if route.Verb == Predict {
 		ctx, cancel := m.s.httpRequestContext(r)
 		defer cancel()
+		if r.Header.Get(tensor.TrialHeader) != "" {
+			ctx = AsTrial(ctx)
+		}
 		ctx, err := m.s.Admit(ctx, "http", r.RemoteAddr)
 		if err != nil {
 			Refuse(w, err)

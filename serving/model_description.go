@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
@@ -45,8 +46,10 @@ type Description struct {
 	// Forecast is true if the model forecasts series. A row that omits one of Inputs is then refused, and does not get a
 	// missing value.
 	Forecast bool
-	// Likelihood is true if the prediction is the probability of a row's outcome, such as its item. Classes is then nil too.
-	Likelihood bool
+	// Label describes the column that the model predicts. It is zero if there is none.
+	Label tidemill.LabelSpec
+	// HasQuantiles is true if a request may ask for quantiles of the prediction.
+	HasQuantiles bool
 	// Logged is true if the server logs requests. The log also takes the columns of the topic that the version does not read.
 	Logged bool
 
@@ -83,6 +86,8 @@ type Field struct {
 	Listed bool
 	Unit   string // unit of a time sent as a number since the Unix epoch: s, ms, us, ns or days; empty for other fields
 	Joined bool   // whether the replica looks the field up in a table
+	// IsEventTime is true for an optional field with the time of the event. A request without it gets the present.
+	IsEventTime bool
 	// LogUnit is the unit in which the column was read from a log or a file, such as milliseconds or kg. It is empty if none is known.
 	LogUnit string
 }
@@ -113,7 +118,8 @@ func (s *Server) describeModel(ctx context.Context, verb Verb, model, version st
 	readable := s.readCheckFor(ctx, v)
 	d.Made, d.Further = readable.allowed(v.made), readable.allowed(v.defaultOutputs())
 	d.Forecast = task.Horizon.In(v.model.Spec())
-	d.Likelihood = task.ObjectiveOf(v.model.Spec()).Loss == task.OutcomeLogLoss
+	d.Label = task.ObjectiveOf(v.model.Spec()).Outcome
+	d.HasQuantiles = v.constant == nil && engine.CanPredictQuantiles(v.model.Spec())
 	d.Logged = s.cfg.OnSampled != nil && s.cfg.Sample > 0
 	d.Held = strings.HasPrefix(version, holdPrefix)
 	v.fields.once.Do(func() { v.fields.describe(v) })
@@ -137,6 +143,7 @@ func (d *describedFields) describe(v *version) {
 	}
 	for _, c := range v.columns {
 		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow, Joined: c.joined, LogUnit: logUnit(c.name)}
+		f.IsEventTime = c.role == roleTime || c.role == roleNow
 		if c.optional() {
 			// not listed as an input, because clients send every listed input and few clients have these columns
 			d.optional = append(d.optional, f)

@@ -102,7 +102,11 @@ func (a *Answer) Constant() bool { return a.Version == 0 }
 func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	start := s.cfg.Now()
 	var m *servedModel
+	trial := isTrial(ctx)
 	defer func() {
+		if trial {
+			return
+		}
 		rows, label, end := 0, "", s.cfg.Now()
 		if a != nil {
 			rows = a.Rows
@@ -141,7 +145,7 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 		return nil, err
 	}
 	defer v.release()
-	c.sampled = s.cfg.OnSampled != nil && rand.Float64() < s.cfg.Sample
+	c.sampled = s.cfg.OnSampled != nil && !trial && rand.Float64() < s.cfg.Sample
 	created, watermark := v.freshness()
 	stale := s.cfg.MaxStaleness > 0 && s.cfg.Now().Sub(watermarkOrCreationTime(created, watermark)) > s.cfg.MaxStaleness+expectedWatermarkLag(v.model.Spec())
 	if stale && s.cfg.RefuseStale {
@@ -174,8 +178,8 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 			return nil, err
 		}
 	}
-	// Commands that evaluate a version hold it, and send rows that are not those of clients.
-	if !c.explains && !c.words && !strings.HasPrefix(c.Version, holdPrefix) {
+	// Commands that score a file hold the version, and send rows that are not those of clients.
+	if !trial && !c.explains && !c.words && !strings.HasPrefix(c.Version, holdPrefix) {
 		c.tally = requestColumnPresence{server: s, model: m}
 	}
 	grown := s.Growth()
@@ -243,7 +247,7 @@ func (s *Server) Admit(ctx context.Context, protocol, client string) (context.Co
 	default:
 		return context.WithValue(ctx, requestAdmission{}, &requestAdmission{start, from}), nil
 	}
-	s.Refused("", protocol, start, err)
+	s.Refused(ctx, "", protocol, start, err)
 	s.recordRefusalLatency(start)
 	return ctx, s.withRetryAfter(err)
 }
@@ -305,7 +309,10 @@ func (s *Server) Known(ctx context.Context, v Verb, model string) error {
 }
 
 // Refused records in the metrics a request that failed before its protocol could convert it to a Call.
-func (s *Server) Refused(model, protocol string, start time.Time, err error) {
+func (s *Server) Refused(ctx context.Context, model, protocol string, start time.Time, err error) {
+	if isTrial(ctx) {
+		return
+	}
 	end := s.cfg.Now()
 	if m := s.model(model); m != nil {
 		m.traffic.countRequest(nil, err, end.Sub(start), end)

@@ -122,7 +122,7 @@ func (s *Server) Troubles() map[string]string {
 }
 
 // Example returns one of the champion's probe rows, as a JSON value for each input column. With windows, it has the time of the
-// newest event, because a past event may be refused. The result is empty if the version has no probe rows.
+// newest event, because a past event may be refused, and a forecast has its next step. The result is empty if the version has no probe rows.
 // The caller needs the right to read the topics that the row comes from.
 func (s *Server) Example(ctx context.Context, model string) (map[string]json.RawMessage, error) {
 	m, err := s.authorizedModel(ctx, Describe, model)
@@ -149,11 +149,24 @@ func (s *Server) Example(ctx context.Context, model string) (map[string]json.Raw
 			continue
 		}
 		row[c.name] = rows.AppendJSONValue(nil, batch.Column(at[0]), 0)
-		if newest := v.newestEvent().Time; v.isTimeOfWindows(&c) && !newest.IsZero() {
+		if newest := v.exampleTime(&c); !newest.IsZero() {
 			present := follow.FillTimes(array.MakeArrayOfNull(memory.DefaultAllocator, c.elem, 1), c.times, newest)
 			row[c.name] = rows.AppendJSONValue(nil, present, 0)
 			present.Release()
 		}
 	}
 	return row, nil
+}
+
+// exampleTime returns the time that the example row has in a column, or the zero time if the probe row's value stays.
+func (v *version) exampleTime(c *inputColumn) time.Time {
+	s, newest := v.model.Spec(), v.newestEvent().Time
+	next := newest.UTC().AddDate(0, s.Series.Step.Months, 0).Add(s.Series.Step.Time)
+	switch {
+	case v.isTimeOfWindows(c):
+		return newest
+	case !newest.IsZero() && next.After(newest) && c.name == s.Time.Column && follow.CanFillTimes(c.elem):
+		return next
+	}
+	return time.Time{}
 }

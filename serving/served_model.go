@@ -170,6 +170,14 @@ const (
 // optional reports whether a request may omit the column without supplying anything in its place.
 func (c *inputColumn) optional() bool { return c.role > roleKey || c.joined }
 
+// RequestColumns returns the names of the columns that a request to the model may contain.
+func RequestColumns(m *predict.Model) (names []string) {
+	for _, in := range acceptedInputs(m) {
+		names = append(names, in.Name)
+	}
+	return names
+}
+
 // acceptedInputs returns the columns that a request to the model may contain.
 func acceptedInputs(m *predict.Model) []inputWithRequirement {
 	var all []inputWithRequirement

@@ -230,6 +230,7 @@ func (r *jobRunner) addRowsToColumnStats(ctx context.Context, topic source.Topic
 // warnIfNotLearning warns if a snapshot's progressive validation shows that the model has stopped learning, and updates the
 // metric for that notice.
 func (r *jobRunner) warnIfNotLearning(s *progress.State, bad map[string]int64) {
+	s.UseLossOf(&r.spec)
 	why := progress.ModelQualityWarning(&r.spec, s.Recent(progress.RecentExamples), bad)
 	if why != "" && !r.notLearning {
 		r.log.Warn("the model is not learning", "why", why)

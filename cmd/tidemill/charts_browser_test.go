@@ -121,7 +121,7 @@ func (v *chartsView) check(t *testing.T, want map[string]string) {
 		t.Errorf("%s: the charts end with\n%v, want\n%v", v.Name, got, want)
 	}
 	const classifier = "roc precision-recall calibration"
-	if want := map[string]string{"churn": classifier + " precision-over-time alerts-over-time", "trees": classifier, "rents": "fit errors"}; !maps.Equal(v.Curves, want) {
+	if want := map[string]string{"churn": classifier + " precision-over-time alerts-over-time thresholds", "trees": classifier, "rents": "fit errors"}; !maps.Equal(v.Curves, want) {
 		t.Errorf("%s: the evaluation charts are %v, want %v", v.Name, v.Curves, want)
 	}
 	if strings.HasPrefix(v.Name, "phone") && (len(v.Importance) != 2 || v.Importance[0] != "city") {

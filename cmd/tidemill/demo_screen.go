@@ -120,7 +120,7 @@ func (s *demoScreen) draw() {
 			100*done, display.Count(p.Status.Examples), display.Count(int64(s.total)), display.Count(int64(s.rate)), p.Elapsed.Seconds()),
 		"",
 		fmt.Sprintf("  accuracy  %s   repeating the last label     %s", formatMetric(r.Examples, r.Accuracy), formatMetric(r.Examples, r.NoChangeAccuracy)),
-		fmt.Sprintf("  log loss  %s   constant baseline            %s", formatMetric(r.Examples, r.Loss), formatMetric(r.Examples, r.PriorLoss)),
+		fmt.Sprintf("  log loss  %s   constant baseline            %s", formatMetric(r.Examples, r.Loss), formatMetric(r.Examples, r.BaselineLoss)),
 		fmt.Sprintf("  live      %-6s   newest event to served in    %s", display.Version(p.Live), fresh),
 		fmt.Sprintf("  requests  %s answered, %d failed", display.Count(p.Requests-p.Failed), p.Failed),
 		"",

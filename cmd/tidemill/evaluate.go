@@ -18,7 +18,7 @@ import (
 type evaluateFlags struct {
 	rows predict.Options
 	evaluator.Options
-	precision, recall, share []float64
+	precision, recall, share, threshold []float64
 }
 
 func (f *evaluateFlags) add(cmd *cobra.Command) {
@@ -38,8 +38,9 @@ func (f *evaluateFlags) add(cmd *cobra.Command) {
 	fl.Float64SliceVar(&f.precision, "precision", nil, "find the threshold with the highest recall at this precision, such as 0.9")
 	fl.Float64SliceVar(&f.recall, "recall", nil, "find the highest threshold with this recall, such as 0.8")
 	fl.Float64SliceVar(&f.share, "share", nil, "find the lowest threshold that flags at most this share of the rows, such as 0.01")
+	fl.Float64SliceVar(&f.threshold, "threshold", nil, "report precision, recall and alerts per day at this probability, such as 0.35")
 	addQuantilesFlag(cmd, &f.Quantiles, "for a regression, the quantiles to measure (default: 0.025,0.1,0.9,0.975)")
-	for _, name := range []string{"precision", "recall", "share"} {
+	for _, name := range []string{"precision", "recall", "share", "threshold"} {
 		fl.Lookup(name).DefValue = "" // otherwise the help would show [] as the default
 	}
 	setFlagHelpGroup(cmd, inputGroup, "format")
@@ -57,8 +58,8 @@ func (f *evaluateFlags) check(cmd *cobra.Command) error {
 	case f.Bins < 0 || f.Bins > evalmetrics.MaxGroups:
 		return tidemill.Invalid("--bins %d is out of range", "give a number from 0 to 1000", f.Bins)
 	}
-	for i, metric := range []string{evalmetrics.Precision, evalmetrics.Recall, evalmetrics.Share} {
-		for _, wanted := range [][]float64{f.precision, f.recall, f.share}[i] {
+	for i, metric := range []string{evalmetrics.Precision, evalmetrics.Recall, evalmetrics.Share, evalmetrics.AtLeast} {
+		for _, wanted := range [][]float64{f.precision, f.recall, f.share, f.threshold}[i] {
 			if !(wanted > 0 && wanted <= 1) {
 				return tidemill.Invalid("--%s %s is out of range", "give a number above 0 and at most 1, such as 0.05 for 5 %", metric, numtext.Exact(wanted))
 			}

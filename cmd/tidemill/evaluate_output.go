@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -34,13 +33,17 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 			lines = append(lines, []string{what, display.FormatNumber(v), display.FormatNumber(constant)})
 		}
 	}
-	line("log loss", e.LogLoss, cmp.Or(e.BaselineLogLoss, e.ConstantLogLoss))
+	if own := e.OwnLoss; own != nil && own.IsOther() {
+		display.PrintParagraph(w, "  ", "the model's loss is the "+own.Unit)
+		line("loss", &own.Value, own.Baseline)
+	}
+	line("log loss", e.LogLoss, e.BaselineLogLoss)
 	line("AUC", e.AUC, nil)
 	line("average precision", e.AveragePrecision, e.PositiveRate)
 	line("accuracy", e.Accuracy, nil)
 	line("precision of "+e.Positive, e.Precision, nil)
 	line("recall of "+e.Positive, e.Recall, nil)
-	line("RMSE", e.RMSE, cmp.Or(e.BaselineRMSE, e.ConstantRMSE))
+	line("RMSE", e.RMSE, e.BaselineRMSE)
 	line("mean absolute error", e.MAE, nil)
 	line("mean error", e.MeanError, nil)
 	line("R²", e.R2, nil)
@@ -105,10 +108,17 @@ func showThresholdsForMetricGoals(w io.Writer, e *evaluator.Evaluation) {
 		if t := c.Threshold; t != nil {
 			line = append(line[:1], numtext.Exact(t.At), display.FormatNumber(&t.Precision), display.FormatNumber(&t.Recall), display.FormatNumber(&t.Share))
 		}
+		if e.RowsPerDay > 0 {
+			line = append(line, display.FormatNumber(c.AlertsPerDay))
+		}
 		lines = append(lines, line)
 	}
+	head := "GOAL THRESHOLD PRECISION RECALL FLAGGED"
+	if e.RowsPerDay > 0 {
+		head += " PER-DAY"
+	}
 	fmt.Fprintln(w)
-	display.Table(w, "GOAL THRESHOLD PRECISION RECALL FLAGGED", lines)
+	display.Table(w, head, lines)
 }
 
 func showSliceMetrics(w io.Writer, e *evaluator.Evaluation) {
@@ -152,15 +162,17 @@ func showLabelMetricsByGroup(w io.Writer, e *evaluator.Evaluation, shown []evalm
 	for _, s := range shown {
 		line := []string{display.TruncateWithEllipsis(s.Value, 40), display.Count(s.Rows)}
 		switch {
+		case s.OwnLoss != nil && s.OwnLoss.IsOther():
+			head, line = "LOSS BASELINE", append(line, display.FormatNumber(&s.OwnLoss.Value), display.FormatNumber(s.OwnLoss.Baseline))
 		case e.RMSE != nil:
-			head, line = "RMSE BASELINE MAE MEAN-ERROR", append(line, display.FormatNumber(s.RMSE), display.FormatNumber(cmp.Or(s.BaselineRMSE, s.ConstantRMSE)), display.FormatNumber(s.MAE), display.FormatNumber(s.MeanError))
+			head, line = "RMSE BASELINE MAE MEAN-ERROR", append(line, display.FormatNumber(s.RMSE), display.FormatNumber(s.BaselineRMSE), display.FormatNumber(s.MAE), display.FormatNumber(s.MeanError))
 		case e.Budgets != nil:
 			head, line = "POSITIVES AUC AVERAGE-PRECISION", append(line, display.Count(*s.Positives), display.FormatNumber(s.AUC), display.FormatNumber(s.AveragePrecision))
 		case s.Positives != nil:
 			head = "POSITIVES LOG-LOSS BASELINE AUC AVERAGE-PRECISION ACCURACY"
-			line = append(line, display.Count(*s.Positives), display.FormatNumber(s.LogLoss), display.FormatNumber(s.ConstantLogLoss), display.FormatNumber(s.AUC), display.FormatNumber(s.AveragePrecision), display.FormatNumber(s.Accuracy))
+			line = append(line, display.Count(*s.Positives), display.FormatNumber(s.LogLoss), display.FormatNumber(s.BaselineLogLoss), display.FormatNumber(s.AUC), display.FormatNumber(s.AveragePrecision), display.FormatNumber(s.Accuracy))
 		default:
-			head, line = "LOG-LOSS BASELINE AUC ACCURACY", append(line, display.FormatNumber(s.LogLoss), display.FormatNumber(s.ConstantLogLoss), display.FormatNumber(s.AUC), display.FormatNumber(s.Accuracy))
+			head, line = "LOG-LOSS BASELINE AUC ACCURACY", append(line, display.FormatNumber(s.LogLoss), display.FormatNumber(s.BaselineLogLoss), display.FormatNumber(s.AUC), display.FormatNumber(s.Accuracy))
 		}
 		if e.MeanPrediction != nil {
 			head, line = head+" PREDICTED/OBSERVED", append(line, display.FormatNumber(s.PredictedOverObserved))

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"strconv"
-	"strings"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
@@ -19,11 +18,7 @@ func showImportance(w io.Writer, e *evaluator.Evaluation) {
 	if i == nil {
 		return
 	}
-	loss := strings.ReplaceAll(i.Loss, "_", " ")
-	if i.Loss == "rmse" {
-		loss = "RMSE"
-	}
-	fmt.Fprintf(w, "\nPermutation importance: increase in %s when a column is shuffled (on %s rows, starting from %s)\n", loss, display.Count(i.Rows), display.FormatNumber(&i.Value))
+	fmt.Fprintf(w, "\nPermutation importance: increase in %s when a column is shuffled (on %s rows, starting from %s)\n", i.LossName(), display.Count(i.Rows), display.FormatNumber(&i.Value))
 	var lines [][]string
 	for _, c := range i.Columns[:min(importanceShown, len(i.Columns))] {
 		lines = append(lines, []string{display.TruncateWithEllipsis(c.Name, 40), display.FormatNumber(&c.Importance), "± " + display.FormatNumber(&c.Spread)})

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/text/errtext"
-	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -99,9 +99,10 @@ func showJob(w io.Writer, st jobs.Status) {
 
 // showProgressiveLosses shows the losses of progressive validation, in which each row is predicted just before it is trained on.
 func showProgressiveLosses(row func(name, format string, args ...any), st jobs.Status) {
-	u := numtext.LossUnit{Regression: st.Regression}
+	u := st.ProgressiveUnit()
 	if p := st.Progress; p.Examples > 0 {
-		s := fmt.Sprintf("%s %s (baseline %s)", u.Name(), display.Number(u.LossForDisplay(p.Loss)), display.Number(u.LossForDisplay(p.PriorLoss)))
+		f := p.Figure(u)
+		s := fmt.Sprintf("%s %s (baseline %s)", u.Name(), f.Text, f.BaselineText)
 		if p.Accuracy > 0 {
 			s += ", accuracy " + display.Number(p.Accuracy)
 		}
@@ -111,7 +112,7 @@ func showProgressiveLosses(row func(name, format string, args ...any), st jobs.S
 		row("progressive", "%s%s over all examples", s, aucSuffix(p))
 	}
 	if p := st.Recent; p.Examples > 0 {
-		s := u.Name() + " " + display.Number(u.LossForDisplay(p.Loss))
+		s := u.Name() + " " + p.Figure(u).Text
 		if p.Accuracy > 0 {
 			s += ", accuracy " + display.Number(p.Accuracy)
 		}
@@ -148,16 +149,14 @@ func jobStatusLine(st jobs.Status) string {
 	if st.Alerts != nil {
 		return s + "  alerts " + st.Alerts.String()
 	}
-	u := numtext.LossUnit{Regression: st.Regression}
-	if f := st.Served; f.HasLosses() {
-		u := numtext.LossUnit{Regression: f.Regression, Other: f.Name}
-		s += fmt.Sprintf("  served %s %s, baseline %s", u.Name(), display.Short(u.LossForDisplay(f.Loss)), display.Short(u.LossForDisplay(f.Baseline)))
-		if !f.AtDelay {
+	if f := tidemill.FindFigure(st.Figures, tidemill.FigureServedLoss); f != nil && f.Value != nil {
+		s += fmt.Sprintf("  served %s %s, baseline %s", st.Served.Unit().Name(), f.Text, f.BaselineText)
+		if !st.Served.AtDelay {
 			s += " (not at the label delay)"
 		}
 	}
 	if r := st.Recent; r.Examples > 0 {
-		s += "  progressive " + u.Name() + " " + display.Number(u.LossForDisplay(r.Loss))
+		s += "  progressive " + st.ProgressiveUnit().Name() + " " + r.Figure(st.ProgressiveUnit()).Text
 		if r.Accuracy > 0 {
 			s += "  accuracy " + display.Number(r.Accuracy)
 		}

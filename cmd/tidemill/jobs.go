@@ -6,9 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -59,33 +59,28 @@ func listJobs(w io.Writer, list []jobs.Status) {
 			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", jobStateReasonText(&j)})
 			continue
 		}
-		if a := j.Alerts; a != nil {
-			rows = append(rows, []string{
-				j.Job, j.State, j.Topic, display.Count(j.Examples), display.Version(j.Champion),
-				"alerts " + progress.FormatAlertRate(a.ShareOfRows()), "budget " + progress.FormatAlertRate(a.Budget.Share()), "–", "–", jobStateReasonText(&j),
-			})
+		if f := tidemill.FindFigure(j.Figures, tidemill.FigureAlertRate); f != nil {
+			rows = append(rows, []string{j.Job, j.State, j.Topic, display.Count(j.Examples), display.Version(j.Champion), "alerts " + f.Text, f.BaselineText, "–", "–", jobStateReasonText(&j)})
 			continue
 		}
 		accuracy := "–" // a regression has no accuracy
 		if j.Recent.Accuracy > 0 {
 			accuracy = display.Number(j.Recent.Accuracy)
 		}
-		u := numtext.LossUnit{Regression: j.Regression}
-		loss, baseline := "–", "–"
-		if s := j.Served; s.HasLosses() {
-			u := numtext.LossUnit{Regression: s.Regression}
-			loss, baseline = display.Short(u.LossForDisplay(s.Loss)), display.Short(u.LossForDisplay(s.Baseline))
-			if s.Regression {
-				loss = "RMSE " + loss
+		loss, baseline, progressive := "–", "–", "–"
+		if f := tidemill.FindFigure(j.Figures, tidemill.FigureServedLoss); f != nil && f.Value != nil {
+			loss, baseline = f.Text, f.BaselineText
+			if j.Served.Unit() != (numtext.LossUnit{}) {
+				loss = f.Unit + " " + loss
 			}
-			if !s.AtDelay {
+			if !j.Served.AtDelay {
 				loss, early = loss+"*", true
 			}
 		}
-		rows = append(rows, []string{
-			j.Job, j.State, j.Topic, display.Count(j.Examples), display.Version(j.Champion), loss, baseline,
-			formatMetric(j.Recent.Examples, u.LossForDisplay(j.Recent.Loss)), accuracy, jobStateReasonText(&j),
-		})
+		if f := tidemill.FindFigure(j.Figures, tidemill.FigureProgressiveLoss); f != nil {
+			progressive = f.Text
+		}
+		rows = append(rows, []string{j.Job, j.State, j.Topic, display.Count(j.Examples), display.Version(j.Champion), loss, baseline, progressive, accuracy, jobStateReasonText(&j)})
 	}
 	display.Table(w, "JOB STATE TOPIC EXAMPLES LIVE SERVED-LOSS BASELINE PROGRESSIVE ACCURACY REASON", rows)
 	if early {

@@ -10,7 +10,6 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/learn"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/text/errtext"
-	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // printLearnResult prints the result of learn.
@@ -44,9 +43,10 @@ func showServedAndProgressiveLoss(w io.Writer, r *learn.Result, label string) {
 	}
 	showTaskMetrics(w, 12, r.Served)
 	showSeriesErrors(w, 12, r.Served)
-	p, u := r.Status.Progress, numtext.LossUnit{Regression: r.Task == tidemill.Regression}
-	fmt.Fprintf(w, "  progressive  %s %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was trained on\n", u.Name(), display.Short(u.LossForDisplay(r.Loss)), display.Short(u.LossForDisplay(r.ConstantLoss)), u.LossRatioForDisplay(p.NE))
-	if r.Accuracy != nil {
+	p, u := r.Status.Progress, r.Status.ProgressiveUnit()
+	f := p.Figure(u)
+	fmt.Fprintf(w, "  progressive  %s %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was trained on\n", u.Name(), f.Text, f.BaselineText, u.LossRatioForDisplay(p.Ratio()))
+	if r.Progressive.Accuracy != nil {
 		fmt.Fprintf(w, "               accuracy %s; repeating the last label: %s\n", display.Percent(p.Accuracy), display.Percent(p.NoChangeAccuracy))
 	}
 	display.PrintParagraph(w, "", "\n"+r.Verdict)

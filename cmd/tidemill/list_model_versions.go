@@ -136,18 +136,12 @@ func lossUnit(all []judge.VersionStatus) numtext.LossUnit {
 func listVersions(w io.Writer, all []judge.VersionStatus, u numtext.LossUnit) {
 	var rows [][]string
 	for _, v := range all {
-		serves, decision, reason := "", v.Decision, v.Reason
+		serves, decision, reason := "", v.DecisionText(), v.Reason
 		if len(v.Labels) > 0 {
 			serves = " " + strings.Join(v.Labels, " ")
 		}
 		if v.Serves {
 			serves += "←"
-		}
-		switch {
-		case v.Provisional:
-			decision += ", provisional"
-		case v.Withdrawn:
-			decision = "withdrawn"
 		}
 		loss := []string{"–", "–", "–"}
 		if values := baselineComparisonEvidence(v.Evidence); values != nil {

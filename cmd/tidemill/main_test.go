@@ -112,7 +112,7 @@ func TestWatchSaysWhyAJobStands(t *testing.T) {
 		t.Errorf("watch says %q, %v", errs.String(), err)
 	}
 	// A regression has a loss, and no accuracy.
-	if !strings.Contains(out.String(), "loss 0.2500\n") {
+	if !strings.Contains(out.String(), "loss 0.25\n") {
 		t.Errorf("watch prints %q", out.String())
 	}
 }

@@ -54,8 +54,14 @@ func screenshotDir(t *testing.T) string {
 // runBrowser runs a script of testdata/clients against a node's page, and decodes each line of its output into result.
 func runBrowser(t *testing.T, n *liveNode, result any, script string, args ...string) {
 	t.Helper()
+	runBrowserAt(t, n.Info().HTTP, result, script, args...)
+}
+
+// runBrowserAt is like runBrowser, for the node with an HTTP address.
+func runBrowserAt(t *testing.T, address string, result any, script string, args ...string) {
+	t.Helper()
 	node, modules, chromium := browser(t)
-	args = append([]string{filepath.Join("testdata", "clients", script), modules, chromium, "http://" + n.Info().HTTP + "/", screenshotDir(t)}, args...)
+	args = append([]string{filepath.Join("testdata", "clients", script), modules, chromium, "http://" + address + "/", screenshotDir(t)}, args...)
 	out, err := pipe(t, nil, node, args...)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)

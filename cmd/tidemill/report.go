@@ -45,8 +45,8 @@ rows, except summaries such as the range of a drifting column.`,
 			if err := f.check(cmd); err != nil {
 				return err
 			}
-			if f.rows.Path == "" && (f.By != "" || f.All || f.Label != "" || f.rows.Labels != "" || len(f.Goals) > 0) {
-				return tidemill.Invalid("--by, --all, --label, --labels and the threshold flags need labelled rows", "name a file or topic that has them")
+			if f.rows.Path == "" && (f.By != "" || f.All || f.Label != "" || f.rows.Labels != "") {
+				return tidemill.Invalid("--by, --all, --label and --labels need labelled rows", "name a file or topic that has them")
 			}
 			f.Importance, f.ImportanceOptional = true, true
 			f.rows.Model, f.rows.Stdin, f.rows.Console = given[0], a.in, a.console()

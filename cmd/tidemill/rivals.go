@@ -83,8 +83,8 @@ func modelQualityTableCells(q *wire.Quality) []string {
 			cells = append(cells, numtext.Short(*x))
 		}
 	}
-	if q.Accuracy == nil && !q.Likelihood { // a regression
-		cells[1] = "RMSE " + cells[1]
+	if q.Unit != (numtext.LossUnit{}).Metric() {
+		cells[1] = q.Unit + " " + cells[1]
 	}
 	return cells
 }

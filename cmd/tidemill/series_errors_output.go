@@ -18,7 +18,7 @@ func showSeriesErrors(w io.Writer, width int, served *tidemill.ServedLoss) {
 	row, name := newNameValuePrinter(w, width), "worst"
 	row("per series", "%s", served.Series)
 	for _, s := range served.Series.Worst {
-		row(name, "%s: %s, baseline %s", display.EscapeCell(s.Key), chart.FormatScaledError(s.ScaledError), chart.FormatScaledError(s.Baseline))
+		row(name, "%s: %s, baseline %s", display.EscapeCell(s.Key), tidemill.FormatScaledError(s.ScaledError), tidemill.FormatScaledError(s.Baseline))
 		name = ""
 	}
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // showSlices prints a line for each large slice, if the job has any. width is that of the names of the rows above.
@@ -15,9 +14,9 @@ func showSlices(w io.Writer, width int, served *tidemill.ServedLoss) {
 		return
 	}
 	row, name := newNameValuePrinter(w, width), "slices"
-	u := numtext.LossUnit{Regression: served.Regression, Other: served.Name}
 	for _, s := range served.Slices {
-		text := fmt.Sprintf("%s %s, baseline %s, on %s rows", u.Name(), numtext.Short(u.LossForDisplay(s.Loss)), numtext.Short(u.LossForDisplay(s.Baseline)), display.Count(s.Rows))
+		f := s.Figure(served.Unit())
+		text := fmt.Sprintf("%s %s, baseline %s, on %s rows", served.Unit().Name(), f.Text, f.BaselineText, display.Count(s.Rows))
 		if s.Positives != nil {
 			text += " with " + display.Count(*s.Positives) + " positives"
 		}

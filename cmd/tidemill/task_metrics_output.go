@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
@@ -16,19 +17,14 @@ func showTaskMetrics(w io.Writer, width int, served *tidemill.ServedLoss) {
 	if served == nil {
 		return
 	}
-	row, m := newNameValuePrinter(w, width), served.Metrics
+	row := newNameValuePrinter(w, width)
 	if certainty := served.Certainty(); certainty != "" {
 		row("", "%s", certainty)
 	}
-	if m == nil {
-		return
-	}
-	for _, v := range m.Values {
-		interval := ""
-		if v.High > 0 {
-			interval = fmt.Sprintf("; 95 %% interval: %s to %s", chart.FormatTaskMetric(v.Low), chart.FormatTaskMetric(v.High))
+	for _, f := range served.Figures(time.Time{})[1:] {
+		if f.Name != tidemill.FigureScaledError {
+			row("", "%s: %s, %s, %s", f.Title, f.Text, f.BaselineText, f.Basis)
 		}
-		row("", "%s: %s, %s %s, on %s of these rows%s", v.Title, chart.FormatTaskMetric(v.Value), m.Baseline, chart.FormatTaskMetric(v.Baseline), display.Count(v.Rows), interval)
 	}
 }
 

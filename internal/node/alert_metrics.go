@@ -19,10 +19,11 @@ var (
 	jobState      = prometheus.NewDesc("tidemill_trainer_job_state", "Whether each job is running, paused or failed: 1 for the state that it is in. Reported by the leading trainer.", []string{"job", "state"}, nil)
 	certExpiry    = prometheus.NewDesc("tidemill_certificate_expiry_timestamp_seconds", "When the node's certificate expires; +Inf if it has none.", nil, nil)
 	drift         = prometheus.NewDesc("tidemill_judge_drift", "1 for each column whose newest values have drifted; an empty column label means that predictions have become worse. 0, without labels, if nothing drifts.", []string{"model", "column"}, nil)
-	loss          = prometheus.NewDesc("tidemill_judge_loss", "Log loss (RMSE for a regression) on the newest rows, for imported and labelled versions, for rivals, and for the model's own job.", contenderLabels, nil)
+	loss          = prometheus.NewDesc("tidemill_judge_loss", "The model's own loss on the newest rows, as tidemill rivals shows it, for imported and labelled versions, for rivals, and for the model's own job.", contenderLabels, nil)
 	accuracy      = prometheus.NewDesc("tidemill_judge_accuracy", "Accuracy on the rows of tidemill_judge_loss.", contenderLabels, nil)
 	auc           = prometheus.NewDesc("tidemill_judge_auc", "Area under the ROC curve on the rows of tidemill_judge_loss.", contenderLabels, nil)
 	served        = prometheus.NewDesc("tidemill_served_loss", "Mean loss of the served predictions on rows that they were not trained on, at the job's label delay.", []string{"model"}, nil)
+	figure        = prometheus.NewDesc("tidemill_served_figure", "Each figure of the served predictions, in the unit in which tidemill job and the web page show it.", []string{"model", "name", "unit"}, nil)
 	baseline      = prometheus.NewDesc("tidemill_served_baseline_loss", "Mean loss of the baseline on the rows of tidemill_served_loss.", []string{"model"}, nil)
 	atDelay       = prometheus.NewDesc("tidemill_served_at_delay", "1 if tidemill_served_loss was measured at the job's label delay, 0 if its rows were scored sooner after training.", []string{"model"}, nil)
 	positives     = prometheus.NewDesc("tidemill_served_positives", "Number of positive rows behind tidemill_served_loss, for a binary label.", []string{"model"}, nil)
@@ -58,6 +59,7 @@ func (alertingMetricsCollector) Describe(c chan<- *prometheus.Desc) {
 	c <- accuracy
 	c <- auc
 	c <- served
+	c <- figure
 	c <- baseline
 	c <- positives
 	c <- ratioLow
@@ -137,6 +139,11 @@ func collectServedLoss(c chan<- prometheus.Metric, model string, s *tidemill.Ser
 	}
 	for desc, value := range values {
 		c <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, model)
+	}
+	for _, f := range s.Figures(time.Time{}) {
+		if f.Value != nil {
+			c <- prometheus.MustNewConstMetric(figure, prometheus.GaugeValue, *f.Value, model, f.Name, f.Unit)
+		}
 	}
 	for _, x := range s.Slices {
 		for desc, value := range map[*prometheus.Desc]*float64{sliceRatio: x.PredictedOverObserved, sliceLoss: &x.Loss, sliceBaseline: &x.Baseline} {

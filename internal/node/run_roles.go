@@ -22,6 +22,7 @@ import (
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/pipe"
 	"github.com/tidemill/tidemill/ps"
+	"github.com/tidemill/tidemill/serving"
 	"github.com/tidemill/tidemill/trainer"
 	"github.com/tidemill/tidemill/trainer/link"
 	"github.com/tidemill/tidemill/worker"
@@ -164,7 +165,8 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 		events.Gap = func(model string) { n.metrics.gaps.WithLabelValues(model).Inc() }
 		events.Labelled = func(model string) { n.notifyReplicasOfChampion(tidemill.Champion{Model: model}) }
 		j := judge.New(judge.Config{
-			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Peer: n.judgeOfMember, WithPipes: n.specWithUpstreamPipes,
+			RequestColumns: serving.RequestColumns,
+			Member:         m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Peer: n.judgeOfMember, WithPipes: n.specWithUpstreamPipes,
 			Logger: n.log, Events: events, Isolator: n.isolators.trainer, Tables: &n.tables,
 		})
 		n.local.judge.Store(j)

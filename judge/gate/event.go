@@ -89,6 +89,8 @@ type ByHand struct {
 	Kind      string // KindPromote or KindRollback
 	By, Why   string
 	Mechanics Mechanics
+	// Unseen holds the version's losses on the newest rows that it was not trained on. They begin its served loss, and decide nothing.
+	Unseen []Delayed
 }
 
 // Fallback makes a former champion serve again, because the current one can no longer be read or has fallen behind the

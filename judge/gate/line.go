@@ -125,7 +125,7 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	case ByHand:
 		err = l.forceChampion(e, e.Kind+" by an operator: the gate's tests were skipped")
 	case Fallback:
-		err = l.forceChampion(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before, so it was not tested again")
+		err = l.forceChampion(ByHand{Version: e.Version, Cut: e.Cut, Kind: KindRollback, By: byGate, Why: e.Why, Mechanics: e.Mechanics}, "it has served before, so it was not tested again")
 	case Release:
 		err = l.endOperatorOverride(e)
 	case End:
@@ -467,6 +467,15 @@ func (l *Line) forceChampion(e ByHand, instead string) error {
 	l.setAnchor(e.Version)
 	l.last = e.Version
 	l.switchChampion(byKept)
+	if e.Unseen != nil {
+		l.s.Figures.Kept = recentMeanLosses{}
+		l.s.Slices.restartLine()
+	}
+	for _, scored := range e.Unseen {
+		for i := range scored.Loss {
+			l.addRowToFigures(&l.s.Figures.Kept, &scored, i)
+		}
+	}
 	l.dropUnusedCuts()
 	return nil
 }

@@ -121,25 +121,34 @@ func (l *Line) addLossesAtLabelDelay(e *Delayed) error {
 		s.Delayed.By, window = e.By, &s.Figures.Delayed
 	}
 	for i, loss := range e.Loss {
-		weight, prior := rowWeight(e.Weights, i), float64(e.Prior[i])
-		if !(weight > 0) || !isFinite(weight) || !isFinite(prior) {
-			continue
-		}
-		unit := l.Unit(weight) * RelativeLoss(e.Typical, i)
-		if l.cfg.Binary && len(e.Labels) == n && (!e.Early || Lag(l.cfg.Delay) == 0) {
-			window.addPrediction(i, e.ranked(e.Loss), e.Labels, e.Times, weight)
-		}
-		if len(e.Labels) == n {
-			l.countLabel(window, e.Labels[i])
-		}
-		l.beginRow(e.Slices, e.Labels, i, prior)
-		l.addSliceFigures(window, &e.Answers, e.Labels, i, weight, servedRowLoss(loss, prior, unit), prior, max(1, e.Stride))
-		window.add(weight, servedRowLoss(loss, prior, unit), prior, max(1, e.Stride))
+		weight, prior, unit := l.addRowToFigures(window, e, i)
 		if !e.Early && unit > 0 {
 			l.addDelayedRowLosses(cappedLossInNats(loss, prior, unit), unit*prior, weight, unit, e.Live)
 		}
 	}
 	return nil
+}
+
+// addRowToFigures adds row i of e to w. It returns the row's weight, the baseline's loss on it, and the nats per unit of loss, which are
+// all 0 if the row does not count.
+func (l *Line) addRowToFigures(w *recentMeanLosses, e *Delayed, i int) (weight, prior, unit float64) {
+	weight, prior = rowWeight(e.Weights, i), float64(e.Prior[i])
+	if !(weight > 0) || !isFinite(weight) || !isFinite(prior) {
+		return 0, 0, 0
+	}
+	unit = l.Unit(weight) * RelativeLoss(e.Typical, i)
+	if len(e.Labels) == len(e.Loss) {
+		if l.cfg.Binary && (!e.Early || Lag(l.cfg.Delay) == 0) {
+			w.addPrediction(i, e.ranked(e.Loss), e.Labels, e.Times, weight)
+		}
+		l.countLabel(w, e.Labels[i])
+	}
+	w.countHit(&e.Answers, i, weight)
+	l.beginRow(e.Slices, e.Labels, i, prior)
+	loss := servedRowLoss(e.Loss[i], prior, unit)
+	l.addSliceFigures(w, &e.Answers, e.Labels, i, weight, loss, prior, max(1, e.Stride))
+	w.add(weight, loss, prior, max(1, e.Stride))
+	return weight, prior, unit
 }
 
 // addDelayedRowLosses adds one row's losses at the label delay, in nats: that of the scoring version and that of the baseline.

@@ -151,7 +151,7 @@ func (b *Book) Step(e Event) ([]Outcome, error) {
 	case ByHand:
 		err = b.forceChampion(e, e.Kind+" by an operator: the gate's tests were skipped")
 	case Fallback:
-		err = b.forceChampion(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before, so it was not tested again")
+		err = b.forceChampion(ByHand{Version: e.Version, Cut: e.Cut, Kind: KindRollback, By: byGate, Why: e.Why, Mechanics: e.Mechanics}, "it has served before, so it was not tested again")
 	case End:
 		b.decideRemainingCandidates()
 	default:

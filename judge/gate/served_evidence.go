@@ -26,6 +26,9 @@ const (
 type blockEvidence struct {
 	Usual     int64 `json:"usual,omitempty"`     // number of rows with the usual label
 	Positives int64 `json:"positives,omitempty"` // number of positive rows, if the label is binary
+	// Hits is the weight of the rows that were classified rightly, among rows of the weight Classified.
+	Hits       float64 `json:"hits,omitempty"`
+	Classified float64 `json:"classified,omitempty"`
 	// Products sums the products of each row's weighted losses: the predictor's squared, the predictor's times the baseline's, and the
 	// baseline's squared.
 	Products [3]float64 `json:"products,omitzero"`
@@ -56,6 +59,25 @@ func (l *Line) countLabel(w *recentMeanLosses, label float32) {
 	if l.cfg.Binary && label >= 0.5 {
 		w.Open.Positives++
 	}
+}
+
+// countHit counts whether a row was classified rightly. Call it before add, which may close the block.
+func (w *recentMeanLosses) countHit(a *Answers, row int, weight float64) {
+	if row < len(a.Hits) {
+		w.Open.Hits, w.Open.Classified = w.Open.Hits+weight*float64(a.Hits[row]), w.Open.Classified+weight
+	}
+}
+
+// accuracy returns the share of the rows that were classified rightly, or nil if none was classified.
+func (w *recentMeanLosses) accuracy() *float64 {
+	var hits, all float64
+	for _, b := range w.blocks() {
+		hits, all = hits+b.Hits, all+b.Classified
+	}
+	if all == 0 {
+		return nil
+	}
+	return new(hits / all)
 }
 
 // blocks returns the finished blocks and the open one.
@@ -97,7 +119,7 @@ func (l *Line) qualifyByEvidence(s *tidemill.ServedLoss, w *recentMeanLosses) {
 		s.RatioLow, s.RatioHigh = w.ratioInterval()
 		return
 	}
-	s.Loss, s.Baseline, s.VersionsLoss = 0, 0, 0
+	s.Loss, s.Baseline, s.VersionsLoss, s.Accuracy = 0, 0, 0, nil
 	s.Withheld = fmt.Sprintf("%d of %s unseen rows %s, and a figure needs %d", rare, formatThousands(rows), which, minReportRare)
 }
 

@@ -104,6 +104,7 @@ func (l *Line) addServedLoss(e *Answered, row int, weight, prior, unit float64) 
 			f.Fresh.addPrediction(row, e.OfNewest.ranked(e.Newest), e.Labels, e.Times, weight)
 		}
 		l.countLabel(&f.Fresh, e.Labels[row])
+		f.Fresh.countHit(&e.OfNewest, row, weight)
 		l.addSliceFigures(&f.Fresh, &e.OfNewest, e.Labels, row, weight, servedRowLoss(e.Newest[row], prior, unit), prior, 1)
 		f.Fresh.add(weight, servedRowLoss(e.Newest[row], prior, unit), prior, 1)
 	}
@@ -114,18 +115,19 @@ func (l *Line) addServedLoss(e *Answered, row int, weight, prior, unit float64) 
 			f.Kept.addPrediction(row, e.OfKept.ranked(e.Kept), e.Labels, e.Times, weight)
 		}
 		l.countLabel(&f.Kept, e.Labels[row])
+		f.Kept.countHit(&e.OfKept, row, weight)
 		l.addSliceFigures(&f.Kept, &e.OfKept, e.Labels, row, weight, servedRowLoss(e.Kept[row], prior, unit), prior, 1)
 		f.Kept.add(weight, servedRowLoss(e.Kept[row], prior, unit), prior, 1)
 	}
 }
 
 // servedWindow returns the rows of the served loss. While the anchor serves but has too few rows of its own, they are the
-// line's. The anchor's first rows would be biased, because it took over by doing well on them.
+// line's. The anchor's first rows would be biased, because it took over by doing well on them. An operator's choice has only its own.
 func (s *LineState) servedWindow() *recentMeanLosses {
 	f := &s.Figures
 	late := f.Delayed.means().Rows
 	switch {
-	case s.Serves == byKept && (s.Outside || f.Kept.means().Rows >= max(minReportRows, late/figureShare)):
+	case s.Serves == byKept && (s.Outside || s.ByHand && s.Kept != s.Newest || f.Kept.means().Rows >= max(minReportRows, late/figureShare)):
 		return &f.Kept
 	case late > 0 && late >= min(minReportRows, f.Fresh.means().Rows):
 		return &f.Delayed
@@ -154,7 +156,7 @@ func (l *Line) Served() *tidemill.ServedLoss {
 		out.Of, out.Loss, out.VersionsLoss = tidemill.OfConstant, m.Constant, m.Newest
 		out.Metrics = metricsOfBaseline(out.Metrics)
 	} else {
-		out.Slices = l.servedSlices(w)
+		out.Slices, out.Accuracy = l.servedSlices(w), w.accuracy()
 	}
 	l.qualifyByEvidence(out, w)
 	return out

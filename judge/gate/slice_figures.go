@@ -17,6 +17,8 @@ type Answers struct {
 	// Ranked is set for a binary model with a column that only training has. It holds the log losses of predictions that are in
 	// the order of the served ones.
 	Ranked []float32
+	// Hits is 1 for each row whose most probable class is its label, and otherwise 0. It is nil unless the model is a classifier.
+	Hits []float32
 }
 
 // ranked returns the losses from which the ranking metrics are computed.

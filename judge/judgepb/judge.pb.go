@@ -155,6 +155,8 @@ type Version struct {
 	// served is the serving loss of the whole model. It is set on the serving version, or on the newest version if none
 	// serves.
 	Served        *ServedLoss `protobuf:"bytes,27,opt,name=served,proto3" json:"served,omitempty"`
+	RolledBack    bool        `protobuf:"varint,28,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"` // set for a published version if an earlier one serves after a rollback
+	Baseline      []float32   `protobuf:"fixed32,29,rep,packed,name=baseline,proto3" json:"baseline,omitempty"`               // the constant baseline of the rows that the version was trained on, one value per output
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -378,6 +380,20 @@ func (x *Version) GetServed() *ServedLoss {
 	return nil
 }
 
+func (x *Version) GetRolledBack() bool {
+	if x != nil {
+		return x.RolledBack
+	}
+	return false
+}
+
+func (x *Version) GetBaseline() []float32 {
+	if x != nil {
+		return x.Baseline
+	}
+	return nil
+}
+
 // ServedLoss holds the mean loss of the served predictions on rows that the model was not trained on, and the constant
 // baseline's loss on the same rows.
 type ServedLoss struct {
@@ -397,9 +413,11 @@ type ServedLoss struct {
 	Name         string       `protobuf:"bytes,11,opt,name=name,proto3" json:"name,omitempty"`                                      // name of the loss if it is neither log loss nor squared error, such as "focal loss"
 	Positives    *int64       `protobuf:"varint,12,opt,name=positives,proto3,oneof" json:"positives,omitempty"`                     // number of the rows that are positive; absent unless the label is binary
 	// The 95 % confidence interval of loss / baseline_loss, or of versions_loss / baseline_loss if that is set. Both are 0 if it is unknown.
-	RatioLow      float64 `protobuf:"fixed64,13,opt,name=ratio_low,json=ratioLow,proto3" json:"ratio_low,omitempty"`
-	RatioHigh     float64 `protobuf:"fixed64,14,opt,name=ratio_high,json=ratioHigh,proto3" json:"ratio_high,omitempty"`
-	Withheld      string  `protobuf:"bytes,15,opt,name=withheld,proto3" json:"withheld,omitempty"` // if not empty, the reason why the rows are too few for a figure; the losses are then absent
+	RatioLow      float64  `protobuf:"fixed64,13,opt,name=ratio_low,json=ratioLow,proto3" json:"ratio_low,omitempty"`
+	RatioHigh     float64  `protobuf:"fixed64,14,opt,name=ratio_high,json=ratioHigh,proto3" json:"ratio_high,omitempty"`
+	Withheld      string   `protobuf:"bytes,15,opt,name=withheld,proto3" json:"withheld,omitempty"`         // if not empty, the reason why the rows are too few for a figure; the losses are then absent
+	Accuracy      *float64 `protobuf:"fixed64,16,opt,name=accuracy,proto3,oneof" json:"accuracy,omitempty"` // absent unless a version of a classifier serves
+	Text          string   `protobuf:"bytes,17,opt,name=text,proto3" json:"text,omitempty"`                 // the figure as the commands print it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -535,6 +553,20 @@ func (x *ServedLoss) GetRatioHigh() float64 {
 func (x *ServedLoss) GetWithheld() string {
 	if x != nil {
 		return x.Withheld
+	}
+	return ""
+}
+
+func (x *ServedLoss) GetAccuracy() float64 {
+	if x != nil && x.Accuracy != nil {
+		return *x.Accuracy
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetText() string {
+	if x != nil {
+		return x.Text
 	}
 	return ""
 }
@@ -690,11 +722,11 @@ func (x *TaskMetric) GetHigh() float64 {
 type Quality struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rows          int64                  `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`
-	Loss          float64                `protobuf:"fixed64,2,opt,name=loss,proto3" json:"loss,omitempty"`                                     // log loss, or the RMSE for a regression
-	BaselineLoss  float64                `protobuf:"fixed64,3,opt,name=baseline_loss,json=baselineLoss,proto3" json:"baseline_loss,omitempty"` // loss of the best constant prediction on the same rows
+	Loss          float64                `protobuf:"fixed64,2,opt,name=loss,proto3" json:"loss,omitempty"`                                     // the model's own loss, in unit
+	BaselineLoss  float64                `protobuf:"fixed64,3,opt,name=baseline_loss,json=baselineLoss,proto3" json:"baseline_loss,omitempty"` // loss of the baseline on the same rows
 	Accuracy      *float64               `protobuf:"fixed64,4,opt,name=accuracy,proto3,oneof" json:"accuracy,omitempty"`
 	Auc           *float64               `protobuf:"fixed64,5,opt,name=auc,proto3,oneof" json:"auc,omitempty"`
-	Likelihood    bool                   `protobuf:"varint,6,opt,name=likelihood,proto3" json:"likelihood,omitempty"` // true if the losses are log losses although there is no accuracy
+	Unit          string                 `protobuf:"bytes,7,opt,name=unit,proto3" json:"unit,omitempty"` // such as "log loss" or "RMSE"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -764,11 +796,11 @@ func (x *Quality) GetAuc() float64 {
 	return 0
 }
 
-func (x *Quality) GetLikelihood() bool {
+func (x *Quality) GetUnit() string {
 	if x != nil {
-		return x.Likelihood
+		return x.Unit
 	}
-	return false
+	return ""
 }
 
 // Origin identifies the topic and partition that one of a job's partitions reads.
@@ -1800,7 +1832,7 @@ const file_judge_proto_rawDesc = "" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x1a\n" +
 	"\bevidence\x18\x02 \x01(\bR\bevidence\"G\n" +
 	"\rVersionsReply\x126\n" +
-	"\bversions\x18\x01 \x03(\v2\x1a.tidemill.judge.v1.VersionR\bversions\"\xc2\x06\n" +
+	"\bversions\x18\x01 \x03(\v2\x1a.tidemill.judge.v1.VersionR\bversions\"\xff\x06\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x03R\x06number\x12\x10\n" +
@@ -1829,7 +1861,10 @@ const file_judge_proto_rawDesc = "" +
 	"\x06labels\x18\x18 \x03(\tR\x06labels\x12\x17\n" +
 	"\acopy_of\x18\x19 \x01(\x03R\x06copyOf\x122\n" +
 	"\x06recent\x18\x1a \x01(\v2\x1a.tidemill.judge.v1.QualityR\x06recent\x125\n" +
-	"\x06served\x18\x1b \x01(\v2\x1d.tidemill.judge.v1.ServedLossR\x06served\"\xd0\x03\n" +
+	"\x06served\x18\x1b \x01(\v2\x1d.tidemill.judge.v1.ServedLossR\x06served\x12\x1f\n" +
+	"\vrolled_back\x18\x1c \x01(\bR\n" +
+	"rolledBack\x12\x1a\n" +
+	"\bbaseline\x18\x1d \x03(\x02R\bbaseline\"\x92\x04\n" +
 	"\n" +
 	"ServedLoss\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
@@ -1850,9 +1885,12 @@ const file_judge_proto_rawDesc = "" +
 	"\tratio_low\x18\r \x01(\x01R\bratioLow\x12\x1d\n" +
 	"\n" +
 	"ratio_high\x18\x0e \x01(\x01R\tratioHigh\x12\x1a\n" +
-	"\bwithheld\x18\x0f \x01(\tR\bwithheldB\f\n" +
+	"\bwithheld\x18\x0f \x01(\tR\bwithheld\x12\x1f\n" +
+	"\baccuracy\x18\x10 \x01(\x01H\x01R\baccuracy\x88\x01\x01\x12\x12\n" +
+	"\x04text\x18\x11 \x01(\tR\x04textB\f\n" +
 	"\n" +
-	"_positives\"`\n" +
+	"_positivesB\v\n" +
+	"\t_accuracy\"`\n" +
 	"\vTaskMetrics\x12\x1a\n" +
 	"\bbaseline\x18\x01 \x01(\tR\bbaseline\x125\n" +
 	"\x06values\x18\x02 \x03(\v2\x1d.tidemill.judge.v1.TaskMetricR\x06values\"\xa2\x01\n" +
@@ -1864,18 +1902,16 @@ const file_judge_proto_rawDesc = "" +
 	"\x05value\x18\x04 \x01(\x01R\x05value\x12\x1a\n" +
 	"\bbaseline\x18\x05 \x01(\x01R\bbaseline\x12\x10\n" +
 	"\x03low\x18\x06 \x01(\x01R\x03low\x12\x12\n" +
-	"\x04high\x18\a \x01(\x01R\x04high\"\xc3\x01\n" +
+	"\x04high\x18\a \x01(\x01R\x04high\"\xbd\x01\n" +
 	"\aQuality\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x12\n" +
 	"\x04loss\x18\x02 \x01(\x01R\x04loss\x12#\n" +
 	"\rbaseline_loss\x18\x03 \x01(\x01R\fbaselineLoss\x12\x1f\n" +
 	"\baccuracy\x18\x04 \x01(\x01H\x00R\baccuracy\x88\x01\x01\x12\x15\n" +
-	"\x03auc\x18\x05 \x01(\x01H\x01R\x03auc\x88\x01\x01\x12\x1e\n" +
-	"\n" +
-	"likelihood\x18\x06 \x01(\bR\n" +
-	"likelihoodB\v\n" +
+	"\x03auc\x18\x05 \x01(\x01H\x01R\x03auc\x88\x01\x01\x12\x12\n" +
+	"\x04unit\x18\a \x01(\tR\x04unitB\v\n" +
 	"\t_accuracyB\x06\n" +
-	"\x04_auc\"\x96\x01\n" +
+	"\x04_aucJ\x04\b\x06\x10\a\"\x96\x01\n" +
 	"\x06Origin\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x14\n" +

@@ -37,8 +37,10 @@ def test_a_table_becomes_a_served_model(client: tidemill.Client, label: str, cla
     frame = flowers(4000)
     model = client.learn(frame, label=label, ignore=[c for c in ("kind", "tall", "code") if c != label])
     assert model.classes == classes
-    assert model.loss < 0.7 * model.constant_loss
     assert model.served is not None
+    assert (model.loss, model.constant_loss) == (model.served.loss, model.served.baseline_loss)
+    assert model.progressive["loss"] != model.loss
+    assert model.figures["served_loss"].value == model.loss
     assert model.served.ratio < 0.7
     assert str(model.served).endswith("unseen rows, without learning their labels")
     assert model.served == model.job.status().served == next(v.served for v in model.job.versions() if v.serves)

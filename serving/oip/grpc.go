@@ -150,7 +150,7 @@ func (g *grpcService) ModelInfer(ctx context.Context, in *pb.ModelInferRequest) 
 	start := time.Now()
 	req, err := requestFromProto(in)
 	if err != nil {
-		g.s.Refused(in.GetModelName(), "grpc", start, err)
+		g.s.Refused(ctx, in.GetModelName(), "grpc", start, err)
 		return nil, err
 	}
 	resp, err := g.runInference(ctx, "grpc", req)

@@ -107,7 +107,7 @@ func (e *adapter) infer(w http.ResponseWriter, r *http.Request) {
 func (e *adapter) inferHTTP(w http.ResponseWriter, r *http.Request) (head, tail []byte, err error) {
 	start, model := time.Now(), r.PathValue("model")
 	refuse := func(err error) ([]byte, []byte, error) {
-		e.s.Refused(model, "http", start, err)
+		e.s.Refused(r.Context(), model, "http", start, err)
 		return nil, nil, err
 	}
 	if err := e.s.Known(r.Context(), serving.Predict, model); err != nil { // check the model before reading the body

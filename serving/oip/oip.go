@@ -146,7 +146,7 @@ func (e *adapter) runInference(ctx context.Context, protocol string, r *request)
 	for i, o := range r.outputs {
 		if slices.Contains(r.outputs[:i], o) {
 			err := tidemill.Invalid("output %s is requested twice", "", serving.Quote(o))
-			e.s.Refused(r.call.Model, protocol, start, err)
+			e.s.Refused(ctx, r.call.Model, protocol, start, err)
 			return nil, err
 		}
 		if o != serving.OutputName {

@@ -71,7 +71,7 @@ func (p *predictionService) runPrediction(ctx context.Context, m *pb.ModelSpec, 
 	made, start := false, time.Now() // the flag is set once Server.Call runs; from then on, Server.Call counts the request in the metrics
 	defer func() {
 		if err != nil && !made {
-			p.s.Refused(m.GetName(), protocolGRPC, start, err)
+			p.s.Refused(ctx, m.GetName(), protocolGRPC, start, err)
 		}
 	}()
 	allOutputs := method == "predict" && len(filter) == 0

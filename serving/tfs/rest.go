@@ -73,7 +73,7 @@ func (c *restModelVersion) handleInference(w http.ResponseWriter, r *http.Reques
 	made, start := false, time.Now() // the flag is set once Server.Call runs; from then on, Server.Call counts the request in the metrics
 	defer func() {
 		if err != nil && !made {
-			c.s.Refused(c.model, protocolREST, start, err)
+			c.s.Refused(r.Context(), c.model, protocolREST, start, err)
 		}
 	}()
 	d, err := c.s.Consult(r.Context(), c.model, c.version) // check the model before reading the body

@@ -3336,6 +3336,9 @@ type Job struct {
 	Regression    bool         `protobuf:"varint,44,opt,name=regression,proto3" json:"regression,omitempty"`                  // true if the losses are half the squared error
 	Alerts        *Alerts      `protobuf:"bytes,45,opt,name=alerts,proto3" json:"alerts,omitempty"`                           // set for a job without a label
 	LabelJoins    []*LabelJoin `protobuf:"bytes,46,rep,name=label_joins,json=labelJoins,proto3" json:"label_joins,omitempty"` // the pipes that add the labels to the job's rows, directly or through further pipes
+	Figures       []*Figure    `protobuf:"bytes,47,rep,name=figures,proto3" json:"figures,omitempty"`                         // the measurements of the model as all interfaces show them, the headline first
+	Joined        []string     `protobuf:"bytes,48,rep,name=joined,proto3" json:"joined,omitempty"`                           // the topics that the job looks rows up in
+	Zone          string       `protobuf:"bytes,49,opt,name=zone,proto3" json:"zone,omitempty"`                               // value of the job key time.zone
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3683,6 +3686,27 @@ func (x *Job) GetLabelJoins() []*LabelJoin {
 		return x.LabelJoins
 	}
 	return nil
+}
+
+func (x *Job) GetFigures() []*Figure {
+	if x != nil {
+		return x.Figures
+	}
+	return nil
+}
+
+func (x *Job) GetJoined() []string {
+	if x != nil {
+		return x.Joined
+	}
+	return nil
+}
+
+func (x *Job) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
 }
 
 // LabelJoin describes a pipe that adds the labels to a job's rows. The counts are those of Pipe.
@@ -4417,8 +4441,10 @@ type ServedLoss struct {
 	// The 95 % confidence interval of loss / baseline_loss, or of versions_loss / baseline_loss if that is set. Both are 0 if it is unknown.
 	RatioLow      float64  `protobuf:"fixed64,14,opt,name=ratio_low,json=ratioLow,proto3" json:"ratio_low,omitempty"`
 	RatioHigh     float64  `protobuf:"fixed64,15,opt,name=ratio_high,json=ratioHigh,proto3" json:"ratio_high,omitempty"`
-	Withheld      string   `protobuf:"bytes,16,opt,name=withheld,proto3" json:"withheld,omitempty"` // if not empty, the reason why the rows are too few for a figure; the losses are then absent
-	Slices        []*Slice `protobuf:"bytes,17,rep,name=slices,proto3" json:"slices,omitempty"`     // all rows, and then each large slice of the job key gate.slices; empty without that key
+	Withheld      string   `protobuf:"bytes,16,opt,name=withheld,proto3" json:"withheld,omitempty"`         // if not empty, the reason why the rows are too few for a figure; the losses are then absent
+	Slices        []*Slice `protobuf:"bytes,17,rep,name=slices,proto3" json:"slices,omitempty"`             // all rows, and then each large slice of the job key gate.slices; empty without that key
+	Accuracy      *float64 `protobuf:"fixed64,18,opt,name=accuracy,proto3,oneof" json:"accuracy,omitempty"` // absent unless a version of a classifier serves
+	Text          string   `protobuf:"bytes,19,opt,name=text,proto3" json:"text,omitempty"`                 // the figure as the commands print it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4572,6 +4598,169 @@ func (x *ServedLoss) GetSlices() []*Slice {
 	return nil
 }
 
+func (x *ServedLoss) GetAccuracy() float64 {
+	if x != nil && x.Accuracy != nil {
+		return *x.Accuracy
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+// Figure is one measurement of a model, ready to be shown.
+type Figure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // identifies the figure for programs, such as served_loss
+	Title         string                 `protobuf:"bytes,2,opt,name=title,proto3" json:"title,omitempty"`
+	Unit          string                 `protobuf:"bytes,3,opt,name=unit,proto3" json:"unit,omitempty"`                 // such as "log loss", "RMSE" or "share"
+	Value         *float64               `protobuf:"fixed64,4,opt,name=value,proto3,oneof" json:"value,omitempty"`       // absent while the figure is withheld
+	Baseline      *float64               `protobuf:"fixed64,5,opt,name=baseline,proto3,oneof" json:"baseline,omitempty"` // in the same unit, on the same rows
+	Gain          *float64               `protobuf:"fixed64,6,opt,name=gain,proto3,oneof" json:"gain,omitempty"`         // share by which a loss is below the baseline's
+	Version       int64                  `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`          // the serving version; 0 for the baseline, and for the model in training
+	Rows          int64                  `protobuf:"varint,8,opt,name=rows,proto3" json:"rows,omitempty"`
+	At            string                 `protobuf:"bytes,9,opt,name=at,proto3" json:"at,omitempty"`      // time of the measurement; empty if it is the present
+	Text          string                 `protobuf:"bytes,10,opt,name=text,proto3" json:"text,omitempty"` // value as text
+	BaselineText  string                 `protobuf:"bytes,11,opt,name=baseline_text,json=baselineText,proto3" json:"baseline_text,omitempty"`
+	Against       string                 `protobuf:"bytes,12,opt,name=against,proto3" json:"against,omitempty"` // the comparison of the two, such as "18 % lower"
+	Verdict       string                 `protobuf:"bytes,13,opt,name=verdict,proto3" json:"verdict,omitempty"` // "better" or "worse" than the baseline; empty if they hardly differ
+	Basis         string                 `protobuf:"bytes,14,opt,name=basis,proto3" json:"basis,omitempty"`     // the versions and rows that were measured, and how certain the figure is
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Figure) Reset() {
+	*x = Figure{}
+	mi := &file_trainer_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Figure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Figure) ProtoMessage() {}
+
+func (x *Figure) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Figure.ProtoReflect.Descriptor instead.
+func (*Figure) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *Figure) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Figure) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *Figure) GetUnit() string {
+	if x != nil {
+		return x.Unit
+	}
+	return ""
+}
+
+func (x *Figure) GetValue() float64 {
+	if x != nil && x.Value != nil {
+		return *x.Value
+	}
+	return 0
+}
+
+func (x *Figure) GetBaseline() float64 {
+	if x != nil && x.Baseline != nil {
+		return *x.Baseline
+	}
+	return 0
+}
+
+func (x *Figure) GetGain() float64 {
+	if x != nil && x.Gain != nil {
+		return *x.Gain
+	}
+	return 0
+}
+
+func (x *Figure) GetVersion() int64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Figure) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *Figure) GetAt() string {
+	if x != nil {
+		return x.At
+	}
+	return ""
+}
+
+func (x *Figure) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Figure) GetBaselineText() string {
+	if x != nil {
+		return x.BaselineText
+	}
+	return ""
+}
+
+func (x *Figure) GetAgainst() string {
+	if x != nil {
+		return x.Against
+	}
+	return ""
+}
+
+func (x *Figure) GetVerdict() string {
+	if x != nil {
+		return x.Verdict
+	}
+	return ""
+}
+
+func (x *Figure) GetBasis() string {
+	if x != nil {
+		return x.Basis
+	}
+	return ""
+}
+
 // Slice measures the served answers on the newest rows that have one value in a column.
 type Slice struct {
 	state                 protoimpl.MessageState `protogen:"open.v1"`
@@ -4591,7 +4780,7 @@ type Slice struct {
 
 func (x *Slice) Reset() {
 	*x = Slice{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4603,7 +4792,7 @@ func (x *Slice) String() string {
 func (*Slice) ProtoMessage() {}
 
 func (x *Slice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4616,7 +4805,7 @@ func (x *Slice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slice.ProtoReflect.Descriptor instead.
 func (*Slice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Slice) GetColumn() string {
@@ -4700,7 +4889,7 @@ type TaskMetrics struct {
 
 func (x *TaskMetrics) Reset() {
 	*x = TaskMetrics{}
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4712,7 +4901,7 @@ func (x *TaskMetrics) String() string {
 func (*TaskMetrics) ProtoMessage() {}
 
 func (x *TaskMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4725,7 +4914,7 @@ func (x *TaskMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskMetrics.ProtoReflect.Descriptor instead.
 func (*TaskMetrics) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{57}
+	return file_trainer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TaskMetrics) GetBaseline() string {
@@ -4759,7 +4948,7 @@ type TaskMetric struct {
 
 func (x *TaskMetric) Reset() {
 	*x = TaskMetric{}
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4771,7 +4960,7 @@ func (x *TaskMetric) String() string {
 func (*TaskMetric) ProtoMessage() {}
 
 func (x *TaskMetric) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4784,7 +4973,7 @@ func (x *TaskMetric) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskMetric.ProtoReflect.Descriptor instead.
 func (*TaskMetric) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{58}
+	return file_trainer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TaskMetric) GetName() string {
@@ -4853,7 +5042,7 @@ type SeriesErrors struct {
 
 func (x *SeriesErrors) Reset() {
 	*x = SeriesErrors{}
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4865,7 +5054,7 @@ func (x *SeriesErrors) String() string {
 func (*SeriesErrors) ProtoMessage() {}
 
 func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4878,7 +5067,7 @@ func (x *SeriesErrors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesErrors.ProtoReflect.Descriptor instead.
 func (*SeriesErrors) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{59}
+	return file_trainer_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SeriesErrors) GetRows() int64 {
@@ -4943,7 +5132,7 @@ type SeriesError struct {
 
 func (x *SeriesError) Reset() {
 	*x = SeriesError{}
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4955,7 +5144,7 @@ func (x *SeriesError) String() string {
 func (*SeriesError) ProtoMessage() {}
 
 func (x *SeriesError) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4968,7 +5157,7 @@ func (x *SeriesError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesError.ProtoReflect.Descriptor instead.
 func (*SeriesError) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{60}
+	return file_trainer_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SeriesError) GetKey() string {
@@ -5012,7 +5201,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5024,7 +5213,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5037,7 +5226,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{61}
+	return file_trainer_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -5091,7 +5280,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5103,7 +5292,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5116,7 +5305,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{62}
+	return file_trainer_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Pipe) GetInto() string {
@@ -5203,7 +5392,7 @@ type PipeJoin struct {
 
 func (x *PipeJoin) Reset() {
 	*x = PipeJoin{}
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5215,7 +5404,7 @@ func (x *PipeJoin) String() string {
 func (*PipeJoin) ProtoMessage() {}
 
 func (x *PipeJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5228,7 +5417,7 @@ func (x *PipeJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipeJoin.ProtoReflect.Descriptor instead.
 func (*PipeJoin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{63}
+	return file_trainer_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PipeJoin) GetName() string {
@@ -5328,7 +5517,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5340,7 +5529,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[64]
+	mi := &file_trainer_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5353,7 +5542,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{64}
+	return file_trainer_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -5399,7 +5588,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5411,7 +5600,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[65]
+	mi := &file_trainer_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5424,7 +5613,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{65}
+	return file_trainer_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -5481,19 +5670,20 @@ type Validation struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Examples          int64                  `protobuf:"varint,1,opt,name=examples,proto3" json:"examples,omitempty"`
 	Loss              float64                `protobuf:"fixed64,2,opt,name=loss,proto3" json:"loss,omitempty"`
-	PriorLoss         float64                `protobuf:"fixed64,3,opt,name=prior_loss,json=priorLoss,proto3" json:"prior_loss,omitempty"`
+	PriorLoss         float64                `protobuf:"fixed64,3,opt,name=prior_loss,json=priorLoss,proto3" json:"prior_loss,omitempty"` // loss of the constant that fits these rows best in hindsight
 	NormalizedEntropy float64                `protobuf:"fixed64,4,opt,name=normalized_entropy,json=normalizedEntropy,proto3" json:"normalized_entropy,omitempty"`
 	Auc               float64                `protobuf:"fixed64,5,opt,name=auc,proto3" json:"auc,omitempty"`
 	Accuracy          float64                `protobuf:"fixed64,6,opt,name=accuracy,proto3" json:"accuracy,omitempty"`
 	NoChangeAccuracy  float64                `protobuf:"fixed64,7,opt,name=no_change_accuracy,json=noChangeAccuracy,proto3" json:"no_change_accuracy,omitempty"`
 	Calibration       float64                `protobuf:"fixed64,8,opt,name=calibration,proto3" json:"calibration,omitempty"`
+	BaselineLoss      float64                `protobuf:"fixed64,9,opt,name=baseline_loss,json=baselineLoss,proto3" json:"baseline_loss,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[66]
+	mi := &file_trainer_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5505,7 +5695,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[66]
+	mi := &file_trainer_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5518,7 +5708,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{66}
+	return file_trainer_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -5577,6 +5767,13 @@ func (x *Validation) GetCalibration() float64 {
 	return 0
 }
 
+func (x *Validation) GetBaselineLoss() float64 {
+	if x != nil {
+		return x.BaselineLoss
+	}
+	return 0
+}
+
 type Lag struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rows          int64                  `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`
@@ -5587,7 +5784,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[67]
+	mi := &file_trainer_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5599,7 +5796,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[67]
+	mi := &file_trainer_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5612,7 +5809,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{67}
+	return file_trainer_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -5644,7 +5841,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[68]
+	mi := &file_trainer_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5656,7 +5853,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[68]
+	mi := &file_trainer_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5669,7 +5866,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{68}
+	return file_trainer_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Origin) GetTopic() string {
@@ -5726,7 +5923,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[69]
+	mi := &file_trainer_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5738,7 +5935,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[69]
+	mi := &file_trainer_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5751,7 +5948,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{69}
+	return file_trainer_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -5796,7 +5993,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[70]
+	mi := &file_trainer_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5808,7 +6005,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[70]
+	mi := &file_trainer_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5821,7 +6018,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{70}
+	return file_trainer_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -5879,7 +6076,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[71]
+	mi := &file_trainer_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5891,7 +6088,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[71]
+	mi := &file_trainer_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5904,7 +6101,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{71}
+	return file_trainer_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -5947,7 +6144,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[72]
+	mi := &file_trainer_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5959,7 +6156,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[72]
+	mi := &file_trainer_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5972,7 +6169,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{72}
+	return file_trainer_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -6015,7 +6212,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[73]
+	mi := &file_trainer_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6027,7 +6224,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[73]
+	mi := &file_trainer_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6040,7 +6237,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{73}
+	return file_trainer_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Notice) GetKind() string {
@@ -6348,7 +6545,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\x10\v\"/\n" +
 	"\tProtocols\x12\x10\n" +
 	"\x03min\x18\x01 \x01(\x03R\x03min\x12\x10\n" +
-	"\x03max\x18\x02 \x01(\x03R\x03max\"\x9a\x0e\n" +
+	"\x03max\x18\x02 \x01(\x03R\x03max\"\xfd\x0e\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05model\x18\x02 \x01(\tR\x05model\x12\x14\n" +
@@ -6405,7 +6602,10 @@ const file_trainer_proto_rawDesc = "" +
 	"regression\x123\n" +
 	"\x06alerts\x18- \x01(\v2\x1b.tidemill.trainer.v1.AlertsR\x06alerts\x12?\n" +
 	"\vlabel_joins\x18. \x03(\v2\x1e.tidemill.trainer.v1.LabelJoinR\n" +
-	"labelJoins\x1a9\n" +
+	"labelJoins\x125\n" +
+	"\afigures\x18/ \x03(\v2\x1b.tidemill.trainer.v1.FigureR\afigures\x12\x16\n" +
+	"\x06joined\x180 \x03(\tR\x06joined\x12\x12\n" +
+	"\x04zone\x181 \x01(\tR\x04zone\x1a9\n" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01J\x04\b+\x10,\"\xa7\x03\n" +
@@ -6475,7 +6675,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\vWindowCheck\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\tR\x06column\x12\x14\n" +
-	"\x05share\x18\x03 \x01(\x01R\x05share\"\xc1\x04\n" +
+	"\x05share\x18\x03 \x01(\x01R\x05share\"\x83\x05\n" +
 	"\n" +
 	"ServedLoss\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
@@ -6498,9 +6698,31 @@ const file_trainer_proto_rawDesc = "" +
 	"\n" +
 	"ratio_high\x18\x0f \x01(\x01R\tratioHigh\x12\x1a\n" +
 	"\bwithheld\x18\x10 \x01(\tR\bwithheld\x122\n" +
-	"\x06slices\x18\x11 \x03(\v2\x1a.tidemill.trainer.v1.SliceR\x06slicesB\f\n" +
+	"\x06slices\x18\x11 \x03(\v2\x1a.tidemill.trainer.v1.SliceR\x06slices\x12\x1f\n" +
+	"\baccuracy\x18\x12 \x01(\x01H\x01R\baccuracy\x88\x01\x01\x12\x12\n" +
+	"\x04text\x18\x13 \x01(\tR\x04textB\f\n" +
 	"\n" +
-	"_positives\"\x9b\x03\n" +
+	"_positivesB\v\n" +
+	"\t_accuracy\"\xfc\x02\n" +
+	"\x06Figure\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05title\x18\x02 \x01(\tR\x05title\x12\x12\n" +
+	"\x04unit\x18\x03 \x01(\tR\x04unit\x12\x19\n" +
+	"\x05value\x18\x04 \x01(\x01H\x00R\x05value\x88\x01\x01\x12\x1f\n" +
+	"\bbaseline\x18\x05 \x01(\x01H\x01R\bbaseline\x88\x01\x01\x12\x17\n" +
+	"\x04gain\x18\x06 \x01(\x01H\x02R\x04gain\x88\x01\x01\x12\x18\n" +
+	"\aversion\x18\a \x01(\x03R\aversion\x12\x12\n" +
+	"\x04rows\x18\b \x01(\x03R\x04rows\x12\x0e\n" +
+	"\x02at\x18\t \x01(\tR\x02at\x12\x12\n" +
+	"\x04text\x18\n" +
+	" \x01(\tR\x04text\x12#\n" +
+	"\rbaseline_text\x18\v \x01(\tR\fbaselineText\x12\x18\n" +
+	"\aagainst\x18\f \x01(\tR\aagainst\x12\x18\n" +
+	"\averdict\x18\r \x01(\tR\averdict\x12\x14\n" +
+	"\x05basis\x18\x0e \x01(\tR\x05basisB\b\n" +
+	"\x06_valueB\v\n" +
+	"\t_baselineB\a\n" +
+	"\x05_gain\"\x9b\x03\n" +
 	"\x05Slice\x12\x16\n" +
 	"\x06column\x18\x01 \x01(\tR\x06column\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x12\n" +
@@ -6603,7 +6825,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\atrouble\x18\a \x01(\tR\atrouble\x1a9\n" +
 	"\vCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x88\x02\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xad\x02\n" +
 	"\n" +
 	"Validation\x12\x1a\n" +
 	"\bexamples\x18\x01 \x01(\x03R\bexamples\x12\x12\n" +
@@ -6614,7 +6836,8 @@ const file_trainer_proto_rawDesc = "" +
 	"\x03auc\x18\x05 \x01(\x01R\x03auc\x12\x1a\n" +
 	"\baccuracy\x18\x06 \x01(\x01R\baccuracy\x12,\n" +
 	"\x12no_change_accuracy\x18\a \x01(\x01R\x10noChangeAccuracy\x12 \n" +
-	"\vcalibration\x18\b \x01(\x01R\vcalibration\"3\n" +
+	"\vcalibration\x18\b \x01(\x01R\vcalibration\x12#\n" +
+	"\rbaseline_loss\x18\t \x01(\x01R\fbaselineLoss\"3\n" +
 	"\x03Lag\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x18\n" +
 	"\aseconds\x18\x02 \x01(\x01R\aseconds\"\x96\x01\n" +
@@ -6691,7 +6914,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -6749,33 +6972,34 @@ var file_trainer_proto_goTypes = []any{
 	(*Bound)(nil),           // 53: tidemill.trainer.v1.Bound
 	(*WindowCheck)(nil),     // 54: tidemill.trainer.v1.WindowCheck
 	(*ServedLoss)(nil),      // 55: tidemill.trainer.v1.ServedLoss
-	(*Slice)(nil),           // 56: tidemill.trainer.v1.Slice
-	(*TaskMetrics)(nil),     // 57: tidemill.trainer.v1.TaskMetrics
-	(*TaskMetric)(nil),      // 58: tidemill.trainer.v1.TaskMetric
-	(*SeriesErrors)(nil),    // 59: tidemill.trainer.v1.SeriesErrors
-	(*SeriesError)(nil),     // 60: tidemill.trainer.v1.SeriesError
-	(*Blocked)(nil),         // 61: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 62: tidemill.trainer.v1.Pipe
-	(*PipeJoin)(nil),        // 63: tidemill.trainer.v1.PipeJoin
-	(*Reign)(nil),           // 64: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 65: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 66: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 67: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 68: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 69: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 70: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 71: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 72: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 73: tidemill.trainer.v1.Notice
-	nil,                     // 74: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 75: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 76: tidemill.trainer.v1.LabelJoin.LeftOutEntry
-	nil,                     // 77: tidemill.trainer.v1.LabelJoin.OddLabelsEntry
-	nil,                     // 78: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 79: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 80: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 81: tidemill.trainer.v1.Pipe.LeftOutEntry
-	nil,                     // 82: tidemill.trainer.v1.Bad.CountsEntry
+	(*Figure)(nil),          // 56: tidemill.trainer.v1.Figure
+	(*Slice)(nil),           // 57: tidemill.trainer.v1.Slice
+	(*TaskMetrics)(nil),     // 58: tidemill.trainer.v1.TaskMetrics
+	(*TaskMetric)(nil),      // 59: tidemill.trainer.v1.TaskMetric
+	(*SeriesErrors)(nil),    // 60: tidemill.trainer.v1.SeriesErrors
+	(*SeriesError)(nil),     // 61: tidemill.trainer.v1.SeriesError
+	(*Blocked)(nil),         // 62: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 63: tidemill.trainer.v1.Pipe
+	(*PipeJoin)(nil),        // 64: tidemill.trainer.v1.PipeJoin
+	(*Reign)(nil),           // 65: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 66: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 67: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 68: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 69: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 70: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 71: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 72: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 73: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 74: tidemill.trainer.v1.Notice
+	nil,                     // 75: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 76: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 77: tidemill.trainer.v1.LabelJoin.LeftOutEntry
+	nil,                     // 78: tidemill.trainer.v1.LabelJoin.OddLabelsEntry
+	nil,                     // 79: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 80: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 81: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 82: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 83: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -6787,7 +7011,7 @@ var file_trainer_proto_depIdxs = []int32{
 	8,  // 6: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
 	9,  // 7: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
 	45, // 8: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	74, // 9: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	75, // 9: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
 	17, // 10: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
 	17, // 11: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
 	45, // 12: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
@@ -6802,89 +7026,90 @@ var file_trainer_proto_depIdxs = []int32{
 	40, // 21: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
 	43, // 22: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
 	44, // 23: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	64, // 24: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	65, // 25: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	66, // 26: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	66, // 27: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	67, // 28: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	68, // 29: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	75, // 30: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	69, // 31: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	70, // 32: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	71, // 33: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	73, // 34: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	62, // 35: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	61, // 36: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	65, // 24: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	66, // 25: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	67, // 26: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	67, // 27: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	68, // 28: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	69, // 29: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	76, // 30: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	70, // 31: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	71, // 32: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	72, // 33: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	74, // 34: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	63, // 35: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	62, // 36: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
 	55, // 37: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
 	54, // 38: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
 	53, // 39: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
 	52, // 40: tidemill.trainer.v1.Job.problems:type_name -> tidemill.trainer.v1.Problem
 	47, // 41: tidemill.trainer.v1.Job.alerts:type_name -> tidemill.trainer.v1.Alerts
 	46, // 42: tidemill.trainer.v1.Job.label_joins:type_name -> tidemill.trainer.v1.LabelJoin
-	76, // 43: tidemill.trainer.v1.LabelJoin.left_out:type_name -> tidemill.trainer.v1.LabelJoin.LeftOutEntry
-	77, // 44: tidemill.trainer.v1.LabelJoin.odd_labels:type_name -> tidemill.trainer.v1.LabelJoin.OddLabelsEntry
-	51, // 45: tidemill.trainer.v1.Alerts.reasons:type_name -> tidemill.trainer.v1.AlertReason
-	49, // 46: tidemill.trainer.v1.IncidentList.incidents:type_name -> tidemill.trainer.v1.Incident
-	50, // 47: tidemill.trainer.v1.Incident.messages:type_name -> tidemill.trainer.v1.IncidentMessage
-	59, // 48: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
-	57, // 49: tidemill.trainer.v1.ServedLoss.metrics:type_name -> tidemill.trainer.v1.TaskMetrics
-	56, // 50: tidemill.trainer.v1.ServedLoss.slices:type_name -> tidemill.trainer.v1.Slice
-	58, // 51: tidemill.trainer.v1.TaskMetrics.values:type_name -> tidemill.trainer.v1.TaskMetric
-	60, // 52: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
-	78, // 53: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	79, // 54: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	80, // 55: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	81, // 56: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
-	63, // 57: tidemill.trainer.v1.Pipe.joins:type_name -> tidemill.trainer.v1.PipeJoin
-	82, // 58: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	72, // 59: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 60: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	13, // 61: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	23, // 62: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	25, // 63: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	11, // 64: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	10, // 65: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 66: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 67: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 68: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 69: tidemill.trainer.v1.Jobs.Incidents:input_type -> tidemill.trainer.v1.JobRequest
-	30, // 70: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	31, // 71: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	32, // 72: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	33, // 73: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	35, // 74: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	37, // 75: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	10, // 76: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	37, // 77: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	14, // 78: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	14, // 79: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
-	41, // 80: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 81: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	18, // 82: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	24, // 83: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	26, // 84: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	12, // 85: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	45, // 86: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	45, // 87: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	27, // 88: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	28, // 89: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	48, // 90: tidemill.trainer.v1.Jobs.Incidents:output_type -> tidemill.trainer.v1.IncidentList
-	45, // 91: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	45, // 92: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	45, // 93: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	34, // 94: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	36, // 95: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	38, // 96: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	39, // 97: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	40, // 98: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	16, // 99: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	15, // 100: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
-	42, // 101: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	81, // [81:102] is the sub-list for method output_type
-	60, // [60:81] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	56, // 43: tidemill.trainer.v1.Job.figures:type_name -> tidemill.trainer.v1.Figure
+	77, // 44: tidemill.trainer.v1.LabelJoin.left_out:type_name -> tidemill.trainer.v1.LabelJoin.LeftOutEntry
+	78, // 45: tidemill.trainer.v1.LabelJoin.odd_labels:type_name -> tidemill.trainer.v1.LabelJoin.OddLabelsEntry
+	51, // 46: tidemill.trainer.v1.Alerts.reasons:type_name -> tidemill.trainer.v1.AlertReason
+	49, // 47: tidemill.trainer.v1.IncidentList.incidents:type_name -> tidemill.trainer.v1.Incident
+	50, // 48: tidemill.trainer.v1.Incident.messages:type_name -> tidemill.trainer.v1.IncidentMessage
+	60, // 49: tidemill.trainer.v1.ServedLoss.series:type_name -> tidemill.trainer.v1.SeriesErrors
+	58, // 50: tidemill.trainer.v1.ServedLoss.metrics:type_name -> tidemill.trainer.v1.TaskMetrics
+	57, // 51: tidemill.trainer.v1.ServedLoss.slices:type_name -> tidemill.trainer.v1.Slice
+	59, // 52: tidemill.trainer.v1.TaskMetrics.values:type_name -> tidemill.trainer.v1.TaskMetric
+	61, // 53: tidemill.trainer.v1.SeriesErrors.worst:type_name -> tidemill.trainer.v1.SeriesError
+	79, // 54: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	80, // 55: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	81, // 56: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	82, // 57: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	64, // 58: tidemill.trainer.v1.Pipe.joins:type_name -> tidemill.trainer.v1.PipeJoin
+	83, // 59: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	73, // 60: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 61: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	13, // 62: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	23, // 63: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	25, // 64: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	11, // 65: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	10, // 66: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 67: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 68: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 69: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 70: tidemill.trainer.v1.Jobs.Incidents:input_type -> tidemill.trainer.v1.JobRequest
+	30, // 71: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	31, // 72: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	32, // 73: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	33, // 74: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	35, // 75: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	37, // 76: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	10, // 77: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	37, // 78: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	14, // 79: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	14, // 80: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
+	41, // 81: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 82: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	18, // 83: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	24, // 84: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	26, // 85: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	12, // 86: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	45, // 87: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	45, // 88: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	27, // 89: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	28, // 90: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	48, // 91: tidemill.trainer.v1.Jobs.Incidents:output_type -> tidemill.trainer.v1.IncidentList
+	45, // 92: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	45, // 93: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	45, // 94: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	34, // 95: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	36, // 96: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	38, // 97: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	39, // 98: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	40, // 99: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	16, // 100: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	15, // 101: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
+	42, // 102: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	82, // [82:103] is the sub-list for method output_type
+	61, // [61:82] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -6899,15 +7124,16 @@ func file_trainer_proto_init() {
 	file_trainer_proto_msgTypes[14].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[55].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[56].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[69].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[57].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[70].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[71].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   83,
+			NumMessages:   84,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -466,7 +466,7 @@ func (r *demoRun) result(ctx context.Context, n *node.Node, start time.Time) (*R
 	p := st.Progress
 	res := &Result{
 		Demo: r.cfg.Workload.Name, Examples: st.Examples, Accuracy: p.Accuracy, LogLoss: p.Loss, AUC: p.AUC,
-		PriorLogLoss: p.PriorLoss, NoChangeAccuracy: p.NoChangeAccuracy, Seconds: elapsed.Seconds(),
+		PriorLogLoss: p.BaselineLoss, NoChangeAccuracy: p.NoChangeAccuracy, Seconds: elapsed.Seconds(),
 		RowsPerSecond: float64(st.Examples) / elapsed.Seconds(), Requests: r.requests, RequestsFailed: r.failed,
 		FirstError: r.firstErr, Digest: st.Digest, Champion: st.Champion, Served: r.served,
 		GRPC: n.Info().GRPC, HTTP: n.Info().HTTP, RPC: n.Info().RPC,

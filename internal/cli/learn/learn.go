@@ -270,7 +270,7 @@ func progressLine(st jobs.Status) string {
 		return fmt.Sprintf("%s rows: alerts %s", display.Count(st.Examples), st.Alerts)
 	}
 	p, u := st.Progress, numtext.LossUnit{Regression: st.Regression}
-	s := fmt.Sprintf("%s rows: progressive %s %s, baseline %s", display.Count(st.Examples), u.Name(), display.Number(u.LossForDisplay(p.Loss)), display.Number(u.LossForDisplay(p.PriorLoss)))
+	s := fmt.Sprintf("%s rows: progressive %s %s, baseline %s", display.Count(st.Examples), u.Name(), display.Number(u.LossForDisplay(p.Loss)), display.Number(u.LossForDisplay(p.BaselineLoss)))
 	if p.Accuracy > 0 {
 		s += fmt.Sprintf("; accuracy %.1f %%, repeating the last label %.1f %%", 100*p.Accuracy, 100*p.NoChangeAccuracy)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/cli/tableload"
+	"github.com/tidemill/tidemill/internal/model/progress"
 )
 
 // options returns the options for learning y from a file with the given text.
@@ -44,8 +45,8 @@ func TestStartsANodeIfNoneRuns(t *testing.T) {
 	if r.Model != "rows" || r.Rows != 1500 || r.Task != tidemill.Binary || r.Columns["y"] != tidemill.AsLabel || !r.NodeStops {
 		t.Errorf("result: %+v", r)
 	}
-	if r.Loss >= r.ConstantLoss || r.ServedVersion == 0 || r.Version == nil || !r.Version.Serves {
-		t.Errorf("loss %v, baseline %v, champion %d", r.Loss, r.ConstantLoss, r.ServedVersion)
+	if *r.Loss != r.Served.Loss || *r.Loss >= *r.ConstantLoss || *r.Progressive.Loss == *r.Loss || *r.Accuracy < 0.5 || r.ServedVersion == 0 || r.Version == nil || !r.Version.Serves {
+		t.Errorf("loss %v, baseline %v, champion %d", *r.Loss, *r.ConstantLoss, r.ServedVersion)
 	}
 	var stages []string
 	for _, s := range r.Stages {
@@ -105,12 +106,17 @@ func TestRefusesBadOptionsBeforeStartingANode(t *testing.T) {
 }
 
 func TestVerdict(t *testing.T) {
+	progressive := func(loss float64, served *tidemill.ServedLoss) Result {
+		r := Result{Served: served}
+		r.Status.Progress = progress.Report{Loss: loss, BaselineLoss: 0.6, PriorLoss: 0.6}
+		return r
+	}
 	for want, r := range map[string]Result{
-		"50.0 % smaller":   {Loss: 0.3, ConstantLoss: 0.6},
-		"25.0 % smaller":   {Loss: 0.3, ConstantLoss: 0.6, Served: &tidemill.ServedLoss{Loss: 0.45, Baseline: 0.6}},
-		"change over time": {Loss: 0.3, ConstantLoss: 0.6, Served: &tidemill.ServedLoss{Loss: 0.6, Baseline: 0.6}},
-		"no better":        {Loss: 0.6, ConstantLoss: 0.6},
-		"worse":            {Loss: 0.7, ConstantLoss: 0.6},
+		"50.0 % smaller":   progressive(0.3, nil),
+		"25.0 % smaller":   progressive(0.3, &tidemill.ServedLoss{Loss: 0.45, Baseline: 0.6}),
+		"change over time": progressive(0.3, &tidemill.ServedLoss{Loss: 0.6, Baseline: 0.6}),
+		"no better":        progressive(0.6, nil),
+		"worse":            progressive(0.7, nil),
 		"one label":        {},
 	} {
 		if got := new(learnRun).baselineVerdict(r); !strings.Contains(got, want) {

@@ -23,23 +23,16 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
 	"github.com/tidemill/tidemill/internal/text/errtext"
-	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// Result is the outcome of Run, and the JSON output of the command learn. The main metric is Served, the loss of the
-// served predictions. The other metrics are progressive: means over all rows, each predicted before it was trained on.
-// A metric that does not apply to the task is null.
+// Result is the outcome of Run, and the JSON output of the command learn.
 type Result struct {
 	Model         string            `json:"model"`
 	Rows          int64             `json:"rows"`
-	Loss          float64           `json:"loss"`
-	ConstantLoss  float64           `json:"constant_loss"`
-	Accuracy      *float64          `json:"accuracy"`
-	AUC           *float64          `json:"auc"`
-	RelativeError *float64          `json:"relative_error"`
+	Metrics                         // what clients get, as in Served
 	ServedVersion int64             `json:"served_version"` // number of the champion; 0 if no version serves
 	Decision      string            `json:"decision"`       // the gate's decision on Version; empty if there is no version
 	Reason        string            `json:"reason"`         // reason for Decision
@@ -52,6 +45,9 @@ type Result struct {
 	rowset.Counts
 
 	Served *tidemill.ServedLoss `json:"served"` // null if the rows were too few to score a version
+	// Progressive has the means over all rows, each predicted just before it was trained on.
+	Progressive Metrics           `json:"progressive"`
+	Figures     []tidemill.Figure `json:"figures"` // as in the job's status
 
 	// Alerts, Incidents and Unusual are set for a job without a label, and cover the whole table. The two lists have the
 	// most unusual entries. Output names the table of scores.
@@ -74,9 +70,8 @@ type Result struct {
 
 // result collects the outcome of a finished job, and writes the job file.
 func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Status, speed float64) (*Result, error) {
-	p := st.Progress
 	r := Result{
-		Model: st.Model, Rows: st.Examples - l.earlierRows, Loss: p.Loss, ConstantLoss: p.PriorLoss, ServedVersion: st.Champion, Served: st.Served,
+		Model: st.Model, Rows: st.Examples - l.earlierRows, ServedVersion: st.Champion, Served: st.Served, Figures: st.Figures,
 		Columns: map[string]string{}, Notes: []string{}, RowsPerSecond: speed, Stages: l.watch.stages,
 	}
 	text, err := connect.CallJobService(ctx, c, st.Job, c.Jobs.Spec)
@@ -89,20 +84,15 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 	}
 	r.Task, r.Classes = progress.Kind(doc.Spec), classNames(doc.Spec.Label)
 	r.OwnBaseline = task.OwnBaselineName(doc.Spec)
-	switch r.Task {
-	case progress.Anomalies:
-		r.Status, r.Loss = st, 0
+	if r.Task != progress.Anomalies {
+		r.Metrics, r.Progressive = servedMetrics(st.Served), progressiveMetrics(r.Task, st.Progress)
+	} else {
+		r.Status = st
 		if err := l.scoreAnomalies(ctx, doc.Spec, &r); err != nil {
 			return nil, err
 		}
 		l.watch.end(stageScore)
 		r.Stages = l.watch.stages
-	case tidemill.Regression:
-		r.RelativeError = &p.NE
-	case tidemill.Binary:
-		r.AUC, r.Accuracy = &p.AUC, &p.Accuracy
-	case tidemill.Multiclass:
-		r.Accuracy = &p.Accuracy
 	}
 	if st.Choice != nil {
 		for _, u := range st.Choice.Columns {
@@ -267,14 +257,14 @@ func (l *learnRun) quotedFileNames() string {
 // (r.Served), or the progressive loss if no version was scored.
 func (l *learnRun) baselineVerdict(r Result) string {
 	const worth = 0.005 // a relative difference in loss below this counts as no difference
-	loss, baseline := r.Loss, r.ConstantLoss
-	u := numtext.LossUnit{Regression: r.Task == tidemill.Regression}
+	p, u := r.Status.Progress, r.Status.ProgressiveUnit()
+	loss, baseline := p.Loss, p.BaselineLoss
 	if s := r.Served; s.HasLosses() {
 		loss, baseline = ModelLoss(s), s.Baseline
-		u = numtext.LossUnit{Regression: u.Regression && s.Name == "", Other: s.Name}
+		u = s.Unit()
 	}
 	switch gain := 1 - loss/baseline; {
-	case !(r.ConstantLoss > 0 && baseline > 0):
+	case !(p.PriorLoss > 0 && baseline > 0):
 		return "The baseline makes no error, because all rows have one label."
 	case r.Served != nil && r.Served.Withheld != "":
 		return "It is not known whether the model is better than the baseline: " + r.Served.Withheld + "."
@@ -288,7 +278,7 @@ func (l *learnRun) baselineVerdict(r Result) string {
 		return "It is not known whether the model is better than the baseline at the label delay."
 	case gain >= worth:
 		return fmt.Sprintf("The model is better than the baseline: its %s is %s smaller.", u.Name(), display.Percent(u.Gain(gain)))
-	case r.Loss < 0.8*r.ConstantLoss: // the progressive loss is good, so the columns do predict the next row's label
+	case p.Loss < 0.8*p.BaselineLoss: // the progressive loss is good, so the columns do predict the next row's label
 		return "The model is no better than the baseline on later rows, although it predicts the next row well: the data change over time. A job that keeps training may do better."
 	case gain > -worth:
 		return fmt.Sprintf("The model is no better than the baseline: the columns do not predict %q, or there are too few rows.", l.Job.Label)

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/predict"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/chart"
+	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/tasks"
@@ -66,10 +67,33 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 			drawn.Forecasts = tasks.EvaluationCharts(e.Label.Column, &e.Diagnostics, nil)
 		}
 	}
+	if o.Path == "" {
+		if drawn.Thresholds, err = servedThresholds(drawn.Served, metrics.Goals); err != nil {
+			return nil, err
+		}
+	}
 	rows, past := drawn.Figures()
 	out.Figures = slices.Concat(rows, past)
 	out.Page = drawn
 	return &out, nil
+}
+
+// servedThresholds returns the thresholds that meet the goals on the served predictions. e is nil if those are not known.
+func servedThresholds(e *history.Evaluation, goals []evalmetrics.Goal) (thresholds []float64, err error) {
+	for _, g := range goals {
+		if e == nil {
+			return nil, tidemill.Invalid("the threshold flags need labelled rows", "name a file or topic that has them")
+		}
+		switch found := e.Curve.Choose(g, 0).Threshold; {
+		case g.Metric == evalmetrics.AtLeast:
+			thresholds = append(thresholds, g.Wanted)
+		case found == nil:
+			return nil, tidemill.Invalid("no threshold gives the served predictions a %s of %v", "ask for less", g.Metric, g.Wanted)
+		default:
+			thresholds = append(thresholds, found.At)
+		}
+	}
+	return thresholds, nil
 }
 
 // removeRowValues removes the parts of an evaluation that quote values from the rows.
@@ -125,7 +149,7 @@ func (r *Report) page(rows string) *chart.Report {
 		page.Evaluation = &chart.VersionMetrics{
 			Of: filepath.Base(rows), Version: e.Version, Result: e.Result, LowThresholds: e.LowThresholds, Curve: e.Curve, Choices: e.Choices,
 			By: e.By, Slices: e.Slices[:min(len(e.Slices), maxGroups)], Importance: e.Importance, Remarks: e.SkipMessagesAndNotes(display.Count),
-			BaselineRMSE: e.BaselineRMSE, BaselineLogLoss: e.BaselineLogLoss, Metrics: e.Metrics,
+			Metrics:     e.Metrics,
 			Diagnostics: e.Diagnostics, TaskFigures: tasks.EvaluationCharts(r.History.Label.Column, &e.Diagnostics, e.Reasons),
 		}
 		if head, rows := e.AlertBudgetTable(chart.FormatOptional); rows != nil {

@@ -10,10 +10,12 @@ import (
 	"strconv"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/input/rowset"
+	"github.com/tidemill/tidemill/internal/net/tensor"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source"
@@ -28,6 +30,7 @@ func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evalu
 		return nil, err
 	}
 	defer q.close()
+	requests = metadata.AppendToOutgoingContext(requests, tensor.TrialHeader, "true")
 	if q.file != nil && o.Path == "" {
 		return nil, tidemill.Invalid("an exported model has no topic", "name a file with labelled rows")
 	}

@@ -53,6 +53,11 @@ func ShowsRMSE(s *tidemill.Spec) bool {
 	return s.Label.Type == tidemill.Regression && Loss(s) == LossSquared
 }
 
+// LossUnit returns the unit in which a job's own loss is shown.
+func LossUnit(s *tidemill.Spec) numtext.LossUnit {
+	return numtext.LossUnit{Regression: ShowsRMSE(s), Other: OtherLossName(s)}
+}
+
 // SameLoss reports whether two jobs score predictions by the same formula.
 func SameLoss(s, other *tidemill.Spec) bool {
 	a, b := &s.Architecture, &other.Architecture

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -71,28 +70,11 @@ func (p *Plan) ColumnTexts(batch arrow.RecordBatch, name string) ([]string, erro
 		return texts, nil
 	}
 	for i := range texts {
-		text := valueText(column, i)
+		text := rows.ValueText(column, i)
 		if isComputed {
 			text = strings.Clone(text)
 		}
 		texts[i] = strings.ToValidUTF8(text[:min(len(text), maxValueBytes)], "\uFFFD")
 	}
 	return texts, nil
-}
-
-// valueText returns a value as text, or "" if it is missing.
-func valueText(column arrow.Array, row int) string {
-	if column.IsNull(row) {
-		return ""
-	}
-	switch a := column.(type) {
-	case array.StringLike:
-		return a.Value(row)
-	case *array.Dictionary:
-		return valueText(a.Dictionary(), a.GetValueIndex(row))
-	}
-	if text := strings.Trim(string(rows.AppendJSONValue(nil, column, row)), `"`); text != "null" {
-		return text
-	}
-	return ""
 }

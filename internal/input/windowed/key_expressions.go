@@ -1,6 +1,7 @@
 package windowed
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -190,19 +191,14 @@ func (r *SeriesKeyReader) Read(rows arrow.RecordBatch) (keys []uint64, local []i
 	return keys, local, err
 }
 
-// Name returns the key of row i as text.
-func (r *SeriesKeyReader) Name(rows arrow.RecordBatch, i int) string {
-	return strings.ReplaceAll(r.reader.describeKey(&r.key, rows, i), `"`, "")
-}
-
-// describeKey returns the key of row i as text, such as: store "north", product 7.
-func (r *inputReader) describeKey(g *aggregateGroup, batch arrow.RecordBatch, i int) string {
+// Name returns the key of row i as text, such as: store north, product 7.
+func (r *SeriesKeyReader) Name(batch arrow.RecordBatch, i int) string {
 	row := batch.NewSlice(int64(i), int64(i)+1)
 	defer row.Release()
 	var values []string
-	for k, name := range g.by {
-		if col, err := r.keyColumn(g, k, row); err == nil {
-			values = append(values, fmt.Sprintf("%s %s", name, rows.AppendJSONValue(nil, col, 0)))
+	for k, name := range r.key.by {
+		if col, err := r.reader.keyColumn(&r.key, k, row); err == nil {
+			values = append(values, name+" "+cmp.Or(rows.ValueText(col, 0), "null"))
 			col.Release()
 		}
 	}

@@ -52,6 +52,23 @@ func NewBaselineFromValues(spec *tidemill.Spec, values []float32, weight float64
 	return c
 }
 
+// BaselineOfVersion returns the baseline that has learned the rows of a version. It returns nil if the version does not store it.
+func BaselineOfVersion(s *tidemill.Spec, v *tidemill.Version) *ConstantBaseline {
+	if len(v.Baseline) != max(1, len(s.Label.Classes)) || BaselineNeedsLabels(s) {
+		return nil
+	}
+	return NewBaselineFromValues(s, v.Baseline, float64(v.Examples))
+}
+
+// NewEmptyBaseline returns a baseline that is about to learn labels. That of a regression starts at the first one, since 0 may be far off.
+func NewEmptyBaseline(s *tidemill.Spec, labels []float32) *ConstantBaseline {
+	c := NewBaselineFromValues(s, make([]float32, max(1, len(s.Label.Classes))), 0)
+	if s.Label.Type == tidemill.Regression && len(labels) > 0 {
+		c.learn(float64(labels[0]), 1)
+	}
+	return c
+}
+
 // fit searches for the best constant. The next search is due when the rows have grown by an eighth.
 func (c *ConstantBaseline) fit() {
 	labels, weights := c.labels, c.weights

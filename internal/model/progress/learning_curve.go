@@ -38,18 +38,19 @@ const calibrationRows = 5000
 // largest.
 func (s *State) Curve() Curve {
 	c := Curve{Windows: []Window{}}
-	until, most := int64(0), int64(0)
+	var upTo MetricSums
+	most := int64(0)
 	for i := range s.windows {
 		most = max(most, s.windows[i].N)
 	}
 	for i := range s.windows {
 		w := s.windows[i]
-		until += w.N
+		upTo.merge(&w)
 		if w.Weight == 0 || i == len(s.windows)-1 && i > 0 && w.N < most/4 {
 			continue
 		}
-		r := s.reportFromSums(&w)
-		c.Windows = append(c.Windows, Window{until, r.Loss, r.PriorLoss})
+		r := s.reportFromSums(&w, &upTo)
+		c.Windows = append(c.Windows, Window{upTo.N, r.Loss, r.BaselineLoss})
 	}
 	var t MetricSums
 	for k := len(s.windows) - 1; k >= 0 && t.N < calibrationRows; k-- {

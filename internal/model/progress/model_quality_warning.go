@@ -25,8 +25,8 @@ const (
 // holds its metrics on the newest rows, and bad its counts of bad rows by cause. It returns "" if the model is fine or
 // there are too few rows to judge.
 func ModelQualityWarning(s *tidemill.Spec, recent Report, bad map[string]int64) string {
-	what, u := "", numtext.LossUnit{Regression: s.Label.Type == tidemill.Regression}
-	share := recent.Loss / recent.PriorLoss
+	what, u := "", LossUnit(s)
+	share := recent.Loss / recent.BaselineLoss
 	// The RMSE says little about a model that is trained for another loss. A median at most doubles the squared error of the mean.
 	aimsElsewhere := u.Regression && !engine.ShowsRMSE(s)
 	if aimsElsewhere && (share < divergedRatio || engine.Loss(s) != engine.LossHuber) {
@@ -38,17 +38,17 @@ func ModelQualityWarning(s *tidemill.Spec, recent Report, bad map[string]int64) 
 			"or the logarithm of 0, and exclude them with where, or change the model", numtext.Count(bad[tidemill.BadGradient]))
 	case BadRowsSuggestDivergence(bad):
 		what = fmt.Sprintf("the model has diverged: on %s rows its loss or gradient was not finite", numtext.Count(bad[tidemill.BadGradient]))
-	case recent.Examples < minWarningRows || recent.PriorLoss == 0:
+	case recent.Examples < minWarningRows || recent.PriorLoss == 0: // all rows have one label
 		return ""
 	case s.Architecture.UnknownLoss != "" && s.Gate.Mode == tidemill.GateOff: // the user has followed UnknownLossAdvice
 		return ""
 	case share > worseRatio && objectiveAdvice(s, recent) != "":
 		return fmt.Sprintf("on the last %s rows the model's %s is %s, and that of the constant baseline %s. %s", numtext.Count(recent.Examples), u.Name(),
-			numtext.Short(u.LossForDisplay(recent.Loss)), numtext.Short(u.LossForDisplay(recent.PriorLoss)), objectiveAdvice(s, recent))
+			numtext.Short(u.LossForDisplay(recent.Loss)), numtext.Short(u.LossForDisplay(recent.BaselineLoss)), objectiveAdvice(s, recent))
 	case !(share < divergedRatio):
-		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %s, and that of the %s %s", numtext.Count(recent.Examples), u.Name(), numtext.Rounded(u.LossForDisplay(recent.Loss), 3), task.BaselineName(s), numtext.Rounded(u.LossForDisplay(recent.PriorLoss), 3))
+		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %s, and that of the %s %s", numtext.Count(recent.Examples), u.Name(), numtext.Rounded(u.LossForDisplay(recent.Loss), 3), task.BaselineName(s), numtext.Rounded(u.LossForDisplay(recent.BaselineLoss), 3))
 	case share > worseRatio:
-		what = fmt.Sprintf("the model is worse than %s: on the last %s rows its %s is %s, against %s", baselineWithArticle(s), numtext.Count(recent.Examples), u.Name(), numtext.Short(u.LossForDisplay(recent.Loss)), numtext.Short(u.LossForDisplay(recent.PriorLoss)))
+		what = fmt.Sprintf("the model is worse than %s: on the last %s rows its %s is %s, against %s", baselineWithArticle(s), numtext.Count(recent.Examples), u.Name(), numtext.Short(u.LossForDisplay(recent.Loss)), numtext.Short(u.LossForDisplay(recent.BaselineLoss)))
 	default:
 		return ""
 	}

@@ -17,7 +17,7 @@ func TestAiling(t *testing.T) {
 	graph := &tidemill.Spec{Architecture: tidemill.Architecture{Kind: tidemill.Graph}}
 	quantile := &tidemill.Spec{Label: tidemill.LabelSpec{Type: tidemill.Regression}, Architecture: tidemill.Architecture{Kind: tidemill.Graph, Loss: "quantile"}}
 	report := func(n int64, loss float64) Report {
-		return Report{Examples: n, Loss: loss, PriorLoss: 1}
+		return Report{Examples: n, Loss: loss, BaselineLoss: 1, PriorLoss: 1}
 	}
 	for name, c := range map[string]struct {
 		spec   *tidemill.Spec
@@ -28,7 +28,7 @@ func TestAiling(t *testing.T) {
 		"learns":         {s, report(5000, 0.9), nil, nil},
 		"a quantile":     {quantile, report(5000, 9), nil, nil},
 		"odd rows":       {graph, report(5000, 0.9), map[string]int64{tidemill.BadGradient: 20}, []string{"division by 0"}},
-		"uncalibrated":   {graph, Report{Examples: 5000, Loss: 4, PriorLoss: 1, AUC: 0.8, Calibration: 9}, nil, []string{"not calibrated", "class_weight"}},
+		"uncalibrated":   {graph, Report{Examples: 5000, Loss: 4, BaselineLoss: 1, PriorLoss: 1, AUC: 0.8, Calibration: 9}, nil, []string{"not calibrated", "class_weight"}},
 		"noise":          {s, report(5000, 1.01), nil, nil},
 		"few rows":       {s, report(500, 9), nil, nil},
 		"bad rows":       {s, report(500, 0.9), map[string]int64{tidemill.BadGradient: 20, tidemill.BadLabel: 40}, nil},

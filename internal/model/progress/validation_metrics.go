@@ -42,20 +42,22 @@ type MetricSums struct {
 
 // State accumulates the progressive validation metrics of a job. One of the job's shards, the home shard, holds it.
 type State struct {
-	labelType string
-	width     int64
-	total     MetricSums
-	windows   []MetricSums
-	last      []float32 // last label of each partition; NaN before its first example
-	classes   map[float32]float64
-	weighted  bool           // true once any example has had a weight other than 1
-	log       alertLog       // only for Anomalies
-	incidents *incidentState // only for jobs with task.HasIncidents
-	otherLoss *tidemill.Spec // the job, if it has classes and another loss than log loss; not stored
+	labelType  string
+	width      int64
+	total      MetricSums
+	windows    []MetricSums
+	last       []float32 // last label of each partition; NaN before its first example
+	classes    map[float32]float64
+	weighted   bool           // true once any example has had a weight other than 1
+	log        alertLog       // only for Anomalies
+	incidents  *incidentState // only for jobs with task.HasIncidents
+	classCount int            // number of the job's classes; not stored
+	otherLoss  *tidemill.Spec // the job, if it has classes and another loss than log loss; not stored
 }
 
 // UseLossOf makes the reports give the baseline's loss by the formula of a job, as the outcomes do.
 func (s *State) UseLossOf(job *tidemill.Spec) {
+	s.classCount = len(job.Label.Classes)
 	if job.Label.Type != tidemill.Regression && engine.OtherLossName(job) != "" {
 		s.otherLoss = job
 	}
@@ -256,7 +258,8 @@ func (s *State) Prior(outputs int) []float32 {
 type Report struct {
 	Examples         int64   `json:"examples"`
 	Loss             float64 `json:"loss"`
-	PriorLoss        float64 `json:"prior_loss"`
+	BaselineLoss     float64 `json:"baseline_loss"`
+	PriorLoss        float64 `json:"prior_loss"`         // loss of the constant that fits these examples best in hindsight
 	NE               float64 `json:"normalized_entropy"` // normalized entropy, Loss / PriorLoss (He et al., ADKDD 2014)
 	AUC              float64 `json:"auc"`
 	Accuracy         float64 `json:"accuracy"`
@@ -264,8 +267,16 @@ type Report struct {
 	Calibration      float64 `json:"calibration"` // sum of the scores divided by the sum of the labels
 }
 
+// Ratio returns Loss as a share of BaselineLoss, or 0 if the baseline makes no error.
+func (r Report) Ratio() float64 {
+	if r.BaselineLoss <= 0 {
+		return 0
+	}
+	return r.Loss / r.BaselineLoss
+}
+
 // Total returns the report on all examples.
-func (s *State) Total() Report { return s.reportFromSums(&s.total) }
+func (s *State) Total() Report { return s.reportFromSums(&s.total, &s.total) }
 
 // Since returns the report on the examples from offset first on. first is rounded up to a window boundary.
 func (s *State) Since(first int64) Report {
@@ -273,7 +284,7 @@ func (s *State) Since(first int64) Report {
 	for k := int((first + s.width - 1) / s.width); k < len(s.windows); k++ {
 		t.merge(&s.windows[k])
 	}
-	return s.reportFromSums(&t)
+	return s.reportFromSums(&t, &s.total)
 }
 
 // Recent returns the report on the newest windows that together hold at least n examples.
@@ -282,10 +293,11 @@ func (s *State) Recent(n int64) Report {
 	for k := len(s.windows) - 1; k >= 0 && t.N < n; k-- {
 		t.merge(&s.windows[k])
 	}
-	return s.reportFromSums(&t)
+	return s.reportFromSums(&t, &s.total)
 }
 
-func (s *State) reportFromSums(t *MetricSums) Report {
+// reportFromSums returns the report on the examples of t. upTo holds the sums of these examples and of all before them.
+func (s *State) reportFromSums(t, upTo *MetricSums) Report {
 	r := Report{Examples: t.N}
 	n := t.Weight
 	if n == 0 {
@@ -301,15 +313,15 @@ func (s *State) reportFromSums(t *MetricSums) Report {
 	case Anomalies:
 		r.NoChangeAccuracy = 0
 	case ownBaseline:
-		r.PriorLoss = t.Score / n
+		r.BaselineLoss, r.PriorLoss = t.Score/n, t.Score/n
 	case likelihood:
-		r.PriorLoss, r.Accuracy, r.NoChangeAccuracy = t.Score/n, 0, 0
+		r.BaselineLoss, r.PriorLoss, r.Accuracy, r.NoChangeAccuracy = t.Score/n, t.Score/n, 0, 0
 	case tidemill.Regression:
-		r.PriorLoss = (t.LabelSq/n - mean*mean) / 2
+		r.BaselineLoss, r.PriorLoss = s.baselineLoss(t, upTo), (t.LabelSq/n-mean*mean)/2
 	case tidemill.Multiclass:
-		r.PriorLoss = metric.BaselineLogLoss(slices.Sorted(maps.Values(s.classes)), s.total.Weight)
+		r.BaselineLoss, r.PriorLoss = s.baselineLoss(t, upTo), metric.BaselineLogLoss(slices.Sorted(maps.Values(s.classes)), s.total.Weight)
 	default:
-		r.PriorLoss = metric.BaselineLogLoss([]float64{mean, 1 - mean}, 1)
+		r.BaselineLoss, r.PriorLoss = s.baselineLoss(t, upTo), metric.BaselineLogLoss([]float64{mean, 1 - mean}, 1)
 		var ranking metric.AUCAccumulator
 		for bin := len(t.Pos) - 1; bin >= 0; bin-- {
 			ranking.Add(t.Pos[bin], t.Neg[bin])
@@ -321,6 +333,7 @@ func (s *State) reportFromSums(t *MetricSums) Report {
 	}
 	if s.otherLoss != nil {
 		r.PriorLoss = s.leastOtherLoss(mean)
+		r.BaselineLoss = r.PriorLoss
 	}
 	if r.PriorLoss > 0 {
 		r.NE = r.Loss / r.PriorLoss

@@ -145,3 +145,6 @@ func valueAsTextFunc(col arrow.Array) func(i int) string {
 // FillNullsHeader is the gRPC header with which a command that holds a version has the replica fill in the nulls of windowed
 // aggregates and joined columns, as it does for any other client.
 const FillNullsHeader = "tidemill-fill-nulls"
+
+// TrialHeader is the HTTP and gRPC header of a request that only tries or measures a model, and so counts as no traffic.
+const TrialHeader = "tidemill-trial"

@@ -40,7 +40,7 @@ func (s *scoreboard) alertMetrics(h *logodds.Histogram) *AlertMetrics {
 		shares = []float64{defaultShare}
 	}
 	for _, share := range shares {
-		m.Choices = append(m.Choices, curve.Choose(evalmetrics.Goal{Metric: evalmetrics.Share, Wanted: share}))
+		m.Choices = append(m.Choices, curve.Choose(evalmetrics.Goal{Metric: evalmetrics.Share, Wanted: share}, 0))
 	}
 	return m
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -106,6 +107,11 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 		}
 		defer p.close()
 		players = append(players, p)
+		first := players[0]
+		p.measured = &tidemill.Spec{Label: p.spec.Label, Architecture: first.spec.Architecture}
+		if p.spec.Label.Type == first.spec.Label.Type && !engine.SameLoss(p.spec, first.spec) {
+			r.report.AddNote("%s has another loss than %s, whose %s is reported for both", p.name, first.name, engine.LossUnit(first.spec).Metric())
+		}
 	}
 	board := newScoreboard(r, players, period)
 	if len(cfg.Shares) > 0 && !board.binary {

@@ -305,10 +305,27 @@ func TestBaselinesOfNumbers(t *testing.T) {
 		fromMean, fromLast := e.y-sum/weight, e.y-rows[i-6].y
 		constant, last, total = constant+e.x*fromMean*fromMean, last+e.x*fromLast*fromLast, total+e.x
 	}
-	job := head + "label: {column: y, type: regression}\nweight: x\nfeatures: [{column: card}]\narchitecture: {kind: linear, loss: huber}\n"
+	job := head + "label: {column: y, type: regression}\nweight: x\nfeatures: [{column: card}]\narchitecture: {kind: linear}\n"
 	r := run(t, config(t, fileOf(t, csvOf(t, rows)), "300 rows", "5 rows", job))
 	if r.Metric != SquaredError || math.Abs(r.All.Constant*total/constant-1) > 1e-6 || math.Abs(r.All.LastLabel*total/last-1) > 1e-6 {
 		t.Errorf("%s %v and %v, want %v and %v", r.Metric, r.All.Constant, r.All.LastLabel, constant/total, last/total)
+	}
+}
+
+// A model with the Huber loss is measured by that loss. Its squared error would be that of the outliers, as would the constant's.
+func TestModelIsMeasuredByItsOwnLoss(t *testing.T) {
+	rows := events(4000)
+	for i := range rows {
+		rows[i].y = 4 * rows[i].x
+		if i%100 == 0 {
+			rows[i].y += 100.5
+		}
+	}
+	job := head + "label: {column: y, type: regression}\nfeatures: [{column: x}]\narchitecture: {kind: linear, loss: huber, huber_delta: 1}\n"
+	r := run(t, config(t, fileOf(t, csvOf(t, rows)), "3000 rows", "", job))
+	const ofOutliers = 1 // one row in 100 has the loss 100.5 - 0.5
+	if got := r.All.Contenders[0].Loss; r.Metric != "huber loss" || got < 0.95*ofOutliers || got > 0.5*r.All.Constant {
+		t.Errorf("%s %v, constant %v", r.Metric, got, r.All.Constant)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/compute/metric"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/tasks/forecast"
@@ -13,8 +14,15 @@ import (
 // probabilities much closer to 1 than this.
 const leastProbability = 1e-7
 
-// squaredErrorOrLogLoss returns the loss that a backtest reports: squared error for regression, and log loss for classification. It
-// does not depend on the loss that a job trains with.
+// reportedLoss returns the loss that a backtest reports: that of the job s, except that a squared error is not halved.
+func reportedLoss(s *tidemill.Spec, prediction []float32, label float32) float64 {
+	if engine.OtherLossName(s) != "" {
+		return engine.RowLoss(s, prediction, label)
+	}
+	return squaredErrorOrLogLoss(&s.Label, prediction, label)
+}
+
+// squaredErrorOrLogLoss returns the squared error for a regression, and otherwise the log loss.
 func squaredErrorOrLogLoss(l *tidemill.LabelSpec, prediction []float32, label float32) float64 {
 	p := float64(prediction[0])
 	switch {
@@ -66,7 +74,7 @@ func newBaselines(s *tidemill.Spec) *baselines {
 }
 
 func (b *baselines) newConstantBaseline() *predict.ConstantBaseline {
-	return newConstantBaseline(&tidemill.Spec{Label: b.spec.Label})
+	return newConstantBaseline(b.spec)
 }
 
 // losses returns the baselines' losses on a row. The argument known is the number of rows whose labels have arrived. If
@@ -90,12 +98,12 @@ func (b *baselines) losses(label float32, known int64, at seriesAndStep) (consta
 	}
 	labels := []float32{label}
 	if regression {
-		constant = squaredErrorOrLogLoss(&b.spec.Label, b.constant.Values(), label)
+		constant = reportedLoss(b.spec, b.constant.Values(), label)
 		loss := func(repeated float32) float64 {
 			if math.IsNaN(float64(repeated)) {
 				return constant
 			}
-			return squaredErrorOrLogLoss(&b.spec.Label, []float32{repeated}, label)
+			return reportedLoss(b.spec, []float32{repeated}, label)
 		}
 		if b.series == nil {
 			return constant, loss(b.last), 0

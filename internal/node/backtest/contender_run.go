@@ -26,6 +26,7 @@ import (
 // A contenderRun replays the history for one job or model file. It numbers only the rows that it can use, from 0, as its
 // queue does.
 type contenderRun struct {
+	measured *tidemill.Spec // has the contender's label, and the loss by which all contenders are compared
 	*preparedContender
 	r         *backtestRun
 	objective task.Objective
@@ -104,7 +105,7 @@ const (
 )
 
 func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, store *blob.Bucket) (_ *contenderRun, err error) {
-	p := &contenderRun{preparedContender: e, r: r, objective: task.ObjectiveOf(e.spec), pace: labelBatchSizer{step: max(1, r.cfg.Step), fixed: r.cfg.Step > 0}, predicted: math.MaxInt64}
+	p := &contenderRun{preparedContender: e, r: r, measured: e.spec, objective: task.ObjectiveOf(e.spec), pace: labelBatchSizer{step: max(1, r.cfg.Step), fixed: r.cfg.Step > 0}, predicted: math.MaxInt64}
 	var plan *windowed.Plan
 	if p.plan, plan, err = model.CompileFeaturesAndWindows(e.spec, r.schema); err != nil {
 		return nil, err

@@ -60,7 +60,7 @@ type lossSums struct {
 func newScoreboard(r *backtestRun, players []*contenderRun, period tidemill.Delay) *scoreboard {
 	n := len(players)
 	s := &scoreboard{
-		r: r, players: players, baselines: newBaselines(players[0].spec), period: period, all: newLossSums(n),
+		r: r, players: players, baselines: newBaselines(players[0].measured), period: period, all: newLossSums(n),
 		losses: make([]float64, contendersAt+n), answers: make([]rowLosses, n), series: make([]evalmetrics.SeriesErrorSums, n),
 		metrics: make([]evalmetrics.TaskSums, n), distances: make([][]distanceSums, n), binary: players[0].objective.IsBinary(),
 	}
@@ -149,7 +149,7 @@ func (s *scoreboard) addChunk(c *pastRowChunk) error {
 				errors.BaselineError = miss * miss
 			}
 			for k, a := range s.answers {
-				errors.Error = a.served
+				errors.Error = (a.forecast - actual) * (a.forecast - actual)
 				ofSeries.AddError(&s.series[k], c.rows, row, errors)
 			}
 		}
@@ -183,16 +183,16 @@ func (s *scoreboard) addRow(rank, time int64, label, weight float64) error {
 		}
 		s.open, s.number = newLossSums(len(s.players)), number
 	}
-	place, missed := s.r.rowNumberAndTime(rank, time), math.NaN()
-	if b := s.baselines.series; b != nil && b.Drawn >= 0 {
-		missed = s.answers[b.Drawn].baseline - label
+	place, ownBaseline := s.r.rowNumberAndTime(rank, time), math.NaN()
+	if b, job := s.baselines.series, s.players[0].measured; b != nil && b.Drawn >= 0 {
+		ownBaseline = reportedLoss(job, []float32{float32(s.answers[b.Drawn].baseline - job.Label.Offset)}, float32(label-job.Label.Offset))
 	}
 	for _, t := range []*lossSums{s.all, s.open} {
 		if t.rows == 0 {
 			t.first = place
 		}
 		t.last, t.rows, t.weight = place, t.rows+1, t.weight+weight
-		t.ownBaseline += weight * missed * missed
+		t.ownBaseline += weight * ownBaseline
 		for k, loss := range s.losses {
 			t.losses[k] += weight * loss
 		}

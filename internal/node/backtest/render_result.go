@@ -16,16 +16,14 @@ import (
 // This file renders a Result as text, tables and charts. The terminal and the HTML page show the same tables.
 
 // metricName returns the name of the metric for display.
-func (r *Result) metricName() string {
-	if r.Metric == SquaredError {
-		return "RMSE"
-	}
-	return "log loss"
-}
+func (r *Result) metricName() string { return r.lossUnit().Metric() }
 
 // lossUnit returns the unit in which losses are shown.
 func (r *Result) lossUnit() numtext.LossUnit {
-	return numtext.LossUnit{Regression: r.Metric == SquaredError}
+	if r.Metric == LogLoss || r.Metric == SquaredError {
+		return numtext.LossUnit{Regression: r.Metric == SquaredError}
+	}
+	return numtext.LossUnit{Other: r.Metric}
 }
 
 // lossInDisplayUnit converts a mean loss of the result to its unit.

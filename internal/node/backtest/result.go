@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/rules/task"
@@ -19,7 +20,7 @@ type Result struct {
 	Source     string `json:"source"`
 	TimeColumn string `json:"time_column,omitempty"` // event-time column; "" if the rows were replayed in the order in which they were written
 	Label      string `json:"label"`
-	Metric     string `json:"metric"` // name of the loss: LogLoss or SquaredError
+	Metric     string `json:"metric"` // LogLoss, SquaredError, or the name of the first contender's own loss
 	Delay      string `json:"delay"`
 	Period     string `json:"period"`
 	// Backlog is the number of rows whose labels were known when scoring began.
@@ -181,7 +182,9 @@ func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Resul
 		Delay: formatDelay(r.delay), Period: formatDelay(board.period), Backlog: r.backlog, Periods: board.periods, BaselineName: board.baselineName,
 		Counts: r.report.Counts,
 	}
-	if players[0].objective.Loss == task.SquaredError {
+	if other := engine.OtherLossName(players[0].spec); other != "" {
+		out.Metric = other
+	} else if players[0].objective.Loss == task.SquaredError {
 		out.Metric = SquaredError
 	}
 	for _, p := range players {

@@ -88,14 +88,14 @@ func (p *contenderRun) predictAsServed(first, next int64) error {
 			return float64(out.losses[i])
 		}
 		if out != nil {
-			if loss := squaredErrorOrLogLoss(&p.spec.Label, out.predictionsAt(i), label); loss-loss == 0 {
+			if loss := reportedLoss(p.measured, out.predictionsAt(i), label); loss-loss == 0 {
 				return loss
 			}
 		}
 		if constant == nil { // without a finite prediction, clients are assumed to fall back on the constant baseline
 			constant = j.constant.Values()
 		}
-		return squaredErrorOrLogLoss(&p.spec.Label, constant, label)
+		return reportedLoss(p.measured, constant, label)
 	}
 	var quantiles []float64
 	if served != nil && levels != nil {

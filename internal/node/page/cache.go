@@ -2,8 +2,11 @@ package page
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
+
+	"github.com/tidemill/tidemill"
 )
 
 // cache holds one result for a limited time, so that many viewers cost no more than one.
@@ -19,10 +22,10 @@ type cache[T any] struct {
 const (
 	// A result is kept for at least costFactor times as long as its fetch took, up to maxCostTTL. An open page then takes a small share of
 	// one core, regardless of the number of jobs, versions and viewers.
-	costFactor = 1000
-	maxCostTTL = 10 * time.Second
+	costFactor = 20
+	maxCostTTL = time.Minute
 	// errorTTL is the longest time for which the error of a failed fetch is cached.
-	errorTTL = 5 * time.Second
+	errorTTL = 2 * time.Second
 )
 
 // get returns the cached result if it has the same key and has not expired. Otherwise it calls fetch, and concurrent callers wait for it.
@@ -32,7 +35,10 @@ func (c *cache[T]) get(key string, ttl time.Duration, fetch func() (T, error)) (
 	if c.err != nil {
 		ttl = min(ttl, errorTTL)
 	}
-	if c.fetched.IsZero() || c.key != key || time.Since(c.fetched) > max(ttl, min(costFactor*c.took, maxCostTTL)) {
+	if c.err == nil || errors.Is(c.err, tidemill.ErrNotFound) { // finding nothing to measure also has a cost
+		ttl = max(ttl, min(costFactor*c.took, maxCostTTL))
+	}
+	if c.fetched.IsZero() || c.key != key || time.Since(c.fetched) > ttl {
 		began := time.Now()
 		c.value, c.err = fetch()
 		c.fetched, c.key = time.Now(), key

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -21,12 +22,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// Cache lifetimes. Evaluations and importance are kept longer, because the judge loads a version and predicts rows for them.
-const (
-	historyTTL    = 10 * time.Second
-	evaluationTTL = time.Minute
-	importanceTTL = 10 * time.Minute
-)
+// historyTTL is how long a model's history and its measurements are cached, unless its epoch changes.
+const historyTTL = 10 * time.Second
 
 // evaluationTimeout is slightly above the judge's own limit, and below the browser's.
 const evaluationTimeout = 12 * time.Second
@@ -37,7 +34,7 @@ const (
 	maxWidth = 1600
 )
 
-// serveQualityCharts responds with the charts of a model's history. ?offset= is the viewer's offset from UTC, in minutes. ?range= is "all" or a
+// serveQualityCharts responds with the charts of a model's history. ?range= is "all" or a
 // duration such as 6h, and selects the charts over time. Without it, the response also has the calibration and the drift alarms.
 func (p *Page) serveQualityCharts(w http.ResponseWriter, r *http.Request) {
 	var since time.Time
@@ -55,8 +52,7 @@ func (p *Page) serveQualityCharts(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
-	offset, _ := strconv.Atoi(r.FormValue("offset")) // the default is UTC
-	zone := time.FixedZone("", 60*min(max(offset, -14*60), 14*60))
+	zone := viewerZone(r)
 	if timeRange == "" {
 		writeChartsHTML(w, r, "", chart.QualityFigures(m, tasks.HistoryCharts(m), zone))
 		return
@@ -70,6 +66,16 @@ func (p *Page) serveQualityCharts(w http.ResponseWriter, r *http.Request) {
 		note = emptyStateHTML("No version was trained in this time range.")
 	}
 	writeChartsHTML(w, r, note, figures)
+}
+
+// viewerZone returns the zone of ?offset=, the viewer's distance from UTC in minutes. The default is UTC.
+func viewerZone(r *http.Request) *time.Location {
+	minutes, _ := strconv.Atoi(r.FormValue("offset"))
+	if minutes == 0 {
+		return time.UTC
+	}
+	seconds := 60 * min(max(minutes, -14*60), 14*60)
+	return time.FixedZone(fmt.Sprintf("GMT%+g", float64(seconds)/3600), seconds)
 }
 
 // serveDrift responds with the reference and recent distributions of each drifting column.
@@ -96,7 +102,7 @@ func (p *Page) serveDrift(w http.ResponseWriter, r *http.Request) {
 }
 
 // serveEvaluationCurves responds with the curves of the served predictions, or of a recent version on rows that it was not trained on. If
-// there are none, the response gives the reason, and the calibration from training.
+// there are none, the response gives the reason, and the calibration from training. ?threshold= is measured beside the round ones.
 func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 	model := r.PathValue("model")
 	m, err := p.qualityCharts(r.Context(), model)
@@ -113,7 +119,7 @@ func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
-	e, err := p.evaluations.forModel(model).get("", evaluationTTL, func() (*history.Evaluation, error) {
+	e, err := p.evaluations.forModel(model).get(p.epochOf(model), historyTTL, func() (*history.Evaluation, error) {
 		p.evaluating.Lock()
 		defer p.evaluating.Unlock()
 		ctx, cancel := detachContext(r.Context(), evaluationTimeout)
@@ -135,10 +141,30 @@ func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
-	note := chart.DescribeEvaluation(e, m.Now.Served)
+	note := noteParagraphHTML(chart.DescribeEvaluation(model, e, m.Now.Served, viewerZone(r)))
+	thresholds, err := parseThreshold(r.FormValue("threshold"))
+	if err != nil {
+		note += emptyStateHTML(err.Error())
+	}
 	diagnostics := e.Diagnostics
 	diagnostics.Tracks = nil // serveSeries draws those that the viewer asks for
-	writeChartsHTML(w, r, noteParagraphHTML(note), append(tasks.EvaluationCharts(e.Label.Column, &diagnostics, nil), chart.EvaluationFigures(e)...))
+	writeChartsHTML(w, r, note, slices.Concat(tasks.EvaluationCharts(e.Label.Column, &diagnostics, nil), chart.EvaluationFigures(e), chart.ThresholdFigures(e, thresholds)))
+}
+
+// parseThreshold reads a probability as people type it: 0.35, 0,35 or 35 %. It returns none for an empty text.
+func parseThreshold(typed string) ([]float64, error) {
+	number, isPercent := strings.CutSuffix(strings.TrimSpace(typed), "%")
+	number = strings.Replace(strings.TrimSpace(number), ",", ".", 1)
+	if isPercent {
+		number += "e-2"
+	} else if number == "" {
+		return nil, nil
+	}
+	x, err := strconv.ParseFloat(number, 64)
+	if err != nil || !(x > 0 && x <= 1) {
+		return nil, fmt.Errorf("%q is no threshold: type a probability above 0 and at most 1, such as 0.35 or 35 %%", typed)
+	}
+	return []float64{x}, nil
 }
 
 // serveImportance responds with the permutation importance of a model's columns. It is measured only on request.
@@ -149,8 +175,8 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
-	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*history.Matters, error) {
-		ctx, cancel := detachContext(r.Context(), fetchTimeout)
+	measured, err := p.importance.forModel(model).get(p.epochOf(model), historyTTL, func() (*history.Matters, error) {
+		ctx, cancel := detachContext(r.Context(), evaluationTimeout)
 		defer cancel()
 		return p.cfg.History.Matters(ctx, model)
 	})
@@ -164,7 +190,8 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 	}
 	var figures []chart.Figure
 	if f := chart.ImportanceFigure(measured.Importance, m.Label); f != nil {
-		f.Says += fmt.Sprintf(" Measured with version %d, on rows that it was not trained on.", measured.Version)
+		f.Says += fmt.Sprintf(" Measured %s with version %d, on rows that it was not trained on, as by: tidemill evaluate %s@%[2]d --importance.",
+			chart.FormatTime(viewerZone(r), measured.At), measured.Version, model)
 		figures = append(figures, *f)
 	}
 	writeChartsHTML(w, r, "", figures)
@@ -174,7 +201,7 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 func whyModelNotMeasurable(err error) string {
 	switch {
 	case errors.Is(err, tidemill.ErrNotFound):
-		return "Not measured: the topic has too few rows that the model was not trained on."
+		return "Not measured: the topic has too few rows that came after a version's training, and after its label delay."
 	case errors.Is(err, tidemill.ErrInvalid):
 		return "Not measured: " + errorText(err) + "."
 	}
@@ -199,6 +226,15 @@ func writeChartsHTML(w http.ResponseWriter, r *http.Request, note string, figure
 	_, _ = io.WriteString(w, note+chart.FigureGridHTML(figures, float64(min(max(width, minWidth), maxWidth)))) // fails only if the client has gone
 }
 
+// epochOf returns Model.Epoch, from the last list of jobs.
+func (p *Page) epochOf(model string) string {
+	all := p.jobs.lastValueEvenIfExpired()
+	if at := slices.IndexFunc(all, func(j jobs.Status) bool { return j.Model == model && j.Pipe == nil }); at >= 0 {
+		return epochOfJob(&all[at])
+	}
+	return ""
+}
+
 // qualityCharts returns a model's history. The previous result is kept, so that only newer entries are fetched.
 func (p *Page) qualityCharts(ctx context.Context, model string) (*history.Model, error) {
 	if err := snapshot.CheckName("model", model); err != nil {
@@ -213,7 +249,7 @@ func (p *Page) qualityCharts(ctx context.Context, model string) (*history.Model,
 		job = &all[i]
 	}
 	c := p.histories.forModel(model)
-	return c.get("", historyTTL, func() (*history.Model, error) {
+	return c.get(p.epochOf(model), historyTTL, func() (*history.Model, error) {
 		var known *history.Judged
 		if c.value != nil {
 			known = &c.value.Judged

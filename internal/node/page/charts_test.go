@@ -93,8 +93,8 @@ func TestStateListsLabelJoins(t *testing.T) {
 	c := newCluster()
 	c.jobs[0].LabelJoins = []jobs.LabelJoinStatus{{Pipe: "ato.rows", Waiting: 5, LeftOut: map[string]int64{"untimed": 3}}}
 	var st State
-	get(t, New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }}), "/page/state?form=", &st)
-	if j := st.Models[0].LabelJoins; len(j) != 1 || j[0].Waiting != 5 || len(j[0].Reasons) != 1 || j[0].Reasons[0] != "3 rows without a time" {
+	get(t, New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }}), "/page/state?form=clicks", &st)
+	if j := st.Models[0].Tables["label-joins"]; len(j) != 1 || j[0][3] != "5" || j[0][4] != "3 rows without a time" {
 		t.Errorf("%+v", j)
 	}
 }

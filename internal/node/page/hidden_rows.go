@@ -49,13 +49,10 @@ func hideRowValues(m *Model, problems []Problem) {
 		m.Reason = rowsAreHidden
 	}
 	m.Windows = ""
-	if m.Served != nil {
-		m.Served.Slices = slices.DeleteFunc(slices.Clone(m.Served.Slices), func(s tidemill.Slice) bool { return s.Column != "" })
-	}
-	if m.Served != nil && m.Served.Series != nil {
-		series := *m.Served.Series
-		series.Worst = nil
-		m.Served.Series = &series
+	if m.served != nil {
+		served := *m.served
+		served.Slices = slices.DeleteFunc(slices.Clone(served.Slices), func(s tidemill.Slice) bool { return s.Column != "" })
+		served.Series, m.served = nil, &served
 	}
 	for i := range problems {
 		if !slices.Contains(kindsWithoutValues, problems[i].kind) {

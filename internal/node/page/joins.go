@@ -12,23 +12,16 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/store/wire"
-	"github.com/tidemill/tidemill/jobs"
 )
 
 // Join describes a table that a model joins, or an aggregate over another topic.
 type Join struct {
-	Name          string `json:"name"`
-	Topic         string `json:"topic"`
-	AggregateText string `json:"aggregate,omitempty"` // such as "SUM(amount) over 30d"; empty for a table
-	OnClause      string `json:"clause"`
-	JoinedEvents  int64  `json:"events"` // number of events that were joined
-	MatchedEvents int64  `json:"found"`  // number of joined events that had a matching row
-}
-
-// LabelJoin describes a pipe that adds the labels to a model's rows.
-type LabelJoin struct {
-	jobs.LabelJoinStatus
-	Reasons []string `json:"reasons,omitempty"` // a phrase for each count of LeftOut
+	Name          string
+	Topic         string
+	AggregateText string // such as "SUM(amount) over 30d"; empty for a table
+	OnClause      string
+	JoinedEvents  int64 // number of events that were joined
+	MatchedEvents int64 // number of joined events that had a matching row
 }
 
 // addJoins adds to the page the joins that feed each model for which wanted returns true. It adds none if the stream processors (pipes)
@@ -44,7 +37,7 @@ func (p *Page) addJoins(ctx context.Context, st *State, rights ViewerRights, wan
 			defer cancel()
 			return p.cfg.Pipes(ctx)
 		})
-		m.Joins = joinsBefore(m.Topic, slices.DeleteFunc(slices.Clone(pipes), func(s wire.PipeStatus) bool { return rights.isOutOfScope(s.Name) }))
+		m.joins = joinsBefore(m.Topic, slices.DeleteFunc(slices.Clone(pipes), func(s wire.PipeStatus) bool { return rights.isOutOfScope(s.Name) }))
 	}
 }
 

@@ -97,8 +97,9 @@ func newCluster() *cluster {
 		jobs: []jobs.Status{{
 			Job: "clicks", Model: "clicks", State: tidemill.JobRunning, Champion: 4, Examples: 900, Behind: []int64{3, 40},
 			Partitions: []string{"n1-aa", "n2-bb"}, Shards: map[string]int{"n1-aa": 64}, Gate: []string{"version 5 is under test: 10 of 1,000 rows"},
-			Live:   &gate.Reign{Version: 4, Rows: 500, Loss: 0.2, Constant: 0.6},
-			Served: &tidemill.ServedLoss{Loss: 0.3, Baseline: 0.6, Rows: 4000, Version: 4, Of: tidemill.OfVersions, Delay: "7d", AtDelay: true},
+			Live:    &gate.Reign{Version: 4, Rows: 500, Loss: 0.2, Constant: 0.6},
+			Figures: []tidemill.Figure{{Name: tidemill.FigureServedLoss, Text: "0.3"}},
+			Served:  &tidemill.ServedLoss{Loss: 0.3, Baseline: 0.6, Rows: 4000, Version: 4, Of: tidemill.OfVersions, Delay: "7d", AtDelay: true},
 		}},
 		members: []wire.Session{{Member: tidemill.Member{ID: "n1-aa"}, Roles: []string{"ps", "worker"}}, {Member: tidemill.Member{ID: "n2-bb"}, Roles: []string{"worker"}, Leaving: true}},
 		versions: []judge.VersionStatus{
@@ -128,12 +129,12 @@ func get(t *testing.T, p *Page, path string, into any) (code int, body string) {
 func TestStateListsContenders(t *testing.T) {
 	c := newCluster()
 	c.contenders = []wire.Contender{
-		{Model: "clicks", Kind: wire.ContenderRival, Name: "wide", Recent: &wire.Quality{Rows: 500, Loss: 0.25}},
+		{Model: "clicks", Kind: wire.ContenderRival, Name: "wide", Recent: &wire.Quality{Rows: 500, Unit: "RMSE", Loss: 0.25}},
 		{Model: "churn", Kind: wire.ContenderImport, Name: "churn.json", Version: 1, Serves: true},
 	}
 	var st State
 	get(t, New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }}), "/page/state", &st)
-	if len(st.Models) != 2 || len(st.Models[0].Contenders) != 1 || st.Models[0].Contenders[0].Recent.Loss != 0.25 || st.Models[1].Serves != "version 1" {
+	if len(st.Models) != 2 || len(st.Models[0].Tables["contenders"]) != 1 || st.Models[0].Tables["contenders"][0][3] != "RMSE 0.25" || st.Models[1].Serves != "version 1" {
 		t.Errorf("%+v", st.Models)
 	}
 }
@@ -152,7 +153,7 @@ func TestStateListsJobsAndMembers(t *testing.T) {
 			t.Errorf("three requests within a second called the trainer %d times", c.calls["jobs"])
 		}
 		m := st.Models[0]
-		if m.Serves != "version 4" || m.Behind != 43 || m.Live == nil || m.Live.Loss != 0.2 || m.Live.Constant != 0.6 || m.Served.Basis != "on 4,000 unseen rows, at the label delay of 7d" || len(m.Waits) != 1 {
+		if m.Serves != "version 4" || m.Behind != 43 || !reflect.DeepEqual(m.Figures, c.jobs[0].Figures) || len(m.Waits) != 1 {
 			t.Errorf("the model: %+v", m)
 		}
 		if len(st.Members) != 2 || !st.Members[0].Here || st.Members[0].Behind != 3 || st.Members[1].Behind != 40 || !st.Members[1].Leaving || len(st.Members[0].Does) != 2 {
@@ -276,7 +277,7 @@ func TestCharts(t *testing.T) {
 		p := New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
 		for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
 			code, body := get(t, p, "/page/charts/clicks"+query, nil)
-			if code != http.StatusOK || !strings.Contains(body, "<td>4<td>0.2<td>0.31<td>0.6<") || !strings.Contains(body, "Now: 43.") {
+			if code != http.StatusOK || !strings.Contains(body, "<td>4<td>0.3<td>0.31<td>0.6<") || !strings.Contains(body, "Now: 43.") {
 				t.Errorf("%q: %d %.500s", query, code, body)
 			}
 		}
@@ -284,7 +285,7 @@ func TestCharts(t *testing.T) {
 			t.Errorf("the judge was asked %d times", n)
 		}
 		for range 3 {
-			if code, body := get(t, p, "/page/matters/clicks?width=500", nil); code != http.StatusOK || !strings.Contains(body, ">city</text>") || !strings.Contains(body, "Measured with version 3") {
+			if code, body := get(t, p, "/page/matters/clicks?width=500", nil); code != http.StatusOK || !strings.Contains(body, ">city</text>") || !strings.Contains(body, "UTC with version 3") {
 				t.Errorf("importance: %d %.300s", code, body)
 			}
 		}

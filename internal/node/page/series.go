@@ -26,7 +26,7 @@ import (
 const (
 	// seriesTTL is how long the list of a model's series is searched before its topic is read again.
 	seriesTTL = 30 * time.Second
-	// heldChampion names the serving version in a request that does not count as one of a client's when skew is measured.
+	// heldChampion names the serving version without its live updates.
 	heldChampion = "hold:"
 	// maxSearchBytes bounds the work of a search.
 	maxSearchBytes = 400
@@ -151,7 +151,7 @@ func (p *Page) predict(ctx context.Context, served *serving.Description, rows ar
 		if err != nil {
 			return nil, err
 		}
-		a, err := p.cfg.Serving.Call(ctx, &serving.Call{Protocol: "page", Model: served.Model, Version: heldChampion, Inputs: inputs, Made: slices.Clone(outputs)})
+		a, err := p.cfg.Serving.Call(serving.AsTrial(ctx), &serving.Call{Protocol: "page", Model: served.Model, Version: heldChampion, Inputs: inputs, Made: slices.Clone(outputs)})
 		if err != nil {
 			return nil, err
 		}

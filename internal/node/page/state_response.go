@@ -53,16 +53,21 @@ type Model struct {
 	JobState string `json:"job_state,omitempty"`
 	State    string `json:"state,omitempty"`
 	Reason   string `json:"reason,omitempty"`
-	// Served is the mean loss of the served predictions, next to that of the constant baseline.
-	Served *ServedLoss `json:"served,omitempty"`
-	// Alerts takes the place of the losses for a job without a label.
+	// Epoch changes when the job's state does, and when an operator or a fallback changes what serves. All measurements are then void.
+	Epoch string `json:"epoch"`
+	Zone  string `json:"zone,omitempty"` // the zone in which event times are shown; empty for UTC
+	// Reads lists all topics that the job or pipe reads.
+	Reads []string `json:"reads,omitempty"`
+	// Figures holds the measurements of the model, the headline first.
+	Figures []tidemill.Figure `json:"figures,omitempty"`
+	// HasOwnBaseline is set if the model's task has metrics and a baseline of its own. They take the place of the curves.
+	HasOwnBaseline bool `json:"has_own_baseline,omitempty"`
+	// Alerts is set for a job without a label.
 	Alerts *progress.AnomalyAlertStats `json:"alerts,omitempty"`
-	// The field Live is the champion's loss on the newest rows. The field Learns is the progressive validation loss of
-	// the model in training.
-	Live     *Losses `json:"live,omitempty"`
-	Learns   *Losses `json:"learns,omitempty"`
-	Examples int64   `json:"examples,omitempty"`
-	Behind   int64   `json:"behind"`
+	// Tables holds the cells of the tables on the model's page, by their names. Like Try, it is left out of the overview.
+	Tables   map[string][][]string `json:"tables,omitempty"`
+	Examples int64                 `json:"examples,omitempty"`
+	Behind   int64                 `json:"behind"`
 	// CatchesUp is the estimated number of seconds until the backlog is trained. It is 0 if unknown, and -1 if the backlog is growing.
 	CatchesUp float64  `json:"catches_up,omitempty"`
 	Waits     []string `json:"waits,omitempty"`
@@ -74,51 +79,19 @@ type Model struct {
 	Knows   int64           `json:"knows,omitempty"`
 	Traffic *TrafficRates   `json:"traffic,omitempty"`
 	Try     *PredictionForm `json:"try,omitempty"`
-	// Contenders lists the alternatives to the champion: rival jobs, imported versions and labelled versions. It
-	// includes the model's own job for comparison.
-	Contenders []wire.Contender `json:"contenders,omitempty"`
-	// Joins lists the joined tables and aggregates. Like Try, it is left out of the overview.
-	Joins []Join `json:"joins,omitempty"`
-	// LabelJoins lists the pipes that add the labels to the job's rows.
-	LabelJoins []LabelJoin `json:"label_joins,omitempty"`
+	// Rival names the rival that has trained the serving version, if any.
+	Rival string `json:"rival,omitempty"`
+
+	served     *tidemill.ServedLoss
+	contenders []wire.Contender // rival jobs, imported and labelled versions, and the model's own job for comparison
+	joins      []Join
+	labelJoins []jobs.LabelJoinStatus
 }
 
 // PipeOutput describes the output of a pipe.
 type PipeOutput struct {
 	Into    string `json:"into"`    // the topic that the pipe writes
 	Written int64  `json:"written"` // approximate number of rows written
-}
-
-// Losses holds a mean loss, and the constant baseline's loss on the same rows.
-type Losses struct {
-	Loss     float64 `json:"loss"`
-	Constant float64 `json:"constant"`
-	Rows     int64   `json:"rows"`
-}
-
-// ServedLoss is a model's main quality figure, the mean loss of its served predictions. Basis describes the rows that it
-// was measured on.
-type ServedLoss struct {
-	servedLossFields
-	Basis     string `json:"basis"`
-	Certainty string `json:"certainty,omitempty"`
-}
-
-// servedLossFields lacks the method MarshalJSON, which would leave out the other fields of a struct that embeds it.
-type servedLossFields tidemill.ServedLoss
-
-// PredictionForm describes the inputs and the classes of a model, for the prediction form.
-type PredictionForm struct {
-	Inputs  []FormField `json:"inputs"`
-	Classes []string    `json:"classes,omitempty"`
-}
-
-// FormField is a field of a PredictionForm.
-type FormField struct {
-	Name     string          `json:"name"`
-	Datatype string          `json:"datatype"`
-	List     bool            `json:"list,omitempty"`
-	Example  json.RawMessage `json:"example,omitempty"`
 }
 
 // Member is a process of the cluster.
@@ -192,10 +165,20 @@ func (p *Page) buildState(ctx context.Context, rights ViewerRights, wantsForm fu
 		p.addTopics(ctx, st, rights)
 		p.addJoins(ctx, st, rights, wantsForm)
 	}
-	s := p.cfg.Serving
-	if s == nil || !rights.Predictions {
-		return st
+	if p.cfg.Serving != nil && rights.Predictions {
+		p.addServedModels(ctx, st, rights, wantsForm)
 	}
+	for i := range st.Models {
+		if m := &st.Models[i]; wantsForm(m.Name) {
+			m.Tables = tablesOf(m)
+		}
+	}
+	return st
+}
+
+// addServedModels adds what this node's prediction server knows of each model.
+func (p *Page) addServedModels(ctx context.Context, st *State, rights ViewerRights, wantsForm func(model string) bool) {
+	s := p.cfg.Serving
 	for _, name := range s.Models(ctx) {
 		if rights.isOutOfScope(name) {
 			continue
@@ -208,7 +191,6 @@ func (p *Page) buildState(ctx context.Context, rights ViewerRights, wantsForm fu
 		}
 		st.Wrong = append(st.Wrong, servingProblems(m, loadError)...)
 	}
-	return st
 }
 
 // leaderTimeout bounds how long the page waits for the stream to return the leader's lease.
@@ -259,7 +241,13 @@ func (p *Page) addContenders(ctx context.Context, st *State, rights ViewerRights
 			continue
 		}
 		m := st.findOrAddModel(c.Model)
-		m.Contenders = append(m.Contenders, c)
+		m.contenders = append(m.contenders, c)
+		if c.Serves && c.Kind == wire.ContenderRival {
+			m.Rival = c.Name
+		}
+		if c.Serves && c.Recent != nil && m.served == nil {
+			m.Figures = append([]tidemill.Figure{c.Recent.Figure(c.Version)}, m.Figures...)
+		}
 		if c.Serves && m.State == "" {
 			m.Serves, m.Version = fmt.Sprintf("version %d", c.Version), c.Version
 		}
@@ -297,24 +285,18 @@ func (p *Page) addServingStats(ctx context.Context, m *Model, rights ViewerRight
 			m.Serves, m.Baseline = "a constant", true
 		}
 	}
-	m.Made, m.Regression = d.Created.UnixMilli(), len(d.Classes) == 0 && !d.Likelihood
+	m.Made, m.Regression = d.Created.UnixMilli(), m.Regression || d.Forecast
 	if !d.Watermark.IsZero() {
 		m.Knows = d.Watermark.UnixMilli()
 	}
 	if !withForm {
 		return
 	}
-	m.Try = &PredictionForm{Classes: slices.Clone(d.Classes)}
-	if len(d.Classes) == 2 && d.Classes[0] != "0" && d.Classes[1] == "1" { // the job names only the negative class
-		m.Try.Classes[1] = "not " + d.Classes[0]
-	}
 	var row map[string]json.RawMessage
 	if rights.Jobs && !rights.hidesRows(m.Topic) { // the example row is training data
 		row, _ = s.Example(ctx, m.Name) // on an error there is no example row, and the form's fields start empty
 	}
-	for _, f := range d.Inputs {
-		m.Try.Inputs = append(m.Try.Inputs, FormField{Name: f.Name, Datatype: f.Datatype, List: len(f.Shape) > 1, Example: row[f.Name]})
-	}
+	m.Try = newPredictionForm(d, row)
 }
 
 // modelFromJobStatus converts the status of a job or pipe.
@@ -342,29 +324,28 @@ func modelFromJobStatus(j *jobs.Status) Model {
 	case j.Champion > 0:
 		m.Serves = fmt.Sprintf("version %d", j.Champion)
 	}
-	for _, l := range j.LabelJoins {
-		m.LabelJoins = append(m.LabelJoins, LabelJoin{l, wire.DescribeOmittedRows(l.LeftOut)})
-	}
 	if j.Judging {
 		m.State += ", its last versions are being judged"
 	}
 	for _, n := range j.Behind {
 		m.Behind += n
 	}
-	if s := j.Served; s != nil {
-		m.Served = &ServedLoss{servedLossFields(*s), s.Basis(), s.Certainty()}
-	}
-	if j.Live != nil {
-		m.Live = &Losses{j.Live.Loss, j.Live.Constant, j.Live.Rows}
-	}
-	m.Alerts = j.Alerts
-	if r := j.Recent; r.Examples > 0 && j.Alerts == nil {
-		m.Learns = &Losses{r.Loss, r.PriorLoss, r.Examples}
-	}
+	m.Figures, m.Alerts, m.Regression, m.Epoch, m.Reads = j.Figures, j.Alerts, j.Regression, epochOfJob(j), j.ReadTopics()
+	m.served, m.labelJoins, m.Zone = j.Served, j.LabelJoins, j.Zone
+	m.HasOwnBaseline = j.Served != nil && j.Served.Metrics != nil && j.Served.Metrics.Baseline != "constant"
 	if j.Pipe == nil { // a pipe has no versions
 		m.Key = fmt.Sprint(j.Snapshot, j.Champion, j.State, j.Judging, j.Gate)
 	}
 	return m
+}
+
+// epochOfJob returns Model.Epoch.
+func epochOfJob(j *jobs.Status) string {
+	isRoutine := j.State == tidemill.JobRunning && !slices.ContainsFunc(j.Problems, func(p wire.Problem) bool { return p.Kind == wire.ProblemPinned })
+	if isRoutine {
+		return fmt.Sprint(j.State, j.Champion > 0)
+	}
+	return fmt.Sprint(j.State, j.Champion, j.Judging)
 }
 
 func formatFloatList(values []float32) string {

@@ -70,14 +70,9 @@ func (p *Page) recentVersions(ctx context.Context, model string) ([]Version, err
 }
 
 func versionFromStatus(v *judge.VersionStatus) Version {
-	out := Version{Number: v.Number, Serves: v.Serves, Decision: v.Decision, Reason: v.Reason, Made: v.Created.UnixMilli(), Examples: v.Examples, Evidence: v.Evidence}
-	switch {
-	case v.Waits != "":
+	out := Version{Number: v.Number, Serves: v.Serves, Decision: v.DecisionText(), Reason: v.Reason, Made: v.Created.UnixMilli(), Examples: v.Examples, Evidence: v.Evidence}
+	if v.Waits != "" {
 		out.Decision, out.Reason = "under test", v.Waits
-	case v.Withdrawn:
-		out.Decision = "withdrawn"
-	case v.Provisional:
-		out.Decision += " provisionally"
 	}
 	if len(v.Constant) > 0 {
 		out.Reason += "; the baseline serves instead"

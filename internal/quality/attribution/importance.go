@@ -11,11 +11,13 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
@@ -45,11 +47,16 @@ func MaxSampleRows(columns int) int { return Repeats * rowsPerPermutationTest(co
 
 // Importance holds the permutation importance of a model's columns.
 type Importance struct {
-	Loss    string   `json:"loss"`    // name of the metric, as in Evaluation: log_loss, or rmse in the label's unit
+	Loss    string   `json:"loss"`    // log_loss, rmse in the label's unit, or the name of the model's own loss
 	Value   float64  `json:"value"`   // loss on the sampled rows before any shuffling
 	Rows    int64    `json:"rows"`    // number of sampled rows
 	Repeats int      `json:"repeats"` // number of shuffles per column
 	Columns []Column `json:"columns"` // results per column, the most important column first
+}
+
+// LossName returns the name of the loss for readers.
+func (i *Importance) LossName() string {
+	return strings.NewReplacer("log_loss", "log loss", "rmse", "RMSE").Replace(i.Loss)
 }
 
 // Column holds the permutation importance of one column.
@@ -74,16 +81,18 @@ type Point struct {
 type Predict func(ctx context.Context, rows arrow.RecordBatch) ([]float32, error)
 
 // MeasureImportance computes the importance of the named columns on the rows of s. The same rows give the same result.
-func (s *Sample) MeasureImportance(ctx context.Context, label tidemill.LabelSpec, columns []string, model Predict) (*Importance, error) {
+func (s *Sample) MeasureImportance(ctx context.Context, job *tidemill.Spec, columns []string, model Predict) (*Importance, error) {
 	batch, err := s.Rows()
 	if err != nil {
 		return nil, err
 	}
 	defer batch.Release()
-	m := &permutationTester{rows: batch, labels: s.labels, weights: s.weights, label: label, derived: s.Derived, model: model}
+	m := &permutationTester{rows: batch, labels: s.labels, weights: s.weights, job: job, derived: s.Derived, model: model}
 	out := &Importance{Loss: "log_loss", Rows: batch.NumRows(), Repeats: Repeats, Columns: make([]Column, len(columns))}
-	if label.Type == tidemill.Regression {
+	if u := engine.LossUnit(job); u.Regression {
 		out.Loss = "rmse"
+	} else if u.Other != "" {
+		out.Loss = u.Other
 	}
 	if m.before, err = model(ctx, batch); err != nil {
 		return nil, err
@@ -137,6 +146,9 @@ func (s *Sample) MeasureImportance(ctx context.Context, label tidemill.LabelSpec
 		if c.Importance <= 0 {
 			break
 		}
+		if !batch.Schema().HasField(c.Name) {
+			continue
+		}
 		if c.Dependence, err = m.partialDependence(ctx, groups[0], c.Name); err != nil {
 			return nil, err
 		}
@@ -148,7 +160,7 @@ func (s *Sample) MeasureImportance(ctx context.Context, label tidemill.LabelSpec
 type permutationTester struct {
 	rows            arrow.RecordBatch
 	labels, weights []float64
-	label           tidemill.LabelSpec
+	job             *tidemill.Spec
 	derived         map[string][]string
 	model           Predict
 	before          []float32 // predictions for the unmodified rows
@@ -174,6 +186,9 @@ func (m *permutationTester) predictPermuted(ctx context.Context, of []int, colum
 	defer func() { changed.Release() }()
 	for _, name := range append([]string{column}, m.derived[column]...) {
 		at := m.rows.Schema().FieldIndices(name)
+		if len(at) == 0 && m.derived[name] != nil { // the model computes it from these
+			continue
+		}
 		if len(at) == 0 {
 			return nil, tidemill.Invalid("the rows have no column %q", "", name)
 		}
@@ -194,7 +209,8 @@ func (m *permutationTester) predictPermuted(ctx context.Context, of []int, colum
 
 // loss returns the loss of the given predictions, which belong to the sampled rows with the given indexes.
 func (m *permutationTester) loss(of []int, got []float32) (float64, error) {
-	sheet, outputs := evalmetrics.New(m.label), len(got)/len(of)
+	sheet, outputs := evalmetrics.New(m.job.Label), len(got)/len(of)
+	sheet.UseLossOf(m.job)
 	for k, i := range of {
 		if err := sheet.Add(m.labels[i], m.weights[i], got[k*outputs:(k+1)*outputs]); err != nil {
 			return 0, err
@@ -216,7 +232,7 @@ func (m *permutationTester) partialDependence(ctx context.Context, of []int, col
 		for i, x := range got {
 			p.Mean[i%len(p.Mean)] += float64(x) / float64(len(of))
 		}
-		p.Mean[0] += m.label.Offset
+		p.Mean[0] += m.job.Label.Offset
 		out = append(out, p)
 	}
 	return out, nil

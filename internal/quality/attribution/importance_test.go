@@ -69,7 +69,7 @@ func measure(t *testing.T, rows, parts int) *Importance {
 			t.Fatal(err)
 		}
 	}
-	got, err := s.MeasureImportance(t.Context(), tidemill.LabelSpec{Type: tidemill.Regression}, []string{"noise", "town", "age"}, exact)
+	got, err := s.MeasureImportance(t.Context(), &tidemill.Spec{Label: tidemill.LabelSpec{Type: tidemill.Regression}}, []string{"noise", "town", "age"}, exact)
 	if err != nil {
 		t.Fatal(err)
 	}

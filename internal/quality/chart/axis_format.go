@@ -84,7 +84,7 @@ func (c timeFormatter) formatShort(ms int64) string {
 	return time.UnixMilli(ms).In(c.zone).Format(c.layout)
 }
 
-// formatFullTime formats a time with its date and seconds.
-func formatFullTime(zone *time.Location, ms int64) string {
-	return time.UnixMilli(ms).In(zone).Format("2 Jan 2006 15:04:05")
+// FormatTime formats a time with its date, seconds and zone.
+func FormatTime(zone *time.Location, ms int64) string {
+	return time.UnixMilli(ms).In(zone).Format("2 Jan 2006 15:04:05 MST")
 }

@@ -47,10 +47,10 @@ func TestFigures(t *testing.T) {
 		said = append(said, f.ID+": "+cmp.Or(f.Headline, f.Says)+" | "+strings.Join(f.Rows[len(f.Rows)-1], ", "))
 	}
 	want := []string{
-		"loss: Served: log loss 0.234, baseline 0.7, on the newest 900 rows. | 200,123, 15 Jan 2027 11:20:00, 15 Jan 2027 11:19:55, 200, 0.234, 0.3, 0.7",
+		"loss: Served: log loss 0.2345, baseline 0.7, on the newest 900 rows. | 200,123, 15 Jan 2027 11:20:00 UTC, 15 Jan 2027 11:19:55 UTC, 200, 0.234, 0.3, 0.7",
 		`calibration: How often <b>bought</b> was "yes" & no, by progressive validation on the newest rows. Calibration error 8.75 %. | 0.9 to 1, 10, 0.95, 0.75`,
-		"lag: Rows waiting to be trained on when each version became ready. Now: 4,567. | 200,123, 15 Jan 2027 11:20:01, 4,567",
-		"age: Age of the newest trained event when each version was created. Latest: 5 s. | 200,000, 15 Jan 2027 11:20:00, 5 s",
+		"lag: Rows waiting to be trained on when each version became ready. Now: 4,567. | 200,123, 15 Jan 2027 11:20:01 UTC, 4,567",
+		"age: Age of the newest trained event when each version was created. Latest: 5 s. | 200,000, 15 Jan 2027 11:20:00 UTC, 5 s",
 	}
 	if got := strings.Join(said, "\n"); got != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", got, strings.Join(want, "\n"))
@@ -108,7 +108,7 @@ func TestFiguresOfShortHistories(t *testing.T) {
 	if page := FigureGridHTML(QualityFigures(drifts, nil, time.UTC), 500); !strings.Contains(page, "<dt>&lt;i&gt;</dt><dd>column &lt;i&gt; is missing in 40 %") || !strings.Contains(page, "<dt>predictions</dt>") {
 		t.Error("the drift alarms are not listed")
 	}
-	if got := QualityFigures(numbers, nil, time.UTC)[0].Headline; got != "Served: RMSE 12, baseline 1.18, on the newest 900 rows." {
+	if got := QualityFigures(numbers, nil, time.UTC)[0].Headline; got != "Served: RMSE 12, baseline 1.183, on the newest 900 rows." {
 		t.Error(got)
 	}
 }
@@ -158,7 +158,7 @@ func TestReport(t *testing.T) {
 			t.Errorf("the report has %q", bad)
 		}
 	}
-	for _, want := range []string{"log loss 0.234, baseline 0.7, on the newest 900 rows", "Column importance", "By &lt;script", "<td>0.5</td>", "Calibration error 2 %"} {
+	for _, want := range []string{"log loss 0.2345, baseline 0.7, on the newest 900 rows", "Column importance", "By &lt;script", "<td>0.5</td>", "Calibration error 2 %"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the report lacks %q", want)
 		}

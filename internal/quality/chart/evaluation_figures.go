@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/quality/history"
@@ -14,14 +15,11 @@ import (
 // regression gets a chart of actual against predicted values, a histogram of errors and the coverage of its
 // intervals. Served predictions also get their precision and alerts over time.
 func EvaluationFigures(e *history.Evaluation) []Figure {
-	figures := append(figuresOfLabelType(e), nonNilFigures(alertFigures(e.Served))...)
-	if e.IgnoresDelay {
-		for i := range figures {
-			figures[i].Title += notAtDelay
-		}
-	}
-	return figures
+	return append(figuresOfLabelType(e), nonNilFigures(alertFigures(e.Served))...)
 }
+
+// curvePoints is the approximate number of points that a curve is drawn with.
+const curvePoints = 200
 
 func figuresOfLabelType(e *history.Evaluation) []Figure {
 	d := &e.Diagnostics
@@ -63,12 +61,18 @@ func binaryROCAndPRFigures(e *history.Evaluation) (roc, pr *Figure) {
 		return nil, nil
 	}
 	roc, pr = newROCAndPRFigures()
-	addROCAndPRCurve(roc, pr, e.Curve, "model", served)
+	addROCAndPRCurve(roc, pr, e.Curve.Thin(curvePoints), "model", served)
 	roc.Plot.Values, pr.Plot.Values = roc.Plot.Lines[0].X[1:], pr.Plot.Lines[0].X
 	baseline := Line{Name: "constant baseline", Class: constant, X: []float64{0, 1}, Y: []float64{*e.PositiveRate, *e.PositiveRate}}
 	pr.Plot.Lines, pr.Key, roc.Key = append(pr.Plot.Lines, baseline), append(pr.Key, baseline), append(roc.Key, baseline)
-	roc.Says = fmt.Sprintf("AUC %s.", FormatOptional(e.AUC))
-	pr.Says = fmt.Sprintf("Average precision %s; %s of the rows are positive.", FormatOptional(e.AveragePrecision), FormatPercent(*e.PositiveRate))
+	asInStatus := func(metric *float64) string {
+		if metric == nil {
+			return "–"
+		}
+		return tidemill.FormatTaskMetric(*metric)
+	}
+	roc.Says = fmt.Sprintf("AUC %s.", asInStatus(e.AUC))
+	pr.Says = fmt.Sprintf("Average precision %s; %s of the rows are positive.", asInStatus(e.AveragePrecision), FormatPercent(*e.PositiveRate))
 	return roc, pr
 }
 

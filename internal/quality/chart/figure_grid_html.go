@@ -52,7 +52,12 @@ func (f *Figure) write(b *strings.Builder, widths []float64, perRow float64) {
 	fmt.Fprintf(b, `<figure%s data-key="%s"><figcaption><b>%s</b> %s`, class, html.EscapeString(f.ID), html.EscapeString(f.Title), html.EscapeString(f.Says))
 	f.writeLegend(b)
 	b.WriteString(`</figcaption>`)
-	if f.Plot == nil && f.Bars == nil && f.Histogram == nil {
+	switch {
+	case !f.isDrawn() && len(f.Head) > 2:
+		f.writeTable(b)
+		b.WriteString(`</figure>`)
+		return
+	case !f.isDrawn():
 		f.writeList(b)
 		return
 	}
@@ -65,9 +70,12 @@ func (f *Figure) write(b *strings.Builder, widths []float64, perRow float64) {
 		}
 	}
 	b.WriteString(`<output></output>`) // scripts write the values under the pointer into this element
+	fmt.Fprintf(b, `<details><summary>Values<span class="of"> of %s</span></summary>`, html.EscapeString(f.Title))
 	f.writeTable(b)
-	b.WriteString(`</figure>`)
+	b.WriteString(`</details></figure>`)
 }
+
+func (f *Figure) isDrawn() bool { return f.Plot != nil || f.Bars != nil || f.Histogram != nil }
 
 // maxFiguresPerRow returns the number of figures per row on a wide screen, chosen so that the last row is full where possible.
 func maxFiguresPerRow(figures []Figure) float64 {
@@ -153,8 +161,7 @@ func (f *Figure) writeLegend(b *strings.Builder) {
 }
 
 func (f *Figure) writeTable(b *strings.Builder) {
-	fmt.Fprintf(b, `<details><summary>Values<span class="of"> of %s</span></summary><div class="values" tabindex="0" role="region" aria-label="Values of %s"><table><thead><tr>`,
-		html.EscapeString(f.Title), html.EscapeString(f.Title))
+	fmt.Fprintf(b, `<div class="values" tabindex="0" role="region" aria-label="Values of %s"><table><thead><tr>`, html.EscapeString(f.Title))
 	for _, h := range f.Head {
 		fmt.Fprintf(b, `<th scope="col">%s`, html.EscapeString(h))
 	}
@@ -166,5 +173,5 @@ func (f *Figure) writeTable(b *strings.Builder) {
 			b.WriteString(html.EscapeString(c))
 		}
 	}
-	b.WriteString(`</table></div></details>`)
+	b.WriteString(`</table></div>`)
 }

@@ -27,18 +27,20 @@ func (f Figure) MarshalJSON() ([]byte, error) {
 		Spread float64 `json:"spread"`
 	}
 	out := struct {
-		ID     string    `json:"id"`
-		Title  string    `json:"title"`
-		Says   string    `json:"says"`
-		Unit   string    `json:"unit,omitempty"`   // unit of the Y axis
-		Share  bool      `json:"share,omitempty"`  // both axes run from 0 to 1
-		Top    float64   `json:"top,omitempty"`    // upper limit of the Y axis, if some values exceed it
-		Bottom float64   `json:"bottom,omitempty"` // lower limit of the Y axis
-		Lines  []line    `json:"lines,omitempty"`
-		Marks  []float64 `json:"versions,omitempty"`
-		Events []float64 `json:"takeovers,omitempty"`
-		Ticks  []tick    `json:"ticks,omitempty"`
-		Bars   []bar     `json:"bars,omitempty"`
+		ID     string     `json:"id"`
+		Title  string     `json:"title"`
+		Says   string     `json:"says"`
+		Unit   string     `json:"unit,omitempty"`   // unit of the Y axis
+		Share  bool       `json:"share,omitempty"`  // both axes run from 0 to 1
+		Top    float64    `json:"top,omitempty"`    // upper limit of the Y axis, if some values exceed it
+		Bottom float64    `json:"bottom,omitempty"` // lower limit of the Y axis
+		Lines  []line     `json:"lines,omitempty"`
+		Marks  []float64  `json:"versions,omitempty"`
+		Events []float64  `json:"takeovers,omitempty"`
+		Ticks  []tick     `json:"ticks,omitempty"`
+		Bars   []bar      `json:"bars,omitempty"`
+		Head   []string   `json:"head,omitempty"` // with Rows, the table of a figure that has no chart
+		Rows   [][]string `json:"rows,omitempty"`
 	}{ID: f.ID, Title: f.Title, Says: strings.TrimSpace(f.Headline + " " + f.Says)}
 	if p := f.Plot; p != nil {
 		out.Unit, out.Share, out.Marks, out.Events = p.Unit, p.Share, p.Marks, p.Events
@@ -62,6 +64,9 @@ func (f Figure) MarshalJSON() ([]byte, error) {
 		for i, name := range f.Bars.Names {
 			out.Bars = append(out.Bars, bar{name, f.Bars.Values[i], f.Bars.errorBarHalfWidth(i)})
 		}
+	}
+	if !f.isDrawn() {
+		out.Head, out.Rows = f.Head, f.Rows
 	}
 	return json.Marshal(out)
 }

@@ -6,13 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
-// Figure is a chart with its caption and the table of its values. A Figure without Plot, Bars and Histogram is shown as a list of Rows.
+// Figure is a chart with its caption and the table of its values. A Figure without Plot, Bars and Histogram shows only its Rows.
 type Figure struct {
 	ID    string // unique among the figures of one model
 	Title string
@@ -88,20 +87,16 @@ func nonNilFigures(figures ...*Figure) (out []Figure) {
 
 // figureBuilder makes the charts whose X axis is the number of trained rows.
 type figureBuilder struct {
-	m          *history.Model
-	zone       *time.Location
-	regression bool
-	otherLoss  string // the name of the served loss, if it is neither log loss nor squared error
-	versions   timeline
-	restarted  bool              // true if the charts leave out an earlier training run
-	windows    []progress.Window // windows of progressive validation that lie within the time range
+	m         *history.Model
+	zone      *time.Location
+	unit      numtext.LossUnit
+	versions  timeline
+	restarted bool              // true if the charts leave out an earlier training run
+	windows   []progress.Window // windows of progressive validation that lie within the time range
 }
 
 func newFigureBuilder(m *history.Model, zone *time.Location) *figureBuilder {
-	b := &figureBuilder{m: m, zone: zone, regression: m.Label.Type == tidemill.Regression, windows: m.Learned.Windows}
-	if s := m.Now.Served; s != nil {
-		b.otherLoss = s.Name
-	}
+	b := &figureBuilder{m: m, zone: zone, unit: m.LossUnit(), windows: m.Learned.Windows}
 	b.versions, b.restarted = newTimeline(m.Versions)
 	return b
 }
@@ -123,7 +118,7 @@ func (b *figureBuilder) lagFigure() *Figure {
 	fig := &Figure{ID: "lag", Title: "Training lag", Head: []string{"Rows trained", "Time", "Rows behind"}}
 	add := func(examples, at, rows int64) {
 		line.X, line.Y = append(line.X, float64(examples)), append(line.Y, float64(rows))
-		fig.Rows = append(fig.Rows, []string{numtext.Count(examples), formatFullTime(b.zone, at), numtext.Count(rows)})
+		fig.Rows = append(fig.Rows, []string{numtext.Count(examples), FormatTime(b.zone, at), numtext.Count(rows)})
 	}
 	for _, v := range b.versions {
 		add(v.Examples, v.Made, v.Missed)
@@ -132,7 +127,7 @@ func (b *figureBuilder) lagFigure() *Figure {
 		add(b.currentTrainedRows(), b.m.Now.At, b.m.Now.Behind)
 	}
 	fig.Plot = &Plot{Lines: []Line{line}, Values: line.X, Top: yLimitWithoutOutliers(line.Y)}
-	b.versions.setXAxisTexts(fig.Plot, b.zone)
+	b.setXAxisTexts(fig.Plot)
 	fig.Says = fmt.Sprintf("Rows waiting to be trained on when each version became ready. Now: %s.", numtext.Count(b.m.Now.Behind))
 	return fig
 }
@@ -176,7 +171,7 @@ func (b *figureBuilder) freshnessFigure() *Figure {
 		}
 		s := float64(v.Made-since) / 1000
 		line.X, line.Y = append(line.X, float64(v.Examples)), append(line.Y, s)
-		fig.Rows = append(fig.Rows, []string{numtext.Count(v.Examples), formatFullTime(b.zone, v.Made), Span(s)})
+		fig.Rows = append(fig.Rows, []string{numtext.Count(v.Examples), FormatTime(b.zone, v.Made), Span(s)})
 	}
 	if len(line.X) == 0 {
 		return nil
@@ -191,6 +186,6 @@ func (b *figureBuilder) freshnessFigure() *Figure {
 		line.Y[i] /= size
 	}
 	fig.Plot = &Plot{Lines: []Line{line}, Values: line.X, Unit: unit, Top: yLimitWithoutOutliers(line.Y)}
-	b.versions.setXAxisTexts(fig.Plot, b.zone)
+	b.setXAxisTexts(fig.Plot)
 	return fig
 }

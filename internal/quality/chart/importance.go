@@ -16,9 +16,9 @@ func ImportanceFigure(i *attribution.Importance, label history.Label) *Figure {
 	if i == nil || len(i.Columns) == 0 {
 		return nil
 	}
-	loss := "log loss"
+	loss := i.LossName()
 	if i.Loss == "rmse" {
-		loss = "RMSE of " + label.Column
+		loss += " of " + label.Column
 	}
 	bars := &Bars{Write: func(k int) string { return Number(i.Columns[k].Importance) }}
 	fig := &Figure{ID: "importance", Title: "Column importance", Bars: bars, Wide: true, Head: []string{"Column", "Importance", "Spread"}}

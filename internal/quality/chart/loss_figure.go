@@ -2,7 +2,6 @@ package chart
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -17,14 +16,6 @@ const (
 	maxPoints    = 150
 )
 
-// lossInDisplayUnit converts a loss for display. Half the squared error of a regression becomes the RMSE, which has the label's unit.
-func (b *figureBuilder) lossInDisplayUnit(loss float64) float64 {
-	if b.regression && b.otherLoss == "" {
-		return math.Sqrt(max(0, 2*loss))
-	}
-	return loss
-}
-
 // servedLossLine returns the chart line for the loss of the served predictions. The line ends at the current loss. The
 // second result holds the losses from which each point was drawn.
 func (b *figureBuilder) servedLossLine() (line Line, points []history.Losses) {
@@ -36,7 +27,7 @@ func (b *figureBuilder) servedLossLine() (line Line, points []history.Losses) {
 		}
 	}
 	add := func(x float64, l history.Losses) {
-		line.X, line.Y, points = append(line.X, x), append(line.Y, b.lossInDisplayUnit(l.Loss)), append(points, l)
+		line.X, line.Y, points = append(line.X, x), append(line.Y, b.unit.LossForDisplay(l.Loss)), append(points, l)
 	}
 	var mean history.Losses
 	for _, s := range b.m.Served {
@@ -56,6 +47,12 @@ func (b *figureBuilder) servedLossLine() (line Line, points []history.Losses) {
 	if now := b.m.Now.Live; now != nil {
 		add(float64(b.currentTrainedRows()), *now)
 	}
+	if s := b.m.Now.Served; len(points) < 2 && s.HasLosses() { // the rows were there before the versions, so no decision has their losses
+		end, all := float64(b.currentTrainedRows()), history.Losses{Version: s.Version, Rows: s.Rows, Loss: s.Loss, Constant: s.Baseline}
+		line.Name, line.X, line.Y, points = "served loss", nil, nil, nil
+		add(max(0, end-float64(s.Rows)), all)
+		add(end, all)
+	}
 	return line, points
 }
 
@@ -70,26 +67,26 @@ func (b *figureBuilder) lossFigure(own TaskHistory) *Figure {
 	servedLine, points := b.servedLossLine()
 	training, baseline := Line{Name: "model in training (progressive validation)", Class: learner}, Line{Name: "baseline", Class: constant}
 	for _, w := range b.windows {
-		if b.regression && b.otherLoss != "" { // the progressive loss of a regression is the RMSE, which has another unit
+		if b.m.Label.Type == tidemill.Regression && !b.unit.Regression { // the progressive loss of a regression is the RMSE, which has another unit
 			break
 		}
-		training.X, training.Y = append(training.X, float64(w.Until)), append(training.Y, b.lossInDisplayUnit(w.Loss))
-		baseline.X, baseline.Y = append(baseline.X, float64(w.Until)), append(baseline.Y, b.lossInDisplayUnit(w.Constant))
+		training.X, training.Y = append(training.X, float64(w.Until)), append(training.Y, b.unit.LossForDisplay(w.Loss))
+		baseline.X, baseline.Y = append(baseline.X, float64(w.Until)), append(baseline.Y, b.unit.LossForDisplay(w.Constant))
 	}
 	if len(baseline.X) < min(2, len(points)) { // a short time range may hold too few windows for a line
 		baseline.X, baseline.Y = servedLine.X, nil
 		for _, p := range points {
-			baseline.Y = append(baseline.Y, b.lossInDisplayUnit(p.Constant))
+			baseline.Y = append(baseline.Y, b.unit.LossForDisplay(p.Constant))
 		}
 	}
 	if len(baseline.X) == 0 {
 		return nil
 	}
 	fig := &Figure{ID: "loss", Title: "Log loss", Wide: true, Plot: &Plot{Top: 2 * slices.Max(baseline.Y)}, Says: b.lossCaption()}
-	if b.otherLoss != "" {
-		fig.Title = strings.ToUpper(b.otherLoss[:1]) + b.otherLoss[1:]
-	} else if b.regression {
-		fig.Title = "RMSE of " + b.m.Label.Column
+	if other := b.unit.Other; other != "" {
+		fig.Title = strings.ToUpper(other[:1]) + other[1:]
+	} else if b.unit.Regression {
+		fig.Title = strings.TrimSuffix("RMSE of "+b.m.Label.Column, " of ")
 	}
 	if b.m.Now.HasLateLabels() {
 		fig.Title += notAtDelay
@@ -124,7 +121,7 @@ func (b *figureBuilder) annotateLossFigure(fig *Figure) {
 	if len(fig.Plot.Events) > 0 {
 		fig.Key = append(fig.Key, Line{Name: "rollback, fallback to the baseline, promotion or takeover", Class: "change"})
 	}
-	b.versions.setXAxisTexts(fig.Plot, b.zone)
+	b.setXAxisTexts(fig.Plot)
 }
 
 func (b *figureBuilder) lossCaption() string {
@@ -141,13 +138,10 @@ func (b *figureBuilder) lossCaption() string {
 // lossAndBaselineText returns a model's loss and its baseline as text, and the name of that loss. It prefers the served loss, then the champion's
 // latest loss, then the progressive loss. Both results are empty if no rows were scored.
 func lossAndBaselineText(m *history.Model) (name, text string) {
-	b := figureBuilder{regression: m.Label.Type == tidemill.Regression}
 	sentence := func(loss, baseline float64, basis string) string {
-		metric := "log loss"
-		if b.regression {
-			metric = "RMSE"
-		}
-		return fmt.Sprintf("%s %s, baseline %s, %s.", metric, Number(b.lossInDisplayUnit(loss)), Number(b.lossInDisplayUnit(baseline)), basis)
+		u, f := m.LossUnit(), tidemill.Figure{}
+		f.SetLosses(u.LossForDisplay(loss), u.LossForDisplay(baseline))
+		return fmt.Sprintf("%s %s, baseline %s, %s.", u.Metric(), f.Text, f.BaselineText, basis)
 	}
 	if a := m.Now.Alerts; a != nil {
 		return "Alerts:", a.String() + "."
@@ -185,16 +179,14 @@ func (b *figureBuilder) fillLossTable(fig *Figure, servedLine Line, points []his
 		i, _ := slices.BinarySearch(training.X, x)
 		return Number(training.Y[min(i, len(training.Y)-1)])
 	}
-	head, times := []string{"Rows trained", "Time"}, []func(*history.Version) int64{versionCreationTime}
-	if b.versions.hasEventTimes() {
-		head, times = append(head, "Events up to"), append(times, versionWatermark)
-	}
+	clocks := b.clocks()
+	head := []string{"Rows trained", "Time", "Events up to"}[:1+len(clocks)]
 	position := func(x float64) []string {
 		row := []string{numtext.Count(int64(x))}
-		for _, timeOf := range times {
+		for _, c := range clocks {
 			cell := "–"
-			if ms, ok := b.versions.timeAtTrainedRows(x, timeOf); ok {
-				cell = formatFullTime(b.zone, ms)
+			if ms, ok := b.versions.timeAtTrainedRows(x, c.timeOf); ok {
+				cell = FormatTime(c.zone, ms)
 			}
 			row = append(row, cell)
 		}
@@ -210,7 +202,7 @@ func (b *figureBuilder) fillLossTable(fig *Figure, servedLine Line, points []his
 	}
 	fig.Head = append(head, "Version", "Served", "In training", "Baseline")
 	for i, x := range servedLine.X {
-		fig.Rows = append(fig.Rows, append(position(x), versionName(points[i].Version), Number(servedLine.Y[i]), trainingAt(x), Number(b.lossInDisplayUnit(points[i].Constant))))
+		fig.Rows = append(fig.Rows, append(position(x), versionName(points[i].Version), Number(servedLine.Y[i]), trainingAt(x), Number(b.unit.LossForDisplay(points[i].Constant))))
 	}
 	fig.Plot.Values = servedLine.X
 }

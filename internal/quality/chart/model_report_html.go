@@ -1,7 +1,6 @@
 package chart
 
 import (
-	"cmp"
 	_ "embed"
 	"fmt"
 	"html"
@@ -27,7 +26,8 @@ type Report struct {
 	// Forecasts holds the charts of a recent version's series, for a report without an Evaluation.
 	Forecasts []Figure
 	// Served evaluates the predictions of the served loss, for a report without an Evaluation. It may be nil.
-	Served *history.Evaluation
+	Served     *history.Evaluation
+	Thresholds []float64 // thresholds to measure on Served, besides the round ones
 }
 
 // VersionMetrics has the metrics of a version on labelled rows.
@@ -35,17 +35,15 @@ type VersionMetrics struct {
 	Of      string // name of the file or topic with the rows
 	Version int64  // number of the evaluated version; 0 for the constant baseline
 	evalmetrics.Result
-	BaselineRMSE    *float64 // RMSE of a baseline that is no constant
-	BaselineLogLoss *float64 // its log loss
-	Metrics         *tidemill.TaskMetrics
-	LowThresholds   []evalmetrics.Threshold
-	Curve           evalmetrics.Curve
-	Diagnostics     evalmetrics.Diagnostics
-	Choices         []evalmetrics.Choice
-	By              string // the column by which Slices are grouped
-	Slices          []evalmetrics.GroupMetrics
-	Importance      *attribution.Importance
-	Remarks         []string // sentences about rows that were left out
+	Metrics       *tidemill.TaskMetrics
+	LowThresholds []evalmetrics.Threshold
+	Curve         evalmetrics.Curve
+	Diagnostics   evalmetrics.Diagnostics
+	Choices       []evalmetrics.Choice
+	By            string // the column by which Slices are grouped
+	Slices        []evalmetrics.GroupMetrics
+	Importance    *attribution.Importance
+	Remarks       []string // sentences about rows that were left out
 
 	// TaskFigures and TaskTables show the metrics that only the model's task has.
 	TaskFigures []Figure
@@ -84,7 +82,7 @@ func (r *Report) WriteHTML(w io.Writer) error {
 	if r.Evaluation != nil {
 		r.writeEvaluation(&b, rows)
 	} else if r.Served != nil {
-		fmt.Fprintf(&b, "<h2>Evaluation</h2>\n<p>%s</p>\n%s", html.EscapeString(DescribeEvaluation(r.Served, r.Model.Now.Served)), FigureGridHTML(rows, widths...))
+		fmt.Fprintf(&b, "<h2>Evaluation</h2>\n<p>%s</p>\n%s", html.EscapeString(DescribeEvaluation(r.Model.Model, r.Served, r.Model.Now.Served, r.Zone)), FigureGridHTML(rows, widths...))
 	} else if why := WhyNoServedCurves(r.Model); why != "" {
 		fmt.Fprintf(&b, "<h2>Evaluation</h2>\n<p>%s</p>\n", html.EscapeString(why))
 	}
@@ -102,7 +100,7 @@ func (r *Report) Figures() (rows, past []Figure) {
 	past = QualityFigures(r.Model, r.Task, r.Zone)
 	e, l := r.Evaluation, r.Model.Label
 	if e == nil && r.Served != nil {
-		return EvaluationFigures(r.Served), slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "calibration" })
+		return append(EvaluationFigures(r.Served), ThresholdFigures(r.Served, r.Thresholds)...), slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "calibration" })
 	}
 	if e == nil {
 		return nil, append(slices.Clip(r.Forecasts), past...)
@@ -134,16 +132,19 @@ func (r *Report) writeEvaluation(b *strings.Builder, figures []Figure) {
 		return []string{what, FormatOptional(v), FormatOptional(constant)}
 	}
 	rows := [][]string{
-		figure("Log loss", e.LogLoss, cmp.Or(e.BaselineLogLoss, e.ConstantLogLoss)),
+		figure("Log loss", e.LogLoss, e.BaselineLogLoss),
 		figure("AUC", e.AUC, nil),
 		figure("Average precision", e.AveragePrecision, e.PositiveRate),
 		figure("Accuracy", e.Accuracy, nil),
 		figure("Precision of "+l.Positive, e.Precision, nil),
 		figure("Recall of "+l.Positive, e.Recall, nil),
-		figure("RMSE of "+l.Column, e.RMSE, cmp.Or(e.BaselineRMSE, e.ConstantRMSE)),
+		figure("RMSE of "+l.Column, e.RMSE, e.BaselineRMSE),
 		figure("Mean absolute error", e.MAE, nil),
 		figure("Mean error (prediction minus actual value)", e.MeanError, nil),
 		figure("R²", e.R2, nil),
+	}
+	if own := e.OwnLoss; own != nil && own.IsOther() {
+		rows = slices.Insert(rows, 0, figure(own.Unit, &own.Value, own.Baseline))
 	}
 	b.WriteString(`<div class="tables">`)
 	writeTable(b, "Metrics", []string{"Metric", "Model", "Baseline"}, slices.DeleteFunc(rows, func(row []string) bool { return row == nil }))
@@ -210,15 +211,18 @@ func (r *Report) writeSlices(b *strings.Builder) {
 	for _, s := range e.Slices {
 		row := []string{s.Value, numtext.Count(s.Rows)}
 		switch {
+		case s.OwnLoss != nil && s.OwnLoss.IsOther():
+			head = []string{e.By, "Rows", s.OwnLoss.Unit, "Baseline"}
+			row = append(row, Number(s.OwnLoss.Value), FormatOptional(s.OwnLoss.Baseline))
 		case e.RMSE != nil:
 			head = []string{e.By, "Rows", "RMSE", "Baseline", "Mean absolute error", "Mean error"}
-			row = append(row, FormatOptional(s.RMSE), FormatOptional(cmp.Or(s.BaselineRMSE, s.ConstantRMSE)), FormatOptional(s.MAE), FormatOptional(s.MeanError))
+			row = append(row, FormatOptional(s.RMSE), FormatOptional(s.BaselineRMSE), FormatOptional(s.MAE), FormatOptional(s.MeanError))
 		case s.Positives != nil:
 			head = []string{e.By, "Rows", "Positives", "Log loss", "Baseline", "AUC", "Average precision", "Accuracy"}
-			row = append(row, numtext.Count(*s.Positives), FormatOptional(s.LogLoss), FormatOptional(s.ConstantLogLoss), FormatOptional(s.AUC), FormatOptional(s.AveragePrecision), FormatOptional(s.Accuracy))
+			row = append(row, numtext.Count(*s.Positives), FormatOptional(s.LogLoss), FormatOptional(s.BaselineLogLoss), FormatOptional(s.AUC), FormatOptional(s.AveragePrecision), FormatOptional(s.Accuracy))
 		default:
 			head = []string{e.By, "Rows", "Log loss", "Baseline", "AUC", "Accuracy"}
-			row = append(row, FormatOptional(s.LogLoss), FormatOptional(s.ConstantLogLoss), FormatOptional(s.AUC), FormatOptional(s.Accuracy))
+			row = append(row, FormatOptional(s.LogLoss), FormatOptional(s.BaselineLogLoss), FormatOptional(s.AUC), FormatOptional(s.Accuracy))
 		}
 		rows = append(rows, row)
 	}

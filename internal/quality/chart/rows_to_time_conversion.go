@@ -79,24 +79,38 @@ func (t timeline) trainedRowsAtTime(ms int64) (examples float64, ok bool) {
 	return float64(a.Examples) + float64(b.Examples-a.Examples)*float64(ms-a.Made)/float64(b.Made-a.Made), true
 }
 
-// setXAxisTexts labels a plot's X axis with the trained rows, the wall-clock time and, if there is one, the event time.
-func (t timeline) setXAxisTexts(p *Plot, zone *time.Location) {
-	p.Left = []string{"rows"}
-	if len(t) == 0 {
-		p.Below = func(x float64) []string { return []string{numtext.Count(int64(x))} }
-		return
+// A clock is one kind of time that versions have.
+type clock struct {
+	timeOf func(*history.Version) int64
+	zone   *time.Location
+}
+
+// clocks returns the wall clock and, if there is one, the event time.
+func (b *figureBuilder) clocks() []clock {
+	all := []clock{{versionCreationTime, b.zone}}
+	if b.versions.hasEventTimes() {
+		all = append(all, clock{versionWatermark, b.m.Now.EventZone()})
 	}
-	times := []func(*history.Version) int64{versionCreationTime}
-	p.Left = append(p.Left, "time")
-	if t.hasEventTimes() {
-		times, p.Left = append(times, versionWatermark), append(p.Left, "events")
+	return all
+}
+
+// setXAxisTexts labels a plot's X axis with the trained rows and with the clocks. Fewer than two versions have no times between them.
+func (b *figureBuilder) setXAxisTexts(p *Plot) {
+	t := b.versions
+	var clocks []clock
+	if len(t) > 1 {
+		clocks = b.clocks()
+	}
+	p.Left = []string{"rows"}
+	for i, c := range clocks {
+		p.Left = append(p.Left, []string{"time ", "events "}[i]+time.UnixMilli(c.timeOf(&t[0])).In(c.zone).Format("MST"))
 	}
 	p.Below = func(x float64) []string {
 		labels := []string{numtext.Count(int64(x))}
-		for _, timeOf := range times {
+		for _, c := range clocks {
 			label := ""
-			if ms, ok := t.timeAtTrainedRows(x, timeOf); ok {
-				label = newTimeFormatter(zone, timeOf(&t[0]), timeOf(&t[len(t)-1])).formatShort(ms)
+			if ms, ok := t.timeAtTrainedRows(x, c.timeOf); ok {
+				label = newTimeFormatter(c.zone, c.timeOf(&t[0]), c.timeOf(&t[len(t)-1])).formatShort(ms)
 			}
 			labels = append(labels, label)
 		}

@@ -1,14 +1,9 @@
 package chart
 
 import (
-	"fmt"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
-
-// FormatScaledError formats a scaled error as a percentage.
-func FormatScaledError(x float64) string { return fmt.Sprintf("%.1f %%", 100*x) }
 
 // SeriesErrorsTable lists the mean scaled error of all series, and the worst series. If s is nil, it has no rows.
 func SeriesErrorsTable(s *tidemill.SeriesErrors) Table {
@@ -17,10 +12,10 @@ func SeriesErrorsTable(s *tidemill.SeriesErrors) Table {
 		return t
 	}
 	if s.Series > 0 {
-		t.Rows = append(t.Rows, []string{"mean of " + numtext.Count(s.Series), numtext.Count(s.Rows), FormatScaledError(s.ScaledError), FormatScaledError(s.Baseline)})
+		t.Rows = append(t.Rows, []string{"mean of " + numtext.Count(s.Series), numtext.Count(s.Rows), tidemill.FormatScaledError(s.ScaledError), tidemill.FormatScaledError(s.Baseline)})
 	}
 	for _, w := range s.Worst {
-		t.Rows = append(t.Rows, []string{"worst: " + w.Key, numtext.Count(w.Rows), FormatScaledError(w.ScaledError), FormatScaledError(w.Baseline)})
+		t.Rows = append(t.Rows, []string{"worst: " + w.Key, numtext.Count(w.Rows), tidemill.FormatScaledError(w.ScaledError), tidemill.FormatScaledError(w.Baseline)})
 	}
 	if s.ZeroSeries > 0 {
 		t.Rows = append(t.Rows, []string{numtext.Count(s.ZeroSeries) + " with only zeros", "", "RMSE " + Number(s.ZeroRMSE), ""})

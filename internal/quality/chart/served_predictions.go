@@ -12,17 +12,19 @@ import (
 // notAtDelay ends the title of a chart whose rows were predicted with labels that clients would not have had yet.
 const notAtDelay = ", not at the label delay"
 
-// DescribeEvaluation returns some sentences about the rows of an evaluation. now is the model's served loss, and may be nil.
-func DescribeEvaluation(e *history.Evaluation, now *tidemill.ServedLoss) string {
-	text := fmt.Sprintf("Version %d on %s rows that it was not trained on.", e.Version, numtext.Count(e.Rows))
+// DescribeEvaluation says what an evaluation has measured, and when. now is the model's served loss, and may be nil.
+func DescribeEvaluation(model string, e *history.Evaluation, now *tidemill.ServedLoss, zone *time.Location) string {
+	text := fmt.Sprintf("Version %d on %s rows that it was not trained on", e.Version, numtext.Count(e.Rows))
+	if e.LabelDelay != "" {
+		text += ", at the label delay of " + e.LabelDelay
+	}
+	text += fmt.Sprintf(", as by: tidemill evaluate %s@%d.", model, e.Version)
 	if e.Served != nil {
-		text = describeServedRows(e)
+		text = describeServedRows(e, now)
 	} else if now != nil && now.Version > e.Version {
 		text += " Later versions have too few such rows."
 	}
-	if e.IgnoresDelay {
-		text += " Unlike the served loss, these curves ignore the label delay."
-	}
+	text += " Measured " + FormatTime(zone, e.At) + "."
 	if e.Positives != nil && len(e.Curve) == 0 {
 		text += " ROC and precision-recall curves need both classes, and these rows have only one."
 	}
@@ -32,14 +34,17 @@ func DescribeEvaluation(e *history.Evaluation, now *tidemill.ServedLoss) string 
 	return text
 }
 
-func describeServedRows(e *history.Evaluation) string {
+func describeServedRows(e *history.Evaluation, now *tidemill.ServedLoss) string {
 	s := e.Served
 	basis := tidemill.ServedLoss{Rows: e.Rows, Delay: s.Delay, AtDelay: true}
-	text := fmt.Sprintf("The predictions of the served loss, %s. %s of the rows are positive.", basis.Basis(), numtext.Count(*e.Positives))
-	if s.Last != 0 {
-		text += fmt.Sprintf(" Their times range from %s to %s UTC.", formatFullTime(time.UTC, s.First), formatFullTime(time.UTC, s.Last))
+	if now != nil {
+		basis.Of, basis.Version = now.Of, now.Version
 	}
-	return text
+	text := fmt.Sprintf("The predictions of the served loss, by %s, %s. %s of the rows are positive.", basis.Subject(), basis.Basis(), numtext.Count(*e.Positives))
+	if s.Last != 0 {
+		text += fmt.Sprintf(" Their times range from %s to %s.", FormatTime(time.UTC, s.First), FormatTime(time.UTC, s.Last))
+	}
+	return text + " The command evaluate measures one version, on other rows."
 }
 
 // WhyNoServedCurves returns a sentence that says why a binary model with late labels has no curves. It returns "" for other models.
@@ -60,7 +65,7 @@ func alertFigures(s *history.ServedRows) (precision, alerts *Figure) {
 		return nil, nil
 	}
 	hits, flagged := Line{Name: "precision", Class: served}, Line{Name: "alerts", Class: served}
-	until, xTitle, tick := "Until (UTC)", "event time (UTC)", func(x float64) []string {
+	until, xTitle, tick := "Until", "event time (UTC)", func(x float64) []string {
 		return []string{newTimeFormatter(time.UTC, s.First, s.Last).formatShort(int64(x))}
 	}
 	if s.Last == 0 {
@@ -70,7 +75,7 @@ func alertFigures(s *history.ServedRows) (precision, alerts *Figure) {
 	var rows int64
 	for _, p := range s.Periods {
 		rows += p.Rows
-		x, end := float64(p.Last), formatFullTime(time.UTC, p.Last)
+		x, end := float64(p.Last), FormatTime(time.UTC, p.Last)
 		if s.Last == 0 {
 			x, end = float64(rows), numtext.Count(rows)
 		}

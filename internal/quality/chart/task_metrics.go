@@ -1,16 +1,12 @@
 package chart
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
-
-// FormatTaskMetric formats the value of a task's metric.
-func FormatTaskMetric(x float64) string { return fmt.Sprintf("%.4f", x) }
 
 // TaskMetricsTable lists a task's metrics for the model and for the baseline. If m is nil, the table has no rows.
 func TaskMetricsTable(m *tidemill.TaskMetrics) Table {
@@ -19,7 +15,7 @@ func TaskMetricsTable(m *tidemill.TaskMetrics) Table {
 	}
 	t := Table{Title: "Beside the baseline, " + m.Baseline, Head: []string{"metric", "rows", "model", "baseline"}}
 	for _, v := range m.Values {
-		t.Rows = append(t.Rows, []string{v.Title, numtext.Count(v.Rows), FormatTaskMetric(v.Value), FormatTaskMetric(v.Baseline)})
+		t.Rows = append(t.Rows, []string{v.Title, numtext.Count(v.Rows), tidemill.FormatTaskMetric(v.Value), tidemill.FormatTaskMetric(v.Baseline)})
 	}
 	return t
 }
@@ -38,7 +34,7 @@ func GroupTaskMetricsTable(by string, all *tidemill.TaskMetrics, groups []evalme
 			cell := "–"
 			for _, v := range g.Metrics.Values {
 				if v.Name == column.Name {
-					cell = FormatTaskMetric(v.Value) + " (" + FormatTaskMetric(v.Baseline) + ")"
+					cell = tidemill.FormatTaskMetric(v.Value) + " (" + tidemill.FormatTaskMetric(v.Baseline) + ")"
 				}
 			}
 			row = append(row, cell)

@@ -60,10 +60,7 @@ type Watch struct {
 // New returns a Watch of the named columns and a label, for a topic with the given number of partitions. label may be
 // "".
 func New(columns []string, label string, partitions int) *Watch {
-	learn := learnBlocks
-	if partitions > 1 {
-		learn = learnParts
-	}
+	learn := learningBlocks(partitions)
 	w := &Watch{columns: slices.Clone(columns), loss: newColumnMonitor(slowRows, learnBlocks, partitions, slowVar)}
 	for range columns {
 		w.series = append(w.series, newColumnMonitor(columnRows, learn, partitions, columnVar))
@@ -116,6 +113,42 @@ func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 
 // Alarms returns the active alarms, in the order in which they were raised. A column has at most one, its newest.
 func (w *Watch) Alarms() []Alarm { return slices.Clone(w.alarms) }
+
+// An AgedAlarm is an alarm, and the number of rows that have been added since it was raised.
+type AgedAlarm struct {
+	Alarm
+	Age int64
+}
+
+// AgedAlarms is like Alarms. The ages are rounded down to a tenth of Lasts, so that they rarely change.
+func (w *Watch) AgedAlarms() (all []AgedAlarm) {
+	const step = Lasts / 10
+	for _, a := range w.alarms {
+		age := (w.rows - a.Row) / step * step
+		a.Row = 0
+		all = append(all, AgedAlarm{a, age})
+	}
+	return all
+}
+
+// Restore replaces the active alarms by those that AgedAlarms has returned.
+func (w *Watch) Restore(all []AgedAlarm) {
+	w.alarms = nil
+	for _, a := range all {
+		a.Row = w.rows - a.Age
+		w.alarms = append(w.alarms, a.Alarm)
+	}
+}
+
+// LearningRows returns the number of rows from which a new Watch learns its input columns, before it can raise an alarm.
+func LearningRows(partitions int) int64 { return int64(learningBlocks(partitions)) * columnRows }
+
+func learningBlocks(partitions int) int {
+	if partitions > 1 {
+		return learnParts
+	}
+	return learnBlocks
+}
 
 // columnValueReader returns a function that reads the value of col in a given row.
 func columnValueReader(col arrow.Array) func(row int) columnValue {

@@ -16,16 +16,12 @@ type GroupMetrics struct {
 	From *float64 `json:"from,omitempty"`
 	To   *float64 `json:"to,omitempty"`
 	Result
-	// BaselineRMSE and BaselineLogLoss are the results of PredictionSet.BaselineLoss.
-	BaselineRMSE    *float64              `json:"baseline_rmse,omitempty"`
-	BaselineLogLoss *float64              `json:"baseline_log_loss,omitempty"`
-	Metrics         *tidemill.TaskMetrics `json:"metrics,omitempty"` // set if the model's task has metrics of its own
+	Metrics *tidemill.TaskMetrics `json:"metrics,omitempty"` // set if the model's task has metrics of its own
 }
 
 // measure fills in the metrics of the group's rows.
 func (m *GroupMetrics) measure(rows *PredictionSet) {
 	m.Result, m.Metrics = rows.Result(), SumObservations(rows.measure, rows.observations)
-	m.BaselineRMSE, m.BaselineLogLoss = rows.BaselineLoss()
 }
 
 const (
@@ -159,7 +155,7 @@ func (g *GroupingColumn) groupByNumericBin(s *PredictionSet, sorted []float64, b
 // subset returns a PredictionSet with the given rows of s.
 func (s *PredictionSet) subset(rows []int) *PredictionSet {
 	out := New(s.label)
-	out.scores, out.likelihoods, out.measure = s.scores, s.likelihoods, s.measure
+	out.scores, out.likelihoods, out.measure, out.otherLoss = s.scores, s.likelihoods, s.measure, s.otherLoss
 	for _, i := range rows {
 		out.labels, out.predictions = append(out.labels, s.labels[i]), append(out.predictions, s.predictions[i*s.outputs:(i+1)*s.outputs]...)
 		if s.weights != nil {

@@ -1,8 +1,6 @@
 package evalmetrics
 
 import (
-	"math"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
@@ -12,12 +10,13 @@ type PredictionSet struct {
 	label       tidemill.LabelSpec
 	outputs     int
 	labels      []float64
-	weights     []float64 // weight of each row; nil while all weights are 1
-	predictions []float32 // predictions, [rows × outputs]
-	ranking     []float32 // the predictions by which rows are ranked; nil if they are the same
-	baseline    []float32 // each row's prediction by a baseline that is no constant; nil if there is none
-	scores      bool      // true if the predictions only rank the rows, and are no probabilities
-	likelihoods bool      // true if each prediction is the probability of its row's outcome
+	weights     []float64      // weight of each row; nil while all weights are 1
+	predictions []float32      // predictions, [rows × outputs]
+	ranking     []float32      // the predictions by which rows are ranked; nil if they are the same
+	baseline    []float32      // the baseline's loss on each row, as rowLoss returns it; nil if it is unknown
+	otherLoss   *tidemill.Spec // the job, if its loss is neither log loss nor squared error
+	scores      bool           // true if the predictions only rank the rows, and are no probabilities
+	likelihoods bool           // true if each prediction is the probability of its row's outcome
 
 	measure      TaskMeasure
 	observations []Observation // one for each row; nil if the rows have no observations
@@ -73,9 +72,6 @@ func (s *PredictionSet) Add(label, weight float64, prediction []float32) error {
 	return nil
 }
 
-// SetBaseline sets a baseline's prediction for each row, after all rows were added. It keeps the slice.
-func (s *PredictionSet) SetBaseline(predictions []float32) { s.baseline = predictions }
-
 // SetRanking sets the predictions by which the rows are ranked, after all rows were added. They are the served ones, if the others were
 // made with a column that only training has. It keeps the slice.
 func (s *PredictionSet) SetRanking(predictions []float32) { s.ranking = predictions }
@@ -96,24 +92,6 @@ func (s *PredictionSet) SetObservations(m TaskMeasure, all []Observation) {
 	s.measure, s.observations = m, all
 }
 
-// BaselineLoss returns the RMSE or the log loss of the baseline from SetBaseline. Both are nil if there is none, or if the total
-// weight is 0.
-func (s *PredictionSet) BaselineLoss() (rmse, logLoss *float64) {
-	if s.baseline == nil {
-		return nil, nil
-	}
-	other := *s
-	other.predictions = s.baseline
-	switch loss := other.Loss(); {
-	case math.IsNaN(loss):
-		return nil, nil
-	case s.label.Type == tidemill.Regression:
-		return &loss, nil
-	default:
-		return nil, &loss
-	}
-}
-
 // Rows returns the number of rows added.
 func (s *PredictionSet) Rows() int64 { return int64(len(s.labels)) }
 
@@ -129,38 +107,12 @@ func (s *PredictionSet) residual(i int) float64 {
 	return float64(s.predictions[i]) - (s.labels[i] - s.label.Offset)
 }
 
-// Loss returns the log loss for classification or the RMSE for regression, as in Result. It returns NaN if the total
-// weight is 0.
-func (s *PredictionSet) Loss() float64 {
-	var loss, total float64
-	for i, y := range s.labels {
-		w, p := s.weight(i), s.predictions[i*s.outputs:(i+1)*s.outputs]
-		total += w
-		switch {
-		case s.label.Type == tidemill.Regression:
-			loss += w * s.residual(i) * s.residual(i)
-		case s.outputs > 1:
-			loss += w * logLoss(float64(p[int(y)]))
-		case y == 1:
-			loss += w * logLoss(float64(p[0]))
-		default:
-			loss += w * logLoss(1-float64(p[0]))
-		}
-	}
-	loss /= total
-	if s.label.Type == tidemill.Regression {
-		return math.Sqrt(loss)
-	}
-	return loss
-}
-
 // Result holds a model's quality metrics on some rows. A metric is nil if it is undefined for these rows, such as the
 // AUC when all labels are equal.
 type Result struct {
 	Rows int64 `json:"rows"`
 
-	// Classification metrics. ConstantLogLoss is the log loss of the constant baseline that predicts the class
-	// frequencies of these rows.
+	// Classification metrics. ConstantLogLoss is the entropy of these rows' labels, which no constant could have known in advance.
 	LogLoss          *float64 `json:"log_loss,omitempty"`
 	ConstantLogLoss  *float64 `json:"constant_log_loss,omitempty"`
 	AUC              *float64 `json:"auc,omitempty"` // area under the ROC curve; for multiclass labels, the mean of the one-versus-rest AUCs
@@ -181,8 +133,7 @@ type Result struct {
 	Calibration []Bin       `json:"calibration,omitempty"`
 	Classes     []Class     `json:"classes,omitempty"`
 
-	// Regression metrics, in the label's unit. ConstantRMSE is the RMSE of the constant baseline that predicts the mean
-	// label of these rows.
+	// Regression metrics, in the label's unit. ConstantRMSE is the standard deviation of these rows' labels.
 	RMSE         *float64 `json:"rmse,omitempty"`
 	MAE          *float64 `json:"mae,omitempty"`
 	R2           *float64 `json:"r2,omitempty"`
@@ -192,6 +143,11 @@ type Result struct {
 	Quantiles *QuantileMetrics `json:"quantiles,omitempty"`
 
 	tidemill.Means
+
+	// OwnLoss is nil for a model without a loss. BaselineLogLoss or BaselineRMSE repeats its baseline, if that is its unit.
+	OwnLoss         *OwnLoss `json:"own_loss,omitempty"`
+	BaselineLogLoss *float64 `json:"baseline_log_loss,omitempty"`
+	BaselineRMSE    *float64 `json:"baseline_rmse,omitempty"`
 }
 
 // A Threshold holds the metrics when rows with a probability of at least At are predicted as positive.
@@ -228,6 +184,7 @@ func (s *PredictionSet) Result() Result {
 	if r.Rows == 0 {
 		return r
 	}
+	s.computeOwnLoss(&r)
 	switch {
 	case s.likelihoods:
 		r.LogLoss = new(s.Loss())

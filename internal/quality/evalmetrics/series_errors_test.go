@@ -105,12 +105,11 @@ func TestBaselineRMSEOfGroups(t *testing.T) {
 		}
 		by.Add(group, math.NaN())
 	}
-	if rmse, _ := s.BaselineLoss(); rmse != nil {
+	if s.Result().BaselineRMSE != nil {
 		t.Error("there is an RMSE without a baseline")
 	}
 	s.SetBaseline([]float32{11, 9, 15})
-	rmse, _ := s.BaselineLoss()
-	wantClose(t, "the RMSE", *rmse, 3)
+	wantClose(t, "the RMSE", *s.Result().BaselineRMSE, 3)
 	groups, _ := by.MetricsByGroup(s, 0, nil)
 	wantClose(t, "that of group a", *groups[0].BaselineRMSE, 1)
 	wantClose(t, "that of group b", *groups[1].BaselineRMSE, 5)

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/tidemill/tidemill"
 )
@@ -79,6 +80,7 @@ const (
 	Precision = "precision"
 	Recall    = "recall"
 	Share     = "share"
+	AtLeast   = "threshold" // the goal is the threshold itself
 )
 
 // A Goal is a target value for a metric, above 0 and at most 1.
@@ -90,7 +92,9 @@ type Goal struct {
 // A Choice is the threshold for a Goal.
 type Choice struct {
 	Goal
-	Threshold *Point `json:"threshold"` // nil if no threshold meets the goal
+	Threshold *Point `json:"threshold"` // nil if no threshold meets the goal, or if it flags no row
+	// AlertsPerDay is the number of rows that the threshold flags in a day of event time. It is nil if the rows have no times.
+	AlertsPerDay *float64 `json:"alerts_per_day,omitempty"`
 }
 
 // Choose returns the best threshold for a goal:
@@ -98,26 +102,53 @@ type Choice struct {
 //   - Precision: the one with the highest recall among those with at least that precision.
 //   - Recall: the highest one with at least that recall.
 //   - Share: the lowest one that flags at most that share of the rows.
-func (c Curve) Choose(g Goal) Choice {
+//   - AtLeast: the given one.
+//
+// rowsPerDay is the rate of the rows, or 0 if it is unknown.
+func (c Curve) Choose(g Goal, rowsPerDay float64) Choice {
+	choice, flagged := Choice{Goal: g, Threshold: c.pointFor(g)}, 0.0
+	if choice.Threshold != nil {
+		flagged = choice.Threshold.Share
+	}
+	if rowsPerDay > 0 && c != nil && (choice.Threshold != nil || g.Metric == AtLeast) {
+		choice.AlertsPerDay = new(flagged * rowsPerDay)
+	}
+	return choice
+}
+
+// RowsPerDay returns the rate of rows whose event times lie between two Unix milliseconds, or 0 if these are equal.
+func RowsPerDay(rows float64, first, last int64) float64 {
+	if last <= first {
+		return 0
+	}
+	return rows * float64((24 * time.Hour).Milliseconds()) / float64(last-first)
+}
+
+// pointFor returns the point that meets a goal, or nil.
+func (c Curve) pointFor(g Goal) *Point {
 	const rounding = 1e-12
 	best := -1
 	for i, p := range c {
 		switch {
 		case g.Metric == Precision && p.Precision >= g.Wanted-rounding && (best < 0 || p.Recall > c[best].Recall),
 			g.Metric == Recall && p.Recall >= g.Wanted-rounding && best < 0,
-			g.Metric == Share && p.Share <= g.Wanted+rounding:
+			g.Metric == Share && p.Share <= g.Wanted+rounding,
+			g.Metric == AtLeast && float32(p.At) >= float32(g.Wanted):
 			best = i
 		}
 	}
 	if best < 0 {
-		return Choice{Goal: g}
+		return nil
 	}
 	p, below := c[best], math.Inf(-1)
 	if best+1 < len(c) {
 		below = c[best+1].At
 	}
 	p.At = shortDecimalBetween(below, p.At)
-	return Choice{g, &p}
+	if g.Metric == AtLeast {
+		p.At = g.Wanted
+	}
+	return &p
 }
 
 // shortDecimalBetween returns a short decimal just under hi and above lo, which are float32 values. A client that uses it as

@@ -38,14 +38,14 @@ func TestCurveOfScikitLearn(t *testing.T) {
 	for g, at := range map[Goal]float64{
 		{Precision, 1}: .75, {Precision, .7}: .5, {Precision, .1}: .25, {Recall, .5}: .75, {Recall, 1}: .25, {Share, .5}: .5, {Share, 1}: .125,
 	} {
-		if got := c.Choose(g).Threshold; got == nil || got.At != at {
+		if got := c.Choose(g, 0).Threshold; got == nil || got.At != at {
 			t.Errorf("%v: %+v, want the threshold %v", g, got, at)
 		}
 	}
-	if got := c.Choose(Goal{Share, .01}).Threshold; got != nil {
+	if got := c.Choose(Goal{Share, .01}, 0).Threshold; got != nil {
 		t.Errorf("a share that the highest threshold exceeds: %+v", got)
 	}
-	if c := sheetOf(t, []float64{0, 0}, []float64{1, 1}, []float32{.1, .2}).ThresholdCurve(); c != nil || c.Low() != nil || c.Choose(Goal{Recall, 1}).Threshold != nil {
+	if c := sheetOf(t, []float64{0, 0}, []float64{1, 1}, []float32{.1, .2}).ThresholdCurve(); c != nil || c.Low() != nil || c.Choose(Goal{Recall, 1}, 0).Threshold != nil {
 		t.Errorf("without positives: %v", c)
 	}
 }
@@ -81,7 +81,7 @@ func TestThresholdsOfRareEvents(t *testing.T) {
 		check(l.At, *l.Precision, l.Share)
 	}
 	for _, g := range []Goal{{Share, .001}, {Share, .3}, {Recall, .8}, {Precision, .01}} {
-		p := c.Choose(g).Threshold
+		p := c.Choose(g, 0).Threshold
 		check(p.At, p.Precision, p.Share)
 	}
 	thin := c.Thin(200)

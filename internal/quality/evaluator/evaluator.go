@@ -1,6 +1,7 @@
 package evaluator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,6 @@ import (
 	"github.com/tidemill/tidemill/internal/input/expr"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/rowset"
-	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/attribution"
@@ -39,6 +39,8 @@ type Options struct {
 	Quantiles  []float64 // levels of the quantiles to measure; nil means evalmetrics.DefaultQuantileLevels, if the model has quantiles
 	All        bool      // if set, the rows that the version was trained on, and those within the label delay after them, count too
 
+	CurvePoints int // approximate number of points of the curve; 0 means curvePoints
+
 	// ImportanceOptional is true if a task without column importance is to ignore Importance, and not to refuse it.
 	ImportanceOptional bool
 }
@@ -51,12 +53,8 @@ type Evaluation struct {
 	Label    string `json:"label"`
 	Positive string `json:"positive,omitempty"` // the class whose probability a binary model predicts
 	evalmetrics.Result
-	// BaselineRMSE is set if the job's baseline is no constant, and is then shown in place of ConstantRMSE.
-	BaselineRMSE *float64 `json:"baseline_rmse,omitempty"`
-	// BaselineLogLoss is the same for ConstantLogLoss.
-	BaselineLogLoss *float64               `json:"baseline_log_loss,omitempty"`
-	Metrics         *tidemill.TaskMetrics  `json:"metrics,omitempty"` // set if the job's task has metrics of its own
-	Series          *tidemill.SeriesErrors `json:"series,omitempty"`  // set for a job with series, if the rows have its key
+	Metrics *tidemill.TaskMetrics  `json:"metrics,omitempty"` // set if the job's task has metrics of its own
+	Series  *tidemill.SeriesErrors `json:"series,omitempty"`  // set for a job with series, if the rows have its key
 	// LowThresholds extends Result.Thresholds to thresholds below 0.1. Curve is reduced to about curvePoints points,
 	// but the thresholds in Choices are computed on the full curve.
 	LowThresholds []evalmetrics.Threshold `json:"low_thresholds,omitempty"`
@@ -86,6 +84,10 @@ type Evaluation struct {
 	Ranking    *evalmetrics.RankingVsPopularity `json:"ranking,omitempty"` // set if the values of By are not binned
 	Importance *attribution.Importance          `json:"importance,omitempty"`
 	Notes      []string                         `json:"notes,omitempty"`
+	// RowsPerDay is the rate of the measured rows, by their event times. It is 0 if they have none.
+	RowsPerDay float64 `json:"rows_per_day,omitempty"`
+
+	isLikelihood bool // true if the predictions are the probabilities of the rows' outcomes
 }
 
 // SkipMessagesAndNotes returns a sentence for each kind of row that was left out, followed by the notes. count formats a number of
@@ -97,7 +99,7 @@ func (e *Evaluation) SkipMessagesAndNotes(count func(int64) string) []string {
 			out = append(out, count(rows)+" more "+text)
 		}
 	}
-	if e.BaselineLogLoss != nil {
+	if e.isLikelihood {
 		add(e.Unlabelled, "have no value in column "+e.Label)
 	} else {
 		add(e.Unlabelled, "have no label that the model knows")
@@ -146,8 +148,10 @@ type Evaluator struct {
 	byTime             bool
 	items              []candidateItemColumn
 	inputs             []string
+	shuffled           []string // the columns whose importance is measured
 	sample             *attribution.Sample
 	clock              *feature.Clock // reads event times; set only if rows may be from the version's training period
+	span               eventTimeSpan
 	meter              Meter
 	delayed            *delayFilter // nil if no row is left out for the label delay
 	trainingPeriodRows int64        // number of rows from the period that the version was trained on
@@ -236,16 +240,18 @@ func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(rowset.Visit
 	}
 	e.objective = e.measuredObjective()
 	e.predictions = evalmetrics.NewForObjective(e.objective)
+	e.predictions.UseLossOf(e.measuredSpec())
 	if e.meter, err = e.NewMeter(e); err != nil {
 		return nil, err
 	}
 	if len(e.Goals) > 0 && e.predictions.Positive() == "" {
-		return nil, tidemill.Invalid("model %s has no threshold, because its label is not binary", "leave out --precision, --recall and --share", e.Version.Model)
+		return nil, tidemill.Invalid("model %s has no threshold, because its label is not binary", "leave out --threshold, --precision, --recall and --share", e.Version.Model)
 	}
 	if e.Importance && e.Constant {
 		return nil, tidemill.Invalid("model %s has no column importance, because the constant baseline answers in its place", "name a version, as in "+e.Version.Model+"@7, which `tidemill versions` lists", e.Version.Model)
 	}
 	e.out = Evaluation{Model: e.Version.Model, Output: e.Output, Label: e.objective.Outcome.Column, Positive: e.predictions.Positive(), Where: e.Spec.Where, By: e.By}
+	e.out.isLikelihood = e.objective.Loss == task.OutcomeLogLoss
 	if !e.Constant {
 		e.out.Version = e.Version.Number
 	}
@@ -302,6 +308,9 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) error {
 	if e.objective.Outcome.Column == "" {
 		return nil
 	}
+	if hasEventTimes(e.Spec, schema) {
+		e.span.clock = feature.NewEventTimeReader(e.Spec, schema)
+	}
 	if err := e.meter.Prepare(schema, &s.Label); err != nil {
 		return err
 	}
@@ -323,14 +332,7 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) error {
 	e.inputs = slices.DeleteFunc(slices.Clone(e.Inputs(schema)), e.isStaleRowFlagColumn)
 	if e.Importance {
 		e.sample = attribution.NewSample(attribution.MaxSampleRows(len(e.inputs)))
-		e.sample.Derived = map[string][]string{}
-		for _, m := range windowed.Columns(e.Spec) {
-			if m.Expr == "" && slices.Contains(e.inputs, m.Name) {
-				for _, name := range windowed.InputColumns(e.Spec, &m, schema) {
-					e.sample.Derived[name] = append(e.sample.Derived[name], m.Name)
-				}
-			}
-		}
+		e.shuffled, e.sample.Derived = shuffledColumns(e.Spec, schema, e.inputs)
 	}
 	e.labels = labels
 	return nil
@@ -436,6 +438,7 @@ func (e *Evaluator) recordPredictions(ctx context.Context, batch arrow.RecordBat
 			}
 		}
 	}
+	e.span.add(batch)
 	if e.sample != nil {
 		inputs := rowset.SelectColumns(batch, func(name string) bool { return slices.Contains(e.inputs, name) })
 		defer inputs.Release()
@@ -514,16 +517,13 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 		out.LabelDelay = e.Spec.Label.Delay.String()
 	}
 	e.rankByServedPredictions()
-	out.Result, out.Counts = e.predictions.Result(), e.Counts
-	if m, ok := e.meter.(BaselineMeter); ok {
-		e.predictions.SetBaseline(m.Baseline())
-		out.BaselineRMSE, out.BaselineLogLoss = e.predictions.BaselineLoss()
-	}
+	e.setBaseline()
+	out.Result, out.Counts, out.RowsPerDay = e.predictions.Result(), e.Counts, e.span.rowsPerDay()
 	out.Diagnostics = e.predictions.ChartData()
 	curve := e.predictions.Ranked().ThresholdCurve()
-	out.LowThresholds, out.Curve = curve.Low(), curve.Thin(curvePoints)
+	out.LowThresholds, out.Curve = curve.Low(), curve.Thin(cmp.Or(e.CurvePoints, curvePoints))
 	for _, g := range e.Goals {
-		out.Choices = append(out.Choices, curve.Choose(g))
+		out.Choices = append(out.Choices, curve.Choose(g, out.RowsPerDay))
 	}
 	if len(e.Goals) > 0 && curve == nil {
 		e.AddNote("no threshold can be chosen, because all rows have the same label")
@@ -541,7 +541,7 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 	e.noteLearnedRows()
 	e.meter.Finish(out)
 	if e.sample != nil {
-		if out.Importance, err = e.sample.MeasureImportance(ctx, e.measuredLabel(), e.inputs, e.Predict); err != nil {
+		if out.Importance, err = e.sample.MeasureImportance(ctx, e.measuredSpec(), e.shuffled, e.Predict); err != nil {
 			return nil, err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/rowset"
+	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
 // A version exists only once its newest label has arrived, one label delay after that label's row. It cannot have answered the rows
@@ -63,11 +64,17 @@ type delayFilter struct {
 	omitted []int64        // positions of the labelled rows that were left out
 }
 
+// LeavesOutRecentRows reports whether a version is measured only on rows that come at least one label delay after its training.
+func LeavesOutRecentRows(s *tidemill.Spec, v *tidemill.Version) bool {
+	delay := s.Label.Delay
+	return !delay.IsZero() && !delay.Forever && !task.Horizon.In(s) && !v.Imported()
+}
+
 // applyLabelDelay makes e leave out the rows that its version cannot have answered. rank is that of the first row in the job's topic, or
 // -1 for other rows.
 func (e *Evaluator) applyLabelDelay(schema *arrow.Schema, rank int64) {
 	delay := e.Spec.Label.Delay
-	if e.All || delay.IsZero() || delay.Forever || e.delayIsHorizon() || e.Version.Imported() {
+	if e.All || !LeavesOutRecentRows(e.Spec, &e.Version) {
 		return
 	}
 	f := &delayFilter{rank: rank, first: firstAnswerable(&e.Version, delay)}

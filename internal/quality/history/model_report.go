@@ -3,10 +3,12 @@ package history
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/attribution"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
 // Limits on the length of a history. The newest entries are kept; the records of older ones are eventually merged or deleted.
@@ -23,6 +25,14 @@ type Model struct {
 	Now     Now            `json:"now"`
 }
 
+// LossUnit returns the unit of the model's losses.
+func (m *Model) LossUnit() numtext.LossUnit {
+	if s := m.Now.Served; s != nil {
+		return s.Unit()
+	}
+	return numtext.LossUnit{Regression: m.Label.Type == tidemill.Regression || m.Now.IsRegression}
+}
+
 // Now is a model's current state.
 type Now struct {
 	At       int64   `json:"at_ms"` // Unix milliseconds
@@ -31,8 +41,19 @@ type Now struct {
 	Live     *Losses `json:"live,omitempty"` // losses of the champion on the newest rows
 	Drift    []Drift `json:"drift,omitempty"`
 
+	IsRegression bool   `json:"-"` // whether the job, which may have no version, is a regression
+	Zone         string `json:"-"` // the job's time.zone
+
 	Served *tidemill.ServedLoss        `json:"served,omitempty"` // mean loss of the served predictions, and that of the constant baseline
 	Alerts *progress.AnomalyAlertStats `json:"alerts,omitempty"` // set for a job without a label
+}
+
+// EventZone returns the zone in which event times are shown, so that a date stays the one that was written.
+func (n *Now) EventZone() *time.Location {
+	if zone, err := time.LoadLocation(n.Zone); err == nil {
+		return zone
+	}
+	return time.UTC
 }
 
 // HasLateLabels reports whether the served loss is that of a job whose label delay is a duration or a number of rows.
@@ -108,6 +129,7 @@ const CheckAgeing = "ageing"
 // Matters is the permutation importance of a version's columns, measured on rows that it was not trained on.
 type Matters struct {
 	Version int64 `json:"version"`
+	At      int64 `json:"at_ms"` // time of the measurement, in Unix milliseconds
 	*attribution.Importance
 }
 

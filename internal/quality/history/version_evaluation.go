@@ -12,8 +12,10 @@ type Evaluation struct {
 	Notes       []string                `json:"notes,omitempty"`
 	// Served is set if the predictions are those of the served loss. Version is then the champion.
 	Served *ServedRows `json:"served,omitempty"`
-	// IgnoresDelay is true if the version knew labels that would not have arrived by the time of the rows.
-	IgnoresDelay bool `json:"ignores_delay,omitempty"`
+	// LabelDelay is set if the rows within that delay after the version's training were left out.
+	LabelDelay string  `json:"label_delay,omitempty"`
+	At         int64   `json:"at_ms"`                  // time of the measurement, in Unix milliseconds
+	RowsPerDay float64 `json:"rows_per_day,omitempty"` // rate of the stream, by event time; 0 if it is unknown
 }
 
 // ServedRows describes the rows of a binary model's served loss.

@@ -40,7 +40,7 @@ func TestMetricsAreThoseOfTheRows(t *testing.T) {
 			"AUC": {auc, *want.AUC}, "average precision": {precision, *want.AveragePrecision}, "rate": {rate, *want.PositiveRate},
 			"rows": {float64(got.Rows), float64(want.Rows)}, "positives": {float64(*got.Positives), float64(*want.Positives)},
 			"log loss":  {*got.LogLoss, *want.LogLoss},
-			"precision": {evalmetrics.HistogramCurve(&h).Choose(goal).Threshold.Precision, exact.ThresholdCurve().Choose(goal).Threshold.Precision},
+			"precision": {evalmetrics.HistogramCurve(&h).Choose(goal, 0).Threshold.Precision, exact.ThresholdCurve().Choose(goal, 0).Threshold.Precision},
 		} {
 			if !(math.Abs(pair[0]-pair[1]) < 0.015) {
 				t.Errorf("seed %d: %s is %v, want %v", seed, name, pair[0], pair[1])

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"time"
 
 	"gocloud.dev/blob"
 
@@ -53,15 +54,20 @@ func versionsForDelayedLabels(ctx context.Context, b *blob.Bucket, model string,
 	return out, err
 }
 
-// ReadServedLossSummary returns the summary of a model's serving loss, or nil if there is none. serves is the model's last champion
-// record, and current is the summary in its judge's lease; either may be nil. If current is nil or refers to another
-// champion, ReadServedLossSummary uses the newest decision that has a summary for this champion.
-func ReadServedLossSummary(ctx context.Context, b *blob.Bucket, model string, serves *tidemill.Champion, current *tidemill.ServedLoss) (*tidemill.ServedLoss, error) {
-	if _, champion := versionsOfRecord(serves); current != nil && current.Version == champion {
+// A TimedLoss is a model's served loss, and the time at which it was measured. Loss is nil if there is none.
+type TimedLoss struct {
+	Loss *tidemill.ServedLoss
+	At   time.Time
+}
+
+// ReadServedLoss returns a model's served loss. serves is the model's last champion record, or nil, and current is the loss in its
+// judge's lease. If that is missing or of another champion, the result is from the newest decision that has a loss for this champion.
+func ReadServedLoss(ctx context.Context, b *blob.Bucket, model string, serves *tidemill.Champion, current TimedLoss) (TimedLoss, error) {
+	if _, champion := versionsOfRecord(serves); current.Loss != nil && current.Loss.Version == champion {
 		return current, nil
 	}
 	d, err := ReadDecisionWithServedLoss(ctx, b, model, serves)
-	return d.Served, err
+	return TimedLoss{d.Served, d.At}, err
 }
 
 // versionsOfRecord returns the version that a champion record names, and the version that serves, which is 0 for the baseline.

@@ -1,7 +1,11 @@
 package wire
 
 import (
+	"fmt"
+	"time"
+
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -52,6 +56,8 @@ type JudgeStatus struct {
 	Sampling string `json:"sampling,omitempty"`
 	// Served is the summary of the model's serving loss. The judge also stores it with each decision.
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
+	// ServedAt is the time at which Served last changed.
+	ServedAt time.Time `json:"served_at,omitzero"`
 	// Drift describes how the newest rows differ from earlier ones.
 	Drift []Notice `json:"drift,omitempty"`
 	// Awaited describes the columns that requests lack, and without which another model does not take over.
@@ -94,13 +100,21 @@ func (c *Contender) Followed() bool { return c.Kind == ContenderImport || c.Kind
 // Quality holds the metrics of predictions on labelled rows.
 type Quality struct {
 	Rows int64 `json:"rows"`
-	// Loss is the log loss, or the RMSE for a regression. Baseline is the loss of the best constant prediction on the
-	// same rows.
+	// Loss is the model's own loss, and Baseline that of the baseline on the same rows. Both are in Unit, such as "log loss" or "RMSE".
+	Unit     string  `json:"unit,omitempty"`
 	Loss     float64 `json:"loss"`
 	Baseline float64 `json:"baseline_loss"`
 	// Accuracy and AUC are nil for a regression. AUC is also nil if all rows have the same class.
 	Accuracy *float64 `json:"accuracy,omitempty"`
 	AUC      *float64 `json:"auc,omitempty"`
-	// Likelihood is true if the losses are log losses although there is no accuracy. Baseline is then that of the task.
-	Likelihood bool `json:"likelihood,omitempty"`
+}
+
+// Figure returns the loss of a version as a figure.
+func (q *Quality) Figure(version int64) tidemill.Figure {
+	f := tidemill.Figure{
+		Name: tidemill.FigureRecentLoss, Title: "recent " + q.Unit, Unit: q.Unit, Version: version, Rows: q.Rows,
+		Basis: fmt.Sprintf("version %d, on the newest %s rows", version, numtext.Count(q.Rows)),
+	}
+	f.SetLosses(q.Loss, q.Baseline)
+	return f
 }

@@ -1,6 +1,7 @@
 package forecast
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -106,7 +107,7 @@ func batchText(batch arrow.RecordBatch) string {
 	for i := range int(batch.NumRows()) {
 		var cells []string
 		for _, col := range batch.Columns() {
-			cells = append(cells, valueText(col, i))
+			cells = append(cells, cmp.Or(rows.ValueText(col, i), "null"))
 		}
 		all = append(all, strings.Join(cells, ","))
 	}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -261,7 +262,7 @@ func (w *recentReader) addStep(batch arrow.RecordBatch, i int, p labelPoint) {
 	}
 	at := stepTime{local: p.local}
 	for _, f := range w.plan.TimeFields() {
-		at.texts = append(at.texts, valueText(columnNamed(batch, f.Name), i))
+		at.texts = append(at.texts, strings.Clone(rows.ValueText(columnNamed(batch, f.Name), i)))
 	}
 	w.steps[p.step] = at
 }
@@ -351,7 +352,7 @@ func (w *recentReader) finish() error {
 	for i, s := range w.series {
 		s.name = w.keys.Name(w.lastRows, i)
 		for _, name := range w.keyColumns {
-			text := valueText(columnNamed(w.lastRows, name), i)
+			text := strings.Clone(rows.ValueText(columnNamed(w.lastRows, name), i))
 			number, _ := strconv.ParseFloat(text, 64) // other text counts as 0
 			parts[i] = append(parts[i], keyPart{number, text})
 		}
@@ -371,13 +372,4 @@ func rowRef(batch, row int) rows.RowRef {
 // columnNamed returns a column that the batch is known to have.
 func columnNamed(batch arrow.RecordBatch, name string) arrow.Array {
 	return batch.Column(batch.Schema().FieldIndices(name)[0])
-}
-
-// valueText returns a value as in JSON, but without quotes.
-func valueText(col arrow.Array, i int) string {
-	text := rows.AppendJSONValue(nil, col, i)
-	if text[0] == '"' {
-		text = text[1 : len(text)-1]
-	}
-	return string(text)
 }

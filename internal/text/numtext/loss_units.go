@@ -20,6 +20,14 @@ func (u LossUnit) Name() string {
 	return "loss"
 }
 
+// Metric is like Name, but says "log loss" in full.
+func (u LossUnit) Metric() string {
+	if u == (LossUnit{}) {
+		return "log loss"
+	}
+	return u.Name()
+}
+
 // Mean returns the name of the unit for a mean over rows.
 func (u LossUnit) Mean() string {
 	if u.Regression {

@@ -3,7 +3,6 @@ package line
 import (
 	"context"
 	"maps"
-	"math"
 	"reflect"
 	"slices"
 	"sort"
@@ -233,8 +232,9 @@ func servedPredictionsOrNil(r *rows.Reader, s *predict.Scorer, rec arrow.RecordB
 func (p *Driver) evaluateContender(c contender) *wire.Quality {
 	objective := task.ObjectiveOf(&p.rows.Spec)
 	objective.Outcome.Offset = 0 // the offset is already subtracted from the stored labels
-	sheet, outputs, ownBaseline := evalmetrics.NewForObjective(objective), max(1, len(objective.Outcome.Classes)), 0.0
-	var served []float32
+	sheet, outputs := evalmetrics.NewForObjective(objective), max(1, len(objective.Outcome.Classes))
+	sheet.UseLossOf(&p.rows.Spec)
+	var served, baseline []float32
 	for _, b := range p.recent.batches {
 		answers := b.answers[c]
 		if ranking := b.answers[c.ranking()]; len(ranking) == len(answers) {
@@ -246,22 +246,14 @@ func (p *Driver) evaluateContender(c contender) *wire.Quality {
 			if sheet.Add(float64(b.labels[i]), b.rowWeight(i), answers[:outputs]) != nil {
 				return nil
 			}
-			if !objective.HasConstant() {
-				ownBaseline += (float64(b.baseline[i]) - ownBaseline) / float64(sheet.Rows())
-			}
+			baseline = append(baseline, b.baseline[i])
 		}
 	}
 	sheet.SetRanking(served)
+	sheet.SetBaselineLosses(baseline)
 	res := sheet.Result()
-	loss, baseline := res.LogLoss, res.ConstantLogLoss
-	if objective.Loss == task.SquaredError {
-		loss, baseline = res.RMSE, res.ConstantRMSE
-	}
-	if !objective.HasConstant() {
-		baseline = &ownBaseline
-	}
-	if loss == nil || baseline == nil || math.IsNaN(*loss-*loss) { // JSON cannot hold NaN or Inf
+	if res.OwnLoss == nil || res.OwnLoss.Baseline == nil {
 		return nil
 	}
-	return &wire.Quality{Rows: res.Rows, Loss: *loss, Baseline: *baseline, Accuracy: res.Accuracy, AUC: res.AUC, Likelihood: objective.Loss == task.OutcomeLogLoss}
+	return &wire.Quality{Rows: res.Rows, Unit: res.OwnLoss.Unit, Loss: res.OwnLoss.Value, Baseline: *res.OwnLoss.Baseline, Accuracy: res.Accuracy, AUC: res.AUC}
 }

@@ -88,6 +88,10 @@ func (p *Driver) Rule() gate.Rule { return p.line }
 // Step passes an event to the gate and stores the outcomes.
 func (p *Driver) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error) {
 	p.reportMissingRequestColumns(ctx)
+	if order, ok := e.(gate.ByHand); ok {
+		order.Unseen = p.scoreChosenVersion(ctx, order.Version, order.Cut)
+		e = order
+	}
 	outs, refused := p.line.Step(e)
 	switch e.(type) {
 	case gate.ByHand, gate.Fallback:

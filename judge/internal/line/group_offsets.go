@@ -9,6 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -181,10 +183,21 @@ func (p *Driver) rankedLosses(o *lineOffsets, s *predict.Scorer, rec arrow.Recor
 	return losses
 }
 
-// answersOf returns what the gate's figures need to know about predictions.
-func answersOf(predictions, ranked []float32, rows int) gate.Answers {
-	if len(predictions) != rows {
-		predictions = nil
+// answersOf returns what the gate's figures need to know about the predictions for rows with these labels.
+func (p *Driver) answersOf(predictions, ranked, labels []float32) gate.Answers {
+	a, label := gate.Answers{Ranked: ranked}, &p.rows.Spec.Label
+	if len(predictions) == len(labels) {
+		a.Predicted = predictions
 	}
-	return gate.Answers{Predicted: predictions, Ranked: ranked}
+	outputs := max(1, len(label.Classes))
+	if label.Type == tidemill.Regression || !task.Label.In(&p.rows.Spec) || len(predictions) != outputs*len(labels) {
+		return a
+	}
+	a.Hits = make([]float32, len(labels))
+	for i, y := range labels {
+		if progress.NewOutcome(label.Type, predictions[i*outputs:][:outputs], y, 0).Correct {
+			a.Hits[i] = 1
+		}
+	}
+	return a
 }

@@ -35,8 +35,8 @@ type labelDelayScoring struct {
 	// each tenth of the backlog.
 	tenth gate.Serving
 	// tested holds the losses of the last batch that the gate has got. Rows of the backlog's sample may be among its rows.
-	// predicted holds the predictions in the same way.
-	tested, predicted batchLossesOfVersion
+	// predicted and hits hold its gate.Answers in the same way.
+	tested, predicted, hits batchLossesOfVersion
 	// The field newest is the last version whose event time was read, and time caches that event time.
 	newest, time int64
 }
@@ -170,10 +170,7 @@ func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.
 	if err != nil {
 		return err
 	}
-	baseline := p.rows.Baseline
-	if v := s.Model().Version(); len(v.Baseline) == max(1, len(p.rows.Spec.Label.Classes)) && !predict.BaselineNeedsLabels(&p.rows.Spec) {
-		baseline = predict.NewBaselineFromValues(&p.rows.Spec, v.Baseline, float64(v.Examples))
-	}
+	baseline := cmp.Or(predict.BaselineOfVersion(&p.rows.Spec, new(s.Model().Version())), p.rows.Baseline)
 	e.Labels, e.Weights, e.Times = labels, weights, p.reportedEventTimes(b)
 	if len(weights) == 0 {
 		e.Weights = nil
@@ -195,16 +192,14 @@ func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.
 	if !e.Live {
 		e.Weights = withoutNewSeries(s.Model(), b.Rows, e.Weights)
 	}
+	ranked := p.rankedLosses(&p.delayedOffsets, s, b.Rows, labels, weights)
+	if e.Loss = p.delayed.tested.lookUp(e.By, b); e.Loss != nil {
+		e.Answers = gate.Answers{Predicted: p.delayed.predicted.lookUp(e.By, b), Ranked: ranked, Hits: p.delayed.hits.lookUp(e.By, b)}
+		return nil
+	}
 	var predictions []float32
-	if e.Loss = p.delayed.tested.lookUp(e.By, b); e.Loss == nil {
-		predictions, e.Loss, err = p.rows.Evaluate(s, b.Rows)
-	} else if e.Slices != nil {
-		predictions = p.delayed.predicted.lookUp(e.By, b)
-	}
-	if e.Slices == nil {
-		predictions = nil
-	}
-	e.Answers = answersOf(predictions, p.rankedLosses(&p.delayedOffsets, s, b.Rows, labels, weights), len(labels))
+	predictions, e.Loss, err = p.rows.Evaluate(s, b.Rows)
+	e.Answers = p.answersOf(slices.Clone(predictions), ranked, labels) // the event outlives the scorer's next call
 	return err
 }
 

@@ -124,7 +124,7 @@ func (p *Driver) batchLosses(ctx context.Context, in *scoringInputs, by versionS
 	scoreNewest := func(s *predict.Scorer) {
 		var predictions []float32
 		predictions, e.Newest, err = p.rows.Evaluate(s, b.Rows)
-		e.OfNewest = answersOf(predictions, p.rankedLosses(&p.newestOffsets, s, b.Rows, e.Labels, e.Weights), len(e.Labels))
+		e.OfNewest = p.answersOf(predictions, p.rankedLosses(&p.newestOffsets, s, b.Rows, e.Labels, e.Weights), e.Labels)
 		if err == nil && newestServes {
 			err = p.measureTask(s, in, live)
 		}
@@ -213,6 +213,7 @@ func (p *Driver) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by vers
 	} else {
 		p.delayed.tested = batchLossesOfVersion{version: by.version, batch: in.Batch, losses: e.Newest}
 		p.delayed.predicted = batchLossesOfVersion{version: by.version, batch: in.Batch, losses: e.OfNewest.Predicted}
+		p.delayed.hits = batchLossesOfVersion{version: by.version, batch: in.Batch, losses: e.OfNewest.Hits}
 	}
 	if err := p.stepGateIgnoringOutcomes(ctx, e); err != nil {
 		return err
@@ -264,7 +265,7 @@ func (p *Driver) scoreAnchor(in *scoringInputs, e *gate.Answered) (err error) {
 	if was, is := &s.Model().Spec().Label, &p.rows.Spec.Label; was.Column == is.Column && cmp.Or(was.Type, tidemill.Binary) == cmp.Or(is.Type, tidemill.Binary) {
 		var predictions []float32
 		predictions, e.Kept, err = in.evaluate(s)
-		e.OfKept = answersOf(predictions, p.rankedLosses(&p.keptOffsets, s, in.rowsForScorer(s), e.Labels, e.Weights), len(e.Labels))
+		e.OfKept = p.answersOf(predictions, p.rankedLosses(&p.keptOffsets, s, in.rowsForScorer(s), e.Labels, e.Weights), e.Labels)
 	}
 	e.Incomparable = e.Kept == nil
 	return err

@@ -25,14 +25,20 @@ type driftDetectors struct {
 	// the Reader follows its own topic, eventsSeen belongs to the monitor's goroutine.
 	eventsTopic string
 	eventsSeen  tidemill.Cut
+	stored      storedAlarms // as last read or written
+}
+
+func (d *driftDetectors) all() [3]*lockedDriftDetector {
+	return [...]*lockedDriftDetector{&d.events, &d.inputs, &d.labels}
 }
 
 // lockedDriftDetector is a drift detector that is safe for concurrent use.
 type lockedDriftDetector struct {
-	mu      sync.Mutex
-	watch   *detector.Watch // the detector; nil before the first rows
-	columns []string
-	label   string
+	mu       sync.Mutex
+	watch    *detector.Watch // the detector; nil before the first rows
+	columns  []string
+	label    string
+	restored []detector.AgedAlarm // the alarms of an earlier judge, until there is a detector
 }
 
 // add passes rows to the detector. It starts a new one if the columns have changed.
@@ -42,6 +48,8 @@ func (m *lockedDriftDetector) add(r *Reader, columns []string, label string, par
 	if m.watch == nil || !slices.Equal(columns, m.columns) || label != m.label {
 		m.watch, m.columns, m.label = detector.New(columns, label, partitions), columns, label
 		m.watch.Unit.Regression = label != "" && engine.ShowsRMSE(&r.Spec)
+		m.watch.Restore(m.restored)
+		m.restored = nil
 	}
 	for _, a := range m.watch.Add(rows, losses) {
 		r.cfg.Logger.Warn("drift detected: new rows differ from earlier ones", "column", a.Column, "kind", a.Kind, "what", a.What)
@@ -50,13 +58,13 @@ func (m *lockedDriftDetector) add(r *Reader, columns []string, label string, par
 }
 
 // state returns the monitored columns and the current alarms.
-func (m *lockedDriftDetector) state() ([]string, []detector.Alarm) {
+func (m *lockedDriftDetector) state() ([]string, []detector.AgedAlarm) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.watch == nil {
-		return nil, nil
+		return nil, m.restored
 	}
-	return m.columns, m.watch.Alarms()
+	return m.columns, m.watch.AgedAlarms()
 }
 
 // maxDriftColumns bounds the watched columns. Each takes 30 kB while its distribution is learned.
@@ -122,7 +130,7 @@ func (r *Reader) MonitorLabelDrift(b tidemill.Batch, losses []float32) {
 
 // Notices returns the current drift alarms. Any goroutine may call it.
 func (r *Reader) Notices() (notices []wire.Notice) {
-	for _, m := range []*lockedDriftDetector{&r.drift.events, &r.drift.inputs, &r.drift.labels} {
+	for _, m := range r.drift.all() {
 		_, alarms := m.state()
 		for _, a := range alarms {
 			notices = append(notices, wire.Notice{Kind: wire.NoticeDrift, Column: a.Column, What: a.What})

@@ -35,6 +35,7 @@ from .errors import (
 )
 from .evaluated import ColumnImportance, Evaluation, Importance, Threshold
 from .exported import ExportedModel, load
+from .figures import Figure
 from .job import Alerts, Job, JobStatus, LabelJoin, Report
 from .learned import Learned
 from .local import LocalNode, learn, local
@@ -70,6 +71,7 @@ __all__ = [
     "ExportedModel",
     "Feature",
     "FencedError",
+    "Figure",
     "FullError",
     "Gate",
     "Importance",

@@ -6,8 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from ._numbers import short
-from ._unit import LossUnit
+from .figures import Figure, figures_of
 from .models import ServedLoss
 
 SUBMITTED, VALIDATING, RUNNING, PAUSED = "submitted", "validating", "running", "paused"
@@ -24,12 +23,13 @@ class Report:
     examples: int = 0
     loss: float = 0.0
     prior_loss: float = 0.0
-    """The loss of the constant baseline."""
+    """The loss of the constant that fits these rows best in hindsight."""
     normalized_entropy: float = 0.0
     auc: float = 0.0
     accuracy: float = 0.0
     no_change_accuracy: float = 0.0
     calibration: float = 0.0
+    baseline_loss: float = 0.0
 
     @classmethod
     def of(cls, o: Mapping[str, Any]) -> Report:
@@ -83,7 +83,7 @@ class LabelJoin:
 
 
 # JobStatus.of converts these fields.
-KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw", "served", "problems", "alerts", "label_joins")
+KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw", "served", "problems", "alerts", "label_joins", "figures")
 
 
 @dataclass(frozen=True)
@@ -134,6 +134,8 @@ class JobStatus:
     """Takes the place of `served` in a job without a label, whose `progress` and `recent` have the rate of alerts as `loss`."""
     label_joins: tuple[LabelJoin, ...] = field(default=(), kw_only=True)
     """The pipes that add the labels to the job's rows, directly or through further pipes."""
+    figures: Mapping[str, Figure] = field(default_factory=dict, kw_only=True, hash=False)
+    """The measurements as the web page and the commands show them, by name, the headline first."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any]) -> JobStatus:
@@ -150,6 +152,7 @@ class JobStatus:
             problems=tuple(p["what"] for p in o.get("problems") or ()),
             alerts=Alerts.of(o.get("alerts")),
             label_joins=tuple(LabelJoin.of(j) for j in o.get("label_joins") or ()),
+            figures=figures_of(o),
         )
 
     @property
@@ -163,12 +166,6 @@ class JobStatus:
         s += f"v{self.champion}" if self.champion else "–"
         if self.alerts:
             return f"{s}  alerts {self.alerts}"
-        unit = LossUnit(self.regression)
-        if (f := self.served) and not f.withheld:
-            own = LossUnit(False, f.name) if f.name else unit
-            s += f"  served {own.name} {short(own.of(f.loss))}, baseline {short(own.of(f.baseline_loss))}" + (
-                "" if f.at_delay else " (not at the label delay)"
-            )
-        if self.recent.examples:
-            s += f"  progressive {unit.name} {unit.of(self.recent.loss):.4f}  accuracy {self.recent.accuracy:.4f}"
-        return s
+        losses = (self.figures.get(name) for name in ("served_loss", "progressive_loss"))
+        s += "".join(f"  {f}" for f in losses if f and f.value is not None)
+        return s + (f"  accuracy {self.recent.accuracy:.4f}" if self.recent.accuracy else "")

@@ -598,6 +598,7 @@ class Client:
         precision: float | None = None,
         recall: float | None = None,
         share: float | None = None,
+        threshold: float | None = None,
         join: Join = None,
         labels: Any = None,
         all_rows: bool = False,
@@ -618,7 +619,7 @@ class Client:
         `join` maps the names of joined topics to tables or files that are read in their place. For a graph with several
         outputs, `output` names the one to measure against its own label; the default is the one that the gate judges.
         """
-        targets = {"precision": precision, "recall": recall, "share": share}
+        targets = {"precision": precision, "recall": recall, "share": share, "threshold": threshold}
         return evaluate(
             self, model, data, version, by, tables_of(join), labels, all_rows, bins=bins, label=label, output=output, **targets
         )

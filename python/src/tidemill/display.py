@@ -10,7 +10,6 @@ from typing import Protocol
 from ._html import table_html as table_html
 from ._numbers import short
 from ._status import JobStatus
-from ._unit import LossUnit
 from .models import Explanation, Version
 
 WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM = 640, 240, 56, 12, 12, 34
@@ -89,12 +88,11 @@ class Plot:
 
 def loss_svg(history: Sequence[JobStatus], versions: Sequence[Version]) -> str:
     """Draws the observed loss over the number of examples, and marks each version at its number of examples."""
-    seen = [st for st in history if st.progress.examples]
-    points = [(st.progress.examples, LossUnit(st.regression).of(st.recent.loss or st.progress.loss)) for st in seen]
-    prior = LossUnit(seen[-1].regression).of(seen[-1].progress.prior_loss) if seen else 0.0
-    baseline = "baseline"
-    if seen and seen[-1].alerts:
-        prior, baseline = 1 / seen[-1].alerts.budget, "budget of alerts"
+    trained = [(st.progress.examples, st.figures.get("progressive_loss") or st.figures.get("alert_rate")) for st in history]
+    seen = [(examples, f) for examples, f in trained if f]
+    points = [(examples, f.value) for examples, f in seen if f.value is not None]
+    prior = seen[-1][1].baseline if seen else None
+    baseline = "budget of alerts" if history and history[-1].alerts else "baseline"
     ys = [y for _, y in points] + ([prior] if prior else [])
     plot = Plot([*(x for x, _ in points), *(float(v.examples) for v in versions)], ys)
     body = plot.axes()
@@ -133,12 +131,11 @@ def job_html(st: JobStatus, history: Sequence[JobStatus], versions: Sequence[Ver
     line += f" · {st.examples:,} examples · live {live}"
     if st.served:
         line += f" · served {escape(str(st.served))}"
-    p = st.progress
+    p = st.recent
     if st.alerts:
         line += f" · alerts {st.alerts}"
-    elif p.examples:
-        unit = LossUnit(st.regression)
-        line += f" · progressive {unit.name} {number(unit.of(p.loss))} (baseline {number(unit.of(p.prior_loss))})"
+    elif progressive := st.figures.get("progressive_loss"):
+        line += f" · {escape(str(progressive))}"
         line += f" · accuracy {number(p.accuracy)}" if p.accuracy else ""
         line += f" · AUC {number(p.auc)}" if p.auc else ""
     if st.bad_rows:

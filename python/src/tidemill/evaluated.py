@@ -54,7 +54,7 @@ class Evaluation:
     curve: tuple[Threshold, ...] = field(default=(), repr=False, kw_only=True)
     """About 200 points of the precision-recall and ROC curves, from the highest threshold to the lowest."""
     chosen: dict[str, Threshold | None] = field(default_factory=dict, kw_only=True)
-    """The threshold for each of the arguments `precision`, `recall` and `share` that was given; None if no threshold meets it."""
+    """The threshold for each of the arguments `precision`, `recall`, `share` and `threshold`; None if none meets it."""
     notes: tuple[str, ...] = field(default=(), kw_only=True)
     """Warnings about the rows, such as windows that had no history."""
     group_auc: float | None = field(default=None, kw_only=True)
@@ -66,11 +66,11 @@ class Evaluation:
     mrr: float | None = field(default=None, kw_only=True)
     """With `by`: the mean reciprocal rank of each group's first row with a label above 0."""
     baseline_rmse: float | None = field(default=None, kw_only=True)
-    """The RMSE of the baseline: a simple forecast of each series, or else the mean label."""
+    """The RMSE of the baseline: a simple forecast of each series, or else the mean of the earlier labels."""
     series: SeriesErrors | None = field(default=None, kw_only=True)
     """For a job with series: the scaled error, and the worst series."""
     baseline_log_loss: float | None = field(default=None, kw_only=True)
-    """The log loss of the baseline: recent popularity, or else the frequencies of the classes."""
+    """The log loss of the baseline: recent popularity, or else the earlier frequencies of the classes."""
     metrics: dict[str, TaskMetric] = field(default_factory=dict, kw_only=True)
     """For a model that recommends: the same metrics as in `ServedLoss.metrics`, on all rows."""
     left_out: dict[str, int] = field(default_factory=dict, kw_only=True)
@@ -132,9 +132,9 @@ def evaluate(
         chosen={c["metric"]: threshold(c["threshold"]) if c["threshold"] else None for c in o.get("chosen_thresholds", ())},
         notes=tuple(o.get("notes", ())),
         coverage=coverage_of(o),
-        baseline_rmse=o.get("baseline_rmse", o.get("constant_rmse")),
+        baseline_rmse=o.get("baseline_rmse"),
         series=SeriesErrors.of(o.get("series")),
-        baseline_log_loss=o.get("baseline_log_loss", o.get("constant_log_loss")),
+        baseline_log_loss=o.get("baseline_log_loss"),
         metrics=metrics_of(o),
         left_out=o.get("left_out", {}),
         odd_labels=o.get("odd_labels", {}),

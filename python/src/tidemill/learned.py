@@ -35,6 +35,7 @@ from .contributions import Contributions
 from .errors import InvalidError, NotReadyError
 from .evaluated import Evaluation, Importance
 from .exported import ExportedModel, fetch
+from .figures import Figure, figures_of
 from .job import Job
 from .models import ServedLoss
 from .predict import Predictions
@@ -89,6 +90,7 @@ class _Cluster(Node, Protocol):
         precision: float | None,
         recall: float | None,
         share: float | None,
+        threshold: float | None,
         join: Join,
         all_rows: bool,
     ) -> Evaluation: ...
@@ -109,16 +111,15 @@ class NoClient:
 
 @dataclass(frozen=True)
 class Learned:
-    """A model that was learned from a table, with its metrics. `served` is the loss to expect on new rows. The other metrics
-    are progressive: means over all rows, each predicted before it was learned. A metric that does not apply to the label is
-    None."""
+    """A model that was learned from a table, with its metrics. They are what clients get, on the rows of `served`. A metric
+    that does not apply to the label, or that rests on too few rows, is None."""
 
     model: str
     rows: int
     served: ServedLoss | None = field(default=None, kw_only=True)
     """The headline figure; None if the rows were too few to score a version."""
-    loss: float
-    constant_loss: float
+    loss: float | None
+    constant_loss: float | None
     """The loss of the constant baseline."""
     accuracy: float | None
     auc: float | None
@@ -137,6 +138,10 @@ class Learned:
     """The label's values in the order of predictions."""
     client: Any = field(repr=False)
     """The `Client` that learned the model."""
+    progressive: dict[str, float | None] = field(default_factory=dict, kw_only=True, repr=False)
+    """The same five metrics over all rows, each predicted just before it was learned."""
+    figures: dict[str, Figure] = field(default_factory=dict, kw_only=True, repr=False)
+    """The measurements as the web page and the commands show them, by name, the headline first."""
     _file: ExportedModel | None = field(default=None, kw_only=True, repr=False, compare=False)
     """The exported model that answers instead of the node after unpickling."""
     _tables: tuple[JoinedTable, ...] = field(default=(), repr=False, compare=False, kw_only=True)
@@ -254,6 +259,7 @@ class Learned:
         precision: float | None = None,
         recall: float | None = None,
         share: float | None = None,
+        threshold: float | None = None,
         join: Join = None,
         all_rows: bool = False,
         timeout: float | None = None,
@@ -261,7 +267,16 @@ class Learned:
         """Measures the predictions on rows whose labels are known; see `Client.evaluate`."""
         if self._file is not None:
             return self._file.evaluate(
-                data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share, join=join, all_rows=all_rows
+                data,
+                by=by,
+                bins=bins,
+                label=label,
+                precision=precision,
+                recall=recall,
+                share=share,
+                threshold=threshold,
+                join=join,
+                all_rows=all_rows,
             )
         return self._cluster.evaluate(
             self.model,
@@ -272,6 +287,7 @@ class Learned:
             precision=precision,
             recall=recall,
             share=share,
+            threshold=threshold,
             join=join,
             all_rows=all_rows,
         )
@@ -474,6 +490,8 @@ def run(
         classes=classes,
         client=client,
         served=ServedLoss.of(o.get("served")),
+        progressive=o["progressive"],
+        figures=figures_of(o),
         alerts=Alerts.of(o.get("alerts")),
         scores=scores,
         incidents=tuple(o.get("incidents") or ()),

@@ -8,8 +8,6 @@ from html import escape
 from typing import Any
 
 from ._html import table_html
-from ._numbers import short
-from ._unit import LossUnit
 from .series_errors import SeriesErrors
 from .task_metrics import TaskMetric, metrics_of
 
@@ -141,6 +139,10 @@ class ServedLoss:
     """If not empty, the reason why the rows are too few for a figure. The losses and `ratio` are then NaN."""
     series: SeriesErrors | None = field(default=None, kw_only=True)
     """The errors of the versions of a job with series. Only a job's status and the result of `learn` have them."""
+    accuracy: float | None = field(default=None, kw_only=True)
+    """For a classifier: the share of the rows whose most probable class was their label."""
+    text: str = field(default="", kw_only=True, repr=False, compare=False)
+    """The figure as the commands print it."""
     metrics: dict[str, TaskMetric] = field(default_factory=dict, kw_only=True, hash=False)
     """For a binary label: `average_precision` and `auc`, once enough rows of both classes were scored at the label delay.
 
@@ -172,6 +174,8 @@ class ServedLoss:
             series=SeriesErrors.of(o.get("series")),
             metrics=metrics_of(o),
             slices=tuple(o.get("slices", ())),
+            accuracy=o.get("accuracy"),
+            text=o.get("text", ""),
         )
 
     @property
@@ -180,22 +184,7 @@ class ServedLoss:
         return 1.0 if self.baseline_loss <= 0 else self.loss / self.baseline_loss
 
     def __str__(self) -> str:
-        if self.withheld:
-            return f"not known yet: {self.withheld}"
-        basis = f"on {self.rows:,} unseen rows"
-        if not self.at_delay:
-            basis += f" soon after training, not at the label delay of {self.delay}"
-        elif self.delay == "forever":
-            basis += ", without learning their labels"
-        elif self.delay != "0":
-            basis += f", at the label delay of {self.delay}"
-        unit = LossUnit(self.regression, self.name)
-        loss = f"{unit.name} {short(unit.of(self.loss))}"
-        if self.source == "constant":
-            versions = f"the job's versions would have had {short(unit.of(self.versions_loss or 0))}"
-            return f"{loss} {basis}; the baseline serves, and {versions}"
-        ratio = unit.of(self.ratio) / unit.of(1)
-        return f"{loss}, baseline {short(unit.of(self.baseline_loss))} (ratio {ratio:.3f}), {basis}"
+        return self.text or repr(self)
 
 
 @dataclass(frozen=True)

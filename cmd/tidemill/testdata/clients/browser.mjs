@@ -18,8 +18,8 @@ export const print = (result) => console.log(JSON.stringify(result));
 export const screenshot = (page, name) => page.screenshot({ path: `${screenshots}/${name}.png`, fullPage: true });
 
 // newPage returns a blank page with an empty cache. name identifies it in problems.
-export async function newPage(name, width, colorScheme = "light") {
-  const context = await browser.newContext({ viewport: { width, height: 900 }, colorScheme });
+export async function newPage(name, width, colorScheme = "light", timezoneId = undefined) {
+  const context = await browser.newContext({ viewport: { width, height: 900 }, colorScheme, timezoneId });
   const page = await context.newPage();
   page.on("console", (m) => m.type() === "error" && problems.push(`${name}: ${m.text()}`));
   page.on("pageerror", (e) => problems.push(`${name}: ${e.message}`));

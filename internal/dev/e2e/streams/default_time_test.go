@@ -53,7 +53,7 @@ func TestOldLogWithAggregates(t *testing.T) {
 	s.Until("the job's notice", func() bool {
 		return strings.Contains(fmt.Sprint(s.Status("joined").Problems), "requests without a time")
 	})
-	const want = `"aggregate":"SUM(amount) over 56d","clause":"ON visits.customer = customer AND ts \u003e= visits.ts","events":600,"found":600`
+	const want = `"SUM(amount) over 56d ON visits.customer = customer AND ts \u003e= visits.ts","100.0 % of 600"`
 	if got := send(http.MethodGet, "/page/state?form=joined", ""); !strings.Contains(got, want) {
 		t.Errorf("the page lacks %s: %s", want, got)
 	}

@@ -27,6 +27,9 @@ func TestHistoryCallsOnEveryNode(t *testing.T) {
 
 	encode := func(v any, err error) string {
 		t.Helper()
+		if m, ok := v.(*history.Matters); ok && m != nil {
+			m.At = min(m.At, 1) // each call measures anew
+		}
 		data, merr := json.Marshal(v)
 		if err != nil || merr != nil {
 			t.Fatal(err, merr)

@@ -9,7 +9,7 @@ const reloadInterval = 10000;
 async function loadCharts(panel, path, parameters, revision) {
   const width = Math.floor(panel.clientWidth / 10) * 10;
   if (!width) return;
-  const url = `${path}?${new URLSearchParams({ ...parameters, width })}`;
+  const url = `${path}?${new URLSearchParams({ ...parameters, width, offset: -new Date().getTimezoneOffset() })}`;
   const last = panel.lastLoad;
   if (last?.url === url && (last.pending || document.hidden || last.revision === revision || Date.now() - last.at < reloadInterval)) return;
   const load = (panel.lastLoad = { url, revision, at: Date.now(), pending: true });
@@ -36,11 +36,10 @@ function replaceCharts(panel, content) {
     scrollTop: figure.querySelector(".values")?.scrollTop,
     focus: focusable.find((selector) => figure.querySelector(selector) === document.activeElement),
   }]));
-  const series = panel.querySelector(".choices :checked");
-  const choosing = series === document.activeElement;
+  const choosing = panel.querySelector(".choices :checked") === document.activeElement;
   panel.replaceChildren(content);
   for (const choice of panel.querySelectorAll(".choices input")) {
-    if (choice.value !== series?.value) continue;
+    if (choice.value !== query("chosen")) continue;
     choice.checked = true;
     if (choosing) choice.focus({ preventScroll: true });
   }

@@ -50,9 +50,13 @@ async function getJSON(path, options) {
   return response.json();
 }
 
-// request is fetch with a timeout. It throws the node's error message if the status is not 2xx.
+class NoAnswer extends Error {}
+
+// request is fetch with a timeout. It throws the node's error message if the status is not 2xx, and NoAnswer if there is no status.
 async function request(path, options) {
-  const response = await fetch(path, { signal: AbortSignal.timeout(15000), ...options });
+  const response = await fetch(path, { signal: AbortSignal.timeout(15000), ...options }).catch(() => {
+    throw new NoAnswer("the node does not answer");
+  });
   if (response.ok) return response;
   const body = await response.json().catch(() => ({}));
   throw new Error(body.error ?? `${response.status} ${response.statusText}`);
@@ -60,11 +64,19 @@ async function request(path, options) {
 
 const whole = (n) => String(Math.round(n)).replace(/\B(?=(\d{3})+$)/g, ",");
 const short = (x) => (Math.abs(x) >= 1000 ? whole(x) : String(Number(x.toPrecision(3))));
-const formatLoss = (x) => (x >= 999.5 ? whole(x) : x.toPrecision(3));
 const formatBytes = (n) => (n < 2 ** 20 ? `${short(n / 2 ** 10)} KiB` : n < 2 ** 30 ? `${short(n / 2 ** 20)} MiB` : `${short(n / 2 ** 30)} GiB`);
 const plural = (n, noun) => `${whole(n)} ${noun}${n === 1 ? "" : "s"}`;
 const capitalize = (s) => s.charAt(0).toUpperCase() + s.slice(1);
-const formatTime = (ms) => new Date(ms).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
+const dateParts = { day: "numeric", month: "short", year: "numeric", timeZoneName: "short" };
+const clockParts = { hour: "2-digit", minute: "2-digit", second: "2-digit" };
+const formatTime = (ms) => new Date(ms).toLocaleString("en-GB", { ...dateParts, ...clockParts });
+
+// formatEventTime formats a time from the rows in the zone of their job, so that a date stays the one that was written.
+function formatEventTime(ms, zone) {
+  const timeZone = zone ?? "UTC";
+  const isDate = new Date(ms).toLocaleTimeString("en-GB", { timeZone }) === "00:00:00";
+  return new Date(ms).toLocaleString("en-GB", { ...dateParts, ...(isDate ? {} : clockParts), timeZone });
+}
 
 function formatAge(ms) {
   const seconds = Math.max(0, (Date.now() - ms) / 1000);
@@ -72,39 +84,10 @@ function formatAge(ms) {
   return `${Math.floor(seconds / size)} ${unit}`;
 }
 
-// headline returns the one loss that is shown for a model, with its baseline, or null. The served loss is preferred; the others stand in
-// until it exists. The losses of a regression are converted from half the squared error to the RMSE. Only another kind of loss has a name.
-function headline(m) {
-  const shown = (loss) => (m.regression ? Math.sqrt(2 * loss) : loss);
-  const newest = (rows) => `on the newest ${whole(rows)} rows`;
-  if (m.served?.withheld) return null;
-  if (m.served?.name) return { loss: m.served.loss, baseline: m.served.baseline_loss, basis: m.served.basis, name: m.served.name };
-  if (m.served) return { loss: shown(m.served.loss), baseline: shown(m.served.baseline_loss), basis: m.served.basis };
-  if (m.live) return { loss: shown(m.live.loss), baseline: shown(m.live.constant), basis: newest(m.live.rows) };
-  const recent = m.contenders?.find((c) => c.serves)?.recent; // already an RMSE for a regression
-  if (recent) return { loss: recent.loss, baseline: recent.baseline_loss, basis: newest(recent.rows) };
-  if (m.learns) return { loss: shown(m.learns.loss), baseline: shown(m.learns.constant), basis: newest(m.learns.rows), progressive: true };
-  return null;
-}
+// headline returns the figure that a model leads with, if it has one.
+const headline = (m) => m.figures?.[0];
 
-// alertRate returns the rate of alerts of a model without a label, its budget, and their ratio. It returns null for other models.
-function alertRate(m) {
-  if (!m.alerts) return null;
-  const { alerts, rows, budget } = m.alerts;
-  const rate = !rows ? "–" : alerts ? `1 in ${rows < 10 * alerts ? short(rows / alerts) : whole(rows / alerts)}` : "None";
-  const ratio = rows ? `${Number(((alerts * budget) / rows).toPrecision(2))} × budget` : "–";
-  return { rate, budget: `1 in ${whole(budget)}`, ratio, basis: `on the newest ${whole(rows)} rows` };
-}
-
-// gain returns the share by which a loss is below its baseline. It is negative if the loss is higher.
-const gain = (loss, baseline) => (baseline > 0 ? 1 - loss / baseline : 0);
-
-function formatGain(share) {
-  const percent = Math.round(100 * share);
-  return percent === 0 ? "same" : `${whole(Math.abs(percent))} % ${percent > 0 ? "lower" : "higher"}`;
-}
-
-const gainClass = (share) => (share >= 0.005 ? "good" : share <= -0.005 ? "bad" : "");
+const verdictClass = (figure) => ({ better: "good", worse: "bad" })[figure?.verdict] ?? "";
 
 // Events older than this are taken to be a replay, for which their age means nothing. The charts use the same limit.
 const maxLiveAge = 30 * 86400 * 1000;
@@ -118,8 +101,7 @@ function freshness(m) {
 
 function formatServing(m) {
   if (m.baseline) return "Baseline";
-  const rival = m.contenders?.find((c) => c.serves && c.kind === "rival");
-  return m.version ? `Version ${m.version}${rival ? `, by rival ${rival.name}` : ""}` : "None";
+  return m.version ? `Version ${m.version}${m.rival ? `, by rival ${m.rival}` : ""}` : "None";
 }
 
 function stateName(m) {
@@ -127,9 +109,12 @@ function stateName(m) {
   return m.job_state ? capitalize(m.job_state) : m.version || m.baseline ? "Serving" : "No job";
 }
 
+// isOffline is true while the node does not answer.
+let isOffline = false;
+
 function showState(el, m) {
-  el.className = `state ${m.job_state ?? ""}`;
-  setText(el, stateName(m));
+  el.className = `state ${isOffline ? "" : m.job_state ?? ""}`;
+  setText(el, isOffline ? "Unknown" : stateName(m));
 }
 
 // showProblems fills a list with problems and their remedies. withName puts the name of the model or pipe before each.

@@ -61,7 +61,7 @@ function openIncident(dialog, i) {
   if (!dialog.open && dialog.isConnected) dialog.showModal();
 }
 
-const formatStart = (i) => (i.start ? formatTime(Date.parse(i.start)) : `Row ${whole(i.first_alert)}`);
+const formatStart = (i) => (i.start ? formatEventTime(Date.parse(i.start)) : `Row ${whole(i.first_alert)}`);
 
 function formatSpan(i) {
   if (!i.start || i.rows === 1) return "–";

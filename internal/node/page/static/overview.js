@@ -6,7 +6,7 @@
 const sortKeys = new Map(Object.entries({
   name: (row) => row.model.name,
   state: (row) => stateName(row.model),
-  gain: (row) => row.headline && gain(row.headline.loss, row.headline.baseline),
+  gain: (row) => row.headline?.gain,
   freshness: (row) => row.freshness && -row.freshness.at,
   requests: (row) => row.model.traffic && -row.model.traffic.answered,
   problems: (row) => -row.problems.reduce((sum, a) => sum + (a.minor ? 1 : 1000), 0),
@@ -65,7 +65,7 @@ function showTopics(topics, jobs) {
   $("topics").hidden = topics.length === 0;
   const names = (test) => jobs.filter(test).map((m) => m.name).join(", ") || "–";
   syncRows($("topics").querySelector("table"), topics, (t) => t.topic, (cells, t) => {
-    const [writers, readers] = [names((m) => m.pipe?.into === t.topic), names((m) => m.topic === t.topic)];
+    const [writers, readers] = [names((m) => m.pipe?.into === t.topic), names((m) => m.reads?.includes(t.topic))];
     [t.topic, writers, readers, whole(t.partitions), whole(t.rows), formatBytes(t.bytes)].forEach((s, i) => setText(cells[i], s));
   });
 }
@@ -78,17 +78,15 @@ function showModelRow([name, state, serving, loss, baseline, against, age, reque
   showState(child(state, "span"), m);
   setText(serving, formatServing(m) + (m.provisional ? " (provisional)" : ""));
 
-  const rate = alertRate(m);
-  setText(child(loss, "small"), h ? [h.progressive && "progressive", m.served && !m.served.at_delay && "not at the label delay", h.name ?? (m.regression && "RMSE")].filter(Boolean).join(" ") : rate ? "alerts" : "");
-  setText(child(loss, "span"), h ? formatLoss(h.loss) : rate?.rate ?? "–");
-  loss.title = h ? `${h.name ?? (m.regression ? "RMSE" : "Log loss")} ${h.basis}` : rate ? `Alert rate ${rate.basis}` : "";
-  setText(baseline, h ? formatLoss(h.baseline) : rate?.budget ?? "–");
-  const share = h ? gain(h.loss, h.baseline) : 0;
+  setText(child(loss, "small"), h && h.title !== "served log loss" ? h.title.replace(/^served /, "") : "");
+  setText(child(loss, "span"), h?.text ?? "–");
+  loss.title = h ? `${capitalize(h.title)}: ${h.basis}` : "";
+  setText(baseline, h?.baseline_text ?? "–");
   const bar = child(against, "i");
-  against.className = `against ${gainClass(share)}`;
-  bar.hidden = !h;
-  bar.style.setProperty("--share", `${Math.round(100 * Math.min(1, Math.abs(share)))}%`);
-  setText(child(against, "span"), h ? formatGain(share) : rate?.ratio ?? "–");
+  against.className = `against ${verdictClass(h)}`;
+  bar.hidden = h?.gain === undefined;
+  bar.style.setProperty("--gain", h?.gain ?? 0);
+  setText(child(against, "span"), h?.against ?? "–");
 
   setText(age, row.freshness ? formatAge(row.freshness.at) : "–");
   age.title = row.freshness ? `Time ${row.freshness.basis}` : "";

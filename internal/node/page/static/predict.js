@@ -11,9 +11,10 @@ function showForm(el, m) {
   el.querySelector(".fields").replaceChildren(...m.try.inputs.map((f, i) => {
     const id = `input-${i}`;
     const input = element("input", { id, name: f.name, autocomplete: "off", spellcheck: "false" });
-    if (!f.list && f.datatype !== "BYTES" && f.datatype !== "BOOL") input.inputMode = "decimal";
+    if (!f.list && f.datatype !== "BYTES" && f.datatype !== "BOOL") input.inputMode = f.is_event_time ? "text" : "decimal";
+    if (f.is_event_time) input.placeholder = "now";
     input.value = typed.get(f.name) ?? example(f);
-    return element("div", {}, element("label", { for: id }, f.name), input);
+    return element("div", f.is_event_time ? { class: "time" } : {}, element("label", { for: id }, f.name), input);
   }));
 }
 
@@ -36,50 +37,67 @@ async function predict(event) {
   event.preventDefault();
   const el = event.target.closest(".try");
   const { name, try: form } = el.model;
-  const inputs = form.inputs.map((f) => {
-    const typed = el.querySelector(`input[name="${CSS.escape(f.name)}"]`).value;
+  const typedIn = (f) => el.querySelector(`input[name="${CSS.escape(f.name)}"]`).value;
+  const times = form.inputs.filter((f) => f.is_event_time);
+  const when = times.map(typedIn).join(" ").trim();
+  const inputs = form.inputs.filter((f) => when || !f.is_event_time).map((f) => {
+    const typed = typedIn(f);
     const parts = f.list ? typed.split(",").filter((s) => s.trim() !== "").map((s) => s.trim()) : [typed];
     const data = parts.map((s) => literal(s, f.datatype));
     // A timestamp column accepts both integers and text, so the datatype follows the typed value.
     const datatype = data.some((s) => s.startsWith('"')) ? "BYTES" : f.datatype;
     return `{"name":${JSON.stringify(f.name)},"datatype":"${datatype}","shape":[1${f.list ? "," + data.length : ""}],"data":[${data.join(",")}]}`;
   });
-  const body = `{"inputs":[${inputs.join(",")}]}`;
+  const outputs = form.interval ? `,"outputs":${JSON.stringify(["prediction", ...form.interval].map((name) => ({ name })))}` : "";
+  const body = `{"inputs":[${inputs.join(",")}]${outputs}}`;
   const path = `v2/models/${encodeURIComponent(name)}/infer`;
   const result = el.querySelector(".result");
+  result.replaceChildren(); // the last answer is that of other values
   const shell = el.querySelector(".shell");
   shell.hidden = false;
   setText(shell.querySelector("pre"), `curl '${new URL(path, document.baseURI)}' -d '${body.replaceAll("'", "'\\''")}'`);
   try {
     const began = performance.now();
-    const answer = await getJSON(path, { method: "POST", body });
+    const answer = await getJSON(path, { method: "POST", body, headers: { "Tidemill-Trial": "true" } });
     const took = performance.now() - began;
     result.classList.remove("refused");
     const by = answer.parameters?.constant ? "the baseline" : `version ${answer.model_version}`;
-    const shown = formatItems(answer.outputs) ?? [...formatPrediction(answer.outputs[0].data, form.classes), ...formatFinding(answer.outputs)];
-    result.replaceChildren(...shown, element("p", {}, element("small", {}, `answered by ${by} in ${short(took)} ms`)));
+    const shown = formatItems(answer.outputs) ?? [...formatPrediction(answer.outputs, form), ...formatFinding(answer.outputs)];
+    const time = times.length ? `for ${when || "the present time"}, ` : "";
+    result.replaceChildren(...shown, element("p", {}, element("small", {}, `${time}answered by ${by} in ${short(took)} ms`)));
   } catch (err) {
     result.classList.add("refused");
-    result.replaceChildren("Refused: " + err.message);
+    result.replaceChildren(`${err instanceof NoAnswer ? "Not sent" : "Refused"}: ${err.message}`);
   }
 }
 
-// formatPrediction returns a paragraph for the predicted value, or one for each of the five most probable classes.
-function formatPrediction(values, classes) {
-  if (!classes) return [element("p", {}, element("b", {}, String(values[0])))];
-  const scores = values.length === 1 ? [1 - values[0], values[0]] : values;
-  return classes
-    .map((label, i) => ({ label, score: scores[i] }))
-    .sort((a, b) => b.score - a.score)
-    .slice(0, 5)
-    .map(({ label, score }, i) => element("p", {}, i ? `${label}: ` : element("b", {}, `${label}: `), `${short(100 * score)} %`));
+// formatProbability keeps three digits of a probability, and of its distance from 100 %.
+function formatProbability(p) {
+  const decimals = Math.min(6, Math.max(1, Math.ceil(-Math.log10(100 - 100 * p)) + 1));
+  return `${p > 0.999 && p < 1 ? (100 * p).toFixed(decimals) : short(100 * p)} %`;
 }
+
+// formatPrediction returns a paragraph for the predicted value, or one for each of the five most probable classes.
+function formatPrediction(outputs, form) {
+  const values = outputs[0].data;
+  const line = (name, text) => element("p", {}, `${name}: `, element("b", {}, text));
+  if (form.classes) {
+    const classes = form.classes.map((label, i) => ({ label, p: values[i] })).sort((a, b) => b.p - a.p);
+    return classes.slice(0, 5).map(({ label, p }) => line(`Probability that ${form.answer} is ${label}`, formatProbability(p)));
+  }
+  const ends = (form.interval ?? []).map((name) => outputs.find((o) => o.name === name)?.data[0]);
+  const interval = ends.length && ends.every(Number.isFinite) ? [line(form.interval_title, ends.map(formatValue).join(" to "))] : [];
+  return [line(form.answer, form.is_probability ? formatProbability(values[0]) : formatValue(values[0])), ...interval];
+}
+
+// formatValue keeps the digits that the model computes.
+const formatValue = (x) => String(Number.isFinite(x) && Math.abs(x) < 1e6 ? Number(x.toPrecision(6)) : x);
 
 // formatItems returns a list of the recommended items with their reasons, or undefined if the answer has no such output.
 function formatItems(outputs) {
   const [items, probabilities, why] = ["items", "probabilities", "why"].map((name) => outputs.find((o) => o.name === name)?.data);
   if (!items || !probabilities) return undefined;
-  const line = (item, i) => element("li", {}, element("b", {}, String(item)), `: ${short(100 * probabilities[i])} %${why ? `, ${why[i]}` : ""}`);
+  const line = (item, i) => element("li", {}, element("b", {}, String(item)), `: ${formatProbability(probabilities[i])}${why ? `, ${why[i]}` : ""}`);
   return [element("ol", {}, ...items.map(line))];
 }
 
@@ -88,5 +106,5 @@ function formatFinding(outputs) {
   const [tail, alert, why] = ["tail", "alert", "why"].map((name) => outputs.find((o) => o.name === name)?.data[0]);
   if (alert === undefined) return [];
   const reasons = JSON.parse(why ?? "[]").map((r) => `${r.column} ${JSON.stringify(r.value)}: ${r.reason} (${r.contribution})`);
-  return [`${alert ? "An alert" : "No alert"}; ${short(100 * tail)} % of recent rows scored as high.`, ...reasons].map((s) => element("p", {}, s));
+  return [`${alert ? "An alert" : "No alert"}; ${formatProbability(tail)} of recent rows scored as high.`, ...reasons].map((s) => element("p", {}, s));
 }

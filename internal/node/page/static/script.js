@@ -1,7 +1,8 @@
 "use strict";
 // Polls /page/state, and shows the overview or, if the URL has ?model=NAME, that model's page.
 
-const pollInterval = 2000; // milliseconds; five times as long while the tab is hidden
+const pollInterval = 1500; // milliseconds; five times as long while the tab is hidden
+const answerWithin = 3000; // a node that takes longer counts as offline until it answers
 
 let state = null; // the latest response
 let stateTime = 0; // when it arrived
@@ -32,20 +33,33 @@ function render() {
 let polls = 0;
 let timer = 0;
 
+let outages = 0; // the number of outages that have ended. After each, all parts of the page load again.
+
+function setOffline(offline) {
+  isOffline = offline;
+  $("offline").hidden = !offline;
+  document.body.classList.toggle("offline", offline);
+}
+
+function showOutage(err) {
+  setOffline(true);
+  setText($("offline"), state ? `This node has not answered since ${formatTime(stateTime)}. The data below is from that time.` : `The node's state cannot be loaded: ${err.message}`);
+  render();
+}
+
 // poll fetches the state now and schedules the next fetch. A call cancels the schedule of any earlier call.
 async function poll() {
   const id = ++polls;
   clearTimeout(timer);
+  const overdue = setTimeout(() => id === polls && state && showOutage(), answerWithin);
   const result = await getJSON(`page/state?form=${encodeURIComponent(query("model"))}`).catch((err) => err);
+  clearTimeout(overdue);
   if (id !== polls) return;
   timer = setTimeout(poll, document.hidden ? 5 * pollInterval : pollInterval);
-  const failed = result instanceof Error;
   $("loading").hidden = true;
-  $("offline").hidden = !failed;
-  if (failed) {
-    setText($("offline"), state ? `This node has not answered since ${formatTime(stateTime)}. The data below is from that time.` : `The node's state cannot be loaded: ${result.message}`);
-    return;
-  }
+  if (result instanceof Error) return showOutage(result);
+  if (isOffline) outages++;
+  setOffline(false);
   [state, stateTime] = [result, Date.now()];
   $("sign-in").hidden = !state.sign_in;
   render();
@@ -62,6 +76,8 @@ document.addEventListener("click", (e) => {
   $(query("model") ? "model-title" : "models-title")?.focus({ preventScroll: true });
   poll();
 });
+
+document.addEventListener("visibilitychange", () => document.hidden || poll());
 
 addEventListener("popstate", () => {
   render();

@@ -748,11 +748,12 @@ func (x *WeightedBin) GetTrueShare() float64 {
 type Importance struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       int64                  `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	Loss          string                 `protobuf:"bytes,2,opt,name=loss,proto3" json:"loss,omitempty"`        // name of the metric: log_loss or rmse
-	Value         float64                `protobuf:"fixed64,3,opt,name=value,proto3" json:"value,omitempty"`    // loss on the sampled rows before any shuffling
-	Rows          int64                  `protobuf:"varint,4,opt,name=rows,proto3" json:"rows,omitempty"`       // number of sampled rows
-	Repeats       int64                  `protobuf:"varint,5,opt,name=repeats,proto3" json:"repeats,omitempty"` // number of shuffles per column
-	Columns       []*Column              `protobuf:"bytes,6,rep,name=columns,proto3" json:"columns,omitempty"`  // the most important column comes first
+	Loss          string                 `protobuf:"bytes,2,opt,name=loss,proto3" json:"loss,omitempty"`              // name of the metric: log_loss or rmse
+	Value         float64                `protobuf:"fixed64,3,opt,name=value,proto3" json:"value,omitempty"`          // loss on the sampled rows before any shuffling
+	Rows          int64                  `protobuf:"varint,4,opt,name=rows,proto3" json:"rows,omitempty"`             // number of sampled rows
+	Repeats       int64                  `protobuf:"varint,5,opt,name=repeats,proto3" json:"repeats,omitempty"`       // number of shuffles per column
+	Columns       []*Column              `protobuf:"bytes,6,rep,name=columns,proto3" json:"columns,omitempty"`        // the most important column comes first
+	AtMs          int64                  `protobuf:"varint,7,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // time of the measurement
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -827,6 +828,13 @@ func (x *Importance) GetColumns() []*Column {
 		return x.Columns
 	}
 	return nil
+}
+
+func (x *Importance) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
 }
 
 type Column struct {
@@ -1156,13 +1164,18 @@ type Evaluation struct {
 	Curve           []*Point     `protobuf:"bytes,25,rep,name=curve,proto3" json:"curve,omitempty"`                                           // empty unless the label is binary and both classes occur
 	Diagnostics     *Diagnostics `protobuf:"bytes,26,opt,name=diagnostics,proto3" json:"diagnostics,omitempty"`
 	Notes           []string     `protobuf:"bytes,27,rep,name=notes,proto3" json:"notes,omitempty"`
-	Quantiles       *Quantiles   `protobuf:"bytes,28,opt,name=quantiles,proto3" json:"quantiles,omitempty"`                            // unset unless the model has quantiles
-	Served          *ServedRows  `protobuf:"bytes,29,opt,name=served,proto3" json:"served,omitempty"`                                  // set if the predictions are those of the served loss; version is then the champion
-	IgnoresDelay    bool         `protobuf:"varint,30,opt,name=ignores_delay,json=ignoresDelay,proto3" json:"ignores_delay,omitempty"` // true if the version knew labels that would not have arrived by the time of the rows
+	Quantiles       *Quantiles   `protobuf:"bytes,28,opt,name=quantiles,proto3" json:"quantiles,omitempty"` // unset unless the model has quantiles
+	Served          *ServedRows  `protobuf:"bytes,29,opt,name=served,proto3" json:"served,omitempty"`       // set if the predictions are those of the served loss; version is then the champion
 	// The next three fields are absent for a multiclass label.
 	MeanPrediction        *float64 `protobuf:"fixed64,31,opt,name=mean_prediction,json=meanPrediction,proto3,oneof" json:"mean_prediction,omitempty"`
 	MeanLabel             *float64 `protobuf:"fixed64,32,opt,name=mean_label,json=meanLabel,proto3,oneof" json:"mean_label,omitempty"`
 	PredictedOverObserved *float64 `protobuf:"fixed64,33,opt,name=predicted_over_observed,json=predictedOverObserved,proto3,oneof" json:"predicted_over_observed,omitempty"`
+	OwnLoss               *OwnLoss `protobuf:"bytes,34,opt,name=own_loss,json=ownLoss,proto3" json:"own_loss,omitempty"`
+	BaselineLogLoss       *float64 `protobuf:"fixed64,35,opt,name=baseline_log_loss,json=baselineLogLoss,proto3,oneof" json:"baseline_log_loss,omitempty"` // own_loss.baseline, if its unit is the log loss
+	BaselineRmse          *float64 `protobuf:"fixed64,36,opt,name=baseline_rmse,json=baselineRmse,proto3,oneof" json:"baseline_rmse,omitempty"`            // own_loss.baseline, if its unit is the RMSE
+	AtMs                  int64    `protobuf:"varint,37,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`                                           // time of the measurement
+	RowsPerDay            float64  `protobuf:"fixed64,38,opt,name=rows_per_day,json=rowsPerDay,proto3" json:"rows_per_day,omitempty"`                      // rate of the stream, by event time; 0 if it is unknown
+	LabelDelay            string   `protobuf:"bytes,39,opt,name=label_delay,json=labelDelay,proto3" json:"label_delay,omitempty"`                          // set if the rows within this delay after the version's training were left out
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -1400,13 +1413,6 @@ func (x *Evaluation) GetServed() *ServedRows {
 	return nil
 }
 
-func (x *Evaluation) GetIgnoresDelay() bool {
-	if x != nil {
-		return x.IgnoresDelay
-	}
-	return false
-}
-
 func (x *Evaluation) GetMeanPrediction() float64 {
 	if x != nil && x.MeanPrediction != nil {
 		return *x.MeanPrediction
@@ -1428,6 +1434,109 @@ func (x *Evaluation) GetPredictedOverObserved() float64 {
 	return 0
 }
 
+func (x *Evaluation) GetOwnLoss() *OwnLoss {
+	if x != nil {
+		return x.OwnLoss
+	}
+	return nil
+}
+
+func (x *Evaluation) GetBaselineLogLoss() float64 {
+	if x != nil && x.BaselineLogLoss != nil {
+		return *x.BaselineLogLoss
+	}
+	return 0
+}
+
+func (x *Evaluation) GetBaselineRmse() float64 {
+	if x != nil && x.BaselineRmse != nil {
+		return *x.BaselineRmse
+	}
+	return 0
+}
+
+func (x *Evaluation) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *Evaluation) GetRowsPerDay() float64 {
+	if x != nil {
+		return x.RowsPerDay
+	}
+	return 0
+}
+
+func (x *Evaluation) GetLabelDelay() string {
+	if x != nil {
+		return x.LabelDelay
+	}
+	return ""
+}
+
+// OwnLoss is the loss that a model is trained and judged by, beside the baseline's on the same rows.
+type OwnLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Unit          string                 `protobuf:"bytes,1,opt,name=unit,proto3" json:"unit,omitempty"` // such as "log loss" or "RMSE"
+	Value         float64                `protobuf:"fixed64,2,opt,name=value,proto3" json:"value,omitempty"`
+	Baseline      *float64               `protobuf:"fixed64,3,opt,name=baseline,proto3,oneof" json:"baseline,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OwnLoss) Reset() {
+	*x = OwnLoss{}
+	mi := &file_history_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OwnLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OwnLoss) ProtoMessage() {}
+
+func (x *OwnLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_history_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OwnLoss.ProtoReflect.Descriptor instead.
+func (*OwnLoss) Descriptor() ([]byte, []int) {
+	return file_history_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *OwnLoss) GetUnit() string {
+	if x != nil {
+		return x.Unit
+	}
+	return ""
+}
+
+func (x *OwnLoss) GetValue() float64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
+func (x *OwnLoss) GetBaseline() float64 {
+	if x != nil && x.Baseline != nil {
+		return *x.Baseline
+	}
+	return 0
+}
+
 // ServedRows describes the rows of a binary model's served loss.
 type ServedRows struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1442,7 +1551,7 @@ type ServedRows struct {
 
 func (x *ServedRows) Reset() {
 	*x = ServedRows{}
-	mi := &file_history_proto_msgTypes[17]
+	mi := &file_history_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1563,7 @@ func (x *ServedRows) String() string {
 func (*ServedRows) ProtoMessage() {}
 
 func (x *ServedRows) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[17]
+	mi := &file_history_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1576,7 @@ func (x *ServedRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedRows.ProtoReflect.Descriptor instead.
 func (*ServedRows) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{17}
+	return file_history_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ServedRows) GetDelay() string {
@@ -1518,7 +1627,7 @@ type AlertPeriod struct {
 
 func (x *AlertPeriod) Reset() {
 	*x = AlertPeriod{}
-	mi := &file_history_proto_msgTypes[18]
+	mi := &file_history_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1530,7 +1639,7 @@ func (x *AlertPeriod) String() string {
 func (*AlertPeriod) ProtoMessage() {}
 
 func (x *AlertPeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[18]
+	mi := &file_history_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1543,7 +1652,7 @@ func (x *AlertPeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertPeriod.ProtoReflect.Descriptor instead.
 func (*AlertPeriod) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{18}
+	return file_history_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AlertPeriod) GetLastMs() int64 {
@@ -1583,7 +1692,7 @@ type MatrixRow struct {
 
 func (x *MatrixRow) Reset() {
 	*x = MatrixRow{}
-	mi := &file_history_proto_msgTypes[19]
+	mi := &file_history_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1704,7 @@ func (x *MatrixRow) String() string {
 func (*MatrixRow) ProtoMessage() {}
 
 func (x *MatrixRow) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[19]
+	mi := &file_history_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1717,7 @@ func (x *MatrixRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MatrixRow.ProtoReflect.Descriptor instead.
 func (*MatrixRow) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{19}
+	return file_history_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MatrixRow) GetItems() []float64 {
@@ -1630,7 +1739,7 @@ type Threshold struct {
 
 func (x *Threshold) Reset() {
 	*x = Threshold{}
-	mi := &file_history_proto_msgTypes[20]
+	mi := &file_history_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1642,7 +1751,7 @@ func (x *Threshold) String() string {
 func (*Threshold) ProtoMessage() {}
 
 func (x *Threshold) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[20]
+	mi := &file_history_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1655,7 +1764,7 @@ func (x *Threshold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Threshold.ProtoReflect.Descriptor instead.
 func (*Threshold) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{20}
+	return file_history_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Threshold) GetAt() float64 {
@@ -1700,7 +1809,7 @@ type Bin struct {
 
 func (x *Bin) Reset() {
 	*x = Bin{}
-	mi := &file_history_proto_msgTypes[21]
+	mi := &file_history_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1712,7 +1821,7 @@ func (x *Bin) String() string {
 func (*Bin) ProtoMessage() {}
 
 func (x *Bin) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[21]
+	mi := &file_history_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1725,7 +1834,7 @@ func (x *Bin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bin.ProtoReflect.Descriptor instead.
 func (*Bin) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{21}
+	return file_history_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Bin) GetFrom() float64 {
@@ -1777,7 +1886,7 @@ type Class struct {
 
 func (x *Class) Reset() {
 	*x = Class{}
-	mi := &file_history_proto_msgTypes[22]
+	mi := &file_history_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1789,7 +1898,7 @@ func (x *Class) String() string {
 func (*Class) ProtoMessage() {}
 
 func (x *Class) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[22]
+	mi := &file_history_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1802,7 +1911,7 @@ func (x *Class) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Class.ProtoReflect.Descriptor instead.
 func (*Class) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{22}
+	return file_history_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Class) GetClass() string {
@@ -1861,7 +1970,7 @@ type Point struct {
 
 func (x *Point) Reset() {
 	*x = Point{}
-	mi := &file_history_proto_msgTypes[23]
+	mi := &file_history_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1873,7 +1982,7 @@ func (x *Point) String() string {
 func (*Point) ProtoMessage() {}
 
 func (x *Point) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[23]
+	mi := &file_history_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1886,7 +1995,7 @@ func (x *Point) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Point.ProtoReflect.Descriptor instead.
 func (*Point) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{23}
+	return file_history_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Point) GetAt() float64 {
@@ -1938,7 +2047,7 @@ type Diagnostics struct {
 
 func (x *Diagnostics) Reset() {
 	*x = Diagnostics{}
-	mi := &file_history_proto_msgTypes[24]
+	mi := &file_history_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1950,7 +2059,7 @@ func (x *Diagnostics) String() string {
 func (*Diagnostics) ProtoMessage() {}
 
 func (x *Diagnostics) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[24]
+	mi := &file_history_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1963,7 +2072,7 @@ func (x *Diagnostics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Diagnostics.ProtoReflect.Descriptor instead.
 func (*Diagnostics) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{24}
+	return file_history_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Diagnostics) GetClassCurves() []*ClassCurve {
@@ -2018,7 +2127,7 @@ type Track struct {
 
 func (x *Track) Reset() {
 	*x = Track{}
-	mi := &file_history_proto_msgTypes[25]
+	mi := &file_history_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2139,7 @@ func (x *Track) String() string {
 func (*Track) ProtoMessage() {}
 
 func (x *Track) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[25]
+	mi := &file_history_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2152,7 @@ func (x *Track) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Track.ProtoReflect.Descriptor instead.
 func (*Track) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{25}
+	return file_history_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Track) GetName() string {
@@ -2073,7 +2182,7 @@ type TrackPoint struct {
 
 func (x *TrackPoint) Reset() {
 	*x = TrackPoint{}
-	mi := &file_history_proto_msgTypes[26]
+	mi := &file_history_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2194,7 @@ func (x *TrackPoint) String() string {
 func (*TrackPoint) ProtoMessage() {}
 
 func (x *TrackPoint) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[26]
+	mi := &file_history_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2207,7 @@ func (x *TrackPoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrackPoint.ProtoReflect.Descriptor instead.
 func (*TrackPoint) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{26}
+	return file_history_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TrackPoint) GetTime() int64 {
@@ -2148,7 +2257,7 @@ type Quantiles struct {
 
 func (x *Quantiles) Reset() {
 	*x = Quantiles{}
-	mi := &file_history_proto_msgTypes[27]
+	mi := &file_history_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2160,7 +2269,7 @@ func (x *Quantiles) String() string {
 func (*Quantiles) ProtoMessage() {}
 
 func (x *Quantiles) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[27]
+	mi := &file_history_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2173,7 +2282,7 @@ func (x *Quantiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quantiles.ProtoReflect.Descriptor instead.
 func (*Quantiles) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{27}
+	return file_history_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Quantiles) GetRows() int64 {
@@ -2214,7 +2323,7 @@ type QuantileLevel struct {
 
 func (x *QuantileLevel) Reset() {
 	*x = QuantileLevel{}
-	mi := &file_history_proto_msgTypes[28]
+	mi := &file_history_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2335,7 @@ func (x *QuantileLevel) String() string {
 func (*QuantileLevel) ProtoMessage() {}
 
 func (x *QuantileLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[28]
+	mi := &file_history_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2239,7 +2348,7 @@ func (x *QuantileLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuantileLevel.ProtoReflect.Descriptor instead.
 func (*QuantileLevel) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{28}
+	return file_history_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *QuantileLevel) GetLevel() float64 {
@@ -2267,7 +2376,7 @@ type QuantileInterval struct {
 
 func (x *QuantileInterval) Reset() {
 	*x = QuantileInterval{}
-	mi := &file_history_proto_msgTypes[29]
+	mi := &file_history_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2279,7 +2388,7 @@ func (x *QuantileInterval) String() string {
 func (*QuantileInterval) ProtoMessage() {}
 
 func (x *QuantileInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[29]
+	mi := &file_history_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2292,7 +2401,7 @@ func (x *QuantileInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuantileInterval.ProtoReflect.Descriptor instead.
 func (*QuantileInterval) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{29}
+	return file_history_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *QuantileInterval) GetShare() float64 {
@@ -2326,7 +2435,7 @@ type ClassCurve struct {
 
 func (x *ClassCurve) Reset() {
 	*x = ClassCurve{}
-	mi := &file_history_proto_msgTypes[30]
+	mi := &file_history_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2447,7 @@ func (x *ClassCurve) String() string {
 func (*ClassCurve) ProtoMessage() {}
 
 func (x *ClassCurve) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[30]
+	mi := &file_history_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2460,7 @@ func (x *ClassCurve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassCurve.ProtoReflect.Descriptor instead.
 func (*ClassCurve) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{30}
+	return file_history_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ClassCurve) GetClass() string {
@@ -2379,7 +2488,7 @@ type FitBin struct {
 
 func (x *FitBin) Reset() {
 	*x = FitBin{}
-	mi := &file_history_proto_msgTypes[31]
+	mi := &file_history_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2391,7 +2500,7 @@ func (x *FitBin) String() string {
 func (*FitBin) ProtoMessage() {}
 
 func (x *FitBin) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[31]
+	mi := &file_history_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2404,7 +2513,7 @@ func (x *FitBin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FitBin.ProtoReflect.Descriptor instead.
 func (*FitBin) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{31}
+	return file_history_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FitBin) GetRows() int64 {
@@ -2439,7 +2548,7 @@ type ErrorBin struct {
 
 func (x *ErrorBin) Reset() {
 	*x = ErrorBin{}
-	mi := &file_history_proto_msgTypes[32]
+	mi := &file_history_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2451,7 +2560,7 @@ func (x *ErrorBin) String() string {
 func (*ErrorBin) ProtoMessage() {}
 
 func (x *ErrorBin) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[32]
+	mi := &file_history_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2464,7 +2573,7 @@ func (x *ErrorBin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorBin.ProtoReflect.Descriptor instead.
 func (*ErrorBin) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{32}
+	return file_history_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ErrorBin) GetFrom() float64 {
@@ -2497,7 +2606,7 @@ type ContenderList struct {
 
 func (x *ContenderList) Reset() {
 	*x = ContenderList{}
-	mi := &file_history_proto_msgTypes[33]
+	mi := &file_history_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2509,7 +2618,7 @@ func (x *ContenderList) String() string {
 func (*ContenderList) ProtoMessage() {}
 
 func (x *ContenderList) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[33]
+	mi := &file_history_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2522,7 +2631,7 @@ func (x *ContenderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContenderList.ProtoReflect.Descriptor instead.
 func (*ContenderList) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{33}
+	return file_history_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ContenderList) GetContenders() []*Contender {
@@ -2547,7 +2656,7 @@ type Contender struct {
 
 func (x *Contender) Reset() {
 	*x = Contender{}
-	mi := &file_history_proto_msgTypes[34]
+	mi := &file_history_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +2668,7 @@ func (x *Contender) String() string {
 func (*Contender) ProtoMessage() {}
 
 func (x *Contender) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[34]
+	mi := &file_history_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +2681,7 @@ func (x *Contender) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contender.ProtoReflect.Descriptor instead.
 func (*Contender) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{34}
+	return file_history_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Contender) GetModel() string {
@@ -2628,18 +2737,18 @@ func (x *Contender) GetRecent() *Quality {
 type Quality struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rows          int64                  `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`
-	Loss          float64                `protobuf:"fixed64,2,opt,name=loss,proto3" json:"loss,omitempty"`                                     // log loss, or the RMSE for a regression
-	BaselineLoss  float64                `protobuf:"fixed64,3,opt,name=baseline_loss,json=baselineLoss,proto3" json:"baseline_loss,omitempty"` // loss of the best constant prediction on the same rows
+	Loss          float64                `protobuf:"fixed64,2,opt,name=loss,proto3" json:"loss,omitempty"`                                     // the model's own loss, in unit
+	BaselineLoss  float64                `protobuf:"fixed64,3,opt,name=baseline_loss,json=baselineLoss,proto3" json:"baseline_loss,omitempty"` // loss of the baseline on the same rows
 	Accuracy      *float64               `protobuf:"fixed64,4,opt,name=accuracy,proto3,oneof" json:"accuracy,omitempty"`
 	Auc           *float64               `protobuf:"fixed64,5,opt,name=auc,proto3,oneof" json:"auc,omitempty"`
-	Likelihood    bool                   `protobuf:"varint,6,opt,name=likelihood,proto3" json:"likelihood,omitempty"` // true if the losses are log losses although there is no accuracy
+	Unit          string                 `protobuf:"bytes,7,opt,name=unit,proto3" json:"unit,omitempty"` // such as "log loss" or "RMSE"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Quality) Reset() {
 	*x = Quality{}
-	mi := &file_history_proto_msgTypes[35]
+	mi := &file_history_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2760,7 @@ func (x *Quality) String() string {
 func (*Quality) ProtoMessage() {}
 
 func (x *Quality) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[35]
+	mi := &file_history_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2773,7 @@ func (x *Quality) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quality.ProtoReflect.Descriptor instead.
 func (*Quality) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{35}
+	return file_history_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Quality) GetRows() int64 {
@@ -2702,11 +2811,11 @@ func (x *Quality) GetAuc() float64 {
 	return 0
 }
 
-func (x *Quality) GetLikelihood() bool {
+func (x *Quality) GetUnit() string {
 	if x != nil {
-		return x.Likelihood
+		return x.Unit
 	}
-	return false
+	return ""
 }
 
 var File_history_proto protoreflect.FileDescriptor
@@ -2766,7 +2875,7 @@ const file_history_proto_rawDesc = "" +
 	"\x04rows\x18\x03 \x01(\x01R\x04rows\x12'\n" +
 	"\x0fmean_prediction\x18\x04 \x01(\x01R\x0emeanPrediction\x12\x1d\n" +
 	"\n" +
-	"true_share\x18\x05 \x01(\x01R\ttrueShare\"\xb5\x01\n" +
+	"true_share\x18\x05 \x01(\x01R\ttrueShare\"\xca\x01\n" +
 	"\n" +
 	"Importance\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x03R\aversion\x12\x12\n" +
@@ -2774,7 +2883,8 @@ const file_history_proto_rawDesc = "" +
 	"\x05value\x18\x03 \x01(\x01R\x05value\x12\x12\n" +
 	"\x04rows\x18\x04 \x01(\x03R\x04rows\x12\x18\n" +
 	"\arepeats\x18\x05 \x01(\x03R\arepeats\x125\n" +
-	"\acolumns\x18\x06 \x03(\v2\x1b.tidemill.history.v1.ColumnR\acolumns\"\x99\x01\n" +
+	"\acolumns\x18\x06 \x03(\v2\x1b.tidemill.history.v1.ColumnR\acolumns\x12\x13\n" +
+	"\x05at_ms\x18\a \x01(\x03R\x04atMs\"\x99\x01\n" +
 	"\x06Column\x12\x16\n" +
 	"\x06column\x18\x01 \x01(\tR\x06column\x12\x1e\n" +
 	"\n" +
@@ -2796,7 +2906,7 @@ const file_history_proto_rawDesc = "" +
 	"\x04list\x18\x05 \x01(\v2\x1e.tidemill.history.v1.ValueListH\x00R\x04listB\x05\n" +
 	"\x03any\"=\n" +
 	"\tValueList\x120\n" +
-	"\x05items\x18\x01 \x03(\v2\x1a.tidemill.history.v1.ValueR\x05items\"\xd3\f\n" +
+	"\x05items\x18\x01 \x03(\v2\x1a.tidemill.history.v1.ValueR\x05items\"\xc8\x0e\n" +
 	"\n" +
 	"Evaluation\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x03R\aversion\x120\n" +
@@ -2832,12 +2942,19 @@ const file_history_proto_rawDesc = "" +
 	"\vdiagnostics\x18\x1a \x01(\v2 .tidemill.history.v1.DiagnosticsR\vdiagnostics\x12\x14\n" +
 	"\x05notes\x18\x1b \x03(\tR\x05notes\x12<\n" +
 	"\tquantiles\x18\x1c \x01(\v2\x1e.tidemill.history.v1.QuantilesR\tquantiles\x127\n" +
-	"\x06served\x18\x1d \x01(\v2\x1f.tidemill.history.v1.ServedRowsR\x06served\x12#\n" +
-	"\rignores_delay\x18\x1e \x01(\bR\fignoresDelay\x12,\n" +
+	"\x06served\x18\x1d \x01(\v2\x1f.tidemill.history.v1.ServedRowsR\x06served\x12,\n" +
 	"\x0fmean_prediction\x18\x1f \x01(\x01H\x10R\x0emeanPrediction\x88\x01\x01\x12\"\n" +
 	"\n" +
 	"mean_label\x18  \x01(\x01H\x11R\tmeanLabel\x88\x01\x01\x12;\n" +
-	"\x17predicted_over_observed\x18! \x01(\x01H\x12R\x15predictedOverObserved\x88\x01\x01B\v\n" +
+	"\x17predicted_over_observed\x18! \x01(\x01H\x12R\x15predictedOverObserved\x88\x01\x01\x127\n" +
+	"\bown_loss\x18\" \x01(\v2\x1c.tidemill.history.v1.OwnLossR\aownLoss\x12/\n" +
+	"\x11baseline_log_loss\x18# \x01(\x01H\x13R\x0fbaselineLogLoss\x88\x01\x01\x12(\n" +
+	"\rbaseline_rmse\x18$ \x01(\x01H\x14R\fbaselineRmse\x88\x01\x01\x12\x13\n" +
+	"\x05at_ms\x18% \x01(\x03R\x04atMs\x12 \n" +
+	"\frows_per_day\x18& \x01(\x01R\n" +
+	"rowsPerDay\x12\x1f\n" +
+	"\vlabel_delay\x18' \x01(\tR\n" +
+	"labelDelayB\v\n" +
 	"\t_log_lossB\x14\n" +
 	"\x12_constant_log_lossB\x06\n" +
 	"\x04_aucB\x14\n" +
@@ -2858,7 +2975,14 @@ const file_history_proto_rawDesc = "" +
 	"\x0e_constant_rmseB\x12\n" +
 	"\x10_mean_predictionB\r\n" +
 	"\v_mean_labelB\x1a\n" +
-	"\x18_predicted_over_observed\"\xb0\x01\n" +
+	"\x18_predicted_over_observedB\x14\n" +
+	"\x12_baseline_log_lossB\x10\n" +
+	"\x0e_baseline_rmseJ\x04\b\x1e\x10\x1f\"a\n" +
+	"\aOwnLoss\x12\x12\n" +
+	"\x04unit\x18\x01 \x01(\tR\x04unit\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value\x12\x1f\n" +
+	"\bbaseline\x18\x03 \x01(\x01H\x00R\bbaseline\x88\x01\x01B\v\n" +
+	"\t_baseline\"\xb0\x01\n" +
 	"\n" +
 	"ServedRows\x12\x14\n" +
 	"\x05delay\x18\x01 \x01(\tR\x05delay\x12\x19\n" +
@@ -2963,18 +3087,16 @@ const file_history_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\x03R\aversion\x12\x16\n" +
 	"\x06serves\x18\x05 \x01(\bR\x06serves\x12\x14\n" +
 	"\x05state\x18\x06 \x01(\tR\x05state\x124\n" +
-	"\x06recent\x18\a \x01(\v2\x1c.tidemill.history.v1.QualityR\x06recent\"\xc3\x01\n" +
+	"\x06recent\x18\a \x01(\v2\x1c.tidemill.history.v1.QualityR\x06recent\"\xbd\x01\n" +
 	"\aQuality\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x12\n" +
 	"\x04loss\x18\x02 \x01(\x01R\x04loss\x12#\n" +
 	"\rbaseline_loss\x18\x03 \x01(\x01R\fbaselineLoss\x12\x1f\n" +
 	"\baccuracy\x18\x04 \x01(\x01H\x00R\baccuracy\x88\x01\x01\x12\x15\n" +
-	"\x03auc\x18\x05 \x01(\x01H\x01R\x03auc\x88\x01\x01\x12\x1e\n" +
-	"\n" +
-	"likelihood\x18\x06 \x01(\bR\n" +
-	"likelihoodB\v\n" +
+	"\x03auc\x18\x05 \x01(\x01H\x01R\x03auc\x88\x01\x01\x12\x12\n" +
+	"\x04unit\x18\a \x01(\tR\x04unitB\v\n" +
 	"\t_accuracyB\x06\n" +
-	"\x04_auc2\x97\x03\n" +
+	"\x04_aucJ\x04\b\x06\x10\a2\x97\x03\n" +
 	"\aHistory\x12N\n" +
 	"\x06Judged\x12\".tidemill.history.v1.JudgedRequest\x1a .tidemill.history.v1.JudgedReply\x12N\n" +
 	"\aLearned\x12\x1f.tidemill.history.v1.JobRequest\x1a\".tidemill.history.v1.LearningCurve\x12M\n" +
@@ -2994,7 +3116,7 @@ func file_history_proto_rawDescGZIP() []byte {
 	return file_history_proto_rawDescData
 }
 
-var file_history_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_history_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_history_proto_goTypes = []any{
 	(*ModelRequest)(nil),     // 0: tidemill.history.v1.ModelRequest
 	(*JobRequest)(nil),       // 1: tidemill.history.v1.JobRequest
@@ -3013,25 +3135,26 @@ var file_history_proto_goTypes = []any{
 	(*Value)(nil),            // 14: tidemill.history.v1.Value
 	(*ValueList)(nil),        // 15: tidemill.history.v1.ValueList
 	(*Evaluation)(nil),       // 16: tidemill.history.v1.Evaluation
-	(*ServedRows)(nil),       // 17: tidemill.history.v1.ServedRows
-	(*AlertPeriod)(nil),      // 18: tidemill.history.v1.AlertPeriod
-	(*MatrixRow)(nil),        // 19: tidemill.history.v1.MatrixRow
-	(*Threshold)(nil),        // 20: tidemill.history.v1.Threshold
-	(*Bin)(nil),              // 21: tidemill.history.v1.Bin
-	(*Class)(nil),            // 22: tidemill.history.v1.Class
-	(*Point)(nil),            // 23: tidemill.history.v1.Point
-	(*Diagnostics)(nil),      // 24: tidemill.history.v1.Diagnostics
-	(*Track)(nil),            // 25: tidemill.history.v1.Track
-	(*TrackPoint)(nil),       // 26: tidemill.history.v1.TrackPoint
-	(*Quantiles)(nil),        // 27: tidemill.history.v1.Quantiles
-	(*QuantileLevel)(nil),    // 28: tidemill.history.v1.QuantileLevel
-	(*QuantileInterval)(nil), // 29: tidemill.history.v1.QuantileInterval
-	(*ClassCurve)(nil),       // 30: tidemill.history.v1.ClassCurve
-	(*FitBin)(nil),           // 31: tidemill.history.v1.FitBin
-	(*ErrorBin)(nil),         // 32: tidemill.history.v1.ErrorBin
-	(*ContenderList)(nil),    // 33: tidemill.history.v1.ContenderList
-	(*Contender)(nil),        // 34: tidemill.history.v1.Contender
-	(*Quality)(nil),          // 35: tidemill.history.v1.Quality
+	(*OwnLoss)(nil),          // 17: tidemill.history.v1.OwnLoss
+	(*ServedRows)(nil),       // 18: tidemill.history.v1.ServedRows
+	(*AlertPeriod)(nil),      // 19: tidemill.history.v1.AlertPeriod
+	(*MatrixRow)(nil),        // 20: tidemill.history.v1.MatrixRow
+	(*Threshold)(nil),        // 21: tidemill.history.v1.Threshold
+	(*Bin)(nil),              // 22: tidemill.history.v1.Bin
+	(*Class)(nil),            // 23: tidemill.history.v1.Class
+	(*Point)(nil),            // 24: tidemill.history.v1.Point
+	(*Diagnostics)(nil),      // 25: tidemill.history.v1.Diagnostics
+	(*Track)(nil),            // 26: tidemill.history.v1.Track
+	(*TrackPoint)(nil),       // 27: tidemill.history.v1.TrackPoint
+	(*Quantiles)(nil),        // 28: tidemill.history.v1.Quantiles
+	(*QuantileLevel)(nil),    // 29: tidemill.history.v1.QuantileLevel
+	(*QuantileInterval)(nil), // 30: tidemill.history.v1.QuantileInterval
+	(*ClassCurve)(nil),       // 31: tidemill.history.v1.ClassCurve
+	(*FitBin)(nil),           // 32: tidemill.history.v1.FitBin
+	(*ErrorBin)(nil),         // 33: tidemill.history.v1.ErrorBin
+	(*ContenderList)(nil),    // 34: tidemill.history.v1.ContenderList
+	(*Contender)(nil),        // 35: tidemill.history.v1.Contender
+	(*Quality)(nil),          // 36: tidemill.history.v1.Quality
 }
 var file_history_proto_depIdxs = []int32{
 	4,  // 0: tidemill.history.v1.JudgedReply.label:type_name -> tidemill.history.v1.Label
@@ -3046,41 +3169,42 @@ var file_history_proto_depIdxs = []int32{
 	15, // 9: tidemill.history.v1.Value.list:type_name -> tidemill.history.v1.ValueList
 	14, // 10: tidemill.history.v1.ValueList.items:type_name -> tidemill.history.v1.Value
 	4,  // 11: tidemill.history.v1.Evaluation.label:type_name -> tidemill.history.v1.Label
-	19, // 12: tidemill.history.v1.Evaluation.confusion_matrix:type_name -> tidemill.history.v1.MatrixRow
-	20, // 13: tidemill.history.v1.Evaluation.thresholds:type_name -> tidemill.history.v1.Threshold
-	21, // 14: tidemill.history.v1.Evaluation.calibration:type_name -> tidemill.history.v1.Bin
-	22, // 15: tidemill.history.v1.Evaluation.classes:type_name -> tidemill.history.v1.Class
-	23, // 16: tidemill.history.v1.Evaluation.curve:type_name -> tidemill.history.v1.Point
-	24, // 17: tidemill.history.v1.Evaluation.diagnostics:type_name -> tidemill.history.v1.Diagnostics
-	27, // 18: tidemill.history.v1.Evaluation.quantiles:type_name -> tidemill.history.v1.Quantiles
-	17, // 19: tidemill.history.v1.Evaluation.served:type_name -> tidemill.history.v1.ServedRows
-	18, // 20: tidemill.history.v1.ServedRows.periods:type_name -> tidemill.history.v1.AlertPeriod
-	30, // 21: tidemill.history.v1.Diagnostics.class_curves:type_name -> tidemill.history.v1.ClassCurve
-	21, // 22: tidemill.history.v1.Diagnostics.confidence:type_name -> tidemill.history.v1.Bin
-	31, // 23: tidemill.history.v1.Diagnostics.fit:type_name -> tidemill.history.v1.FitBin
-	32, // 24: tidemill.history.v1.Diagnostics.errors:type_name -> tidemill.history.v1.ErrorBin
-	25, // 25: tidemill.history.v1.Diagnostics.tracks:type_name -> tidemill.history.v1.Track
-	26, // 26: tidemill.history.v1.Track.points:type_name -> tidemill.history.v1.TrackPoint
-	28, // 27: tidemill.history.v1.Quantiles.levels:type_name -> tidemill.history.v1.QuantileLevel
-	29, // 28: tidemill.history.v1.Quantiles.intervals:type_name -> tidemill.history.v1.QuantileInterval
-	23, // 29: tidemill.history.v1.ClassCurve.curve:type_name -> tidemill.history.v1.Point
-	34, // 30: tidemill.history.v1.ContenderList.contenders:type_name -> tidemill.history.v1.Contender
-	35, // 31: tidemill.history.v1.Contender.recent:type_name -> tidemill.history.v1.Quality
-	2,  // 32: tidemill.history.v1.History.Judged:input_type -> tidemill.history.v1.JudgedRequest
-	1,  // 33: tidemill.history.v1.History.Learned:input_type -> tidemill.history.v1.JobRequest
-	0,  // 34: tidemill.history.v1.History.Matters:input_type -> tidemill.history.v1.ModelRequest
-	0,  // 35: tidemill.history.v1.History.Curves:input_type -> tidemill.history.v1.ModelRequest
-	0,  // 36: tidemill.history.v1.History.Rivals:input_type -> tidemill.history.v1.ModelRequest
-	3,  // 37: tidemill.history.v1.History.Judged:output_type -> tidemill.history.v1.JudgedReply
-	8,  // 38: tidemill.history.v1.History.Learned:output_type -> tidemill.history.v1.LearningCurve
-	11, // 39: tidemill.history.v1.History.Matters:output_type -> tidemill.history.v1.Importance
-	16, // 40: tidemill.history.v1.History.Curves:output_type -> tidemill.history.v1.Evaluation
-	33, // 41: tidemill.history.v1.History.Rivals:output_type -> tidemill.history.v1.ContenderList
-	37, // [37:42] is the sub-list for method output_type
-	32, // [32:37] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	20, // 12: tidemill.history.v1.Evaluation.confusion_matrix:type_name -> tidemill.history.v1.MatrixRow
+	21, // 13: tidemill.history.v1.Evaluation.thresholds:type_name -> tidemill.history.v1.Threshold
+	22, // 14: tidemill.history.v1.Evaluation.calibration:type_name -> tidemill.history.v1.Bin
+	23, // 15: tidemill.history.v1.Evaluation.classes:type_name -> tidemill.history.v1.Class
+	24, // 16: tidemill.history.v1.Evaluation.curve:type_name -> tidemill.history.v1.Point
+	25, // 17: tidemill.history.v1.Evaluation.diagnostics:type_name -> tidemill.history.v1.Diagnostics
+	28, // 18: tidemill.history.v1.Evaluation.quantiles:type_name -> tidemill.history.v1.Quantiles
+	18, // 19: tidemill.history.v1.Evaluation.served:type_name -> tidemill.history.v1.ServedRows
+	17, // 20: tidemill.history.v1.Evaluation.own_loss:type_name -> tidemill.history.v1.OwnLoss
+	19, // 21: tidemill.history.v1.ServedRows.periods:type_name -> tidemill.history.v1.AlertPeriod
+	31, // 22: tidemill.history.v1.Diagnostics.class_curves:type_name -> tidemill.history.v1.ClassCurve
+	22, // 23: tidemill.history.v1.Diagnostics.confidence:type_name -> tidemill.history.v1.Bin
+	32, // 24: tidemill.history.v1.Diagnostics.fit:type_name -> tidemill.history.v1.FitBin
+	33, // 25: tidemill.history.v1.Diagnostics.errors:type_name -> tidemill.history.v1.ErrorBin
+	26, // 26: tidemill.history.v1.Diagnostics.tracks:type_name -> tidemill.history.v1.Track
+	27, // 27: tidemill.history.v1.Track.points:type_name -> tidemill.history.v1.TrackPoint
+	29, // 28: tidemill.history.v1.Quantiles.levels:type_name -> tidemill.history.v1.QuantileLevel
+	30, // 29: tidemill.history.v1.Quantiles.intervals:type_name -> tidemill.history.v1.QuantileInterval
+	24, // 30: tidemill.history.v1.ClassCurve.curve:type_name -> tidemill.history.v1.Point
+	35, // 31: tidemill.history.v1.ContenderList.contenders:type_name -> tidemill.history.v1.Contender
+	36, // 32: tidemill.history.v1.Contender.recent:type_name -> tidemill.history.v1.Quality
+	2,  // 33: tidemill.history.v1.History.Judged:input_type -> tidemill.history.v1.JudgedRequest
+	1,  // 34: tidemill.history.v1.History.Learned:input_type -> tidemill.history.v1.JobRequest
+	0,  // 35: tidemill.history.v1.History.Matters:input_type -> tidemill.history.v1.ModelRequest
+	0,  // 36: tidemill.history.v1.History.Curves:input_type -> tidemill.history.v1.ModelRequest
+	0,  // 37: tidemill.history.v1.History.Rivals:input_type -> tidemill.history.v1.ModelRequest
+	3,  // 38: tidemill.history.v1.History.Judged:output_type -> tidemill.history.v1.JudgedReply
+	8,  // 39: tidemill.history.v1.History.Learned:output_type -> tidemill.history.v1.LearningCurve
+	11, // 40: tidemill.history.v1.History.Matters:output_type -> tidemill.history.v1.Importance
+	16, // 41: tidemill.history.v1.History.Curves:output_type -> tidemill.history.v1.Evaluation
+	34, // 42: tidemill.history.v1.History.Rivals:output_type -> tidemill.history.v1.ContenderList
+	38, // [38:43] is the sub-list for method output_type
+	33, // [33:38] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_history_proto_init() }
@@ -3096,17 +3220,18 @@ func file_history_proto_init() {
 		(*Value_List)(nil),
 	}
 	file_history_proto_msgTypes[16].OneofWrappers = []any{}
-	file_history_proto_msgTypes[18].OneofWrappers = []any{}
-	file_history_proto_msgTypes[20].OneofWrappers = []any{}
-	file_history_proto_msgTypes[22].OneofWrappers = []any{}
-	file_history_proto_msgTypes[35].OneofWrappers = []any{}
+	file_history_proto_msgTypes[17].OneofWrappers = []any{}
+	file_history_proto_msgTypes[19].OneofWrappers = []any{}
+	file_history_proto_msgTypes[21].OneofWrappers = []any{}
+	file_history_proto_msgTypes[23].OneofWrappers = []any{}
+	file_history_proto_msgTypes[36].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_history_proto_rawDesc), len(file_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

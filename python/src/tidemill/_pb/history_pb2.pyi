@@ -130,20 +130,22 @@ class WeightedBin(_message.Message):
     def __init__(self, to: _Optional[float] = ..., rows: _Optional[float] = ..., mean_prediction: _Optional[float] = ..., true_share: _Optional[float] = ..., **kwargs) -> None: ...
 
 class Importance(_message.Message):
-    __slots__ = ("version", "loss", "value", "rows", "repeats", "columns")
+    __slots__ = ("version", "loss", "value", "rows", "repeats", "columns", "at_ms")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LOSS_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
     REPEATS_FIELD_NUMBER: _ClassVar[int]
     COLUMNS_FIELD_NUMBER: _ClassVar[int]
+    AT_MS_FIELD_NUMBER: _ClassVar[int]
     version: int
     loss: str
     value: float
     rows: int
     repeats: int
     columns: _containers.RepeatedCompositeFieldContainer[Column]
-    def __init__(self, version: _Optional[int] = ..., loss: _Optional[str] = ..., value: _Optional[float] = ..., rows: _Optional[int] = ..., repeats: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ...) -> None: ...
+    at_ms: int
+    def __init__(self, version: _Optional[int] = ..., loss: _Optional[str] = ..., value: _Optional[float] = ..., rows: _Optional[int] = ..., repeats: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., at_ms: _Optional[int] = ...) -> None: ...
 
 class Column(_message.Message):
     __slots__ = ("column", "importance", "spread", "dependence")
@@ -186,7 +188,7 @@ class ValueList(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[Value, _Mapping]]] = ...) -> None: ...
 
 class Evaluation(_message.Message):
-    __slots__ = ("version", "label", "rows", "log_loss", "constant_log_loss", "auc", "average_precision", "brier", "accuracy", "positives", "positive_rate", "precision", "recall", "f1", "labels", "confusion_matrix", "thresholds", "calibration", "classes", "rmse", "mae", "r2", "mean_error", "constant_rmse", "curve", "diagnostics", "notes", "quantiles", "served", "ignores_delay", "mean_prediction", "mean_label", "predicted_over_observed")
+    __slots__ = ("version", "label", "rows", "log_loss", "constant_log_loss", "auc", "average_precision", "brier", "accuracy", "positives", "positive_rate", "precision", "recall", "f1", "labels", "confusion_matrix", "thresholds", "calibration", "classes", "rmse", "mae", "r2", "mean_error", "constant_rmse", "curve", "diagnostics", "notes", "quantiles", "served", "mean_prediction", "mean_label", "predicted_over_observed", "own_loss", "baseline_log_loss", "baseline_rmse", "at_ms", "rows_per_day", "label_delay")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LABEL_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -216,10 +218,15 @@ class Evaluation(_message.Message):
     NOTES_FIELD_NUMBER: _ClassVar[int]
     QUANTILES_FIELD_NUMBER: _ClassVar[int]
     SERVED_FIELD_NUMBER: _ClassVar[int]
-    IGNORES_DELAY_FIELD_NUMBER: _ClassVar[int]
     MEAN_PREDICTION_FIELD_NUMBER: _ClassVar[int]
     MEAN_LABEL_FIELD_NUMBER: _ClassVar[int]
     PREDICTED_OVER_OBSERVED_FIELD_NUMBER: _ClassVar[int]
+    OWN_LOSS_FIELD_NUMBER: _ClassVar[int]
+    BASELINE_LOG_LOSS_FIELD_NUMBER: _ClassVar[int]
+    BASELINE_RMSE_FIELD_NUMBER: _ClassVar[int]
+    AT_MS_FIELD_NUMBER: _ClassVar[int]
+    ROWS_PER_DAY_FIELD_NUMBER: _ClassVar[int]
+    LABEL_DELAY_FIELD_NUMBER: _ClassVar[int]
     version: int
     label: Label
     rows: int
@@ -249,11 +256,26 @@ class Evaluation(_message.Message):
     notes: _containers.RepeatedScalarFieldContainer[str]
     quantiles: Quantiles
     served: ServedRows
-    ignores_delay: bool
     mean_prediction: float
     mean_label: float
     predicted_over_observed: float
-    def __init__(self, version: _Optional[int] = ..., label: _Optional[_Union[Label, _Mapping]] = ..., rows: _Optional[int] = ..., log_loss: _Optional[float] = ..., constant_log_loss: _Optional[float] = ..., auc: _Optional[float] = ..., average_precision: _Optional[float] = ..., brier: _Optional[float] = ..., accuracy: _Optional[float] = ..., positives: _Optional[int] = ..., positive_rate: _Optional[float] = ..., precision: _Optional[float] = ..., recall: _Optional[float] = ..., f1: _Optional[float] = ..., labels: _Optional[_Iterable[str]] = ..., confusion_matrix: _Optional[_Iterable[_Union[MatrixRow, _Mapping]]] = ..., thresholds: _Optional[_Iterable[_Union[Threshold, _Mapping]]] = ..., calibration: _Optional[_Iterable[_Union[Bin, _Mapping]]] = ..., classes: _Optional[_Iterable[_Union[Class, _Mapping]]] = ..., rmse: _Optional[float] = ..., mae: _Optional[float] = ..., r2: _Optional[float] = ..., mean_error: _Optional[float] = ..., constant_rmse: _Optional[float] = ..., curve: _Optional[_Iterable[_Union[Point, _Mapping]]] = ..., diagnostics: _Optional[_Union[Diagnostics, _Mapping]] = ..., notes: _Optional[_Iterable[str]] = ..., quantiles: _Optional[_Union[Quantiles, _Mapping]] = ..., served: _Optional[_Union[ServedRows, _Mapping]] = ..., ignores_delay: bool = ..., mean_prediction: _Optional[float] = ..., mean_label: _Optional[float] = ..., predicted_over_observed: _Optional[float] = ...) -> None: ...
+    own_loss: OwnLoss
+    baseline_log_loss: float
+    baseline_rmse: float
+    at_ms: int
+    rows_per_day: float
+    label_delay: str
+    def __init__(self, version: _Optional[int] = ..., label: _Optional[_Union[Label, _Mapping]] = ..., rows: _Optional[int] = ..., log_loss: _Optional[float] = ..., constant_log_loss: _Optional[float] = ..., auc: _Optional[float] = ..., average_precision: _Optional[float] = ..., brier: _Optional[float] = ..., accuracy: _Optional[float] = ..., positives: _Optional[int] = ..., positive_rate: _Optional[float] = ..., precision: _Optional[float] = ..., recall: _Optional[float] = ..., f1: _Optional[float] = ..., labels: _Optional[_Iterable[str]] = ..., confusion_matrix: _Optional[_Iterable[_Union[MatrixRow, _Mapping]]] = ..., thresholds: _Optional[_Iterable[_Union[Threshold, _Mapping]]] = ..., calibration: _Optional[_Iterable[_Union[Bin, _Mapping]]] = ..., classes: _Optional[_Iterable[_Union[Class, _Mapping]]] = ..., rmse: _Optional[float] = ..., mae: _Optional[float] = ..., r2: _Optional[float] = ..., mean_error: _Optional[float] = ..., constant_rmse: _Optional[float] = ..., curve: _Optional[_Iterable[_Union[Point, _Mapping]]] = ..., diagnostics: _Optional[_Union[Diagnostics, _Mapping]] = ..., notes: _Optional[_Iterable[str]] = ..., quantiles: _Optional[_Union[Quantiles, _Mapping]] = ..., served: _Optional[_Union[ServedRows, _Mapping]] = ..., mean_prediction: _Optional[float] = ..., mean_label: _Optional[float] = ..., predicted_over_observed: _Optional[float] = ..., own_loss: _Optional[_Union[OwnLoss, _Mapping]] = ..., baseline_log_loss: _Optional[float] = ..., baseline_rmse: _Optional[float] = ..., at_ms: _Optional[int] = ..., rows_per_day: _Optional[float] = ..., label_delay: _Optional[str] = ...) -> None: ...
+
+class OwnLoss(_message.Message):
+    __slots__ = ("unit", "value", "baseline")
+    UNIT_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    BASELINE_FIELD_NUMBER: _ClassVar[int]
+    unit: str
+    value: float
+    baseline: float
+    def __init__(self, unit: _Optional[str] = ..., value: _Optional[float] = ..., baseline: _Optional[float] = ...) -> None: ...
 
 class ServedRows(_message.Message):
     __slots__ = ("delay", "first_ms", "last_ms", "threshold", "periods")
@@ -460,17 +482,17 @@ class Contender(_message.Message):
     def __init__(self, model: _Optional[str] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., version: _Optional[int] = ..., serves: bool = ..., state: _Optional[str] = ..., recent: _Optional[_Union[Quality, _Mapping]] = ...) -> None: ...
 
 class Quality(_message.Message):
-    __slots__ = ("rows", "loss", "baseline_loss", "accuracy", "auc", "likelihood")
+    __slots__ = ("rows", "loss", "baseline_loss", "accuracy", "auc", "unit")
     ROWS_FIELD_NUMBER: _ClassVar[int]
     LOSS_FIELD_NUMBER: _ClassVar[int]
     BASELINE_LOSS_FIELD_NUMBER: _ClassVar[int]
     ACCURACY_FIELD_NUMBER: _ClassVar[int]
     AUC_FIELD_NUMBER: _ClassVar[int]
-    LIKELIHOOD_FIELD_NUMBER: _ClassVar[int]
+    UNIT_FIELD_NUMBER: _ClassVar[int]
     rows: int
     loss: float
     baseline_loss: float
     accuracy: float
     auc: float
-    likelihood: bool
-    def __init__(self, rows: _Optional[int] = ..., loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., accuracy: _Optional[float] = ..., auc: _Optional[float] = ..., likelihood: bool = ...) -> None: ...
+    unit: str
+    def __init__(self, rows: _Optional[int] = ..., loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., accuracy: _Optional[float] = ..., auc: _Optional[float] = ..., unit: _Optional[str] = ...) -> None: ...

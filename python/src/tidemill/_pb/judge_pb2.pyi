@@ -24,7 +24,7 @@ class VersionsReply(_message.Message):
     def __init__(self, versions: _Optional[_Iterable[_Union[Version, _Mapping]]] = ...) -> None: ...
 
 class Version(_message.Message):
-    __slots__ = ("model", "number", "job", "lineage", "snapshot", "parent", "cut", "origins", "spec_hash", "watermark_ms", "examples", "created", "digest", "profile", "decision", "provisional", "withdrawn", "waits", "constant", "reason", "by", "evidence", "serves", "labels", "copy_of", "recent", "served")
+    __slots__ = ("model", "number", "job", "lineage", "snapshot", "parent", "cut", "origins", "spec_hash", "watermark_ms", "examples", "created", "digest", "profile", "decision", "provisional", "withdrawn", "waits", "constant", "reason", "by", "evidence", "serves", "labels", "copy_of", "recent", "served", "rolled_back", "baseline")
     MODEL_FIELD_NUMBER: _ClassVar[int]
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     JOB_FIELD_NUMBER: _ClassVar[int]
@@ -52,6 +52,8 @@ class Version(_message.Message):
     COPY_OF_FIELD_NUMBER: _ClassVar[int]
     RECENT_FIELD_NUMBER: _ClassVar[int]
     SERVED_FIELD_NUMBER: _ClassVar[int]
+    ROLLED_BACK_FIELD_NUMBER: _ClassVar[int]
+    BASELINE_FIELD_NUMBER: _ClassVar[int]
     model: str
     number: int
     job: str
@@ -79,10 +81,12 @@ class Version(_message.Message):
     copy_of: int
     recent: Quality
     served: ServedLoss
-    def __init__(self, model: _Optional[str] = ..., number: _Optional[int] = ..., job: _Optional[str] = ..., lineage: _Optional[str] = ..., snapshot: _Optional[int] = ..., parent: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., spec_hash: _Optional[str] = ..., watermark_ms: _Optional[int] = ..., examples: _Optional[int] = ..., created: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., digest: _Optional[str] = ..., profile: _Optional[str] = ..., decision: _Optional[str] = ..., provisional: bool = ..., withdrawn: bool = ..., waits: _Optional[str] = ..., constant: _Optional[_Iterable[float]] = ..., reason: _Optional[str] = ..., by: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., serves: bool = ..., labels: _Optional[_Iterable[str]] = ..., copy_of: _Optional[int] = ..., recent: _Optional[_Union[Quality, _Mapping]] = ..., served: _Optional[_Union[ServedLoss, _Mapping]] = ...) -> None: ...
+    rolled_back: bool
+    baseline: _containers.RepeatedScalarFieldContainer[float]
+    def __init__(self, model: _Optional[str] = ..., number: _Optional[int] = ..., job: _Optional[str] = ..., lineage: _Optional[str] = ..., snapshot: _Optional[int] = ..., parent: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., spec_hash: _Optional[str] = ..., watermark_ms: _Optional[int] = ..., examples: _Optional[int] = ..., created: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., digest: _Optional[str] = ..., profile: _Optional[str] = ..., decision: _Optional[str] = ..., provisional: bool = ..., withdrawn: bool = ..., waits: _Optional[str] = ..., constant: _Optional[_Iterable[float]] = ..., reason: _Optional[str] = ..., by: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Check, _Mapping]]] = ..., serves: bool = ..., labels: _Optional[_Iterable[str]] = ..., copy_of: _Optional[int] = ..., recent: _Optional[_Union[Quality, _Mapping]] = ..., served: _Optional[_Union[ServedLoss, _Mapping]] = ..., rolled_back: bool = ..., baseline: _Optional[_Iterable[float]] = ...) -> None: ...
 
 class ServedLoss(_message.Message):
-    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "metrics", "name", "positives", "ratio_low", "ratio_high", "withheld")
+    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression", "metrics", "name", "positives", "ratio_low", "ratio_high", "withheld", "accuracy", "text")
     LOSS_FIELD_NUMBER: _ClassVar[int]
     BASELINE_LOSS_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -98,6 +102,8 @@ class ServedLoss(_message.Message):
     RATIO_LOW_FIELD_NUMBER: _ClassVar[int]
     RATIO_HIGH_FIELD_NUMBER: _ClassVar[int]
     WITHHELD_FIELD_NUMBER: _ClassVar[int]
+    ACCURACY_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
     loss: float
     baseline_loss: float
     rows: int
@@ -113,7 +119,9 @@ class ServedLoss(_message.Message):
     ratio_low: float
     ratio_high: float
     withheld: str
-    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., metrics: _Optional[_Union[TaskMetrics, _Mapping]] = ..., name: _Optional[str] = ..., positives: _Optional[int] = ..., ratio_low: _Optional[float] = ..., ratio_high: _Optional[float] = ..., withheld: _Optional[str] = ...) -> None: ...
+    accuracy: float
+    text: str
+    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ..., metrics: _Optional[_Union[TaskMetrics, _Mapping]] = ..., name: _Optional[str] = ..., positives: _Optional[int] = ..., ratio_low: _Optional[float] = ..., ratio_high: _Optional[float] = ..., withheld: _Optional[str] = ..., accuracy: _Optional[float] = ..., text: _Optional[str] = ...) -> None: ...
 
 class TaskMetrics(_message.Message):
     __slots__ = ("baseline", "values")
@@ -142,20 +150,20 @@ class TaskMetric(_message.Message):
     def __init__(self, name: _Optional[str] = ..., title: _Optional[str] = ..., rows: _Optional[int] = ..., value: _Optional[float] = ..., baseline: _Optional[float] = ..., low: _Optional[float] = ..., high: _Optional[float] = ...) -> None: ...
 
 class Quality(_message.Message):
-    __slots__ = ("rows", "loss", "baseline_loss", "accuracy", "auc", "likelihood")
+    __slots__ = ("rows", "loss", "baseline_loss", "accuracy", "auc", "unit")
     ROWS_FIELD_NUMBER: _ClassVar[int]
     LOSS_FIELD_NUMBER: _ClassVar[int]
     BASELINE_LOSS_FIELD_NUMBER: _ClassVar[int]
     ACCURACY_FIELD_NUMBER: _ClassVar[int]
     AUC_FIELD_NUMBER: _ClassVar[int]
-    LIKELIHOOD_FIELD_NUMBER: _ClassVar[int]
+    UNIT_FIELD_NUMBER: _ClassVar[int]
     rows: int
     loss: float
     baseline_loss: float
     accuracy: float
     auc: float
-    likelihood: bool
-    def __init__(self, rows: _Optional[int] = ..., loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., accuracy: _Optional[float] = ..., auc: _Optional[float] = ..., likelihood: bool = ...) -> None: ...
+    unit: str
+    def __init__(self, rows: _Optional[int] = ..., loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., accuracy: _Optional[float] = ..., auc: _Optional[float] = ..., unit: _Optional[str] = ...) -> None: ...
 
 class Origin(_message.Message):
     __slots__ = ("topic", "partition", "first", "round", "end", "identity")
