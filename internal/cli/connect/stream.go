@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/net/owner"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	natsource "github.com/tidemill/tidemill/internal/stream/source/nats"
 )
@@ -41,7 +42,8 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 	if url == "" {
 		url = "nats://" + node.DefaultStream
 	}
-	own := url == info.Stream
+	// A default directory that no node holds says nothing about the node that now answers at its addresses.
+	own := url == info.Stream && (p.NamesDataDir() || fileblob.IsDirLocked(DataDir("")))
 	url, access, err := broker.ParseAddresses(url, access)
 	if err != nil {
 		return nil, err

@@ -63,6 +63,9 @@ type Target struct {
 	StreamWait time.Duration
 }
 
+// NamesDataDir reports whether the user has named a data directory, by flag or in the environment.
+func (p *Target) NamesDataDir() bool { return p.DataDir != "" || os.Getenv("TIDEMILL_DATA_DIR") != "" }
+
 // Info returns the addresses of the node in the data directory. If no node has run in the default data directory, it
 // returns a zero Info.
 func (p *Target) Info() (node.Info, error) {

@@ -3,7 +3,6 @@ package learn
 import (
 	"context"
 	"errors"
-	"os"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -19,7 +18,7 @@ func (l *learnRun) isNodeRunning(ctx context.Context) bool {
 	if l.Target.Server != "" || l.StreamURL != "" {
 		return true
 	}
-	if l.Target.DataDir != "" || os.Getenv("TIDEMILL_DATA_DIR") != "" {
+	if l.Target.NamesDataDir() {
 		if info, err := node.ReadInfoFile(connect.DataDir(l.Target.DataDir)); err != nil || info.RPC == "" {
 			return false // a node at the default address would belong to another data directory
 		}

@@ -86,6 +86,36 @@ func TestReusesAnEarlierJob(t *testing.T) {
 	}
 }
 
+// A node with a data directory of its own may answer at the addresses that an earlier node left in the default directory.
+func TestIgnoresADefaultDirectoryThatNoNodeHolds(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"XDG_CONFIG_HOME", "HOME", "AppData"} {
+		t.Setenv(name, dir)
+	}
+	t.Setenv("TIDEMILL_DATA_DIR", "")
+	o := options(t, connect.Target{}, dir, clitest.Table(100))
+	o.NoJobFile = true
+	if r := mustLearn(t, withTarget(o, connect.DataDir(""))); !r.NodeStops {
+		t.Fatal("the first run used another node")
+	}
+	info, err := os.ReadFile(filepath.Join(clitest.StartNode(t).DataDir, "node.json"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	clitest.WriteFile(t, connect.DataDir(""), "node.json", string(info))
+	if r := mustLearn(t, o); r.NodeStops || r.Rows != 100 {
+		t.Errorf("%d rows; on a node of its own: %v", r.Rows, r.NodeStops)
+	}
+	if err := Run(t.Context(), withTarget(o, connect.DataDir("")), nil); !errors.Is(err, tidemill.ErrConflict) {
+		t.Errorf("with the directory named: %v", err)
+	}
+}
+
+func withTarget(o Options, dataDir string) Options {
+	o.Target.DataDir = dataDir
+	return o
+}
+
 func TestRefusesBadOptionsBeforeStartingANode(t *testing.T) {
 	for want, job := range map[string]jobfile.JobFromFlags{
 		"price":        {Label: "price"},
