@@ -48,13 +48,13 @@ func (j *Judge) Curves(ctx context.Context, model string) (*history.Evaluation, 
 	s := &own.newest.Spec
 	late := gate.Lag(s.Label.Delay) > 0
 	if task.ObjectiveOf(s).IsBinary() && engine.OtherLossName(s) == "" { // the gate derives the predictions from their log losses
-		blocks, err := j.servedPredictions(ctx, model, own.champion)
+		blocks, at, err := j.servedPredictions(ctx, model, own.champion)
 		switch {
 		case err != nil:
 			return nil, err
 		case blocks != nil:
 			e := evaluateServedPredictions(s.Label, blocks)
-			e.Version, e.At = own.newest.Version.Number, time.Now().UnixMilli()
+			e.Version, e.At = own.newest.Version.Number, at.UnixMilli()
 			return e, nil
 		case late && s.Gate.Lined():
 			return nil, fmt.Errorf("too few predictions of model %s were scored at its label delay of %s: %w", model, s.Label.Delay, tidemill.ErrNotFound)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
@@ -15,21 +16,21 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// servedPredictions returns the predictions from which a binary model's served loss comes, or nil. If this process does not judge the
-// model, they are those of the newest stored decision. champion may be nil.
-func (j *Judge) servedPredictions(ctx context.Context, model string, champion *tidemill.Champion) ([]logodds.Block, error) {
+// servedPredictions returns the predictions from which a binary model's served loss comes, or nil, and the time of that
+// measurement. If this process does not judge the model, they are those of the newest stored decision. champion may be nil.
+func (j *Judge) servedPredictions(ctx context.Context, model string, champion *tidemill.Champion) ([]logodds.Block, time.Time, error) {
 	for _, r := range j.activeModelJudges() {
 		if blocks := r.report.predictions.Load(); r.model == model && blocks != nil {
-			return *blocks, nil
+			return *blocks, time.Now(), nil
 		}
 	}
 	d, err := registry.ReadDecisionWithServedLoss(ctx, j.cfg.Bucket, model, champion)
 	if err != nil || len(d.Line) == 0 {
-		return nil, err
+		return nil, d.At, err
 	}
 	var state gate.LineState
 	err = json.Unmarshal(d.Line, &state)
-	return state.ServedPredictions(), err
+	return state.ServedPredictions(), d.At, err
 }
 
 // evaluateServedPredictions returns the metrics and curves of served predictions, and their alerts over time. The threshold for alerts

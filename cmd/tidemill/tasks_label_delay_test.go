@@ -82,7 +82,9 @@ func checkFiguresAtLabelDelay(c *taskCell) {
 	retryUntilNil(c.T, func() error { // the page caches the status of jobs
 		state := jsonLines(c.T, c.cluster.pageFragment(c.T, "state"))[0]
 		models, _ := state["models"].([]any)
-		if !slices.ContainsFunc(models, func(m any) bool { return jsonMember(m, "name") == name && jsonMember(m, "served") != nil }) {
+		if !slices.ContainsFunc(models, func(m any) bool {
+			return jsonMember(m, "name") == name && jsonMember(m, "figures.0.name") == "served_loss"
+		}) {
 			return errors.New("the page lacks the served loss")
 		}
 		return nil
@@ -95,8 +97,8 @@ func checkFiguresAtLabelDelay(c *taskCell) {
 			c.Errorf("the history does not say that it ignores the delay: %.300s", history)
 		}
 	}
-	if named := strings.Contains(curves, "Distribution of errors, "+notAtDelay); named != (c.task == task.Regress) {
-		c.Errorf("the curves say that they ignore the delay: %t: %.300s", named, curves)
+	if c.task == task.Regress && !(strings.Contains(curves, "Distribution of errors") && strings.Contains(curves, "at the label delay of 40 rows")) {
+		c.Errorf("the curves are not at the label delay: %.300s", curves)
 	}
 	if c.task != task.Classify {
 		return
@@ -190,7 +192,8 @@ func TestFiguresOfLateLabels(t *testing.T) {
 	}
 	cluster.Kill()
 	cluster = startTaskCluster(t, dir)
-	if after := cluster.pageFragment(t, "curves/late"); after != before {
+	measured := regexp.MustCompile(` Measured [^.]+\.`) // a judge that is still at work measures anew
+	if after := cluster.pageFragment(t, "curves/late"); measured.ReplaceAllString(after, "") != measured.ReplaceAllString(before, "") {
 		t.Errorf("the curves have changed in a restart, from %.300s to %.300s", before, after)
 	}
 }

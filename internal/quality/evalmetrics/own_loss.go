@@ -70,14 +70,19 @@ func (s *PredictionSet) SetBaseline(predictions []float32) {
 	if predictions == nil {
 		predictions = s.predictions
 	}
-	s.baseline = make([]float32, len(s.labels))
+	s.baseline = make([]float64, len(s.labels))
 	for i := range s.baseline {
-		s.baseline[i] = float32(s.rowLoss(i, predictions[i*s.outputs:(i+1)*s.outputs]))
+		s.baseline[i] = s.rowLoss(i, predictions[i*s.outputs:(i+1)*s.outputs])
 	}
 }
 
-// SetBaselineLosses is like SetBaseline, for losses in the gate's unit. It keeps the slice.
-func (s *PredictionSet) SetBaselineLosses(losses []float32) { s.baseline = losses }
+// SetBaselineLosses is like SetBaseline, for losses in the gate's unit.
+func (s *PredictionSet) SetBaselineLosses(losses []float32) {
+	s.baseline = nil
+	for _, loss := range losses {
+		s.baseline = append(s.baseline, float64(loss))
+	}
+}
 
 // LabelsAndWeights returns the rows as a model reads them. weights is nil if all are 1.
 func (s *PredictionSet) LabelsAndWeights() (labels, weights []float32) {
@@ -103,7 +108,7 @@ func (s *PredictionSet) computeOwnLoss(r *Result) {
 	if s.baseline == nil {
 		return
 	}
-	if baseline := s.meanLoss(func(i int) float64 { return float64(s.baseline[i]) }); isFinite(baseline) {
+	if baseline := s.meanLoss(func(i int) float64 { return s.baseline[i] }); isFinite(baseline) {
 		r.OwnLoss.Baseline = &baseline
 	}
 	switch u := s.LossUnit(); {

@@ -13,7 +13,7 @@ type PredictionSet struct {
 	weights     []float64      // weight of each row; nil while all weights are 1
 	predictions []float32      // predictions, [rows × outputs]
 	ranking     []float32      // the predictions by which rows are ranked; nil if they are the same
-	baseline    []float32      // the baseline's loss on each row, as rowLoss returns it; nil if it is unknown
+	baseline    []float64      // the baseline's loss on each row, as rowLoss returns it; nil if it is unknown
 	otherLoss   *tidemill.Spec // the job, if its loss is neither log loss nor squared error
 	scores      bool           // true if the predictions only rank the rows, and are no probabilities
 	likelihoods bool           // true if each prediction is the probability of its row's outcome
