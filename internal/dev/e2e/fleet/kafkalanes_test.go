@@ -132,7 +132,14 @@ func (j *keyedJob) checkCluster(t *testing.T, want jobs.Status) {
 	f := newFleet(t)
 	f.startSeven(3)
 	f.submitYAML(j.yaml(j.name), true)
-	f.killWorkerAndServer(j.name, int(j.end.Rows()), 3)
+	proctest.Until(t, waitTimeout, "the lanes to be on 3 workers, and the shards on 2 servers", func() bool {
+		st, err := f.job(j.name)
+		return err == nil && len(slices.Compact(slices.Sorted(slices.Values(st.Partitions)))) == 3 && len(st.Shards) == 2
+	})
+	// The default rounds of so few rows use one lane each, so a worker may not have had its turn.
+	if trained := f.killWorkerAndServer(j.name, int(j.end.Rows()), 3); j.round > 0 && slices.Contains(trained, 0) {
+		t.Errorf("the workers trained %v rows; want all of them at work", trained)
+	}
 	st := f.finished(j.name)
 	t.Logf("digest %s of %d examples, loss %.4f (constant baseline %.4f), generation %d", st.Digest, st.Examples, st.Progress.Loss, st.Progress.PriorLoss, st.Generation)
 	if st.Generation == 1 {
@@ -183,9 +190,9 @@ func (j *keyedJob) checkServed(t *testing.T, f *fleet) int64 {
 	return st.Champion
 }
 
-// killWorkerAndServer kills worker1 after a fifth of a job's rows, and ps1 after half of them. All workers and both servers must
-// have taken part by then. It follows the workers' counters, because a short job can end before its status shows the progress.
-func (f *fleet) killWorkerAndServer(job string, rows, workers int) {
+// killWorkerAndServer kills worker1 after a fifth of a job's rows, and ps1 after half of them. It follows the workers' counters,
+// because a short job can end before its status shows the progress. It returns the counters at the first kill.
+func (f *fleet) killWorkerAndServer(job string, rows, workers int) []float64 {
 	f.t.Helper()
 	label, trained := fmt.Sprintf("job=%q", job), make([]float64, workers)
 	await := func(want int) {
@@ -202,12 +209,14 @@ func (f *fleet) killWorkerAndServer(job string, rows, workers int) {
 	}
 	await(rows / 5)
 	updated := []float64{f.metrics("ps1").Sum("tidemill_ps_pushed_rows_total"), f.metrics("ps2").Sum("tidemill_ps_pushed_rows_total")}
-	if slices.Contains(trained, 0) || slices.Contains(updated, 0) {
-		f.t.Fatalf("the workers trained %v rows, and the servers updated %v; want all of them at work", trained, updated)
+	if slices.Contains(updated, 0) {
+		f.t.Fatalf("the servers updated %v rows; want both of them at work", updated)
 	}
+	before := slices.Clone(trained)
 	f.kill("worker1")
 	await(rows / 2)
 	f.kill("ps1")
+	return before
 }
 
 // kill kills a node permanently.

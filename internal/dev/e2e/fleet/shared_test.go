@@ -77,7 +77,9 @@ func TestSharedPages(t *testing.T) {
 	if !hasBound(before, wire.BoundWorkers, wire.BoundServers, wire.BoundStream) {
 		t.Errorf("the job is bound by %+v", before.Bounds)
 	}
-	f.killWorkerAndServer("shared", rows, 4)
+	if trained := f.killWorkerAndServer("shared", rows, 4); slices.Contains(trained, 0) {
+		t.Errorf("the workers trained %v rows; want all of them at work", trained)
+	}
 	st := f.finished("shared")
 	if st.Generation == before.Generation {
 		t.Error("the job never went back to a snapshot, so the server was killed too late")
