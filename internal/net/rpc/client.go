@@ -61,6 +61,9 @@ func Dial(addr string, cfg ClientConfig) (*grpc.ClientConn, error) {
 			cfg.Dialer, opts = s.dial, append(opts, grpc.WithPerRPCCredentials(s))
 		}
 	}
+	if cfg.Protocols.Known() {
+		cfg.Credentials = rawSocketCredentials{cfg.Credentials}
+	}
 	r := &clientInterceptor{metrics: cfg.Metrics, protocols: cfg.Protocols}
 	opts = append(opts,
 		grpc.WithTransportCredentials(cfg.Credentials),

@@ -135,6 +135,9 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 	if cfg.Credentials == nil && cfg.Port != nil {
 		cfg.Credentials = greetingCredentials{insecure.NewCredentials(), cfg.Port}
 	}
+	if cfg.Credentials != nil && cfg.Protocols.Known() {
+		cfg.Credentials = rawSocketCredentials{cfg.Credentials}
+	}
 	if cfg.Credentials != nil {
 		opts = append(opts, grpc.Creds(cfg.Credentials))
 	}
