@@ -65,7 +65,8 @@ func TestRetriesAfterAPurge(t *testing.T) {
 			}
 			js, _ := log(t, nc)
 			kv, err := js.KeyValue(t.Context(), nats.TopicsBucket)
-			if err = errors.Join(err, s.Delete(t.Context(), "t")); err != nil {
+			// Close waits for the background writes of the partitions' ends, which could otherwise follow the deletion.
+			if err = errors.Join(err, s.Close(), stream(t, nc, c.stream).Delete(t.Context(), "t")); err != nil {
 				t.Fatal(err)
 			}
 			if keys, err := kv.Keys(t.Context()); !errors.Is(err, jetstream.ErrNoKeysFound) {
