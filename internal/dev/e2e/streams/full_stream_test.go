@@ -100,7 +100,8 @@ func TestFullStreamDrains(t *testing.T) {
 		badEvery   int
 		holdsLast  bool // whether the newest rows wait, so that the job cannot train on all
 	}{
-		{name: "labels", statements: []string{model("carts", labelJoin("'4' SECOND"), "")}, orderNote: 1000, holdsLast: true},
+		// The burst's orders all have one time. If filling takes ten seconds, the gap after them would count as an outage.
+		{name: "labels", statements: []string{model("carts", labelJoin("'4' SECOND"), ", labels.silence = '1h'")}, orderNote: 1000, holdsLast: true},
 		{name: "window", statements: []string{"INSERT INTO counted SELECT total, y, " + window + " AS n FROM carts", model("counted", "y", "")}},
 		{name: "dedup", statements: []string{"INSERT INTO once WITH (dedup.column = 'id', dedup.within = '4s', time.column = 'ts') SELECT * FROM carts", model("once", "y", "")}},
 		{name: "growing chain", statements: []string{"INSERT INTO a SELECT *, note AS second FROM carts", "INSERT INTO b SELECT *, note AS third FROM a", model("b", "y", "")}},
@@ -133,6 +134,11 @@ func TestFullStreamDrains(t *testing.T) {
 				}
 				return st.Examples == int64(s.carts)
 			})
+			if c.holdsLast {
+				if left := s.Status("m.rows").Pipe.LeftOut; len(left) > 0 {
+					t.Errorf("rows were left out: %v", left)
+				}
+			}
 		})
 	}
 }
