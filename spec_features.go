@@ -100,6 +100,12 @@ type FeatureSpec struct {
 	// Serve marks a column that only training has, such as the position on a page. It is the column's value in requests that
 	// omit it.
 	Serve *string `json:"serve,omitempty" yaml:"serve"`
+	// Target marks a feature that only a graph's loss reads. Requests may omit it, and a row without it is skipped. Set at submit.
+	Target bool `json:"target,omitempty" yaml:"-"`
+	// TakesNaN makes a missing number NaN, because the graph handles that. Set at submit.
+	TakesNaN bool `json:"takes_nan,omitempty" yaml:"-"`
+	// Whole marks an integer with which a graph computes. It gets a second input, for what a float32 loses of it. Set at submit.
+	Whole bool `json:"whole,omitempty" yaml:"-"`
 
 	// Length is the number of elements of a vector: a list of numbers, each of which is transformed by itself. For a list of floats, submit
 	// sets it from the topic's rows.
@@ -192,6 +198,10 @@ type MultiHot struct {
 	// a shorter list before its entries. Both apply to a list that a graph reads, and their defaults come from the graph file.
 	KeepLast *bool `json:"keep_last,omitempty" yaml:"keep_last"`
 	PadFront *bool `json:"pad_front,omitempty" yaml:"pad_front"`
+	// Reverse turns a list around after it has been cut to its first entries. A recent column then gives the oldest value first.
+	Reverse *bool `json:"reverse,omitempty" yaml:"reverse"`
+	// WordPiece splits a text with the tokenizer in the job's graph file, from which the default comes.
+	WordPiece bool `json:"wordpiece,omitempty" yaml:"wordpiece"`
 	// StripPunctuation splits a text as Keras's TextVectorization does: at white space, after ASCII letters have been put in lower case
 	// and ASCII punctuation has been removed.
 	StripPunctuation bool `json:"strip_punctuation,omitempty" yaml:"strip_punctuation"`

@@ -8,6 +8,37 @@ type GraphOutput struct {
 	Width int    `json:"width"` // number of values per row
 	// OtherLoss is true if the output is trained for another loss than log loss or squared error.
 	OtherLoss bool `json:"other_loss,omitempty"`
+	// Ignores lists the features on which the output does not depend.
+	Ignores []string `json:"ignores,omitempty"`
+}
+
+// GraphLoss describes a loss that only the job's graph can compute.
+type GraphLoss struct {
+	// Formula is equal for two graphs exactly if they give the same losses for some outputs.
+	Formula string `json:"formula"`
+	Width   int    `json:"width"` // number of the prediction's values
+	// Likelihood is true if the loss is a negative log-likelihood, which is in nats and may be negative.
+	Likelihood bool `json:"likelihood,omitempty"`
+	// ComparesRows is true if a row's loss depends on other rows. It is then measured in blocks of TrainSpec.MinBatch rows.
+	ComparesRows bool `json:"compares_rows,omitempty"`
+}
+
+// LossBlock returns the number of consecutive rows on which the job's loss is measured together.
+func (s *Spec) LossBlock() int {
+	if l := s.Architecture.GraphLoss; l != nil && l.ComparesRows {
+		return max(1, s.Train.MinBatch)
+	}
+	return 1
+}
+
+// TargetColumns returns the columns of the features that only the job's loss reads.
+func (s *Spec) TargetColumns() (columns []string) {
+	for i := range s.Features {
+		if f := &s.Features[i]; f.Target && !slices.Contains(columns, f.Column) {
+			columns = append(columns, f.Column)
+		}
+	}
+	return columns
 }
 
 // CrossEntropy holds the settings of a log loss that has the variations of Keras.
@@ -43,11 +74,11 @@ func (a *Architecture) OutputIndex(name string) int {
 	return slices.IndexFunc(a.Outputs, func(o GraphOutput) bool { return o.Name == name })
 }
 
-// LabelColumns returns the columns of all labels of s. The first is that of s.Label.
+// LabelColumns returns the columns of all labels of s. The first is that of s.Label, and the last are its TargetColumns.
 func (s *Spec) LabelColumns() []string {
 	columns := []string{s.Label.Column}
 	for i := range s.MoreLabels {
 		columns = append(columns, s.MoreLabels[i].Column)
 	}
-	return columns
+	return append(columns, s.TargetColumns()...)
 }

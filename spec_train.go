@@ -74,13 +74,16 @@ type Architecture struct {
 	Precision string `json:"precision,omitempty" yaml:"precision"`
 	// Loss is logistic, squared, huber or softmax; the default depends on the label's type. A graph is trained with its
 	// own loss. Loss is then the formula by which the job scores its predictions, and its default comes from the graph file.
-	// It can also be absolute, quantile, log_cosh, poisson, squared_log, percentage, hinge or squared_hinge.
+	// It can also be absolute, quantile, log_cosh, poisson, squared_log, percentage, hinge or squared_hinge, or own if the graph
+	// computes it.
 	Loss       string  `json:"loss,omitempty" yaml:"loss"`
 	HuberDelta float64 `json:"huber_delta,omitempty" yaml:"huber_delta"` // threshold of the Huber loss; default 1
 	Quantile   float64 `json:"quantile,omitempty" yaml:"quantile"`       // The level of the quantile loss, between 0 and 1.
 	// CrossEntropy modifies the loss logistic or softmax of a graph. It is nil for the plain log loss. Set at submit.
 	CrossEntropy *CrossEntropy `json:"cross_entropy,omitempty" yaml:"-"`
-	// UnknownLoss names the loss with which a graph is trained, if the job has no formula for it. Set at submit.
+	// GraphLoss is set if Loss is own. Set at submit.
+	GraphLoss *GraphLoss `json:"graph_loss,omitempty" yaml:"-"`
+	// UnknownLoss names the loss of a graph file of format 3, if the job has no formula for it. Set at submit.
 	UnknownLoss string `json:"unknown_loss,omitempty" yaml:"-"`
 	// Init is the distribution of initial factors and embeddings: normal (default), or uniform, which is drawn faster.
 	// Both have mean 0.
@@ -132,16 +135,18 @@ const (
 // OptimizerChoice is an optimizer with its hyperparameters. Package ps/optim defines their meaning and defaults. A zero
 // field means the optimizer's default.
 type OptimizerChoice struct {
-	Kind     string  `json:"kind,omitempty" yaml:"-"`
-	LR       float64 `json:"lr,omitempty" yaml:"lr"`             // learning rate (FTRL calls it alpha)
-	Alpha    float64 `json:"alpha,omitempty" yaml:"alpha"`       // FTRL's learning rate
-	Beta     float64 `json:"beta,omitempty" yaml:"beta"`         // FTRL's smoothing term; default 1
-	L1       float64 `json:"l1,omitempty" yaml:"l1"`             // FTRL's L1 penalty
-	L2       float64 `json:"l2,omitempty" yaml:"l2"`             // FTRL's L2 penalty; weight decay for the other optimizers
-	Momentum float64 `json:"momentum,omitempty" yaml:"momentum"` // decay of the momentum optimizer's velocity; default 0.9
-	Rho      float64 `json:"rho,omitempty" yaml:"rho"`           // RMSProp's decay of squared gradients; default 0.9
-	Beta1    float64 `json:"beta1,omitempty" yaml:"beta1"`       // Adam's decay of the first moment; default 0.9
-	Beta2    float64 `json:"beta2,omitempty" yaml:"beta2"`       // Adam's decay of the second moment; default 0.999
+	Kind  string  `json:"kind,omitempty" yaml:"-"`
+	LR    float64 `json:"lr,omitempty" yaml:"lr"`       // learning rate (FTRL calls it alpha)
+	Alpha float64 `json:"alpha,omitempty" yaml:"alpha"` // FTRL's learning rate
+	Beta  float64 `json:"beta,omitempty" yaml:"beta"`   // FTRL's smoothing term; default 1
+	L1    float64 `json:"l1,omitempty" yaml:"l1"`       // FTRL's L1 penalty
+	L2    float64 `json:"l2,omitempty" yaml:"l2"`       // L2 penalty; the other optimizers than FTRL add it to the gradient
+	// WeightDecay shrinks a weight w to w·(1 − rate·WeightDecay) before each update, as AdamW does.
+	WeightDecay float64 `json:"weight_decay,omitempty" yaml:"weight_decay"`
+	Momentum    float64 `json:"momentum,omitempty" yaml:"momentum"` // decay of the momentum optimizer's velocity; default 0.9
+	Rho         float64 `json:"rho,omitempty" yaml:"rho"`           // RMSProp's decay of squared gradients; default 0.9
+	Beta1       float64 `json:"beta1,omitempty" yaml:"beta1"`       // Adam's decay of the first moment; default 0.9
+	Beta2       float64 `json:"beta2,omitempty" yaml:"beta2"`       // Adam's decay of the second moment; default 0.999
 	// guard against division by zero; default 1e-10 for Adagrad, 1e-8 for RMSProp and Adam
 	Epsilon float64 `json:"epsilon,omitempty" yaml:"epsilon"`
 	Initial float64 `json:"initial,omitempty" yaml:"initial"` // adagrad's initial accumulator; default 0.1
@@ -157,7 +162,7 @@ type OptimizerChoice struct {
 // Schedule scales the learning rate by the number of examples the job has trained, never by
 // the clock.
 type Schedule struct {
-	Kind   string `json:"kind" yaml:"kind"`     // shape of the schedule: constant, warmup, inverse_sqrt, exponential or cosine
+	Kind   string `json:"kind" yaml:"kind"`     // shape of the schedule: constant, warmup, inverse_sqrt, exponential, cosine or points
 	Warmup int64  `json:"warmup" yaml:"warmup"` // length of the linear warm-up, in examples
 	// Over is a number of examples: the decay period for the kinds exponential and cosine, and the scale for
 	// inverse_sqrt.
@@ -165,6 +170,8 @@ type Schedule struct {
 	// Factor is the decay per period for the kind exponential. For cosine it is the final fraction of the learning
 	// rate.
 	Factor float64 `json:"factor" yaml:"factor"`
+	// Points holds pairs of a number of examples and a factor, for the kind points. The factor is linear between them.
+	Points [][]float64 `json:"points,omitempty" yaml:"points"`
 }
 
 // Interval is the distance between snapshots, in rows or in time (the other field is zero), and the number of snapshots

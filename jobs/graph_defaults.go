@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model/graphfile"
 	"github.com/tidemill/tidemill/internal/model/progress"
@@ -23,11 +26,20 @@ func (j *pendingJob) applyGraphSettings(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	isSoft := false
+	if f.TakesProbabilities() && autospec.NeedsLabelInference(j.doc) {
+		if isSoft, err = j.labelsAreProbabilities(ctx); err != nil {
+			return err
+		}
+	}
 	schema := feature.SchemaWithComputedColumns(s, windowed.ExtendSchema(s, j.info.Schema))
 	err = j.doc.Amend(func(s *tidemill.Spec) error {
+		if isSoft {
+			s.Label.Type = tidemill.Regression
+		}
 		notes, err := f.CompleteJob(s, schema)
 		j.out.Notes = append(j.out.Notes, notes...)
-		j.useCompiledOptimizer(s, f.Manifest.Optimizer)
+		j.useModelTraining(s, f.Manifest.Optimizer)
 		return err
 	})
 	if s = j.doc.Spec; s.Architecture.UnknownLoss != "" && s.Gate.Mode != tidemill.GateOff {
@@ -36,13 +48,31 @@ func (j *pendingJob) applyGraphSettings(ctx context.Context) error {
 	return j.doc.ErrorAt("architecture.file", err)
 }
 
-// useCompiledOptimizer adds the optimizer of a graph file to s, where the job file has no settings of its own. compiled may be nil.
-func (j *pendingJob) useCompiledOptimizer(s *tidemill.Spec, compiled *graphfile.Optimizer) {
-	if compiled == nil || s.Optimizer.Dense.Kind != "" {
+// labelsAreProbabilities reports whether a sample of the labels lies from 0 to 1, and has fractions.
+func (j *pendingJob) labelsAreProbabilities(ctx context.Context) (bool, error) {
+	numeric := *j.doc.Spec
+	numeric.Label.Type = tidemill.Regression
+	reader, err := feature.NewLabelReader(&numeric, j.info.Schema)
+	if err != nil {
+		return false, nil //nolint:nilerr // the labels are no numbers, or a later check reports the error
+	}
+	hasFraction, hasOther := false, false
+	err = j.sampleEachPartition(ctx, coverageRows, func(rows arrow.RecordBatch) {
+		labels, _, _ := reader.Read(rows)
+		for _, y := range labels {
+			hasFraction, hasOther = hasFraction || y > 0 && y < 1, hasOther || y < 0 || y > 1
+		}
+	})
+	return hasFraction && !hasOther, err
+}
+
+// useModelTraining adds the optimizer of a graph file to s, where the job file has no settings of its own. model may be nil.
+func (j *pendingJob) useModelTraining(s *tidemill.Spec, model *graphfile.Optimizer) {
+	if model == nil {
 		return
 	}
-	spec.UseCompiledOptimizer(s, compiled.Dense)
-	if !j.doc.Says("optimizer.clip_norm") {
-		s.Optimizer.ClipNorm = cmp.Or(s.Optimizer.ClipNorm, compiled.ClipNorm)
+	if s.Optimizer.Dense.Kind == "" && !j.doc.Says("optimizer.clip_norm") {
+		s.Optimizer.ClipNorm = cmp.Or(s.Optimizer.ClipNorm, model.ClipNorm)
 	}
+	spec.UseModelTraining(s, spec.ModelTraining{Dense: model.Dense, Tables: model.Tables, Batch: model.Batch})
 }

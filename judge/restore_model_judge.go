@@ -38,6 +38,7 @@ func (r *modelJudge) recover(ctx context.Context) error {
 	cfg := gate.Config{Model: r.model, Partitions: r.rows.Parts, Gate: r.rows.Spec.Gate, Delay: r.rows.Spec.Label.Delay, Regression: engine.ShowsRMSE(&r.rows.Spec)}
 	cfg.LossName = engine.OtherLossName(&r.rows.Spec)
 	cfg.OwnBaseline = task.OwnBaselineName(&r.rows.Spec)
+	cfg.GraphLoss = r.rows.Spec.Architecture.GraphLoss
 	cfg.NoLabel = !task.Gate.In(&r.rows.Spec)
 	damage := r.loadChampion(ctx, rec, &cfg)
 	if damage != nil && !retry.IsDataLoss(damage) {

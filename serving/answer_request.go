@@ -68,8 +68,8 @@ func (v *version) answerRequest(ctx context.Context, model string, client any, c
 	a.Stale = c.stale > 0 && v.model.WindowPlan().HasForecasts()
 	a.queued, a.computed = began.Sub(start), q.now().Sub(began)
 	for i, p := range a.Values {
-		if p-p != 0 {
-			return nil, tidemill.Invalid("the prediction of row %d is not finite", "its input values are too large for the model", i/a.Outputs)
+		if p-p != 0 && !c.OnlyMade {
+			return nil, tidemill.Invalid("the prediction of row %d is not finite", "its input values are too large for the model, or outside its range", i/a.Outputs)
 		}
 	}
 	return a, nil
@@ -258,6 +258,11 @@ func (v *version) checkRequiredInputs(call *Call, place []int, made bool) error 
 		if p == 0 && needs(c) && !v.columns[c].optional() {
 			missing = append(missing, v.columns[c].name)
 		}
+	}
+	if len(missing) > 0 && call.OnlyMade {
+		read := v.model.ColumnsReadBy(call.Made)
+		missing = slices.DeleteFunc(missing, func(name string) bool { return read != nil && !slices.Contains(read, name) })
+		call.tally, call.sampled = requestColumnPresence{}, false // the request is not one for a prediction
 	}
 	if len(missing) == 0 {
 		return nil

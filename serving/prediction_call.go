@@ -27,6 +27,8 @@ type Call struct {
 	Made     []string // extra outputs to return: a name from Description.Made or Description.Further, ContributionsName, "stale", or a quantile such as "quantile_0.9"
 	// AllOutputs is true if the request does not list its outputs. It then also gets those of Description.Further.
 	AllOutputs bool
+	// OnlyMade is true if the request does not want the prediction. It may then omit the inputs that a graph's outputs in Made ignore.
+	OnlyMade bool
 	// Others names columns that the client has, and would send if the version read them.
 	Others []string
 

@@ -131,7 +131,7 @@ func newVersion(m *predict.Model, replaced *tidemill.Spec, f *sharedWindows, joi
 	}
 	v.schema = arrow.NewSchema(fields, nil)
 	v.lookups = newVersionLookups(v, joined)
-	if task.Label.In(m.Spec()) {
+	if label := &m.Spec().Label; task.Label.In(m.Spec()) && (m.Spec().Architecture.GraphLoss == nil || len(label.Classes) > 0) {
 		v.classes = classNames(&m.Spec().Label, m.Outputs())
 	}
 	if v.made, err = derivedColumnsOf(m); err != nil {
@@ -164,7 +164,7 @@ const (
 	roleServed                  // optional column that only training has; filled in with its served value
 	roleMade                    // optional windowed aggregate; computed by the server if omitted
 	roleBeyond                  // optional windowed.StaleStepsColumnName, with which a request that brings its aggregates marks stale rows
-	roleOption                  // one of task.OptionalInputs
+	roleOption                  // one of task.OptionalInputs, or a column that only predict.LossOutput reads
 )
 
 // optional reports whether a request may omit the column without supplying anything in its place.
@@ -226,6 +226,11 @@ func acceptedInputs(m *predict.Model) []inputWithRequirement {
 	}
 	for _, f := range task.OptionalInputs(m.Spec()) {
 		add(f, roleOption)
+	}
+	if m.Spec().Architecture.GraphLoss != nil {
+		for _, c := range m.Features().LossColumns() {
+			add(arrow.Field{Name: c.Name, Type: c.Type}, roleOption)
+		}
 	}
 	return all
 }

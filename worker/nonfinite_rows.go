@@ -26,8 +26,10 @@ func (b *batchProcessor) findNonFiniteRows() ([]feature.BadRow, error) {
 			at = append(at, i)
 		}
 	}
-	if len(at) == 0 {
-		if b.hasFiniteGradients() {
+	refusal := b.result.Refusal
+	// One row can spoil all losses of a batch whose rows the model compares.
+	if len(at) == 0 || len(at) == b.in.N && b.m.Spec.Train.MinBatch > 0 && refusal == "" {
+		if len(at) == 0 && b.hasFiniteGradients() {
 			return nil, nil
 		}
 		if err := b.detachFromBlocks(); err != nil {
@@ -56,6 +58,9 @@ func (b *batchProcessor) findNonFiniteRows() ([]feature.BadRow, error) {
 	bad := make([]feature.BadRow, len(at))
 	for k, i := range at {
 		bad[k] = feature.BadRow{Row: i, Column: "row", Cause: tidemill.BadGradient, Reason: notFiniteReason}
+		if refusal != "" {
+			bad[k].Cause, bad[k].Reason = tidemill.BadValue, "the model fails on it: "+refusal
+		}
 	}
 	return bad, nil
 }

@@ -302,6 +302,10 @@ func (b *batchProcessor) buildPushTag() error {
 			b.outs = append(b.outs, progress.NewAnomalyOutcome(b.result.Predictions[i], b.result.Losses[i], found[i]))
 			continue
 		}
+		if b.m.Spec.Architecture.GraphLoss != nil {
+			b.outs = append(b.outs, progress.Outcome{Loss: b.result.Losses[i]})
+			continue
+		}
 		b.outs = append(b.outs, progress.NewOutcome(b.m.Spec.Label.Type, b.result.Predictions[i*outputs:(i+1)*outputs], b.in.Labels[i], b.result.Losses[i]))
 		if squares { // the progressive loss of a regression is reported as the RMSE, whatever the model is trained for
 			miss := b.result.Predictions[i] - b.in.Labels[i]

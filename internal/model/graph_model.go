@@ -54,8 +54,18 @@ func (m *Model) TensorRule(tensor int) optim.Rule {
 		if momentum, moving := x.Momentum(tensor); moving {
 			return optim.Moving{Rule: m.Dense.Rule, Momentum: momentum}
 		}
+		if rate, decay := x.Group(tensor); rate != 1 || decay != 1 {
+			return ruleOfGroup(m.Spec.Optimizer.Dense, rate, decay)
+		}
 	}
 	return m.Dense.Rule
+}
+
+// ruleOfGroup returns the rule of a valid optimizer, with factors from 0 to 1 for its rate and its decay.
+func ruleOfGroup(c tidemill.OptimizerChoice, rate, decay float64) optim.Rule {
+	c.WeightDecay, c.L2 = decay*c.WeightDecay, decay*c.L2
+	rule, _ := optim.New(c)
+	return optim.Rescaled{Rule: rule, Factor: float32(rate)}
 }
 
 // Begin writes the initial values of a dense tensor to dst, starting at position from.

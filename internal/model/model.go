@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/model/graphfile"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/ps/optim"
@@ -97,6 +98,13 @@ func CompileWithOptions(spec *tidemill.Spec, schema *arrow.Schema, o engine.Opti
 	plan, memory, err := CompileFeaturesAndWindows(spec, schema)
 	if err != nil {
 		return nil, err
+	}
+	if plan.NeedsTokenizer() {
+		tokenizer, err := graphfile.ReadTokenizer(o.Graph, spec.Architecture.File)
+		if err != nil {
+			return nil, err
+		}
+		plan.UseTokenizer(tokenizer)
 	}
 	compile := driver.Compile
 	if isolated {

@@ -51,12 +51,21 @@ func (labelled) NewMeter(e *evaluator.Evaluator) (evaluator.Meter, error) {
 	return evaluator.NewLabelMeter(e)
 }
 
+// ownLoss is the Code of a graph that computes its loss.
+type ownLoss struct{}
+
+func (ownLoss) NewMeter(e *evaluator.Evaluator) (evaluator.Meter, error) {
+	return evaluator.NewGraphLossMeter(e)
+}
+
 var codes = map[*task.Task]Code{
-	task.Classify:  labelled{},
-	task.Regress:   labelled{},
-	task.Forecast:  forecast.Task{},
-	task.Anomalies: anomaly.Task{},
-	task.Recommend: recommend.Task{},
+	task.Classify:   labelled{},
+	task.Regress:    labelled{},
+	task.OwnLoss:    ownLoss{},
+	task.OwnTargets: ownLoss{},
+	task.Forecast:   forecast.Task{},
+	task.Anomalies:  anomaly.Task{},
+	task.Recommend:  recommend.Task{},
 }
 
 // Of returns the code of a job's task.

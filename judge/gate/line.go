@@ -195,7 +195,9 @@ func (l *Line) Answering() []int64 {
 }
 
 // Unit returns the factor that converts the loss on a row with this weight to nats, the unit of Offer.Worse.
-func (l *Line) Unit(weight float64) float64 { return l.s.Units.natsPerLoss(weight, l.logs) }
+func (l *Line) Unit(weight float64) float64 {
+	return l.s.Units.natsPerLoss(weight, l.logs || l.cfg.GraphLoss != nil && l.cfg.GraphLoss.Likelihood)
+}
 
 // Counted returns the offsets up to which the gate has processed the losses of live rows. It is nil before the first
 // version.

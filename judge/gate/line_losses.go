@@ -39,11 +39,11 @@ func (l *Line) addScoredRows(e *Answered) error {
 	for i := range n {
 		l.trackUnscoredLabelsForStuck(e, i)
 		weight, prior := rowWeight(e.Weights, i), float64(e.Prior[i])
-		if !(weight > 0) || !isFinite(weight) || !isFinite(prior) {
+		if !(weight > 0) || !isFinite(weight) || !isFinite(prior) || isRefused(e.Newest[i]) {
 			continue
 		}
 		relative := RelativeLoss(e.Typical, i)
-		unit := l.s.Units.natsPerLoss(weight, l.logs) * relative
+		unit := l.Unit(weight) * relative
 		if relative > 0 {
 			l.s.Units.addRow(weight, prior*relative)
 		}
@@ -52,7 +52,7 @@ func (l *Line) addScoredRows(e *Answered) error {
 		if e.Kept != nil {
 			loss[byKept] = nats(e.Kept[i])
 		}
-		if l.detectStuckLabels(e, i) {
+		if l.cfg.GraphLoss == nil && l.detectStuckLabels(e, i) {
 			continue
 		}
 		l.beginRow(e.Slices, e.Labels, i, prior)
@@ -132,6 +132,9 @@ func cappedLossInNats(loss float32, prior, unit float64) float64 {
 	}
 	return unit*prior + maxExcess
 }
+
+// isRefused reports whether a graph fails on a row's values whatever its weights are, so that the row says nothing about a version.
+func isRefused(loss float32) bool { return math.IsInf(float64(loss), -1) }
 
 // excessLossForTakeover returns the summed excess loss of the champion at which the given predictor replaces it. If a version serves,
 // the sum must exceed its own earlier peak, because a sum that chance has produced on this stream before is no

@@ -35,6 +35,8 @@ type Config struct {
 	// OwnBaseline is the name of the baseline that the job's task supplies, or empty for the constant baseline. Under a Line, such a
 	// baseline also serves before the first version does.
 	OwnBaseline string
+	// GraphLoss is set if the job's graph computes the losses. The labels then say nothing: none is rare, and they cannot be stuck.
+	GraphLoss *tidemill.GraphLoss
 	// NoLabel is true if the job has no label, and therefore no loss. Its gate is off, and an operator's choice of
 	// champion holds until the gate itself chooses one.
 	NoLabel bool
@@ -450,6 +452,9 @@ func (b *Book) addRowToTest(c *candidate) bool {
 	}
 	r, ok := p.weightEventAndBaselineLoss(at)
 	if !ok {
+		return false
+	}
+	if isRefused(p.losses[c.version].loss[at]) {
 		return false
 	}
 	r.own = float64(p.losses[c.version].loss[at])

@@ -53,7 +53,7 @@ func (b *recentLossBlock) positives() int64 {
 
 // countLabel counts a row's label in the open block of w. Call it before add, which may close the block.
 func (l *Line) countLabel(w *recentMeanLosses, label float32) {
-	if l.cfg.OwnBaseline == "" && w.Label.Vote(label) { // see evidence.NeedsRareLabels
+	if l.cfg.needsRareLabels() && w.Label.Vote(label) {
 		w.Open.Usual++
 	}
 	if l.cfg.Binary && label >= 0.5 {
@@ -115,7 +115,7 @@ func (l *Line) qualifyByEvidence(s *tidemill.ServedLoss, w *recentMeanLosses) {
 			rare, which = rows-positives, "are negative"
 		}
 	}
-	if rare >= minReportRare || l.cfg.OwnBaseline != "" {
+	if rare >= minReportRare || !l.cfg.needsRareLabels() {
 		s.RatioLow, s.RatioHigh = w.ratioInterval()
 		return
 	}
@@ -159,3 +159,6 @@ func aucMargin(auc float64, positives, negatives int64) float64 {
 	variance := a*(1-a) + (many-1)*(2*a*a/(1+a)-a*a) + (few-1)*(a/(2-a)-a*a)
 	return z95 * math.Sqrt(max(0, variance)/(few*many))
 }
+
+// needsRareLabels is evidence.NeedsRareLabels for the gate's job.
+func (c *Config) needsRareLabels() bool { return c.OwnBaseline == "" && c.GraphLoss == nil }

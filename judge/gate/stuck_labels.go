@@ -102,7 +102,7 @@ func (l *Line) detectStuckLabels(e *Answered, row int) bool {
 
 // trackUnscoredLabelsForStuck gives the detector the labels that precede scored row i and were not scored.
 func (l *Line) trackUnscoredLabelsForStuck(e *Answered, i int) {
-	if e.Unscored == nil {
+	if e.Unscored == nil || l.cfg.GraphLoss != nil {
 		return
 	}
 	for _, label := range e.Unscored[i] {

@@ -22,7 +22,7 @@ type Adagrad struct {
 	Memory  float32 // number of a row's recent updates that count, ≥ 2; 0 means all updates
 }
 
-var adagrad = optimizerKind{name: tidemill.Adagrad, keys: []string{"lr", "initial", "epsilon", "memory", "boost", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
+var adagrad = optimizerKind{name: tidemill.Adagrad, keys: []string{"lr", "initial", "epsilon", "memory", "boost", "l2", "weight_decay"}, scales: true, rule: func(p *paramValidator) Rule {
 	r := Adagrad{
 		LR: p.checkLearningRate(DefaultAdagradRate), Initial: p.valueInRange("initial", p.c.Initial, DefaultInitial, 1e-20, 1e20),
 		Epsilon: p.checkEpsilon(DefaultAdagradEpsilon), L2: p.checkPenalty("l2", p.c.L2), Memory: p.checkMemoryLength(),
@@ -91,7 +91,7 @@ type RMSProp struct {
 	L2      float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var rmsprop = optimizerKind{name: tidemill.RMSProp, keys: []string{"lr", "rho", "epsilon", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
+var rmsprop = optimizerKind{name: tidemill.RMSProp, keys: []string{"lr", "rho", "epsilon", "l2", "weight_decay"}, scales: true, rule: func(p *paramValidator) Rule {
 	return RMSProp{LR: p.checkLearningRate(DefaultRMSPropRate), Rho: p.checkFraction("rho", p.c.Rho, DefaultRho), Epsilon: p.checkEpsilon(DefaultEpsilon), L2: p.checkPenalty("l2", p.c.L2)}
 }}
 
@@ -135,7 +135,7 @@ type Adam struct {
 	L2      float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var adam = optimizerKind{name: tidemill.Adam, keys: []string{"lr", "beta1", "beta2", "epsilon", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
+var adam = optimizerKind{name: tidemill.Adam, keys: []string{"lr", "beta1", "beta2", "epsilon", "l2", "weight_decay"}, scales: true, rule: func(p *paramValidator) Rule {
 	return Adam{
 		LR: p.checkLearningRate(DefaultAdamRate), Beta1: p.checkFraction("beta1", p.c.Beta1, DefaultBeta1), Beta2: p.checkFraction("beta2", p.c.Beta2, DefaultBeta2),
 		Epsilon: p.checkEpsilon(DefaultEpsilon), L2: p.checkPenalty("l2", p.c.L2),

@@ -15,10 +15,16 @@ const (
 	InverseSqrt = "inverse_sqrt" // the scale is 1/√(1 + t/Over)
 	Exponential = "exponential"  // the scale is Factor^(t/Over)
 	Cosine      = "cosine"       // the scale falls from 1 to Factor along half a cosine during Over examples, then stays there
+	Points      = "points"       // the scale is linear between points, and constant after the last
 )
 
+// MaxPoints is the largest number of a schedule's points.
+const MaxPoints = 64
+
 // Schedules returns the names of all schedule kinds.
-func Schedules() []string { return []string{Constant, Warmup, InverseSqrt, Exponential, Cosine} }
+func Schedules() []string {
+	return []string{Constant, Warmup, InverseSqrt, Exponential, Cosine, Points}
+}
 
 // CheckSchedule returns an error that wraps tidemill.ErrInvalid if s has an unknown kind or invalid values. s may be
 // nil.
@@ -48,6 +54,10 @@ func CheckSchedule(s *tidemill.Schedule) error {
 		if !(s.Factor >= 0 && s.Factor <= 1) {
 			return tidemill.Invalid("schedule cosine: factor is %v", "give the final fraction of the learning rate, 0 to 1", s.Factor)
 		}
+	case Points:
+		if !ArePointsValid(s.Points) {
+			return tidemill.Invalid("schedule points: the points are invalid", PointsAdvice)
+		}
 	default:
 		kinds := Schedules()
 		remedy := fmt.Sprintf("use one of %v", kinds)
@@ -62,15 +72,43 @@ func CheckSchedule(s *tidemill.Schedule) error {
 	return nil
 }
 
+// PointsAdvice says which points ArePointsValid accepts.
+const PointsAdvice = "give 1 to 64 pairs of examples, which rise from 0, and a factor from 0 to 1, e.g. [[0, 1], [50000, 0.1]]"
+
+// ArePointsValid reports whether Scale can use a schedule's points.
+func ArePointsValid(points [][]float64) bool {
+	for i, p := range points {
+		if len(p) != 2 || !(p[1] >= 0 && p[1] <= 1) || i == 0 && p[0] != 0 || i > 0 && !(p[0] > points[i-1][0]) {
+			return false
+		}
+	}
+	return len(points) > 0 && len(points) <= MaxPoints
+}
+
+// betweenPoints returns the factor of a schedule's points after some examples.
+func betweenPoints(points [][]float64, examples float64) float64 {
+	for i, to := range points[1:] {
+		if from := points[i]; examples < to[0] {
+			return from[1] + float64((to[1]-from[1])*((examples-from[0])/(to[0]-from[0])))
+		}
+	}
+	return points[len(points)-1][1]
+}
+
 // Scale returns the factor for the learning rate after the job has trained the given number of examples. The factor is
 // in [0, 1], and is 1 for a nil schedule. During the warm-up it is (examples+1)/Warmup, so it reaches 1 with the last
-// warm-up example. In the formulas of the schedule kinds, t counts the examples after the warm-up. The bits of the
-// result depend only on the arguments. s must have passed CheckSchedule.
+// warm-up example. In the formulas of the schedule kinds, t counts the examples after the warm-up. Points count all
+// examples, and apply during the warm-up too. The bits of the result depend only on the arguments. s must have passed
+// CheckSchedule.
 func Scale(s *tidemill.Schedule, examples int64) float32 {
 	if s == nil {
 		return 1
 	}
 	examples = max(examples, 0)
+	if s.Kind == Points {
+		warmup := min(1, float64(examples+1)/float64(max(1, s.Warmup)))
+		return float32(warmup * betweenPoints(s.Points, float64(examples)))
+	}
 	if examples < s.Warmup {
 		return float32(float64(examples+1) / float64(s.Warmup))
 	}

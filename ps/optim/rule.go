@@ -136,6 +136,7 @@ func Parameters(c *tidemill.OptimizerChoice) []Parameter {
 		{"beta", c.Beta, tiny, 1e6, "1"},
 		{"l1", c.L1, 0, 1e6, "0"},
 		{"l2", c.L2, 0, 1e6, "0"},
+		{"weight_decay", c.WeightDecay, 0, 1e6, "0"},
 		{"momentum", c.Momentum, tiny, below1, "0.9"},
 		{"rho", c.Rho, tiny, below1, "0.9"},
 		{"beta1", c.Beta1, tiny, below1, "0.9"},
@@ -163,6 +164,9 @@ func New(c tidemill.OptimizerChoice) (Rule, error) {
 	}
 	p := paramValidator{kind: c.Kind, c: c}
 	r := k.rule(&p)
+	if decay := p.checkPenalty("weight_decay", c.WeightDecay); decay > 0 {
+		r = Decaying{Rule: r, PerStep: p.rate * decay}
+	}
 	p.allowOnly(k.keys)
 	if p.err != nil {
 		return nil, p.err
@@ -174,6 +178,7 @@ func New(c tidemill.OptimizerChoice) (Rule, error) {
 type paramValidator struct {
 	kind string
 	c    tidemill.OptimizerChoice
+	rate float32 // the result of checkLearningRate
 	err  error
 }
 
@@ -214,7 +219,8 @@ func (p *paramValidator) valueInRange(name string, v, def, lo, hi float64) float
 }
 
 func (p *paramValidator) checkLearningRate(def float64) float32 {
-	return p.valueInRange("lr", p.c.LR, def, 1e-12, 1e6)
+	p.rate = p.valueInRange("lr", p.c.LR, def, 1e-12, 1e6)
+	return p.rate
 }
 
 func (p *paramValidator) checkEpsilon(def float64) float32 {

@@ -16,7 +16,7 @@ type SGD struct {
 	L2 float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var sgd = optimizerKind{name: tidemill.SGD, keys: []string{"lr", "l2"}, rule: func(p *paramValidator) Rule {
+var sgd = optimizerKind{name: tidemill.SGD, keys: []string{"lr", "l2", "weight_decay"}, rule: func(p *paramValidator) Rule {
 	return SGD{LR: p.checkLearningRate(DefaultSGDRate), L2: p.checkPenalty("l2", p.c.L2)}
 }}
 
@@ -50,7 +50,7 @@ type Momentum struct {
 	L2       float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var momentum = optimizerKind{name: tidemill.Momentum, keys: []string{"lr", "momentum", "l2"}, rule: func(p *paramValidator) Rule {
+var momentum = optimizerKind{name: tidemill.Momentum, keys: []string{"lr", "momentum", "l2", "weight_decay"}, rule: func(p *paramValidator) Rule {
 	return Momentum{LR: p.checkLearningRate(DefaultMomentumRate), Momentum: p.checkFraction("momentum", p.c.Momentum, DefaultMomentum), L2: p.checkPenalty("l2", p.c.L2)}
 }}
 

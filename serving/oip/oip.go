@@ -159,6 +159,7 @@ func (e *adapter) runInference(ctx context.Context, protocol string, r *request)
 		defer cancel()
 	}
 	r.call.Protocol, r.call.AllOutputs = protocol, r.outputs == nil
+	r.call.OnlyMade = r.outputs != nil && !slices.Contains(r.outputs, serving.OutputName)
 	got, err := e.s.Call(ctx, &r.call)
 	if err != nil {
 		return nil, err

@@ -99,7 +99,7 @@ func (p *predictionService) runPrediction(ctx context.Context, m *pb.ModelSpec, 
 		return nil, nil, err
 	}
 	made = true
-	a, err = p.s.Call(ctx, &serving.Call{Protocol: protocolGRPC, Model: model, Version: version, Inputs: inputs, Made: outputs, AllOutputs: allOutputs})
+	a, err = p.s.Call(ctx, &serving.Call{Protocol: protocolGRPC, Model: model, Version: version, Inputs: inputs, Made: outputs, OnlyMade: len(filter) > 0 && len(filter) == len(outputs), AllOutputs: allOutputs})
 	if err == nil {
 		a.SetHeaders(func(name, value string) { _ = grpc.SetHeader(ctx, metadata.Pairs(name, value)) }) // this fails only if the call has ended
 	}

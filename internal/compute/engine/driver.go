@@ -68,6 +68,18 @@ type Exported interface {
 	Momentum(tensor int) (float32, bool)
 	// Keyed reports whether a Step needs Inputs.Keys.
 	Keyed() bool
+	// Group returns the factors for a tensor's learning rate, and for its weight decay and L2 penalty.
+	Group(tensor int) (rate, decay float64)
+}
+
+// GraphLossStepper is the Stepper of a graph with LossOwn. A constant holds the values of all outputs that the loss reads, beginning
+// with the prediction.
+type GraphLossStepper interface {
+	// ConstantLosses returns each row's loss if its outputs are a constant. The result is valid until the Stepper's next call.
+	ConstantLosses(constant []float32, in *Inputs, look []Lookup, p *Params) []float32
+	// FitConstant returns the constant with the least weighted loss on the rows. The search begins at start, or if that is empty at the
+	// mean of the model's outputs.
+	FitConstant(start []float32, in *Inputs, look []Lookup, p *Params) []float32
 }
 
 // Costed is implemented by the Model of a graph file, also in a child process.

@@ -107,6 +107,8 @@ type Result struct {
 	// KeepsStatistics is true if the batch has too few rows to contribute to the moving statistics. Their entries of
 	// DenseGrads are then not pushed.
 	KeepsStatistics bool
+	// Refusal says why the graph has failed on the first row whose loss is Refused. The gradients are then unspecified.
+	Refusal string
 	// Delta is the batch's encoded update to a StatefulModel's state. It is nil for other models.
 	Delta []byte
 	// Findings [N] is set by a model without a label. Its Losses are 1 for an alert, and otherwise 0.

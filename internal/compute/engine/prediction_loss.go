@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/tidemill/tidemill"
@@ -22,6 +23,12 @@ const (
 	LossHinge        = "hinge"         // max(0, 1-y·p), where the label 0 counts as -1
 	LossSquaredHinge = "squared_hinge" // the square of the hinge loss
 )
+
+// LossOwn stands for a loss without a formula, which only a GraphLossStepper computes.
+const LossOwn = "own"
+
+// Refused is the loss of a row on which a graph fails, whatever its weights are. Its outputs are NaN.
+var Refused = float32(math.Inf(-1))
 
 // GraphLosses returns the losses that only a graph can have.
 func GraphLosses() []string {
@@ -61,6 +68,9 @@ func LossUnit(s *tidemill.Spec) numtext.LossUnit {
 // SameLoss reports whether two jobs score predictions by the same formula.
 func SameLoss(s, other *tidemill.Spec) bool {
 	a, b := &s.Architecture, &other.Architecture
+	if a.GraphLoss != nil || b.GraphLoss != nil {
+		return reflect.DeepEqual(a.GraphLoss, b.GraphLoss) && s.LossBlock() == other.LossBlock() && slices.Equal(s.LabelColumns(), other.LabelColumns())
+	}
 	return Loss(s) == Loss(other) && a.HuberDelta == b.HuberDelta && a.Quantile == b.Quantile && reflect.DeepEqual(a.CrossEntropy, b.CrossEntropy)
 }
 
@@ -112,7 +122,7 @@ func boundedProbability(p float32) float64 {
 func RowLoss(s *tidemill.Spec, prediction []float32, y float32) float64 {
 	switch loss := Loss(s); {
 	case s.Architecture.CrossEntropy != nil:
-		return crossEntropy(s.Architecture.CrossEntropy, prediction, int(y))
+		return crossEntropy(s.Architecture.CrossEntropy, prediction, y)
 	case loss == LossSoftmax:
 		return PredictionLoss(s, boundedProbability(prediction[int(y)]), float64(y))
 	case loss == LossLogistic:
@@ -121,10 +131,11 @@ func RowLoss(s *tidemill.Spec, prediction []float32, y float32) float64 {
 	return PredictionLoss(s, float64(prediction[0]), float64(y))
 }
 
-// crossEntropy returns the loss of an example of a class, by the formulas of Keras's focal losses.
-func crossEntropy(c *tidemill.CrossEntropy, prediction []float32, class int) (loss float64) {
+// crossEntropy returns the loss of an example of a class, by the formulas of Keras's focal losses. A binary label may be a probability.
+func crossEntropy(c *tidemill.CrossEntropy, prediction []float32, label float32) (loss float64) {
+	class := max(0, int(label))
 	if len(prediction) == 1 {
-		p, y := boundedProbability(prediction[0]), float64(class)*(1-c.Smoothing)+c.Smoothing/2
+		p, y := boundedProbability(prediction[0]), float64(label)*(1-c.Smoothing)+c.Smoothing/2
 		loss = -math.Pow(y*(1-p)+(1-y)*p, c.Gamma) * (y*math.Log(p) + (1-y)*math.Log(1-p))
 	} else {
 		term := func(k int) float64 {

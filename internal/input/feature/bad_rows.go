@@ -53,7 +53,7 @@ func (p *Plan) check(rows arrow.RecordBatch, training, anyLabel bool) []BadRow {
 	}
 	for i := range p.columns {
 		c := &p.columns[i]
-		if !c.feature || p.blanks && c.class == classFloat {
+		if !c.feature && !(training && c.target) || p.blanks && c.class == classFloat {
 			continue
 		}
 		if w.index[i] < 0 {
@@ -80,7 +80,9 @@ func (p *Plan) check(rows arrow.RecordBatch, training, anyLabel bool) []BadRow {
 			}
 		}
 	}
+	bad = p.appendInexactRows(bad, w, rows)
 	if training {
+		bad = p.appendRowsWithoutTargets(bad, w, rows)
 		bad = p.checkLabels(bad, w, rows, anyLabel)
 		bad = p.appendBadItemRows(bad, rows)
 		bad = p.checkWeight(bad, w, rows)
@@ -121,7 +123,7 @@ func appendBadFloatRows[T float32 | float64](bad []BadRow, c *planColumn, arr ar
 	for i, v := range x {
 		f := float64(v)
 		switch {
-		case math.Abs(f) <= limit || !isNotNull(bitmap, off, i):
+		case math.Abs(f) <= limit || !isNotNull(bitmap, off, i) || f != f && c.takesNaN:
 		case isFinite(f):
 			bad = append(bad, BadRow{Row: i, Column: c.Name, Reason: fmt.Sprintf("%v is too large for a 32-bit number; clip it, or use log1p", f), Cause: tidemill.BadValue})
 		default:

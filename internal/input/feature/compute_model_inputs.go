@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
@@ -81,6 +83,9 @@ func (w *Workspace) computeAndLocateColumns(p *Plan, rows arrow.RecordBatch) (ar
 // columnArray returns plan column col of rows.
 func (w *Workspace) columnArray(rows arrow.RecordBatch, col int) (arrow.Array, error) {
 	i := w.index[col]
+	if c := &w.plan.columns[col]; i < 0 && c.target && !c.feature {
+		return array.MakeArrayOfNull(memory.DefaultAllocator, c.Type, int(rows.NumRows())), nil
+	}
 	if i < 0 {
 		return nil, w.plan.missingColumnError(col)
 	}

@@ -207,8 +207,10 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 		for i := 0; p.item != nil && i < n; i++ {
 			in.Labels[i] = 1
 		}
-		in.Weights = in.Weights[:0]
-		return nil
+		if p.weight < 0 {
+			in.Weights = in.Weights[:0]
+			return nil
+		}
 	}
 	var err error
 	if in.MoreLabels, err = p.MoreLabels(in.MoreLabels, rows); err != nil {
@@ -217,24 +219,16 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 	if rows, err = w.maker.View(rows); err != nil {
 		return err
 	}
-	arr, err := p.columnArray(rows, p.label.col)
-	if err != nil {
-		return err
-	}
-	dst := grow(&in.Labels, n)
-	if err := p.label.read(dst, w, arr); err != nil {
-		return columnError(p.columns[p.label.col].Name, err)
-	}
-	for i, v := range dst {
-		if v != v && len(p.more) == 0 {
-			return tidemill.Invalid("row %d has no usable label in column %q", "drop the rows that Check reports first", i, p.columns[p.label.col].Name)
+	if p.label.col != noColumn {
+		if err := p.readLabels(grow(&in.Labels, n), w, rows); err != nil {
+			return err
 		}
 	}
 	if p.weight < 0 {
 		in.Weights = in.Weights[:0]
 		return nil
 	}
-	arr, err = p.columnArray(rows, p.weight)
+	arr, err := p.columnArray(rows, p.weight)
 	if err != nil {
 		return err
 	}
@@ -249,6 +243,23 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 			return tidemill.Invalid("row %d has weight %v in column %q", "drop the rows that Check reports first", i, v, p.columns[p.weight].Name)
 		}
 		weights[i] = float32(v)
+	}
+	return nil
+}
+
+// readLabels writes the job's label in each row to dst.
+func (p *Plan) readLabels(dst []float32, w *Workspace, rows arrow.RecordBatch) error {
+	arr, err := p.columnArray(rows, p.label.col)
+	if err != nil {
+		return err
+	}
+	if err := p.label.read(dst, w, arr); err != nil {
+		return columnError(p.columns[p.label.col].Name, err)
+	}
+	for i, v := range dst {
+		if v != v && len(p.more) == 0 {
+			return tidemill.Invalid("row %d has no usable label in column %q", "drop the rows that Check reports first", i, p.columns[p.label.col].Name)
+		}
 	}
 	return nil
 }

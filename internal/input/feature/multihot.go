@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/text/wordpiece"
 )
 
 // sparseFieldIDs holds one sparse field of a batch. offs is empty when each row has exactly one id;
@@ -35,6 +36,9 @@ type multiHotEncoder struct {
 	padding    uint64
 	// keepsLast, padsFront and strips are KeepLast, PadFront and StripPunctuation of tidemill.MultiHot.
 	keepsLast, padsFront, strips bool
+	reverses                     bool
+	splitsPieces                 bool // MultiHot.WordPiece
+	tokenizer                    *wordpiece.Tokenizer
 }
 
 // readsListsByPosition reports whether the model of s gives a meaning to the position of each element of a list.
@@ -45,7 +49,8 @@ func readsListsByPosition(s *tidemill.Spec) bool {
 // keepPositions makes every element of a list keep its position. t is the type of the list's column.
 func (m *multiHotEncoder) keepPositions(s *tidemill.MultiHot, t arrow.DataType) {
 	m.repeats, m.positional, m.padding = true, true, m.null
-	m.keepsLast = s.KeepLast != nil && *s.KeepLast
+	m.reverses, m.splitsPieces = s.Reverse != nil && *s.Reverse, s.WordPiece
+	m.keepsLast = s.KeepLast != nil && *s.KeepLast && !m.reverses
 	m.padsFront = s.PadFront != nil && *s.PadFront
 	m.strips = s.StripPunctuation
 	if list, ok := t.(arrow.ListLikeType); ok {
@@ -131,6 +136,9 @@ func (m *multiHotEncoder) hashRawIDs(out *sparseFieldIDs, w *Workspace, arr arro
 	if n == 0 {
 		return nil
 	}
+	if m.splitsPieces && m.tokenizer == nil {
+		return tidemill.Invalid("the feature needs the tokenizer in the job's graph file", "")
+	}
 	bitmap, off := validityBitmap(arr)
 	if l, ok := newListReader(arr); ok {
 		lo, _ := l.at(0)
@@ -181,11 +189,11 @@ func (m *multiHotEncoder) hashRawIDs(out *sparseFieldIDs, w *Workspace, arr arro
 		}
 		for i := range n {
 			if bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
-				out.ids = append(out.ids, m.null)
+				out.ids = m.appendNullTextIDs(out.ids)
 			} else if k := d.GetValueIndex(i); k >= t.n {
 				return typeMismatchError(arr, "a dictionary whose indices are in range")
 			} else if valid != nil && bitutil.BitIsNotSet(valid, t.off+k) {
-				out.ids = append(out.ids, m.null)
+				out.ids = m.appendNullTextIDs(out.ids)
 			} else {
 				out.ids = m.appendSplitTextIDs(out.ids, t.at(k))
 			}
@@ -199,7 +207,7 @@ func (m *multiHotEncoder) hashRawIDs(out *sparseFieldIDs, w *Workspace, arr arro
 	}
 	for i := range n {
 		if bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
-			out.ids = append(out.ids, m.null)
+			out.ids = m.appendNullTextIDs(out.ids)
 		} else {
 			out.ids = m.appendSplitTextIDs(out.ids, t.at(i))
 		}
@@ -210,6 +218,9 @@ func (m *multiHotEncoder) hashRawIDs(out *sparseFieldIDs, w *Workspace, arr arro
 
 // appendSplitTextIDs appends the raw ids of the non-empty parts of text.
 func (m *multiHotEncoder) appendSplitTextIDs(ids []uint64, text []byte) []uint64 {
+	if m.splitsPieces {
+		return m.appendPieceIDs(ids, text)
+	}
 	if m.composed {
 		text = toNFC(text)
 	}
@@ -304,6 +315,9 @@ func (m *multiHotEncoder) add(ids []uint64, start int, id uint64) []uint64 {
 // duplicates within a row, which it removes unless m.repeats is set.
 func (m *multiHotEncoder) toTableKeys(f *sparseFieldIDs, st *State) {
 	if m.positional {
+		for i := 1; m.reverses && i < len(f.offs); i++ {
+			slices.Reverse(f.ids[f.offs[i-1]:f.offs[i]])
+		}
 		if m.padsFront {
 			m.padFront(f)
 		}

@@ -14,6 +14,7 @@ type numberTransform struct {
 	imputes bool
 	impute  float64 // impute is the value that replaces a null. If the spec gives none, it is chosen so that a null ends up as 0.
 	blanks  bool    // true if missing and infinite values are passed on as NaN
+	isRest  bool    // true in the result of restOf
 	steps   []func(x []float64)
 	bounded bool // true if the steps map every finite value into the range of a float32
 	moments int  // index of the feature's running moments in the state; -1 if it is not standardized

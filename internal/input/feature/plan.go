@@ -74,8 +74,11 @@ type planColumn struct {
 	hint    int             // the column's index in the schema that the plan was compiled against
 	class   columnTypeClass // class of the column's type
 	feature bool            // true if a feature reads the column, so that predictions need it
-	utf8    bool
-	text    bool
+	target  bool            // true if a feature reads the column for the loss alone
+	// takesNaN is set if a missing number reaches the engine as NaN. A NaN in the column is then a missing number too.
+	takesNaN bool
+	utf8     bool
+	text     bool
 	// bounded is set if the column's values must fit a float32, because a feature uses them without clip or log1p. A
 	// larger value then makes the row bad.
 	bounded bool
@@ -170,7 +173,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		if ids := f.calendarIDs(f.part); ids != nil {
 			p.shape.Calendars = append(p.shape.Calendars, engine.Calendar{Field: i, IDs: ids})
 		}
-		f.composed = !s.Former.RawAccents
+		f.composed = !s.Former.RawAccents && !f.splitsPieces // a vocabulary may have both forms of a letter
 		p.moving = p.moving || f.role == roleBucket && f.moments >= 0
 	}
 	if !s.Former.EmptyIsCategory {
@@ -221,7 +224,7 @@ func (p *Plan) compileFeature(schema *arrow.Schema, f *tidemill.FeatureSpec, byN
 	}
 	fd.col = p.findOrAddColumn(schema, f.Column)
 	c := &p.columns[fd.col]
-	c.feature = true
+	c.feature, c.target = c.feature || !f.Target, c.target || f.Target
 	fd.role = modelInputKindOf(f, c.class)
 	switch fd.role {
 	case roleDense:
@@ -229,9 +232,10 @@ func (p *Plan) compileFeature(schema *arrow.Schema, f *tidemill.FeatureSpec, byN
 		if f.Steps != nil && p.scalesSteps {
 			n.steps[len(n.steps)-1] = scaleForSteps(f.Steps)
 		}
-		if n.blanks = p.blanks; n.blanks && f.Impute == nil {
+		if n.blanks = p.blanks; (n.blanks || f.TakesNaN) && f.Impute == nil {
 			n.impute = math.NaN()
 		}
+		c.takesNaN = c.takesNaN || f.TakesNaN
 		c.bounded, c.length = c.bounded || !n.bounded, f.Length
 		for n.element = range max(1, f.Length) {
 			if f.Length > 0 {
@@ -241,6 +245,9 @@ func (p *Plan) compileFeature(schema *arrow.Schema, f *tidemill.FeatureSpec, byN
 				p.assignMomentsSlot(&n, f.Name)
 			}
 			p.dense, p.denseNames = append(p.dense, n), append(p.denseNames, name)
+			if f.Whole {
+				p.dense, p.denseNames = append(p.dense, restOf(n)), append(p.denseNames, name+RestSuffix)
+			}
 		}
 		return
 	case roleBucket:

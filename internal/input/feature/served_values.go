@@ -117,7 +117,7 @@ func (c *specChecker) checkServedValue(i int) {
 		return o.Column == f.Column && o.Serve != nil && *o.Serve != *f.Serve
 	}
 	switch {
-	case !task.Label.In(s) || task.HasOwnBaseline(s):
+	case !task.Label.In(s) || task.HasOwnBaseline(s) || s.Architecture.GraphLoss != nil:
 		c.addProblem(path, "leave it out", "serve is only for jobs that classify or regress")
 	case f.Column == "" || isComputed || isJoined:
 		c.addProblem(path, "set it on a feature that reads the topic's own column; whatever is computed from that column follows", "serve is only for a column of the topic")

@@ -27,7 +27,9 @@ func (c *specChecker) feature(path string, f *tidemill.FeatureSpec) modelInputKi
 		c.addProblem(path+".column", "add column: or cross:", "the feature names no column")
 	} else {
 		cl, known = c.columnTypeClass(path+".column", f.Column)
-		c.checkReadsNoLabel(path+".column", f.Column)
+		if !f.Target {
+			c.checkReadsNoLabel(path+".column", f.Column)
+		}
 	}
 	r := modelInputKindOf(f, cl)
 	if c.widened && r == roleMulti && cl == classVector { // a whole float has the id of its integer
@@ -270,9 +272,9 @@ func (c *specChecker) checkCategorical(path string, f *tidemill.FeatureSpec, cl 
 		c.addProblem(path+".multi_hot.max", "", "max must be 1 to %d entries, not %d", maxMultiHot, m.Max)
 	}
 	switch m := f.MultiHot; {
-	case m == nil || (m.KeepLast == nil && m.PadFront == nil && !m.StripPunctuation):
+	case m == nil || (m.KeepLast == nil && m.PadFront == nil && m.Reverse == nil && !m.StripPunctuation && !m.WordPiece):
 	case c.s.Architecture.Kind != tidemill.Graph:
-		c.addProblem(path+".multi_hot", "leave them out", "keep_last, pad_front and strip_punctuation apply only to a list that a graph reads")
+		c.addProblem(path+".multi_hot", "leave them out", "keep_last, pad_front, reverse, strip_punctuation and wordpiece apply only to a list that a graph reads")
 	case m.Words && m.KeepLast != nil && *m.KeepLast:
 		c.addProblem(path+".multi_hot.words", "use strip_punctuation instead", "words cannot be combined with keep_last")
 	case m.StripPunctuation && cmp.Or(m.Separator, " ") != " ":

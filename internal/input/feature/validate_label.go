@@ -17,7 +17,11 @@ func (c *specChecker) checkLabel(path string, l *tidemill.LabelSpec) {
 		cl, ok = c.columnTypeClass(path+".column", l.Column)
 	}
 	if ok && (cl == classList || cl == classVector || cl == classOther || cl == classTime) {
-		c.addProblem(path+".column", "", "column %q is %s and cannot be a label", l.Column, cl)
+		remedy := ""
+		if c.s.Architecture.Kind == tidemill.Graph && cl != classTime {
+			remedy = "export the model with some labels of several numbers as targets="
+		}
+		c.addProblem(path+".column", remedy, "column %q is %s and cannot be a label", l.Column, cl)
 		ok = false
 	}
 	ok = ok && cl != classUnknown

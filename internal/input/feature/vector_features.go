@@ -82,9 +82,12 @@ func loadVectorElement(dst []float64, arr arrow.Array, element, length int) erro
 		return typeMismatchError(arr, "a list of numbers")
 	}
 	bitmap, off := validityBitmap(arr)
+	inner, innerOff := validityBitmap(l.child)
 	at := newListNumberReader(l.child)
 	for i := range dst {
 		switch lo, hi := l.at(i); {
+		case hi-lo == length && !isNotNull(inner, innerOff, lo+element):
+			dst[i] = math.NaN()
 		case hi-lo == length:
 			dst[i] = at.value(lo + element)
 		case isNotNull(bitmap, off, i):
@@ -168,9 +171,11 @@ func appendBadVectorRows(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow 
 			reason = vectorLengthMessage(hi-lo, c.length)
 		}
 		for k := lo; k < hi && reason == ""; k++ {
-			if !isNotNull(inner, innerOff, k) {
+			if v := at.value(k); c.takesNaN && (v != v || !isNotNull(inner, innerOff, k)) {
+				continue
+			} else if !isNotNull(inner, innerOff, k) {
 				reason = fmt.Sprintf("element %d is missing; a vector has all its numbers, or is null as a whole", k-lo)
-			} else if v := at.value(k); !(math.Abs(v) <= limit) {
+			} else if !(math.Abs(v) <= limit) {
 				reason = fmt.Sprintf("element %d, %v, is not a finite 32-bit number", k-lo, v)
 			}
 		}

@@ -105,7 +105,10 @@ func (c *checker) checkArchitecture() {
 	}
 	all := losses
 	if a.Kind == tidemill.Graph {
-		all = slices.Concat(losses, engine.GraphLosses())
+		all, ok = append(slices.Concat(losses, engine.GraphLosses()), engine.LossOwn), append(ok, engine.LossOwn)
+		if label == tidemill.Regression {
+			ok = append(ok, lossLogistic) // of labels that are probabilities
+		}
 		if label != tidemill.Multiclass {
 			ok = append(ok, engine.GraphLosses()...)
 		}

@@ -48,7 +48,7 @@ func ApplyDefaults(s *tidemill.Spec) {
 		s.Architecture.Kind = tidemill.Auto
 	}
 	switch {
-	case !task.Label.In(s):
+	case !task.Gradients.In(s):
 	case s.Architecture.Kind == tidemill.Auto:
 		architectureDefaults(s)
 		autoArchitectureDefaults(s)

@@ -16,22 +16,41 @@ import (
 // nearly empty, so its first steps at the full rate would undo that training.
 const trainedWarmupRows = 200_000
 
-// UseCompiledOptimizer gives the dense weights of a graph the optimizer with which its model was compiled, unless the job names
-// one. s is the job file's spec before defaults are applied. The averaging, and the optimizer of the tables, remain the defaults.
-func UseCompiledOptimizer(s *tidemill.Spec, dense tidemill.OptimizerChoice) {
-	o := &s.Optimizer
-	if o.Dense.Kind != "" {
+// ModelTraining is the way in which the model of a graph file is trained in its framework.
+type ModelTraining struct {
+	Dense  tidemill.OptimizerChoice
+	Tables map[string]tidemill.OptimizerChoice // of the tables whose stored rows are fine-tuned
+	Batch  int                                 // rows in a step; 0 if the model does not say
+}
+
+// UseModelTraining gives a graph the optimizer and the batch size of its model, where the job names none. s is the job file's spec
+// before defaults are applied. Other tables keep the default optimizer. The weights are averaged unless the batch size is the model's.
+func UseModelTraining(s *tidemill.Spec, model ModelTraining) {
+	o, t := &s.Optimizer, &s.Train
+	if model.Batch > 0 && t.Batch == 0 && t.Round == 0 {
+		t.Batch = model.Batch
+		setIfZero(&t.FirstBatch, model.Batch)
+	}
+	if o.Dense.Kind != "" || model.Dense.Kind == "" {
 		return
 	}
+	o.Dense = model.Dense
 	if s.Architecture.Trained { // the optimizer's state begins anew
-		schedule := *cmp.Or(dense.Schedule, &tidemill.Schedule{Kind: optim.Warmup})
+		schedule := *cmp.Or(o.Dense.Schedule, &tidemill.Schedule{Kind: optim.Warmup})
 		setIfZero(&schedule.Warmup, trainedWarmupRows)
-		dense.Schedule = &schedule
+		o.Dense.Schedule = &schedule
 	}
-	o.Dense = dense
-	o.Average = cmp.Or(o.Average, defaultAverage())
+	if model.Batch == 0 {
+		o.Average = cmp.Or(o.Average, defaultAverage())
+	}
+	if len(model.Tables) > 0 && o.Sparse.Kind == "" {
+		all := maps.Clone(model.Tables)
+		maps.Copy(all, o.Tables)
+		o.Tables = all
+		setTextIfEmpty(&t.Reduction, tidemill.ReduceMean) // a framework's rates are for the mean
+	}
 	if tablesScale(o) {
-		setTextIfEmpty(&s.Train.Reduction, tidemill.ReduceSumTables) // the rates of Keras are for the mean
+		setTextIfEmpty(&t.Reduction, tidemill.ReduceSumTables)
 	}
 }
 
@@ -166,7 +185,13 @@ func (c *checker) checkLearningRateSchedule(path string, s *tidemill.Schedule) {
 	if s.Kind == optim.Warmup && s.Warmup == 0 {
 		c.addProblem(path+".warmup", "give a number of examples", "a warmup schedule needs warmup")
 	}
-	decays := s.Kind != optim.Constant && s.Kind != optim.Warmup
+	switch {
+	case s.Kind == optim.Points && !optim.ArePointsValid(s.Points):
+		c.addProblem(path+".points", optim.PointsAdvice, "the schedule's points are invalid")
+	case s.Kind != optim.Points && s.Points != nil:
+		c.addProblem(path+".points", "leave them out", "points have no meaning for schedule %s", s.Kind)
+	}
+	decays := s.Kind != optim.Constant && s.Kind != optim.Warmup && s.Kind != optim.Points
 	if decays {
 		c.requireAtLeast(path+".over", s.Over, 1)
 	} else if s.Over != 0 {

@@ -134,8 +134,11 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 
 // checkLabelsFit checks that the job has a label of the right type for each output that has a loss.
 func (f *File) checkLabelsFit(spec *tidemill.Spec) error {
-	if err := f.Manifest.Label.checkFits("the graph", &spec.Label); err != nil {
-		return err
+	isProbability := f.TakesProbabilities() && spec.Label.Type == tidemill.Regression
+	if own := &f.Manifest.Label; own.Type != "" && !isProbability {
+		if err := own.checkFits("the graph", &spec.Label); err != nil {
+			return err
+		}
 	}
 	for _, o := range f.Manifest.Outputs {
 		if o.Label == nil {

@@ -62,6 +62,8 @@ func (r *fileValidator) checkManifestFields(m *Manifest) error {
 			return bad("parameter %q is trained, but has no gradient, or has the fields of a moving statistic", p.Name)
 		case p.Kind == Moving && (p.Contribution == "" || p.Gradient != "" || !(p.Momentum >= 0 && p.Momentum < 1)):
 			return bad("parameter %q is a moving statistic, but has no contribution, has a gradient, or has an invalid momentum %v", p.Name, p.Momentum)
+		case p.Group != nil && (min(p.Group.Rate, p.Group.Decay) < 0 || max(p.Group.Rate, p.Group.Decay) > 1):
+			return bad("parameter %q has a group with factors outside 0 to 1", p.Name)
 		case p.Kind != Trained && p.Kind != Moving:
 			return bad("parameter %q has the unknown kind %.100q", p.Name, p.Kind)
 		}
@@ -80,7 +82,17 @@ func (r *fileValidator) checkManifestFields(m *Manifest) error {
 	if m.Format < 3 && usesFormat3(m) {
 		return bad("it has format %d, and members of format 3", m.Format)
 	}
+	if m.Format < 4 && usesFormat4(m) {
+		return bad("it has format %d, and members of format 4", m.Format)
+	}
 	return nil
+}
+
+// usesFormat4 reports whether a manifest has members that format 3 lacks.
+func usesFormat4(m *Manifest) bool {
+	return m.OwnLoss != nil || m.Optimizer != nil && (m.Optimizer.Batch != 0 || m.Optimizer.Tables != nil) ||
+		slices.ContainsFunc(m.Parameters, func(p Parameter) bool { return p.Group != nil }) ||
+		slices.ContainsFunc(m.Inputs, func(in Input) bool { return in.WordPiece || in.Ordered || in.TakesNaN != nil })
 }
 
 // usesFormat3 reports whether a manifest has members that format 2 lacks.
@@ -115,7 +127,7 @@ func (r *fileValidator) validateInput(in *Input, dims map[string]int) error {
 	}
 	sparse, table := in.Kind == Rows || in.Kind == Present, in.Kind == Rows
 	switch {
-	case (in.Kind == Numbers) != (len(in.Features) > 0), sparse != (in.Feature != ""), table != (in.Table != ""), table != (in.Gradient != ""):
+	case (in.Kind == Numbers) != (len(in.Features) > 0), sparse != (in.Feature != ""), table != (in.Table != ""), (table || in.Kind == Given) != (in.Gradient != ""):
 		return bad("an input of kind %.100q lacks fields that it needs, or has fields of another kind", in.Kind)
 	}
 	switch in.Kind {
@@ -134,7 +146,7 @@ func (r *fileValidator) validateInput(in *Input, dims map[string]int) error {
 		if n, _ := in.Positions(); n > maxLength {
 			return bad("%d ids in an example, more than %d", n, maxLength)
 		}
-	case Present:
+	case Present, Given:
 		if len(in.Shape) != 2 || in.Shape[1] > maxLength {
 			return bad("shape %v", in.Shape)
 		}
@@ -230,11 +242,19 @@ func (r *fileValidator) matchManifestToGraph(f *File, g *graph) error {
 		}
 		return err
 	}
+	var givenGradients []int
 	for i := range m.Inputs {
-		if in := &m.Inputs[i]; in.Kind == Rows {
-			if err := fetchGradients("input "+in.Tensor, in.Gradient, in.SmallGradient); err != nil {
-				return err
-			}
+		var err error
+		switch in := &m.Inputs[i]; in.Kind {
+		case Rows:
+			err = fetchGradients("input "+in.Tensor, in.Gradient, in.SmallGradient)
+		case Given:
+			var at int
+			at, err = fetch("gradient of input "+in.Tensor, in.Gradient)
+			givenGradients = append(givenGradients, at)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	for i := range m.Parameters {
@@ -274,17 +294,37 @@ func (r *fileValidator) matchManifestToGraph(f *File, g *graph) error {
 	for i, at := range inputs {
 		kind := m.Inputs[i].Kind
 		f.Forward[i] = forward[at]
-		if forward[at] && (kind == Label || kind == Known || kind == Weight || kind == Keys) {
+		if forward[at] && (kind == Label || kind == Known || kind == Weight || kind == Keys || kind == Given) {
 			return bad("the prediction depends on the %s (node %q)", kind, g.nodes[at].name)
 		}
-		if scored[at] && (kind == Weight || kind == Keys) {
+		if scored[at] && (kind == Weight || kind == Keys || kind == Given) {
 			return bad("the loss of an example depends on the %s (node %q)", kind, g.nodes[at].name)
 		}
 	}
 	for i, at := range parameters {
 		f.ForwardParameters[i] = forward[at]
 	}
+	for _, output := range outputs {
+		f.readByOutput = append(f.readByOutput, pick(g.valueDependencies(output), inputs))
+	}
+	if m.OwnLoss != nil {
+		at, err := fetch("own loss", m.OwnLoss.Tensor)
+		if err != nil {
+			return err
+		}
+		f.FedToOwnLoss = pick(g.dependencies(append(givenGradients, at)...), slices.Concat(inputs, parameters))
+		f.readByOwnLoss = pick(g.valueDependencies(at), inputs)
+	}
 	return nil
+}
+
+// pick returns the flags of some nodes.
+func pick(flags []bool, nodes []int) []bool {
+	picked := make([]bool, len(nodes))
+	for i, at := range nodes {
+		picked[i] = flags[at]
+	}
+	return picked
 }
 
 // shapesEqual reports whether a placeholder's shape equals the shape in the manifest.

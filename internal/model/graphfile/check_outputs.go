@@ -15,13 +15,16 @@ var outputNames = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
 
 // checkOutputs validates the graph's main prediction, its other outputs, and the inputs that carry their labels.
 func checkOutputs(m *Manifest) error {
-	if err := checkOutput(m.Prediction, &m.Label); err != nil {
+	if err := checkPrediction(m); err != nil {
 		return err
 	}
 	if (m.Prediction.Name != "") != (len(m.Outputs) > 0) {
 		return fmt.Errorf("the prediction has the name %.100q, and there are %d further outputs", m.Prediction.Name, len(m.Outputs))
 	}
-	labelled := map[string]bool{"": true} // the names of the outputs that have a label; "" stands for the main prediction
+	labelled := map[string]bool{} // the names of the outputs that have a label; "" stands for the main prediction
+	if m.Label.Type != "" {
+		labelled[""] = true
+	}
 	names := map[string]bool{}
 	for _, o := range m.NamedOutputs() {
 		if !outputNames.MatchString(o.Name) || names[o.Name] {
@@ -40,6 +43,48 @@ func checkOutputs(m *Manifest) error {
 	return checkLabelInputs(m.Inputs, labelled)
 }
 
+// checkPrediction checks that the prediction fits the label. With OwnLoss any values do, and the inputs of kind Given must fit the outputs.
+func checkPrediction(m *Manifest) error {
+	widths := map[string]int{"": m.Prediction.Width}
+	for _, o := range m.Outputs {
+		widths[o.Name] = o.Width
+	}
+	var given []string
+	for i := range m.Inputs {
+		if in := &m.Inputs[i]; in.Kind == Given {
+			if widths[in.Name] != in.Shape[1] || slices.Contains(given, in.Name) {
+				return fmt.Errorf("input %.200q does not fit output %.200q", in.Tensor, in.Name)
+			}
+			given = append(given, in.Name)
+		}
+	}
+	switch hasFirst := len(given) > 0 && given[0] == ""; {
+	case m.OwnLoss == nil && given == nil:
+		return checkOutput(m.Prediction, &m.Label)
+	case m.OwnLoss == nil || !hasFirst:
+		return fmt.Errorf("own_loss needs inputs of kind %s, beginning with that of the prediction, and nothing else has them", Given)
+	case m.Prediction.Kind == Value && m.Label.Type != "":
+		if err := checkOutput(Prediction{Kind: Value, Width: m.Prediction.Width}, nil); err != nil {
+			return err
+		}
+		return m.Label.check()
+	case m.Label.Type == "":
+		return checkOutput(m.Prediction, nil)
+	}
+	return checkOutput(m.Prediction, &m.Label)
+}
+
+// check checks a label's type and its number of classes.
+func (l *LabelType) check() error {
+	switch {
+	case !slices.Contains([]string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}, l.Type):
+		return fmt.Errorf("unknown label type %.100q", l.Type)
+	case (l.Type == tidemill.Multiclass) != (l.Classes > 0) || l.Classes == 1 || l.Classes < 0:
+		return fmt.Errorf("a %s label with %d classes", l.Type, l.Classes)
+	}
+	return nil
+}
+
 // checkOutput checks that an output fits its label, which is nil if the output has none.
 func checkOutput(p Prediction, l *LabelType) error {
 	switch {
@@ -50,10 +95,9 @@ func checkOutput(p Prediction, l *LabelType) error {
 	case l == nil && p.Kind != Value:
 		return fmt.Errorf("a prediction of kind %.100q without a label", p.Kind)
 	case l == nil:
-	case !slices.Contains([]string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}, l.Type):
-		return fmt.Errorf("unknown label type %.100q", l.Type)
-	case (l.Type == tidemill.Multiclass) != (l.Classes > 0) || l.Classes == 1 || l.Classes < 0:
-		return fmt.Errorf("a %s label with %d classes", l.Type, l.Classes)
+	case l.check() != nil:
+		return l.check()
+	case p.Objective != nil && p.Objective.Loss == engine.LossOwn && p.Kind == Value:
 	case p.Kind == Classes && p.Width == l.Classes && l.Type == tidemill.Multiclass:
 	case p.Kind == Probability && p.Width == 1 && l.Type == tidemill.Binary:
 	case p.Kind == Value && p.Width == 1 && l.Type != tidemill.Multiclass:
@@ -81,7 +125,7 @@ func checkLabelInputs(inputs []Input, labelled map[string]bool) error {
 	counts := map[inputRole]int{}
 	for i := range inputs {
 		in := &inputs[i]
-		if in.Name != "" && (!labelled[in.Name] || (in.Kind != Label && in.Kind != Known)) {
+		if isOfLabel := in.Kind == Label || in.Kind == Known; isOfLabel && !labelled[in.Name] || !isOfLabel && in.Kind != Given && in.Name != "" {
 			return fmt.Errorf("input %.200q belongs to the label of %.200q, which does not exist", in.Tensor, in.Name)
 		}
 		counts[inputRole{in.Kind, in.Name}]++

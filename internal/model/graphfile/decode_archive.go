@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/tidemill/tidemill"
@@ -26,6 +27,7 @@ const (
 	entryGraph      = "graph.pb"
 	entryParameters = "parameters.bin"
 	entryRows       = "rows.bin"
+	entryTokenizer  = "tokenizer.json"
 )
 
 // LooksLikeGraphFile reports whether data begins like a graph file: a ZIP archive whose first entry is the manifest.
@@ -44,6 +46,13 @@ type File struct {
 	Forward []bool
 	// ForwardParameters reports, for each of Manifest.Parameters, whether the prediction depends on it.
 	ForwardParameters []bool
+	// FedToOwnLoss reports, for each input and then for each parameter, whether Manifest.OwnLoss or its gradients depend on it.
+	FedToOwnLoss []bool
+
+	// readByOutput reports for each output, beginning with the prediction, whether it depends on the values of each input.
+	readByOutput  [][]bool
+	readByOwnLoss []bool // the same for Manifest.OwnLoss
+	tokenizer     []byte // the entry of that name, if there is one
 }
 
 // fileValidator validates one file. name identifies the file in errors.
@@ -75,7 +84,12 @@ func Decode(data []byte, name string) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &File{Manifest: *m, GraphDef: parts[entryGraph]}
+	f := &File{Manifest: *m, GraphDef: parts[entryGraph], tokenizer: parts[entryTokenizer]}
+	if f.tokenizer != nil || slices.ContainsFunc(m.Inputs, func(in Input) bool { return in.WordPiece }) {
+		if _, err := r.readTokenizerSettings(f.tokenizer); err != nil {
+			return nil, err
+		}
+	}
 	if err := r.matchManifestToGraph(f, g); err != nil {
 		return nil, err
 	}
@@ -114,7 +128,7 @@ func (r *fileValidator) archiveEntries(data []byte) (map[string][]byte, error) {
 	var total uint64
 	for _, e := range z.File {
 		switch e.Name {
-		case entryManifest, entryGraph, entryParameters, entryRows:
+		case entryManifest, entryGraph, entryParameters, entryRows, entryTokenizer:
 		case "model.weights.h5", "config.json", "metadata.json":
 			return nil, r.inputError(export, "this is a .keras file, which holds layers and weights but no graph")
 		case "saved_model.pb":

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
@@ -24,10 +25,19 @@ func (f *File) CompleteJob(s *tidemill.Spec, schema *arrow.Schema) (notes []stri
 	f.freezeTables(s)
 	f.completeLoss(&s.Architecture)
 	s.Architecture.Outputs, s.Architecture.Trained = m.NamedOutputs(), m.Trained
+	for k := range s.Architecture.Outputs {
+		s.Architecture.Outputs[k].Ignores = f.featuresNotIn(f.readByOutput[k])
+	}
+	if err := cmp.Or(f.useOwnLoss(s), f.moveLabelToTarget(s)); err != nil {
+		return nil, err
+	}
 	if err := f.completeLabels(s, schema); err != nil {
 		return nil, err
 	}
 	f.completeFeatures(s, schema)
+	if err := cmp.Or(f.markFeatures(s), f.orderHistories(s)); err != nil {
+		return nil, err
+	}
 	s.Ignore = nil // the list of ignored columns is no longer needed, because s.Features now names every column to use
 	return f.setMinBatch(s), f.shareIDs(s)
 }
@@ -35,7 +45,7 @@ func (f *File) CompleteJob(s *tidemill.Spec, schema *arrow.Schema) (notes []stri
 // completeLoss makes the job judge predictions by the loss that the graph is trained for, unless the job names another one.
 func (f *File) completeLoss(a *tidemill.Architecture) {
 	o := f.Manifest.Prediction.Objective
-	if o == nil {
+	if o == nil || f.Manifest.OwnLoss != nil {
 		return
 	}
 	a.UnknownLoss = o.UnknownLoss
@@ -63,6 +73,9 @@ func (f *File) freezeTables(s *tidemill.Spec) {
 func (f *File) completeLabels(s *tidemill.Spec, schema *arrow.Schema) error {
 	m := &f.Manifest
 	m.Label.complete(&s.Label.Type, &s.Label.Classes)
+	if f.TakesProbabilities() && s.Label.Type == tidemill.Regression {
+		s.Architecture.Loss = cmp.Or(s.Architecture.Loss, engine.LossLogistic)
+	}
 	if m.Label.Type == tidemill.Binary && m.Prediction.Kind == Value && s.Architecture.Loss == "" {
 		s.Architecture.Loss = "squared" // log loss is defined only for probabilities
 	}
@@ -94,6 +107,12 @@ func (f *File) completeLabels(s *tidemill.Spec, schema *arrow.Schema) error {
 		}
 	}
 	return nil
+}
+
+// TakesProbabilities reports whether the graph's label may be any number from 0 to 1, as for a cross-entropy. The job's label is then a
+// regression.
+func (f *File) TakesProbabilities() bool {
+	return f.Manifest.Label.Type == tidemill.Binary && f.Manifest.Prediction.Kind == Probability
 }
 
 // checkDefaultLabelColumn checks that an additional output can take its label from the column that has the output's name.
@@ -149,7 +168,7 @@ func (f *File) completeFeatures(s *tidemill.Spec, schema *arrow.Schema) {
 	for i := range f.Manifest.Inputs {
 		in := &f.Manifest.Inputs[i]
 		for _, name := range in.Features {
-			if findOrAdd(name) != nil {
+			if strings.HasSuffix(name, feature.RestSuffix) || findOrAdd(name) != nil {
 				continue
 			}
 			if vector, isFirst := strings.CutSuffix(name, "[0]"); isFirst {
@@ -167,10 +186,60 @@ func (f *File) completeFeatures(s *tidemill.Spec, schema *arrow.Schema) {
 	}
 }
 
+// markFeatures marks the features that are targets, that take NaN, and that are exact integers.
+func (f *File) markFeatures(s *tidemill.Spec) error {
+	var takeNaN, whole []string
+	for i := range f.Manifest.Inputs {
+		in := &f.Manifest.Inputs[i]
+		for _, number := range in.TakesNaN {
+			takeNaN = append(takeNaN, featureOfNumber(number))
+		}
+		for _, number := range in.Features {
+			if strings.HasSuffix(number, feature.RestSuffix) && featureIndex(s, number) < 0 {
+				whole = append(whole, featureOfNumber(number))
+			}
+		}
+	}
+	targets := f.targets()
+	for i := range s.Features {
+		own := &s.Features[i]
+		name := cmp.Or(own.Name, own.Column)
+		own.Target, own.TakesNaN, own.Whole = slices.Contains(targets, name), slices.Contains(takeNaN, name), slices.Contains(whole, name)
+		if own.Whole && own.Standardize != nil {
+			return tidemill.Invalid("feature %q is standardized, and the model computes with it as an integer", "leave standardize out", name)
+		}
+	}
+	return nil
+}
+
+// orderHistories decides whether the graph gets the values of recent columns, which begin with the newest, in the other order. A list
+// that is padded in front ends with the newest. Otherwise only the job's author knows the order on which a model was trained.
+func (f *File) orderHistories(s *tidemill.Spec) error {
+	for i := range f.Manifest.Inputs {
+		in := &f.Manifest.Inputs[i]
+		at := featureIndex(s, in.Feature)
+		if in.Feature == "" || at < 0 || !in.Ordered {
+			continue
+		}
+		own := &s.Features[at]
+		isHistory := slices.ContainsFunc(s.Columns, func(c tidemill.MemorySpec) bool { return c.Name == own.Column && c.Recent != "" })
+		switch {
+		case !isHistory || own.MultiHot == nil || own.MultiHot.Reverse != nil:
+		case in.PadFront:
+			own.MultiHot.Reverse = new(true)
+		case f.Manifest.Trained:
+			return tidemill.Invalid("the model depends on the order of %q, and the job does not know on which order it was trained",
+				fmt.Sprintf("add the feature {column: %s, multi_hot: {reverse: true}} if its lists began with the oldest value, or false if with the newest", own.Column),
+				in.Feature)
+		}
+	}
+	return nil
+}
+
 // vectorLength returns the number of elements NAME[0], NAME[1] … that the graph reads.
 func (f *File) vectorLength(name string) (n int) {
 	for _, read := range f.Features() {
-		if strings.HasPrefix(read, name+"[") {
+		if strings.HasPrefix(read, name+"[") && !strings.HasSuffix(read, feature.RestSuffix) {
 			n++
 		}
 	}
@@ -199,6 +268,7 @@ func (f *File) fitFeatureToIDs(own *tidemill.FeatureSpec, in *Input, schema *arr
 	own.MultiHot.Max = cmp.Or(own.MultiHot.Max, positions)
 	own.MultiHot.Padding = cmp.Or(own.MultiHot.Padding, in.Padding)
 	own.MultiHot.StripPunctuation = own.MultiHot.StripPunctuation || in.StripPunctuation
+	own.MultiHot.WordPiece = own.MultiHot.WordPiece || in.WordPiece && !isList
 	if in.KeepLast {
 		own.MultiHot.KeepLast = cmp.Or(own.MultiHot.KeepLast, new(true))
 	}
@@ -273,7 +343,11 @@ func (f *File) setMinBatch(s *tidemill.Spec) (notes []string) {
 		return nil
 	}
 	if t.MinBatch == 0 {
-		t.MinBatch = max(2, min(defaultMinBatch, cmp.Or(t.Batch, defaultMinBatch), cmp.Or(t.Round, defaultMinBatch)))
+		rows := defaultMinBatch
+		if m.Optimizer != nil {
+			rows = cmp.Or(m.Optimizer.Batch, rows)
+		}
+		t.MinBatch = max(2, min(rows, cmp.Or(t.Batch, rows), cmp.Or(t.Round, rows)))
 	}
 	if m.HasStatistics() && !m.HasSmallGradients() {
 		notes = append(notes, fmt.Sprintf("the graph file cannot train with its stored statistics, so a batch of fewer than %d rows is scored but not learned. "+

@@ -11,7 +11,7 @@ import (
 )
 
 // Format is the newest version of the file format. This package reads the earlier ones too.
-const Format = 3
+const Format = 4
 
 // Kinds of input.
 const (
@@ -22,6 +22,8 @@ const (
 	Known   = "known" // 1 for an example that has a label, else 0
 	Weight  = "weight"
 	Keys    = "keys" // the examples' keys, from engine.Inputs.Keys
+	// Given takes the place of an output in OwnLoss.
+	Given = "given"
 )
 
 // Kinds of parameter.
@@ -43,7 +45,7 @@ type Manifest struct {
 	Name       string           `json:"name"`
 	Made       ExporterVersions `json:"made"`
 	Parts      []Part           `json:"parts"`
-	Label      LabelType        `json:"label"`
+	Label      LabelType        `json:"label,omitzero"` // zero if the loss reads no label
 	Inputs     []Input          `json:"inputs"`
 	Tables     []Table          `json:"tables"`
 	Parameters []Parameter      `json:"parameters"`
@@ -61,12 +63,32 @@ type Manifest struct {
 	// The remaining members need format 3.
 
 	Optimizer *Optimizer `json:"optimizer,omitempty"` // nil if the job keeps its own
+
+	// The remaining members need format 4.
+
+	OwnLoss *OwnLoss `json:"own_loss,omitempty"` // nil if the job has a formula for the loss
 }
+
+// OwnLoss describes a loss that only the graph can compute.
+type OwnLoss struct {
+	// Tensor is like Manifest.Loss, but reads the inputs of kind Given in place of the outputs.
+	Tensor     string `json:"tensor"`
+	Formula    string `json:"formula"` // see tidemill.GraphLoss
+	Likelihood bool   `json:"likelihood,omitempty"`
+}
+
+// LabelFeature is the name of the target that comes from the column in the job's key label.
+const LabelFeature = "label"
 
 // Optimizer is the user's optimizer for dense weights.
 type Optimizer struct {
-	Dense    tidemill.OptimizerChoice `json:"dense"`
+	Dense    tidemill.OptimizerChoice `json:"dense,omitzero"`
 	ClipNorm float64                  `json:"clip_norm,omitempty"`
+
+	// The remaining members need format 4.
+
+	Tables map[string]tidemill.OptimizerChoice `json:"tables,omitempty"` // for the tables whose stored rows are fine-tuned
+	Batch  int                                 `json:"batch,omitempty"`  // number of rows in a step
 }
 
 // Objective is the formula of an output's loss, in the terms of tidemill.Architecture.
@@ -115,9 +137,9 @@ type Input struct {
 	Features []string `json:"features,omitempty"` // for kind Numbers, the feature name of each of an example's values
 	Feature  string   `json:"feature,omitempty"`  // for kinds Rows and Present, the feature that supplies the ids
 	Table    string   `json:"table,omitempty"`    // for kind Rows, the table in which the ids are looked up
-	Gradient string   `json:"gradient,omitempty"` // for kind Rows, the name of the gradient tensor, which has the input's shape
+	Gradient string   `json:"gradient,omitempty"` // for kinds Rows and Given, the name of the gradient tensor, which has the input's shape
 
-	// Name is the output to which an input of kind Label or Known belongs. It is "" for the prediction.
+	// Name is the output to which an input of kind Label, Known or Given belongs. It is "" for the prediction.
 	Name string `json:"name,omitempty"`
 	// SmallGradient replaces Gradient in a batch that is normalized with the stored statistics.
 	SmallGradient string `json:"small_gradient,omitempty"`
@@ -127,6 +149,12 @@ type Input struct {
 	KeepLast         bool `json:"keep_last,omitempty"`
 	PadFront         bool `json:"pad_front,omitempty"`
 	StripPunctuation bool `json:"strip_punctuation,omitempty"`
+	WordPiece        bool `json:"wordpiece,omitempty"`
+
+	// Ordered is true if the outputs depend on the order of the input's list.
+	Ordered bool `json:"ordered,omitempty"`
+	// TakesNaN lists the Features for which the model handles NaN.
+	TakesNaN []string `json:"takes_nan,omitempty"`
 }
 
 // Positions returns how many ids per example a Rows or Present input can hold, and whether it has an axis for them.
@@ -165,6 +193,14 @@ type Parameter struct {
 	Contribution string `json:"contribution,omitempty"`
 	// SmallGradient replaces Gradient in a batch that is normalized with the stored statistics.
 	SmallGradient string `json:"small_gradient,omitempty"`
+	// Group is nil if the parameter has the settings of Optimizer.Dense.
+	Group *Group `json:"group,omitempty"`
+}
+
+// A Group holds the factors, from 0 to 1, for a parameter's learning rate, and for its weight decay and L2 penalty.
+type Group struct {
+	Rate  float64 `json:"rate"`
+	Decay float64 `json:"decay"`
 }
 
 // Prediction is the output of a model.

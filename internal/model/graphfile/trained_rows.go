@@ -105,6 +105,9 @@ func (f *File) EncodeWithoutRows() ([]byte, error) {
 		return nil, err
 	}
 	entries := map[string][]byte{entryManifest: manifest, entryGraph: f.GraphDef}
+	if f.tokenizer != nil {
+		entries[entryTokenizer] = f.tokenizer
+	}
 	for _, values := range f.Initial {
 		if entries[entryParameters], err = binary.Append(entries[entryParameters], binary.LittleEndian, values); err != nil {
 			return nil, err
@@ -112,7 +115,7 @@ func (f *File) EncodeWithoutRows() ([]byte, error) {
 	}
 	var out bytes.Buffer
 	z := zip.NewWriter(&out)
-	for _, name := range []string{entryManifest, entryGraph, entryParameters} {
+	for _, name := range []string{entryManifest, entryGraph, entryParameters, entryTokenizer} {
 		if data, ok := entries[name]; ok {
 			if err := storeEntry(z, name, data); err != nil {
 				return nil, err

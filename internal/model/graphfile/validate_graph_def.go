@@ -188,7 +188,15 @@ func (g *graph) findTensorProducer(name string) (at int, dtype uint64, err error
 }
 
 // dependencies reports, for each node of the graph, whether one of the given nodes depends on it. These are included.
-func (g *graph) dependencies(of ...int) []bool {
+func (g *graph) dependencies(of ...int) []bool { return g.dependenciesUpTo(nil, of) }
+
+// valueDependencies is like dependencies, but leaves out the nodes of which only the shape matters.
+func (g *graph) valueDependencies(of int) []bool {
+	return g.dependenciesUpTo([]string{"Shape", "ShapeN", "Size", "Rank", "ZerosLike", "OnesLike"}, []int{of})
+}
+
+// dependenciesUpTo is like dependencies, but does not follow the inputs of some ops.
+func (g *graph) dependenciesUpTo(ops []string, of []int) []bool {
 	seen := make([]bool, len(g.nodes))
 	for _, at := range of {
 		seen[at] = true
@@ -198,7 +206,7 @@ func (g *graph) dependencies(of ...int) []bool {
 		n := g.nodes[stack[len(stack)-1]]
 		stack = stack[:len(stack)-1]
 		for _, e := range n.inputs {
-			if !seen[e.node] {
+			if !seen[e.node] && !slices.Contains(ops, n.op) {
 				seen[e.node] = true
 				stack = append(stack, e.node)
 			}

@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
@@ -15,6 +17,8 @@ type ConstantBaseline struct {
 	spec   *tidemill.Spec
 	weight float64   // total weight of the learned rows
 	sums   []float64 // weighted sum of the labels; for a multiclass label, the total weight of each class
+	// graph replaces all other fields if the job has a GraphLoss. Only LossesOn and LearnRows then apply.
+	graph *graphConstant
 
 	// The remaining fields are used only if fitted is set.
 	fitted   bool      // whether the best constant must be searched for, because it is not the mean
@@ -35,12 +39,15 @@ func fitsConstant(s *tidemill.Spec) bool {
 
 // BaselineNeedsLabels reports whether a job's baseline must learn the labels themselves, because it does not follow from their mean.
 func BaselineNeedsLabels(s *tidemill.Spec) bool {
-	return s.Label.Type == tidemill.Regression && fitsConstant(s)
+	return s.Architecture.GraphLoss != nil || s.Label.Type == tidemill.Regression && fitsConstant(s)
 }
 
 // NewBaselineFromValues returns a baseline that has learned the prediction values, one per output, from rows of the given total
 // weight.
 func NewBaselineFromValues(spec *tidemill.Spec, values []float32, weight float64) *ConstantBaseline {
+	if spec.Architecture.GraphLoss != nil {
+		return &ConstantBaseline{spec: spec, graph: newGraphConstant(spec)}
+	}
 	c := &ConstantBaseline{spec: spec, weight: max(0, weight), sums: make([]float64, len(values))}
 	for k, v := range values {
 		c.sums[k] = float64(v) * c.weight
@@ -130,6 +137,11 @@ func (c *ConstantBaseline) UnsmoothedMeans() []float64 {
 
 // Values returns the prediction. Probabilities are smoothed, so an unseen class does not get 0.
 func (c *ConstantBaseline) Values() []float32 {
+	if c.graph != nil {
+		prediction := make([]float32, c.spec.Architecture.GraphLoss.Width)
+		copy(prediction, c.graph.values)
+		return prediction
+	}
 	if c.fitted {
 		return slices.Clone(c.best)
 	}
@@ -168,6 +180,25 @@ func (c *ConstantBaseline) Losses(labels, weights []float32, known int) []float3
 		}
 	}
 	return out
+}
+
+// LossesOn returns the losses of the job's baseline on rows, given their labels and weights. That is this baseline, as in Losses, unless the
+// task of s supplies one. typical is as in Scorer.BaselineLosses.
+func (c *ConstantBaseline) LossesOn(s *Scorer, rows arrow.RecordBatch, labels, weights []float32, known int) (losses, typical []float32, err error) {
+	if c.graph != nil {
+		losses, err = c.graph.losses(s, rows, known)
+		return losses, nil, err
+	}
+	return s.BaselineLosses(rows, c.Losses(labels, weights, known))
+}
+
+// LearnRows learns rows, given their labels and weights.
+func (c *ConstantBaseline) LearnRows(rows arrow.RecordBatch, labels, weights []float32) {
+	if c.graph != nil {
+		c.graph.learn(rows, 0, len(labels))
+	} else {
+		c.Losses(labels, weights, 0)
+	}
 }
 
 // learn adds a row with the label y and the weight w.

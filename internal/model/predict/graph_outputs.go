@@ -51,6 +51,30 @@ func (s *Scorer) appendGraphOutputs() {
 	}
 }
 
+// ColumnsReadBy returns the columns that some outputs of a graph need. It returns nil if they may need all.
+func (m *Model) ColumnsReadBy(outputs []string) (columns []string) {
+	s := m.Spec()
+	for _, name := range outputs {
+		k := s.Architecture.OutputIndex(name)
+		if k < 0 {
+			return nil
+		}
+		for i := range s.Features {
+			f := &s.Features[i]
+			if slices.Contains(s.Architecture.Outputs[k].Ignores, f.Name) {
+				continue
+			}
+			columns = append(columns, m.compiled.Plan.Sources(f.Column)...)
+		}
+	}
+	if plan := m.WindowPlan(); plan.Aggregates() && slices.ContainsFunc(plan.Made(), func(name string) bool { return slices.Contains(columns, name) }) {
+		for _, f := range plan.QueryInputColumns() {
+			columns = append(columns, f.Name)
+		}
+	}
+	return columns
+}
+
 // GraphOutputFields returns an Arrow field for each named output of the model's computation graph. It omits an output whose name is that of
 // the standard prediction column, PredictionOutput.
 func GraphOutputFields(s *tidemill.Spec) (fields []arrow.Field) {

@@ -80,7 +80,7 @@ func quantileLevel(name string) (float64, bool) {
 
 // IsNamedOutput reports whether name is that of a built-in named output. A graph may have others, in its spec.
 func IsNamedOutput(name string) bool {
-	return IsQuantileOutput(name) || name == StaleOutput || name == SeriesOutput || name == BaselineOutput || task.IsOutput(name)
+	return IsQuantileOutput(name) || name == StaleOutput || name == SeriesOutput || name == BaselineOutput || IsLossOutput(name) || task.IsOutput(name)
 }
 
 // IsQuantileOutput reports whether name is that of a quantile's output.
@@ -103,6 +103,8 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 		return arrow.BinaryTypes.String, nil
 	case name == BaselineOutput:
 		return baselineOutputType(s)
+	case IsLossOutput(name):
+		return lossOutputType(s, name)
 	case task.IsOutput(name):
 		f, err := task.Output(s, name)
 		return f.Type, err
@@ -199,6 +201,9 @@ func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictio
 	}
 	if name == BaselineOutput {
 		return s.baselineOutput(rows)
+	}
+	if IsLossOutput(name) {
+		return m.lossOutput(name, rows)
 	}
 	if name == StaleOutput {
 		b := array.NewBooleanBuilder(memory.DefaultAllocator)

@@ -140,10 +140,7 @@ func (s *Scorer) Losses(dst []float32, rows arrow.RecordBatch) ([]float32, error
 
 // Evaluate returns the results of Predict and of Losses in one pass. They are valid until the Scorer's next call.
 func (s *Scorer) Evaluate(rows arrow.RecordBatch) (predictions, losses []float32, err error) {
-	if err := s.prepareEngineInputs(rows); err != nil {
-		return nil, nil, err
-	}
-	if err := s.m.compiled.Plan.Labels(&s.in, rows); err != nil {
+	if err := s.prepareLabelledInputs(rows); err != nil {
 		return nil, nil, err
 	}
 	s.derived.Labels, s.derived.Weights = s.in.Labels, nil
@@ -166,6 +163,14 @@ func (s *Scorer) LabelsAndWeights(rows arrow.RecordBatch) (labels, weights []flo
 		return nil, nil, err
 	}
 	return slices.Clone(s.in.Labels[:rows.NumRows()]), slices.Clone(s.in.Weights), nil
+}
+
+// prepareLabelledInputs is like prepareEngineInputs, and also reads the labels and the weights.
+func (s *Scorer) prepareLabelledInputs(rows arrow.RecordBatch) error {
+	if err := s.prepareEngineInputs(rows); err != nil {
+		return err
+	}
+	return s.m.compiled.Plan.Labels(&s.in, rows)
 }
 
 // prepareEngineInputs converts rows to the engine's inputs and gathers the parameters that they need.

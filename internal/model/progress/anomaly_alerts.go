@@ -22,7 +22,7 @@ const Anomalies = "anomalies"
 
 // Kind returns the type of a job's label, or the name of its task if that has no label.
 func Kind(s *tidemill.Spec) string {
-	if t := task.Of(s); !t.Has(task.Label) {
+	if t := task.Of(s); !t.Has(task.Label) || s.Architecture.GraphLoss != nil {
 		return t.Name
 	}
 	return s.Label.Type

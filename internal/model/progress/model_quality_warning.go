@@ -40,7 +40,7 @@ func ModelQualityWarning(s *tidemill.Spec, recent Report, bad map[string]int64) 
 		what = fmt.Sprintf("the model has diverged: on %s rows its loss or gradient was not finite", numtext.Count(bad[tidemill.BadGradient]))
 	case recent.Examples < minWarningRows || recent.PriorLoss == 0: // all rows have one label
 		return ""
-	case s.Architecture.UnknownLoss != "" && s.Gate.Mode == tidemill.GateOff: // the user has followed UnknownLossAdvice
+	case s.Architecture.UnknownLoss != "" && s.Gate.Mode == tidemill.GateOff: // its loss by another formula says nothing
 		return ""
 	case share > worseRatio && objectiveAdvice(s, recent) != "":
 		return fmt.Sprintf("on the last %s rows the model's %s is %s, and that of the constant baseline %s. %s", numtext.Count(recent.Examples), u.Name(),
@@ -75,7 +75,7 @@ func objectiveAdvice(s *tidemill.Spec, recent Report) string {
 // UnknownLossAdvice explains that the gate cannot compute the loss of a job's graph, and gives a remedy.
 func UnknownLossAdvice(s *tidemill.Spec) string {
 	return fmt.Sprintf("The gate has no formula for the model's own loss %q, and judges by the loss %s instead. If that keeps a good model from serving, "+
-		"name a closer architecture.loss, or set gate: {mode: off}, with which every version serves untested", s.Architecture.UnknownLoss, engine.Loss(s))
+		"export it again with this release, whose files compute their own loss", s.Architecture.UnknownLoss, engine.Loss(s))
 }
 
 // baselineWithArticle names a job's baseline.
@@ -101,7 +101,7 @@ func BadRowsSuggestDivergence(bad map[string]int64) bool {
 // tuningAdvice returns advice on what to change in a spec whose model learns badly. diverging is true if the loss is running
 // away.
 func tuningAdvice(s *tidemill.Spec, diverging bool) string {
-	if !task.Label.In(s) { // such a job has no features and no optimizer
+	if !task.Gradients.In(s) { // such a job has no features and no optimizer
 		return "Earlier rows say little about later ones: check the job's key and time column. A model that is worse than the baseline is not served"
 	}
 	if s.Architecture.Kind == tidemill.Auto {

@@ -58,7 +58,7 @@ type State struct {
 // UseLossOf makes the reports give the baseline's loss by the formula of a job, as the outcomes do.
 func (s *State) UseLossOf(job *tidemill.Spec) {
 	s.classCount = len(job.Label.Classes)
-	if job.Label.Type != tidemill.Regression && engine.OtherLossName(job) != "" {
+	if job.Label.Type != tidemill.Regression && engine.OtherLossName(job) != "" && s.labelType != likelihood {
 		s.otherLoss = job
 	}
 }
@@ -85,13 +85,14 @@ func New(labelType string) *State {
 // outcomes is the baseline's loss.
 const ownBaseline = "regression with baseline"
 
-// likelihood is like ownBaseline, for a task with task.OutcomeLogLoss. Its rows have no labels to be right or wrong about.
+// likelihood is like ownBaseline, for a task with task.OutcomeLogLoss or task.GraphLoss. Its rows have no labels to be right or wrong about.
+// A worker does not fit the baseline of task.GraphLoss, and gives 0 for its loss.
 const likelihood = "likelihood with baseline"
 
 // NewForJob returns an empty state for a job.
 func NewForJob(s *tidemill.Spec) *State {
 	switch o := task.ObjectiveOf(s); {
-	case o.Loss == task.OutcomeLogLoss:
+	case !o.HasConstant():
 		return New(likelihood)
 	case o.OwnBaselineName != "":
 		return New(ownBaseline)

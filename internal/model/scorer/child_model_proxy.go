@@ -79,7 +79,7 @@ func (m *Model) denseTensorsID(dense [][]float32) uint64 {
 	return m.id
 }
 
-// childProxyStepper implements engine.Stepper and engine.GraphStepper.
+// childProxyStepper implements engine.Stepper, engine.GraphStepper and engine.GraphLossStepper.
 type childProxyStepper struct {
 	m   *Model
 	err error
@@ -96,7 +96,7 @@ func (s *childProxyStepper) Predict(dst []float32, in *engine.Inputs, look []eng
 	plain := *in
 	plain.Labels, plain.Weights = nil, nil
 	s.sizeFurtherOutputs(in.N)
-	s.err = s.m.callChild(opPredict, &plain, look, p, func(r *reader) { s.readOutputs(r, dst) })
+	s.err = s.m.callChild(opPredict, nil, &plain, look, p, func(r *reader) { s.readOutputs(r, dst) })
 }
 
 // GraphOutput implements engine.GraphStepper.
@@ -121,11 +121,24 @@ func (s *childProxyStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p 
 	s.res.Predictions = engine.Sized(s.res.Predictions, in.N*s.m.info.Outputs)
 	s.res.Losses = engine.Sized(s.res.Losses, in.N)
 	s.sizeFurtherOutputs(in.N)
-	s.err = s.m.callChild(opEvaluate, in, look, p, func(r *reader) {
+	s.err = s.m.callChild(opEvaluate, nil, in, look, p, func(r *reader) {
 		s.readOutputs(r, s.res.Predictions)
 		readArrayOfLength(r, s.res.Losses, "losses")
 	})
 	return &s.res
+}
+
+// ConstantLosses implements engine.GraphLossStepper.
+func (s *childProxyStepper) ConstantLosses(constant []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) []float32 {
+	s.res.Losses = engine.Sized(s.res.Losses, in.N)
+	s.err = s.m.callChild(opConstantLosses, constant, in, look, p, func(r *reader) { readArrayOfLength(r, s.res.Losses, "losses") })
+	return s.res.Losses
+}
+
+// FitConstant implements engine.GraphLossStepper.
+func (s *childProxyStepper) FitConstant(start []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) (constant []float32) {
+	s.err = s.m.callChild(opFitConstant, start, in, look, p, func(r *reader) { constant = readArray(r, constant, "values of a constant") })
+	return constant
 }
 
 // Step implements engine.Stepper. It always fails, because a scoring process computes no gradients.
@@ -140,7 +153,8 @@ func furtherOutputs(s *tidemill.Spec) []tidemill.GraphOutput {
 	return all[min(1, len(all)):]
 }
 
-func (m *Model) callChild(op byte, in *engine.Inputs, look []engine.Lookup, p *engine.Params, read func(r *reader)) error {
+// callChild sends a request for a batch, and reads the answer. constant is the argument of opConstantLosses and opFitConstant.
+func (m *Model) callChild(op byte, constant []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params, read func(r *reader)) error {
 	if len(look) != len(m.info.Tables) || len(p.Rows) != len(look) || in.Fields != m.fields {
 		panic("scorer: inputs, lookups or rows do not match the model's fields and tables")
 	}
@@ -154,6 +168,9 @@ func (m *Model) callChild(op byte, in *engine.Inputs, look []engine.Lookup, p *e
 	}
 	return m.supervisor.callChildWithRetry(id, dense, func(l *lane) (bool, error) {
 		writeRequest(l.w, op, id, in, look, p.Rows)
+		if takesConstant(op) {
+			writeArray(l.w, constant)
+		}
 		if err := l.w.flush(); err != nil {
 			return true, err
 		}

@@ -19,7 +19,12 @@ const (
 	opForget
 	opPredict
 	opEvaluate
+	opConstantLosses
+	opFitConstant
 )
+
+// takesConstant reports whether a constant follows the batch in a request. The answer is then a single array.
+func takesConstant(op byte) bool { return op == opConstantLosses || op == opFitConstant }
 
 // Kinds of answers that a child process sends to its parent.
 const (
@@ -179,10 +184,11 @@ func (r *reader) readOwnedBytes(what string, limit int) []byte {
 
 // A batchRequest is a batch as the child receives it. Its buffers are reused.
 type batchRequest struct {
-	set     uint64
-	in      engine.Inputs
-	lookups []engine.Lookup
-	rows    [][]float32
+	set      uint64
+	in       engine.Inputs
+	lookups  []engine.Lookup
+	rows     [][]float32
+	constant []float32 // see takesConstant
 }
 
 // writeRequest writes all inputs that a prediction depends on. The keys for dropout are not sent.

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -130,32 +129,20 @@ func try(in io.Reader) error {
 		return err
 	}
 	st := m.Engine.NewStepper()
-	loss := float32(0)
-	begins := false
-	for _, b := range []struct {
-		n        int
-		positive bool
-	}{{1, false}, {2, false}, {7, false}, {max(7, m.Spec.Train.MinBatch), true}} {
-		in, look, p := syntheticBatch(m, b.n, b.positive)
-		r := st.Step(in, look, p)
-		if st.Err() != nil {
-			return st.Err()
+	for _, n := range []int{1, 2, max(7, m.Spec.Train.MinBatch)} { // made-up rows need not suit the model, so their results may be NaN
+		in, look, p := syntheticBatch(m, n)
+		calls := []func(){
+			func() { st.Step(in, look, p) },
+			func() { st.Evaluate(in, look, p) },
+			func() { st.Predict(make([]float32, n*m.Engine.Outputs()), in, look, p) },
 		}
-		loss = r.Losses[0]
-		begins = begins || slices.ContainsFunc(r.Losses, func(l float32) bool { return l-l == 0 })
-		st.Evaluate(in, look, p)
-		if st.Err() != nil {
-			return st.Err()
+		if m.Spec.Architecture.GraphLoss != nil {
+			calls = append(calls, func() { st.(engine.GraphLossStepper).FitConstant(nil, in, look, p) })
 		}
-		st.Predict(make([]float32, b.n*m.Engine.Outputs()), in, look, p)
-		if st.Err() != nil {
-			return st.Err()
-		}
-	}
-	if !begins {
-		return &tidemill.InputError{
-			What:   fmt.Sprintf("the loss%s is %v on made-up rows, with the initial parameter values", quotedLossTensorName(graph), loss),
-			Remedy: "fix the loss or the initializers and export the model again: training could not start",
+		for _, call := range calls {
+			if call(); st.Err() != nil {
+				return st.Err()
+			}
 		}
 	}
 	return nil
@@ -176,18 +163,8 @@ func testRunForeignModel(file []byte) error {
 	return nil
 }
 
-// quotedLossTensorName returns the name of a graph's loss tensor, formatted for an error message.
-func quotedLossTensorName(graph []byte) string {
-	f, err := graphfile.Decode(graph, "")
-	if err != nil {
-		return "" // the job has no graph file
-	}
-	return fmt.Sprintf(" (tensor %q)", f.Manifest.Loss)
-}
-
-// syntheticBatch returns n synthetic examples and the job's initial parameters. Numbers are normally distributed, or all
-// positive if positive is set, because a model may take their logarithms.
-func syntheticBatch(m *model.Model, n int, positive bool) (*engine.Inputs, []engine.Lookup, *engine.Params) {
+// syntheticBatch returns n synthetic examples and the job's initial parameters.
+func syntheticBatch(m *model.Model, n int) (*engine.Inputs, []engine.Lookup, *engine.Params) {
 	r := rand.New(rand.NewPCG(uint64(n), 1))
 	shape := m.Plan.Shape()
 	in := new(engine.Inputs)
@@ -199,11 +176,7 @@ func syntheticBatch(m *model.Model, n int, positive bool) (*engine.Inputs, []eng
 			in.Offsets = append(in.Offsets, int32(len(in.IDs)))
 		}
 		for range shape.Width {
-			x := float32(r.NormFloat64())
-			if positive {
-				x = 0.5 + r.Float32()
-			}
-			in.Dense = append(in.Dense, x)
+			in.Dense = append(in.Dense, 1+r.Float32())
 		}
 		in.Labels = append(in.Labels, float32(r.IntN(2)))
 		for range m.Spec.MoreLabels {

@@ -164,6 +164,9 @@ func (s *PredictionSet) subset(rows []int) *PredictionSet {
 		if s.ranking != nil {
 			out.ranking = append(out.ranking, s.ranking[i*s.outputs:(i+1)*s.outputs]...)
 		}
+		if s.losses != nil {
+			out.losses = append(out.losses, s.losses[i])
+		}
 		if s.baseline != nil {
 			out.baseline = append(out.baseline, s.baseline[i])
 		}

@@ -52,6 +52,9 @@ func (s *PredictionSet) rowLoss(i int, p []float32) float64 {
 
 // Loss returns the mean loss in LossUnit, or NaN if the total weight is 0.
 func (s *PredictionSet) Loss() float64 {
+	if s.losses != nil {
+		return s.meanLoss(func(i int) float64 { return s.losses[i] })
+	}
 	return s.meanLoss(func(i int) float64 { return s.rowLoss(i, s.predictions[i*s.outputs:(i+1)*s.outputs]) })
 }
 
@@ -95,9 +98,12 @@ func (s *PredictionSet) LabelsAndWeights() (labels, weights []float32) {
 	return labels, weights
 }
 
+// SetGraphLosses sets the losses of the predictions and of the baseline, after all rows were added. It keeps the slices.
+func (s *PredictionSet) SetGraphLosses(own, baseline []float64) { s.losses, s.baseline = own, baseline }
+
 func (s *PredictionSet) computeOwnLoss(r *Result) {
 	isFinite := func(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
-	if s.scores {
+	if s.scores && s.losses == nil {
 		return
 	}
 	loss := s.Loss()

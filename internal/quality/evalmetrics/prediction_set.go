@@ -13,10 +13,12 @@ type PredictionSet struct {
 	weights     []float64      // weight of each row; nil while all weights are 1
 	predictions []float32      // predictions, [rows × outputs]
 	ranking     []float32      // the predictions by which rows are ranked; nil if they are the same
+	losses      []float64      // each row's loss, if only a graph can compute it
 	baseline    []float64      // the baseline's loss on each row, as rowLoss returns it; nil if it is unknown
 	otherLoss   *tidemill.Spec // the job, if its loss is neither log loss nor squared error
 	scores      bool           // true if the predictions only rank the rows, and are no probabilities
 	likelihoods bool           // true if each prediction is the probability of its row's outcome
+	onlyLoss    bool           // true if the rows have no label to compare the predictions with
 
 	measure      TaskMeasure
 	observations []Observation // one for each row; nil if the rows have no observations
@@ -35,6 +37,8 @@ func NewForObjective(o task.Objective) *PredictionSet {
 		return NewRankOnlyPredictionSet(o.Outcome)
 	case task.OutcomeLogLoss:
 		return &PredictionSet{label: o.Outcome, outputs: 1, likelihoods: true}
+	case task.GraphLoss: // the predictions may be scores in any unit, so only a binary label has further metrics
+		return &PredictionSet{label: o.Outcome, outputs: 1, scores: true, onlyLoss: o.Outcome.Column == "" || o.Outcome.Type != tidemill.Binary}
 	default:
 		return New(o.Outcome)
 	}
@@ -42,7 +46,7 @@ func NewForObjective(o task.Objective) *PredictionSet {
 
 // Positive returns the class whose probability the predictions are, or "" unless the label is binary.
 func (s *PredictionSet) Positive() string {
-	if s.likelihoods {
+	if s.likelihoods || s.onlyLoss {
 		return ""
 	}
 	return Positive(s.label)
@@ -186,6 +190,7 @@ func (s *PredictionSet) Result() Result {
 	}
 	s.computeOwnLoss(&r)
 	switch {
+	case s.onlyLoss:
 	case s.likelihoods:
 		r.LogLoss = new(s.Loss())
 	case s.scores:

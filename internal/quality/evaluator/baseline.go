@@ -18,7 +18,7 @@ func (e *Evaluator) measuredSpec() *tidemill.Spec {
 func (e *Evaluator) setBaseline() {
 	own, _ := e.meter.(BaselineMeter)
 	switch {
-	case e.objective.Loss == task.NoLoss:
+	case e.objective.Loss == task.NoLoss, e.objective.Loss == task.GraphLoss:
 	case own != nil && own.Baseline() != nil:
 		e.predictions.SetBaseline(own.Baseline())
 	case e.Constant:

@@ -270,6 +270,9 @@ func (e *Evaluator) evaluateReplay(ctx context.Context, replay func(rowset.Visit
 func (e *Evaluator) measuredObjective() task.Objective {
 	s := *e.Spec
 	s.Label = e.measuredLabel()
+	if e.outputLabel() != nil {
+		s.Architecture.GraphLoss = nil
+	}
 	o := task.ObjectiveOf(&s)
 	if o.Loss == task.NoLoss {
 		o.Outcome = tidemill.LabelSpec{Column: e.Label, Type: tidemill.Binary}
@@ -305,7 +308,7 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) error {
 		s.Label.Column, e.out.Label = e.Label, e.Label
 		s.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Name == e.Label })
 	}
-	if e.objective.Outcome.Column == "" {
+	if e.objective.Outcome.Column == "" && e.objective.Loss != task.GraphLoss {
 		return nil
 	}
 	if hasEventTimes(e.Spec, schema) {
@@ -534,7 +537,7 @@ func (e *Evaluator) computeMetrics(ctx context.Context) (_ *Evaluation, err erro
 		if out.Slices, ungrouped = e.grouping.MetricsByGroup(e.predictions, e.Bins, e.formatBinEdge); ungrouped > 0 {
 			e.AddNote("column %q has more than %d values; the %d rows with the rarest are in no group", e.By, evalmetrics.MaxGroups, ungrouped)
 		}
-		if out.Slices[0].From == nil && e.objective.Loss != task.OutcomeLogLoss {
+		if out.Slices[0].From == nil && e.objective.Loss != task.OutcomeLogLoss && out.Label != "" {
 			out.Ranking = e.measureRanking()
 		}
 	}

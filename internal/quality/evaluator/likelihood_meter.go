@@ -91,6 +91,14 @@ func newOutcomeReader(o task.Objective, s *tidemill.Spec, schema, computed *arro
 		}
 		return outcomeReader{o.Outcome.Column}, nil
 	}
+	if o.Outcome.Column == "" {
+		for _, name := range s.TargetColumns() {
+			if !computed.HasField(name) {
+				return nil, tidemill.Invalid(missing, "evaluate on rows that have it", name)
+			}
+		}
+		return targetReader{s.TargetColumns()}, nil
+	}
 	if !computed.HasField(s.Label.Column) {
 		return nil, tidemill.Invalid(missing, "name the label's column with --label", s.Label.Column)
 	}

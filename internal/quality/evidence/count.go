@@ -23,7 +23,9 @@ type Count struct {
 
 // NeedsRareLabels reports whether a job's loss depends on its rare labels. That is not so if its task has a baseline of its own: all
 // rows of a recommender have the same label, and the zeros of a series count like its other values.
-func NeedsRareLabels(s *tidemill.Spec) bool { return !task.HasOwnBaseline(s) }
+func NeedsRareLabels(s *tidemill.Spec) bool {
+	return !task.HasOwnBaseline(s) && s.Architecture.GraphLoss == nil
+}
 
 // ForTest returns the evidence that a test on the given number of rows needs.
 func ForTest(s *tidemill.Spec, rows int64) Count {

@@ -21,6 +21,8 @@ const (
 	// OutcomeLogLoss applies if the prediction is the probability of the outcome that the row actually had. The loss is its
 	// negative logarithm. There are no classes, and so no accuracy, no thresholds and no constant prediction.
 	OutcomeLogLoss
+	// GraphLoss applies if only the job's graph can compute the loss. The constant baseline is fitted through that graph.
+	GraphLoss
 )
 
 // An Objective holds the column that a job predicts, the loss by which the job is measured, and the baseline that it must beat. The
@@ -45,9 +47,9 @@ func ObjectiveOf(s *tidemill.Spec) Objective {
 	return o
 }
 
-// HasConstant reports whether the loss is defined for a constant prediction. If not, the job can be compared only with the
-// baseline that its model supplies.
-func (o Objective) HasConstant() bool { return o.Loss != OutcomeLogLoss }
+// HasConstant reports whether a constant prediction and its loss follow from the labels. If not, the job can be compared only with a
+// baseline that its model computes.
+func (o Objective) HasConstant() bool { return o.Loss != OutcomeLogLoss && o.Loss != GraphLoss }
 
 // IsBinary reports whether a prediction is the probability of one of two classes.
 func (o Objective) IsBinary() bool { return o.Loss == LogLoss && len(o.Outcome.Classes) == 0 }

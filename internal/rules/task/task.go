@@ -1,5 +1,5 @@
 // Package task is the table of the tasks that a job can have: to classify, to regress, to forecast, to find anomalies and
-// to recommend.
+// to recommend. A graph may also bring a loss of its own.
 // Shared code tests for a capability by name, and not for a particular task:
 //
 //	if task.Gate.In(s) {
@@ -29,6 +29,9 @@ const (
 	Backtests                            // the served loss can be measured on past rows
 	WarmStarts                           // a job can start from a snapshot of another
 	Contributions                        // a prediction can be divided among the columns of its row
+
+	// Gradients: the model has an architecture and an optimizer.
+	Gradients
 
 	// ValueCounts: the model counts values, for all rows and per key. Numbers become steps, and lists and vectors cannot
 	// be inputs. A row that the model has learned is marked, so that it is scored without its own count.
@@ -88,7 +91,8 @@ const (
 
 const (
 	constantBaseline = "constant baseline"
-	supervised       = Label | Gate | Rivals | Imports | Backtests | WarmStarts | Contributions
+	nameALoss        = "measure it with tidemill evaluate, or have it judged by a formula with architecture.loss"
+	supervised       = Label | Gate | Rivals | Imports | Backtests | WarmStarts | Contributions | Gradients
 )
 
 // The table. Callers must not modify its rows.
@@ -136,6 +140,17 @@ var (
 			Contributions: "run tidemill predict, whose output why has the reason for each item",
 		},
 	}
+	// OwnLoss is the task of a graph that computes its loss from the job's label, and OwnTargets of one that reads only features.
+	OwnLoss = &Task{
+		Name: "own loss", does: "has a loss of its own", has: Label | Gate | WarmStarts | Contributions | Gradients, loss: GraphLoss,
+		Baseline: constantBaseline,
+		instead:  map[Capability]string{Rivals: nameALoss, Imports: nameALoss, Backtests: nameALoss},
+	}
+	OwnTargets = &Task{
+		Name: "own targets", does: "has a loss of its own", has: Gate | WarmStarts | Contributions | Gradients, loss: GraphLoss,
+		Baseline: constantBaseline,
+		instead:  map[Capability]string{Label: "measure it with tidemill evaluate MODEL ROWS"},
+	}
 )
 
 // refusals says what a task without a capability lacks, and has the default advice.
@@ -152,7 +167,9 @@ var refusals = map[Capability]struct{ lacks, advice string }{
 }
 
 // All returns the rows of the table.
-func All() []*Task { return []*Task{Classify, Regress, Forecast, Anomalies, Recommend} }
+func All() []*Task {
+	return []*Task{Classify, Regress, Forecast, Anomalies, Recommend, OwnLoss, OwnTargets}
+}
 
 // Of returns the task of a job. Inference can change it while a job is being submitted: a label gets its type, and a
 // regression may get series.
@@ -162,6 +179,10 @@ func Of(s *tidemill.Spec) *Task {
 		return Recommend
 	case s.Anomalies != nil:
 		return Anomalies
+	case s.Architecture.Kind == tidemill.Graph && s.Label.Column == "":
+		return OwnTargets
+	case s.Architecture.GraphLoss != nil:
+		return OwnLoss
 	case s.Series.On():
 		return Forecast
 	case s.Label.Type == tidemill.Regression:

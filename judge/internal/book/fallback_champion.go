@@ -83,7 +83,7 @@ func (p *Driver) leadOverBaseline(s *predict.Scorer, batches []tidemill.Batch) (
 		if err != nil {
 			return 0, err
 		}
-		baseline, _, err := s.BaselineLosses(b.Rows, p.rows.Baseline.Losses(labels, weights, len(labels)))
+		baseline, _, err := p.rows.Baseline.LossesOn(s, b.Rows, labels, weights, len(labels))
 		if err != nil {
 			return 0, err
 		}

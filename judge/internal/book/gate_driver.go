@@ -262,7 +262,7 @@ func sameScoringRequest(a, b gate.Want) bool {
 // selectRows reduces b to the usable rows of its sample, and monitors the wanted range for drift. The selection depends on the
 // time, so it is made only once: the gate waits until every version has been scored on each row that it has seen.
 func (p *Driver) selectRows(b *bufferedBatch, wanted tidemill.Range) {
-	sample := rows.SampleBatch(b.Batch, p.rows.SampleRate(b.Batch, false))
+	sample := p.rows.SampleBlocks(b.Batch, p.rows.SampleRate(b.Batch, false))
 	b.Rows.Release()
 	monitored := sample.Slice(wanted)
 	defer monitored.Rows.Release()
@@ -337,7 +337,7 @@ func (p *Driver) fillLabelsAndBaseline(s *predict.Scorer, b tidemill.Batch, e *g
 	if p.rows.Spec.Label.Type == tidemill.Regression {
 		e.Labels = labels
 	}
-	e.Prior, _, err = s.BaselineLosses(b.Rows, p.rows.BaselineLosses(b, labels, weights))
+	e.Prior, _, err = p.rows.BaselineLosses(s, b, labels, weights)
 	return err
 }
 

@@ -186,6 +186,9 @@ func (p *Driver) rankedLosses(o *lineOffsets, s *predict.Scorer, rec arrow.Recor
 // answersOf returns what the gate's figures need to know about the predictions for rows with these labels.
 func (p *Driver) answersOf(predictions, ranked, labels []float32) gate.Answers {
 	a, label := gate.Answers{Ranked: ranked}, &p.rows.Spec.Label
+	if p.rows.Spec.Architecture.GraphLoss != nil { // its outputs need not estimate the label
+		return a
+	}
 	if len(predictions) == len(labels) {
 		a.Predicted = predictions
 	}

@@ -234,7 +234,7 @@ func headOfBatch(b tidemill.Batch, ranges []tidemill.Range) tidemill.Range {
 // scoreBacklogSample scores the rows of b that belong to a sample, and releases b.
 func (p *Driver) scoreBacklogSample(ctx context.Context, s *backlogSample, b tidemill.Batch) ([]gate.Delayed, error) {
 	defer b.Rows.Release()
-	sample := p.rows.KeepUsableRows(rows.SampleBatch(b, s.samplingRate))
+	sample := p.rows.KeepUsableRows(p.rows.SampleBlocks(b, s.samplingRate))
 	defer sample.Rows.Release()
 	r := s.offsetsBetweenModelVersions[b.Partition]
 	position := func(offset int64) int64 {

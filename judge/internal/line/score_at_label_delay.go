@@ -175,7 +175,7 @@ func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.
 	if len(weights) == 0 {
 		e.Weights = nil
 	}
-	if e.Prior, e.Typical, err = s.BaselineLosses(b.Rows, baseline.Losses(labels, weights, len(labels))); err != nil {
+	if e.Prior, e.Typical, err = baseline.LossesOn(s, b.Rows, labels, weights, len(labels)); err != nil {
 		return err
 	}
 	if e.Prior, err = p.discountTrainingOnlyColumns(&p.delayedOffsets, baseline, b.Rows, labels, weights, e.Prior); err != nil {

@@ -1,7 +1,6 @@
 package line
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/tidemill/tidemill"
@@ -82,7 +81,7 @@ func (p *Driver) refillRecentRows(to *recentRows, b tidemill.Batch) error {
 	if err != nil {
 		return err
 	}
-	baseline, typical, err := s.BaselineLosses(b.Rows, p.rows.Baseline.Losses(labels, weights, len(labels)))
+	baseline, typical, err := p.rows.Baseline.LossesOn(s, b.Rows, labels, weights, len(labels))
 	if err == nil {
 		p.keepRecentBatch(to, labelledBatch{Batch: b, labels: labels, weights: weights, baseline: baseline, typical: typical, answers: map[contender][]float32{}})
 	}
@@ -158,13 +157,13 @@ func (p *Driver) batchLosses(ctx context.Context, in *scoringInputs, by versionS
 		return e, err
 	}
 	if live {
-		e.Prior = p.rows.BaselineLosses(b, e.Labels, e.Weights)
+		e.Prior, e.Typical, err = p.rows.BaselineLosses(stored, b, e.Labels, e.Weights)
 		p.rows.MonitorLabelDrift(b, e.Newest)
 		p.predictWithImportsOwnWindows(in, answers)
 	} else {
-		e.Prior = p.rows.Baseline.Losses(e.Labels, e.Weights, 0)
+		e.Prior, e.Typical, err = p.rows.Baseline.LossesOn(stored, b.Rows, e.Labels, e.Weights, 0)
 	}
-	if e.Prior, e.Typical, err = stored.BaselineLosses(b.Rows, e.Prior); err != nil {
+	if err != nil {
 		return e, err
 	}
 	if e.Prior, err = p.discountTrainingOnlyColumns(&p.newestOffsets, p.rows.Baseline, b.Rows, e.Labels, e.Weights, e.Prior); err != nil {
@@ -185,7 +184,7 @@ func (p *Driver) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by vers
 	if live {
 		share = p.rows.SampleRate(b, p.line.LacksEvidence())
 	}
-	sample := rows.SampleBatch(b, share)
+	sample := p.rows.SampleBlocks(b, share)
 	if live {
 		p.rows.MonitorInputDrift(sample)
 	}
@@ -262,7 +261,7 @@ func (p *Driver) scoreAnchor(in *scoringInputs, e *gate.Answered) (err error) {
 	if s == nil || in.Range.First < rows.PartitionOffsetInCut(anchor.Cut, in.Partition) {
 		return nil
 	}
-	if was, is := &s.Model().Spec().Label, &p.rows.Spec.Label; was.Column == is.Column && cmp.Or(was.Type, tidemill.Binary) == cmp.Or(is.Type, tidemill.Binary) {
+	if p.rows.IsComparable(s.Model().Spec()) {
 		var predictions []float32
 		predictions, e.Kept, err = in.evaluate(s)
 		e.OfKept = p.answersOf(predictions, p.rankedLosses(&p.keptOffsets, s, in.rowsForScorer(s), e.Labels, e.Weights), e.Labels)

@@ -23,7 +23,7 @@ func New(ctx context.Context, cfg Config) (*Driver, error) {
 		return nil, err
 	}
 	cfg.Gate.LabelOffset = p.rows.Spec.Label.Offset
-	if p.line, err = gate.NewLine(cfg.Gate, p.rows.Spec.Label.Type != tidemill.Regression, state); err != nil {
+	if p.line, err = gate.NewLine(cfg.Gate, p.rows.Spec.Label.Type != tidemill.Regression && cfg.Gate.GraphLoss == nil, state); err != nil {
 		return nil, err
 	}
 	p.resumed, p.rows.Present = p.line.Caught(), p.line.Present()

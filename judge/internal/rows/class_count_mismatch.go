@@ -1,11 +1,13 @@
 package rows
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/compute/metric"
 	"github.com/tidemill/tidemill/internal/input/classes"
@@ -41,6 +43,13 @@ func (r *Reader) Predict(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, e
 		return own, err
 	}
 	return ConvertToJobClasses(own, s.Model().Outputs(), r.Baseline.Values()), nil
+}
+
+// IsComparable reports whether the job's loss is defined for a model: it has the same label, and the same loss if either graph has its own.
+func (r *Reader) IsComparable(other *tidemill.Spec) bool {
+	was, is := &other.Label, &r.Spec.Label
+	sameLoss := r.Spec.Architecture.GraphLoss == nil && other.Architecture.GraphLoss == nil || engine.SameLoss(other, &r.Spec)
+	return was.Column == is.Column && cmp.Or(was.Type, tidemill.Binary) == cmp.Or(is.Type, tidemill.Binary) && sameLoss
 }
 
 // Losses returns the job's loss for s on each row of rec, also if s was trained for another loss. The rows must be usable for the job.

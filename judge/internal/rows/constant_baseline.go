@@ -59,7 +59,7 @@ func (r *Reader) computeBaseline(ctx context.Context) error {
 		if err := r.plan.Labels(&in, batches[i].Rows); err != nil {
 			return err
 		}
-		r.Baseline.Losses(in.Labels[:batches[i].Rows.NumRows()], in.Weights, 0)
+		r.Baseline.LearnRows(batches[i].Rows, in.Labels[:batches[i].Rows.NumRows()], in.Weights)
 	}
 	return nil
 }
@@ -95,12 +95,12 @@ func (r *Reader) ResetBaselineFromVersion(ctx context.Context, v *snapshot.Versi
 func (r *Reader) Learned() tidemill.Cut { return r.learned.Clone() }
 
 // BaselineLosses returns the baseline's loss on each row of b. It also updates the baseline with the rows that it has
-// not seen yet.
-func (r *Reader) BaselineLosses(b tidemill.Batch, labels, weights []float32) []float32 {
+// not seen yet. The results are those of predict.ConstantBaseline.LossesOn.
+func (r *Reader) BaselineLosses(s *predict.Scorer, b tidemill.Batch, labels, weights []float32) (losses, typical []float32, err error) {
 	learned := &r.learned[b.Partition]
 	known := sort.Search(len(labels), func(i int) bool { return b.Offset(i) >= *learned })
 	*learned = max(*learned, b.Range.Next)
-	return r.Baseline.Losses(labels, weights, known)
+	return r.Baseline.LossesOn(s, b.Rows, labels, weights, known)
 }
 
 // newestSnapshot returns the newest snapshot of a version's lineage, or nil.

@@ -69,7 +69,12 @@ func (r *Reader) Follow(ctx context.Context, d RowsNeededByGate) error {
 		t.readers.Wait()
 		return err
 	}
-	t.readers.Go(func() { r.bursts.forward(ctx, t.read, t.batches) })
+	read := t.read
+	if block, wait := int64(r.Spec.LossBlock()), r.Spec.Train.SmallBatchWait(); block > 1 && !r.Spec.Train.UntilEnd {
+		read = make(chan tidemill.Batch)
+		t.readers.Go(func() { gatherBlocks(ctx, t.read, read, block, wait) })
+	}
+	t.readers.Go(func() { r.bursts.forward(ctx, read, t.batches) })
 	r.startUnlabelledDriftMonitor(ctx, &t.readers)
 	r.tail = t
 	return nil

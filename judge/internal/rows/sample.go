@@ -115,12 +115,19 @@ func (r *Reader) DescribeSampling() string {
 }
 
 // SampleBatch returns the given share of the rows of b. The caller releases the result, and still owns b.
-func SampleBatch(b tidemill.Batch, share float64) tidemill.Batch {
+func SampleBatch(b tidemill.Batch, share float64) tidemill.Batch { return sampleBlocks(b, share, 1) }
+
+// SampleBlocks is like SampleBatch, but keeps the rows together that the job's loss compares.
+func (r *Reader) SampleBlocks(b tidemill.Batch, share float64) tidemill.Batch {
+	return sampleBlocks(b, share, int64(r.Spec.LossBlock()))
+}
+
+func sampleBlocks(b tidemill.Batch, share float64, block int64) tidemill.Batch {
 	if share >= 1 {
 		b.Rows.Retain()
 		return b
 	}
-	return FilterBatch(b, func(i int) bool { return InSample(b.Offset(i), share) })
+	return FilterBatch(b, func(i int) bool { return InSample(b.Offset(i)/block, share) })
 }
 
 // LabelsOutsideSample returns the labels of those usable rows of b that are not in its sample, grouped by the number of sampled

@@ -24,7 +24,7 @@ class Exported:
     hash: str
     """The SHA-256 of the file."""
     features: tuple[str, ...]
-    """The job features that the graph reads."""
+    """The job features that the graph reads, including the targets of its loss."""
     tables: tuple[str, ...]
     parameters: int
     """The total number of values in the dense tensors."""
@@ -43,6 +43,8 @@ class Exported:
     """The number of embedding rows in the file."""
     notes: tuple[str, ...] = ()
     """The ways in which the job differs from the model, one sentence each."""
+    own_loss: bool = False
+    """Whether the graph computes the loss by which the gate judges it, because the job has no formula for it."""
 
     @property
     def architecture(self) -> dict[str, Any]:
@@ -55,8 +57,11 @@ class Exported:
             f"{self.path}: {self.parameters} values in dense tensors, tables: {tables}; on {self.rows} random rows the losses "
             f"differ from the model's by {self.loss_difference:.1e} at most, the gradients by {self.gradient_difference:.1e}"
         ]
+        if self.own_loss:
+            lines.append("The gate judges by the model's own loss, and the outputs are served as they are.")
         if self.outputs:
-            lines.append(f"The gate judges output {self.outputs[0]!r}. Further outputs: {', '.join(self.outputs[1:])}.")
+            first = "The prediction is" if self.own_loss else "The gate judges"
+            lines.append(f"{first} output {self.outputs[0]!r}. Further outputs: {', '.join(self.outputs[1:])}.")
         if self.labels:
             lines.append(f"Further labels, by default from the columns of these names: {', '.join(self.labels)}.")
         if self.trained:
@@ -91,6 +96,7 @@ def write(path: str | os.PathLike[str], manifest: dict[str, Any], parts: dict[st
     check_size(len(data), bool(parts["rows.bin"]))
     replace_file(path, data)
     named = [name for one in manifest["inputs"] for name in one.get("features", [one.get("feature")]) if name]
+    named = [name for name in named if not name.endswith(file.REST)]
     further = manifest.get("outputs", [])
     return Exported(
         os.fspath(path),
@@ -106,4 +112,5 @@ def write(path: str | os.PathLike[str], manifest: dict[str, Any], parts: dict[st
         trained=manifest.get("trained", False),
         embedding_rows=sum(table.get("rows", 0) for table in manifest["tables"]),
         notes=tuple(notes),
+        own_loss="own_loss" in manifest,
     )

@@ -18,10 +18,17 @@ from . import refuse
 LIMIT = 512 << 20
 MAX_NODES = 100_000
 
+REST = ".rest"
+"""Follows the name of an integer feature, in the name of what a float32 loses of it."""
+
+OWN = {"loss": "own"}
+"""The `objective` of an output whose loss the job has no formula for."""
+
 ADDED_MEMBERS = {
     1: set(),
     2: {"outputs", "compares_rows", "trained", "small_gradient", "padding", "frozen", "rows"},
     3: {"optimizer", "objective", "keep_last", "pad_front", "strip_punctuation", "torch"},
+    4: {"own_loss", "group", "wordpiece", "ordered", "takes_nan"},
 }
 
 
@@ -58,6 +65,12 @@ def format_of(manifest: dict[str, Any]) -> int:
     """Returns the lowest format that can hold a manifest."""
     described = [manifest, manifest["made"], *manifest["inputs"], *manifest["tables"], *manifest["parameters"]]
     members = {name for one in (*described, manifest["prediction"], *manifest.get("outputs", ())) for name in one}
+    optimizer = manifest.get("optimizer", {})
+    dense = optimizer.get("dense", {})
+    has_rest = any(name.endswith(REST) for one in manifest["inputs"] for name in one.get("features", ()))
+    has_own = any(one.get("objective") == OWN for one in manifest.get("outputs", ()))
+    if has_rest or has_own or {"tables", "batch"} & set(optimizer) or {"weight_decay", "schedule"} & set(dense):
+        return 4
     return max(number for number, added in ADDED_MEMBERS.items() if number == 1 or added & members)
 
 

@@ -86,26 +86,11 @@ def weights_of_classes(weights: Mapping[int, float], classes: int) -> Any:
     return np.array([weights.get(k, 1) for k in range(classes)], np.float32)
 
 
-def quantile_objective(output: str, label: str, loss: str, objective: dict[str, Any], quantile: float) -> dict[str, Any]:
-    """Returns the manifest's `objective` for the argument `quantile`. The output's loss must be that one, or not be known."""
-    named = {"loss": "quantile", "quantile": quantile}
-    if not 0 < quantile < 1 or label != "regression":
-        raise refuse(f"quantile={quantile} does not fit output {output!r}", "give a regression a level between 0 and 1")
-    is_median = quantile == 0.5 and objective == {"loss": "absolute"}
-    if not (is_median or objective == named or "unknown_loss" in objective):
+def own_loss_member(tensor: str, least: float, likelihood: bool) -> dict[str, Any]:
+    """Returns the manifest's `own_loss`, without its formula. `least` is the lowest loss of a row that the export has seen."""
+    if least < -1e-6 and not likelihood:
         raise refuse(
-            f"loss {loss!r} does not train the {quantile} quantile",
-            "give loss= a function of the label y and the prediction p that returns the maximum of q * (y - p) and "
-            "(q - 1) * (y - p), with the level as q",
+            f"the loss can be negative, such as {least:.3g}, so the gate cannot tell its unit",
+            "give likelihood=True if it is a negative log-likelihood; or else add a constant, so that a perfect prediction has 0",
         )
-    return named
-
-
-def unknown_loss_notes(objective: Mapping[str, Any]) -> list[str]:
-    """Returns a note if the gate has no formula for the loss of the judged output."""
-    if "unknown_loss" not in objective:
-        return []
-    return [
-        f"The gate has no formula for loss {objective['unknown_loss']!r}, and judges by log loss or squared error. If it is a "
-        "quantile loss, give quantile=. With gate: {mode: off} in the job, every version serves untested."
-    ]
+    return {"tensor": tensor} | optional(likelihood=likelihood)

@@ -6,8 +6,9 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ..errors import InvalidError
-from . import Choice, optional, refuse
+import numpy as np
+
+from . import EXAMPLE_ROWS, Choice, optional, refuse
 
 RESERVED = (
     "prediction",
@@ -28,17 +29,29 @@ RESERVED = (
     "version",
     "row",
     "cut",
+    "own_loss",
+    "constant_loss",
 )
 """The names of the server's own outputs. Those of quantiles, such as quantile_0.9, are not identifiers."""
 
 MAX_WIDTH = 4096
 
 
-def several_numbers(name: str, what: str) -> InvalidError:
-    return refuse(
-        f"output {name!r} has {what}, so its label has several numbers, which a job cannot learn",
-        'give each number an output with a loss of its own; if the values are scores of classes, give label="multiclass"',
-    )
+LABEL = "label"
+"""The name of the target that comes from the column in the job's key `label`."""
+
+
+def targets_by_output(targets: Any, judged: str) -> dict[str, Any]:
+    """Reads the argument `targets`, which is an array for the judged output, or a dict or a table by output name."""
+    if hasattr(targets, "columns"):
+        targets = {str(name): targets[name] for name in getattr(targets, "column_names", targets.columns)}
+    by_name = {} if targets is None else targets if isinstance(targets, Mapping) else {judged: targets}
+    found = {}
+    for name, given in by_name.items():
+        rows = given.to_numpy() if hasattr(given, "to_numpy") else given.detach() if hasattr(given, "detach") else given
+        rows = np.asarray(rows[:EXAMPLE_ROWS])
+        found[name] = np.stack(list(rows)) if rows.dtype == object else rows
+    return found
 
 
 def check_names(names: list[str], remedy: str) -> None:
@@ -76,6 +89,22 @@ def choices(what: str, given: Choice, judged: str, with_loss: list[str]) -> Mapp
     return given
 
 
+def own_label_and_kind(width: int, label: str, prediction: str | None, values: Any) -> tuple[str, str]:
+    """Is like `label_and_kind` for a loss without a formula. Its output is served as it is, and `values` has some of its rows."""
+    if label not in ("binary", "regression", "multiclass") or (label == "multiclass" and width == 1):
+        raise refuse(f"label={label!r} does not fit an output of width {width}", "use binary, regression or multiclass")
+    as_probabilities = {("binary", False): "probability", ("multiclass", True): "classes"}.get((label, width > 1), "value")
+    if prediction not in (None, "value", as_probabilities):
+        raise refuse(f"prediction={prediction!r} does not fit a {label} label", f"use {as_probabilities}")
+    adds_up = width == 1 or np.allclose(values.sum(axis=1), 1, atol=1e-2)
+    if prediction not in (None, "value") and not (values.min() >= 0 and values.max() <= 1 and adds_up):
+        raise refuse(
+            f"prediction={prediction!r} does not fit the output's values, which are served as they are",
+            "end the model with sigmoid or softmax, and let the loss take that; or leave prediction out",
+        )
+    return label, prediction or "value"
+
+
 def label_and_kind(width: int, is_binary: bool, label: str | None, prediction: str | None) -> tuple[str, str]:
     """Returns the type of an output's label and the kind of its prediction. `is_binary` is true for a loss of two classes."""
     natural = "multiclass" if width > 1 else "binary" if is_binary else "regression"
@@ -93,8 +122,8 @@ def label_and_kind(width: int, is_binary: bool, label: str | None, prediction: s
 
 
 def label_member(output: Any) -> dict[str, Any]:
-    """Returns the manifest's description of an output's label."""
-    return {"type": output.label} | optional(classes=output.label == "multiclass" and output.width)
+    """Returns the manifest's description of an output's label, which is empty if it has none."""
+    return optional(type=output.label) | optional(classes=output.label == "multiclass" and output.width)
 
 
 def output_members(outputs: Sequence[Any], tensors: Sequence[str]) -> tuple[dict[str, Any], list[dict[str, Any]]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 import string
 from collections.abc import Mapping
@@ -11,6 +12,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 import tensorflow as tf
+
+from .file import REST
 
 STANDARDIZE = str.maketrans(string.ascii_uppercase, string.ascii_lowercase, string.punctuation)
 
@@ -27,30 +30,33 @@ def difference(a: Any, b: Any, least: float) -> float:
     return float(np.abs(a - b).max() / max(np.abs(b).max(), least)) if a.size else 0.0
 
 
-def run(definition: bytes, fetches: list[str], feeds: Mapping[str, Any]) -> list[Any]:
-    """Evaluates tensors of a serialized GraphDef on the CPU."""
-    with tf.Graph().as_default() as g:
-        tf.import_graph_def(tf.compat.v1.GraphDef.FromString(definition), name="")
-        with tf.compat.v1.Session(graph=g, config=tf.compat.v1.ConfigProto(device_count={"GPU": 0})) as session:
-            return list(session.run(fetches, feeds))
+def session_of(definition: Any) -> contextlib.closing[Any]:
+    """Returns a session that computes a GraphDef on the CPU as it is written, as a node does."""
+    with tf.Graph().as_default() as imported:
+        tf.import_graph_def(definition, name="")
+    config = tf.compat.v1.ConfigProto(device_count={"GPU": 0})
+    config.graph_options.optimizer_options.opt_level = tf.compat.v1.OptimizerOptions.L0
+    config.graph_options.rewrite_options.disable_meta_optimizer = True
+    return contextlib.closing(tf.compat.v1.Session(graph=imported, config=config))
 
 
-def predict(
+def feeds(
     manifest: Mapping[str, Any],
     parts: Mapping[str, bytes],
     tables: Mapping[str, tuple[pa.Array, Any]],
     columns: Mapping[str, Any],
-) -> list[Any]:
-    """Returns the outputs in the manifest's order. `tables` holds each table's values and rows; other values get zeros.
-    `columns` holds a number for each row of a numeric feature, and a list of texts for each row of a feature with ids."""
-    feeds = {}
+) -> dict[str, Any]:
+    """Returns what a worker feeds for some rows, with labels and weights of 1. `tables` holds each table's values and rows; other
+    values get zeros. `columns` holds a number for each row of a numeric feature, and a list of texts for each row of a feature with
+    ids."""
+    fed = {}
     flat = np.frombuffer(parts.get("parameters.bin", b""), "<f4")
     for p in manifest["parameters"]:
         values, flat = np.split(flat, [int(np.prod(p["shape"]))])
-        feeds[p["tensor"]] = values.reshape(p["shape"])
+        fed[p["tensor"]] = values.reshape(p["shape"])
     for one in manifest["inputs"]:
         if one["kind"] == "numbers":
-            feeds[one["tensor"]] = np.stack([columns[name] for name in one["features"]], 1).reshape(one["shape"])
+            fed[one["tensor"]] = np.stack([numbers(columns, name) for name in one["features"]], 1).reshape(one["shape"])
         elif "feature" in one:
             # All inputs of a feature share its padding, which is that of the first input with one.
             padding = next(
@@ -59,8 +65,18 @@ def predict(
             texts = pa.array(
                 [text for row in columns[one["feature"]] for text in positions(one, row, padding)], pa.large_string()
             )
-            feeds[one["tensor"]] = looked_up(texts, tables.get(one.get("table"))).reshape(one["shape"])
-    return run(parts["graph.pb"], [o["tensor"] for o in (manifest["prediction"], *manifest.get("outputs", ()))], feeds)
+            fed[one["tensor"]] = looked_up(texts, tables.get(one.get("table"))).reshape(one["shape"])
+        elif one["kind"] != "given":
+            fed[one["tensor"]] = np.ones(len(next(iter(columns.values()))))
+    return fed
+
+
+def numbers(columns: Mapping[str, Any], name: str) -> Any:
+    """Returns a feature's numbers in float32."""
+    if name in columns:
+        return columns[name].astype(np.float32)
+    whole = columns[name.removesuffix(REST)]
+    return (whole - whole.astype(np.float32).astype(np.float64)).astype(np.float32)
 
 
 def positions(one: Mapping[str, Any], texts: list[str], padding: str) -> list[str | None]:

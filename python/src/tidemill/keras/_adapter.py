@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import keras
@@ -23,7 +23,7 @@ from ._lookups import COPIES, RESHAPES, depends_on_inputs
 from ._model import Reading, Source, unused_name
 from ._outputs import select_rows
 from ._patch import replaced
-from ._routes import Routes, Step
+from ._routes import Routes, Step, like
 from ._vocabulary import BAG_WORDS, LOOKUPS, MAX_COMPARED, MAX_CROSSED, cross, encode, index_table, read_vocabulary, search
 
 L = keras.layers
@@ -41,10 +41,10 @@ def adapt(model: Any, example: Example, stays_table: StaysTable) -> Reading:
                 "use a StringLookup or an IntegerLookup: in a job, values outside the vocabulary get rows of their own",
             )
     outputs = output_shapes(model, example)
-    plan = Plan(model, example, stays_table)
+    plan = Plan(model, example, stays_table, outputs)
     adapter = Adapter(model, plan, outputs)
-    made = Reading(adapter, plan.sources, list(adapter._flatten_layers(include_self=False)), model, outputs, example=example)
-    made.dense_embeddings = plan.dense
+    made = Reading(adapter, list(plan.sources), list(adapter._flatten_layers(include_self=False)), model, outputs, example=example)
+    made.dense_embeddings, made.table_layers = list(plan.dense), plan.tables
     made.unregularized = [layer for layer in plan.tables if is_regularized(layer)]
     made.vocabularies = plan.values
     made.notes += plan.notes
@@ -64,7 +64,16 @@ def output_shapes(model: Any, example: Example) -> Any:
         own = [n if n == m else None for n, m in zip(a.shape[1:], b.shape[1:], strict=True)]
         return keras.KerasTensor((None, 1) if set(own) <= {1} else (None, *own))
 
-    return keras.tree.map_structure(shape, few, more)
+    if isinstance(few, Mapping):  # ranked items are for clients that have the model's table
+        trained = model_in_training(model, example)
+        few = {name: x for name, x in few.items() if name in trained or keras.backend.is_float_dtype(x.dtype)}
+    return keras.tree.map_structure(shape, few, like(few, more))
+
+
+def model_in_training(model: Any, example: Example) -> Any:
+    """Returns what a model gives in training, and leaves it unchanged."""
+    with keras.StatelessScope():
+        return model(example.argument(np.arange(5) % len(example)), training=True)
 
 
 def is_regularized(layer: Any) -> bool:
@@ -78,11 +87,11 @@ def size_of(layer: Any) -> int:
 class Plan:
     """Decides which inputs the wrapped model has, and which Embedding layers are tables."""
 
-    def __init__(self, model: Any, example: Example, stays_table: StaysTable) -> None:
+    def __init__(self, model: Any, example: Example, stays_table: StaysTable, outputs: Any) -> None:
         self.example = example
         lookups = [layer for layer in model._flatten_layers() if isinstance(layer, LOOKUPS)]
         self.vocabularies = {layer: read_vocabulary(layer) for layer in lookups}
-        self.routes = routes = Routes(model, example)
+        self.routes = routes = Routes(model, example, outputs)
         self.sources: list[Source] = []
         self.source_of: dict[Column | Step, Source] = {}
         self.index_tables: dict[Step, Any] = {}
@@ -224,6 +233,7 @@ class Adapter(keras.layers.Layer):  # type: ignore[misc]
         self.model = model
         self.index_tables = list(plan.index_tables.values())
         self.plan = plan
+        self.like = lambda found: like(outputs, found)
         self.shapes = tuple(tuple(t.shape[1:]) for t in keras.tree.flatten(outputs))
         self.built = True
 
@@ -232,19 +242,19 @@ class Adapter(keras.layers.Layer):  # type: ignore[misc]
         given = dict(zip(plan.sources, inputs, strict=True))
         with contextlib.ExitStack() as stack:
             for layer in plan.routes.layers:
-                if layer in plan.dense:
-                    stack.enter_context(replaced(layer, call=within_bounds(layer)))
-                elif not isinstance(layer, (L.Embedding, L.Discretization)):
+                if not isinstance(layer, (L.Embedding, L.Discretization)):
                     stack.enter_context(replaced(layer, call=self.replacement(layer, given)))
             outputs = self.model(plan.example.pack([self.stand_in(c, given) for c in plan.example.columns]), training=training)
-        return [shaped(tensor, shape) for tensor, shape in zip(keras.tree.flatten(outputs), self.shapes, strict=True)]
+        flat = keras.tree.flatten(self.like(outputs))
+        rows = tf.shape(inputs[0])[0]
+        return [tf.zeros([rows, *shape]) if x is None else shaped(x, shape) for x, shape in zip(flat, self.shapes, strict=True)]
 
     def stand_in(self, column: Column, given: dict[Source, Any]) -> Any:
         """Returns the model's argument for a column. It has only the right shape and type if nothing but lookups reads it."""
         if column in self.plan.source_of:
             return tf.cast(given[self.plan.source_of[column]], column.dtype)
-        like = next((tensor for source, tensor in given.items() if source.name == column.name), given[self.plan.sources[0]])
-        return tf.zeros([tf.shape(like)[0], *column.rows.shape[1:]], column.dtype)
+        other = next((tensor for source, tensor in given.items() if source.name == column.name), given[self.plan.sources[0]])
+        return tf.zeros([tf.shape(other)[0], *column.rows.shape[1:]], column.dtype)
 
     def replacement(self, layer: Any, given: dict[Source, Any]) -> Callable[..., Any]:
         """Returns a call for a lookup, a HashedCrossing or a CategoryEncoding that needs no strings and no lookup tables."""
@@ -276,18 +286,6 @@ class Adapter(keras.layers.Layer):  # type: ignore[misc]
             return given[source]
         shape = source.shape if source.splits_text else lookup.inputs.shape[1:]
         return tf.reshape(tf.cast(plan.index_tables[lookup](given[source]), tf.int32) - 1, [-1, *shape])
-
-
-def within_bounds(layer: Any) -> Callable[..., Any]:
-    """Returns a call for an Embedding that gives zeros for an id without a row. Keras fails on the whole batch."""
-    own = layer.call
-
-    def call(inputs: Any) -> Any:
-        ids = tf.cast(inputs, tf.int64)
-        inside = tf.clip_by_value(ids, 0, layer.input_dim - 1)
-        return own(inside) * tf.cast(tf.equal(inside, ids), layer.compute_dtype)[..., None]
-
-    return call
 
 
 def shaped(output: Any, shape: tuple[Any, ...]) -> Any:

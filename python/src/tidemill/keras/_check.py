@@ -28,8 +28,8 @@ SMALLER_BATCHES = (16, 8, 4, 4, 2, 2, 2, 2)
 becomes unlikely with fewer rows, whereas a fault remains."""
 
 
-def check(made: Reading, graph: Graph, rows: int, seed: int, empty_lists: bool, row_by_row: bool) -> dict[str, Any]:
-    """Returns the manifest's member `check`. Raises InvalidError if the graph differs from Keras.
+def check(made: Reading, graph: Graph, rows: int, seed: int, empty_lists: bool, row_by_row: bool) -> tuple[dict[str, Any], float]:
+    """Returns the manifest's member `check`, and the lowest loss of a row. Raises InvalidError if the graph differs from Keras.
 
     With `row_by_row`, Keras computes each example's loss alone, which is what files of format 1 record."""
     rng = np.random.default_rng(seed)
@@ -47,7 +47,8 @@ def check(made: Reading, graph: Graph, rows: int, seed: int, empty_lists: bool, 
         losses = compare(made, "losses", got, forward, 1e-6)
         if not may_differ_at_kinks(got, backward, least):
             break
-    return {"rows": len(batch), "loss": losses, "gradient": compare(made, "gradients", got, backward, least)}
+    gradient = compare(made, "gradients", got, backward, least)
+    return {"rows": len(batch), "loss": losses, "gradient": gradient}, float(forward["the loss"].min())
 
 
 def may_differ_at_kinks(got: Tensors, want: Tensors, least: float) -> bool:
@@ -87,12 +88,14 @@ def keras_forward(reference: Reference, batch: Batch, row_by_row: bool) -> Tenso
     call = reference.call(batch, training=False)
     found: Tensors = {f"output {o.name!r}": array(predicted(o, call.outputs[o.index])) for o in outputs}
     rows = len(batch)
-    if row_by_row:
+    if reference.made.objective:
+        each = reference.made.objective_losses(reference.values, call)
+    elif row_by_row:
         label, tensor = targets(judged, tf.constant(batch.labels[judged])), call.outputs[judged.index]
         each = [judged.loss(label[i : i + 1], select_rows(operator.itemgetter(slice(i, i + 1)), tensor)) for i in range(rows)]
     else:
         each = [loss(judged, batch, call, np.float32(rows) * (np.arange(rows) == i)) for i in range(rows)]
-    found["the loss"] = np.array(each, np.float32)
+    found["the loss"] = found["the loss of given outputs"] = np.array(each, np.float32)
     require_finite(reference.made, "loss", found["the loss"])
     return found
 
@@ -135,10 +138,14 @@ def compared_ids(table: Table, batch: Batch) -> Any:
 def by_graph(reference: Reference, graph: Graph, batch: Batch) -> Tensors:
     """Computes predictions, losses and gradients with the exported graph, feeding it as a worker does."""
     made = reference.made
-    feeds = {tensor: fed_value(reference, batch, key) for key, tensor in graph.feeds.items()}
-    fetched = dict(zip(graph.fetches, replay.run(graph.definition, list(graph.fetches.values()), feeds), strict=True))
+    feeds = {tensor: fed_value(reference, batch, key) for key, tensor in graph.feeds.items() if key[0] != "given"}
+    with replay.session_of(tf.compat.v1.GraphDef.FromString(graph.definition)) as session:
+        if made.given:
+            feeds |= session.run({graph.feeds["given", o]: graph.fetches["prediction", o] for o in made.given}, feeds)
+        fetched = session.run(graph.fetches, feeds)
     found: Tensors = {f"output {o.name!r}": fetched["prediction", o] for o in made.outputs}
     found["the loss"] = fetched["loss", None]
+    found["the loss of given outputs"] = fetched.get(("own_loss", None), found["the loss"])
     for name, v in made.statistics.items():
         kept = float(made.norm_of(v).momentum) * array(reference.values[id(v)])
         found[f"statistic {name!r}"] = kept + fetched["contribution", name]

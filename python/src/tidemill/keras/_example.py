@@ -49,13 +49,17 @@ class Example:
         return self.pack([tf.constant(c.rows[rows], c.dtype) for c in self.columns])
 
 
+def without_table(given: Any) -> Any:
+    """Returns a table as a dict of its columns, and other arguments as they are."""
+    if isinstance(given, (pa.Table, pa.RecordBatch)):
+        return {name: given[name].to_numpy(zero_copy_only=False) for name in given.column_names}
+    return {str(name): given[name].to_numpy() for name in given.columns} if hasattr(given, "columns") else given
+
+
 def read_example(model: Any, given: Any, features: Features) -> Example:
     """Reads arrays in the structure that the model takes, or a table with a column for each input."""
     declared = getattr(model, "inputs", None) if model.built and functional(model) else None
-    if isinstance(given, (pa.Table, pa.RecordBatch)):
-        given = {name: given[name].to_numpy(zero_copy_only=False) for name in given.column_names}
-    elif hasattr(given, "columns"):  # a data frame
-        given = {str(name): given[name].to_numpy() for name in given.columns}
+    given = without_table(given)
     if declared:
         structure = functional(model)._inputs_struct
         names = keys_of(structure) or [t.name for t in declared]
@@ -111,8 +115,8 @@ def as_array(name: str, part: Any, declared: Any) -> Any:
             rows = np.array([np.asarray(row).tolist() for row in rows])
         if rows.dtype.kind in "SU":
             rows = np.vectorize(lambda text: text.decode() if isinstance(text, bytes) else str(text), [object])(rows)
-        elif rows.dtype == object or not len(rows) or np.isnan(rows).any():
-            raise ValueError("it is empty, or has missing values")
+        elif rows.dtype == object or not len(rows):
+            raise ValueError("it is empty, or has missing values that are not NaN")
         elif rows.dtype.kind == "f":
             rows = rows.astype(np.float32)
         if declared is None:

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+import keras
+
 from .._graphfile import Features, refuse
 from .._graphfile.load import fill
+from .._graphfile.text import tokenize
 from .._graphfile.values import UNKNOWN
 from ..columns import absent
 from ..snapshot import Snapshot
@@ -23,6 +26,7 @@ def load_weights(
     *,
     features: Features | None = None,
     example: Any = None,
+    tokenizer: Any = None,
 ) -> None:
     """Copies a snapshot's weights into an exported model: its variables, its moving statistics and its embedding rows.
     If the job averages its weights, the model gets the averages, with which the job's versions predict.
@@ -32,10 +36,13 @@ def load_weights(
     unchanged. A value that was never trained gets its initial row. If a list is padded with id 0, row 0 receives the row that
     the job gives to empty positions.
 
-    `features` and `example` are as in `export`. With `example`, the values default to the vocabularies of lookup layers, and
+    `features`, `example` and `tokenizer` are as in `export`. With `example`, the values default to the vocabularies of lookup layers, and
     to the model's own ids. Raises InvalidError if the snapshot does not match the model.
     """
-    made = read(model, features, example, stays_table=lambda layer, column: table_name(layer) in snapshot.tables)
+    texts = tokenize(example, tokenizer)
+    made = read(model, features, texts.example, stays_table=lambda layer, column: table_name(layer) in snapshot.tables)
+    embeddings = [layer for layer in made.layers if isinstance(layer, keras.layers.Embedding) and layer.built]
+    made.dense_embeddings += [layer for layer in embeddings if layer.embeddings.path in snapshot.served]  # as a loss calls them
     find_lookups(made)
     assigned: list[tuple[Any, Any]] = []
     for name, v in made.parameters.items():
@@ -45,7 +52,7 @@ def load_weights(
             raise refuse(f"the snapshot has {has} {name!r}, and the model {tuple(v.shape)}", "give the model that was exported")
         assigned.append((v, x))
     matrices: dict[Table, Any] = {}
-    for table, name, given in wanted_rows(made, values or {}):
+    for table, name, given in wanted_rows(made, texts.values(values)):
         rows = matrices.setdefault(table, array(table.layer.embeddings))
         feature = next(source.features[0] for source in table.sources if source.name == name)
         table.unknown = given.index(UNKNOWN) if UNKNOWN in given else None

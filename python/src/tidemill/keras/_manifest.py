@@ -17,8 +17,8 @@ def describe(made: Reading, graph: Graph) -> dict[str, Any]:
     """Returns the members of the manifest that describe tensors."""
     prediction, further = output_members(made.outputs, [graph.fetches["prediction", output] for output in made.outputs])
     manifest = {
-        "label": label_member(made.outputs[0]),
-        "inputs": [*numbers(made, graph), *labels(made, graph), *lookups(made, graph)],
+        **optional(label=label_member(made.outputs[0])),
+        "inputs": [*numbers(made, graph), *labels(made, graph), *lookups(made, graph), *given(made, graph)],
         "tables": [table_of(table) for table in made.tables],
         "parameters": parameters(made, graph),
         "prediction": prediction,
@@ -45,7 +45,7 @@ def numbers(made: Reading, graph: Graph) -> list[dict[str, Any]]:
         if source in looked_up:
             continue
         tensor = graph.feeds.get(("input", source))
-        if tensor is None and made.example is not None:  # an example may have more columns than the model reads
+        if tensor is None and (made.example is not None or source.is_target):  # an example may have more columns than the model reads
             continue
         if tensor is None:
             raise refuse(f"the prediction does not depend on input {source.name!r}", "leave it out of the model")
@@ -87,6 +87,15 @@ def labels(made: Reading, graph: Graph) -> list[dict[str, Any]]:
     return inputs
 
 
+def given(made: Reading, graph: Graph) -> list[dict[str, Any]]:
+    """Returns the inputs of kind given."""
+    return [
+        {"kind": "given", "tensor": graph.feeds["given", o], "shape": [-1, o.width], "gradient": graph.fetches["gradient", ("given", o)]}
+        | optional(name=o is not made.outputs[0] and o.name)
+        for o in made.given
+    ]
+
+
 def lookups(made: Reading, graph: Graph) -> list[dict[str, Any]]:
     """Returns the inputs of kinds rows and present."""
 
@@ -95,6 +104,7 @@ def lookups(made: Reading, graph: Graph) -> list[dict[str, Any]]:
             raise refuse(f"input {source.name!r} takes ids, and has {len(source.features)} feature names", "name one feature")
         described = {"tensor": graph.feeds[key], "shape": [-1, *source.positions, *dim], "feature": source.features[0]}
         ends = optional(keep_last=source.keeps_last, pad_front=source.pads_front, strip_punctuation=source.splits_text)
+        ends |= optional(wordpiece=source.is_text)
         return described | {"kind": key[0]} | optional(padding=padding_value(made, source)) | ends
 
     inputs = []

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+import math
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -33,6 +34,8 @@ class Source:
     splits_text: bool = False  # whether the ids are those of the words of a text
     keeps_last: bool = False  # whether a long list keeps its last ids instead of its first
     pads_front: bool = False  # whether the empty positions of a short list come before its ids
+    is_text: bool = False  # whether the ids are those of a tokenizer
+    is_target: bool = False  # whether only the objective gets the input; it then has example rows
 
     @property
     def is_list(self) -> bool:
@@ -90,17 +93,31 @@ class Output:
 
     name: str
     index: int  # position among the model's flattened outputs
-    width: int
+    shape: tuple[int, ...]  # of one row in the model
     kind: str = "value"  # kind of prediction: probability, value or classes
     activation: str = "none"  # function that turns the output into a prediction: none, sigmoid or softmax
     loss: Any = None  # a keras.losses.Loss, or None for an output without a label
     loss_weight: float = 1.0
     label: str = ""  # binary, regression or multiclass
     one_hot: bool = False  # whether the loss expects one-hot labels instead of class numbers
+    is_sparse: bool = False  # whether it expects class numbers without a further axis
     per_row: bool = True  # whether the loss gives a value for each row, instead of one for the batch
-    is_class_loss: bool = True  # false if a loss of several values may be one for several numbers
     positive_labels: bool = False  # whether the loss is defined only for positive labels
     objective: dict[str, Any] = field(default_factory=dict)  # the formula of the loss; empty for log loss and squared error
+
+    @property
+    def width(self) -> int:
+        return math.prod(self.shape)
+
+
+@dataclass
+class Objective:
+    """A loss of all outputs and columns, which replaces the losses of single outputs."""
+
+    losses: Callable[[Sequence[Any], Mapping[Source, Any]], Any]
+    """Returns the loss of each row, [N], given the model's flattened outputs and a tensor for each source."""
+    per_row: bool  # whether these are the rows' own losses, instead of that of the batch
+    adds_penalties: bool = True  # whether training adds the terms of regularizers and add_loss
 
 
 @dataclass
@@ -114,6 +131,7 @@ class Reading:
     output_structure: Any  # its outputs as KerasTensors
     example: Any = None  # an Example, or None
     dense_embeddings: list[Any] = field(default_factory=list)  # Embedding layers that read inputs, but are no tables
+    table_layers: list[Any] = field(default_factory=list)  # the Embedding layers that an example has shown to be tables
     unregularized: list[Any] = field(default_factory=list)  # the layers of tables whose regularizer is dropped
     vocabularies: dict[Any, list[Any]] = field(default_factory=dict)  # each row's value, by Embedding after a lookup layer
     dropouts: list[Any] = field(default_factory=list)
@@ -123,6 +141,8 @@ class Reading:
     weights: dict[str, Any] = field(default_factory=dict)  # trainable dense variables, by parameter name
     statistics: dict[str, Any] = field(default_factory=dict)  # moving statistics, by parameter name
     outputs: list[Output] = field(default_factory=list)  # the judged output comes first
+    objective: Objective | None = None
+    given: list[Output] = field(default_factory=list)  # the outputs that the judged loss reads, unless the job has a formula for it
     notes: list[str] = field(default_factory=list)  # differences from Keras that the summary reports
 
     @property
@@ -154,7 +174,7 @@ class Reading:
         variables = self.model.non_trainable_variables
         trainable = [value(v) for v in self.model.trainable_variables]
         before = [value(v) for v in variables]
-        packed = list(inputs)
+        packed = [x for source, x in zip(self.sources, inputs, strict=True) if not source.is_target]
         if self.example is None:
             packed = keras.tree.pack_sequence_as(functional(self.model)._inputs_struct, packed)
         with contextlib.ExitStack() as stack:
@@ -165,7 +185,15 @@ class Reading:
                 stack.enter_context(overridden(layer.embeddings, "regularizer", None))
             found = self.model.stateless_call(trainable, before, packed, training=training, return_losses=training)
         changed = [(v, new) for v, old, new in zip(variables, before, found[1], strict=True) if new is not old]
-        return Call(keras.tree.flatten(found[0]), changed, found[2] if training else [])
+        has_penalties = training and (self.objective is None or self.objective.adds_penalties)
+        return Call(keras.tree.flatten(found[0]), changed, found[2] if has_penalties else [], list(inputs))
+
+    def objective_losses(self, given: Mapping[int, Any], call: Call) -> Any:
+        """Returns the objective's loss for each row of a call, [N]. `given` is as in `call`."""
+        assert self.objective is not None
+        variables = [*self.model.variables, *self.original.metrics_variables]
+        with keras.StatelessScope([(v, given[id(v)] if id(v) in given else tf.convert_to_tensor(v.value)) for v in variables]):
+            return self.objective.losses(call.outputs, dict(zip(self.sources, call.inputs, strict=True)))
 
 
 @dataclass
@@ -175,6 +203,7 @@ class Call:
     outputs: list[Any]
     changed: list[tuple[Any, Any]]  # each variable that the call assigned, with its new value
     penalties: list[Any]  # the terms of regularizers and add_loss; empty in inference mode
+    inputs: list[Any]  # a tensor for each source
 
 
 @contextlib.contextmanager

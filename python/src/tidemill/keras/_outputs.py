@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
-import math
 from collections import OrderedDict
 from collections.abc import Mapping
 from typing import Any
@@ -13,22 +13,21 @@ import numpy as np
 import tensorflow as tf
 
 from .._graphfile import Choice, refuse
+from .._graphfile.file import OWN
 from .._graphfile.losses import find_cross_entropy, find_formula
-from .._graphfile.outputs import check_names, check_width, choices, judged_output, label_and_kind, several_numbers
+from .._graphfile.outputs import (
+    check_names,
+    check_width,
+    choices,
+    judged_output,
+    label_and_kind,
+    own_label_and_kind,
+    targets_by_output,
+)
 from ._model import Output, Reading, array, functional
 from ._objective import ClassWeighted, settings_of
-
-
-def check_own_objective(model: Any, loss: Any) -> None:
-    """Refuses a model whose objective is in its own methods, unless a loss stands in for it."""
-    has_loss = loss is not None or (functional(model) is not None and getattr(model, "loss", None) is not None)
-    for method in own_methods(model):
-        if not has_loss:
-            raise refuse(
-                f"model {model.name!r} computes its loss in its own {method}, which a job cannot run. Retrieval with "
-                "in-batch negatives does so, and has no prediction for a row that the gate could judge",
-                "for retrieval, use a job with the key recommend; if each row has a label and a prediction, give loss=",
-            )
+from ._routes import like
+from ._whole_loss import ROWS, of_labels, read_objective
 
 
 def own_methods(model: Any) -> list[str]:
@@ -36,30 +35,124 @@ def own_methods(model: Any) -> list[str]:
     return [name for name in ("train_step", "compute_loss") if getattr(type(model), name) is not getattr(keras.Model, name)]
 
 
-def read_outputs(
-    made: Reading, judge: str | None, loss: Any, label: Choice, prediction: Choice, class_weight: Mapping[int, float] | None
+def read_outputs(made: Reading) -> None:
+    """Sets the outputs of `made` in the order in which they are written, without losses."""
+    names = output_names(made)
+    structure = getattr(functional(made.original), "_outputs_struct", made.output_structure)
+    # Keras flattens a dict in the order of its sorted keys.
+    written = list(structure) if isinstance(structure, Mapping) and set(structure) == set(names) else names
+    for index, (name, tensor) in enumerate(zip(names, keras.tree.flatten(made.output_structure), strict=True)):
+        if None in tensor.shape[1:]:
+            raise refuse(
+                f"output {name!r} has shape {tuple(tensor.shape)}, so a row's prediction depends on the other rows of its batch, "
+                "as with in-batch negatives",
+                "return the vectors of both towers, and multiply them in a function objective=",
+            )
+        made.outputs.append(Output(name, index, tuple(tensor.shape[1:])))
+        check_width(name, made.outputs[-1].width)
+    made.outputs.sort(key=lambda output: written.index(output.name))
+
+
+def read_losses(
+    made: Reading,
+    loss: Any,
+    targets: Any,
+    judge: str | None,
+    label: Choice,
+    prediction: Choice,
+    class_weight: Mapping[int, float] | None,
 ) -> None:
-    """Sets the outputs of `made`. The arguments are those of `export`."""
+    """Gives the outputs of `made` their losses. The arguments are those of `export`."""
     model = made.original
     names = output_names(made)
     losses = by_output(names, "loss", getattr(model, "loss", None) if loss is None else loss)
     weights = by_output(names, "loss_weights", getattr(getattr(model, "_compile_loss", None), "_user_loss_weights", None))
-    structure = getattr(functional(model), "_outputs_struct", made.output_structure)
-    # Keras flattens a dict in the order of its sorted keys.
-    written = list(structure) if isinstance(structure, Mapping) and set(structure) == set(names) else names
-    with_loss = [name for name in written if losses[name] is not None]
+    with_loss = [output.name for output in made.outputs if losses[output.name] is not None]
     if not with_loss:
-        raise refuse(f"model {model.name!r} has no loss", "compile it: model.compile(loss=…), or give loss=")
+        where = "in its own train_step, which a job cannot run" if own_methods(model) else "nowhere"
+        raise refuse(f"model {model.name!r} has its loss {where}", "compile it with a loss, or give loss= or objective=")
     judged = judged_output(judge, with_loss)
-    labels = choices("label", label, judged, with_loss)
-    predictions = choices("prediction", prediction, judged, with_loss)
-    for index, (name, tensor) in enumerate(zip(names, keras.tree.flatten(made.output_structure), strict=True)):
-        output = Output(name, index, width_of(name, tuple(tensor.shape), name in with_loss))
-        if name in with_loss:
-            output.loss_weight = 1.0 if weights[name] is None else float(weights[name])
-            choose_loss(output, losses[name], labels.get(name), predictions.get(name), class_weight if name == judged else None)
-        made.outputs.append(output)
-    made.outputs.sort(key=lambda output: (output.name != judged, written.index(output.name)))
+    labels, predictions = choices("label", label, judged, with_loss), choices("prediction", prediction, judged, with_loss)
+    examples = targets_by_output(dict(zip(names, targets, strict=True)) if is_list_of_arrays(targets) else targets, judged)
+    made.outputs.sort(key=lambda output: output.name != judged)
+    samples = sample_outputs(made)
+    vectors = {}
+    for output in (output for output in made.outputs if output.name in with_loss):
+        output.loss_weight = 1.0 if weights[output.name] is None else float(weights[output.name])
+        kind, logits = read_loss(output, losses[output.name])
+        sample = samples[output.index]
+        vectors[output] = vector_label(output, kind, labels.get(output.name), examples.get(output.name), array(sample))
+        if vectors[output] is None:
+            has_own_activation = getattr(sample, "_keras_logits", None) is not None
+            own_weights = class_weight if output.name == judged else None
+            describe_label(output, kind, logits, own_weights, labels.get(output.name), predictions.get(output.name), sample)
+            output.activation = "none" if has_own_activation else output.activation
+    if any(rows is not None for rows in vectors.values()):
+        read_vector_labels(made, vectors, bool(class_weight))
+    elif made.outputs[0].objective == OWN:
+        made.outputs[0].objective, made.given = {}, made.outputs[:1]
+
+
+def is_list_of_arrays(targets: Any) -> bool:
+    return isinstance(targets, (list, tuple)) and all(hasattr(part, "shape") and part.shape for part in targets)
+
+
+def sample_outputs(made: Reading) -> list[Any]:
+    """Returns the flattened outputs of the user's model for its example, or for rows of ones."""
+    if made.example is not None:
+        argument = made.example.argument()
+    else:
+        ones = [tf.ones([2, *source.shape], source.dtype) for source in made.sources]
+        argument = keras.tree.pack_sequence_as(functional(made.original)._inputs_struct, ones)
+    return list(keras.tree.flatten(like(made.output_structure, made.original(argument, training=False))))
+
+
+def vector_label(output: Output, kind: str, label: str | None, example: Any, sample: Any) -> Any:
+    """Returns some rows of an output's label if that has several numbers, and otherwise None. Without an example of the label, it has
+    the output's shape unless the loss is for classes, or is the user's own and takes one number."""
+    if example is not None:
+        return example if example[0].size > 1 else None
+    is_of_classes = len(output.shape) == 1 and (label or "categorical" in kind or adds_up(sample) or is_cross_entropy(output))
+    is_built_in = getattr(output.loss, "function", type(output.loss)).__module__.startswith("keras")
+    if output.width == 1 or is_of_classes or (not is_built_in and len(output.shape) == 1 and takes_one_number(output)):
+        return None
+    shape = output.shape[:-1] if "sparse" in kind else output.shape
+    return np.random.default_rng(0).integers(0, 2, (ROWS, *shape)).astype(np.float32)
+
+
+def adds_up(values: Any) -> bool:
+    return bool(values.min() >= 0 and np.allclose(values.sum(axis=-1), 1, atol=1e-2))
+
+
+def is_cross_entropy(output: Output) -> bool:
+    as_classes = dataclasses.replace(output, one_hot=True)
+    return find_cross_entropy(functools.partial(losses_of, as_classes), output.width, settings_of(output.loss)) is not None
+
+
+def takes_one_number(output: Output) -> bool:
+    try:
+        output.loss.call(tf.ones([ROWS, 1]), tf.fill([ROWS, output.width], 0.5))
+    except (ValueError, IndexError, tf.errors.InvalidArgumentError):
+        return False
+    return True
+
+
+def read_vector_labels(made: Reading, vectors: Mapping[Output, Any], has_class_weight: bool) -> None:
+    """Turns the outputs' losses into one objective, of which all labels are targets."""
+    if has_class_weight:
+        raise refuse("class_weight does not fit a label of several numbers", "weigh the classes in the loss")
+    own = {output: dataclasses.replace(output) for output in vectors}
+    labels = {output: np.arange(ROWS, dtype=np.float32) % 2 if rows is None else rows for output, rows in vectors.items()}
+    for output in vectors:
+        output.loss, output.label, output.kind, output.activation, output.objective = None, "", "value", "none", {}
+
+    def losses(output: Output, label: Any, tensor: Any) -> Any:
+        if vectors[output] is None:
+            return row_losses(own[output], label, tensor)
+        values = tf.cast(own[output].loss.call(label, tensor), tf.float32)
+        return tf.reduce_mean(values, axis=list(range(1, values.shape.rank)))
+
+    read_objective(made, of_labels(made, labels, losses), f"loss {own[made.outputs[0]].loss.name!r}", made.outputs[0].name)
 
 
 def output_names(made: Reading) -> list[str]:
@@ -93,30 +186,12 @@ def by_output(names: list[str], what: str, given: Any) -> dict[str, Any]:
     return dict(zip(names, flat, strict=True))
 
 
-def width_of(name: str, shape: tuple[Any, ...], has_loss: bool) -> int:
-    if None in shape[1:]:
-        raise refuse(
-            f"output {name!r} has shape {shape}, so a row's prediction depends on the other rows of its batch, as in retrieval "
-            "with in-batch negatives",
-            "this is not supported: output one score for each row, and compute in-batch terms in a layer's add_loss",
-        )
-    if has_loss and len(shape) > 2 and math.prod(shape[1:]) > 1:
-        raise several_numbers(name, f"shape {shape}")
-    if has_loss and len(shape) != 2:
-        raise refuse(f"output {name!r} has shape {shape}", "end it with Dense(1), Dense(k) or Reshape((1,))")
-    width = int(math.prod(shape[1:]))
-    check_width(name, width)
-    return width
-
-
-def choose_loss(
-    output: Output, given: Any, label: str | None, prediction: str | None, class_weight: Mapping[int, float] | None
-) -> None:
-    """Sets an output's loss and its formula, the type of its label and the kind of its prediction."""
+def read_loss(output: Output, given: Any) -> tuple[str, bool]:
+    """Sets an output's loss, and returns the result of `describe_loss`."""
     loss = keras.losses.get(given)
     if isinstance(loss, type):
         loss = loss()
-    kind, logits = describe_loss(loss)
+    described = describe_loss(loss)
     if not isinstance(loss, keras.losses.Loss):
         loss = FunctionLoss(loss)
     if loss.reduction not in ("sum_over_batch_size", "mean"):
@@ -125,23 +200,49 @@ def choose_loss(
             "use sum_over_batch_size: a job's gradients are of the mean of weight·loss over the batch's rows",
         )
     output.loss = without_branches(loss)
-    output.one_hot = output.width > 1 and "sparse" not in kind
+    return described
+
+
+def describe_label(
+    output: Output,
+    kind: str,
+    logits: bool,
+    class_weight: Mapping[int, float] | None,
+    label: str | None,
+    prediction: str | None,
+    sample: Any,
+) -> None:
+    """Sets the type of an output's label of one number, the kind of its prediction and the formula of its loss."""
+    name, values = output.loss.name, array(sample).reshape(-1, output.width)
+    if len(output.shape) != 1:
+        raise refuse(f"output {output.name!r} has shape {(None, *output.shape)}", "end it with Dense(1), Dense(k) or Reshape((1,))")
+    has_classes = output.width > 1 and (
+        label == "multiclass" or (label is None and ("categorical" in kind or adds_up(values) or is_cross_entropy(output)))
+    )
+    output.one_hot = has_classes and "sparse" not in kind
+    output.is_sparse = has_classes and "sparse" in kind
     output.per_row = gives_row_values(output)
     if class_weight and output.per_row:
         output.loss = ClassWeighted(output.loss, class_weight, max(output.width, 2))
-    cross_entropy = find_cross_entropy(functools.partial(losses_of, output), output.width, settings_of(output.loss))
+    cross_entropy = None
+    if has_classes or output.width == 1:
+        cross_entropy = find_cross_entropy(functools.partial(losses_of, output), output.width, settings_of(output.loss))
     variations, logits = cross_entropy or (None, logits)
     is_binary = "binary" in kind or cross_entropy is not None
-    learned, chosen = label_and_kind(output.width, is_binary, label, prediction)
-    if class_weight and (learned == "regression" or not output.per_row):
-        raise refuse(f"class_weight does not fit loss {loss.name!r}", "use it with a loss for each row of a label with classes")
-    output.label = learned
-    output.kind = chosen
-    output.is_class_loss = output.width == 1 or bool(label or cross_entropy) or "categorical" in kind
-    output.positive_labels = learned == "regression" and not np.isfinite(losses_of(output, [-2, -3], [[1], [2]])).all()
-    if logits and chosen != "value":
-        output.activation = "sigmoid" if chosen == "probability" else "softmax"
-    output.objective = objective_of(output, variations, logits)
+    if has_classes or output.width == 1:
+        output.label, output.kind = label_and_kind(output.width, is_binary, label, prediction)
+        output.objective = objective_of(output, variations, logits)
+    if output.objective == OWN or not output.label:
+        natural = output.label or label or "regression"
+        as_is = prediction or (output.kind if values.min() >= 0 and values.max() <= 1 and not logits else None)
+        output.label, output.kind = own_label_and_kind(output.width, natural, as_is, values)
+        output.objective = OWN
+    elif logits and output.kind != "value":
+        output.activation = "sigmoid" if output.kind == "probability" else "softmax"
+    if class_weight and (output.label == "regression" or not output.per_row):
+        raise refuse(f"class_weight does not fit loss {name!r}", "use it with a loss for each row of a label with classes")
+    at_negative_labels = losses_of(output, [-2, -3], np.repeat([[1], [2]], output.width, 1))
+    output.positive_labels = output.label == "regression" and not np.isfinite(at_negative_labels).all()
 
 
 def objective_of(output: Output, cross_entropy: dict[str, Any] | None, logits: bool) -> dict[str, Any]:
@@ -154,7 +255,7 @@ def objective_of(output: Output, cross_entropy: dict[str, Any] | None, logits: b
     elif output.width == 1 and not isinstance(output.loss, ClassWeighted):
         found = find_formula(functools.partial(losses_of, output), settings_of(output.loss))
     if found is None:
-        return {"unknown_loss": output.loss.name}
+        return OWN
     return {} if found == {"loss": "squared"} else found
 
 
@@ -200,7 +301,7 @@ def targets(output: Output, label: Any) -> Any:
     """Returns labels, [N], in the form that the output's loss takes."""
     if output.one_hot:
         return tf.one_hot(tf.cast(label, tf.int32), output.width)
-    return label[:, None] if output.width == 1 else label
+    return label if output.is_sparse else label[:, None]
 
 
 def gives_row_values(output: Output) -> bool:

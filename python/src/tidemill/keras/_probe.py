@@ -9,7 +9,6 @@ import numpy as np
 import tensorflow as tf
 
 from .._graphfile import refuse
-from .._graphfile.outputs import several_numbers
 from ._model import Reading, array
 from ._outputs import predicted
 from ._reference import Batch, Reference, loss, random_batch
@@ -92,12 +91,10 @@ class Probe:
             if apart.shape != together.shape or self.differ(apart, together, 10 * max(1.0, np.abs(together).max())):
                 raise refuse(
                     f"a row's value of output {output.name!r} depends on the other rows of its batch",
-                    "this is not supported: compute each output from one row, and in-batch terms in a layer's add_loss",
+                    "compute each output from one row, and in-batch terms in a function objective=",
                 )
             in_range = together.min() >= 0 and together.max() <= 1
             adds_up = output.kind != "classes" or np.allclose(together.sum(axis=1), 1, atol=1e-2)
-            if not output.is_class_loss and not (in_range and adds_up):
-                raise several_numbers(output.name, f"{output.width} values that are not the probabilities of classes")
             if output.kind != "value" and not (in_range and adds_up):
                 self.made.notes.append(
                     f"Output {output.name!r} is served as the probabilities of one {output.label} label, which its values "
@@ -114,6 +111,9 @@ class Probe:
             return self.differ(np.mean(alone), whole, np.abs(np.nan_to_num(alone)).mean())
 
         found = differs([sum(tf.reduce_sum(array(penalty)) for penalty in call.penalties) for call in calls])
+        if objective := self.made.objective:
+            means = [np.mean(self.made.objective_losses(self.reference.values, call)) for call in calls]
+            found = found or not objective.per_row or differs(means)
         for output in self.made.labelled:
             values = [loss(output, batch, call, batch.weight) for batch, call in zip(batches, calls, strict=True)]
             if differs(values):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -20,6 +20,13 @@ L = keras.layers
 WATCHED = (*LOOKUPS, L.Embedding, L.Discretization, L.HashedCrossing, L.CategoryEncoding)
 
 
+def like(structure: Any, outputs: Any) -> Any:
+    """Returns a model's outputs with the keys of the exported ones. One that exists only in inference is None in training."""
+    if not isinstance(structure, Mapping) or set(structure) == set(outputs):
+        return outputs
+    return {name: outputs.get(name) for name in structure}
+
+
 @dataclass(eq=False)
 class Step:
     """One call of a WATCHED layer."""
@@ -32,7 +39,7 @@ class Step:
 class Routes:
     """The graph of one call of a model, with the steps in it."""
 
-    def __init__(self, model: Any, example: Example) -> None:
+    def __init__(self, model: Any, example: Example, structure: Any) -> None:
         self.steps: list[Step] = []  # in the order of the calls
         self.tensors: dict[Column, Any] = {}
         self.used: set[Any] = set()  # the ops on which the outputs and the penalties depend
@@ -46,7 +53,7 @@ class Routes:
                 for layer in self.layers:
                     stack.enter_context(replaced(layer, call=self.watch(layer)))
                 scope = stack.enter_context(keras.StatelessScope(collect_losses=True))
-                outputs = keras.tree.flatten(model(example.pack(tensors), training=False))
+                outputs = keras.tree.flatten(like(structure, model(example.pack(tensors), training=False)))
             self.used = ancestors(t.op for t in (*outputs, *scope.losses) if tf.is_symbolic_tensor(t))
 
         specs = [tf.TensorSpec([None, *c.rows.shape[1:]], c.dtype) for c in example.columns]

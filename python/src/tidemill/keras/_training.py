@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 from typing import Any
 
 import keras
@@ -12,14 +13,55 @@ from ._model import Reading, array
 CONSTANTS = (keras.initializers.Zeros, keras.initializers.Ones, keras.initializers.Constant)
 
 
-def is_trained(made: Reading) -> bool:
-    """Reports whether the model's optimizer has taken a step, or a variable that began at a constant has left it.
+def has_trained_layers(made: Reading, trainable: bool) -> bool:
+    """Reports whether a variable of the trainable or of the frozen layers has left the constant at which it began. The steps of the
+    optimizer show it too."""
+    return (trainable and has_steps(made)) or any(has_left_constants(x) for x in made.layers if x.trainable == trainable)
 
-    Frozen layers do not count, because a pretrained part can lie under layers that are still untrained."""
+
+def has_steps(made: Reading) -> bool:
     optimizer = getattr(made.original, "optimizer", None)
-    if optimizer is not None and int(keras.ops.convert_to_numpy(optimizer.iterations)) > 0:
-        return True
-    return any(has_left_constants(layer) for layer in made.layers if layer.trainable)
+    return optimizer is not None and int(keras.ops.convert_to_numpy(optimizer.iterations)) > 0
+
+
+def has_new_layers(made: Reading) -> bool:
+    """Reports whether a trainable Dense layer is still as it was initialized."""
+    layers = [layer for layer in made.layers if isinstance(layer, keras.layers.Dense) and layer.trainable and layer.built]
+    return not has_steps(made) and any(is_initial(layer) for layer in layers)
+
+
+def is_initial(layer: Any) -> bool:
+    if layer.bias is not None and isinstance(layer.bias_initializer, CONSTANTS):
+        return not has_left_constants(layer)
+    return is_first_draw(array(layer.kernel), layer.kernel_initializer, layer.kernel.dtype)
+
+
+def is_first_draw(values: Any, initializer: Any, dtype: str) -> bool:
+    if isinstance(getattr(initializer, "seed", None), keras.random.SeedGenerator):  # a call would advance the generator
+        return False
+    # An initializer fixes its seed when it is created, so that a second call repeats the first.
+    return bool(np.array_equal(values, array(initializer(values.shape, dtype=dtype))))
+
+
+def was_fitted_with_weights(model: Any) -> bool:
+    """Reports whether `fit` has given the model's rows weights. Keras keeps them nowhere, but its traced step has a third input."""
+    pending, seen = [getattr(model, "train_function", None)], set()
+    while pending:
+        function = pending.pop()
+        if id(function) in seen or not callable(function) or isinstance(function, keras.Layer):
+            continue
+        seen.add(id(function))
+        traced = getattr(getattr(function, "_function_cache", None), "values", list)()
+        if any(has_weights(concrete.structured_input_signature[0]) for concrete in traced):
+            return True
+        inner = inspect.unwrap(getattr(function, "python_function", function))
+        pending += [cell.cell_contents for cell in getattr(inner, "__closure__", None) or ()]
+    return False
+
+
+def has_weights(arguments: Any) -> bool:
+    data = getattr(arguments[0], "_element_spec", arguments[0]) if arguments else None
+    return isinstance(data, tuple) and len(data) == 3 and data[2] is not None
 
 
 def has_left_constants(layer: Any) -> bool:
@@ -43,10 +85,7 @@ def has_initial_rows(layer: Any) -> bool:
     rows = array(layer.embeddings)
     if isinstance(initializer, keras.initializers.RandomUniform) and is_uniform_draw(rows, initializer):
         return True
-    if isinstance(getattr(initializer, "seed", None), keras.random.SeedGenerator):  # a call would advance the generator
-        return False
-    # An initializer fixes its seed when it is created, so that a second call repeats the first.
-    return np.array_equal(rows, array(initializer(rows.shape, dtype=layer.embeddings.dtype)))
+    return is_first_draw(rows, initializer, layer.embeddings.dtype)
 
 
 def is_uniform_draw(rows: Any, initializer: Any) -> bool:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import warnings
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import numpy as np
-import tensorflow as tf
 import torch
 
 from .._graphfile import refuse, replay
+from .._graphfile.compare import Numbers, Rows
 from .._graphfile.replay import TOLERANCE, difference
 from .._graphfile.values import rows_with_ids, text_of_id
 from ..errors import InvalidError
@@ -76,11 +76,11 @@ def warn(made: Reading, note: str) -> None:
     warnings.warn(note, stacklevel=4)
 
 
-def check(made: Reading, graph: Graph, rows: int, seed: int) -> dict[str, Any]:
-    """Returns the manifest's member `check`. Raises InvalidError if the graph differs from PyTorch."""
+def check(made: Reading, graph: Graph, rows: int, seed: int) -> tuple[dict[str, Any], float]:
+    """Returns the manifest's member `check`, and the lowest loss of a row. Raises InvalidError if the graph differs from PyTorch."""
     example = made.example
     large = min(max(LARGE_BATCH_VALUES // max(1, graph.values_per_row), 600), LARGEST_BATCH)
-    with restoring(made.model) as restore, without_fast_path(), session_of(graph) as session:
+    with restoring(made.model) as restore, without_fast_path(), replay.session_of(graph.definition) as session:
         torch.default_generator.manual_seed(seed)
         checker = Checker(made, graph, session)
         disturb(made, 1)
@@ -91,23 +91,9 @@ def check(made: Reading, graph: Graph, rows: int, seed: int) -> dict[str, Any]:
         checker.check_rows_alone(example.random_rows(rows))
         checker.require("2 rows", lambda: example.random_rows(2))
         checker.require(f"{large} rows", lambda: example.random_rows(large), is_large=True)
-        if any(column.is_list for column in example.columns) and not checker.takes_empty_lists(rows):
-            warn(
-                made,
-                "The model's output or gradient is not finite for a list without ids, such as a new user's history, and the job "
-                "cannot use such a row: divide by count.clamp(min=1), and mask attention with -1e9 and not with -inf.",
-            )
-    return {"rows": rows, "loss": checker.forward, "gradient": checker.gradient}
-
-
-def session_of(graph: Graph) -> Any:
-    """Returns a session that computes the graph as it is written."""
-    with tf.Graph().as_default() as imported:
-        tf.import_graph_def(graph.definition, name="")
-    config = tf.compat.v1.ConfigProto(device_count={"GPU": 0})
-    config.graph_options.optimizer_options.opt_level = tf.compat.v1.OptimizerOptions.L0
-    config.graph_options.rewrite_options.disable_meta_optimizer = True
-    return contextlib.closing(tf.compat.v1.Session(graph=imported, config=config))
+        if any(column.is_list for column in example.columns):
+            checker.compare_short_lists(rows)
+    return {"rows": rows, "loss": checker.forward, "gradient": checker.gradient}, checker.least_loss
 
 
 def disturb(made: Reading, strength: float) -> None:
@@ -133,6 +119,7 @@ class Checker:
         self.session = session
         self.forward = 0.0
         self.gradient = 0.0
+        self.least_loss = np.inf
 
     def require(self, what: str, draw: Callable[[], Batch], is_large: bool = False) -> None:
         if not self.compare(what, draw, is_large):
@@ -148,6 +135,7 @@ class Checker:
                 want = trial.by_model()
             if not want.are_finite():
                 continue
+            self.least_loss = min(self.least_loss, float(want.forward["loss"].min()))
             with failing(f"the graph fails for {what}", REMEDY):
                 got = trial.by_graph(self.session)
             forward = {name: difference(got.forward[name], x, 0.01) for name, x in want.forward.items()}
@@ -198,17 +186,15 @@ class Checker:
                         "compute it from one row alone; if the rows are the first dimension, attention needs batch_first=True",
                     )
 
-    def takes_empty_lists(self, rows: int) -> bool:
-        """Compares lists of all lengths, and reports whether the model can use those without ids."""
+    def compare_short_lists(self, rows: int) -> None:
+        """Compares lists of all lengths, including those without ids if the model can use them."""
         example = self.made.example
         try:
             predictions(self.made, example.random_rows(rows, shortest=0))
         except InvalidError:
-            return False
-        if self.compare("empty lists", lambda: example.random_rows(rows, shortest=0)):
-            return True
-        self.compare("short lists", lambda: example.random_rows(rows, shortest=1))
-        return False
+            return
+        if not self.compare("empty lists", lambda: example.random_rows(rows, shortest=0)):
+            self.compare("short lists", lambda: example.random_rows(rows, shortest=1))
 
 
 def large_differences(got: Results, want: Results) -> dict[str, float]:
@@ -218,27 +204,25 @@ def large_differences(got: Results, want: Results) -> dict[str, float]:
     return {} if relative < 0.01 else {"gradient": np.nan_to_num(relative, nan=np.inf)}
 
 
-def check_file(made: Reading, manifest: dict[str, Any], parts: dict[str, bytes]) -> None:
-    """Raises InvalidError unless the file predicts the example's raw columns as the user's model does."""
+def raw_rows(made: Reading) -> Rows:
+    """Returns the example in the form of a topic's columns."""
     n = len(made.example)
-    columns: dict[str, Any] = {}
-    for column in made.example.columns:
-        rows = column.rows.reshape(n, -1)
-        if not column.ids:
-            columns |= dict(zip(number_features(column), array(rows).T, strict=True))
-            continue
+    numeric = [column for column in made.example.columns if not column.ids]
+    texts = {}
+    for column in (column for column in made.example.columns if column.ids):
         values = next((t.values for t in made.tables if column in t.columns and t.values is not None), None)
         empty = column.empty if column.is_list else None
-        columns[column.features[0]] = [["" if i == empty else text_of_id(values, i) for i in row] for row in rows.long().tolist()]
+        rows = column.rows.reshape(n, -1).long().tolist()
+        texts[column.features[0]] = [["" if i == empty else text_of_id(values, i) for i in row] for row in rows]
     tables = {}
     for table in made.tables:
         ids = {i for column in table.columns for i in column.rows.long().flatten().tolist()}
         tables[table.name] = rows_with_ids(f"embedding {table.name!r}", table.values, table.matrix(), table.unknown, ids)
-    with without_fast_path():
-        wanted = predictions(made, made.example.rows(torch.arange(2 * n) % n))
-    for output, got, want in zip(made.outputs, replay.predict(manifest, parts, tables, columns), wanted, strict=True):
-        if (off := difference(got, want[:n], 0.01)) > TOLERANCE:
-            raise refuse(
-                f"on the example rows, output {output.name!r} of the file differs from the model's by {off:.1e} of the largest",
-                "give the same values for all embeddings of one input",
-            )
+
+    def predict(at: Any, numbers: Sequence[Any]) -> list[Any]:
+        batch = made.example.rows(torch.tensor(at)) | {c: torch.tensor(x) for c, x in zip(numeric, numbers, strict=True)}
+        twice = {column: torch.cat([x, x]) for column, x in batch.items()}  # many models fail for a single row
+        with without_fast_path():
+            return [x[: len(at)] for x in predictions(made, twice)]
+
+    return Rows([Numbers(number_features(column), column.rows.numpy()) for column in numeric], texts, tables, predict)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import numpy as np
@@ -29,6 +29,7 @@ class Column:
     empty: int = 0  # the id at the empty positions of a list
     pads_front: bool = False
     keeps_last: bool = False
+    is_text: bool = False  # whether the ids are those of a tokenizer
 
     @property
     def length(self) -> int:
@@ -52,6 +53,7 @@ class Example:
 
     inputs: dict[str, list[Column]]
     call: Callable[[dict[str, Any]], Any]  # calls the model, given a tensor for each input
+    targets: set[str] = field(default_factory=set)  # the inputs that the model does not get
 
     def __len__(self) -> int:
         return len(self.columns[0].rows)
@@ -64,9 +66,25 @@ class Example:
         return {column: column.rows[at] for column in self.columns}
 
     def run(self, batch: Batch) -> Any:
-        """Returns the model's result. The model gets copies, because it may write to its inputs."""
+        """Returns the model's result."""
+        return self.call({name: x for name, x in self.tensors(batch).items() if name not in self.targets})
+
+    def tensors(self, batch: Batch) -> dict[str, Any]:
+        """Returns a tensor for each input. They are copies, because the model may write to them."""
         parts = {name: [batch[column] for column in columns] for name, columns in self.inputs.items()}
-        return self.call({name: torch.stack(x, 1) if len(x) > 1 else x[0].clone() for name, x in parts.items()})
+        return {name: torch.stack(x, 1) if len(x) > 1 else x[0].clone() for name, x in parts.items()}
+
+    def add_target(self, name: str, rows: Any) -> str:
+        """Returns the name of the input that has the rows of a target. That is a new one, unless the model gets the same rows."""
+        rows = as_tensor(name, rows)
+        for own, x in self.tensors(self.rows()).items():
+            if x.shape == rows.shape and x.dtype == rows.dtype and bool((x == rows).all()):
+                return own
+        if name in self.inputs:
+            raise refuse(f"target {name!r} has the name of an input, and other values", "rename one of them")
+        self.inputs[name] = [Column(name, rows[torch.arange(len(self)) % len(rows)], [name])]
+        self.targets.add(name)
+        return name
 
     def join_numbers(self) -> None:
         """Makes one column of each matrix that has no ids."""
@@ -100,14 +118,15 @@ def random_ids(column: Column, like: Any, shortest: int | None) -> Any:
     return torch.where(filled, ids, column.empty)
 
 
-def read_example(model: Any, given: Any, features: Features, forward: Forward | None) -> Example:
-    """Reads a tensor, a tuple or a dict of tensors, or a table. The arguments are those of `export`."""
+def read_example(model: Any, given: Any, features: Features, forward: Forward | None, keeps_all: bool) -> Example:
+    """Reads a tensor, a tuple or a dict of tensors, or a table. The arguments are those of `export`. A model whose parameters have
+    the names of some columns gets only those, and the other columns of a table are dropped unless `keeps_all` is set."""
     parameters = inspect.signature(model.forward).parameters.values()
     named = [p.name for p in parameters if p.kind not in (p.VAR_POSITIONAL, p.VAR_KEYWORD)]
     takes_any = any(p.kind == p.VAR_KEYWORD for p in parameters)
     if isinstance(given, (pa.Table, pa.RecordBatch)) or hasattr(given, "columns"):
         given = columns_of(given, features)
-        if forward is None and not takes_any and set(named) & set(given):
+        if forward is None and not takes_any and not keeps_all and set(named) & set(given):
             given = {name: given[name] for name in named if name in given}
     is_keyed = isinstance(given, Mapping)
     several = isinstance(given, (list, tuple)) and all(hasattr(part, "shape") for part in given)
@@ -123,7 +142,9 @@ def read_example(model: Any, given: Any, features: Features, forward: Forward | 
             return forward(model, batch if is_keyed else tuple(batch.values()) if several else next(iter(batch.values())))
         if not is_keyed:
             return model(*batch.values())
-        return model(**batch) if takes_any or set(named) & set(batch) else model(batch)
+        if takes_any or set(named) & set(batch):
+            return model(**{name: x for name, x in batch.items() if takes_any or name in named})
+        return model(batch)
 
     names = feature_names(list(tensors), features)
     return Example({name: split(name, rows, names[name]) for name, rows in tensors.items()}, call)
@@ -152,8 +173,8 @@ def as_tensor(name: str, part: Any) -> Any:
         if not isinstance(rows, torch.Tensor):
             rows = np.asarray(rows)
             rows = torch.tensor(np.array([np.asarray(row).tolist() for row in rows]) if rows.dtype == object else rows.copy())
-        if not len(rows) or not rows.isfinite().all():
-            raise ValueError("it is empty, or has missing values")
+        if not len(rows) or rows.isinf().any():
+            raise ValueError("it is empty, or has infinite values")
     except (TypeError, ValueError, IndexError, KeyError) as e:
         raise refuse(f"the example of input {name!r} cannot be used: {e}", f"{AS_MODEL}, with lists of one length") from e
     rows = rows.detach().cpu()
@@ -170,3 +191,19 @@ def split(name: str, rows: Any, features: list[str]) -> list[Column]:
             "give a name for each column of a matrix, or the one name of a feature that is a list",
         )
     return [Column(feature, rows[:, i], [feature]) for i, feature in enumerate(features)]
+
+
+def call_with_text(model: Any, names: list[str], padding: int) -> Forward | None:
+    """Returns the function that gives the ids of one text to a model with the parameter `input_ids`, or to one without a parameter
+    of the text's name. It is None for other models."""
+    parameters = inspect.signature(model.forward).parameters
+    if len(names) != 1 or names[0] in parameters:
+        return None
+
+    def forward(model: Any, batch: dict[str, Any]) -> Any:
+        ids = batch[names[0]]
+        given = batch | {"input_ids": ids, "attention_mask": (ids != padding).long()}
+        named = {name: x for name, x in given.items() if name in parameters}
+        return model(**named) if "input_ids" in named else model(ids, **named)
+
+    return forward

@@ -9,8 +9,9 @@ import torch
 
 from .._graphfile import Features, refuse
 from .._graphfile.load import fill
+from .._graphfile.text import tokenize
 from ..snapshot import Snapshot
-from ._example import Forward
+from ._example import Forward, call_with_text
 from ._model import Reading, Table, restoring
 from ._private import check_version, unwrapped
 from ._read import find_tables, start_reading
@@ -27,6 +28,7 @@ def load_weights(
     example: Any,
     features: Features | None = None,
     forward: Forward | None = None,
+    tokenizer: Any = None,
 ) -> None:
     """Copies a snapshot's weights into an exported model: its parameters, its moving statistics and its embedding rows.
     If the job averages its weights, the model gets the averages, with which the job's versions predict.
@@ -35,16 +37,18 @@ def load_weights(
     id i receives the trained row of `user_ids[i]`. None leaves a row unchanged. A value that was never trained gets its initial
     row. Each table that the job trains needs values.
 
-    `example`, `features` and `forward` are as in `export`. Raises InvalidError if the snapshot does not match the model, which
+    `example`, `features`, `forward` and `tokenizer` are as in `export`. Raises InvalidError if the snapshot does not match the model, which
     then does not change.
     """
     check_version()
-    made = start_reading(unwrapped(model), example, features, forward)
+    model, texts = unwrapped(model), tokenize(example, tokenizer)
+    values = texts.values(values)
+    made = start_reading(model, texts.example, features, forward or call_with_text(model, texts.names, texts.padding))
     with restoring(made.model):
         find_tables(made)
-    attach_values(made, values or {})
+    attach_values(made, values)
     matrices = {}
-    for name, given in (values or {}).items():
+    for name, given in values.items():
         for table in tables_of(made, name, len(given)):
             if table.name in snapshot.tables and not table.frozen:
                 matrices[table] = trained_rows(snapshot, table, name, list(given))

@@ -46,7 +46,7 @@ SAME_NAME = "abs acos asin atan atan2 ceil cos cosh digamma erf erfc exp expm1 f
 SAME_NAME += " reciprocal relu round rsqrt sigmoid sign sin sinh sqrt tan tanh xlogy"
 lower_family(elementwise, **{name: name.capitalize() for name in SAME_NAME.split()})
 lower_family(elementwise, polygamma="Polygamma")
-lower_family(elementwise, sgn="Sign", clamp_min="Maximum", clamp_max="Minimum", remainder="FloorMod", floor_divide="FloorDiv")
+lower_family(elementwise, sgn="Sign", clamp_min="Maximum", clamp_max="Minimum", remainder="FloorMod")
 
 
 def logical(name: str, out: Any, *xs: Any) -> Node:
@@ -105,7 +105,18 @@ def subtract_from(out: Any, a: Any, b: Any, alpha: Any = 1) -> Node:
 
 @lowers("div")
 def divide(out: Any, a: Any, b: Any, rounding_mode: str | None = None) -> Node:
-    return elementwise({None: "RealDiv", "floor": "FloorDiv", "trunc": "TruncateDiv"}[rounding_mode], out, a, b)
+    if rounding_mode == "floor":
+        return floor_divide(out, a, b)
+    return elementwise("TruncateDiv" if rounding_mode else "RealDiv", out, a, b)
+
+
+@lowers("floor_divide")
+def floor_divide(out: Any, a: Any, b: Any) -> Node:
+    """Divides as Python does, for which 0.5 // 0.1 is 4. TensorFlow floors the rounded quotient, and gets 5."""
+    if not out.dtype.is_floating_point:
+        return elementwise("FloorDiv", out, a, b)
+    multiple = elementwise("Sub", out, a, elementwise("FloorMod", out, a, b))
+    return elementwise("Round", out, elementwise("RealDiv", out, multiple, b))
 
 
 @lowers("pow")

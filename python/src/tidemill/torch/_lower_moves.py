@@ -176,13 +176,15 @@ def diagonal_backward(out: Any, gradient: Node, sizes: Sequence[int], *settings:
 # Indexing. A write is a `put` at the positions that the corresponding read would take.
 
 
-def within(at: Node, size: int) -> Node:
-    """Returns indices between 0 and size - 1. Negative ones count from the end. Where PyTorch would raise an IndexError, the
-    nearest element is taken, because an error would stop the whole batch."""
+def within(at: Node, size: int, wraps: bool = False) -> Node:
+    """Returns indices between 0 and size - 1. With `wraps`, negative ones count from the end. Where PyTorch raises an IndexError,
+    the graph fails too, and the job leaves that row out."""
     if at.op == "Const" and at.value.min(initial=0) >= 0:
         return cast(at, I32)
-    inside = op("Minimum", op("Maximum", cast(at, I32), const(-size)), const(size - 1))
-    return op("FloorMod", inside, const(size), shape=at.shape)
+    first = size if wraps else 0
+    near = op("Minimum", op("Maximum", cast(at, torch.int64), const(-first - 1, torch.int64)), const(size, torch.int64))
+    shifted = op("AddV2", cast(near, I32), const(first), shape=at.shape)
+    return take(op("FloorMod", count_to(first + size), const(size), shape=(first + size,)), shifted)
 
 
 @lowers("index_select")
@@ -201,7 +203,7 @@ def index(out: Any, x: Node, indices: Sequence[Node | None]) -> Node:
     if any(at.dtype in (BOOL, torch.uint8) for at in given.values()):
         raise refuse_here("the model selects with a mask, so that a shape depends on the data", "use torch.where")
     dims = list(given)
-    inside = [within(at, x.shape[d]) for d, at in given.items()]
+    inside = [within(at, x.shape[d], wraps=True) for d, at in given.items()]
     if len(dims) == 1:
         return take(x, inside[0], dims[0])
     shape = tuple(torch.broadcast_shapes(*(at.shape for at in inside)))

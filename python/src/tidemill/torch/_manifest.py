@@ -14,14 +14,14 @@ from ._trace import Graph, Key
 
 
 def describe(made: Reading, graph: Graph, trained: bool) -> dict[str, Any]:
-    """Returns the members of the manifest that describe tensors."""
+    """Returns the members of the manifest that describe tensors. `trained` is true if the tables may be trained."""
     for output in made.labelled:
         if ("label", output) not in graph.feeds:
             raise refuse(f"loss {output.loss_name!r} does not depend on the label", "write a loss that does")
     read = {subject[0] for kind, subject in graph.feeds if kind == "rows"}
     prediction, further = output_members(made.outputs, [graph.fetches["prediction", output] for output in made.outputs])
     manifest = {
-        "label": label_member(made.outputs[0]),
+        **optional(label=label_member(made.outputs[0])),
         "inputs": [input_of(made, graph, key) for key in graph.feeds if key[0] != "parameter"],
         "tables": [
             {"name": t.name, "dim": t.rows.shape[1], "init": init(t, trained)}
@@ -34,7 +34,7 @@ def describe(made: Reading, graph: Graph, trained: bool) -> dict[str, Any]:
         "loss": graph.fetches["loss", None],
         "ops": sorted({node.op for node in graph.definition.node}),
     }
-    return manifest | optional(outputs=further, compares_rows=any(o.compares_rows for o in made.outputs), trained=trained)
+    return manifest | optional(outputs=further, compares_rows=any(o.compares_rows for o in made.outputs))
 
 
 def gradients_of(graph: Graph, key: Key) -> dict[str, Any]:
@@ -53,13 +53,15 @@ def input_of(made: Reading, graph: Graph, key: Key) -> dict[str, Any]:
     described = {"kind": kind, "tensor": graph.feeds[key], "shape": graph.shapes[key]}
     if kind == "numbers":
         return described | {"features": number_features(subject)}
+    if kind == "given":
+        described |= {"gradient": graph.fetches["gradient", key]}
     if kind not in ("rows", "present"):
         return described | optional(name=subject in made.outputs[1:] and subject.name)
     column = subject
     if kind == "rows":
         table, column = subject
         described |= {"table": table.name} | gradients_of(graph, key)
-    ends = optional(padding=padding_value(made, column), keep_last=column.keeps_last, pad_front=column.pads_front)
+    ends = optional(padding=padding_value(made, column), keep_last=column.keeps_last, pad_front=column.pads_front, wordpiece=column.is_text)
     return described | {"feature": column.features[0]} | ends
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import urllib.parse
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -16,6 +17,9 @@ from ._example import Batch, Column, Example
 
 Loss = Callable[[Any, Any], Any]
 """Returns the loss of each row, [N], given the values of an output, [N, width], and the labels, [N]."""
+
+Objective = Callable[[Mapping["Output", Any], Batch], Any]
+"""Returns the loss of each row, [N], given the values of all outputs and the columns."""
 
 
 def array(t: Any) -> Any:
@@ -76,15 +80,19 @@ class Output:
     """One output of the model."""
 
     name: str
-    width: int
+    shape: tuple[int, ...]  # of one row in the model
     loss: Loss | None = None
     loss_name: str = ""
     loss_weight: float = 1.0
-    compares_rows: bool = False  # whether a row's loss depends on the other rows
+    compares_rows: bool = False  # whether a row's loss depends on the other rows; the first output has that of an Objective
     label: str = ""  # binary, regression or multiclass; empty without a loss
     kind: str = "value"
     activation: Callable[[Any], Any] = torch.clone  # turns the model's values into the prediction
     objective: dict[str, Any] = field(default_factory=dict)
+
+    @property
+    def width(self) -> int:
+        return math.prod(self.shape)
 
 
 @dataclass
@@ -97,6 +105,8 @@ class Reading:
     sizes: list[int]  # three batch sizes that divide no other dimension
     output_names: list[str] = field(default_factory=list)  # the names of the outputs in a tuple
     outputs: list[Output] = field(default_factory=list)  # the judged one comes first
+    objective: Objective | None = None  # if set, it replaces the losses of the outputs
+    given: list[Output] = field(default_factory=list)  # the outputs that the judged loss reads, unless the job has a formula for it
     tables: list[Table] = field(default_factory=list)
     lookups: dict[bool, list[Lookup | None]] = field(default_factory=dict)  # in training, and not; None for a dense weight
     momenta: dict[Any, float] = field(default_factory=dict)  # of the moving statistics
@@ -110,6 +120,13 @@ class Reading:
         """Returns the trained parameters that are no tables."""
         tables = {table.weight for table in self.tables}
         return {name: t for t, name in self.names.items() if t.requires_grad and t not in tables}
+
+    def used_weights(self) -> set[Any]:
+        """Returns the trained parameters on which the outputs depend."""
+        weights = [t for t in self.names if t.requires_grad]
+        outputs = [x.sum() for x in self.values(self.example.sample(2), training=False).values() if x.requires_grad]
+        found = torch.autograd.grad(outputs, weights, allow_unused=True) if outputs else []
+        return {t for t, gradient in zip(weights, found, strict=False) if gradient is not None}
 
     def statistics(self) -> dict[str, Any]:
         return {self.names[t]: t for t in self.momenta}

@@ -21,10 +21,10 @@ PRIMES = (37, 41, 43, 47, 53, 59, 61, 67, 71, 73, 79, 83, 89, 97, 101, 103)
 """Batch sizes. A dimension that such a size divides is taken to be that of the batch."""
 
 
-def start_reading(model: Any, example: Any, features: Features | None, forward: Forward | None) -> Reading:
+def start_reading(model: Any, example: Any, features: Features | None, forward: Forward | None, keeps_all: bool = False) -> Reading:
     """Validates a model and its example, without running it."""
     names = names_of(model)
-    rows = read_example(model, example, features or {}, forward)
+    rows = read_example(model, example, features or {}, forward, keeps_all)
     shapes = [*(t.shape[1:] for t in rows.rows().values()), *(t.shape for t in names)]
     sizes = sorted(PRIMES, key=lambda n: any(size % n == 0 for shape in shapes for size in shape))
     return Reading(model, rows, names, sizes[:3])

@@ -13,7 +13,7 @@ from ._dropout import KeyedDropout
 from ._example import Batch
 from ._layers import StoredStatistics
 from ._model import Reading, array
-from ._trace import Graph, Key, losses, objective
+from ._trace import Graph, Key, judged_losses, objective
 
 MIN_BATCH = 32
 """The default of train.min_batch. Smaller batches are normalized with the stored statistics."""
@@ -42,7 +42,8 @@ class Trial:
         self.keys = torch.randint(-(2**63), 2**63 - 1, (n,)).numpy().view(np.uint64)
         self.fed: dict[Key, Any] = {("weight", None): torch.rand(n) + 0.5}
         for output in made.labelled:
-            labels = torch.rand(n) * 3 if output.label == "regression" else torch.randint(max(2, output.width), (n,)).float()
+            classes = output.width if output.label == "multiclass" else 2
+            labels = torch.rand(n) * 3 if output.label == "regression" else torch.randint(classes, (n,)).float()
             self.fed["label", output] = labels
             if len(made.labelled) > 1:
                 self.fed["known", output] = (torch.rand(n) < 0.8).float()
@@ -50,15 +51,16 @@ class Trial:
 
     def by_model(self) -> Results:
         made = self.made
-        judged = made.outputs[0]
         values = made.values(self.batch, training=False)
         forward = {f"output {o.name!r}": array(o.activation(values[o])) for o in made.outputs}
-        forward["loss"] = array(losses(judged, values[judged], self.fed))
+        forward["loss"] = array(judged_losses(made, values, self.batch, self.fed))
+        forward["loss of given outputs"] = forward["loss"]
         before = {t: t.clone() for t in made.momenta}
         with KeyedDropout(self.keys, self.graph.dropouts), StoredStatistics() if self.is_small else contextlib.nullcontext():
             values = made.values(self.batch, training=True)
         trained = [t for t in made.names if t.requires_grad]
-        found = dict(zip(trained, torch.autograd.grad(objective(values, self.fed), trained, allow_unused=True), strict=True))
+        total = objective(made, values, self.batch, self.fed)
+        found = dict(zip(trained, torch.autograd.grad(total, trained, allow_unused=True), strict=True))
         for t, value in before.items():
             if not self.is_small:
                 forward[f"statistic {made.names[t]}"] = array(t)
@@ -68,8 +70,13 @@ class Trial:
     def by_graph(self, session: Any) -> Results:
         made = self.made
         role = "small_gradient" if self.is_small else "gradient"
-        got = session.run(self.graph.fetches, self.feeds())
-        forward = {f"output {output.name!r}": got["prediction", output] for output in made.outputs} | {"loss": got["loss", None]}
+        feeds = self.feeds()
+        given = {tensor: subject for (kind, subject), tensor in self.graph.feeds.items() if kind == "given"}
+        if given:
+            feeds |= session.run({tensor: self.graph.fetches["prediction", output] for tensor, output in given.items()}, feeds)
+        got = session.run(self.graph.fetches, feeds)
+        forward = {f"output {output.name!r}": got["prediction", output] for output in made.outputs}
+        forward |= {"loss": got["loss", None], "loss of given outputs": got.get(("own_loss", None), got["loss", None])}
         for name, t in made.statistics().items():
             forward[f"statistic {name}"] = made.momenta[t] * array(t) + got["contribution", name]
         sums = {t: torch.zeros_like(t) for t in made.names if t.requires_grad}
@@ -97,7 +104,7 @@ class Trial:
                 found[tensor] = array(self.batch[subject] != subject.empty)
             elif kind == "numbers":
                 found[tensor] = array(self.batch[subject])
-            else:
+            elif kind != "given":
                 found[tensor] = array(dense[subject] if kind == "parameter" else self.fed[kind, subject])
         return found
 

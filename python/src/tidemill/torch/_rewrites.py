@@ -104,7 +104,7 @@ def adaptive_pool(largest: bool, x: Any, output_size: Any, return_indices: bool 
 
 
 def bucketize(x: Any, boundaries: Any, *, out_int32: bool = False, right: bool = False) -> Any:
-    beyond = x.unsqueeze(-1) >= boundaries if right else x.unsqueeze(-1) > boundaries
+    beyond = ~(x.unsqueeze(-1) < boundaries if right else x.unsqueeze(-1) <= boundaries)  # NaN is beyond all
     return beyond.sum(-1, dtype=torch.int32 if out_int32 else torch.int64)
 
 

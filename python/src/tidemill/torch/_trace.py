@@ -19,7 +19,7 @@ from ._ids import SHIFTED, check_result, computed_ids
 from ._layers import Layers
 from ._merge import Merger
 from ._model import Lookup, Output, Reading, Table
-from ._nodes import Node, broadcast, cast, const, needed, placeholder, where
+from ._nodes import Node, broadcast, cast, const, needed, op, placeholder, where
 from ._place import failing
 from ._record import Recorder, Value
 from ._rewrites import Rewriting, plain_ops
@@ -28,10 +28,10 @@ Key = tuple[str, Any]
 """Identifies a tensor of the graph by its role and its subject.
 
 Fed tensors: ("numbers", column), ("present", column), ("rows", (table, column)), ("label", output), ("known", output),
-("weight", None), ("keys", None) and ("parameter", name).
+("weight", None), ("keys", None), ("given", output) and ("parameter", name).
 
-Fetched tensors: ("prediction", output), ("loss", None) and ("contribution", name); also ("gradient", key) and
-("small_gradient", key), with the key of a parameter or of rows."""
+Fetched tensors: ("prediction", output), ("loss", None), ("own_loss", None) and ("contribution", name); also ("gradient", key) and
+("small_gradient", key), with the key of a parameter, of rows or of a given output."""
 
 
 @dataclass
@@ -63,7 +63,7 @@ def trace(made: Reading) -> Graph:
     if not batched:
         raise refuse("the prediction depends on no input", "give the model's inputs in example")
     merger = Merger(sizes, batched[0])
-    fetches = {key: merger.merge(results[key], others[key]) for key in kept}
+    fetches = {key: merger.merge(fetchable(results[key]), fetchable(others[key])) for key in kept}
     names = {key: merger.merge(node, node) for key, node in feeds.items()}
     check_nodes(len(merger.definition.node))
     note_limits(made, first.recorder, nodes)
@@ -72,6 +72,11 @@ def trace(made: Reading) -> Graph:
     return Graph(
         merger.definition, names, shapes, fetches, first.recorder.dropouts, (counts[1] - counts[0]) // (sizes[1] - sizes[0])
     )
+
+
+def fetchable(node: Node) -> Node:
+    """Returns a node with the same value that is not fed, because TensorFlow cannot fetch such a one."""
+    return op("Identity", node) if node.op == "Placeholder" else node
 
 
 def note_limits(made: Reading, recorder: Recorder, nodes: set[Node]) -> None:
@@ -83,7 +88,7 @@ def note_limits(made: Reading, recorder: Recorder, nodes: set[Node]) -> None:
                 f"and the limit is {MAX_DENSE}",
                 "compute the positions in a column, and look that input up as it is in an nn.Embedding",
             )
-        made.notes.append(f"{name} is read at computed positions, so it does not grow. One beyond its end gets the last row.")
+        made.notes.append(f"{name} is read at computed positions, so it does not grow. A row that reads beyond its end fails.")
     tested = {column for node, columns in recorder.tracker.tested.items() if node in nodes for column in columns}
     for column in made.example.columns:
         if column in tested and not column.is_list:
@@ -106,6 +111,8 @@ class Tracer:
             self.feed(("label", output), torch.ones(n))
             if len(made.labelled) > 1:
                 self.feed(("known", output), torch.ones(n))
+        for output in made.given:
+            self.feed(("given", output), torch.rand(n, output.width, requires_grad=True))
         self.ids = {column: self.add_column(column, x) for column, x in made.example.sample(n).items()}
         own = made.weights() | made.statistics()
         for name, t in made.dense().items():
@@ -139,12 +146,12 @@ class Tracer:
 
     def results(self) -> dict[Key, Node]:
         made = self.made
-        judged = made.outputs[0]
         results: dict[Key, Any] = {}
         with plain_ops(), self.recorder, Rewriting(self.recorder.varies):
             values, _ = self.run(training=False, batch_statistics=False)
             results |= {("prediction", output): output.activation(values[output]) for output in made.outputs}
-            results["loss", None] = losses(judged, values[judged], self.fed)
+            results["loss", None] = judged_losses(made, values, self.batch(), self.fed)
+            results |= self.own_loss(values) if made.given else {}
             values, layers = self.run(training=True, batch_statistics=True)
             results |= self.gradients("gradient", values)
             results |= {("contribution", name): layers.moving[t][1] for name, t in made.statistics().items()}
@@ -152,15 +159,24 @@ class Tracer:
                 results |= self.gradients("small_gradient", self.run(training=True, batch_statistics=False)[0])
         return {key: cast(self.recorder.node(t), torch.float32) for key, t in results.items()}
 
+    def own_loss(self, values: Mapping[Output, Any]) -> dict[Key, Any]:
+        """Returns the judged loss on given outputs, and the gradients of its weighted sum."""
+        given = {output: self.fed["given", output] for output in self.made.given}
+        loss = judged_losses(self.made, {**values, **given}, self.batch(), self.fed)
+        found = torch.autograd.grad((loss * self.fed["weight", None]).sum(), list(given.values()))
+        return {("own_loss", None): loss} | {("gradient", ("given", o)): g for o, g in zip(given, found, strict=True)}
+
+    def batch(self) -> Batch:
+        return {c: self.fed["numbers", c].to(c.rows.dtype) if ids is None else ids for c, ids in self.ids.items()}
+
     def run(self, training: bool, batch_statistics: bool) -> tuple[dict[Output, Any], Layers]:
         made = self.made
-        batch: Batch = {c: self.fed["numbers", c].to(c.rows.dtype) if ids is None else ids for c, ids in self.ids.items()}
         rows = {(table, column): self.rows(table, column) for table in made.tables for column in table.columns}
         lookups = iter(made.lookups[training])
         self.recorder.training = training
         self.recorder.dropouts = []
         with Layers(made.names, lambda ids, weight, _: self.look_up(lookups, rows, ids, weight), batch_statistics) as layers:
-            return made.values(batch, training), layers
+            return made.values(self.batch(), training), layers
 
     def rows(self, table: Table, column: Column) -> Any:
         """Returns the rows that the model gets for a column, [N, length, dim]. A worker feeds zeros at empty positions."""
@@ -197,10 +213,10 @@ class Tracer:
         return torch.cat(parts, 1).reshape(*ids.movedim(lookup.axis, 0).shape, -1).movedim(0, lookup.axis)
 
     def gradients(self, role: str, values: Mapping[Output, Any]) -> dict[Key, Any]:
-        total = objective(values, self.fed)
+        total = objective(self.made, values, self.batch(), self.fed)
         if not total.requires_grad:
             raise refuse("the loss depends on no trained weight", "set requires_grad, and do not detach the output")
-        trained = {key: t for key, t in self.fed.items() if t.requires_grad}
+        trained = {key: t for key, t in self.fed.items() if t.requires_grad and key[0] != "given"}
         found = dict(zip(trained, torch.autograd.grad(total, list(trained.values()), allow_unused=True), strict=True))
         keys = [key for key in self.fed if key in trained or key[0] == "rows"]
         return {(role, key): torch.zeros_like(self.fed[key]) if found.get(key) is None else found[key] for key in keys}
@@ -217,8 +233,15 @@ def losses(output: Output, values: Any, fed: Mapping[Key, Any]) -> Any:
     return torch.where(known, found, 0)
 
 
-def objective(values: Mapping[Output, Any], fed: Mapping[Key, Any]) -> Any:
+def judged_losses(made: Reading, values: Mapping[Output, Any], batch: Batch, fed: Mapping[Key, Any]) -> Any:
+    """Returns the loss of each example by which the gate judges, [N]."""
+    return made.objective(values, batch) if made.objective else losses(made.outputs[0], values[made.outputs[0]], fed)
+
+
+def objective(made: Reading, values: Mapping[Output, Any], batch: Batch, fed: Mapping[Key, Any]) -> Any:
     """Returns what training minimizes."""
     weight = fed["weight", None]
+    if made.objective:
+        return (made.objective(values, batch) * weight).sum() / len(weight)
     terms = [(losses(output, x, fed) * weight).sum() * output.loss_weight for output, x in values.items() if output.loss]
     return sum(terms[1:], terms[0]) / len(weight)

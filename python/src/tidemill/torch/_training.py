@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 import torch
@@ -11,26 +13,40 @@ from torch import nn
 NORMS = (nn.BatchNorm1d, nn.BatchNorm2d, nn.GroupNorm, nn.LayerNorm, nn.RMSNorm)
 
 
-def is_trained(model: Any, optimizer: Any) -> bool | None:
-    """Reports whether a model is trained, or returns None if nothing shows it. Frozen layers do not count, because a pretrained
-    part can lie under layers that are still untrained."""
+@dataclass
+class History:
+    """What a model's weights show of its training."""
+
+    has_trained: bool | None  # whether some weights that the job trains are trained; None if nothing shows it
+    has_frozen_trained: bool  # the same for the frozen ones
+    new: set[Any]  # the weights of the linear layers that are still as they were initialized
+
+
+def read_history(model: Any, optimizers: Sequence[Any], used: Collection[Any]) -> History:
+    """Examines the layers of a model. `used` are the weights on which its outputs depend, because others are never trained."""
     weights = [p for p in model.parameters() if p.requires_grad]
-    has_steps = optimizer is not None and any(float(state.get("step", 1)) for state in optimizer.state.values())
-    if has_steps or any(p.grad is not None for p in weights):
+    if any(float(state.get("step", 1)) for optimizer in optimizers for state in optimizer.state.values()):
+        return History(True, False, set())
+    initial = {module: found for module in model.modules() if (found := is_initial(module)) is not None}
+    trainable = {module: found for module, found in initial.items() if module.weight in used}
+    new = {p for module, found in trainable.items() if found and isinstance(module, nn.Linear) for p in module.parameters()}
+    has_trained = not all(trainable.values()) if trainable else False if any(not p.any() for p in weights) else None
+    if not new and any(p.grad is not None for p in weights):
+        has_trained = True
+    return History(has_trained, any(not found for module, found in initial.items() if not module.weight.requires_grad), new)
+
+
+def is_initial(module: Any) -> bool | None:
+    """Reports whether a layer is as it was initialized, or returns None if its weights do not show that."""
+    if isinstance(module, NORMS) and module.weight is not None:
+        return is_constant(module.weight)
+    if not isinstance(module, nn.Linear):
+        return None
+    if is_uniform_draw(module.weight.flatten()[:1000], 1 / math.sqrt(module.in_features)) and module.weight.numel() > 1:
         return True
-    initial = []
-    for module in model.modules():
-        if isinstance(module, NORMS) and is_weight(module.weight):
-            initial.append(is_constant(module.weight))
-        elif isinstance(module, nn.Linear) and is_weight(module.bias) and module.bias.numel() > 1:
-            initial.append(is_constant(module.bias) or is_uniform_draw(module.bias, 1 / math.sqrt(module.in_features)))
-    if initial:
-        return not all(initial)
-    return False if any(not p.any() for p in weights) else None
-
-
-def is_weight(t: Any) -> bool:
-    return t is not None and bool(t.requires_grad)
+    if module.bias is not None and module.bias.numel() > 1:
+        return is_constant(module.bias) or is_uniform_draw(module.bias, 1 / math.sqrt(module.in_features))
+    return True if module.bias is not None and not module.bias.any() else None
 
 
 def is_constant(t: Any) -> bool:
