@@ -21,7 +21,8 @@ func figuresOf(st *Status, s *tidemill.Spec, servedAt time.Time) (all []tidemill
 		trained.Version = st.Champion
 	case st.Recent.Examples > 0:
 		trained = st.Recent.Figure(progress.LossUnit(s))
-		if progress.LossUnit(s) != engine.LossUnit(s) { // a model that aims at another loss may well lose by this one
+		// A model that aims at another loss may well lose by this one, and only the gate fits the baseline of a graph's own loss.
+		if progress.LossUnit(s) != engine.LossUnit(s) || s.Architecture.GraphLoss != nil {
 			trained.Baseline, trained.Gain, trained.BaselineText, trained.Against, trained.Verdict = nil, nil, "", "", ""
 		}
 	default:

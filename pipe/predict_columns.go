@@ -112,6 +112,9 @@ func predictionType(m *tidemill.Spec) arrow.DataType {
 	if m.Label.Type == tidemill.Multiclass {
 		return arrow.FixedSizeListOf(int32(len(m.Label.Classes)), arrow.PrimitiveTypes.Float32)
 	}
+	if l := m.Architecture.GraphLoss; l != nil && l.Width > 1 {
+		return arrow.FixedSizeListOf(int32(l.Width), arrow.PrimitiveTypes.Float32)
+	}
 	if m.Label.Offset != 0 {
 		return arrow.PrimitiveTypes.Float64
 	}

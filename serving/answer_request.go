@@ -97,6 +97,10 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 		}
 		defer batch.Release()
 	}
+	if c.omitted != nil {
+		batch = v.withNullColumns(batch, c.omitted)
+		defer batch.Release()
+	}
 	when := feature.ServeIfNull
 	if c.keepsNulls {
 		when = feature.ServeIfAbsent
@@ -260,9 +264,7 @@ func (v *version) checkRequiredInputs(call *Call, place []int, made bool) error 
 		}
 	}
 	if len(missing) > 0 && call.OnlyMade {
-		read := v.model.ColumnsReadBy(call.Made)
-		missing = slices.DeleteFunc(missing, func(name string) bool { return read != nil && !slices.Contains(read, name) })
-		call.tally, call.sampled = requestColumnPresence{}, false // the request is not one for a prediction
+		missing = v.omitIgnoredInputs(call, missing)
 	}
 	if len(missing) == 0 {
 		return nil

@@ -29,6 +29,7 @@ type Call struct {
 	AllOutputs bool
 	// OnlyMade is true if the request does not want the prediction. It may then omit the inputs that a graph's outputs in Made ignore.
 	OnlyMade bool
+	omitted  []string // the inputs that such a request has omitted
 	// Others names columns that the client has, and would send if the version read them.
 	Others []string
 
@@ -170,6 +171,9 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 		if err := task.Contributions.Check(v.model.Spec(), "model "+m.name); err != nil {
 			return nil, err
 		}
+	}
+	if (c.explains || c.words) && v.model.Outputs() > 1 && v.classes == nil {
+		return nil, tidemill.Invalid("model %s has no contributions, because it predicts several numbers", "leave them out", m.name)
 	}
 	if c.explains && v.constant == nil && !task.OwnContributions.In(v.model.Spec()) {
 		err := m.guard(func() (err error) {

@@ -97,7 +97,7 @@ func (w *recentMeanLosses) count() (rows, rare, positives int64) {
 // at some number of rows, since the rare labels may never come.
 func (l *Line) LacksEvidence() bool {
 	rows, rare, _ := l.s.servedWindow().count()
-	return rare < figureRare && rows < maxUnsampledRows
+	return rare < figureRare && rows < maxUnsampledRows && l.cfg.GraphLoss == nil
 }
 
 // qualifyByEvidence adds the number of positives and the interval to a served loss from the rows of w, or withholds its losses.

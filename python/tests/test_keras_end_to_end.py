@@ -16,6 +16,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.csv
 import pytest
+from cluster import Cluster
 from conftest import REPOSITORY, with_engine
 
 os.environ.setdefault("KERAS_BACKEND", "tensorflow")
@@ -70,53 +71,6 @@ def model(users: int, items: int) -> Any:
     made = keras.Model([user, item, age], L.Dense(1, activation="sigmoid")(x))
     made.compile(loss="binary_crossentropy")
     return made
-
-
-class Cluster:
-    """A cluster of nodes on this machine, each in its own process."""
-
-    def __init__(self, program: Path, folder: Path) -> None:
-        self.program, self.folder = program, folder
-        self.nodes: dict[str, subprocess.Popen[bytes]] = {}
-
-    def start(self, name: str, *flags: str) -> dict[str, Any]:
-        data = self.folder / name
-        data.mkdir()
-        with (self.folder / f"{name}.log").open("wb") as log:
-            self.nodes[name] = subprocess.Popen(
-                [str(self.program), "start", "--listen", "127.0.0.1:0", "--data-dir", str(data), "--log-level", "warn", *flags],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-            )
-        info = data / "node.json"
-        self.until(lambda: info.exists() and info.stat().st_size > 0, f"{name} is there")
-        out: dict[str, Any] = json.loads(info.read_text())
-        return out
-
-    def until(self, true: Callable[[], Any], what: str) -> None:
-        end = time.monotonic() + PATIENCE
-        while not true():
-            for name, p in self.nodes.items():
-                assert p.poll() is None, f"{name} has ended: {(self.folder / f'{name}.log').read_text()[-2000:]}"
-            assert time.monotonic() < end, f"after {PATIENCE:g} s it is not true that {what}: " + "\n".join(
-                (self.folder / f"{name}.log").read_text()[-1000:] for name in self.nodes
-            )
-            time.sleep(0.1)
-
-    def kill(self, name: str) -> None:
-        p = self.nodes.pop(name)
-        p.kill()
-        p.wait()
-
-    def stop(self) -> None:
-        for p in reversed(self.nodes.values()):
-            p.terminate()
-        for p in self.nodes.values():
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                p.wait(20)
-            p.kill()
-            p.wait()
 
 
 @pytest.fixture

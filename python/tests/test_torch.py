@@ -18,7 +18,7 @@ from torch_worker import LOGITS, Worker, module, nn, torch
 from tidemill import InvalidError
 from tidemill.torch import _private
 from tidemill.torch._lower_moves import LOWER
-from tidemill.torch._training import is_trained, looks_random
+from tidemill.torch._training import is_initial, looks_random
 
 F = nn.functional
 ROWS = events(40)
@@ -275,7 +275,7 @@ def test_trained_vectors_are_not_lost(tmp_path: pathlib.Path) -> None:
 
 def test_new_layers_are_not_taken_for_trained_ones() -> None:
     for inputs in range(1, 200):
-        assert is_trained(nn.Linear(inputs, 2 + inputs % 40), None) is False, inputs
+        assert is_initial(nn.Linear(inputs, 2 + inputs % 40)), inputs
         assert looks_random(torch.randn(inputs, 1 + inputs % 17))
         assert looks_random(torch.rand(50 * inputs, 8))
 

@@ -15,6 +15,7 @@ if not os.environ.get("TIDEMILL_REQUIRE_TORCH"):
     pytest.importorskip("torch", reason="the export needs PyTorch: pip install './python[torch]'")
     pytest.importorskip("tensorflow", reason="the export needs TensorFlow: pip install './python[torch]'")
 
+import tensorflow as tf
 import torch
 from torch import nn
 
@@ -71,7 +72,8 @@ class Worker:
                 x = self.model.get_submodule(one["table"]).weight[ids] * ((ids != 0)[..., None] if ids.dim() > 1 else 1)
             if x is not None:
                 feeds[one["tensor"]] = x.detach().numpy()
-        return replay.run(self.parts["graph.pb"], fetches, feeds)
+        with replay.session_of(tf.compat.v1.GraphDef.FromString(self.parts["graph.pb"])) as session:
+            return list(session.run(fetches, feeds))
 
     def assert_gradients(self, columns: Mapping[str, Any], loss: Any) -> None:
         """Asserts that the file's gradients for some rows are those of a loss that PyTorch has computed."""

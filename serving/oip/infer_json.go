@@ -356,7 +356,7 @@ func namesAsJSONArray(names []string) string {
 // the prediction.
 func (r *inferResult) outputParameters(m *serving.Made) [][2]string {
 	switch {
-	case m == nil && r.Outputs > 1 && r.labels == nil:
+	case m == nil && r.Outputs > 1 && r.labels == nil && r.Classes != nil:
 		return [][2]string{{paramClassNames, namesAsJSONArray(r.Classes)}}
 	case m == nil || m.Columns == nil:
 		return nil

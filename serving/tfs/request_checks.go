@@ -47,6 +47,8 @@ func checkMethodFitsModel(d *serving.Description, method string) error {
 	switch {
 	case method == "classify" && d.Classes == nil:
 		return tidemill.Invalid("model %s predicts a number, not classes", "ask it to regress or predict", d.Model)
+	case method == "regress" && d.Classes == nil && len(d.Output.Shape) > 1:
+		return tidemill.Invalid("model %s predicts several numbers", "ask it to predict", d.Model)
 	case method == "regress" && len(d.Classes) > 2:
 		return tidemill.Invalid("model %s has %d classes and predicts no single number", "ask it to classify or predict", d.Model, len(d.Classes))
 	}

@@ -62,7 +62,7 @@ func (f *sparseField) rawIDsOfValues(t arrow.DataType) KeyFunc {
 		t = list.Elem()
 	case f.part != "":
 		t = arrow.PrimitiveTypes.Int64
-	case f.role == roleMulti:
+	case f.role == roleMulti && !f.splitsPieces:
 		return func(value string) (uint64, bool) { // this feature splits texts into tokens, so accept only a value that is exactly one token
 			id := f.textID([]byte(value))
 			return id, slices.Equal(f.appendSplitTextIDs(nil, []byte(value)), []uint64{id})

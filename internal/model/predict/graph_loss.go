@@ -17,7 +17,8 @@ import (
 // This file handles a loss that only the job's graph can compute.
 
 const (
-	// LossOutput is the named output with a row's loss. The request must have the label or the targets; other rows get null.
+	// LossOutput is the named output with a row's loss. The request must have the label or the targets. A row in which one is
+	// null gets null.
 	LossOutput = "own_loss"
 	// ConstantLossOutput is like LossOutput, for the constant that fits the rows of the request best.
 	ConstantLossOutput = "constant_loss"
@@ -138,6 +139,11 @@ func lossOutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 
 // lossOutput computes an output of IsLossOutput. The caller releases the result.
 func (m *Model) lossOutput(name string, batch arrow.RecordBatch) (arrow.Array, error) {
+	for _, c := range m.compiled.Plan.LossColumns() {
+		if !batch.Schema().HasField(c.Name) {
+			return nil, tidemill.Invalid("output %s needs column %q", "send it too", name, c.Name)
+		}
+	}
 	bad := m.compiled.Plan.CheckLossInputs(batch)
 	usable := feature.DropRows(batch, bad)
 	defer usable.Release()

@@ -661,6 +661,7 @@ class Client:
         stale: bool = False,
         next: int | None = None,  # noqa: A002 (named like predict --next)
         request_id: str | int | None = None,
+        output: str | None = None,
         timeout: float | None = None,
     ) -> Predictions:
         """Requests predictions for rows that have the topic's columns, or for one row given as a dict of values. Columns that
@@ -676,12 +677,14 @@ class Client:
 
         For a regression, `quantiles` such as `[0.1, 0.9]` adds these quantiles of the label. A forecast refuses rows beyond its
         horizon, unless `stale` is set; it then marks them. Both are in the result's `outputs`, as are all outputs of a graph
-        that has several.
+        that has several. `output` asks for one of these alone, in place of the prediction. The rows then need only its columns.
 
         `next` forecasts that many next steps of each live series, by default with the quantiles 0.1 and 0.9. `rows` then has
         the planned columns by key and time, if the model reads any. The result's table begins with the key and the time.
         """
         named = named_outputs(quantiles, stale)
+        if output is not None and (named or explain or next is not None):
+            raise InvalidError("output cannot be combined with quantiles, stale, explain or next (leave them out)")
         if next is not None:
             if explain or context or request_id is not None:
                 raise InvalidError("next cannot be combined with explain, context or request_id (leave them out)")
@@ -690,7 +693,7 @@ class Client:
             return next_steps(self, model if version is None else f"{model}@{version}", next, rows, named)
         if rows is None:
             raise InvalidError("there are no rows to predict (give them, or for a forecast the number of steps as next=…)")
-        question = Question(model, version, rows, batch_rows, explain, context=context, named=named, request_id=request_id)
+        question = Question(model, version, rows, batch_rows, explain, context=context, named=named, request_id=request_id, only=output)
         return self._serving().ask(question)
 
     @limited

@@ -71,6 +71,10 @@ class Evaluation:
     """For a job with series: the scaled error, and the worst series."""
     baseline_log_loss: float | None = field(default=None, kw_only=True)
     """The log loss of the baseline: recent popularity, or else the earlier frequencies of the classes."""
+    loss: float | None = field(default=None, kw_only=True)
+    """The loss by which the gate judges the model."""
+    baseline_loss: float | None = field(default=None, kw_only=True)
+    """The same loss of the baseline."""
     metrics: dict[str, TaskMetric] = field(default_factory=dict, kw_only=True)
     """For a model that recommends: the same metrics as in `ServedLoss.metrics`, on all rows."""
     left_out: dict[str, int] = field(default_factory=dict, kw_only=True)
@@ -135,6 +139,8 @@ def evaluate(
         baseline_rmse=o.get("baseline_rmse"),
         series=SeriesErrors.of(o.get("series")),
         baseline_log_loss=o.get("baseline_log_loss"),
+        loss=o.get("own_loss", {}).get("value"),
+        baseline_loss=o.get("own_loss", {}).get("baseline"),
         metrics=metrics_of(o),
         left_out=o.get("left_out", {}),
         odd_labels=o.get("odd_labels", {}),

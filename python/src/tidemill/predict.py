@@ -152,7 +152,9 @@ class Question:
         context: Mapping[str, Any] | None = None,
         named: Sequence[str] = (),
         request_id: str | int | None = None,
+        only: str | None = None,
     ) -> None:
+        self.only = only
         self.named, self.id = list(named), "" if request_id is None else str(request_id)
         self.contributions, self.words, self.context = contributions, words, dict(context or {})
         if batch_rows < 1:
@@ -164,7 +166,7 @@ class Question:
 
     def further(self, meta: inference_pb2.ModelMetadataResponse) -> list[str]:
         """Returns the names of the outputs that accompany the predictions: the model's usual ones, and those asked for."""
-        names = [] if self.contributions else [*(o.name for o in meta.outputs[1:]), *self.named]
+        names = [] if self.contributions or self.only else [*(o.name for o in meta.outputs[1:]), *self.named]
         return sorted(names, key=lambda name: name == SERIES_STATE)  # it comes last, as in `tidemill predict`
 
     def about(self) -> inference_pb2.ModelMetadataRequest:
@@ -230,7 +232,7 @@ class Question:
         for c in have.values():
             if c in odd:
                 raise InvalidError(odd[c])
-        if HISTORY in have and "(top)" in fills:
+        if self.only or (HISTORY in have and "(top)" in fills):
             wants = [i for i in wants if i.name in have]
         missing = [i.name for i in wants if i.name not in have]
         if missing and (events is None or not given or is_forecast(meta)):
@@ -272,6 +274,8 @@ class Question:
                     tensor.parameters["for_log"].bool_param = True
                 req.inputs.append(tensor)
                 req.raw_input_contents.append(data)
+            if self.only:
+                req.outputs.add(name=self.only)
             if self.explain or self.named:
                 for name in ["prediction", *(o.name for o in meta.optional_outputs if self.explain), *self.further(meta)]:
                     req.outputs.add(name=name)

@@ -41,8 +41,9 @@ def load_weights(
     """
     texts = tokenize(example, tokenizer)
     made = read(model, features, texts.example, stays_table=lambda layer, column: table_name(layer) in snapshot.tables)
-    embeddings = [layer for layer in made.layers if isinstance(layer, keras.layers.Embedding) and layer.built]
-    made.dense_embeddings += [layer for layer in embeddings if layer.embeddings.path in snapshot.served]  # as a loss calls them
+    if example is not None:  # the embeddings that only the loss calls are dense weights
+        others = [x for x in made.layers if isinstance(x, keras.layers.Embedding) and x.built and x not in made.table_layers]
+        made.dense_embeddings += [layer for layer in others if layer.embeddings.path in snapshot.served]
     find_lookups(made)
     assigned: list[tuple[Any, Any]] = []
     for name, v in made.parameters.items():

@@ -32,7 +32,7 @@ def read_training(made: Reading, stage: Stage) -> Training | None:
     peak = float(rates.max())
     variables = made.weights | {table.name: table.layer.embeddings for table in made.tables}
     variables |= {name: t.layer.embeddings for t in made.tables for name in (t.padding_row_name, t.unknown_row_name)}
-    groups = {name: Group(peak, (optimizer.weight_decay or 0) * optimizer._use_weight_decay(v)) for name, v in variables.items()}
+    groups = {name: Group(peak, (optimizer.weight_decay or 0) * decays(optimizer, v)) for name, v in variables.items()}
     steps, factors = STEPS[: len(rates)].astype(int).tolist(), (rates / (peak or 1)).tolist()
     return Training(rule_of(optimizer), groups, steps=steps, factors=factors, clip_norm=float(optimizer.global_clipnorm or 0))
 
@@ -41,6 +41,13 @@ def is_left_to_the_job(made: Reading, optimizer: Any) -> bool:
     """Reports whether a small model has only the default of `compile`, which cannot be told from RMSprop()."""
     is_default = optimizer.get_config() == OPTIMIZERS.RMSprop(name=optimizer.name).get_config()
     return bool(is_default) and sum(math.prod(v.shape) for v in made.weights.values()) < SMALL_MODEL
+
+
+def decays(optimizer: Any, variable: Any) -> bool:
+    """Reports whether `exclude_from_weight_decay` has left a variable its decay. Keras says so only after the first step."""
+    pattern = getattr(optimizer, "_exclude_from_weight_decay_pattern", None)
+    is_listed = optimizer._var_key(variable) in getattr(optimizer, "_exclude_from_weight_decay", ())
+    return not is_listed and not (pattern and pattern.search(variable.name))
 
 
 def rule_of(o: Any) -> dict[str, Any]:

@@ -114,7 +114,7 @@ def future_rates(optimizer: Any, scheduler: Any) -> Any:
     """Returns each group's rate in each step from now on, [steps, groups]. Without a scheduler, they stay as they are."""
     rates = [[float(group["lr"]) for group in optimizer.param_groups]]
     if scheduler is None:
-        if "initial_lr" in optimizer.param_groups[0] and not getattr(optimizer, "_opt_called", True):
+        if "initial_lr" in optimizer.param_groups[0] and not (optimizer.state or getattr(optimizer, "_opt_called", False)):
             raise refuse(
                 "the optimizer has a scheduler that has not begun, so its present rate says little",
                 "give it as scheduler= if it steps after each batch; or else give an optimizer without one",

@@ -1,0 +1,34 @@
+package serving
+
+import (
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+)
+
+// This file handles a request for some outputs of a graph, such as one of two towers, that omits the inputs of the others.
+
+// omitIgnoredInputs accepts the missing inputs that the requested outputs ignore, and returns the others.
+func (v *version) omitIgnoredInputs(c *Call, missing []string) (needed []string) {
+	read := v.model.ColumnsReadBy(c.Made)
+	if read == nil {
+		return missing
+	}
+	c.omitted = missing
+	c.tally, c.sampled = requestColumnPresence{}, false // the request says nothing about those for predictions
+	return slices.DeleteFunc(slices.Clone(missing), func(name string) bool { return !slices.Contains(read, name) })
+}
+
+// withNullColumns returns a batch with some more of the version's columns, all null. The caller releases it.
+func (v *version) withNullColumns(batch arrow.RecordBatch, names []string) arrow.RecordBatch {
+	fields, columns := batch.Schema().Fields(), slices.Clone(batch.Columns())
+	for _, name := range names {
+		f := v.schema.Field(v.columnIndex(name))
+		nulls := array.MakeArrayOfNull(memory.DefaultAllocator, f.Type, int(batch.NumRows()))
+		defer nulls.Release()
+		fields, columns = append(fields, f), append(columns, nulls)
+	}
+	return array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, batch.NumRows())
+}
