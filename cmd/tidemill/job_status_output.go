@@ -102,7 +102,10 @@ func showProgressiveLosses(row func(name, format string, args ...any), st jobs.S
 	u := st.ProgressiveUnit()
 	if p := st.Progress; p.Examples > 0 {
 		f := p.Figure(u)
-		s := fmt.Sprintf("%s %s (baseline %s)", u.Name(), f.Text, f.BaselineText)
+		s := u.Name() + " " + f.Text
+		if p.BaselineLoss != 0 { // only the gate fits the baseline of a graph's own loss
+			s += fmt.Sprintf(" (baseline %s)", f.BaselineText)
+		}
 		if p.Accuracy > 0 {
 			s += ", accuracy " + display.Number(p.Accuracy)
 		}

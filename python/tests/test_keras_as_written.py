@@ -308,19 +308,12 @@ def vectorized(**options: Any) -> Any:
 NUMBERS, TEXTS, IDS = numbers(2), draw(PLANS, 1), draw(range(9))
 ONE_HOT = {"vocabulary": PLANS, "output_mode": "one_hot"}
 REFUSED: dict[str, tuple[Callable[[], Any], dict[str, Any], str]] = {
-    "three numbers": (lambda: on(keras.Input((2,)), L.Dense(3)), {}, "several numbers"),
-    "three binary labels": (
-        lambda: on(keras.Input((2,)), L.Dense(3, "sigmoid"), loss="binary_crossentropy"),
-        {},
-        "several numbers",
-    ),
-    "a sequence": (lambda: on(keras.Input((2, 2)), L.Dense(2)), {}, "several numbers"),
     "in-batch scores": (
         Retrieval,
         {"example": {"id": IDS}, "loss": "categorical_crossentropy"},
-        "retrieval with in-batch negatives",
+        "in-batch negatives.*both towers",
     ),
-    "own compute_loss": (OwnLoss, {"example": {"id": IDS}}, "own compute_loss.*in-batch negatives"),
+    "own compute_loss": (OwnLoss, {"example": {"id": IDS}}, "in-batch negatives.*both towers"),
     "own standardization": (lambda: vectorized(standardize=lower), {"example": TEXTS}, "function of your own for text"),
     "n-grams": (lambda: vectorized(ngrams=2), {"example": TEXTS}, "n-grams"),
     "text op": (
@@ -335,11 +328,6 @@ REFUSED: dict[str, tuple[Callable[[], Any], dict[str, Any], str]] = {
         lambda: on(ids("x"), L.Lambda(lambda x: x + 1), L.Embedding(2_000_001, 1), L.Dense(1)),
         {"example": IDS},
         "dense weight of 2000001 values",
-    ),
-    "inexact integers": (
-        lambda: on(ids("x"), L.Lambda(lambda x: x % 2), L.Embedding(2, 2), L.Dense(1)),
-        {"example": IDS + 2**30},
-        "differs from the model's.*float32",
     ),
     "missing input": (vectorized, {"example": {"y": TEXTS}}, "no rows for input 'x'"),
     "ragged example": (lambda: on(ids("x", 2), L.Dense(1)), {"example": {"x": [[1], [1, 2]]}}, "lists of one length"),

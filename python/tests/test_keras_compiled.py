@@ -17,7 +17,6 @@ import tidemill
 from tidemill.keras import export
 
 OPTIMIZERS, LOSSES, ops = keras.optimizers, keras.losses, keras.ops
-SCHEDULES = OPTIMIZERS.schedules
 ADAM = {"kind": "adam", "lr": 0.001, "beta1": 0.9, "beta2": 0.999, "epsilon": 1e-7}
 
 
@@ -61,8 +60,6 @@ OBJECTIVES: list[tuple[Any, str | None, int, dict[str, Any] | None]] = [
     (LOSSES.BinaryCrossentropy(label_smoothing=0.1), "sigmoid", 1, logistic(smoothing=0.1)),
     (LOSSES.BinaryFocalCrossentropy(True, 0.8, 1.3, from_logits=True), None, 1, logistic(gamma=1.3, class_weights=[1, 4])),
     (LOSSES.CategoricalFocalCrossentropy(), "softmax", 3, {"loss": "softmax", "cross_entropy": {"gamma": 2}}),
-    ("categorical_hinge", "softmax", 3, {"unknown_loss": "categorical_hinge"}),
-    (lambda y, p: (y - p) ** 4, None, 1, {"unknown_loss": "<lambda>"}),
 ]
 
 
@@ -71,37 +68,28 @@ def test_the_formula_of_a_loss_is_found(loss: Any, activation: str | None, width
     assert Worker(linear(loss, activation, width), tmp_path).manifest["prediction"].get("objective") == want
 
 
-def test_a_quantile_can_be_named_only_for_a_loss_that_may_train_it(tmp_path: pathlib.Path) -> None:
-    named = Worker(linear(smooth_pinball), tmp_path, quantile=0.9).manifest["prediction"]["objective"]
-    assert named == {"loss": "quantile", "quantile": 0.9}
-    for loss in ("mse", pinball):
-        with pytest.raises(tidemill.InvalidError, match="does not train the 0.8 quantile"):
-            Worker(linear(loss), tmp_path, quantile=0.8)
+@pytest.mark.parametrize(("loss", "activation", "width"), [("categorical_hinge", "softmax", 3), (smooth_pinball, None, 1)])
+def test_a_loss_without_a_formula_is_computed_by_the_graph(loss: Any, activation: str | None, width: int, tmp_path: pathlib.Path) -> None:
+    manifest = Worker(linear(loss, activation, width), tmp_path).manifest
+    assert (manifest["format"], "own_loss" in manifest) == (4, True)
 
 
-COMPILED: list[tuple[Any, dict[str, Any], str]] = [
-    (lambda: "adam", {"dense": ADAM}, ""),
-    (
-        lambda: OPTIMIZERS.SGD(0.1, 0.8, global_clipnorm=2),
-        {"dense": {"kind": "momentum", "lr": 0.1, "momentum": 0.8}, "clip_norm": 2},
-        "",
-    ),
-    (lambda: OPTIMIZERS.AdamW(clipvalue=1), {"dense": ADAM}, "dropped: weight_decay, clipvalue."),
-    (lambda: OPTIMIZERS.Adadelta(1.0), {"dense": {"kind": "adam", "lr": 0.001}}, "dropped: the update rule of Adadelta."),
-    (lambda: OPTIMIZERS.Adam(SCHEDULES.PolynomialDecay(0.001, 10**9)), {"dense": ADAM}, "dropped: the schedule PolynomialDecay."),
-    (
-        lambda: OPTIMIZERS.Adam(SCHEDULES.CosineDecay(0.0, 100, 0.1, warmup_target=0.001, warmup_steps=10)),
-        {"dense": ADAM | {"schedule": {"kind": "cosine", "over": 3200, "factor": 0.1, "warmup": 320}}},
-        "",
-    ),
+COMPILED: list[tuple[Any, dict[str, Any]]] = [
+    (lambda: "adam", {"dense": ADAM}),
+    (lambda: OPTIMIZERS.SGD(0.1, 0.8, global_clipnorm=2), {"dense": {"kind": "momentum", "lr": 0.1, "momentum": 0.8}, "clip_norm": 2}),
 ]
 
 
-@pytest.mark.parametrize(("make", "want", "dropped"), COMPILED)
-def test_the_optimizer_is_stored(make: Any, want: dict[str, Any], dropped: str, tmp_path: pathlib.Path) -> None:
+@pytest.mark.parametrize(("make", "want"), COMPILED)
+def test_the_optimizer_is_stored(make: Any, want: dict[str, Any], tmp_path: pathlib.Path) -> None:
     worker = Worker(linear("mse", optimizer=make()), tmp_path)
     assert (worker.manifest["format"], worker.manifest["optimizer"]) == (3, want)
-    assert dropped in str(worker.exported) if dropped else "dropped" not in str(worker.exported)
+
+
+@pytest.mark.parametrize(("make", "what"), [(lambda: OPTIMIZERS.AdamW(clipvalue=1), "clipvalue"), (OPTIMIZERS.Adadelta, "Adadelta")])
+def test_an_optimizer_that_a_job_cannot_keep_is_refused(make: Any, what: str, tmp_path: pathlib.Path) -> None:
+    with pytest.raises(tidemill.InvalidError, match=what):
+        Worker(linear("mse", optimizer=make()), tmp_path)
 
 
 def test_only_a_large_model_gets_the_default_optimizer_of_keras(tmp_path: pathlib.Path) -> None:
@@ -199,7 +187,7 @@ def test_a_model_for_rare_events_serves(
 def test_the_advice_on_class_weights_works(own_node: tidemill.LocalNode, tmp_path: pathlib.Path) -> None:
     model = linear("binary_crossentropy", "sigmoid", optimizer=OPTIMIZERS.Adam(0.02))
     model.fit(X[:6000], RARE[:6000], class_weight={0: 1, 1: 20}, batch_size=100, epochs=4, verbose=0)
-    status = train(own_node, "unweighted", export(model, tmp_path / "a.graph", verbose=False), X[6000:], RARE[6000:])
+    status = train(own_node, "unweighted", export(model, tmp_path / "a.graph", class_weight={}, verbose=False), X[6000:], RARE[6000:])
     assert not status.champion
     assert "class_weight" in str(status.problems)
     assert "lower optimizer" not in str(status.problems)
@@ -209,13 +197,10 @@ def test_the_advice_on_class_weights_works(own_node: tidemill.LocalNode, tmp_pat
     assert not status.problems
 
 
-def test_the_advice_on_an_unknown_loss_works(own_node: tidemill.LocalNode, tmp_path: pathlib.Path) -> None:
+def test_a_loss_without_a_formula_serves(own_node: tidemill.LocalNode, tmp_path: pathlib.Path) -> None:
     exported = export(linear(smooth_pinball, optimizer=OPTIMIZERS.Adam(0.05)), tmp_path / "m.graph", verbose=False)
     status = train(own_node, "unknown", exported, X, SKEWED)
-    assert "no formula" in str(status.problems)
-    assert "mode: off" in str(status.problems)
-    status = train(own_node, "untested", exported, X, SKEWED, gate={"mode": "off"})
-    assert (np.ravel(own_node.client.predict("untested", pa.table({"x": X}))) > SKEWED).mean() == pytest.approx(0.9, abs=0.03)
+    assert (np.ravel(own_node.client.predict("unknown", pa.table({"x": X}))) > SKEWED).mean() == pytest.approx(0.9, abs=0.03)
     assert not status.problems
 
 

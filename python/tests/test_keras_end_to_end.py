@@ -4,11 +4,8 @@ is killed. The gate chooses a version, whose served predictions must equal Keras
 from __future__ import annotations
 
 import contextlib
-import json
 import os
-import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 

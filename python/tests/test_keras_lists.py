@@ -90,11 +90,14 @@ def test_the_mean_of_an_empty_list_is_zero(tmp_path: Path) -> None:
     assert got[-1] == 0.5
 
 
-def test_a_model_that_fails_on_empty_lists_is_reported(tmp_path: Path) -> None:
+def test_an_own_mean_of_an_empty_list_is_zero(tmp_path: Path) -> None:
     def mean(rows: Any, seen: Any) -> Any:
         return masked_sum(lambda t: t > 0)(rows, seen) / ops.sum(ops.cast(seen > 0, "float32"), axis=1, keepdims=True)
 
-    assert "not finite for a list without ids" in str(Worker(model_of(mean), tmp_path, values=ALL).exported)
+    model = model_of(mean)
+    got = Worker(model, tmp_path, values=ALL).predict(seen=LISTS)
+    np.testing.assert_allclose(got[:-1], model(PADDED[:-1]), atol=1e-6)
+    assert got[-1] == 0.5
 
 
 def test_the_value_of_padding(tmp_path: Path) -> None:

@@ -207,7 +207,7 @@ def test_in_batch_negatives(tmp_path: Path) -> None:
     x = numbers()
     a, b = L.Dense(2)(x), L.Dense(2)(x)
     for output in (a @ ops.transpose(b), sigmoid(a - ops.mean(a, axis=0, keepdims=True))):
-        with pytest.raises(tidemill.InvalidError, match="other rows of its batch.*not supported.*add_loss"):
+        with pytest.raises(tidemill.InvalidError, match="other rows of its batch.*objective="):
             Worker(compiled(x, output, "mse"), tmp_path)
     assert Worker(compiled(x, Negatives()(a, b), "mse"), tmp_path).manifest["compares_rows"] is True
 

@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 import torch_models as models
 from torch_models import ITEMS, LENGTH, TWO_LOSSES, USERS, VALUES, events, loss_of, tensors
-from torch_worker import LOGITS, Worker, module, nn, torch
+from torch_worker import LOGITS, Worker, module, nn, tf, torch
 
 from tidemill import InvalidError
 from tidemill.torch import _private
@@ -133,8 +133,10 @@ def test_an_embedding_of_computed_numbers_is_a_dense_weight(tmp_path: pathlib.Pa
     model = module(lambda self, hour: self.parts(hour // 6).sum(1), parts=nn.Embedding(4, 2))
     worker = Worker(model, tmp_path, torch.arange(24))
     assert "parts.weight is read at computed positions, so it does not grow" in worker.notes
-    (got,) = worker.run([worker.manifest["prediction"]["tensor"]], {"hour": torch.tensor([7, 23, 99])})
-    np.testing.assert_allclose(got[:, 0], model(torch.tensor([7, 23, 23])).sigmoid().detach(), rtol=1e-6)
+    (got,) = worker.run([worker.manifest["prediction"]["tensor"]], {"hour": torch.tensor([7, 23])})
+    np.testing.assert_allclose(got[:, 0], model(torch.tensor([7, 23])).sigmoid().detach(), rtol=1e-6)
+    with pytest.raises(tf.errors.InvalidArgumentError, match="is not in"):
+        worker.run([worker.manifest["prediction"]["tensor"]], {"hour": torch.tensor([99])})
 
 
 def pinball(out: Any, label: Any) -> Any:
@@ -178,7 +180,7 @@ LOSSES: dict[str, tuple[Any, int, Callable[[Any], Any], str, Any, Callable[[Any]
     "smooth": (nn.SmoothL1Loss(beta=0.5), 1, same, "regression", {"loss": "huber", "huber_delta": 0.5}, same),
     "poisson": (nn.PoissonNLLLoss(), 1, same, "regression", {"loss": "poisson"}, torch.exp),
     "quantile": (pinball, 1, same, "regression", {"loss": "quantile", "quantile": 0.9}, same),
-    "unknown": (lambda out, y: ((out - y) ** 4).mean(), 1, same, "regression", {"unknown_loss": "<lambda>"}, same),
+    "unknown": (lambda out, y: ((out - y) ** 4).mean(), 1, same, "regression", None, same),
 }
 
 
@@ -195,6 +197,7 @@ def test_a_loss_is_recognized(name: str, tmp_path: pathlib.Path) -> None:
     labels = torch.arange(11) % max(2, width)
     worker.assert_gradients({"x": x, "label": labels}, loss(model(x), labels if width > 1 else labels[:, None].float()))
     assert not worker.manifest.get("compares_rows")
+    assert ("own_loss" in worker.manifest) == (name == "unknown")
 
 
 def test_a_penalty_and_class_weights_keep_the_formula(tmp_path: pathlib.Path) -> None:
@@ -218,20 +221,19 @@ def test_a_loss_may_compare_rows(tmp_path: pathlib.Path) -> None:
 
     model = module(lambda self, x: self.out(x)[:, 0], out=nn.Linear(3, 1, bias=False))
     x, labels = torch.randn(11, 3), torch.arange(11.0) % 2
-    worker = Worker(model, tmp_path, x, loss=pairwise, label="binary", prediction="probability")
+    worker = Worker(model, tmp_path, x, loss=pairwise, label="binary")
     assert worker.manifest["compares_rows"]
-    assert "taken for logits" in worker.notes
+    assert worker.manifest["prediction"]["kind"] == "value"
+    with pytest.raises(InvalidError, match="served as they are"):
+        Worker(model, tmp_path, x, loss=pairwise, label="binary", prediction="probability")
     worker.assert_gradients({"x": x, "label": labels}, pairwise(model(x), labels))
 
 
 def test_notes_name_what_the_job_does_otherwise(tmp_path: pathlib.Path) -> None:
     model = models.convolution()
     type(model).regularization_loss = lambda self: 0
-    optimizer = torch.optim.AdamW([*model.top.parameters()], lr=0.003, betas=(0.8, 0.9))
-    torch.optim.lr_scheduler.StepLR(optimizer, 10)
-    worker = Worker(model, tmp_path, tensors(ROWS), optimizer=optimizer, loss=nn.BCEWithLogitsLoss(reduction="sum"))
-    assert worker.manifest["optimizer"] == {"dense": {"kind": "adam", "lr": 0.003, "beta1": 0.8, "beta2": 0.9, "epsilon": 1e-8}}
-    for note in ("dropped: weight_decay, the scheduler", "also trains layers.0.bias", "regularization_loss", "not the mean"):
+    worker = Worker(model, tmp_path, tensors(ROWS), loss=nn.BCEWithLogitsLoss(reduction="sum"))
+    for note in ("regularization_loss", "not the mean"):
         assert note in worker.notes
 
 
@@ -249,16 +251,6 @@ def test_the_default_initialization_is_warned_of(tmp_path: pathlib.Path) -> None
     assert caught[0].filename.endswith("torch_worker.py")
     nn.init.normal_(model.users.weight, std=0.03)
     assert "deviation" not in Worker(model, tmp_path, tensors(ROWS)).notes
-
-
-def test_an_empty_list_that_gives_nan_is_warned_of(tmp_path: pathlib.Path) -> None:
-    def averaging(least: int) -> Any:
-        return models.with_ids(lambda self, rows, ids: rows.sum(1) / (ids != 0).sum(1, keepdim=True).clamp(min=least), 4, 0)
-
-    full = tensors(ROWS[ROWS.history.map(len) > 0])
-    with pytest.warns(UserWarning, match="not finite for a list without ids"):
-        Worker(averaging(0), tmp_path, full)
-    assert "not finite" not in Worker(averaging(1), tmp_path, full).notes
 
 
 def test_trained_vectors_are_not_lost(tmp_path: pathlib.Path) -> None:
@@ -400,7 +392,6 @@ def test_a_wrong_tiny_gradient_is_noticed(tmp_path: pathlib.Path, monkeypatch: p
         ({"loss": None}, "has no loss"),
         ({"loss": {"a": LOGITS, "b": LOGITS}}, "does not match the model's outputs"),
         ({"loss": nn.CrossEntropyLoss(), "label": "multiclass"}, "does not fit an output of width 1"),
-        ({"forward": lambda m, b: m(**b)[:, None].expand(-1, 3)}, "its label has several numbers"),
         ({"forward": lambda m, b: (m(**b), m(**b).mean())}, "output 'output_2' has the shape"),
         ({"values": {"price": [1]}}, "not looked up in an embedding.*looks up user, item, history"),
         ({"values": {"user": range(USERS + 1)}}, f"has {USERS} rows"),

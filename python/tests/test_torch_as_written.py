@@ -74,7 +74,7 @@ def test_a_label_of_several_numbers_is_learned_and_evaluated(run: Any, client: t
     predicted, labels = np.asarray(client.predict(topic, test[["input"]])), np.stack(test["y"])
     measured = client.evaluate(topic, test)
     assert measured.loss == pytest.approx(((predicted - labels) ** 2).mean(), rel=1e-4)
-    assert measured.baseline_loss == pytest.approx(labels.var(axis=0).mean(), rel=1e-3)
+    assert measured.baseline_loss == pytest.approx(labels.var(axis=0).mean(), rel=0.01)  # each request has its own constant
     assert measured.loss < measured.baseline_loss / 5
 
 

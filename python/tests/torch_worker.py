@@ -64,7 +64,9 @@ class Worker:
         for one in self.manifest["inputs"]:
             x = columns.get(f"{one['kind']} {one.get('name', '')}".strip())
             if one["kind"] == "numbers":
-                x = columns[one["features"][0].removesuffix("[0]")]
+                name = one["features"][0]
+                x = columns[name.removesuffix(".rest").removesuffix("[0]")]
+                x = x - x.float().to(x.dtype) if name.endswith(".rest") else x
             elif one["kind"] == "present":
                 x = columns[one["feature"]] != 0
             elif one["kind"] == "rows":

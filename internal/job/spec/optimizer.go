@@ -105,6 +105,10 @@ func defaultOptimizers(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice
 		return fading(tableRate, 0.3), fading(denseRate, 1)
 	case kind == tidemill.DeepFM || kind == tidemill.DCN:
 		return fading(min(0.1, tableRate), 0.3), fading(min(0.05, denseRate), 1)
+	case kind == tidemill.Graph && !s.Architecture.Trained:
+		// The gradient that reaches an embedding through several layers is small. With a larger first accumulator, rare ids would
+		// hardly move.
+		return fading(0.1, 0.003), fading(0.05, 1)
 	}
 	return fading(0.1, 0.3), fading(0.05, 1)
 }
