@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/compute/foreign"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/job/spec"
@@ -101,6 +102,13 @@ func (j *pendingJob) checkRivalComparable(ctx context.Context) error {
 			Place:  j.doc.Place("label"),
 			What:   fmt.Sprintf("a rival predicts the same label on the same rows as model %q: column %s of topic %s", name, host.Label.Column, host.Stream.Topic),
 			Remedy: "give it the same stream.topic, label, weight and where; `tidemill job " + name + " --yaml` prints them",
+		}
+	}
+	if (s.Architecture.GraphLoss != nil || host.Architecture.GraphLoss != nil) && !engine.SameLoss(s, host) {
+		return &tidemill.InputError{
+			Place:  j.doc.Place("architecture"),
+			What:   fmt.Sprintf("the job and model %q have different losses, and the gate has no formula for one of them", name),
+			Remedy: "export both with the same loss, outputs and batch size; or name an architecture.loss for each graph with a loss of its own",
 		}
 	}
 	if d := host.Label.Delay; !d.IsZero() && !d.Forever && (s.Label.Delay != d || !s.Gate.Lined()) {

@@ -137,7 +137,7 @@ func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBat
 	}
 	if v.constant != nil {
 		for answer := range slices.Chunk(predictions, len(v.constant)) {
-			base := predict.ToRawScores(answer, v.model.Spec().Label.Type == tidemill.Regression)
+			base := predict.ToRawScores(answer, predict.PredictsNumbers(v.model.Spec()))
 			add(append(make([]float64, len(columns)*len(base)), base...))
 		}
 		return m, nil

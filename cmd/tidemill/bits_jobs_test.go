@@ -114,7 +114,7 @@ func TestEachTaskHasAPinnedJob(t *testing.T) {
 		}
 		pinned[task.Of(doc.Spec)] = true
 	}
-	for _, row := range task.All() {
+	for _, row := range task.BuiltIn() {
 		if !pinned[row] {
 			t.Errorf("pinnedJobs has no job with the task %s", row.Name)
 		}

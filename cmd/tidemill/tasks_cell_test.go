@@ -71,6 +71,9 @@ func (m *taskModel) recordAnswers(t *testing.T) {
 	t.Helper()
 	c := &taskCell{T: t, taskModel: m}
 	m.spec = c.parseJob(m.cluster.mustRun(t, "job", m.name, "--yaml"))
+	if m.task == task.OwnLoss { // a job file lacks what a submit adds
+		m.spec.Architecture.GraphLoss = &tidemill.GraphLoss{}
+	}
 	m.served = c.trainedAnswers(m.name, m.requestsFile)
 	m.version = fmt.Sprint(m.name, "@", m.served[0]["version"])
 	c.wantRight(m.served)

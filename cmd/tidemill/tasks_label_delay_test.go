@@ -76,6 +76,9 @@ func checkFiguresAtLabelDelay(c *taskCell) {
 	}
 	name := c.name + "-late"
 	job := strings.Replace(c.job(name, c.name), "label: {column: y}", "label: {column: y, delay: 40 rows}", 1)
+	if c.task == task.OwnTargets {
+		job += "label: {delay: 40 rows}\n"
+	}
 	c.cluster.submit(c.T, "job.yaml", job)
 	served := c.cluster.awaitJob(c.T, name)["served"]
 	c.wantAtDelay(served)
@@ -93,7 +96,7 @@ func checkFiguresAtLabelDelay(c *taskCell) {
 	c.cluster.mustRun(c.T, "report", name, "--html", report)
 	reported, curves := c.readFile(report), c.cluster.pageFragment(c.T, "curves/"+name)
 	for _, history := range []string{reported, c.cluster.pageFragment(c.T, "charts/"+name)} {
-		if !regexp.MustCompile(`(Log loss|RMSE of y), `+notAtDelay).MatchString(history) || strings.Contains(history, "Progressive calibration") {
+		if !regexp.MustCompile(`(Log loss|RMSE of y|Own loss), `+notAtDelay).MatchString(history) || strings.Contains(history, "Progressive calibration") {
 			c.Errorf("the history does not say that it ignores the delay: %.300s", history)
 		}
 	}

@@ -100,9 +100,10 @@ func (c *taskCell) wantServedHistories(table [][]string) {
 	}
 }
 
-// withLabel adds the flag that names the column of the truth to a command line. A job with a catalogue has named it itself.
+// withLabel adds the flag that names the column of the truth to a command line. A job with a catalogue has named it itself, and so
+// has a graph with targets.
 func (c *taskCell) withLabel(args ...string) []string {
-	if c.task.Has(task.Catalogue) {
+	if c.task.Has(task.Catalogue) || c.task == task.OwnTargets {
 		return args
 	}
 	return append(args, "--label", "y")

@@ -64,7 +64,7 @@ var taskIndependentCommands = []string{
 // Every task has a fixture, and every command is an entrance or does not depend on the task.
 func TestTasksAndEntrancesAreComplete(t *testing.T) {
 	for _, tk := range task.All() {
-		if taskFixtures()[tk] == nil {
+		if taskFixtures()[tk] == nil && graphFixtures()[tk].file == "" {
 			t.Errorf("task %s has no fixture: add one to taskFixtures", tk.Name)
 		}
 	}
@@ -94,13 +94,13 @@ func TestTasksAndEntrancesAreComplete(t *testing.T) {
 }
 
 // Every task gives the served answers at every entrance, or the refusal of the table of tasks. So does a model with a joined
-// table: a classifier, and in the long tier one of each task. So does a model with an expression over a window, and a Keras model
-// if the program has its engine.
+// table: a classifier, and in the long tier one of each task. So does a model with an expression over a window, and so do Keras models
+// if the program has their engine.
 func TestEveryTaskAtEveryEntrance(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it trains about ten jobs for each task")
 	cluster := startTaskCluster(t, t.TempDir())
 	var models []*taskModel
-	for _, tk := range task.All() {
+	for _, tk := range task.BuiltIn() {
 		models = append(models, submitTaskModel(t, cluster, tk, false))
 		if tk == task.Classify || testrun.IsLongTier() {
 			models = append(models, submitTaskModel(t, cluster, tk, true))
@@ -110,7 +110,9 @@ func TestEveryTaskAtEveryEntrance(t *testing.T) {
 		}
 	}
 	if tensorflow.Built {
-		models = append(models, newGraphModel(t, cluster).submit(t))
+		for tk := range graphFixtures() {
+			models = append(models, newGraphModel(t, cluster, tk).submit(t))
+		}
 	}
 	for _, m := range models {
 		m.recordAnswers(t)

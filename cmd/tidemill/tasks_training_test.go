@@ -63,10 +63,16 @@ func checkRival(c *taskCell) {
 	model, rival := c.name+"_weak", c.name+"_strong"
 	c.produce(c.T, model, c.rows(0, historyRows))
 	weak := c.job(model, model)
-	if c.graphFile != "" || c.hasRatio() { // a graph cannot do without one of its inputs, and the ratio reads the price
+	switch {
+	case c.task == task.OwnLoss || c.task == task.OwnTargets: // only a graph with the same loss can compete
+		weak += "optimizer: {dense: frozen}\n"
+	case c.graphFile != "" || c.hasRatio(): // a graph cannot do without one of its inputs, and the ratio reads the price
 		weak = taskFixtures()[c.task].job(model, model)
+		fallthrough
+	default:
+		weak = strings.Replace(weak, "ignore: [", "ignore: [price,", 1)
 	}
-	c.cluster.submit(c.T, "job.yaml", strings.Replace(weak, "ignore: [", "ignore: [price,", 1))
+	c.cluster.submit(c.T, "job.yaml", weak)
 	c.cluster.submit(c.T, "job.yaml", c.job(rival, model), "--rival-of", model)
 	c.cluster.awaitJob(c.T, model)
 	c.trainedAnswers(rival, c.requestsFile)

@@ -17,7 +17,7 @@ func TestEveryTaskHasItsCode(t *testing.T) {
 		_, infers := code.(FeatureInferrer)
 		_, reports := code.(StatusReporter)
 		_, draws := code.(chart.TaskHistory)
-		if !row.Has(task.Label) && !infers {
+		if !row.Has(task.Label) && !infers && row != task.OwnTargets { // a graph's file names its features
 			t.Errorf("task %s has no label, so it needs its own inference", row.Name)
 		}
 		if !row.Has(task.Gate) && (!reports || !draws) {

@@ -88,7 +88,8 @@ func ArePointsValid(points [][]float64) bool {
 // betweenPoints returns the factor of a schedule's points after some examples.
 func betweenPoints(points [][]float64, examples float64) float64 {
 	for i, to := range points[1:] {
-		if from := points[i]; examples < to[0] {
+		if examples < to[0] {
+			from := points[i]
 			return from[1] + float64((to[1]-from[1])*((examples-from[0])/(to[0]-from[0])))
 		}
 	}

@@ -88,6 +88,10 @@ func TestScale(t *testing.T) {
 		{&tidemill.Schedule{Kind: Cosine, Over: 100, Factor: 0.2}, 50, 0.6},
 		{&tidemill.Schedule{Kind: Cosine, Over: 100, Factor: 0.2}, 100, 0.2},
 		{&tidemill.Schedule{Kind: Cosine, Over: 100, Factor: 0.2}, 1e9, 0.2},
+		{&tidemill.Schedule{Kind: Points, Points: [][]float64{{0, 0}, {100, 1}, {300, 0.2}}}, 25, 0.25},
+		{&tidemill.Schedule{Kind: Points, Points: [][]float64{{0, 0}, {100, 1}, {300, 0.2}}}, 200, 0.6},
+		{&tidemill.Schedule{Kind: Points, Points: [][]float64{{0, 0}, {100, 1}, {300, 0.2}}}, 1e9, 0.2},
+		{&tidemill.Schedule{Kind: Points, Points: [][]float64{{0, 0.5}}, Warmup: 10}, 4, 0.25},
 	} {
 		if got := Scale(c.s, c.examples); math.Abs(float64(got)-c.want) > 1e-7 {
 			t.Errorf("Scale(%+v, %d) = %v, want %v", c.s, c.examples, got, c.want)

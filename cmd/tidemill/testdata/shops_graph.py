@@ -1,6 +1,7 @@
-"""Writes shops.graph, the Keras model of the test of all entrances. Run it in this folder."""
+"""Writes the Keras models of the test of all entrances. Run it in this folder."""
 
 import keras
+import numpy as np
 from keras import layers
 
 import tidemill.keras
@@ -14,3 +15,17 @@ outputs = {"sold": layers.Dense(1, activation="sigmoid", name="sold")(x), "share
 model = keras.Model([shop, price], outputs)
 model.compile(loss={"sold": "binary_crossentropy", "share": "mse"})
 tidemill.keras.export(model, "shops.graph")
+
+
+def unusual(y, p):
+    return keras.ops.abs(y - p) ** 1.5
+
+
+def objective(out, rows):
+    return unusual(rows["y"], out["sold"][:, 0]) + (rows["y"] - out["share"][:, 0]) ** 2
+
+
+model.compile(loss={"sold": unusual, "share": "mse"})
+tidemill.keras.export(model, "shops_own_loss.graph")
+example = {"shop": np.arange(4), "price": np.ones((4, 1)), "y": np.arange(4.0) % 2}
+tidemill.keras.export(model, "shops_own_targets.graph", example=example, objective=objective, judge="sold", embeddings="fresh")

@@ -24,7 +24,8 @@ func restOf(n numberTransform) numberTransform {
 	n.isRest = true
 	n.steps = append(n.steps[:len(n.steps):len(n.steps)], func(x []float64) {
 		for i, v := range x {
-			if x[i] = v - float64(float32(v)); v != math.Trunc(v) || math.Abs(v) > largestWhole {
+			x[i] = v - float64(float32(v))
+			if v != math.Trunc(v) || math.Abs(v) > largestWhole {
 				x[i] = math.NaN()
 			}
 		}

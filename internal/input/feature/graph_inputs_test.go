@@ -140,3 +140,37 @@ func TestListsOfAGraphAreCutAtEitherEnd(t *testing.T) {
 		}
 	}
 }
+
+// A reversed history keeps its newest values, and ends with them.
+func TestAListIsReversedAfterItIsCut(t *testing.T) {
+	schema := fields("y", arrow.PrimitiveTypes.Int64, "list", arrow.ListOf(arrow.BinaryTypes.String))
+	ids := func(list tidemill.MultiHot, row string) []uint64 {
+		list.Max, list.KeepLast, list.PadFront = 3, new(true), new(true)
+		p := compile(t, graphJob(tidemill.FeatureSpec{Column: "list", MultiHot: &list}), schema)
+		return at(inputs(t, p, batch(t, schema, `{"list": `+row+`}`), nil), 0, 0)
+	}
+	for newestFirst, oldestFirst := range map[string]string{`["d", "c", "b", "a"]`: `["a", "b", "c", "d"]`, `["b", "a"]`: `["a", "b"]`} {
+		if got, want := ids(tidemill.MultiHot{Reverse: new(true)}, newestFirst), ids(tidemill.MultiHot{}, oldestFirst); !slices.Equal(got, want) {
+			t.Errorf("%s has the ids %x, want %x", newestFirst, got, want)
+		}
+	}
+}
+
+func TestWholeNumbersAreExactAndTargetsAreNeeded(t *testing.T) {
+	number := arrow.PrimitiveTypes.Float64
+	schema := fields("n", number, "goal", number)
+	s := graphJob(tidemill.FeatureSpec{Column: "n", Whole: true, Raw: true}, tidemill.FeatureSpec{Column: "goal", Target: true, Raw: true})
+	s.Label = tidemill.LabelSpec{}
+	p := compile(t, s, schema)
+	rows := batch(t, schema, `{"n": 1700000000001, "goal": 1}`, `{"n": 1.5, "goal": 1}`, `{"n": 1e15, "goal": 1}`, `{"n": 1}`)
+	var causes []string
+	for _, bad := range p.Check(rows, true) {
+		causes = append(causes, fmt.Sprint(bad.Row, " ", bad.Column, " ", bad.Cause == tidemill.Unlabelled))
+	}
+	if got := strings.Join(causes, ";"); got != "1 n false;2 n false;3 goal true" {
+		t.Errorf("the unusable rows are %s", got)
+	}
+	if x := inputs(t, p, batch(t, schema, `{"n": 1700000000001}`), nil).Dense; int64(x[0])+int64(x[1]) != 1700000000001 {
+		t.Errorf("the inputs are %v", x)
+	}
+}

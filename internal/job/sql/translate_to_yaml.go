@@ -183,7 +183,7 @@ func (r *parser) buildJobYAMLTree(s *statement) *yamlNode {
 		}
 	}
 	recommends := root.childByKey("recommend") != nil
-	if (recommends || root.childByKey("anomalies") != nil) && len(label.parts) == 0 {
+	if (recommends || root.childByKey("anomalies") != nil || namesGraph(root)) && len(label.parts) == 0 {
 		root.remove(label)
 	} else if label.childByKey("column") == nil {
 		r.Fail(s.items[len(s.items)-1].name.at, "write fraud AS label for the column to predict, WITH (anomalies = TRUE) to find unusual rows, or WITH (recommend.column = 'item', recommend.by = '[user]')", "no column is the label")
@@ -594,3 +594,9 @@ type remappedError struct {
 
 func (e *remappedError) Error() string { return e.text }
 func (e *remappedError) Unwrap() error { return e.err }
+
+// namesGraph reports whether a job names a graph file, which decides whether the job needs a label.
+func namesGraph(root *yamlNode) bool {
+	architecture := root.childByKey("architecture")
+	return architecture != nil && architecture.childByKey("file") != nil
+}

@@ -74,7 +74,9 @@ func TestFitRefuses(t *testing.T) {
 		spoil func(s *tidemill.Spec)
 		want  string
 	}{
-		"label":      {func(s *tidemill.Spec) { s.Label.Type, s.Label.Positive = tidemill.Regression, nil }, "binary label"},
+		"label": {func(s *tidemill.Spec) {
+			s.Label = tidemill.LabelSpec{Column: s.Label.Column, Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}
+		}, "binary label"},
 		"missing":    {func(s *tidemill.Spec) { s.Features = s.Features[1:] }, `no feature "hour"`},
 		"misspelt":   {func(s *tidemill.Spec) { s.Features[1].Name = "users" }, "did you mean users?"},
 		"ids wanted": {func(s *tidemill.Spec) { s.Features[1].Hash = nil }, "bucketize, or hash"},

@@ -129,7 +129,7 @@ func TestRefusesDamage(t *testing.T) {
 		"hash":             {func(a *archive) { a.stale = true; a.entries[entryGraph][40] ^= 1 }, "SHA-256"},
 		"part missing":     {func(a *archive) { a.stale = true; delete(a.entries, entryParameters) }, "missing"},
 		"part unlisted":    {func(a *archive) { a.stale = true; a.manifest["parts"] = a.manifest["parts"].([]any)[:1] }, "does not list"},
-		"newer":            {func(a *archive) { a.manifest["format"] = 4 }, "format 4"},
+		"newer":            {func(a *archive) { a.manifest["format"] = 5 }, "format 5"},
 		"no format":        {func(a *archive) { delete(a.manifest, "format") }, "no format"},
 		"unknown member":   {func(a *archive) { a.manifest["colour"] = "red" }, "colour"},
 		"label type":       {func(a *archive) { a.at("label")["type"] = "ordinal" }, "ordinal"},
@@ -303,6 +303,7 @@ func TestSpoiledBytes(t *testing.T) {
 
 func FuzzDecode(f *testing.F) {
 	f.Add(example(f))
+	f.Add(quantiles(f))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if _, err := Decode(data, "some.graph"); err != nil && !errors.Is(err, tidemill.ErrInvalid) {
 			t.Fatalf("error %v of another kind", err)

@@ -2,6 +2,7 @@ package graphfile
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,7 +14,8 @@ import (
 
 // shopGraph describes a model with three outputs. The item and the history share one table, the history and the cart another.
 func shopGraph() *File {
-	return &File{Manifest: Manifest{
+	readsAll := slices.Repeat([]bool{true}, 6)
+	return &File{readByOutput: [][]bool{readsAll, readsAll, readsAll}, Manifest: Manifest{
 		Format: Format, Label: LabelType{Type: tidemill.Binary}, Prediction: Prediction{Name: "clicked", Kind: Probability, Width: 1},
 		Outputs: []Output{
 			{Prediction{Name: "stars", Kind: Classes, Width: 3}, &LabelType{Type: tidemill.Multiclass, Classes: 3}},
@@ -64,7 +66,7 @@ func TestCompleteJob(t *testing.T) {
 		t.Errorf("the features are\n%s, want\n%s", got, want)
 	}
 	got := fmt.Sprint(s.Architecture.Outputs, s.MoreLabels[0].Classes, s.Label.Missing, s.Train.MinBatch, s.Optimizer.Tables["items"].Kind)
-	if want := fmt.Sprint("[{clicked 1 false} {stars 3 false} {vector 4 false}] [0 1 2]", tidemill.MissingSkip, 32, tidemill.Frozen); got != want {
+	if want := fmt.Sprint("[{clicked 1 false []} {stars 3 false []} {vector 4 false []}] [0 1 2]", tidemill.MissingSkip, 32, tidemill.Frozen); got != want {
 		t.Errorf("the job has %s, want %s", got, want)
 	}
 	s.MoreLabels[0].Column = "stars"

@@ -70,7 +70,8 @@ func (f *File) featuresNotIn(lists ...[]bool) (names []string) {
 	for i := range f.Manifest.Inputs {
 		in := &f.Manifest.Inputs[i]
 		for _, number := range append(slices.Clone(in.Features), in.Feature) {
-			if name := featureOfNumber(number); slices.ContainsFunc(lists, func(marked []bool) bool { return marked[i] }) {
+			name := featureOfNumber(number)
+			if slices.ContainsFunc(lists, func(marked []bool) bool { return marked[i] }) {
 				read = append(read, name)
 			} else if name != "" && !slices.Contains(names, name) {
 				names = append(names, name)

@@ -11,7 +11,7 @@ import (
 
 // AppendRawScores appends the raw score behind each prediction of rows. Contributions add up on this scale. The score is the
 // log-odds for a binary model, each class's log-probability minus the mean over classes for a multiclass model, and the
-// predicted number for regression. The rows must be valid for Predict.
+// prediction itself if PredictsNumbers. The rows must be valid for Predict.
 func (s *Scorer) AppendRawScores(dst []float64, rows arrow.RecordBatch) ([]float64, error) {
 	if err := s.prepareEngineInputs(rows); err != nil {
 		return dst, err
@@ -26,7 +26,7 @@ func (s *Scorer) AppendRawScores(dst []float64, rows arrow.RecordBatch) ([]float
 		if s.step.Err() != nil {
 			return dst, s.step.Err()
 		}
-		return appendScores(dst, values, k, spec.Label.Type == tidemill.Regression), nil
+		return appendScores(dst, values, k, PredictsNumbers(spec)), nil
 	}
 	// A float32 probability near 1 gives 1-p too imprecisely. So use the loss for the label 0, which is -log(1-p).
 	s.derived.Labels, s.derived.Weights = make([]float32, s.in.N), nil
@@ -40,11 +40,16 @@ func (s *Scorer) AppendRawScores(dst []float64, rows arrow.RecordBatch) ([]float
 	return dst, nil
 }
 
+// PredictsNumbers reports whether the predictions of a job need not be probabilities.
+func PredictsNumbers(s *tidemill.Spec) bool {
+	return s.Label.Type == tidemill.Regression || s.Architecture.GraphLoss != nil
+}
+
 // smallest is the lower bound to which probabilities are clamped before taking their logarithm.
 const smallest = 1e-30
 
-// ToRawScores converts one row's predictions to the scale of Scores, as precisely as float32 values allow. number is true for
-// regression.
+// ToRawScores converts one row's predictions to the scale of Scores, as precisely as float32 values allow. number is the result of
+// PredictsNumbers.
 func ToRawScores(values []float32, number bool) []float64 {
 	return appendScores(nil, values, len(values), number)
 }
@@ -54,7 +59,9 @@ func appendScores(dst []float64, values []float32, k int, number bool) []float64
 		row := values[from : from+k]
 		switch {
 		case number:
-			dst = append(dst, float64(row[0]))
+			for _, x := range row {
+				dst = append(dst, float64(x))
+			}
 		case k == 1:
 			p := min(max(float64(row[0]), smallest), 1-0x1p-25)
 			dst = append(dst, math.Log(p)-math.Log1p(-p))

@@ -14,8 +14,8 @@ func TestAiling(t *testing.T) {
 	s := &tidemill.Spec{Features: []tidemill.FeatureSpec{{Column: "size", Raw: true}}}
 	s.Optimizer.Dense = tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 5}
 	auto := &tidemill.Spec{Architecture: tidemill.Architecture{Kind: tidemill.Auto}}
-	graph := &tidemill.Spec{Architecture: tidemill.Architecture{Kind: tidemill.Graph}}
-	quantile := &tidemill.Spec{Label: tidemill.LabelSpec{Type: tidemill.Regression}, Architecture: tidemill.Architecture{Kind: tidemill.Graph, Loss: "quantile"}}
+	graph := &tidemill.Spec{Label: tidemill.LabelSpec{Column: "y"}, Architecture: tidemill.Architecture{Kind: tidemill.Graph}}
+	quantile := &tidemill.Spec{Label: tidemill.LabelSpec{Column: "y", Type: tidemill.Regression}, Architecture: tidemill.Architecture{Kind: tidemill.Graph, Loss: "quantile"}}
 	report := func(n int64, loss float64) Report {
 		return Report{Examples: n, Loss: loss, BaselineLoss: 1, PriorLoss: 1}
 	}

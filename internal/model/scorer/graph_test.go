@@ -49,8 +49,8 @@ func TestTensorFlowGraph(t *testing.T) {
 	if err := TryGraph(t.Context(), program, []string{"child", "try"}, spec, schema, graph); err != nil {
 		t.Error(err)
 	}
-	if err := TryGraph(t.Context(), program, []string{"child", "try"}, spec, schema, exploding(t, graph)); err == nil || !strings.Contains(err.Error(), "the loss (tensor ") || !strings.Contains(err.Error(), "initializers") {
-		t.Errorf("a loss that is not finite: %v", err)
+	if err := TryGraph(t.Context(), program, []string{"child", "try"}, spec, schema, exploding(t, graph)); err != nil {
+		t.Errorf("a loss that is not finite on made-up rows: %v", err)
 	}
 	spec.Features = spec.Features[1:]
 	if err := TryGraph(t.Context(), program, []string{"child", "try"}, spec, schema, graph); err == nil || !strings.Contains(err.Error(), `"user"`) {

@@ -140,7 +140,8 @@ func try(in io.Reader) error {
 			calls = append(calls, func() { st.(engine.GraphLossStepper).FitConstant(nil, in, look, p) })
 		}
 		for _, call := range calls {
-			if call(); st.Err() != nil {
+			call()
+			if st.Err() != nil {
 				return st.Err()
 			}
 		}

@@ -194,6 +194,9 @@ func (r *backtestRun) completeContenderSpecs(ctx context.Context, store *blob.Bu
 		if e.spec, e.notes, err = offline.Complete(ctx, c.submission); err != nil {
 			return nil, err
 		}
+		if err := task.Backtests.Check(e.spec, c.Name); err != nil { // a graph's file may have changed the task
+			return nil, err
+		}
 		if first == nil {
 			first = e.spec
 		}

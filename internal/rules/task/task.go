@@ -93,6 +93,7 @@ const (
 	constantBaseline = "constant baseline"
 	nameALoss        = "measure it with tidemill evaluate, or have it judged by a formula with architecture.loss"
 	supervised       = Label | Gate | Rivals | Imports | Backtests | WarmStarts | Contributions | Gradients
+	ofGraphLoss      = Gate | Rivals | WarmStarts | Contributions | Gradients
 )
 
 // The table. Callers must not modify its rows.
@@ -142,14 +143,14 @@ var (
 	}
 	// OwnLoss is the task of a graph that computes its loss from the job's label, and OwnTargets of one that reads only features.
 	OwnLoss = &Task{
-		Name: "own loss", does: "has a loss of its own", has: Label | Gate | WarmStarts | Contributions | Gradients, loss: GraphLoss,
+		Name: "own loss", does: "has a loss of its own", has: Label | ofGraphLoss, loss: GraphLoss,
 		Baseline: constantBaseline,
-		instead:  map[Capability]string{Rivals: nameALoss, Imports: nameALoss, Backtests: nameALoss},
+		instead:  map[Capability]string{Imports: nameALoss, Backtests: nameALoss},
 	}
 	OwnTargets = &Task{
-		Name: "own targets", does: "has a loss of its own", has: Gate | WarmStarts | Contributions | Gradients, loss: GraphLoss,
+		Name: "own targets", does: "has a loss of its own", has: ofGraphLoss, loss: GraphLoss,
 		Baseline: constantBaseline,
-		instead:  map[Capability]string{Label: "measure it with tidemill evaluate MODEL ROWS"},
+		instead:  map[Capability]string{Label: "measure it with tidemill evaluate MODEL ROWS", Backtests: "measure it with tidemill evaluate"},
 	}
 )
 
@@ -167,9 +168,10 @@ var refusals = map[Capability]struct{ lacks, advice string }{
 }
 
 // All returns the rows of the table.
-func All() []*Task {
-	return []*Task{Classify, Regress, Forecast, Anomalies, Recommend, OwnLoss, OwnTargets}
-}
+func All() []*Task { return append(BuiltIn(), OwnLoss, OwnTargets) }
+
+// BuiltIn returns the rows that a job can have without a graph file.
+func BuiltIn() []*Task { return []*Task{Classify, Regress, Forecast, Anomalies, Recommend} }
 
 // Of returns the task of a job. Inference can change it while a job is being submitted: a label gets its type, and a
 // regression may get series.

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
@@ -129,7 +130,7 @@ func (p *Driver) loadFollowedVersion(ctx context.Context, n int64) (followedVers
 			}
 		}
 	}
-	if !files.Spec.SameTask(&p.rows.Spec) || !hasAllWindowsOf(&p.rows.Spec, &files.Spec) {
+	if !files.Spec.SameTask(&p.rows.Spec) || !p.rows.IsComparable(&files.Spec) || !hasAllWindowsOf(&p.rows.Spec, &files.Spec) {
 		return f, nil
 	}
 	if p.models.Scorer(n) == nil {
@@ -214,14 +215,19 @@ func (p *Driver) predictRecentRows(f followedVersion) {
 }
 
 // servedPredictionsOrNil returns the predictions that s would serve for the rows, without the columns that only training has. It returns
-// nil if s refuses the rows or a prediction is not finite.
+// nil if s refuses the rows or a prediction is not finite. If only the job's graph can compute the loss, each row's loss stands in for
+// its prediction.
 func servedPredictionsOrNil(r *rows.Reader, s *predict.Scorer, rec arrow.RecordBatch) []float32 {
 	served, err := feature.WithServedValues(s.Model().Spec(), rec.Schema(), rec, feature.ServeAlways)
 	if err != nil {
 		return nil
 	}
 	defer served.Release()
-	answers, err := r.Predict(s, served)
+	answer := r.Predict
+	if r.Spec.Architecture.GraphLoss != nil {
+		answer = r.Losses
+	}
+	answers, err := answer(s, served)
 	if err != nil || slices.ContainsFunc(answers, func(a float32) bool { return a-a != 0 }) {
 		return nil
 	}
@@ -230,6 +236,9 @@ func servedPredictionsOrNil(r *rows.Reader, s *predict.Scorer, rec arrow.RecordB
 
 // evaluateContender evaluates a contender on the recent rows that it has predicted. It returns nil if there are none.
 func (p *Driver) evaluateContender(c contender) *wire.Quality {
+	if p.rows.Spec.Architecture.GraphLoss != nil {
+		return p.meanGraphLosses(c)
+	}
 	objective := task.ObjectiveOf(&p.rows.Spec)
 	objective.Outcome.Offset = 0 // the offset is already subtracted from the stored labels
 	sheet, outputs := evalmetrics.NewForObjective(objective), max(1, len(objective.Outcome.Classes))
@@ -256,4 +265,22 @@ func (p *Driver) evaluateContender(c contender) *wire.Quality {
 		return nil
 	}
 	return &wire.Quality{Rows: res.Rows, Unit: res.OwnLoss.Unit, Loss: res.OwnLoss.Value, Baseline: *res.OwnLoss.Baseline, Accuracy: res.Accuracy, AUC: res.AUC}
+}
+
+// meanGraphLosses is evaluateContender for answers that are losses. It leaves out the rows that have no baseline yet.
+func (p *Driver) meanGraphLosses(c contender) *wire.Quality {
+	q, total := wire.Quality{Unit: engine.LossUnit(&p.rows.Spec).Metric()}, 0.0
+	for _, b := range p.recent.batches {
+		for k, loss := range b.answers[c] {
+			i := len(b.labels) - len(b.answers[c]) + k
+			if w, baseline := b.rowWeight(i), float64(b.baseline[i]); baseline-baseline == 0 {
+				q.Rows, q.Loss, q.Baseline, total = q.Rows+1, q.Loss+w*float64(loss), q.Baseline+w*baseline, total+w
+			}
+		}
+	}
+	if total == 0 {
+		return nil
+	}
+	q.Loss, q.Baseline = q.Loss/total, q.Baseline/total
+	return &q
 }

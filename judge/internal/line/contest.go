@@ -174,7 +174,11 @@ func (p *Driver) contestLosses(ctx context.Context, c *contest, x *entrant) ([]f
 	}
 	c.answers[x.key] = predictions
 	losses := make([]float32, len(c.labels))
-	engine.PredictionLosses(losses, &p.rows.Spec, predictions, c.labels)
+	if p.rows.Spec.Architecture.GraphLoss != nil { // see servedPredictionsOrNil
+		copy(losses, predictions)
+	} else {
+		engine.PredictionLosses(losses, &p.rows.Spec, predictions, c.labels)
+	}
 	for i, ok := range compared {
 		if !ok {
 			losses[i] = gate.NotCompared

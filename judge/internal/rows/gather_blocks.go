@@ -37,7 +37,8 @@ func gatherBlocks(ctx context.Context, from <-chan tidemill.Batch, to chan<- tid
 			if first, has := held[b.Partition]; has && !joinAfter(first, &b) {
 				send(b.Partition)
 			}
-			if held[b.Partition] = b; b.Rows.NumRows() >= block {
+			held[b.Partition] = b
+			if b.Rows.NumRows() >= block {
 				send(b.Partition)
 			}
 		case <-overdue:

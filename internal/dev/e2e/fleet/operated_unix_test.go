@@ -43,7 +43,7 @@ func TestAllTasksAsOperated(t *testing.T) {
 	backup := original.backUpUnderLoad()
 	original.finishTraining()
 	want := map[string][]string{}
-	for _, k := range task.All() {
+	for _, k := range task.BuiltIn() {
 		want[k.Name] = original.checkRowsAreIndependent(k)
 	}
 	original.checkCommands()
@@ -72,7 +72,7 @@ func TestAllTasksAsOperated(t *testing.T) {
 	}
 	restored.startRoles()
 	restored.finishTraining()
-	for _, k := range task.All() {
+	for _, k := range task.BuiltIn() {
 		if got := restored.checkRowsAreIndependent(k); !slices.Equal(got, want[k.Name]) {
 			t.Errorf("after the restore, model %s answers\n%v\nand the original cluster answered\n%v", k.Name, got, want[k.Name])
 		}
@@ -82,7 +82,7 @@ func TestAllTasksAsOperated(t *testing.T) {
 
 // submitAllTasks starts the jobs.
 func (c *operatedCluster) submitAllTasks() {
-	for _, k := range task.All() {
+	for _, k := range task.BuiltIn() {
 		job, ok := operatedJobs[k]
 		if !ok {
 			c.t.Fatalf("operatedJobs lacks the task %s", k.Name)

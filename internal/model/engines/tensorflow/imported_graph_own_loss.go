@@ -87,7 +87,8 @@ func (s *graphStepper) FitConstant(start []float32, in *engine.Inputs, look []en
 	s.sizeResult(in)
 	s.forgetRefusals()
 	b := span{in, look, p, 0, in.N}
-	if s.err = nil; len(start) == 0 {
+	s.err = nil
+	if len(start) == 0 {
 		start = s.meanOutputs(b.part(0, min(in.N, meanRows)))
 	}
 	fit := &constantFit{s: s, rows: b, best: slices.Clone(start), least: math.Inf(1), results: [][]float32{s.res.Losses}}

@@ -215,7 +215,7 @@ func TestGraphRefusals(t *testing.T) {
 		"no file":   {want: "is missing"},
 		"no graph":  {graph: []byte("not a graph"), want: "ratings.graph"},
 		"a feature": {graph: ratings(t), shape: func(s *engine.Shape) { s.FieldNames = []string{"usr", "item"} }, want: `"user"`},
-		"the label": {graph: ratings(t), spec: func(s *tidemill.Spec) { s.Label.Type = tidemill.Regression }, want: "label"},
+		"the label": {graph: ratings(t), spec: func(s *tidemill.Spec) { s.Label.Type = tidemill.Multiclass }, want: "label"},
 	} {
 		spec, shape := ratingsSpec, ratingsShape
 		if c.spec != nil {
