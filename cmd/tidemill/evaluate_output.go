@@ -34,7 +34,7 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 		}
 	}
 	if own := e.OwnLoss; own != nil && own.IsOther() {
-		display.PrintParagraph(w, "  ", "the model's loss is the "+own.Unit)
+		display.PrintParagraph(w, "  ", "measured by the model's "+own.Unit)
 		line("loss", &own.Value, own.Baseline)
 	}
 	line("log loss", e.LogLoss, e.BaselineLogLoss)

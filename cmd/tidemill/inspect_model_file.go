@@ -69,8 +69,12 @@ func showGraphFile(w io.Writer, f *graphfile.File) {
 	if m.Prediction.Width > 1 {
 		predicts = fmt.Sprintf("%s of %d", predicts, m.Prediction.Width)
 	}
-	fmt.Fprintf(w, "learns a %s label, predicts a %s; on %d random rows losses differed from the model's by %.1e, gradients by %.1e\n\n",
-		m.Label.Type, predicts, m.Check.Rows, m.Check.Loss, m.Check.Gradient)
+	learns := "a " + m.Label.Type + " label"
+	if m.OwnLoss != nil {
+		learns = "by its own loss"
+	}
+	fmt.Fprintf(w, "learns %s, predicts a %s; on %d random rows losses differed from the model's by %.1e, gradients by %.1e\n\n",
+		learns, predicts, m.Check.Rows, m.Check.Loss, m.Check.Gradient)
 	var rows [][]string
 	for i := range m.Inputs {
 		in := &m.Inputs[i]

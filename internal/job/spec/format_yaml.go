@@ -34,6 +34,9 @@ func formatYAML(s *tidemill.Spec, zeroDelay bool) []byte {
 	if c.Train.Lanes == 1 && (len(s.Stream.Offsets) == 1 || s.Architecture.Kind == tidemill.Auto || windowed.NeedsOneLane(c)) {
 		c.Train.Lanes = 0 // omit the default number of lanes
 	}
+	if c.Label.Column == "" {
+		c.Label.Type = "" // a graph with targets has no label
+	}
 	if c.Gate.Clip == gateClip {
 		c.Gate.Clip = 0 // omit gate.clip, which has no effect and would cause a note
 	}

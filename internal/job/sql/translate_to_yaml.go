@@ -185,7 +185,7 @@ func (r *parser) buildJobYAMLTree(s *statement) *yamlNode {
 	recommends := root.childByKey("recommend") != nil
 	if (recommends || root.childByKey("anomalies") != nil || namesGraph(root)) && len(label.parts) == 0 {
 		root.remove(label)
-	} else if label.childByKey("column") == nil {
+	} else if label.childByKey("column") == nil && !namesGraph(root) {
 		r.Fail(s.items[len(s.items)-1].name.at, "write fraud AS label for the column to predict, WITH (anomalies = TRUE) to find unusual rows, or WITH (recommend.column = 'item', recommend.by = '[user]')", "no column is the label")
 	}
 	// The label's type cannot be inferred from the rows, because the job may start before the pipe that joins rows with
