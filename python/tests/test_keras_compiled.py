@@ -69,14 +69,19 @@ def test_the_formula_of_a_loss_is_found(loss: Any, activation: str | None, width
 
 
 @pytest.mark.parametrize(("loss", "activation", "width"), [("categorical_hinge", "softmax", 3), (smooth_pinball, None, 1)])
-def test_a_loss_without_a_formula_is_computed_by_the_graph(loss: Any, activation: str | None, width: int, tmp_path: pathlib.Path) -> None:
+def test_a_loss_without_a_formula_is_computed_by_the_graph(
+    loss: Any, activation: str | None, width: int, tmp_path: pathlib.Path
+) -> None:
     manifest = Worker(linear(loss, activation, width), tmp_path).manifest
     assert (manifest["format"], "own_loss" in manifest) == (4, True)
 
 
 COMPILED: list[tuple[Any, dict[str, Any]]] = [
     (lambda: "adam", {"dense": ADAM}),
-    (lambda: OPTIMIZERS.SGD(0.1, 0.8, global_clipnorm=2), {"dense": {"kind": "momentum", "lr": 0.1, "momentum": 0.8}, "clip_norm": 2}),
+    (
+        lambda: OPTIMIZERS.SGD(0.1, 0.8, global_clipnorm=2),
+        {"dense": {"kind": "momentum", "lr": 0.1, "momentum": 0.8}, "clip_norm": 2},
+    ),
 ]
 
 
@@ -86,7 +91,9 @@ def test_the_optimizer_is_stored(make: Any, want: dict[str, Any], tmp_path: path
     assert (worker.manifest["format"], worker.manifest["optimizer"]) == (3, want)
 
 
-@pytest.mark.parametrize(("make", "what"), [(lambda: OPTIMIZERS.AdamW(clipvalue=1), "clipvalue"), (OPTIMIZERS.Adadelta, "Adadelta")])
+@pytest.mark.parametrize(
+    ("make", "what"), [(lambda: OPTIMIZERS.AdamW(clipvalue=1), "clipvalue"), (OPTIMIZERS.Adadelta, "Adadelta")]
+)
 def test_an_optimizer_that_a_job_cannot_keep_is_refused(make: Any, what: str, tmp_path: pathlib.Path) -> None:
     with pytest.raises(tidemill.InvalidError, match=what):
         Worker(linear("mse", optimizer=make()), tmp_path)
@@ -187,7 +194,9 @@ def test_a_model_for_rare_events_serves(
 def test_the_advice_on_class_weights_works(own_node: tidemill.LocalNode, tmp_path: pathlib.Path) -> None:
     model = linear("binary_crossentropy", "sigmoid", optimizer=OPTIMIZERS.Adam(0.02))
     model.fit(X[:6000], RARE[:6000], class_weight={0: 1, 1: 20}, batch_size=100, epochs=4, verbose=0)
-    status = train(own_node, "unweighted", export(model, tmp_path / "a.graph", class_weight={}, verbose=False), X[6000:], RARE[6000:])
+    status = train(
+        own_node, "unweighted", export(model, tmp_path / "a.graph", class_weight={}, verbose=False), X[6000:], RARE[6000:]
+    )
     assert not status.champion
     assert "class_weight" in str(status.problems)
     assert "lower optimizer" not in str(status.problems)

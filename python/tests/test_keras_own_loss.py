@@ -32,7 +32,7 @@ def mlp(outputs: int, loss: Any, optimizer: Any = None) -> Any:
 
 
 def pinball(y: Any, p: Any) -> Any:
-    levels = np.float32([0.1, 0.5, 0.9])
+    levels = np.array([0.1, 0.5, 0.9], np.float32)
     return ops.mean(ops.maximum(levels * (y - p), (levels - 1) * (y - p)), axis=1)
 
 
@@ -93,6 +93,8 @@ def test_a_model_serves_by_its_own_loss(
     while not client.loaded(topic, status.champion):
         pass
     measured = client.evaluate(topic, rows[:512])
+    assert measured.loss is not None
+    assert measured.baseline_loss is not None
     assert measured.loss < 0.85 * measured.baseline_loss
 
 

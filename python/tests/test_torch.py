@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 import torch_models as models
 from torch_models import ITEMS, LENGTH, TWO_LOSSES, USERS, VALUES, events, loss_of, tensors
-from torch_worker import LOGITS, Worker, module, nn, tf, torch
+from torch_worker import LOGITS, Worker, module, nn, torch
 
 from tidemill import InvalidError
 from tidemill.torch import _private
@@ -135,7 +135,7 @@ def test_an_embedding_of_computed_numbers_is_a_dense_weight(tmp_path: pathlib.Pa
     assert "parts.weight is read at computed positions, so it does not grow" in worker.notes
     (got,) = worker.run([worker.manifest["prediction"]["tensor"]], {"hour": torch.tensor([7, 23])})
     np.testing.assert_allclose(got[:, 0], model(torch.tensor([7, 23])).sigmoid().detach(), rtol=1e-6)
-    with pytest.raises(tf.errors.InvalidArgumentError, match="is not in"):
+    with pytest.raises(pytest.importorskip("tensorflow").errors.InvalidArgumentError, match="is not in"):
         worker.run([worker.manifest["prediction"]["tensor"]], {"hour": torch.tensor([99])})
 
 

@@ -53,7 +53,7 @@ def mlp(outputs: int = 1) -> Any:
     return nn.Sequential(nn.Linear(4, 16), nn.Tanh(), nn.Linear(16, outputs))
 
 
-def numbers(n: int, **labels: Callable[[Any], Any]) -> pd.DataFrame:
+def numbers(n: int, **labels: Callable[[Any], Any]) -> Any:
     x = torch.randn(n, 4)
     return pd.DataFrame({"input": x.tolist()} | {name: label(x).tolist() for name, label in labels.items()})
 
@@ -71,11 +71,11 @@ def test_a_label_of_several_numbers_is_learned_and_evaluated(run: Any, client: t
     status = run(model, rows, Y, loss=nn.MSELoss(), example=torch.randn(16, 4), optimizer=adam(model))
     assert (status.examples, status.bad_rows) == (3960, 0)
     test = numbers(500, y=lambda x: x[:, :3] * 2 + 5)
-    predicted, labels = np.asarray(client.predict(topic, test[["input"]])), np.stack(test["y"])
+    predicted, labels = np.asarray(client.predict(topic, test[["input"]])), np.array(test["y"].tolist())
     measured = client.evaluate(topic, test)
     assert measured.loss == pytest.approx(((predicted - labels) ** 2).mean(), rel=1e-4)
     assert measured.baseline_loss == pytest.approx(labels.var(axis=0).mean(), rel=0.01)  # each request has its own constant
-    assert measured.loss < measured.baseline_loss / 5
+    assert np.float64(measured.loss) < labels.var(axis=0).mean() / 5
 
 
 def test_an_autoencoder_needs_no_label(run: Any) -> None:
@@ -226,12 +226,19 @@ def test_attention_to_an_empty_list_is_zero_and_its_maximum_is_refused(tmp_path:
         manifest_of(pooled(lambda _, masked: masked.amax(1)), tmp_path, **options)
 
 
-def test_a_trained_sequence_model_must_say_the_order_of_a_history(run: Any, client: tidemill.Client, topic: str, tmp_path: Any) -> None:
+def test_a_trained_sequence_model_must_say_the_order_of_a_history(
+    run: Any, client: tidemill.Client, topic: str, tmp_path: Any
+) -> None:
     model = module(lambda m, seen: m.items(seen)[:, 0, 0], items=nn.Embedding(9, 1, padding_idx=0))
     rows = pd.DataFrame({"ts": 1_750_000_000 + np.arange(3), "user": 1, "item": [3, 4, 5], "y": 0.5})
     seen = {"name": "seen", "recent": "item", "n": 3, "by": ["user"], "within": "30d"}
     keys = OFF | {"time": {"column": "ts"}, "columns": [seen]}
-    options = {"loss": nn.MSELoss(), "example": torch.tensor([[1, 2, 0], [3, 4, 5]]), "values": {"seen": range(9)}, "trained": True}
+    options = {
+        "loss": nn.MSELoss(),
+        "example": torch.tensor([[1, 2, 0], [3, 4, 5]]),
+        "values": {"seen": range(9)},
+        "trained": True,
+    }
     with pytest.raises(tidemill.InvalidError, match=r"multi_hot: \{reverse: true\}"):
         run(model, rows, keys, **options)
     keys |= {"features": [{"column": "seen", "multi_hot": {"reverse": True}}]}
@@ -245,7 +252,7 @@ def test_a_trained_sequence_model_must_say_the_order_of_a_history(run: Any, clie
 
 def test_raw_text_gets_the_ids_of_the_tokenizer(run: Any, client: tidemill.Client, topic: str, tmp_path: pathlib.Path) -> None:
     tokenizers = pytest.importorskip("tokenizers")
-    pieces = "[PAD] [UNK] [CLS] [SEP] [MASK] ! , ' s un ##believ ##able cafe 東 a ##a".split()
+    pieces = ["[PAD]", "[UNK]", "[CLS]", "[SEP]", "[MASK]", *"!,'s東a", "un", "##believ", "##able", "cafe", "##a"]
     tokenizer = tokenizers.BertWordPieceTokenizer({piece: i for i, piece in enumerate(pieces)})
     tokenizer.enable_truncation(8)
     model = module(lambda m, ids: m.top(m.pieces(ids).flatten(1))[:, 0], pieces=nn.Embedding(16, 2), top=nn.Linear(16, 1))

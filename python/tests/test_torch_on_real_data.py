@@ -46,7 +46,7 @@ def small(embedding: Any) -> Any:
 
 
 @functools.cache
-def movies() -> pd.DataFrame:
+def movies() -> Any:
     rows = pd.read_csv(DATA / "ml-100k-events.csv").rename(columns={"user_id": "user", "item_id": "item"})[:65_000]
     seen: dict[int, list[int]] = {}
     histories = []
@@ -137,7 +137,7 @@ def towers(path: Path) -> Case:
 def fine_tuning(path: Path) -> Case:
     if not LONG:
         pytest.skip("it downloads a model: make full-more runs it")
-    import transformers  # noqa: PLC0415
+    import transformers
 
     name = "sentence-transformers/all-MiniLM-L6-v2"
     rows = pd.read_csv(DATA / "streams/data/sms.csv.gz")[:2720]

@@ -693,7 +693,9 @@ class Client:
             return next_steps(self, model if version is None else f"{model}@{version}", next, rows, named)
         if rows is None:
             raise InvalidError("there are no rows to predict (give them, or for a forecast the number of steps as next=…)")
-        question = Question(model, version, rows, batch_rows, explain, context=context, named=named, request_id=request_id, only=output)
+        question = Question(
+            model, version, rows, batch_rows, explain, context=context, named=named, request_id=request_id, only=output
+        )
         return self._serving().ask(question)
 
     @limited

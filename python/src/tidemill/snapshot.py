@@ -73,7 +73,9 @@ class Snapshot:
 
     def ids(self, feature: str, values: Sequence[Any]) -> npt.NDArray[np.uint64]:
         """Returns the table ids for values of a feature. For a cross, each value is a tuple."""
-        return feature_ids(self.spec, self.aux.get("transforms", b""), feature, values, has_rules=self.manifest.get("format", 0) <= 7)
+        return feature_ids(
+            self.spec, self.aux.get("transforms", b""), feature, values, has_rules=self.manifest.get("format", 0) <= 7
+        )
 
     @cached_property
     def served(self) -> dict[str, npt.NDArray[np.float32]]:

@@ -125,7 +125,9 @@ class File:
         for output, got, want in zip(self.outputs, found, wanted, strict=True):
             if not (off := difference(got.reshape(n, -1)[good], want[good], 0.01)) <= TOLERANCE:
                 name = output.get("name", "output")
-                raise refuse(f"on {what}, output {name!r} of the file differs from the model's by {off:.1e} of the largest", remedy)
+                raise refuse(
+                    f"on {what}, output {name!r} of the file differs from the model's by {off:.1e} of the largest", remedy
+                )
 
     def name(self, i: int) -> str:
         features = self.rows.numbers[i].features
@@ -160,7 +162,9 @@ class File:
             batch = Batch(self.rows, np.arange(4))
             batch.matrix(i)[:2, at] = np.nan
             if self.is_finite(batch, [self.manifest["loss"], *(output["tensor"] for output in self.outputs)]):
-                self.compare(f"missing values of {self.name(i)}", "replace them with where(isnan(x), …) before other steps", batch)
+                self.compare(
+                    f"missing values of {self.name(i)}", "replace them with where(isnan(x), …) before other steps", batch
+                )
                 taken += features[at]
         return taken
 

@@ -68,8 +68,8 @@ class Nodes:
         parts["graph.pb"] = self.definition.SerializeToString(deterministic=True)
 
     def keep_integers_exact(self, one: Mapping[str, Any]) -> dict[str, Any] | None:
-        """Mends the casts of a numeric input that the model takes as integers. If the model computes with them, it returns a second
-        input for what a float32 loses of them. If it only casts them back, they stay as they are fed."""
+        """Mends the casts of a numeric input that the model takes as integers. If the model computes with them, it returns a
+        second input for what a float32 loses of them. If it only casts them back, they stay as they are fed."""
         name = node_of(one["tensor"])
         casts = [node for node in self.readers(name) if node.op == "Cast" and is_integer(node.attr["DstT"].type)]
         readers = [reader for cast in casts for reader in self.readers(cast.name)]
@@ -82,13 +82,15 @@ class Nodes:
         rest.name = f"{name}_rest"
         for cast in casts:
             dtype = cast.attr["DstT"].type
-            terms = [self.add(f"{cast.name}_{x}", "Cast", x, SrcT=FLOAT, DstT=tf.int64.as_datatype_enum) for x in (name, rest.name)]
+            terms = [
+                self.add(f"{cast.name}_{x}", "Cast", x, SrcT=FLOAT, DstT=tf.int64.as_datatype_enum) for x in (name, rest.name)
+            ]
             total = self.add(f"{cast.name}_exact", "AddV2", *terms, T=tf.int64.as_datatype_enum)
             cast.input[:], cast.attr["SrcT"].type, cast.attr["DstT"].type = [total], tf.int64.as_datatype_enum, dtype
         return {**one, "tensor": f"{rest.name}:0", "features": [feature + REST for feature in one["features"]]}
 
     def mend_empty_lists(self, present: Iterable[str]) -> None:
-        """Makes the mean of no ids 0, and so the attention to none. `present` are the tensors that mark the positions with an id."""
+        """Makes the mean of no ids 0, and so the attention to none. The tensors `present` mark the positions with an id."""
         masks = frozenset(map(node_of, present))
         for node in [node for node in self.by_name.values() if self.reads[node.name] & masks]:
             dtype = node.attr["T"].type if "T" in node.attr else None
@@ -124,7 +126,8 @@ class Nodes:
         """Returns a hash of how a tensor is computed, which does not depend on the names of nodes or on the rest of the graph."""
         fed = {node_of(p["tensor"]): p["name"] for p in manifest["parameters"]}
         fed |= {node_of(i["tensor"]): [i["kind"], i.get("features"), i.get("feature"), i.get("name")] for i in manifest["inputs"]}
-        needed, hashes = {node_of(tensor)}, {}
+        needed = {node_of(tensor)}
+        hashes: dict[str, str] = {}
         for name in reversed(self.reads):
             needed.update(self.inputs_of(self.by_name[name]) if name in needed else ())
         for name in (name for name in self.reads if name in needed):

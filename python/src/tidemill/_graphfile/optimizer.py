@@ -117,7 +117,9 @@ def choice(training: Training, group: Group, rows: int) -> dict[str, Any]:
     peak = max(training.factors)
     settings: Mapping[str, Any] = training.rule | {"lr": group.rate * peak} | optional(**{training.decay_key: group.decay})
     found = {key: value if key == "kind" else short(max(value, TINY)) for key, value in settings.items()}
-    points = [[step * rows, short(factor)] for step, factor in corners(np.array(training.steps), np.array(training.factors) / peak)]
+    points = [
+        [step * rows, short(factor)] for step, factor in corners(np.array(training.steps), np.array(training.factors) / peak)
+    ]
     return found | optional(schedule=len(points) > 1 and {"kind": "points", "points": points})
 
 

@@ -47,8 +47,8 @@ def feeds(
     columns: Mapping[str, Any],
 ) -> dict[str, Any]:
     """Returns what a worker feeds for some rows, with labels and weights of 1. `tables` holds each table's values and rows; other
-    values get zeros. `columns` holds a number for each row of a numeric feature, and a list of texts for each row of a feature with
-    ids."""
+    values get zeros. `columns` holds a number for each row of a numeric feature, and a list of texts for each row of a feature
+    with ids."""
     fed = {}
     flat = np.frombuffer(parts.get("parameters.bin", b""), "<f4")
     for p in manifest["parameters"]:

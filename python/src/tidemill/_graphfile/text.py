@@ -47,7 +47,9 @@ def tokenize(example: Any, tokenizer: Any) -> Texts:
     length = (backend.truncation or {}).get("max_length", 0) if backend is tokenizer else 0
     length = getattr(tokenizer, "model_max_length", length or (backend.truncation or {}).get("max_length", 0))
     if not 2 < length <= LONGEST:
-        raise refuse("the tokenizer does not say how many pieces a text may have", "set its model_max_length, or enable_truncation")
+        raise refuse(
+            "the tokenizer does not say how many pieces a text may have", "set its model_max_length, or enable_truncation"
+        )
     ids = backend.get_vocab()
     settings = settings_of(json.loads(backend.to_str()), backend.encode("").tokens)
     padding = getattr(tokenizer, "pad_token_id", None) or (backend.padding or {}).get("pad_id", 0)
@@ -101,7 +103,7 @@ def settings_of(described: Mapping[str, Any], around: list[str]) -> dict[str, An
 
 def built(settings: Mapping[str, Any], ids: Mapping[str, int], length: int) -> Any:
     """Returns the tokenizer that the settings describe."""
-    from tokenizers import Tokenizer, models, normalizers, pre_tokenizers, processors  # noqa: PLC0415 (an optional package)
+    from tokenizers import Tokenizer, models, normalizers, pre_tokenizers, processors
 
     s = settings
     own = Tokenizer(

@@ -43,7 +43,9 @@ def adapt(model: Any, example: Example, stays_table: StaysTable) -> Reading:
     outputs = output_shapes(model, example)
     plan = Plan(model, example, stays_table, outputs)
     adapter = Adapter(model, plan, outputs)
-    made = Reading(adapter, list(plan.sources), list(adapter._flatten_layers(include_self=False)), model, outputs, example=example)
+    made = Reading(
+        adapter, list(plan.sources), list(adapter._flatten_layers(include_self=False)), model, outputs, example=example
+    )
     made.dense_embeddings, made.table_layers = list(plan.dense), plan.tables
     made.unregularized = [layer for layer in plan.tables if is_regularized(layer)]
     made.vocabularies = plan.values
@@ -233,7 +235,7 @@ class Adapter(keras.layers.Layer):  # type: ignore[misc]
         self.model = model
         self.index_tables = list(plan.index_tables.values())
         self.plan = plan
-        self.like = lambda found: like(outputs, found)
+        self.like: Callable[[Any], Any] = lambda found: like(outputs, found)
         self.shapes = tuple(tuple(t.shape[1:]) for t in keras.tree.flatten(outputs))
         self.built = True
 

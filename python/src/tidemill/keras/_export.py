@@ -95,10 +95,10 @@ def export(
     `objective(outputs, columns)` replaces both. It gets what the model returns and the example's columns of numbers by name, and
     returns a loss for each row or one for the batch.
 
-    The gate judges by the model's loss. If the job has no formula for it, the outputs are served as they are. Such a loss must not
-    be negative, unless `likelihood` says that it is a negative log-likelihood. `class_weight` is that of `fit`, for the judged
-    output. The compiled optimizer trains the dense weights. `batch_size` is the number of rows in a step; by default it is 32 for
-    fine-tuning and for a schedule, and otherwise the job's.
+    The gate judges by the model's loss. If the job has no formula for it, the outputs are served as they are. Such a loss must
+    not be negative, unless `likelihood` says that it is a negative log-likelihood. `class_weight` is that of `fit`, for the
+    judged output. The compiled optimizer trains the dense weights. `batch_size` is the number of rows in a step; by default it
+    is 32 for fine-tuning and for a schedule, and otherwise the job's.
 
     The graph is compared with Keras on `rows` random rows, and on empty lists, missing values, large integers and the boundaries
     of buckets. The result is printed if `verbose` is set. If rounding puts a unit on the other side of a ReLU, the comparison is

@@ -36,8 +36,8 @@ def load_weights(
     unchanged. A value that was never trained gets its initial row. If a list is padded with id 0, row 0 receives the row that
     the job gives to empty positions.
 
-    `features`, `example` and `tokenizer` are as in `export`. With `example`, the values default to the vocabularies of lookup layers, and
-    to the model's own ids. Raises InvalidError if the snapshot does not match the model.
+    `features`, `example` and `tokenizer` are as in `export`. With `example`, the values default to the vocabularies of lookup
+    layers, and to the model's own ids. Raises InvalidError if the snapshot does not match the model.
     """
     texts = tokenize(example, tokenizer)
     made = read(model, features, texts.example, stays_table=lambda layer, column: table_name(layer) in snapshot.tables)

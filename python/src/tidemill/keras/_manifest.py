@@ -45,7 +45,9 @@ def numbers(made: Reading, graph: Graph) -> list[dict[str, Any]]:
         if source in looked_up:
             continue
         tensor = graph.feeds.get(("input", source))
-        if tensor is None and (made.example is not None or source.is_target):  # an example may have more columns than the model reads
+        if tensor is None and (
+            made.example is not None or source.is_target
+        ):  # an example may have more columns than the model reads
             continue
         if tensor is None:
             raise refuse(f"the prediction does not depend on input {source.name!r}", "leave it out of the model")
@@ -90,7 +92,12 @@ def labels(made: Reading, graph: Graph) -> list[dict[str, Any]]:
 def given(made: Reading, graph: Graph) -> list[dict[str, Any]]:
     """Returns the inputs of kind given."""
     return [
-        {"kind": "given", "tensor": graph.feeds["given", o], "shape": [-1, o.width], "gradient": graph.fetches["gradient", ("given", o)]}
+        {
+            "kind": "given",
+            "tensor": graph.feeds["given", o],
+            "shape": [-1, o.width],
+            "gradient": graph.fetches["gradient", ("given", o)],
+        }
         | optional(name=o is not made.outputs[0] and o.name)
         for o in made.given
     ]

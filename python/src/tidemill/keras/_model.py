@@ -142,7 +142,9 @@ class Reading:
     statistics: dict[str, Any] = field(default_factory=dict)  # moving statistics, by parameter name
     outputs: list[Output] = field(default_factory=list)  # the judged output comes first
     objective: Objective | None = None
-    given: list[Output] = field(default_factory=list)  # the outputs that the judged loss reads, unless the job has a formula for it
+    given: list[Output] = field(
+        default_factory=list
+    )  # the outputs that the judged loss reads, unless the job has a formula for it
     notes: list[str] = field(default_factory=list)  # differences from Keras that the summary reports
 
     @property

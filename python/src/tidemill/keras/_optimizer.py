@@ -61,7 +61,9 @@ def rule_of(o: Any) -> dict[str, Any]:
         refuse_settings(["RMSprop with momentum"] if o.momentum else [])
         return {"kind": "rmsprop", "rho": o.rho, "epsilon": math.sqrt(o.epsilon)}  # Keras adds it under the root
     if kind is OPTIMIZERS.Ftrl and o.learning_rate_power == -0.5:
-        refuse_settings([f"Ftrl with {name}" for name in ("l2_shrinkage_regularization_strength", "weight_decay") if getattr(o, name)])
+        refuse_settings(
+            [f"Ftrl with {name}" for name in ("l2_shrinkage_regularization_strength", "weight_decay") if getattr(o, name)]
+        )
         penalties = optional(l1=o.l1_regularization_strength, l2=2 * o.l2_regularization_strength)
         return {"kind": "ftrl", "beta": o.beta + math.sqrt(o.initial_accumulator_value)} | penalties
     refuse_settings([] if kind in (OPTIMIZERS.Adam, OPTIMIZERS.AdamW) else [f"update rule of {kind.__name__}"])

@@ -108,8 +108,8 @@ def sample_outputs(made: Reading) -> list[Any]:
 
 
 def vector_label(output: Output, kind: str, label: str | None, example: Any, sample: Any) -> Any:
-    """Returns some rows of an output's label if that has several numbers, and otherwise None. Without an example of the label, it has
-    the output's shape unless the loss is for classes, or is the user's own and takes one number."""
+    """Returns some rows of an output's label if that has several numbers, and otherwise None. Without an example of the label,
+    it has the output's shape unless the loss is for classes, or is the user's own and takes one number."""
     if example is not None:
         return example if example[0].size > 1 else None
     is_of_classes = len(output.shape) == 1 and (label or "categorical" in kind or adds_up(sample) or is_cross_entropy(output))
@@ -215,7 +215,9 @@ def describe_label(
     """Sets the type of an output's label of one number, the kind of its prediction and the formula of its loss."""
     name, values = output.loss.name, array(sample).reshape(-1, output.width)
     if len(output.shape) != 1:
-        raise refuse(f"output {output.name!r} has shape {(None, *output.shape)}", "end it with Dense(1), Dense(k) or Reshape((1,))")
+        raise refuse(
+            f"output {output.name!r} has shape {(None, *output.shape)}", "end it with Dense(1), Dense(k) or Reshape((1,))"
+        )
     has_classes = output.width > 1 and (
         label == "multiclass" or (label is None and ("categorical" in kind or adds_up(values) or is_cross_entropy(output)))
     )

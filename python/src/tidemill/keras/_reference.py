@@ -41,7 +41,11 @@ def random_batch(made: Reading, rows: int, rng: np.random.Generator, empty_lists
     example, if there is one."""
     batch = Batch(rng.integers(0, 1 << 63, rows, dtype=np.uint64), rng.uniform(0.5, 2, rows).astype(np.float32), {}, {}, {})
     for output in made.labelled:
-        label = rng.normal(size=rows) if output.label == "regression" else rng.integers(0, output.width if output.label == "multiclass" else 2, rows)
+        label = (
+            rng.normal(size=rows)
+            if output.label == "regression"
+            else rng.integers(0, output.width if output.label == "multiclass" else 2, rows)
+        )
         if output.positive_labels:
             label = np.abs(label)
         known = np.ones(rows, bool)
@@ -54,7 +58,9 @@ def random_batch(made: Reading, rows: int, rng: np.random.Generator, empty_lists
         shape = (rows, *source.shape)
         sizes = [table.layer.input_dim for table in made.tables if source in table.sources]
         if source.is_target:
-            batch.inputs[source] = source.example[(np.arange(rows) if drawn is None else drawn) % len(source.example)].astype(np.float32)
+            batch.inputs[source] = source.example[(np.arange(rows) if drawn is None else drawn) % len(source.example)].astype(
+                np.float32
+            )
             continue
         if not sizes:
             batch.inputs[source] = (rng.normal(size=shape) if drawn is None else source.example[drawn]).astype(source.dtype)

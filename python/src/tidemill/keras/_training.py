@@ -14,8 +14,8 @@ CONSTANTS = (keras.initializers.Zeros, keras.initializers.Ones, keras.initialize
 
 
 def has_trained_layers(made: Reading, trainable: bool) -> bool:
-    """Reports whether a variable of the trainable or of the frozen layers has left the constant at which it began. The steps of the
-    optimizer show it too."""
+    """Reports whether a variable of the trainable or of the frozen layers has left the constant at which it began. The steps of
+    the optimizer show it too."""
     return (trainable and has_steps(made)) or any(has_left_constants(x) for x in made.layers if x.trainable == trainable)
 
 
@@ -44,14 +44,14 @@ def is_first_draw(values: Any, initializer: Any, dtype: str) -> bool:
 
 
 def was_fitted_with_weights(model: Any) -> bool:
-    """Reports whether `fit` has given the model's rows weights. Keras keeps them nowhere, but its traced step has a third input."""
+    """Reports whether `fit` has given the rows weights. Keras keeps them nowhere, but its traced step has a third input."""
     pending, seen = [getattr(model, "train_function", None)], set()
     while pending:
         function = pending.pop()
         if id(function) in seen or not callable(function) or isinstance(function, keras.Layer):
             continue
         seen.add(id(function))
-        traced = getattr(getattr(function, "_function_cache", None), "values", list)()
+        traced: Any = getattr(getattr(function, "_function_cache", None), "values", list)()
         if any(has_weights(concrete.structured_input_signature[0]) for concrete in traced):
             return True
         inner = inspect.unwrap(getattr(function, "python_function", function))

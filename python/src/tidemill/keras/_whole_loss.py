@@ -75,8 +75,8 @@ def of_user(made: Reading, objective: Callable[[Any, Any], Any], example: Any, t
 
 
 def of_compute_loss(made: Reading, targets: Any) -> tuple[Function, bool]:
-    """Returns the Function of the model's own compute_loss, and whether that adds the penalties. Without `targets`, it gets the first
-    that it takes of no label, a number, and a number for each value of the output."""
+    """Returns the Function of the model's own compute_loss, and whether that adds the penalties. Without `targets`, it gets the
+    first that it takes of no label, a number, and a number for each value of the output."""
     model = made.original
 
     def function_of(labels: Any, penalty: float = 0.0) -> Function:

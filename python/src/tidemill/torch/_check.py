@@ -77,7 +77,7 @@ def warn(made: Reading, note: str) -> None:
 
 
 def check(made: Reading, graph: Graph, rows: int, seed: int) -> tuple[dict[str, Any], float]:
-    """Returns the manifest's member `check`, and the lowest loss of a row. Raises InvalidError if the graph differs from PyTorch."""
+    """Returns the manifest's `check`, and the lowest loss of a row. Raises InvalidError if the graph differs from PyTorch."""
     example = made.example
     large = min(max(LARGE_BATCH_VALUES // max(1, graph.values_per_row), 600), LARGEST_BATCH)
     with restoring(made.model) as restore, without_fast_path(), replay.session_of(graph.definition) as session:

@@ -119,8 +119,8 @@ def random_ids(column: Column, like: Any, shortest: int | None) -> Any:
 
 
 def read_example(model: Any, given: Any, features: Features, forward: Forward | None, keeps_all: bool) -> Example:
-    """Reads a tensor, a tuple or a dict of tensors, or a table. The arguments are those of `export`. A model whose parameters have
-    the names of some columns gets only those, and the other columns of a table are dropped unless `keeps_all` is set."""
+    """Reads a tensor, a tuple or a dict of tensors, or a table. The arguments are those of `export`. A model whose parameters
+    have the names of some columns gets only those, and the other columns of a table are dropped unless `keeps_all` is set."""
     parameters = inspect.signature(model.forward).parameters.values()
     named = [p.name for p in parameters if p.kind not in (p.VAR_POSITIONAL, p.VAR_KEYWORD)]
     takes_any = any(p.kind == p.VAR_KEYWORD for p in parameters)
@@ -194,8 +194,8 @@ def split(name: str, rows: Any, features: list[str]) -> list[Column]:
 
 
 def call_with_text(model: Any, names: list[str], padding: int) -> Forward | None:
-    """Returns the function that gives the ids of one text to a model with the parameter `input_ids`, or to one without a parameter
-    of the text's name. It is None for other models."""
+    """Returns the function that gives the ids of one text to a model with the parameter `input_ids`, or to one without a
+    parameter of the text's name. It is None for other models."""
     parameters = inspect.signature(model.forward).parameters
     if len(names) != 1 or names[0] in parameters:
         return None

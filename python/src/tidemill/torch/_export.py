@@ -86,8 +86,8 @@ def export(
     the parameters `input_ids` and `attention_mask` gets them. Its `model_max_length` is the number of pieces.
 
     A job offers the weights of a trained model as its first version. The export detects training from gradients, from the
-    optimizer's steps, and from linear and normalization layers. A model with `embeddings="fresh"` is not trained, and one with new
-    layers on trained ones is fine-tuned. `trained` overrides that.
+    optimizer's steps, and from linear and normalization layers. A model with `embeddings="fresh"` is not trained, and one with
+    new layers on trained ones is fine-tuned. `trained` overrides that.
 
     `loss` is a module such as nn.BCEWithLogitsLoss(), or any function of an output and its label. For a model that returns a
     dict or a tuple, it may be a dict by output name, and so may `loss_weights`. The keys name a tuple's outputs, and None is
@@ -99,15 +99,15 @@ def export(
     `objective(outputs, columns)` replaces `loss`. It gets what the model returns and a dict of all columns of the example, and
     returns a loss for each row or one for the batch. The columns that only it reads are targets, which requests may omit.
 
-    The gate judges by the model's loss. If the job has no formula for it, the outputs are served as they are. Such a loss must not
-    be negative, unless `likelihood` says that it is a negative log-likelihood.
+    The gate judges by the model's loss. If the job has no formula for it, the outputs are served as they are. Such a loss must
+    not be negative, unless `likelihood` says that it is a negative log-likelihood.
 
-    `optimizer`, of torch.optim, trains the dense weights from its present rate on, and parameters that it lacks are frozen. It may
-    be a list. `scheduler` steps after each batch. `batch_size` is the number of rows in a step; by default it is 32 for
+    `optimizer`, of torch.optim, trains the dense weights from its present rate on, and parameters that it lacks are frozen. It
+    may be a list. `scheduler` steps after each batch. `batch_size` is the number of rows in a step; by default it is 32 for
     fine-tuning and for the scheduler, and otherwise the job's.
 
-    The graph is compared with PyTorch on the example, on `rows` random rows, on a large batch, and on empty lists, missing values,
-    large integers and the boundaries of buckets. The result is printed if `verbose` is set.
+    The graph is compared with PyTorch on the example, on `rows` random rows, on a large batch, and on empty lists, missing
+    values, large integers and the boundaries of buckets. The result is printed if `verbose` is set.
 
     Raises InvalidError for a model that a graph file cannot represent. The error names the place, the reason and a remedy.
     """
@@ -150,11 +150,17 @@ def export(
             **optional(trained=stage is training.Stage.TRAINED),
         }
         dense = [p["name"] for p in manifest["parameters"]]
-        notes = training.describe(manifest, read_training(made, optimizers, scheduler, stage, history.new, dense), stage, batch_size)
+        notes = training.describe(
+            manifest, read_training(made, optimizers, scheduler, stage, history.new, dense), stage, batch_size
+        )
         manifest["check"], least_loss = check(made, graph, rows, seed)
         if made.given:
             manifest["own_loss"] = own_loss_member(graph.fetches["own_loss", None], least_loss, likelihood)
-        parts = {"graph.pb": graph.definition.SerializeToString(deterministic=True), **stored_weights(made, manifest), **texts.parts()}
+        parts = {
+            "graph.pb": graph.definition.SerializeToString(deterministic=True),
+            **stored_weights(made, manifest),
+            **texts.parts(),
+        }
         made.notes += complete(manifest, parts, raw_rows(made), "give the same values for all embeddings of one input") + notes
         warn_of_wide_rows(made, bool(trained))
     exported = write(path, manifest, parts, made.notes + own_method_notes(model))
@@ -167,7 +173,9 @@ def choose_list_ends(made: Reading, padding: Choice, truncating: Choice, texts: 
     """Sets where each list of ids is padded and cut."""
     for column in (column for column in made.example.columns if column.name in texts.names):
         if column.empty != texts.padding:
-            raise refuse(f"the tokenizer pads with id {texts.padding}, and the embedding with {column.empty}", "set its padding_idx")
+            raise refuse(
+                f"the tokenizer pads with id {texts.padding}, and the embedding with {column.empty}", "set its padding_idx"
+            )
         column.is_text = True
     lists = [column for column in made.example.columns if column.is_list and not column.is_text]
     check_list_choices([column.name for column in lists], padding, truncating)

@@ -37,8 +37,8 @@ def load_weights(
     id i receives the trained row of `user_ids[i]`. None leaves a row unchanged. A value that was never trained gets its initial
     row. Each table that the job trains needs values.
 
-    `example`, `features`, `forward` and `tokenizer` are as in `export`. Raises InvalidError if the snapshot does not match the model, which
-    then does not change.
+    `example`, `features`, `forward` and `tokenizer` are as in `export`. Raises InvalidError if the snapshot does not match the
+    model, which then does not change.
     """
     check_version()
     model, texts = unwrapped(model), tokenize(example, tokenizer)

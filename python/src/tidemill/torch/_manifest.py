@@ -61,7 +61,9 @@ def input_of(made: Reading, graph: Graph, key: Key) -> dict[str, Any]:
     if kind == "rows":
         table, column = subject
         described |= {"table": table.name} | gradients_of(graph, key)
-    ends = optional(padding=padding_value(made, column), keep_last=column.keeps_last, pad_front=column.pads_front, wordpiece=column.is_text)
+    ends = optional(
+        padding=padding_value(made, column), keep_last=column.keeps_last, pad_front=column.pads_front, wordpiece=column.is_text
+    )
     return described | {"feature": column.features[0]} | ends
 
 

@@ -106,7 +106,9 @@ class Reading:
     output_names: list[str] = field(default_factory=list)  # the names of the outputs in a tuple
     outputs: list[Output] = field(default_factory=list)  # the judged one comes first
     objective: Objective | None = None  # if set, it replaces the losses of the outputs
-    given: list[Output] = field(default_factory=list)  # the outputs that the judged loss reads, unless the job has a formula for it
+    given: list[Output] = field(
+        default_factory=list
+    )  # the outputs that the judged loss reads, unless the job has a formula for it
     tables: list[Table] = field(default_factory=list)
     lookups: dict[bool, list[Lookup | None]] = field(default_factory=dict)  # in training, and not; None for a dense weight
     momenta: dict[Any, float] = field(default_factory=dict)  # of the moving statistics

@@ -64,7 +64,7 @@ def of_user(made: Reading, objective: Callable[[Any, Any], Any]) -> Function:
         by_name = {output.name: x for output, x in values.items()}
         if isinstance(like, (tuple, list)):
             rest = iter(by_name.values())
-            parts = [None if part is None else next(rest) for part in like]
+            parts: Any = [None if part is None else next(rest) for part in like]
             return objective(type(like)(*parts) if hasattr(like, "_asdict") else type(like)(parts), rows)
         if isinstance(like, Mapping):
             return objective(by_name if type(like) is dict or not hasattr(like, "to_tuple") else type(like)(**by_name), rows)

@@ -37,7 +37,7 @@ def read_optimizers(given: Any) -> list[Any]:
 
 @contextlib.contextmanager
 def freezing_others(model: Any, optimizers: Sequence[Any]) -> Iterator[None]:
-    """Temporarily freezes the parameters that no optimizer has. A sparse embedding needs an optimizer of its own, and so is trained."""
+    """Temporarily freezes the parameters that no optimizer has, other than sparse embeddings, which need one of their own."""
     trained = {p for optimizer in optimizers for group in optimizer.param_groups for p in group["params"]}
     if optimizers and trained.isdisjoint(model.parameters()):
         raise refuse("the optimizer has none of the model's weights", "give the one that trains this model")
@@ -55,8 +55,8 @@ def freezing_others(model: Any, optimizers: Sequence[Any]) -> Iterator[None]:
 def read_training(
     made: Reading, optimizers: Sequence[Any], scheduler: Any, stage: Stage, new: Collection[Any], dense: Collection[str]
 ) -> Training | None:
-    """Returns how the model is trained, or None if the job keeps its own optimizer. `new` are the weights of new layers, and `dense`
-    names the graph's dense weights."""
+    """Returns how the model is trained, or None if the job keeps its own optimizer. `new` are the weights of new layers, and
+    `dense` names the graph's dense weights."""
     weights = {name: t for name, t in made.weights().items() if name in dense}
     tables = {name: t.weight for t in made.tables for name in (t.name, *t.special_rows.values())}
     if not optimizers:
@@ -64,7 +64,9 @@ def read_training(
             raise refuse("scheduler is given without its optimizer", "give optimizer= too")
         if not weights or (stage is Stage.NEW and sum(t.numel() for t in weights.values()) < SMALL_MODEL):
             return None
-        rates = {name: TUNING_RATE if stage is Stage.TUNING and t not in new else ADAM_RATE for name, t in (weights | tables).items()}
+        rates = {
+            name: TUNING_RATE if stage is Stage.TUNING and t not in new else ADAM_RATE for name, t in (weights | tables).items()
+        }
         return Training({"kind": "adam"}, {name: Group(rate) for name, rate in rates.items()})
     owners = [optimizer for optimizer in optimizers if not set(weights.values()).isdisjoint(groups_by_weight(optimizer))]
     if len(owners) > 1:
@@ -82,12 +84,16 @@ def training_of(optimizer: Any, scheduler: Any, weights: Mapping[str, Any], tabl
     groups = {k: optimizer.param_groups[k] for k in used.values()}
     rules = [rule_of(type(optimizer), group) for group in groups.values()]
     if any(rule != rules[0] for rule in rules):
-        raise refuse("the optimizer's groups differ in more than their rates and weight decay", "give them the same other settings")
+        raise refuse(
+            "the optimizer's groups differ in more than their rates and weight decay", "give them the same other settings"
+        )
     rates = future_rates(optimizer, scheduler)[:, list(groups)]
     peaks = rates.max(axis=0)
     factors = rates[:, peaks.argmax()] / (peaks.max() or 1)
     if not np.allclose(rates, np.outer(factors, peaks), atol=0.01 * peaks.max(), rtol=0.01):
-        raise refuse("the scheduler changes the rates of the optimizer's groups in different ways", "give all groups one schedule")
+        raise refuse(
+            "the scheduler changes the rates of the optimizer's groups in different ways", "give all groups one schedule"
+        )
     found = {k: Group(float(peak), float(group["weight_decay"])) for (k, group), peak in zip(groups.items(), peaks, strict=True)}
     by_name = {name: found[k] for name, k in used.items()}
     # The special rows of a table are dense weights, also if another optimizer has the table.
@@ -120,7 +126,8 @@ def future_rates(optimizer: Any, scheduler: Any) -> Any:
                 "give it as scheduler= if it steps after each batch; or else give an optimizer without one",
             )
         return np.array(rates)
-    if getattr(scheduler, "optimizer", None) is not optimizer:
+    owner: Any = getattr(scheduler, "optimizer", None)
+    if owner is not optimizer:
         raise refuse("the scheduler does not belong to the optimizer of the dense weights", "give that optimizer's scheduler")
     if isinstance(scheduler, optim.lr_scheduler.ReduceLROnPlateau):
         raise refuse("ReduceLROnPlateau needs a validation loss", "leave scheduler out: the job then keeps the present rate")

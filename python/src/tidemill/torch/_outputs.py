@@ -54,7 +54,14 @@ def read_outputs(made: Reading, names: list[str]) -> None:
 
 
 def read_losses(
-    made: Reading, loss: Any, loss_weights: Any, targets: Any, judge: str | None, label: Choice, prediction: Choice, class_weight: Any
+    made: Reading,
+    loss: Any,
+    loss_weights: Any,
+    targets: Any,
+    judge: str | None,
+    label: Choice,
+    prediction: Choice,
+    class_weight: Any,
 ) -> None:
     """Gives the outputs of `made` their losses. The arguments are those of `export`."""
     names = [output.name for output in made.outputs]
@@ -82,7 +89,9 @@ def read_losses(
     for output, form in forms.items():
         output.loss, output.compares_rows = form.losses.call, form.losses.compares_rows
         if class_weight and output.name == judged:
-            output.loss = functools.partial(weighted, output.loss, torch.tensor(weights_of_classes(class_weight, max(2, output.width))))
+            output.loss = functools.partial(
+                weighted, output.loss, torch.tensor(weights_of_classes(class_weight, max(2, output.width)))
+            )
         choose_prediction(made, output, form, array(samples[output]), labels.get(output.name), predictions.get(output.name))
     check_labels(made, bool(class_weight))
 
@@ -128,8 +137,8 @@ class Form:
 
 
 def read_loss(made: Reading, output: Output, given: Any, label: str | None, example: Any) -> Form:
-    """Finds the labels that a loss takes: those of the example, or else the first of a number, a class, and a number for each of the
-    output's values."""
+    """Finds the labels that a loss takes: those of the example, or else the first of a number, a class, and a number for each
+    of the output's values."""
     unreduced = given
     if isinstance(getattr(given, "reduction", None), str):
         unreduced = copy.copy(given)
@@ -232,7 +241,9 @@ def choose_prediction(made: Reading, output: Output, form: Form, sample: Any, la
     output.label, output.kind = label_and_kind(output.width, bool(cross_entropy), label, prediction)
     if cross_entropy and output.kind != "value":
         variations, takes_logits = cross_entropy
-        output.activation = torch.exp if not direct else (softmax if output.width > 1 else torch.sigmoid) if takes_logits else torch.clone
+        output.activation = (
+            torch.exp if not direct else (softmax if output.width > 1 else torch.sigmoid) if takes_logits else torch.clone
+        )
         output.objective = variations and {"loss": "softmax" if output.width > 1 else "logistic", "cross_entropy": variations}
     elif takes_log_rate:
         output.activation, output.objective = torch.exp, {"loss": "poisson"}

@@ -21,7 +21,9 @@ PRIMES = (37, 41, 43, 47, 53, 59, 61, 67, 71, 73, 79, 83, 89, 97, 101, 103)
 """Batch sizes. A dimension that such a size divides is taken to be that of the batch."""
 
 
-def start_reading(model: Any, example: Any, features: Features | None, forward: Forward | None, keeps_all: bool = False) -> Reading:
+def start_reading(
+    model: Any, example: Any, features: Features | None, forward: Forward | None, keeps_all: bool = False
+) -> Reading:
     """Validates a model and its example, without running it."""
     names = names_of(model)
     rows = read_example(model, example, features or {}, forward, keeps_all)

@@ -24,8 +24,8 @@ class RowLosses:
 
 
 def row_losses(whole: Function, unreduced: Function, sample: Sequence[Any]) -> RowLosses:
-    """Examines a loss on ROWS rows. `unreduced` is the same loss, but may give a value for each row. A loss that has only one value
-    for rows that it compares gives it to each of them."""
+    """Examines a loss on ROWS rows. `unreduced` is the same loss, but may give a value for each row. A loss that has only one
+    value for rows that it compares gives it to each of them."""
 
     def each(*arguments: Any) -> Any:
         return unreduced(*arguments).reshape(len(arguments[0]), -1).mean(1)
