@@ -75,7 +75,7 @@ func TestFitRefuses(t *testing.T) {
 		want  string
 	}{
 		"label": {func(s *tidemill.Spec) {
-			s.Label = tidemill.LabelSpec{Column: s.Label.Column, Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}
+			s.Label = tidemill.LabelSpec{Column: s.Label.Column, Type: tidemill.Multiclass, Classes: []string{"0", "1", "2"}}
 		}, "binary label"},
 		"missing":    {func(s *tidemill.Spec) { s.Features = s.Features[1:] }, `no feature "hour"`},
 		"misspelt":   {func(s *tidemill.Spec) { s.Features[1].Name = "users" }, "did you mean users?"},

@@ -123,8 +123,8 @@ def export(
         function, adds_penalties = of_compute_loss(made, targets)
         read_objective(made, function, "compute_loss", judge, adds_penalties)
     else:
-        check_class_weight(model, class_weight)
         read_losses(made, loss, targets, judge, label, prediction, class_weight)
+        check_class_weight(made, class_weight)
     if example is not None:
         drop_non_finite_rows(made)
     find_lookups(made)
@@ -166,8 +166,10 @@ def export(
     return exported
 
 
-def check_class_weight(model: Any, class_weight: Mapping[int, float] | None) -> None:
-    if class_weight is None and was_fitted_with_weights(model):
+def check_class_weight(made: Reading, class_weight: Mapping[int, float] | None) -> None:
+    """Refuses a model that may have been fitted with class weights. Keras takes them only for a single output."""
+    model, has_classes = made.original, [output.label in ("binary", "multiclass") for output in made.outputs] == [True]
+    if class_weight is None and has_classes and was_fitted_with_weights(model):
         raise refuse(
             f"model {model.name!r} was fitted with class_weight or sample_weight, and a job without them would change its scores",
             "give the same class_weight=; or give class_weight={} if the job has a column of weights, or is to do without",
