@@ -1,6 +1,7 @@
 package workbook
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"regexp"
@@ -28,12 +29,15 @@ const (
 // cellReader reads the cells of one sheet.
 type cellReader struct {
 	f         *excelize.File
-	sheet     string
 	since1904 bool
 	formats   map[int]numberFormatKind // cached formats, by style id
-	notices   []string
-	noticed   map[string]bool       // notices already recorded, keyed by their text without the cell name
-	shown     map[columnFormat]bool // the formats of the numbers in each column
+
+	rows     [][]string // the cells so far, as text
+	formulas []cell     // the formulas with an empty or no stored result
+	err      error      // the first failure of a conversion
+	notices  []string
+	noticed  map[string]bool       // notices already recorded, keyed by their text without the cell name
+	shown    map[columnFormat]bool // the formats of the numbers in each column
 }
 
 // columnFormat is a kind of format in a column, which counts from 0.
@@ -65,24 +69,22 @@ func countNonEmpty(row []string) (n int) {
 	return n
 }
 
-// convertToText replaces the raw cell values in rows with their text form. top is the index of the first row that may be the
-// header.
-func (c *cellReader) convertToText(rows [][]string, top int) error {
-	for i, row := range rows {
-		for k, text := range row {
-			var err error
-			if text == "" {
-				// The title, the header and a final row of totals do not count as data.
-				err = c.checkUncomputedFormula(cellAddress(k, i), i > top && (i < len(rows)-1 || i == top+1))
-			} else {
-				row[k], err = c.plainValue(k, i, text)
-			}
-			if err != nil {
-				return err
-			}
-		}
+// add converts a cell to text, and puts it into c.rows.
+func (c *cellReader) add(at *cell) {
+	for len(c.rows) <= at.row {
+		c.rows = append(c.rows, nil)
 	}
-	return nil
+	row := c.rows[at.row]
+	if row == nil && at.row > 0 {
+		row = make([]string, 0, len(c.rows[at.row-1]))
+	}
+	for len(row) <= at.column {
+		row = append(row, "")
+	}
+	if at.value == "" {
+		c.formulas = append(c.formulas, *at)
+	}
+	row[at.column], c.rows[at.row] = c.plainValue(at), row
 }
 
 // missingFormulaResultError is a cell whose formula has no stored result.
@@ -92,78 +94,68 @@ func (e *missingFormulaResultError) Error() string {
 	return "cell " + e.cell + " has a formula without a stored result"
 }
 
-// checkUncomputedFormula checks whether an empty cell has a formula without a stored result. That is an error in a data cell, and a
-// notice elsewhere.
-func (c *cellReader) checkUncomputedFormula(cell string, data bool) error {
-	formula, err := c.f.GetCellFormula(c.sheet, cell)
-	if err != nil || formula == "" {
-		return err
+// checkFormulas refuses a formula without a stored result in a data cell, and adds a notice for one elsewhere. top is the index of the
+// first row that may be the header.
+func (c *cellReader) checkFormulas(top int) error {
+	for _, at := range c.formulas {
+		name := cellAddress(at.column, at.row)
+		// The title, the header and a final row of totals do not count as data.
+		isData := at.row > top && (at.row < len(c.rows)-1 || at.row == top+1)
+		if isData && at.kind != "str" { // the stored result may be an empty string
+			return &missingFormulaResultError{name}
+		}
+		c.addNoticeOnce(name, "formulas with an empty or no stored result, as in cell %s, are missing values")
 	}
-	kind, err := c.f.GetCellType(c.sheet, cell)
-	if err == nil && data && kind != excelize.CellTypeFormula { // with CellTypeFormula, the stored result may be an empty string
-		return &missingFormulaResultError{cell}
-	}
-	c.addNoticeOnce(cell, "formulas with an empty or no stored result, as in cell %s, are missing values")
-	return err
+	return nil
 }
 
 // plainValue returns a cell's value in a plain, machine-readable form.
-func (c *cellReader) plainValue(column, row int, text string) (string, error) {
-	number, err := strconv.ParseFloat(text, 64)
+func (c *cellReader) plainValue(at *cell) string {
+	if at.isText() { // it keeps its text, such as 007
+		return strings.TrimSpace(at.value)
+	}
+	number, err := strconv.ParseFloat(at.value, 64)
 	if err != nil {
-		return strings.TrimSpace(text), nil // the cell is not a number, so keep its text
+		return strings.TrimSpace(at.value)
 	}
-	cell := cellAddress(column, row)
-	kind, err := c.f.GetCellType(c.sheet, cell)
-	if err != nil {
-		return "", err
+	if at.kind == "b" {
+		return strconv.FormatBool(number != 0)
 	}
-	switch kind {
-	case excelize.CellTypeBool:
-		return strconv.FormatBool(number != 0), nil
-	case excelize.CellTypeSharedString, excelize.CellTypeInlineString, excelize.CellTypeFormula:
-		return text, nil // a string cell keeps its text, such as 007
+	shown := c.formatKind(at.style)
+	if shown != plain {
+		c.shown[columnFormat{at.column, shown}] = true
 	}
-	shown, err := c.formatKindAt(cell)
-	if err != nil {
-		return "", err
-	}
-	c.shown[columnFormat{column, shown}] = true
 	const year = 366 // days in a year; a larger number with a time-of-day format is treated as a date
 	switch {
 	case shown == percent:
-		c.addNoticeOnce(cell, "percentages, as in cell %s, are read as fractions: 20%% is 0.2")
+		c.addNoticeOnce(cellAddress(at.column, at.row), "percentages, as in cell %s, are read as fractions: 20%% is 0.2")
 	case shown == duration, shown == clock && number < year:
-		c.addNoticeOnce(cell, "durations and times of day, as in cell %s, are read in days: 36:00 is 1.5")
+		c.addNoticeOnce(cellAddress(at.column, at.row), "durations and times of day, as in cell %s, are read in days: 36:00 is 1.5")
 	case shown != plain && number >= 1:
-		at, err := excelize.ExcelDateToTime(number, c.since1904)
+		moment, err := excelize.ExcelDateToTime(number, c.since1904)
 		if err != nil {
 			break // the number is outside the range of dates, so keep it as a number
 		}
 		if number == math.Trunc(number) {
-			return at.Format(time.DateOnly), nil
+			return moment.Format(time.DateOnly)
 		}
-		return at.Round(time.Millisecond).Format("2006-01-02T15:04:05.999Z07:00"), nil
+		return moment.Round(time.Millisecond).Format("2006-01-02T15:04:05.999Z07:00")
 	}
-	return strconv.FormatFloat(number, 'f', -1, 64), nil
+	return strconv.FormatFloat(number, 'f', -1, 64)
 }
 
-// formatKindAt returns the kind of a cell's number format.
-func (c *cellReader) formatKindAt(cell string) (numberFormatKind, error) {
-	style, err := c.f.GetCellStyle(c.sheet, cell)
-	if err != nil {
-		return plain, err
-	}
+// formatKind returns the kind of a style's number format.
+func (c *cellReader) formatKind(style int) numberFormatKind {
 	shown, ok := c.formats[style]
 	if !ok {
 		if s, err := c.f.GetStyle(style); err == nil {
 			shown = classifyNumberFormat(s.NumFmt, s.CustomNumFmt)
 		} else if style != 0 { // a workbook without styles also lacks the default style 0, which is not an error
-			return plain, err
+			c.err = cmp.Or(c.err, err)
 		}
 		c.formats[style] = shown
 	}
-	return shown, nil
+	return shown
 }
 
 var (
@@ -210,17 +202,15 @@ func classifyNumberFormat(number int, custom *string) numberFormatKind {
 // fillMergedRanges copies the value of a merged range to each of its cells, but only in rows that have other values too. In the
 // title and header rows (up to index top) it does not copy sideways, because such a range is a title or a heading over
 // several columns. The argument width limits the number of cells to which a row grows.
-func (c *cellReader) fillMergedRanges(rows [][]string, top, width int) error {
-	ranges, err := c.f.GetMergeCells(c.sheet, true)
-	if err != nil {
-		return err
-	}
+func (c *cellReader) fillMergedRanges(ranges []string, top, width int) error {
+	rows := c.rows
 	for _, m := range ranges {
-		left, first, err := excelize.CellNameToCoordinates(m.GetStartAxis())
+		from, to, _ := strings.Cut(m, ":")
+		left, first, err := excelize.CellNameToCoordinates(from)
 		if err != nil {
 			return err
 		}
-		right, last, err := excelize.CellNameToCoordinates(m.GetEndAxis())
+		right, last, err := excelize.CellNameToCoordinates(cmp.Or(to, from))
 		if err != nil {
 			return err
 		}
@@ -240,7 +230,7 @@ func (c *cellReader) fillMergedRanges(rows [][]string, top, width int) error {
 			for k := left; k < right; k++ {
 				if row[k] != value {
 					row[k] = value
-					c.addNoticeOnce(m.GetStartAxis()+":"+m.GetEndAxis(), "merged cells, such as %s, have their value in each of their rows and columns")
+					c.addNoticeOnce(m, "merged cells, such as %s, have their value in each of their rows and columns")
 				}
 			}
 			rows[i] = row

@@ -2,6 +2,7 @@ package workbook
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/csv"
 	"maps"
 	"slices"
@@ -35,9 +36,9 @@ type columnKey struct {
 }
 
 // readTable reads a sheet. It returns nil if the sheet has no cells.
-func readTable(f *excelize.File, name string) (*table, error) {
-	rows, err := f.GetRows(name)
-	if err != nil || !slices.ContainsFunc(rows, func(row []string) bool { return len(row) > 0 }) {
+func readTable(f *excelize.File, name string, shared []string) (*table, error) {
+	data, err := sheetXML(f, name)
+	if err != nil {
 		return nil, err
 	}
 	props, err := f.GetWorkbookProps()
@@ -48,14 +49,18 @@ func readTable(f *excelize.File, name string) (*table, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &table{name: name, hidden: !visible, rows: rows}
-	for _, row := range rows {
+	c := cellReader{f: f, since1904: props.Date1904 != nil && *props.Date1904, formats: map[int]numberFormatKind{}, noticed: map[string]bool{}, shown: map[columnFormat]bool{}}
+	merged, err := scanSheet(data, shared, c.add)
+	if err != nil || c.rows == nil {
+		return nil, err
+	}
+	t := &table{name: name, hidden: !visible, rows: c.rows}
+	for _, row := range t.rows {
 		t.width = max(t.width, len(row))
 	}
-	top := max(0, slices.IndexFunc(rows, func(row []string) bool { return countNonEmpty(row) > 1 }))
-	c := cellReader{f: f, sheet: name, since1904: props.Date1904 != nil && *props.Date1904, formats: map[int]numberFormatKind{}, noticed: map[string]bool{}, shown: map[columnFormat]bool{}}
-	if t.err = c.convertToText(rows, top); t.err == nil {
-		t.err = c.fillMergedRanges(rows, top, t.width)
+	top := max(0, slices.IndexFunc(t.rows, func(row []string) bool { return countNonEmpty(row) > 1 }))
+	if t.err = cmp.Or(c.err, c.checkFormulas(top)); t.err == nil {
+		t.err = c.fillMergedRanges(merged, top, t.width)
 	}
 	t.notices, t.shown = c.notices, c.shown
 	t.findColumns()
@@ -148,10 +153,11 @@ func (s *Sheet) add(t *table, rows [][]string, firstRow int, columns []int) {
 			record = append(record, cellAt(row, p.columns[i]))
 		}
 		p.lines = append(p.lines, s.written+1)
-		s.written += 1 + strings.Count(strings.Join(record, ""), "\n")
+		from := s.Len()
 		_ = w.Write(record) // a buffer does not fail
+		w.Flush()
+		s.written += bytes.Count(s.Bytes()[from:], []byte("\n"))
 	}
-	w.Flush()
 	s.parts = append(s.parts, p)
 	for _, notice := range t.notices {
 		if !slices.Contains(s.notices, notice) {

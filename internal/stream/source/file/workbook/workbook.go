@@ -38,9 +38,16 @@ func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 		}
 		names = []string{sheet}
 	}
+	if len(names) == 0 {
+		return nil, damaged("the workbook has no sheet with cells", "")
+	}
+	shared, err := sharedStrings(f, names[0])
+	if err != nil {
+		return nil, damaged("the texts of the workbook cannot be read: %v", "export the sheet as csv", err)
+	}
 	var all []*table
 	for _, sheet := range names {
-		t, err := readTable(f, sheet)
+		t, err := readTable(f, sheet, shared)
 		if err != nil {
 			return nil, damaged("sheet %q cannot be read: %v", "export it as csv", sheet, err)
 		}
