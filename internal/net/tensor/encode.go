@@ -86,7 +86,9 @@ func EncodeColumnWithField(f arrow.Field, col arrow.Array) (datatype string, raw
 }
 
 // encodeTexts encodes the text of each element that is not null.
-func encodeTexts(col arrow.Array, text func(i int) string) (b []byte) {
+func encodeTexts(col arrow.Array, text func(i int) string) []byte {
+	const usualBytes = 12
+	b := make([]byte, 0, usualBytes*col.Len())
 	for i := range col.Len() {
 		var s string
 		if col.IsValid(i) {

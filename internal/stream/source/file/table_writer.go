@@ -1,6 +1,7 @@
 package file
 
 import (
+	"bytes"
 	"encoding/csv"
 	"io"
 	"regexp"
@@ -43,15 +44,20 @@ func NewWriter(w io.Writer, f Format, schema *arrow.Schema, newParquet func(io.W
 type csvWriter struct {
 	w    *csv.Writer
 	line []string
-	cell []byte
+	text []byte // holds the cells of line that are not text columns
 }
 
 func (c *csvWriter) Write(rec arrow.RecordBatch) error {
+	cells := make([]func(row int) string, rec.NumCols())
+	for k, col := range rec.Columns() {
+		cells[k] = c.formatter(col)
+	}
 	for i := range int(rec.NumRows()) {
+		c.text = c.text[:0]
 		for k, col := range rec.Columns() {
-			c.line[k] = c.formatCell(col, i)
-			if !arrow.IsFloating(col.DataType().ID()) { // floats are not escaped, so that -Inf stays a number
-				c.line[k] = escapeFormula(c.line[k])
+			c.line[k] = ""
+			if col.IsValid(i) {
+				c.line[k] = cells[k](i)
 			}
 		}
 		if err := c.w.Write(c.line); err != nil {
@@ -61,18 +67,23 @@ func (c *csvWriter) Write(rec arrow.RecordBatch) error {
 	return nil
 }
 
-func (c *csvWriter) formatCell(col arrow.Array, i int) string {
-	if col.IsNull(i) {
-		return ""
-	}
+// formatter returns a function that formats a value of col. The text is valid until the next row.
+func (c *csvWriter) formatter(col arrow.Array) func(row int) string {
 	switch a := col.(type) {
 	case *array.String:
-		return a.Value(i)
+		return func(i int) string { return escapeFormula(a.Value(i)) }
 	case *array.LargeString:
-		return a.Value(i)
+		return func(i int) string { return escapeFormula(a.Value(i)) }
 	}
-	c.cell = rows.AppendJSONValue(c.cell[:0], col, i)
-	return strings.Trim(string(c.cell), `"`)
+	asJSON := func(i int) string {
+		from := len(c.text)
+		c.text = rows.AppendJSONValue(c.text, col, i)
+		return unsafeString(bytes.Trim(c.text[from:], `"`))
+	}
+	if id := col.DataType().ID(); arrow.IsFloating(id) || arrow.IsInteger(id) { // -Inf stays a number
+		return asJSON
+	}
+	return func(i int) string { return escapeFormula(asJSON(i)) }
 }
 
 // signedNumber matches text that starts like a formula and that a spreadsheet reads as a number.

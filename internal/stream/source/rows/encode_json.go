@@ -81,11 +81,31 @@ func appendJSONFloat(dst []byte, v float64, bits int) []byte {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return appendJSONText(dst, strconv.FormatFloat(v, 'g', -1, bits))
 	}
+	if text, ok := appendShortDecimal(dst, v); ok && bits == 64 {
+		return text
+	}
 	format := byte('f')
 	if abs := math.Abs(v); abs != 0 && (abs < 1e-6 || abs >= 1e21) {
 		format = 'e'
 	}
 	return strconv.AppendFloat(dst, v, format, -1, bits)
+}
+
+// appendShortDecimal is a fast path of strconv.AppendFloat for a number with up to four decimals, as most measurements and prices have.
+func appendShortDecimal(dst []byte, v float64) (_ []byte, ok bool) {
+	const scale = 10_000
+	n := math.RoundToEven(math.Abs(v) * scale)
+	if n == 0 || n >= 1e15 || n/scale != math.Abs(v) { // a decimal of up to 15 digits is the only one that rounds to its float64
+		return dst, false
+	}
+	if v < 0 {
+		dst = append(dst, '-')
+	}
+	dst = strconv.AppendUint(dst, uint64(n)/scale, 10)
+	if rest := uint64(n) % scale; rest > 0 {
+		dst = bytes.TrimRight(append(dst, '.', '0'+byte(rest/1000), '0'+byte(rest/100%10), '0'+byte(rest/10%10), '0'+byte(rest%10)), "0")
+	}
+	return dst, true
 }
 
 // appendJSONText appends s as a JSON string. It does not escape <, > and &, because the output is not embedded in HTML.

@@ -16,7 +16,13 @@ const groupRows = 128 << 10
 
 // NewWriter returns a writer of a Parquet table to w. Closing the writer does not close w.
 func NewWriter(w io.Writer, schema *arrow.Schema) (file.Writer, error) {
-	props := parquet.NewWriterProperties(parquet.WithCompression(compress.Codecs.Snappy), parquet.WithMaxRowGroupLength(groupRows))
+	settings := []parquet.WriterProperty{
+		parquet.WithCompression(compress.Codecs.Snappy), parquet.WithMaxRowGroupLength(groupRows), parquet.WithDictionaryDefault(false),
+	}
+	for _, f := range schema.Fields() { // a dictionary of numbers costs much time, and most such columns have too many values for one
+		settings = append(settings, parquet.WithDictionaryFor(f.Name, arrow.IsBaseBinary(f.Type.ID()) || f.Type.ID() == arrow.DICTIONARY))
+	}
+	props := parquet.NewWriterProperties(settings...)
 	f, err := pqarrow.NewFileWriter(schema, struct{ io.Writer }{w}, props, pqarrow.NewArrowWriterProperties(pqarrow.WithStoreSchema()))
 	if err != nil {
 		return nil, err
