@@ -134,10 +134,11 @@ func (e *columnTypeEvidence) addText(b []byte) {
 		e.faults++
 		return
 	}
-	if e.addIfNumber(b) {
+	hasClock := bytes.IndexByte(b, ':') >= 0 // such a text is no number, with or without a unit
+	if !hasClock && e.addIfNumber(b) {
 		return
 	}
-	if e.odd == e.withUnit {
+	if !hasClock && e.odd == e.withUnit {
 		e.addNumberWithUnit(b)
 	}
 	switch lowercaseShortWord(b) {
@@ -180,7 +181,7 @@ func (e *columnTypeEvidence) addIfPlainNumber(b []byte) bool {
 		return true
 	}
 	whole, fraction, _ := bytes.Cut(b, []byte{'.'})
-	if _, ok := parseIntFast(whole); !ok || len(fraction) == 0 || len(fraction) == 3 { // three digits may be a group of thousands
+	if _, ok := parseIntFast(whole); !ok || len(fraction) == 0 {
 		return false
 	}
 	for _, c := range fraction {
@@ -190,8 +191,13 @@ func (e *columnTypeEvidence) addIfPlainNumber(b []byte) bool {
 	}
 	e.numbers++
 	e.bare += boolToInt(hasNonzeroDigit(b))
-	e.point++
 	e.floats++
+	if len(fraction) == 3 && len(bytes.TrimPrefix(whole, []byte{'-'})) <= 3 { // the digits may be a group of thousands
+		e.eitherPoint++
+		e.recordAmbiguousValue(b)
+	} else {
+		e.point++
+	}
 	return true
 }
 

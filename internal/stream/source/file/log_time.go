@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"strings"
 	"time"
 )
 
@@ -20,7 +21,9 @@ type logTimestamp struct {
 // formatLogTime returns the text of a time. The location time.UTC stands for a time without a zone.
 func formatLogTime(t time.Time) []byte {
 	if t.Location() == time.UTC {
-		return t.AppendFormat(nil, "2006-01-02 15:04:05.999999")
+		text := t.Truncate(time.Microsecond).AppendFormat(make([]byte, 0, len(time.RFC3339Nano)), time.RFC3339Nano) // the fastest layout
+		text[bytes.IndexByte(text, 'T')] = ' '
+		return bytes.TrimSuffix(text, []byte("Z"))
 	}
 	return t.AppendFormat(nil, time.RFC3339Nano)
 }
@@ -48,11 +51,33 @@ func cutSyslogTime(line []byte) (stamp logTimestamp, rest []byte, ok bool) {
 		t, ok := parseDateTime(text, "")
 		return logTimestamp{Time: t, textWithYear: text, zone: zone}, rest, ok && !logLevel.Match(zone)
 	}
+	if t, ok := plainStamp(word, date, clock); ok {
+		return logTimestamp{Time: t}, rest, true
+	}
 	t, err := time.Parse(time.Stamp, unsafeString(bytes.TrimRight(line[:len(line)-len(rest)], " ")))
 	if err != nil { // the month may be in another language
 		t, err = time.Parse("1 2 15:04:05", fmt.Sprintf("%d %s %s", monthOfName(word), date, clock))
 	}
 	return logTimestamp{Time: t}, rest, err == nil
+}
+
+// plainStamp is a fast path of time.Parse for the words of a time such as Jan 2 15:04:05.
+func plainStamp(month, day, clock []byte) (t time.Time, ok bool) {
+	at := strings.Index("JanFebMarAprMayJunJulAugSepOctNovDec", unsafeString(month))
+	if len(month) != 3 || at%3 != 0 || len(day) > 2 || len(clock) != len(time.TimeOnly) || clock[2] != ':' || clock[5] != ':' {
+		return t, false
+	}
+	var n [4]int
+	for i, digits := range [...][]byte{day, clock[:2], clock[3:5], clock[6:]} {
+		for _, c := range digits {
+			if !isDigit(c) {
+				return t, false
+			}
+			n[i] = 10*n[i] + int(c-'0')
+		}
+	}
+	t = time.Date(0, time.Month(at/3+1), n[0], n[1], n[2], n[3], 0, time.UTC)
+	return t, n[1] < 24 && n[2] < 60 && n[3] < 60 && t.Day() == n[0]
 }
 
 // syslogStampOf returns the time of a syslog line, for inferring the year of a log.

@@ -380,7 +380,7 @@ func TestAddressAndUser(t *testing.T) {
 		{"app: from [2001:db8::9]:22 and 192.0.2.9", "2001:db8::9", ""},
 	} {
 		program, message, _ := strings.Cut(c[0], ": ")
-		if address, user := addressAndUser([]byte(program), []byte(message)); string(address) != c[1] || string(user) != c[2] {
+		if address, user := new(formMatcher).addressAndUser([]byte(program), []byte(message)); string(address) != c[1] || string(user) != c[2] {
 			t.Errorf("%s: address %q and user %q", c[0], address, user)
 		}
 	}

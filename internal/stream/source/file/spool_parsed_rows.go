@@ -22,7 +22,7 @@ import (
 
 // A ParsedRowSpool keeps the parsed rows of text and Parquet files in a temporary file, for commands that check a file before they use it.
 // OpenRows returns the kept rows instead of parsing a file again, if the file is unchanged and is read with the same
-// settings. The rows are the same either way.
+// settings. The rows are the same either way. A Spool also keeps the layouts of text files, so that each is detected once.
 //
 // A Spool takes at most an eighth of the free space in the directory for temporary files. It keeps no file that exceeds
 // this, has a malformed row or widens a column. The zero value is ready to use, and safe for concurrent use.
@@ -41,6 +41,9 @@ type ParsedRowSpool struct {
 	segmentRoom int64
 	// newest is the file that was kept last. The next one shares its schemas if it can, since a folder may have many thousand files.
 	newest *spooledFile
+
+	layouts       map[string]*spooledLayout
+	layoutColumns int // number of columns in layouts
 }
 
 // spooledFile describes the rows of one file in a Spool.
@@ -76,7 +79,8 @@ func (t *textFileRows) spoolCacheKey() spoolCacheKey {
 			skipped = append(skipped, c.Name)
 		}
 	}
-	return spoolCacheKey{t.schema, d.readings, []any{
+	schema, _ := rows.Check(d.schema) // textFileRows.begin reports the error
+	return spoolCacheKey{schema, d.readings, []any{
 		d.Format, d.Sheet, d.charset.name, d.charset.cr, d.Dialect, d.names, d.members, d.list, o.FillShort, o.Missing, o.MaxLine, skipped, d.leftOut, d.year, d.general.dateOrder,
 		d.wrapping,
 	}}
@@ -374,7 +378,7 @@ func (r *spoolReader) rowsOfWholeChunks(limit int64) (n int64) {
 func (r *spoolReader) close() { r.decoder.Release() }
 
 // SpoolReadFraction returns the share of a text file's rows that rs has returned, if they come from a Spool. The file itself is then
-// read only at its beginning.
+// read at most at its beginning.
 func SpoolReadFraction(rs Rows) (share float64, ok bool) {
 	t, ok := rs.(*textFileRows)
 	if !ok || t.spooling.replay == nil {

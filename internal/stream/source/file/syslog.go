@@ -66,6 +66,7 @@ var busyBoxPriority = regexp.MustCompile(fmt.Sprintf(`^(%s)\.(warn|%s)$`, bytes.
 type syslogParser struct {
 	years   yearTracker
 	rfc5424 syslog.Machine // created for the first such line
+	forms   formMatcher
 	values  [len(syslogFields)]logValue
 	time    []byte // buffer for the text of the time
 	zone    []byte // logRecord.zone of the current line
@@ -111,7 +112,7 @@ func (p *syslogParser) parse(record []byte) (logRecord, *recordError) {
 		message = slices.Concat(message, bytes.ReplaceAll(further, []byte(indent), []byte("\n")))
 	}
 	v[syslogMessage].text = message
-	v[syslogAddress].text, v[syslogUser].text = addressAndUser(v[syslogProgram].text, inner)
+	v[syslogAddress].text, v[syslogUser].text = p.forms.addressAndUser(v[syslogProgram].text, inner)
 	return logRecord{fields: syslogFields[:], values: v[:], rows: rows, zone: p.zone}, nil
 }
 

@@ -2,6 +2,7 @@ package file
 
 import (
 	"bytes"
+	"encoding/binary"
 	"net/netip"
 	"regexp"
 	"strings"
@@ -49,9 +50,11 @@ var messageForms = []messageForm{
 	newMessageForm("", "New session ", `New session \S+ of user NAME\.$`),
 }
 
-// addressAndUser returns the address and the user that a syslog message names. Each is empty if the message has none.
-// Unless the message's form has a place for the address, it is the first IP address outside the user name.
-func addressAndUser(program, message []byte) (address, user []byte) {
+// A formMatch holds the places of the user and the address in a message. Each is empty if the message's form lacks it.
+type formMatch struct{ userFrom, userTo, addressFrom, addressTo int }
+
+// matchForms returns the match of the first form that fits a message.
+func matchForms(program, message []byte) formMatch {
 	for i := range messageForms {
 		f := &messageForms[i]
 		if f.program != "" && f.program != string(program) || !bytes.Contains(message, f.literal) {
@@ -68,21 +71,63 @@ func addressAndUser(program, message []byte) (address, user []byte) {
 			}
 			return at[2*n], at[2*n+1]
 		}
-		from, to := group("user")
-		user = message[from:to]
-		if first, end := group("address"); first < end {
-			return bytes.TrimPrefix(message[first:end], []byte("::ffff:")), user
-		}
-		if address = firstAddress(message[:from]); address == nil {
-			address = firstAddress(message[to:])
-		}
-		return address, user
+		var m formMatch
+		m.userFrom, m.userTo = group("user")
+		m.addressFrom, m.addressTo = group("address")
+		return m
 	}
-	return firstAddress(message), nil
+	return formMatch{}
+}
+
+// A formMatcher remembers the matches of recent messages. The forms treat all digits alike, except in "ssh2", so messages that differ
+// only in other digits share a match. The zero value is ready to use.
+type formMatcher struct {
+	matches map[string]formMatch
+	key     []byte
+}
+
+func (c *formMatcher) match(program, message []byte) formMatch {
+	const maxMatches, maxMessageBytes = 4096, 512
+	if len(message) > maxMessageBytes {
+		return matchForms(program, message)
+	}
+	c.key = append(c.key[:0], message...)
+	for i, b := range message {
+		if isDigit(b) && (i == 0 || message[i-1] != 'h') {
+			c.key[i] = '0'
+		}
+	}
+	c.key = binary.BigEndian.AppendUint16(append(c.key, program...), uint16(len(message))) //nolint:gosec // the length is limited above
+	m, ok := c.matches[string(c.key)]
+	if !ok {
+		if c.matches == nil || len(c.matches) == maxMatches {
+			c.matches = map[string]formMatch{}
+		}
+		m = matchForms(program, message)
+		c.matches[string(c.key)] = m
+	}
+	return m
+}
+
+// addressAndUser returns the address and the user that a syslog message names. Each is empty if the message has none.
+// Unless the message's form has a place for the address, it is the first IP address outside the user name.
+func (c *formMatcher) addressAndUser(program, message []byte) (address, user []byte) {
+	m := c.match(program, message)
+	user = message[m.userFrom:m.userTo]
+	if m.addressFrom < m.addressTo {
+		return bytes.TrimPrefix(message[m.addressFrom:m.addressTo], []byte("::ffff:")), user
+	}
+	if address = firstAddress(message[:m.userFrom]); address == nil {
+		address = firstAddress(message[m.userTo:])
+	}
+	return address, user
 }
 
 // firstAddress returns the first IPv4 or IPv6 address in b that is not part of a longer name or number, or nil.
 func firstAddress(b []byte) []byte {
+	if bytes.Count(b, []byte(".")) < 3 && bytes.Count(b, []byte(":")) < 2 {
+		return nil
+	}
 	isSeparator := func(r rune) bool {
 		return (r < '0' || r > '9') && (r|0x20 < 'a' || r|0x20 > 'z') && r != '.' && r != ':' && r != '-' && r != '_'
 	}

@@ -1,12 +1,12 @@
 package file
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"unicode/utf8"
 
@@ -93,103 +93,12 @@ type textFileRows struct {
 	// A block's parser lacks the sums of the rows before its block. It only records whether a row may hold totals.
 	isBlockParser, mayHaveTotals bool
 
-	spooling readerSpoolState
-	ahead    chunkResizer // rows parsed in blocks, which come before the scanner's rows
+	info        fs.FileInfo // nil unless the file is regular
+	hasDetected bool        // whether decision is this reader's own, and not the Spool's
+	spooling    readerSpoolState
+	ahead       chunkResizer // rows parsed in blocks, which come before the scanner's rows
 	// beforeHash, unless it is nil, is called with each record before the running hash includes it.
 	beforeHash func(record []byte)
-}
-
-func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
-	info := statIfRegularFile(r)
-	opts.file = newRegularFile(r, info)
-	opts.Sums = opts.Sums || opts.Spool != nil
-	in, err := decompress(name, r, &opts)
-	if err != nil {
-		return nil, err
-	}
-	sheet, _ := in.(Sheet)
-	if sheet != nil {
-		opts.Encoding = "" // a workbook states its own encoding
-	}
-	opts.sheet = sheet
-	unfinished := false
-	if _, uncompressed := in.(*bufio.Reader); opts.Growing && info != nil && uncompressed {
-		size, err := finishedSize(name, info, opts.MaxLine)
-		if err != nil {
-			return nil, wrapReadError(name, err)
-		}
-		in, unfinished = io.LimitReader(in, size), size < info.Size()
-	}
-	var live *pipeReader
-	if opts.Wait > 0 {
-		live = newPipeReader(in)
-		in = live
-		defer func() {
-			if err != nil {
-				live.Close()
-			}
-		}()
-	}
-	var (
-		sample []byte
-		whole  bool
-		d      *DetectedLayout
-	)
-	least := 2 // minimum number of lines needed for detection: a header and a row
-	if opts.NoHeader || opts.Format != CSV && opts.Format != TSV {
-		least = 1
-	}
-	for lines := opts.InferRows + 50; ; lines *= 8 { // allow for extra lines above the table
-		if sample, whole, err = readSample(in, sample, opts.Format, least, lines, opts.Wait); err != nil {
-			return nil, wrapReadError(name, err)
-		}
-		d, err = DetectFormat(name, sample, whole, opts)
-		if err == nil {
-			break
-		}
-		var short *sampleTooShortError
-		if !errors.As(err, &short) {
-			return nil, err
-		}
-		if whole || len(sample) > maxSampleBytes {
-			return nil, short.err
-		}
-		least = bytes.Count(sample, []byte{rowTerminator(opts.Format, sample)}) + 1
-	}
-	if !whole {
-		in = io.MultiReader(bytes.NewReader(sample), in)
-	} else {
-		in = bytes.NewReader(sample)
-	}
-	if sheet != nil {
-		d.Sheet, d.Warnings = sheet.Name(), slices.Concat(sheet.Notices(), d.Warnings)
-	}
-	if unfinished {
-		d.Warnings = append(d.Warnings, "a program is still writing the last line, so it is left for the next run")
-		opts.Spool = nil // the same bytes have one more row once the writer has ended
-	}
-	t := &textFileRows{name: name, opts: opts, decision: d, live: live, sheet: sheet, mayWait: info == nil}
-	t.skipsBadBytes = opts.Encoding != "" || (live != nil && info == nil && !whole)
-	d.warn = opts.Warn
-	in = d.charset.reader(in)
-	joinsLines := d.Format == Syslog || d.Format == GeneralLog
-	if joinsLines && live != nil { // a row waits for its further lines, but not for the next row
-		decoded := newPipeReader(in)
-		t.lines = newLineReader(decoded, opts.MaxLine)
-		t.lines.pipe, t.lines.wait = decoded, opts.Wait
-	} else {
-		t.lines = newLineReader(in, opts.MaxLine)
-	}
-	if err := t.begin(); err != nil {
-		t.lines.close()
-		return nil, err
-	}
-	t.spooling = opts.Spool.newReaderState(name, info, t.spoolCacheKey(), opts.Mem)
-	needsEarlierLines := d.list || joinsLines || d.Format == Zeek || d.IsContainerLog()
-	if info != nil && sheet == nil && !needsEarlierLines {
-		t.ahead.from = newParallelParser(t)
-	}
-	return t, nil
 }
 
 // begin reads everything before the first row, and sets up a parser for each column that was detected.
@@ -502,7 +411,13 @@ func (t *textFileRows) discardBufferedRows(n int) {
 
 // Close implements Rows.
 func (t *textFileRows) Close() error {
+	if t.hasDetected {
+		t.opts.Spool.keepLayout(t.name, t.info, &t.opts, t.decision)
+	}
 	t.spooling.queue.close()
+	if t.lines == nil { // all rows came from the Spool
+		return nil
+	}
 	t.ahead.close()
 	t.build.release()
 	t.lines.close()
