@@ -11,7 +11,8 @@
 //	table.go       the rows of each key, in order
 //	key_index.go   a hash table that takes less memory than a map
 //	row.go         the encoding of a row
-//	find.go        the rule, and aggregates over an interval
+//	find.go        the rule
+//	summaries.go   aggregates over an interval
 //	validity.go    rows that end
 //	local_dates.go reads dates and times in the zone of a look-up
 //	late_values.go refuses an aggregate that reads a column before it is filled in

@@ -53,6 +53,8 @@ type Joiner struct {
 	events  *arrow.Schema
 	zones   map[string]*zone.Converter
 	schema  *arrow.Schema // schema of the last result
+	// onlyCounts is set if only Counts matters. Aggregates are then null, unless a later look-up reads them.
+	onlyCounts bool
 }
 
 // NewJoiner returns a Joiner for events whose times are local or not, as they are in the schema events.
@@ -178,6 +180,7 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 	} else {
 		results = make([]float64, n)
 	}
+	needsValues := !j.onlyCounts || j.isReadByLookup(l)
 	t.mu.RLock()
 	for i, key := range keys {
 		event, arrival := int64(timeless), int64(math.MaxInt64)
@@ -198,7 +201,11 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 		switch {
 		case key == NoKey:
 		case l.Aggregate != nil:
-			s, missed, o = t.summarize(key, clock.AddMillis(event, -(l.Back+l.Aggregate.Within).Milliseconds()), at, arrival)
+			from := clock.AddMillis(event, -(l.Back + l.Aggregate.Within).Milliseconds())
+			var h *history
+			if h, o = t.rowsSince(key, from); o == found && needsValues {
+				s, missed = h.summarize(from, at, arrival)
+			}
 		default:
 			r, missed, o = t.find(key, at, arrival)
 		}
@@ -235,6 +242,13 @@ func (j *Joiner) apply(b *joinedBatch, l *tidemill.Lookup, t *Table, counts *Cou
 		}
 	}
 	return nil
+}
+
+// isReadByLookup reports whether a column of l is a key or the time of another look-up.
+func (j *Joiner) isReadByLookup(l *tidemill.Lookup) bool {
+	return slices.ContainsFunc(j.lookups, func(other tidemill.Lookup) bool {
+		return slices.ContainsFunc(l.Columns, func(c tidemill.LookupColumn) bool { return c.Name == other.At || slices.Contains(other.By, c.Name) })
+	})
 }
 
 func (c *Counts) count(o outcome, sameTime bool, missed row) {

@@ -30,8 +30,9 @@ type Survey struct {
 
 // NewSurvey returns a Survey of events with the given schema. tables holds the table of each look-up.
 func NewSurvey(lookups []tidemill.Lookup, tables []*Table, events *arrow.Schema) *Survey {
-	n := len(lookups)
-	return &Survey{joiner: NewJoiner(lookups, events), tables: tables, counts: make([]Counts, n), keys: make([]string, n), hasTimeOfDay: make([]bool, n)}
+	n, joiner := len(lookups), NewJoiner(lookups, events)
+	joiner.onlyCounts = true
+	return &Survey{joiner: joiner, tables: tables, counts: make([]Counts, n), keys: make([]string, n), hasTimeOfDay: make([]bool, n)}
 }
 
 // Add joins events.

@@ -122,8 +122,8 @@ type history struct {
 	ordered int // number of rows at the start of rows that are in order
 	// arrivalsFall is true if some row arrived before the row that precedes it.
 	arrivalsFall bool
-	blocks       []summary // for an aggregate, one for each blockRows rows
-	latestEnds   []int64   // if the table's rows end, element i is the latest end among rows[:i+1]
+	blocks       [][]summary // for an aggregate, the summaries of its blocks, by level
+	latestEnds   []int64     // if the table's rows end, element i is the latest end among rows[:i+1]
 }
 
 // Stats describes a Table.
