@@ -150,7 +150,7 @@ func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBat
 	defer all.Release()
 	for i := range all.NumRows() {
 		row := all.NewSlice(i, i+1)
-		values, err := attribution.ShapleyValues(row, against.rows, s.AppendRawScores, func(scored int) error { return t.yieldBetweenParts(ctx, scored) })
+		values, err := attribution.ShapleyValues(row, against.rows, s.AppendMixedScores, func(scored int) error { return t.yieldBetweenParts(ctx, scored) })
 		row.Release()
 		if err != nil {
 			return nil, err

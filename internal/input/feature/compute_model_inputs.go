@@ -38,6 +38,7 @@ type Workspace struct {
 	vocabFrozen    []bool
 	moments        []moments // moments of the state last used; only set if the plan tracks label statistics
 
+	unmixed  engine.Inputs // inputs of the rows from which Mixed takes its own
 	labelled engine.Inputs // labels of the rows passed to AppendDelta
 	weights  []float32     // row weights for the current delta; empty if all weights are 1
 	kept     []float32

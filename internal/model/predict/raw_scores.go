@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
 // AppendRawScores appends the raw score behind each prediction of rows. Contributions add up on this scale. The score is the
@@ -16,6 +17,20 @@ func (s *Scorer) AppendRawScores(dst []float64, rows arrow.RecordBatch) ([]float
 	if err := s.prepareEngineInputs(rows); err != nil {
 		return dst, err
 	}
+	return s.appendRawScores(dst)
+}
+
+// AppendMixedScores is like AppendRawScores, for rows that mix those of a batch.
+func (s *Scorer) AppendMixedScores(dst []float64, rows arrow.RecordBatch, mixes []feature.Mix) ([]float64, error) {
+	if err := s.m.compiled.Plan.Mixed(s.work, &s.in, rows, mixes, s.m.state); err != nil {
+		return dst, err
+	}
+	s.gatherParameters()
+	return s.appendRawScores(dst)
+}
+
+// appendRawScores appends the raw scores of the prepared inputs.
+func (s *Scorer) appendRawScores(dst []float64) ([]float64, error) {
 	if s.in.N == 0 {
 		return dst, nil
 	}

@@ -182,14 +182,20 @@ func (s *Scorer) prepareEngineInputs(rows arrow.RecordBatch) error {
 	if err := plan.Numeric(s.work, &s.in, rows, s.m.state); err != nil {
 		return err
 	}
-	s.in.Start.Added = true
 	if task.ValueCounts.In(s.m.Spec()) {
 		s.readAlreadyLearnedColumn(rows)
 		s.in.Times = plan.Times(s.in.Times, rows)
 	}
+	s.gatherParameters()
+	return nil
+}
+
+// gatherParameters derives the engine's inputs from s.in, and gathers the parameters that they need.
+func (s *Scorer) gatherParameters() {
+	s.in.Start.Added = true
 	s.derived = &s.in
 	if s.isBaseline {
-		return nil
+		return
 	}
 	if s.deriver != nil {
 		s.derived = s.deriver.Derive(&s.in)
@@ -203,7 +209,6 @@ func (s *Scorer) prepareEngineInputs(rows arrow.RecordBatch) error {
 		s.params.Rows[t] = extendSlice(s.params.Rows[t][:0], len(ids)*table.spec.Dim)
 		table.gather(s.params.Rows[t], ids)
 	}
-	return nil
 }
 
 // extendSlice returns s lengthened by n elements, whose values are unspecified.

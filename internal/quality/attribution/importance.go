@@ -18,6 +18,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
@@ -103,6 +104,8 @@ func (s *Sample) MeasureImportance(ctx context.Context, job *tidemill.Spec, colu
 	}
 	var groups, orders [Repeats][]int
 	var losses [Repeats]float64
+	var taken [Repeats]arrow.RecordBatch
+	defer func() { rows.ReleaseAll(taken[:]) }()
 	for k := range Repeats {
 		n, first := min(len(all), rowsPerPermutationTest(len(columns))), k*len(all)/Repeats
 		groups[k] = slices.Concat(all[first:], all[:first])[:n]
@@ -113,6 +116,9 @@ func (s *Sample) MeasureImportance(ctx context.Context, job *tidemill.Spec, colu
 		if losses[k], err = m.loss(groups[k], m.originalPredictions(groups[k])); err != nil {
 			return nil, err
 		}
+		if taken[k], err = rows.TakeByIndex(batch, groups[k], nil); err != nil {
+			return nil, err
+		}
 	}
 	grown := make([][Repeats]float64, len(columns))
 	g, within := errgroup.WithContext(ctx)
@@ -120,7 +126,7 @@ func (s *Sample) MeasureImportance(ctx context.Context, job *tidemill.Spec, colu
 	for c, name := range columns {
 		g.Go(func() error {
 			for k := range Repeats {
-				got, err := m.predictPermuted(within, groups[k], name, orders[k])
+				got, err := m.predictPermuted(within, taken[k], name, orders[k])
 				if err != nil {
 					return err
 				}
@@ -149,7 +155,7 @@ func (s *Sample) MeasureImportance(ctx context.Context, job *tidemill.Spec, colu
 		if !batch.Schema().HasField(c.Name) {
 			continue
 		}
-		if c.Dependence, err = m.partialDependence(ctx, groups[0], c.Name); err != nil {
+		if c.Dependence, err = m.partialDependence(ctx, taken[0], c.Name); err != nil {
 			return nil, err
 		}
 	}
@@ -176,13 +182,10 @@ func (m *permutationTester) originalPredictions(of []int) []float32 {
 	return out
 }
 
-// predictPermuted returns predictions for the rows with the given indexes, after changing one column: row of[i] gets that
-// column's value from row from[i].
-func (m *permutationTester) predictPermuted(ctx context.Context, of []int, column string, from []int) ([]float32, error) {
-	changed, err := rows.TakeByIndex(m.rows, of, nil)
-	if err != nil {
-		return nil, err
-	}
+// predictPermuted returns predictions for some of the sampled rows, after changing one column: row i gets that column's value from
+// row from[i] of the sample.
+func (m *permutationTester) predictPermuted(ctx context.Context, some arrow.RecordBatch, column string, from []int) ([]float32, error) {
+	changed := rows.Retained(some)
 	defer func() { changed.Release() }()
 	for _, name := range append([]string{column}, m.derived[column]...) {
 		at := m.rows.Schema().FieldIndices(name)
@@ -192,7 +195,7 @@ func (m *permutationTester) predictPermuted(ctx context.Context, of []int, colum
 		if len(at) == 0 {
 			return nil, tidemill.Invalid("the rows have no column %q", "", name)
 		}
-		other, err := columnValuesAtRows(m.rows, at[0], from)
+		other, err := feature.ValuesAtRows(m.rows, at[0], from)
 		if err != nil {
 			return nil, fmt.Errorf("column %q: %w", name, err)
 		}
@@ -220,17 +223,18 @@ func (m *permutationTester) loss(of []int, got []float32) (float64, error) {
 }
 
 // partialDependence computes the partial dependence on a column: the mean prediction at each of its representative values.
-func (m *permutationTester) partialDependence(ctx context.Context, of []int, column string) ([]Point, error) {
+func (m *permutationTester) partialDependence(ctx context.Context, some arrow.RecordBatch, column string) ([]Point, error) {
+	n := int(some.NumRows())
 	col := m.rows.Column(m.rows.Schema().FieldIndices(column)[0])
 	var out []Point
 	for _, at := range representativeRows(col, dependencePoints) {
-		got, err := m.predictPermuted(ctx, of, column, slices.Repeat([]int{at}, len(of)))
+		got, err := m.predictPermuted(ctx, some, column, slices.Repeat([]int{at}, n))
 		if err != nil {
 			return nil, err
 		}
-		p := Point{Value: rows.AppendJSONValue(nil, col, at), Mean: make([]float64, len(got)/len(of))}
+		p := Point{Value: rows.AppendJSONValue(nil, col, at), Mean: make([]float64, len(got)/n)}
 		for i, x := range got {
-			p.Mean[i%len(p.Mean)] += float64(x) / float64(len(of))
+			p.Mean[i%len(p.Mean)] += float64(x) / float64(n)
 		}
 		p.Mean[0] += m.job.Label.Offset
 		out = append(out, p)

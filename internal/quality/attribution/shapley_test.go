@@ -11,12 +11,15 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
 // numbers returns n rows of random numbers, with the given number of columns.
 func numbers(n, columns int, r *rand.Rand) arrow.RecordBatch {
 	fields, cols := make([]arrow.Field, columns), make([]arrow.Array, columns)
-	defer releaseArrays(cols)
+	defer rows.ReleaseAll(cols)
 	for c := range columns {
 		b := array.NewFloat64Builder(memory.DefaultAllocator)
 		for range n {
@@ -31,13 +34,16 @@ func cell(rows arrow.RecordBatch, row, column int) float64 {
 	return rows.Column(column).(*array.Float64).Value(row)
 }
 
-// each returns a Scorer that applies f to each row.
-func each(f func(x []float64) []float64) Scorer {
-	return func(dst []float64, rows arrow.RecordBatch) ([]float64, error) {
+// each returns a MixScorer that applies f to each row.
+func each(f func(x []float64) []float64) MixScorer {
+	return func(dst []float64, rows arrow.RecordBatch, mixes []feature.Mix) ([]float64, error) {
 		x := make([]float64, rows.NumCols())
-		for i := range int(rows.NumRows()) {
+		for _, m := range mixes {
 			for c := range x {
-				x[c] = cell(rows, i, c)
+				x[c] = cell(rows, m.Other, c)
+				if m.First[c] {
+					x[c] = cell(rows, 0, c)
+				}
 			}
 			dst = append(dst, f(x)...)
 		}
@@ -117,7 +123,7 @@ func TestContributionsAreShapleyValues(t *testing.T) {
 						t.Errorf("value %d: %v, want %v", i, got[i], want[i])
 					}
 				}
-				answer, _ := each(test.f)(nil, row)
+				answer, _ := each(test.f)(nil, row, []feature.Mix{{First: make([]bool, test.columns)}})
 				for k, y := range answer {
 					sum := 0.0
 					for i := k; i < len(got); i += len(answer) {
@@ -127,7 +133,7 @@ func TestContributionsAreShapleyValues(t *testing.T) {
 						t.Errorf("they add up to %v, want %v", sum, y)
 					}
 				}
-				if scored != ShapleyPredictionCount(test.columns, 16) {
+				if scored > ShapleyPredictionCount(test.columns, 16) {
 					t.Errorf("%d rows were scored, and %d announced", scored, ShapleyPredictionCount(test.columns, 16))
 				}
 				if again, _ := ShapleyValues(row, background, each(test.f), func(int) error { return nil }); !slices.Equal(got, again) {
@@ -146,5 +152,31 @@ func TestEffortIsBounded(t *testing.T) {
 		if scored > mostScored+17 || columns <= 2000 && scored*columns > mostValues+17*columns {
 			t.Fatalf("%d columns: %d rows", columns, scored)
 		}
+	}
+}
+
+// A row gets few orders if they agree, and no step for a value that it shares with a background row.
+func TestOnlyNeededRowsAreScored(t *testing.T) {
+	const columns = 10
+	r := rand.New(rand.NewPCG(6, 6))
+	row, background := numbers(1, columns, r), numbers(16, columns, r)
+	defer row.Release()
+	defer background.Release()
+	scored := func(background arrow.RecordBatch, f func(x []float64) float64) (n int) {
+		score := each(func(x []float64) []float64 { return []float64{f(x)} })
+		if _, err := ShapleyValues(row, background, score, func(more int) error { n += more; return nil }); err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+	pairs, deep := func(x []float64) float64 { return x[0]*x[1] + x[2] }, func(x []float64) float64 { return math.Sin(5 * x[0] * x[1] * x[2] * x[3]) }
+	if n := scored(background, pairs); n != 17+(16+probedRows)*2*(columns-1) {
+		t.Errorf("terms of two columns take %d rows", n)
+	}
+	if n := scored(background, deep); n < ShapleyPredictionCount(columns, 16)/2 {
+		t.Errorf("a term of four columns takes only %d rows", n)
+	}
+	if n := scored(row, deep); n != 2 {
+		t.Errorf("a row against itself takes %d rows", n)
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
@@ -58,7 +56,7 @@ func (s *Sample) Add(batch arrow.RecordBatch, labels, weights []float64) error {
 
 // trimToSize drops the rows beyond the sample size and merges the remaining rows into one batch.
 func (s *Sample) trimToSize() error {
-	all, err := s.concatRecordBatches()
+	all, err := rows.Concat(s.parts, nil)
 	if err != nil {
 		return err
 	}
@@ -93,30 +91,6 @@ func selectByIndex(from []float64, order []int) []float64 {
 		out[i] = from[at]
 	}
 	return out
-}
-
-func (s *Sample) concatRecordBatches() (arrow.RecordBatch, error) {
-	if len(s.parts) == 1 {
-		s.parts[0].Retain()
-		return s.parts[0], nil
-	}
-	columns := make([]arrow.Array, s.parts[0].NumCols())
-	defer releaseArrays(columns)
-	n := int64(0)
-	for _, p := range s.parts {
-		n += p.NumRows()
-	}
-	for c := range columns {
-		var pieces []arrow.Array
-		for _, p := range s.parts {
-			pieces = append(pieces, p.Column(c))
-		}
-		var err error
-		if columns[c], err = array.Concatenate(pieces, memory.DefaultAllocator); err != nil {
-			return nil, err
-		}
-	}
-	return array.NewRecordBatch(s.parts[0].Schema(), columns, n), nil
 }
 
 // Rows returns the sampled rows. The caller releases the batch.

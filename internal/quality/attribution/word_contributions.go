@@ -23,6 +23,9 @@ const (
 	textsAtOnce = 64
 )
 
+// Scorer appends the scores of rows, [rows × outputs], to dst.
+type Scorer func(dst []float64, rows arrow.RecordBatch) ([]float64, error)
+
 // A WordContribution is the contribution of one word of a text to a row's score.
 type WordContribution struct {
 	Word   string
