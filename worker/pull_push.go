@@ -3,6 +3,7 @@ package worker
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -320,7 +321,7 @@ func (b *batchProcessor) buildPushTag() error {
 	if err := b.sumOutcomes(); err != nil {
 		return err
 	}
-	if err := b.describeIncidentRows(); err != nil {
+	if err := errors.Join(b.describeIncidentRows(), b.reportScores()); err != nil {
 		return err
 	}
 	var err error
@@ -360,10 +361,8 @@ func (b *batchProcessor) describeIncidentRows() (err error) {
 	if !slices.ContainsFunc(b.result.Findings, func(f engine.AnomalyFinding) bool { return f.InIncident }) {
 		return nil
 	}
-	if b.rec == nil {
-		if b.rec, err = batchFromBlockSlices(b.parts); err != nil {
-			return err
-		}
+	if err := b.assembleRows(); err != nil {
+		return err
 	}
 	rows, err := b.step.(progress.IncidentStepper).IncidentRows(b.m.Plan, b.rec)
 	if err != nil {
@@ -371,6 +370,32 @@ func (b *batchProcessor) describeIncidentRows() (err error) {
 	}
 	b.tag.Incidents, err = progress.EncodeIncidentRows(rows)
 	return err
+}
+
+// assembleRows sets b.rec, unless it is set.
+func (b *batchProcessor) assembleRows() (err error) {
+	if b.rec == nil {
+		b.rec, err = batchFromBlockSlices(b.parts)
+	}
+	return err
+}
+
+// reportScores calls Events.Scored, if the job has no label.
+func (b *batchProcessor) reportScores() error {
+	report := b.loop.w.cfg.Events.Scored
+	if report == nil || b.result.Findings == nil {
+		return nil
+	}
+	if err := b.assembleRows(); err != nil {
+		return err
+	}
+	b.fillRowOffsets()
+	ranks := make([]int64, len(b.rowOf))
+	for i, offset := range b.rowOf {
+		ranks[i] = b.loop.rankOfOffset(offset)
+	}
+	report(b.loop.job, ScoredBatch{Plan: b.m.Plan, Stepper: b.step, Rows: b.rec, Ranks: ranks})
+	return nil
 }
 
 // push sends server i its part of the gradient. It may be called concurrently for different servers.

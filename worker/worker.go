@@ -9,8 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
+	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/store/wire"
@@ -58,6 +61,16 @@ type Events struct {
 	Device func(job string, err error)
 	// Kept is called with the number of rows that a batch took from the worker's cache (train.hot_rows).
 	Kept func(job string, rows int)
+	// Scored is called with each batch of a job without a label, once the batch has been computed. A batch may be computed again.
+	Scored func(job string, batch ScoredBatch)
+}
+
+// A ScoredBatch is a batch whose scores its stepper still has. It is valid only during the callback.
+type ScoredBatch struct {
+	Plan    *feature.Plan
+	Stepper engine.Stepper
+	Rows    arrow.RecordBatch
+	Ranks   []int64 // position of each row in the job's log
 }
 
 // Worker trains the partitions that assignments give to it.

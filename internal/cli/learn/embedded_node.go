@@ -56,7 +56,7 @@ func (l *learnRun) trainOnEmbeddedNode(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cfg.ServePoll = 200 * time.Millisecond
+	cfg.ServePoll, cfg.Worker.Scored = 200*time.Millisecond, l.observeScores
 	n, err := node.New(cfg)
 	if err != nil {
 		return err

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -69,6 +71,9 @@ type learnRun struct {
 	earlierRows    int64 // number of rows from other tables that the model was trained on in earlier runs
 	// earlierCounts is the version that a job without a label continues from, with other rows; nil for other jobs.
 	earlierCounts *predict.Model
+
+	observers sync.Map    // the *scan.Observer of each job without a label on the embedded node
+	hasResult atomic.Bool // whether the observers are no longer needed
 }
 
 // Run trains a model on a table, and calls report once the gate has decided on the last version. If Run had to start a node, it then

@@ -88,7 +88,7 @@ func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Statu
 		r.Metrics, r.Progressive = servedMetrics(st.Served), progressiveMetrics(r.Task, st.Progress)
 	} else {
 		r.Status = st
-		if err := l.scoreAnomalies(ctx, doc.Spec, &r); err != nil {
+		if err := l.addAnomalies(ctx, doc.Spec, &r); err != nil {
 			return nil, err
 		}
 		l.watch.end(stageScore)

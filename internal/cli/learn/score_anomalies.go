@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/worker"
 )
 
 // This file scores the rows of a table for a job without a label.
@@ -62,15 +63,43 @@ func (l *learnRun) loadEarlierCounts(ctx context.Context, c *connect.Cluster, s 
 	return nil
 }
 
-// scoreAnomalies scores all rows as the job with spec s has done while it trained, and adds the outcome to r.
-func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Result) error {
+// observeScores is worker.Events.Scored of the embedded node, which may also run the jobs of earlier commands.
+func (l *learnRun) observeScores(job string, b worker.ScoredBatch) {
+	if !l.hasResult.Load() {
+		observer, _ := l.observers.LoadOrStore(job, new(scan.Observer))
+		observer.(*scan.Observer).Add(b.Plan, b.Stepper, b.Rows, b.Ranks)
+	}
+}
+
+// addAnomalies adds the alerts and incidents of the finished job, whose spec is s, to r.
+func (l *learnRun) addAnomalies(ctx context.Context, s *tidemill.Spec, r *Result) (err error) {
+	l.hasResult.Store(true)
+	var all *scan.Summary
+	if observer, ok := l.observers.Load(r.Status.Job); ok && l.output == nil && l.join == nil {
+		all = observer.(*scan.Observer).Summary(r.Status.Examples)
+	}
+	if all == nil {
+		if all, err = l.scoreRows(ctx, s); err != nil {
+			return err
+		}
+	}
+	r.Alerts, r.Unusual, r.Incidents, r.Output = all.Alerts(s.Anomalies.Alerts), all.Unusual, all.Incidents(), l.Output
+	if places := l.table.Places(); places != nil {
+		for i := range r.Unusual {
+			r.Unusual[i].Row = int64(places[r.Unusual[i].Row-1]) + 1
+		}
+	}
+	l.addAlertCaveats(s, r)
+	return nil
+}
+
+// scoreRows scores all rows as the job with spec s has done while it trained, and writes the output.
+func (l *learnRun) scoreRows(ctx context.Context, s *tidemill.Spec) (*scan.Summary, error) {
 	scanner, err := scan.New(s, l.schema(), l.earlierCounts)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	all := new(scan.Summary)
-	scanner.Summary, scanner.OmitWhy = all, l.output == nil
-	places := l.table.Places()
+	scanner.Summary, scanner.OmitWhy = new(scan.Summary), l.output == nil
 
 	bar := l.Console.NewBar()
 	defer bar.Done()
@@ -89,25 +118,14 @@ func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Resu
 	case err != nil:
 	case l.output != nil:
 		write := func(batch arrow.RecordBatch, scores []scan.Score) error { return l.writeScoredRows(s, batch, scores) }
-		err = rowset.ComputeInOrder(ctx, joined.Set, places, score, write)
+		err = rowset.ComputeInOrder(ctx, joined.Set, l.table.Places(), score, write)
 	default:
 		err = joined.Scan(ctx, func(rows arrow.RecordBatch) error {
 			_, err := score(rows)
 			return err
 		})
 	}
-	if err := l.closeScoreTable(err); err != nil {
-		return err
-	}
-
-	r.Alerts, r.Unusual, r.Incidents, r.Output = all.Alerts(s.Anomalies.Alerts), all.Unusual, all.Incidents(), l.Output
-	for i := range r.Unusual {
-		if places != nil {
-			r.Unusual[i].Row = int64(places[r.Unusual[i].Row-1]) + 1
-		}
-	}
-	l.addAlertCaveats(s, r)
-	return nil
+	return scanner.Summary, l.closeScoreTable(err)
 }
 
 // addAlertCaveats adds the notes on what keeps a table from having the right alerts.

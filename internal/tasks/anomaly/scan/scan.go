@@ -324,7 +324,11 @@ func (c *Scanner) storeScores(scores []Score, rows arrow.RecordBatch, places []i
 		}
 	}
 	if c.Summary != nil && !skipped {
-		c.Summary.add(c.step, e, c.added, places)
+		positions := make([]int64, len(places))
+		for i, place := range places {
+			positions[i] = c.added + int64(place)
+		}
+		c.Summary.add(c.step, e, positions)
 	}
 	return nil
 }

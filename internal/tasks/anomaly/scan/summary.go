@@ -26,7 +26,7 @@ func compareRows(a, b UnusualRow) int {
 	return cmp.Or(cmp.Compare(a.Tail, b.Tail), cmp.Compare(b.Score, a.Score))
 }
 
-// Summary describes all rows that a Scanner has counted.
+// Summary describes all rows that a Scanner or a job has counted.
 type Summary struct {
 	// Unusual lists the most unusual rows, the most unusual first.
 	Unusual []UnusualRow
@@ -37,17 +37,17 @@ type Summary struct {
 	dropped      []incident.Incident // the most unusual of the incidents that log no longer has
 }
 
-// add adds the batch that step has just scored. Its rows are at the given places, after so many earlier rows of the input.
-func (s *Summary) add(step *detector.Stepper, e *detector.AlertExplainer, earlier int64, places []int) {
+// add adds the batch that step has just scored. positions holds the index of each of its rows in the input.
+func (s *Summary) add(step *detector.Stepper, e *detector.AlertExplainer, positions []int64) {
 	if s.reasons == nil {
 		s.reasons = map[detector.AlertCause]int64{}
 	}
-	for i, place := range places {
+	for i, position := range positions {
 		if step.IsAlert(i) {
 			s.alerts++
 			s.reasons[step.LargestCause(i)]++
 		}
-		u := UnusualRow{Row: earlier + int64(place) + 1, Score: step.Scores()[i], Tail: step.Tail(i)}
+		u := UnusualRow{Row: position + 1, Score: step.Scores()[i], Tail: step.Tail(i)}
 		if len(s.Unusual) < listed || compareRows(u, s.Unusual[listed-1]) < 0 {
 			u.Why = detector.DescribeReasons(e.AppendReasonsJSON(nil, i), e.Key(i))
 			s.Unusual = firstInOrder(append(s.Unusual, u), compareRows)
@@ -59,7 +59,7 @@ func (s *Summary) add(step *detector.Stepper, e *detector.AlertExplainer, earlie
 			s.dropped = firstInOrder(append(s.dropped, *dropped), incident.Compare)
 		}
 	}
-	s.rows += int64(len(places))
+	s.rows += int64(len(positions))
 }
 
 // firstInOrder sorts all, and returns the entries that a Summary lists.
