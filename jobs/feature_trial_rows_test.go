@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/job/trial"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
@@ -62,11 +63,11 @@ func TestTrialsIgnoreTheLengthsOfWrites(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			losses, err := autospec.Losses(t.Context(), s, schema, log)
-			if err != nil || len(losses) != n {
-				t.Fatalf("writes of %d rows: %d losses, %v", write, len(losses), err)
+			scores, err := trial.Sample{Schema: schema, Batches: log}.Score(t.Context(), s)
+			if err != nil || len(scores.Losses) != n {
+				t.Fatalf("writes of %d rows: %v, %v", write, scores, err)
 			}
-			got = append(got, losses)
+			got = append(got, scores.Losses)
 		}
 		train((&pendingJob{topic: topic, info: info}).readFirstTopicRows(t.Context(), s, n))
 		train((&pendingJob{topic: topic, info: info}).sampleRowsForFeatureTrial(t.Context(), s))

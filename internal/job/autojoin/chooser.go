@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/used"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/sql"
+	"github.com/tidemill/tidemill/internal/job/trial"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
@@ -54,7 +55,7 @@ type Choice struct {
 	FailsToLowerLoss bool
 	UserNotes        []string // messages that explain the choice to the user
 
-	scoresOnSample *autospec.Scores // the predictions and losses of a model trained on a sample with these joins; nil if none can be trained
+	scoresOnSample *trial.Scores // the predictions and losses of a model trained on a sample with these joins; nil if none can be trained
 	laterTimes     []*laterTime
 }
 
@@ -96,7 +97,7 @@ type Chooser struct {
 	// joinedEvents holds the events with the columns of all tables joined so far. eventSample is a random sample of joinedEvents.
 	joinedEvents   rowset.Set
 	eventSample    arrow.RecordBatch
-	scoresOnSample *autospec.Scores // the losses of a model trained on eventSample; nil if none can be trained
+	scoresOnSample *trial.Scores // the losses of a model trained on eventSample; nil if none can be trained
 }
 
 // NewChooser returns a Chooser for the events of a job. events.Name is the name of their topic. at is the name of their time
@@ -202,24 +203,23 @@ func (c *Chooser) choose(ctx context.Context, t *tableSample, candidates []candi
 	if err := c.apply(ctx, t, candidates[0], best); err != nil || c.scoresOnSample == nil {
 		return best, err
 	}
+	search := trial.NewSearch(best, trial.Plausible, scoredModel)
 	for _, r := range candidates[1:] {
 		other := &Choice{scoresOnSample: c.scoresOnSample}
 		// If the user's ON clause compares times, the other candidates add aggregates to that join instead of replacing it.
 		if t.StatedJoin.Time != "" {
-			*other = *best
+			*other = *search.Best()
 		}
 		err := c.apply(ctx, t, r, other)
-		if errors.Is(err, tidemill.ErrInvalid) {
-			continue
-		} else if err != nil {
+		// The rows prefer the earlier candidates, so this one must also show on its own that the table helps.
+		if err == nil && trial.Compare(c.scoresOnSample, other.scoresOnSample).IsSignificant(trial.Speculative) {
+			err = search.Try(ctx, other)
+		}
+		if err != nil && !errors.Is(err, tidemill.ErrInvalid) {
 			return nil, err
 		}
-		gain, sure := gainOver(best.scoresOnSample, other.scoresOnSample)
-		if _, proof := gainOver(c.scoresOnSample, other.scoresOnSample); sure >= 1.5 && gain >= 0.005 && proof >= 2 {
-			best = other
-		}
 	}
-	return best, nil
+	return search.Best(), nil
 }
 
 // apply adds the candidate join r to a choice. If a model can be trained on the sample, it also measures the loss with the joined

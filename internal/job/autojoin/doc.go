@@ -13,8 +13,7 @@
 //	later_times.go detects columns that are filled in after a row's own time
 //	periods.go     times that are whole hours, days, weeks or months apart
 //	aggregates.go  the aggregates that are tried for a table with many rows per key
-//	screen.go      ranks aggregates by the errors that they explain
-//	trial.go       trains on the sample
+//	trial.go       offers the candidates to package trial
 //
 // docs/design/joins.md gives the reasons for the rules.
 package autojoin

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/job/autospec"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/job/trial"
 )
 
 const (
@@ -21,9 +22,6 @@ const (
 	// tolerableLoss is the largest relative increase in the loss on the sample (0.5 %) at which a joined table may still be kept, for
 	// example because it could help on the full data.
 	tolerableLoss = 0.005
-	// largeGain is a relative reduction of the loss (3 %). A table that gains at least this much needs less statistical evidence to be
-	// kept.
-	largeGain = 0.03
 )
 
 // joinedSample returns the sample of the events with the columns of the given look-ups added. The caller releases the
@@ -35,7 +33,7 @@ func (c *Chooser) joinedSample(lookups []tidemill.Lookup, tables []*lookup.Table
 
 // score trains a model on the sample of the events, with the joined columns of a choice added, and returns its predictions and losses. It
 // returns nil if the job has no usable label or too few rows.
-func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, error) {
+func (c *Chooser) score(ctx context.Context, choice *Choice) (*trial.Scores, error) {
 	if !c.unjoinedEventSchema.HasField(c.job.Label.Column) {
 		return nil, nil
 	}
@@ -63,18 +61,12 @@ func (c *Chooser) score(ctx context.Context, choice *Choice) (*autospec.Scores, 
 		return nil, nil
 	}
 	spec.ApplyDefaults(s)
-	scores, err := autospec.Score(ctx, s, schema, log)
+	scores, err := trial.Sample{Schema: schema, Batches: log}.Score(ctx, s)
 	if err != nil || len(scores.Targets) == 0 || len(scores.Targets[0]) < minTrialRows {
 		return nil, err
 	}
+	scores.From = len(scores.Losses) / 4 // the samples of joins are often small
 	return scores, nil
-}
-
-// gainOver measures how much some joined columns help, by comparing training runs without and with them on the same sample. gain is
-// the relative reduction of the loss. sure is the reduction divided by its standard error. The first quarter of the rows is left out,
-// because a new column raises the loss until the model has learned it.
-func gainOver(without, with *autospec.Scores) (gain, sure float64) {
-	return autospec.LossReductionFrom(len(without.Losses)/4, without.Losses, with.Losses)
 }
 
 // helps reports whether the columns of a table are worth keeping.
@@ -82,7 +74,7 @@ func (c *Chooser) helps(choice *Choice) bool {
 	if choice.scoresOnSample == c.scoresOnSample {
 		return false
 	}
-	gain, _ := gainOver(c.scoresOnSample, choice.scoresOnSample)
+	gain := trial.Compare(c.scoresOnSample, choice.scoresOnSample).Share
 	// Keep the table if the sample is inconclusive, which happens in two cases. In the first, there are more events than the sample
 	// holds, and the table did little or no harm. In the second, the job fills gaps in time series with rows that the sample lacks.
 	isUndecided := (c.eventCount > trialRows && gain > -tolerableLoss) || c.job.Series.Missing == tidemill.MissingIsZero
@@ -91,24 +83,20 @@ func (c *Chooser) helps(choice *Choice) bool {
 
 // lowersLoss reports whether the columns of a choice significantly lower the loss on the sample, compared with the tables joined before.
 func (c *Chooser) lowersLoss(choice *Choice) bool {
-	gain, sure := gainOver(c.scoresOnSample, choice.scoresOnSample)
-	// needed is the number of standard errors by which the loss must fall. The default is 2, because one in six tables of pure noise
-	// lowers the loss by one standard error. One standard error is enough if the gain is large or there are many events. It is also
-	// enough for aggregates, which have already passed a significance test.
-	needed := 2.0
-	if choice.TableKind == Details || gain >= largeGain || c.eventCount > fewEvents {
-		needed = 1
+	prior := trial.Plausible
+	if choice.TableKind == Details || c.eventCount > fewEvents {
+		prior = trial.Supported
 	}
 	// Also measure the gain over all rows, including the earliest. A table's columns help most while the model has seen few events of a
 	// key, and that happens again with every new key.
-	_, sureFromStart := autospec.LossReductionFrom(0, c.scoresOnSample.Losses, choice.scoresOnSample.Losses)
-	return sure >= needed || (sureFromStart >= needed && gain > -tolerableLoss)
+	later, all := trial.Compare(c.scoresOnSample, choice.scoresOnSample), trial.CompareFrom(0, c.scoresOnSample, choice.scoresOnSample)
+	return later.IsSignificant(prior) || (all.IsSignificant(prior) && later.Share > -tolerableLoss)
 }
 
 // selectAggregates ranks the candidate aggregates, and trains on the sample with more and more of the top-ranked ones. Whenever a
 // larger set lowers the loss enough, it updates choice to include that set.
 func (c *Chooser) selectAggregates(ctx context.Context, t *tableSample, choice *Choice, candidates [][]tidemill.Lookup) error {
-	s := &stepwiseRanker{modelScores: choice.scoresOnSample}
+	s := &trial.Ranker{Scores: choice.scoresOnSample}
 	for _, ofValue := range candidates {
 		table, err := t.LoadForLookup(ctx, &ofValue[0])
 		if err != nil {
@@ -119,12 +107,13 @@ func (c *Chooser) selectAggregates(ctx context.Context, t *tableSample, choice *
 			return err
 		}
 		for _, l := range ofValue {
-			s.add(numbersOf(joined.Column(joined.Schema().FieldIndices(l.Name)[0])))
+			s.Add(numbersOf(joined.Column(joined.Schema().FieldIndices(l.Name)[0])))
 		}
 		joined.Release()
 	}
-	all, ranking := slices.Concat(candidates...), s.ranking()
+	all, ranking := slices.Concat(candidates...), s.Ranking()
 	tried := *choice
+	search := trial.NewSearch(new(tried), trial.Supported, scoredModel)
 	for i, at := range ranking {
 		err := tried.add(ctx, t, all[at])
 		if err != nil {
@@ -136,10 +125,14 @@ func (c *Chooser) selectAggregates(ctx context.Context, t *tableSample, choice *
 		if tried.scoresOnSample, err = c.score(ctx, &tried); err != nil {
 			return err
 		}
-		gain, sure := gainOver(choice.scoresOnSample, tried.scoresOnSample)
-		if (sure >= 0.5 && gain >= 0.002) || (choice.scoresOnSample == c.scoresOnSample && c.lowersLoss(&tried)) {
-			*choice = tried
+		if choice.scoresOnSample == c.scoresOnSample && c.lowersLoss(&tried) {
+			search = trial.NewSearch(new(tried), trial.Supported, scoredModel)
+		} else if err := search.Try(ctx, new(tried)); err != nil {
+			return err
 		}
+		*choice = *search.Best()
 	}
 	return nil
 }
+
+func scoredModel(c *Choice) trial.Model { return trial.Known(c.scoresOnSample) }

@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/internal/job/trial"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -45,7 +46,7 @@ func newDelayedHoldout(ctx context.Context, s *tidemill.Spec, schema *arrow.Sche
 	var parts []arrow.RecordBatch
 	defer func() { rows.ReleaseAll(parts) }()
 	var due [len(h.share)]float64
-	pages, next := plan.NewPagesWithLimit(maxPages), int64(0)
+	pages, next := plan.NewPagesWithLimit(trial.MaxPages), int64(0)
 	for _, rec := range log {
 		if err := ctx.Err(); err != nil {
 			return nil, err
@@ -121,19 +122,19 @@ func (h *delayedHoldout) stratify(s *tidemill.Spec, schema *arrow.Schema, log []
 	return strata, nil
 }
 
-// losses trains a model for s, whose windows the rows must have. It returns each scored row's part in the loss over all rows: the
-// sampling is taken out of the predicted odds, and a row is weighted by the rows that it stands for.
-func (h *delayedHoldout) losses(ctx context.Context, s *tidemill.Spec) ([]float64, error) {
-	losses, err := holdoutLosses(ctx, s, h.rows.Schema(), []arrow.RecordBatch{h.rows}, h.trained, nil)
-	if err != nil {
-		return nil, err
-	}
-	losses = losses[h.trained:]
+// model returns the Model of s, whose windows the rows must have.
+func (h *delayedHoldout) model(s *tidemill.Spec) trial.Model {
+	return trial.Sample{Schema: h.rows.Schema(), Batches: []arrow.RecordBatch{h.rows}}.Holdout(s, h.trained, h.undoSampling)
+}
+
+// undoSampling turns each loss into the row's part in the loss over all rows. It takes the sampling out of the predicted odds, and weights a
+// row by the rows that it stands for.
+func (h *delayedHoldout) undoSampling(scores *trial.Scores) {
+	losses := scores.Losses[h.trained:]
 	for i, k := range h.scored {
 		if own, other := h.share[k&positiveRow], h.share[k&positiveRow^positiveRow]; own > 0 && other > 0 {
 			losses[i] = math.Log1p(math.Expm1(losses[i]) * own / other)
 		}
 		losses[i] /= h.share[k]
 	}
-	return losses, nil
 }

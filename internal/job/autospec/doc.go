@@ -5,7 +5,6 @@
 // and a sample, and a column's type never depends on labels. An ambiguous column is used in both
 // ways; a whole number, for example, may be a quantity or an id.
 //
-// FindCandidateKeys looks for a time column and for keys whose rows repeat; WithWindowedCounts adds windowed counts by those keys to a
-// spec. Losses trains a spec on the sample in this process, each row predicted before it is learned, so that the
-// caller keeps only the counts that lower the loss.
+// The package also generates the candidates for derived columns: windowed counts, earlier labels, features for late labels, and the
+// trend. Package trial decides which of them a job gets.
 package autospec

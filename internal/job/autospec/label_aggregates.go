@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/job/trial"
 )
 
 // This file tests whether aggregates of recent labels improve a model, both over all rows and per key.
@@ -24,9 +24,6 @@ const (
 	windowRows = 12
 	// maxLabelKeys is the number of keys to try. Keys with the most distinct values come first.
 	maxLabelKeys = 2
-	// Each extra input raises the loss of a barely trained model, so a trial understates the gain. A gain of at least
-	// youngGain is therefore accepted at a lower number of standard errors (youngSure).
-	youngGain, youngSure = 0.05, 0.5
 	// In a trial on fewer than shortTrial rows, the loss that extra inputs add to a barely trained model can hide their
 	// whole gain. An unbounded job then still gets recent labels as features, if a row's label correlates with the
 	// newest label known before it by at least minCorrelation.
@@ -79,41 +76,22 @@ func DescribeAggregate(m *tidemill.MemorySpec) string {
 // that lower the loss. Choose must have filled in the features of s. The result has no columns if no aggregate helps.
 func TryLabelAggregates(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (LabelAggregates, error) {
 	sets, err := candidateLabelWindows(s, schema, log)
-	if err != nil || len(sets) == 0 || countRows(log) < minEarlierRows {
+	sample := trial.Sample{Schema: schema, Batches: log}
+	if err != nil || len(sets) == 0 || sample.Rows() < minEarlierRows {
 		return LabelAggregates{}, err
 	}
-	var labels []float32
-	losses, err := runTrialsInParallel(ctx, 2, func(ctx context.Context, i int) ([]float64, error) {
-		if i == 1 {
-			return Losses(ctx, sets[0].AddToSpec(s), schema, log)
-		}
-		l, err := runTrial(ctx, SpecWithDefaults(s), schema, log, math.MaxInt64, nil)
-		if err != nil {
-			return nil, err
-		}
-		labels = l.labels
-		return l.losses, nil
-	})
-	if err != nil {
-		return LabelAggregates{}, err
-	}
-	var chosen LabelAggregates
-	best, got := losses[0], losses[1]
-	for i, set := range sets {
-		with := LabelAggregates{Columns: slices.Concat(chosen.Columns, set.Columns), Time: cmp.Or(set.Time, chosen.Time)}
-		if i > 0 {
-			if got, err = Losses(ctx, with.AddToSpec(s), schema, log); err != nil {
-				return LabelAggregates{}, err
-			}
-		}
-		if less, sure := relativeLossReduction(best, got); isSignificantlyLower(best, got) || less >= youngGain && sure >= youngSure {
-			chosen, best = with, got
+	search := trial.NewSearch(LabelAggregates{}, trial.Plausible, func(e LabelAggregates) trial.Model { return sample.Progressive(e.AddToSpec(s)) })
+	for _, set := range sets {
+		best := search.Best()
+		if err := search.Try(ctx, LabelAggregates{Columns: slices.Concat(best.Columns, set.Columns), Time: cmp.Or(set.Time, best.Time)}); err != nil {
+			return LabelAggregates{}, err
 		}
 	}
-	chosen.Gain, _ = relativeLossReduction(losses[0], best)
+	chosen, targets := search.Best(), search.Scores().Targets
+	chosen.Gain = search.Gain()
 	endless, inRows := !s.Train.UntilEnd && s.Train.End == nil, sets[0].Columns[0].Rows > 0
-	if len(chosen.Columns) == 0 && endless && inRows && len(labels) < shortTrial && s.Label.Type != tidemill.Multiclass {
-		if r := autocorrelation(labels, int(s.Label.Delay.Rows)+1); r >= minCorrelation {
+	if len(chosen.Columns) == 0 && endless && inRows && len(targets) == 1 && len(targets[0]) < shortTrial {
+		if r := autocorrelation(targets[0], int(s.Label.Delay.Rows)+1); r >= minCorrelation {
 			chosen.Columns, chosen.Correlation = sets[0].Columns, r
 		}
 	}
@@ -222,7 +200,7 @@ func categoricalKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordB
 		reader feature.Reader
 	)
 	for _, c := range s.Choice.Columns {
-		if !isRawCategoricalColumn(s, schema, c) {
+		if !mayBeKey(s, schema, c, log) {
 			continue
 		}
 		ids := make([]uint64, len(times))

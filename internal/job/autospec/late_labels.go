@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/internal/job/trial"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
@@ -24,7 +25,6 @@ const (
 	lateDelays, lateRows, endingRows = 6, 100_000, 100
 	// A key's sample has at most keySampleRows rows and keySampleBytes bytes.
 	keySampleRows, keySampleBytes = 1 << 19, 64 << 20
-	lateGain                      = 0.03 // share by which an option must lower the loss
 )
 
 // A LateLabelTrial collects a sample for each key from the first rows of a topic, and then chooses the keys' features.
@@ -112,23 +112,22 @@ func (t *LateLabelTrial) Choose(ctx context.Context, canServe func(*tidemill.Spe
 		together = len(t.keys)
 	}
 	for keys := range slices.Chunk(t.keys, together) {
-		search := keyFeatureSearch{job: t.spec, chosen: KeyFeatures{Time: t.clock, Replaced: chosen.Replaced}}
-		if err := t.search(ctx, &search, keys, canServe); err != nil {
+		more, err := t.search(ctx, KeyFeatures{Time: t.clock, Replaced: chosen.Replaced}, keys, canServe)
+		if err != nil {
 			return KeyFeatures{}, err
 		}
-		gain, _ := LossReductionFrom(0, search.first, search.best)
-		gain = 1 - (1-chosen.Gain)*(1-gain)
+		gain := 1 - (1-chosen.Gain)*(1-more.Gain)
 		chosen.Replaced = nil // the search has them too
-		chosen = chosen.with(search.chosen)
+		chosen = chosen.with(more)
 		chosen.Gain = gain
 	}
 	return chosen, nil
 }
 
-// search tries the candidates of keys whose samples have the same rows.
-func (t *LateLabelTrial) search(ctx context.Context, search *keyFeatureSearch, keys []*keySample, canServe func(*tidemill.Spec) bool) (err error) {
+// search improves a choice by the candidates of keys whose samples have the same rows.
+func (t *LateLabelTrial) search(ctx context.Context, start KeyFeatures, keys []*keySample, canServe func(*tidemill.Spec) bool) (KeyFeatures, error) {
 	if err := keys[0].freeDroppedRows(); err != nil {
-		return err
+		return start, err
 	}
 	var times []int64
 	for _, rec := range keys[0].batches {
@@ -149,37 +148,39 @@ func (t *LateLabelTrial) search(ctx context.Context, search *keyFeatureSearch, k
 		all = all.with(own)
 	}
 	if len(candidates) == 0 {
-		return nil
+		return start, nil
 	}
 	// The first delay is left out, because its rows have no labels in their windows. A third of the remaining time is scored.
 	last := medianTime(t.newest)
 	scoredFrom := last - (last-t.first-2*t.delay)/3
-	search.holdout, err = newDelayedHoldout(ctx, all.AddToSpec(t.spec), t.schema, keys[0].batches, times, holdoutPeriods{t.first + t.delay, scoredFrom - t.delay, scoredFrom})
-	if err != nil || search.holdout.rows == nil {
-		return err
+	holdout, err := newDelayedHoldout(ctx, all.AddToSpec(t.spec), t.schema, keys[0].batches, times, holdoutPeriods{t.first + t.delay, scoredFrom - t.delay, scoredFrom})
+	if err != nil || holdout.rows == nil {
+		return start, err
 	}
-	defer search.holdout.rows.Release()
-	return search.run(ctx, candidates)
+	defer holdout.rows.Release()
+	search := trial.NewSearch(start, trial.Speculative, func(f KeyFeatures) trial.Model { return holdout.model(f.AddToSpec(t.spec)) })
+	for _, additions := range keyFeatureSteps(candidates) {
+		var options []KeyFeatures
+		for _, addition := range additions {
+			if option := new(search.Best()).with(addition); len(option.AddToSpec(t.spec).Features) > 0 {
+				options = append(options, option)
+			}
+		}
+		if err := search.Try(ctx, options...); err != nil {
+			return start, err
+		}
+	}
+	best := search.Best()
+	best.Gain = search.Gain()
+	return best, nil
 }
 
-// keyFeatureSearch adds to a choice what lowers the loss on a holdout.
-type keyFeatureSearch struct {
-	job         *tidemill.Spec
-	holdout     *delayedHoldout
-	chosen      KeyFeatures
-	first, best []float64 // the losses before the search, and with the choice
-}
-
-// run tries the ids and the earlier labels of all keys, and then their ratios.
-func (s *keyFeatureSearch) run(ctx context.Context, keys []KeyFeatures) error {
-	if err := s.try(ctx, KeyFeatures{}); err != nil {
-		return err
-	}
+// keyFeatureSteps returns the alternative additions of each step of a search: the ids and the earlier labels of all keys, and then their
+// ratios.
+func keyFeatureSteps(keys []KeyFeatures) (steps [][]KeyFeatures) {
 	for _, k := range keys {
 		// The id comes last, so it must prove its worth beside the windows. A job trusts it more than a model of the sample does.
-		if err := s.try(ctx, KeyFeatures{Replaced: k.Replaced}, KeyFeatures{Labels: k.Labels, Replaced: k.Replaced}, KeyFeatures{Labels: k.Labels}); err != nil {
-			return err
-		}
+		steps = append(steps, []KeyFeatures{{Replaced: k.Replaced}, {Labels: k.Labels, Replaced: k.Replaced}, {Labels: k.Labels}})
 	}
 	for kind := range ratioKinds * maxRatios { // each kind of ratio of a number is taken for at most one key
 		var options []KeyFeatures
@@ -188,35 +189,7 @@ func (s *keyFeatureSearch) run(ctx context.Context, keys []KeyFeatures) error {
 				options = append(options, KeyFeatures{Ratios: k.Ratios[at : at+1]})
 			}
 		}
-		if err := s.try(ctx, options...); err != nil {
-			return err
-		}
+		steps = append(steps, options)
 	}
-	return nil
-}
-
-// try trains a model for each of several alternative additions to the choice. It takes each that is better than the best one before it.
-func (s *keyFeatureSearch) try(ctx context.Context, additions ...KeyFeatures) error {
-	var options []KeyFeatures
-	for _, addition := range additions {
-		if option := s.chosen.with(addition); len(option.AddToSpec(s.job).Features) > 0 {
-			options = append(options, option)
-		}
-	}
-	losses, err := runTrialsInParallel(ctx, len(options), func(ctx context.Context, i int) ([]float64, error) {
-		return s.holdout.losses(ctx, options[i].AddToSpec(s.job))
-	})
-	if err != nil {
-		return err
-	}
-	for i, option := range options {
-		if s.first == nil {
-			s.first, s.best = losses[i], losses[i]
-		}
-		gain, sure := LossReductionFrom(0, s.best, losses[i])
-		if gain >= lateGain && sure >= likely {
-			s.chosen, s.best = option, losses[i]
-		}
-	}
-	return nil
+	return steps
 }

@@ -12,19 +12,13 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/job/trial"
 )
 
 // The parts of a time, such as the week, repeat every year, so they cannot express growth or a level shift. The time as
 // a number can, but a model may then mistake a season for a trend. This file runs a trial to decide whether to add it.
 
-const (
-	minTrendRows = 1000
-	// The sample is split into trendParts parts. Each of the last two is predicted by a model trained on the rows
-	// before it. The trend feature must lower the total loss of these two parts by the share trendGain. It must not
-	// raise the loss of the last part at all, nor that of the part before it by more than the share trendHarm.
-	trendParts           = 5
-	trendGain, trendHarm = 0.01, 0.1
-)
+const minTrendRows = 1000
 
 // TimeTrendFeature describes a feature that holds the event time as a number of years.
 type TimeTrendFeature struct {
@@ -59,31 +53,16 @@ func SpecWithDefaults(s *tidemill.Spec) *tidemill.Spec {
 // TimeTrendIfHelpful returns the trend if it helps to predict the newest rows of a time-ordered sample, and nil otherwise. Choose
 // must have filled in the features of s.
 func TimeTrendIfHelpful(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, sample []arrow.RecordBatch) (*TimeTrendFeature, error) {
-	t, n := candidateTimeTrend(s, schema, sample), countRows(sample)
+	t := candidateTimeTrend(s, schema, sample)
 	if t == nil {
 		return nil, nil
 	}
-	both := []*tidemill.Spec{SpecWithDefaults(s), t.AddToSpec(s)}
-	var without, with float64
-	common := make([]trialCheckpoint, len(both)) // the second pair of runs begins with the rows of the first
-	for _, part := range []int64{trendParts - 2, trendParts - 1} {
-		from, to := n*part/trendParts, n*(part+1)/trendParts
-		losses, err := runTrialsInParallel(ctx, len(both), func(ctx context.Context, i int) ([]float64, error) {
-			return holdoutLosses(ctx, both[i], schema, firstBatchesCoveringRows(sample, to), from, &common[i])
-		})
-		if err != nil {
-			return nil, err
-		}
-		was, is := sumLosses(losses[0][from:to]), sumLosses(losses[1][from:to])
-		if is > (1+trendHarm)*was || to == n && is > was {
-			return nil, nil
-		}
-		without, with = without+was, with+is
+	search := trial.NewSearch(SpecWithDefaults(s), trial.Plausible, trial.Sample{Schema: schema, Batches: sample}.Extrapolating)
+	if err := search.Try(ctx, t.AddToSpec(s)); err != nil || search.Gain() == 0 {
+		return nil, err
 	}
-	if t.Gain = 1 - with/without; t.Gain >= trendGain {
-		return t, nil
-	}
-	return nil, nil
+	t.Gain = search.Gain()
+	return t, nil
 }
 
 // candidateTimeTrend returns the trend of the time column by which the sample is sorted. It returns nil if there is no such column
@@ -96,7 +75,7 @@ func candidateTimeTrend(s *tidemill.Spec, schema *arrow.Schema, sample []arrow.R
 	if len(times) < minTrendRows || !used || !IsValidFeatureName(made) || schema.HasField(made) || IsComputedColumn(s, made) || IsComputedColumn(s, name) {
 		return nil
 	}
-	col := readColumn(schema.Field(schema.FieldIndices(name)[0]), firstBatchesCoveringRows(sample, minTrendRows))
+	col := readColumn(schema.Field(schema.FieldIndices(name)[0]), trial.Sample{Batches: sample}.Head(minTrendRows).Batches)
 	unit := 1.0
 	if col.kind != moment && col.kind != text {
 		unit = col.summarize([]int{col.len()}).unit
@@ -104,14 +83,4 @@ func candidateTimeTrend(s *tidemill.Spec, schema *arrow.Schema, sample []arrow.R
 	const millisPerYear = 31_556_952_000
 	begin := math.Round(float64(times[len(times)/2])/millisPerYear*1000) / 1000
 	return &TimeTrendFeature{Time: name, Column: tidemill.MemorySpec{Name: made, Expr: yearsSince1970Expr(col, unit)}, begin: begin}
-}
-
-// sumLosses adds the losses that are not NaN.
-func sumLosses(losses []float64) (sum float64) {
-	for _, x := range losses {
-		if !math.IsNaN(x) {
-			sum += x
-		}
-	}
-	return sum
 }

@@ -4,17 +4,16 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"runtime"
 	"slices"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/job/trial"
 )
 
 const (
@@ -28,16 +27,6 @@ const (
 	// A window is informative if the share of rows that have an earlier row of the same key within the window lies
 	// between these bounds.
 	minWindowShare, maxWindowShare = 0.02, 0.995
-	// A reduction in loss is accepted if it is at least minGain, as a share of the loss, and also statistically
-	// significant. The constant proven is the number of standard errors required.
-	proven, minGain = 3, 0.005
-	// A reduction in loss of at least greatGain needs fewer standard errors; the constant likely gives their number.
-	// The reason is that a rare label occurs in few stretches of rows, which makes the standard error large.
-	likely, greatGain = 2, 0.2
-	stretches         = 40
-	// Keys are first screened on screenRows rows. A key is dropped unless it lowers the loss on those rows by enough
-	// standard errors; the constant promising gives their number.
-	screenRows, promising = 15_000, 1
 )
 
 // candidateWindows returns the window lengths to try, shortest first.
@@ -50,7 +39,6 @@ func candidateWindows() []time.Duration {
 type Keys struct {
 	Time string // name of the event-time column
 	All  []Key  // candidate keys, ordered by rows per value, fewest first
-	rows int
 }
 
 // Key is a column whose values repeat, with the windowed counts proposed for it.
@@ -71,9 +59,8 @@ func FindCandidateKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Recor
 	if found.Time, times = findSortedTimeColumn(s, schema, log); len(times) < minCountRows {
 		return found, nil
 	}
-	found.rows = len(times)
 	for _, c := range s.Choice.Columns {
-		if !isRawCategoricalColumn(s, schema, c) {
+		if !mayBeKey(s, schema, c, log) {
 			continue
 		}
 		k, err := candidateWindowKey(c.Name, schema, log, times)
@@ -89,9 +76,23 @@ func FindCandidateKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Recor
 	return found, nil
 }
 
-// isRawCategoricalColumn reports whether a column is categorical and comes from the topic, as opposed to being computed.
-func isRawCategoricalColumn(s *tidemill.Spec, schema *arrow.Schema, c tidemill.ColumnUse) bool {
-	return (c.As == tidemill.AsCategory || c.As == tidemill.AsBoth) && schema.HasField(c.Name) && len(c.Name) <= maxKeyName && !IsComputedColumn(s, c.Name)
+// mayBeKey reports whether a column is categorical and comes from the topic. Numbers with fractions are measurements, however often they
+// repeat.
+func mayBeKey(s *tidemill.Spec, schema *arrow.Schema, c tidemill.ColumnUse, log []arrow.RecordBatch) bool {
+	isCategorical := c.As == tidemill.AsCategory || c.As == tidemill.AsBoth
+	if !isCategorical || !schema.HasField(c.Name) || len(c.Name) > maxKeyName || IsComputedColumn(s, c.Name) {
+		return false
+	}
+	return !slices.ContainsFunc(log, func(rows arrow.RecordBatch) bool {
+		column := rows.Column(rows.Schema().FieldIndices(c.Name)[0])
+		if !arrow.IsFloating(column.DataType().ID()) {
+			return false
+		}
+		values := make([]float64, column.Len())
+		_ = new(feature.Reader).Numbers(values, column) // cannot fail for floats
+		feature.FillNulls(values, column, 0)
+		return slices.ContainsFunc(values, func(x float64) bool { return x-math.Floor(x) > 0 })
+	})
 }
 
 // IsComputedColumn reports whether the job computes the named column. Windowed aggregates are proposed only for the topic's own
@@ -100,85 +101,18 @@ func IsComputedColumn(s *tidemill.Spec, name string) bool {
 	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
 }
 
-// SelectLossReducingKeys trains with and without each key's windowed counts, on the rows in which the keys were found. It returns the
-// keys whose counts lower the loss significantly, and the share by which they lower it together. A key that shows no
-// gain on the first rows is not tried further.
+// SelectLossReducingKeys returns the keys whose counts lower the loss on the rows in which the keys were found, and the share by which they
+// lower it together.
 func (f *Keys) SelectLossReducingKeys(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (helpful []Key, gain float64, err error) {
-	losses, err := f.runTrials(ctx, s, schema, firstBatchesCoveringRows(log, screenRows))
-	if err != nil {
-		return nil, 0, err
-	}
-	some := Keys{Time: f.Time}
-	for i, k := range f.All {
-		if _, sure := relativeLossReduction(losses[0], losses[i+1]); sure >= promising {
-			some.All = append(some.All, k)
-		}
-	}
-	if losses, err = some.runTrials(ctx, s, schema, log); err != nil || len(some.All) == 0 {
-		return nil, 0, err
-	}
-	best := losses[0]
-	for i, k := range some.All {
-		with, got := append(slices.Clone(helpful), k), losses[i+1]
-		if len(helpful) > 0 { // measure the key together with the keys already accepted
-			if got, err = Losses(ctx, WithWindowedCounts(s, f.Time, with), schema, log); err != nil {
-				return nil, 0, err
-			}
-		}
-		if isSignificantlyLower(best, got) {
-			helpful, best = with, got
-		}
-	}
-	gain, _ = relativeLossReduction(losses[0], best)
-	return helpful, gain, nil
-}
-
-// runTrials runs one trial without windowed counts, and then one per key with that key's counts. It returns the losses in
-// this order. It returns nil if there are no keys.
-func (f *Keys) runTrials(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) ([][]float64, error) {
-	if len(f.All) == 0 {
-		return nil, nil
-	}
-	return runTrialsInParallel(ctx, len(f.All)+1, func(ctx context.Context, i int) ([]float64, error) {
-		return Losses(ctx, WithWindowedCounts(s, f.Time, f.All[max(0, i-1):i]), schema, log)
+	search := trial.NewSearch(nil, trial.Speculative, func(keys []Key) trial.Model {
+		return trial.Sample{Schema: schema, Batches: log}.Progressive(WithWindowedCounts(s, f.Time, keys))
 	})
-}
-
-// isSignificantlyLower reports whether the second list of losses is significantly lower than the first.
-func isSignificantlyLower(without, with []float64) bool {
-	less, sure := relativeLossReduction(without, with)
-	return sure >= proven && less >= minGain || sure >= likely && less >= greatGain
-}
-
-// runTrialsInParallel runs n trials on all processors, and returns their losses.
-func runTrialsInParallel(ctx context.Context, n int, trial func(ctx context.Context, i int) ([]float64, error)) ([][]float64, error) {
-	out := make([][]float64, n)
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(runtime.GOMAXPROCS(0))
-	for i := range out {
-		g.Go(func() (err error) {
-			out[i], err = trial(ctx, i)
-			return err
-		})
-	}
-	return out, g.Wait()
-}
-
-// firstBatchesCoveringRows returns the shortest prefix of log that has at least the given number of rows, or all of log.
-func firstBatchesCoveringRows(log []arrow.RecordBatch, rows int64) []arrow.RecordBatch {
-	for i, r := range log {
-		if rows -= r.NumRows(); rows <= 0 {
-			return log[:i+1]
+	for _, k := range f.All {
+		if err := search.Try(ctx, append(slices.Clip(search.Best()), k)); err != nil {
+			return nil, 0, err
 		}
 	}
-	return log
-}
-
-func countRows(log []arrow.RecordBatch) (n int64) {
-	for _, r := range log {
-		n += r.NumRows()
-	}
-	return n
+	return search.Best(), search.Gain(), nil
 }
 
 // WithWindowedCounts returns a copy of s with the windowed counts of keys, and a feature for each count.
@@ -279,33 +213,4 @@ func candidateWindowKey(name string, schema *arrow.Schema, log []arrow.RecordBat
 		return nil, nil
 	}
 	return k, nil
-}
-
-// relativeLossReduction returns the share by which the second list of losses is lower than the first, over the second half of the
-// rows. It also returns that gain in standard errors. Consecutive rows are correlated, so the standard error is
-// estimated from stretches of rows.
-func relativeLossReduction(without, with []float64) (gain, sure float64) {
-	return LossReductionFrom(len(without)/2, without, with)
-}
-
-// LossReductionFrom is like relativeLossReduction, over the rows from the given one on.
-func LossReductionFrom(from int, without, with []float64) (gain, sure float64) {
-	var n, mean, square, less, loss float64
-	for k := range stretches {
-		sum := 0.0
-		for i := from + k*(len(without)-from)/stretches; i < from+(k+1)*(len(without)-from)/stretches; i++ {
-			if d := without[i] - with[i]; d == d {
-				sum, loss = sum+d, loss+without[i]
-			}
-		}
-		n++
-		by := sum - mean
-		mean += by / n
-		square += by * (sum - mean)
-		less += sum
-	}
-	if !(loss > 0) || !(square > 0) {
-		return 0, 0
-	}
-	return less / loss, mean / math.Sqrt(square/(n-1)/n)
 }

@@ -1,8 +1,7 @@
-package autospec
+package trial
 
 import (
 	"math/bits"
-	"slices"
 	"unsafe"
 
 	"github.com/tidemill/tidemill/internal/compute/engine"
@@ -112,9 +111,4 @@ func (t *paramTable) applyGradients(res *engine.Result, table int) {
 		}
 	}
 	engine.ApplyRowGradients(t.rule, rows, t.grads, t.dim, 1)
-}
-
-// clone returns a copy of the table's rows.
-func (t *paramTable) clone() paramTable {
-	return paramTable{rule: t.rule, dim: t.dim, width: t.width, used: t.used, slots: slices.Clone(t.slots), chunks: cloneFloatSlices(t.chunks)}
 }

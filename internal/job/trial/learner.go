@@ -1,6 +1,7 @@
-package autospec
+package trial
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -20,119 +21,78 @@ const (
 	// the spans would make a barely trained model erratic, and the trial's outcome a matter of chance.
 	spanGrowth, batchGrowth = 32, 256
 	maxSpan                 = 128
-	maxPages                = 1 << 20
+	maxScoredOutputs        = 8
 )
 
-// Losses trains on the rows of one partition in order, and returns each row's loss from a prediction made before the
-// row was learned. Bad rows get NaN. s must have its defaults filled in and use architecture auto.
-func Losses(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) ([]float64, error) {
-	return holdoutLosses(ctx, s, schema, log, math.MaxInt64, nil)
-}
+// MaxPages limits the pages of the windows in a trial.
+const MaxPages = 1 << 20
 
-// Scores holds the results of a trial. Each row was predicted before it was learned.
-type Scores struct {
-	Losses []float64 // NaN for a bad row
-	// Targets and Predictions have a series of the other rows for each output of the model, up to maxScoredOutputs. A class has the
-	// target 1 in its rows, and 0 in the others.
-	Targets, Predictions [][]float32
-}
-
-const maxScoredOutputs = 8
-
-// Score is like Losses, and also returns the predictions.
-func Score(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (*Scores, error) {
-	l, err := runTrial(ctx, s, schema, log, math.MaxInt64, nil)
+// score trains on the rows before row end, and scores the others. If end is math.MaxInt64, it trains on all rows and scores each before it
+// is learned.
+func (s Sample) score(ctx context.Context, spec *tidemill.Spec, end int64) (*Scores, error) {
+	l, err := newLearner(spec, s.Schema)
 	if err != nil {
 		return nil, err
 	}
-	out := &Scores{Losses: l.losses, Predictions: l.predictions}
-	if len(l.predictions) == 1 {
-		out.Targets = [][]float32{l.labels}
-		return out, nil
-	}
-	for class := range l.predictions {
-		target := make([]float32, len(l.labels))
-		for i, label := range l.labels {
-			if int(label) == class {
-				target[i] = 1
-			}
-		}
-		out.Targets = append(out.Targets, target)
-	}
-	return out, nil
+	defer l.m.Close()
+	l.end, l.losses = end, slices.Repeat([]float64{math.NaN()}, int(s.Rows()))
+	err = s.forEachWithWindows(l.m, func(b tidemill.Batch) error { return l.trainRows(ctx, b) })
+	return l.scores(), err
 }
 
-// holdoutLosses trains on the rows before row end, and returns the final model's loss on each remaining row; earlier rows
-// get NaN. If end is math.MaxInt64, it trains on all rows and returns each row's loss from before the row was learned.
-//
-// If common is not nil, it carries the training from one call to the next, which must have the same spec, a later end
-// and a log that begins with the same batches. The results are the same as without it.
-func holdoutLosses(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64, common *trialCheckpoint) ([]float64, error) {
-	l, err := runTrial(ctx, s, schema, log, end, common)
-	if err != nil {
-		return nil, err
-	}
-	return l.losses, nil
-}
-
-// runTrial trains a model in this process on the rows before row end. It returns the learner, which holds the labels
-// and the losses that holdoutLosses reports.
-func runTrial(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64, common *trialCheckpoint) (*trialLearner, error) {
-	unsampled := *s
-	unsampled.Train.Negatives = 0 // a trial trains on all its rows
-	m, err := model.Compile(&unsampled, schema)
-	if err != nil {
-		return nil, err
-	}
-	defer m.Close()
-	l, err := newTrialLearner(m)
-	if err != nil {
-		return nil, err
-	}
-	l.end = end
+// forEachWithWindows calls f with each batch, after adding the windowed aggregates of m.
+func (s Sample) forEachWithWindows(m *model.Model, f func(tidemill.Batch) error) (err error) {
 	var pages *windowed.Pages
 	if m.Memory != nil {
-		pages = m.Memory.NewPagesWithLimit(maxPages)
+		pages = m.Memory.NewPagesWithLimit(MaxPages)
 	}
-	trained := 0 // number of leading batches that an earlier trial has learned
-	if common != nil && common.state != nil {
-		if err := common.restore(l); err != nil {
-			return nil, err
-		}
-		trained = common.batches
-		common = nil
-	}
-	for i, rows := range log {
-		first := int64(len(l.losses))
-		for range rows.NumRows() {
-			l.losses = append(l.losses, math.NaN())
-		}
-		if common != nil && int64(len(l.losses)) >= end { // this is the first batch that depends on the end
-			if err := common.save(l, i); err != nil {
-				return nil, err
-			}
-			common = nil
-		}
+	next := int64(0)
+	for _, rows := range s.Batches {
 		rows.Retain()
-		b := tidemill.Batch{Range: tidemill.Range{First: first, Next: int64(len(l.losses))}, Rows: rows}
+		b := tidemill.Batch{Range: tidemill.Range{First: next, Next: next + rows.NumRows()}, Rows: rows}
+		next = b.Range.Next
 		if m.Memory != nil {
 			if b, err = m.Memory.Follow(pages, b); err != nil {
-				return nil, err
+				return err
 			}
 		}
-		if i < trained { // only the windows need the batch
-			b.Rows.Release()
-			continue
-		}
-		if err := l.trainRows(ctx, b); err != nil {
-			return nil, err
+		err = f(b)
+		b.Rows.Release()
+		if err != nil {
+			return err
 		}
 	}
-	return l, nil
+	return nil
 }
 
-// trialLearner trains a model in this process, without a cluster.
-type trialLearner struct {
+// numbers implements Model.Numbers. A bad row has NaN.
+func (s Sample) numbers(ctx context.Context, spec *tidemill.Spec) (map[string][]float64, error) {
+	l, err := newLearner(spec, s.Schema)
+	if err != nil {
+		return nil, err
+	}
+	defer l.m.Close()
+	shape, all := l.m.Plan.Shape(), map[string][]float64{}
+	for _, name := range shape.FieldNames {
+		all[name] = nil
+	}
+	for _, name := range shape.DenseNames {
+		all[name] = slices.Repeat([]float64{math.NaN()}, int(s.Rows()))
+	}
+	return all, s.forEachWithWindows(l.m, func(b tidemill.Batch) error {
+		offsets, err := l.transform(b)
+		for j, name := range shape.DenseNames {
+			column := all[name]
+			for i, offset := range offsets {
+				column[offset] = float64(l.all.Dense[i*shape.Width+j])
+			}
+		}
+		return cmp.Or(err, ctx.Err())
+	})
+}
+
+// learner trains a model in this process, without a cluster.
+type learner struct {
 	m           *model.Model
 	learned     engine.Learned
 	step        engine.StatefulStepper
@@ -142,7 +102,7 @@ type trialLearner struct {
 	done        int         // number of rows processed so far
 	end         int64       // offset of the first row that is predicted but not learned
 	losses      []float64   // loss of each row, indexed by offset
-	labels      []float32   // labels of the learned rows, in order
+	labels      []float32   // labels of the scored rows, in order
 	predictions [][]float32 // as in Scores
 
 	work    *feature.Workspace
@@ -153,12 +113,20 @@ type trialLearner struct {
 	public  []byte
 }
 
-func newTrialLearner(m *model.Model) (*trialLearner, error) {
+// newLearner returns an untrained learner. The caller closes its model.
+func newLearner(s *tidemill.Spec, schema *arrow.Schema) (*learner, error) {
+	unsampled := *s
+	unsampled.Train.Negatives = 0 // a trial trains on all its rows
+	m, err := model.Compile(&unsampled, schema)
+	if err != nil {
+		return nil, err
+	}
 	e, ok := m.Engine.(engine.StatefulModel)
 	if !ok {
+		m.Close()
 		return nil, tidemill.Invalid("architecture %s does not support trial training on a sample", "use auto", m.Spec.Architecture.Kind)
 	}
-	l := &trialLearner{m: m, learned: e.NewLearned(), step: e.NewStepper().(engine.StatefulStepper), work: m.Plan.NewWorkspace()}
+	l := &learner{m: m, learned: e.NewLearned(), step: e.NewStepper().(engine.StatefulStepper), work: m.Plan.NewWorkspace()}
 	for i, t := range e.Tables() {
 		rule := e.TableRule(i)
 		l.tables = append(l.tables, paramTable{rule: rule, dim: t.Dim, width: t.Dim + rule.StateLen(t.Dim)})
@@ -174,26 +142,32 @@ func newTrialLearner(m *model.Model) (*trialLearner, error) {
 	return l, nil
 }
 
-// trainRows trains on the rows of b and releases them. It records their losses in l.losses.
-func (l *trialLearner) trainRows(ctx context.Context, b tidemill.Batch) error {
-	defer b.Rows.Release()
-	bad := map[int]bool{}
-	out := l.m.Plan.Check(b.Rows, true)
-	for _, r := range out {
-		bad[r.Row] = true
+// scores returns the results so far.
+func (l *learner) scores() *Scores {
+	out := &Scores{Losses: l.losses, From: len(l.losses) / 2, Predictions: l.predictions}
+	if l.end != math.MaxInt64 {
+		out.From = int(l.end)
 	}
-	var offsets []int64
-	for i := range int(b.Rows.NumRows()) {
-		if !bad[i] {
-			offsets = append(offsets, b.Offset(i))
+	if len(l.predictions) == 1 {
+		out.Targets = [][]float32{l.labels}
+		return out
+	}
+	for class := range l.predictions {
+		target := make([]float32, len(l.labels))
+		for i, label := range l.labels {
+			if int(label) == class {
+				target[i] = 1
+			}
 		}
+		out.Targets = append(out.Targets, target)
 	}
-	rows := feature.DropRows(b.Rows, out)
-	defer rows.Release()
-	if len(offsets) == 0 {
-		return nil
-	}
-	if err := l.transform(rows); err != nil {
+	return out
+}
+
+// trainRows trains on the rows of b, and records their losses in l.losses.
+func (l *learner) trainRows(ctx context.Context, b tidemill.Batch) error {
+	offsets, err := l.transform(b)
+	if err != nil {
 		return err
 	}
 	for from := 0; from < len(offsets); {
@@ -217,6 +191,7 @@ func (l *trialLearner) trainRows(ctx context.Context, b tidemill.Batch) error {
 			for i, x := range result.Losses {
 				l.losses[offsets[from+i]] = float64(x)
 			}
+			l.labels = append(l.labels, in.Labels[:n]...)
 			l.recordPredictions(result.Predictions, len(result.Predictions)/n)
 		}
 		last := n == before && (next < len(offsets) || b.Range.Next >= l.end)
@@ -231,7 +206,7 @@ func (l *trialLearner) trainRows(ctx context.Context, b tidemill.Batch) error {
 }
 
 // recordPredictions appends the predictions of a batch, which has the given number for each row.
-func (l *trialLearner) recordPredictions(batch []float32, outputs int) {
+func (l *learner) recordPredictions(batch []float32, outputs int) {
 	if l.predictions == nil {
 		l.predictions = make([][]float32, min(outputs, maxScoredOutputs))
 	}
@@ -242,20 +217,35 @@ func (l *trialLearner) recordPredictions(batch []float32, outputs int) {
 	}
 }
 
-// transform computes l.all, the inputs of rows. The features of auto learn nothing, so the inputs do not change with training.
-func (l *trialLearner) transform(rows arrow.RecordBatch) error {
+// transform computes l.all, the inputs of the rows of b that are not bad, and returns their offsets. The features of auto learn nothing, so
+// the inputs do not change with training.
+func (l *learner) transform(b tidemill.Batch) (offsets []int64, err error) {
 	plan := l.m.Plan
+	bad, isBad := plan.Check(b.Rows, true), map[int]bool{}
+	for _, r := range bad {
+		isBad[r.Row] = true
+	}
+	for i := range int(b.Rows.NumRows()) {
+		if !isBad[i] {
+			offsets = append(offsets, b.Offset(i))
+		}
+	}
+	if len(offsets) == 0 {
+		return nil, nil
+	}
+	rows := feature.DropRows(b.Rows, bad)
+	defer rows.Release()
 	if err := plan.Sparse(l.work, &l.all, rows, nil); err != nil {
-		return err
+		return nil, err
 	}
 	if err := plan.Numeric(l.work, &l.all, rows, nil); err != nil {
-		return err
+		return nil, err
 	}
-	return plan.Labels(&l.all, rows)
+	return offsets, plan.Labels(&l.all, rows)
 }
 
 // prepareBatchInputs returns the model's inputs for the rows [from, to) of l.all, and fills in l.lookups and l.params for them.
-func (l *trialLearner) prepareBatchInputs(from, to int) (*engine.Inputs, error) {
+func (l *learner) prepareBatchInputs(from, to int) (*engine.Inputs, error) {
 	var err error
 	if trees, ok := l.learned.(engine.PartlyFrozenState); ok {
 		l.public, err = trees.AppendPublicSince(l.public[:0], l.step.Frozen())
@@ -287,13 +277,12 @@ func (l *trialLearner) prepareBatchInputs(from, to int) (*engine.Inputs, error) 
 }
 
 // train learns the rows [from, to) of l.all as one batch. final marks the last batch of the job.
-func (l *trialLearner) train(from, to int, final bool) error {
+func (l *learner) train(from, to int, final bool) error {
 	l.step.Final(final)
 	in, err := l.prepareBatchInputs(from, to)
 	if err != nil {
 		return err
 	}
-	l.labels = append(l.labels, in.Labels[:in.N]...)
 	res := l.step.Step(in, l.lookups, &l.params)
 	if err := l.step.Err(); err != nil {
 		return err
