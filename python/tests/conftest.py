@@ -14,7 +14,7 @@ import pyarrow as pa
 import pytest
 
 import tidemill
-from tidemill.local import find_binary
+from tidemill._program import find_binary
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 numbers = itertools.count(1)

@@ -20,9 +20,9 @@ from keras_worker import L, Worker, compiled, ids, keras, sigmoid, tf
 import tidemill
 from tidemill._graphfile.file import unpack
 from tidemill._ids import first_row, id_of, mix
+from tidemill._program import find_binary
 from tidemill.keras import Exported, export, load_weights
 from tidemill.keras._patch import kept
-from tidemill.local import find_binary
 
 Make = Callable[[], Any]
 

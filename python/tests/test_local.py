@@ -11,7 +11,7 @@ import pytest
 from conftest import clicks, trained
 
 import tidemill
-from tidemill.local import find_binary
+from tidemill._program import find_binary
 
 
 def alive(pid: int) -> bool:

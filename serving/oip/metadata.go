@@ -67,13 +67,13 @@ func (e *adapter) modelMetadata(ctx context.Context, name, version string) (*mod
 	for _, f := range d.Made {
 		meta.Made = append(meta.Made, tensorMetadataOf(f))
 	}
-	meta.Parameters = map[string]int64{}
+	meta.Parameters = map[string]int64{paramMaxRows: int64(d.MaxRows)}
 	addFreshnessParameters(meta.Parameters, d.Created, d.Watermark)
 	if d.Logged {
 		meta.Parameters[paramLogged] = 1
 	}
 	if d.Held {
-		meta.Parameters[paramVersion], meta.Parameters[paramMaxRows] = d.Version, int64(d.MaxRows)
+		meta.Parameters[paramVersion] = d.Version
 	}
 	return meta, nil
 }

@@ -82,8 +82,7 @@ const (
 	// paramClassNames and paramBackground are parameters of the output contributions; see serving.Made. The class names
 	// are a JSON array.
 	paramClassNames, paramBackground = "classes", "background"
-	// paramVersion and paramMaxRows appear in the metadata of a held version. They give its number and the maximum
-	// number of rows per request.
+	// paramVersion is the number of a held version in its metadata. paramMaxRows is the maximum number of rows per request.
 	paramVersion, paramMaxRows = "version", "max_rows"
 	// paramLogged is 1 in the metadata if the server logs requests; see serving.Description.Logged.
 	paramLogged = "logged"

@@ -654,7 +654,7 @@ class Client:
         rows: Rows | None = None,
         *,
         version: int | str | None = None,
-        batch_rows: int = 256,
+        batch_rows: int | None = None,
         explain: bool = False,
         context: Mapping[str, Any] | None = None,
         quantiles: Sequence[float] | None = None,
@@ -669,7 +669,7 @@ class Client:
         `inputs`.
 
         One version answers all rows of a call: `version`, which is a number or a label, or else the serving version.
-        `batch_rows` is the number of rows per request; a model may allow fewer than 1024. With `explain`, the result's `made`
+        `batch_rows` is the number of rows per request; by default it suits the model. With `explain`, the result's `made`
         holds the computed columns of each row, such as a card's number of payments in the last hour. `context` holds the
         columns that all rows share, such as the user for whom the rows are candidates; it is sent once per request.
 
@@ -751,7 +751,7 @@ class Client:
         rows: Rows,
         *,
         version: int | str | None = None,
-        batch_rows: int = 256,
+        batch_rows: int | None = None,
         explain: bool = False,
         context: Mapping[str, Any] | None = None,
         quantiles: Sequence[float] | None = None,

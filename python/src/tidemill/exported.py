@@ -196,7 +196,7 @@ class ExportedModel:
         rows: Rows | None = None,
         *,
         replay: bool = False,
-        batch_rows: int = 256,
+        batch_rows: int | None = None,
         context: Mapping[str, Any] | None = None,
         quantiles: Sequence[float] | None = None,
         stale: bool = False,

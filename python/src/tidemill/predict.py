@@ -41,6 +41,7 @@ ELEMENT_TYPES = {
     "INT64": pa.int64(),
     "UINT64": pa.uint64(),
 }
+FEW_ROWS, MANY_ROWS, REQUEST_BYTES = 256, 2048, 2 << 20  # bounds of the default size of a request
 MOST_KNOWN = 256  # maximum number of (model, version) pairs in the metadata cache
 
 
@@ -135,6 +136,11 @@ def for_log(meta: inference_pb2.ModelMetadataResponse, others: Sequence[str]) ->
     return [c for c in others[:MOST_LOGGED] if c.isprintable() and spelling(c, inputs, ()) is None]
 
 
+def rows_per_request(meta: inference_pb2.ModelMetadataResponse, table: pa.Table) -> int:
+    allowed = meta.parameters["max_rows"].int64_param if "max_rows" in meta.parameters else FEW_ROWS
+    return int(max(1, min(allowed, MANY_ROWS, max(FEW_ROWS, REQUEST_BYTES * len(table) // max(1, table.nbytes)))))
+
+
 class Question:
     """One call of `predict` with any number of rows. The rows are sent in chunks. The version that answers the first chunk
     answers all of them, even if another version takes over meanwhile."""
@@ -144,7 +150,7 @@ class Question:
         model: str,
         version: int | str | None,
         rows: Rows,
-        batch_rows: int,
+        batch_rows: int | None,
         explain: bool = False,
         contributions: bool = False,
         *,
@@ -157,7 +163,7 @@ class Question:
         self.only = only
         self.named, self.id = list(named), "" if request_id is None else str(request_id)
         self.contributions, self.words, self.context = contributions, words, dict(context or {})
-        if batch_rows < 1:
+        if batch_rows is not None and batch_rows < 1:
             raise InvalidError(f"batch_rows is {batch_rows} (give 1 or more)")
         self.explain = explain
         self.model, self.rows, self.batch_rows = model, rows, batch_rows
@@ -177,7 +183,7 @@ class Question:
         metadata."""
         if (req := self.row_request(meta)) is not None:
             return req
-        requests = self.requests(meta) if 0 < known_row_count(self.rows) <= self.batch_rows else []
+        requests = self.requests(meta) if 0 < known_row_count(self.rows) <= (self.batch_rows or FEW_ROWS) else []
         return requests[0] if requests else None
 
     def row_request(self, meta: inference_pb2.ModelMetadataResponse) -> inference_pb2.ModelInferRequest | None:
@@ -254,14 +260,14 @@ class Question:
             if pa.types.is_string(values.type) or pa.types.is_integer(values.type):
                 tensors.append(Tensor(c, "INT64", values))
         once.update(c for c in logged if c in shared.column_names)
-        out = []
-        for begin in range(0, len(table), self.batch_rows):
+        out, size = [], self.batch_rows or rows_per_request(meta, table)
+        for begin in range(0, len(table), size):
             req = inference_pb2.ModelInferRequest(model_name=self.model, model_version=self.wanted, id=self.id)
             if begin:
                 req.parameters["first_row"].int64_param = begin
             declare(req, others)
             for t in tensors:
-                at, n = (0, 1) if t.name in once else (begin, min(self.batch_rows, len(table) - begin))
+                at, n = (0, 1) if t.name in once else (begin, min(size, len(table) - begin))
                 data = t.rows(at, n)
                 tensor = inference_pb2.ModelInferRequest.InferInputTensor(name=t.name, datatype=t.datatype, shape=t.shape(n, at))
                 if lengths := t.lengths(at, n):
@@ -499,9 +505,9 @@ class Tensor:
             t = column.type
         self.data: Any
         if pa.types.is_temporal(t):
-            self.datatype, self.data = "BYTES", moments(column)
+            self.datatype, self.data = "BYTES", with_lengths(moments(column))
         elif pa.types.is_string(t) or pa.types.is_binary(t):  # the server converts text as a topic does
-            self.datatype, self.data = "BYTES", column.cast(pa.binary()).to_pylist()
+            self.datatype, self.data = "BYTES", with_lengths(column)
         elif datatype == "BYTES":
             raise self.wrong(t, "text")
         elif datatype == "BOOL":
@@ -536,7 +542,7 @@ class Tensor:
         """Returns the request parameter `lengths` if the rows' lists differ in length or some are missing; otherwise ""."""
         if self.sizes is None or np.all(self.sizes[at : at + n] == self.shape(n, at)[1]):
             return ""
-        return ",".join(map(str, self.sizes[at : at + n].tolist()))
+        return comma_separated(self.sizes[at : at + n])
 
     def span(self, at: int, n: int) -> tuple[int, int]:
         """Returns the start and end in `data` of the n rows from row `at`."""
@@ -546,14 +552,31 @@ class Tensor:
         """Returns the request parameter `nulls`: the positions of missing values in the n rows from row `at`."""
         first, end = self.span(at, n)
         lo, hi = np.searchsorted(self.nulls, [first, end])
-        return ",".join(map(str, (self.nulls[lo:hi] - first).tolist()))
+        return comma_separated(self.nulls[lo:hi] - first) if lo < hi else ""
 
     def rows(self, at: int, n: int) -> bytes:
         first, end = self.span(at, n)
         part = self.data[first:end]
         if isinstance(part, np.ndarray):
             return part.tobytes()
-        return b"".join(len(v).to_bytes(4, "little") + v for v in part)
+        if not len(part):
+            return b""
+        _, offsets, values = part.buffers()
+        start, stop = np.frombuffer(offsets, np.int64)[[part.offset, part.offset + len(part)]]
+        return bytes(values[start:stop])
+
+
+def comma_separated(numbers: npt.NDArray[np.int64]) -> str:
+    texts = pa.ListArray.from_arrays([0, len(numbers)], pa.array(numbers).cast(pa.string()))
+    return str(pc.binary_join(texts, ",")[0].as_py())
+
+
+def with_lengths(column: Any) -> Any:
+    """Returns the values of a text column as the protocol has them: each after its length in four bytes."""
+    values = column.cast(pa.large_binary())
+    lengths = np.asarray(pc.binary_length(values)).astype("<u4")
+    prefixes = pa.FixedSizeBinaryArray.from_buffers(pa.binary(4), len(values), [None, pa.py_buffer(lengths)])
+    return pc.binary_join_element_wise(prefixes.cast(values.type), values, pa.scalar(b"", values.type))
 
 
 def filled(column: Any, datatype: str) -> Any:
@@ -566,13 +589,12 @@ def filled(column: Any, datatype: str) -> Any:
     return column.fill_null(pa.scalar(False if pa.types.is_boolean(t) else empty, type=t))
 
 
-def moments(column: Any) -> list[bytes]:
+def moments(column: Any) -> Any:
     """Formats times as text, which the server converts to the unit of its column. It reads those without a zone in the job's."""
     t = column.type
     instants = pa.types.is_timestamp(t) and t.tz is not None
     clock = column.cast(pa.timestamp(t.unit if pa.types.is_timestamp(t) else "ms"))  # an instant gets its time in UTC
-    text = pc.strftime(clock, format="%Y-%m-%dT%H:%M:%S" + "Z" * instants)
-    return [s.encode() for s in text.to_pylist()]
+    return pc.strftime(clock, format="%Y-%m-%dT%H:%M:%S" + "Z" * instants)
 
 
 class Predictor:

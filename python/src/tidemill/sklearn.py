@@ -28,11 +28,11 @@ from sklearn.utils import assert_all_finite, check_consistent_length, check_rand
 from sklearn.utils.multiclass import check_classification_targets
 from sklearn.utils.validation import _check_sample_weight, check_is_fitted, column_or_1d, validate_data
 
+from ._local import adopt, shared, started
 from ._stream.schema import MAX_COLUMNS
 from .client import Client, connect
 from .errors import InvalidError, NotFoundError, TidemillError, UnavailableError
 from .exported import ExportedModel, fetch
-from .local import adopt, shared, started
 from .spec import Architecture, Feature, Gate, JobSpec, Label, Optimizers, Serve, Stream, Train
 
 TIMEOUT = 600.0  # seconds that one fit may take
@@ -283,11 +283,11 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         file: ExportedModel | None = getattr(self, "_file", None)
         if file is None or file._running is None:
             try:
-                return self._node().predict(self.model_, columns, version=self.version_, batch_rows=2048).values
+                return self._node().predict(self.model_, columns, version=self.version_).values
             except (NotFoundError, UnavailableError):
                 if file is None:
                     raise
-        return file.predict(columns, batch_rows=2048).values
+        return file.predict(columns).values
 
 
 class Columns:
