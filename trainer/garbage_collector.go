@@ -92,6 +92,7 @@ func (k *garbageCollector) collectAfterDecisions(ctx context.Context) {
 
 // run collects garbage whenever requested, until ctx ends. After finish it does any pending collection, and returns.
 func (k *garbageCollector) run(ctx context.Context) {
+	var rested time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -102,18 +103,24 @@ func (k *garbageCollector) run(ctx context.Context) {
 			}
 			return
 		case <-k.kick:
-			k.awaitTurn(ctx)
+			k.awaitTurn(ctx, rested)
+			began := time.Now()
 			k.collect(ctx)
+			rested = time.Now().Add(min(longestRest, restPerWork*time.Since(began)))
 		}
 	}
 }
 
-// awaitTurn waits for the trainer's limit on collections, unless the store is short of space or the job is over.
-func (k *garbageCollector) awaitTurn(ctx context.Context) {
+// After a collection a job rests restPerWork times as long, up to longestRest. A short job makes many snapshots a second, and a
+// collection after each would take a seventh of its time.
+const restPerWork, longestRest = 20, time.Second
+
+// awaitTurn waits for the trainer's limit on collections and for the end of the rest, unless the store is short of space or the job is over.
+func (k *garbageCollector) awaitTurn(ctx context.Context, rested time.Time) {
 	if diskspace.IsNearlyFull(k.r.t.cfg.Bucket) {
 		return
 	}
-	turn := time.NewTimer(k.r.t.collections.Reserve().Delay())
+	turn := time.NewTimer(max(k.r.t.collections.Reserve().Delay(), time.Until(rested)))
 	defer turn.Stop()
 	select {
 	case <-turn.C:
