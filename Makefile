@@ -155,8 +155,8 @@ full-disk: ## half an hour on a small disk that is always full; FULL_SECONDS=60 
 full-soak: ## each role's memory over an hour of steady events and requests; needs Linux
 	TIDEMILL_TEST_LONG=1 TIDEMILL_TEST_SOAK=1h go test -count=1 -timeout 90m -v -run '^TestSoak$$' ./internal/dev/e2e/fleet
 
-full-speed: ## CPU time of learn, produce and training against the last release, in nine alternating pairs
-	TIDEMILL_TEST_LONG=1 go test -count=1 -timeout 1h -v -run '^TestSpeed$$' ./cmd/tidemill -pairs 9
+full-speed: ## CPU time of training and of every feature against the last release; pip fetches the peers
+	TIDEMILL_TEST_LONG=1 go test -count=1 -timeout 3h -v -run '^TestSpeed(OfFeatures)?$$' ./cmd/tidemill -pairs 9
 
 race: ## all tests with the race detector, or those of PKG=./ps
 	go test -race -short $(PKG)

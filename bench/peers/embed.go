@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 )
 
-//go:embed peer.py vw.py tf.py tf_bare.py torch_peer.py torch_history.py delayed.py tf_ps.py torch_ddp.py parquet_rows.py onnx_peer.py openblas.py quality.py boosting.py streams.py forecast.py anomalies.py recommend.py own_models.py own_model_speed.py keras_models.py torch_models.py payments.py sets.py whole_file.py *.lock
+//go:embed peer.py vw.py tf.py tf_bare.py torch_peer.py torch_history.py delayed.py tf_ps.py torch_ddp.py parquet_rows.py onnx_peer.py openblas.py quality.py boosting.py streams.py forecast.py anomalies.py recommend.py own_models.py own_model_speed.py keras_models.py torch_models.py payments.py sets.py whole_file.py feature*.py *.lock
 var files embed.FS
 
 // Unpack writes all scripts and lock files to dir, which must exist.

@@ -26,6 +26,10 @@ WANTED = {
     "recommend": ["numpy==2.4.6", "implicit", "pandas", "scipy"],
     "onnx": ["numpy==2.4.6", "onnx", "onnxruntime"],
     "parquet": ["numpy==2.4.6", "pyarrow"],
+    "features": [
+        *["numpy==2.4.6", "duckdb", "implicit", "lightgbm", "pandas", "pyarrow", "python-calamine", "scikit-learn", "xlsxwriter"],
+        *["grpcio", "nats-py", "protobuf", "xxhash"],  # for Tidemill's own package
+    ],
 }
 # statsforecast needs an older pandas than the others have, so this lock file has its own environment.
 APART = {"forecast"}

@@ -19,7 +19,7 @@ func newBenchCommand(a *app) *cobra.Command {
 	}
 	cmd.AddCommand(newBenchAllCommand(a), newBenchStreamCommand(a), newBenchPSCommand(a), newBenchKernelCommand(a), newBenchSnapshotCommand(a), newBenchServeCommand(a), newBenchSwapCommand(a), newBenchOverloadCommand(a), newBenchFreshnessCommand(a), newBenchScaleCommand(a), newBenchNetworkCommand(a), newBenchLargeCommand(a), newBenchPeersCommand(a), newBenchQualityCommand(a))
 	cmd.AddCommand(newBenchChaosCommand(a), newBenchDiskCommand(a), newBenchRecoveryCommand(a), newBenchStalenessCommand(a), newBenchTrainCommand(a), newBenchGateCommand(a), newBenchIdleCommand(a))
-	cmd.AddCommand(newBenchJobsCommand(a), newBenchBackupCommand(a), newBenchPartitionsCommand(a), newBenchSequencerCommand(a), newBenchLearnCommand(a))
+	cmd.AddCommand(newBenchJobsCommand(a), newBenchBackupCommand(a), newBenchPartitionsCommand(a), newBenchSequencerCommand(a), newBenchLearnCommand(a), newBenchFeaturesCommand(a))
 	return cmd
 }
 

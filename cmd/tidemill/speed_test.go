@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/internal/dev/launch"
 	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
@@ -94,10 +95,7 @@ func TestSpeed(t *testing.T) {
 	if *speedPairs == 0 {
 		t.Skip("it needs an idle machine for ten minutes; give -pairs 9 to run it")
 	}
-	old, now := releaseProgram(t, lastRelease()), filepath.Join(t.TempDir(), "tidemill")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", now, ".").CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
-	}
+	old, now := releaseProgram(t, lastRelease()), thisProgram(t)
 	for _, w := range timedCommands(t) {
 		t.Run(w.name, func(t *testing.T) {
 			var ratios []float64
@@ -112,6 +110,43 @@ func TestSpeed(t *testing.T) {
 			}
 		})
 	}
+}
+
+// No feature takes much more CPU time than with the last release, or grows much faster than its input. `make full-speed` runs this test.
+func TestSpeedOfFeatures(t *testing.T) {
+	const maxGrowth, leastSeconds = 13, 0.2 // shorter runs are mostly the start of a process
+	if *speedPairs == 0 {
+		t.Skip("it needs an idle machine for an hour; give -pairs 9 to run it")
+	}
+	old := t.TempDir()
+	unpack := exec.CommandContext(t.Context(), "sh", "-c", `git -C ../.. archive "$0" python/src | tar -xC "$1"`, lastRelease(), old)
+	if out, err := unpack.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	r, err := bench.Features(t.Context(), bench.FeaturesConfig{
+		Binary: thisProgram(t), Package: "../../python/src", Against: releaseProgram(t, lastRelease()), AgainstPackage: filepath.Join(old, "python/src"),
+		Dir: t.TempDir(), Venv: t.TempDir(), Scale: 1, Runs: (*speedPairs + 2) / 3, Seed: 1, Say: func(s string) { t.Log(s) },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, x := range slices.CompactFunc(slices.Clone(r.Results), func(a, b report.Result) bool { return a.Name == b.Name }) {
+		name := strings.TrimPrefix(x.Name, r.Bench+"/")
+		cpu, ratio, growth := r.Median(name, "cpu-s"), r.Median(name, "of-other"), r.Median(name, "growth")
+		t.Logf("%s: %.2f s, %.2f of %s, %.2f of the peer, growth %.1f", name, cpu, ratio, lastRelease(), r.Median(name, "of-peer"), growth)
+		if cpu >= leastSeconds && (ratio > maxSlowdown || growth > maxGrowth) {
+			t.Errorf("%s exceeds the limit of %v times the release, or of a growth by %d", x.Name, maxSlowdown, maxGrowth)
+		}
+	}
+}
+
+// thisProgram builds the program.
+func thisProgram(t *testing.T) string {
+	program := filepath.Join(t.TempDir(), "tidemill")
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, ".").CombinedOutput(); err != nil {
+		t.Fatalf("go build: %v\n%s", err, out)
+	}
+	return program
 }
 
 // BenchmarkTimedCommands runs the commands of TestSpeed in this process, for a CPU profile.
