@@ -234,7 +234,7 @@ func TestHTTPRoutes(t *testing.T) {
 		"/v2/models/m/versions/2/ready": `{"name":"m","ready":true}`,
 		"/v2/models/m": `{"name":"m","versions":["2"],"platform":"tidemill_logistic","inputs":[{"name":"price","datatype":"FP64","shape":[-1]},` +
 			`{"name":"count","datatype":"INT64","shape":[-1]},{"name":"city","datatype":"BYTES","shape":[-1]},{"name":"flag","datatype":"BOOL","shape":[-1]}],` +
-			`"outputs":[{"name":"prediction","datatype":"FP32","shape":[-1]}],"parameters":{"created_ms":1700000002000}}`,
+			`"outputs":[{"name":"prediction","datatype":"FP32","shape":[-1]}],"parameters":{"created_ms":1700000002000,"max_rows":1024}}`,
 	} {
 		if code, body := get("GET", path); code != 200 || body != want {
 			t.Errorf("%s: %d %s, want %s", path, code, body, want)
