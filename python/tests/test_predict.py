@@ -24,7 +24,7 @@ def test_lists_have_two_dimensions(lists: list[list[str]]) -> None:
 @pytest.mark.parametrize("text", ["2026-03-01 07:00", "2026-03-01T08:00:00+01:00", "2026-03-01T07:00:00.000Z"])
 def test_times_may_be_text(text: str) -> None:
     t = Tensor("at", "INT64", pa.array([None, text]))
-    assert (t.datatype, t.data[1]) == ("BYTES", text.encode())
+    assert (t.datatype, t.rows(1, 1)) == ("BYTES", len(text).to_bytes(4, "little") + text.encode())
 
 
 def test_a_number_that_is_none_is_missing() -> None:
