@@ -102,7 +102,7 @@ type bar struct {
 
 var bars = [...]bar{
 	Speculative: {least: 2, most: 3, free: 0.25, minShare: 0.01, minRecent: 0},
-	Plausible:   {least: 0.5, most: 2, free: 0.06, minShare: 0.01, minRecent: math.Inf(-1)},
+	Plausible:   {least: 0.5, most: 2, free: 0.09, minShare: 0.01, minRecent: math.Inf(-1)},
 	Supported:   {least: 0.5, most: 1, free: 0.004, minRecent: math.Inf(-1)},
 }
 
