@@ -1,7 +1,7 @@
 // Package trial chooses among variants of a job by training models on a sample of its rows, in this process.
 //
 // Other packages generate the candidates: autospec those for counts, earlier labels, late labels and the trend, and autojoin those for
-// joins. A [Search] takes each through the same three steps, and stops at the first that it fails:
+// joins. A [Search] takes each through up to three steps, and stops at the first that it fails. A [Model] may lack the first two:
 //
 //	screen.go        its new columns must explain some of the present model's errors, which needs no training
 //	search.go        it must look promising on a part of the sample
