@@ -30,21 +30,16 @@ const (
 	maxShuffleRows = 500
 	// minShuffleRows is the smallest number of rows in one shuffle, however many columns there are.
 	minShuffleRows = 40
+	// MaxSampleRows is the number of rows that MeasureImportance can use.
+	MaxSampleRows = Repeats * maxShuffleRows
+	// closeColumns is the number of columns of a wide table that are shuffled in maxShuffleRows rows. The others share as many rows
+	// again, so the number of predictions does not grow with the table's width.
+	closeColumns = 40
 	// dependenceColumns is the number of most important columns for which partial dependence is computed.
 	dependenceColumns = 3
 	// dependencePoints is the largest number of values of a column at which partial dependence is computed.
 	dependencePoints = 10
 )
-
-// rowsPerPermutationTest returns the number of rows in one shuffle for a model with the given number of columns. For up to 1,000
-// columns, the prediction requests for all shuffles then hold at most 200 million values in total.
-func rowsPerPermutationTest(columns int) int {
-	return min(maxShuffleRows, max(minShuffleRows, 200_000_000/(Repeats*max(1, columns*columns))))
-}
-
-// MaxSampleRows returns the number of rows that MeasureImportance can use for a model with the given number of columns: 2,500, or
-// fewer beyond about 280 columns.
-func MaxSampleRows(columns int) int { return Repeats * rowsPerPermutationTest(columns) }
 
 // Importance holds the permutation importance of a model's columns.
 type Importance struct {
@@ -98,54 +93,30 @@ func (s *Sample) MeasureImportance(ctx context.Context, job *tidemill.Spec, colu
 	if m.before, err = model(ctx, batch); err != nil {
 		return nil, err
 	}
-	all := rand.New(rand.NewPCG(Repeats, 0)).Perm(len(s.labels)) // a random order gives each group rows from the whole time range
-	if out.Value, err = m.loss(all, m.originalPredictions(all)); err != nil {
+	m.order = rand.New(rand.NewPCG(Repeats, 0)).Perm(len(s.labels))
+	if out.Value, err = m.loss(m.order, m.originalPredictions(m.order)); err != nil {
 		return nil, err
 	}
-	var groups, orders [Repeats][]int
-	var losses [Repeats]float64
-	var taken [Repeats]arrow.RecordBatch
-	defer func() { rows.ReleaseAll(taken[:]) }()
-	for k := range Repeats {
-		n, first := min(len(all), rowsPerPermutationTest(len(columns))), k*len(all)/Repeats
-		groups[k] = slices.Concat(all[first:], all[:first])[:n]
-		// All columns use the same permutation, so that differences between columns are not due to chance.
-		for _, i := range rand.New(rand.NewPCG(uint64(k), 0)).Perm(n) {
-			orders[k] = append(orders[k], groups[k][i])
-		}
-		if losses[k], err = m.loss(groups[k], m.originalPredictions(groups[k])); err != nil {
-			return nil, err
-		}
-		if taken[k], err = rows.TakeByIndex(batch, groups[k], nil); err != nil {
-			return nil, err
-		}
-	}
-	grown := make([][Repeats]float64, len(columns))
-	g, within := errgroup.WithContext(ctx)
-	g.SetLimit(max(2, runtime.GOMAXPROCS(0)))
+	chosen := make([]*Column, len(columns))
 	for c, name := range columns {
-		g.Go(func() error {
-			for k := range Repeats {
-				got, err := m.predictPermuted(within, taken[k], name, orders[k])
-				if err != nil {
-					return err
-				}
-				loss, err := m.loss(groups[k], got)
-				if err != nil {
-					return err
-				}
-				grown[c][k] = loss - losses[k]
-			}
-			return nil
-		})
+		out.Columns[c].Name, chosen[c] = name, &out.Columns[c]
 	}
-	if err := g.Wait(); err != nil {
+	if n := max(minShuffleRows, closeColumns*maxShuffleRows/max(1, len(columns))); len(columns) > 2*closeColumns && n < len(m.order) {
+		moved, err := m.shuffleEach(ctx, chosen, n)
+		if err != nil {
+			return nil, err
+		}
+		slices.SortStableFunc(chosen, func(a, b *Column) int { return cmp.Compare(moved[b.Name], moved[a.Name]) })
+		chosen = chosen[:closeColumns]
+	}
+	if _, err := m.shuffleEach(ctx, chosen, maxShuffleRows); err != nil {
 		return nil, err
 	}
-	for c, name := range columns {
-		out.Columns[c] = Column{Name: name}
-		out.Columns[c].Importance, out.Columns[c].Spread = meanAndDeviation(grown[c][:])
+	some, err := rows.TakeByIndex(batch, m.order[:min(maxShuffleRows, len(m.order))], nil)
+	if err != nil {
+		return nil, err
 	}
+	defer some.Release()
 	slices.SortStableFunc(out.Columns, func(a, b Column) int { return cmp.Compare(b.Importance, a.Importance) })
 	for i := range out.Columns[:min(dependenceColumns, len(columns))] {
 		c := &out.Columns[i]
@@ -155,7 +126,7 @@ func (s *Sample) MeasureImportance(ctx context.Context, job *tidemill.Spec, colu
 		if !batch.Schema().HasField(c.Name) {
 			continue
 		}
-		if c.Dependence, err = m.partialDependence(ctx, taken[0], c.Name); err != nil {
+		if c.Dependence, err = m.partialDependence(ctx, some, c.Name); err != nil {
 			return nil, err
 		}
 	}
@@ -170,6 +141,58 @@ type permutationTester struct {
 	derived         map[string][]string
 	model           Predict
 	before          []float32 // predictions for the unmodified rows
+	order           []int     // the rows in random order, so that each repeat gets rows from the whole time range
+}
+
+// shuffleEach sets the importance and spread of each column, from shuffles of n rows. It returns how far each column moved the
+// predictions, as a sum of squares. On few rows, that finds the columns that matter more surely than the loss does.
+func (m *permutationTester) shuffleEach(ctx context.Context, columns []*Column, n int) (map[string]float64, error) {
+	n = min(n, len(m.order))
+	grown, moved := make([][Repeats]float64, len(columns)), make([]float64, len(columns))
+	for k := range Repeats {
+		first := k * len(m.order) / Repeats
+		group := slices.Concat(m.order[first:], m.order[:first])[:n]
+		var from []int // all columns use the same permutation, so that differences between columns are not due to chance
+		for _, i := range rand.New(rand.NewPCG(uint64(k), 0)).Perm(n) {
+			from = append(from, group[i])
+		}
+		before := m.originalPredictions(group)
+		original, err := m.loss(group, before)
+		if err != nil {
+			return nil, err
+		}
+		some, err := rows.TakeByIndex(m.rows, group, nil)
+		if err != nil {
+			return nil, err
+		}
+		g, within := errgroup.WithContext(ctx)
+		g.SetLimit(max(2, runtime.GOMAXPROCS(0)))
+		for c, column := range columns {
+			g.Go(func() error {
+				got, err := m.predictPermuted(within, some, column.Name, from)
+				if err != nil {
+					return err
+				}
+				for i, x := range got {
+					moved[c] += float64(x-before[i]) * float64(x-before[i])
+				}
+				loss, err := m.loss(group, got)
+				grown[c][k] = loss - original
+				return err
+			})
+		}
+		err = g.Wait()
+		some.Release()
+		if err != nil {
+			return nil, err
+		}
+	}
+	byName := map[string]float64{}
+	for c, column := range columns {
+		column.Importance, column.Spread = meanAndDeviation(grown[c][:])
+		byName[column.Name] = moved[c]
+	}
+	return byName, nil
 }
 
 // originalPredictions returns the predictions for the given rows before any shuffling.

@@ -2,9 +2,12 @@ package attribution
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"reflect"
+	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -55,7 +58,7 @@ func exact(_ context.Context, rows arrow.RecordBatch) ([]float32, error) {
 
 func measure(t *testing.T, rows, parts int) *Importance {
 	t.Helper()
-	s := NewSample(MaxSampleRows(3))
+	s := NewSample(MaxSampleRows)
 	defer s.Release()
 	for k := range parts {
 		batch, labels := people(rows, uint64(k))
@@ -113,6 +116,41 @@ func TestImportanceOfFewRows(t *testing.T) {
 		if c.Importance != 0 || c.Dependence != nil {
 			t.Errorf("of one row: %+v", c)
 		}
+	}
+}
+
+// A wide table takes no more predictions than one of 80 columns, and the columns that matter are measured as closely.
+func TestImportanceOfManyColumns(t *testing.T) {
+	narrow, labels := people(MaxSampleRows, 1)
+	defer narrow.Release()
+	measured := func(width int) (*Importance, int64) {
+		fields, columns, names := narrow.Schema().Fields(), slices.Clone(narrow.Columns()), []string{"noise"}
+		for len(fields) < width {
+			names = append(names, fmt.Sprint("noise", len(fields)))
+			fields, columns = append(fields, arrow.Field{Name: names[len(names)-1], Type: columns[2].DataType()}), append(columns, columns[2])
+		}
+		wide := array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, narrow.NumRows())
+		defer wide.Release()
+		s := NewSample(MaxSampleRows)
+		defer s.Release()
+		if err := s.Add(wide, labels, slices.Repeat([]float64{1}, len(labels))); err != nil {
+			t.Fatal(err)
+		}
+		var predicted atomic.Int64
+		job := &tidemill.Spec{Label: tidemill.LabelSpec{Type: tidemill.Regression}}
+		got, err := s.MeasureImportance(t.Context(), job, append(names, "town", "age"), func(ctx context.Context, rows arrow.RecordBatch) ([]float32, error) {
+			predicted.Add(rows.NumRows())
+			return exact(ctx, rows)
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return got, predicted.Load()
+	}
+	want, most := measured(2 * closeColumns)
+	got, predicted := measured(400)
+	if predicted > most || len(got.Columns) != 400 || !reflect.DeepEqual(got.Columns[:2], want.Columns[:2]) {
+		t.Errorf("%d predictions give %+v, but %d give %+v", predicted, got.Columns[:2], most, want.Columns[:2])
 	}
 }
 

@@ -334,7 +334,7 @@ func (e *Evaluator) prepareForSchema(schema *arrow.Schema) error {
 	}
 	e.inputs = slices.DeleteFunc(slices.Clone(e.Inputs(schema)), e.isStaleRowFlagColumn)
 	if e.Importance {
-		e.sample = attribution.NewSample(attribution.MaxSampleRows(len(e.inputs)))
+		e.sample = attribution.NewSample(attribution.MaxSampleRows)
 		e.shuffled, e.sample.Derived = shuffledColumns(e.Spec, schema, e.inputs)
 	}
 	e.labels = labels
