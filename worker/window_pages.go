@@ -25,11 +25,13 @@ type batchWindowPages struct {
 	reads  []rowIDsForServer // ids of the aggregates' state rows (pages) to pull, indexed by parameter server
 	writes []rowIDsForServer // ids of the aggregates' state rows (pages) to push, indexed by parameter server
 	ids    [][]uint64
-	filled bool // the windowed aggregates have been added to the rows
+	rows   [][]float32 // the pages of ids, if there is one parameter server
+	filled bool        // the windowed aggregates have been added to the rows
 }
 
 func newBatchWindowPages(ps, tables, pages int) batchWindowPages {
 	g := batchWindowPages{reads: make([]rowIDsForServer, ps), writes: make([]rowIDsForServer, ps), ids: make([][]uint64, pages)}
+	g.rows = make([][]float32, pages)
 	for i := range ps {
 		g.reads[i] = newRowIDsForServer(tables)
 		g.writes[i] = newRowIDsForServer(tables)
@@ -137,9 +139,11 @@ func (b *batchProcessor) computeWindows() error {
 		for i := range b.peers {
 			var g []float32
 			if len(b.peers) == 1 {
+				g = b.batchWindowPages.rows[k][:0]
 				for _, at := range written {
 					g = append(g, b.pages[k][int(at)*dim:][:dim]...)
 				}
+				b.batchWindowPages.rows[k] = g
 			} else {
 				g = b.peers[i].grads[t][:0]
 				for _, s := range b.writes[i].spans[t] {

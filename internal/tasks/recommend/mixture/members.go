@@ -184,26 +184,22 @@ func (x *mixture) build(s *state, totals *popularityCounts, e *example, rows *ex
 // squares of the counts. item is the id of the item that came next. The caller sets the learned weights.
 func (x *mixture) listMembers(l neighbourList, d int, item uint64) [2]mixtureMember {
 	both := [2]mixtureMember{{kind: listUnseenKind, seenItemIndex: d, weight: 1}, {kind: listSeenKind, seenItemIndex: d, weight: 1}}
-	for k := 0; ; k++ {
-		id, count := l.entry(k)
+	for ; len(l) >= entryLen; l = l[entryLen:] {
+		id, count := l.entry(0)
 		if id == 0 {
-			return both
+			break
 		}
-		c := &both[x.listKind(id)-listUnseenKind]
+		c := &both[x.seenItemIDs.count(id)&1]
 		c.totalCount += count * count
 		if id == item {
 			c.targetItemCount = count * count
 		}
 	}
+	return both
 }
 
 // listKind returns the kind of component that covers a co-occurring item, which depends on whether the item is in the user's history.
-func (x *mixture) listKind(id uint64) int {
-	if x.seenItemIDs.find(id) >= 0 {
-		return listSeenKind
-	}
-	return listUnseenKind
-}
+func (x *mixture) listKind(id uint64) int { return listUnseenKind + x.seenItemIDs.count(id) }
 
 // probability returns the probability that the mixture gives to the item that came next.
 func (x *mixture) probability() (p float64) {

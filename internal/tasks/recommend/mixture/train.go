@@ -62,8 +62,9 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 func (s *Stepper) addGradient(probability float64) {
 	for k := 0; probability > 0 && k < len(s.currentExampleMixture.members); k++ {
 		member := &s.currentExampleMixture.members[k]
+		gradient := member.share()/probability - member.weight
 		for _, at := range member.weightFactorIndexes {
-			s.trainingBuffers.gradient[at] += member.share()/probability - member.weight
+			s.trainingBuffers.gradient[at] += gradient
 		}
 	}
 }
