@@ -114,12 +114,12 @@ func appendMixedRows(batch arrow.RecordBatch, mixes []Mix, shared []int) (_ arro
 		}
 		whole[i] = len(added) - 1
 	}
-	all, err := MixedRows(batch, added)
+	all, err := mixedRows(batch, added)
 	return all, whole, err
 }
 
-// MixedRows returns the mixes as a batch. The caller releases it.
-func MixedRows(batch arrow.RecordBatch, mixes []Mix) (arrow.RecordBatch, error) {
+// mixedRows returns the mixes as a batch. The caller releases it.
+func mixedRows(batch arrow.RecordBatch, mixes []Mix) (arrow.RecordBatch, error) {
 	var columns []arrow.Array
 	defer func() { rows.ReleaseAll(columns) }()
 	taken := make([]int, len(mixes))

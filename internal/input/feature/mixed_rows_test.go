@@ -23,7 +23,7 @@ func TestMixedInputsAreThoseOfMixedRows(t *testing.T) {
 		mixes := rapid.SliceOfN(rapid.Custom(func(r *rapid.T) Mix {
 			return Mix{rapid.IntRange(0, int(rows.NumRows())-1).Draw(r, "other"), rapid.SliceOfN(rapid.Bool(), columns, columns).Draw(r, "first")}
 		}), 1, 8).Draw(r, "mixes")
-		mixed, err := MixedRows(rows, mixes)
+		mixed, err := mixedRows(rows, mixes)
 		if err != nil {
 			r.Fatal(err)
 		}

@@ -57,7 +57,7 @@ func (l labelledTiles) endOfSeasonalGap(step, season int64) int64 {
 
 func (l *labelledTiles) add(tile int64) {
 	at, found := slices.BinarySearch(*l, tile)
-	if found {
+	if found || (at == 0 && len(*l) == mostLabelled) {
 		return
 	}
 	*l = slices.Insert(*l, at, tile)
