@@ -2,6 +2,11 @@ package tidemill
 
 import "encoding/json"
 
+// # Job records
+//
+// A job's record is JSON under the key jobs.JOB of the records bucket. Its format is 1. unconverted is true if the job has not been
+// converted yet. The key protocol holds, in digits, the newest protocol version that all nodes have had at once.
+
 // Assignment is a job's record: it lists the owners of the job's partitions and shards. Only the leading trainer writes
 // it, by compare-and-set. All other processes take their work from this record alone.
 type Assignment struct {
@@ -64,7 +69,7 @@ type Assignment struct {
 	Unconverted bool `json:"unconverted,omitempty"`
 }
 
-// JobRecordFormat is the format of an encoded Assignment (docs/format/snapshot.md).
+// JobRecordFormat is the format of an encoded Assignment.
 const JobRecordFormat = 1
 
 // AssignmentFormat puts JobRecordFormat into every encoded Assignment. Package jobrecord reads the number.

@@ -5,6 +5,15 @@ import (
 	"time"
 )
 
+// # The watermark
+//
+// A version's watermark is the newest event time that it was trained on, minus time.max_out_of_order.
+//
+//   - A time that is more than a minute after its row's append time is ignored.
+//   - A newest time is taken back if the next two rows or batches are over 10 minutes older, beyond time.max_out_of_order.
+//   - An idle partition does not hold the watermark back. Where partitions are not merged, the slowest one that still has untrained rows
+//     sets it.
+
 // ParseTime parses a time in RFC 3339 format or in the variants that databases write: a space instead of the T, no
 // seconds, an offset in whole hours, or no offset, which means UTC. A date alone means its midnight.
 func ParseTime(text string) (time.Time, error) {

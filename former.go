@@ -1,5 +1,23 @@
 package tidemill
 
+// # Former meanings
+//
+// The spec's former lists where state that an earlier release has trained means something other than today's. It is absent from the spec of
+// a new job.
+//
+// The specs of releases up to 85f9f36 have an edition in rules instead, from 0 (absent) to 7. They are in snapshot manifests up to format
+// 7, version manifests up to format 3, pipe records up to format 7, and job records without a format. One table (upgrade/editions.go) gives
+// the former meanings of each edition.
+//
+// Every edition has utc_dates, with which a date is midnight in UTC and expressions ignore time.zone, and days_as_seconds, with which
+// 20260301 is a Unix time. Without the latter, time.elapsed is true if the submit found that the time column counts seconds from an
+// arbitrary start. In a job with a zone, time.instants is true if that column holds no dates or local times. Without it and utc_dates, a
+// window of whole days has its tiles in local time.
+//
+// A look-up has digit_dates if it reads such numbers as dates, local_days if it counts whole days on the wall clock, and current if its
+// statement ignores the table's times. An aggregate's zone applies to its value and condition. If the statement compares no times, the
+// look-up has the columns that the submit chose, and an aggregate has an interval of 36,500 days.
+
 // Former says where the stored state of a version, job or pipe means something other than that of a new one. The zero value is
 // today's meaning. Only package internal/store/upgrade sets a field, when it reads a record of an earlier release. No job key does.
 type Former struct {
@@ -16,7 +34,7 @@ type Former struct {
 	NoNearSteps       bool `json:"no_near_steps,omitempty"`       // a forecast uses no label that is newer than its horizon
 	BasketsInHistory  bool `json:"baskets_in_history,omitempty"`  // a recommender's history has the other events of the same time
 	WholeTensorBlocks bool `json:"whole_tensor_blocks,omitempty"` // every dense tensor is stored in blocks of BlockSize
-	// AnomalyState is the format of a detector's state (docs/format/anomaly-state.md), or 0 for the newest one.
+	// AnomalyState is the format of a detector's state, or 0 for the newest one.
 	AnomalyState int `json:"anomaly_state,omitempty"`
 
 	// Inputs.

@@ -48,8 +48,10 @@ type TableSpec struct {
 type TableChoice struct {
 	Admit  Admission `json:"admit,omitzero" yaml:"admit"`
 	Expire Expiry    `json:"expire,omitzero" yaml:"expire"`
-	// Values is the format in which parameter servers hold the weights in memory; default ValuesFloat32. The narrower
-	// formats use unbiased stochastic rounding at each update.
+	// format of the weights in the servers and, for a large model, in versions and replicas; also `bfloat16`, `float16`, `int8`. Default:
+	// `float32`
+	//
+	// The narrower formats use unbiased stochastic rounding at each update.
 	Values string `json:"values,omitempty" yaml:"values"`
 }
 
@@ -66,20 +68,23 @@ const (
 // first check only starts the count, so a row lives for at least Every examples. An id whose row was deleted is treated
 // as new. The zero value keeps all rows.
 type Expiry struct {
-	Every int64 `json:"every,omitempty" yaml:"every"` // examples between two checks of a row; at least 1000
-	Uses  int   `json:"uses,omitempty" yaml:"uses"`   // updates that a row needs between two checks; 0 means 1
+	// number of examples between two checks for unused rows. Default: never
+	Every int64 `json:"every,omitempty" yaml:"every"`
+	// a check deletes each row that was updated by fewer than this many rounds since the previous check. Default: 1
+	Uses int `json:"uses,omitempty" yaml:"uses"`
 }
 
 // Admission controls which pushed ids get a row, either by count or by probability. The gradients of other ids are
 // dropped. The zero value admits all ids.
 type Admission struct {
-	// After gives an id a row once it has occurred in this many recent batches, from 2 to 255. A counting filter tracks
-	// the occurrences of ids without a row. It halves its counts whenever the number of such occurrences reaches a
-	// quarter of its counters. Collisions can admit an id early, but never late.
+	// number of times an id must be seen before it gets a row. Default: 1
+	//
+	// A counting filter tracks the occurrences of ids without a row. It halves its counts whenever the number of such occurrences reaches
+	// a quarter of its counters. Collisions can admit an id early, but never late.
 	After int `json:"after,omitempty" yaml:"after"`
-	// Counters is the size of the admission filter in bytes, for the whole table; 0 means DefaultCounters.
+	// bytes of memory for these counts. Default: 4194304
 	Counters int64 `json:"counters,omitempty" yaml:"counters"`
-	// Probability is the chance, in (0, 1), that an occurrence of an id creates its row.
+	// instead of `after`: probability that an id gets its row each time it is seen. Default: 1
 	Probability float64 `json:"probability,omitempty" yaml:"probability"`
 }
 

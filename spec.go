@@ -12,15 +12,23 @@ import (
 // Spec describes a job: a model, the stream that it learns from, and how it is trained. Package internal/job/spec reads it
 // from YAML, fills in defaults and validates it. The zero value of a field means its default. A model name, a topic and
 // a label column are enough: the features, the architecture and the label's type are then inferred from the data.
+//
+// The first paragraph of a key's comment is its text in docs/guide/job.md, which go generate ./docs/guide writes.
 type Spec struct {
-	Model  string `json:"model" yaml:"model"`
-	Engine string `json:"engine,omitempty" yaml:"engine"` // compute engine: native (default) or tensorflow
-	// Device selects where gradients are computed: cpu (default), cuda, cuda:N for one GPU of each worker's machine, or
-	// auto. With auto, workers use GPUs if they have any, unless CPUReason is set.
+	// name of the job and of its model
+	Model string `json:"model" yaml:"model"`
+	// `native`, or `tensorflow` in a [binary that has it](docs/cluster/engines.md#jobs-on-tensorflow). Default: `native`
+	Engine string `json:"engine,omitempty" yaml:"engine"`
+	// device for gradients: `cpu`, `cuda`, `cuda:N`, or `auto`, which [takes a GPU for large models](docs/cluster/engines.md#gpus).
+	// Default: `cpu`
+	//
+	// With auto, workers use GPUs if they have any, unless CPUReason is set.
 	Device string     `json:"device,omitempty" yaml:"device"`
 	Stream StreamSpec `json:"stream" yaml:"stream"`
-	// Joins is the query that has joined tables to the rows of the topic. Commands that read files repeat it. It exists only in
-	// job files: a submit compares it with Stream.Lookups.
+	// the query that [joined tables](docs/guide/joins.md#from-files) to the topic's rows. Commands that read files repeat it, and `submit`
+	// checks it
+	//
+	// It exists only in job files: a submit compares it with Stream.Lookups.
 	Joins string    `json:"-" yaml:"joins"`
 	Label LabelSpec `json:"label" yaml:"label"`
 	// MoreLabels lists the labels of a graph's further outputs. Submit adds any label that the job file omits.
@@ -30,7 +38,8 @@ type Spec struct {
 	// Recommend takes the place of Label in a job that predicts each user's next item.
 	Recommend *RecommendSpec `json:"recommend,omitempty" yaml:"recommend"`
 	Time      TimeSpec       `json:"time,omitzero" yaml:"time"`
-	Weight    string         `json:"weight,omitempty" yaml:"weight"` // column of example weights, ≥ 0
+	// column with each row's weight, 0 or more; weights apply to gradients, learned transforms and metrics. Default: 1 per row
+	Weight string `json:"weight,omitempty" yaml:"weight"`
 	// Columns are computed from the row itself or from earlier rows, and added to the topic's columns. Features read
 	// them like any other column.
 	Columns []MemorySpec `json:"columns,omitempty" yaml:"columns"`
@@ -46,8 +55,9 @@ type Spec struct {
 	Dedup DedupSpec `json:"dedup,omitzero" yaml:"dedup"`
 	// Updates is set if later records of the topic update a row, for example to bring its label.
 	Updates UpdateSpec `json:"updates,omitzero" yaml:"updates"`
-	// Where is a condition on rows. The job skips rows for which it is not true. It does not restrict prediction
-	// requests.
+	// condition such as `country <> 'test'`; other rows are skipped. Default: all rows
+	//
+	// The job skips rows for which it is not true. It does not restrict prediction requests.
 	Where        string        `json:"where,omitempty" yaml:"where"`
 	Features     []FeatureSpec `json:"features" yaml:"features"`
 	Architecture Architecture  `json:"architecture" yaml:"architecture"`
@@ -57,10 +67,11 @@ type Spec struct {
 	Train  TrainSpec              `json:"train" yaml:"train"`
 	Gate   GateSpec               `json:"gate" yaml:"gate"`
 	Serve  ServeSpec              `json:"serve,omitzero" yaml:"serve"`
-	Seed   uint64                 `json:"seed,omitempty" yaml:"seed"`
-	// Shards is the number of shards, 64 by default. It is fixed when the job is created.
+	// seed for initial weights, dropout and hashing. Default: 0
+	Seed uint64 `json:"seed,omitempty" yaml:"seed"`
+	// number of shards that the parameters are split into; fixed for the life of the job. Default: 64
 	Shards int `json:"shards,omitempty" yaml:"shards"`
-	// Ignore lists columns that a job without features leaves out.
+	// columns to leave out, in a job without `features`
 	Ignore []string `json:"ignore,omitempty" yaml:"ignore"`
 	// Choice records how the features were inferred if the job file lists none. Set at submit.
 	Choice *Choice `json:"choice,omitempty" yaml:"-"`
@@ -118,13 +129,17 @@ func (s *Spec) Hash() string {
 
 // StreamSpec names the topic that a job reads and the position at which it starts.
 type StreamSpec struct {
+	// topic to train on
 	Topic string `json:"topic" yaml:"topic"`
-	// From is the start position: earliest (default), latest, or an RFC 3339 time that is compared with the rows'
-	// append times. Offsets, which has one entry per partition, overrides it.
-	From    string  `json:"from,omitempty" yaml:"from"`
+	// where to start: `earliest`, `latest` or the time at which rows were *appended*, such as `2026-01-31T12:00:00Z`. Default: `earliest`
+	//
+	// Offsets, which has one entry per partition, overrides it.
+	From string `json:"from,omitempty" yaml:"from"`
+	// start offset of each partition, instead of `from`
 	Offsets []int64 `json:"offsets,omitempty" yaml:"offsets"`
-	// Follow names a second topic, from which serving replicas update their windowed aggregates. It is for jobs whose
-	// rows reach Topic late, for example only after their labels have arrived.
+	// topic from which serving computes windowed aggregates, if it is not `stream.topic`; see [late labels](docs/guide/labels.md)
+	//
+	// It is for jobs whose rows reach Topic late, for example only after their labels have arrived.
 	Follow string `json:"follow,omitempty" yaml:"follow"`
 	// Pipes lists the pipes that lead from the topic Follow to Topic, in the order in which a row passes them. Replicas
 	// apply them to the rows of Follow. Set at submit.
@@ -133,7 +148,7 @@ type StreamSpec struct {
 	Lookups []Lookup `json:"lookups,omitempty" yaml:"-"`
 	// Kafka is set if the topic is stored in Kafka and not in the cluster's own stream.
 	Kafka *KafkaSpec `json:"kafka,omitempty" yaml:"kafka"`
-	// FromEventTime is an RFC 3339 time. Rows with an earlier event time are not trained on.
+	// rows with an earlier *event* time are [not trained on](docs/guide/labels.md#starting-at-a-time)
 	FromEventTime string `json:"from_event_time,omitempty" yaml:"from_event_time"`
 	// Events is set if Topic is filled by joining events with their labels. It names the topic of those events, which
 	// is monitored for drift. Set at submit.
@@ -166,8 +181,10 @@ type ImportSpec struct {
 
 // DedupSpec defines repeats: rows whose id has occurred before, within a window of event time.
 type DedupSpec struct {
-	Column string        `json:"column,omitempty" yaml:"column"` // column that holds the event id; if empty, repeats are kept
-	Within time.Duration `json:"within,omitempty" yaml:"within"` // length of the window; default 1h
+	// id column by which [repeated events](docs/guide/labels.md#duplicates) are skipped
+	Column string `json:"column,omitempty" yaml:"column"`
+	// window of event time in which an id counts as repeated. Default: `1h`
+	Within time.Duration `json:"within,omitempty" yaml:"within"`
 	// Exact is true for a pipe whose window has no tiles, as in MemorySpec. No job key sets it.
 	Exact bool `json:"exact,omitempty" yaml:"-"`
 }
@@ -175,9 +192,9 @@ type DedupSpec struct {
 // UpdateSpec describes a topic in which several records belong to one row. Windowed aggregates count the row once, at
 // its first record. Its later records get the aggregates that the first one had.
 type UpdateSpec struct {
-	ID []string `json:"id,omitempty" yaml:"id"` // columns that identify a row; if empty, each record is a row of its own
-	// Where selects the records that windowed aggregates read, in place of Spec.Where, which selects the records to
-	// train on. If it is empty, they read all records.
+	// columns that identify a row, if [a later record brings its label](docs/guide/kafka.md#an-update-brings-the-label). Default: inferred
+	ID []string `json:"id,omitempty" yaml:"id"`
+	// with `updates.id`: condition that selects the records which windowed aggregates read, in place of `where`. Default: inferred
 	Where string `json:"where,omitempty" yaml:"where"`
 }
 
@@ -190,27 +207,37 @@ const (
 
 // LabelSpec describes how a column is converted to the label that the model predicts.
 type LabelSpec struct {
+	// column to predict
 	Column string `json:"column" yaml:"column"`
-	Type   string `json:"type,omitempty" yaml:"type"` // prediction task: binary (default), regression or multiclass
-	// Positive and Negative list the column values of the two classes of a binary label, as text. Numbers are compared
-	// by value. If both lists are given, any other value makes a bad row. If one is given, all other values belong to
+	// `binary`, `regression` or `multiclass`. Default: [inferred from the labels](docs/guide/learn.md#the-label), or from `series`
+	Type string `json:"type,omitempty" yaml:"type"`
+	// values of the positive class: `[1]`, `[yes, true]`
+	//
+	// Numbers are compared by value. If both lists are given, any other value makes a bad row. If one is given, all other values belong to
 	// the other class. AtLeast makes all numbers ≥ AtLeast positive.
 	Positive []string `json:"positive,omitempty" yaml:"positive"`
+	// values of the negative class; if both lists are given, a row with any other value is a [bad
+	// row](docs/guide/troubleshooting.md#bad-rows). Default: all others
 	Negative []string `json:"negative,omitempty" yaml:"negative"`
-	AtLeast  *float64 `json:"at_least,omitempty" yaml:"at_least"`
-	// Classes lists the classes of a multiclass label, in output order.
+	// threshold: numbers at or above it are positive
+	AtLeast *float64 `json:"at_least,omitempty" yaml:"at_least"`
+	// classes of a `multiclass` label, in the order of the predicted probabilities
 	Classes []string `json:"classes,omitempty" yaml:"classes"`
-	// MaxClasses lets the running job append new label values to Classes, up to this many classes. If it is 0, a row
-	// with a new value is a bad row.
+	// number of classes up to which new values of the label are added; see [new classes](docs/guide/training.md#new-classes). Default: 100 for
+	// an inferred list; 0 for a written one
 	MaxClasses int `json:"max_classes,omitempty" yaml:"max_classes"`
-	// Missing selects how rows without a label are treated. By default they are bad rows. With MissingSkip they are
-	// skipped and counted, but are not dead letters and do not count against the budget. MissingSkip also skips rows
-	// whose label is a word such as NA or ?.
+	// `skip` ignores rows without a label; by default they are bad rows
+	//
+	// With MissingSkip they are skipped and counted, but are not dead letters and do not count against the budget. MissingSkip also skips
+	// rows whose label is a word such as NA or ?.
 	Missing string `json:"missing,omitempty" yaml:"missing"`
-	// Offset is subtracted from each regression label before it is narrowed to 32 bits. It preserves the precision of
-	// labels that are large and close together. The offset is added back to predictions, in 64 bits.
+	// for regression: a constant that is subtracted from each [large label](docs/guide/training.md#large-numeric-labels). Default: 0, or inferred
+	//
+	// It preserves the precision of labels that are large and close together. The offset is added back to predictions, in 64 bits.
 	Offset float64 `json:"offset,omitempty" yaml:"offset"`
-	// Delay is how late labels arrive. Training and the gate take it into account.
+	// how long after a prediction its label arrives; see [late labels](docs/guide/labels.md). Default: 0, or the interval of a label join
+	//
+	// Training and the gate take it into account.
 	Delay Delay `json:"delay,omitzero" yaml:"delay"`
 }
 
@@ -219,9 +246,12 @@ const MissingSkip = "skip"
 
 // TimeSpec names the event-time column. Without such a column, an example's time is its arrival time.
 type TimeSpec struct {
-	Column        string        `json:"column,omitempty" yaml:"column"`
+	// column with the event time: a timestamp, a date, text, a [number such as 20260301](docs/guide/files.md#how-values-are-read), or Unix
+	// time in seconds (fractions allowed), milli-, micro- or nanoseconds. Default: arrival time
+	Column string `json:"column,omitempty" yaml:"column"`
+	// how late a row may arrive, in event time. Default: `0s`
 	MaxOutOfOrder time.Duration `json:"max_out_of_order,omitempty" yaml:"max_out_of_order"`
-	// Zone is the time zone of times that have no UTC offset, such as Europe/Berlin; "" means UTC.
+	// zone of dates, and of times that are written without one, in the topic and in requests, such as `Europe/Berlin`. Default: UTC
 	Zone string `json:"zone,omitempty" yaml:"zone"`
 	// Elapsed is true if Column counts from an arbitrary start, so that a number such as 20260301 is no date. The rows decide it.
 	Elapsed bool `json:"elapsed,omitempty" yaml:"-"`

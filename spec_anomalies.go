@@ -8,11 +8,14 @@ import (
 // AnomalySpec describes a job without a label. Such a job counts what its rows usually hold, and its prediction is a score
 // of how unusual a row is.
 type AnomalySpec struct {
-	// By lists the columns of a key, such as the user. A row is then also compared with the earlier rows of its key.
-	By     []string `json:"by,omitempty" yaml:"by"`
-	Alerts OneIn    `json:"alerts,omitempty" yaml:"alerts"` // the budget: the share of a steady stream's rows that are alerts; default DefaultAlerts
-	// Memory is the time or the number of rows in which the counts fade by half. The default is 30 days, or 100,000 rows
-	// without a time column.
+	// columns of a key, such as the user. A job with [`anomalies`](docs/guide/anomalies.md) has no `label`; `anomalies: true` takes all
+	// defaults. It has one lane, no staleness and one order of rows
+	//
+	// A row is then also compared with the earlier rows of its key.
+	By []string `json:"by,omitempty" yaml:"by"`
+	// the budget: the share of a steady stream's rows that are alerts. Default: `1 in 1000`
+	Alerts OneIn `json:"alerts,omitempty" yaml:"alerts"`
+	// event time or rows in which counts halve; never fewer than 10,000 rows. Default: `30d`; without a time column `100000 rows`
 	Memory HalfLife `json:"memory,omitzero" yaml:"memory"`
 }
 

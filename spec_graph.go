@@ -51,9 +51,11 @@ type CrossEntropy struct {
 // OutputLabel describes the label for one additional output of a graph that has several outputs. This label is used only for training. The
 // gate, which decides whether a version may serve, uses Spec.Label. A row may lack any of its labels.
 type OutputLabel struct {
-	Name   string `json:"name" yaml:"name"`     // name of the graph's output
-	Column string `json:"column" yaml:"column"` // the column that holds the label; the default is the output's name
-	// The remaining fields mean the same as in [LabelSpec]. Type defaults to the label type that the graph file gives for the output.
+	// a further output of a [Keras model](docs/guide/keras.md#further-labels). A row may lack any label of such a job
+	Name string `json:"name" yaml:"name"`
+	// column of that output's label. Default: the output's name
+	Column string `json:"column" yaml:"column"`
+	// as in `label`. Default: the type that the graph learns
 	Type     string   `json:"type,omitempty" yaml:"type"`
 	Positive []string `json:"positive,omitempty" yaml:"positive"`
 	Negative []string `json:"negative,omitempty" yaml:"negative"`

@@ -37,38 +37,47 @@ const (
 // KafkaSpec describes how to read a topic that is stored in Kafka. Secrets are given as files, which must exist on
 // every node that runs the job.
 type KafkaSpec struct {
-	Brokers []string `json:"brokers" yaml:"brokers"`         // bootstrap brokers, as HOST:PORT; the others are discovered
-	Format  string   `json:"format,omitempty" yaml:"format"` // format of the records: arrow (default), json, csv, avro or protobuf
+	// bootstrap brokers: `[HOST:PORT, …]`
+	Brokers []string `json:"brokers" yaml:"brokers"`
+	// `arrow`, `json`, `csv`, `avro`, `protobuf`. Default: `arrow`
+	Format string `json:"format,omitempty" yaml:"format"`
 	// Schema lists the columns. For the csv format it must list all fields, in order. If it is empty, submit fills it
 	// in from the records' own schema.
 	Schema []ColumnSpec `json:"schema,omitempty" yaml:"schema"`
-	// Avro is the schema of the records as JSON, and Proto the text of their .proto file. Neither is needed with a registry.
-	Avro  string `json:"avro,omitempty" yaml:"avro"`
+	// the records' Avro schema, as JSON
+	//
+	// Neither is needed with a registry.
+	Avro string `json:"avro,omitempty" yaml:"avro"`
+	// the text of the records' `.proto` file
 	Proto string `json:"proto,omitempty" yaml:"proto"`
-	// Message names the Protobuf message or the Avro record that the job reads. Records of other
-	// types are skipped and counted, and submit sets Message if it is empty.
+	// the Protobuf message or Avro record [that the job reads](docs/guide/kafka.md#several-types-in-one-topic). Default: the first or most
+	// frequent
+	//
+	// Records of other types are skipped and counted, and submit sets Message if it is empty.
 	Message string `json:"message,omitempty" yaml:"message"`
-	// Updates selects whether change records that describe an update are read as rows: ChangeKeep (default) or
-	// ChangeSkip.
+	// `keep` makes each update in a [change record](docs/guide/kafka.md#change-records) a new row; `skip` skips and counts it. Default:
+	// `keep`
 	Updates string `json:"updates,omitempty" yaml:"updates"`
-	// Deletes selects whether change records that describe a delete are read as rows. For a job, submit sets it to
-	// ChangeSkip. If Deletes is empty, a delete is skipped only if the job reads
-	// a column of the changed row.
+	// the same for deletes. Default: `skip`
+	//
+	// For a job, submit sets it to ChangeSkip. If Deletes is empty, a delete is skipped only if the job reads a column of the changed row.
 	Deletes string `json:"deletes,omitempty" yaml:"deletes"`
-	// Confluent is true if records begin with a schema registry's prefix. If no registry is configured, the prefix is
-	// skipped.
+	// records begin with a schema registry's prefix. Default: `false`
 	Confluent bool `json:"confluent,omitempty" yaml:"confluent"`
-	// Registry is the URL of the schema registry that has the schema of each Avro or Protobuf record. Avro fields are
-	// matched to columns by name, and Protobuf fields by ColumnSpec.Numbers.
+	// URL and credentials of the schema registry. Default: the node's `--registry`
+	//
+	// Avro fields are matched to columns by name, and Protobuf fields by ColumnSpec.Numbers.
 	Registry             string `json:"registry,omitempty" yaml:"registry"`
 	RegistryUser         string `json:"registry_user,omitempty" yaml:"registry_user"`
 	RegistryPasswordFile string `json:"registry_password_file,omitempty" yaml:"registry_password_file"`
-	// Compacted allows rows to be missing from the middle of the log. A replay may then find fewer rows than were
-	// trained.
-	Compacted bool       `json:"compacted,omitempty" yaml:"compacted"`
-	Group     string     `json:"group,omitempty" yaml:"group"` // consumer group to which the job commits its offsets, for dashboards
-	TLS       *KafkaTLS  `json:"tls,omitempty" yaml:"tls"`
-	SASL      *KafkaSASL `json:"sasl,omitempty" yaml:"sasl"`
+	// accepts a compacted topic. Default: `false`
+	//
+	// A replay may then find fewer rows than were trained.
+	Compacted bool `json:"compacted,omitempty" yaml:"compacted"`
+	// consumer group to which the job reports its offsets, for lag monitoring
+	Group string     `json:"group,omitempty" yaml:"group"`
+	TLS   *KafkaTLS  `json:"tls,omitempty" yaml:"tls"`
+	SASL  *KafkaSASL `json:"sasl,omitempty" yaml:"sasl"`
 
 	// Submit sets the following fields.
 
@@ -104,15 +113,17 @@ func (k *KafkaSpec) readsSameRows(o *KafkaSpec) bool {
 
 // ColumnSpec describes one column of the records of a Kafka topic.
 type ColumnSpec struct {
+	// the [columns](docs/guide/kafka.md#columns); required for `csv`. Default: all usable fields
 	Name string `json:"name" yaml:"name"`
-	// Type is one of int64, int32, float64, float32, bool, text, timestamp, bytes, int64_list, float64_list and
-	// text_list.
 	Type string `json:"type" yaml:"type"`
-	// Unit is the unit of numbers in a timestamp column: days, s, ms, us or ns since 1970. If it is empty, the unit is
-	// inferred from the number's magnitude.
+	// unit of plain numbers in a `timestamp` column: `days`, `s`, `ms`, `us` or `ns`. Default: by the number's size
+	//
+	// If it is empty, the unit is inferred from the number's magnitude.
 	Unit string `json:"unit,omitempty" yaml:"unit"`
-	// Zone is set if a timestamp column holds local times, which the records write without an offset from UTC. A time
-	// that does have an offset is converted to this zone. If Zone is empty, a time without an offset is in UTC.
+	// zone of a `timestamp` column whose records write local times. It is `time.zone` if the sampled times have no offset. Default:
+	// inferred
+	//
+	// If Zone is empty, a time without an offset is in UTC.
 	Zone string `json:"zone,omitempty" yaml:"zone"`
 
 	// Submit sets the following fields.
@@ -134,16 +145,17 @@ type ColumnSpec struct {
 // KafkaTLS configures TLS for the connection to the brokers. All fields may be empty; the brokers' certificates are
 // then verified against the system's certificate authorities.
 type KafkaTLS struct {
-	CA   string `json:"ca,omitempty" yaml:"ca"`     // PEM file of the authority that signed the brokers' certificates
-	Cert string `json:"cert,omitempty" yaml:"cert"` // PEM file of the client certificate; used with Key
-	Key  string `json:"key,omitempty" yaml:"key"`
-	// name expected in the brokers' certificates; default: the host dialled
+	// PEM files and the expected server name; `tls: {}` enables TLS with the system's CAs. Default: the system's CAs
+	CA         string `json:"ca,omitempty" yaml:"ca"`
+	Cert       string `json:"cert,omitempty" yaml:"cert"`
+	Key        string `json:"key,omitempty" yaml:"key"`
 	ServerName string `json:"server_name,omitempty" yaml:"server_name"`
 }
 
 // KafkaSASL holds the credentials with which the client authenticates to the brokers.
 type KafkaSASL struct {
-	Mechanism    string `json:"mechanism" yaml:"mechanism"` // SASL mechanism: plain, scram-sha-256 or scram-sha-512
+	// SASL login; the mechanism is `plain`, `scram-sha-256` or `scram-sha-512`
+	Mechanism    string `json:"mechanism" yaml:"mechanism"`
 	User         string `json:"user" yaml:"user"`
 	PasswordFile string `json:"password_file" yaml:"password_file"`
 }

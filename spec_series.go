@@ -9,18 +9,25 @@ import (
 // SeriesSpec describes a topic that holds regular series: one row for each key and step of time. A job with series
 // forecasts the label up to LabelSpec.Delay after the newest label.
 type SeriesSpec struct {
-	By   []string `json:"by,omitempty" yaml:"by"`    // columns that identify a series; if empty, the topic is one series
-	Step Span     `json:"step,omitzero" yaml:"step"` // time from one row of a series to the next
-	// Anchor is the local time of any one step, such as 2024-01-01. Each row then belongs to the nearest step. If it is empty, a row
-	// belongs to the step that contains it.
+	// columns that identify a [series](docs/guide/forecast.md#series); `series: off` turns the search for series off. Default:
+	// inferred
+	By []string `json:"by,omitempty" yaml:"by"`
+	// time from one row of a series to the next, such as `1h` or `1 month`. Default: inferred
+	Step Span `json:"step,omitzero" yaml:"step"`
+	// local time of any one step, such as `2024-01-01`. Each row then belongs to the nearest step, and otherwise to the step that contains
+	// it. Default: inferred
 	Anchor string `json:"anchor,omitempty" yaml:"anchor"`
-	// Periods are the lengths of the seasons, as multiples of Step. If the slice is nil, they follow from Step.
+	// lengths of up to three seasons, such as `[7d, 364d]`. Default: by the step
+	//
+	// If the slice is nil, they follow from Step.
 	Periods []Span `json:"periods,omitzero" yaml:"periods"`
-	// Missing is MissingIsZero if a step without a row has the label 0, as in a table of sales. If it is empty, the label of
-	// such a step is unknown.
+	// the label of [a step without a row](docs/guide/forecast.md#days-without-a-sale): `zero` or `unknown`. Default: [inferred, or
+	// required](docs/guide/forecast.md#missing-rows)
 	Missing string `json:"missing,omitempty" yaml:"missing"`
-	// Sum is true if the topic has any number of rows for a series and step, as a till writes them, and the label is their sum. It implies
-	// MissingIsZero. A row then belongs to the step that contains it, and Anchor is the beginning of a step.
+	// `true` [sums the rows](docs/guide/forecast.md#till-lines) of each series and step, and implies `series.missing: zero`. Default:
+	// `false`
+	//
+	// A row then belongs to the step that contains it, and Anchor is the beginning of a step.
 	Sum bool `json:"sum,omitempty" yaml:"sum"`
 	// Off is set by "series: off", which keeps submit from looking for series.
 	Off bool `json:"off,omitempty" yaml:"-"`

@@ -47,59 +47,73 @@ const (
 // optimizer. It learns in one pass from the raw columns, scales and buckets them itself, and handles missing numbers
 // explicitly.
 type Architecture struct {
-	Kind   string `json:"kind" yaml:"kind"`
-	Dim    int    `json:"dim,omitempty" yaml:"dim"`       // size of factor and embedding vectors; default 8
-	Hidden []int  `json:"hidden,omitempty" yaml:"hidden"` // sizes of the hidden layers; default [64, 32]
-	// Bottom lists the layer sizes of DLRM's network over the numeric features; default [64]. A last layer of Dim units
-	// follows them.
+	// `auto` (needs no settings), `linear`, `logistic`, `softmax`, `fm`, `mlp`, `wide_deep`, `deepfm`, `dlrm`, `dcn`, `graph`. Default:
+	// `auto`
+	Kind string `json:"kind" yaml:"kind"`
+	// dimension of embeddings or factors. Default: 8
+	Dim int `json:"dim,omitempty" yaml:"dim"`
+	// sizes of the hidden layers. Default: `[64, 32]`
+	Hidden []int `json:"hidden,omitempty" yaml:"hidden"`
+	// for `dlrm`: sizes of the layers over the numeric features. Default: `[64]`
+	//
+	// A last layer of Dim units follows them.
 	Bottom []int `json:"bottom,omitempty" yaml:"bottom"`
-	// File is the path of the graph file at the time the job was submitted, for kind graph. Graph is the SHA-256 under
-	// which the object store holds the file. Set at submit.
-	File  string `json:"file,omitempty" yaml:"file"`
+	// for `graph`: a file exported from [Keras](docs/guide/keras.md) or [PyTorch](docs/guide/pytorch.md)
+	File string `json:"file,omitempty" yaml:"file"`
+	// Graph is the SHA-256 under which the object store holds the file. Set at submit.
 	Graph string `json:"graph,omitempty" yaml:"-"`
 	// Outputs lists the outputs of a graph that has several. The first is the prediction, which the gate judges. Set at submit.
 	Outputs []GraphOutput `json:"outputs,omitempty" yaml:"-"`
 	// Trained is true if the graph file holds a model that was trained before its export. Set at submit.
 	Trained bool `json:"trained,omitempty" yaml:"-"`
-	// CrossLayers is the number of DCN's cross layers; default 3. Rank is the rank of their weights; 0 means full rank.
+	// for `dcn`: number of cross layers. Default: 3
 	CrossLayers int `json:"cross_layers,omitempty" yaml:"cross_layers"`
-	Rank        int `json:"rank,omitempty" yaml:"rank"`
-	// LayerNorm applies layer normalisation to the inputs of the hidden units.
+	// for `dcn`: rank of the cross layers' weights. Default: full
+	Rank int `json:"rank,omitempty" yaml:"rank"`
+	// layer normalization in the hidden layers. Default: `false`
 	LayerNorm bool `json:"layer_norm,omitempty" yaml:"layer_norm"`
-	// Dropout is the share of hidden units that are dropped for each training example; default 0.
+	// dropout rate of hidden units. Default: 0
 	Dropout float64 `json:"dropout,omitempty" yaml:"dropout"`
-	// Precision is the number format of the operands in the matrix products of hidden and cross layers: float32
-	// (default) or bfloat16, which is faster on processors that support it. Sums, weights and all other values are
-	// float32. In training, the first layer also stays float32 if ids repeat.
+	// precision of the operands of matrix products: `float32`, `bfloat16`, `tf32` (on GPUs). Default: `float32`
+	//
+	// Sums, weights and all other values are float32. In training, the first layer also stays float32 if ids repeat.
 	Precision string `json:"precision,omitempty" yaml:"precision"`
-	// Loss is logistic, squared, huber or softmax; the default depends on the label's type. A graph is trained with its
-	// own loss. Loss is then the formula by which the job scores its predictions, and its default comes from the graph file.
-	// It can also be absolute, quantile, log_cosh, poisson, squared_log, percentage, hinge or squared_hinge, or own if the graph
-	// computes it.
-	Loss       string  `json:"loss,omitempty" yaml:"loss"`
-	HuberDelta float64 `json:"huber_delta,omitempty" yaml:"huber_delta"` // threshold of the Huber loss; default 1
-	Quantile   float64 `json:"quantile,omitempty" yaml:"quantile"`       // The level of the quantile loss, between 0 and 1.
+	// `logistic`, `squared`, `huber`, `softmax`; a graph has [more](docs/guide/keras.md#the-loss). Default: depends on the label
+	//
+	// A graph is trained with its own loss. Loss is then the formula by which the job scores its predictions, and its default comes from
+	// the graph file. It can also be absolute, quantile, log_cosh, poisson, squared_log, percentage, hinge or squared_hinge, or own if the
+	// graph computes it.
+	Loss string `json:"loss,omitempty" yaml:"loss"`
+	// error at which `huber` becomes linear. Default: 1
+	HuberDelta float64 `json:"huber_delta,omitempty" yaml:"huber_delta"`
+	// level of the loss `quantile`. Default: from the graph
+	Quantile float64 `json:"quantile,omitempty" yaml:"quantile"`
 	// CrossEntropy modifies the loss logistic or softmax of a graph. It is nil for the plain log loss. Set at submit.
 	CrossEntropy *CrossEntropy `json:"cross_entropy,omitempty" yaml:"-"`
 	// GraphLoss is set if Loss is own. Set at submit.
 	GraphLoss *GraphLoss `json:"graph_loss,omitempty" yaml:"-"`
 	// UnknownLoss names the loss of a graph file of format 3, if the job has no formula for it. Set at submit.
 	UnknownLoss string `json:"unknown_loss,omitempty" yaml:"-"`
-	// Init is the distribution of initial factors and embeddings: normal (default), or uniform, which is drawn faster.
+	// distribution of initial embeddings: `normal` or `uniform`. Default: `normal`
+	//
 	// Both have mean 0.
 	Init string `json:"init,omitempty" yaml:"init"`
-	// InitScale is the standard deviation of initial factors and embeddings; default 0.01.
+	// standard deviation of initial embeddings. Default: 0.01; `dlrm` 0.1
 	InitScale float64 `json:"init_scale,omitempty" yaml:"init_scale"`
 }
 
 // OptimizerSpec describes how gradients update the parameters.
 type OptimizerSpec struct {
+	// optimizer for parameters that are looked up by id: `sgd`, `momentum`, `adagrad`, `rmsprop`, `adam`, `ftrl`, or `frozen`, which does
+	// not train. Default: `adagrad`
 	Sparse OptimizerChoice `json:"sparse,omitzero" yaml:"sparse"`
-	Dense  OptimizerChoice `json:"dense,omitzero" yaml:"dense"`
-	// Tables overrides Sparse for individual tables, by table name.
+	// optimizer for all other parameters. Default: `adagrad`
+	Dense OptimizerChoice `json:"dense,omitzero" yaml:"dense"`
+	// optimizers for single tables: `{NAME: {adam: {}}}`. Default: as `sparse`
 	Tables map[string]OptimizerChoice `json:"tables,omitempty" yaml:"tables"`
-	// ClipNorm limits the Euclidean norm of a batch's gradient, taken over all parameters that the batch touches. 0
-	// disables clipping.
+	// maximum Euclidean norm of a batch's gradient. Default: 0 (off)
+	//
+	// 0 disables clipping.
 	ClipNorm float64 `json:"clip_norm,omitempty" yaml:"clip_norm"`
 	// Average keeps exponential moving averages of all weights. The averages are served instead of the weights.
 	Average *AverageSpec `json:"average,omitempty" yaml:"average"`
@@ -107,9 +121,12 @@ type OptimizerSpec struct {
 
 // AverageSpec configures weight averaging. After each example, avg ← decay·avg + (1−decay)·w.
 type AverageSpec struct {
-	Decay float64 `json:"decay" yaml:"decay"` // decay per example, in (0, 1)
-	// Dense restricts averaging to the dense weights; the weights of ids are served unaveraged. The average then covers
-	// the last quarter of the job's examples, or the span that Decay implies if that is shorter.
+	// serves a moving average of the weights; after each example, avg ← decay·avg + (1−decay)·w. Default: 0.9999 for linear models and
+	// graphs, with `dense`
+	Decay float64 `json:"decay" yaml:"decay"`
+	// averages only the dense parameters. Default: `false`
+	//
+	// The average then covers the last quarter of the job's examples, or the span that Decay implies if that is shorter.
 	Dense bool `json:"dense,omitempty" yaml:"dense"`
 }
 
@@ -135,26 +152,33 @@ const (
 // OptimizerChoice is an optimizer with its hyperparameters. Package ps/optim defines their meaning and defaults. A zero
 // field means the optimizer's default.
 type OptimizerChoice struct {
-	Kind  string  `json:"kind,omitempty" yaml:"-"`
-	LR    float64 `json:"lr,omitempty" yaml:"lr"`       // learning rate (FTRL calls it alpha)
-	Alpha float64 `json:"alpha,omitempty" yaml:"alpha"` // FTRL's learning rate
-	Beta  float64 `json:"beta,omitempty" yaml:"beta"`   // FTRL's smoothing term; default 1
-	L1    float64 `json:"l1,omitempty" yaml:"l1"`       // FTRL's L1 penalty
-	L2    float64 `json:"l2,omitempty" yaml:"l2"`       // L2 penalty; the other optimizers than FTRL add it to the gradient
-	// WeightDecay shrinks a weight w to w·(1 − rate·WeightDecay) before each update, as AdamW does.
+	Kind string `json:"kind,omitempty" yaml:"-"`
+	// learning rate. Default: depends on the kind
+	LR float64 `json:"lr,omitempty" yaml:"lr"`
+	// for `ftrl`: learning rate, its smoothing term, L1 regularization. Default: 0.1, 1, 0
+	Alpha float64 `json:"alpha,omitempty" yaml:"alpha"`
+	Beta  float64 `json:"beta,omitempty" yaml:"beta"`
+	L1    float64 `json:"l1,omitempty" yaml:"l1"`
+	// L2 regularization; other kinds than `ftrl` add `l2` times the weight to its gradient. Default: 0
+	L2 float64 `json:"l2,omitempty" yaml:"l2"`
+	// as in AdamW: each update first multiplies a weight by 1 − `lr` × `weight_decay`; not for `ftrl`. Default: 0
 	WeightDecay float64 `json:"weight_decay,omitempty" yaml:"weight_decay"`
-	Momentum    float64 `json:"momentum,omitempty" yaml:"momentum"` // decay of the momentum optimizer's velocity; default 0.9
-	Rho         float64 `json:"rho,omitempty" yaml:"rho"`           // RMSProp's decay of squared gradients; default 0.9
-	Beta1       float64 `json:"beta1,omitempty" yaml:"beta1"`       // Adam's decay of the first moment; default 0.9
-	Beta2       float64 `json:"beta2,omitempty" yaml:"beta2"`       // Adam's decay of the second moment; default 0.999
-	// guard against division by zero; default 1e-10 for Adagrad, 1e-8 for RMSProp and Adam
+	// for `momentum`: decay of the velocity. Default: 0.9
+	Momentum float64 `json:"momentum,omitempty" yaml:"momentum"`
+	// for `rmsprop`: decay of the mean squared gradient. Default: 0.9
+	Rho float64 `json:"rho,omitempty" yaml:"rho"`
+	// for `adam`: decay of the first and second moment. Default: 0.9, 0.999
+	Beta1 float64 `json:"beta1,omitempty" yaml:"beta1"`
+	Beta2 float64 `json:"beta2,omitempty" yaml:"beta2"`
+	// added to the denominator of the update. Default: 1e-8; `adagrad` 1e-10
 	Epsilon float64 `json:"epsilon,omitempty" yaml:"epsilon"`
-	Initial float64 `json:"initial,omitempty" yaml:"initial"` // adagrad's initial accumulator; default 0.1
-	// Memory is the number of recent updates that count in a row's Adagrad accumulator. Older updates decay, so the
-	// learning rate levels off. With 0 all updates count, and the learning rate keeps falling.
+	// for `adagrad`: initial value of the accumulator. Default: 0.1
+	Initial float64 `json:"initial,omitempty" yaml:"initial"`
+	// for `adagrad`: number of recent updates that the accumulator remembers. Default: unlimited
+	//
+	// Older updates decay, so the learning rate levels off. With 0 all updates count, and the learning rate keeps falling.
 	Memory float64 `json:"memory,omitempty" yaml:"memory"`
-	// Boost raises Adagrad's learning rate for a weight by Boost times the distance that the weight has recently moved.
-	// With 0, all weights have the rate LR.
+	// for `adagrad`, at most 1: a weight's rate is `lr` plus `boost` times the distance that it has recently moved. Default: 0
 	Boost    float64   `json:"boost,omitempty" yaml:"boost"`
 	Schedule *Schedule `json:"schedule,omitempty" yaml:"schedule"`
 }
@@ -162,15 +186,16 @@ type OptimizerChoice struct {
 // Schedule scales the learning rate by the number of examples the job has trained, never by
 // the clock.
 type Schedule struct {
-	Kind   string `json:"kind" yaml:"kind"`     // shape of the schedule: constant, warmup, inverse_sqrt, exponential, cosine or points
-	Warmup int64  `json:"warmup" yaml:"warmup"` // length of the linear warm-up, in examples
-	// Over is a number of examples: the decay period for the kinds exponential and cosine, and the scale for
-	// inverse_sqrt.
+	// learning-rate schedule, counted in examples: `constant`, `warmup`, `inverse_sqrt`, `exponential`, `cosine`, `points`. Default:
+	// `constant`
+	Kind string `json:"kind" yaml:"kind"`
+	// examples of linear warm-up. Default: 0
+	Warmup int64 `json:"warmup" yaml:"warmup"`
+	// examples per decay period; for `inverse_sqrt`, the scale
 	Over int64 `json:"over" yaml:"over"`
-	// Factor is the decay per period for the kind exponential. For cosine it is the final fraction of the learning
-	// rate.
+	// for `exponential`: factor per period; for `cosine`: final fraction of the rate
 	Factor float64 `json:"factor" yaml:"factor"`
-	// Points holds pairs of a number of examples and a factor, for the kind points. The factor is linear between them.
+	// for `points`: up to 64 pairs of examples and a factor from 0 to 1, such as `[[0, 1], [50000, 0.1]]`. The rate is linear between them
 	Points [][]float64 `json:"points,omitempty" yaml:"points"`
 }
 
@@ -179,9 +204,9 @@ type Schedule struct {
 type Interval struct {
 	Rows int64         `json:"rows,omitempty"`
 	Time time.Duration `json:"time,omitempty"`
-	// Keep is the number of newest snapshots that can be restored; default DefaultKeep. Older snapshots are deleted,
-	// except those of savepoints and of versions that serve or are under test. DefaultKeep means
-	// fewer snapshots if they are large.
+	// number of snapshots to retain. The default is [lower for large ones](docs/cluster/storage.md#retention-of-snapshots). Default: 10
+	//
+	// Older snapshots are deleted, except those of savepoints and of versions that serve or are under test.
 	Keep int `json:"keep,omitempty"`
 }
 
@@ -204,16 +229,21 @@ const (
 
 // TrainSpec configures how a job is trained.
 type TrainSpec struct {
-	// Batch is the maximum number of rows in a batch; default 512. A worker pushes one gradient per batch.
+	// maximum rows per batch, which is one worker's push. Default: 512; more with many lanes
 	Batch int `json:"batch,omitempty" yaml:"batch"`
-	// Order selects how the rows of several partitions are ordered for training: OrderTime (default) or OrderOff.
+	// `time` reads all partitions as [one log in time order](docs/guide/files.md#partitions). `off` takes a batch of each partition for a
+	// round; it has no effect in a job with windows or `dedup`. Default: `time`
 	Order string `json:"order,omitempty" yaml:"order"`
-	// Lanes is the maximum number of batches that are trained in parallel in one round, and thus the maximum number of
-	// workers that train the job. Submit sets the default: the number of the topic's partitions, at most 8, or 1 for a
-	// job that needs a single lane. In a job's record, 0 means that each partition is trained by itself.
+	// maximum batches per round, and so the most workers that share it; 1 to 256. Default: [the partitions, up to
+	// 8](docs/guide/training.md#lanes-and-rounds)
+	//
+	// Submit sets the default: the number of the topic's partitions, at most 8, or 1 for a job that needs a single lane. In a job's
+	// record, 0 means that each partition is trained by itself.
 	Lanes int `json:"lanes,omitempty" yaml:"lanes"`
-	// Round is the maximum number of rows in a training round; 0 means Batch times Lanes. If Lanes is not 0, the fields
-	// FirstBatch, Growth and Rest set the size of rounds instead of batches, and count the rows of the whole job.
+	// maximum rows per round, which is one optimizer step. Default: `batch` × `lanes`
+	//
+	// If Lanes is not 0, the fields FirstBatch, Growth and Rest set the size of rounds instead of batches, and count the rows of the whole
+	// job.
 	Round int `json:"round,omitempty" yaml:"round"`
 	// OrderBy is the time column by which the topic's partitions are merged into one log, if Lanes is not 0. If OrderBy
 	// is empty, the rows' append times are used. Set at submit.
@@ -221,13 +251,17 @@ type TrainSpec struct {
 	// Backlog holds the topic's end offsets at the time the job was submitted, if Lanes is not 0. The rows before these
 	// offsets are trained before all others.
 	Backlog Cut `json:"backlog,omitempty" yaml:"-"`
-	// MinBatch is the number of rows that a graph needs in a batch, because its normalization or its loss compares rows. A
-	// smaller batch waits for more rows, up to SmallBatchWait. It is then normalized with the stored statistics, and leaves
-	// them unchanged. MinBatch is 0 for all other models.
+	// for a graph that [needs a batch](docs/guide/keras.md#training): the least rows in each, and the least `first_batch`.
+	// Default: 32, or `batch` if that is less
+	//
+	// A smaller batch waits for more rows, up to SmallBatchWait. It is then normalized with the stored statistics, and leaves them
+	// unchanged. MinBatch is 0 for all other models.
 	MinBatch int `json:"min_batch,omitempty" yaml:"min_batch"`
-	// FirstBatch is the size of the first batches; default 1, or MinBatch. The size doubles until it
-	// reaches Batch: it becomes n once the partition has trained BatchGrowth·n rows. In a job's record, 0 means that
-	// all batches have Batch rows.
+	// size of the first rounds; it grows in steps up to `round`. With `order: off` it applies to each partition's batches, up to `batch`.
+	// Default: 1; 32 with `negatives`
+	//
+	// The size doubles until it reaches Batch: it becomes n once the partition has trained BatchGrowth·n rows. In a job's record, 0 means
+	// that all batches have Batch rows.
 	FirstBatch int `json:"first_batch,omitempty" yaml:"first_batch"`
 	// Begun is set in a job that continues from another job's position in the stream. It holds the offset of each
 	// partition's first row, so that batch sizes continue to grow from there. Rows before these offsets feed windowed
@@ -239,36 +273,47 @@ type TrainSpec struct {
 	// Rest, if set, is the batch size at which batches stop growing one row at a time (Growth). From there the size
 	// doubles until it reaches Batch: it becomes n once the partition has trained RestGrowth·n rows. Larger batches
 	// take less time per row, and a model that has seen enough rows learns equally well from them.
-	Rest   int           `json:"rest,omitempty" yaml:"-"`
-	Linger time.Duration `json:"linger,omitempty" yaml:"linger"` // how long a short batch waits for more rows at the log's end; default 200ms
-	// Reduction selects whether the gradient is that of the mean of a batch's losses (default) or of their sum. With
-	// the sum, a row's influence does not depend on the batch size. This suits adaptive optimizers of sparse tables,
-	// where most ids occur in only one row of a batch.
+	Rest int `json:"rest,omitempty" yaml:"-"`
+	// how long an incomplete round at the end of the log waits for more rows. The next round then has the rest of it. Default: `200ms`
+	Linger time.Duration `json:"linger,omitempty" yaml:"linger"`
+	// whether a batch's loss is the `mean` or the `sum` of its rows' losses; `sum_tables` takes the sum for tables and the mean for dense
+	// weights. Default: depends on the optimizer
+	//
+	// This suits adaptive optimizers of sparse tables, where most ids occur in only one row of a batch.
 	Reduction string `json:"reduction,omitempty" yaml:"reduction"`
-	// Negatives is the share of the rows with a negative label that is trained on; 0 means all. Windowed aggregates and the
-	// gate still see every row. The sizes of batches and rounds then count sampled negatives (RowsPerNegative).
+	// share of the rows with a negative label that is [trained on](docs/guide/training.md#sampling-negatives), such as `1 in 20`.
+	// Default: all
+	//
+	// Windowed aggregates and the gate still see every row. The sizes of batches and rounds then count sampled negatives
+	// (RowsPerNegative).
 	Negatives OneIn `json:"negatives,omitempty" yaml:"negatives"`
-	// Staleness is the number of batches that a partition may be ahead of the slowest partition. The default, 0, trains
-	// in synchronous rounds, and -1 trains asynchronously.
+	// number of rounds by which one lane may run ahead of the slowest. 0 is [synchronous and
+	// reproducible](docs/cluster/sizing.md#staleness), and −1 means no limit. Default: 0
 	Staleness int `json:"staleness,omitempty" yaml:"staleness"`
-	// HotRows is the number of frequently used parameter rows that a partition's worker may reuse without pulling them
-	// again, within the staleness bound. 0 disables this cache.
+	// number of frequently used parameter rows that a worker caches; needs a staleness other than 0. Default: 0
 	HotRows int `json:"hot_rows,omitempty" yaml:"hot_rows"`
-	// HotBatches is the number of batches for which a cached row may be reused after the batch that pulled it. 0 means
-	// the value of Staleness. It is required at staleness -1, which gives no bound.
+	// number of batches for which a cached row may be reused. Default: `staleness`
+	//
+	// 0 means the value of Staleness. It is required at staleness -1, which gives no bound.
 	HotBatches int `json:"hot_batches,omitempty" yaml:"hot_batches"`
-	// Snapshot is the time or the number of rows between snapshots; default 10s. A snapshot is taken earlier if
-	// otherwise no rows of the initial backlog would be left to evaluate a version on (Assignment.Proof).
+	// interval between snapshots, such as `10s` or `500 rows`. With over 512 MiB of state, `10s` stretches to a minute while few rows
+	// arrive. Default: `10s`
+	//
+	// A snapshot is taken earlier if otherwise no rows of the initial backlog would be left to evaluate a version on (Assignment.Proof).
 	Snapshot Interval `json:"snapshot,omitzero" yaml:"-"`
-	MaxRows  int64    `json:"max_rows,omitempty" yaml:"max_rows"` // maximum number of rows in each sparse table; 0 means no limit
-	// MaxBadRows is the number or share of bad rows at which the job pauses. A share refers to all rows in a bounded
-	// job, and otherwise to roughly the last 10,000. The default is 1%, but at least 10 rows.
+	// maximum number of rows per table. Default: unlimited; 4,194,304 for `kind: auto`
+	MaxRows int64 `json:"max_rows,omitempty" yaml:"max_rows"`
+	// the job pauses above this number (`100`) or share (`1%`) of [bad rows](docs/guide/troubleshooting.md#bad-rows). Default: `1%`, at
+	// least 10
+	//
+	// A share refers to all rows in a bounded job, and otherwise to roughly the last 10,000.
 	MaxBadRows BadBudget `json:"max_bad_rows,omitzero" yaml:"max_bad_rows"`
-	// maximum number of workers; 0 means all, or one for architecture Auto
+	// maximum number of workers. Default: all; 1 for `auto`
 	Parallelism int `json:"parallelism,omitempty" yaml:"parallelism"`
-	// maximum number of parameter servers; 0 means all, or one for architecture Auto
-	PS       int  `json:"ps,omitempty" yaml:"ps"`
-	UntilEnd bool `json:"until_end,omitempty" yaml:"until_end"` // stop at the end offsets found at submit
+	// maximum number of parameter servers. Default: all; 1 for `auto`
+	PS int `json:"ps,omitempty" yaml:"ps"`
+	// finishes after the rows that the topic holds at submit. Default: `false`
+	UntilEnd bool `json:"until_end,omitempty" yaml:"until_end"`
 	// End holds the offsets at which a bounded job stops; set at submit.
 	End Cut `json:"end,omitempty" yaml:"-"`
 }
@@ -365,25 +410,35 @@ const (
 
 // GateSpec configures the tests that a candidate must pass (judge/gate).
 type GateSpec struct {
-	Mode   string  `json:"mode,omitempty" yaml:"mode"`
-	Prove  string  `json:"prove,omitempty" yaml:"prove"`
-	Margin float64 `json:"margin,omitempty" yaml:"margin"` // tolerated increase in loss, as a share of the champion's loss; default 0.01
-	Alpha  float64 `json:"alpha,omitempty" yaml:"alpha"`   // error probability per decision; default 0.01, which requires a loss advantage of 3.4 standard errors
+	// `off` publishes every version, for tests. Default: `on`
+	Mode string `json:"mode,omitempty" yaml:"mode"`
+	// `line` judges the job's versions as a whole; `not_worse` and `harm` [test each version](docs/guide/gate.md#testing-each-version).
+	// Default: `line`
+	Prove string `json:"prove,omitempty" yaml:"prove"`
+	// for `not_worse`: relative difference in loss that counts as equal. Default: 0.01
+	Margin float64 `json:"margin,omitempty" yaml:"margin"`
+	// tolerated probability of a wrong decision; a smaller value makes the gate wait for more evidence. Default: 0.01
+	Alpha float64 `json:"alpha,omitempty" yaml:"alpha"`
 	// Clip has no effect, because losses are not clipped. It is accepted because older jobs set it.
 	Clip float64 `json:"clip,omitempty" yaml:"clip"`
-	// MinExamples is the minimum number of unseen rows for a proof; default 1000. While no proven version serves, a
-	// version may serve provisionally after 256 rows, unless MinExamples is above its default.
+	// number of rows that are scored before a decision. For `line` it applies only to the first version, and only above 1000. Default:
+	// 1000
+	//
+	// While no proven version serves, a version may serve provisionally after 256 rows, unless MinExamples is above its default.
 	MinExamples int64 `json:"min_examples,omitempty" yaml:"min_examples"`
-	// MaxExamples is the number of unseen rows after which an undecided candidate is rejected. The default is 20 times
-	// MinExamples, or more if that is needed to see 500 rows with a minority label.
+	// for `not_worse`: number of rows after which the gate stops testing a version that is still undecided. Default: 20 × `min_examples`
+	//
+	// The default is 20 times MinExamples, or more if that is needed to see 500 rows with a minority label.
 	MaxExamples int64 `json:"max_examples,omitempty" yaml:"max_examples"`
-	// Every is the minimum time between candidates. With 0, every snapshot becomes a candidate. A job's last snapshot
-	// always does.
+	// minimum time between two versions. Default: each snapshot; longer for a large model
+	//
+	// With 0, every snapshot becomes a candidate. A job's last snapshot always does.
 	Every time.Duration `json:"every,omitempty" yaml:"every"`
-	// History selects how the gate treats old events that are appended to a live topic: HistoryHold (default) or
-	// HistoryServe.
+	// `serve` lets [history that is appended to a live topic](docs/guide/labels.md#history-in-a-live-topic) count like other rows.
+	// Default: `hold`
 	History string `json:"history,omitempty" yaml:"history"`
-	// Slices lists columns whose frequent values the gate protects one by one. If it is nil, learn chooses them.
+	// up to eight columns whose frequent values the gate [protects one by one](docs/guide/gate.md#slices). Default: none; `learn` chooses
+	// up to three
 	Slices []string `json:"slices,omitempty" yaml:"slices"`
 }
 
@@ -399,9 +454,12 @@ func (g *GateSpec) Lined() bool { return g.Mode != GateOff && g.Prove == ProveLi
 
 // ServeSpec configures how a model is served.
 type ServeSpec struct {
-	MaxBatch int `json:"max_batch,omitempty" yaml:"max_batch"` // maximum number of rows per request; default 1024
-	Keep     int `json:"keep,omitempty" yaml:"keep"`           // older versions kept loaded for explicit requests; default 2
-	// Every is the minimum time between two live updates on a replica. With 0, updates are applied as often as a
-	// twentieth of the CPU time allows.
+	// maximum rows per request. Default: 1024
+	MaxBatch int `json:"max_batch,omitempty" yaml:"max_batch"`
+	// number of previously served versions that requests can still name. Default: 2
+	Keep int `json:"keep,omitempty" yaml:"keep"`
+	// minimum time between two live updates. Default: adaptive
+	//
+	// With 0, updates are applied as often as a twentieth of the CPU time allows.
 	Every time.Duration `json:"every,omitempty" yaml:"every"`
 }

@@ -8,6 +8,15 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
+// # Stored members of a spec's stream
+//
+// The spec's stream.pipes lists the pipes that replicas apply to stream.follow (PipeStep). A job from before 0303431 does not have it.
+// stream.lookups lists the joined columns (lookup.go) that replicas look up.
+//
+// stream.history names the topic from which a warm start took a job with windows (History): its identity, and its stream, which is empty if
+// the topic could not be read. Windows count that topic's rows before until_ms, or none if the member is absent. With overlaps, the job
+// skips the rows of its own topic before that time. cut holds the offsets at which it began to read.
+
 // Range is the half-open interval [First, Next) of offsets in one partition. The offsets may have gaps, as Kafka's do,
 // so Next-First is only an upper bound on the number of rows.
 type Range struct {

@@ -17,6 +17,21 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
+// # Replaying dead letters
+//
+// job NAME replay-dead copies letters to the topic JOB.replay-LINEAGE, keyed by their lineage, partition and offset. The keys make the
+// replay exact across repeats, crashes and any filters. The job reads that topic as an additional partition (Assignment.Origins), and a
+// bounded job's end is extended for it. Undecodable rows are reread at their origin. A row that fails again becomes a new letter with a
+// higher dead_attempts.
+//
+// A fix that changes the spec uses submit --from. The new lineage continues the inherited replay topic, so no row is trained twice. It may
+// also replay the dead letters of the job that it started from, but only those before the starting cut (ancestor.lines).
+//
+// The gate and the watermark ignore replayed rows, because these are late and not a fair sample.
+//
+// Rejected:
+//   - Training from JOB.dead directly. Filtered rows and repeated failures would need a second ledger.
+
 // ReplayStatus is the response to VerbReplayDead. It counts the dead letters that were found and replayed.
 type ReplayStatus struct {
 	Status

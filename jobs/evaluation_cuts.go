@@ -12,6 +12,25 @@ import (
 
 // This file chooses the cuts at which a job creates extra versions for the gate to evaluate, in addition to
 // the cuts that its spec requests.
+//
+// # Snapshots leave rows for evaluation
+//
+// A node can train a whole file before its first timed snapshot, which would leave no rows for evaluation. The trainer therefore plans
+// extra cuts in the rows that exist at submit, which do not change what is trained.
+//
+// A long backlog of 100,000 rows or more leaves out the early cuts (long_backlog.go), whose versions can cost more than all training. With
+// frequent positives it cuts at 86, 88 and 90 % and at the end. Submit first counts the labels in the last tenths. If evidence is scarce,
+// the cuts move up to a tenth apart, and earlier ones are added until there is enough for three tests. A job with a label delay keeps its
+// cuts from one delay before 70 %.
+//
+// With not_worse and harm, the trainer makes one cut that leaves the last fifth of the rows for the test, or gate.min_examples rows if that
+// is more. If the test would take over half of the rows, a job with --until-end cuts after each tenth instead.
+//
+// Rejected:
+//   - All tests in the last rows of a long backlog. One bad stretch there, such as labels that are not complete yet, would decide alone.
+//   - Snapshots by row count as the default. No count suits both a thousand rows and a billion.
+//   - A holdout that is never trained. Every row should be learned, and training a row later does not spoil it as a test of an earlier
+//     version.
 
 // minTestRows returns the number of rows that must follow a cut for the gate to judge its version. It adds a margin to
 // gate.min_examples, because cuts fall on batch ends and the gate checks only about every 50 rows.

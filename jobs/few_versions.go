@@ -10,6 +10,16 @@ import (
 
 // This file plans the model versions of a job that trains on a complete file (Submission.FewVersions). Such a job makes no versions early
 // in training. To compensate, the gate, which tests versions before they serve, tests each version on more rows.
+//
+// # A finished file
+//
+// learn waits for its last version, so its job makes only those that the gate needs, and no live updates. Timed snapshots serve only for
+// recovery, and no version serves before the last one is judged. The figures therefore do not depend on the machine's speed.
+//
+// Rejected:
+//   - As few versions for a short delay as for forever. On Elec2 with a delay of 48 rows, these old versions had 0.87 of the baseline's
+//     loss, where versions of the right age have 0.67 to 0.73.
+//   - The same for submit --until-end. A job on a backlog of hours would serve nothing until its end.
 
 const (
 	// A job's versions are tested on at least a tenth of its rows in total, or on maxTestRows if that is less.

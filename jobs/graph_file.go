@@ -16,6 +16,18 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
+// # Uploading graph files
+//
+// A client streams the file to a node before it submits the job. The job's record holds the file's hash, so the file cannot change under a
+// job.
+//
+// The command validates the file to fail early, and the trainer again because clients are not trusted.
+//
+// Rejected:
+//   - Keeping partial uploads in the store. They would need garbage collection.
+//   - Clients writing to the store. They would need write access.
+//   - The file inside the job's record. All nodes read records often.
+
 // Uploads returns the receiver of the graph and model files that clients upload before a submit.
 func (svc *Service) Uploads() *upload.Desk { return svc.uploads }
 

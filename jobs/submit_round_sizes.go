@@ -14,9 +14,46 @@ import (
 
 // This file sets the size of the rounds of a job with many lanes and of a warm-started job's first rounds, and warns of sizes
 // that cost loss.
+//
+// # Large rounds
+//
+// Adagrad divides a step by the noise of the gradients, which grows with the square root of a round's rows. The curvature of the summed
+// loss grows with the rows themselves. Large rounds therefore overshoot, above all while the accumulator holds only smaller ones. Two rules
+// prevent that:
+//
+//   - The rate. With a memory, as in the default optimizer, a factor (model/optimizer.go) lowers the rate of large rounds, most of all in a
+//     job's first ones.
+//   - A warm start at most doubles the rounds, or raises them to 512 rows.
+//
+// Without them, rounds of 16,384 rows raised the progressive loss of the default DeepFM on clicks by up to 36 % against one lane. With them
+// it rose by at most 2.6 % (three cases, one run each).
+//
+// A default DeepFM with more than eight lanes has rounds of up to 65,536 rows. The next table compares each size with one lane, on the
+// first 2²⁰ rows that the job trains with that size. In the drifting stream, half of each linear effect changes in a cycle of a million
+// rows. Each column is from one run of go test ./internal/model/inline -run xxx -bench LossOfLargeRounds -timeout 1h, which needs 7 GB.
+//
+//	rows per round  age of the job, in rows  clicks  clicks with drift
+//	8,192           4 million                −0.3 %  +0.1 %
+//	16,384          8 million                −0.1 %  +1.5 %
+//	32,768          17 million               +0.3 %  +3.6 %
+//	65,536          34 million               +0.8 %  +4.6 %
+//
+// Over the next four million rows without drift, the cost was 0.8 to 0.95 %. Older jobs and other architectures were not measured.
+//
+// Rejected:
+//   - Larger rounds for the default eight lanes. Most such jobs run on one node, which has no exchanges to save, and would only pay the
+//     loss.
+//   - Lowering only the dense rate. Frequent ids overshoot too: the first case stayed at +21 %.
+//   - A warm-up of 512 rounds. With rounds of 4,096 rows, the last version on Adult was a third worse.
+//   - Large rounds for auto on a backlog. Rounds of 1,024 rows cost the last version up to 37 % on ten tables. A guard against runs of
+//     similar labels misses runs per key: on the fraud example without a label delay, the progressive loss rose 2.5 times. auto therefore
+//     gets one lane by default.
+//
+// Limits. No row learns from another of its round. Where labels depend on recent rows, rounds of 256 rows already cost about 3.5 % against
+// rounds of 64, on both Elec2 and MovieLens.
 
 // A job with many lanes has default batches of up to wideBatch rows, in rounds of up to wideRoundRows.
-// docs/design/lanes.md#large-rounds gives their loss.
+// The note above gives their loss.
 const (
 	wideBatch     = 2048
 	wideRoundRows = 65536

@@ -15,6 +15,11 @@ import (
 )
 
 // This file lets a judge that is behind skip to the newest version.
+//
+// # Skipped versions
+//
+// A judge that is behind skips to the newest version, and tidemill job says so. That happens when more than 16 versions wait, or several
+// that would take over 10 s.
 
 const (
 	// The judge is behind if more than mostWaiting versions wait, or if several do and would take longer than longestWait.

@@ -17,6 +17,15 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/record"
 )
 
+// # The judge works from the store
+//
+// Rows can still arrive after a job has ended. The judge then evaluates the model again, and may publish a waiting candidate or withdraw
+// the champion. Each evaluation rereads earlier rows, so the judge waits for 256 new rows, or for 25 % more rows if that is more.
+//
+// Rejected:
+//   - One lease for all models. A slow model would delay the others, and the work could not be spread.
+//   - No lease. The records would stay correct, but two processes would score the same rows.
+
 // startJudgingUnclaimedModels starts a run for each unclaimed model that has an undecided version. With thorough it also starts one for each idle model that
 // has new rows.
 func (j *Judge) startJudgingUnclaimedModels(ctx context.Context, all *sync.WaitGroup, thorough bool) {

@@ -12,10 +12,15 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/order"
 )
 
+// # Stored form
+//
+// A pipe with windows or dedup stores the order of its latest rows as JSON under the key orders.NAME in the records bucket, by
+// compare-and-set. Deleting the pipe deletes it.
+
 // orderKey returns the key of a pipe's orderRecord in the record store.
 func orderKey(name string) string { return "orders." + name }
 
-// orderRecord is the stored form of an agreedOrder; see docs/format/pipe.md.
+// orderRecord is the stored form of an agreedOrder.
 type orderRecord struct {
 	Of   string       `json:"of"`   // identifies the pipe's source and target
 	Done tidemill.Cut `json:"done"` // a checkpoint, like Record.Cut

@@ -15,6 +15,17 @@ import (
 
 // A pipe writes each row with the stamp that it has in the source. The partitions of the target then merge into the same order as
 // those of the source, also where rows have equal times or none.
+//
+// # A pipe keeps the stamps of its rows
+//
+// The merge orders rows with equal times by their stamps. A pipe writes each row with its stamp from the source, so a job on its target
+// sees the order that features and replicas find in the source.
+//
+// Rejected:
+//   - Stamps from the merged order. Every pipe would have to merge its partitions and store their order.
+//
+// Limits. Rows with equal stamps too, such as Kafka's records of one millisecond, are ordered by their positions. These shift if the pipe
+// leaves rows out.
 
 // stampsOfBatch holds the stamps of the rows of a source batch. The zero value has none.
 type stampsOfBatch struct {

@@ -17,6 +17,23 @@ import (
 	"github.com/tidemill/tidemill/pipe/core"
 )
 
+// # Pipes resume from the last key
+//
+// Each target partition has one key prefix per source partition. The prefix names the pipe, the source and the partitioning, so deleting
+// and resubmitting a pipe adds no duplicates.
+//
+// A pipe is not named after its file, since renaming the file would then append everything again.
+//
+// Rejected:
+//   - A single owner enforced by epochs. The stream would have to check them.
+//   - Running pipes on workers. Workers would need write access to every topic.
+//
+// # Keys of appends
+//
+// An append's key is pipe:NAME:HASH/P/AFTER..NEXT, and is stored as pipe:NAME:HASH/P/NEXT. It means that this partition of the target has
+// all its rows from partition P of the source before offset NEXT. HASH is the 64-bit FNV-1a hash, in hexadecimal, of TOPIC IDENTITY KEY
+// PARTITIONS, with the first three quoted as in Go.
+
 // Limits on the rows that a lane reads, and the bytes that it appends, at a time.
 const (
 	chunkRows   = 4096

@@ -15,7 +15,11 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
-// Format is the format of records; see docs/format/pipe.md.
+// # Stored form
+//
+// The record is JSON under the key pipes.NAME in the records bucket, and is written by compare-and-set.
+
+// Format is the format of records. docs/format/README.md lists the earlier ones.
 const Format = 8
 
 // topics returns the topics of the cluster's stream that the pipe reads.

@@ -22,7 +22,7 @@ import (
 )
 
 // This file saves and loads a pipe's exact windows. Rereading one window of rows cannot restore them, because LAG reads rows of any
-// age, and because the rows need not be sorted. docs/format/pipe.md has the format.
+// age, and because the rows need not be sorted. windowed/exact_checkpoint.go has the format.
 
 const (
 	windowCheckpointFormat = 1

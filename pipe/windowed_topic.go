@@ -17,6 +17,27 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
+// # Windows over all partitions
+//
+// A pipe with windows, dedup or a model with windows reads its partitions in a job's order. One goroutine holds all state. It takes the
+// merged log in spans of up to 4,096 rows for each partition, adds the windowed columns, and splits each span by partition. The lanes then
+// filter, score and append as in any other pipe, up to four spans behind. A pipe without such state has independent lanes.
+//
+// The order of a backlog follows from its rows, but that of live rows also depends on their arrival. Two processes could thus each keep
+// another copy of a repeated row, or each drop another. The order is therefore stored (agreed_order.go) by compare-and-set before any lane
+// gets the rows.
+//
+//   - Without a stored order, the merge starts at the time of the earliest unwritten row, in all partitions.
+//
+// Rejected:
+//   - State per partition, with a check of the keys at submit. Later appends and added partitions defeat the check.
+//   - Treating the written rows as the first ones after a restart. A lane may have passed a repeat whose original is not written yet.
+//   - One lane for all partitions. Scoring and appending would be serial too, and the appends of running pipes would need new keys.
+//
+// Limits. An idle partition is not waited for, so the rows of a producer that lags are counted when they arrive. A row that waits for its
+// label holds up the later rows of all partitions. The rows before the stored order are merged anew at a restart. If two copies of a row
+// differ and arrived out of time order, the rebuilt windows may hold the other one.
+
 const (
 	// A span of the merged log has up to chunkRows rows for each partition, but no more than maxSpanRows. The lanes work on up to
 	// maxOpenSpans at a time. The order of so many rows fits in one record.

@@ -21,5 +21,5 @@
 // once. server.go follows assignments and restores snapshots. Server implements wire.PS in process.
 // Register exposes one over gRPC (grpc.go) and NewClient connects to it (client.go). Workers
 // send their pulls and pushes on lasting streams (grpc_exchange.go, grpc_exchange_client.go).
-// docs/format/rpc.md describes the messages.
+// Package pspb describes the messages.
 package ps

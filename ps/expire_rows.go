@@ -9,6 +9,19 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
+// # Row expiry
+//
+// With expire: {every: N, uses: u}, each row is checked once per N examples. It is removed if fewer than u batches (default 1) updated it
+// since the previous check.
+//
+// A hash of the id spreads the checks over the period, whatever the shards and the memory layout. A check writes only to rows that were
+// used, so idle rows do not enter the next snapshot.
+//
+// Rejected:
+//   - Expiry by event time. Only the home shard receives event times, and every push would have to carry them.
+//   - A last-used time per row. It takes the same 32 bits and says nothing about frequency.
+//   - Lazy deletion. Snapshots, digests and max_rows would have to scan all rows.
+
 // slicesOfRows is the number of slices into which a table's rows are divided for expiry. The slices are scanned one
 // after another, which spreads the work over time. A row's slice is given by eight bits of its id's hash, regardless of
 // its shard. The time at which a row expires therefore depends only on the job's examples.

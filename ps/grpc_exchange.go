@@ -13,8 +13,19 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
+// # One exchange per round
+//
+// With two unary calls per lane, server and round, the calls of eight workers cost as much CPU time as the model's arithmetic. A lane
+// therefore keeps a gRPC stream to each server, and sends a push and the next pull as one message (PROTOCOL 44, grpc_exchange_client.go).
+//
+// On Linux, these connections bypass the scheduler's monitor thread, which each message would wake.
+//
+// Rejected:
+//   - Plain frames, or Unix sockets. They would need their own TLS, authorization and flow control.
+//   - One stream for all lanes and jobs. It needs request numbers, and one large message would delay all others.
+
 // Exchange implements pspb.PSServer. The stream's only state is the ids of its last pull, so the protocol's cores do not
-// know about streams (docs/design/protocol.md#one-exchange-per-round).
+// know about streams.
 func (s *service) Exchange(stream grpc.BidiStreamingServer[pspb.Detached, pspb.Detached]) error {
 	var pull wire.PullRequest // the stream's last pull
 	var request rpc.RawIncomingMessage

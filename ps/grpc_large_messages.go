@@ -16,8 +16,17 @@ import (
 
 // This file holds the gRPC client and server for pulls and pushes that exceed the message size limit. The sender splits
 // the encoded message into parts. The receiver reassembles it and handles it like any other. An interrupted push
-// therefore has no effect, and a complete push is applied once, whatever its size
-// (docs/design/protocol.md#large-requests-are-split).
+// therefore has no effect, and a complete push is applied once, whatever its size.
+//
+// # Large requests are split
+//
+// Messages between nodes are limited to 64 MiB, which bounds what a faulty sender can make a receiver allocate. A larger pull or push is
+// streamed in parts of at most 4 MiB and reassembled before it is handled. The protocol never sees parts: an interrupted push has no
+// effect, and a complete one is applied once.
+//
+// Rejected:
+//   - Smaller batches. The batch size affects what is learned.
+//   - Several pushes for one range. Servers would have to track partial ranges through crashes and handovers.
 
 const (
 	// partBytes is the largest payload of a part. partOverhead is the number of bytes reserved for its other fields.

@@ -24,6 +24,15 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
+// # A panic fails one job
+//
+// A parameter server that panics while it applies an event marks that job as broken until the next generation. All calls for the job,
+// including waiting ones, get a permanent error. No snapshot of the damaged state can be written, and other jobs continue.
+//
+// Rejected:
+//   - Crashing the process. Jobs share no state, and one batch that always panics would rewind every other job again and again.
+//   - Rewinding and retrying. The same batch would come again.
+
 // auxNotes is the name under which a snapshot stores a job's event times and bad rows (type notes).
 const auxNotes = "notes"
 

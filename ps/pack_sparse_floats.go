@@ -64,7 +64,7 @@ func decodeTables(into [][]float32, tables [][]byte, packed int32) ([][]float32,
 		}
 		var ok bool
 		if into[t], ok = unpackSparseFloats(into[t], b, room); !ok {
-			return into, tidemill.Invalid("table %d: the packed values are malformed or too many", "see docs/format/rpc.md", t)
+			return into, tidemill.Invalid("table %d: the packed values are malformed or too many", "see the comment of package pspb", t)
 		}
 		room -= len(into[t])
 	}

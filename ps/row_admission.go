@@ -9,6 +9,23 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
+// # Row admission
+//
+// Most ids in a click stream occur once or twice. Their rows use memory and learn almost nothing, so tables: {NAME: {admit: …}} can delay
+// their creation.
+//
+//   - By count (after: 3). Each shard has a counting Bloom filter, 4 MiB per table in total. It never undercounts, so a frequent id always
+//     gets its row. Counters are halved periodically, since the filter would otherwise admit everything in the end.
+//   - By probability (probability: 0.1). A hash of seed, table, id and example count decides, so no state is needed.
+//
+// Rejected:
+//   - Exact counts. They take as much memory as the rows that they should avoid.
+//   - Counting pulls. Scoring and prefetching would change what is trained.
+//   - A shared row for ids that are not admitted. It would be the hottest row of all, and meaningless.
+//
+// Limits. With admission by count, the digest depends on the number of shards. A warm start resets the counts, since shards and filters may
+// differ.
+
 // rowAdmission decides which of the pushed ids get a row. A table that admits every id has a nil admission.
 //
 // Admission by probability is a pure function of the seed, the id and the number of examples before the batch.

@@ -6,6 +6,19 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/quant"
 )
 
+// # Batched lookups
+//
+// Ids are looked up in blocks of 64, in steps that each prefetch for the next. A block thus waits for memory twice instead of 128 times,
+// and is updated (update_row_blocks.go) in one call of the optimizer.
+//
+// The server remembers the row numbers of each partition's last pull, and the matching push skips the lookup. The numbers are checked
+// against the id in the cell, so rewinds and expiry are safe.
+//
+// Rejected:
+//   - Sending row numbers to the worker and back. The saving is the same, and the server would have to validate them.
+//   - Prefetching the next block during the current one. It gained nothing in the pull or in the push.
+//   - One search for each id when the worker and the server share a process. It saves less than a tenth of a logistic job's time.
+
 // blockRows is the number of rows that are looked up together. A single lookup has two cache misses, one for the index
 // line and one for the row. In a block of lookups these misses overlap. A kernel.IndexSet holds a block.
 const blockRows = 64

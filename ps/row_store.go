@@ -9,6 +9,20 @@ import (
 	"github.com/tidemill/tidemill/internal/system/hugepage"
 )
 
+// # Table layout
+//
+// Table lookups are dominated by cache misses, and growth must not stall training. Row numbers must also stay stable, because snapshots and
+// handovers refer to them.
+//
+// A row's id, weights and optimizer state therefore lie together in one cell that never moves.
+//
+// Rejected:
+//   - Rows inside the hash table. Growth would move rows, and each empty slot would waste a whole row. A prototype with three rows of a
+//     logistic model in each cache line took 30 % less time to pull and push a million rows of clicks, and 18 % more memory. It had no
+//     snapshots, deltas or expiry, which would need a second form without row numbers.
+//   - Linear hashing. Lines that are not yet split carry twice the load and often overflow.
+//   - Doubling the whole index. It stalls for seconds at 100 million rows, and leaves half of the index empty in all shards at once.
+
 // idFloats is the number of float32 slots that a row's id occupies in its cell.
 const idFloats = 2
 

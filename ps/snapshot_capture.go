@@ -18,6 +18,17 @@ import (
 	"github.com/tidemill/tidemill/ps/core"
 )
 
+// # Incremental snapshots
+//
+// Layers are merged (plan_layer_merge.go) when a table of 16 MiB or more reaches 48 of them. A table that changes slowly would otherwise be
+// written whole every 48 snapshots.
+//
+// Rejected:
+//   - An LSM tree with background merges. It has the same bounds, and adds a second writer to fence.
+//   - Storing each row's hash. It takes 12 % more memory to save one hash per changed row.
+//   - Making a version from the servers' memory instead of the stored snapshot. Reading the snapshot back is the only early check that it
+//     can be restored, and a damaged one is then written again while the state still exists. It takes 2 to 3 % of learn on a million rows.
+
 // snapshotCapture is the frozen state of this server's shards at a cut.
 type snapshotCapture struct {
 	shards   []snapshot.FrozenShard

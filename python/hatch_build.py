@@ -6,6 +6,13 @@ prints the reason and a remedy. `required` fails instead, and `none` always omit
 another platform, as for `go build`.
 """
 
+# Data scientists have pip, but often not Go. A wheel therefore installs both the package and the command, from one build. The
+# binary is built without cgo and runs with glibc and musl.
+#
+# Rejected:
+#   - Downloading the binary on first use. It needs a host, and network access where the job runs.
+#   - A separate package for the binary. Two versions would have to match.
+
 from __future__ import annotations
 
 import os

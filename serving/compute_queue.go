@@ -15,6 +15,22 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 )
 
+// # Admission control
+//
+// Reading a flood of requests costs more than refusing it, so requests are refused at their headers. A request is refused if the queue is
+// full, if the caller is unauthorised, or if the work ahead of it would outlast its deadline.
+//
+//   - Service rates are measured under load, since the same CPUs also do I/O and training.
+//   - The deadline must allow 1.5 times the expected wait, or 4 times once the queue has not been empty for 0.2 s.
+//
+// Rejected:
+//   - A fixed queue length. Requests of 50 µs and of 50 ms need different lengths.
+//   - Refusing by body size. gRPC headers do not include it.
+//   - A limit on open calls. A client that sends nothing would lock others out.
+//
+// A replica computes one request per processor at a time. Envoy's header x-envoy-expected-rq-timeout-ms sets the deadline of an HTTP
+// request. All requests in progress may take 512 MiB, and the first 64 KiB of each are always admitted.
+
 // computeQueue limits the number of computing requests to the number of processors, and makes the others wait. A request's
 // priority is its arrival time plus its estimated cost multiplied by the number of its client's current requests. Small
 // requests therefore go before large ones, no client can crowd out the others, and no request starves. A request that

@@ -9,6 +9,14 @@ import (
 	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
+// # Malformed requests
+//
+// Shapes and sizes are checked before anything is allocated. An oversized or slow body gets 413 or 408. A version that is damaged, not
+// finite or larger than the free memory is not loaded, and the champion stays. The tests (strangers_test.go) have the cases.
+//
+// Rejected:
+//   - Accepting duplicate JSON keys, as Go's decoder does. Two programs could read one request differently.
+
 // errOtherKind means that a JSON value does not match its datatype, such as a number in quotes.
 var errOtherKind = errors.New("a value does not match its datatype")
 

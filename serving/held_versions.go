@@ -13,6 +13,16 @@ import (
 )
 
 // This file keeps versions loaded for clients that need one version for many requests.
+//
+// # Held versions
+//
+// A file must be scored by one version, and any retained version must be open to evaluation. A client therefore holds the version that it
+// needs.
+//
+// Rejected:
+//   - Loading the version in the command. It would need the right to read the store, the model's memory, and a build with the model's
+//     engine.
+//   - Loading any version that a request names. Clients rely on a plain number failing once that version is no longer served.
 
 // holdPrefix is the prefix of a version name that asks the replica to keep that version loaded, without live updates.
 // Further requests for hold:NUMBER reach it, even after other versions have replaced it. A number may name any version

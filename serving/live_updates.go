@@ -16,6 +16,20 @@ import (
 // This file applies live updates (deltas) to a model's newest version. Each delta creates a new in-memory version that
 // requests can pin. It has the number of the stored version on which it is based. The stored version stays unchanged
 // and answers the requests that name it.
+//
+// # Deltas between versions
+//
+// Applied deltas are layers on top of the serving version (predict/apply_delta.go). A delta's cost thus depends on the rate of change, and
+// not on the size of the model.
+//
+// Without a replica, deltas are made only while the newest version does not serve, so that the judge can score them.
+//
+// Rejected:
+//   - Making a version whenever there is a gap. It would override gate.every.
+//
+// Limits. Deltas apply only while the gate has the newest version serving, never to a version chosen by hand. They pause until the next
+// version once 128 MiB of weights have changed since the serving one; with gate.every or whole versions, 1 GiB. A server refuses a delta
+// that exceeds its share of that limit, until the next snapshot.
 
 // Timing of the subscription to a model's deltas.
 const (

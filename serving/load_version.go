@@ -14,6 +14,14 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
+// # Loading versions
+//
+// No hash table is built. Rows are sorted by id, and ids are hashes, so an index of id prefixes locates a row. It takes 1 to 2 bytes per
+// row instead of 8 to 16.
+//
+// Rejected:
+//   - A low-priority loader thread. Every Go thread waits for it at the start and end of a garbage collection.
+
 // loadAndVerifyVersion reads a version and verifies it: its files must be intact, its weights finite, and its predictions equal to the
 // trainer's. If the model is already serving, the load is throttled so that requests have priority.
 func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, number int64) (v *version, err error) {

@@ -13,6 +13,18 @@ import (
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
+// # Past events
+//
+// A replica cannot tell a late event from one that it has counted, because tiles keep no ids. So lateness decides. The topic's present
+// ignores a few times that are far ahead of the others, so that a producer's wrong clock does not turn live rows into past ones.
+//
+// A past row is answered if every page of its window is in memory, and its own tile holds no row of its key that may be as new as it. For
+// this, a replica keeps the newest time of each page that it fills. It then gets exactly the values of its time, so a row with a wrong
+// clock rarely fails its batch.
+//
+// Rejected:
+//   - Reading the topic for a request. One request could then read a whole window's rows, while live requests wait.
+
 // refusePastEvents returns an error for the first row that needs one of the lost values. sent holds the columns of the request, and
 // place is the result of matchInputsToColumns.
 //

@@ -7,6 +7,16 @@ import (
 	"google.golang.org/grpc"
 )
 
+// # Protocols declare their routes
+//
+// When routes and access rules are defined in different places, a front end is easily left open. Each protocol therefore declares one
+// serving.Protocol, which lists its gRPC methods and HTTP routes with a verb each: probe, describe or predict.
+//
+// Routes match the path as the client wrote it, so a model name can contain an escaped slash.
+//
+// Rejected:
+//   - http.ServeMux. It redirects to cleaned paths, and returns text errors where clients expect JSON.
+
 // Verb is a kind of access to a model, used for authorization.
 type Verb string
 

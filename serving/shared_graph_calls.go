@@ -14,6 +14,12 @@ import (
 // A call to a graph has a high fixed cost, so small requests share one. A request that has decoded its rows goes back into the
 // compute queue, behind the small requests to its model that wait there already. The next request to call the graph takes the
 // decoded ones along. Until then they are counted, refused and cancelled like any waiting request.
+//
+// # Shared calls to a graph
+//
+// A call to a graph has a high fixed cost, so waiting requests share one of up to 64 rows. A decoded request goes back into the queue,
+// behind the small requests to its model that wait already, unless that endangers its deadline. It never waits for others to arrive.
+// Built-in models share no calls, because their engine is a small part of a request.
 
 const (
 	maxSharedRows  = 64                // rows of a shared call

@@ -52,7 +52,7 @@ func comesBack(t *testing.T, heap uint64, goroutines int) {
 }
 
 // Each malformed request gets an error of the right kind. The server keeps answering other requests and leaks no
-// memory. These are the cases that the protocols' own tests do not cover; docs/design/serving.md#malformed-requests
+// memory. These are the cases that the protocols' own tests do not cover; decode_json_tensor.go
 // lists where each kind is tested.
 func TestOddRequests(t *testing.T) {
 	e := open(t, serving.Config{})

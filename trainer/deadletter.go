@@ -18,6 +18,24 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
+// # Dead letters
+//
+// A row is dead-lettered only for a cause that would recur. Failed reads, pulls and pushes are retried, and damage to the job's own stored
+// state stops the job. In a batch with a non-finite gradient, bisection finds the offending rows. The result depends only on rows and
+// parameters, so a replay finds the same rows.
+//
+// Dead letters are written exactly once. Each manifest lists the bad rows that are not yet known to be in JOB.dead. After the commit, the
+// trainer copies them there with the key LINEAGE/PARTITION/OFFSET, so a repeat adds nothing, and a new trainer needs only the newest
+// manifest. A letter has the row's columns, all nullable, and dead_lineage, dead_topic, dead_partition, dead_offset, dead_cause,
+// dead_reason, dead_time, dead_attempts and dead_raw (undecodable bytes). A column whose type has changed appears twice.
+//
+// train.max_bad_rows is checked at each snapshot. A share is computed as if there were at least 1,000 rows, since one bad row among the
+// first ten says little.
+//
+// Rejected:
+//   - Dropping the whole batch when only a sum overflows. Good rows would be lost.
+//   - Writing only the letters since the parent snapshot. A crash between commit and append would lose some.
+
 // deadLetterWriter appends a job's bad rows to its dead-letter topic, after the manifest that lists them is committed. Only
 // the newest manifest is needed, because each manifest lists a row again until a snapshot request confirms that the row
 // is in the topic. Appends are keyed by lineage, partition and offset, so a repeated append, by this trainer or its

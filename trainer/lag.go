@@ -10,6 +10,17 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
+// # Lag and job events
+//
+// Lag in rows means little when jobs have very different rates, and reading a timestamp from each of 1,024 partitions is expensive. The
+// leading trainer therefore samples the ends of the logs every five seconds, and keeps an hour of samples.
+//
+// Rejected:
+//   - Lag by event time. A job that replays history would be years behind.
+//   - Events in the stream. A full stream could not record that it is full.
+//
+// Limits. Lag is accurate to five seconds, and its measurement restarts when the leader changes.
+
 const (
 	lagEvery     = 5 * time.Second
 	stalledEvery = 10 * time.Second // for a job that cannot train

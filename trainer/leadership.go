@@ -22,7 +22,7 @@ import (
 // A job is taken over in three steps: read its record, confirm the lease with the store, and write the record by
 // compare-and-set at the revision that was read. Any write of a later leader comes after the confirmation, and so makes
 // this leader's write fail. A former leader therefore never overwrites its successor's record, whatever its clock shows
-// (docs/design/fences.md#read-confirm-write).
+// (docs/design/leases.md#read-confirm-write).
 type leadershipTerm struct {
 	t      *Trainer
 	ctx    context.Context

@@ -18,9 +18,23 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// This file adds classes to a running classifier (docs/design/rows.md#new-classes). If rows were skipped because their
+// This file adds classes to a running classifier (docs/guide/training.md#new-classes). If rows were skipped because their
 // label is a new class, the snapshot that omits them is not committed. The job rewinds instead, and its last snapshot
 // is converted to the longer list of classes.
+//
+// # New classes
+//
+// A job with label.max_classes adds classes by a rewind and a warm start within its lineage. If the trainer accepts (classes/classes.go) an
+// unknown label, it gives up the snapshot that lists the row as bad, converts the last committed one, and rewinds to it. rebuild starts
+// from the converted snapshot.
+//
+// A position in the answer is never freed, and in auto each class costs as much time as the others. A value that may be a mistake therefore
+// needs three rows, which the manifest counts.
+//
+// Rejected:
+//   - Reserving outputs for the limit. Every table row would be as wide as 100 classes need, in jobs that never see a fourth.
+//   - A new lineage. Its versions would have to beat the old champion before any could serve the new class.
+//   - Replaying all rows of a new class. They would come as one block of the same label.
 
 // rewindIfNewClasses checks whether the labels of the rows that snapshot m has skipped reveal new classes. If so it starts a
 // rewind and returns true, and m must not be committed. Otherwise it records in m the label values that need more rows

@@ -8,6 +8,19 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
+// # Memory during a rewind
+//
+// A server frees its shards before it loads them again. A rewind that needed room for two states could kill the server, and so cause the
+// next rewind.
+//
+// For the same reason, the survivors take a lost server's shards only if they have the memory. If a job has fewer servers than its last
+// snapshot had, and an equal share does not fit into one of them, the job waits and says so. The estimate of a share errs on the low side,
+// so a job that fits never waits.
+//
+// Rejected:
+//   - Replicated shards. They double the memory and add a round trip.
+//   - Rewinding only the lost shards. Their gradients cannot be recomputed without the old values of the others.
+
 // snapshotTableSizes describes the tables in a job's last snapshot.
 type snapshotTableSizes struct {
 	bytes   int64 // lower bound on the memory that the tables need

@@ -15,6 +15,19 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
+// # The order is part of the schedule
+//
+// The leading trainer sends the order to the workers inside the grants, and commits it with the next snapshot, from which rebuild reads it.
+// After a rewind the sequencer starts again at the snapshot's cut. The key of a row depends only on that row and later ones, so a backlog
+// gets the same order again.
+//
+// Rejected:
+//   - A durable order log of its own. Each span would wait for a write before its rows could be trained, and the log would need retention
+//     and backups. It would only preserve the order of live rows that no snapshot holds yet, and their rounds are not preserved either.
+//
+// Limits. One process has to read the whole topic, and can saturate. train.order: off removes this limit and keeps the summed step, but
+// rounds then grow with the number of partitions.
+
 const (
 	// spanRows is the maximum number of positions in the merged log that the sequencer passes to the core at a time.
 	spanRows = 1 << 14

@@ -10,6 +10,26 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
+// # Idle jobs and models
+//
+// A node may hold hundreds of idle jobs and models. Changes are announced, and polling only covers lost announcements:
+//
+//	Subject                                      Interval
+//	an idle job                                  one minute, until a worker reports activity
+//	the heartbeat of an idle partition's reader  one minute; ten seconds in a NATS cluster, where one server can fail without closing the
+//	                                             connection
+//	models without a job, polled by judges       50 models every three seconds
+//	models, polled by replicas                   ten seconds, and at most three models a second
+//	a model's lease                              renewed after 40 s, expires after two minutes
+//
+// A judge's model leases are deleted as soon as its session ends, so their length delays no takeover.
+//
+// Rejected:
+//   - A subscription per partition. Each needs its own heartbeat.
+//   - One lease for all models of a judge. A status query would read all models, and judges could not share the work.
+//
+// Limits. An idle job may take a minute to notice a new partition.
+
 // jobPollTimer counts the events of a job, so that its pollers run often while it is busy and rarely otherwise. A node may
 // have very many jobs that wait for rows.
 type jobPollTimer struct {

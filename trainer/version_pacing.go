@@ -11,6 +11,23 @@ import (
 )
 
 // This file decides how often a large model gets versions and snapshots. Live updates keep serving fresh between them.
+//
+// # Time between candidates
+//
+// Every snapshot of a model of up to 20 MB becomes a candidate. Larger models are paced by their size, and live updates keep serving fresh
+// in between:
+//
+//   - After a whole version, the job waits one second for every 2 MB of it.
+//   - After a thin version it waits as long, but at most a minute unless most of the model changes. A model of over 128 MiB does not wait
+//     once 64 MiB have changed, because live updates carry only twice that.
+//   - gate: {every: 10m} replaces these rules, and does not make recovery points rarer.
+//
+// If the trainer falls behind, it leaves out the older snapshots. A job's first version never waits, and neither do those that are cut for
+// the gate in the rows that exist at submit.
+//
+// After the interval the newest snapshot becomes a candidate, even on a quiet stream or in a paused job. A job's last snapshot always does.
+//
+// Limits. The snapshots in between are not read back. Damage to them is found only by the next candidate or by a restore.
 
 const (
 	// versionRate is the rate in bytes per second at which versions may be written, on average.

@@ -11,6 +11,24 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
+// # Workers cache hot rows
+//
+// With Zipf-distributed ids, nearly every batch pulls the same few rows, and moving shards cannot split a row.
+//
+// A batch may use a cached row if that row was pulled after the batch was granted (row_reuse.go). The grant itself thus guarantees the
+// staleness bound, without a clock or a further message. At staleness −1 a grant says nothing about other partitions, so hot_batches is
+// required.
+//
+// Each partition finds its own hot rows. A rewind or a shard move empties the cache, because the pulled values may have been undone.
+//
+// Rejected:
+//   - Keeping a row for n batches after its pull. It could then be 2n batches stale.
+//   - One cache for all partitions of a worker. Grants and pulls would have to be ordered across several state machines.
+//   - Applying a worker's own gradients to its cache. The worker would need the optimizer state, and rows would have a second writer.
+//
+// Limits. A partition sees its own pushes only after the next pull, within the same bound. The cache takes about 8·(dim+8) bytes per row
+// and partition.
+
 // hotRows caches the rows that a partition uses most often, so that not every batch pulls them from the one shard that
 // owns them. The Core decides which cached copies are recent enough for a batch (Batch.Oldest). The cache is read-only:
 // gradients still go to the owner.

@@ -20,6 +20,21 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
+// # One round trip per round
+//
+// Every round pulls and pushes all dense blocks. Blocks have as few as 1,024 values, so that a small layer spreads over the servers too.
+// The blocks' shards are fixed by a hash, so the trainer swaps shards between servers (core/owners.go) until each has about the same number
+// of dense parameters.
+//
+// Rejected:
+//   - Larger batches behind a slow network. Results would depend on the network.
+//   - Summing the lanes' gradients in the worker. It would save most of the pushed dense bytes, but the order of the additions, and so the
+//     bits, would depend on the number of workers.
+//
+// Limits. A job with windowed aggregates takes two round trips if its ids depend on the aggregates, as those of auto do, and one more at a
+// staleness other than 0. A round of a few rows moves all dense parameters twice, like a full one. Load balancing moves shards by their
+// sparse rows alone, and may make the dense parameters uneven again.
+
 // rowIDsForServer lists the rows of each table that are pulled from or pushed to one parameter server.
 type rowIDsForServer struct {
 	ids [][]uint64

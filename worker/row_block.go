@@ -14,6 +14,15 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
+// # Inputs are prepared in blocks
+//
+// The goroutine that reads ahead in a partition also validates rows and computes their inputs, 2,048 at a time. A batch is then a slice of
+// a block, and the training loop does not wait for hashing. A batch that cannot use them, for example because its ids depend on learned
+// state, is built from its rows.
+//
+// Rejected:
+//   - Building batches in the reading goroutine. It does not know where batches end; grants decide that.
+
 // rowBlock holds rows as they were read. If the feature inputs depend only on the rows, it holds those too. A batch is
 // then just a range of the block, so even a tiny batch has little overhead.
 //

@@ -11,6 +11,18 @@ import (
 
 // This file implements train.negatives. A batch drops its unsampled negatives after its windowed aggregates have counted them and
 // its bad rows have been found, and before any input of the model is computed.
+//
+// # Sampled negatives
+//
+// With all positives and 1 in n negatives, the log-odds in the sample are the true ones plus ln n. The built-in architectures add ln n to
+// their bias while they train, and their label statistics count each negative n times. Their stored state therefore does not depend on n.
+// auto learns the sample as it is, and subtracts ln n from each score, so a warm start must keep its n. A graph has its own loss, so its
+// positives get the weight 1/n instead.
+//
+// Rejected:
+//   - The weight n for each negative, in all architectures. It has a higher variance. On 900,000 generated impressions, auto had a loss of
+//     0.0861 with weights and 0.0847 with the shift, and dcn predicted 0.87 of the clicks with weights.
+//   - Counting the kept rows into batches. The trainer would have to read the labels before it grants a round.
 
 // sampleSalt makes the choice of a row independent of its other random numbers, such as those of dropout.
 const sampleSalt = 0x6e65676174697665

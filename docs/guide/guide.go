@@ -8,6 +8,8 @@ import (
 	"text/tabwriter"
 )
 
+//go:generate go test -run TestJobPageIsCurrent -update
+
 // job is the manual page that describes the job file, in Markdown.
 //
 //go:embed job.md

@@ -2,92 +2,11 @@ package guide
 
 import (
 	"os"
-	"reflect"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/tidemill/tidemill"
 )
-
-var key = regexp.MustCompile("`([a-z][a-zA-Z0-9_.\\[\\]]*)`")
-
-// The reference page for the job file lists every key that a job file may have, and no other. The keys that only concern an upgrade are
-// on the page about upgrades instead.
-func TestJobHasEveryKey(t *testing.T) {
-	written := map[string]bool{}
-	for line := range strings.Lines(job) {
-		if cells := strings.Split(line, "|"); len(cells) > 3 {
-			for _, m := range key.FindAllStringSubmatch(cells[1], -1) {
-				written[m[1]] = true
-			}
-		}
-	}
-	upgrading := read(t, "docs/cluster/upgrading.md")
-	for _, k := range []string{"rules", "gate.clip"} {
-		if written[k] || !strings.Contains(upgrading, "\n| `"+k+"` |") {
-			t.Errorf("%s must be listed in upgrading.md, and not in job.md", k)
-		}
-		written[k] = true
-	}
-	keys := []string{"rules"} // it sets no field
-	collect(reflect.TypeFor[tidemill.Spec](), "", &keys)
-	for _, k := range keys {
-		if !written[k] {
-			t.Errorf("job.md lacks %s", k)
-		}
-		delete(written, k)
-	}
-	for k := range written {
-		t.Errorf("job.md has %s, which is no key", k)
-	}
-	if len(keys) < 80 {
-		t.Errorf("only %d keys were found", len(keys))
-	}
-}
-
-// collect appends the job-file keys of a struct type to keys. Each has the given path as its prefix, as on the
-// reference page.
-func collect(of reflect.Type, path string, keys *[]string) {
-	for i := range of.NumField() {
-		f := of.Field(i)
-		name := f.Tag.Get("yaml")
-		at := strings.TrimPrefix(path+"."+name, ".")
-		kind := f.Type
-		switch {
-		case kind == reflect.TypeFor[tidemill.Interval]():
-			at = path + "." + strings.ToLower(f.Name)
-			*keys = append(*keys, at+".every", at+".keep")
-			continue
-		case name == "-":
-			continue
-		case kind == reflect.TypeFor[tidemill.OptimizerChoice]():
-			*keys = append(*keys, at)
-			if strings.HasSuffix(at, "sparse") { // all optimizer keys take the same settings, which the page lists once, in a separate table
-				collect(kind, "", keys)
-			}
-			continue
-		case kind == reflect.TypeFor[map[string]tidemill.OptimizerChoice](), kind == reflect.TypeFor[tidemill.Span](), kind == reflect.TypeFor[[]tidemill.Span](),
-			kind == reflect.TypeFor[tidemill.HalfLife]():
-			*keys = append(*keys, at)
-			continue
-		case kind.Kind() == reflect.Map:
-			kind, at = kind.Elem(), at+".NAME"
-		case kind.Kind() == reflect.Slice && kind.Elem().Kind() == reflect.Struct:
-			kind, at = kind.Elem(), at+"[]"
-		case kind.Kind() == reflect.Pointer:
-			kind = kind.Elem()
-		}
-		if kind.Kind() == reflect.Struct && kind != reflect.TypeFor[tidemill.BadBudget]() && kind != reflect.TypeFor[tidemill.Delay]() &&
-			kind != reflect.TypeFor[time.Time]() && kind.NumField() > 0 {
-			collect(kind, at, keys)
-			continue
-		}
-		*keys = append(*keys, at)
-	}
-}
 
 func TestText(t *testing.T) {
 	got := pageText("# A title\n\n| `key` | a | b |\n|---|---|---|\n| `k` | | see [this](x.md) |\n| `log` | 1 | \\|x\\| |\n")

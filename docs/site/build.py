@@ -1,4 +1,8 @@
-"""Builds the manual's site: python build.py PROGRAM OUTPUT. `make site` installs the generator and runs this script."""
+"""Builds the manual's site: python build.py PROGRAM OUTPUT. `make site` installs the generator and runs this script.
+
+The generator is Zensical. It reads plain Markdown, searches in the browser, checks links and anchors, and documents Python
+without importing it. The reference is not committed, because each change of a flag would need a second edit.
+"""
 
 import json
 import os

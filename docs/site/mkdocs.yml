@@ -1,4 +1,4 @@
-# Settings of the generator, Zensical. build.py adds the navigation from nav.yml. docs/design/site.md has the reasons.
+# Settings of the generator, Zensical. build.py adds the navigation from nav.yml.
 site_name: Tidemill
 docs_dir: pages
 site_dir: html

@@ -47,13 +47,8 @@
     - docs/guide/job.md
     - docs/guide/sql.md
     - docs/guide/learn.md
-    - docs/guide/keras-reference.md
-    - docs/guide/forecast-reference.md
-    - docs/guide/anomalies-reference.md
-    - docs/guide/recommend-reference.md
-    - docs/guide/ranking-reference.md
-    - docs/guide/joins-reference.md
-    - docs/guide/evaluation-reference.md
+    - docs/guide/training.md
+    - docs/guide/limits.md
     - reference/http/
     - Python: reference/python/
     - Commands: reference/commands/
@@ -85,44 +80,18 @@
     - Design:
         - docs/design/README.md
         - docs/design/leases.md
-        - docs/design/fences.md
         - docs/design/rounds.md
-        - docs/design/lanes.md
-        - docs/design/protocol.md
-        - docs/design/rows.md
-        - docs/design/nats.md
-        - docs/design/kafka.md
-        - docs/design/pipes.md
-        - docs/design/joins.md
-        - docs/design/python.md
         - docs/design/snapshots.md
-        - docs/design/learning.md
-        - docs/design/forecasts.md
-        - docs/design/anomalies.md
-        - docs/design/recommend.md
-        - docs/design/features.md
-        - docs/design/skew.md
+        - docs/design/stream.md
+        - docs/design/windows.md
+        - docs/design/auto.md
         - docs/design/gate.md
-        - docs/design/serving.md
-        - docs/design/engines.md
-        - docs/design/external-models.md
-        - docs/design/cluster.md
         - docs/design/dependencies.md
-        - docs/design/site.md
     - Formats:
         - docs/format/README.md
-        - docs/format/anomaly-state.md
-        - docs/format/auto-state.md
-        - docs/format/backup.md
-        - docs/format/delta.md
+        - docs/format/snapshot.md
+        - docs/format/version.md
         - docs/format/export.md
         - docs/format/graph.md
-        - docs/format/pipe.md
-        - docs/format/recommend-state.md
-        - docs/format/requests.md
-        - docs/format/rpc.md
-        - docs/format/snapshot.md
         - docs/format/stream-message.md
-        - docs/format/table.md
         - docs/format/transform-state.md
-        - docs/format/version.md

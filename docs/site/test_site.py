@@ -117,7 +117,7 @@ def test_a_page_fits_a_narrow_screen(page: Page, path: str) -> None:
 
 
 def test_a_link_to_a_source_file_leads_to_the_repository(page: Page) -> None:
-    page.goto("docs/design/site/")
+    page.goto("CONTRIBUTING/")
     target = page.get_by_role("link", name="build.py").get_attribute("href") or ""
     assert target.startswith("https://github.com/tidemill/tidemill/blob/")
     assert target.endswith("/docs/site/build.py")

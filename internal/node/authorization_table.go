@@ -7,6 +7,23 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
+// # Permissions between nodes
+//
+// Rights to single topics and jobs are in the certificate too, so nodes share no file of users.
+//
+// Only trainers forward commands. Otherwise worker nodes would need the right to give them.
+//
+// TLS sessions are not resumed, since they would keep trusting a removed CA.
+//
+// Rejected:
+//   - Tokens or passwords between nodes with certificates. They are a second secret to distribute and rotate.
+//   - A NATS account per role. Streams would have to be exported between accounts, and requests would still reach the shared JetStream.
+//   - Rights by topic as NATS subjects. A client that may create a stream can make it mirror any other, and replies on _INBOX.> carry every
+//     topic's rows. Limited producers go through a node instead.
+//   - One lasting secret per cluster. A program that takes the port of a stopped node would collect it. A restored or empty directory could
+//     not gossip with the running nodes.
+//   - Unix sockets. Addresses in flags, job files and programs are HOST:PORT.
+
 // callAuditClass classifies a call, and so determines how it is audited. Refused calls are always logged.
 type callAuditClass int
 

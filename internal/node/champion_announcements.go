@@ -11,6 +11,14 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
+// # Champions are announced
+//
+// The publisher of a champion writes its number to the key champion.MODEL, and each replica has one watch for all such keys. The
+// announcement only prompts the replica to read the store, and polling catches a lost one.
+//
+// Rejected:
+//   - Serving the announced number directly. Two sources of truth could disagree.
+
 // championPrefix is the key prefix of the records that notify replicas of a new champion. One watch replaces polling
 // each model. The records are only hints: the object store alone determines which version serves.
 const championPrefix = "champion."

@@ -24,6 +24,20 @@ import (
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
+// # Cluster identity
+//
+// A stream node that restarts without its volume would look like an empty cluster at the old address, and would acknowledge rows onto the
+// wrong disk. The first start therefore gives the cluster a random name, which the store keeps in cluster.json.
+//
+//   - Running nodes do not exit, since the volume may only be mounted late.
+//   - --begin-anew requires the lost cluster's name, so that it does no harm in a systemd unit that is copied to another cluster.
+//   - Nodes without direct access to the store find its host by gossip, so that host can be replaced without restarting them.
+//
+// Rejected:
+//   - Requiring a flag on the first start. A newcomer's first command would fail.
+//   - The name in the configuration. Copying a unit file would copy the mistake.
+//   - Letting the stream's record choose the name. It would not detect two streams that share a bucket by mistake.
+
 // The cluster's name is stored in its stream, its object store and the data directory of each node. It reveals a volume
 // that is empty or belongs to another cluster. A node that mistook such a volume for a new cluster would number
 // versions from 1 again, and acknowledge rows that are later lost.

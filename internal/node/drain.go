@@ -13,6 +13,16 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
+// # Graceful shutdown
+//
+// A rolling upgrade stops every process once, and should not cause rewinds. On SIGTERM or SIGINT, a node marks its session lease as
+// leaving. The mark is in the lease and not in gossip, because placement reads only leases.
+//
+// A leading trainer grants nothing after its last snapshot, so its successor repeats no work.
+//
+// Rejected:
+//   - Waiting without a limit. The supervisor would kill the process at a worse moment.
+
 // A leading trainer reserves 1/restShare of the drain timeout for the last snapshots.
 const restShare = 4
 

@@ -22,6 +22,18 @@ import (
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
+// # Broken connections end a lease early
+//
+// By lease expiry alone, a crash goes unnoticed for 3 to 4 s. The kernel closes a dead process's sockets at once, so every trainer keeps a
+// connection to every member.
+//
+// Rejected:
+//   - A shorter lease. The store's minimum is 1 s, and a pause of that length would then cause a rewind.
+//   - Gossip's failure detector. It takes 3 to 5 s to be sure, and its early suspicions are often wrong on busy machines.
+//
+// Limits. A paused process or a cut cable breaks no connection for 15 s, so lease expiry handles those cases. It also handles a member that
+// the trainer has never reached: a firewall must not get a member evicted again and again.
+
 // deadMemberEvictor deletes the leases of processes that have died, so that the cluster need not wait for them to expire. It
 // holds a connection to every member. If an established connection breaks and cannot be reopened, the process is
 // assumed dead. Its session lease, and the leader lease if it held that, are then deleted by compare-and-set at the

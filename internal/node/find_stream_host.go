@@ -25,6 +25,15 @@ import (
 // same cluster name. Gossip therefore records since when each host has been hosting, and which host every other node
 // follows. The host with more followers wins; on a tie, the one that has been hosting for longer. The other host stops,
 // and deletes nothing.
+//
+// # Duplicate stream nodes
+//
+// A data directory can be copied, for example to test a backup. Two nodes then host a stream with the same cluster name. One function picks
+// the host that more nodes use, or in a tie the older one.
+//
+// Rejected:
+//   - A lease for the stream. Leases are stored in the stream.
+//   - A list of starts that the members must confirm. Replacing a lost machine from an old backup would need manual approval.
 
 // streamHosts returns the members that host the stream of cluster id.
 func streamHosts(members []cluster.Member, id string) []cluster.Member {

@@ -14,6 +14,27 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
+// # The lease time
+//
+// The cluster's lease time is a durable record, which start --lease sets and every node watches. It applies to session leases and to the
+// leader's lease. Renewals stay one second apart, so a lease of 10 s outlasts any stall of up to 8.5 s.
+//
+// Two kinds of node take longer leases, because an early expiry would only rewind their own jobs:
+//
+//   - the node that embeds the stream (lease: 1 hour; reason: the lease store stalls and dies with this process, so no other node could
+//     take over meanwhile)
+//   - a trainer that is the only member, on external NATS (lease: at least 15 s; reason: no other node is there to take over. The first
+//     renewal after a second member joins has the cluster's lease time again)
+//
+// Leases of different lengths are safe together. Each write carries its own TTL, and the holder trusts the lease for half a second less
+// than that TTL, counted from when it sent the write. Before a write that shortens the lease, the holder shortens its own deadline, since
+// the write may take effect although its answer is lost.
+//
+// Rejected:
+//   - Taking an expired lease back if no other node acquired it. Other roles have already seen the expiry and acted on it.
+//   - No expiry on external NATS. If the lone node died, a replacement with another data directory would wait for ever. Now it waits up to
+//     15 s.
+
 const (
 	// leaseKey is the record that holds the cluster's lease time. Without it the lease time is leaseTTL.
 	leaseKey = "settings.lease"

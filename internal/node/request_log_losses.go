@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// lossesName is the file in the data directory through which losses outlast the process (docs/format/requests.md).
+	// lossesName is the file in the data directory through which losses outlast the process.
 	lossesName   = "request-log.json"
 	lossesFormat = 1
 	// lossReportedFor is the time for which a loss remains a problem of the model's job.

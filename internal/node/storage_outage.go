@@ -12,6 +12,15 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
+// # Commands during an outage
+//
+// Roles wait for an unavailable stream or store, but an operator needs a quick answer. Read-only commands fail when the stream has been
+// silent for one lease period, or the store for ten seconds. The error names the missing service. Commands that change state, and job NAME
+// wait, keep waiting.
+//
+// Rejected:
+//   - A shorter timeout for all commands. Listing a thousand jobs can legitimately take longer.
+
 // A read-only request fails within seconds if the stream or the store is down, and the error names the failed part.
 // Internal calls wait until these are back, so without this limit a user who is investigating an outage would wait too.
 const (

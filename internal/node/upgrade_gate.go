@@ -22,7 +22,29 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
-// This file keeps a node from storing anything in a new format while nodes of an older release run (docs/design/cluster.md#upgrades).
+// This file keeps a node from storing anything in a new format while nodes of an older release run.
+//
+// # Upgrades
+//
+// Serving must never stop, but training may pause, because the topic keeps the rows. So a new node stores nothing in a new format, and its
+// trainer runs no job and no pipe, until all nodes run its release. The first node to see that writes the record protocol, and the store's
+// directory gets a format that older programs refuse. Thirty seconds later the leases stop naming the older protocol, so that older nodes
+// cannot join either.
+//
+// Leases are lost when the stream restarts. A node therefore trusts them only after five seconds, and only if every member of the gossip
+// has one.
+//
+// Old records are upgraded when they are read. Versions are checksummed and create-only, and exports and backups lie outside the cluster,
+// so none is rewritten.
+//
+// A job is converted (jobs/convert_job.go) by a warm start from its own last snapshot, when its first rows would be granted. A job without
+// new rows thus stays as it was stored. The conversion begins a new lineage, so the gate compares its versions with the champion as it
+// would those of a new job.
+//
+// Rejected:
+//   - A switch for each change to learning. Old jobs would keep known faults, and every fix would need a branch.
+//   - Downgrades. Every writer would have to choose its format by the oldest reader.
+//   - Checking versions only in RPCs. Two halves of a cluster would both run and refuse each other.
 
 const (
 	// protocolKey is the record with the newest protocol version that all nodes of the cluster have had at once.

@@ -12,6 +12,17 @@ import (
 // This file handles challengers: imported models and rival jobs (rival.go) that compete with the versions of a model's
 // own job. Each is compared with the champion on rows that it was not trained on, until one of the two proves better. A
 // challenger never counts as the job's newest version.
+//
+// # Challengers
+//
+// The lead of an equally good model is a random walk, which would eventually pass any fixed threshold. A challenger therefore takes over
+// when its lead exceeds both 8 nats and a bound that grows with the rows (Robbins, 1970).
+//
+// Rejected:
+//   - The line's sums, which reset at zero. Two equal models would take over in turns.
+//   - Treating the file as the line's newest version. The job's next version would replace it.
+//
+// Limits. A file with several classes becomes a softmax model with one score column per class, so it is evaluated once per class.
 
 // Challenger is the state of the comparison of an imported version or a rival with the champion. It is stored as part
 // of a LineState.

@@ -9,6 +9,25 @@ import (
 // This file handles history: old events that are appended to a live topic. The job trains on them, so its newest
 // versions fit the past. The gate keeps serving the version from before the history until the later versions have
 // caught up with it on current rows.
+//
+// # History
+//
+// Old events in a live topic mislead the gate as much as the learner: a version that fits last year wins on last year's rows. The judge
+// leaves such rows out, and the gate makes the serving version its anchor. The usual account then decides when the line returns, but it
+// counts only versions that were trained on all of the history.
+//
+// Rejected:
+//   - Skipping old rows in the worker. Only arrival times tell history from right rows that follow a wrong clock, and bits must not depend
+//     on those. A mistake would also lose rows for good.
+//   - A limit that is fixed at submit. It would not protect an old job from last month's rows.
+//   - Applying the rule to every topic. A shuffled table, or a file that is replayed twice, would be held for ever.
+//
+//	term               rule
+//	live topic         the last rows of some version of the job were at most two days old when it was made, apart from label.delay
+//	history            later rows that are older than those by more than a day plus time.max_out_of_order
+//	start of the hold  rows of history outnumber current ones by 100. In a large topic that is a thousandth of its rows, at most 2,000
+//
+// Live updates stop when the judge has read the first rows of history, so a few of them may serve for a moment.
 
 // CheckHistory is the name of the check that reports old events in a live topic.
 const CheckHistory = "history"

@@ -7,6 +7,27 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Results
+//
+// In the simulations, the worst stretch loses more than the bound for a withdrawal. It can contain several takeovers, and one confidently
+// wrong prediction can cost tens of nats.
+//
+// On six real time series, appended in chunks of 50 rows, the gate left the served loss unchanged on four, lowered it by 17 % on one, and
+// raised it by 1.5 % on one.
+//
+// Rejected:
+//   - Comparing a version with its predecessor on rows that neither had learned. The excess loss over the baseline was five times as large.
+//   - A higher limit on fast streams, separate accounts for rows with live updates, a confirming row after a large debt, and no slack for
+//     versions that trail the baseline. No case is worse without them.
+//
+// Limits. If a new job predicts another label under the name of an existing model, its versions cannot be compared with the one that
+// serves. They are held until an operator promotes one, since clients would get answers with another meaning.
+//
+// The gate's evidence is one label delay old.
+//
+// The check against the predecessor can still reject a good version of a series that jumps: live-levels has 1.17 times the loss of no gate.
+// An outage is noticed later if the model expected many of its labels.
+
 // The predictors that can serve.
 const (
 	byConstant = iota // the constant baseline

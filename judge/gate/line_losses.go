@@ -9,6 +9,13 @@ import (
 
 // This file sums the champion's excess loss over each alternative in a CUSUM (Account), and decides when an alternative
 // takes over.
+//
+// # The limit follows the stream
+//
+// Equal versions do not take turns. Without the slack against the anchor, their account would be a random walk.
+//
+// Stuck labels are ignored (stuck_labels.go). An upstream outage can give all rows the same label. A run is measured with the version from
+// before it, since the newest has learned the run.
 
 func (l *Line) addScoredRows(e *Answered) error {
 	n := len(e.Labels)

@@ -11,6 +11,21 @@ import (
 // older than the row (a marked version, see label_delay_scorers.go). If these versions fall behind the baseline, a veto stops the
 // job's versions from serving. This test reacts only one delay later, so it supplements the tests on the newest
 // version, which catch a broken version at once.
+//
+// # Late labels
+//
+// The marked versions have an account of their own against the baseline. It starts a veto at a limit of 50 to 150 nats, if the marked
+// versions also trail the baseline over the last two delays as a whole. During a veto the baseline serves in place of any version of the
+// line. The veto ends when the marked versions have gained 8 nats and a quarter of what they had lost.
+//
+// Rejected:
+//   - A veto on the account alone. By the time that its labels arrive, a short bad stretch is over. On hotel prices with a delay of 30
+//     days, clients then got 0.34 of the baseline's loss, where the versions had 0.29.
+//   - Scoring every row, however old the nearest version. Where versions are many delays apart, the figure would describe a staleness that
+//     live updates remove.
+//
+// Limits. A sudden and lasting change counts against the marked versions for one more delay, although the newest version has learned it.
+// prove: not_worse and harm ignore the delay. With gate.every longer than the delay, few rows are scored at the delay.
 
 // CheckDelayed names the evidence from rows that were scored at the label delay.
 const CheckDelayed = "at_delay"

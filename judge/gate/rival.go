@@ -10,6 +10,19 @@ import (
 // This file handles rivals: challengers that are the newest versions of another job. These versions belong to the
 // rival's own model, so they can serve here only as copies. Due reports when a copy is needed, and the copy is offered
 // like any version.
+//
+// # Rivals
+//
+// The judge of a model treats a rival as one challenger whose version changes. The sums of a rival that is proven worse restart, so it need
+// not make up for the rows from before it had learned.
+//
+// Rejected:
+//   - Both jobs write versions into MODEL. Retention, deltas and recovery assume one job per model. A rival that never wins would also fill
+//     the list of versions.
+//   - A champion record that points into another model. Serving, backup, deletion and earlier releases would all have to follow the
+//     pointer.
+//
+// Limits. A rival that serves is stored twice, and gets no deltas under MODEL's name.
 
 // setRivals sets the list of rivals to compare. If a removed rival's last copy is serving, it keeps serving; otherwise
 // it stops being the anchor.

@@ -9,6 +9,26 @@ import (
 )
 
 // This file computes a model's headline figure, tidemill.ServedLoss.
+//
+// # The served loss
+//
+//	label.delay                     each row is scored with
+//	0                               the newest version that was not trained on it, with the live updates that clients had
+//	a duration or a number of rows  a version that is about one delay older than the row. Until the job has one, the figure says "soon
+//	                                after training, not at the label delay", and clients may get a higher loss
+//	forever, as in learn            the version at the last cut for the gate. Each scores all rows up to the next cut, or a sample spread
+//	                                over them
+//
+// If an earlier version or an import serves, the figure is that version's own, once it has scored enough rows at the delay. If no version
+// serves, the loss is the baseline's, and that of the job's versions is given too. With gate.prove: not_worse or harm, the figure comes
+// from the serving version's test, ignores the delay, and has no interval. With gate.mode: off there is none.
+//
+// The interval of the loss ratio is the wider of two (served_evidence.go), from single rows and from about twelve blocks of rows. That of
+// the AUC is Hanley and McNeil's, and ignores weights. Both describe the scored rows, and foresee no change in the data. The gate withholds
+// an uncertain figure itself, so that all outputs agree.
+//
+// For a binary label, the average precision, the AUC and the page's curves come from histograms of the predicted log-odds of the same rows.
+// A sample of the same size would hold too few rows of a rare class.
 
 const (
 	// The served loss covers the newest third of the scored stream, which leaves out a job's weak first versions. It

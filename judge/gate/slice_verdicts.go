@@ -8,7 +8,27 @@ import (
 )
 
 // This file keeps a contender from taking over while it is worse on a large slice, and rolls the line back if it becomes so.
-// docs/design/gate.md has the reasons for the constants.
+// The note below has the reasons for the constants.
+//
+// # Slices
+//
+// The gate counts (slices.go) 40 values per column by Space-Saving, and halves the counts every 20,000 rows. Each slice has one sum per
+// contender: its lead over the champion, plus a slack of 2 % of the champion's loss.
+//
+//   - a takeover needs a sum of 5 nats in each large slice, or 3 standard errors and 20 events (reason: the lead in all rows is proven long
+//     before harm in one slice is, so the contender has the burden of proof)
+//   - the slack is at least 1 % of the mean loss of all rows, and the rows in which all slices have 60 events count as 20 events (reason: a
+//     slice without positives would otherwise never settle)
+//   - after 5,000 events in all rows, any sum from 0 suffices (reason: new values may keep becoming large)
+//   - at the end of a backlog, only a sum below −5 nats blocks (reason: no more rows may come)
+//   - the sum stays between −50 and 8 nats, and never restarts (reason: a repaired rival recovers, and a bad one gets no further tries)
+//   - a rollback needs a deficit of 25 nats and 3 standard errors; in a regression, Robbins' bound. Each further one needs 25 nats more, up
+//     to 150 (reason: many slices are watched for ever, and their rows may fail together)
+//   - the anchor moves only to a version that is no worse on the slices after its gain (reason: the change that brought the gain may have
+//     ruined a slice)
+//
+// Limits. The line is not rolled back to an anchor that trails the baseline. A slice that all versions get wrong is only reported.
+// Backtests ignore slices.
 
 // CheckSlices names the evidence from a slice.
 const CheckSlices = "slices"

@@ -7,5 +7,5 @@
 //
 // Invariant: if the last key with a source partition's prefix has the number N, the target partition contains each of
 // its rows from before source offset N exactly once. An append names the key that it follows, so no other append can
-// come in between (docs/design/rows.md#conditional-appends).
+// come in between (docs/design/stream.md#conditional-appends).
 package core

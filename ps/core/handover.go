@@ -12,6 +12,22 @@ import (
 // copies the shard while the old owner keeps applying gradients and tracks the changes. Training then pauses with every
 // server at the same cut, and the new owner fetches the changes and the ledger. Finally a new assignment names the new
 // owner. Only then does the new owner serve the shard and the old owner drop it.
+//
+// # Live shard handover
+//
+// Placement (core/placement.go) uses rendezvous hashing with bounded loads, so few shards move when the members change.
+//
+// The map from shards to owners has a number (Assignment.Routes), which every request, report and grant carries. On a new map, every
+// partition rejoins by the ordinary takeover, so handover needs no protocol of its own.
+//
+//   - If a move fails, the shard stays with its owner and training resumes within a second. A leaving server gets 10 s and immediate
+//     retries, because its exit with shards rewinds the job.
+//   - The set of changed rows moves with the shard, so the next snapshot stays incremental.
+//
+// Rejected:
+//   - Copying at the quiet point. The stall would grow with the shard.
+//   - Forwarding pushes while both servers apply them. There is no stall, but two ledgers must agree and every failure is a special case.
+//   - Moving all shards at one quiet point. The stall is as long as all single stalls together, and one failure loses every move.
 
 // incomingShard is a shard that is being copied to this server.
 type incomingShard struct {

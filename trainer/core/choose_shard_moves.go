@@ -2,6 +2,24 @@ package core
 
 import "slices"
 
+// # Load balancing
+//
+// Hashing spreads ids evenly, but not requests. At staleness 0, every round waits for the busiest server. Servers count the rows read and
+// applied per shard, and the leading trainer polls these counts every 2 s. Dense blocks are not counted, since every request uses them all.
+//
+// A pure function takes shards from a server with more than 1.25 times its share of the load, if the total is at least 10,000 rows/s. Under
+// constant load the moves end, and never cycle. No server gets more than 1.5 times the average number of shards, which roughly bounds its
+// memory.
+//
+// The trainer acts after five consecutive reports of overload with no other change under way, and then moves at most four shards. Moves
+// happen at quiet points, so they do not affect the digest. The ordinary placement, which balances the number of shards, runs only when the
+// set of servers changes or the job rewinds, so the two mechanisms do not fight.
+//
+// Rejected:
+//   - Load as a weight in placement. Every small change of load would move shards.
+//
+// Limits. All servers count as equally large. A shard that exceeds a share by itself stays where it is; caching hot rows helps there.
+
 // Move reassigns a shard to another parameter server.
 type Move struct {
 	Shard int

@@ -8,6 +8,22 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 )
 
+// # Placement follows reachability
+//
+// Every worker pushes to every parameter server, so one blocked port could stop a job while all leases are held. Each node therefore lists
+// in its session lease the peers that it needs and has not reached for 4 s, or for the lease time plus 1 s if that is more. That is longer
+// than a dead process's lease lasts.
+//
+// A pure function selects the members that can work together. The protocol treats the other members as dead and refuses their requests by
+// epoch and generation. A pair counts as connected again after its connection has been up for 5 s.
+//
+// A leader that is cut off hands over only to a trainer that is not known to be cut off too, so two of them do not pass the lead back and
+// forth.
+//
+// Rejected:
+//   - Relaying pushes through a third node. It hides the fault and halves the speed.
+//   - Probing every pair continuously. The number of connections grows with the square of the cluster's size.
+
 // Link is a pair of processes in which From has reported that it cannot reach To.
 type Link struct {
 	From string `json:"from"` // ID of the process that reported the failure

@@ -18,6 +18,15 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
+// # Repeated runs of learn
+//
+// tidemill learn FILE must be safe to repeat. It stores the table in order, in a topic with one partition, under the same keys as produce.
+//
+// Rejected:
+//   - Always shuffling. A model must cope with the real order of events, and shuffling flatters its metrics.
+//
+// Limits. Shuffling needs the table to fit into 2 GiB. A larger table is learned in its own order, with a note.
+
 var errDiffers = errors.New("a row differs")
 
 // Compare reports whether a topic holds this table's rows in order, or a prefix of them, and how many rows it holds. It

@@ -6,6 +6,18 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Attention
+//
+// Attention replaces a history by one pooled row before the rest of the model sees it, so every architecture with embeddings has it without
+// a change. A learned bonus for equal ids lets a young model use repeats before its embeddings mean anything.
+//
+// Rejected:
+//   - DIN's network for each pair of item and candidate. With 36 hidden units it takes over a hundred times the multiplications of a dot
+//     product, for each of 25,000 pairs in a request of 500 candidates.
+//   - The strength as a numeric input. Numeric inputs get no gradient, so every architecture would need a change.
+//
+// Limits. There is one head, and no GPU kernel.
+
 // Attended describes a field whose ids are weighted by their relevance to the id of another field. Field, Target and
 // Strength are field indexes.
 type Attended struct {

@@ -6,6 +6,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Engine capabilities
+//
+// One list states what each engine supports. Placement, spec validation and defaults consult this list and never compare engine names.
+//
+// Rejected:
+//   - Asking the engine. The trainer's binary would have to include every engine that its workers have.
+
 // Capabilities describes the capabilities of an engine, whether or not this program includes it. Code that validates, places
 // or completes jobs consults it instead of testing for engine names.
 type Capabilities struct {

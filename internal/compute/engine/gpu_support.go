@@ -8,6 +8,27 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # The device setting
+//
+// device says where a job's gradients may be computed. Parameters, features, the gate and serving stay on CPUs, so a version does not
+// depend on the device that trained it.
+//
+// Workers advertise the numeric profiles of their GPUs. At staleness 0 a job is pinned to one, and otherwise each worker uses its GPU if it
+// has one.
+//
+// For auto, submit first compares the model's size with two limits, and stores the reason in the spec (cpu_reason) if the model is too
+// small. The limits follow from the time for one batch's gradients, with 26 categorical and 13 numeric features. The CPU times are
+// measured. The GPU times are projected from measured host work, 5 µs per driver call, copies at 12 GB/s, 0.1 ms to wake up, and products
+// at 3 TFLOP/s.
+//
+// A core needs about 0.085 ns per dense weight and row. A GPU needs about 0.5 ms per batch, plus 3 ns per weight for copies. It therefore
+// computes gradients about twice as fast from 16 million weights times rows, and from 128 rows. A smaller gain is not worth taking, because
+// the native engine also uses idle cores.
+//
+// Rejected:
+//   - engine: cuda. Versions would name an engine that replicas lack.
+//   - Timing both devices. The job's bits would depend on the machine's load.
+
 // Devices lists the values of the spec key device. The form cuda:N is also valid.
 var Devices = []string{tidemill.DeviceAuto, tidemill.DeviceCPU, tidemill.DeviceCUDA}
 
@@ -36,7 +57,7 @@ func GPUs(s *tidemill.Spec) (may, must bool) {
 }
 
 // These thresholds define the smallest batch for which a GPU is estimated to be at least twice as fast as one core.
-// docs/design/engines.md derives both numbers.
+// The note above derives both numbers.
 const (
 	// gpuLeastProducts is the minimum of dense weights times batch rows. That much work outweighs the cost of a batch's
 	// kernel launches and synchronization.

@@ -11,6 +11,27 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
+// # The built-in evaluator
+//
+// Imported models must give identical results in all roles, without cgo, and from untrusted files. internal/compute/foreign reads ONNX,
+// LightGBM's text format, and XGBoost's JSON and UBJSON. The native formats keep column names, category texts and double precision, which
+// ONNX exports lose.
+//
+//   - The set of ops is closed and has no loops, so size limits bound time and memory.
+//   - A value that cannot be computed, such as an unknown category's embedding, is missing. Errors concern only the file, never a row.
+//   - A stored version must reproduce its probe rows, so a better reading of a file cannot replace the old one.
+//   - The Python client converts scalers, imputers and encoders itself, in 64 bits, because skl2onnx's rounding moves rows across the
+//     thresholds of trees.
+//
+// Rejected:
+//   - ONNX Runtime. It is a 20 MB library on every node, and its results depend on the thread count. It remains the option for graphs with
+//     other ops.
+//   - Go modules for single formats. Those tried could not read current files, or depend on XLA.
+//   - A Python process. Its environment would have to match on every node.
+//
+// Limits. A file may have 512 MiB, and a row a million intermediate values. XGBoost 3.2 truncates non-ASCII categories in its files, so
+// these are refused.
+
 // Prediction is the kind of output that a model produces for a row.
 type Prediction uint8
 

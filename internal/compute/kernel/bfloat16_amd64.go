@@ -5,6 +5,17 @@ package kernel
 // This file computes products with the bfloat16 instructions of AVX-512, which process two steps of l at once. Rows of
 // A are rounded but keep their layout. Whether packing them into tiles pays off, as it does for float32, has not been
 // measured.
+//
+// # bfloat16 products
+//
+// architecture.precision: bfloat16 rounds both factors of the products in hidden and cross layers. That about doubles the kernels' speed on
+// CPUs with VDPBF16PS. Sums, weights and all other parts stay float32. On a million clicks, a DeepFM's AUC changed from 0.7666 to 0.7665.
+// Precision is part of the architecture, so the gate and serving round in the same way.
+//
+// Rejected:
+//   - A separate instruction level. It would needlessly pin float32 jobs to such CPUs.
+//   - bfloat16 in training only. The gate would evaluate a different model from the trained one.
+//   - Dense weights in bfloat16. Small updates would be rounded away.
 
 // tileStride is the row length of a copied tile of Aᵀ: one 512-bit vector.
 const tileStride = 16

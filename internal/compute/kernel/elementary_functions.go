@@ -2,6 +2,20 @@ package kernel
 
 import "math"
 
+// # Reproducible exp and log
+//
+// Go's math.Exp varies with the CPU, and the compiler may fuse x*y + z. A difference in the last bit of a sigmoid spreads through the whole
+// model. internal/compute/kernel therefore implements Exp, Log, Log1p and CosPi itself, accurate to a few units in the last place.
+//
+// architecture.init: uniform is about twice as fast, but gives other values, so a job must ask for it.
+//
+// Rejected:
+//   - Lookup tables. They need as many branches and are less accurate.
+//   - float64 throughout. It doubles memory traffic and has the same problem.
+//
+// Limits. Geometric bucket edges, log1p features, the catch-up of averaged weights and progressive metrics still use math. On amd64, only
+// the last bit of a geometric edge can depend on the CPU. On other architectures the compiler may fuse operations in all four.
+
 const (
 	log2e = 1 / math.Ln2
 	ln2Hi = 6.93147180369123816490e-01 // the upper 32 bits of ln 2, so that k·ln2Hi is exact

@@ -2,6 +2,25 @@ package kernel
 
 import "fmt"
 
+// # Assembly by instruction level
+//
+// Plain Go reaches 5 to 8 GFLOP/s on a core that can do over 100. The inner loops are therefore methods of kernel.Level (Generic, AVX2,
+// AVX512), which is detected once. The assembly is generated with avo in a separate module, so a build needs only Go; CI regenerates and
+// compares it.
+//
+// The matrix kernels add products in ascending order of the shared dimension, so blocking and packing change no bit. A row gets the same
+// result alone as in a batch, which matters because the gate scores batches and serving scores single rows.
+//
+// The loops of auto (auto/numeric_kernels.go) fuse nothing and keep the order of every sum, so they need no numeric profile.
+//
+// Rejected:
+//   - Several accumulators for thin shapes. They are faster for single rows, but the order of summation would depend on the batch's shape.
+//   - OpenBLAS. It needs cgo, and its order of summation depends on threads and version.
+//   - Hand-written assembly. 5,000 lines could not be reviewed.
+//   - Storing activations packed. It saves 2 to 3 %, and every other reader would have to know the layout.
+//
+// Limits. The kernels that use bfloat16 instructions lack this tuning.
+
 // Level is an instruction level. Its methods are the package's inner loops at that level; the zero Level is Generic.
 // Results are bit-identical within a level. Between levels they differ only by rounding: AVX2 and AVX512 fuse
 // multiplication and addition, and Dot uses more partial sums with wider vectors.

@@ -5,6 +5,16 @@ import (
 	"unsafe"
 )
 
+// # Vectorised optimizers
+//
+// In plain Go, a DeepFM's updates took as long as its matrix products. All six optimizers, and Adagrad with a boost, therefore have AVX2
+// and AVX-512 kernels. They round each operation as the Go code does, never fuse, and preserve NaN. All levels give identical results, so
+// parameter servers need no numeric profile.
+//
+// Rejected:
+//   - Fused multiply-add. It is 10 % faster at best, and servers would need a profile.
+//   - Approximate reciprocal square roots. Their results differ between CPUs.
+
 // Hyper holds an optimizer's hyper-parameters, in the order listed at its Update constant.
 type Hyper [12]float32
 

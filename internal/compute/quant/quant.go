@@ -10,6 +10,21 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Low-precision tables
+//
+// tables: {NAME: {values: bfloat16}}, float16 or int8 stores weights in fewer bits. int8 uses one power-of-two scale per row. Optimizer
+// state and averages stay float32, because they add small numbers to large ones.
+//
+// Rounding is stochastic and unbiased. Rounding to nearest would drop every small step and stop learning.
+//
+// Rejected:
+//   - Packed rows on the wire. A batch's ids are distinct, so pulls are small already.
+//   - An arbitrary float as the int8 scale. Repacking would change bits.
+//   - Rounding only when a snapshot is written. A restored job would differ from one that kept running.
+//
+// Limits. At dimension 16 with Adagrad, a row takes 151 bytes in float32, 117 in bfloat16 and 105 in int8. A push costs 1.8 times the CPU
+// time with bfloat16, and 4 times with int8.
+
 // Format is a storage format for weights. The zero value is float32, which leaves them unchanged.
 type Format uint8
 

@@ -72,6 +72,19 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
+// The user docs are promises, so a page on design or formats that they linked to would become one.
+func TestUserDocsLinkOnlyToPromises(t *testing.T) {
+	user := regexp.MustCompile(`^(README|CHANGELOG|SECURITY|docs/guide/|docs/cluster/|deploy/|examples/|python/)`)
+	inner := regexp.MustCompile(`^docs/(design/|format/|PROTOCOL)`)
+	for _, page := range pages(t) {
+		for _, target := range targets(text(t, page)) {
+			if user.MatchString(page) && inner.MatchString(path.Join(path.Dir(page), target)) {
+				t.Errorf("%s links to %s; state the fact in the user docs, or leave the link out", page, target)
+			}
+		}
+	}
+}
+
 // anchors returns the link anchors of a page's headings, as GitHub generates them.
 func anchors(b []byte) map[string]bool {
 	names := map[string]bool{}
@@ -165,9 +178,9 @@ func TestCitedPagesExist(t *testing.T) {
 // TestBadCitations tests the citation check on valid and invalid examples.
 func TestBadCitations(t *testing.T) {
 	for comment, want := range map[string]int{
-		"// See docs/design/fences.md.":                      0,
-		"# Why (docs/design/fences.md#read-confirm-write).":  0,
-		"// See docs/design/fences.md#read-confirm.":         1,
+		"// See docs/design/leases.md.":                      0,
+		"# Why (docs/design/leases.md#read-confirm-write).":  0,
+		"// See docs/design/leases.md#read-confirm.":         1,
 		"// See docs/design/hedges.md#read-confirm-write.":   1,
 		"// A decision by its number alone: docs/design/39.": 1,
 	} {

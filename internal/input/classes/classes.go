@@ -2,7 +2,7 @@
 //
 // A worker treats a row with such a value as a bad row, and names the value in the row's BadRowReasonForNewClass. Before the trainer
 // commits a snapshot, it reads the values back with Value and passes them to SelectClassesToAdd. If that adds classes, the snapshot
-// is discarded and its rows are trained again (docs/design/rows.md#new-classes).
+// is discarded and its rows are trained again (docs/guide/training.md#new-classes).
 package classes
 
 import (

@@ -19,6 +19,17 @@ import (
 //
 // A model that reads a column which only the job has was trained on the job's table of features. In that table a computed column
 // replaces the topic's column of the same name, so it does for such a model.
+//
+// # Scores are expressions
+//
+// SCORE('model.txt') is an expression, so every role computes the same value.
+//
+// Rejected:
+//   - A separate engine for such models. They could not be corrected online, and judge, registry and serving would need a new kind of
+//     model.
+//   - Computing scores in the producer. Requests would have to supply them too.
+//
+// Limits. Pipes and graph jobs cannot use SCORE. An ONNX network's scores differ in the last digit between CPUs with and without AVX2.
 
 // modelFiles holds the model files and settings that SCORE can use.
 type modelFiles struct {

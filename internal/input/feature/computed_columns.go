@@ -13,6 +13,16 @@ import (
 
 // This file adds a job's computed columns to the columns of its topic. All model inputs are made through a Plan, so
 // training, evaluation and serving compute the same values.
+//
+// # Expressions
+//
+// Workers, the judge, replicas and tools all turn rows into inputs through a feature.Plan. The plan evaluates the job's expressions itself,
+// so no caller can forget them.
+//
+//   - A non-finite result becomes null, which transforms impute, whereas an infinity would dead-letter the row.
+//
+// Rejected:
+//   - Arrow's compute package. It adds 17 MB, and lacks CASE, COALESCE and the needed text and time functions.
 
 // SchemaWithComputedColumns returns a topic's schema with the computed columns of s added. Columns with invalid expressions are omitted.
 func SchemaWithComputedColumns(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {

@@ -5,6 +5,19 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
+// # Scores start at the baseline
+//
+// From a zero bias, a regression on prices needs millions of steps to reach their mean, or diverges. With 1 % positives, the first thousand
+// rows would only train the intercept.
+//
+// The label statistics so far are therefore part of the transform state. The bias starts at the log-odds or log class shares, and a
+// regression's labels are standardised. Output layers start at 0, so the first predictions equal this baseline. With random output layers,
+// a DCN started at 700 times the baseline's loss.
+//
+// Rejected:
+//   - A first pass over the topic. Streams have no end, and later rows differ.
+//   - A higher rate for the bias. The right rate depends on the label's unit.
+
 // labelMemory is the effective number of rows in the label statistics. It exceeds momentRows because rare classes need
 // more rows.
 const labelMemory = 100_000

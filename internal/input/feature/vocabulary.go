@@ -7,6 +7,11 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
+// # Vocabularies are sent once
+//
+// Learned bucket edges and vocabularies freeze after learn_rows rows, and a vocabulary of 10,000 words takes 80 kB. A pull therefore names
+// the frozen state that the worker has, and the server omits it if it has the same.
+
 // vocabularyIDs returns the raw ids that values would have in a column of type t.
 func vocabularyIDs(values []string, seed uint64, t arrow.DataType) *idToIndexMap {
 	if columnTypeClassOf(t) == classList || IsVector(t) {

@@ -12,6 +12,10 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
+// # Serving follows the log
+//
+// A request does not name a partition, so where partitions are not merged, a key's pages from all of them are added.
+
 // Start describes the state that JobTopic.RestoreFollower prepares.
 type Start struct {
 	// Store holds the snapshots of the job named Job. If it is nil, the state is computed from the topic alone.

@@ -27,5 +27,5 @@
 //	event_time_outliers.go  estimates of event time that wrong times do not move
 //	join.go                 the verdict on each event
 //
-// docs/design/pipes.md#delayed-labels gives the reasons for the rules.
+// docs/design/windows.md#delayed-labels and join.go give the reasons for the rules.
 package join

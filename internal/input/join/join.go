@@ -11,6 +11,41 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
+// # Delayed labels
+//
+// A row is settled when event time has passed the row's time plus the label delay and max_out_of_order, and the label topic has then been
+// read to its end. Event time is the median of the last few events, capped by the wall clock. The labels' own times are not used as the
+// clock, because labels may be too rare.
+//
+// An outage must not turn into negative labels (label_outages.go, the rules). Gaps are judged by the labels' own times, so history and live
+// traffic are treated alike.
+//
+// In Kafka, the end is the high watermark. The join waits (source/open_transactions.go) until it can read that far, because acknowledged
+// labels may lie behind an open transaction.
+//
+// If pipes bring the labels from Kafka, the label topic has been read to its end only when these pipes have reached the ends of their
+// sources. The join waits for that (pipe/kafka_outages.go) in each round. Waiting only once an outage is reported would mislabel the rows
+// of its first seconds.
+//
+// The start of an outage looks like a normal gap. Rows therefore wait for two labels that follow their window, because one may have a wrong
+// time.
+//
+// Rows with a label are left out of an outage too. Keeping only them would skew the class frequencies.
+//
+// Two processes may disagree on whether a row is left out, because they have read different labels.
+//
+// Unsettled rows wait in the log. Only the labels that could match them are held in memory. All partitions share these labels, since labels
+// are seldom partitioned like events.
+//
+// The join keeps the order of rows, so windowed aggregates are equal on both topics. For that, the pipe of a model with windows or dedup
+// also writes the rows whose label is unknown. Replicas follow the original events, because week-old aggregates are nearly useless.
+//
+// Rejected:
+//   - A fixed length for outages. A day is too long for clicks and too short for rare chargebacks.
+//   - The mean gap as the rate. One earlier outage or wrong time inflates it, and batches make every pause look like an outage.
+//   - Outages per partition. Producers that write whole batches to one partition leave long gaps in the others.
+//   - Setting aside a row from the future until its time. A pipe's position is one offset per partition.
+
 // An EventVerdict determines whether an event waits, is written or is left out.
 type EventVerdict uint8
 

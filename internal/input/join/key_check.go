@@ -14,7 +14,24 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
-// The limits of a KeyCheck. docs/design/pipes.md documents them.
+// # Checking the keys
+//
+// A label without a row is normal, so their share alone is no reason to stop. The check looks for signs that the rows exist under another
+// key or time. It counts only labels from periods that have rows, and samples the keys beyond 131,072.
+//
+//   - keys match once case, punctuation, leading zeros and a final .0 are ignored: 5 % of up to 200 consecutive labels and at least 5, or
+//     half and at least 2
+//   - long numbers look rounded on one side only: 5 % of those labels, and at least 10
+//   - text keys have a length, letters or punctuation that no row's key has: 20 % of those labels, and at least 10
+//   - hardly any label matches: fewer than 5, and under 0.5 % of at least 10 labels; 100 in a running pipe
+//   - labels have stopped matching: 50 keys in a row over half a window, where 30 matches were to be expected
+//   - no label lies in its row's window: 50 labels; 100 in a running pipe
+//   - most labels have no time: 10 labels
+//
+// A running pipe lets its rows wait once five keys are unknown and none has matched. submit runs the check itself on up to two million rows
+// and labels. A pipe checks a longer history before it writes a row.
+
+// The limits of a KeyCheck. The note above documents them.
 const (
 	// maxKeys is the number of event keys above which only a sample of the keys is checked.
 	maxKeys = 1 << 17

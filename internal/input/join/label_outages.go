@@ -6,7 +6,31 @@ import (
 	"sort"
 )
 
-// The constants below define outages. docs/design/pipes.md and docs/guide/labels.md document them, and must be updated when they change.
+// # Detecting outages
+//
+// For labels that arrive at random, detection starts at about 20 times the mean gap. A gap of 40 times the mean is detected in at least 99
+// of 100 cases: 40 minutes at one label a minute. With a stray label inside, it takes twice that length. These gaps are never outages:
+//
+//   - A gap of up to a 24th of the window, or up to 10 seconds.
+//   - A gap with fewer than 20 labels around it.
+//   - A gap that is normal for the topic: labels are about as slow next to it, or mostly come in bursts, or also pause at that time on two
+//     nearby days or in a nearby week.
+//
+// The edges have lower limits, because a false alarm there costs only the rows before the first label, or after the last. Labels begin late
+// if the time before the first exceeds the window by two typical gaps. In a table or with --until-end, they end early if the time after the
+// last exceeds it by six, and at least five ticks have a label. A gap that recurs on other days is normal here too, and labels.silence
+// replaces both limits. Once its window is over, a row is written as follows, by the rate of the labels.
+//
+//   - frequent: 12 of the last 15 gaps between ticks with labels are within 10 minutes, or within a 24th of the window: when two later
+//     ticks each have a label. No row is mislabelled by an outage of detectable length
+//   - rarer: at once, unless a label is overdue: the present gap is over twice as long as 12 of the last 15. An outage can thus mislabel
+//     the rows of its first three labels or so, but waiting for proof would delay every row by two gaps
+//   - in 20 or fewer ticks: at once, unless the topic has been silent for a day and for 15 times its usual gap
+//
+// With labels.silence, the first line applies if it is no longer than the window, and otherwise the second. Without it, rows also wait
+// after a long gap until the next labels show whether it was an outage.
+
+// The constants below define outages. The note above and docs/guide/labels.md document them, and must be updated when they change.
 const (
 	// A gap up to a 24th of the window, or up to 10 seconds, is never an outage.
 	shortestShare, shortestGap = 24, 10 * second

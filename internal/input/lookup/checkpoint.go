@@ -13,7 +13,43 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A checkpoint is a sequence of frames, each with a length and a checksum; docs/format/table.md has the layout.
+// # Stored form
+//
+// A checkpoint is the object tables/OWNER/ID in the store. OWNER is replicas, or pipe- and a pipe's lineage. ID is a hash of the definition
+// without its columns. A checkpoint is the only copy of the rows that its topic has dropped.
+//
+// It is a sequence of frames. Each has its length and a CRC-32 as uint32, and then its bytes. The checksum covers this frame and all
+// earlier ones. Integers are little-endian, and times are Unix milliseconds unless stated otherwise.
+//
+// The first frame is JSON:
+//
+//	field                     content
+//	format                    1, or 2 if rows may have flag 16 or 32
+//	identity, cut             the topic, and the offsets up to which it was read
+//	appended                  for each partition, the append time of the last row before cut, in nanoseconds. It reveals a topic that was
+//	                          restored and has other rows
+//	lost, lost_until          the number of rows before cut that could not be read, and the time of the rows that follow them. Both are
+//	                          absent if there are none; older programs ignore them
+//	columns, types            the names and Arrow types of the values
+//	rows                      the number of rows in the other frames
+//	horizon                   the time before which an aggregate's rows, or rows that had ended, were dropped
+//	oldest, newest, unusable  the range of times, and the number of rows without a key or a time
+//
+// The other frames hold whole rows, in the order of time within each key. Each row is preceded by its key's hash as uint64, and by its
+// length plus 1 as a varint.
+//
+//   - time; the smallest int64 in a table without times (bytes: 8; present: always)
+//   - flags: 1 deleted, 2 earlier rows of the key were dropped, 4, 8 and 32 as below, 16 later rows of the log replace it whatever their
+//     time (bytes: 1; present: always)
+//   - append time (bytes: 8; present: with flag 4)
+//   - partition, and write stamp in nanoseconds (bytes: 2 + 8; present: with flag 8)
+//   - the time from which the row is no longer valid (bytes: 8; present: with flag 32)
+//   - the values; for an aggregate, one float64 (bytes: the rest; present: always)
+//
+// A value is a varint, which is 0 for null and otherwise its length plus 1, and then its bytes. A value of fixed width loses its trailing
+// zeros. A list or a struct holds the encoded values of its parts.
+
+// A checkpoint is a sequence of frames, each with a length and a checksum.
 const (
 	checkpointFormat = 1
 	extendedFormat   = 2 // the format of a table whose rows may have flagBarrier or flagEnd

@@ -25,5 +25,5 @@
 //	survey.go      finds joins that match little or nothing
 //	key_names.go   the columns of events whose names refer to a table
 //
-// Package tables fills a Table from a topic. docs/design/joins.md gives the reasons for the rules.
+// Package tables fills a Table from a topic. docs/design/windows.md gives the reasons for the rules.
 package lookup

@@ -7,6 +7,23 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
+// # Memory follows the keys
+//
+// A replica drops replaced rows beyond a fixed size, oldest first. A bound in time would depend on the rate of updates. Each key marks
+// whether it has lost rows, so a request for an earlier time is refused only if its own key is affected. A pipe also keeps the rows that
+// the earliest waiting event needs. While a reader is further behind than the history reaches, it replaces rows at once, which takes 1.7 µs
+// a row instead of 5.5 (BenchmarkUpdates).
+//
+// A table is written to a checkpoint once its topic has grown by more rows than the table holds. A start thus reads at most twice the
+// table, and checkpoints at most double the work of reading. One that does not match its topic is ignored. The topic of an aggregate may
+// drop the rows that a checkpoint holds, so backups include checkpoints.
+//
+// A version loads only after its tables have been read to their ends, because a partial table gives plausible and wrong answers.
+//
+// Limits. A deleted key keeps its slot. A row and the update that ends it must be in one partition, or the row may return after pruning.
+// While no events arrive, a pipe keeps the updates since the last one. Keys are compared by a 64-bit hash; among ten million keys, two
+// collide with a probability of 3 in a million.
+
 // MaxHistoryBytes is the memory that a table may spend on old rows that no expected event needs. If the table's history is larger, Prune
 // drops the oldest such rows, down to three quarters of this size.
 const MaxHistoryBytes = 24 << 20

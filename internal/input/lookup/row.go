@@ -7,7 +7,7 @@ import (
 )
 
 // A row is a table's row in one allocation: its time, a byte of flags, the fields that the flags announce, and its values. A row of
-// an aggregate has one float64 in place of the values. docs/format/table.md has the layout.
+// an aggregate has one float64 in place of the values. checkpoint.go has the layout.
 type row string
 
 // Flags of a row.

@@ -22,6 +22,11 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
+// # Stored record
+//
+// The key tables.MODEL in the records bucket lists the tables that a model's versions read, as a JSON array of definitions. Their topics
+// are kept while it exists.
+
 // DeletedColumn is the column that marks a row of a table as the deletion of its key.
 const DeletedColumn = "__deleted"
 

@@ -11,6 +11,18 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
+// # A grant carries its rows
+//
+// The sequencer has read every row, and keeps it until it is trained. The trainer sends a lane's rows ahead of their grant, with the gaps
+// and skipped records of a Kafka topic. The stream therefore sends one copy of the topic, however many workers there are.
+//
+// Rejected:
+//   - Workers that read only their own ranges. A message holds up to 4,096 rows of one partition, and a lane needs a few rows of each
+//     partition.
+//
+// Limits. The trainer's link carries the whole topic. It decodes rows in one goroutine per partition, and gathers and encodes them in one
+// per worker. Its busiest serial task, reading from NATS, takes an eighth of its CPU time, so it can use about eight cores.
+
 // A Cache holds the rows that a job's Sequencer has read until they are trained, so that workers need not read them
 // again. A row that is missing here costs only that second read. A nil Cache holds nothing. It is safe for concurrent
 // use.

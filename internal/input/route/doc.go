@@ -11,3 +11,14 @@
 //
 // [UpstreamPipes] lists all pipes on which a topic depends, and [TopicsLackingRows] the topics that an outage of Kafka affects.
 package route
+
+// # Replicas apply the pipes
+//
+// A label join delays a row for days, so replicas read the join's input. submit reduces each pipe from there to the job's topic to the
+// columns that the windows read, and stores the result in the spec. It refuses a job if a window, or a condition after the join, reads the
+// joined label or a PREDICT; if two pipes fill one topic after the join; or if a pipe passes a row on only when it is updated.
+//
+// Rejected:
+//   - A second topic that each pipe fills at once. It doubles the stored rows, and an exported model could not take it along.
+//
+// Limits. A pipe that is replaced by another statement changes no existing spec. The check of windows reports the difference.

@@ -10,6 +10,36 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
+// # A blend is the base
+//
+// For a row at step t, the origin o is the newest step that is at least one delay older. For each period P, a is the smallest multiple of P
+// that is at least t − o, and s(u) is the mean of the labels at u − a, u − a − P, u − a − 2P and u − a − 3P.
+//
+//	column                 value
+//	last                   the newest label in the long span that ends at o
+//	short_mean, long_mean  the mean label in that span
+//	history_mean           the mean label in the last four long spans
+//	P_mean                 s(t)
+//	P_mean_moved           s(t) + y(o) − s(o)
+//	P_mean_lifted          s(t) + the mean of y(u) − s(u) over the short span
+//	P_moved                y(t − a) + y(o) − y(o − a)
+//
+// The short and the long span are a day and a week for steps under a day, but at most 48 and 336 steps. They are 7 and 28 days, 4 and 52
+// weeks, 3 and 12 months, and 2 and 8 longer steps.
+//
+// A forecast's weight (forecast_blend.go) grows steeply with its recent lead over long_mean, in all series. A useless period thus gets
+// little weight, and periods need no search.
+//
+// auto learns the label minus the base. That carries trends and shifts of level, which buckets and trees cannot extend. The errors below
+// are divided by those of the better of statsforecast and LightGBM, as the geometric mean over the six series that the design was chosen
+// on.
+//
+//	rejected                                                                          squared error, where this design has 0.87
+//	seasonal lags and means as ordinary inputs                                        1.76
+//	all simple forecasts as ordinary inputs                                           1.32
+//	a blend of plain lags and means                                                   1.69
+//	weights for each series or each rule of the baseline, or a multiplicative season  no gain
+
 // Indexes of the simple forecasts that do not depend on a period. Those of each period follow.
 const (
 	last = iota

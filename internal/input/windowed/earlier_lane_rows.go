@@ -12,6 +12,24 @@ import (
 // round's earlier lanes. Each lane therefore first adds those rows to the pages that it has pulled, in log order, and
 // ignores the rows of other pages. A server stores the lanes' pages in ascending order of lanes. The last lane that
 // writes a page has seen all of the round's rows for it, so the page ends as one lane would have left it.
+//
+// # Windows in a job with lanes
+//
+// A job has one set of pages for all partitions, so the windows' key need not be the topic's.
+//
+// The lanes share these pages (PROTOCOL 42), because pages do not depend on the weights.
+//
+// The judge, the replicas and tidemill features merge the partitions by the same rule (reader.go). They do not read the job's recorded
+// order, because they must also work while the job is paused or over.
+//
+// Rejected:
+//   - Several lanes where the topic's key is the windows' key. A sample at submit cannot show that later rows keep that key, and added
+//     partitions move keys.
+//   - Pages at the owners of their keys. That needs a shuffle per key, and state outside the servers with its own snapshots and handover. A
+//     busy key would overload its owner.
+//   - Pages in the sequencer. One process would compute and hold all windows.
+//
+// Limits. At a staleness other than 0 there are no rounds, so a job with pages has one lane. A job with pages ignores train.order: off.
 
 // earlierLaneRows holds the rows of a round that precede a lane's own.
 type earlierLaneRows struct {

@@ -6,7 +6,25 @@ import (
 	"slices"
 )
 
-// This file writes and reads the state of a pipe's windows, as a sequence of gob values; see docs/format/pipe.md.
+// This file writes and reads the state of a pipe's windows, as a sequence of gob values.
+//
+// # Stored form
+//
+// A pipe with exact windows or dedup saves their state as the object tables/windows-NAME/ID-ROWS in the store. ID is a hash of the topics'
+// identities and of the settings that the state depends on. ROWS is the sum of the cut's offsets, in 20 digits. Checkpoints outlast the
+// pipe's end, and deleting the pipe deletes them.
+//
+// The object is a gob stream, followed by its CRC-32 (IEEE) in 4 big-endian bytes. The first value has Format (1), Cut (the state holds the
+// rows before it) and Origin (the offsets of its first rows). These values follow for dedup, and then for the statement's windows:
+//
+//	value                                                    content
+//	exactExpiry                                              the position in the current block of rows
+//	rowStore, twice for each pair of a key and an argument   the summaries of dropped rows, the texts, and the range of times that was
+//	                                                         dropped. Only a distinct count uses the second
+//	savedLines after each rowStore, until More is false      the hashes of keys, and their entries in time order. Stamp is 4 times the
+//	                                                         Unix microseconds, plus 0 for null, 1 for an integer, 2 for a float or 3 for
+//	                                                         a text's number. Bits is the value
+//	savedPages for each table of tiles, until More is false  the pages of the windows that are estimates
 
 // savedEntriesLimit is the number of entries, or words of pages, after which a value ends. It bounds the buffer of the encoder.
 const savedEntriesLimit = 1 << 16

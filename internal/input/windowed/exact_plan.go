@@ -13,6 +13,23 @@ import (
 
 // This file compiles the windows with MemorySpec.Exact. They keep each row's value instead of tiles. A row's frame holds the rows that
 // have arrived so far and whose times lie in it. Their columns follow those of the windows on tiles.
+//
+// # Exact windows
+//
+// Summaries are merged and never subtracted, so a huge value leaves no rounding error behind when it leaves the frame.
+//
+// A row whose frame has lost rows never gets a partial value. The pipe rereads its source (pipe/very_late_rows.go), and then drops nothing
+// until it has read as many rows again, so the cost stays linear. It cannot do so after 16,777,216 rows, with joins, or if the source has
+// deleted rows. It then leaves the row out, and pauses once these are more than 1,000 rows and 1 % of all.
+//
+// Checkpoints. Rereading one window cannot restore LAG, so the pipe saves the state every 5 s, or less often if that would take more than 2
+// % of its time. The state is ahead of the lanes. A checkpoint therefore replaces the one before only when the pipe's record has caught up
+// with it. The source retains the rows after the older one, and a backup copies the checkpoints before the records. A pipe without a
+// checkpoint reads its source from the start, or one window of it if that suffices and the source is longer than the limit above. If the
+// source has dropped rows that a window without a bound has had, the pipe pauses.
+//
+// Rejected:
+//   - A running sum with a queue. It needs rows in time order, and has no minimum or maximum.
 
 // exactColumn is the column of an exact window. The frame of a row at time t is [t-back, t+ahead], in microseconds.
 type exactColumn struct {

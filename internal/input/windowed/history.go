@@ -22,6 +22,13 @@ import (
 //	the number of slots in use | 1 if an older value was dropped | the slots
 //
 // A slot has the milliseconds since the page's start in two words, and then the value (history_values.go).
+//
+// # Histories
+//
+// A history is one more kind of page, so it shares storage, rewinds, expiry and the replicas' reading of the log with the aggregates.
+//
+// Rejected:
+//   - Storing hashed ids. features, pipes and explain could not show the values, and the state would depend on the features.
 
 const (
 	// MaxRecent is the largest n of a history. It is limited because a worker pulls and pushes a key's whole page with

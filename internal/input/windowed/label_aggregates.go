@@ -26,6 +26,27 @@ import (
 //
 // A history (history.go) is also read before the current row is added to it. All histories therefore use the functions
 // in this file, whether or not they read the label.
+//
+// # Windows hold only what a client knows
+//
+// A window over the label ends with the row before if label.delay is 0, and with the newest tile that is entirely older than the delay
+// plus time.max_out_of_order if it is a duration. With forever it is empty. A column that the label alone depends on cannot be a key. A
+// class counts as its position in label.classes. In a window in rows, the last row of a request gets the newest label in the topic, and
+// each row before it a label that is one row older. That equals training if a client asks for one row at a time, or for a whole
+// delay's rows at once.
+//
+// Ties. The items of one page are predicted in one request, before any has a label. They therefore do not see each other's labels
+// (equal_timestamps.go). If rows with other times lie between two tied rows in the log, the later one gets their tile empty.
+//
+// The label's sources. A window over a column that the label is computed from would hold the row's own label. It is treated as a window
+// over the label.
+//
+// Updates. The request for a row is made at its first record. That record's aggregates are stored by id, and the record that brings the
+// label gets them (count_first_record_only.go).
+//
+// Empty texts. Files store them as null, and other entrances do not. Readers convert them, so that stored rows stay as they were sent.
+//
+// Local times. A column holds either local times or instants. One function (zone/time_column.go) converts a time of the other kind.
 
 // DependsOnLabel reports whether a column of s is a window over the label, or over a column that the label is computed
 // from. Such a window holds only rows whose labels have arrived.

@@ -7,6 +7,58 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Stored form of pages
+//
+// Windowed aggregates are stored in pages, each of which covers 16 tiles of event time. Tables whose layout has lasts hold these pages.
+// They belong to the job's state, and are not part of any version. lasts is the longest time for which a page is needed, in hours. A row's
+// weight is the page:
+//
+//   - 16 for each measure: the number of values in each tile, up to 2²⁴
+//   - 32 more for a measure that is summed: two numbers h and l for each tile. The tile's sum is h·2²⁴ + l, in units of 1 for whole numbers
+//     and 2⁻¹⁶ otherwise. A sum that is a whole number of units below 2⁴⁸ has whole h and l; any other has 48 significant bits
+//   - 48 more for a least, greatest, first or last value, or the last time: for each tile 64 bits in three whole numbers of 22 bits, the
+//     lowest first: a whole number, a 64-bit float, or Unix milliseconds. Adding 2²² to the first number marks a null
+//   - 96 more for a precise sum or mean, 192 for a standard deviation: for each tile the sum as two 64-bit floats that add up to it, each
+//     in three such numbers; for a standard deviation, then the sum of squared distances from the tile's mean (moments.go). A sum or mean
+//     is precise if it excludes the current row, or if an expression reads it and the spec lacks rounded_sums
+//   - 512 more for distinct values: 32 words for each tile: the number of hashes, followed by the hashes of 22 bits each; or −1 and 31
+//     words with four 5-bit registers each (stored_value_aggregates.go)
+//   - 1: the hour since 1970 after which the page is no longer read
+//   - 1: the partition whose rows the page aggregates, plus 1; 1 for the merged log of a job with lanes
+//
+// A page's row has one float of state. It is 1 if the page was found to be expired and has not been written since. The row's id is a hash
+// of the key, the page's number and the definition of its aggregates, mixed with the partition (pages_as_table_rows.go).
+//
+// Windows over the label have such pages in tables named labels.N. Windows in rows share one page in the table labels.ring.N. In place of
+// tiles it has the slot that is written next, the number of slots in use, and N slots of three words, each with the bits of a label as a
+// 64-bit float (last_labels_ring.go).
+//
+// A history, and lag, first or last of text, has pages of its own in a table named history.N, or labels.history.N if it reads the label. A
+// page spans at least the window. In place of tiles it has these words, each a whole number (history.go):
+//
+//	floats                               content
+//	1                                    the number of slots in use; the newest value comes first
+//	1                                    1 if an older value was dropped, else 0
+//	2 for each slot                      the milliseconds since the page's start: the low 24 bits, then the others
+//	3 more for a number                  its 64 bits, as above
+//	1 + ⌈max_bytes / 3⌉ more for a text  its length in bytes, or −1 for a null; then three bytes in each word, the first one lowest
+//
+// A job with dedup counts each id in the table dedup, whose pages have one count per tile.
+//
+// Unless it has visible_ties, a job with a time column and no label delay appends these words to the tiles of a page over the label: the
+// number of times in use, eight times of two words each, and a copy of one tile (equal_timestamps.go). Its rings are in the table
+// labels.ring.timed.N.
+//
+// Unless it has inexact_delay, a job with a delay in event time appends these words instead: a second set of tiles, which holds only the
+// rows of each tile's first time, and those 16 times in two words each (exact_label_delay.go). A window with a period has none, nor has one
+// whose tiles are no longer than the step of the job's series.
+//
+// The labels of a job's series are in the table labels.series. A tile is a step, and the page's number follows the tiles in three words
+// (series_forecasts.go). In a window with a period, a tile is a period of local time, and the row's position in it is part of the key.
+//
+// A job with updates.id has one page per id in the table updates.N. It holds the row's state, 1 if its label was added, and the aggregates
+// of its first record (count_first_record_only.go).
+
 const (
 	pageTiles = 16
 

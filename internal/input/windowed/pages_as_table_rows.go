@@ -12,6 +12,18 @@ import (
 //
 // The row's id is the page id, mixed with the partition that writes it. Each partition thus has its own pages, and only
 // its owner writes them.
+//
+// # Window state in parameter tables
+//
+// A push carries the whole updated page (optim.Latest). The writer pulls again only after all servers have the push, so it sees exactly its
+// own rows at any staleness.
+//
+// A batch that only some servers applied causes a rewind at any staleness. A recomputation would read pages that already include the batch.
+//
+// Rejected:
+//   - A cache of recent pages in the worker. Even with 100 aggregates, it would save at most 6 % of the job's CPU time. It would also have
+//     to repeat the server's expiry exactly, or values would depend on which worker computed them.
+//   - Pushing increments. They take the same bytes, and the update rule would have to know the page layout.
 
 // hour is the number of milliseconds in an hour.
 const hour = 3600_000

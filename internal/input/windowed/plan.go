@@ -16,6 +16,20 @@ import (
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
+// # Windowed aggregates
+//
+// Memory is bounded. Old pages are evicted when space runs out. Pipes, replays, replicas and the judge also drop a page some time after it
+// has expired. A page's age is measured against the median event time of the last 256 rows, not the wall clock, so eviction is
+// reproducible.
+//
+// Rejected:
+//   - Evicting old pages at once. Late rows would lose state for which there is space.
+//   - A shared fallback page when space runs out. It would be the busiest key of all.
+//
+// Limits. A window holds only rows that precede its row in the log. Submit therefore refuses a topic if the windows of its first 65,536
+// rows would lack over a quarter of their rows. Rows within time.max_out_of_order do not count as lacking. A job that an earlier release
+// started without a merged log keeps its windows per partition, so each of its keys must stay in one partition.
+
 // Plan is a job's windowed aggregates, compiled against a topic's schema. It is immutable and safe for concurrent use.
 type Plan struct {
 	spec    *tidemill.Spec

@@ -10,6 +10,14 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
+// # Limits of windows
+//
+// Precision of sums. A sum of integers is exact up to 2.8·10¹⁴ per tile. A sum of other values between 10⁻³⁰ and 10⁴⁰ keeps 14 digits. A
+// sum leaves out infinite values, and integers that would raise a tile's sum above 7·10¹⁶.
+//
+// A sum or mean that an expression reads or that excludes the current row, and a standard deviation, keep about 106 bits and are rounded
+// once. They leave out values above 10¹⁴⁰. Their pages are over twice as large, so other sums do not use them.
+
 // Looker holds the reusable buffers of Plan.Look, which computes aggregates without changing their state. It is not
 // safe for concurrent use.
 type Looker struct {

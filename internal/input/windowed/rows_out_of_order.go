@@ -10,6 +10,21 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
+// # Unsorted rows
+//
+// A pipe with key or fewer partitions mixes runs of its source's partitions, because each append holds rows of only one. Windows over such
+// a backlog, or over an unsorted file, would lack rows. A check therefore counts, in the first 65,536 rows, the pairs that lie in one
+// window and come in the wrong order.
+//
+// submit refuses the statement if these are over a quarter of all pairs, and at least 20. A pipe also checks the rows that arrive after its
+// submit, and pauses if they are at least 500.
+//
+// Rejected:
+//   - Appending in the merged order. The key of an append would have to be a rank instead of an offset. After a restore, the ranks of live
+//     rows can differ, so rows would be lost or repeated.
+//
+// Limits. Later rows are not checked, and a job checks only the rows that exist at its submit.
+
 const (
 	// OrderCheckRows is the number of a log's first rows whose order is checked.
 	OrderCheckRows = 1 << 16

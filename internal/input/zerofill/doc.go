@@ -4,5 +4,5 @@
 //
 // A [Filler] is a step function from rows in time order to rows in time order. It does no I/O and reads no clock.
 // Package pipe runs it in front of a job; backtests, evaluations and feature tables run it on their own rows.
-// docs/design/forecasts.md has the reasons.
+// filler.go has the reasons.
 package zerofill

@@ -15,6 +15,29 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
+// # Rows of 0 are written out
+//
+// With series.missing: zero, reading absent steps as 0 in the windows would not be enough. The learner, the blend, the quantiles and the
+// gate would still see only the days with a sale. So one step function makes the rows, and a pipe stores them. Everything after it reads an
+// ordinary topic, with its usual guarantees. The price is a second, larger topic, which the pipe reads once at each start to recover its
+// series.
+//
+// The pipe holds a step's rows until the step is closed, and then writes them among the rows of 0. Passing them on at once would end each
+// step with a run of zeros, which an online learner follows. It would also move the horizon to a step whose zeros are missing. A pause
+// closes a step that is over, because the horizon would otherwise lag by a step.
+//
+// With series.sum, the same function adds up the rows that it holds. A late line writes a whole new sum and not a difference, because a
+// later row for a step already replaces the earlier one everywhere. For the same reason, a restore can correct what the copy has.
+//
+// A copy of another day's promotion would erase its effect, and a null gives away the label. So the step function learns from the rows
+// (other_columns.go) which columns change, and which part of the key determines them within a step. A column counts as changing after more
+// than one change in 20 series, so that a corrected category does not turn it into nulls. A submit runs the same function without output,
+// and refuses a job whose inputs would often be null. Leaving such an input out in silence would also erase its effect.
+//
+// Closed days get zeros too: with few series they cannot be told from days without a sale, and the seasonal forecasts learn them. Event
+// time advances only when two consecutive rows agree, and never far into the future. A sorted file has its wrong dates at its ends, so a
+// gap of over three times the second longest also needs confirmation (stray_dates.go).
+
 const (
 	// A series ends when it has had no label other than 0 for silentSteps steps and for silentDays days.
 	silentSteps, silentDays = 1000, 28

@@ -23,6 +23,30 @@ import (
 	"github.com/tidemill/tidemill/internal/text/colname"
 )
 
+// # Rows propose a kind, and trials decide
+//
+// A list of promotions and a list of price changes can have the same shape. autojoin therefore orders the kinds that fit, and takes a later
+// one only if it clearly lowers the loss on up to 20,000 events. A trial prefers a leak, so the rows alone decide what an event may see:
+//
+//   - Details end before the event, and a day before it if they have only dates. In a forecast they end when the forecast is made.
+//   - Rows that coincide with their keys' events far more often than by chance, as refunds and daily totals do, count only after their
+//     period.
+//   - Of several times in a row, the latest counts, unless many rows lack it or it is a time of change.
+//   - A column counts from a later time if the rows with that time have values that are rare in the others. If all rows have the time,
+//     values count only where it has passed.
+//   - A table with one time for each key keeps that time if its rows may be the events' outcomes, as returns are.
+//
+// A stepwise regression on the errors of the model without the table ranks several hundred aggregates. The best must beat the best of as
+// many columns of noise. Trials then choose how many are kept.
+//
+// On Complete Journey, with the last 30 % of the events as test rows, the loss relative to LightGBM on aggregates written by hand was 1.01
+// for redeemed coupons, 0.97 for next month's spend, 1.00 for a return within a week, and 0.82 for a basket's use of coupons (one run
+// each).
+//
+// Limits. The sample covers all events, so the loss that learn or backtest reports is slightly optimistic. A later change that gives a
+// column no new values, such as a lower price, is missed. An aggregate that helps only together with another column is missed. If most
+// periods have events, nothing shows whether a calendar holds plans or results.
+
 // A Table is a file that is to be joined to the events, with whatever the user has stated about the join.
 type Table struct {
 	// StatedJoin holds the table's name, topic and time zone, and the part of the ON clause that the user has written.

@@ -15,5 +15,5 @@
 //	aggregates.go  the aggregates that are tried for a table with many rows per key
 //	trial.go       offers the candidates to package trial
 //
-// docs/design/joins.md gives the reasons for the rules.
+// chooser.go gives the reasons for the rules.
 package autojoin

@@ -21,6 +21,16 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
+// # Specs are inferred at submit
+//
+// Integers are also used as categories, because values alone do not distinguish codes from quantities.
+//
+// A column that may leak the label is used, since only the user can tell.
+//
+// Rejected:
+//   - Inference in the client. A job file should mean the same through every client.
+//   - Inferring again as rows arrive. Features would change under a model that is being evaluated.
+
 // TopicRowSample holds some rows of a topic. For each partition it has record batches in offset order.
 type TopicRowSample [][]arrow.RecordBatch
 

@@ -15,6 +15,21 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
+// # Labels far from zero
+//
+// A label.offset is subtracted from each label in float64, and training, the gate and versions work on the float32 differences.
+//
+// Serving adds the offset back in float64. It declares the output as FP64 only for models that have an offset, so clients of other models
+// see no change.
+//
+// An offset is chosen automatically if float32 has fewer than 256 distinct values within one standard deviation of the labels. A warm start
+// must keep the offset, because the parameters are relative to it.
+//
+// Rejected:
+//   - float64 in the engines. Every kernel would need a second version, for a problem that one subtraction solves.
+//
+// Limits. The Regress response of TensorFlow Serving's gRPC API holds float32, so its clients must call Predict for a model with an offset.
+
 // maxLabels is the largest number of distinct label values that are counted separately.
 const maxLabels = 10_000
 

@@ -16,6 +16,18 @@ import (
 // This file chooses the features of each key for a job whose labels arrive late. Unlike the other trials, it spans several label
 // delays, and scores rows that come one delay after the last row trained on. A progressive loss would reward a key's id for labels
 // that clients do not have.
+//
+// # Features for late labels
+//
+// The trials of counts and earlier labels use a progressive loss on few rows. That rewards a key's id for labels which clients lack, and on
+// a busy topic no label is old enough. A job whose label delay is a duration therefore gets a further trial.
+//
+// Rejected:
+//   - Accepting gains of 1 % at two standard errors. They did not hold on later rows.
+//   - Logarithms of a number and of its mean, in place of their ratio. They gave less than half of its gain.
+//
+// Limits. If the keys are sampled, each is tried without the windows of the others. The trial runs only at a submit, and not for a delay in
+// rows or for several lanes.
 
 const (
 	// minLateDelays is the shortest span of rows, in delays: one fills the windows, one lies between training and scoring, and

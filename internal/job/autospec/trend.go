@@ -17,6 +17,16 @@ import (
 
 // The parts of a time, such as the week, repeat every year, so they cannot express growth or a level shift. The time as
 // a number can, but a model may then mistake a season for a trend. This file runs a trial to decide whether to add it.
+//
+// # Trend
+//
+// Hour, weekday, week and month repeat, so last year's week stands for this year's level. The time as a number lets the model follow
+// growth, but also lets it mistake a season for a trend. A trial decides. It takes up to 50,000 rows from across the topic, and needs
+// 1,000.
+//
+// The time must lower the loss on the last two fifths of the sample, each predicted by a job that ends before it. One split alone is a weak
+// test, since its rows share one season. The older split has no veto, because a season can hide the trend there. Two splits can miss a real
+// trend too.
 
 const minTrendRows = 1000
 

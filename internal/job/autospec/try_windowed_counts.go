@@ -16,6 +16,21 @@ import (
 	"github.com/tidemill/tidemill/internal/job/trial"
 )
 
+// # One search chooses derived columns
+//
+// The trial compares the predictions that requests would get. Progressive predictions benefit from anything that varies with time, and made
+// useless counts look 5 % better.
+//
+// Earlier labels are tried on 400 to 15,000 rows, over all rows and for up to two keys. Without a stated delay a job gets none, because a
+// model that relies on labels which have not arrived is worse than one without them.
+//
+// Rejected:
+//   - Choosing by column name or by repetition. Shops repeat more than cards, but their counts raised the loss by 5 %.
+//   - Trying sums, means and longer windows too. They gained nothing on payments, except as ratios.
+//
+// Limits. The rows must be ordered by a time column, which requests then have to supply. With train.order: off the trial reads one
+// partition.
+
 const (
 	minCountRows = 5000 // a trial on fewer rows is inconclusive
 	// A column is a candidate key if it has at least MinKeyValues distinct values, with minRowsPerValue rows each on

@@ -9,6 +9,24 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
+// # Sum or mean of a batch
+//
+// Most sparse ids occur once in a batch. With the mean loss of 512 rows, their gradients are too small for an adaptive optimizer to notice:
+// FTRL reached an AUC of 0.704 on a million clicks. With train.reduction: sum it reached 0.763, within 0.0003 of training row by row.
+// Settings known from row-by-row training then apply at any batch size.
+//
+// The default is sum if all of the job's optimizers are adaptive, which means that they normalize their gradients, and clip_norm is not
+// set. Otherwise it is mean, because the other optimizers' rates and a clipping norm are meant for the mean. The worker scales the
+// gradients before clipping, so every engine supports both.
+//
+// Rejected:
+//   - Dividing each id's gradient by its count in the batch. That is not the gradient of any loss.
+//
+// # Batches grow
+//
+// With batches of 512, the first thousand rows would be only two steps. Batches therefore start small, and their size depends only on the
+// offset.
+
 // DefaultBatch is the default of train.batch.
 const DefaultBatch = 512
 

@@ -11,3 +11,15 @@
 //
 // docs/guide/sql.md describes the language. Package internal/input/expr parses its expressions.
 package sql
+
+// # SQL is translated to YAML
+//
+// CREATE MODEL … AS SELECT … and a job file must obey the same rules. internal/job/sql therefore translates a statement into YAML, and maps
+// error positions back to the statement. This also works with a server that knows no SQL. A WITH option is a YAML path, so every new key is
+// available in SQL at once.
+//
+// The parser is hand-written, so that its errors (mistakes_test.go) can say what to write in place of another system's dialect.
+//
+// Rejected:
+//   - AfterShip/clickhouse-sql-parser, the closest fit in pure Go. Its errors only name the unexpected token, its dialect differs, and it
+//     cannot parse a bare expression.

@@ -10,3 +10,9 @@
 // samples.go has the ways to score a sample, and learner.go trains the models. Trials are limited by rows and never by time, so the same
 // rows always give the same choice.
 package trial
+
+// # One search chooses derived columns
+//
+// In the fraud example, windowed counts lower the progressive log loss from 0.0116 to 0.0074. A useless count costs state and accuracy,
+// though. Counts, earlier labels, features for late labels, the trend and joins are therefore only candidates, which one search tries on a
+// sample.

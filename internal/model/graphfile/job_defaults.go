@@ -15,6 +15,18 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
+// # Default optimizers of graphs
+//
+// A graph's dense weights get the optimizer of compile, because the rate of the built-in deep models ruins a transformer: its AUC was 0.735
+// where Keras had 0.877. Tables get the optimizer of those models with a smaller first accumulator, 0.003, because a gradient that has
+// passed several layers is small. With 0.3, rare ids hardly moved, and a DIN on MovieLens lost 0.02 of AUC. Dense weights are averaged.
+// This matches one pass of Keras. A small model with the default RMSprop() keeps the job's rate, because at 0.001 a logistic regression did
+// not beat a constant after 6,000 rows. Without averaging, the MMoE's AUC was 0.006 below that of Keras.
+//
+// A trained model gets a warm-up of 200,000 rows. Without it, 10,000 rows raised the log loss of five of seven trained models, by up to 9
+// %. With it, none rose. Lower rates for the whole job did as well at first, but new ids and a drifting stream need the usual ones later. A
+// new head on trained layers gets no warm-up, because it would learn nothing from a few thousand rows.
+
 // defaultMinBatch is the default of train.min_batch, and the default batch size of Keras.
 const defaultMinBatch = 32
 

@@ -10,6 +10,37 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Graph files
+//
+// A Keras model must become plain data that Go can validate before TensorFlow sees it. A graph file holds one GraphDef with the forward
+// pass, the losses and the gradients.
+//
+//   - It has no variables and no lookups. Dense parameters and embedding outputs are placeholders. The worker feeds rows by its own 64-bit
+//     ids, so the graph contains no vocabulary or table size.
+//   - Ops are allow-listed. internal/model/graphfile checks every node against about 230 numeric ops. A deny-list would miss future ops.
+//     The exporter uses the same list, so it can name the offending layer.
+//   - Dependencies are checked. The prediction cannot depend on the label, the weight or the random keys, so a model cannot see its label.
+//   - Dropout derives its randomness from each example's key. Keras' own generator counts calls, and would depend on batches and workers.
+//   - Products with weights are plain. TensorFlow would multiply each example's sequence separately, and store a gradient for each.
+//   - A known loss has a formula in Go, so that built-in models and imports can be compared with the graph.
+//   - The file completes the job (job_defaults.go) at submit. The job's record then has every feature, shared id and label, so no other
+//     role derives them.
+//   - The container is an uncompressed ZIP archive, which is easy to inspect and cannot expand. Initial values are raw float32, because the
+//     Arrow reader allocates whatever length a file claims.
+//
+// Rejected:
+//   - SavedModel. It has variables, files and functions, restored by string ops that the Go binding cannot call.
+//   - Strings and loops in the graph. Workers would have to feed text, a vocabulary could not grow, and the validator would need functions.
+//   - Reading .keras files in Go. That would reimplement Keras.
+//   - Building gradients in Go. TensorFlow's C++ API lacks gradients for many ops.
+//   - Trained embedding rows by id. Keras ids are positions in a vocabulary that the stream does not have, and the job's ids depend on its
+//     features. The file stores each row with its value.
+//
+// Limits. Loops, branches and functions are inlined or refused, which keeps the graph stateless and checkable in one pass; the export
+// unrolls recurrent layers. Random layers other than dropout are refused. New embedding rows use the layer's initializer only if it does
+// not depend on the number of rows. An embedding with a regulariser is a dense weight, because that touches every row in each batch;
+// optimizer.tables offers l2 for the touched rows.
+
 // Format is the newest version of the file format. This package reads the earlier ones too.
 const Format = 4
 

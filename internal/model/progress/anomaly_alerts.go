@@ -16,6 +16,16 @@ import (
 
 // This file follows the alerts of a job without a label. The loss of its examples is 1 for an alert and otherwise 0, so a
 // mean loss is a rate of alerts.
+//
+// # Stored form
+//
+// The blob progress has the kind anomalies, and its loss is 1 for an alert. It ends with uvarints: the number of the last example that a
+// full table had no room for, the number of listed alerts (at most 256), and for each its example and its largest reason, 5 × feature +
+// kind.
+//
+// With a state of format 2 or later, the blob has format 3, and a reason is 6 × term + kind. A uvarint length and a JSON object follow: the
+// count and the newest 256 entries of incident.Log (incident/incident.go), and marks, the numbers of alerts up to some examples. The
+// entries hold values of rows. With a state of format 3 or later, they also have id, usual_rows, messages, lines and why_tail.
 
 // Anomalies takes the place of the label's type in the State of a job without a label.
 const Anomalies = "anomalies"

@@ -10,6 +10,16 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
+// # Detecting divergence
+//
+// At every snapshot and status request, the trainer compares the loss on the newest 5,000 rows with the baseline's. It raises a notice if
+// the loss is more than 2 % higher, or if most dead letters have non-finite gradients.
+//
+// Rejected:
+//   - Restarting automatically from an earlier snapshot at a lower rate. The snapshot chain only moves forward. Going back would need a new
+//     format, and would have to undo publications, dead letters and stream retention. The default architecture auto has no rate to set too
+//     high.
+
 // RecentExamples is the minimum number of examples that a job's recent metrics cover, once it has trained on that many.
 const RecentExamples = 5000
 

@@ -17,6 +17,20 @@ import (
 	"time"
 )
 
+// # Graphs are tried in a child process
+//
+// TensorFlow aborts the process on some malformed graphs. Validation in Go cannot rule that out: one of 12,000 mutated files passed it and
+// caused an abort. At submit, the trainer therefore starts a child process that trains and predicts synthetic batches of 1, 2 and 7 rows.
+// Their results may be NaN, since made-up rows need not suit the model. If the child dies, the graph is refused with TensorFlow's last
+// message. Later runs differ only in the number of rows, since the manifest fixes all other shapes.
+//
+// Rejected:
+//   - Always training in a child. Rows and gradients would cross a pipe twice per batch.
+//   - Shape inference in Go. It would have to cover 230 ops.
+//   - Catching SIGABRT. The library cannot continue afterwards.
+//
+// Limits. The trial takes about a second per submission. A program that embeds Tidemill gets it only by setting node.Config.TryGraph.
+
 // firstLane is the file descriptor at which a child process inherits the first of its sockets to the parent.
 const firstLane = 3
 

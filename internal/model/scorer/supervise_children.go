@@ -20,6 +20,21 @@ import (
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
+// # Scoring in a child process
+//
+// A crashed worker is simply replaced, but serving and the judge must keep running. For engines that can crash, they run the forward pass
+// in a child, tidemill scorer. Features and tables stay in the parent. The child sits behind engine.Model, so all other code is the same
+// for every engine.
+//
+// Rejected:
+//   - The whole version in the child. Features and tables would be loaded twice and could diverge.
+//   - Shared memory. It gains nothing at these sizes, and a dying child could hold a lock.
+//   - A cgroup limit. It needs privileges, and with cgroup v2 the node would have to leave the group that its operator chose.
+//
+// Limits. Each request is copied to the child and back. Each live update copies all dense tensors to the child, since every round changes
+// them. A crash interrupts all versions of the job until the child has restarted. The first version waits for the start of a child, so job
+// wait gives the node in the data directory up to 20 s to load the champion.
+
 // Config holds the settings of a Host.
 type Config struct {
 	// Command is the program that runs a child, followed by its arguments. It is required.

@@ -10,5 +10,5 @@
 //
 // NewGraphStart does the same for a job that starts from the trained weights in a graph file.
 //
-// The rules and the rejected alternatives are in docs/design/snapshots.md#warm-starts.
+// The reasons are in docs/design/snapshots.md#warm-starts and in plan.go.
 package warmstart

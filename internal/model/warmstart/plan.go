@@ -19,6 +19,22 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
+// # Warm starts
+//
+// Table rows are keyed by hashes and cannot be attributed to a feature. The rows of a removed feature therefore stay in the table, unused.
+// Manifests record that feature's name and definition (ancestor.retired). A feature whose ids would change their meaning (edges, buckets,
+// column, clip) is refused.
+//
+// The position is the snapshot's cut. A different or recreated stream requires stream.from. Expired or skipped rows are listed as dropped,
+// since refusing them would force training from scratch.
+//
+// The example count continues, because schedules and averages depend on it.
+//
+// Rejected:
+//   - Converting while servers load. Restores, garbage collection and rebuilds would all need the old job's files and spec.
+//   - Tagging rows with their feature. It costs four bytes per row for a rare operation, and crosses belong to several features.
+//   - Rescaling FTRL's z. That needs the history wherever L1 holds a weight at zero.
+
 // Values of Item.Action.
 const (
 	Carried     = "carried"

@@ -13,6 +13,18 @@ import (
 
 // This file decides how windows cross a warm start onto another topic. They either continue from the snapshot's topic, the history, or
 // are computed from the new topic alone.
+//
+// # A switch of topics
+//
+// A job that trains on a history and continues on a live topic needs windows over both. Its spec therefore records the history and the
+// event time at which it ends (stream.history), and windows read the two topics as one log.
+//
+//   - The pages are carried into the first snapshot. A reader without a fitting snapshot reads the history's last window
+//     (follow/history.go) instead.
+//
+// Rejected:
+//   - Copying the live topic into the history with a pipe. It stores each row twice, and adds the pipe's delay to every window.
+//   - Only carrying pages. Snapshots are deleted, and hold only the windows of their own job.
 
 // A Seam describes how the new job's topic meets the history. Times are event times in Unix milliseconds.
 type Seam struct {

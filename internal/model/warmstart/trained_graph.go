@@ -13,6 +13,25 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
+// # Starting from a trained graph
+//
+// A graph file can hold trained embeddings, listed by value, because ids depend on the job's features. Submit turns the values into ids
+// (trained_graph_keys.go), and writes the rows and the dense weights as the job's first snapshot, like that of a warm start.
+//
+//   - a value cannot occur in its column: its row is left out, with a note; refused if that holds for all values
+//   - two values with different rows get one id, by hash buckets, bucketize or a vocabulary: refused
+//   - one value is not in a listed vocabulary: its row serves all unlisted values
+//   - a cross, a learned vocabulary or learned buckets: refused
+//   - two features of one table give a value different ids: refused
+//   - expire: a note; refused for a frozen table
+//   - train.max_rows, narrow values, standardize: a note. All trained rows are stored
+//   - submit --from: the snapshot's state is used instead of the file's rows, with a note
+//   - a backtest: refused if the file has rows
+//
+// Rejected:
+//   - Loading the rows from the file on each server. Every restore and rebuild would need a second source of state.
+//   - Storing ids in the file. The exporter would need the job's features and the topic's column types.
+
 // A GraphStart makes a job's first snapshot from the trained weights in a graph file. NewGraphStart maps the file's
 // embedding rows to the job's table keys, and Write stores them. Each key gets at most one row. The optimizers start with
 // fresh state.

@@ -33,6 +33,18 @@ import (
 	"github.com/tidemill/tidemill/internal/text/errtext"
 )
 
+// # Access rules
+//
+// Teams that share a node need permissions per model, and many clients can send a header but no certificate. An operator's file of rules
+// provides both, and is checked for changes once a second.
+//
+// With such a file, the prediction ports deny everything else, including health checks. The verb is checked before the request is read, and
+// the model afterwards. Tokens have 192 random bits, so one round of SHA-256 is enough.
+//
+// Rejected:
+//   - Rules in the cluster's records. Any process that can write records could open every model.
+//   - Expiring tokens (JWT). They need an issuer, whereas deleting a line revokes a token at once.
+
 // Watch is the verb for reading metrics, jobs, versions and members. Package serving defines the verbs probe, describe
 // and predict.
 const Watch = "watch"

@@ -12,6 +12,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # A failed write ends the node
+//
+// After a failed write, usually on a full disk, the embedded server refuses further writes until it is restarted. It reports this only in
+// its log, and clients wait forever. The broker therefore watches that log and ends the node with an explanation.
+//
+// Rejected:
+//   - Restarting the server inside the process. In-process connections are tied to it, and a node with a full disk cannot work anyway.
+//   - Relying on --max-store. That limit cannot account for other users of the disk.
+
 // logger forwards the NATS server's log lines to slog. It sends the first fatal line to a channel, because an embedded
 // server must not exit the process.
 type logger struct {

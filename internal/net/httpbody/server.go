@@ -9,6 +9,20 @@ import (
 	"github.com/tidemill/tidemill/internal/net/rpc"
 )
 
+// # Slow clients
+//
+// Stalled clients could use up a node's open files. One server therefore limits every wait on every HTTP route, also for requests that are
+// refused unread. The time that a handler takes is not limited.
+//
+//	the node waits for                                    limit
+//	a body, or the message of a unary gRPC prediction     ten seconds, and one more for each 64 KiB that has arrived
+//	an HTTP client to take the next 64 KiB of a response  30 s
+//	any gRPC client to answer a ping                      30 s after its last data
+//	the rest of a request's headers                       ten seconds from their first byte; two minutes with TLS
+//	the next request, or a gRPC handshake                 two minutes, because clients open spare connections
+//
+// On the port for other nodes, a connection may stay idle for as long as it answers pings.
+
 const (
 	// idleTimeout limits the wait for a request. A client may open a spare connection and send its first request much later. A shorter
 	// limit would fail requests that are sent just as the connection is closed.

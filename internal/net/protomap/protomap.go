@@ -12,6 +12,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Typed calls
+//
+// One function copies between messages and the types of package jobs by JSON field name, so a status reads the same by call and with
+// --json.
+//
+// Rejected:
+//   - Hand-written conversions. A field is easily forgotten.
+//   - protojson. It writes 64-bit integers as strings, unlike the command's JSON.
+
 // Message converts the result of a service method to a new message of type A. If err is not nil, it returns err.
 func Message[A any, M interface {
 	*A

@@ -13,6 +13,16 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
+// # Messages are decoded in place
+//
+// Pulls, pushes and snapshot pieces consist of large byte fields. gRPC's standard codec copies these several times into fresh memory, which
+// the kernel must also clear. internal/net/rpc wraps that codec, so that they are sent from their owner's buffers and read in the receive
+// buffer.
+//
+// Rejected:
+//   - Sending pushes without a copy. A worker reuses the memory as soon as a push returns, and after a failure gRPC may still be reading
+//     it.
+
 // ZeroCopyOutgoingMessage is an outgoing message whose long byte fields gRPC reads in place, without copying. The sender must not modify
 // them until Done is called. Done is called at most once, from any goroutine. If the call fails, Done may never be
 // called, and the memory is left to the garbage collector.

@@ -17,6 +17,24 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Request memory
+//
+// The gRPC library buffers a whole message, up to 64 MiB per call, before Tidemill's code sees it. A half-sent message would hold that
+// memory forever.
+//
+// When the budget is used up, slow messages of streams are dropped first. Next, large messages are refused with UNAVAILABLE or 503. A
+// connection that buffers at most 64 KiB per call is never refused.
+//
+// A few bytes can decode to a large tensor, so requests also count by their decoded size (estimate_decoded_size.go), which has the same
+// limit as a body.
+//
+// Rejected:
+//   - Counting in the library's buffer pool. The pool cannot refuse, and buffers of abandoned calls never return to it.
+//   - Serving gRPC through Go's HTTP server. Small requests take several times the CPU time.
+//
+// Limits. Messages are not counted during decompression; one per CPU is decompressed at a time, each up to 64 MiB. Refusing a half-read
+// call relies on an internal method of the gRPC library. Without that method, messages are not counted, and a test fails.
+
 // SmallBody is the size in bytes up to which a message or body is always accepted, however much memory other requests
 // use. After BodyGrace, a larger one must arrive at BodyRate bytes per second or more.
 const (

@@ -20,6 +20,12 @@ import (
 	"github.com/tidemill/tidemill/internal/tasks/forecast"
 )
 
+// # Intervals and steps
+//
+// Each interval is for the mean difference of two losses on the same rows. It is computed from blocks of rows, so bursts and runs do not
+// make it too narrow. In simulations of 20,000 rows it covered the truth in 96 to 98 % of the cases with bursts or short runs, and in 92 %
+// with runs of 500 rows. It needs 256 rows, and says nothing about changes after --until.
+
 // Config holds the inputs and options of Run.
 type Config struct {
 	Contenders []*Contender // jobs and model files to compare; there is at least one, and all predict the same label

@@ -22,6 +22,19 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
+// # The status page
+//
+// The page is plain HTML, CSS and JavaScript without a build step. All viewers together cost the trainer one request a second.
+//
+// Charts use records that are stored anyway, so they need no sampling and cover the time before the page was opened. The node renders each
+// chart as SVG with a table of its values. Reports contain the same markup without scripts, so they pass mail filters.
+//
+// Rejected:
+//   - Buttons to promote, pause or roll back. Browsers attach client certificates to cross-site requests, and commands must record their
+//     author and reason. The page shows the command instead.
+//   - A browser chart library such as uPlot. Screen readers and script-free reports cannot use a canvas.
+//   - A Go chart library. Colours and fonts are fixed in the image, so dark mode would need a second one.
+
 // Cluster answers the page's queries to the leading trainer.
 type Cluster interface {
 	Jobs(ctx context.Context) ([]jobs.Status, error)

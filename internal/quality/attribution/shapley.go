@@ -20,6 +20,28 @@ import (
 // each, as in linear models and factorisation machines. With up to four columns all orders are used, so the result is
 // exact for any score. With more, a few background rows first get two pairs of orders. The difference between their results shows how
 // many pairs the row needs.
+//
+// # Feature contributions
+//
+// An explanation must add up to the prediction, work for every model, and cost other requests nothing. Contributions are therefore Shapley
+// values of the input columns, on the log-odds or the regression output.
+//
+// They are computed by predicting rows that take some columns from the explained row and the others from a background row, so engines need
+// no support for them. Derived features count towards their source column. The words of a text get Shapley values in the same way, with an
+// empty text as their background. Log-odds come from the engine's log loss, since a float32 probability near 1 is too coarse.
+//
+// Column orders are sampled in pairs, each with its reverse, which is exact for models whose terms involve at most two columns. Each
+// background row gets one pair, and four of them a second. Their differences show how many more are needed for a standard error of 2.5 % of
+// the contributions. A column that equals the background row's is not switched. Wide models get fewer pairs and background rows, so that a
+// row costs at most 10,000 predictions.
+//
+// Rejected:
+//   - An algorithm per kind of model. It is faster, but is one more place that must know every engine.
+//   - Column means as the background. Categories have no mean.
+//   - A background stored with each version. Training would pay for it, and earlier versions would lack it.
+//   - Recent requests as the background. Replicas would give different answers.
+//
+// Limits. If the topic's first rows are untypical, so is the base value. Correlated columns are mixed into combinations that never occur.
 
 const (
 	mostOrders = 16        // limit on the pairs of column orders per background row

@@ -15,6 +15,34 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
+// # Drift detection
+//
+// A drift alarm should come within 1,000 rows, and never on a stationary stream, even a bursty one.
+//
+// The detector compares the shares that the guide lists with their moving averages. An e-detector (Shin, Ramdas and Rinaldo, 2022)
+// accumulates the evidence, which bounds the false-alarm rate under continuous monitoring. The bound is exact for independent, normal
+// blocks of rows, and simulations check other cases. The state is in the judge's memory only. The simple forecasts of a series are not
+// watched, because they wander on steady streams too.
+//
+// After an alarm, the detector learns the column's new distribution. That alone would hide the next incident of the same kind, so it
+// restores the earlier state (column_monitor.go) once the column is normal again.
+//
+// A stationary stream has at most one false alarm per 100,000 rows, over all columns. The 14 such streams of bench gate raised none in 4.2
+// million rows.
+//
+// Rejected:
+//   - Conformal martingales over histogram distances. They need thousands of blocks, and neighbouring blocks are correlated.
+//   - Repeated two-sample tests. Their errors add up.
+//   - Comparing with all training rows. Every season would raise an alarm, although an online model follows it.
+//
+// Limits. No alarm is raised in the 2,000 rows after judging starts or after an alarm. With several partitions, which are read in turns and
+// may differ, that period is 8,000 rows. With prove: not_worse or harm, rows are watched only while a version is under test. A column that
+// changes in rare steps, such as a version number, raises a few alarms at first. A nightly batch with less than a fifth of the rows looks
+// like an incident.
+//
+// A recurring state that has more than a fifth of the rows, such as the night, alarms only the first time, unless it is missing, stuck or
+// out of range. With a label join, inputs are monitored on the events as they arrive.
+
 // Kinds of alarms.
 const (
 	Missing = "missing" // the fraction of rows without a value has changed

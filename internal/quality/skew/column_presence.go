@@ -14,6 +14,22 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
+// # Counting the columns of requests
+//
+// A column counts as lacking if the share of requests that have it is 0.25 below its share in the topic's newest rows, or the share of
+// their rows is half of that or less. The difference must amount to 12 nats of evidence, in which the candidates of one ranking count
+// little, because they share their user's columns.
+//
+// In simulations (request_column_stats_test.go), clients that match the topic raise no notice in 100,000 requests of one row, or 16,000 of
+// 50 rows, at shares from 1 to 100 %. A dropped column raises one after 170 to 220 requests, and a column that half of the requests lack
+// after about 450.
+//
+// Rejected:
+//   - Refusing requests without a column. A takeover would become an outage.
+//   - Making a resubmitted job wait for columns that its predecessor reads too. One careless client would freeze the model.
+//
+// Limits. Values are not compared, only their presence. The gates not_worse and harm do not wait.
+
 // sampleRows is the number of a topic's newest rows that the checks look at.
 const sampleRows = 1000
 

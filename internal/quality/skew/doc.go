@@ -8,5 +8,5 @@
 //   - formerWindowsNotice names the windows that an upgrade could not compute again.
 //
 // A [Monitor] runs them for a job's status. The judge runs the first before it lets another model take over.
-// docs/design/skew.md has the reasons for the thresholds.
+// column_presence.go and window_comparison.go have the reasons for the thresholds.
 package skew

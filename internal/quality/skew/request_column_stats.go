@@ -9,7 +9,14 @@ import (
 	"time"
 )
 
-// RequestColumnStats summarizes the columns of a model's recent requests. It is stored as JSON; see docs/format/requests.md.
+// # Stored form
+//
+// A report is JSON under the key requests.MODEL.NODE in the sessions bucket. Dots in the model's name are written as =. It expires a day
+// after it was written. Readers add up the reports of a model that are at most two minutes older than its newest.
+//
+// Fields are only ever added. Programs that do not know these keys ignore them.
+
+// RequestColumnStats summarizes the columns of a model's recent requests. It is stored as JSON.
 //
 // A request has the weight 1 + rows/20, because the rows of one request, such as the candidates of a ranking, tend to
 // have the same columns. Older requests count less.

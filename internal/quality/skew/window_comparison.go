@@ -21,6 +21,20 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
+// # Comparing windows
+//
+// The leading trainer computes the windows of the topic's newest 1,000 rows as training does. It then reads the topics that replicas read,
+// with their code, and requests each row just before its event.
+//
+// Both sides read the same span of event time, of at most 50,000 rows of the job's topic and 200,000 events. Numbers count as equal within
+// 10 %.
+//
+// The threshold is 5 % of the rows. In a test (window_comparison_test.go), events that were up to 10 minutes late made at most 1.9 % of the
+// rows differ, and a tenth of missing or extra events 44 %.
+//
+// Limits. The check reads the log, so it does not see a replica that lags, or a client that appends its event before the request. Windows
+// in rows are not compared, nor jobs whose pipes look back further than the span.
+
 // Thresholds of the comparison of windows.
 const (
 	// MaxDiffering is the share of rows with other aggregates from which a notice is raised. The alert rule

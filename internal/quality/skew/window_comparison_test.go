@@ -96,7 +96,7 @@ func compared(t *testing.T, r *rand.Rand, partitions int, own, events []payment,
 	return check
 }
 
-// TestThreshold measures the share of differing rows in sound and in faulty setups. docs/design/skew.md has its figures.
+// TestThreshold measures the share of differing rows in sound and in faulty setups. window_comparison.go has its figures.
 func TestThreshold(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
 	const n = 3000

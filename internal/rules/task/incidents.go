@@ -28,7 +28,7 @@ var incidentOutputs = []arrow.Field{
 	{Name: IncidentUsualRowsOutput, Type: arrow.PrimitiveTypes.Int64, Nullable: true},
 }
 
-// The formats of a detector's state (docs/format/anomaly-state.md). A detector learns even when it replays rows, so each format keeps
+// The formats of a detector's state (detector/state_encoding.go). A detector learns even when it replays rows, so each format keeps
 // the rules that go with it.
 const (
 	BatchFormat     = 1 + iota // a whole batch is scored and then counted

@@ -3,7 +3,7 @@
 // and prunes backups.
 //
 // A bucket holds one or more backups, which the code calls cuts. Each can be restored by itself, and shares unchanged
-// data with earlier ones. The format is in docs/format/backup.md.
+// data with earlier ones. The format is in manifest.go.
 //
 // Invariant: data that is copied later is at least as recent as data copied earlier. The order is the checkpoints of pipes' windows,
 // records, versions, the versions' snapshots, then rows. So the backup has every row that a

@@ -22,6 +22,30 @@ import (
 	"github.com/tidemill/tidemill/internal/text/timetext"
 )
 
+// # Format 1 of backups
+//
+// A backup is a bucket or directory with one or more cuts. Each cut is a point-in-time copy of the same cluster.
+//
+//	name                        content
+//	cut/NUMBER.json             a cut: a record with a checksum, created once. NUMBER has 9 digits and starts at 1
+//	store/RUN/NAME              file NAME of the cluster's store, as it was copied by run RUN
+//	stream/STREAM/RUN/SEQUENCE  messages of a JetStream stream from SEQUENCE on, as they were copied by run RUN
+//
+// RUN is the cut's number followed by nine random digits, so that concurrent backups never write the same file. A RUN of only nine digits
+// is the cut's number. In a bucket, probe/ holds up to two files that test conditional writes.
+//
+// A cut lists all its files, and may list files of earlier cuts. A file that no cut lists is left over from an unfinished backup.
+//
+// A cut shares files with the newest intact cut before it, provided that the backup still has them. It shares a partition's segments only
+// if the partition has the same created, and its message at the end of the last segment has the same stored. Otherwise the history has
+// changed, and the partition is copied again.
+//
+// The segments of topics are files of the store. The segment of a backup is compressed with zstd, with checksums. Each message is: sequence
+// (8 bytes), time of its append in Unix nanoseconds (8), length of the subject (2), length of the data (4), subject, data; numbers are
+// little-endian. A message with the header Tidemill-Write has a second entry for it.
+//
+// A restored message keeps its sequence. The time of its original append is in the header Tidemill-Appended.
+
 // format is the newest backup format that this program writes and reads.
 const format = 1
 

@@ -25,6 +25,17 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/segment"
 )
 
+// # Backups
+//
+// Versions refer to snapshots, and snapshots to the rows after their cut. A backup copies records, then versions, then snapshots, then
+// rows. Each later part reaches at least as far as the parts that refer to it, so the cluster need not pause.
+//
+// Rows are read as by any consumer, so a backup needs no disk access and works with a NATS cluster.
+//
+// Rejected:
+//   - Copying the data directory. It needs access to the machine, and a file system with snapshots.
+//   - JetStream's own backup. It copies whole streams each time.
+
 // Source is the running cluster to back up.
 type Source struct {
 	Stream  *nats.Conn

@@ -6,5 +6,5 @@
 // applying a delta twice is harmless.
 //
 // Parameter servers produce the parts of a delta, the trainer joins them, the judge checks the result, and replicas
-// apply it to the serving version. Deltas are never stored. The format is in docs/format/delta.md.
+// apply it to the serving version. Deltas are never stored. The format is in encoding.go.
 package delta

@@ -14,6 +14,39 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Encoding
+//
+// A delta consists of the length of a JSON header as a little-endian uint32, the header, and the arrays that the header describes. Spaces
+// at the end of the header align the first array to 8 bytes; a reader does not rely on that. The arrays follow each other without padding:
+//
+//	in the header                                              array
+//	tables: dim, rows, gone, in the order of the job's layout  for each table rows ids (uint64), rows × dim weights (float32), gone ids
+//	blocks: tensor, block, values                              for each block values float32; block i of a tensor begins at value
+//	                                                           16384·i. A parameter server's part has the blocks of the job's layout
+//	                                                           instead
+//	transforms                                                 that many bytes of state of the feature transforms or of architecture
+//	                                                           auto, or anomaly state
+//	expected                                                   that many float32: the predictions for the version's probe rows
+//
+// The other members of the header identify the delta:
+//
+//	{"job": "clicks", "lineage": "…", "generation": 2, "from": [1200, 980], "cut": [1260, 1010], "examples": 2270, "watermark_ms": 1700000000000, "made_ms": 1700000000500}
+//
+//   - Weights are values, not differences. They are the same as in a version, so they are averages if the job serves averages. A delta has
+//     the table rows that changed between from and cut, by ascending id, and all values of the dense tensors.
+//   - gone lists the ids whose rows expired. These ids have their initial weights again. In a full shard they use the shared row for ids
+//     without a row of their own.
+//   - held is the number of rows in each shard, for a table with a size limit.
+//   - Applicability. A delta applies to a state whose cut lies between from and cut in each partition. That state must be a numbered
+//     version of the same lineage, or result from deltas of the same generation. A partition that joined the job after the state was made
+//     must not be in from either.
+//   - A delta that closes a gap is read from a snapshot, and may include rows that did not change. It omits an id that was created and
+//     expired within the gap, if the id's shard was rewritten in full since. A replica that got such a row from an earlier delta keeps it
+//     until the next version.
+//   - A job with label.max_classes also writes classes, its number of classes. The delta fits only versions with that number.
+//   - In a single server's part of a delta, from, job and lineage are absent, and ids are in any order. The server with the home shard adds
+//     newest_ms, the newest event time of each partition.
+
 // encodingHeader is the JSON at the start of an encoded Delta. It holds the metadata and the lengths of the arrays that follow.
 type encodingHeader struct {
 	Facts
@@ -36,7 +69,7 @@ type tensorBlockHeader struct {
 	Values int `json:"values"`
 }
 
-// AppendBinary appends the encoding of d to b. The format is in docs/format/delta.md.
+// AppendBinary appends the encoding of d to b.
 func (d *Delta) AppendBinary(b []byte) ([]byte, error) {
 	pieces, size, err := d.encodedPieces()
 	b = slices.Grow(b, size)

@@ -13,6 +13,26 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
+// # Further stored records
+//
+// A rollback by gate is automatic: the champion's files were damaged, or it became worse than the constant baseline, and an earlier
+// champion serves again. why gives the cause. A reader skips a damaged record and uses the previous one. When a trainer starts, it
+// reconstructs the damaged record from the decisions and appends it, with a why that names the damaged record.
+//
+// A takeover means that an import or a copy of a rival's version serves because it was proven better.
+//
+// With frozen, a record of kind gate serves its version without live updates. A program that does not support the field keeps applying
+// them.
+//
+// label/ is a chain of records, of which the last 100 are kept. A record has model, seq and labels, which maps every current label to its
+// version's number. It also describes the change that created it: name, version (0 if the label was removed), by, why and at. The last
+// intact record applies. A labelled version keeps its files.
+//
+// history/ is a chain of records about versions whose own records have been removed. A record has model, last (the highest version number
+// that the model has had), versions (the manifest's entry for each version, with decision, withdrawn, reason and by), deleted, by and at. A
+// record with deleted invalidates everything before it. The matching champion record is a fence with since: 1 and the reason "the model was
+// deleted".
+
 // ChampionChain returns the chain of a model's champion records.
 func ChampionChain(b *blob.Bucket, model string) (*snapshot.Chain, error) {
 	if err := snapshot.CheckName("model", model); err != nil {

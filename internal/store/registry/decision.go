@@ -11,6 +11,13 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
+// # Further members of a stored decision
+//
+// For jobs with gate.prove: line, the field line holds the state from which the judge resumes after a restart (LineState). It has the
+// accounts (the gate's running evidence), row counts, and counted, the cut up to which rows are included. The newest line applies. A
+// program that does not support it starts new accounts. Fields are only ever added, and a missing field is a valid zero: for example, a
+// state without record builds its records as a new job does.
+
 // WriteDecision appends a decision to a version's decision chain and returns its number, starting at 1. Earlier
 // decisions are kept, for example when a held version is published later. tidemill.ErrExists means that another process
 // wrote a decision at the same time; the caller should read it and decide again. NaN and infinite evidence values are

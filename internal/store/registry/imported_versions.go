@@ -13,6 +13,14 @@ import (
 
 // This file handles versions that a model's own job did not train: imported model files, and copies of the versions of
 // a competing (rival) job.
+//
+// # Stored form
+//
+// An imported version is a linear model over SCORE columns. Its spec has the object import, with the optional fields categorical, codes and
+// missing of the flags of these names. Without that object, the file is read as earlier releases read it.
+//
+// If the metadata of an ONNX file has the key tidemill.trees.1, its value is a model in LightGBM's text format or XGBoost's JSON. The
+// graph's output columns are that model's inputs. The 1 is the number of this format.
 
 // FollowedImports is how many of a model's newest imports keep their files and are scored on new rows.
 const FollowedImports = 4

@@ -15,6 +15,14 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
+// # Stored records
+//
+// retired.json is a record {model, version, by, at}. It means that the version's files are being deleted or are gone; its manifest is kept.
+// held.json has the same members. It means that an operator promoted the version, so its files are kept.
+//
+// drift is a chain of which only the last record is kept: {lineage, alarms}, the drift alarms that the next judge of that training run
+// takes over. A reader may ignore it.
+
 // heldName is the name of the create-only marker, next to a version's manifest, that prevents the version from being
 // retired. The marker snapshot.RetiredName means that the version's files are deleted or being deleted; its manifest
 // and decisions remain.

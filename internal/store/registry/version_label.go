@@ -14,6 +14,15 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
+// # Version labels
+//
+// Labels have their own chain, separate from the champions. Each record holds all labels, so one write moves a label atomically.
+//
+// Even a rejected version can be labelled, because a client has to ask for the label explicitly.
+//
+// Rejected:
+//   - Labels as manual promotions. Those keep their files forever, so a label that moves daily would keep them all.
+
 // Labels is one record in the chain models/MODEL/label/. It holds all of the model's version labels, and describes the
 // change that created the record.
 type Labels struct {

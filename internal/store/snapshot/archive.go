@@ -16,6 +16,16 @@ import (
 //
 // The blobs are copied because collectors of earlier releases know nothing of archives. They would delete the original
 // blobs, but they ignore the copies.
+//
+// # Stored form
+//
+// jobs/JOB/collected/NNNNNNNNN.json is a chain of garbage collection records, of which the last one applies: {format: 1, job, below,
+// snapshots, released, by, at}. Snapshots with a number below below are collected, including their manifests. Snapshots listed in snapshots
+// keep their manifests but lose their blobs. The record is written before anything is removed, so a missing blob indicates damage only if
+// its snapshot is not collected.
+//
+// An archived snapshot is outside the chain. archived.json is a copy of its manifest, written last. Each blob that it names is read under
+// that name plus .archived. The snapshot is collected only if released lists it. Older programs ignore these files.
 
 const (
 	archivedManifestSuffix = "/archived.json"

@@ -12,6 +12,18 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Collecting graph files
+//
+// Graph files and imported model files are shared between jobs and stored by hash. After storing a new file, the trainer deletes the
+// unreferenced ones, except the last 64 uploads. The collector follows the rule "write, then check" of
+// docs/design/snapshots.md#garbage-collection, and never reuses a name.
+//
+// Rejected:
+//   - A copy in every snapshot and version. That is up to 512 MiB, a hundred times over.
+//
+// Limits. Each deleted file leaves a marker of a few hundred bytes. A collection may read the manifests of all jobs. If the leader crashes
+// between its two writes while a deposed leader collects, the job reports a missing graph and must be resubmitted.
+
 // graphDeletionMarker is the record that marks a graph file for deletion.
 type graphDeletionMarker struct {
 	Graph string    `json:"graph"`

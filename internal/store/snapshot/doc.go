@@ -32,3 +32,18 @@
 //
 // The formats are described in docs/format/snapshot.md and docs/format/version.md.
 package snapshot
+
+// # A store in a directory
+//
+// Each blob is a file under the directory, with the blob's name as its path. The top level also has:
+//
+//	name
+//	cluster.json  a record with the name of the cluster: {id}
+//	FORMAT        the number of the directory's format, in digits: 1, or 2 once a cluster may store manifests of format 8 in it; a newer
+//	              one is refused
+//	LOCK          locked with flock by the one process that uses the directory
+//	.tmp/         files being written; emptied when the directory is opened
+//
+// A blob is written to .tmp/ and flushed. It then gets its name by rename(2), or by link(2) for a create-only write, which fails if the
+// name exists. Finally the folder is flushed. Only then is the blob visible to the process's readers, and the write reported as done. Names
+// have no empty, . or .. segment, and no control character, \ or :.

@@ -15,6 +15,18 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Garbage collection
+//
+// A chain has no gaps, so one held snapshot would keep all later manifests. After 1,000 of them it is archived (archive.go): its files are
+// copied to names outside the chain. Archiving waits while the disk is nearly full.
+//
+// Rejected:
+//   - Gaps in the chain, or archiving only the manifest. Earlier releases would report damage, or delete the savepoint's blobs.
+//   - Pins that expire. A slow reader would lose its data.
+//
+// Limits. While the last collected/ record is damaged, a savepoint is granted if all its blobs exist. A concurrent collector could still
+// remove an older snapshot then. A rebuild or warm start reads all blobs at once and fails if one is missing.
+
 // gcRecord is a record in a job's chain of garbage collections. The last record lists all snapshots collected
 // so far.
 type gcRecord struct {

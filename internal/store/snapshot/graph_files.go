@@ -21,7 +21,7 @@ import (
 //	graphs/SHA256.graph     graphs/SHA256.taken
 //	graphs/SHA256-1.graph   and so on
 //
-// docs/design/snapshots.md#collecting-graph-files explains why this is safe.
+// delete_unused_graphs.go explains why this is safe.
 
 // maxGraph is the maximum size of a graph file. It equals graphfile.MaxBytes.
 const maxGraph = 512 << 20

@@ -13,6 +13,38 @@ import (
 	"github.com/tidemill/tidemill/internal/store/upgrade"
 )
 
+// # Members that docs/format/snapshot.md leaves out
+//
+// Ancestor: {job, lineage, snapshot, savepoint, spec_hash, digest, examples, retired: [{name, means}]}. It names the snapshot of another
+// lineage from which this one began, or the snapshot of the same lineage that was last converted for new classes. All later manifests
+// repeat it.
+//
+//   - retired lists features of earlier specs whose rows may still be in the tables.
+//   - If the lineage began from the trained weights in a graph file, graph is the SHA-256 of that file. snapshot is then the lineage's own
+//     first snapshot, and the other members are empty.
+//
+// Causes in bad_counts. Bad rows have the causes decode, value, label, weight, time and gradient. Eight further causes do not count as bad
+// rows:
+//
+//   - unlabelled: rows without a label that the job skips;
+//   - excluded: rows that fail the job's condition;
+//   - deleted, updated, other_type and unavailable: skipped Kafka records;
+//   - repeat: repeated ids;
+//   - earlier: rows before stream.from_event_time, or before the until_ms of stream.history.
+//
+// Schedule: [{round, rounds, steps: [{partition, first, next, rows}]}]. A run consists of rounds consecutive rounds, starting at round. In
+// each round, every listed partition contributed one batch of rows rows. Over the whole run, its batches cover the offsets from first up to
+// but excluding next, without gaps. With L lanes, a partition below L is a lane, and L + k is the k-th of the job's partitions that belongs
+// to another topic. The lanes of a round take consecutive ranks, in ascending order.
+//
+// Order: a span, compressed with DEFLATE (RFC 1951); xxh3 is the XXH3-64 of the span. A span is a sequence of unsigned varints: the first
+// rank, the number of the topic's partitions, the offset of each at that rank, and then entries up to the end. The entry 2p takes the next
+// offset of partition p. The entry 2p + 1, followed by a count, takes that many. A restore does not read the file. It is deleted with its
+// manifest.
+//
+// Since format 4, the last tables of the layout may have lasts and hold the pages of package windowed. In format 4 the words of their sums
+// are whole numbers: each value is rounded to whole units, and a sum stays below 2⁴⁸ units.
+
 // Manifest is the record that commits a snapshot. Together with the blobs that it lists, it holds everything that a
 // restore needs. It is a create-only record in the job's chain, so writing it is the commit.
 //

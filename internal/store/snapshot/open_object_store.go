@@ -16,6 +16,25 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot/fileblob"
 )
 
+// # Cloud object stores
+//
+// --store s3://… and gs://… use the drivers of gocloud.dev. Snapshots need create-if-absent, but some S3-compatible servers ignore that
+// condition. A node therefore tests it at every start, which also detects a missing bucket, wrong credentials and clock skew.
+//
+// The SDKs retry requests, so a write whose answer was lost can look like a collision. Every writer handles this by reading the record that
+// took its number.
+//
+// Time limits apply to progress and not to a whole request, so a large file on a slow link completes. The SDKs do not repeat a body that
+// breaks off, and decoders take its error for a short file. Readers therefore use download, which continues with a range request.
+//
+// The SDKs add 40 MB to the binary and two minutes to a first build, so they are behind the build tag cloud.
+//
+// --store - has to be a flag, because the stream node cannot tell whether a node with role store will join later.
+//
+// Rejected:
+//   - A separate module for the drivers. It would need a second main package and a second set of versions.
+//   - Trusting the service's documentation. A proxy may drop the condition.
+
 // Access is the level of permission that a caller needs on a store.
 type Access = cloudblob.Access
 

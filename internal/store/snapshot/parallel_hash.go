@@ -15,6 +15,15 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
+// # Two checksums per file
+//
+// Manifests give each file's SHA-256, which common tools can check. CPUs without SHA instructions hash only about 160 MB/s per core, which
+// would dominate restores and snapshots. Each file therefore also has an XXH3-128.
+//
+// Rejected:
+//   - XXH3 alone. Auditing a store should not require Tidemill's tools.
+//   - Computing SHA-256 later, or only for versions. A manifest is immutable.
+
 // pageBytes is the number of bytes of a file that are written and hashed at a time. It is a multiple of the SHA-256
 // block size.
 const pageBytes = 256 << 10

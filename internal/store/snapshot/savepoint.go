@@ -14,6 +14,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Stored form
+//
+// savepoint/LABEL.json protects one snapshot until the savepoint is deleted. Its members are job, name (the label, which follows the rules
+// for JOB and is not all digits), snapshot (the number of the manifest), lineage, model, spec_hash, cut, examples, digest, by, why and
+// created. It is created once, and deleting the blob deletes the savepoint. While it exists, the manifest and every blob needed to restore
+// it are kept or archived. The creator of a savepoint writes it first, and then checks that the manifest still exists.
+
 // Savepoint pins a snapshot under a name until the savepoint is deleted. It is the create-only record
 // jobs/JOB/savepoint/NAME.json, and refers to a committed manifest by number.
 //

@@ -21,6 +21,23 @@ import (
 
 // This file writes and reads the tables of thin versions. A thin version stores each table as a stack of layers, and
 // shares the files of the older layers with earlier versions.
+//
+// # Thin versions
+//
+// A version adds one layer per table. The trainer reads only those files of the snapshot that were written since the previous version
+// (changed_rows.go), and drops the rows whose weights are unchanged. The manifest lists all layers, so no reader follows a chain.
+//
+// Layers are merged (sparse/merge_policy.go) into new files, so a crash leaves only unused ones.
+//
+// Shared files are checked again. One damaged file would spoil all later versions.
+//
+// Rejected:
+//   - One cumulative layer. It would be rewritten for each version.
+//   - A new base whenever the layers reach a quarter of it. A growing table would be copied again and again, although its layers waste
+//     nothing.
+//
+// Limits. With optimizer.average every weight changes with every example, so such tables are written whole each time. Earlier champions
+// that share a damaged file cannot stand in for the champion.
 
 // Layer describes one stored layer of a table.
 type Layer struct {

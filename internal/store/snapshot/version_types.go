@@ -7,6 +7,16 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/sparse"
 )
 
+// # Members that docs/format/version.md leaves out
+//
+// Programs up to 9552c59 may write the member delta, {base, blobs}. Its files are named C…-from-BASE-table-TT-NAME.arrow, and repeat the
+// rows that changed since version base. A reader may ignore them, and this program does.
+//
+// Two kinds of version come from outside the model's job. An import has an empty job and the lineage import; an import of an exported model
+// keeps its digest. A copy of a rival's version has copy_of, its number in the rival's own model; job, lineage and spec are the rival's.
+// The rival's job record names the model in rival_of. Both fields are absent otherwise, and a program that does not know copy_of serves the
+// copy like any version.
+
 // versionFormat is the format of the version manifests that this package writes. It reads all earlier ones too.
 const versionFormat = 4
 

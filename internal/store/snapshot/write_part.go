@@ -14,6 +14,18 @@ import (
 	"github.com/tidemill/tidemill/internal/system/cores"
 )
 
+// # Further entries of an aux file
+//
+//   - recent: the latest rows of a model with trees.
+//   - progress: the state of progressive validation. It has format 1, or 2 if examples have weights other than 1. In format 2 the counts
+//     are sums of weights, which older programs cannot read. Format 3 has incidents. Its label type is regression with baseline for a
+//     forecast without one_series_scale, and likelihood with baseline for a recommender. Their sums of scores are those of the baseline's
+//     losses.
+//   - admission-TT: the counts of ids without a row, if table TT admits rows by count or by probability. It holds the number of sightings
+//     since the counters were last halved and the number of declined sightings, 8 bytes each, followed by the counters.
+//   - sweeps: a JSON list with {rows, earliest, watermark, swept} for each partition, which decides when pages expire (ps/sweep_pages.go).
+//   - Other names belong to the parameter server.
+
 // Kinds of blob.
 const (
 	KindTable      = "table"

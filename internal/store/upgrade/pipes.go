@@ -7,6 +7,20 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Earlier formats
+//
+// Formats 1 to 7 are upgraded when they are read, and become format 8 at the next write. They have a subset of the members that
+// pipe_record.go lists, and differ in these ways:
+//
+//   - A number from 0 (if absent) to 7 in reads.rules and zeros.definition.rules stands for former. Below 7 it also stands for
+//     trusts_all_dates.
+//   - zeros.definition has repeats_last_row.
+//   - A kafka whose own rules is absent has plain_records, unless its format is arrow.
+//   - In format 1, silence is a day if the statement gives none, so it is taken from sql.
+//
+// A statement that is submitted again for the same source and target keeps former, plain_records, and the encodings of Kafka's keys and
+// headers.
+
 const (
 	lastPipeFormat = 7 // the newest format of a pipe's record that holds an edition
 	// dayOfSilenceFormat stores one day as labels.silence if the statement gives none.

@@ -7,6 +7,29 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # The order
+//
+//	part of a key, in order  source
+//	event time               time.column, or else the first inferred time column. Submit uses a column only if its times rise within the
+//	                         partitions, and records it as train.order_by
+//	stamp                    the row's place in its producer's input, which produce and the Python client store with each append; or the
+//	                         timestamp of a Kafka record of JSON, CSV, Avro or Protobuf. A pipe keeps it
+//	position                 the offset, if the partitions' ends differ by at most one; else the row's relative position among the
+//	                         partition's unread rows
+//	partition                its number
+//
+// A row without a time follows the row before it. A wrong clock must not hold up its partition, so a row's time counts as no later than its
+// stamp plus a minute, and is corrected if several of the next rows are earlier.
+//
+// Rows that come after the submit are ordered as they arrive, and an idle partition is not waited for. A producer appends to one partition
+// after another, so new rows are held back briefly (sequencer.go).
+//
+// Rejected:
+//   - A whole batch from the oldest partition. A batch then spans as many times more time as there are partitions.
+//
+// Limits. A partition whose producer lags is trained late, not in its place in time. More than eight consecutive rows with a wrong future
+// time delay their partition until the others reach their stamp.
+
 // NoTime is the Time of a row without an event time.
 const NoTime = math.MinInt64
 

@@ -6,6 +6,20 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Lanes share a round by rank
+//
+// When train.linger ends a round early, the next round has only the rest of it. Later rounds therefore end where they would on a backlog.
+// Otherwise one pause would shift all of them, which matters for periodic data: on Elec2, a shift by 14 rows raises the loss of a linear
+// model by a third.
+//
+// A topic of one partition with one lane is read directly, without a sequencer. When it gains partitions, the job rewinds once and merges
+// from there on.
+//
+// Rejected:
+//   - A default that depends on the cluster. The bits would depend on it too.
+//   - Eight lanes on any topic. The bits would not depend on the partitions. But a single node with one partition would run a sequencer,
+//     and need 13 to 42 % more CPU time.
+
 // turnRows applies to training rounds that are too small to use all of a job's lanes. After this many rows, such rounds
 // move on to the next group of lanes.
 const turnRows = 4096

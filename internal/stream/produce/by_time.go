@@ -14,6 +14,16 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
+// # Parts of a folder
+//
+// produce --time mixes the rows of many parts in one append, so no key can stand for a part. It sorts the table's rows, and the hashes of
+// the topic's rows, by time in temporary files, and appends the difference. Memory grows only with the rows that share one time. An
+// interrupted run needs no other record. All such appends have the prefix by-time, so that a concurrent run is noticed.
+//
+// Rejected:
+//   - A key for each group of parts whose times overlap. One late row joins two groups, and both would be appended again.
+//   - Appending only rows after the newest time. Late rows would be lost.
+
 // byTimePrefix is the key prefix of all rows that RunByTime appends without an ID. In place of a checksum, its marks hold the index of the
 // time column in the topic.
 const byTimePrefix = "by-time"

@@ -11,6 +11,18 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Adding partitions
+//
+// A row's partition is its key's hash, or its row number, modulo the number of partitions, P. An input keeps the P that it started with.
+// Otherwise a resumed run would look for its rows in the wrong partitions and add some twice.
+//
+// Rejected:
+//   - Consistent hashing. It still moves some keys, and would change the partitioning of existing topics.
+//   - Growing a topic through produce --partitions. Growth moves keys and cannot be undone, so it requires the topic command.
+//
+// Limits. Later inputs may send a key to another partition. Only a job that merges the partitions keeps its rows in order across the
+// growth.
+
 // A partitioner assigns rows to partitions.
 type partitioner struct {
 	n     int   // number of partitions

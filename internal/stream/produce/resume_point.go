@@ -15,6 +15,29 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/folder"
 )
 
+// # Input identity
+//
+// So that a file that has grown adds only its new rows, a key's number holds the row count in its upper 36 bits, and a checksum of all
+// records so far in its lower 27. A run that finds a key reads its input up to that row and compares:
+//
+//	           Same checksum                        Other checksum, or fewer rows
+//	with --id  continues                            is refused as a different input
+//	without    continues, whatever the file's name  treats the file as another input
+//
+// Before it gives up, a run tries each beginning of the last stored row's line. If one has the stored checksum, that line was half written,
+// and the file is the same input. A cut in standard input is not found. Without --id, a cut in a file's first row is found only while that
+// is the topic's only row.
+//
+// Without --id, INPUT is a hash of the header and the first row, plus a counter for files that share both. A file that starts with all rows
+// of an earlier file counts as that file; give it its own --id to add it in full. Arrow and Parquet files do not grow, and are identified
+// by a hash of their content.
+//
+// Rejected:
+//   - Hashing the whole text file. A log that grew by one line would be added again in full.
+//   - Never storing a last line without a line ending. Many finished files end like that, and would lose a row.
+//   - A local file of names and sizes. Other machines do not have it.
+//   - A record of inputs in the stream. After a crash it could disagree with the rows.
+
 // A progressMark records how much of an input a partition holds. The number in its append key has the row count in the high
 // bits and a checksum of all earlier records in the low bits. The checksum keeps another input with as many rows from
 // being mistaken for this one. For inputs without text records, and inputs begun by an earlier release, the number is

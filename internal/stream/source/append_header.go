@@ -14,6 +14,33 @@ import (
 )
 
 // This file encodes a Write as the value of a message header. docs/format/stream-message.md describes the format.
+//
+// # Version 2 of the header, and stamps
+//
+// A pipe whose target has several partitions stores the stamps that its rows have in the source, in version 2 of the header. It numbers the
+// rows of a single source partition by the low 31 bits of their offsets. The numbers here are varints of up to 64 bits in zigzag encoding.
+//
+//	size                      content
+//	1                         version, 2
+//	two varints for each row  the stamp's time minus that of the row before, or minus 0. Then 4 times the same difference of the rows'
+//	                          numbers, plus 0 for the timestamp of a Kafka record, 1 for the time of an append, or 2 for the time of a
+//	                          write
+//	4                         CRC-32 (IEEE) of the bytes before it
+//
+// A reader gives each row a stamp:
+//
+//   - in a message with a valid header of version 1: the write's time, together with the row's number and the write's number of rows
+//   - in a message with a valid header of version 2: the stored time, together with the stored number
+//   - in a message whose header is missing, damaged, of another version or for another number of rows: the time at which the message was
+//     appended
+//   - a Kafka record of JSON, CSV, Avro or Protobuf: the record's timestamp, or 0 if it has none
+//
+// A write counts only the rows that its producer set out to append, not those that it skipped when it resumed an input. A write stays
+// incomplete if its producer fails, or if another run of the same input appends some of the rows first. The missing rows then belong to a
+// write of another run.
+//
+// In a segment of a backup, the header is an entry of its own before its message. That entry has the sequence 0, the header's name as its
+// subject and the header's value as its data. Releases that do not know such entries skip them, and restore the message without the header.
 
 // WriteHeader is the name of the NATS header, and of the Kafka record header, that holds a Write.
 const WriteHeader = "Tidemill-Write"

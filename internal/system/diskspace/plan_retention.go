@@ -1,5 +1,23 @@
 package diskspace
 
+// # Disk space
+//
+// Deleting rows requires a write, so space must be freed before the disk is full.
+//
+//   - Partitions reserve space before they write. Reservations always leave a part of the disk free, so no producer can outrun the check.
+//   - A pipe releases rows only after it has written their output, so its target and its labels keep a sixteenth of the limit
+//     (plan_reservations.go) as unused reservations.
+//   - A forecast (forecast.go) multiplies each topic's rate by the time for which a pipe keeps its rows. A replay or one large input raises
+//     no alarm.
+//
+// Rejected:
+//   - JetStream's DiscardOld. It drops rows that a job has not trained.
+//   - Advancing a pipe's event time by the clock while the stream is full. Its output would depend on when space ran out.
+//   - File system quotas. They need an administrator, and differ between file systems.
+//
+// Limits. Snapshots and versions may exceed --max-disk, because losing a model costs more than delaying rows. Tidemill cannot raise the
+// limit of an external server, so there a pipe that waits for later rows stays stuck until the operator adds space.
+
 // Level classifies how full the stream's space is.
 type Level int
 

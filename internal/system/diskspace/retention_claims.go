@@ -9,6 +9,19 @@ import (
 	"time"
 )
 
+// # Row retention
+//
+// Claims.Floor gives the offset below which rows may be deleted. It is the lowest offset that a live job needs. If no job is live, it is
+// the position that the last jobs reached. The oldest deletable rows go first, across all topics, so that all partitions keep an equally
+// long history for rebuilds.
+//
+// Rejected:
+//   - Deleting unread rows automatically. Data loaded today for a job submitted tomorrow would be lost.
+//   - A node-wide default for that. It would be set for a log, and later delete a history.
+//
+// Limits. An unread topic can fill the stream and block all producers. Frequent checks look only at large topics, because each costs a
+// request per partition.
+
 // Claims describes which rows of a partition are still needed, and by which job.
 type Claims struct {
 	// Job is the live job that needs the oldest row, and Needs is that row's offset. Job is empty if no live job reads

@@ -15,6 +15,18 @@ import (
 // size. Parameter tables and rows have no pointers and cost the collector almost nothing, so that doubling would only
 // waste memory. The state of many jobs does have pointers, so a heap full of it may grow by half. That doubles the
 // number of collections and saves a quarter of the memory.
+//
+// # The garbage collector's pace
+//
+// By default Go lets the heap double between two collections, so 10 GB of tables would take 20 GB. Tables contain no pointers, and cost the
+// collector almost nothing. Tidemill therefore limits the heap's growth to between a tenth and a half, by the bytes that the collector had
+// to scan.
+//
+// Rejected:
+//   - A fixed, low GOGC. Small heaps, and heaps of many small objects, would be collected far too often.
+//   - GOMEMLIMIT. It needs a size in advance, and tables grow. It still works beside the pace.
+//
+// Limits. The collector takes about 4 % of the CPU time of fast training instead of 2 %, and 11 % with 1,024 partitions.
 
 const (
 	// minHeadroom bounds how often the fixed cost of a collection is paid.

@@ -6,6 +6,16 @@ package uncached
 
 import "os"
 
+// # Page cache
+//
+// A large snapshot would evict the stream's log from the page cache, and allocating fresh pages costs kernel time. From Linux 6.14 on, a
+// directory store therefore writes and reads large pieces past the cache. Otherwise it keeps only the last 512 MB that it wrote in the
+// cache, since replicas and recovering servers read those files next. It releases older files with posix_fadvise, on Linux only.
+//
+// Rejected:
+//   - Releasing everything. Version swaps and recovery would wait for the disk.
+//   - O_DIRECT. It has the same drawback, needs aligned buffers, and is not available on every file system.
+
 // minBytes is the size of the smallest transfer that is worth a wait for the disk.
 const minBytes = 256 << 10
 

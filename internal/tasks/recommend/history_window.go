@@ -18,6 +18,16 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
+// # Bounded memory
+//
+// An item has a row of counts, its list and its name. It is unknown once its count of the longest half-life is below a quarter, which is
+// 2.1 million rows after a single event. Servers then remove its rows. Ids are 48-bit hashes of the names.
+//
+// A history is an ordinary windowed aggregate, so replicas and the judge follow it from the topic. Its page has 8 slots at first, then 48,
+// then all. It expires between one and two windows after the user's last event. Submit measures the rate of new users in the first 100,000
+// rows, and shortens the window from a year until a million users arrive in it. Without that, five-event sessions at 1,000 events a second
+// would take 7 GB a day.
+
 // A user's history takes memory until its window has passed. The window is a year, unless over usersPerWindow users would
 // arrive in it.
 const (

@@ -25,6 +25,20 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
+// # Followed versions
+//
+// Imports and labelled versions are measured on rows that the judge keeps anyway. They are scored at most twice a second, so the cost does
+// not grow with the stream's rate.
+//
+// Rejected:
+//   - A stored chain of figures per 1,000 rows. It needs a format and retention, and the metrics already give a history.
+//   - Waking the judge when enough rows have arrived, as for other models without a job. Figures and withdrawals would be late by up to a
+//     quarter of the rows read so far.
+//
+// Limits. The judge stores its accounts only with a decision. After a restart it reads all rows since the last one, which may be many for
+// an import without a job. Without a job, nothing holds the topic's rows for the judge. A labelled version whose windowed columns differ
+// from the current job's gets no figures.
+
 // contenderMetrics holds the metrics of a model's job, rivals, imports and labelled versions on the recent rows. The metrics are
 // only reported: they affect no decision and are not stored.
 type contenderMetrics struct {

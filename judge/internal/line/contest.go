@@ -13,6 +13,24 @@ import (
 
 // This file scores the models of different sources as clients would meet them (gate.Contest): a job by its version of one label delay
 // ago, and every model without the columns that only training has.
+//
+// # Contests
+//
+// At the label delay, each job answers a row with its newest mark that is 7/8 of a delay older. A rival's marks are those of its own gate,
+// which keeps their files, so a restart loses none.
+//
+// A column that only training has is replaced by its served value. Each contender and the baseline then get one offset per value
+// (group_offsets.go): an odds ratio, or for a regression a factor or a difference. A model that declares the column gets none at the served
+// value, so it must be calibrated there.
+//
+// Rejected:
+//   - Offsets on top of the logged value. A model could still gain from crosses with the column, which no client gets.
+//   - Learning the offsets by gradient, after each row. The model with the larger offsets loses while they are learned, and an import is
+//     rejected for that.
+//
+// Limits. A single model counts as it is, also in the first delay after its training. 32 values get offsets, and the others share one.
+// Offsets also correct the overall calibration of a contender without the column. Windows over the column keep the logged values, and so do
+// backtests, prove: not_worse and harm.
 
 // An entrant is a model, or a job's sequence of versions, that is scored on a batch.
 type entrant struct {

@@ -11,6 +11,18 @@ import (
 
 // Scoring a row costs more than training on it, so the judge scores only a sample of a fast stream. Windows, the
 // detector of old events and the rule for stuck labels need consecutive rows, and still get all of them.
+//
+// # A fast stream is sampled
+//
+// Judging a row costs more than training on it. The judge therefore has an allowance of rows, which time restores at a fixed rate.
+//
+// The last 1,000 rows of a burst are all scored, because no later rows may come to show a change.
+//
+// Rejected:
+//   - Skipping whole batches. They come by partition, so a pattern in their order could leave out some keys.
+//
+// Limits. The judge still reads every row and computes its windows. Evidence grows with time and no longer with the rate, so a fault on a
+// fast stream costs more rows before it is rolled back.
 
 const (
 	// SampleAbove is the number of rows per second above which the judge scores a sample.

@@ -1,5 +1,25 @@
 """The client, which connects to a node and through it to the node's cluster."""
 
+# The package uses only documented interfaces: the node's typed calls, the Open Inference Protocol and snapshot files. It normally
+# appends rows through a node's typed call. Where that is not possible, it writes stream messages directly. local, learn, evaluate
+# and similar calls run the binary.
+#
+#   - Specs are validated by the server alone, because two validators would diverge. A dict or dataclass is sent as YAML with one
+#     value per line, so that an error's line maps back to a field such as features[2].clip.
+#   - Generated code uses a private descriptor pool, because Triton's and KServe's clients register the same names in the default
+#     one. It has no service stubs, which refuse to load with an older grpcio.
+#   - Dependencies are grpcio, protobuf, pyarrow, nats-py, numpy and xxhash. XXH3 in plain Python takes seconds per message, and a
+#     numpy version would be a second implementation to maintain.
+#   - A local node runs under a shell that stops it when its standard input closes, so it ends even if Python is killed. Linux's
+#     parent-death signal is unsuitable: it fires when the starting thread ends, and that may be a short-lived thread of a pool.
+#   - scikit-learn estimators have no training path of their own. fit is a bounded job with the gate off, since the caller's
+#     cross-validation judges. An epoch appends the rows again in another order, and partial_fit is a warm start. The regressor
+#     scales its target. All estimators of a process share one node.
+#
+# Rejected:
+#   - Calling the binary for everything. The package would require it, keep no connections, and pass rows as text.
+#   - Freeing space in a full stream from Python. That needs coordination with jobs, which one implementation should own.
+
 from __future__ import annotations
 
 import asyncio

@@ -145,7 +145,7 @@ func sleepingData() []byte {
 	return text.Bytes()
 }
 
-// sleepPhases is a snapshot.StateSink that lists the phases of a job of auto, from the flags that docs/format/auto-state.md describes.
+// sleepPhases is a snapshot.StateSink that lists the phases of a job of auto, from the flags that sleeping_parts.go of package auto describes.
 type sleepPhases []string
 
 func (*sleepPhases) Rows(int, int, []uint64, []float32) error { return nil }

@@ -11,6 +11,21 @@ import (
 // a renewal, the job therefore tests the averages of each column on the new rows. If they no longer predict the label,
 // the column restarts: its values and pairs get new ids, and so empty table rows. The former rows expire. A pair
 // that is chosen after a renewal restarts too, because it may have rows from an earlier choice.
+//
+// # Stored form: renewal
+//
+//   - gather (public, before the trees' number and after any epoch; u64): row up to which batches report gains; 0 before the first renewal
+//   - restarts (public, after gather; formats 11 and 12 only; u64 per column, numbers first; then 28 u64 for the pairs): row at which the
+//     column or pair last restarted, or 0
+//   - born (end of the whole state; u64): row from which the job's age counts
+//   - born, paid (recent, after ended; u64 each): the same row, numbered as in seen; row up to which renewals have used the budget
+//   - detector (recent, after paid; 4 f64, 2 u64): sum of the current block, mean and variance of the blocks, and excess; number of rows in
+//     the current block, and number of blocks
+//
+// If entry i of restarts is r > 0, its salt is tidemill.Mix(r + i·0x9e3779b97f4a7c15). A column's salt is XORed into its ids in values, and
+// into its part of a pair's hash. A pair's salt is XORed into the part of its second column.
+//
+// Both mixes have one more input for each feature that holds earlier labels, up to four. These inputs come after the parts.
 
 const (
 	// After a renewal, a column is tested by the loss that its label average saves when scaled by testedShare. That

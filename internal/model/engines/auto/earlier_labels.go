@@ -11,6 +11,13 @@ import (
 // The base learners treat a windowed aggregate of the label like any other number. They standardize, clip and bucket
 // it, which loses too much if the last label nearly predicts the next. So the ensembles also take such a number as a
 // direct input.
+//
+// # Earlier labels in auto
+//
+// A window in event time cannot be combined with a delay in rows. A tile would have to know which of its labels are among the last rows,
+// and a worker could not tell which pages to pull before it had pulled them.
+//
+// A trial on fewer than 8,000 rows often misses the gain, because each further input costs a young model more than an old one.
 
 // mostEarlier is the maximum number of earlier rows' labels that an ensemble takes as inputs. mostMixed is the maximum
 // number of all inputs of an ensemble.

@@ -11,6 +11,42 @@ import (
 // A regression keeps histograms of its recent errors, from which any quantile of the label can be read. The errors are
 // those of the served ensemble before it learns each row. A row counts in the histogram for the size of its prediction,
 // because large predictions tend to have large errors.
+//
+// # Quantiles
+//
+// Histograms count the progressive errors, by the size of the prediction. The home shard counts, so the quantiles are exactly once like the
+// rest of the state, and travel in versions, deltas and exports. Any level can be read, and levels never cross.
+//
+// The state halves every 2,000 rows, and faster in a young job, whose first errors are much larger than later ones. If consecutive errors
+// are correlated, the quantiles are widened as Student's distribution is for a small sample. Without these two rules, the 95 % interval of
+// the series of twelve weeks held 87 % of the labels instead of 91 %.
+//
+// Errors of the answers that clients got would be more exact, but they exist only in the judge, whose versions depend on the clock.
+//
+// With series, errors are counted in units of s^(3/16) · e^(13/16), and the size of a prediction is measured in them, because small counts
+// have skewed errors. The baseline has histograms of its own. With many series the state halves more slowly, so that it spans about two
+// weeks of days. With the last 2,000 rows alone, it would describe one weekday. Labels of 0 are one value, which histograms of errors blur.
+// Their share is therefore counted by the size of the prediction, and quantiles below that share are 0.
+//
+// Errors are divided by a factor (group_noise.go) for each of a row's categories and buckets. Categories are hashed to 1,024 slots, so that
+// thousands of groups blur. Fitting the factors jointly was rejected: the factor of the current week and the common unit then drift against
+// each other, and the 80 % intervals of 2,000 series held 45 %.
+//
+// # Stored form: errors and series
+//
+// A reader accepts a state with or without this part. F is the number of simple forecasts, or 0 without series.
+//
+//   - 13, and F: 2 × u64
+//   - rows counted: u64
+//   - weight, mean absolute error, mean and variance of the predictions; the last error in units, and the means of its square and of its
+//     product with the one before: 7 × f64
+//   - counts of 8 histograms with 128 bins: 1024 × f32
+//   - the blend: for each forecast, its squared errors, those of the long mean, and the weight: 3F × f64
+//   - its event time; the weight, sum and minimum of the labels: u64, 3 × f64
+//
+// With series, the public state has the weights of the parts slow and pairs at the start of the epoch, as f64, after the epoch's number. A
+// delta describes only the rows that are trained on. After its partition, it has the batch's blend, each row's base as f32, and each row's
+// two scores by those weights as f32.
 
 const (
 	errorBins     = 128

@@ -11,6 +11,14 @@ import (
 // blended into a base. The learner sees each forecast minus the base, and the base in the spare number; it learns the
 // label minus the base. A row whose series has no recent label gets the base alone, and is not trained on.
 // series_scale.go gives each series its own unit.
+//
+// # The ensemble sees the delay
+//
+// Errors of consecutive rows are similar. A base learner that has just seen the previous rows therefore looks far better in training than
+// one delay later. With series, the ensemble is fitted to the scores of the weights at the start of the epoch, and the network, whose old
+// weights are not kept, is left out. On half-hourly electricity demand with temperature, that lowered the squared error by a third. The
+// learner's score is also scaled by n / (n + 20), where n is the number of independent errors so far; that gains 5 % on a series of twelve
+// weeks.
 
 // forecastBlendState is the part of the learned state from which the base is computed.
 type forecastBlendState struct {

@@ -10,6 +10,24 @@ import (
 // A regression learns how much noisier than the average row those with each category, and with each bucket of
 // a number, are. A row's noise is the product of these factors, raised to a power that allows for columns that say the same.
 // Errors are divided by it before the histograms count them (error_quantiles.go).
+//
+// # Stored form: noise and scales
+//
+// A reader accepts a state with or without this part. S is 1,024, plus 18 for each numeric column other than those that series add; it is
+// 1,024 if a numeric column has fewer than four inputs.
+//
+//	field                                                                                                     type
+//	14, and S                                                                                                 2 × u64
+//	for each slot, the weight of its rows, and the share by which their error exceeds the mean                2S × f32
+//	weight and mean absolute error of the recent rows; their mean log product; the power and its information  5 × f64
+//	1 if the job has series, in which case the next three fields follow                                       u64
+//	the baseline's histograms, from "rows counted" to "counts" above
+//	n, and n labels of new series                                                                             u64, n × f32
+//	number of such labels so far; number that the sample stands for                                           u64, f64
+//
+// With series, N omits the four columns of the series' summary, and a delta's labels, bases and forecasts are in each row's unit. The
+// delta's series part is followed by the number 15; four f32 for each row (its noise, the baseline and its error in units of the baseline's
+// typical error, and the unit); and a u64 count with that many f32 labels of new series.
 
 const (
 	categorySlots = 1024 // number of slots that the values of all categorical columns are hashed to

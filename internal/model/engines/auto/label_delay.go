@@ -12,6 +12,31 @@ import "github.com/tidemill/tidemill/internal/compute/engine"
 //
 // A version answers rows that come at least one delay after its own. If the job has lagged averages, training therefore also leaves
 // out the previous epoch, and a version reads all labels. Both then see labels that are at least one delay old.
+//
+// # Late labels in auto
+//
+// Lagged averages. A version's labels are at least one delay old when it answers, but training would see labels that are between zero and
+// one delay old, and trust an id too much. A classifier whose delay is a duration therefore keeps a third set of sums. Training leaves out
+// the previous epoch too, and a version reads all labels of values. On card payments with both ids beside the terminal's earlier labels,
+// that lowered a client's log loss from 0.031 to 0.022.
+//
+// A version reads pairs as training does. Their rows are sparse, so it would otherwise find many more of them, which made some versions
+// worse than the baseline. Regressions have no lagged averages: on hotel prices at a delay of 30 days they raised the RMSE by a fifth.
+//
+// Passing columns. The month does not change in a job's first weeks, and in the next month all its pairs are empty at once. On one stream
+// the model then predicted five times the true rate. A job with a label delay therefore makes no pairs with a column that has changed at
+// most once in the kept rows (passing_columns.go). Pairs with a week that has changed often stay, because they absorb effects that do not
+// last.
+//
+// Warm starts. A job that gains a delay needs a few thousand rows to stop relying on the leak.
+//
+// Rejected:
+//   - Versions of a regression that read all labels while training reads the older sums. Weights and rows then count one change twice.
+//   - The least time of all partitions. One idle partition would hold the epoch open.
+//
+// Limits. Without lagged averages, labels are held back for half an epoch on average, in addition to their real delay. That hurts on
+// seasonal data. A burst that spans the end of an epoch still leaks its first labels, so the delay should be several times as long as a
+// burst.
 
 // paramsWithoutNewestLabels returns params with table rows that exclude the labels which training, or else a version, must not see. The
 // result is valid until the next call. If the job has no label delay, it is params itself.

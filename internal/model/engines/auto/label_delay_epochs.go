@@ -8,6 +8,27 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
+// # Stored form: embargo
+//
+// The mix for the next row is stored but not learned, and the score of the fast weights is 0. Times are Unix milliseconds.
+//
+//   - epoch (public, before the trees' number; u64): the current epoch, counted from 0
+//   - began (end of the whole state; u64): number of rows learned when the epoch began
+//   - clocks (after began; u64 n): number of clocks; 0 unless the delay is a duration
+//   - n times, by ascending partition; u64, i64, u64, u64: partition; time of its first batch in the epoch; its number of rows in the
+//     epoch; 1 if its last batch was at least one delay away from the first
+//   - time (delta, after final; i64): median event time of the rows; −2⁶³ if they have none, or if the delay is not a duration
+//   - partition (delta, after time; u64): partition of the batch; 0 for rows of a merged log
+//
+// A row of a table has 2·d + 1 values: its d current sums, the d sums as they were when its last epoch began, and that epoch's stamp. d is
+// 2·K for values and pairs, and 1 + K for words. The stamp is 1 + (epoch mod 2²³), or 0 for a row that no batch has updated. A reader uses
+// the second set of sums if the stamp belongs to the current epoch or to one of the next 1,023, and the first set otherwise.
+//
+// A row of a classifier whose delay is a duration has 3·d + 1 values, unless its spec has former.no_lagged_averages. The d sums as they
+// were when the epoch before its last one began precede the stamp. Training, and a version's reads of pairs, exclude the current epoch and
+// the one before. They use the third set for the stamps above, the second set for the stamp of the previous epoch, and otherwise the first.
+// A version reads the first set of the other tables.
+
 // The home shard of a job with a label delay divides the stream into epochs. An epoch ends when it is as long as the
 // delay, or when the job's age has grown by an eighth, whichever comes first. The second rule lets a job learn from a
 // backlog that is shorter than its delay. A job with lagged averages follows it only while it is younger than the delay, which shows

@@ -2,6 +2,50 @@ package auto
 
 import "github.com/tidemill/tidemill"
 
+// # Formats
+//
+// A model with architecture: {kind: auto} has learned state in addition to its tables and tensors. It takes the place of the transform
+// state of other models, and has three forms: whole in snapshots and versions, public in the replies to pulls, and delta in the tags of
+// pushes. The blobs and RPCs that carry it have their own checksums.
+//
+// All values are little-endian: f64, f32, and u64 for counts and flags. No bytes may follow the listed fields. The job determines the
+// numbers of columns, inputs and classes. K is the number of classes (1 unless the label is multiclass), D the number of inputs, and N the
+// number of numeric columns. A mix is an ensemble of the base learners, which are called parts.
+//
+// The format numbers depend on the job:
+//
+//   - Models without trees, which commits 003b3d8 and fa0ba31 trained, have formats 1 and 2.
+//   - Jobs with trees have formats 3 and 4 instead, which add the fields of the trees.
+//   - Jobs with a label.delay have formats 6 and 7, which add the fields of the embargo to 3 and 4.
+//   - Jobs write formats 8, 9 and 10 instead of 3, 6 and 5, which add the fields of renewal. They also read the formats that lack these
+//     fields. Once a column or a pair has restarted, they write formats 11 and 12 instead of 8 and 9.
+//
+// Further states may precede the public or whole state, in this order:
+//
+//  1. Format 17, near steps, in a regression with series.
+//  2. Format 14, noise and scales, in a regression.
+//  3. Format 13, errors and series, in a regression.
+//  4. The u64 19, if the job reviews its parts.
+//  5. The u64 16, if the job has second label averages as its last inputs.
+//
+// The state of an earlier release may lack any of them, as the spec's former says. A warm start adds them with their initial values. Only
+// 19 needs no entry there: a job begins its reviews by itself.
+//
+// # Stored form: whole
+//
+// The whole state consists of the public part, followed by:
+//
+//	field            type                                        meaning
+//	total            f64                                         total weight of all rows
+//	number, N times  u64, f64, u64, 1024 f32                     number of values seen; sum of squared deviations; when the edges are
+//	                                                             next reviewed; the most recent values
+//	class, K times   3 f64                                       weight of the labels, their sum, and the sum of their squared deviations
+//	                 D + D(D+1)/2 f64, 30 + 465 f64, 4 + 10 f64  solvers for the inputs, the pairs and the served mix: weights, and upper
+//	                                                             triangle of the covariance
+//	gains            columns f64                                 loss that each column has saved since pairs were chosen
+//	next, skipped    u64 each                                    row at which pairs are chosen again, 0 for never; number of batches that
+//	                                                             were computed with outdated pairs
+
 func (l *learnedState) encodeOrDecode(c *codec) {
 	l.stateForSteppers.encodeOrDecode(c, 0)
 	c.float(&l.total)

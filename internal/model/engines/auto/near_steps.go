@@ -18,6 +18,35 @@ import (
 // A simple forecast is computed from a series' labels by a fixed rule (see package series). It is called "far" if it uses only labels that
 // are at least a horizon old, and "near" if it uses the newest labels. The scale of a series is the typical size of its
 // fluctuations (seriesRow.unit). A series likewise has a far and a near scale.
+//
+// # Steps nearer than the horizon
+//
+// The learner and the gate know one distance, the horizon. A row that has a newer label, at most 511 steps back, also gets near columns:
+// the simple forecasts and the summary with that label as the origin. A correction blends them, and adds the learner's score, which
+// accounts for the planned columns. Recursive least squares then adjusts the weight of each part.
+//
+// Each class of distances has its own correction and its own scale of errors. A training row trains one class, chosen by a hash of its
+// series and step. That leaves the forecast at the horizon unchanged.
+//
+// On the five series whose horizon has several steps, the squared error one step ahead is 0.14 to 0.75 times that at the horizon. It is
+// 1.09 times that of a job for one step, in the geometric mean, and 1.7 times on hourly counts of pedestrians.
+//
+// Limits. The gate does not test the corrections.
+//
+// # Stored form: near steps
+//
+// A reader accepts a state with or without this part. C is the number of classes of distances, which is 0 if the horizon is one step. R is
+// F + 3.
+//
+//   - 17: u64
+//   - for the model, the baseline and the corrections: the weight of the rows and of the labels of 0, for each of 40 sizes: 3 × 80 × f32
+//   - C, and F: 2 × u64
+//   - C times: the blend; the weights of the regression, and the upper triangle of its covariance; the weight of the rows, and the sum of
+//     their errors: 3F + R + R(R+1)/2 + 2 × f64
+//   - unless C is 0, the histograms of the corrections, from "rows counted" to "counts" above:
+//
+// N omits the near columns. A delta has the number 18 in place of 15. After the labels of new series, it has a u32 for each row, which is 1
+// if the label is 0. Unless C is 0, F + 6 values follow for each row, as f32.
 
 // These constants are indexes into the slice that appendNearRow builds. The slice holds the values that are needed to correct the forecast
 // of one row.

@@ -10,6 +10,18 @@ import (
 // Weeks and months are categories, but unlike other categories they have neighbours. One with few rows or none is more like
 // those neighbours than like the average day. This file applies that rule to the label averages, which the solvers and the
 // network read, and to the trees. A "season" is a week or a month. The year is a circle, so January follows December.
+//
+// # Unseen weeks and months
+//
+// A week or month with few rows is more like its neighbours than like the average day.
+//
+//   - Its label averages are shrunk towards those of the nearest rows on either side.
+//   - Trees give it the rank of the nearest one that they know. They order weeks by the calendar, beginning after the longest gap. Ordered
+//     by their mean label, weeks were memorized, and one table's loss was a fifth higher.
+//   - Pairs have no neighbours, and are therefore chosen by the plain label averages. Otherwise the week displaced the weekday, and the
+//     loss on electricity demand was 41 % higher.
+//
+// Forecasts are exempt, because their simple forecasts already carry the level.
 
 const (
 	mostSeasons = 53 // number of weeks in a calendar

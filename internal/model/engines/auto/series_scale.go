@@ -10,6 +10,27 @@ import (
 
 // The summary of a row's series follows the numbers that the learner sees. The blend, the learner and the
 // histograms all work in the row's unit, which comes from that summary. Series of all sizes then count equally.
+//
+// # Each series has a unit
+//
+// A row gets a summary of its series: the baseline, that rule's root mean squared error e over the long span, and the spread s, the
+// standard deviation of the labels within the last four long spans. The summary is a function of the series' labels, so it needs no state
+// besides their pages, and a correction reaches it.
+//
+// The row's unit is s^¾ · e^¼. The blend and the learner measure errors in it, and learn at most 8 units from one row, so a spike stays in
+// its series. A unit from the level would fail for labels such as temperatures, and one from e alone is too noisy. A series of zeros looks
+// further back for its spread. If all its labels are equal, it gets that label and is not trained on.
+//
+// The gate divides each loss by the square of the unit. Otherwise the few largest series would decide. This baseline is nearly as good as
+// the model, and the rows of one step share their luck, so it wins for days by chance. Versions therefore keep up to 500 nats of their past
+// lead as credit, which a withdrawal must first use up.
+//
+// A new series gets the quantiles of a sample of 256 labels from rows whose series had no label yet. A paused series' interval is logistic,
+// with √2 times its spread.
+//
+// Limits. The first rows of a job are new series, so their errors dominate the progressive RMSE of a short job. A new series' other columns
+// are not used. The learner's memory is counted in rows, so with 10,000 series it spans a few steps, and it gains less over the baseline
+// than with 1,000.
 
 // mostUnits limits an error that is learned from, so that a spike in one series does not change the others.
 const mostUnits = 8

@@ -13,6 +13,38 @@ import (
 //
 // If the network's gain rises, interactions have begun, and the trees are tried at once. They are also tried whenever the job's age has
 // doubled, and a renewal wakes everything. All decisions follow from row counts and from sums that are part of the state.
+//
+// # Sleeping parts
+//
+// Frequent values get four times the memory if the label delay is forever and their averages still fit the newest rows. On a click log, the
+// noise of dozens of short averages was 0.2 % of the loss.
+//
+// Rejected:
+//   - A long memory without that test. It cost 1.3 % under slow drift.
+//   - Batches of up to 1,024 rows for a large table. They saved about 5 % of the CPU time on a click log, and a regression with
+//     interactions lost up to 4 %.
+//
+// # Stored form: sleeping parts
+//
+// Once a job without series is 16,384 rows old, the number 19 precedes the format number of its state and of its deltas. They then have the
+// following fields. G is the number of sparse fields.
+//
+//   - trees, network (public, after the format; u64 each): 1 if the part sleeps, in which case its weight in both mixes is 0
+//   - trial, independent, steady (u64 each): 1 while sleeping trees are scored; while labels come in no runs; while frequent values have
+//     the longer memory
+//   - copy, thinned (G times; u64 each): 1 if the field sleeps, so that it reads no row and its inputs are 0; 1 if its new values seldom
+//     get a row
+//   - from, until (end of the whole state, after born; u64 each): rows at which the current window began and ends
+//   - next trial, copies since, copies due (u64 each): row of the next trial; row at which the copies last woke; row at which they wake
+//     next, or 0
+//   - growing (u64): 1 while the trees for a trial are built
+//   - network's gain, loss (f64 each): share of the loss that the network saved when the trees were last found useless; loss in the window
+//   - equations (K times; 6 · 7 f64): normal equations of the served mix in the window: upper triangle, and the right side as the last
+//     column
+//   - rare (2G f64): for each field, the gradient and the Hessian of a weight for its rare values, in the window
+//   - sample (delta, after the format; u64): number of batches that this one stands for. If it is 0, the heads lack both sets of vectors,
+//     and the network's scores are 0
+//   - rare (2G f64): the batch's part of those sums
 
 const (
 	firstWindow = 1 << 14 // age at which the first window begins, and the length of that window

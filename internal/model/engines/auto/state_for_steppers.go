@@ -6,6 +6,24 @@ import (
 	"github.com/tidemill/tidemill/internal/input/series"
 )
 
+// # Stored form: public, and the beginning of the whole
+//
+//	field              type            meaning
+//	format             u64             1
+//	rows               u64             number of rows learned so far
+//	weight             f64             weight of an average row
+//	low, mean, invert  N f64 each      for each numeric column: 1 once it has had two different values; its mean; 1 / its standard
+//	                                   deviation
+//	edges              N · 17 f32      quantiles of recent values
+//	choice, chosen     u64 each        number of times that column pairs were chosen; number of current pairs
+//	pairs              chosen · 2 u64  column indexes, numeric columns first; a dropped pair has the same column twice. The number of
+//	                                   columns stands for a constant, whose hash is 0
+//	head, K times      7 f64           offset that is subtracted from labels; the labels' mean, its logit, their variance and standard
+//	                                   deviation; least and greatest label
+//	                   D f64, 30 f64   weights of the inputs; weights of the pairs
+//	                   5 + 15 f64      online mix, which predicts the next row: weights, and upper triangle of the covariance
+//	                   4 f64           served mix, which versions use
+
 // stateForSteppers is the public part of the learned state: the part that steppers need to compute predictions and updates.
 type stateForSteppers struct {
 	plan        *paramLayout

@@ -1,5 +1,17 @@
 package auto
 
+// # Stored form: delta
+//
+//   - format (u64): 2
+//   - rows, unset, choice (u64 each): number of rows in the batch; 1 if a regression had seen no label yet; the choice of pairs that the
+//     batch was computed with
+//   - total (f64): sum of the rows' weights as they are in the stream
+//   - numbers, labels, weights (rows · N f32, rows f32, rows f64): the rows' values; weights are relative to an average row
+//   - gains (u64 n, n f64): n is 0, or there is one gain per column
+//   - head, K times; absent if unset is 1 (2 f64, rows · 4 f32): variance and deviation of labels; the scores of the parts, row by row
+//   - twice: u64, f64, f64s: once for the inputs and once for the pairs: a flag, the information, and vectors. If the flag is 1, there is
+//     one vector per row. If it is 0, there are three: the sum of weight · residual · x, one representative row, and the sum of weight · x²
+
 // stateUpdate is the update that one batch sends to the home shard, the parameter shard that holds the learned state.
 type stateUpdate struct {
 	rows    int

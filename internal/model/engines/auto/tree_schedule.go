@@ -2,6 +2,27 @@ package auto
 
 import "slices"
 
+// # Trees and words in auto
+//
+// Up to 64 categories are ordered by their mean label, except weeks. For larger columns, trees see the label average from when the row
+// arrived. A later average would leak the row's own label.
+//
+// Every word of a text has a weight in the table words, scaled by rarity as in TF-IDF. Its implicit update needs no learning rate. Label
+// averages use only the first 12 words, because sums of many were worse.
+//
+// The end of a job. The trees in force lack at least the newest ninth of the rows. A job with an end, such as that of tidemill learn,
+// therefore grows them once more after its last batch: up to 250 trees, from all kept rows.
+//
+// That version also moves 10 to 80 % of its ensemble's weight to the trees, and limits their growth, by the autocorrelation of their
+// residuals. Where labels come in runs, the members that learn from every row predict the next row well, but keep the level of the last run
+// for all later rows. Versions of a running job are soon replaced, so they keep the learned weights.
+//
+// Pairs that do not help are dropped at row 131,072, by backward elimination, until the estimated loss has risen by 0.5 %.
+//
+// Rejected:
+//   - Replacing one tree at a time. It was worse at the same cost.
+//   - Fitting trees to the other members' residuals. Results were mixed, and far worse on one table.
+
 // Trees are first built at firstTrees rows, and again whenever the row count has grown by the factor everyStep, the
 // fourth root of 2. Once the row buffer is full, the factor is the square root of 2. Builds alternate between growing
 // new trees and refitting their leaves.

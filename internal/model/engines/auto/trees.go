@@ -2,6 +2,48 @@ package auto
 
 import "math"
 
+// # Stored form: trees
+//
+// With trees, a delta has five scores per row instead of four, or six if a column holds text. Each mix has as many additional inputs. With
+// five parts, the online mix takes 6 + 21 f64, and the served mix takes 5 + 15 f64 in the whole state and 5 f64 in the public state.
+//
+// T is the number of sparse fields that trees use. These are all sparse fields except the second readings of numeric columns, which have
+// the column's name followed by =.
+//
+//	field           where                           type          meaning
+//	number          end of the public part          u64           identifies the trees: the FNV-1a hash of their bytes, or 0 if there are
+//	                                                              none yet
+//	size                                            u64           size of the trees that follow, in bytes; 0 if the reader already has
+//	                                                              them
+//	trees, K times                                  u64           number of trees of the class, at most 1,000; if it is 0, nothing
+//	                                                              follows for the class
+//	                                                2 f64         base score to which the leaves are added; learning rate of the leaves
+//	                trees · 63 times                f32, u16      splits, level by level: threshold and column index, numeric columns
+//	                                                              first. A row goes right if its value is greater than the threshold. A
+//	                                                              missing value goes right, or left if N + T is added to the column index
+//	                trees · 64 times                f32           leaf values
+//	                T times                         u64 n, n u32  categories in the order of their ranks; n is 0 if the trees use the
+//	                                                              label average instead
+//	lean            whole, after a class's solvers  f64           share of the served mix that the public part has moved to the trees; 0
+//	                                                              except at the end of a job
+//	categories      delta, after gains              rows · T u32  the two halves of each category's id, combined
+//	final           delta, after categories         u64           1 for the last batch of a partition in a job that ends
+//	averages        delta, after a class's scores   rows · T f32  label averages of the categories
+//
+// A snapshot stores the trees' training rows separately from this state, in the aux entry recent:
+//
+//	field              type                            meaning
+//	format             u64                             5
+//	due, steps, begun  u64 each                        row at which trees are next built; number of builds so far; number of rows before
+//	                                                   the build in progress, or 0
+//	made, ended        u64 each                        number of rows before the current trees were built, or 0; number of partitions
+//	                                                   whose last batch has arrived
+//	echo, K times      3 f64                           statistics of the trees' residuals: mean of the latest ones; decaying sum of each
+//	                                                   residual times that mean; decaying sum of squares
+//	seen, n            u64 each                        total number of rows seen; number of rows that follow, oldest first
+//	row, n times       N f32, T u32, K · T f32, 2 f32  numbers, categories, label averages at the time of the row's arrival, label,
+//	                                                   weight
+
 // Sizes of trees and forests.
 const (
 	mostTrees = 1000 // maximum number of trees per class in a decoded state

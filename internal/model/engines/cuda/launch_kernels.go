@@ -7,6 +7,18 @@ import (
 	"github.com/tidemill/tidemill/internal/model/engines/cuda/driver"
 )
 
+// # Deterministic GPU kernels
+//
+// The kernels (kernels/kernels.cu) never add floats atomically, so their results are reproducible.
+//
+// The numeric profile consists of the GPU model, the driver and the kernels. The repository holds PTX 7.0 for compute capability 8.0, which
+// drivers accept since CUDA 11. For compute capability 7.5, the loader lowers the target and removes the two kernels that use tensor cores.
+//
+// Rejected:
+//   - cuBLASLt. Its results may change between releases, and transfers limit the speed anyway.
+//   - A second, faster mode with atomics. It doubles the code to test for a few percent.
+//   - Sorting on the GPU. It takes nine more launches, and pays only when the CPU is saturated.
+
 // launcher enqueues the kernels of one batch on the stream. kernels.cu defines their parameter structs.
 type launcher struct {
 	*stepper

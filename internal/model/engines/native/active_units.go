@@ -9,6 +9,18 @@ import (
 // the first layer and half of the second. Their gradients and all products with them are 0 too. After a folded first
 // layer these inactive units are skipped, which changes no sum. The forward pass of a block determines the active
 // units, and the backward pass computes gradients only for them.
+//
+// # Inactive units are skipped
+//
+// In a DeepFM on clicks, a quarter to a half of the ReLU units are 0 for a whole batch. The engine computes the second layer and the
+// gradients for the other units only. Only zeros are omitted, so no sum changes.
+//
+// Rejected:
+//   - Skipping zeros individually or per chunk. Finding them and repacking the weights costs as much as it saves.
+//   - Predicting inactive units from the previous batch. A wrong guess would change the result.
+//
+// Limits. This applies only with a folded first layer, and without dropout or layer norm. A normalised unit has a gradient even when it is
+// 0.
 
 // activeLayerUnits lists the units of a layer that are not skipped, and holds their compacted outputs.
 type activeLayerUnits struct {

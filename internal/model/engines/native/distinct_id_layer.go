@@ -14,6 +14,12 @@ import (
 //
 // Tasks process the layer's units in strips of stripUnits adjacent units, so that a strip's data stays in the cache for
 // all fields.
+//
+// # The first layer is computed per id
+//
+// Limits. Batches with weighted ids, or several ids in a field, are not folded. With dropout, a batch takes two forward passes. A folded
+// layer always multiplies in float32, even in a bfloat16 model. A training loss can therefore differ slightly from the loss that the gate
+// and serving compute for the same row.
 
 const (
 	stripUnits = 64

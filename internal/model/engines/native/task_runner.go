@@ -8,6 +8,22 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
+// # Blocks on idle CPUs
+//
+// The native engine computes a batch in blocks whose activations stay in cache, and splits each block into tasks.
+//
+// A training step borrows only idle CPUs for them. One partition can thus use the whole machine, and many partitions never oversubscribe
+// it.
+//
+// A batch whose examples read fewer than 65,536 parameter values stays on one CPU, because waking another takes as long as the work.
+//
+// Rejected:
+//   - Partial gradients per thread. Results would depend on the thread count, or each batch would have to add up a fixed number of copies
+//     of all weights.
+//   - A pool of waiting goroutines. It must be stopped and can leak, while starting a goroutine takes a microsecond.
+//
+// Limits. A table's gradient is a single task. It becomes the bottleneck beyond about eight CPUs.
+
 // goroutineScratch holds the scratch buffers of one goroutine.
 type goroutineScratch struct {
 	gemm    *kernel.Gemm

@@ -12,6 +12,17 @@ import (
 )
 
 // This file computes a graph's own loss on given outputs: those of the model, or a constant.
+//
+// # A graph's own loss
+//
+// For a loss without a formula in Go, the file has a copy of it that reads placeholders in place of the outputs. The scorer feeds it the
+// model's outputs, or a constant. L-BFGS fits that constant to the newest rows, again whenever they have grown by an eighth. If the loss
+// reads no numbers, as with the scores of a chosen and another item, all outputs share one constant. Separate ones would be perfect.
+//
+// Rejected:
+//   - A constant that the model's optimizer trains, or the mean of its recent outputs. Both lag behind the model, so a model of noise
+//     served in 21 of 21 runs.
+//   - An index of vectors for two towers. On MovieLens their hit rate at 10 is 0.13, and that of the built-in recommender 0.165.
 
 // givenOutput holds the values of an output, for each example of a batch or once for all.
 type givenOutput struct {

@@ -14,6 +14,27 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/numerics"
 )
 
+// # TensorFlow on a GPU
+//
+// By default, TensorFlow silently uses a GPU if it finds one. Tidemill hides GPUs from it unless the node is started with --device cuda.
+// Even then, only gradients are computed there. The numeric profile names the GPU's model and the driver, and ends in /cuda.
+//
+//   - TensorFlow aborts the process if it finds a GPU and lacks the CUDA runtime, and does not name other missing libraries. So the engine
+//     looks for the driver and the libraries first. It knows the libraries of TensorFlow 2.18 to 2.22.
+//   - A session's first run fails if a matrix product or convolution was placed on the CPU.
+//   - Deterministic ops and TF32 are settings of the whole process, so they apply at every staleness.
+//   - With deterministic ops, TensorFlow refuses its two softmax losses and the gradient of a frozen fused normalization on a GPU. The
+//     engine places these ops on the CPU.
+//
+// Rejected:
+//   - Selecting TensorFlow's device in the spec. The same job can train on either, and the GPU belongs to the node.
+//   - Predicting on the GPU. Each scoring process would hold a context there, and replicas would need a wider tolerance for the trainer's
+//     probe rows.
+//   - Scheduling over several GPUs. A node for each does the same.
+//
+// Limits. This has never run on a GPU. The tests replace NVIDIA's driver and libraries with a stand-in whose kernels compute nothing. They
+// show placement and calls, but neither numbers nor speed.
+
 // installGPUPackages is the remedy for a missing library or compiler.
 const installGPUPackages = "in this program's Python environment, run `pip install 'tensorflow[and-cuda]'`, which the extra keras-cuda includes"
 

@@ -8,6 +8,29 @@ import (
 	"strings"
 )
 
+// # Irregular files
+//
+// A quirk with one plausible reading is accepted, and --check reports it. A quirk with two is refused, and the error shows both.
+//
+//   - a row of units or dashes below the header; group names above it: skipped
+//   - a Total row before the end, an empty line or a repeated header: skipped if it has a column's sum, to 0.1 %. The sum must have two
+//     addends, or ten if the row has other text. In a sheet, the label alone suffices, as formulas may lack results
+//   - several sheets with the same column names, in any order: one table; sheets with other tables are refused
+//   - a repeated header or byte-order mark, as cat *.csv leaves it: skipped
+//   - a common unit after each number: numbers in the first value's unit
+//   - a JSON array of objects, or objects over several lines: one row per object, streamed
+//   - NaN in JSON; trailing commas and // lines: a missing value; ignored
+//   - duplicate or empty column names: id, id_1; c3
+//   - rows that lack their last fields: missing values if at least 5 % of rows do; otherwise refused, as is a row split by a line break
+//   - a header without rows: no rows if the topic knows the columns; otherwise refused
+//   - output of psql, mysql or sqlite; space-aligned columns: rows, without rulers, totals and row count
+//   - 5. Januar 2024, 05-JAN-24 10.30.00 PM, 2024年1月5日, EST: times; an ambiguous zone (CST) stays text
+//
+// Rejected:
+//   - Detecting the encoding. A wrong guess stores wrong text without an error. Ports of ICU's detector misjudged 15 of 26 short texts.
+//   - Reading every quoted JSON number as a number. "01067" would lose its zero. A quoted field is a number only if all its values are
+//     plain numbers in one notation.
+
 // Dialect describes the syntax and layout of a CSV or TSV file.
 type Dialect struct {
 	Separator byte `json:"-"`

@@ -18,6 +18,27 @@ import (
 	"github.com/tidemill/tidemill/internal/text/numtext"
 )
 
+// # Format detection
+//
+// Fixed rules silently misread ordinary CSV exports: the postal code 01067 becomes 1067. file.DetectFormat infers the format from about the
+// first 1,000 rows alone, so all commands agree, and gives its reasons. It decides in this order:
+//
+//	Property                  Evidence
+//	separator                 the one that gives header and rows the same, largest number of fields
+//	lines above the table     comments, lines with one value in any column, and blocks set off by an empty line, if a header follows
+//	header                    absent if the first line has numbers or times wherever the rows do
+//	column type               the type of all values; a rare exception (up to 2 %) among numbers or times is a malformed row
+//	text that looks numeric   leading zeros, a phone number's plus, more than 64 bits, 10e1 without other fractions
+//	decimal mark, date order  unambiguous values, then the other columns; otherwise an error asks for a flag
+//
+// Types from the topic or a schema file take precedence, but the notation (1.234,50 €) is still inferred. 20% is read as 20, and dates are
+// read as times. ? and - are among the words for a missing value.
+//
+// Rejected:
+//   - DuckDB's or pandas' detection. No Go library gives reasons, and C++ would have to be linked into every producer.
+//   - Guessing between two possible readings. A model trained on the wrong one looks healthy.
+//   - Inferring from the whole file. A pipe has no end, and the last row could change a column's type.
+
 // DetectedLayout describes how a file is read: its format, encoding, dialect and columns. A field is zero if it does
 // not apply to the format.
 type DetectedLayout struct {

@@ -11,6 +11,23 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
+// # Logs
+//
+// Log files have no common extension, so the content decides if neither --format nor the extension does. The format that fits most of the
+// first 1,000 lines wins, provided that it fits a quarter of them. A table whose cells hold log lines thus stays a table. Otherwise the
+// format is log if a tenth of the unindented lines have a time and words, and the lines do not look like a table's.
+//
+// Only the first line of a message counts for row numbers and checksums, so a run that saw half a traceback can be resumed.
+//
+// A syslog file without years is read once more, for its dates only. Syslog, log, Zeek and containers' logs are parsed on one core, because
+// a line depends on earlier lines.
+//
+// Rejected:
+//   - go-syslog for RFC 3164. It takes the year before it reads the month, and a file needs the month to follow the year.
+//   - go-logfmt. It refuses url=/a?b=c, does not tell key from key=, and cannot continue after a bad line.
+//   - A library for web servers' logs or Zeek. The former need the server's format string. The latter is a split at tabs.
+//   - A count column for repeated messages. Every window and detector would have to weight its rows.
+
 // detectionLines is the number of lines from which the format of a log is detected.
 const detectionLines = 1000
 

@@ -14,6 +14,33 @@ import (
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
+// # Rarer values
+//
+// Rows of JSON may have 4,096 different fields, whose names have up to 4,096 bytes each and 512 KiB together.
+//
+// A date column accepts timestamps. Two kinds of column never widen to floats: the one that --key partitions the topic by, and one of
+// integers above 2⁵³, which would lose digits.
+//
+//	cell of a workbook                           is read as
+//	a date, with or without a time               a local time. An existing column of instants takes it as UTC
+//	a duration such as [h]:mm, or a time of day  a number of days: 36:00 is 1.5
+//	a percentage                                 a fraction: 20% is 0.2. In CSV, 20% is 20. Both are converted for a topic that began
+//	                                             with the other
+//	merged cells                                 their value in each row and column. Titles and headings are not repeated sideways
+//	a formula                                    its stored result. Libraries such as openpyxl store none: such a cell is refused, so
+//	                                             open the workbook in a spreadsheet program and save it. Above the header and in the last
+//	                                             row it is a missing value, with a notice
+//
+// A body over HTTP is read about ten times faster if it has only the topic's columns in their exact spelling, numbers with a decimal point,
+// and dates that begin with the year.
+//
+// In Parquet and Arrow, the first batch of rows decides two types. Decimals with more than 15 digits before the point get the type that
+// they would have in CSV, if a float would round one of them. Bytes are text if all are UTF-8 without control characters, as in Parquet's
+// JSON type and unannotated strings. A later value that does not fit is refused. A struct stays one column if the topic has it as one.
+//
+// A list of objects in JSON is stored as its text if its objects have so few members in common that the lists of members would be over 16
+// times larger.
+
 // timestampType is the type of times parsed from text. It uses microseconds in UTC, because nanosecond timestamps end
 // in the year 2262.
 var timestampType = &arrow.TimestampType{Unit: arrow.Microsecond, TimeZone: "UTC"}

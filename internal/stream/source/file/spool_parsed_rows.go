@@ -20,6 +20,19 @@ import (
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 )
 
+// # Files are parsed once, on all cores
+//
+// Rejected:
+//   - Storing texts as dictionaries, or integers in fewer bytes. Converting them costs most of what the smaller batches save, and every
+//     reader would need a second format. On the rows of clicks, a prototype that converted, wrote, read and hashed batches of 4,096 rows
+//     took about 520 ns of CPU time per row without either. It took 490 ns with dictionaries and 420 ns with narrow integers (medians of
+//     three to five runs on a busy EPYC).
+//   - Keeping the rows in memory. Memory would grow with the file.
+//   - Appending during the check, and deleting the topic after an error. An existing topic cannot give rows back.
+//
+// Limits. A file is parsed twice if it has a malformed row, widens a column, or needs more than an eighth of the free space in the
+// temporary directory. Pipes, workbooks and JSON lists are parsed on one core, and Parquet on one core beside the command's own.
+
 // A ParsedRowSpool keeps the parsed rows of text and Parquet files in a temporary file, for commands that check a file before they use it.
 // OpenRows returns the kept rows instead of parsing a file again, if the file is unchanged and is read with the same
 // settings. The rows are the same either way. A Spool also keeps the layouts of text files, so that each is detected once.

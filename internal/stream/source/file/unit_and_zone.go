@@ -13,6 +13,19 @@ import (
 
 // This file decides the unit of a column's numbers and the kind of its times. The earlier rows of a topic decide, if there are any,
 // and otherwise the column's first values.
+//
+// # Units and zones
+//
+// Local times and instants cannot be converted into one another, because the zone belongs to the job. Parquet's INT96 does not say which it
+// holds. It takes the kind of the existing column, and otherwise holds instants if Spark wrote it.
+//
+// Rejected:
+//   - Converting every unit. A ton, a gallon and a megabyte have several sizes, and a temperature may be a difference.
+//   - Refusing numbers without a unit. Live events and requests send plain numbers.
+//
+// Limits. A column that began without a unit never gets one, so each file's numbers are stored in that file's first unit. The same holds
+// for topics of releases that stored no units. Requests for predictions are not converted. A log is compared with its topic as a whole,
+// because a refused line would be skipped.
 
 // A timeKind tells local times from instants. A topic does not know the zone of local times, so a column cannot hold both kinds.
 type timeKind uint8

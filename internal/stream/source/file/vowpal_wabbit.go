@@ -11,6 +11,23 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Vowpal Wabbit text
+//
+// label, importance and tag become columns. The first rows decide how features are mapped:
+//
+//   - A feature that always has a value, and occurs in at least half of its namespace's rows, becomes a numeric column such as n.price. It
+//     is 0 where absent.
+//   - Other features become elements of a list column named after the namespace (features for the unnamed one), for use with multi_hot.
+//     Values other than 1 go into a parallel list such as user.values.
+//
+// A namespace's weight multiplies its values.
+//
+// Rejected:
+//   - One list of names and one of values, as for libsvm. Transforms would treat numbers as categories.
+//   - A column per feature. A text would need a column per word.
+//
+// Limits. Examples with several labels (contextual bandits, costs) are refused.
+
 // vwScanner reads Vowpal Wabbit's text format: LABEL [IMPORTANCE [BASE]] ['TAG] |NAMESPACE[:WEIGHT] FEATURE[:VALUE] …
 // |….
 //

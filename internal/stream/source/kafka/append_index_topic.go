@@ -14,6 +14,28 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
+// # Stored form
+//
+//	data                                location
+//	a partition's rows                  the topic's partition of that number: a record's value is a message as above; it has no key, and
+//	                                    no header except Tidemill-Write
+//	the last append under a key prefix  the partition with the same number in the index topic TOPIC.tidemill-index, under the record key
+//	                                    k:PREFIX, or k for appends without a key: {"number": 7, "rows": {"first": 0, "next": 512}} (the
+//	                                    number is -1 for appends without a key)
+//	the topic's record                  record key t in partition 0 of the index
+//
+//	{"topic": "<Kafka's topic id, 32 hexadecimal digits>", "partitions": 4, "former": [2],
+//	 "schemas": [{"fingerprint": "9c1185a5c5e9fc54", "schema": "<base64 of an Arrow IPC schema message>"}]}
+//
+// The topic is created with cleanup.policy=delete, no retention limit, and broker timestamps (LogAppendTime). The index is created with
+// cleanup.policy=compact. An index whose record names another topic id belongs to a deleted topic, and the client that creates the topic
+// again deletes it. Brokers before 2.8 have no topic ids. With these, topic is a random number, and an index belongs to a deleted topic if
+// it lists rows for a log that has never had any. Partitions beyond the count in the record are still being created. schemas is as on NATS.
+//
+// A message and its index record are written in one transaction, with the transactional id tidemill.TOPIC.TOPICID.PARTITION. The record t
+// is written with the id of partition 0. The offset of the next row is the highest next in the partition's index. The reasons are in
+// design: Kafka.
+
 // indexSuffix is appended to a topic's name to form the name of its index topic.
 const indexSuffix = ".tidemill-index"
 

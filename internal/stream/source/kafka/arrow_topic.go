@@ -18,6 +18,20 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
+// # Arrow topics
+//
+// An append writes the message and its index record in one transaction. Each partition has one transactional id. Taking over that id
+// settles any open transaction and fences the previous producer. After a conflict or a lost answer, the index shows (append.go) whether the
+// rows arrived. A key is deduplicated even after retention has removed its rows.
+//
+// Rejected:
+//   - Offsets as pairs of message and row. A batch would not be a simple range.
+//   - Keys only in message headers. Finding the last key would mean reading the whole topic.
+//   - One transactional id per process. It fences no other process, so two producers would both assign offsets.
+//
+// Limits. Looking up a key older than the last one scans the log; produce never does this. The client library must be 1.22.4 or newer:
+// earlier releases could abort the first transaction on a topic and report it as committed.
+
 // arrowTopic implements source.Topic for a topic that Tidemill writes. Each message is a frame: a batch of Arrow rows
 // with a header (package frame).
 type arrowTopic struct {

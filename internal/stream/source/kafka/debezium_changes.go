@@ -10,6 +10,15 @@ import (
 // This file has the rules for Debezium's change records. A change record is an envelope in which "op" names the
 // operation on a table row, and "before" and "after" hold that row. Debezium can also flatten the envelope, and then
 // adds "__op" and "__deleted" to the row.
+//
+// # Change records
+//
+// Whether a record is a row depends only on the record and the stored spec, so every replay agrees.
+//
+// Rejected:
+//   - Updates that replace a row. A gradient cannot be taken back, and waiting for a row's last version needs a window, which a pipe
+//     provides.
+//   - Treating a record without any of the columns as bad. Topics that mix several types of event would pause their jobs.
 
 // skippedRecordError is returned for a record that is deliberately not turned into a row. Its text is the cause,
 // such as tidemill.Deleted.

@@ -13,6 +13,15 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 )
 
+// # Plain records
+//
+// Topics of JSON, CSV, Avro or Protobuf records are read-only. One record is one row, at Kafka's own offset. Append, Delete and Grow are
+// refused, because the topic belongs to another application and has no index for keys.
+//
+// Rejected:
+//   - Idempotent appends by a key header. The topic's other producers and consumers would not know the header, and retention would delete
+//     it.
+
 // plainRecordTopic implements source.Topic for plain records, whose offsets are Kafka's.
 type plainRecordTopic struct {
 	s       *Stream

@@ -22,6 +22,20 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
+// # Schema registries
+//
+// Avro or Protobuf data read with the wrong schema can yield values from the wrong columns without an error. Each record is therefore
+// decoded with the schema whose id precedes it. The registry is asked once per id. An id never changes its meaning, so every node and every
+// replay reads the same values.
+//
+// The columns come from the job's spec and not from the newest schema, so a job keeps its meaning.
+//
+// Rejected:
+//   - Reading Debezium's placeholder as a missing value. Requests carry the real text, so the model would be trained on inputs that it
+//     never gets. The record is skipped and counted instead.
+//   - A Protobuf parser or decoder of our own. The language has imports, options and editions, and the library's dynamic messages handle
+//     every encoding. They take hundreds of bytes per nested message, so the reader first cuts out the fields that no column reads.
+
 // schemaRegistry fetches the schemas that records refer to. A schema never changes, so each is fetched only once. A schema
 // that was not found is requested again later, because registry replicas can lag.
 type schemaRegistry struct {

@@ -15,6 +15,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Shared fetch requests
+//
+// Hosted clusters count connections and requests, so readers share both.
+//
+// Rejected:
+//   - One connection for queries and polls. A broker answers a connection's requests in order, so a query could wait half a second.
+//   - Fetch sessions. They save few bytes, and add state that a broker may drop.
+//   - Fewer producer connections. Each partition has a transactional id, and a client holds only one.
+
 // sharedFetcher combines the fetches of all of a stream's readers. It sends one request at a time to each broker, over one
 // connection, for all partitions that the broker leads. A partition whose buffer is full is left out until its reader
 // catches up, so it does not delay the others.

@@ -18,6 +18,16 @@ import (
 
 // This file reads the metadata of topics. It alone decides that a topic does not exist, because a starting broker reports every topic
 // as unknown: first in answers that list no brokers (KAFKA-7924), and then in answers that list the brokers but no topics.
+//
+// # Missing topics
+//
+// A starting broker reports every topic as unknown. With ZooKeeper, its first answers list no brokers, and the next ones may list brokers
+// but no topics. So only the metadata decides that a topic is missing. In any other answer, an unknown topic is a reason to retry.
+//
+//   - An answer without brokers is ignored, as in Kafka's own client.
+//   - A topic that the process has seen must be missing for a while from all answers. A failed request restarts that period.
+//   - A reader waits as long for any topic if the broker lists no topics at all.
+//   - Any other name is refused at once, because it is probably mistyped.
 
 // topicID identifies one incarnation of a topic. It is zero if the brokers assign no ids, which is the case before
 // Kafka 2.8 or with an inter.broker.protocol.version below 2.8.

@@ -15,6 +15,22 @@ import (
 
 // This file handles compact topics, which store small appends in compact frames. Earlier releases cannot open such a topic.
 // So all its users follow the rule for growth that lets a process trust the topic's record for a moment.
+//
+// # Events that come one by one
+//
+// Arrow's metadata for one row is ten times the size of its values, and a round trip to the server costs more than parsing the row. Three
+// rules make such a request cheap.
+//
+//   - The usual request reads nothing first. A process looks the key up in memory. The append's sequence condition fails if another process
+//     has appended, so the lookup is still exact.
+//
+// Earlier releases would take a compact message for a foreign one, skip its rows and reuse its offsets. So a topic becomes compact only
+// when all nodes can read it (node/upgrade_gate.go), and its record then makes those releases refuse it.
+//
+// Rejected:
+//   - NATS's atomic batches. The server stages each in a file store of its own, and every event would still be a message.
+//   - Compressing Arrow messages. Readers would pay for the metadata twice.
+//   - Dropping the sequence condition to save its 50 bytes. It is what keeps offsets unique between processes.
 
 // recordTrustedFor is how long OpenForRequest relies on the record of a compact topic. A topic that grows stays in the state
 // stateGrowing for at least as long. A request is therefore never stored under the new number of partitions while its

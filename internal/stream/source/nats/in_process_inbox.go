@@ -24,6 +24,16 @@ import (
 //
 // The file implements only the part of the NATS client protocol that is needed to pull messages from JetStream:
 // https://docs.nats.io/reference/reference-protocols/nats-protocol.
+//
+// # Copies
+//
+// The client library copies each message into new memory. Readers in the server's process therefore share a connection of their own, and
+// rows are decoded in place.
+//
+// Sequencers and workers reuse the memory of released messages, so they must keep no string of a released batch.
+//
+// Rejected:
+//   - Reading the server's files. Their format is private, and no exported call returns an existing stream's store.
 
 const connectCommand = `CONNECT {"name":"tidemill readers","verbose":false,"protocol":1,"headers":true,"no_responders":true}` + "\r\n"
 

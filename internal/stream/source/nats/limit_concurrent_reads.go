@@ -6,6 +6,14 @@ import (
 	"time"
 )
 
+// # Reading many partitions
+//
+// To deliver one message, the server reads the whole file that holds it, which has 4 or 8 MiB. A thousand readers that ask together would
+// make it take gigabytes. A process therefore has at most 16 requests for stored messages under way.
+//
+// Limits. The merge needs rows of every partition, so a worker holds one message for each partition that it reads: up to 900 KiB. The
+// server has no setting for the size of its files, or for how many of them it caches.
+
 const (
 	// maxLoads limits the number of concurrent requests for stored messages. For each request the server loads a whole
 	// log file of up to 8 MiB into memory, so a thousand partitions reading at once would take gigabytes.

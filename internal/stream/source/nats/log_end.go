@@ -14,6 +14,20 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
+// # Offsets survive a purge
+//
+// The next offset follows from a partition's last message. On an external server, a purge or an age limit can remove that message. If
+// offsets then restarted at 0, jobs would skip new rows and producers would append their input again.
+//
+// A stream may be replaced by its backup while a producer runs on. A note from the lost stream would then make the next run skip rows that
+// are not there. So a producer forgets its notes when it reconnects.
+//
+// Rejected:
+//   - A marker message after each purge. Tidemill does not see the purge.
+//   - Writing the note before each append. It would double the latency of every append for a rare event.
+//
+// Limits. A crash and a purge at the same moment leave a gap in the offsets, which a warning reports.
+
 // LogEnd records the end of a log: after the message with sequence Seq, the next row gets the offset Next. Normally the
 // last message provides this information. An age limit or an operator may delete that message, but offsets must still
 // continue from it. The bucket therefore stores each partition's end, slightly behind the log.

@@ -16,6 +16,20 @@ import (
 
 // This file keeps the keys of recent requests when their messages are purged. They are saved in the bucket, in a ring of pages for
 // each partition. The ring holds at least requestWindow keys, unless space is short.
+//
+// # Stored form
+//
+// Before a purge, the keys of the requests in its messages are added to a ring of 26 pages. A page is {"slot", "next", "keys"}. next is the
+// offset after the rows of its last key, and orders the pages. A page is replaced only by one with a higher next.
+//
+// keys is base64, and holds up to 4,096 keys in log order. Each is the XXH3-64 of its prefix in 8 bytes, and four varints:
+//
+//  1. the key's number;
+//  2. its message's sequence, minus that of the key before;
+//  3. its first offset, minus the offset after the rows of the key before;
+//  4. its number of rows.
+//
+// For the first key of a page, nothing is subtracted. A reader ignores keys whose sequence is not below the partition's first one.
 
 const (
 	keysPerPage = 4096

@@ -20,6 +20,20 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
+// # Damaged messages
+//
+// The server omits a message whose checksum is wrong. Offsets have no gaps, so the next message shows how many rows are missing.
+//
+//   - An unreadable message without a valid header is taken to hold no rows, and is skipped with a warning.
+//   - A damaged last message is an error, because its row count is unknown and acknowledged offsets must not be reused.
+//
+// Tidemill's topics on Kafka skip foreign messages too, since an operator cannot delete a single message there.
+//
+// Rejected:
+//   - Failing the job. One flipped bit in a year of rows would end it, and no user action could restore the row.
+//   - Skipping rows without counting them. The loss would be silent.
+//   - Guessing the offset after a damaged end. A low guess reuses offsets, and a high one counts rows that never existed.
+
 // reader implements source.Reader. One goroutine fetches and decodes messages ahead of the caller, up to
 // Config.PrefetchBytes. If the connection or the server's consumer is lost, it resumes after the last message received.
 type reader struct {

@@ -22,6 +22,27 @@ import (
 // subject and one bucket entry per prefix would grow without bound. These messages share a fixed number of subjects
 // instead. Each process keeps an in-memory index of a partition's recent keys. It is built from the log, and from the keys
 // that purges have saved (see purged_request_keys.go).
+//
+// # Keys of requests
+//
+// Every HTTP request has an idempotency key of its own, and a topic may get millions of them a day. Their messages share at most 257
+// subjects per partition. Each process indexes the recent keys in memory. A key is stored in the message of its rows, so a crash cannot
+// separate them.
+//
+// Rejected:
+//   - A subject and a note for each key, as for files. The server's memory and the bucket would grow without bound, and each purge lists
+//     all subjects.
+//   - Keeping the messages of recent requests. A few large requests could then fill the disk.
+//   - The server's duplicate window. It goes by time, so a long outage would empty it. It also cannot tell a repeated request from a
+//     different one under the same key.
+//
+// Limits. The index covers 100,000 messages per partition, and a key takes about 70 bytes. If messages have many keys, a topic's indexes
+// hold at most a million, or 100,000 for each partition if that is more. After a restart an index is rebuilt from about the last 1 GiB at
+// most.
+//
+// The bucket holds the newest 100,000 purged keys of a partition, at about 20 bytes each. It holds fewer once it takes an eighth of the
+// store and over 1 MiB, or half of its own limit. If the server has no space at all, the keys are saved just after the purge, and a crash
+// in between loses them.
 
 const (
 	requestSlots = 256

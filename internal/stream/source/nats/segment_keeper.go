@@ -22,6 +22,17 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
+// # Segments
+//
+// The stream's node is the only keeper. For an append it records the segment's name, stores the file, and publishes the message. So a
+// killed command leaves nothing behind, and after a crash only the recorded segment can lack its message.
+//
+// Rejected:
+//   - Replaying the user's file. It may change or vanish.
+//   - Bypassing the page cache, as large blobs (uncached/uncached.go) do. Writing then takes a quarter of the CPU time, but the job has to
+//     read the rows from the disk. The whole way took no less CPU time, and a tenth longer.
+//   - Direct access to the store for all readers. Commands and workers that have only the stream's address would lose their rows.
+
 // SegmentStore is the object store as a SegmentKeeper uses it. It is safe for concurrent use.
 type SegmentStore interface {
 	// Add stores the file at path durably under a name. The file must not change afterwards.

@@ -20,6 +20,24 @@ import (
 //
 // A process signals by a publish that the server must refuse, with a reply subject to which all processes listen. So signals
 // reach everyone in the same order, store nothing, and need no permission beyond those of an append.
+//
+// # Several writers
+//
+// Processes that append to one partition compete by the sequence condition. The winner needs one round trip for its next message and a
+// loser needs several, so one process would win for ever. A loser therefore joins a queue, and all processes then append in its order. A
+// process that appends alone does not use the queue.
+//
+// A process must also read the keys that the others have stored. It requests their messages concurrently, and only up to the end that it
+// first saw, because they may append faster than it reads.
+//
+// Rejected:
+//   - Random back-off. The winner never sees a conflict, so it would have to pause even when it is alone.
+//   - A lock in the bucket. Each turn would cost two more synced writes.
+//   - A subject of its own for the queue. Every external server would need new permissions. Replies need none.
+//   - Forwarding appends to one node. It needs an election, and produce and Python reach only the stream.
+//
+// Limits. A turn costs about five round trips, and processes do not share messages, so more nodes do not raise a partition's rate. A
+// process that dies in the queue delays the others by a second.
 
 const (
 	// longestTurn is the time after which the first process in a queue is passed over, because it may have died.

@@ -14,6 +14,21 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/frame"
 )
 
+// # The history of schemas
+//
+// A message names its schema by a fingerprint, so a topic's record must describe every schema that the topic has had. Events with optional
+// properties add their columns one by one. Whole schemas would then outgrow a message of 1 MiB at about 150 columns.
+//
+//   - A process decodes the current schema when it changes, and an earlier one when it reads such rows.
+//   - A record of over 8 KiB is transferred again only if it has changed, or after 10 s.
+//   - Once the earlier schemas take 32 KiB, the next change folds them into their differences. An added column then takes 11 bytes of
+//     history.
+//
+// Earlier releases cannot read a folded record, so a node folds only when all nodes can (node/upgrade_gate.go). Commands, Python and the
+// Kafka driver do not know the nodes' releases. They fold when the earlier schemas take half of a message.
+//
+// Limits. Adding a column takes time in proportion to the topic's number of columns.
+
 // topicRecord is a topic's entry in the bucket. It is only changed by compare-and-set.
 type topicRecord struct {
 	Identity   string              `json:"identity"`

@@ -10,8 +10,33 @@ import (
 // This file checks whether a row is part of a burst, a sudden rise in the rate of rows. From format 3 on, a job with a key watches
 // only the rate of each key. A job without a key watches the rate of each category value and the rate of the whole stream. In
 // format 4, a job with a key counts the rates of category values too, but only to group incidents.
+//
+// # Bursts
+//
+// A substream is a key. In a job without one, it is a value of a category, or all rows. The table rates holds its count r of recent rows,
+// which fades in ten minutes. Its log rate is ln(1 + r/2).
+//
+// A half day is twelve hours from a row of the substream. The usual peak is the mean of the highest log rates of about 60 half days, and of
+// two assumed ones. These have the mean peak of the first half days of its kind, so a new substream is compared with new ones. If the
+// substream's share of the earlier rows explains a higher log rate, they have that one. Earlier attacks move a mean of logarithms little.
+//
+// The surprise is b = 10·(log rate − usual peak − 0.75), and the row's tail is at most exp(−b). A burst is named after its substream with
+// the most distinct values, and its rows do not count for coarser substreams.
+//
+//   - the score gains only the larger of b/5 and b − 5 (without it, during tuning: service accounts lower the logins' average precision
+//     from 0.44 to 0.27)
+//   - a key with n half days gains at least 6·(log rate − their mean peak − 0.4)·n/(n + 4) (without it, during tuning: ten logins in a row
+//     are missed: 0.90 / 0.23 instead of 0.98 / 0.40 on four weeks of logins)
+//   - only the first 32 rows of a clear burst count as values (without it, during tuning: 77 ordinary rows are alerts after a flood of
+//     6,000)
+//
+// A second count fades in 30 seconds and has its own usual peak. The larger surprise applies. It finds 12 of 12 short brute forces among
+// busy addresses, and the first count finds none. Its bursts stay out of the mean of new substreams, or half of the attacks on ten keys are
+// missed. A peak that the key has passed is usual, or each batch of a regular job is a burst.
+//
+// A time scale of three hours would find some slow attacks, but it ranks the incidents of real logs worse.
 
-// docs/design/anomalies.md has the measurements behind these constants.
+// The note above has the measurements behind these constants.
 const (
 	// These constants turn a substream's rate into the surprise of its burst, which is −ln of the burst's tail probability:
 	//

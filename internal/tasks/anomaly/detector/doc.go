@@ -1,5 +1,5 @@
 // Package detector is the engine of a job that finds anomalies. It counts the values that the rows usually hold, and scores how unusual
-// each row is. docs/design/anomalies.md has the formulas and their reasons.
+// each row is. model.go, score.go, ranges.go and bursts.go have the formulas and their reasons.
 //
 // # Rules
 //

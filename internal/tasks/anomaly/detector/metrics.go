@@ -8,6 +8,12 @@ import (
 
 // This file detects spikes and jumps in numeric time series (metrics). From format 3 on, it applies to jobs that have an event time
 // and numbers, but no key and no category.
+//
+// # Metrics
+//
+// A metric drifts, which makes many rows rare. In a job with only a time and numbers, −ln(tail) therefore grows only logarithmically beyond
+// 4. A number's deviation is ln(1 + z) against its last 500 values, plus up to 0.9 for a record. Each unit of the largest deviation beyond
+// 1.5 adds 3 to −ln(tail), and 20 to the score. Without records, the deviation's average precision on NAB falls from 0.55 to 0.39.
 
 const (
 	minTimeSeriesRows = 32

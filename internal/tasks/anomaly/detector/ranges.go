@@ -15,6 +15,19 @@ import (
 //   - the number of values seen, up to sampleSpan;
 //   - a sorted sample of up to sampleSize of these values;
 //   - the signed log distance by which the last value lay outside the sample's range.
+//
+// # Ranges
+//
+// The table ranges holds a sorted sample of 32 values of each number, for each key and for all rows. A new value replaces a random one with
+// a probability of at least 1/8. The log distance of a value is ln(1 + z), where z is its distance beyond the second highest or second
+// lowest value, in widths of the sample. Distances above a positive sample are logarithms of ratios. A histogram of each column's log
+// distances turns one into a surprise, so a column with heavy tails needs a larger one.
+//
+//   - a value carries 0.6 of the previous log distance on its side (without it: a tripled latency has an average precision of 0.05 instead
+//     of 0.24)
+//   - the rows of such a run count little in the histograms (without it: 2 of 6 tripled latencies are found instead of 5)
+//   - a surprise beyond what the rows so far confirm grows only with its logarithm (without it: NSL-KDD has an average precision of 0.18
+//     instead of 0.30)
 
 const (
 	sampleSize      = 32

@@ -12,6 +12,25 @@ import (
 
 // This file trains a job from format 2 on. Each row is scored and then counted, before the next row is scored. Scores
 // therefore depend on the order of the rows, but not on the batches.
+//
+// # One score for each row
+//
+// Each row is scored and then counted, also within a batch. The clock, the moments and the tail change every 64 rows. A push holds the new
+// table rows and the new state, so a job has one lane and no staleness. Scores then depend on the order of the rows, and not on batches,
+// which depend on timing.
+//
+// scan (scan/scan.go) can therefore repeat them from any version, for replays and pipes. learn takes its incidents from the worker of its
+// own node, and repeats the scores only for --output, joins, another node or a continued job. A pipe reads its source a second time, in the
+// job's order, and holds up to 131,072 scores for its lanes. Without a version before its position, it repeats at most ten million rows
+// from the job's start.
+//
+// Rejected:
+//   - Scoring with the newest version, less the row's own count. A burst hides itself: its other rows make it common. This remains the
+//     fallback, with the rows of the pipe's own topic counted for bursts.
+//   - A topic of the job's scores. It would need retention, backups and rights of its own, and a paused job would stop its pipes.
+//
+// Limits. A pipe does not count replayed dead letters. They are trained beside the lane, and a push of theirs can replace the counts of one
+// batch.
 
 const (
 	// blockRows is the number of rows between two updates of the decay clock and of the statistics that normalize scores.

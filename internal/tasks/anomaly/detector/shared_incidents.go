@@ -4,6 +4,23 @@ import "github.com/tidemill/tidemill/internal/compute/engine"
 
 // This file decides whether a row belongs to an event that many keys share, such as an outage that makes all
 // hosts log one message. Such a row joins the incident of that value, and not the incident of its own key. No score is raised for it.
+//
+// # Incidents
+//
+// A substream's open incident is in its row of rates, so a pipe that continues from a version gives the job's ids and alerts. A burst
+// starts where its substream last had less than twice the rate of its usual peak. Messages and lines are only in the job's progress, so a
+// version holds none.
+//
+// A job with a key also counts the rates of category values, but only to group rows. A value surges in a burst, or at eight times its
+// earlier share of the rows. A row of a key, or of a finer value's burst, joins the incident of a surging value under these conditions.
+//
+//   - the value has 2.5 times the key's rows, in both counts (without it, during tuning: attacks that follow each other merge)
+//   - the value is a main reason of the row, or 45 % of its rows are from keys above their usual peaks (without it, during tuning: a
+//     release's new number hides 5 of 12 attacks)
+//   - a value with an open incident comes first (without it, during tuning: an outage with three messages is six incidents instead of
+//     three)
+//
+// A key's burst that consists mostly of such rows opens no incident. Otherwise the ordinary rows within an outage raise 17 alerts.
 
 const (
 	// A value surges if it is in a burst, or if its share of the recent rows is more than surgeFactor times its share of the earlier rows.

@@ -12,7 +12,95 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// This file encodes the learned state and its updates; see docs/format/anomaly-state.md.
+// This file encodes the learned state and its updates.
+//
+// # Formats
+//
+// A job with anomalies stores counts in tables, and its other learned state in place of the transform state. All values are little-endian.
+// The job determines the numbers of features (D), histograms (P) and numeric features (K).
+//
+// New jobs have format 4. A spec of an earlier release names its format in former.anomaly_state, and the job keeps that format's rules:
+//
+//	format  differs from the next format
+//	3       Short bursts among busy keys are missed, and an outage is one incident for each key. A value that is unusual for a key scores
+//	        high only in a session's first row
+//	2       Most rows of a burst are alerts. Incidents have no id, messages or lines. Metrics have no rule of their own
+//	1       A whole batch is scored before it is counted. There are no bursts, ranges or incidents, and pipes score with a stored version
+//
+// # Table rows
+//
+// A row of cells, views, keys or key_cells has these f32 values. A gradient has the same layout. From format 2 on it is the new row, and
+// there are the tables ranges and rates.
+//
+//	value          meaning
+//	0, 1           the row's time in ticks: the bits above the lowest 24, and those 24. Counts halve in 64 ticks
+//	2              the rounding error of the count
+//	3              the count as of that time. In a reply, −1 means that the table has no room for the id
+//	4 to 3 + P     only in keys: for each histogram, the key's rows whose bin was new for it
+//	4 to 6         only in key_cells of format 4, with an event time: the odds against the bin for the key at its last row, and that
+//	               row's time in milliseconds, as two values like the ticks
+//	4 to 3 + 34·K  only in ranges: for each number, the count of its values up to 256, a sample of 32 in ascending order, and the signed
+//	               log distance of the last value. Numbers are in units of their steps' scale
+//	4 to 19        only in rates of format 2: the event time of the last row in milliseconds, as two values like the ticks. Then for each
+//	               of two time scales: recent rows, the recent gap, the day's peak, the usual peak, and the rows, seconds and bins of the
+//	               current busy period
+//	4 to 28        only in rates of format 3: recent rows, the half day's peak, the mean peak, the half days, and the incident's usual
+//	               rows. Then the ten integers below
+//	4 to 34        only in rates of format 4: for the count of 30 seconds, the recent rows, the half day's peak, the mean peak and the
+//	               passed peak; the recent rows that joined a shared value's incident, and those with a finer substream above its usual
+//	               peak. Then the values of format 3
+//
+// Each of the ten integers takes two values, like the ticks. They are the time of the last row; the half day's start; the busy period's
+// start and rows; and the incident's id, start, end, rows, rows at its last alert, and quiet rows.
+//
+// # State
+//
+//	field                                type            meaning
+//	format                               u8              1 to 4
+//	tick, event, span, seen, last        i64 each        the clock; the event time reached and the event time passed, in milliseconds;
+//	                                                     the number of rows; the highest bin whose tail is measured
+//	rest, total, weight, squares, slope  f64 each        the fraction of a tick; N; the weight of the moments and their sum of squares;
+//	                                                     the scale of the extrapolated tail
+//	new values                           P f64           rows whose bin was new
+//	by step                              128·K f64       rows at each step of each number
+//	raw scores                           D f64           sum of each feature's raw score
+//	block, above                         1,024 f64 each  scores in each bin since the last block ended; scores of the ended blocks in
+//	                                                     each bin or a higher one
+//
+// Format 2 continues as follows. S is the number of substreams of bursts: all rows, the key and each category; 0 without an event time. The
+// open block has the rows since the last multiple of 64.
+//
+//   - open raw scores (D f64): the open block's part of raw scores
+//   - log distances (64·K f64): rows in each bin of log distance
+//   - busy periods (128·S f64): for each substream and time scale, the busy periods that have reached each bin
+//   - opening (u64): hash of the first 16 rows
+//   - times (2 i64): the last two event times
+//   - open weight, open squares, timed rows (f64 each): the open block's part of the moments; rows with a time
+//   - numbers (23·K f64): largest normal distance, tail scale, rows with a constant sample, deviations from one, listed values, unlisted
+//     rows, the mean log deviation, and 16 values
+//   - sources (7·S f64): new values; for each time scale the largest normal log ratio, rows outside bursts, and the sum of their 1/r
+//   - open steps (K u8 for each row of the open block): 255 if the number is missing or was not counted
+//
+// Format 3 is format 2 without busy periods, and with these fields in place of sources. Its substreams are all rows, and the key or else
+// each category, also without an event time.
+//
+//	field            type                                 meaning
+//	first half days  2·S f64                              their number, and the sum of their peaks
+//	metrics          5·K f64, only in a job with metrics  rows, variance, mean, highest and lowest value
+//
+// Format 4 is format 3 with first half days twice, the second time for the count of 30 seconds. In a job with a key and an event time, the
+// categories follow the key as substreams.
+//
+// # Update
+//
+// From format 2 on, a push carries the whole new state. With format 1, it carries the update by one batch of n rows.
+//
+//	field                type       meaning
+//	event                i64        the median event time
+//	squares, raw scores  1 + D f64  the batch's part of these sums
+//	new values           P u32      the same
+//	bins                 n u16      the bin of each score
+//	steps                n·K u8     the step of each number; 255 if it is missing
 
 // missingStep is the quantized value of a missing number.
 const missingStep = 255

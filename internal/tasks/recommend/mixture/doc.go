@@ -1,4 +1,4 @@
-// Package mixture is the engine of recommendation jobs. docs/design/recommend.md has the formulas and their reasons.
+// Package mixture is the engine of recommendation jobs. train.go has the formulas and their reasons.
 //
 // The probability of a user's next item is a weighted sum of distributions, called members (members.go). The user's history is the
 // sequence of the user's recent events, and an item is seen if it occurs there. Each item has a neighbour list, which counts the items

@@ -15,6 +15,15 @@ import (
 // popularity. The lists of the most popular items are then scored to a growing depth, until the counts at that depth show that no other
 // item can be among the best. If these lists do not suffice, as when filters remove their items, all items are scanned. In every case
 // the result equals that of a full scan.
+//
+// # Finding the best items
+//
+// The history and its lists name at most 1,280 items. Any other item has only its popularity. The learned state lists the 1,024 most
+// popular items of each half-life, which is cheap because fading does not change their order. A request scores these lists to a growing
+// depth, until the counts at that depth show that no other item can be among the best.
+//
+// The result always equals that of a scan. A request scans only if the lists do not settle it: when filters remove most of their items, or
+// when a user without a history meets a large catalogue of equal popularity.
 
 // A recommendation is one item in the answer to a request.
 type recommendation struct {

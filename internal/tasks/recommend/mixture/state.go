@@ -11,6 +11,24 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 )
 
+// # Stored form
+//
+// Numbers are little-endian.
+//
+//	field        type        meaning
+//	format       u8          3, or 1 while no event time is recorded. A server sends a worker format 2, which ends after the factors
+//	rows         u64         rows counted
+//	factors      1,350 f32   the exponentials of the weights' parameters, 150 for each kind of member
+//	squares      1,350 f32   their Adagrad sums
+//	leaving      2,048 u32   the number of known items by the last tick at which they are known, from the present tick on
+//	leaders      five lists  for each half-life a u64 length, and for each item its u64 id and its f64 level, in descending order. The
+//	                         level is log₂ of the count plus the rows divided by the half-life
+//	oldest time  i64         only in format 3: the earliest event time counted, in Unix milliseconds
+//
+// A batch's update has its rows (u64) and the gradient (1,350 f32). For each item that it has counted follow the id (u64), the five counts
+// (f32), and its last tick before and after the batch (i64 each; −1 for a new item). The batch's earliest event time (i64), if it has one,
+// ends the update.
+
 // state holds the learned values that are not in the tables: the parameters of the mixture's weights, and summaries of the catalogue.
 // Training changes it only through Merge, once for each batch. Its number of trained rows is the clock by which all counts decay.
 // It implements engine.PartlyFrozenState.
@@ -152,7 +170,7 @@ func (s *state) Merge(delta []byte) error {
 	return nil
 }
 
-// The first byte of an encoded state. docs/format/recommend-state.md has the layout.
+// The first byte of an encoded state.
 const (
 	wholeFormat    = 1
 	trainingFormat = 2 // a short encoding that is sent to training workers and never stored

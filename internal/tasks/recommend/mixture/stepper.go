@@ -6,6 +6,14 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
+// # The loss and the baseline
+//
+// A row's loss is −ln P(item). It is exact, and reads only rows whose ids follow from the history. The uniform member covers known items
+// too; otherwise an old version would gain by knowing fewer items.
+//
+// The baseline is popularity over all items, from the same state. Its half-lives have the weights 0.05, 0.15, 0.3, 0.25 and 0.25, and 2 %
+// of it is uniform. These weights are not tuned.
+
 // A Stepper runs the model on batches of rows: it computes their losses, finds the items to recommend, and in training counts their events.
 // It holds one batch at a time, so it is not safe for concurrent use, and the next batch overwrites its results.
 //

@@ -6,6 +6,38 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 )
 
+// # A mixture of counts
+//
+// P(item) = Σ weight · member(item). Each member is a distribution, and the weights add up to 1. Seen means in the user's history.
+//
+//	members                                       distribution
+//	one for each distinct seen item               that item
+//	two for each of the newest 16 distinct items  the squared counts in that item's list: one member over the unseen items, one over the
+//	                                              seen
+//	five of popularity                            counts with half-lives of 2⁸, 2¹¹, 2¹⁴, 2¹⁷ and 2²⁰ rows, over the unseen items
+//	one uniform                                   2⁻²⁴ for every item, known or not
+//
+// The weights are a softmax. A member's logit is the sum of five parameters of its kind: a bias, and one each for its place in the history,
+// its item's age, the history's length with its share of repeats, and its size. A repeat's weight is also multiplied by its occurrences.
+// Adagrad learns the parameters, so the model moves to whichever members suit the log.
+//
+// An item's list has 64 entries of item and count. An event is paired, in both directions, with the newest 8 other distinct items of its
+// history. The d-th pair counts 1/√d, and a fifth of that if it is over an hour apart. Adding w fades the list by 1 − w/2,000. A new entry
+// replaces the smallest beyond the 8 most recently counted, so that it has time to grow.
+//
+// The longest half-life is for large catalogues. On a generated stream of a million items with Zipf's law, it raises the share of events
+// whose item is known from 76 to 90 %, against a longest one of 2¹⁷ rows.
+//
+// A row is scored without the events of its own time. If it has any, the weights also learn from the row with them, and its pairs are
+// counted with them. Without that second example, requests that complete a basket had half the NDCG.
+//
+// A batch of up to 64 rows is scored, and then counted row by row. The job has one lane, so the worker pushes the new rows.
+//
+// Rejected:
+//   - Embeddings with sampled negatives. They gained 12 % of NDCG on one log and lost about 10 % on two. They also need an index beyond
+//     about 10⁵ items.
+//   - Space-Saving eviction in lists. It lost a fifth of NDCG on two logs.
+
 // These constants define which items co-occur. An event's item is paired with each of the last pairedItems other items in the user's
 // history. A pair counts only farWeight times as much if its events are more than nearSeconds apart.
 const (

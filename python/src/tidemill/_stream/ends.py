@@ -1,7 +1,7 @@
 """Records the end of each partition in the topics bucket.
 
 The next offset of a partition is normally read from its last message. On an external NATS server, a purge or an age limit can
-remove that message, but offsets must still continue (docs/design/nats.md#offsets-survive-a-purge). Each writer therefore
+remove that message, but offsets must still continue. Each writer therefore
 records the end shortly after an append. Only closing the connection waits for that write.
 """
 

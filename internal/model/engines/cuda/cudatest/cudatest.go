@@ -12,6 +12,19 @@ import (
 	"github.com/tidemill/tidemill/internal/model/engines/cuda"
 )
 
+// # Testing without a GPU
+//
+// A real driver gets the PTX, not the source. With TIDEMILL_TEST_PTX=1 the same tests therefore run on the shipped PTX, which a translator
+// (translate_ptx.go) turns into C++, one statement per instruction.
+//
+// Rejected:
+//   - A second implementation in Go. It would not test the kernels.
+//   - GPU emulators. They are slow, and lack these instructions.
+//
+// Limits. The stand-in cannot show speed, true data races, or drivers that deviate from their manual. The translator is one reading of the
+// PTX manual, and no independent emulator has confirmed its layout of tensor-core operands. make cuda-check covers these on a machine with
+// a GPU.
+
 // RealEnvironment is the environment variable that, if not empty, makes tests use this machine's GPU instead of the
 // stand-in. Tests that inject faults are then skipped.
 const RealEnvironment = "TIDEMILL_TEST_GPU"

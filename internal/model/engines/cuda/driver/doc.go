@@ -12,3 +12,14 @@
 // An error from the library is an *Error. It wraps one of the kinds ErrMissing, ErrOld, ErrSetup, ErrBusy, ErrMemory
 // and ErrLost, which indicate the remedy. After ErrLost the Driver is unusable.
 package driver
+
+// # The GPU driver runs in a child process
+//
+// NVIDIA's driver is a C library, but tidemill is a static binary without cgo. Many GPU errors also make the device unusable for the rest
+// of a process's life. The binary therefore embeds a 5 kB C program, the bridge (bridge/bridge.c), and starts it from memory to call the
+// driver.
+//
+// Rejected:
+//   - ebitengine/purego. It links the binary to libc, so the binary would not start on Alpine or in an empty container.
+//   - A build tag. Downloaded binaries would lack GPU support.
+//   - A bridge in Go. It would take 2.6 MB.
