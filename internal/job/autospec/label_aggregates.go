@@ -80,7 +80,12 @@ func TryLabelAggregates(ctx context.Context, s *tidemill.Spec, schema *arrow.Sch
 	if err != nil || len(sets) == 0 || sample.Rows() < minEarlierRows {
 		return LabelAggregates{}, err
 	}
-	search := trial.NewSearch(LabelAggregates{}, trial.Plausible, func(e LabelAggregates) trial.Model { return sample.Progressive(e.AddToSpec(s)) })
+	// A small gain on the next row may be lost once a version is a little old. Only a short trial has the lower bar.
+	prior := trial.Speculative
+	if sample.Rows() < shortTrial {
+		prior = trial.Plausible
+	}
+	search := trial.NewSearch(LabelAggregates{}, prior, func(e LabelAggregates) trial.Model { return sample.Progressive(e.AddToSpec(s)) })
 	for _, set := range sets {
 		best := search.Best()
 		if err := search.Try(ctx, LabelAggregates{Columns: slices.Concat(best.Columns, set.Columns), Time: cmp.Or(set.Time, best.Time)}); err != nil {

@@ -84,8 +84,8 @@ type Prior uint8
 const (
 	// Speculative is for a candidate that nobody has asked for, and that costs state and accuracy if it is useless.
 	Speculative Prior = iota
-	// Plausible is for information that the user has supplied, and that costs little: a table to join, labels that arrive in time, or the time
-	// itself.
+	// Plausible is for information that the user has supplied, and that costs little: a table to join, the time itself, or the earlier labels
+	// of a short trial.
 	Plausible
 	// Supported is for a plausible candidate with further evidence, such as the rank of an aggregate.
 	Supported
