@@ -43,6 +43,8 @@ var surroundings = map[string]string{
 	"label.delay: 3 months":    inSalesLabel,
 	"label.offset: 1700000000": "label: {column: delivered, type: regression, %s}",
 	"label.missing: skip":      "label: {column: fraud, %s}",
+	"label.delay: 0":           "label: {column: fraud, %s}",
+	"max_classes: 0":           "label: {column: category, type: multiclass, %s}",
 	"type: multiclass":         "label: {column: category, %s}",
 	"series: {by: [store, product], step: 1d, periods: [7d, 364d]}": "%s\nlabel: {column: sold, delay: 7d}",
 	"series: {by: [store, product], step: 1d, missing: zero}":       "%s\nlabel: {column: sold, delay: 7d}",
@@ -102,6 +104,7 @@ var refusals = map[string]string{
 var otherYAML = map[string]string{
 	"NAME: TYPE":                 "a line of the file for --schema",
 	`quantiles: "0.1,0.9"`:       "a parameter of a request",
+	"freshness: true":            "a parameter of a request",
 	"stale: true":                "a parameter of a request",
 	`{"user": {"plan": "paid"}}`: "a row of a request",
 	`{"user": null}`:             "a row of a request",
