@@ -6,6 +6,41 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Proving each version
+//
+// With gate.prove: not_worse, each candidate is tested as PROTOCOL 22 to 24 say. Losses are weighted and not clipped, because a few rare
+// rows carry most of a model's value in clicks, fraud or revenue.
+//
+// The candidate's lead is the sum of the loss differences in its favour, measured in standard errors (loss_lead.go). Neighbouring rows are
+// correlated, so the standard error is estimated from blocks of rows.
+//
+// A candidate can also look good only because the rare rows on which it fails badly have not come yet. The gate therefore estimates the
+// size of one such loss from the skew of the differences, and subtracts six times that size from the sum.
+//
+// An event is a row whose label is not the usual one, such as a click. Every decision needs 20 events. An undecided candidate is not given
+// up before it has seen 500 events.
+//
+// With the default settings, the decisions need these rows and leads:
+//   - A candidate is published after 1,000 rows, at 3.4 standard errors ahead of the baseline, the champion and the anchor. It is
+//     rejected at 3.4 behind any of them. Against the last two it is credited with gate.margin, so an equally good one is published.
+//   - While no proven version serves, a candidate serves provisionally after 256 rows, at 2 ahead of the baseline.
+//   - A champion that trails the baseline by 1 on 256 recent rows may be replaced by a provisional version. At 2 it is withdrawn, in
+//     favour of the newest earlier champion that beats the baseline, or of the baseline. One that was promoted by hand stays.
+//
+// In tidemill bench gate, of 1,000 candidates that are worse than the champion by exactly gate.margin, 0 to 17 are wrongly published,
+// depending on the stream. A candidate that is 20 % better needs a median of 1,008 rows on most streams, 4,096 with 1 % positives, and
+// 35,840 with 0.1 %.
+//
+// Rejected:
+//   - A betting test on clipped differences. It stays valid under repeated looks, but clipping changes the quantity that is tested. With
+//     rare events it published models worse than the baseline and rejected better ones.
+//   - Empirical Bernstein bounds. They need three to ten times the rows, because their width depends on the largest possible loss.
+//   - Requiring superiority. A converged model would stop publishing and go stale.
+//
+// Limits. The standard error accounts only for correlations that span less than about a fifth of the test's rows. If day and night differ,
+// min_examples should cover a day. If losses come in a few bursts, few candidates are ever proven: on the benchmark's stream of attacks,
+// fewer than half within 50,000 rows. prove: harm, which publishes unless a version is proven worse, is meant for such streams.
+
 // Names and statuses of checks, as they are stored in a decision's evidence.
 const (
 	CheckIntegrity = "integrity" // every file matches its checksum

@@ -8,49 +8,6 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// # Proving each version
-//
-// With gate.prove: not_worse, each candidate is tested as PROTOCOL 22 to 24 say. Losses are weighted and not clipped, because a few rare
-// rows carry most of a model's value in clicks, fraud or revenue.
-//
-// The candidate's lead is the sum of the loss differences in its favour, measured in standard errors (loss_lead.go). Neighbouring rows are
-// correlated, so the standard error is estimated from blocks of rows.
-//
-// A candidate can also look good only because the rare rows on which it fails badly have not come yet. The gate therefore estimates the
-// size of one such loss from the skew of the differences, and subtracts six times that size from the sum.
-//
-// An event is a row whose label is not the usual one, such as a click. Every decision needs 20 events. An undecided candidate is not given
-// up before it has seen 500 events.
-//
-//   - a candidate is published (Minimum rows: min_examples (1,000); Required lead, in standard errors: 3.4 ahead of the baseline, the
-//     champion and the anchor)
-//   - a candidate is rejected (Minimum rows: min_examples; Required lead, in standard errors: 3.4 behind any of these three)
-//   - a candidate serves provisionally, if no proven version serves (Minimum rows: 256; Required lead, in standard errors: 2 ahead of the
-//     baseline)
-//   - the champion may be replaced by a provisional version (Minimum rows: 256 recent rows; Required lead, in standard errors: the champion
-//     is 1 behind the baseline)
-//   - the champion is withdrawn (Minimum rows: 256 recent rows; Required lead, in standard errors: the champion is 2 behind the baseline)
-//
-// Against the champion and the anchor, the candidate is credited with gate.margin (1 % of their loss), so an equally good candidate is
-// eventually published.
-//
-//   - A withdrawn champion is replaced by the newest earlier champion that beats the baseline, or by the baseline itself. A champion that
-//     was promoted by hand is never withdrawn; the gate only warns.
-//
-// In tidemill bench gate, of 1,000 candidates that are worse than the champion by exactly gate.margin, 0 to 17 are wrongly published,
-// depending on the stream. A candidate that is 20 % better needs a median of 1,008 rows on most streams, 4,096 with 1 % positives, and
-// 35,840 with 0.1 %.
-//
-// Rejected:
-//   - A betting test on clipped differences. It stays valid under repeated looks, but clipping changes the quantity that is tested. With
-//     rare events it published models worse than the baseline and rejected better ones.
-//   - Empirical Bernstein bounds. They need three to ten times the rows, because their width depends on the largest possible loss.
-//   - Requiring superiority. A converged model would stop publishing and go stale.
-//
-// Limits. The standard error accounts only for correlations that span less than about a fifth of the test's rows. If day and night differ,
-// min_examples should cover a day. If losses come in a few bursts, few candidates are ever proven: on the benchmark's stream of attacks,
-// fewer than half within 50,000 rows. prove: harm, which publishes unless a version is proven worse, is meant for such streams.
-
 // MaxUnderTest is the maximum number of candidates that a Book tests at a time.
 const MaxUnderTest = 8
 
